@@ -14,6 +14,7 @@
 #include "tests/e2e/clients/client.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/requests.h"
 
 #define CPU_S_MAX 10 /* each test needs about one, or minutes */
 #define DATA_BYTES_MAX ((rlim_t)2 << 30)
@@ -47,11 +48,6 @@ static void expect(enum grpc_code code, struct answer a)
     ck_assert_msg(a.code == code, "%s: %s", grpc_code_name((int)a.code),
                   a.text);
     answer_release(&a);
-}
-
-static ProtobufCBinaryData bytes(const char *text)
-{
-    return (ProtobufCBinaryData){strlen(text), (uint8_t *)(uintptr_t)text};
 }
 
 static struct answer call_txn(const Etcdserverpb__TxnRequest *rq)
@@ -88,7 +84,7 @@ TEST(many_gets_of_a_large_value_are_stopped_at_the_limit)
     struct answer a;
 
     expect(GRPC_OK, client_put(client, "k", large, 0, NULL));
-    get.key = bytes("k");
+    get.key = text_bytes("k");
     op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
     op.request_range = &get;
     a = call_many_times(&op);
@@ -108,8 +104,8 @@ TEST(read_that_compares_many_keys_goes_through_the_log)
         expect(GRPC_OK, client_put(client, key, "", 0, NULL));
     }
     all.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
-    all.key = bytes("a");
-    all.range_end = bytes("z");
+    all.key = text_bytes("a");
+    all.range_end = text_bytes("z");
     for (size_t i = 0; i < MANY; i++) {
         list[i] = &all;
     }
@@ -161,7 +157,7 @@ TEST(many_progress_requests_for_many_watches_get_their_responses)
     expect(GRPC_OK, client_get(client, "k", 0, false));
     stream_open(&stream, client, "/etcdserverpb.Watch/Watch",
                 &etcdserverpb__watch_response__descriptor, count, &n);
-    create.key = bytes("k");
+    create.key = text_bytes("k");
     rq.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
     rq.create_request = &create;
@@ -226,14 +222,15 @@ TEST(delete_of_many_keys_in_many_watched_ranges_is_sent)
     }
     stream_open(&stream, client, "/etcdserverpb.Watch/Watch",
                 &etcdserverpb__watch_response__descriptor, count, &n);
-    create.key = bytes(key); /* the last one: only this watch gets an event */
+    create.key =
+        text_bytes(key); /* the last one: only this watch gets an event */
     send_create(&stream, &create);
-    create.key = all.key = bytes("k");
+    create.key = all.key = text_bytes("k");
     create.filters = &filter;
     create.n_filters = 1;
     for (int i = 1; i < RANGES; i++) {
         snprintf(key, sizeof(key), "l%d", i);
-        create.range_end = all.range_end = bytes(key);
+        create.range_end = all.range_end = text_bytes(key);
         send_create(&stream, &create);
     }
     wait_until(n == RANGES || stream.rpc == NULL, client_turn(client, 10));
@@ -249,7 +246,7 @@ static void observe(struct call *call, const char *name)
 {
     V3electionpb__LeaderRequest rq = V3ELECTIONPB__LEADER_REQUEST__INIT;
 
-    rq.name = bytes(name);
+    rq.name = text_bytes(name);
     call_start(call, client, "/v3electionpb.Election/Observe", &rq.base,
                &v3electionpb__leader_response__descriptor, NULL, 0);
 }
@@ -384,7 +381,7 @@ TEST(many_watches_read_a_large_revision_one_after_the_other)
         snprintf(keys[i], sizeof(keys[i]), "k%d", i);
         expect(GRPC_OK, client_put(client, keys[i], large, 0, NULL));
         etcdserverpb__put_request__init(&put[i]);
-        put[i].key = bytes(keys[i]);
+        put[i].key = text_bytes(keys[i]);
         put[i].ignore_value = true;
         etcdserverpb__request_op__init(&ops[i]);
         ops[i].request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
@@ -396,7 +393,7 @@ TEST(many_watches_read_a_large_revision_one_after_the_other)
     expect(GRPC_OK, call_txn(&rq));
     stream_open(&stream, client, "/etcdserverpb.Watch/Watch",
                 &etcdserverpb__watch_response__descriptor, count, &n);
-    create.range_end = bytes("l");
+    create.range_end = text_bytes("l");
     create.start_revision = KEYS + 2;
     create.fragment = true; /* one for each key */
     for (int i = 0; i < WATCHES; i++) {

@@ -21,6 +21,7 @@
 #include "proto/h2/grpc.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/requests.h"
 
 #define CLIENTS 100
 #define ADDRESSES 10 /* that they come from */
@@ -88,18 +89,13 @@ static void put_message(struct buffer *b, uint32_t stream,
     put_frame(b, NGHTTP2_DATA, flags, stream, data, GRPC_PREFIX_BYTES + size);
 }
 
-static ProtobufCBinaryData bytes(const char *text)
-{
-    return (ProtobufCBinaryData){strlen(text), (uint8_t *)(uintptr_t)text};
-}
-
 /* Reads of all large keys. */
 static void unread_responses(struct buffer *b)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
 
-    rq.key = bytes("large");
-    rq.range_end = bytes("largf");
+    rq.key = text_bytes("large");
+    rq.range_end = text_bytes("largf");
     put_preface(b);
     for (uint32_t i = 0; i < 20; i++) {
         put_headers(b, 2 * i + 1, "/etcdserverpb.KV/Range");
@@ -163,7 +159,7 @@ static void many_watches(struct buffer *b)
     put_headers(b, 1, "/etcdserverpb.Watch/Watch");
     for (int i = 0; i < 5000; i++) {
         snprintf(key, sizeof(key), "watched/%d", i);
-        create.key = bytes(key);
+        create.key = text_bytes(key);
         put_message(b, 1, &rq.base, 0);
     }
 }
@@ -173,7 +169,7 @@ static void many_sessions(struct buffer *b)
 {
     Pawl__V1__AcquireRequest rq = PAWL__V1__ACQUIRE_REQUEST__INIT;
 
-    rq.name = bytes("contended");
+    rq.name = text_bytes("contended");
     rq.ttl = 600;
     put_preface(b);
     for (uint32_t i = 0; i < 200; i++) {

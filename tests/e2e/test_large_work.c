@@ -13,6 +13,7 @@
 #include "tests/e2e/clients/client.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/requests.h"
 
 #define PUTS_MAX 1000000
 #define BATCH_KEYS 100
@@ -250,11 +251,6 @@ static long work_run(struct work *w, const ProtobufCMessage *rq)
 
 /* ---- requests ------------------------------------------------------------ */
 
-static ProtobufCBinaryData bytes(const char *text)
-{
-    return (ProtobufCBinaryData){strlen(text), (uint8_t *)(uintptr_t)text};
-}
-
 static size_t count_range(const ProtobufCMessage *m)
 {
     return ((const Etcdserverpb__RangeResponse *)m)->n_kvs;
@@ -282,8 +278,8 @@ static Etcdserverpb__RangeRequest all_keys(void)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
 
-    rq.key = bytes("k/");
-    rq.range_end = bytes("k0");
+    rq.key = text_bytes("k/");
+    rq.range_end = text_bytes("k0");
     return rq;
 }
 
@@ -293,8 +289,8 @@ static Etcdserverpb__WatchCreateRequest from_the_start(const char *key,
     Etcdserverpb__WatchCreateRequest rq =
         ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
 
-    rq.key = bytes(key);
-    rq.range_end = bytes(end);
+    rq.key = text_bytes(key);
+    rq.range_end = text_bytes(end);
     rq.start_revision = 2;
     return rq;
 }
@@ -335,7 +331,7 @@ static void put_batch(struct client *c, size_t first, size_t n)
     for (size_t i = 0; i < n; i++) {
         snprintf(keys[i], sizeof(keys[i]), "k/%09zu", first + i);
         etcdserverpb__put_request__init(&puts[i]);
-        puts[i].key = bytes(keys[i]);
+        puts[i].key = text_bytes(keys[i]);
         puts[i].value = (ProtobufCBinaryData){value_bytes, value};
         etcdserverpb__request_op__init(&ops[i]);
         ops[i].request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
@@ -448,7 +444,7 @@ TEST(events_arrive_while_a_large_range_is_read)
 
     start_cluster(1);
     put_keys();
-    create.key = bytes("other");
+    create.key = text_bytes("other");
     rq.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
     rq.create_request = &create;
@@ -493,7 +489,7 @@ static size_t put_revisions(size_t n)
     size_t done = 0;
 
     client_set_timeout(c, PATIENCE_MS);
-    rq.key = rq.value = bytes("k/000000000");
+    rq.key = rq.value = text_bytes("k/000000000");
     for (; done < n; done += PUTS_AT_A_TIME) {
         for (size_t i = 0; i < PUTS_AT_A_TIME; i++) {
             call_start(&calls[i], c, "/etcdserverpb.KV/Put", &rq.base,
@@ -571,7 +567,7 @@ static void create_watch(struct rpc_call *call, size_t i, size_t key_number)
     char key[24];
 
     snprintf(key, sizeof(key), "k/%09zu", key_number);
-    create.key = bytes(key);
+    create.key = text_bytes(key);
     create.watch_id = (int64_t)i + 1;
     rq.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;

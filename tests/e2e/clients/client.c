@@ -10,6 +10,7 @@
 
 #include "proto/tls/cert.h"
 #include "proto/tls/tls.h"
+#include "tests/requests.h"
 
 struct client {
     struct event_base *base;
@@ -254,11 +255,6 @@ struct answer client_call(struct client *c, const char *path,
 
 /* ---- keys ---------------------------------------------------------------- */
 
-static ProtobufCBinaryData bytes(const char *text)
-{
-    return (ProtobufCBinaryData){strlen(text), (uint8_t *)(uintptr_t)text};
-}
-
 static struct answer guarded(struct client *c, const char *path,
                              const ProtobufCMessage *request,
                              const ProtobufCMessageDescriptor *response,
@@ -285,8 +281,8 @@ struct answer client_put(struct client *c, const char *key, const char *value,
 {
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
 
-    rq.key = bytes(key);
-    rq.value = bytes(value);
+    rq.key = text_bytes(key);
+    rq.value = text_bytes(value);
     rq.lease = lease;
     return guarded(c, "/etcdserverpb.KV/Put", &rq.base,
                    &etcdserverpb__put_response__descriptor, fence);
@@ -298,7 +294,7 @@ struct answer client_delete(struct client *c, const char *key,
     Etcdserverpb__DeleteRangeRequest rq =
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
 
-    rq.key = bytes(key);
+    rq.key = text_bytes(key);
     return guarded(c, "/etcdserverpb.KV/DeleteRange", &rq.base,
                    &etcdserverpb__delete_range_response__descriptor, fence);
 }
@@ -308,8 +304,8 @@ struct answer client_range(struct client *c, const char *key, const char *end,
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
 
-    rq.key = bytes(key);
-    rq.range_end = bytes(end);
+    rq.key = text_bytes(key);
+    rq.range_end = text_bytes(end);
     rq.revision = revision;
     rq.limit = limit;
     rq.serializable = serializable;
@@ -381,7 +377,7 @@ void call_acquire(struct call *call, struct client *c,
 {
     Pawl__V1__AcquireRequest rq = PAWL__V1__ACQUIRE_REQUEST__INIT;
 
-    rq.name = bytes(lock->name);
+    rq.name = text_bytes(lock->name);
     rq.lease = lock->lease;
     rq.ttl = lock->ttl_s;
     rq.wait_ms = (int64_t)lock->wait_ms;
@@ -402,7 +398,7 @@ struct answer client_release(struct client *c, const struct fence *held)
 {
     Pawl__V1__ReleaseRequest rq = PAWL__V1__RELEASE_REQUEST__INIT;
 
-    rq.key = bytes(held->key);
+    rq.key = text_bytes(held->key);
     rq.token = held->token;
     return client_call(c, "/pawl.v1.Lock/Release", &rq.base,
                        &pawl__v1__release_response__descriptor);
@@ -412,7 +408,7 @@ struct answer client_check(struct client *c, const char *name, int64_t token)
 {
     Pawl__V1__CheckRequest rq = PAWL__V1__CHECK_REQUEST__INIT;
 
-    rq.name = bytes(name);
+    rq.name = text_bytes(name);
     rq.token = token;
     return client_call(c, "/pawl.v1.Lock/Check", &rq.base,
                        &pawl__v1__check_response__descriptor);

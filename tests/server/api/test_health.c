@@ -7,30 +7,15 @@
 
 #define STATUS(x) GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__##x
 
-static struct one_node_call r;
-static int status;
-
-static void on_status(struct rpc_call *c, const ProtobufCMessage *m)
-{
-    (void)c;
-    status = (int)((const Grpc__Health__V1__HealthCheckResponse *)m)->status;
-    r.n_messages++;
-}
+static struct call r;
 
 static void start_check(const char *path, const char *service)
 {
-    static const struct rpc_call_events events = {on_status, one_node_on_close};
     Grpc__Health__V1__HealthCheckRequest rq =
         GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
 
-    r = (struct one_node_call){0};
-    r.call =
-        rpc_call_start(one_node.channel, path,
-                       &grpc__health__v1__health_check_response__descriptor,
-                       NULL, 0, 0, &events, &r);
-    rq.service = (char *)(uintptr_t)service; /* only read */
-    rpc_call_send(r.call, &rq.base);
-    rpc_call_half_close(r.call);
+    rq.service = (char *)service; /* only read */
+    call_start(&r, path, &rq.base);
     one_node_until(r.n_messages > 0 || r.closed);
 }
 
@@ -38,7 +23,7 @@ TEST(member_with_a_leader_is_serving)
 {
     one_node_setup();
     start_check("/grpc.health.v1.Health/Check", "");
-    ck_assert_int_eq(status, STATUS(SERVING));
+    ck_assert_int_eq(r.health->status, STATUS(SERVING));
     one_node_until(r.closed);
     ck_assert_int_eq(r.code, GRPC_OK);
 }
@@ -47,7 +32,7 @@ TEST(member_without_a_quorum_is_not_serving)
 {
     one_node_start(2); /* the other member does not run */
     start_check("/grpc.health.v1.Health/Check", "");
-    ck_assert_int_eq(status, STATUS(NOT_SERVING));
+    ck_assert_int_eq(r.health->status, STATUS(NOT_SERVING));
 }
 
 TEST(unknown_service_is_not_found)
@@ -61,15 +46,12 @@ TEST(unknown_service_is_not_found)
 
 TEST(watch_sends_the_status_and_each_change)
 {
-    const struct raft_message heartbeat = {
-        .type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 2};
-
     one_node_start(2);
     start_check("/grpc.health.v1.Health/Watch", "");
-    ck_assert_int_eq(status, STATUS(NOT_SERVING));
-    ck_assert_int_eq(node_step(one_node.node, &heartbeat), RAFT_OK);
+    ck_assert_int_eq(r.health->status, STATUS(NOT_SERVING));
+    one_node_receive((struct raft_message){.type = RAFT_HEARTBEAT});
     one_node_until(r.n_messages == 2);
-    ck_assert_int_eq(status, STATUS(SERVING));
+    ck_assert_int_eq(r.health->status, STATUS(SERVING));
     ck_assert(!r.closed);
     rpc_call_cancel(r.call);
 }
@@ -79,7 +61,7 @@ TEST(watch_of_an_unknown_service_stays_open)
 {
     one_node_setup();
     start_check("/grpc.health.v1.Health/Watch", "x");
-    ck_assert_int_eq(status, STATUS(SERVICE_UNKNOWN));
+    ck_assert_int_eq(r.health->status, STATUS(SERVICE_UNKNOWN));
     ck_assert(!r.closed);
     rpc_call_cancel(r.call);
 }

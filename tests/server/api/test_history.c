@@ -39,7 +39,7 @@ static void show(const ProtobufCMessage *m)
 static const char *call(const char *method, const char *user,
                         const char *request)
 {
-    struct users_call x;
+    struct call x;
 
     users_call(&x, method, user, request);
     if (x.code != GRPC_OK) {
@@ -57,7 +57,7 @@ static const char *call(const char *method, const char *user,
 static void setup(void)
 {
     users_setup();
-    users_on_response = show;
+    call_on_response = show;
     one_node.wall_s = 100;
     call(PUT, "anna", "{\"key\":<a/k>,\"value\":<one>}");
     call(PUT, "willy", "{\"key\":<a/k>,\"value\":<two>}");

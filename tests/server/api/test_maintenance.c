@@ -18,7 +18,7 @@
 /* error "": it succeeds. */
 static void expect(const char *method, const char *request, const char *error)
 {
-    struct users_call x;
+    struct call x;
 
     users_call(&x, method, "root", request);
     if (error[0] != '\0') {

@@ -147,20 +147,11 @@ static void close_stream(struct stream *s)
     buffer_release(&s->text);
 }
 
-static ProtobufCBinaryData bytes(const char *text)
-{
-    return (ProtobufCBinaryData){strlen(text), (uint8_t *)(uintptr_t)text};
-}
-
 static Etcdserverpb__WatchCreateRequest create_of(const char *key,
                                                   const char *end)
 {
-    Etcdserverpb__WatchCreateRequest rq =
-        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
-
-    rq.key = bytes(key);
-    rq.range_end = bytes(end);
-    return rq;
+    return ETCD_MESSAGE(WatchCreateRequest, watch_create_request,
+                        .key = text_bytes(key), .range_end = text_bytes(end));
 }
 
 static void create(struct stream *s, Etcdserverpb__WatchCreateRequest rq)
@@ -208,53 +199,21 @@ static void request_progress(struct stream *s)
     rpc_call_send(s->call, &m.base);
 }
 
-static void start_put(struct one_node_write *x, const char *key,
+static void start_put(struct fake_write *x, const char *key,
                       ProtobufCBinaryData value)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
-
-    rq.key = bytes(key);
-    rq.value = value;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
-    cmd.put = &rq;
-    one_node_propose(x, &cmd);
+    one_node_propose(x, PUT_COMMAND(.key = text_bytes(key), .value = value));
 }
 
 static void put_bytes(const char *key, ProtobufCBinaryData value)
 {
-    struct one_node_write x;
-
-    start_put(&x, key, value);
-    one_node_until(x.done);
-    ck_assert_int_eq(x.st, ST_OK);
+    one_node_apply(PUT_COMMAND(.key = text_bytes(key), .value = value));
 }
 
-static void put(const char *key, const char *value)
+static void start_delete(struct fake_write *x, const char *key, const char *end)
 {
-    put_bytes(key, bytes(value));
-}
-
-static void start_delete(struct one_node_write *x, const char *key,
-                         const char *end)
-{
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__DeleteRangeRequest rq =
-        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-
-    rq.key = bytes(key);
-    rq.range_end = bytes(end);
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
-    cmd.delete_range = &rq;
-    one_node_propose(x, &cmd);
-}
-
-static void delete_range(const char *key, const char *end)
-{
-    struct one_node_write x;
-
-    start_delete(&x, key, end);
-    one_node_until(x.done);
+    one_node_propose(x, DELETE_COMMAND(.key = text_bytes(key),
+                                       .range_end = text_bytes(end)));
 }
 
 static struct kv *the_kv(void)
@@ -285,7 +244,7 @@ TEST(WAT1_WAT2_H9_ids_begin_at_0_and_skip_those_in_use)
     watch_from(&s, "a", "", 0);
     watch_from(&s, "a", "", 0);
     expect(&s, "1 created @1\n0 created @1\n2 created @1\n");
-    put("a", "x");
+    one_node_put("a", "x", 0);
     expect(&s, "0 @2 a=x@2\n2 @2 a=x@2\n");
     close_stream(&s);
 }
@@ -303,7 +262,7 @@ TEST(WAT1_events_have_the_id_that_the_client_chose)
         create(&s, rq);
         one_node_until(s.n_responses == 1);
         s.text.size = 0;
-        put("a", "x");
+        one_node_put("a", "x", 0);
         snprintf(text, sizeof(text), "%lld @%d a=x@%d\n", (long long)ids[i],
                  (int)i + 2, (int)i + 2);
         expect(&s, text);
@@ -322,7 +281,7 @@ TEST(WAT3_an_id_in_use_is_refused_and_is_free_after_cancel)
     create(&s, rq);
     expect(&s, "7 created @1\n-1 created canceled @1: mvcc: duplicate watch ID "
                "provided on the WatchStream\n");
-    put("a", "x");
+    one_node_put("a", "x", 0);
     expect(&s, "7 @2 a=x@2\n");
     cancel(&s, 7);
     create(&s, rq);
@@ -344,13 +303,13 @@ TEST(WAT4_WAT5_odd_ranges)
     create(&s, (Etcdserverpb__WatchCreateRequest){
                    .base = PROTOBUF_C_MESSAGE_INIT(
                        &etcdserverpb__watch_create_request__descriptor),
-                   .key = bytes("b"),
+                   .key = text_bytes("b"),
                    .range_end = {1, (uint8_t *)(uintptr_t) ""},
                });
     expect(&s, "1 created @1\n");
-    put("a", "x");
-    put("b", "x");
-    put("zz", "x");
+    one_node_put("a", "x", 0);
+    one_node_put("b", "x", 0);
+    one_node_put("zz", "x", 0);
     expect(&s, "1 @3 b=x@3\n1 @4 zz=x@4\n");
     close_stream(&s);
 }
@@ -366,7 +325,7 @@ TEST(WAT7_WAT8_cancel_of_an_unknown_id_and_an_empty_request_get_nothing)
     watch_from(&s, "a", "", 0);
     rpc_call_half_close(s.call);
     expect(&s, "0 created @1\n");
-    put("a", "x");
+    one_node_put("a", "x", 0);
     expect(&s, "0 @2 a=x@2\n");
     ck_assert(!s.closed);
     close_stream(&s);
@@ -378,18 +337,18 @@ TEST(WAT11_past_events_are_sent_before_new_ones)
 {
     struct stream s;
 
-    put("a", "1");
-    put("b", "2");
-    put("a", "3");
+    one_node_put("a", "1", 0);
+    one_node_put("b", "2", 0);
+    one_node_put("a", "3", 0);
     persist();
-    put("a", "4");
-    delete_range("a", "");
+    one_node_put("a", "4", 0);
+    one_node_delete("a", "");
     open_stream(&s);
     watch_from(&s, "a", "", 2);
     expect(&s, "0 created @6\n0 @6 a=1@2 a=3@4 a=4@5 -a@6\n");
     watch_from(&s, "a", "c", 3);
     expect(&s, "1 created @6\n1 @6 b=2@3 a=3@4 a=4@5 -a@6\n");
-    put("a", "5");
+    one_node_put("a", "5", 0);
     expect(&s, "1 @7 a=5@7\n0 @7 a=5@7\n");
     close_stream(&s);
 }
@@ -401,9 +360,9 @@ TEST(WAT12_future_start_gets_no_earlier_events)
     open_stream(&s);
     watch_from(&s, "a", "", 4);
     expect(&s, "0 created @1\n");
-    put("a", "2");
-    put("a", "3");
-    put("a", "4");
+    one_node_put("a", "2", 0);
+    one_node_put("a", "3", 0);
+    one_node_put("a", "4", 0);
     expect(&s, "0 @4 a=4@4\n");
     close_stream(&s);
 }
@@ -413,7 +372,7 @@ TEST(WAT13_WAT27_H5_a_compacted_start_is_created_then_canceled)
     struct stream s;
 
     for (int i = 0; i < 9; i++) {
-        put("a", "x");
+        one_node_put("a", "x", 0);
     }
     kv_load_compacted(the_kv(), 8);
     open_stream(&s);
@@ -446,13 +405,13 @@ TEST(WAT15_H8_a_delete_of_many_keys_is_one_response)
 {
     struct stream s;
 
-    put("a", "1");
-    put("b", "2");
-    put("c", "3");
+    one_node_put("a", "1", 0);
+    one_node_put("b", "2", 0);
+    one_node_put("c", "3", 0);
     open_stream(&s);
     watch_from(&s, "a", "z", 0);
     expect(&s, "0 created @4\n");
-    delete_range("a", "z");
+    one_node_delete("a", "z");
     expect(&s, "0 @5 -a@5 -b@5 -c@5\n");
     close_stream(&s);
 }
@@ -460,22 +419,22 @@ TEST(WAT15_H8_a_delete_of_many_keys_is_one_response)
 /* The delete is written in steps, after the put that follows it. */
 TEST(WAT15_H8_a_pending_delete_is_one_response_and_comes_first)
 {
-    struct one_node_write writes[3];
+    struct fake_write writes[3];
     struct stream s;
     char key[8];
 
     one_node.in_steps = true;
     for (int i = 0; i < 1500; i++) {
         snprintf(key, sizeof(key), "k%04d", i);
-        put(key, "v");
+        one_node_put(key, "v", 0);
     }
     open_stream(&s);
     watch_from(&s, "k", "l", 0);
     watch_from(&s, "x", "", 0);
     expect(&s, "0 created @1501\n1 created @1501\n");
     start_delete(&writes[0], "k", "l");
-    start_put(&writes[1], "k0700", bytes("again"));
-    start_put(&writes[2], "x", bytes("y"));
+    start_put(&writes[1], "k0700", text_bytes("again"));
+    start_put(&writes[2], "x", text_bytes("y"));
     one_node_until(s.n_events == 1502);
     /* created, created, and at most: the delete, k0700, x */
     ck_assert_int_le(s.n_responses, 5);
@@ -493,13 +452,13 @@ TEST(WAT20_prev_kv_is_the_pair_of_the_revision_before)
     open_stream(&s);
     create(&s, rq);
     expect(&s, "0 created @1\n");
-    put("a", "1");
-    put("a", "2");
+    one_node_put("a", "1", 0);
+    one_node_put("a", "2", 0);
     expect(&s, "0 @2 a=1@2\n0 @3 a=2@3(1@2)\n");
     persist();
-    put("a", "3"); /* replaces what state.db has */
-    delete_range("a", "");
-    put("a", "4");
+    one_node_put("a", "3", 0); /* replaces what state.db has */
+    one_node_delete("a", "");
+    one_node_put("a", "4", 0);
     expect(&s, "0 @4 a=3@4(2@3)\n0 @5 -a@5(3@4)\n0 @6 a=4@6\n");
     persist();
     kv_load_compacted(the_kv(), 3);
@@ -522,10 +481,10 @@ static void put_and_delete(const char *key, const char *value,
                                      ETCDSERVERPB__REQUEST_OP__INIT};
     Etcdserverpb__RequestOp *list[] = {&ops[deletes_first],
                                        &ops[!deletes_first]};
-    struct one_node_write x;
+    struct fake_write x;
 
-    put_rq.key = delete_rq.key = bytes(key);
-    put_rq.value = bytes(value);
+    put_rq.key = delete_rq.key = text_bytes(key);
+    put_rq.value = text_bytes(value);
     delete_rq.range_end = (ProtobufCBinaryData){1, (uint8_t *)""};
     ops[0].request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
     ops[0].request_put = &put_rq;
@@ -553,7 +512,7 @@ TEST(WAT20_prev_kv_is_none_of_the_same_transaction)
     expect(&s, "0 created @1\n");
     put_and_delete("a", "1", false);
     expect(&s, "0 @2 a=1@2 -a@2\n");
-    put("a", "2");
+    one_node_put("a", "2", 0);
     expect(&s, "0 @3 a=2@3\n");
     persist();
     put_and_delete("a", "3", false);
@@ -570,7 +529,7 @@ TEST(WAT20_put_that_creates_a_key_again_has_no_prev_kv)
     Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
 
     rq.prev_kv = true;
-    put("a", "1");
+    one_node_put("a", "1", 0);
     open_stream(&s);
     create(&s, rq);
     expect(&s, "0 created @2\n");
@@ -591,8 +550,8 @@ TEST(WAT21_filters_drop_events_and_empty_responses)
         ETCDSERVERPB__WATCH_CREATE_REQUEST__FILTER_TYPE__NODELETE,
     };
 
-    put("a", "1");
-    delete_range("a", "");
+    one_node_put("a", "1", 0);
+    one_node_delete("a", "");
     open_stream(&s);
     rq.start_revision = 2;
     rq.filters = &filters[0];
@@ -605,9 +564,9 @@ TEST(WAT21_filters_drop_events_and_empty_responses)
     rq.filters = filters;
     rq.n_filters = 2;
     create(&s, rq);
-    put("a", "2");
+    one_node_put("a", "2", 0);
     expect(&s, "2 created @3\n1 @4 a=2@4\n");
-    delete_range("a", "");
+    one_node_delete("a", "");
     expect(&s, "0 @5 -a@5\n");
     request_progress(&s);
     expect(&s, "-1 @5\n");
@@ -627,7 +586,7 @@ TEST(WAT22_H8_large_response_is_split_between_events_if_allowed)
         put_bytes(key, (ProtobufCBinaryData){360000, value});
     }
     open_stream(&s);
-    delete_range("a", "z");
+    one_node_delete("a", "z");
     expect(&s, "");
     rq.prev_kv = true;
     rq.start_revision = 7;
@@ -663,7 +622,7 @@ TEST(revision_that_a_connection_cannot_queue_cancels_only_its_watch)
     rq.prev_kv = true;
     create(&s, rq);
     expect(&s, "0 created @9\n1 created @9\n");
-    delete_range("a", "z");
+    one_node_delete("a", "z");
     one_node_until(s.n_responses == 4 || s.closed);
     ck_assert(!s.closed);
     ck_assert_int_eq(s.n_events, 8);
@@ -671,7 +630,7 @@ TEST(revision_that_a_connection_cannot_queue_cancels_only_its_watch)
     ck_assert_ptr_nonnull(strstr((char *)s.text.data, "1 canceled @10: pawl:"));
     ck_assert_ptr_nonnull(strstr((char *)s.text.data, "the limit is 6291456"));
     s.text.size = 0;
-    put("a", "x");
+    one_node_put("a", "x", 0);
     expect(&s, "0 @11 a=x@11\n");
     close_stream(&s);
     free(value);
@@ -688,12 +647,12 @@ TEST(WAT25_H7_progress_response_needs_all_watches_to_be_current)
     watch_from(&s, "a", "", 0);
     request_progress(&s);
     expect(&s, "0 created @1\n-1 @1\n");
-    put("b", "x");
+    one_node_put("b", "x", 0);
     request_progress(&s);
     expect(&s, "-1 @2\n");
     watch_from(&s, "a", "", 5); /* not reached yet */
     request_progress(&s);
-    put("a", "x");
+    one_node_put("a", "x", 0);
     expect(&s, "1 created @2\n0 @3 a=x@3\n");
     close_stream(&s);
 }
@@ -707,7 +666,7 @@ TEST(WAT26_H7_progress_is_true_among_events)
     int n = 0;
 
     for (int i = 0; i < 300; i++) {
-        put("a", "x");
+        one_node_put("a", "x", 0);
     }
     persist();
     open_stream(&s);
@@ -717,7 +676,7 @@ TEST(WAT26_H7_progress_is_true_among_events)
             one_node_until(s.n_events == 400);
         }
         request_progress(&s);
-        put("a", "y");
+        one_node_put("a", "y", 0);
         one_node_round();
     }
     one_node_until(s.n_events == 500);
@@ -747,7 +706,7 @@ TEST(WAT24_idle_watch_with_progress_notify_gets_a_progress_response)
     create(&s, rq);
     watch_from(&s, "a", "", 0);
     expect(&s, "0 created @1\n1 created @1\n");
-    put("b", "x");
+    one_node_put("b", "x", 0);
     one_node_pass_ms(662000);
     expect(&s, "0 @2\n");
     close_stream(&s);
@@ -790,7 +749,7 @@ TEST(stream_with_progress_metadata_reports_what_its_watch_has_received)
     watch_from(&s, "a", "", 2);
     one_node_until(s.n_responses >= 3);
     ck_assert_mem_eq(s.text.data, "0 created @1\n-1 @1\n-1 @1\n", 25);
-    put("b", "x");
+    one_node_put("b", "x", 0);
     one_node_until(memcmp(s.text.data + s.text.size - 6, "-1 @2\n", 6) == 0);
     close_stream(&s);
 }
@@ -815,9 +774,9 @@ TEST(report_stays_before_the_events_that_a_watch_has_missed)
     struct stream s;
     int n;
 
-    put("a", "1");
-    put("a", "2");
-    put("b", "3");
+    one_node_put("a", "1", 0);
+    one_node_put("a", "2", 0);
+    one_node_put("b", "3", 0);
     open_reporting_stream(&s);
     watch_from(&s, "a", "", 3);
     watch_from(&s, "b", "", 0); /* it is current */
@@ -842,7 +801,7 @@ TEST(member_that_lacks_revisions_before_a_watch_reports_nothing)
     watch_from(&other, "a", "", 0);
     one_node_until(other.n_responses >= 4);
     expect(&s, "0 created @1\n");
-    put("b", "x");
+    one_node_put("b", "x", 0);
     one_node_until(ends_with(&s, "-1 @2\n"));
     close_stream(&s);
     close_stream(&other);
@@ -895,7 +854,7 @@ TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
         slow_round();
     }
     ck_assert_int_eq(s.last_revision, 1 + N);
-    put("a", "x");
+    one_node_put("a", "x", 0);
     while (s.n_events == N) {
         slow_round();
     }
@@ -918,13 +877,13 @@ TEST(H9_ten_thousand_watches_are_created_and_canceled)
         watch_from(&s, i % 2 == 0 ? "a" : "b", "", 0);
     }
     one_node_until(s.n_responses == N);
-    put("a", "x");
+    one_node_put("a", "x", 0);
     one_node_until(s.n_events == N / 2);
     for (int i = 0; i < N; i++) {
         cancel(&s, i);
     }
     one_node_until(s.n_responses == 2 * N + N / 2);
-    put("a", "x");
+    one_node_put("a", "x", 0);
     watch_from(&s, "a", "", 0);
     one_node_until(s.n_responses == 2 * N + N / 2 + 1);
     ck_assert_int_eq(s.n_events, N / 2);
@@ -946,7 +905,7 @@ TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
     for (int i = 0; i < N; i++) {
         close_stream(&streams[i]);
     }
-    put("a", "x");
+    one_node_put("a", "x", 0);
     do {
         one_node_round();
         rpc_server_get_figures(one_node.server, &f);
@@ -955,14 +914,8 @@ TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
 
 /* ---- without a leader ---------------------------------------------------- */
 
-static void setup_without_leader(void)
-{
-    one_node_start(2);
-    one_node_pass_ms(50); /* the founding entry is applied */
-}
-
 TEST(WAT9_hasleader_is_refused_after_a_long_time_without_a_leader,
-     .setup = setup_without_leader)
+     .setup = one_node_setup_without_leader)
 {
     struct stream s, without;
 
@@ -979,13 +932,11 @@ TEST(WAT9_hasleader_is_refused_after_a_long_time_without_a_leader,
 }
 
 TEST(WAT9_stream_with_hasleader_ends_after_a_long_time_without_a_leader,
-     .setup = setup_without_leader)
+     .setup = one_node_setup_without_leader)
 {
-    struct raft_message m = {
-        .type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 2, .commit = 1};
     struct stream s, moved, without;
 
-    ck_assert_int_eq(node_step(one_node.node, &m), RAFT_OK);
+    one_node_receive_heartbeat();
     one_node_round();
     open_stream_with(&s, true);
     open_stream(&without);

@@ -115,7 +115,7 @@ static const struct row {
 
 TEST(line_says_who_did_what_with_which_result, .runs = ARRAY_LENGTH(rows))
 {
-    struct users_call x;
+    struct call x;
 
     users_call(&x, rows[_i].method, rows[_i].user, rows[_i].request);
     wait_for_lines(1);
@@ -269,7 +269,7 @@ TEST(many_urls_are_counted)
 TEST(file_is_opened_again_after_it_was_renamed)
 {
     char old[310];
-    struct users_call x;
+    struct call x;
 
     snprintf(old, sizeof(old), "%s.1", path);
     users_call(&x, "/etcdserverpb.KV/Range", "anna", "{\"key\":<a/1>}");
@@ -287,7 +287,7 @@ TEST(file_is_opened_again_after_it_was_renamed)
 /* The disk is full for a while. */
 TEST(requests_are_served_and_counted_while_the_log_cannot_be_written)
 {
-    struct users_call x;
+    struct call x;
 
     ck_assert_int_eq(unlink(path), 0);
     ck_assert_int_eq(symlink("/dev/full", path), 0);
@@ -309,7 +309,7 @@ TEST(requests_are_served_and_counted_while_the_log_cannot_be_written)
 
 TEST(requests_are_recorded_while_authentication_is_off)
 {
-    struct users_call x;
+    struct call x;
 
     users_apply("{\"auth\":{\"disable\":{}}}");
     users_call(&x, "/etcdserverpb.KV/Range", "anna", "{\"key\":<b>}");

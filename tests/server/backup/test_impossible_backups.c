@@ -58,16 +58,12 @@ static char *path_of(const char *name)
 static enum status put_at(struct state_machine *m, const char *key,
                           uint32_t time_s)
 {
-    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    Pawl__Command__V1__Command *c = PUT_COMMAND(.key = text_bytes(key));
 
-    put.key = (ProtobufCBinaryData){strlen(key), (uint8_t *)key};
-    c.by_member = true;
-    c.time = time_s;
-    c.uptime_added = 1;
-    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
-    c.put = &put;
-    return state_machine_command(m, &c);
+    c->by_member = true;
+    c->time = time_s;
+    c->uptime_added = 1;
+    return state_machine_command(m, c);
 }
 
 static void setup(void)
@@ -136,7 +132,7 @@ static struct slice other_bytes(struct slice s, struct arena *arena)
     uint8_t *copy = arena_copy(arena, s.data, s.size);
 
     if (s.size == 0 || rng_below(&rng, 3) == 0) {
-        return text_slice(keys[rng_below(&rng, ARRAY_LENGTH(keys))]);
+        return slice_of_text(keys[rng_below(&rng, ARRAY_LENGTH(keys))]);
     }
     if (rng_below(&rng, 2) == 0) {
         return (struct slice){copy, (size_t)rng_below(&rng, s.size)};
@@ -251,14 +247,10 @@ static void apply(struct state_machine *m, Pawl__Command__V1__Command *c)
 
 static void skip_revisions(struct state_machine *m)
 {
-    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__SkipRevisions skip =
-        PAWL__COMMAND__V1__SKIP_REVISIONS__INIT;
+    Pawl__Command__V1__Command *c = SKIP_COMMAND();
 
-    c.time = 1000;
-    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS;
-    c.skip_revisions = &skip;
-    apply(m, &c);
+    c->time = 1000;
+    apply(m, c);
 }
 
 /* The user root must be able to do that. */
@@ -314,7 +306,7 @@ static void pass_lock_on(struct state_machine *m)
     for (size_t i = 0; i < n; i++) {
         ASSERT(state_machine_revoke(m, leases[i], m->term) == ST_OK);
     }
-    ASSERT(lock_is_holder(applier_locks(m->applier), text_slice("job/100"),
+    ASSERT(lock_is_holder(applier_locks(m->applier), slice_of_text("job/100"),
                           token));
     free(leases);
 }

@@ -195,7 +195,7 @@ TEST(key_whose_lease_is_missing_stays)
     add_change(2, 0, "old", 2, 8);
     add_change(3, 0, "old", 2, 0);
     add_change(4, 0, "orphan", 4, 9);
-    ck_assert(kv_get(restore(true), text_slice("orphan"), &pair));
+    ck_assert(kv_get(restore(true), slice_of_text("orphan"), &pair));
     ck_assert_int_eq(pair.lease, 9);
     ck_assert_int_eq(lease_ttl_s(applier_leases(restored), 9), LEASE_TTL_MAX_S);
     ck_assert_uint_eq(leases_count(applier_leases(restored)), 1);
@@ -255,7 +255,8 @@ TEST(oldest_key_holds_the_lock_whatever_its_past)
     add_change(3, 0, "job/1", 3, 1);
     add_change(4, 0, "job/2", 2, 2);
     (void)restore(true);
-    ck_assert(lock_is_holder(applier_locks(restored), text_slice("job/2"), 2));
+    ck_assert(
+        lock_is_holder(applier_locks(restored), slice_of_text("job/2"), 2));
 }
 
 /* Else the leader would never let it expire, or an old session would match. */

@@ -100,11 +100,6 @@ static unsigned below(unsigned n)
     return (unsigned)rng_below(&rng, n);
 }
 
-static ProtobufCBinaryData text(const char *s)
-{
-    return bytes_of(slice_of_text(s));
-}
-
 static char *key_of(unsigned number)
 {
     return arena_printf(&all.arena, "k%04u", number);
@@ -138,12 +133,12 @@ static void add_comparison(Etcdserverpb__TxnRequest *rq, const char *key,
     Etcdserverpb__Compare *c = arena_alloc(&all.arena, sizeof(*c));
 
     etcdserverpb__compare__init(c);
-    c->key = text(key);
-    c->range_end = text(end);
+    c->key = text_bytes(key);
+    c->range_end = text_bytes(end);
     c->result = result;
     c->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
     c->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
-    c->value = text(value);
+    c->value = text_bytes(value);
     rq->compare[rq->n_compare++] = c;
 }
 
@@ -156,8 +151,8 @@ static Etcdserverpb__RequestOp *put_op(const char *key, const char *value)
     op->request_case = OP(PUT);
     op->request_put = arena_alloc(&all.arena, sizeof(*op->request_put));
     etcdserverpb__put_request__init(op->request_put);
-    op->request_put->key = text(key);
-    op->request_put->value = text(value != NULL ? value : "");
+    op->request_put->key = text_bytes(key);
+    op->request_put->value = text_bytes(value != NULL ? value : "");
     op->request_put->ignore_value = value == NULL;
     return op;
 }
@@ -177,11 +172,7 @@ static enum status apply_to_both(Pawl__Command__V1__Command *c)
 
 static enum status txn_in_both(Etcdserverpb__TxnRequest *rq)
 {
-    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
-
-    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
-    c.txn = rq;
-    return apply_to_both(&c);
+    return apply_to_both(COMMAND(TXN, txn, rq));
 }
 
 static char *random_value(void)
@@ -251,8 +242,8 @@ static void check_all_pairs(bool keys_only)
     Etcdserverpb__RangeResponse expected = ETCDSERVERPB__RANGE_RESPONSE__INIT;
     Etcdserverpb__RangeResponse got = expected;
 
-    rq.key = text("k");
-    rq.range_end = text("l");
+    rq.key = text_bytes("k");
+    rq.range_end = text_bytes("l");
     rq.keys_only = keys_only;
     ck_assert_int_eq(state_machine_range(&all, &rq, &expected), ST_OK);
     ck_assert_int_eq(state_machine_range(&m, &rq, &got), ST_OK);
@@ -319,7 +310,7 @@ TEST(value_that_was_read_last_is_evicted_last)
     put_in_both("b", value_of(2, 1000), 0);
     kv_persisted(kv, kv_revision(kv));
     evict();
-    rq.key = text("a");
+    rq.key = text_bytes("a");
     ck_assert(kv_range(kv, &rq, &m.arena, &rs, &(size_t){0}, SIZE_MAX));
     kv_set_cache_max(kv, 1500);
     evict();

@@ -3,8 +3,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "raft/base.h"
 #include "server/kv/changes.h"
+#include "tests/requests.h"
 #include "tests/suite.h"
 
 #define KEYS 900u
@@ -35,16 +37,6 @@ static void teardown(void)
     kv_free(kv);
     arena_release(&arena);
     free(history);
-}
-
-static ProtobufCBinaryData text(const char *s)
-{
-    return (ProtobufCBinaryData){strlen(s), (uint8_t *)(uintptr_t)s};
-}
-
-static struct slice slice(const char *s)
-{
-    return (struct slice){(const uint8_t *)s, strlen(s)};
 }
 
 static void copy_text(char *to, size_t size, struct slice from)
@@ -109,8 +101,8 @@ static void put(unsigned key)
 
     snprintf(name, sizeof(name), "%03u", key % 1000);
     snprintf(value, sizeof(value), "v%zu", n_history);
-    rq.key = text(name);
-    rq.value = text(value);
+    rq.key = text_bytes(name);
+    rq.value = text_bytes(value);
     kv_begin(kv);
     ck_assert_int_eq(kv_put(kv, &rq, &arena, &rs), ST_OK);
     kv_end(kv);
@@ -127,8 +119,8 @@ static void delete_range(unsigned from, unsigned to)
 
     snprintf(key, sizeof(key), "%03u", from % 1000);
     snprintf(end, sizeof(end), "%03u", to % 1000);
-    rq.key = text(key);
-    rq.range_end = text(end);
+    rq.key = text_bytes(key);
+    rq.range_end = text_bytes(end);
     kv_begin(kv);
     ck_assert_int_eq(kv_delete_range(kv, &rq, &arena, &rs), ST_OK);
     kv_end(kv);
@@ -175,7 +167,8 @@ static void compare(const char *key, const char *end, bool open, int64_t from,
     while (from <= to) {
         struct changes c;
 
-        changes_init(&c, slice(key), slice(end), open, from, to);
+        changes_init(&c, slice_of_text(key), slice_of_text(end), open, from,
+                     to);
         c.max = max;
         while (changes_walk(&c, kv, &(size_t){0})) {
             check_sorted(&c);
@@ -194,7 +187,8 @@ static void compare(const char *key, const char *end, bool open, int64_t from,
                              history[at].change.mod_revision);
             ck_assert_int_eq(c.list[i].sub, history[at].change.sub);
             ck_assert(c.list[i].deleted == history[at].change.deleted);
-            ck_assert(slice_equal(c.list[i].key, slice(history[at].key)));
+            ck_assert(
+                slice_equal(c.list[i].key, slice_of_text(history[at].key)));
         }
         from = c.to + 1;
         changes_release(&c);
@@ -230,22 +224,22 @@ TEST(put_pairs_are_found_by_their_revision)
     put(7);
     delete_range(7, 8);
     put(7);
-    ck_assert(kv_find_put(kv, slice("007"), 2, 0, &pair));
+    ck_assert(kv_find_put(kv, slice_of_text("007"), 2, 0, &pair));
     ck_assert(pair.value.len == 2 && memcmp(pair.value.data, "v0", 2) == 0);
-    ck_assert(kv_find_put(kv, slice("007"), 3, 0, &pair));
+    ck_assert(kv_find_put(kv, slice_of_text("007"), 3, 0, &pair));
     ck_assert_int_eq(pair.version, 2);
     ck_assert_int_eq(pair.mod_revision, 3);
-    ck_assert(kv_find_put(kv, slice("007"), 5, 0, &pair));
+    ck_assert(kv_find_put(kv, slice_of_text("007"), 5, 0, &pair));
     ck_assert_int_eq(pair.create_revision, 5);
-    ck_assert(!kv_find_previous(kv, slice("007"), 2, &previous, &sub));
-    ck_assert(kv_find_previous(kv, slice("007"), 4, &previous, &sub));
+    ck_assert(!kv_find_previous(kv, slice_of_text("007"), 2, &previous, &sub));
+    ck_assert(kv_find_previous(kv, slice_of_text("007"), 4, &previous, &sub));
     ck_assert_int_eq(previous, 3);
-    ck_assert(!kv_find_previous(kv, slice("007"), 5, &previous, &sub));
+    ck_assert(!kv_find_previous(kv, slice_of_text("007"), 5, &previous, &sub));
     kv_persisted(kv, 5);
     while (kv_release(kv, 10)) {
     }
-    ck_assert(!kv_find_put(kv, slice("007"), 2, 0, &pair));
-    ck_assert(kv_find_put(kv, slice("007"), 5, 0, &pair));
+    ck_assert(!kv_find_put(kv, slice_of_text("007"), 2, 0, &pair));
+    ck_assert(kv_find_put(kv, slice_of_text("007"), 5, 0, &pair));
 }
 
 int main(void)

@@ -93,11 +93,6 @@ static void sync_to(int64_t revision)
     ck_assert(!kv_release(kv, SIZE_MAX));
 }
 
-static ProtobufCBinaryData bytes(const char *s)
-{
-    return (ProtobufCBinaryData){strlen(s), (uint8_t *)(uintptr_t)s};
-}
-
 /* One byte 0x00, which strlen() cannot see. */
 static ProtobufCBinaryData zero_byte(void)
 {
@@ -108,11 +103,7 @@ static ProtobufCBinaryData zero_byte(void)
 
 static Etcdserverpb__PutRequest put_request(const char *key, const char *value)
 {
-    Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
-
-    rq.key = bytes(key);
-    rq.value = bytes(value);
-    return rq;
+    return PUT_REQUEST(.key = text_bytes(key), .value = text_bytes(value));
 }
 
 static Etcdserverpb__PutResponse put_response;
@@ -154,8 +145,8 @@ static enum status delete_rq(const char *key, const char *range_end)
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
     enum status st;
 
-    rq.key = bytes(key);
-    rq.range_end = bytes(range_end);
+    rq.key = text_bytes(key);
+    rq.range_end = text_bytes(range_end);
     rq.prev_kv = true;
     etcdserverpb__delete_range_response__init(&deleted);
     kv_begin(kv);
@@ -173,11 +164,8 @@ static int64_t erase(const char *key, const char *range_end)
 
 static range_request request(const char *key, const char *range_end)
 {
-    range_request rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
-
-    rq.key = bytes(key);
-    rq.range_end = bytes(range_end);
-    return rq;
+    return RANGE_REQUEST(.key = text_bytes(key),
+                         .range_end = text_bytes(range_end));
 }
 
 static bool fetch(void *context, int64_t mod_revision, int64_t sub,
@@ -570,7 +558,7 @@ TEST(RNG8_count_only_has_no_kvs_and_no_more)
     ck_assert_int_eq(rs.count, 4);
     ck_assert_uint_eq(rs.n_kvs, 0);
     ck_assert(!rs.more);
-    rq.range_end = bytes("");
+    rq.range_end = text_bytes("");
     rs = range(&rq);
     ck_assert_int_eq(rs.count, 1);
     ck_assert_uint_eq(rs.n_kvs, 0);
@@ -719,7 +707,7 @@ TEST(RNG13_undefined_sort_is_refused)
         rq.sort_target =
             (Etcdserverpb__RangeRequest__SortTarget)(bad[i] == 3 ? 5 : bad[i]);
         ck_assert_int_eq(range_status(&rq), ST_INVALID_SORT);
-        rq.key = bytes("");
+        rq.key = text_bytes("");
         ck_assert_int_eq(range_status(&rq), ST_EMPTY_KEY);
     }
 }
@@ -736,7 +724,7 @@ TEST(RNG14_keys_only_drops_the_value_and_keeps_the_lease)
     ck_assert_uint_eq(rs.kvs[0]->value.len, 0);
     ck_assert_int_eq(rs.kvs[0]->lease, 5);
     ck_assert_int_eq(rs.kvs[0]->version, 1);
-    rq.range_end = bytes("z");
+    rq.range_end = text_bytes("z");
     rq.sort_target = SORT(VALUE);
     rs = range(&rq);
     ck_assert_str_eq(keys_of(&rs), "b a"); /* sorted before it was dropped */
@@ -753,9 +741,9 @@ TEST(PUT1_checks_come_in_order)
     rq.ignore_value = rq.ignore_lease = true;
     rq.lease = 5;
     ck_assert_int_eq(kv_check_put(&rq), ST_EMPTY_KEY);
-    rq.key = bytes("a");
+    rq.key = text_bytes("a");
     ck_assert_int_eq(kv_check_put(&rq), ST_VALUE_PROVIDED);
-    rq.value = bytes("");
+    rq.value = text_bytes("");
     ck_assert_int_eq(kv_check_put(&rq), ST_LEASE_PROVIDED);
     rq.lease = 0;
     ck_assert_int_eq(kv_check_put(&rq), ST_OK);
@@ -820,7 +808,7 @@ TEST(PUT5_prev_kv_is_the_pair_before)
     rq.prev_kv = true;
     ck_assert_int_eq(put_rq(&rq), ST_OK);
     ck_assert_ptr_null(put_response.prev_kv);
-    rq.value = bytes("2");
+    rq.value = text_bytes("2");
     rq.lease = 6;
     ck_assert_int_eq(put_rq(&rq), ST_OK);
     ck_assert_str_eq(value_of(put_response.prev_kv), "1");
@@ -968,7 +956,7 @@ TEST(random_history_agrees_with_the_model)
 
 TEST(oldest_is_the_live_pair_with_the_lowest_create_revision)
 {
-    const struct slice from = text_slice("b/"), to = text_slice("b0");
+    const struct slice from = slice_of_text("b/"), to = slice_of_text("b0");
     struct kv_change pair;
 
     ck_assert(!kv_oldest(kv, from, to, &pair));

@@ -255,11 +255,7 @@ static void print_response(char *text, const Etcdserverpb__TxnResponse *rs)
 
 static enum status apply(txn *t)
 {
-    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
-
-    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
-    c.txn = t;
-    return state_machine_command(&m, &c);
+    return state_machine_command(&m, COMMAND(TXN, txn, t));
 }
 
 /* What the response says, with the revision of the outer header at its end. */
@@ -667,14 +663,14 @@ TEST(LCK2_a_lock_follows_each_operation)
     m.work_max = 1;
     state_machine_grant(&m, 7, 100);
     check_response(t, "yes; put@2; get@2 l/7= @2");
-    lock_inspect(applier_locks(m.applier), text_slice("l"), &lock);
+    lock_inspect(applier_locks(m.applier), slice_of_text("l"), &lock);
     ck_assert(lock.held);
     ck_assert_int_eq(lock.token, 2);
     check_response(t, "no; get@2 l/7= @2");
     state_machine_delete(&m, "l/7", NULL);
     t = new_txn(WHEN(), DO(in(entry, NULL), in(del("l/", "l0"), NULL)), DO());
     check_response(t, "yes; [yes; put@4]; [yes; del@4 l/7=] @4");
-    lock_inspect(applier_locks(m.applier), text_slice("l"), &lock);
+    lock_inspect(applier_locks(m.applier), slice_of_text("l"), &lock);
     ck_assert(!lock.held);
     ck_assert_int_eq(state_machine_revoke(&m, 7, 0), ST_OK);
     ck_assert_int_eq(state_machine_revision(&m), 4); /* it had no key left */

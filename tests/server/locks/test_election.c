@@ -10,19 +10,19 @@
 #include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
-static struct locker a, b, c, x, seen;
+static struct call a, b, c, x, seen;
 
-static void elect(struct locker *l, const char *value)
+static void elect(struct call *l, const char *value)
 {
     start_campaign(l, "job", 0, value);
-    ck_assert_int_eq(end_of(l), GRPC_OK);
+    ck_assert_int_eq(call_wait(l), GRPC_OK);
 }
 
 static bool has_value(const char *key, const char *value)
 {
-    struct kv_change pair;
+    struct kv_change pair = one_node_get(key);
 
-    return get_key(key, &pair) && slice_is(pair.value, value);
+    return pair.version > 0 && slice_is(pair.value, value);
 }
 
 /* ---- Campaign ------------------------------------------------------------ */
@@ -31,9 +31,9 @@ TEST(ELE1_oldest_candidate_leads_and_its_key_has_the_value)
 {
     one_node_grant(0xabc, 60);
     start_campaign(&a, "job", 0xabc, "host1");
-    ck_assert_int_eq(end_of(&a), GRPC_OK);
-    ck_assert_str_eq(a.base.key, "job/abc");
-    ck_assert_int_eq(a.base.lease, 0xabc);
+    ck_assert_int_eq(call_wait(&a), GRPC_OK);
+    ck_assert_str_eq(a.key, "job/abc");
+    ck_assert_int_eq(a.lease, 0xabc);
     ck_assert_str_eq(a.value, "job"); /* LeaderKey.name */
     ck_assert(has_value("job/abc", "host1"));
 }
@@ -43,11 +43,11 @@ TEST(ELE2_next_candidate_leads_after_the_leader)
     elect(&a, "host1");
     start_campaign(&b, "job", 0, "host2");
     one_node_until(queued("job") == 2);
-    put_key("other", "", 0);
+    one_node_put("other", "", 0);
     ck_assert_int_eq(resign(&x, &a), GRPC_OK);
-    ck_assert_int_eq(end_of(&b), GRPC_OK);
-    ck_assert_int_gt(b.base.token, a.base.token);
-    ck_assert_int_eq(b.revision, b.base.token); /* of the first transaction */
+    ck_assert_int_eq(call_wait(&b), GRPC_OK);
+    ck_assert_int_gt(b.token, a.token);
+    ck_assert_int_eq(b.revision, b.token); /* of the first transaction */
 }
 
 TEST(ELE3_campaign_with_the_same_lease_keeps_the_place_and_sets_the_value)
@@ -59,13 +59,13 @@ TEST(ELE3_campaign_with_the_same_lease_keeps_the_place_and_sets_the_value)
     start_campaign(&c, "job", 5, "new");
     one_node_until(has_value("job/5", "new"));
     ck_assert_uint_eq(queued("job"), 2);
-    ck_assert(!b.base.closed && !c.base.closed);
+    ck_assert(!b.closed && !c.closed);
     resign(&x, &a);
-    ck_assert_int_eq(end_of(&b), GRPC_OK);
-    ck_assert_int_eq(end_of(&c), GRPC_OK);
-    ck_assert_int_eq(b.base.token, c.base.token);
+    ck_assert_int_eq(call_wait(&b), GRPC_OK);
+    ck_assert_int_eq(call_wait(&c), GRPC_OK);
+    ck_assert_int_eq(b.token, c.token);
     start_campaign(&c, "job", 5, "newest");
-    ck_assert_int_eq(end_of(&c), GRPC_OK);
+    ck_assert_int_eq(call_wait(&c), GRPC_OK);
     ck_assert(has_value("job/5", "newest"));
 }
 
@@ -75,10 +75,10 @@ TEST(candidate_whose_lease_ends_gets_an_error)
     elect(&a, "host1");
     start_campaign(&b, "job", 5, "host2");
     one_node_until(queued("job") == 2);
-    revoke_lease(5);
-    ck_assert_int_eq(end_of(&b), GRPC_UNKNOWN);
-    ck_assert_str_eq(b.base.text, "etcdserver: requested lease not found");
-    ck_assert(!b.base.acquired);
+    one_node_revoke(5);
+    ck_assert_int_eq(call_wait(&b), GRPC_UNKNOWN);
+    ck_assert_str_eq(b.text, "etcdserver: requested lease not found");
+    ck_assert(!b.acquired);
 }
 
 /* Its member slept: the log that it reads now has the grant before the end of
@@ -92,13 +92,11 @@ TEST(grant_after_a_sleep_is_sent_only_if_the_lease_exists)
     one_node_pass_ms(50);
     one_node.now_ms += 61000; /* without a tick, which would revoke it */
     resign(&x, &a);
-    for (int i = 0; i < 100; i++) {
-        one_node_round();
-    }
-    ck_assert(!b.base.closed);
+    one_node_settle();
+    ck_assert(!b.closed);
     one_node_pass_ms(200);
-    ck_assert_int_eq(end_of(&b), GRPC_UNKNOWN);
-    ck_assert(!b.base.acquired);
+    ck_assert_int_eq(call_wait(&b), GRPC_UNKNOWN);
+    ck_assert(!b.acquired);
 }
 
 TEST(candidate_whose_key_is_deleted_gets_an_error)
@@ -107,72 +105,66 @@ TEST(candidate_whose_key_is_deleted_gets_an_error)
     elect(&a, "host1");
     start_campaign(&b, "job", 5, "host2");
     one_node_until(queued("job") == 2);
-    delete_key("job/5");
-    ck_assert_int_eq(end_of(&b), GRPC_UNKNOWN);
-    ck_assert_str_eq(b.base.text, "pawl: the candidate's key was deleted");
+    one_node_delete("job/5", NULL);
+    ck_assert_int_eq(call_wait(&b), GRPC_UNKNOWN);
+    ck_assert_str_eq(b.text, "pawl: the candidate's key was deleted");
 }
 
 TEST(leader_whose_key_was_deleted_campaigns_from_the_end_of_the_queue)
 {
     one_node_grant(5, 60);
     start_campaign(&a, "job", 5, "host1");
-    end_of(&a);
+    call_wait(&a);
     start_campaign(&b, "job", 0, "host2");
     one_node_until(queued("job") == 2);
-    delete_key("job/5");
+    one_node_delete("job/5", NULL);
     start_campaign(&c, "job", 5, "host1");
-    ck_assert_int_eq(end_of(&b), GRPC_OK);
+    ck_assert_int_eq(call_wait(&b), GRPC_OK);
     one_node_until(queued("job") == 2);
-    ck_assert(!c.base.closed);
+    ck_assert(!c.closed);
     resign(&x, &b);
-    ck_assert_int_eq(end_of(&c), GRPC_OK);
-    ck_assert_int_gt(c.base.token, b.base.token);
+    ck_assert_int_eq(call_wait(&c), GRPC_OK);
+    ck_assert_int_gt(c.token, b.token);
 }
 
 TEST(candidate_waits_for_older_keys_that_have_no_lease)
 {
-    put_key("job/1234", "made by hand", 0);
+    one_node_put("job/1234", "made by hand", 0);
     start_campaign(&a, "job", 0, "host1");
     one_node_until(queued("job") == 1);
     ck_assert_int_eq(ask_leader(&x, "job"), GRPC_OK);
-    ck_assert_str_eq(x.base.key, "job/1234");
-    ck_assert(!a.base.closed);
-    delete_key("job/1234");
-    ck_assert_int_eq(end_of(&a), GRPC_OK);
+    ck_assert_str_eq(x.key, "job/1234");
+    ck_assert(!a.closed);
+    one_node_delete("job/1234", NULL);
+    ck_assert_int_eq(call_wait(&a), GRPC_OK);
 }
 
 TEST(pawls_campaign_that_does_not_wait_fails_if_any_key_is_older)
 {
-    Pawl__V1__AcquireRequest rq = PAWL__V1__ACQUIRE_REQUEST__INIT;
+    Pawl__V1__AcquireRequest rq =
+        ACQUIRE_REQUEST(.ttl = 60, .try_ = true, .campaign = true);
 
-    put_key("job/config", "", 0);
-    rq.name = (ProtobufCBinaryData){3, (uint8_t *)"job"};
-    rq.ttl = 60;
-    rq.try_ = true;
-    rq.campaign = true;
-    start_acquire_with(&a, &rq);
-    ck_assert_int_eq(end_of(&a), GRPC_OK);
-    ck_assert(!a.base.acquired);
+    one_node_put("job/config", "", 0);
+    start_acquire_with(&a, "job", rq);
+    ck_assert_int_eq(call_wait(&a), GRPC_OK);
+    ck_assert(!a.acquired);
     ck_assert_uint_eq(queued("job"), 0);
-    delete_key("job/config");
-    start_acquire_with(&a, &rq);
-    end_of(&a);
-    ck_assert(a.base.acquired);
+    one_node_delete("job/config", NULL);
+    start_acquire_with(&a, "job", rq);
+    call_wait(&a);
+    ck_assert(a.acquired);
 }
 
 /* The candidate is the first in the queue, but it does not lead. */
 TEST(pawls_campaign_times_out_while_an_ordinary_key_is_older)
 {
-    Pawl__V1__AcquireRequest rq = PAWL__V1__ACQUIRE_REQUEST__INIT;
+    Pawl__V1__AcquireRequest rq =
+        ACQUIRE_REQUEST(.ttl = 60, .wait_ms = 1, .campaign = true);
 
-    put_key("job/config", "", 0);
-    rq.name = (ProtobufCBinaryData){3, (uint8_t *)"job"};
-    rq.ttl = 60;
-    rq.wait_ms = 1;
-    rq.campaign = true;
-    start_acquire_with(&a, &rq);
-    end_of(&a);
-    ck_assert_str_eq(a.base.text, status_text(ST_LOCK_WAIT_TIMEOUT));
+    one_node_put("job/config", "", 0);
+    start_acquire_with(&a, "job", rq);
+    call_wait(&a);
+    ck_assert_str_eq(a.text, status_text(ST_LOCK_WAIT_TIMEOUT));
     ck_assert_uint_eq(queued("job"), 0);
     ck_assert_uint_eq(leases_count(applier_leases(one_node.applier)), 0);
 }
@@ -180,56 +172,57 @@ TEST(pawls_campaign_times_out_while_an_ordinary_key_is_older)
 TEST(locks_and_elections_exclude_each_other)
 {
     start_acquire(&a, "job", 0);
-    end_of(&a);
+    call_wait(&a);
     start_campaign(&b, "job", 0, "host1");
     one_node_until(queued("job") == 2);
     start_lock(&c, "job", 0);
     one_node_until(queued("job") == 3);
-    unlock(&x, a.base.key);
-    ck_assert_int_eq(end_of(&b), GRPC_OK);
-    ck_assert(!c.base.closed);
+    unlock(&x, a.key);
+    ck_assert_int_eq(call_wait(&b), GRPC_OK);
+    ck_assert(!c.closed);
     resign(&x, &b);
-    ck_assert_int_eq(end_of(&c), GRPC_OK);
+    ck_assert_int_eq(call_wait(&c), GRPC_OK);
 }
 
 /* ---- Proclaim, Resign ---------------------------------------------------- */
 
 TEST(ELE4_proclaim_is_refused_unless_the_key_is_the_leaders)
 {
-    struct locker old;
+    struct call old;
 
     elect(&a, "host1");
     ck_assert_int_eq(proclaim(&x, &a, "host2"), GRPC_OK);
-    ck_assert(has_value(a.base.key, "host2"));
+    ck_assert(has_value(a.key, "host2"));
     old = a;
-    old.base.token--;
+    old.token--;
     ck_assert_int_eq(proclaim(&x, &old, "host3"), GRPC_UNKNOWN);
-    ck_assert_str_eq(x.base.text, "election: not leader");
-    ck_assert(has_value(a.base.key, "host2"));
+    ck_assert_str_eq(x.text, "election: not leader");
+    ck_assert(has_value(a.key, "host2"));
     resign(&x, &a);
     ck_assert_int_eq(proclaim(&x, &a, "host3"), GRPC_UNKNOWN);
 }
 
 TEST(ELE4_proclaim_keeps_the_lease)
 {
-    struct locker leader;
+    struct call leader;
     struct kv_change pair;
 
     elect(&a, "host1");
     leader = a;
-    leader.base.lease = 0; /* not every client sends it */
+    leader.lease = 0; /* not every client sends it */
     ck_assert_int_eq(proclaim(&x, &leader, "host2"), GRPC_OK);
-    ck_assert(get_key(a.base.key, &pair));
-    ck_assert_int_eq(pair.lease, a.base.lease);
+    pair = one_node_get(a.key);
+    ck_assert_int_gt(pair.version, 0);
+    ck_assert_int_eq(pair.lease, a.lease);
 }
 
 TEST(ELE5_resign_with_an_old_revision_does_nothing)
 {
-    struct locker old;
+    struct call old;
 
     elect(&a, "host1");
     old = a;
-    old.base.token--;
+    old.token--;
     ck_assert_int_eq(resign(&x, &old), GRPC_OK);
     ck_assert_uint_eq(queued("job"), 1);
     ck_assert_int_eq(resign(&x, &a), GRPC_OK);
@@ -241,14 +234,14 @@ TEST(ELE8_missing_leader_has_a_text_of_its_own)
     V3electionpb__ProclaimRequest p = V3ELECTIONPB__PROCLAIM_REQUEST__INIT;
     V3electionpb__ResignRequest r = V3ELECTIONPB__RESIGN_REQUEST__INIT;
 
-    ck_assert_int_eq(call(&x, "/v3electionpb.Election/Proclaim", &p.base,
-                          &v3electionpb__proclaim_response__descriptor),
-                     GRPC_UNKNOWN);
-    ck_assert_str_eq(x.base.text, "\"leader\" field must be provided");
-    ck_assert_int_eq(call(&x, "/v3electionpb.Election/Resign", &r.base,
-                          &v3electionpb__resign_response__descriptor),
-                     GRPC_UNKNOWN);
-    ck_assert_str_eq(x.base.text, "\"leader\" field must be provided");
+    ck_assert_int_eq(
+        call_and_wait(&x, "/v3electionpb.Election/Proclaim", &p.base),
+        GRPC_UNKNOWN);
+    ck_assert_str_eq(x.text, "\"leader\" field must be provided");
+    ck_assert_int_eq(
+        call_and_wait(&x, "/v3electionpb.Election/Resign", &r.base),
+        GRPC_UNKNOWN);
+    ck_assert_str_eq(x.text, "\"leader\" field must be provided");
 }
 
 /* ---- Leader, Observe ----------------------------------------------------- */
@@ -256,37 +249,35 @@ TEST(ELE8_missing_leader_has_a_text_of_its_own)
 TEST(ELE6_leader_is_the_oldest_candidate_or_an_error)
 {
     ck_assert_int_eq(ask_leader(&x, "job"), GRPC_UNKNOWN);
-    ck_assert_str_eq(x.base.text, "election: no leader");
+    ck_assert_str_eq(x.text, "election: no leader");
     elect(&a, "host1");
     start_campaign(&b, "job", 0, "host2");
     one_node_until(queued("job") == 2);
     ck_assert_int_eq(ask_leader(&x, "job"), GRPC_OK);
-    ck_assert_str_eq(x.base.key, a.base.key);
+    ck_assert_str_eq(x.key, a.key);
     ck_assert_str_eq(x.value, "host1");
-    ck_assert_int_eq(x.base.token, a.base.token);
+    ck_assert_int_eq(x.token, a.token);
 }
 
 TEST(ELE7_observe_sends_each_leader_and_each_value)
 {
     start_observe(&seen, "job");
-    for (int i = 0; i < 100; i++) {
-        one_node_round();
-    }
-    ck_assert_int_eq(seen.base.n_messages, 0); /* there is no leader yet */
+    one_node_settle();
+    ck_assert_int_eq(seen.n_messages, 0); /* there is no leader yet */
     elect(&a, "host1");
-    one_node_until(seen.base.n_messages == 1);
+    one_node_until(seen.n_messages == 1);
     ck_assert_str_eq(seen.value, "host1");
     start_campaign(&b, "job", 0, "host2");
     one_node_until(queued("job") == 2);
     proclaim(&x, &a, "host1b");
-    one_node_until(seen.base.n_messages == 2);
+    one_node_until(seen.n_messages == 2);
     ck_assert_str_eq(seen.value, "host1b");
     resign(&x, &a);
-    one_node_until(seen.base.n_messages == 3);
+    one_node_until(seen.n_messages == 3);
     ck_assert_str_eq(seen.value, "host2");
-    ck_assert_int_eq(seen.base.token, b.base.token);
-    ck_assert(!seen.base.closed);
-    rpc_call_cancel(seen.base.call);
+    ck_assert_int_eq(seen.token, b.token);
+    ck_assert(!seen.closed);
+    rpc_call_cancel(seen.call);
 }
 
 TEST(ELE7_observe_begins_with_the_present_leader)
@@ -295,14 +286,12 @@ TEST(ELE7_observe_begins_with_the_present_leader)
     start_campaign(&b, "job", 0, "host2");
     one_node_until(queued("job") == 2);
     start_observe(&seen, "job");
-    one_node_until(seen.base.n_messages == 1);
+    one_node_until(seen.n_messages == 1);
     ck_assert_str_eq(seen.value, "host1");
     resign(&x, &b); /* nothing that an observer sees */
-    put_key("jobs", "", 0);
-    for (int i = 0; i < 100; i++) {
-        one_node_round();
-    }
-    ck_assert_int_eq(seen.base.n_messages, 1);
+    one_node_put("jobs", "", 0);
+    one_node_settle();
+    ck_assert_int_eq(seen.n_messages, 1);
 }
 
 /* Proxies end connections on which nothing was sent for a minute. */
@@ -312,26 +301,26 @@ TEST(calls_that_wait_send_something_every_20_s)
     elect(&a, "host1");
     start_campaign(&b, "job", 0, "host2");
     one_node_until(queued("job") == 2);
-    ck_assert_uint_eq(seen.base.call->content_type.size, 0);
+    ck_assert_uint_eq(seen.call->content_type.size, 0);
     one_node_pass_ms(20000);
-    one_node_until(seen.base.call->content_type.size > 0);
-    one_node_until(b.base.call->content_type.size > 0);
+    one_node_until(seen.call->content_type.size > 0);
+    one_node_until(b.call->content_type.size > 0);
     resign(&x, &a);
     one_node_pass_ms(50); /* its lease is checked again */
-    ck_assert_int_eq(end_of(&b), GRPC_OK);
+    ck_assert_int_eq(call_wait(&b), GRPC_OK);
 }
 
 TEST(server_may_end_while_calls_observe)
 {
-    struct locker early;
+    struct call early;
 
     start_observe(&seen, "job");
     elect(&a, "host1");
-    one_node_until(seen.base.n_messages == 1);
+    one_node_until(seen.n_messages == 1);
     start_observe(&early, "job");
     rpc_channel_free(one_node.channel);
     one_node.channel = NULL;
-    ck_assert(seen.base.closed && early.base.closed);
+    ck_assert(seen.closed && early.closed);
 }
 
 int main(void)

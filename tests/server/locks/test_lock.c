@@ -7,127 +7,34 @@
 #include <string.h>
 
 #include "server/locks/waiters.h"
-#include "server/state/lock.h"
-#include "tests/raft/append.h"
-#include "tests/server/fixture/one_node.h"
-#include "tests/server/fixture/state_machine.h"
+#include "tests/server/fixture/lockers.h"
 #include "tests/suite.h"
 
-static void on_acquired(struct rpc_call *c, const ProtobufCMessage *m)
-{
-    const Pawl__V1__AcquireResponse *rs = (const Pawl__V1__AcquireResponse *)m;
-    struct one_node_call *r = rpc_call_context(c);
-
-    r->n_messages++;
-    r->acquired = rs->acquired;
-    r->token = rs->token;
-    r->lease = rs->lease;
-    snprintf(r->key, sizeof(r->key), "%.*s", (int)rs->key.len,
-             (const char *)rs->key.data);
-}
-
-static void start_acquire(struct one_node_call *r, const char *name,
-                          const Pawl__V1__AcquireRequest *how)
-{
-    static const struct rpc_call_events events = {on_acquired,
-                                                  one_node_on_close};
-    Pawl__V1__AcquireRequest rq = *how;
-
-    *r = (struct one_node_call){0};
-    r->call = rpc_call_start(one_node.channel, "/pawl.v1.Lock/Acquire",
-                             &pawl__v1__acquire_response__descriptor, NULL, 0,
-                             0, &events, r);
-    rq.name.data = (uint8_t *)(uintptr_t)name;
-    rq.name.len = strlen(name);
-    rpc_call_send(r->call, &rq.base);
-    rpc_call_half_close(r->call);
-}
-
-static Pawl__V1__AcquireRequest acquire_with(int64_t lease, int64_t ttl)
-{
-    Pawl__V1__AcquireRequest rq = PAWL__V1__ACQUIRE_REQUEST__INIT;
-
-    rq.lease = lease;
-    rq.ttl = ttl;
-    return rq;
-}
-
 /* A client holds the lock. */
-static void hold(struct one_node_call *r, const char *name)
+static void hold(struct call *r, const char *name)
 {
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
-
-    start_acquire(r, name, &rq);
+    start_acquire(r, name, 0);
     one_node_until(r->closed);
     ck_assert_int_eq(r->code, GRPC_OK);
     ck_assert(r->acquired);
 }
 
-static struct lock_state inspect(const char *name)
+static void propose_release(struct fake_write *x, const struct call *held)
 {
-    struct lock_state state;
-
-    lock_inspect(applier_locks(one_node.applier), text_slice(name), &state);
-    return state;
-}
-
-static void propose_release(struct one_node_write *x,
-                            const struct one_node_call *held)
-{
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__LockRelease release =
-        PAWL__COMMAND__V1__LOCK_RELEASE__INIT;
-
-    release.key.data = (uint8_t *)(uintptr_t)held->key;
-    release.key.len = strlen(held->key);
-    release.token = held->token;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE;
-    cmd.lock_release = &release;
-    one_node_propose(x, &cmd);
-}
-
-static void put(const char *key, int64_t lease)
-{
-    struct one_node_write x;
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
-
-    rq.key.data = (uint8_t *)(uintptr_t)key;
-    rq.key.len = strlen(key);
-    rq.lease = lease;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
-    cmd.put = &rq;
-    one_node_propose(&x, &cmd);
-    one_node_until(x.done);
-    ck_assert_int_eq(x.st, ST_OK);
-}
-
-static bool exists(const char *key)
-{
-    struct kv_change pair;
-
-    return kv_get(applier_kv(one_node.applier), text_slice(key), &pair);
-}
-
-static int64_t version_of(const char *key)
-{
-    struct kv_change pair;
-
-    ck_assert(kv_get(applier_kv(one_node.applier), text_slice(key), &pair));
-    return pair.version;
+    one_node_propose(
+        x, RELEASE_COMMAND(.key = text_bytes(held->key), .token = held->token));
 }
 
 /* ---- waiting for a lock -------------------------------------------------- */
 
 TEST(waiter_gets_the_lock_when_it_is_released)
 {
-    struct one_node_call holder, waiter;
-    struct one_node_write release;
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+    struct call holder, waiter;
+    struct fake_write release;
 
     hold(&holder, "job");
-    start_acquire(&waiter, "job", &rq);
-    one_node_until(inspect("job").queued == 2);
+    start_acquire(&waiter, "job", 0);
+    one_node_until(queued("job") == 2);
     propose_release(&release, &holder);
     one_node_until(waiter.closed);
     ck_assert(waiter.acquired);
@@ -137,19 +44,16 @@ TEST(waiter_gets_the_lock_when_it_is_released)
 /* The lease may have expired while this machine slept. */
 TEST(grant_after_a_sleep_is_sent_when_the_lease_is_renewed)
 {
-    struct one_node_call holder, waiter;
-    struct one_node_write release;
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+    struct call holder, waiter;
+    struct fake_write release;
 
     hold(&holder, "job");
-    start_acquire(&waiter, "job", &rq);
-    one_node_until(inspect("job").queued == 2);
+    start_acquire(&waiter, "job", 0);
+    one_node_until(queued("job") == 2);
     one_node.slept_ms = 30000;
     propose_release(&release, &holder);
-    for (int i = 0; i < 100; i++) {
-        one_node_round();
-    }
-    ck_assert_uint_eq(inspect("job").queued, 1);
+    one_node_settle();
+    ck_assert_uint_eq(queued("job"), 1);
     ck_assert(!waiter.closed);
     one_node_pass_ms(50);
     one_node_until(waiter.closed);
@@ -162,73 +66,72 @@ TEST(grant_after_a_sleep_is_sent_when_the_lease_is_renewed)
  */
 TEST(waiter_granted_while_it_leaves_keeps_the_lock)
 {
-    struct one_node_call holder, waiter;
-    struct one_node_write release;
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+    struct call holder, waiter;
+    struct fake_write release;
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 60);
     uint64_t batch;
 
     rq.wait_ms = 1;
     hold(&holder, "job");
-    start_acquire(&waiter, "job", &rq);
-    one_node_until(inspect("job").queued == 2);
+    start_acquire_with(&waiter, "job", rq);
+    one_node_until(queued("job") == 2);
     one_node.disk_hangs = true;
     propose_release(&release, &holder);
     node_round(one_node.node);
     batch = one_node.batch;
     one_node_until(one_node.batch > batch); /* the wait has timed out */
     one_node.disk_hangs = false;
-    one_node_until(waiter.closed);
-    ck_assert_int_eq(waiter.code, GRPC_OK);
+    ck_assert_int_eq(call_wait(&waiter), GRPC_OK);
     ck_assert(waiter.acquired);
     one_node_until(one_node.stable == one_node.batch);
     one_node_pass_ms(500);
-    ck_assert_uint_eq(inspect("job").queued, 1);
+    ck_assert_uint_eq(queued("job"), 1);
     ck_assert_int_eq(inspect("job").token, waiter.token);
     ck_assert(lease_exists(applier_leases(one_node.applier), waiter.lease));
 }
 
 TEST(waiter_that_times_out_leaves_no_key)
 {
-    struct one_node_call holder, waiter;
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+    struct call holder, waiter;
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 60);
 
     rq.wait_ms = 1;
     hold(&holder, "job");
-    start_acquire(&waiter, "job", &rq);
+    start_acquire_with(&waiter, "job", rq);
     one_node_until(waiter.closed);
     ck_assert_str_eq(waiter.text, status_text(ST_LOCK_WAIT_TIMEOUT));
-    ck_assert_uint_eq(inspect("job").queued, 1);
+    ck_assert_uint_eq(queued("job"), 1);
     ck_assert_uint_eq(leases_count(applier_leases(one_node.applier)), 1);
 }
 
 /* The first call ends by its wait_ms (0), or its client disconnects (1). */
 TEST(waiter_with_keep_place_stays_before_later_waiters, .runs = 2)
 {
-    struct one_node_call holder, first, later;
-    struct one_node_write release;
-    Pawl__V1__AcquireRequest rq = acquire_with(7, 60);
-    Pawl__V1__AcquireRequest plain = acquire_with(0, 60);
+    struct call holder, first, later;
+    struct fake_write release;
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.lease = 7, .ttl = 60);
+    Pawl__V1__AcquireRequest plain = ACQUIRE_REQUEST(.ttl = 60);
     size_t n = 1;
 
     rq.keep_place = true;
     rq.wait_ms = _i == 0 ? 1 : 0;
     hold(&holder, "job");
-    start_acquire(&first, "job", &rq);
+    start_acquire_with(&first, "job", rq);
     if (_i == 0) {
         one_node_until(first.closed);
         ck_assert_int_eq(first.code, GRPC_OK);
         ck_assert(!first.acquired);
     } else {
-        one_node_until(inspect("job").queued == 2);
+        one_node_until(queued("job") == 2);
         rpc_call_cancel(first.call);
     }
     one_node_until((waiters_oldest_ms(one_node.service->waiters, &n), n == 0));
-    start_acquire(&later, "job", &plain);
-    one_node_until(inspect("job").queued == 3);
+    start_acquire_with(&later, "job", plain);
+    one_node_until(queued("job") == 3);
     propose_release(&release, &holder);
-    one_node_until(inspect("job").queued == 2);
+    one_node_until(queued("job") == 2);
     rq.wait_ms = rq.ttl = 0;
-    start_acquire(&first, "job", &rq);
+    start_acquire_with(&first, "job", rq);
     one_node_until(first.closed);
     ck_assert(first.acquired);
     ck_assert(!later.closed);
@@ -238,43 +141,43 @@ TEST(waiter_with_keep_place_stays_before_later_waiters, .runs = 2)
 /* The disk hangs while the acquire is proposed (0), or the removal (1). */
 TEST(wait_ends_in_time_while_its_proposal_is_not_applied, .runs = 2)
 {
-    struct one_node_call holder, waiter;
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+    struct call holder, waiter;
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 60);
 
     rq.wait_ms = 100;
     hold(&holder, "job");
     one_node.disk_hangs = _i == 0;
-    start_acquire(&waiter, "job", &rq);
-    one_node_until(one_node.disk_hangs || inspect("job").queued == 2);
+    start_acquire_with(&waiter, "job", rq);
+    one_node_until(one_node.disk_hangs || queued("job") == 2);
     one_node.disk_hangs = true;
     one_node_until(waiter.closed);
     ck_assert_str_eq(waiter.text, status_text(ST_TIMEOUT));
     one_node.disk_hangs = false;
-    put("after the acquire", 0);
-    one_node_until(inspect("job").queued == 1);
+    one_node_put("after the acquire", "", 0);
+    one_node_until(queued("job") == 1);
 }
 
 /* Without a tick, the lease is not renewed. */
 TEST(wait_ends_in_time_while_its_lease_is_not_confirmed)
 {
-    struct one_node_call holder, waiter;
-    struct one_node_write release;
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+    struct call holder, waiter;
+    struct fake_write release;
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 60);
 
     rq.wait_ms = 300;
     hold(&holder, "job");
-    start_acquire(&waiter, "job", &rq);
-    one_node_until(inspect("job").queued == 2);
+    start_acquire_with(&waiter, "job", rq);
+    one_node_until(queued("job") == 2);
     one_node.slept_ms = 30000;
     propose_release(&release, &holder);
     one_node_until(waiter.closed);
     ck_assert(!waiter.acquired);
-    one_node_until(inspect("job").queued == 0);
+    one_node_until(queued("job") == 0);
 }
 
 TEST(lock_below_another_lock_does_not_hold_it)
 {
-    struct one_node_call below, above;
+    struct call below, above;
 
     hold(&below, "a/b");
     hold(&above, "a");
@@ -282,18 +185,17 @@ TEST(lock_below_another_lock_does_not_hold_it)
 
 TEST(try_returns_at_once_while_another_call_waits_with_its_lease)
 {
-    struct one_node_call holder, waiter, try;
-    struct one_node_write release;
-    Pawl__V1__AcquireRequest rq = acquire_with(5, 0);
+    struct call holder, waiter, try;
+    struct fake_write release;
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.lease = 5);
 
     one_node_grant(5, 60);
     hold(&holder, "job");
-    start_acquire(&waiter, "job", &rq);
-    one_node_until(inspect("job").queued == 2);
+    start_acquire_with(&waiter, "job", rq);
+    one_node_until(queued("job") == 2);
     rq.try_ = true;
-    start_acquire(&try, "job", &rq);
-    one_node_until(try.closed);
-    ck_assert_int_eq(try.code, GRPC_OK);
+    start_acquire_with(&try, "job", rq);
+    ck_assert_int_eq(call_wait(&try), GRPC_OK);
     ck_assert(!try.acquired);
     propose_release(&release, &holder);
     one_node_until(waiter.closed); /* its key was still in the queue */
@@ -304,18 +206,18 @@ TEST(try_returns_at_once_while_another_call_waits_with_its_lease)
  * other keys may be attached to it. */
 TEST(lease_that_the_lock_did_not_grant_outlives_the_wait)
 {
-    struct one_node_call holder, waiter;
-    Pawl__V1__AcquireRequest rq = acquire_with(5, 60);
+    struct call holder, waiter;
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.lease = 5, .ttl = 60);
 
     one_node_grant(5, 60);
-    put("mine", 5);
+    one_node_put("mine", "", 5);
     rq.wait_ms = 1;
     hold(&holder, "job");
-    start_acquire(&waiter, "job", &rq);
+    start_acquire_with(&waiter, "job", rq);
     one_node_until(waiter.closed);
     ck_assert_str_eq(waiter.text, status_text(ST_LOCK_WAIT_TIMEOUT));
-    ck_assert_uint_eq(inspect("job").queued, 1);
-    ck_assert(exists("mine"));
+    ck_assert_uint_eq(queued("job"), 1);
+    ck_assert(one_node_get("mine").version > 0);
     ck_assert(lease_exists(applier_leases(one_node.applier), 5));
 }
 
@@ -323,17 +225,14 @@ TEST(lease_that_the_lock_did_not_grant_outlives_the_wait)
 
 TEST(client_that_disconnects_while_its_acquire_is_proposed_leaves_no_key)
 {
-    struct one_node_call gone;
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+    struct call gone;
     uint64_t batch = one_node.batch;
 
     one_node.disk_hangs = true;
-    start_acquire(&gone, "job", &rq);
+    start_acquire(&gone, "job", 0);
     one_node_until(one_node.batch > batch);
     rpc_call_cancel(gone.call);
-    for (int i = 0; i < 100; i++) {
-        one_node_round();
-    }
+    one_node_settle();
     one_node.disk_hangs = false;
     one_node_until(kv_revision(applier_kv(one_node.applier)) ==
                    3); /* put, deleted */
@@ -345,15 +244,15 @@ TEST(waiter_counts_for_its_client_until_its_key_is_removed)
 {
     static char name[LOCK_NAME_BYTES_MAX], owner[100000];
     const struct budget *memory = rpc_server_memory(one_node.server);
-    struct one_node_call holder, gone;
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+    struct call holder, gone;
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 60);
     uint64_t batch;
 
     memset(name, 'n', sizeof(name) - 1);
     hold(&holder, name);
     rq.value = (ProtobufCBinaryData){sizeof(owner), (uint8_t *)owner};
-    start_acquire(&gone, name, &rq);
-    one_node_until(inspect(name).queued == 2);
+    start_acquire_with(&gone, name, rq);
+    one_node_until(queued(name) == 2);
     batch = one_node.batch;
     one_node.disk_hangs = true;
     rpc_call_cancel(gone.call);
@@ -365,53 +264,40 @@ TEST(waiter_counts_for_its_client_until_its_key_is_removed)
 
 TEST(client_that_disconnects_while_it_waits_leaves_no_key)
 {
-    struct one_node_call holder, gone;
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+    struct call holder, gone;
 
     hold(&holder, "job");
-    start_acquire(&gone, "job", &rq);
-    one_node_until(inspect("job").queued == 2);
+    start_acquire(&gone, "job", 0);
+    one_node_until(queued("job") == 2);
     rpc_call_cancel(gone.call);
-    one_node_until(inspect("job").queued == 1);
+    one_node_until(queued("job") == 1);
     ck_assert_uint_eq(leases_count(applier_leases(one_node.applier)), 1);
 }
 
 static void set_frozen(bool is_frozen)
 {
-    struct one_node_write x;
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__AlarmRequest rq = ETCDSERVERPB__ALARM_REQUEST__INIT;
-
-    rq.action = is_frozen
-                    ? ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE
-                    : ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
-    rq.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM;
-    cmd.alarm = &rq;
-    one_node_propose(&x, &cmd);
-    one_node_until(x.done);
+    one_node_apply(FREEZE_COMMAND(is_frozen));
 }
 
 /* In the second run the member stops first. */
 TEST(waiter_of_a_frozen_store_leaves_after_the_alarm, .runs = 2)
 {
-    struct one_node_call holder, waiter;
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+    struct call holder, waiter;
 
     hold(&holder, "job");
-    start_acquire(&waiter, "job", &rq);
-    one_node_until(inspect("job").queued == 2);
+    start_acquire(&waiter, "job", 0);
+    one_node_until(queued("job") == 2);
     set_frozen(true);
     rpc_call_cancel(waiter.call);
     for (int i = 0; i < 100; i++) {
         one_node_pass_ms(50);
         one_node_round();
     }
-    ck_assert_uint_eq(inspect("job").queued, 2);
+    ck_assert_uint_eq(queued("job"), 2);
     if (_i == 0) {
         set_frozen(false);
         one_node_pass_ms(50);
-        one_node_until(inspect("job").queued == 1);
+        one_node_until(queued("job") == 1);
     }
 }
 
@@ -421,22 +307,20 @@ TEST(waiter_of_a_frozen_store_leaves_after_the_alarm, .runs = 2)
  */
 TEST(lock_of_a_disconnected_client_goes_to_the_next_waiter)
 {
-    struct one_node_call holder, gone, next;
-    struct one_node_write release;
-    Pawl__V1__AcquireRequest rq = acquire_with(5, 60);
+    struct call holder, gone, next;
+    struct fake_write release;
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.lease = 5, .ttl = 60);
 
     hold(&holder, "job");
-    start_acquire(&gone, "job", &rq);
-    one_node_until(inspect("job").queued == 2);
+    start_acquire_with(&gone, "job", rq);
+    one_node_until(queued("job") == 2);
     rq.lease = 0;
-    start_acquire(&next, "job", &rq);
-    one_node_until(inspect("job").queued == 3);
+    start_acquire_with(&next, "job", rq);
+    one_node_until(queued("job") == 3);
     one_node.disk_hangs = true;
     propose_release(&release, &holder);
     rpc_call_cancel(gone.call);
-    for (int i = 0; i < 100; i++) {
-        one_node_round();
-    }
+    one_node_settle();
     one_node.disk_hangs = false;
     one_node_until(next.closed);
     ck_assert(next.acquired);
@@ -446,23 +330,21 @@ TEST(lock_of_a_disconnected_client_goes_to_the_next_waiter)
 /* The client lost its connection and repeats the call with the same lease. */
 TEST(client_that_connects_again_keeps_the_lock)
 {
-    struct one_node_call holder, gone, back;
-    struct one_node_write release;
-    Pawl__V1__AcquireRequest rq = acquire_with(5, 60);
+    struct call holder, gone, back;
+    struct fake_write release;
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.lease = 5, .ttl = 60);
 
     hold(&holder, "job");
-    start_acquire(&gone, "job", &rq);
-    one_node_until(inspect("job").queued == 2);
-    start_acquire(&back, "job", &rq);
-    one_node_until(exists("job/5") && version_of("job/5") == 2);
+    start_acquire_with(&gone, "job", rq);
+    one_node_until(queued("job") == 2);
+    start_acquire_with(&back, "job", rq);
+    one_node_until(one_node_get("job/5").version == 2);
     one_node.disk_hangs = true;
     propose_release(&release, &holder);
     rpc_call_cancel(gone.call);
-    for (int i = 0; i < 100; i++) {
-        one_node_round();
-    }
+    one_node_settle();
     one_node.disk_hangs = false;
-    one_node_until(inspect("job").queued == 1);
+    one_node_until(queued("job") == 1);
     one_node_pass_ms(50); /* its lease is renewed first */
     one_node_until(back.closed);
     ck_assert(back.acquired);
@@ -481,26 +363,26 @@ TEST(waiter_that_does_not_respond_leaves_the_queue)
     struct rpc_loop *loop = rpc_loop_new(base);
     struct rpc_channel_config config = {.address = one_node.address};
     struct rpc_channel *channel = one_node.channel, *dead;
-    struct one_node_call holder, silent, waiter;
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 3600);
+    struct call holder, silent, waiter;
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 3600);
 
-    start_acquire(&holder, "job", &rq);
+    start_acquire_with(&holder, "job", rq);
     one_node_until(holder.closed);
     rpc_limits_defaults(&config.limits);
     one_node.channel = rpc_channel_new(loop, &config);
     rq.ttl = 10;
-    start_acquire(&silent, "job", &rq);
+    start_acquire_with(&silent, "job", rq);
     one_node_until(({
         event_base_loop(base, EVLOOP_NONBLOCK);
         rpc_loop_flush(loop);
-        inspect("job").queued == 2;
+        queued("job") == 2;
     })); /* and its loop never runs again */
     dead = one_node.channel;
     one_node.channel = channel;
-    start_acquire(&waiter, "job", &rq);
-    one_node_until(inspect("job").queued == 3);
+    start_acquire_with(&waiter, "job", rq);
+    one_node_until(queued("job") == 3);
     one_node_pass_ms(60000);
-    ck_assert_uint_eq(inspect("job").queued, 2);
+    ck_assert_uint_eq(queued("job"), 2);
     ck_assert(!waiter.closed);
     rpc_call_cancel(waiter.call);
     rpc_channel_free(dead);
@@ -509,16 +391,13 @@ TEST(waiter_that_does_not_respond_leaves_the_queue)
 }
 
 /* Waiters after the holder of "job". */
-static void start_waiters(struct one_node_call *holder,
-                          struct one_node_call *waiters, size_t n)
+static void start_waiters(struct call *holder, struct call *waiters, size_t n)
 {
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
-
     hold(holder, "job");
     for (size_t i = 0; i < n; i++) {
-        start_acquire(&waiters[i], "job", &rq);
+        start_acquire(&waiters[i], "job", 0);
     }
-    one_node_until(inspect("job").queued == n + 1);
+    one_node_until(queued("job") == n + 1);
 }
 
 /*
@@ -527,8 +406,8 @@ static void start_waiters(struct one_node_call *holder,
  */
 TEST(many_waiters_on_one_connection_keep_it)
 {
-    static struct one_node_call waiters[2000];
-    struct one_node_call holder;
+    static struct call waiters[2000];
+    struct call holder;
 
     start_waiters(&holder, waiters, ARRAY_LENGTH(waiters));
     one_node_pass_ms(30000); /* all are renewed at once */
@@ -540,34 +419,34 @@ TEST(many_waiters_on_one_connection_keep_it)
 /* The remaining waiters are checked once, not for each one that leaves. */
 TEST(many_waiters_leave_in_one_step)
 {
-    static struct one_node_call waiters[5000];
-    struct one_node_call holder;
+    static struct call waiters[5000];
+    struct call holder;
 
     start_waiters(&holder, waiters, ARRAY_LENGTH(waiters));
     for (size_t i = 0; i < ARRAY_LENGTH(waiters); i++) {
         rpc_call_cancel(waiters[i].call);
     }
-    one_node_until(inspect("job").queued == 1);
+    one_node_until(queued("job") == 1);
 }
 
 /* Waiters in each state. The sanitizer checks the memory. */
 TEST(server_may_end_while_calls_wait)
 {
-    struct one_node_call holder, waiting, leaving, proposed;
-    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+    struct call holder, waiting, leaving, proposed;
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 60);
     uint64_t batch;
 
     hold(&holder, "job");
-    start_acquire(&waiting, "job", &rq);
-    one_node_until(inspect("job").queued == 2);
+    start_acquire_with(&waiting, "job", rq);
+    one_node_until(queued("job") == 2);
     rq.wait_ms = 1;
-    start_acquire(&leaving, "job", &rq);
-    one_node_until(inspect("job").queued == 3);
+    start_acquire_with(&leaving, "job", rq);
+    one_node_until(queued("job") == 3);
     one_node.disk_hangs = true;
     batch = one_node.batch;
     one_node_until(one_node.batch > batch);
     batch = one_node.batch;
-    start_acquire(&proposed, "job", &rq);
+    start_acquire_with(&proposed, "job", rq);
     one_node_until(one_node.batch > batch);
     rpc_channel_free(one_node.channel);
     one_node.channel = NULL;
@@ -578,15 +457,14 @@ TEST(server_may_end_while_calls_wait)
 
 static void setup_with_holder(void)
 {
-    const struct kv_change holder = {.key = text_slice("job/9"),
+    const struct kv_change holder = {.key = slice_of_text("job/9"),
                                      .mod_revision = 2,
                                      .create_revision = 2,
                                      .version = 1,
                                      .lease = 9};
     struct applier *a;
 
-    one_node_start(2);
-    one_node_pass_ms(50); /* the founding entry is applied */
+    one_node_setup_without_leader();
     a = one_node.applier;
     ck_assert(applier_load_lease(a, holder.lease, 60, 1));
     ck_assert(kv_load(applier_kv(a), &holder));
@@ -594,71 +472,33 @@ static void setup_with_holder(void)
                              applier_digest(a)));
 }
 
-/* From the leader, member 2. */
-static void receive_entry(struct raft_entry *e)
-{
-    struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
-                             .from = 2,
-                             .to = 1,
-                             .term = 2,
-                             .log_index = e->index - 1,
-                             .log_term = e->index > 2 ? 2 : 1,
-                             .commit = e->index,
-                             .entries = e,
-                             .n_entries = 1};
-
-    ck_assert_int_eq(
-        node_step(one_node.node, append_seal(node_raft(one_node.node), &m)),
-        RAFT_OK);
-}
-
-static void receive_heartbeat(void)
-{
-    struct raft_message m = {
-        .type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 2, .commit = 1};
-
-    ck_assert_int_eq(node_step(one_node.node, &m), RAFT_OK);
-}
-
 /* The acquire that a call for "job" with lease 5 proposed. */
 static void receive_acquire(void)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__LockAcquire acquire =
-        PAWL__COMMAND__V1__LOCK_ACQUIRE__INIT;
-    uint8_t data[64];
-    struct raft_entry e = {
-        .index = 2, .term = 2, .type = RAFT_ENTRY_COMMAND, .data = data};
+    Pawl__Command__V1__Command *cmd =
+        ACQUIRE_COMMAND(.name = text_bytes("job"), .lease = 5, .ttl = 60);
 
-    acquire.name = (ProtobufCBinaryData){3, (uint8_t *)"job"};
-    acquire.lease = 5;
-    acquire.ttl = 60;
-    cmd.member = 1;
-    cmd.incarnation = 7;
-    cmd.request = one_node.forwarded;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE;
-    cmd.lock_acquire = &acquire;
-    ck_assert_uint_le(protobuf_c_message_get_packed_size(&cmd.base),
-                      sizeof(data));
-    e.size = protobuf_c_message_pack(&cmd.base, data);
-    receive_entry(&e);
+    cmd->member = 1;
+    cmd->incarnation = one_node.config.incarnation;
+    cmd->request = one_node.forwarded;
+    one_node_receive_entry(cmd, true);
 }
 
-static void wait_after_holder(struct one_node_call *waiter)
+static void wait_after_holder(struct call *waiter)
 {
-    Pawl__V1__AcquireRequest rq = acquire_with(5, 60);
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.lease = 5, .ttl = 60);
 
-    receive_heartbeat();
-    start_acquire(waiter, "job", &rq);
+    one_node_receive_heartbeat();
+    start_acquire_with(waiter, "job", rq);
     one_node_until(one_node.forwarded != 0);
     receive_acquire();
-    one_node_until(inspect("job").queued == 2);
+    one_node_until(queued("job") == 2);
 }
 
 /* The other members may have a leader, and the lock may be free. */
 TEST(wait_fails_after_a_long_time_without_a_leader, .setup = setup_with_holder)
 {
-    struct one_node_call waiter;
+    struct call waiter;
 
     wait_after_holder(&waiter);
     while (raft_leader(node_raft(one_node.node)) != 0) {
@@ -667,8 +507,7 @@ TEST(wait_fails_after_a_long_time_without_a_leader, .setup = setup_with_holder)
     one_node_pass_ms(2500);
     ck_assert(!waiter.closed);
     one_node_pass_ms(500);
-    one_node_until(waiter.closed);
-    ck_assert_int_eq(waiter.code, GRPC_UNAVAILABLE);
+    ck_assert_int_eq(call_wait(&waiter), GRPC_UNAVAILABLE);
     ck_assert_str_eq(waiter.text, status_text(ST_TIMEOUT));
 }
 
@@ -677,15 +516,14 @@ TEST(wait_fails_after_a_long_time_without_a_leader, .setup = setup_with_holder)
 TEST(wait_fails_if_nothing_is_applied_for_a_long_time,
      .setup = setup_with_holder)
 {
-    struct one_node_call waiter;
-    struct raft_entry e = {.index = 3, .term = 2, .type = RAFT_ENTRY_NOOP};
+    struct call waiter;
 
     wait_after_holder(&waiter);
     one_node.disk_hangs = true;
-    receive_entry(&e);
+    one_node_receive_entry(NULL, true);
     for (int i = 0; i < 5; i++) {
         ck_assert(i > 2 || !waiter.closed);
-        receive_heartbeat();
+        one_node_receive_heartbeat();
         one_node_pass_ms(800);
     }
     one_node_until(waiter.closed);
@@ -706,7 +544,7 @@ TEST(wait_fails_if_nothing_is_applied_for_a_long_time,
  * determines the actions, but not the timing.
  */
 struct client {
-    struct one_node_call r;
+    struct call r;
     bool open;
     bool granted;
     bool releasing;
@@ -714,7 +552,7 @@ struct client {
 };
 
 static struct client clients[CALLS];
-static struct one_node_write releases[CALLS];
+static struct fake_write releases[CALLS];
 
 static uint64_t random_below(uint64_t *state, uint64_t n)
 {
@@ -746,7 +584,7 @@ static void start_client(struct client *k, uint64_t *state)
     }
     rq.try_ = random_below(state, 5) == 0;
     rq.wait_ms = (int64_t)random_below(state, 3);
-    start_acquire(&k->r, k->name, &rq);
+    start_acquire_with(&k->r, k->name, rq);
 }
 
 /* k was just granted the lock: no earlier holder may still have its key. */
@@ -761,7 +599,7 @@ static void check_exclusive(const struct client *k)
             continue;
         }
         ck_assert_msg(!kv_get(applier_kv(one_node.applier),
-                              text_slice(o->r.key), &pair) ||
+                              slice_of_text(o->r.key), &pair) ||
                           pair.create_revision != o->r.token,
                       "%s has %s and %s has it", k->r.key, k->name, o->r.key);
     }
@@ -773,7 +611,7 @@ static bool has_own_lease(const struct client *k)
     return k->r.lease > NAMED_LEASES_MAX;
 }
 
-static void check_client(struct client *k, const struct one_node_write *release)
+static void check_client(struct client *k, const struct fake_write *release)
 {
     struct kv_change pair;
 
@@ -788,10 +626,10 @@ static void check_client(struct client *k, const struct one_node_write *release)
         }
     }
     if (k->granted && has_own_lease(k)) {
-        ck_assert_msg(
-            kv_get(applier_kv(one_node.applier), text_slice(k->r.key), &pair) &&
-                pair.create_revision == k->r.token,
-            "%s was granted %s, and lost it", k->r.key, k->name);
+        ck_assert_msg(kv_get(applier_kv(one_node.applier),
+                             slice_of_text(k->r.key), &pair) &&
+                          pair.create_revision == k->r.token,
+                      "%s was granted %s, and lost it", k->r.key, k->name);
     }
 }
 
@@ -874,25 +712,19 @@ TEST(random_clients_leave_no_keys, .runs = 40)
 /* The delete takes the holder's key in one round, the waiter's in the next. */
 TEST(waiter_gets_no_lock_between_the_steps_of_a_delete)
 {
-    Pawl__V1__AcquireRequest first = acquire_with(1, 60),
-                             second = acquire_with(2, 60);
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__DeleteRangeRequest all =
-        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-    struct one_node_call holder, waiter;
-    struct one_node_write x;
-    uint8_t zero = 0;
+    Pawl__V1__AcquireRequest first = ACQUIRE_REQUEST(.lease = 1, .ttl = 60),
+                             second = ACQUIRE_REQUEST(.lease = 2, .ttl = 60);
+    struct call holder, waiter;
+    struct fake_write x;
 
-    start_acquire(&holder, "job", &first);
+    start_acquire_with(&holder, "job", first);
     one_node_until(holder.closed);
-    start_acquire(&waiter, "job", &second);
-    one_node_until(exists("job/2"));
+    start_acquire_with(&waiter, "job", second);
+    one_node_until(one_node_get("job/2").version > 0);
     node_tasks(one_node.node)->allowance = 1;
     one_node.in_steps = true;
-    all.key = all.range_end = (ProtobufCBinaryData){1, &zero};
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
-    cmd.delete_range = &all;
-    one_node_propose(&x, &cmd);
+    one_node_propose(&x,
+                     DELETE_COMMAND(.key = ZERO_BYTE, .range_end = ZERO_BYTE));
     one_node_until(!applier_is_settled(one_node.applier));
     one_node_until(x.done && waiter.closed);
     ck_assert(!waiter.acquired);

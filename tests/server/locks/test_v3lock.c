@@ -7,7 +7,7 @@
 #include "tests/server/fixture/lockers.h"
 #include "tests/suite.h"
 
-static struct locker a, b, c, x;
+static struct call a, b, c, x;
 
 TEST(LCK1_key_is_the_name_and_the_lease_in_hex)
 {
@@ -15,28 +15,29 @@ TEST(LCK1_key_is_the_name_and_the_lease_in_hex)
 
     one_node_grant(0xabc, 60);
     start_lock(&a, "job", 0xabc);
-    ck_assert_int_eq(end_of(&a), GRPC_OK);
-    ck_assert_str_eq(a.base.key, "job/abc");
-    ck_assert_int_eq(a.revision, a.base.token); /* LCK10 */
-    ck_assert(get_key("job/abc", &pair));
+    ck_assert_int_eq(call_wait(&a), GRPC_OK);
+    ck_assert_str_eq(a.key, "job/abc");
+    ck_assert_int_eq(a.revision, a.token); /* LCK10 */
+    pair = one_node_get("job/abc");
+    ck_assert_int_gt(pair.version, 0);
     ck_assert_uint_eq(pair.value.size, 0);
 }
 
 TEST(LCK3_waiters_get_the_lock_in_the_order_of_arrival)
 {
     start_lock(&a, "job", 0);
-    end_of(&a);
+    call_wait(&a);
     start_lock(&b, "job", 0);
     one_node_until(queued("job") == 2);
     start_lock(&c, "job", 0);
     one_node_until(queued("job") == 3);
-    ck_assert_int_eq(unlock(&x, a.base.key), GRPC_OK);
-    ck_assert_int_eq(end_of(&b), GRPC_OK);
-    ck_assert(!c.base.closed);
-    ck_assert_int_eq(unlock(&x, b.base.key), GRPC_OK);
-    ck_assert_int_eq(end_of(&c), GRPC_OK);
-    ck_assert_int_gt(b.base.token, a.base.token);
-    ck_assert_int_gt(c.base.token, b.base.token);
+    ck_assert_int_eq(unlock(&x, a.key), GRPC_OK);
+    ck_assert_int_eq(call_wait(&b), GRPC_OK);
+    ck_assert(!c.closed);
+    ck_assert_int_eq(unlock(&x, b.key), GRPC_OK);
+    ck_assert_int_eq(call_wait(&c), GRPC_OK);
+    ck_assert_int_gt(b.token, a.token);
+    ck_assert_int_gt(c.token, b.token);
     ck_assert_int_gt(c.revision, b.revision); /* LCK10 */
 }
 
@@ -44,94 +45,92 @@ TEST(LCK3_waiters_get_the_lock_in_the_order_of_arrival)
 TEST(grant_after_a_long_wait_needs_no_tick)
 {
     start_lock(&a, "job", 0);
-    end_of(&a);
+    call_wait(&a);
     start_lock(&b, "job", 0);
     one_node_until(queued("job") == 2);
     one_node_pass_ms(5000);
-    ck_assert_int_eq(unlock(&x, a.base.key), GRPC_OK);
-    one_node_until(b.base.closed);
-    ck_assert_int_eq(b.base.code, GRPC_OK);
+    ck_assert_int_eq(unlock(&x, a.key), GRPC_OK);
+    one_node_until(b.closed);
+    ck_assert_int_eq(b.code, GRPC_OK);
 }
 
 /* etcd waits for every older key below the name, not only for entries. */
 TEST(LCK4_waiter_waits_for_older_keys_that_are_no_entries)
 {
-    put_key("job/config", "", 0);
-    put_key("job/a/b", "", 0);
+    one_node_put("job/config", "", 0);
+    one_node_put("job/a/b", "", 0);
     start_lock(&a, "job", 0);
     one_node_until(queued("job") == 1);
-    delete_key("job/config");
-    for (int i = 0; i < 100; i++) {
-        one_node_round();
-    }
-    ck_assert(!a.base.closed);
-    put_key("job/config", "", 0); /* a younger one does not matter */
-    delete_key("job/a/b");
-    ck_assert_int_eq(end_of(&a), GRPC_OK);
+    one_node_delete("job/config", NULL);
+    one_node_settle();
+    ck_assert(!a.closed);
+    one_node_put("job/config", "", 0); /* a younger one does not matter */
+    one_node_delete("job/a/b", NULL);
+    ck_assert_int_eq(call_wait(&a), GRPC_OK);
 }
 
 TEST(LCK4_waiter_whose_lease_is_revoked_gets_an_error)
 {
     one_node_grant(5, 60);
     start_lock(&a, "job", 0);
-    end_of(&a);
+    call_wait(&a);
     start_lock(&b, "job", 5);
     one_node_until(queued("job") == 2);
-    revoke_lease(5);
-    ck_assert_int_eq(end_of(&b), GRPC_UNKNOWN);
-    ck_assert_str_eq(b.base.text, "mutex: session is expired");
+    one_node_revoke(5);
+    ck_assert_int_eq(call_wait(&b), GRPC_UNKNOWN);
+    ck_assert_str_eq(b.text, "mutex: session is expired");
 }
 
 TEST(LCK5_lock_with_the_same_lease_returns_the_same_key)
 {
     one_node_grant(5, 60);
     start_lock(&a, "job", 5);
-    end_of(&a);
+    call_wait(&a);
     start_lock(&b, "job", 5);
-    ck_assert_int_eq(end_of(&b), GRPC_OK);
-    ck_assert_str_eq(b.base.key, "job/5");
-    ck_assert_int_eq(b.base.token, a.base.token);
+    ck_assert_int_eq(call_wait(&b), GRPC_OK);
+    ck_assert_str_eq(b.key, "job/5");
+    ck_assert_int_eq(b.token, a.token);
     ck_assert_uint_eq(queued("job"), 1);
 }
 
 TEST(LCK6_lease_0_is_one_of_60_s_that_only_the_client_renews)
 {
     start_lock(&a, "job", 0);
-    end_of(&a);
-    ck_assert_int_eq(
-        lease_ttl_s(applier_leases(one_node.applier), a.base.lease), 60);
+    call_wait(&a);
+    ck_assert_int_eq(lease_ttl_s(applier_leases(one_node.applier), a.lease),
+                     60);
     start_lock(&b, "job", 0);
     one_node_until(queued("job") == 2);
     one_node_pass_ms(62000);
-    ck_assert_int_eq(end_of(&b), GRPC_UNKNOWN);
+    ck_assert_int_eq(call_wait(&b), GRPC_UNKNOWN);
     ck_assert_uint_eq(queued("job"), 0);
 }
 
 TEST(LCK6_unknown_lease_is_refused_with_code_unknown)
 {
     start_lock(&a, "job", 7);
-    ck_assert_int_eq(end_of(&a), GRPC_UNKNOWN);
-    ck_assert_str_eq(a.base.text, "etcdserver: requested lease not found");
+    ck_assert_int_eq(call_wait(&a), GRPC_UNKNOWN);
+    ck_assert_str_eq(a.text, "etcdserver: requested lease not found");
 }
 
 TEST(LCK7_canceled_waiter_leaves_no_key)
 {
     one_node_grant(5, 60);
     start_lock(&a, "job", 0);
-    end_of(&a);
+    call_wait(&a);
     start_lock(&b, "job", 5);
     one_node_until(queued("job") == 2);
-    rpc_call_cancel(b.base.call);
+    rpc_call_cancel(b.call);
     one_node_until(queued("job") == 1);
     ck_assert(lease_exists(applier_leases(one_node.applier), 5));
 }
 
 TEST(LCK7_canceled_waiter_behind_another_key_leaves_no_key)
 {
-    put_key("job/config", "", 0);
+    one_node_put("job/config", "", 0);
     start_lock(&a, "job", 0);
     one_node_until(queued("job") == 1);
-    rpc_call_cancel(a.base.call);
+    rpc_call_cancel(a.call);
     one_node_until(queued("job") == 0);
 }
 
@@ -139,23 +138,21 @@ TEST(LCK8_revoked_lease_releases_the_lock)
 {
     one_node_grant(5, 60);
     start_lock(&a, "job", 5);
-    end_of(&a);
+    call_wait(&a);
     start_lock(&b, "job", 0);
     one_node_until(queued("job") == 2);
-    revoke_lease(5);
-    ck_assert_int_eq(end_of(&b), GRPC_OK);
+    one_node_revoke(5);
+    ck_assert_int_eq(call_wait(&b), GRPC_OK);
 }
 
 TEST(LCK9_unlock_deletes_any_key)
 {
-    struct kv_change pair;
-
-    put_key("data", "1", 0);
+    one_node_put("data", "1", 0);
     ck_assert_int_eq(unlock(&x, "data"), GRPC_OK);
-    ck_assert(!get_key("data", &pair));
+    ck_assert_int_eq(one_node_get("data").version, 0);
     ck_assert_int_eq(unlock(&x, "data"), GRPC_OK);
     ck_assert_int_eq(unlock(&x, ""), GRPC_UNKNOWN);
-    ck_assert_str_eq(x.base.text, "etcdserver: key is not provided");
+    ck_assert_str_eq(x.text, "etcdserver: key is not provided");
 }
 
 TEST(timeout_has_a_code_that_clients_retry)
@@ -166,23 +163,23 @@ TEST(timeout_has_a_code_that_clients_retry)
     start_lock(&a, "job", 0);
     one_node_until(one_node.batch > batch);
     one_node_pass_ms(8000);
-    ck_assert_int_eq(end_of(&a), GRPC_UNAVAILABLE);
+    ck_assert_int_eq(call_wait(&a), GRPC_UNAVAILABLE);
 }
 
 TEST(pawls_locks_and_etcds_exclude_each_other)
 {
     start_acquire(&a, "job", 0);
-    end_of(&a);
+    call_wait(&a);
     start_lock(&b, "job", 0);
     one_node_until(queued("job") == 2);
     start_acquire(&c, "job", 0);
     one_node_until(queued("job") == 3);
-    ck_assert_int_eq(unlock(&x, a.base.key), GRPC_OK);
-    ck_assert_int_eq(end_of(&b), GRPC_OK);
-    ck_assert(!c.base.closed);
-    ck_assert_int_eq(unlock(&x, b.base.key), GRPC_OK);
-    ck_assert_int_eq(end_of(&c), GRPC_OK);
-    ck_assert(c.base.acquired);
+    ck_assert_int_eq(unlock(&x, a.key), GRPC_OK);
+    ck_assert_int_eq(call_wait(&b), GRPC_OK);
+    ck_assert(!c.closed);
+    ck_assert_int_eq(unlock(&x, b.key), GRPC_OK);
+    ck_assert_int_eq(call_wait(&c), GRPC_OK);
+    ck_assert(c.acquired);
 }
 
 int main(void)

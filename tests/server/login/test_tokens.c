@@ -78,7 +78,7 @@ static char *log_in(const char *user)
 static enum status identify_at(struct tokens *t, const char *token,
                                struct auth_subject *who)
 {
-    return tokens_identify(t, auth(), text_slice(token), now, &m.arena, who);
+    return tokens_identify(t, auth(), slice_of_text(token), now, &m.arena, who);
 }
 
 static enum status check(const char *token)
@@ -345,8 +345,8 @@ TEST(the_method_in_a_token_is_not_trusted)
     rsa = jwt_key_new("RS256", (struct slice){0}, secret, &why);
     hmac = jwt_key_new("HS256", secret, (struct slice){0}, &why);
     forged = jwt_encode(hmac, &claims);
-    ck_assert(jwt_decode(hmac, text_slice(forged), &m.arena, &claims));
-    ck_assert(!jwt_decode(rsa, text_slice(forged), &m.arena, &claims));
+    ck_assert(jwt_decode(hmac, slice_of_text(forged), &m.arena, &claims));
+    ck_assert(!jwt_decode(rsa, slice_of_text(forged), &m.arena, &claims));
     free(forged);
     jwt_key_free(rsa);
     jwt_key_free(hmac);
@@ -362,9 +362,9 @@ TEST(tokens_of_other_programs_are_read)
     struct jwt_claims claims;
     const char *why;
     struct jwt_key *k =
-        jwt_key_new("HS256", text_slice("secret"), (struct slice){0}, &why);
+        jwt_key_new("HS256", slice_of_text("secret"), (struct slice){0}, &why);
 
-    ck_assert(jwt_decode(k, text_slice(token), &m.arena, &claims));
+    ck_assert(jwt_decode(k, slice_of_text(token), &m.arena, &claims));
     ck_assert_str_eq(claims.user, "u");
     ck_assert_uint_eq(claims.revision, 4);
     ck_assert_int_eq(claims.expires_s, 2000000000);

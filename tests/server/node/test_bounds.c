@@ -18,8 +18,7 @@ static void setup(void)
 {
     three_nodes_ram_bytes = RAM_BYTES;
     w = three_nodes_new();
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
 }
 
 static void teardown(void)
@@ -36,14 +35,13 @@ static int64_t put_many_at(raft_id at)
 
     memset(value, 'v', VALUE_BYTES);
     for (int i = 0; i < PUTS; i++) {
-        struct three_nodes_write write;
+        struct fake_write write;
 
         three_nodes_start_put(w, at, &write, "k", value);
         three_nodes_settle(w);
         ck_assert_int_eq(write.done, 1);
         ck_assert(write.st == ST_OK || write.st == ST_TOO_MANY_REQUESTS);
         n_applied += write.st == ST_OK;
-        arena_release(&write.arena);
     }
     return n_applied;
 }

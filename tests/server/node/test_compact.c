@@ -50,21 +50,7 @@ TEST(history_is_kept_for_the_time_that_was_asked_for)
 
 static void set_frozen(struct three_nodes *w, bool is_frozen)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;
-    struct three_nodes_write x = {.proposal.done = three_nodes_write_done};
-
-    alarm.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT;
-    alarm.action = is_frozen
-                       ? ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE
-                       : ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM;
-    cmd.alarm = &alarm;
-    arena_init(&x.arena);
-    node_propose(w->members[0].node, &x.proposal, &cmd, &x.arena, false);
-    three_nodes_settle(w);
-    ck_assert(x.done && x.st == ST_OK);
-    arena_release(&x.arena);
+    ck_assert_int_eq(three_nodes_apply(w, 1, FREEZE_COMMAND(is_frozen)), ST_OK);
 }
 
 TEST(compaction_waits_during_a_freeze)
@@ -122,7 +108,7 @@ TEST(revisions_age_across_restarts_but_not_while_all_are_down)
         three_nodes_pass_ms(w, KEEP_MS / 3);
         ck_assert(life == 3 || compacted(w, 1) == -1);
         for (raft_id id = 1; id <= THREE_NODES; id++) {
-            w->members[id - 1].boot_ms += 10 * KEEP_MS;
+            w->members[id - 1].slept_ms += 10 * KEEP_MS;
             w->members[id - 1].state_writes = 0; /* it replays its log */
             three_nodes_restart(w, id);
         }

@@ -37,8 +37,7 @@ static void publish_key(raft_id id)
 static void set_up(void)
 {
     w = three_nodes_new();
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     follower = three_nodes_follower_of(leader);
     learner = three_nodes_other_follower_of(leader);
     three_nodes_make_learner(w, learner);
@@ -72,15 +71,14 @@ static enum status promote(void)
 {
     Pawl__Command__V1__MemberChange change =
         PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
-    struct three_nodes_write out = {.proposal.done = three_nodes_write_done};
+    struct fake_write out;
 
     change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__PROMOTE;
     change.id = learner;
-    arena_init(&out.arena);
+    fake_write_init(&out);
     node_change_members(node_of(leader), &out.proposal, &change, &out.arena);
     three_nodes_pass_ms(w, 100);
     ck_assert_int_eq(out.done, 1);
-    arena_release(&out.arena);
     return out.st;
 }
 

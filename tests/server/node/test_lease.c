@@ -50,7 +50,7 @@ TEST(a_hundred_thousand_lease_responses_cause_no_delay)
 {
     enum { N = 100000 };
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_query *all = mem_alloc(N, sizeof(*all));
+    struct fake_renewal *all = mem_alloc(N, sizeof(*all));
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
 
     for (size_t i = 0; i < N; i++) {
@@ -68,12 +68,11 @@ TEST(a_hundred_thousand_lease_responses_cause_no_delay)
 TEST(lease_ends_after_its_ttl_and_not_before)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant;
-    struct three_nodes_query renew;
+    struct fake_write grant;
+    struct fake_renewal renew;
     raft_id leader;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_start_grant(w, three_nodes_follower_of(leader), &grant, 77, 5);
     three_nodes_settle(w);
     ck_assert_int_eq(grant.st, ST_OK);
@@ -93,43 +92,19 @@ TEST(lease_ends_after_its_ttl_and_not_before)
     three_nodes_settle(w);
     ck_assert_int_eq(renew.done, 1);
     ck_assert_int_eq(renew.ttl_s, 0);
-    arena_release(&grant.arena);
     three_nodes_free(w);
-}
-
-static void propose_frozen(struct three_nodes *w, raft_id at,
-                           struct three_nodes_write *out, bool is_frozen)
-{
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__AlarmRequest rq = ETCDSERVERPB__ALARM_REQUEST__INIT;
-
-    rq.action = is_frozen
-                    ? ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE
-                    : ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
-    rq.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM;
-    cmd.alarm = &rq;
-    *out = (struct three_nodes_write){.proposal.done = three_nodes_write_done};
-    arena_init(&out->arena);
-    node_propose(w->members[at - 1].node, &out->proposal, &cmd, &out->arena,
-                 false);
 }
 
 static void set_frozen(struct three_nodes *w, bool is_frozen)
 {
-    struct three_nodes_write x;
-
-    propose_frozen(w, 1, &x, is_frozen);
-    three_nodes_settle(w);
-    ck_assert(x.done == 1 && x.st == ST_OK);
-    arena_release(&x.arena);
+    ck_assert_int_eq(three_nodes_apply(w, 1, FREEZE_COMMAND(is_frozen)), ST_OK);
 }
 
 /* In the second run all members restart meanwhile, as in a move from etcd. */
 TEST(lease_does_not_age_while_the_store_is_frozen, .runs = 2)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant;
+    struct fake_write grant;
 
     three_nodes_elect(w);
     three_nodes_start_grant(w, 1, &grant, 77, 10);
@@ -146,7 +121,6 @@ TEST(lease_does_not_age_while_the_store_is_frozen, .runs = 2)
     ck_assert(three_nodes_has_lease(w, 1, 77));
     three_nodes_pass_ms(w, 6000);
     ck_assert(!three_nodes_has_lease(w, 1, 77));
-    arena_release(&grant.arena);
     three_nodes_free(w);
 }
 
@@ -161,16 +135,15 @@ static void set_disks_hang(struct three_nodes *w, bool hang)
 TEST(expiry_that_follows_the_freeze_in_the_log_waits_for_its_end)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant, freeze;
+    struct fake_write grant, freeze;
     raft_id leader;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_start_grant(w, leader, &grant, 77, 10);
     three_nodes_settle(w);
     three_nodes_pass_ms(w, 9800);
     set_disks_hang(w, true);
-    propose_frozen(w, leader, &freeze, true);
+    three_nodes_propose(w, leader, &freeze, FREEZE_COMMAND(true));
     three_nodes_pass_ms(w, 400);
     set_disks_hang(w, false);
     three_nodes_pass_ms(w, 1000);
@@ -179,8 +152,6 @@ TEST(expiry_that_follows_the_freeze_in_the_log_waits_for_its_end)
     set_frozen(w, false);
     three_nodes_pass_ms(w, 100);
     ck_assert(!three_nodes_has_lease(w, leader, 77));
-    arena_release(&grant.arena);
-    arena_release(&freeze.arena);
     three_nodes_free(w);
 }
 
@@ -188,12 +159,11 @@ TEST(expiry_that_follows_the_freeze_in_the_log_waits_for_its_end)
 TEST(I1_deposed_leader_cannot_revoke_or_renew_a_lease)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant;
-    struct three_nodes_query old, new;
+    struct fake_write grant;
+    struct fake_renewal old, new;
     raft_id leader, next;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_start_grant(w, leader, &grant, 77, 5);
     three_nodes_settle(w);
     three_nodes_isolate(w, leader, true);
@@ -216,7 +186,6 @@ TEST(I1_deposed_leader_cannot_revoke_or_renew_a_lease)
     if (old.done == 0) {
         node_lease_cancel(&old.query);
     }
-    arena_release(&grant.arena);
     three_nodes_free(w);
 }
 
@@ -224,11 +193,10 @@ TEST(I1_deposed_leader_cannot_revoke_or_renew_a_lease)
 TEST(I4_leases_get_a_new_ttl_after_an_election)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant;
+    struct fake_write grant;
     raft_id leader;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_start_grant(w, leader, &grant, 77, 5);
     three_nodes_settle(w);
     for (raft_id id = 1; id <= THREE_NODES; id++) {
@@ -244,7 +212,6 @@ TEST(I4_leases_get_a_new_ttl_after_an_election)
     ck_assert(three_nodes_has_lease(w, three_nodes_leader_of(w, 1), 77));
     three_nodes_pass_ms(w, 5000);
     ck_assert(!three_nodes_has_lease(w, three_nodes_leader_of(w, 1), 77));
-    arena_release(&grant.arena);
     three_nodes_free(w);
 }
 
@@ -256,12 +223,11 @@ TEST(I4_leases_get_a_new_ttl_after_an_election)
 TEST(I4_no_lease_expires_before_it_could_be_renewed)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant;
-    struct three_nodes_query renew;
+    struct fake_write grant;
+    struct fake_renewal renew;
     raft_id old, leader, follower;
 
-    three_nodes_elect(w);
-    old = three_nodes_leader_of(w, 1);
+    old = three_nodes_elect(w);
     three_nodes_start_grant(w, old, &grant, 77, 2);
     three_nodes_settle(w);
     three_nodes_isolate(w, old, true);
@@ -288,7 +254,6 @@ TEST(I4_no_lease_expires_before_it_could_be_renewed)
     ck_assert_int_eq(renew.done, 1);
     ck_assert_int_eq(renew.ttl_s, 2);
     ck_assert(three_nodes_has_lease(w, leader, 77));
-    arena_release(&grant.arena);
     three_nodes_free(w);
 }
 
@@ -312,7 +277,7 @@ static void depose_leader(struct three_nodes *w)
 TEST(I2_lease_expires_however_often_the_leader_changes)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant;
+    struct fake_write grant;
     uint64_t started_ms;
     int elections = 0;
 
@@ -328,14 +293,13 @@ TEST(I2_lease_expires_however_often_the_leader_changes)
     ck_assert_uint_ge(w->now_ms - started_ms, 60000);
     ck_assert_int_gt(elections, 5);
     ck_assert_int_lt(elections, 15);
-    arena_release(&grant.arena);
     three_nodes_free(w);
 }
 
 TEST(I2_remaining_ttl_survives_a_restart_of_all_members)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant;
+    struct fake_write grant;
 
     three_nodes_elect(w);
     three_nodes_start_grant(w, 1, &grant, 77, 60);
@@ -348,7 +312,6 @@ TEST(I2_remaining_ttl_survives_a_restart_of_all_members)
     ck_assert(three_nodes_has_lease(w, 1, 77));
     three_nodes_pass_ms(w, 20000);
     ck_assert(!three_nodes_has_lease(w, 1, 77));
-    arena_release(&grant.arena);
     three_nodes_free(w);
 }
 
@@ -357,12 +320,11 @@ TEST(I2_remaining_ttl_survives_a_restart_of_all_members)
 TEST(I2_I3_keepalive_of_a_recorded_lease_outlives_the_leader)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant;
-    struct three_nodes_query renew;
+    struct fake_write grant;
+    struct fake_renewal renew;
     raft_id leader, follower;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     follower = three_nodes_follower_of(leader);
     three_nodes_start_grant(w, 1, &grant, 77, 60);
     three_nodes_pass_ms(w, 58000);
@@ -381,25 +343,20 @@ TEST(I2_I3_keepalive_of_a_recorded_lease_outlives_the_leader)
     ck_assert(three_nodes_has_lease(w, 1, 77));
     three_nodes_pass_ms(w, 10000);
     ck_assert(!three_nodes_has_lease(w, 1, 77));
-    arena_release(&grant.arena);
     three_nodes_free(w);
 }
-
-static void start_revoke(struct three_nodes *w, raft_id at,
-                         struct three_nodes_write *out, int64_t id);
 
 /* A follower that has applied neither the revoke nor the second grant must not
  * grant a lock to a key of the first lease. */
 TEST(I7_renewal_shows_that_the_lease_was_granted_again)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant, revoke, again;
-    struct three_nodes_query renew;
+    struct fake_write grant, revoke, again;
+    struct fake_renewal renew;
     raft_id leader, follower;
     raft_index first;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     follower = three_nodes_follower_of(leader);
     three_nodes_start_grant(w, leader, &grant, 77, 5);
     three_nodes_settle(w);
@@ -409,7 +366,7 @@ TEST(I7_renewal_shows_that_the_lease_was_granted_again)
     three_nodes_settle(w);
     ck_assert_uint_eq(renew.query.granted_index, first);
 
-    start_revoke(w, leader, &revoke, 77);
+    three_nodes_propose(w, leader, &revoke, REVOKE_COMMAND(.id = 77));
     three_nodes_start_grant(w, leader, &again, 77, 5);
     three_nodes_settle(w);
     three_nodes_start_renew(w, follower, &renew, 77);
@@ -417,9 +374,6 @@ TEST(I7_renewal_shows_that_the_lease_was_granted_again)
     ck_assert_int_eq(renew.ttl_s, 5);
     ck_assert_uint_eq(applier_index(w->members[follower - 1].applier), first);
     ck_assert_uint_gt(renew.query.granted_index, first);
-    arena_release(&grant.arena);
-    arena_release(&revoke.arena);
-    arena_release(&again.arena);
     three_nodes_free(w);
 }
 
@@ -428,16 +382,15 @@ TEST(I7_renewal_shows_that_the_lease_was_granted_again)
 TEST(I2_end_of_a_lease_is_not_recorded_for_the_next_one)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant, revoke, again;
+    struct fake_write grant, revoke, again;
     raft_id leader;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_start_grant(w, leader, &grant, 77, 5);
     three_nodes_settle(w);
     w->members[three_nodes_follower_of(leader) - 1].disk_hangs = true;
     w->members[three_nodes_other_follower_of(leader) - 1].disk_hangs = true;
-    start_revoke(w, leader, &revoke, 77);
+    three_nodes_propose(w, leader, &revoke, REVOKE_COMMAND(.id = 77));
     three_nodes_start_grant(w, leader, &again, 77, 60);
     three_nodes_pass_ms(w, 2500);
     ck_assert_int_eq(again.done, 0);
@@ -448,9 +401,6 @@ TEST(I2_end_of_a_lease_is_not_recorded_for_the_next_one)
     depose_leader(w);
     three_nodes_pass_ms(w, 50000);
     ck_assert(three_nodes_has_lease(w, leader, 77));
-    arena_release(&grant.arena);
-    arena_release(&revoke.arena);
-    arena_release(&again.arena);
     three_nodes_free(w);
 }
 
@@ -462,11 +412,10 @@ TEST(I2_end_of_a_lease_is_not_recorded_for_the_next_one)
 TEST(lease_granted_again_outlives_the_expiry_of_the_old_one)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant, again;
+    struct fake_write grant, again;
     raft_id leader;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_start_grant(w, leader, &grant, 77, 5);
     three_nodes_settle(w);
     three_nodes_pass_ms(w, 4000);
@@ -485,8 +434,6 @@ TEST(lease_granted_again_outlives_the_expiry_of_the_old_one)
     for (raft_id at = 1; at <= THREE_NODES; at++) {
         ck_assert(three_nodes_has_lease(w, at, 77));
     }
-    arena_release(&grant.arena);
-    arena_release(&again.arena);
     three_nodes_free(w);
 }
 
@@ -494,25 +441,22 @@ TEST(lease_granted_again_outlives_the_expiry_of_the_old_one)
 TEST(I10_refused_grants_do_not_keep_a_lease_alive)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant;
+    struct fake_write grant;
     raft_id leader;
     int ticks = 0;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_start_grant(w, leader, &grant, 77, 2);
     three_nodes_settle(w);
     ck_assert_int_eq(grant.st, ST_OK);
     while (three_nodes_has_lease(w, leader, 77)) {
         ck_assert_int_le(ticks++, 50); /* of 50 ms */
-        arena_release(&grant.arena);
         three_nodes_start_grant(w, leader, &grant, 77, 2);
         (void)three_nodes_step(w);
         ck_assert_int_eq(grant.done, 0);
         three_nodes_pass_ms(w, 50);
         ck_assert_int_eq(grant.st, ST_LEASE_EXIST);
     }
-    arena_release(&grant.arena);
     three_nodes_free(w);
 }
 
@@ -521,26 +465,16 @@ TEST(I10_refused_grants_do_not_keep_a_lease_alive)
 TEST(expiry_of_a_lease_does_not_end_the_next_one)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write grant, revoke, again;
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__LeaseRevoke rq = PAWL__COMMAND__V1__LEASE_REVOKE__INIT;
+    struct fake_write grant, revoke, again;
     raft_id leader;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_start_grant(w, leader, &grant, 77, 5);
     three_nodes_settle(w);
     three_nodes_pass_ms(w, 4000);
     w->members[three_nodes_follower_of(leader) - 1].disk_hangs = true;
     w->members[three_nodes_other_follower_of(leader) - 1].disk_hangs = true;
-    revoke =
-        (struct three_nodes_write){.proposal.done = three_nodes_write_done};
-    arena_init(&revoke.arena);
-    rq.id = 77;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE;
-    cmd.lease_revoke = &rq;
-    node_propose(w->members[leader - 1].node, &revoke.proposal, &cmd,
-                 &revoke.arena, false);
+    three_nodes_propose(w, leader, &revoke, REVOKE_COMMAND(.id = 77));
     three_nodes_start_grant(w, leader, &again, 77, 5);
     three_nodes_pass_ms(w, 1500);
     ck_assert_int_eq(again.done, 0);
@@ -552,9 +486,6 @@ TEST(expiry_of_a_lease_does_not_end_the_next_one)
     ck_assert(three_nodes_has_lease(w, leader, 77));
     three_nodes_pass_ms(w, 2000);
     ck_assert(!three_nodes_has_lease(w, leader, 77));
-    arena_release(&grant.arena);
-    arena_release(&revoke.arena);
-    arena_release(&again.arena);
     three_nodes_free(w);
 }
 
@@ -562,54 +493,22 @@ TEST(expiry_of_a_lease_does_not_end_the_next_one)
 
 #define KEYS 200
 
-static void propose(struct three_nodes *w, raft_id at,
-                    struct three_nodes_write *out,
-                    Pawl__Command__V1__Command *cmd)
-{
-    memset(out, 0, sizeof(*out));
-    arena_init(&out->arena);
-    out->proposal.done = three_nodes_write_done;
-    node_propose(w->members[at - 1].node, &out->proposal, cmd, &out->arena,
-                 false);
-}
-
-static void start_revoke(struct three_nodes *w, raft_id at,
-                         struct three_nodes_write *out, int64_t id)
-{
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__LeaseRevoke revoke =
-        PAWL__COMMAND__V1__LEASE_REVOKE__INIT;
-
-    revoke.id = id;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE;
-    cmd.lease_revoke = &revoke;
-    propose(w, at, out, &cmd);
-}
-
 /* A lease of a minute with KEYS keys, which takes a round for each key to end.
  */
 static struct three_nodes *three_nodes_with_large_lease(int64_t id)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write write;
+    struct fake_write write;
 
     three_nodes_elect(w);
     three_nodes_start_grant(w, 1, &write, id, 60);
     three_nodes_settle(w);
-    arena_release(&write.arena);
     for (unsigned i = 0; i < KEYS; i++) {
-        Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-        Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
         uint8_t key = (uint8_t)(1 + i);
 
-        put.key = (ProtobufCBinaryData){1, &key};
-        put.lease = id;
-        cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
-        cmd.put = &put;
-        propose(w, 1, &write, &cmd);
-        three_nodes_settle(w);
-        ck_assert_int_eq(write.st, ST_OK);
-        arena_release(&write.arena);
+        ck_assert_int_eq(
+            three_nodes_apply(w, 1, PUT_COMMAND(.key = {1, &key}, .lease = id)),
+            ST_OK);
     }
     for (int i = 0; i < THREE_NODES; i++) {
         node_tasks(w->members[i].node)->allowance = 2;
@@ -626,10 +525,10 @@ TEST(LEA8_a_revoke_returns_when_the_last_of_many_keys_is_gone)
 {
     struct three_nodes *w = three_nodes_with_large_lease(7);
     raft_id asker = three_nodes_follower_of(three_nodes_leader_of(w, 1));
-    struct three_nodes_write revoke, other;
+    struct fake_write revoke, other;
 
-    start_revoke(w, asker, &revoke, 7);
-    start_revoke(w, asker, &other, 7);
+    three_nodes_propose(w, asker, &revoke, REVOKE_COMMAND(.id = 7));
+    three_nodes_propose(w, asker, &other, REVOKE_COMMAND(.id = 7));
     while (revoke.done == 0) {
         ck_assert_uint_gt(keys_at(w, asker), 0);
         (void)three_nodes_step(w);
@@ -638,8 +537,6 @@ TEST(LEA8_a_revoke_returns_when_the_last_of_many_keys_is_gone)
     ck_assert_uint_eq(keys_at(w, asker), 0);
     three_nodes_settle(w);
     ck_assert_int_eq(other.done, 1);
-    arena_release(&revoke.arena);
-    arena_release(&other.arena);
     three_nodes_free(w);
 }
 
@@ -660,9 +557,9 @@ TEST(LEA8_a_revoke_in_progress_survives_a_change_of_the_leader)
     struct three_nodes *w = three_nodes_with_large_lease(7);
     raft_id leader = three_nodes_leader_of(w, 1),
             other = three_nodes_follower_of(leader);
-    struct three_nodes_write revoke;
+    struct fake_write revoke;
 
-    start_revoke(w, other, &revoke, 7);
+    three_nodes_propose(w, other, &revoke, REVOKE_COMMAND(.id = 7));
     while (is_settled(w, other)) {
         (void)three_nodes_step(w);
     }
@@ -674,7 +571,6 @@ TEST(LEA8_a_revoke_in_progress_survives_a_change_of_the_leader)
     ck_assert_uint_eq(keys_at(w, other), 0);
     three_nodes_pass_ms(w, 1000);
     ck_assert_int_eq(three_nodes_put_at(w, other), ST_OK);
-    arena_release(&revoke.arena);
     three_nodes_free(w);
 }
 
@@ -684,13 +580,13 @@ TEST(keepalives_are_served_while_a_long_entry_is_applied, .runs = 2)
     struct three_nodes *w = three_nodes_with_large_lease(7);
     raft_id leader = three_nodes_leader_of(w, 1),
             other = three_nodes_follower_of(leader);
-    struct three_nodes_write grant, revoke;
-    struct three_nodes_query renew;
-    struct three_nodes_read read;
+    struct fake_write grant, revoke;
+    struct fake_renewal renew;
+    struct fake_read read;
 
     three_nodes_start_grant(w, leader, &grant, 8, 3);
     three_nodes_settle(w);
-    start_revoke(w, leader, &revoke, 7);
+    three_nodes_propose(w, leader, &revoke, REVOKE_COMMAND(.id = 7));
     while (is_settled(w, leader)) {
         (void)three_nodes_step(w);
     }
@@ -711,8 +607,6 @@ TEST(keepalives_are_served_while_a_long_entry_is_applied, .runs = 2)
     ck_assert_int_eq(read.st, ST_OK);
     ck_assert_int_eq(read.done, 1);
     ck_assert(three_nodes_has_lease(w, leader, 8));
-    arena_release(&grant.arena);
-    arena_release(&revoke.arena);
     three_nodes_free(w);
 }
 
@@ -722,14 +616,14 @@ TEST(keepalive_waits_for_a_committed_grant_or_revoke_of_its_lease)
     struct three_nodes *w = three_nodes_with_large_lease(7);
     raft_id leader = three_nodes_leader_of(w, 1),
             fast = three_nodes_follower_of(leader);
-    struct three_nodes_write writes[4];
-    struct three_nodes_query revoked, granted;
+    struct fake_write writes[4];
+    struct fake_renewal revoked, granted;
 
     node_tasks(w->members[fast - 1].node)->allowance = 2000;
     three_nodes_start_grant(w, fast, &writes[0], 8, 60);
     three_nodes_settle(w);
-    start_revoke(w, fast, &writes[1], 7);
-    start_revoke(w, fast, &writes[2], 8);
+    three_nodes_propose(w, fast, &writes[1], REVOKE_COMMAND(.id = 7));
+    three_nodes_propose(w, fast, &writes[2], REVOKE_COMMAND(.id = 8));
     three_nodes_start_grant(w, fast, &writes[3], 9, 60);
     while (writes[3].done == 0) {
         (void)three_nodes_step(w);
@@ -745,9 +639,6 @@ TEST(keepalive_waits_for_a_committed_grant_or_revoke_of_its_lease)
     ck_assert_int_eq(revoked.done + granted.done, 2);
     ck_assert_int_eq(revoked.ttl_s, 0);
     ck_assert_int_eq(granted.ttl_s, 60);
-    for (size_t i = 0; i < ARRAY_LENGTH(writes); i++) {
-        arena_release(&writes[i].arena);
-    }
     three_nodes_free(w);
 }
 

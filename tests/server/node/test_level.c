@@ -14,8 +14,7 @@ static void set_up(void)
         three_nodes_is_upgraded[id] = true;
     }
     w = three_nodes_new();
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     follower = three_nodes_follower_of(leader);
     other = three_nodes_other_follower_of(leader);
 }
@@ -39,22 +38,9 @@ static void restart(raft_id id, bool is_upgraded)
 
 static enum status use_new_feature(raft_id at)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__GuardChange guard =
-        PAWL__COMMAND__V1__GUARD_CHANGE__INIT;
-    struct three_nodes_write out = {.proposal.done = three_nodes_write_done};
-
-    arena_init(&out.arena);
-    guard.prefix = (ProtobufCBinaryData){1, (uint8_t *)"p"}; /* only read */
-    guard.lock = (ProtobufCBinaryData){1, (uint8_t *)"l"};
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD;
-    cmd.guard = &guard;
-    node_propose(w->members[at - 1].node, &out.proposal, &cmd, &out.arena,
-                 false);
-    three_nodes_settle(w);
-    ck_assert_int_eq(out.done, 1);
-    arena_release(&out.arena);
-    return out.st;
+    return three_nodes_apply(
+        w, at,
+        GUARD_COMMAND(.prefix = text_bytes("p"), .lock = text_bytes("l")));
 }
 
 TEST(J9_new_feature_is_refused_while_a_member_is_old)
@@ -121,30 +107,24 @@ TEST(J9_unknown_field_of_a_client_does_not_reach_the_log)
      * with the field 15. */
     static const uint8_t request[] = {0x12, 9, 0x12, 5, 0x0a, 1, 'k',
                                       0x78, 1, 0x78, 1, 0x78, 1};
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    struct three_nodes_write out = {.proposal.done = three_nodes_write_done};
+    ProtobufCAllocator *allocator = &w->members[0].arena.allocator;
+    Etcdserverpb__TxnRequest *txn =
+        etcdserverpb__txn_request__unpack(allocator, sizeof(request), request);
     const struct raft_entry *e;
     const Etcdserverpb__TxnRequest *logged;
 
-    arena_init(&out.arena);
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
-    cmd.txn = etcdserverpb__txn_request__unpack(&out.arena.allocator,
-                                                sizeof(request), request);
-    node_propose(w->members[follower - 1].node, &out.proposal, &cmd, &out.arena,
-                 false);
-    three_nodes_settle(w);
+    ck_assert_int_eq(three_nodes_apply(w, follower, COMMAND(TXN, txn, txn)),
+                     ST_OK);
     ck_assert_int_eq(three_nodes_version_of(w, leader, "k"), 1);
 
     e = raft_entry_at(node_raft(w->members[leader - 1].node),
                       applier_index(applier_of(leader)));
-    logged = pawl__command__v1__command__unpack(&out.arena.allocator, e->size,
-                                                e->data)
-                 ->txn;
+    logged =
+        pawl__command__v1__command__unpack(allocator, e->size, e->data)->txn;
     ck_assert_uint_eq(logged->base.n_unknown_fields, 0);
     ck_assert_uint_eq(logged->success[0]->base.n_unknown_fields, 0);
     ck_assert_uint_eq(logged->success[0]->request_put->base.n_unknown_fields,
                       0);
-    arena_release(&out.arena);
 }
 
 int main(void)

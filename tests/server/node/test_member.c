@@ -5,19 +5,17 @@
 #include "tests/suite.h"
 
 static void start_change(struct three_nodes *w, raft_id at,
-                         struct three_nodes_write *out,
+                         struct fake_write *out,
                          Pawl__Command__V1__MemberChange *change)
 {
-    *out = (struct three_nodes_write){.proposal.done = three_nodes_write_done};
-    arena_init(&out->arena);
+    fake_write_init(out);
     node_change_members(w->members[at - 1].node, &out->proposal, change,
                         &out->arena);
 }
 
 /* That member is to be called there. */
 static void start_move(struct three_nodes *w, raft_id at,
-                       struct three_nodes_write *out, raft_id id,
-                       const char *url)
+                       struct fake_write *out, raft_id id, const char *url)
 {
     Pawl__Command__V1__MemberChange change =
         PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
@@ -35,11 +33,10 @@ static void start_move(struct three_nodes *w, raft_id at,
 TEST(lost_member_change_does_not_delay_the_next_one)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write puts[5], lost, next;
+    struct fake_write puts[5], lost, next;
     raft_id leader;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_isolate(w, leader, true);
     for (size_t i = 0; i < ARRAY_LENGTH(puts); i++) {
         three_nodes_start_put(w, leader, &puts[i], "k", "v");
@@ -61,11 +58,6 @@ TEST(lost_member_change_does_not_delay_the_next_one)
     three_nodes_pass_ms(w, 100);
     ck_assert_int_eq(next.done, 1);
     ck_assert_int_eq(next.st, ST_OK);
-    for (size_t i = 0; i < ARRAY_LENGTH(puts); i++) {
-        arena_release(&puts[i].arena);
-    }
-    arena_release(&lost.arena);
-    arena_release(&next.arena);
     three_nodes_free(w);
 }
 
@@ -75,13 +67,12 @@ TEST(new_leader_waits_for_members_before_it_checks_a_change)
 {
     Pawl__Command__V1__MemberChange change =
         PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
-    struct three_nodes_write removal;
+    struct fake_write removal;
     struct three_nodes *w = three_nodes_new();
     raft_id leader;
 
     three_nodes_isolate(w, 3, true);
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_isolate(w, 3, false);
     three_nodes_isolate(w, 3 - leader, true); /* the one that voted */
     change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REMOVE;
@@ -90,7 +81,6 @@ TEST(new_leader_waits_for_members_before_it_checks_a_change)
     three_nodes_pass_ms(w, 500);
     ck_assert_int_eq(removal.done, 1);
     ck_assert_int_eq(removal.st, ST_OK);
-    arena_release(&removal.arena);
     three_nodes_free(w);
 }
 
@@ -101,7 +91,7 @@ TEST(member_that_has_not_responded_yet_is_not_replaced)
     char url[] = "http://127.0.0.1:9", *urls[] = {url};
     Pawl__Command__V1__MemberChange change =
         PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
-    struct three_nodes_write replacement;
+    struct fake_write replacement;
     struct three_nodes *w = three_nodes_new();
 
     three_nodes_isolate(w, 3, true);
@@ -117,7 +107,6 @@ TEST(member_that_has_not_responded_yet_is_not_replaced)
     three_nodes_pass_ms(w, 500);
     ck_assert_int_eq(replacement.done, 1);
     ck_assert_int_eq(replacement.st, ST_MEMBER_ALIVE);
-    arena_release(&replacement.arena);
     three_nodes_free(w);
 }
 
@@ -125,7 +114,7 @@ TEST(follower_returns_the_leaders_reason_to_refuse_a_change)
 {
     Pawl__Command__V1__MemberChange change =
         PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
-    struct three_nodes_write removal;
+    struct fake_write removal;
     struct three_nodes *w = three_nodes_new();
 
     three_nodes_elect(w);
@@ -136,7 +125,6 @@ TEST(follower_returns_the_leaders_reason_to_refuse_a_change)
     three_nodes_pass_ms(w, 500);
     ck_assert_int_eq(removal.done, 1);
     ck_assert_int_eq(removal.st, ST_MEMBER_NOT_FOUND);
-    arena_release(&removal.arena);
     three_nodes_free(w);
 }
 
@@ -147,7 +135,7 @@ TEST(C11_member_that_was_down_reports_only_the_newest_member_list)
     static const char *const urls[] = {
         "http://127.0.0.1:2", "http://127.0.0.1:3", "http://127.0.0.1:4"};
     struct three_nodes *w = three_nodes_new();
-    const struct three_nodes_member *away;
+    const struct fake_node *away;
     unsigned lists;
     size_t n;
 
@@ -157,7 +145,7 @@ TEST(C11_member_that_was_down_reports_only_the_newest_member_list)
     three_nodes_isolate(w, away->id, true);
     lists = away->lists;
     for (size_t i = 0; i < ARRAY_LENGTH(urls); i++) {
-        struct three_nodes_write move;
+        struct fake_write move;
 
         start_move(w,
                    three_nodes_leader_of(w, three_nodes_follower_of(away->id)),
@@ -165,7 +153,6 @@ TEST(C11_member_that_was_down_reports_only_the_newest_member_list)
         three_nodes_settle(w);
         ck_assert_int_eq(move.done, 1);
         ck_assert_int_eq(move.st, ST_OK);
-        arena_release(&move.arena);
     }
     three_nodes_isolate(w, away->id, false);
     three_nodes_pass_ms(w, 500);

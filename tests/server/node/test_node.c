@@ -13,8 +13,8 @@
 TEST(any_member_takes_writes_and_reads)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put[THREE_NODES];
-    struct three_nodes_read read;
+    struct fake_write put[THREE_NODES];
+    struct fake_read read;
 
     three_nodes_elect(w);
     for (raft_id id = 1; id <= THREE_NODES; id++) {
@@ -23,7 +23,6 @@ TEST(any_member_takes_writes_and_reads)
         ck_assert_int_eq(put[id - 1].done, 1);
         ck_assert_int_eq(put[id - 1].st, ST_OK);
         ck_assert_int_eq(put[id - 1].revision, 1 + (int64_t)id);
-        arena_release(&put[id - 1].arena);
         for (raft_id at = 1; at <= THREE_NODES; at++) {
             three_nodes_start_read(w, at, &read);
             three_nodes_settle(w);
@@ -66,11 +65,10 @@ TEST(each_listener_sees_a_change_until_it_stops_listening)
 TEST(B15_write_lost_with_its_leader_is_repeated_once, .runs = 2)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
+    struct fake_write put;
     raft_id leader, asker;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     asker = _i == 0 ? leader : three_nodes_follower_of(leader);
     if (asker == leader) {
         three_nodes_isolate(w, leader,
@@ -97,12 +95,11 @@ TEST(B15_write_lost_with_its_leader_is_repeated_once, .runs = 2)
     for (raft_id at = 1; at <= THREE_NODES; at++) {
         ck_assert_int_eq(three_nodes_version_of(w, at, "k"), 1);
     }
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
 struct chain {
-    struct three_nodes_write write; /* first: three_nodes_write_done() has it */
+    struct fake_write write; /* first: fake_write_done() has it */
     struct three_nodes *three_nodes;
     raft_id at;
     int left;
@@ -114,8 +111,7 @@ static void chain_done(struct node_proposal *p, enum status st,
 {
     struct chain *c = (struct chain *)p;
 
-    three_nodes_write_done(p, st, result);
-    arena_release(&c->write.arena);
+    fake_write_done(p, st, result);
     if (--c->left > 0) {
         three_nodes_start_put(c->three_nodes, c->at, &c->write, "k", "v");
         c->write.proposal.done = chain_done;
@@ -170,11 +166,10 @@ TEST(B15_late_rejection_does_not_repeat_a_write, .runs = 2)
     Pawl__Peer__V1__ForwardResult late = PAWL__PEER__V1__FORWARD_RESULT__INIT;
     struct three_nodes *w = three_nodes_new();
     struct node *node;
-    struct three_nodes_write put;
+    struct fake_write put;
     raft_id leader, asker;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     asker = three_nodes_follower_of(leader);
     node = w->members[asker - 1].node;
     three_nodes_start_put(w, asker, &put, "k", "v");
@@ -195,7 +190,6 @@ TEST(B15_late_rejection_does_not_repeat_a_write, .runs = 2)
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_OK);
     ck_assert_int_eq(three_nodes_version_of(w, asker, "k"), 1);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -204,8 +198,8 @@ TEST(B15_late_rejection_does_not_repeat_a_write, .runs = 2)
 TEST(request_numbers_are_not_those_of_an_earlier_start)
 {
     struct three_nodes *a = three_nodes_new(), *b;
-    struct three_nodes_write first, second;
-    struct three_nodes_query ask, ask_again;
+    struct fake_write first, second;
+    struct fake_renewal ask, ask_again;
 
     three_nodes_start_put(a, 1, &first, "k", "v");
     three_nodes_start_renew(a, 1, &ask, 1);
@@ -218,8 +212,6 @@ TEST(request_numbers_are_not_those_of_an_earlier_start)
     ck_assert_uint_ne(ask.query.request, ask_again.query.request);
     three_nodes_free(a);
     three_nodes_free(b);
-    arena_release(&first.arena);
-    arena_release(&second.arena);
 }
 
 /* The leader committed the write and died before the member learned of it: it
@@ -227,11 +219,10 @@ TEST(request_numbers_are_not_those_of_an_earlier_start)
 TEST(write_that_the_dead_leader_committed_is_not_repeated)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
+    struct fake_write put;
     raft_id leader, asker, third;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     asker = three_nodes_follower_of(leader);
     third = three_nodes_other_follower_of(leader);
     three_nodes_start_put(w, asker, &put, "k", "v");
@@ -247,15 +238,14 @@ TEST(write_that_the_dead_leader_committed_is_not_repeated)
     ck_assert_int_eq(put.st, ST_OK);
     ck_assert_int_eq(three_nodes_version_of(w, asker, "k"), 1);
     ck_assert_int_eq(three_nodes_version_of(w, third, "k"), 1);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
 TEST(minority_rejects_writes_and_reads)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
-    struct three_nodes_read read;
+    struct fake_write put;
+    struct fake_read read;
     raft_id alone;
 
     three_nodes_elect(w);
@@ -276,7 +266,6 @@ TEST(minority_rejects_writes_and_reads)
     three_nodes_pass_ms(w, 3000);
     ck_assert_int_eq(three_nodes_version_of(w, alone, "k"),
                      0); /* and never applied */
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -284,7 +273,7 @@ TEST(minority_rejects_writes_and_reads)
 TEST(unsent_write_ends_before_the_client_timeout)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
+    struct fake_write put;
     raft_id alone;
 
     three_nodes_elect(w);
@@ -298,7 +287,6 @@ TEST(unsent_write_ends_before_the_client_timeout)
     three_nodes_pass_ms(w, 100);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_NO_LEADER);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -308,7 +296,7 @@ TEST(write_above_the_size_of_an_entry_is_refused, .first = 1,
 {
     struct three_nodes *w = three_nodes_new();
     char *value = mem_alloc(RAFT_ENTRY_BYTES_MAX + 1, 1);
-    struct three_nodes_write put;
+    struct fake_write put;
     raft_id at = (raft_id)_i;
 
     memset(value, 'v', RAFT_ENTRY_BYTES_MAX);
@@ -318,7 +306,6 @@ TEST(write_above_the_size_of_an_entry_is_refused, .first = 1,
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_REQUEST_TOO_LARGE);
     ck_assert_int_eq(three_nodes_put_at(w, at), ST_OK);
-    arena_release(&put.arena);
     free(value);
     three_nodes_free(w);
 }
@@ -327,18 +314,16 @@ TEST(write_above_the_size_of_an_entry_is_refused, .first = 1,
 TEST(write_that_arrives_with_a_tick_is_proposed)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
+    struct fake_write put;
     raft_id leader;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_start_put(w, leader, &put, "k", "v");
     put.proposal.give_up_ms = w->now_ms - 100;
     node_tick(w->members[leader - 1].node);
     three_nodes_settle(w);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_OK);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -346,11 +331,10 @@ TEST(write_that_arrives_with_a_tick_is_proposed)
 TEST(write_in_progress_does_not_end_early)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
+    struct fake_write put;
     raft_id leader;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_isolate(w, leader, true);
     three_nodes_start_put(w, leader, &put, "k", "v");
     put.proposal.give_up_ms = w->now_ms + 500;
@@ -359,15 +343,14 @@ TEST(write_in_progress_does_not_end_early)
     three_nodes_pass_ms(w, 200);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_TIMEOUT_LEADER_FAILED);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
 TEST(cancelled_requests_are_not_completed)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
-    struct three_nodes_read read;
+    struct fake_write put;
+    struct fake_read read;
 
     three_nodes_elect(w);
     three_nodes_start_put(w, 1, &put, "k", "v");
@@ -386,13 +369,12 @@ TEST(I7_lost_write_without_a_deadline_is_completed)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader, asker;
-    struct three_nodes_write put;
+    struct fake_write put;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     asker = three_nodes_follower_of(leader);
     w->disconnected[asker][leader] = true;
-    three_nodes_propose_put(w, asker, &put, "k", "v", true);
+    three_nodes_put_without_deadline(w, asker, &put);
     three_nodes_settle(w);
     w->disconnected[asker][leader] = false;
     three_nodes_pass_ms(w, 6900);
@@ -401,7 +383,6 @@ TEST(I7_lost_write_without_a_deadline_is_completed)
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_TIMEOUT);
     ck_assert_uint_eq(three_nodes_leader_of(w, 1), leader);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -411,13 +392,12 @@ TEST(I7_rejected_write_without_a_deadline_is_repeated)
     Pawl__Peer__V1__ForwardResult busy = PAWL__PEER__V1__FORWARD_RESULT__INIT;
     struct three_nodes *w = three_nodes_new();
     raft_id leader, asker;
-    struct three_nodes_write put;
+    struct fake_write put;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     asker = three_nodes_follower_of(leader);
     w->disconnected[asker][leader] = true;
-    three_nodes_propose_put(w, asker, &put, "k", "v", true);
+    three_nodes_put_without_deadline(w, asker, &put);
     three_nodes_settle(w);
     w->disconnected[asker][leader] = false;
     busy.request = put.proposal.request;
@@ -428,7 +408,6 @@ TEST(I7_rejected_write_without_a_deadline_is_repeated)
     three_nodes_pass_ms(w, 100);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_OK);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -437,7 +416,7 @@ TEST(member_that_catches_up_applies_a_limited_number_per_turn)
 {
     enum { ENTRIES = 10000 };
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_member *s;
+    struct fake_node *s;
     struct raft *r;
     raft_index before, index;
     unsigned turns = 0;
@@ -485,8 +464,7 @@ TEST(leader_knows_for_how_long_a_member_has_lacked_entries)
     struct three_nodes *w = three_nodes_new();
     raft_id leader, behind;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     behind = three_nodes_follower_of(leader);
     three_nodes_pass_ms(w, 1000);
     ck_assert_uint_eq(lag_ms(w, leader, behind), 0); /* nothing is written */
@@ -506,7 +484,7 @@ TEST(puts_that_keep_a_large_value_wait_for_state_db)
 {
     enum { PUTS = 280, MIB = 1 << 20 };
     static uint8_t value[MIB];
-    static struct one_node_write writes[PUTS];
+    static struct fake_write writes[PUTS];
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
 
@@ -532,7 +510,7 @@ TEST(bulk_copies_wait_for_state_db_and_other_writes_do_not)
 {
     enum { PUTS = 50, MIB = 1 << 20 };
     static char value[MIB];
-    static struct three_nodes_write writes[PUTS];
+    static struct fake_write writes[PUTS];
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     struct three_nodes *w = three_nodes_new();
@@ -549,7 +527,7 @@ TEST(bulk_copies_wait_for_state_db_and_other_writes_do_not)
     for (size_t i = 1; i < PUTS; i++) {
         arena_init(&writes[i].arena);
         writes[i].proposal = (struct node_proposal){
-            .is_bulk = true, .cost = MIB, .done = three_nodes_write_done};
+            .is_bulk = true, .cost = MIB, .done = fake_write_done};
         node_propose(w->members[0].node, &writes[i].proposal, &cmd,
                      &writes[i].arena, false);
     }
@@ -561,7 +539,6 @@ TEST(bulk_copies_wait_for_state_db_and_other_writes_do_not)
     for (size_t i = 0; i < PUTS; i++) {
         ck_assert_int_eq(writes[i].done, 1);
         ck_assert_int_eq(writes[i].st, ST_OK);
-        arena_release(&writes[i].arena);
     }
     three_nodes_free(w);
 }

@@ -9,12 +9,11 @@
 TEST(E5_follower_reads_wait_for_the_leader_s_index)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
-    struct three_nodes_read read;
+    struct fake_write put;
+    struct fake_read read;
     raft_id leader, lagging;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     lagging = three_nodes_follower_of(leader);
     w->members[lagging - 1].disk_hangs = true; /* cannot apply what it gets */
     three_nodes_start_put(w, leader, &put, "k", "v");
@@ -29,7 +28,6 @@ TEST(E5_follower_reads_wait_for_the_leader_s_index)
     ck_assert_int_eq(read.done, 1);
     ck_assert_int_eq(read.st, ST_OK);
     ck_assert_int_eq(three_nodes_version_of(w, lagging, "k"), 1);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -61,12 +59,11 @@ TEST(E2_late_response_confirms_no_later_read)
 {
     struct three_nodes *w = three_nodes_new();
     struct raft_message late = {.type = RAFT_READ_INDEX_RESPONSE};
-    struct three_nodes_write put;
-    struct three_nodes_read before, after;
+    struct fake_write put;
+    struct fake_read before, after;
     raft_id leader, asker;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     asker = three_nodes_follower_of(leader);
     three_nodes_start_read(w, asker, &before);
     node_round(w->members[asker - 1].node);
@@ -93,7 +90,6 @@ TEST(E2_late_response_confirms_no_later_read)
     ck_assert_int_eq(after.done, 1);
     ck_assert_int_eq(after.st, ST_OK);
     ck_assert_int_eq(three_nodes_version_of(w, asker, "k"), 1);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -102,11 +98,10 @@ TEST(slow_response_confirms_its_read)
 {
     struct three_nodes *w = three_nodes_new();
     struct raft_message slow = {.type = RAFT_READ_INDEX_RESPONSE};
-    struct three_nodes_read read;
+    struct fake_read read;
     raft_id leader, asker;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     asker = three_nodes_follower_of(leader);
     three_nodes_start_read(w, asker, &read);
     node_round(w->members[asker - 1].node);
@@ -131,12 +126,11 @@ TEST(E2_response_to_an_earlier_process_confirms_no_read)
 {
     struct three_nodes *w = three_nodes_new();
     struct raft_message late = {.type = RAFT_READ_INDEX_RESPONSE};
-    struct three_nodes_write put;
-    struct three_nodes_read before, after;
+    struct fake_write put;
+    struct fake_read before, after;
     raft_id leader, asker;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     asker = three_nodes_follower_of(leader);
     three_nodes_start_read(w, asker, &before);
     node_round(w->members[asker - 1].node);
@@ -163,19 +157,17 @@ TEST(E2_response_to_an_earlier_process_confirms_no_read)
     ck_assert_int_eq(after.done, 1);
     ck_assert_int_eq(after.st, ST_OK);
     ck_assert_int_eq(three_nodes_version_of(w, asker, "k"), 1);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
 TEST(E3_deposed_leader_serves_no_read)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
-    struct three_nodes_read read;
+    struct fake_write put;
+    struct fake_read read;
     raft_id leader, next;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_isolate(w, leader, true);
     three_nodes_start_read(w, leader, &read);
     three_nodes_pass_ms(w, 4000); /* it has stepped down, and another leads */
@@ -190,7 +182,6 @@ TEST(E3_deposed_leader_serves_no_read)
     ck_assert_int_eq(read.done, 1); /* by the index of the next one */
     ck_assert_int_eq(read.st, ST_OK);
     ck_assert_int_eq(three_nodes_version_of(w, leader, "k"), 1);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -226,7 +217,7 @@ static void transfer_leadership(struct three_nodes *w, raft_id from, raft_id to)
 static struct three_nodes *with_leases(void)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
+    struct fake_write put;
     raft_id first;
 
     three_nodes_elect(w);
@@ -239,7 +230,6 @@ static struct three_nodes *with_leases(void)
     three_nodes_start_put(w, 1, &put, "k", "old");
     three_nodes_settle(w);
     ck_assert_int_eq(put.done, 1);
-    arena_release(&put.arena);
     return w;
 }
 
@@ -254,7 +244,7 @@ static void depose_1(struct three_nodes *w)
 
 static bool read_is_served_at_once(struct three_nodes *w, raft_id at)
 {
-    struct three_nodes_read read;
+    struct fake_read read;
 
     three_nodes_start_read(w, at, &read);
     three_nodes_settle(w);
@@ -299,7 +289,7 @@ TEST(E4_new_leader_acknowledges_nothing_while_the_old_one_serves, .runs = 6)
     static const unsigned clocks[][2] = {{50, 50}, {50, 62}, {41, 50}};
     unsigned n_served = 0, ms = 0;
     struct three_nodes *w;
-    struct three_nodes_write put;
+    struct fake_write put;
 
     wish_leases(LEASE_MS, _i < 3 ? LEASE_MS : 0);
     w = with_leases();
@@ -322,7 +312,6 @@ TEST(E4_new_leader_acknowledges_nothing_while_the_old_one_serves, .runs = 6)
     three_nodes_pass_ms(w, 200);
     ck_assert(read_is_served_at_once(w, 1));
     ck_assert_int_eq(three_nodes_version_of(w, 1, "k"), 2);
-    arena_release(&put.arena);
     three_nodes_free(w);
     wish_leases(0, 0);
 }
@@ -332,8 +321,8 @@ TEST(E4_new_leader_acknowledges_nothing_while_the_old_one_serves, .runs = 6)
 TEST(E4_suspended_leader_serves_no_old_read_when_it_resumes)
 {
     struct three_nodes *w;
-    struct three_nodes_write put;
-    struct three_nodes_read read;
+    struct fake_write put;
+    struct fake_read read;
 
     wish_leases(LEASE_MS, LEASE_MS);
     w = with_leases();
@@ -354,7 +343,6 @@ TEST(E4_suspended_leader_serves_no_old_read_when_it_resumes)
     ck_assert_int_eq(read.done, 1);
     ck_assert_int_eq(read.st, ST_OK);
     ck_assert_int_eq(three_nodes_version_of(w, 1, "k"), 2);
-    arena_release(&put.arena);
     three_nodes_free(w);
     wish_leases(0, 0);
 }
@@ -386,8 +374,8 @@ TEST(E4_read_lease_is_that_of_the_current_leader)
 TEST(read_without_a_leader_ends_before_the_client_timeout)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_read read;
-    struct three_nodes_query renewal;
+    struct fake_read read;
+    struct fake_renewal renewal;
     raft_id alone;
 
     three_nodes_elect(w);
@@ -412,7 +400,7 @@ TEST(read_without_a_leader_ends_before_the_client_timeout)
 TEST(read_with_a_leader_does_not_end_early)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_read read;
+    struct fake_read read;
 
     three_nodes_elect(w);
     three_nodes_start_read(w, 1, &read);

@@ -16,7 +16,7 @@ static struct node_figures figures_of(const struct three_nodes *w, raft_id id)
 TEST(healthy_cluster_counts_nothing_as_slow_or_failed)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_read read;
+    struct fake_read read;
 
     three_nodes_elect(w);
     for (raft_id id = 1; id <= THREE_NODES; id++) {
@@ -46,8 +46,7 @@ TEST(paused_leader_counts_a_late_heartbeat_for_each_follower)
     struct three_nodes *w = three_nodes_new();
     raft_id leader;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_pass_ms(w, 200);
     w->members[leader - 1].stopped = true;
     three_nodes_pass_ms(w, 300);
@@ -60,7 +59,7 @@ TEST(paused_leader_counts_a_late_heartbeat_for_each_follower)
 TEST(read_index_without_a_response_is_slow_and_fails_with_its_leader)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_read read;
+    struct fake_read read;
     raft_id follower;
 
     three_nodes_elect(w);
@@ -82,29 +81,19 @@ TEST(read_index_without_a_response_is_slow_and_fails_with_its_leader)
 TEST(entry_that_takes_long_to_apply_is_counted_once)
 {
     struct three_nodes *w = three_nodes_new();
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__DeleteRangeRequest all =
-        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-    struct three_nodes_write write;
+    struct fake_write write;
     raft_id leader;
     char key[16];
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     for (int i = 0; i < 3000; i++) {
         snprintf(key, sizeof(key), "k%d", i);
         three_nodes_start_put(w, leader, &write, key, "v");
         three_nodes_settle(w);
-        arena_release(&write.arena);
     }
-    all.key = bytes_of(slice_of_text("k"));
-    all.range_end = bytes_of(slice_of_text("l"));
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
-    cmd.delete_range = &all;
-    write = (struct three_nodes_write){.proposal.done = three_nodes_write_done};
-    arena_init(&write.arena);
-    node_propose(w->members[leader - 1].node, &write.proposal, &cmd,
-                 &write.arena, false);
+    three_nodes_propose(
+        w, leader, &write,
+        DELETE_COMMAND(.key = text_bytes("k"), .range_end = text_bytes("l")));
     while (applier_is_settled(w->members[leader - 1].applier)) {
         ck_assert(three_nodes_step(w));
     }
@@ -112,14 +101,13 @@ TEST(entry_that_takes_long_to_apply_is_counted_once)
     three_nodes_settle(w);
     ck_assert_int_eq(write.done, 1);
     ck_assert_uint_eq(figures_of(w, leader).slow_applies, 1);
-    arena_release(&write.arena);
     three_nodes_free(w);
 }
 
 TEST(write_refused_for_space_is_not_a_failed_proposal)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write write;
+    struct fake_write write;
     raft_id follower;
 
     three_nodes_elect(w);
@@ -133,7 +121,6 @@ TEST(write_refused_for_space_is_not_a_failed_proposal)
     three_nodes_start_put(w, follower, &write, "k", "v");
     three_nodes_pass_ms(w, 8000);
     ck_assert_uint_eq(figures_of(w, follower).failed_proposals, 1);
-    arena_release(&write.arena);
     three_nodes_free(w);
 }
 

@@ -57,11 +57,10 @@ TEST(D10_write_that_a_snapshot_contains_is_not_repeated)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader, asker, other;
-    struct three_nodes_write put;
-    struct three_nodes_read read;
+    struct fake_write put;
+    struct fake_read read;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     asker = three_nodes_follower_of(leader);
     other = three_nodes_other_follower_of(leader);
     everything_changed = 0;
@@ -86,7 +85,6 @@ TEST(D10_write_that_a_snapshot_contains_is_not_repeated)
     ck_assert_int_eq(three_nodes_version_of(w, other, "k"), 1);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_TIMEOUT);
-    arena_release(&put.arena);
     node_unlisten(w->members[asker - 1].node, note_everything, NULL);
     three_nodes_free(w);
 }
@@ -105,7 +103,7 @@ static void put_many(struct three_nodes *w, int n)
 /* So that its client can try another member at once. */
 static void assert_write_is_refused(struct three_nodes *w, raft_id at)
 {
-    struct three_nodes_write put;
+    struct fake_write put;
 
     three_nodes_start_put(w, at, &put, "refused", "v");
     three_nodes_settle(w);
@@ -113,24 +111,18 @@ static void assert_write_is_refused(struct three_nodes *w, raft_id at)
     ck_assert_int_eq(put.st, ST_NOT_CAUGHT_UP);
     ck_assert_int_eq(
         three_nodes_version_of(w, three_nodes_leader_of(w, at), "refused"), 0);
-    arena_release(&put.arena);
 }
 
 /* Such as the removal of a waiter whose client is gone. */
 static void assert_own_write_is_accepted(struct three_nodes *w, raft_id at)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__LeaseGrant grant = PAWL__COMMAND__V1__LEASE_GRANT__INIT;
-    struct three_nodes_write own = {.proposal.done = three_nodes_write_done};
+    Pawl__Command__V1__Command *cmd = GRANT_COMMAND(.id = 7, .ttl = 60);
+    struct fake_write own = {.proposal.done = fake_write_done};
     struct node *n = w->members[at - 1].node;
 
-    grant.id = 7;
-    grant.ttl = 60;
-    cmd.by_member = true;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT;
-    cmd.lease_grant = &grant;
+    cmd->by_member = true;
     arena_init(&own.arena);
-    node_propose(n, &own.proposal, &cmd, &own.arena, true);
+    node_propose(n, &own.proposal, cmd, &own.arena, true);
     three_nodes_settle(w);
     ck_assert(three_nodes_has_lease(w, three_nodes_leader_of(w, at), 7));
     node_cancel_proposal(n, &own.proposal);
@@ -177,11 +169,10 @@ TEST(F6_founding_entry_is_compacted_only_after_an_election)
 TEST(member_refuses_requests_while_its_disk_hangs)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_read read;
+    struct fake_read read;
     raft_id leader, slow;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     slow = three_nodes_follower_of(leader);
     w->members[slow - 1].disk_hangs = true;
     ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
@@ -202,7 +193,7 @@ TEST(member_refuses_requests_while_its_disk_hangs)
 TEST(D1_log_is_kept_for_a_snapshot_transfer_up_to_a_limit)
 {
     struct three_nodes *w;
-    struct three_nodes_member *sender;
+    struct fake_node *sender;
     raft_index held;
 
     three_nodes_log_keep_entries = 5;
@@ -229,7 +220,7 @@ TEST(D1_log_is_kept_for_a_snapshot_transfer_up_to_a_limit)
 TEST(D1_log_is_compacted_by_its_size_too)
 {
     struct three_nodes *w;
-    struct three_nodes_member *sender;
+    struct fake_node *sender;
 
     three_nodes_log_keep_bytes = 1000;
     w = three_nodes_new();
@@ -249,21 +240,19 @@ TEST(D10_write_without_a_deadline_is_completed_after_a_snapshot)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader, asker;
-    struct three_nodes_write put;
+    struct fake_write put;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     asker = three_nodes_follower_of(leader);
     three_nodes_isolate(w, asker, true);
     w->disconnected[asker][leader] = false; /* it sends, but receives nothing */
-    three_nodes_propose_put(w, asker, &put, "k", "v", true);
+    three_nodes_put_without_deadline(w, asker, &put);
     three_nodes_settle(w);
     ck_assert_int_eq(three_nodes_version_of(w, leader, "k"), 1);
     ck_assert_int_eq(put.done, 0);
     install(w, leader, asker);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_TIMEOUT);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -274,11 +263,10 @@ TEST(D6_nothing_is_applied_while_a_snapshot_is_installed)
     struct three_nodes *w = three_nodes_new();
     raft_id leader, lagging;
     struct raft_snapshot s;
-    struct three_nodes_write taken, waiting, put;
+    struct fake_write taken, waiting, put;
     struct node *n;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     lagging = three_nodes_follower_of(leader);
     n = w->members[lagging - 1].node;
     w->members[lagging - 1].state_hangs = true; /* so that something waits */
@@ -306,9 +294,6 @@ TEST(D6_nothing_is_applied_while_a_snapshot_is_installed)
     node_restore_end(n, false, NULL);
     three_nodes_pass_ms(w, 1000);
     ck_assert_int_eq(three_nodes_version_of(w, lagging, "k"), 1);
-    arena_release(&taken.arena);
-    arena_release(&waiting.arena);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -324,12 +309,11 @@ TEST(D1_log_is_compacted_only_up_to_what_state_db_has_synced)
         w->members[i].state_hangs = true;
     }
     for (int i = 0; i < 100; i++) {
-        struct three_nodes_write put;
+        struct fake_write put;
 
         three_nodes_start_put(w, 1, &put, "k", "v");
         three_nodes_pass_ms(w, 50);
         ck_assert_int_eq(put.st, ST_OK);
-        arena_release(&put.arena);
     }
     for (size_t i = 0; i < THREE_NODES; i++) {
         ck_assert_uint_eq(w->members[i].compacted_to, 0);
@@ -352,12 +336,11 @@ TEST(D1_log_of_entries_without_changes_is_compacted)
     w = three_nodes_new();
     three_nodes_elect(w);
     for (int i = 0; i < 100; i++) {
-        struct three_nodes_write refused;
+        struct fake_write refused;
 
         three_nodes_start_grant(w, 1, &refused, 7, 10); /* but for the first */
         three_nodes_pass_ms(w, 50);
         ck_assert_int_eq(refused.done, 1);
-        arena_release(&refused.arena);
     }
     three_nodes_pass_ms(w, 2000);
     for (size_t i = 0; i < THREE_NODES; i++) {

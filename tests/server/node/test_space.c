@@ -6,32 +6,9 @@
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
-static void start_delete(struct three_nodes *w, raft_id at,
-                         struct three_nodes_write *out)
-{
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__DeleteRangeRequest rq =
-        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-
-    memset(out, 0, sizeof(*out));
-    arena_init(&out->arena);
-    out->proposal.done = three_nodes_write_done;
-    rq.key = (ProtobufCBinaryData){1, (uint8_t *)"k"}; /* only read */
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
-    cmd.delete_range = &rq;
-    node_propose(w->members[at - 1].node, &out->proposal, &cmd, &out->arena,
-                 false);
-}
-
 static enum status delete_at(struct three_nodes *w, raft_id at)
 {
-    struct three_nodes_write del;
-
-    start_delete(w, at, &del);
-    three_nodes_settle(w);
-    ck_assert_int_eq(del.done, 1);
-    arena_release(&del.arena);
-    return del.st;
+    return three_nodes_apply(w, at, DELETE_COMMAND(.key = text_bytes("k")));
 }
 
 static void set_full(struct three_nodes *w, raft_id id, bool full)
@@ -44,8 +21,7 @@ TEST(F7_leader_with_a_full_disk_transfers_leadership_to_a_member_with_space)
     struct three_nodes *w = three_nodes_new();
     raft_id leader, full, other;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     full = three_nodes_follower_of(leader);
     other = three_nodes_other_follower_of(leader);
     set_full(w, full, true);
@@ -75,17 +51,15 @@ TEST(F7_leader_with_a_full_disk_transfers_leadership_to_a_member_with_space)
 TEST(F7_leader_with_a_full_disk_stays_if_all_disks_are_full)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_query renew;
-    struct three_nodes_write grant;
-    struct three_nodes_read read;
+    struct fake_renewal renew;
+    struct fake_write grant;
+    struct fake_read read;
     raft_id leader;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_start_grant(w, 1, &grant, 7, 60);
     three_nodes_settle(w);
     ck_assert_int_eq(grant.st, ST_OK);
-    arena_release(&grant.arena);
     ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
     for (raft_id id = 1; id <= THREE_NODES; id++) {
         set_full(w, id, true);
@@ -98,7 +72,6 @@ TEST(F7_leader_with_a_full_disk_stays_if_all_disks_are_full)
         three_nodes_settle(w);
         ck_assert_int_eq(grant.st, ST_NO_SPACE);
         ck_assert(!grant.applied);
-        arena_release(&grant.arena);
         three_nodes_start_read(w, at, &read);
         three_nodes_start_renew(w, at, &renew, 7);
         three_nodes_settle(w);
@@ -122,8 +95,7 @@ TEST(F7_report_of_a_full_disk_expires)
     struct three_nodes *w = three_nodes_new();
     raft_id leader;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     set_full(w, three_nodes_follower_of(leader), true);
     set_full(w, three_nodes_other_follower_of(leader), true);
     three_nodes_pass_ms(w, 100);
@@ -134,18 +106,6 @@ TEST(F7_report_of_a_full_disk_expires)
     three_nodes_pass_ms(w, 3000);
     ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
     three_nodes_free(w);
-}
-
-static enum status propose(struct three_nodes *w, Pawl__Command__V1__Command *c)
-{
-    struct three_nodes_write out = {.proposal.done = three_nodes_write_done};
-
-    arena_init(&out.arena);
-    node_propose(w->members[0].node, &out.proposal, c, &out.arena, false);
-    three_nodes_settle(w);
-    ck_assert_int_eq(out.done, 1);
-    arena_release(&out.arena);
-    return out.st;
 }
 
 TEST(F7_guards_are_removed_and_roles_deleted_with_full_disks)
@@ -165,30 +125,30 @@ TEST(F7_guards_are_removed_and_roles_deleted_with_full_disks)
     guard.lock = (ProtobufCBinaryData){1, (uint8_t *)"l"};
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD;
     c.guard = &guard;
-    ck_assert_int_eq(propose(w, &c), ST_OK);
+    ck_assert_int_eq(three_nodes_apply(w, 1, &c), ST_OK);
     for (raft_id id = 1; id <= THREE_NODES; id++) {
         set_full(w, id, true);
     }
-    ck_assert_int_eq(propose(w, &c), ST_NO_SPACE);
+    ck_assert_int_eq(three_nodes_apply(w, 1, &c), ST_NO_SPACE);
     guard.lock.len = 0;
-    ck_assert_int_eq(propose(w, &c), ST_OK);
+    ck_assert_int_eq(three_nodes_apply(w, 1, &c), ST_OK);
 
     role.name = (char *)"r";
     auth.change_case = PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_ADD;
     auth.role_add = &role;
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH;
     c.auth = &auth;
-    ck_assert_int_eq(propose(w, &c), ST_NO_SPACE);
+    ck_assert_int_eq(three_nodes_apply(w, 1, &c), ST_NO_SPACE);
     set_full(w, 1, false);
     set_full(w, 2, false);
     three_nodes_pass_ms(w, 50);
-    ck_assert_int_eq(propose(w, &c), ST_OK);
+    ck_assert_int_eq(three_nodes_apply(w, 1, &c), ST_OK);
     set_full(w, 1, true);
     set_full(w, 2, true);
     deletion.role = role.name;
     auth.change_case = PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_DELETE;
     auth.role_delete = &deletion;
-    ck_assert_int_eq(propose(w, &c), ST_OK);
+    ck_assert_int_eq(three_nodes_apply(w, 1, &c), ST_OK);
     three_nodes_free(w);
 }
 

@@ -12,8 +12,7 @@ TEST(leader_that_lost_its_connections_is_replaced_before_the_timeout)
     raft_id leader;
     uint64_t cut_ms;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     three_nodes_isolate(w, leader, true);
     cut_ms = w->now_ms;
     node_link_lost(w->members[three_nodes_follower_of(leader) - 1].node,
@@ -36,8 +35,7 @@ TEST(leader_stays_if_one_connection_is_lost)
     raft_id leader;
     raft_term term;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     term = raft_current_term(node_raft(w->members[leader - 1].node));
     for (int i = 0; i < 20; i++) {
         w->disconnected[leader][three_nodes_follower_of(leader)] = true;
@@ -57,13 +55,12 @@ TEST(leader_stays_if_one_connection_is_lost)
 TEST(A17_stuck_disk_starts_no_election)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
+    struct fake_write put;
     struct raft *stuck;
     raft_id leader;
     raft_term term;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     term = raft_current_term(node_raft(w->members[leader - 1].node));
     stuck = node_raft(w->members[three_nodes_follower_of(leader) - 1].node);
     w->members[three_nodes_follower_of(leader) - 1].disk_hangs = true;
@@ -79,7 +76,6 @@ TEST(A17_stuck_disk_starts_no_election)
     ck_assert_uint_eq(raft_current_term(stuck), term);
     ck_assert_int_eq(
         three_nodes_version_of(w, three_nodes_follower_of(leader), "k"), 1);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -87,11 +83,10 @@ TEST(A17_stuck_disk_starts_no_election)
 TEST(F8_leader_with_a_stalled_disk_is_replaced)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
+    struct fake_write put;
     raft_id leader, next = 0;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     w->members[leader - 1].disk_hangs = true;
     three_nodes_start_put(w, three_nodes_follower_of(leader), &put, "k", "v");
     three_nodes_pass_ms(w, 4900); /* five election timeouts are the bound */
@@ -102,7 +97,6 @@ TEST(F8_leader_with_a_stalled_disk_is_replaced)
     ck_assert_uint_ne(next, leader);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_OK);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -111,11 +105,10 @@ TEST(F8_leader_with_a_stalled_disk_is_replaced)
 TEST(A10_write_during_a_leadership_transfer_waits, .runs = 2)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
+    struct fake_write put;
     raft_id leader, other;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     other = three_nodes_other_follower_of(leader);
     three_nodes_isolate(w, three_nodes_follower_of(leader), true);
     ck_assert_int_eq(raft_transfer(node_raft(w->members[leader - 1].node),
@@ -128,18 +121,16 @@ TEST(A10_write_during_a_leadership_transfer_waits, .runs = 2)
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_OK);
     ck_assert_int_eq(three_nodes_version_of(w, other, "k"), 1);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
 TEST(A10_write_during_a_leadership_transfer_goes_to_the_next_leader)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
+    struct fake_write put;
     raft_id leader, next;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     next = three_nodes_follower_of(leader);
     ck_assert_uint_eq(node_transfer_leadership(w->members[next - 1].node), 0);
     ck_assert_uint_ne(node_transfer_leadership(w->members[leader - 1].node), 0);
@@ -150,7 +141,6 @@ TEST(A10_write_during_a_leadership_transfer_goes_to_the_next_leader)
     ck_assert(node_has_other_leader(w->members[leader - 1].node));
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_OK);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 
@@ -158,11 +148,10 @@ TEST(A10_write_during_a_leadership_transfer_goes_to_the_next_leader)
 TEST(A10_leadership_is_transferred_to_an_active_member, .runs = 2)
 {
     struct three_nodes *w = three_nodes_new();
-    struct three_nodes_write put;
+    struct fake_write put;
     raft_id leader, away, there;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     away = _i == 0 ? three_nodes_follower_of(leader)
                    : three_nodes_other_follower_of(leader);
     there = 6 - leader - away;
@@ -174,7 +163,6 @@ TEST(A10_leadership_is_transferred_to_an_active_member, .runs = 2)
                       there);
     three_nodes_settle(w);
     ck_assert_uint_eq(three_nodes_leader_of(w, leader), there);
-    arena_release(&put.arena);
     three_nodes_free(w);
 }
 

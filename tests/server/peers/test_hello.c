@@ -8,25 +8,18 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/base.h"
 #include "server/base/logger.h"
 #include "server/peers/peers.h"
 #include "server/peers/quorum.h"
-#include "server/state/changeset.h"
 #include "server/state/members.h"
+#include "tests/server/fixture/fake_node.h"
 #include "tests/suite.h"
 
 #define CLUSTER 7
 
-/* Member 1, and member 2 at the other server. */
-static struct event_base *base;
-static struct rpc_loop *loop;
-static struct event *timer;
-static struct rpc_server *server, *other;
-static struct applier *applier;
-static struct peers *peers;
-static struct node *node;
-static char address[40], other_url[48];
+static struct fake_node me;      /* member 1 */
+static struct rpc_server *other; /* stands for member 2 */
+static char other_url[48];
 static unsigned n_calls, n_messages;  /* that the other got */
 static enum status other_refuses;     /* ST_OK: nothing */
 static struct rpc_call *their_stream; /* that the other accepted last */
@@ -69,138 +62,54 @@ static const struct rpc_method methods[] = {{
 
 /* ---- the member ---------------------------------------------------------- */
 
-static uint64_t env_now_ms(void *context)
-{
-    (void)context;
-    return clock_ms();
-}
-
-static void log_append(void *context, const struct raft_ready *rd)
-{
-    (void)context;
-    (void)rd; /* never synced */
-}
-
-static void send_nothing(void *context, const struct raft_message *m, size_t n)
-{
-    (void)context;
-    (void)m;
-    (void)n;
-}
-
-static void members(void *context, const struct member *list, size_t n)
-{
-    (void)context;
-    peers_set_members(peers, list, n);
-}
-
-static void forward_nothing(void *context, raft_id to,
-                            const Pawl__Peer__V1__Forward *item)
-{
-    (void)context;
-    (void)to;
-    (void)item;
-}
-
-static void state_write(void *context, struct changeset *c)
-{
-    (void)context;
-    changeset_free(c);
-}
-
 static void on_refused(void *context, enum peers_refusal why)
 {
     (void)context;
     refused = why;
 }
 
-static void on_time(evutil_socket_t fd, short what, void *arg)
-{
-    (void)fd;
-    (void)what;
-    (void)arg;
-}
-
 static void start_node(const struct raft_start *start)
 {
-    struct node_env env = {.now_ms = env_now_ms,
-                           .log_append = log_append,
-                           .send = send_nothing,
-                           .forward = forward_nothing,
-                           .state_write = state_write,
-                           .members = members};
-    struct node_config config;
-
-    node_config_defaults(&config);
-    config.id = 1;
-    config.incarnation = 9;
-    node = node_new(&config, &env, start, applier);
-    peers_set_node(peers, node);
-    node_round(node);
+    fake_node_start(&me, start);
+    node_round(me.node);
 }
 
-/* A learner beside the one voter. commit: how many entries say so, each; but
- * one is there in any case. */
+/* Start member 1 as a learner; member 2 is the only voter. The log has this
+ * configuration once or twice, and `commit` (0 to 2) is its commit index. */
 static void build_node(raft_index commit)
 {
-    struct raft_server servers[] = {{1, RAFT_LEARNER}, {2, RAFT_VOTER}};
-    char url[] = "http://127.0.0.1:1", *lists[] = {url, other_url}, name[] = "";
-    char two[] = "two";
-    struct member list[] = {
-        {.id = 1, .name = name, .peer_urls = &lists[0], .n_peer_urls = 1},
-        {.id = 2, .name = two, .peer_urls = &lists[1], .n_peer_urls = 1},
+    const struct founder founders[] = {
+        {.name = "", .is_learner = true},
+        {.name = "two", .peer_url = other_url},
     };
-    struct raft_configuration c = {.servers = servers, .n_servers = 2};
-    struct raft_entry e[2] = {
-        {.index = 1, .term = 1, .type = RAFT_ENTRY_CONFIG}};
-    struct raft_start start = {.hard_state = {.term = 1, .commit = commit},
-                               .entries = e,
-                               .n_entries = commit > 1 ? commit : 1};
-    uint8_t *data;
+    struct raft_start log = fake_node_first_log(&me.arena, founders, 2);
+    struct raft_entry entries[] = {log.entries[0], log.entries[0]};
 
-    c.extra = members_encode(list, 2, NULL, &c.extra_size);
-    data = raft_configuration_encode(&c, &e[0].size);
-    e[0].data = data;
-    e[1] = e[0];
-    e[1].index = 2;
-    start_node(&start);
-    ck_assert_uint_eq(applier_index(applier), commit);
-    free(c.extra);
-    raft_mem_free(data);
-}
-
-static struct rpc_server *listen_at(char *to, size_t size, const char *format)
-{
-    struct rpc_limits limits;
-    struct rpc_server *s;
-    int port;
-
-    rpc_limits_defaults(&limits);
-    s = rpc_server_new(loop, &limits);
-    ck_assert_int_eq(rpc_server_listen(s, "127.0.0.1:0", &port), 0);
-    snprintf(to, size, "%s127.0.0.1:%d", format, port);
-    return s;
+    entries[1].index = 2;
+    log.entries = entries;
+    log.n_entries = commit > 1 ? commit : 1;
+    log.hard_state.commit = commit;
+    start_node(&log);
+    ck_assert_uint_eq(applier_index(me.applier), commit);
 }
 
 static void setup(void)
 {
-    const struct timeval step = {.tv_usec = 2000};
-
     struct peers_config pc = {.cluster_id = CLUSTER,
                               .self = 1,
                               .reconnect_ms = 10,
                               .on_refused = on_refused};
 
-    base = event_base_new();
-    timer = event_new(base, -1, EV_PERSIST, on_time, NULL);
-    event_add(timer, &step);
-    loop = rpc_loop_new(base);
-    server = listen_at(address, sizeof(address), "");
-    other = listen_at(other_url, sizeof(other_url), "http://");
+    fake_node_init(&me, 1);
+    fake_node_add_loop(&me);
+    me.clock = NULL;
+    fake_node_listen(&me);
+    other = me.server;
+    snprintf(other_url, sizeof(other_url), "http://%s", me.address);
     rpc_server_add(other, methods, 1, NULL);
-    applier = applier_new();
-    peers = peers_new(loop, &pc);
-    peers_serve(peers, server);
+    fake_node_listen(&me); /* the member's own port */
+    me.peers = peers_new(me.loop, &pc);
+    peers_serve(me.peers, me.server);
     n_calls = n_messages = 0;
     other_refuses = ST_OK;
     refused = 0;
@@ -208,22 +117,17 @@ static void setup(void)
 
 static void teardown(void)
 {
-    rpc_server_free(server);
+    rpc_server_free(me.server);
     rpc_server_free(other);
-    node_free(node);
-    peers_free(peers);
-    rpc_loop_free(loop);
-    event_free(timer);
-    event_base_free(base);
-    applier_free(applier);
+    fake_node_release(&me);
 }
 
 static void turn(void)
 {
-    node_round(node);
-    peers_flush(peers);
-    rpc_loop_flush(loop);
-    event_base_loop(base, EVLOOP_ONCE);
+    node_round(me.node);
+    peers_flush(me.peers);
+    rpc_loop_flush(me.loop);
+    event_base_loop(me.base, EVLOOP_ONCE);
 }
 
 #define until(x) wait_until(x, turn())
@@ -267,7 +171,7 @@ static void hear_leader(void)
     const struct raft_message heartbeat = {
         .type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 1};
 
-    ck_assert_int_eq(node_step(node, &heartbeat), RAFT_OK);
+    ck_assert_int_eq(node_step(me.node, &heartbeat), RAFT_OK);
 }
 
 /* Two followers have nothing to send to each other. */
@@ -275,11 +179,11 @@ TEST(member_is_connected_though_there_is_nothing_to_send)
 {
     build_node(1);
     hear_leader();
-    until(peers_is_linked(peers, 2));
-    ck_assert(raft_has_active_leader(node_raft(node)));
+    until(peers_is_linked(me.peers, 2));
+    ck_assert(raft_has_active_leader(node_raft(me.node)));
     ck_assert_uint_eq(n_messages, 0);
     other_hangs_up();
-    until(n_calls == 2 && peers_is_linked(peers, 2));
+    until(n_calls == 2 && peers_is_linked(me.peers, 2));
 }
 
 /* The connected member may be removed too, and not know it. */
@@ -289,23 +193,23 @@ TEST(C11_member_without_a_list_asks_for_one_until_it_has_a_leader)
     const struct member two = {.id = 2, .peer_urls = &url, .n_peer_urls = 1};
 
     start_node(&(struct raft_start){0});
-    peers_set_members(peers, &two, 1);
-    until(peers_is_linked(peers, 2));
-    ck_assert(peers_needs_introduction(peers));
+    peers_set_members(me.peers, &two, 1);
+    until(peers_is_linked(me.peers, 2));
+    ck_assert(peers_needs_introduction(me.peers));
     hear_leader();
-    ck_assert(!peers_needs_introduction(peers));
+    ck_assert(!peers_needs_introduction(me.peers));
 }
 
 /* The caller may be a leader that the connected member does not know either. */
 TEST(member_asks_for_an_unknown_key_until_it_has_a_leader)
 {
     build_node(1);
-    until(peers_is_linked(peers, 2));
-    ck_assert(!peers_needs_introduction(peers));
-    peers_connect_soon(peers);
-    ck_assert(peers_needs_introduction(peers));
+    until(peers_is_linked(me.peers, 2));
+    ck_assert(!peers_needs_introduction(me.peers));
+    peers_connect_soon(me.peers);
+    ck_assert(peers_needs_introduction(me.peers));
     hear_leader();
-    ck_assert(!peers_needs_introduction(peers));
+    ck_assert(!peers_needs_introduction(me.peers));
 }
 
 /* ---- no leader, and why ----------------------------------------------------
@@ -320,7 +224,7 @@ TEST(text_without_a_quorum_lists_the_unreachable_members)
     rpc_server_free(other);
     other = NULL;
     build_node(1);
-    q = quorum_new(node, peers, 1, 1000);
+    q = quorum_new(me.node, me.peers, 1, 1000);
     until(strstr(quorum_problem(q), "refused") != NULL);
     snprintf(text, sizeof(text),
              "no quorum: 0 of 1 voting members reachable; two (%s): Connection "
@@ -337,8 +241,8 @@ TEST(text_with_a_quorum_says_no_leader)
     struct quorum *q;
 
     build_node(1);
-    q = quorum_new(node, peers, 1, 1000);
-    until(peers_is_linked(peers, 2));
+    q = quorum_new(me.node, me.peers, 1, 1000);
+    until(peers_is_linked(me.peers, 2));
     ck_assert_str_eq(quorum_problem(q),
                      "no leader: 1 of 1 voting members reachable");
     quorum_free(q);
@@ -379,14 +283,14 @@ static const struct rpc_call_events events = {
 static void call_saying(struct caller *x, raft_id from, uint64_t cluster,
                         char *url)
 {
-    struct rpc_channel_config config = {.address = address,
+    struct rpc_channel_config config = {.address = me.address,
                                         .connect_timeout_ms = PATIENCE_MS};
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
     Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
 
     *x = (struct caller){0};
     rpc_limits_defaults(&config.limits);
-    x->channel = rpc_channel_new(loop, &config);
+    x->channel = rpc_channel_new(me.loop, &config);
     x->call = rpc_call_start(x->channel, "/pawl.peer.v1.Peer/Raft",
                              &pawl__peer__v1__hello__descriptor, NULL, 0, 0,
                              &events, x);
@@ -422,22 +326,22 @@ TEST(last_message_of_a_dead_leader_does_not_hide_its_loss)
 
     build_node(1);
     call(&x, 2, CLUSTER);
-    until(x.answered && peers_is_linked(peers, 2));
+    until(x.answered && peers_is_linked(me.peers, 2));
     rpc_server_free(other);
     other = NULL;
-    until(!peers_is_linked(peers, 2));
+    until(!peers_is_linked(me.peers, 2));
     hear_leader();
-    ck_assert(raft_has_active_leader(node_raft(node)));
+    ck_assert(raft_has_active_leader(node_raft(me.node)));
     rpc_channel_free(x.channel);
-    until(!raft_has_active_leader(node_raft(node))); /* without any tick */
+    until(!raft_has_active_leader(node_raft(me.node))); /* without any tick */
 }
 
 static void keep_members(void)
 {
     size_t n;
-    const struct member *list = applier_members(applier, &n);
+    const struct member *list = applier_members(me.applier, &n);
 
-    peers_set_members(peers, list, n);
+    peers_set_members(me.peers, list, n);
 }
 
 /* But not if it is another cluster that it was removed from. */
@@ -446,7 +350,7 @@ TEST(C11_removed_member_is_rejected_as_removed)
     struct caller x;
 
     build_node(1);
-    applier_load_removed(applier, 9);
+    applier_load_removed(me.applier, 9);
     call(&x, 9, CLUSTER);
     assert_rejected(&x, ST_REMOVED);
     call(&x, 9, CLUSTER + 1);
@@ -461,7 +365,7 @@ TEST(C11_unlisted_member_is_informed_of_its_removal)
     build_node(1);
     call(&x, 9, CLUSTER);
     until(x.answered);
-    applier_load_removed(applier, 9);
+    applier_load_removed(me.applier, 9);
     keep_members();
     assert_rejected(&x, ST_REMOVED);
 }
@@ -478,7 +382,7 @@ TEST(C11_member_not_at_its_listed_address_is_tried_at_its_hello_address)
     call_saying(&x, 2, CLUSTER, there);
     until(n_calls == 1);
     keep_members(); /* as old as before */
-    until(peers_is_linked(peers, 2));
+    until(peers_is_linked(me.peers, 2));
     rpc_channel_free(x.channel);
 }
 
@@ -489,7 +393,7 @@ TEST(C11_member_not_at_its_hello_address_is_tried_at_its_listed_address)
 
     build_node(1);
     call(&x, 2, CLUSTER);
-    until(peers_is_linked(peers, 2));
+    until(peers_is_linked(me.peers, 2));
     rpc_channel_free(x.channel);
 }
 
@@ -501,10 +405,10 @@ TEST(connected_member_stays_connected_when_its_listed_address_changes)
         .id = 2, .name = name, .peer_urls = &urls, .n_peer_urls = 1};
 
     build_node(1);
-    until(peers_is_linked(peers, 2));
-    peers_set_members(peers, &moved, 1);
+    until(peers_is_linked(me.peers, 2));
+    peers_set_members(me.peers, &moved, 1);
     turn();
-    ck_assert(peers_is_linked(peers, 2));
+    ck_assert(peers_is_linked(me.peers, 2));
     ck_assert_uint_eq(n_calls, 1);
 }
 
@@ -517,12 +421,12 @@ TEST(connected_member_is_not_tried_at_another_address)
     other_refuses = ST_NOT_A_MEMBER;
     until(n_calls == 1);
     other_refuses = ST_OK;
-    until(peers_is_linked(peers, 2));
+    until(peers_is_linked(me.peers, 2));
     n_calls = 0;
     call(&x, 2, CLUSTER);
     until(x.answered);
     turn();
-    ck_assert(peers_is_linked(peers, 2));
+    ck_assert(peers_is_linked(me.peers, 2));
     ck_assert_uint_eq(n_calls, 0);
     rpc_channel_free(x.channel);
 }

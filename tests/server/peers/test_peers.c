@@ -7,11 +7,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/base.h"
 #include "server/base/logger.h"
 #include "server/peers/peers.h"
 #include "server/peers/wire.h"
-#include "server/state/changeset.h"
+#include "tests/server/fixture/fake_node.h"
 #include "tests/suite.h"
 
 #define CLUSTER 7
@@ -21,12 +20,7 @@
  * port between two listeners. */
 #define HOST "127.83.19.7"
 
-static struct event_base *base;
-static struct rpc_loop *loop;
-static struct event *timer;
-static struct peers *peers;
-static struct applier *applier;
-static struct node *node;
+static struct fake_node me; /* member 1. Its clock stands still. */
 
 /* The leader, as far as it is needed. */
 static struct rpc_server *leader;
@@ -38,82 +32,29 @@ static unsigned n_keepalives, n_before_keepalive; /* proposals before it */
 
 /* ---- the member ---------------------------------------------------------- */
 
-static uint64_t now_ms(void *context)
-{
-    (void)context;
-    return 1000; /* no deadline passes */
-}
-
-static uint64_t newest_batch;
-
-static void log_append(void *context, const struct raft_ready *rd)
-{
-    (void)context;
-    newest_batch = rd->batch;
-}
-
-static void send_nothing(void *context, const struct raft_message *m, size_t n)
-{
-    (void)context;
-    (void)m;
-    (void)n;
-}
-
 static void forward(void *context, raft_id to,
                     const Pawl__Peer__V1__Forward *item)
 {
     (void)context;
-    peers_forward(peers, to, item);
+    peers_forward(me.peers, to, item);
 }
 
-static void state_write(void *context, struct changeset *c)
+static void start_member(void)
 {
-    (void)context;
-    changeset_free(c);
-}
-
-static void members(void *context, const struct member *list, size_t n)
-{
-    (void)context;
-    peers_set_members(peers, list, n);
-}
-
-static void build_node(void)
-{
-    struct raft_server servers[] = {{1, RAFT_VOTER}, {LEADER, RAFT_VOTER}};
-    char self_url[] = "http://" HOST ":1", url[60], name[] = "";
-    char *self_urls = self_url, *urls = url;
-    struct member list[] = {
-        {.id = 1, .name = name, .peer_urls = &self_urls, .n_peer_urls = 1},
-        {.id = LEADER, .name = name, .peer_urls = &urls, .n_peer_urls = 1},
+    const struct founder founders[] = {
+        {.name = "", .peer_url = "http://" HOST ":1"},
+        {.name = "",
+         .peer_url = arena_printf(&me.arena, "http://%s", leader_address)},
     };
-    struct raft_configuration c = {.servers = servers, .n_servers = 2};
-    struct raft_entry e = {.index = 1, .term = 1, .type = RAFT_ENTRY_CONFIG};
-    const struct node_env env = {.now_ms = now_ms,
-                                 .boot_ms = now_ms,
-                                 .log_append = log_append,
-                                 .send = send_nothing,
-                                 .forward = forward,
-                                 .state_write = state_write,
-                                 .members = members};
-    const struct raft_start start = {
-        .hard_state = {.term = 1, .commit = 1}, .entries = &e, .n_entries = 1};
-    struct node_config config;
-    uint8_t *data;
+    const struct raft_start log = fake_node_first_log(&me.arena, founders, 2);
 
-    snprintf(url, sizeof(url), "http://%s", leader_address);
-    c.extra = members_encode(list, 2, NULL, &c.extra_size);
-    data = raft_configuration_encode(&c, &e.size);
-    e.data = data;
-    node_config_defaults(&config);
-    config.id = 1;
-    config.incarnation = 9;
-    node = node_new(&config, &env, &start, applier);
-    peers_set_node(peers, node);
-    node_round(node);
-    ck_assert_uint_eq(applier_index(applier), 1);
-    free(c.extra);
-    raft_mem_free(data);
+    me.now_ms = 1000;
+    me.env.forward = forward;
+    me.peers = peers_new(
+        me.loop, &(struct peers_config){.cluster_id = CLUSTER, .self = 1});
+    fake_node_start(&me, &log);
+    node_round(me.node);
+    ck_assert_uint_eq(applier_index(me.applier), 1);
 }
 
 /* A heartbeat: it is connected, and the leader. */
@@ -122,25 +63,22 @@ static void hear_of_leader(void)
     const struct raft_message m = {
         .type = RAFT_HEARTBEAT, .from = LEADER, .to = 1, .term = TERM};
 
-    ck_assert_int_eq(node_step(node, &m), RAFT_OK);
+    ck_assert_int_eq(node_step(me.node, &m), RAFT_OK);
 }
 
 static void round_without_time(void)
 {
-    event_base_loop(base, EVLOOP_ONCE);
-    if (newest_batch != 0) {
-        node_stable(node, newest_batch);
-        newest_batch = 0;
-    }
-    node_round(node);
-    peers_flush(peers);
-    rpc_loop_flush(loop);
+    event_base_loop(me.base, EVLOOP_ONCE);
+    (void)fake_node_sync(&me);
+    node_round(me.node);
+    peers_flush(me.peers);
+    rpc_loop_flush(me.loop);
 }
 
 static void tick(void)
 {
     hear_of_leader();
-    node_tick(node);
+    node_tick(me.node);
     round_without_time();
 }
 
@@ -201,7 +139,7 @@ static void leader_listens(const char *address)
     int port;
 
     rpc_limits_defaults(&limits);
-    leader = rpc_server_new(loop, &limits);
+    leader = rpc_server_new(me.loop, &limits);
     rpc_server_add(leader, methods, ARRAY_LENGTH(methods), NULL);
     ck_assert_int_eq(rpc_server_listen(leader, address, &port), 0);
     snprintf(leader_address, sizeof(leader_address), HOST ":%d", port);
@@ -215,26 +153,11 @@ static void leader_is_gone(void)
 
 /* ---- one write ----------------------------------------------------------- */
 
-static struct node_proposal proposal;
-static struct arena arena;
-
-static void proposal_done(struct node_proposal *p, enum status st,
-                          const struct applied *result)
-{
-    (void)p; /* only when the node ends */
-    (void)st;
-    (void)result;
-}
+static struct fake_write put;
 
 static void propose(void)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
-
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
-    cmd.put = &rq;
-    proposal.done = proposal_done;
-    node_propose(node, &proposal, &cmd, &arena, false);
+    fake_node_propose(&me, &put, PUT_COMMAND());
 }
 
 /* A message without a response, such as a digest, that delays the next one. */
@@ -243,45 +166,23 @@ static void forward_digest(void)
     Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
 
     item.what_case = PAWL__PEER__V1__FORWARD__WHAT_DIGEST;
-    peers_forward(peers, LEADER, &item);
-}
-
-static void on_time(evutil_socket_t fd, short what, void *arg)
-{
-    (void)fd;
-    (void)what;
-    (void)arg;
+    peers_forward(me.peers, LEADER, &item);
 }
 
 static void setup(void)
 {
-
-    const struct timeval step = {.tv_usec = 2000};
-    const struct peers_config pc = {.cluster_id = CLUSTER, .self = 1};
-
-    base = event_base_new();
-    timer = event_new(base, -1, EV_PERSIST, on_time, NULL);
-    event_add(timer, &step);
-    loop = rpc_loop_new(base);
+    fake_node_init(&me, 1);
+    fake_node_add_loop(&me);
     leader_listens(HOST ":0");
     leader_answers = true;
     n_hellos = n_proposals = n_others = 0;
-    applier = applier_new();
-    arena_init(&arena);
-    peers = peers_new(loop, &pc);
-    build_node();
+    start_member();
 }
 
 static void teardown(void)
 {
     rpc_server_free(leader);
-    node_free(node);
-    peers_free(peers);
-    rpc_loop_free(loop);
-    event_free(timer);
-    event_base_free(base);
-    applier_free(applier);
-    arena_release(&arena);
+    fake_node_release(&me);
 }
 
 /* ---- tests --------------------------------------------------------------- */
@@ -291,8 +192,9 @@ TEST(B15_write_is_sent_later_if_the_leader_refuses_the_connection)
     leader_is_gone();
     hear_of_leader();
     propose();
-    wait_until(proposal.term == TERM, round_without_time()); /* on its way */
-    wait_until(proposal.state == PROPOSAL_WAITING,
+    wait_until(put.proposal.term == TERM,
+               round_without_time()); /* on its way */
+    wait_until(put.proposal.state == PROPOSAL_WAITING,
                round_without_time()); /* and back */
     leader_listens(leader_address);
     wait_until(n_proposals > 0, tick());
@@ -325,7 +227,7 @@ TEST(B15_write_that_the_leader_may_have_received_is_not_sent_again)
         tick();
     }
     ck_assert_uint_eq(n_proposals, 1);
-    ck_assert_int_eq(proposal.state, PROPOSAL_SENT);
+    ck_assert_int_eq(put.proposal.state, PROPOSAL_SENT);
 }
 
 /* Before that, the server at its address may be another one. */
@@ -365,7 +267,7 @@ TEST(requests_that_waited_for_a_leader_are_sent_in_parts)
     item.propose.data = bytes;
     item.propose.len = sizeof(bytes);
     for (int i = 0; i < 5; i++) { /* this leader takes 2 MiB */
-        peers_forward(peers, LEADER, &item);
+        peers_forward(me.peers, LEADER, &item);
     }
     wait_until(n_proposals == 5, round_without_time());
 }
@@ -415,12 +317,12 @@ static struct rpc_channel *leader_calls(struct rpc_server **server)
     int port;
 
     rpc_limits_defaults(&config.limits);
-    *server = rpc_server_new(loop, &config.limits);
-    peers_serve(peers, *server);
+    *server = rpc_server_new(me.loop, &config.limits);
+    peers_serve(me.peers, *server);
     ck_assert_int_eq(rpc_server_listen(*server, HOST ":0", &port), 0);
     snprintf(address, sizeof(address), HOST ":%d", port);
     config.address = address;
-    channel = rpc_channel_new(loop, &config);
+    channel = rpc_channel_new(me.loop, &config);
     their_stream = rpc_call_start(channel, "/pawl.peer.v1.Peer/Raft",
                                   &pawl__peer__v1__hello__descriptor, NULL, 0,
                                   0, &events, NULL);
@@ -436,8 +338,8 @@ TEST(A10_member_that_reconnects_gets_a_connection_back_at_once)
     leader_is_gone();
     hear_of_leader();
     propose();
-    wait_until(proposal.term == TERM, round_without_time());
-    wait_until(proposal.state == PROPOSAL_WAITING,
+    wait_until(put.proposal.term == TERM, round_without_time());
+    wait_until(put.proposal.state == PROPOSAL_WAITING,
                round_without_time()); /* the link has failed */
     leader_listens(leader_address);
     welcome = false;
@@ -461,9 +363,9 @@ TEST(I13_keepalive_overtakes_forwarded_writes)
     write.propose.len = sizeof(bytes);
     keepalive.what_case = PAWL__PEER__V1__FORWARD__WHAT_LEASE_KEEP_ALIVE;
     for (int i = 0; i < 30; i++) {
-        peers_forward(peers, LEADER, &write);
+        peers_forward(me.peers, LEADER, &write);
     }
-    peers_forward(peers, LEADER, &keepalive);
+    peers_forward(me.peers, LEADER, &keepalive);
     wait_until(n_proposals == 30 && n_keepalives == 1, round_without_time());
     ck_assert_uint_lt(n_before_keepalive, 20);
 }
@@ -522,7 +424,7 @@ TEST(B15_responses_use_the_stream_of_the_requests)
     rpc_call_send(live, &again.base);
     wait_until(
         newer.n_answers > 0,
-        (peers_forward_reply(peers, LEADER, &result), round_without_time()));
+        (peers_forward_reply(me.peers, LEADER, &result), round_without_time()));
     ck_assert_uint_eq(older.n_answers, 0);
     rpc_channel_free(channel);
     rpc_server_free(server);
@@ -532,8 +434,8 @@ TEST(B15_responses_use_the_stream_of_the_requests)
 
 static void turn(void)
 {
-    event_base_loop(base, EVLOOP_ONCE);
-    rpc_loop_flush(loop);
+    event_base_loop(me.base, EVLOOP_ONCE);
+    rpc_loop_flush(me.loop);
 }
 
 TEST(F6_rejected_member_uses_a_new_connection)
@@ -543,7 +445,7 @@ TEST(F6_rejected_member_uses_a_new_connection)
     struct rpc_figures figures = {0};
 
     wait_until(figures.connections >= 3,
-               (peers_send(peers, &m, 1), round_without_time(),
+               (peers_send(me.peers, &m, 1), round_without_time(),
                 rpc_server_get_figures(leader, &figures)));
 }
 
@@ -598,9 +500,9 @@ TEST(A19_impossible_term_of_a_member_is_refused_and_logged_once)
         .type = RAFT_HEARTBEAT, .from = LEADER, .to = 1, .term = INT64_MAX - 1};
     const struct raft_message real = {
         .type = RAFT_HEARTBEAT, .from = LEADER, .to = 1, .term = TERM + 1};
-    Pawl__Peer__V1__Message *messages[] = {wire_encode(&forged, &arena),
-                                           wire_encode(&forged, &arena),
-                                           wire_encode(&real, &arena)};
+    Pawl__Peer__V1__Message *messages[] = {wire_encode(&forged, &me.arena),
+                                           wire_encode(&forged, &me.arena),
+                                           wire_encode(&real, &me.arena)};
     struct rpc_server *server;
     struct rpc_channel *channel = leader_calls(&server);
 
@@ -611,8 +513,8 @@ TEST(A19_impossible_term_of_a_member_is_refused_and_logged_once)
     batch.messages = messages;
     batch.n_messages = ARRAY_LENGTH(messages);
     rpc_call_send(their_stream, &batch.base);
-    wait_until(raft_current_term(node_raft(node)) != TERM, turn());
-    ck_assert_uint_eq(raft_current_term(node_raft(node)), TERM + 1);
+    wait_until(raft_current_term(node_raft(me.node)) != TERM, turn());
+    ck_assert_uint_eq(raft_current_term(node_raft(me.node)), TERM + 1);
     ck_assert_uint_eq(n_impossible, 1);
     rpc_channel_free(channel);
     rpc_server_free(server);

@@ -247,7 +247,7 @@ static const struct row {
 };
 
 /* A refusal of an etcd lock or watch has a text before it. */
-static void expect(const struct row *row, const struct users_call *x)
+static void expect(const struct row *row, const struct call *x)
 {
     if (row->error != NULL) {
         ck_assert_msg(strstr(x->text, row->error) != NULL,
@@ -267,9 +267,9 @@ TEST(J4_request_is_decided_in_every_form, .runs = ARRAY_LENGTH(rows))
 {
     const struct row *row = &rows[_i];
     int64_t revision = kv_revision(applier_kv(one_node.applier));
-    struct users_call x;
+    struct call x;
 
-    ck_assert_msg(users_method(row->method) != NULL, "no method %s",
+    ck_assert_msg(call_method(row->method) != NULL, "no method %s",
                   row->method);
     users_call(&x, row->method, row->user, row->request);
     expect(row, &x);
@@ -295,7 +295,7 @@ static const struct row denials[] = {
 TEST(denial_names_the_user_and_the_key, .runs = ARRAY_LENGTH(denials))
 {
     const struct row *row = &denials[_i];
-    struct users_call x;
+    struct call x;
 
     users_call(&x, row->method, row->user, row->request);
     ck_assert_ptr_eq(strstr(x.text, DENIED ": "), x.text);
@@ -361,7 +361,7 @@ TEST(J4_write_is_decided_when_it_is_applied, .runs = ARRAY_LENGTH(rows),
 {
     static const struct rpc_interceptor open = {pass, ignore_end};
     const struct row *row = &rows[_i];
-    struct users_call x;
+    struct call x;
 
     rpc_server_set_interceptor(one_node.server, &open, NULL);
     users_call(&x, row->method, row->user, row->request);
@@ -390,7 +390,7 @@ TEST(every_method_has_a_refused_row)
 TEST(everything_is_permitted_while_authentication_is_off,
      .setup = users_setup_without_auth)
 {
-    struct users_call x;
+    struct call x;
 
     users_call(&x, KV "Range", "invalid", "{\"key\":<b>}");
     ck_assert_int_eq(x.code, GRPC_OK);
@@ -475,7 +475,7 @@ TEST(certificate_names_the_user_of_a_request_without_token,
         {KV "Put", "rita", "{\"key\":<a/1>}", DENIED},
         {KV "Range", "invalid", "{\"key\":<a/1>}", INVALID},
     };
-    struct users_call x;
+    struct call x;
 
     for (size_t i = 0; i < ARRAY_LENGTH(with_certificate); i++) {
         const struct row *row = &with_certificate[i];
@@ -491,7 +491,7 @@ TEST(J4_refusal_names_the_token_only_to_a_reader_of_the_lock)
     static const char *const fence[] = {"pawl-fence-key-bin", "a/1",
                                         "pawl-fence-token", "1"};
     const char *put = "/etcdserverpb.KV/Put";
-    struct users_call x;
+    struct call x;
 
     users_apply("{\"lock_acquire\":{\"name\":<a>,\"lease\":11}}");
     users_apply("{\"lock_acquire\":{\"name\":<a/lock>,\"lease\":11}}");
@@ -503,7 +503,7 @@ TEST(J4_refusal_names_the_token_only_to_a_reader_of_the_lock)
                      "refused: prefix \"a/2\", lock \"a/lock\"");
 
     /* solo may read one key below the name of the lock "a". */
-    memcpy(users_metadata, fence, sizeof(fence));
+    memcpy(call_metadata, fence, sizeof(fence));
     users_call(&x, put, "anna", "{\"key\":<a/1>}");
     ck_assert_ptr_nonnull(strstr(x.text, "the holder's token is 10"));
     users_call(&x, put, "solo", "{\"key\":<a/1>}");

@@ -6,7 +6,6 @@
 
 #include "server/audit/audit.h"
 #include "server/node/node.h"
-#include "tests/raft/append.h"
 #include "tests/server/fixture/users.h"
 #include "tests/suite.h"
 
@@ -25,7 +24,7 @@ static struct rpc_figures figures(void)
 static void send_and_cancel(const char *method, const char *user,
                             const char *request)
 {
-    static struct users_call x;
+    static struct call x;
 
     one_node.disk_hangs = true;
     users_start(&x, method, user, request);
@@ -65,7 +64,7 @@ TEST(canceled_write_ends_with_the_service)
 
 TEST(canceled_grant_counts_for_the_share_of_its_user)
 {
-    struct users_call x;
+    struct call x;
     const struct leases *leases;
 
     users_setup();
@@ -103,17 +102,9 @@ TEST(audit_log_has_the_outcome_of_a_canceled_write)
 
 TEST(canceled_write_is_not_forwarded_again)
 {
-    struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
-                             .from = 2,
-                             .to = 1,
-                             .term = 2,
-                             .log_index = 1,
-                             .log_term = 1};
-
     one_node_start(2);
-    ck_assert_int_eq(
-        node_step(one_node.node, append_seal(node_raft(one_node.node), &m)),
-        RAFT_OK);
+    one_node_receive((struct raft_message){
+        .type = RAFT_APPEND_ENTRIES, .log_index = 1, .log_term = 1});
     one_node_pass_ms(50);
     send_and_cancel(PUT, NULL, "{\"key\":<a/1>}");
     node_on_forward_unsent(one_node.node, one_node.forwarded, 2);

@@ -10,11 +10,11 @@
 #define KV "/etcdserverpb.KV/"
 #define GET "{\"key\":<a/1>}"
 
-static void start_read(struct users_call *x, const char *revision,
-                       const char *method, const char *request)
+static void start_read(struct call *x, const char *revision, const char *method,
+                       const char *request)
 {
-    users_metadata[0] = "pawl-min-revision";
-    users_metadata[1] = revision;
+    call_metadata[0] = "pawl-min-revision";
+    call_metadata[1] = revision;
     users_start(x, method, NULL, request);
     one_node_until(x->closed || node_has_reads(one_node.node));
 }
@@ -30,7 +30,7 @@ static const struct {
 
 TEST(E5_read_waits_for_its_revision, .runs = ARRAY_LENGTH(reads))
 {
-    struct users_call x;
+    struct call x;
 
     users_setup_without_auth(); /* the revision is 9 */
     start_read(&x, "11", reads[_i].method, reads[_i].request);
@@ -43,7 +43,7 @@ TEST(E5_read_waits_for_its_revision, .runs = ARRAY_LENGTH(reads))
 
 TEST(J3_member_that_lacks_the_revision_gives_up_after_a_second)
 {
-    struct users_call x;
+    struct call x;
 
     one_node_setup();
     start_read(&x, "2", KV "Range", GET);
@@ -57,10 +57,9 @@ TEST(J3_member_that_lacks_the_revision_gives_up_after_a_second)
 
 TEST(only_reads_of_keys_need_no_leader)
 {
-    struct users_call x;
+    struct call x;
 
-    one_node_start(2);
-    one_node_pass_ms(50);
+    one_node_setup_without_leader();
     one_node.service->has_permissions = true;
     start_read(&x, "1", KV "Range", GET);
     ck_assert_int_eq(x.code, GRPC_OK);

@@ -6,7 +6,6 @@
 
 #include "server/node/internal.h"
 #include "server/state/lock.h"
-#include "tests/raft/append.h"
 #include "tests/server/fixture/users.h"
 #include "tests/suite.h"
 
@@ -34,8 +33,8 @@ static int64_t revision(void)
 /* The change and a write are applied in one round. */
 TEST(J4_watch_ends_before_the_first_event_after_a_revocation)
 {
-    static struct users_call x;
-    struct one_node_write revocation, put;
+    static struct call x;
+    struct fake_write revocation, put;
 
     users_start(&x, WATCH, "anna", WATCH_A);
     one_node_until(x.n_messages == 1);
@@ -54,7 +53,7 @@ TEST(J4_watch_ends_before_the_first_event_after_a_revocation)
 
 TEST(watch_counts_for_the_share_of_its_user)
 {
-    static struct users_call x;
+    static struct call x;
     char name[CLIENT_NAME_BYTES];
 
     users_start(&x, WATCH, "anna", WATCH_A);
@@ -65,7 +64,7 @@ TEST(watch_counts_for_the_share_of_its_user)
 
 TEST(other_watches_go_on)
 {
-    static struct users_call x;
+    static struct call x;
 
     users_start(&x, WATCH, "solo", "{\"create_request\":{\"key\":<a/1>}}");
     one_node_until(x.n_messages == 1);
@@ -79,7 +78,7 @@ TEST(other_watches_go_on)
 
 TEST(expired_token_creates_no_watch_and_ends_none)
 {
-    static struct users_call x;
+    static struct call x;
 
     users_start(&x, WATCH, "anna", WATCH_A);
     one_node_until(x.n_messages == 1);
@@ -98,7 +97,7 @@ TEST(expired_token_creates_no_watch_and_ends_none)
 TEST(keepalives_keep_a_token_in_use_and_end_when_it_has_expired)
 {
     static const char method[] = "/etcdserverpb.Lease/LeaseKeepAlive";
-    static struct users_call x;
+    static struct call x;
 
     users_start(&x, method, "anna", "{\"ID\":11}");
     for (int i = 1; i <= 2; i++) {
@@ -117,7 +116,7 @@ TEST(keepalives_keep_a_token_in_use_and_end_when_it_has_expired)
 TEST(watch_without_credentials_ends_when_authentication_is_turned_on,
      .setup = users_setup_without_auth)
 {
-    static struct users_call x;
+    static struct call x;
 
     users_start(&x, WATCH, NULL, WATCH_A);
     one_node_until(x.n_messages == 1);
@@ -128,7 +127,7 @@ TEST(watch_without_credentials_ends_when_authentication_is_turned_on,
 
 TEST(observer_ends_with_its_permission)
 {
-    static struct users_call x;
+    static struct call x;
 
     users_start(&x, "/v3electionpb.Election/Observe", "anna", "{\"name\":<a>}");
     one_node_until(x.n_messages == 1);
@@ -139,7 +138,7 @@ TEST(observer_ends_with_its_permission)
 
 TEST(waiter_leaves_the_queue_with_its_permission)
 {
-    static struct users_call held, waits;
+    static struct call held, waits;
     struct lock_state state;
     struct slice name = {(const uint8_t *)"a/lock", 6};
 
@@ -164,8 +163,8 @@ TEST(waiter_leaves_the_queue_with_its_permission)
 
 TEST(write_after_the_revocation_in_the_log_is_refused)
 {
-    static struct users_call x;
-    struct one_node_write revocation;
+    static struct call x;
+    struct fake_write revocation;
     int64_t before = revision();
 
     one_node.disk_hangs = true;
@@ -182,8 +181,8 @@ TEST(write_after_the_revocation_in_the_log_is_refused)
  * refused if it is applied later. */
 TEST(write_in_the_log_is_not_ended_by_a_revocation_before_it)
 {
-    static struct users_call x;
-    struct one_node_write revocation, grant;
+    static struct call x;
+    struct fake_write revocation, grant;
     int64_t before = revision();
 
     one_node.disk_hangs = true;
@@ -201,7 +200,7 @@ TEST(write_in_the_log_is_not_ended_by_a_revocation_before_it)
 
 static bool may_use_lease(const char *user, bool reads_keys)
 {
-    struct users_call x;
+    struct call x;
 
     users_call(&x,
                reads_keys ? "/etcdserverpb.Lease/LeaseTimeToLive"
@@ -240,27 +239,10 @@ static raft_index last_index;
 /* The other member leads, and sends an entry. */
 static void receive_entry(const char *command, bool is_committed)
 {
-    struct buffer data = {0};
-    struct raft_entry e = {.term = 2, .type = RAFT_ENTRY_COMMAND};
-    struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
-                             .from = 2,
-                             .to = 1,
-                             .term = 2,
-                             .log_index = last_index,
-                             .log_term = last_index == 1 ? 1 : 2,
-                             .entries = &e,
-                             .n_entries = 1};
-
-    users_pack(&pawl__command__v1__command__descriptor, command, &data);
-    e.index = ++last_index;
-    m.commit = is_committed ? last_index : last_index - 1;
-    e.data = data.data;
-    e.size = data.size;
-    ck_assert_int_eq(
-        node_step(one_node.node, append_seal(node_raft(one_node.node), &m)),
-        RAFT_OK);
-    one_node_until(applier_index(one_node.applier) == m.commit);
-    buffer_release(&data);
+    one_node_receive_entry(users_command(command), is_committed);
+    last_index++;
+    one_node_until(applier_index(one_node.applier) ==
+                   (is_committed ? last_index : last_index - 1));
 }
 
 static void receive(const char *command)
@@ -271,25 +253,11 @@ static void receive(const char *command)
 static void setup_follower_without_auth(void)
 {
     last_index = 1;
-    one_node_start(2);
-    one_node_pass_ms(50); /* the founding entry is applied */
+    one_node_setup_without_leader();
     receive("{\"auth\":{\"user_add\":{\"name\":\"root\"}}}");
     receive("{\"auth\":{\"user_grant_role\":"
             "{\"user\":\"root\",\"role\":\"root\"}}}");
     receive("{\"auth\":{\"user_add\":{\"name\":\"anna\"}}}");
-}
-
-static void receive_read_index(raft_index index)
-{
-    struct raft_message m = {.type = RAFT_READ_INDEX_RESPONSE,
-                             .from = 2,
-                             .to = 1,
-                             .term = 2,
-                             .context = one_node.read_index,
-                             .log_index = index};
-
-    ck_assert_int_eq(node_step(one_node.node, &m), RAFT_OK);
-    one_node.read_index = 0;
 }
 
 static void setup_follower(void)
@@ -297,28 +265,28 @@ static void setup_follower(void)
     setup_follower_without_auth();
     receive(ENABLE);
     one_node_until(one_node.read_index != 0); /* for the age of tokens */
-    receive_read_index(last_index);
+    one_node_receive_read_index(last_index);
 }
 
 /* The leader has told anna that she is root now. */
 TEST(request_is_refused_only_after_a_read_index, .setup = setup_follower)
 {
-    static struct users_call permitted, refused;
+    static struct call permitted, refused;
 
     users_start(&refused, "/etcdserverpb.KV/Range", "anna", "{\"key\":<b>}");
     one_node_until(one_node.read_index != 0);
     ck_assert(!refused.closed);
-    receive_read_index(last_index);
+    one_node_receive_read_index(last_index);
     one_node_until(refused.closed);
     ck_assert_ptr_eq(strstr(refused.text, DENIED), refused.text);
 
     users_start(&permitted, "/etcdserverpb.KV/Range", "anna", "{\"key\":<b>}");
     one_node_until(one_node.read_index != 0);
-    receive_read_index(last_index + 1);
+    one_node_receive_read_index(last_index + 1);
     receive("{\"user\":\"root\",\"auth_revision\":9,\"auth\":{"
             "\"user_grant_role\":{\"user\":\"anna\",\"role\":\"root\"}}}");
     one_node_until(one_node.read_index != 0); /* that of the read itself */
-    receive_read_index(last_index);
+    one_node_receive_read_index(last_index);
     one_node_until(permitted.closed);
     ck_assert_str_eq(permitted.text, "");
 }
@@ -326,13 +294,13 @@ TEST(request_is_refused_only_after_a_read_index, .setup = setup_follower)
 /* It waited for its read index with a permission that is gone. */
 TEST(read_is_decided_on_the_state_that_it_reads, .setup = setup_follower)
 {
-    static struct users_call x;
+    static struct call x;
 
     receive("{\"user\":\"root\",\"auth_revision\":9,\"auth\":{"
             "\"user_grant_role\":{\"user\":\"anna\",\"role\":\"root\"}}}");
     users_start(&x, "/etcdserverpb.KV/Range", "anna", "{\"key\":<b>}");
     one_node_until(one_node.read_index != 0);
-    receive_read_index(last_index + 1);
+    one_node_receive_read_index(last_index + 1);
     receive("{\"user\":\"root\",\"auth_revision\":9,\"auth\":{"
             "\"user_revoke_role\":{\"name\":\"anna\",\"role\":\"root\"}}}");
     one_node_until(x.closed);
@@ -364,14 +332,14 @@ static const struct request local_requests[] = {
 /* The request waits until the next entry is applied. */
 static void expect_refused_after(const struct request *rq, const char *entry)
 {
-    static struct users_call x;
+    static struct call x;
 
     users_start(&x, rq->method, NULL, rq->text);
     one_node_until(x.closed || one_node.read_index != 0 ||
                    one_node.forwarded != 0);
     ck_assert(!x.closed);
     ck_assert_uint_eq(one_node.forwarded, 0);
-    receive_read_index(last_index + 1);
+    one_node_receive_read_index(last_index + 1);
     receive(entry);
     one_node_until(x.closed);
     ck_assert_str_eq(x.text, NOBODY);
@@ -413,7 +381,7 @@ TEST(restart_without_quorum_serves_reads_unless_permissions_change, .runs = 2,
      .setup = setup_follower_without_auth)
 {
     const char *error = _i == 0 ? "" : status_text(ST_NOT_CAUGHT_UP);
-    struct users_call x;
+    struct call x;
 
     receive_entry(_i == 0 ? PUT : ENABLE, false);
     wait_until(raft_leader(node_raft(one_node.node)) == 0,
@@ -430,8 +398,8 @@ TEST(leadership_is_not_moved_before_committed_entries_are_applied,
      .setup = users_setup_without_auth)
 {
     static uint8_t value[2 << 20];
-    static struct one_node_write puts[20], enable;
-    static struct users_call x;
+    static struct fake_write puts[20], enable;
+    static struct call x;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     const struct raft *raft = node_raft(one_node.node);

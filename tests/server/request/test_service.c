@@ -6,31 +6,15 @@
 
 /* ---- writes -------------------------------------------------------------- */
 
-static void on_put(struct rpc_call *c, const ProtobufCMessage *m)
+/* If size is 0, the put keeps the present value (ignore_value). */
+static void start_put(struct call *r, size_t size)
 {
-    struct one_node_call *r = rpc_call_context(c);
-
-    r->revision = ((const Etcdserverpb__PutResponse *)m)->header->revision;
-}
-
-/* size 0: with ignore_value. */
-static void start_put(struct one_node_call *r, size_t size)
-{
-    static const struct rpc_call_events events = {on_put, one_node_on_close};
     static uint8_t value[1000000];
-    Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
 
-    *r = (struct one_node_call){0};
-    r->call = rpc_call_start(one_node.channel, "/etcdserverpb.KV/Put",
-                             &etcdserverpb__put_response__descriptor, NULL, 0,
-                             0, &events, r);
-    rq.key.data = value;
-    rq.key.len = 1;
-    rq.value.data = value;
-    rq.value.len = size;
-    rq.ignore_value = size == 0;
-    rpc_call_send(r->call, &rq.base);
-    rpc_call_half_close(r->call);
+    call_start(r, "/etcdserverpb.KV/Put",
+               &PUT_REQUEST(.key = {1, value}, .value = {size, value},
+                            .ignore_value = size == 0)
+                    .base);
 }
 
 static size_t memory_used(void)
@@ -38,18 +22,12 @@ static size_t memory_used(void)
     return rpc_server_memory(one_node.server)->used;
 }
 
-static void setup_without_leader(void)
-{
-    one_node_start(2);
-    one_node_pass_ms(50); /* the founding entry is applied */
-}
-
 /* Without a leader writes wait, and their total size has a limit. */
 TEST(writes_that_wait_for_a_leader_have_a_size_limit,
-     .setup = setup_without_leader)
+     .setup = one_node_setup_without_leader)
 {
     enum { N = 70, FIT = 67 }; /* of 1 MB in a sixteenth of the memory */
-    struct one_node_call r[N];
+    struct call r[N];
     int refused = 0;
 
     for (int i = 0; i < N; i++) {
@@ -78,7 +56,7 @@ TEST(writes_that_wait_for_a_leader_have_a_size_limit,
 /* Large writes of one connection, while the disk hangs. The last is refused. */
 #define FLOOD 68
 
-static void flood(struct one_node_call *r)
+static void flood(struct call *r)
 {
     one_node.disk_hangs = true;
     for (size_t i = 0; i < FLOOD; i++) {
@@ -97,16 +75,14 @@ static size_t bytes_in_log(void)
 
 TEST(I13_small_write_overtakes_bulk_writes_of_another_connection)
 {
-    static struct one_node_call r[FLOOD], small, large;
+    static struct call r[FLOOD], small, large;
     struct rpc_channel *flooder = one_node.channel;
-    struct rpc_channel_config other = {.address = one_node.address};
     size_t before;
 
     flood(r);
     before = bytes_in_log();
     ck_assert_uint_lt(before, 4000000);
-    rpc_limits_defaults(&other.limits);
-    one_node.channel = rpc_channel_new(one_node.loop, &other);
+    one_node.channel = fake_node_connect(&one_node);
     start_put(&small, 10);
     one_node_until(bytes_in_log() > before);
     start_put(&large, 1000000); /* this connection has its own share */
@@ -123,20 +99,12 @@ TEST(I13_small_write_overtakes_bulk_writes_of_another_connection)
 
 TEST(lease_overtakes_bulk_writes_of_its_own_connection)
 {
-    static const struct rpc_call_events events = {NULL, one_node_on_close};
-    static struct one_node_call r[FLOOD], grant;
-    Etcdserverpb__LeaseGrantRequest rq =
-        ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    static struct call r[FLOOD], grant;
     size_t before;
 
     flood(r);
     before = bytes_in_log();
-    grant.call =
-        rpc_call_start(one_node.channel, "/etcdserverpb.Lease/LeaseGrant",
-                       &etcdserverpb__lease_grant_response__descriptor, NULL, 0,
-                       0, &events, &grant);
-    rpc_call_send(grant.call, &rq.base);
-    rpc_call_half_close(grant.call);
+    call_start(&grant, "/etcdserverpb.Lease/LeaseGrant", &GRANT_REQUEST().base);
     one_node_until(node_pending_proposals(one_node.node) == FLOOD);
     one_node_round();
     ck_assert_uint_gt(bytes_in_log(), before);
@@ -145,7 +113,7 @@ TEST(lease_overtakes_bulk_writes_of_its_own_connection)
 
 TEST(small_write_overtakes_small_writes_that_copy_much)
 {
-    static struct one_node_call r[6], small;
+    static struct call r[6], small;
     const struct raft *raft = node_raft(one_node.node);
     raft_index before;
 
@@ -168,7 +136,7 @@ TEST(small_write_overtakes_small_writes_that_copy_much)
 
 TEST(queued_write_that_times_out_is_not_applied)
 {
-    static struct one_node_call r[FLOOD];
+    static struct call r[FLOOD];
 
     flood(r);
     one_node_pass_ms(8000);
@@ -180,7 +148,7 @@ TEST(queued_write_that_times_out_is_not_applied)
 
 TEST(applied_writes_do_not_count)
 {
-    struct one_node_call r;
+    struct call r;
 
     for (int i = 0; i < 3; i++) {
         start_put(&r, 1000000);
@@ -194,7 +162,7 @@ TEST(applied_writes_do_not_count)
  */
 TEST(error_of_a_large_request_names_size_and_limit)
 {
-    struct one_node_call r;
+    struct call r;
 
     one_node.service->config.request_bytes_max = 5000;
     start_put(&r, 5000);
@@ -206,26 +174,14 @@ TEST(error_of_a_large_request_names_size_and_limit)
 
 TEST(max_txn_ops_limits_a_transaction_and_is_named)
 {
-    static const struct rpc_call_events events = {NULL, one_node_on_close};
-    Etcdserverpb__TxnRequest rq = ETCDSERVERPB__TXN_REQUEST__INIT;
-    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
-    Etcdserverpb__RangeRequest get = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    Etcdserverpb__RequestOp *ops[] = {&op, &op, &op};
+    Etcdserverpb__RequestOp *op =
+        RANGE_OP(&RANGE_REQUEST(.key = text_bytes("a")));
+    Etcdserverpb__TxnRequest rq = TXN_REQUEST(ON_SUCCESS(op, op, op));
+    struct call r;
 
-    get.key = (ProtobufCBinaryData){1, (uint8_t *)"a"};
-    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
-    op.request_range = &get;
-    rq.success = ops;
     one_node.service->config.txn_ops_max = 2;
     for (rq.n_success = 2; rq.n_success <= 3; rq.n_success++) {
-        struct one_node_call r = {0};
-
-        r.call = rpc_call_start(one_node.channel, "/etcdserverpb.KV/Txn",
-                                &etcdserverpb__txn_response__descriptor, NULL,
-                                0, 0, &events, &r);
-        rpc_call_send(r.call, &rq.base);
-        rpc_call_half_close(r.call);
-        one_node_until(r.closed);
+        call_and_wait(&r, "/etcdserverpb.KV/Txn", &rq.base);
         ck_assert_str_eq(
             r.text, rq.n_success == 2
                         ? ""

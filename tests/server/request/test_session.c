@@ -34,31 +34,31 @@ static int64_t revision(void)
 
 static void open_session(void)
 {
-    struct users_call x;
+    struct call x;
 
-    users_metadata[0] = NULL;
+    call_metadata[0] = NULL;
     users_call(&x, LEASE "LeaseGrant", user, "{\"ID\":77,\"TTL\":1000}");
     ck_assert_str_eq(x.text, "");
     snprintf(session, sizeof(session), "%s", x.session);
 }
 
-static struct users_call send_with(const char *sequence, const char *method,
-                                   const char *request)
+static struct call send_with(const char *sequence, const char *method,
+                             const char *request)
 {
-    struct users_call x;
+    struct call x;
 
-    users_metadata[0] = "pawl-session";
-    users_metadata[1] = session;
-    users_metadata[2] = "pawl-sequence";
-    users_metadata[3] = sequence;
+    call_metadata[0] = "pawl-session";
+    call_metadata[1] = session;
+    call_metadata[2] = "pawl-sequence";
+    call_metadata[3] = sequence;
     users_start(&x, method, user, request);
     wait_until(x.closed, one_node_pass_ms(50));
     return x;
 }
 
-#define ck_assert_status(call, st)                                             \
+#define ck_assert_status(result, st)                                           \
     do {                                                                       \
-        struct users_call x_ = (call);                                         \
+        struct call x_ = (result);                                             \
         ck_assert_msg(x_.code == status_code(st) &&                            \
                           strncmp(x_.text, status_text(st),                    \
                                   strlen(status_text(st))) == 0,               \
@@ -115,7 +115,7 @@ static const struct {
 TEST(J1_repeated_write_changes_nothing_and_gets_the_first_response,
      .runs = ARRAY_LENGTH(writes))
 {
-    struct users_call first, again;
+    struct call first, again;
     int64_t before;
 
     first = send_with("64", writes[_i].method, writes[_i].request);
@@ -171,7 +171,7 @@ TEST(J1_every_method_with_a_sequence_is_replayed,
      .runs = ARRAY_LENGTH(every_write))
 {
     const char *method = every_write[_i][0], *request = every_write[_i][1];
-    struct users_call first, again;
+    struct call first, again;
     int64_t before;
 
     users_apply("{\"lock_acquire\":{\"name\":<a/held>,\"lease\":11}}");
@@ -214,7 +214,7 @@ static bool has_key(const char *key)
 
 TEST(J1_repeated_acquire_does_not_undo_a_break)
 {
-    struct users_call x;
+    struct call x;
 
     ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OK);
     users_apply("{\"lock_release\":" RELEASE "}");
@@ -227,11 +227,11 @@ TEST(J1_repeated_acquire_does_not_undo_a_break)
 TEST(J1_repeated_acquire_waits_for_the_key_of_the_first_attempt)
 {
     const char *request = "{\"name\":<a/lock>,\"ttl\":500}";
-    struct users_call first, again;
+    struct call first, again;
     size_t n = 0;
 
     ck_assert_status(send_with("1", LOCK "Acquire", ACQUIRE), ST_OK);
-    users_metadata[3] = "2";
+    call_metadata[3] = "2";
     users_start(&first, LOCK "Acquire", NULL, request);
     users_start(&again, LOCK "Acquire", NULL, request);
     wait_until((waiters_oldest_ms(one_node.service->waiters, &n), n == 2),
@@ -249,9 +249,9 @@ TEST(J1_lock_of_a_lost_call_stays_for_its_repetition)
     const char *const metadata[] = {"pawl-session", session, "pawl-sequence",
                                     "64"};
     uint64_t batch = one_node.batch;
-    struct users_call lost, later;
+    struct call lost, later;
 
-    memcpy(users_metadata, metadata, sizeof(metadata));
+    memcpy(call_metadata, metadata, sizeof(metadata));
     one_node.disk_hangs = true;
     users_start(&lost, LOCK "Acquire", NULL, ACQUIRE);
     one_node_until(one_node.batch > batch);
@@ -289,10 +289,10 @@ TEST(grant_is_replayed_after_its_lease_has_ended)
 TEST(J1_guarded_write_is_replayed_after_its_lock_is_lost)
 {
     ck_assert_status(send_with("1", LOCK "Acquire", ACQUIRE), ST_OK);
-    users_metadata[4] = "pawl-fence-key-bin";
-    users_metadata[5] = "a/lock/b";
-    users_metadata[6] = "pawl-fence-token";
-    users_metadata[7] = "10";
+    call_metadata[4] = "pawl-fence-key-bin";
+    call_metadata[5] = "a/lock/b";
+    call_metadata[6] = "pawl-fence-token";
+    call_metadata[7] = "10";
     ck_assert_status(send_with("2", KV "Put", PUT_1), ST_OK);
     users_apply("{\"lease_revoke\":{\"id\":11}}");
     ck_assert_status(send_with("2", KV "Put", PUT_1), ST_OK);
@@ -302,7 +302,7 @@ TEST(J1_guarded_write_is_replayed_after_its_lock_is_lost)
 TEST(replay_of_compacted_pairs_reports_the_revision)
 {
     const char *txn = "{\"success\":[{\"request_put\":" PUT_1 "}," GET_ALL "]}";
-    struct users_call x;
+    struct call x;
 
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
     ck_assert_status(send_with("2", KV "Put", PUT_1_PREVIOUS), ST_OK);
@@ -356,7 +356,7 @@ TEST(failed_comparison_is_not_reported_as_applied)
     char *huge_failure =
         mem_printf("{\"compare\":[{\"key\":<a/1>,\"version\":7}],\"failure\"%s",
                    huge + strlen("{\"success\""));
-    struct users_call x;
+    struct call x;
 
     ck_assert_status(send_with("1", KV "Txn", txn), ST_OK);
     ck_assert_status(send_with("2", KV "Txn", huge_failure), ST_OK);
@@ -375,7 +375,7 @@ TEST(failed_comparison_is_not_reported_as_applied)
 
 TEST(J1_later_write_stops_an_earlier_one_in_its_slot_only)
 {
-    struct users_call x;
+    struct call x;
 
     ck_assert_status(send_with("129", KV "Put", PUT_1), ST_OK);
     x = send_with("65", KV "Put", PUT_1);
@@ -387,7 +387,7 @@ TEST(J1_later_write_stops_an_earlier_one_in_its_slot_only)
 
 TEST(write_to_a_frozen_cluster_is_not_applied)
 {
-    struct users_call x;
+    struct call x;
 
     users_apply("{\"alarm\":{\"action\":\"ACTIVATE\",\"alarm\":\"CORRUPT\"}}");
     users_call(&x, KV "Put", NULL, PUT_1);
@@ -400,7 +400,7 @@ TEST(write_to_a_frozen_cluster_is_not_applied)
 
 TEST(sequence_of_another_request_is_refused)
 {
-    struct users_call x;
+    struct call x;
 
     ck_assert_status(send_with("1", KV "Put", "{\"key\":<b>}"), ST_OK);
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_REUSED_SEQUENCE);
@@ -428,7 +428,7 @@ TEST(J2_ended_session_is_refused_even_if_its_id_returns)
 
 TEST(J1_late_acquire_does_not_take_a_released_lock)
 {
-    struct users_call first, again;
+    struct call first, again;
 
     ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OK);
     ck_assert_status(
@@ -554,9 +554,9 @@ static const char *const uses_of_a_lease[][2] = {
 
 static void use_lease_as(const char *name, bool is_permitted)
 {
-    struct users_call x;
+    struct call x;
 
-    users_metadata[0] = NULL;
+    call_metadata[0] = NULL;
     for (size_t i = 0; i < ARRAY_LENGTH(uses_of_a_lease); i++) {
         users_call(&x, uses_of_a_lease[i][0], name, uses_of_a_lease[i][1]);
         ck_assert_msg((x.n_messages > 0) == is_permitted, "%s by %s: %s",
@@ -567,7 +567,7 @@ static void use_lease_as(const char *name, bool is_permitted)
 TEST(J4_other_users_cannot_change_a_session)
 {
     const char *grant = "{\"ID\":78,\"TTL\":1000}";
-    struct users_call x;
+    struct call x;
 
     users_apply(ENABLE);
     users_call(&x, LEASE "LeaseGrant", "nina", grant);
@@ -590,7 +590,7 @@ TEST(J4_other_users_cannot_change_a_session)
 TEST(J5_further_slots_count_as_leases)
 {
     const struct leases *leases = applier_leases(one_node.applier);
-    struct users_call x = {0};
+    struct call x = {0};
     char sequence[12];
     int n = 0;
 
@@ -636,7 +636,7 @@ TEST(audit_log_has_session_and_sequence)
 TEST(J2_state_db_has_the_last_write_of_each_slot_until_the_lease_ends)
 {
     const char *delete = "{" ALL_A "}";
-    struct users_call first, again;
+    struct call first, again;
 
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
     one_node_pass_ms(2500);

@@ -42,12 +42,12 @@ static const struct {
     {ELECTION "Observe", "{\"name\":<", ">}", NAME},
 };
 
-static struct users_call send_with_size(const char *method, const char *before,
-                                        size_t size, const char *after)
+static struct call send_with_size(const char *method, const char *before,
+                                  size_t size, const char *after)
 {
     char *middle = memset(mem_alloc(size + 1, 1), 'k', size);
     char *request = mem_printf("%s%s%s", before, middle, after);
-    struct users_call x;
+    struct call x;
 
     users_call(&x, method, NULL, request);
     free(request);
@@ -59,7 +59,7 @@ TEST(longest_size_is_accepted_and_the_next_one_is_not_stored,
      .runs = ARRAY_LENGTH(rows))
 {
     const struct kv *kv;
-    struct users_call x;
+    struct call x;
     int64_t revision;
 
     users_setup_without_auth();

@@ -16,7 +16,6 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "raft/base.h"
 #include "server/node/internal.h"
 #include "server/snapshot/file.h"
 #include "server/snapshot/internal.h"
@@ -24,6 +23,7 @@
 #include "server/state/changeset.h"
 #include "tests/raft/append.h"
 #include "tests/server/faulty_vfs.h"
+#include "tests/server/fixture/fake_node.h"
 #include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
@@ -32,16 +32,8 @@
 #define RECEIVER 2
 #define CHUNK ((size_t)64 << 10)
 
-static struct event_base *base;
-static struct event *tick;
-static struct rpc_loop *loop;
-static struct peers *peers;
-static struct node *node;
-static struct applier *applier;
-static struct statedb *statedb;
-static struct statethread *statethread;
+static struct fake_node me; /* the receiver */
 static struct snapshots *snapshots;
-static struct rpc_server *server;
 static struct rpc_channel *channel;
 static struct state_machine m; /* the sender's */
 static char data_dir[300], copy_path[340], error[512];
@@ -108,135 +100,15 @@ int statvfs(const char *path, struct statvfs *out)
 
 /* NOLINTEND(readability-inconsistent-declaration-parameter-name) */
 
-/* ---- the receiver's world ------------------------------------------------ */
+/* ---- the receiver -------------------------------------------------------- */
 
-static uint64_t now_ms(void *context)
-{
-    (void)context;
-    return clock_ms();
-}
-
-/* A disk that has all at once; the next turn tells. */
-static uint64_t batch;
-
-static void log_append(void *context, const struct raft_ready *rd)
-{
-    (void)context;
-    batch = rd->batch;
-}
-
-static void log_compact(void *context, raft_index index,
-                        const struct raft_configuration *configuration)
-{
-    (void)context;
-    (void)index;
-    (void)configuration;
-}
-
-static void send_nothing(void *context, const struct raft_message *messages,
-                         size_t n)
-{
-    (void)context;
-    (void)messages;
-    (void)n;
-}
-
-static void state_write(void *context, struct changeset *c)
-{
-    (void)context;
-    statethread_write(statethread, c);
-}
-
-static void members(void *context, const struct member *list, size_t n)
-{
-    (void)context;
-    peers_set_members(peers, list, n);
-}
-
-static void persisted(void *context, raft_index index)
-{
-    (void)context;
-    node_persisted(node, index);
-}
-
-/* Only so that a turn ends; the node's time stands still: no elections. */
-static void on_tick(evutil_socket_t fd, short what, void *arg)
-{
-    (void)fd;
-    (void)what;
-    (void)arg;
-}
-
+/* One round. The node gets no ticks, so it starts no election. */
 static void turn(void)
 {
-    if (batch != 0) {
-        node_stable(node, batch);
-        batch = 0;
-    }
-    node_round(node);
-    rpc_loop_flush(loop);
-    event_base_loop(base, EVLOOP_ONCE);
-}
-
-static void start_ticking(void)
-{
-    struct timeval tv = {.tv_usec = 5000};
-
-    tick = event_new(base, -1, EV_PERSIST, on_tick, NULL);
-    event_add(tick, &tv);
-}
-
-static uint8_t *founding_entry(struct raft_entry *e)
-{
-    struct raft_server servers[] = {{1, RAFT_VOTER}, {2, RAFT_VOTER}};
-    char url[] = "http://127.0.0.1:1", *urls = url, name[] = "";
-    struct member list[] = {
-        {.id = 1, .name = name, .peer_urls = &urls, .n_peer_urls = 1},
-        {.id = 2, .name = name, .peer_urls = &urls, .n_peer_urls = 1},
-    };
-    struct raft_configuration c = {.servers = servers, .n_servers = 2};
-    uint8_t *data;
-
-    *e = (struct raft_entry){.index = 1, .term = 1, .type = RAFT_ENTRY_CONFIG};
-    c.extra = members_encode(list, 2, NULL, &c.extra_size);
-    data = raft_configuration_encode(&c, &e->size);
-    e->data = data;
-    free(c.extra);
-    return data;
-}
-
-static void drop_forward(void *context, raft_id to,
-                         const Pawl__Peer__V1__Forward *item)
-{
-    (void)context;
-    (void)to;
-    (void)item;
-}
-
-static void build_node(const struct raft_entry *founding)
-{
-    struct node_config config;
-    struct node_env env = {
-        .now_ms = now_ms,
-        .log_append = log_append,
-        .log_compact = log_compact,
-        .send = send_nothing,
-        .forward = drop_forward,
-        .state_write = state_write,
-        .members = members,
-    };
-    struct raft_start start = {.hard_state = {.term = 1, .commit = 1},
-                               .entries = founding,
-                               .n_entries = 1};
-
-    node_config_defaults(&config);
-    config.id = RECEIVER;
-    config.incarnation = 9;
-    node = node_new(&config, &env, &start, applier);
-    peers_set_node(peers, node);
-    while (applier_index(applier) < 1) {
-        turn();
-    }
+    (void)fake_node_sync(&me);
+    node_round(me.node);
+    rpc_loop_flush(me.loop);
+    event_base_loop(me.base, EVLOOP_ONCE);
 }
 
 /* The sender's state: the founding entry, and some keys. */
@@ -295,53 +167,37 @@ static struct snapshots *new_snapshots(void)
                                       .self = RECEIVER,
                                       .bytes_per_second = 1 << 20,
                                       .on_state_damaged = on_state_damaged};
-    struct snapshots_parts parts = {loop, peers, node, statedb, statethread};
+    struct snapshots_parts parts = {me.loop, me.peers, me.node, me.statedb,
+                                    me.statethread};
 
     return snapshots_new(&config, &parts);
 }
 
 static void serve(void)
 {
-    struct rpc_limits limits;
-    struct rpc_channel_config cc = {.connect_timeout_ms = 2000};
-    char address[32];
-    int port;
-
-    rpc_limits_defaults(&limits);
-    server = rpc_server_new(loop, &limits);
+    fake_node_listen(&me);
     snapshots = new_snapshots();
-    snapshots_serve(snapshots, server);
-    ck_assert_int_eq(rpc_server_listen(server, "127.0.0.1:0", &port), 0);
-    snprintf(address, sizeof(address), "127.0.0.1:%d", port);
-    cc.address = address;
-    rpc_limits_defaults(&cc.limits);
-    channel = rpc_channel_new(loop, &cc);
+    snapshots_serve(snapshots, me.server);
+    channel = fake_node_connect(&me);
 }
 
 static void setup(void)
 {
     struct peers_config pc = {.cluster_id = CLUSTER, .self = RECEIVER};
-    struct raft_entry founding;
-    uint8_t *data = founding_entry(&founding);
-    char state[340];
+    struct raft_start log;
 
     snprintf(data_dir, sizeof(data_dir), "%s", suite_directory());
-    snprintf(state, sizeof(state), "%s/state.db", data_dir);
     state_machine_init(&m, NULL, NULL);
-    m.term = 1;
-    base = event_base_new();
-    start_ticking();
-    loop = rpc_loop_new(base);
-    peers = peers_new(loop, &pc);
     faulty_vfs_install();
-    ck_assert_int_eq(statedb_open(state, FAULTY_VFS, CLUSTER, RECEIVER,
-                                  &statedb, error, sizeof(error)),
-                     STATEDB_OK);
-    applier = applier_new();
-    statethread = statethread_new(base, statedb, persisted, NULL);
-    build_node(&founding);
-    make_copy(&founding);
-    raft_mem_free(data);
+    fake_node_init(&me, RECEIVER);
+    fake_node_add_loop(&me);
+    fake_node_add_statedb(&me, CLUSTER, true);
+    me.clock = NULL;
+    me.peers = peers_new(me.loop, &pc);
+    log = fake_node_first_log(&me.arena, NULL, 2);
+    fake_node_start(&me, &log);
+    wait_until(applier_index(me.applier) >= 1, turn());
+    make_copy(&log.entries[0]);
     disk_bytes = 10 * header.size;
     serve();
 }
@@ -351,17 +207,12 @@ static void teardown(void)
     char command[400];
 
     rpc_channel_free(channel);
-    rpc_server_free(server);
+    rpc_server_free(me.server);
     snapshots_stop(snapshots);
-    statethread_free(statethread);
+    statethread_free(me.statethread);
+    me.statethread = NULL;
     snapshots_free(snapshots);
-    node_free(node);
-    peers_free(peers);
-    rpc_loop_free(loop);
-    applier_free(applier);
-    statedb_close(statedb);
-    event_free(tick);
-    event_base_free(base);
+    fake_node_release(&me);
     state_machine_release(&m);
     snapshot_header_release(&header);
     free(bytes);
@@ -454,15 +305,15 @@ static void expect_old_state(void)
     struct kv_change pair;
 
     ck_assert(!installed);
-    ck_assert_uint_eq(applier_index(applier), 1);
-    ck_assert(!kv_get(applier_kv(applier), text_slice("k0"), &pair));
+    ck_assert_uint_eq(applier_index(me.applier), 1);
+    ck_assert(!kv_get(applier_kv(me.applier), slice_of_text("k0"), &pair));
 }
 
 /* ---- tests --------------------------------------------------------------- */
 
 TEST(D5_complete_snapshot_is_installed_and_a_second_one_is_stale)
 {
-    struct raft *r = node_raft(node);
+    struct raft *r = node_raft(me.node);
     struct kv_change pair;
 
     send_header();
@@ -470,10 +321,10 @@ TEST(D5_complete_snapshot_is_installed_and_a_second_one_is_stale)
     send_rest();
     ck_assert_int_eq(code, GRPC_OK);
     ck_assert(installed);
-    ck_assert_uint_eq(applier_digest(applier), applier_digest(m.applier));
+    ck_assert_uint_eq(applier_digest(me.applier), applier_digest(m.applier));
     ck_assert_uint_eq(raft_last_applied(r), header.index);
     ck_assert_uint_eq(raft_first_index(r), header.index + 1);
-    ck_assert(kv_get(applier_kv(applier), text_slice("k0"), &pair));
+    ck_assert(kv_get(applier_kv(me.applier), slice_of_text("k0"), &pair));
     send_header(); /* a duplicate: acknowledged at once, without changes */
     ck_assert(installed);
     while (!closed) {
@@ -520,20 +371,20 @@ TEST(D5_a_bad_chunk_ends_the_stream_and_leaves_the_state, .runs = 5)
     } while (closed);
     send_rest();
     ck_assert(installed);
-    ck_assert_uint_eq(applier_digest(applier), applier_digest(m.applier));
+    ck_assert_uint_eq(applier_digest(me.applier), applier_digest(m.applier));
 }
 
 /* Every chunk's checksum is right, but the whole is not what was announced. */
 TEST(requests_are_refused_only_while_a_snapshot_is_received)
 {
-    ck_assert(!node_cannot_apply(node));
+    ck_assert(!node_cannot_apply(me.node));
     send_header();
-    ck_assert(node_cannot_apply(node));
+    ck_assert(node_cannot_apply(me.node));
     send_bad(0);
     while (!closed) {
         turn();
     }
-    ck_assert(!node_cannot_apply(node));
+    ck_assert(!node_cannot_apply(me.node));
 }
 
 TEST(D5_snapshot_that_differs_from_its_header_is_removed)
@@ -556,14 +407,14 @@ TEST(D8_broken_stream_is_replaced_by_the_next)
 {
     send_header();
     send_good(0);
-    rpc_loop_flush(loop);
+    rpc_loop_flush(me.loop);
     rpc_call_cancel(call);
     do {
         send_header();
     } while (closed);
     send_rest();
     ck_assert(installed);
-    ck_assert_uint_eq(applier_digest(applier), applier_digest(m.applier));
+    ck_assert_uint_eq(applier_digest(me.applier), applier_digest(m.applier));
 }
 
 /* ---- put in place at a bad moment ---------------------------------------- */
@@ -575,7 +426,7 @@ static void wait_for_install(void)
     for (uint64_t at = 0; at < header.size; at += CHUNK) {
         send_good(at);
     }
-    while (!node->restoring) {
+    while (!me.node->restoring) {
         turn();
     }
 }
@@ -584,10 +435,10 @@ static void wait_for_install(void)
  * and the process is told to stop before it has tried. */
 TEST(F7_D6_shutdown_is_clean_while_a_snapshot_waits_for_a_full_disk)
 {
-    ck_assert(applier_has_changes(applier));
+    ck_assert(applier_has_changes(me.applier));
     fault = (struct fault){
         .kinds = FAULT_WRITE, .code = SQLITE_FULL, .always = true};
-    node_flush_state(node);
+    node_flush_state(me.node);
     wait_for_install();
     while (fault.failed == 0) {
         turn();
@@ -624,13 +475,13 @@ TEST(D4_an_install_that_fails_half_way_ends_the_process_at_once,
     char *path = mem_printf("%s/snapshot/incoming.db", data_dir);
 
     pthread_mutex_lock(&gate);
-    statethread_call(statethread, pass_gate, ignore, NULL);
+    statethread_call(me.statethread, pass_gate, ignore, NULL);
     wait_for_install();
-    statethread_call(statethread, scrub, ignore, NULL);
+    statethread_call(me.statethread, scrub, ignore, NULL);
     ck_assert_int_eq(unlink(path), 0);
     free(path);
     pthread_mutex_unlock(&gate);
-    while (node->restoring) {
+    while (me.node->restoring) {
         turn();
     }
 }
@@ -688,8 +539,8 @@ static void come_by_the_log(void)
         entries[i] = (struct raft_entry){
             .index = i + 2, .term = 1, .type = RAFT_ENTRY_NOOP};
     }
-    ck_assert_int_eq(node_step(node, append_seal(node_raft(node), &message)),
-                     RAFT_OK);
+    ck_assert_int_eq(
+        node_step(me.node, append_seal(node_raft(me.node), &message)), RAFT_OK);
     free(entries);
 }
 
@@ -827,7 +678,7 @@ TEST(copy_that_is_still_sent_does_not_delay_a_newer_one)
     uint8_t *before, *after;
     size_t size;
 
-    node_flush_state(node);
+    node_flush_state(me.node);
     old = acquire_copy(1, COPY_FOR_BACKUPS);
     size = old->header.size;
     before = mem_alloc(size, 1);
@@ -851,7 +702,7 @@ TEST(F2_member_does_not_get_the_unverified_copy_of_a_backup)
 {
     struct copy *unverified, *verified;
 
-    node_flush_state(node);
+    node_flush_state(me.node);
     unverified = acquire_copy(1, COPY_FOR_BACKUPS);
     verified = acquire_copy(1, COPY_FOR_MEMBERS);
     ck_assert_ptr_ne(verified, unverified);
@@ -863,7 +714,7 @@ TEST(F2_member_does_not_get_the_unverified_copy_of_a_backup)
 
 TEST(F2_damage_that_backups_find_in_two_copies_is_reported)
 {
-    node_flush_state(node);
+    node_flush_state(me.node);
     for (int i = 0; i < 2; i++) {
         struct copy *c = acquire_copy(1, COPY_FOR_BACKUPS);
 

@@ -36,24 +36,11 @@ static void use_token_of_l(void)
 /* Only the first put would be executed. */
 static enum status put_or_else(const char *key, const char *other)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
-    Etcdserverpb__PutRequest puts[2];
-    Etcdserverpb__RequestOp ops[2], *list[] = {&ops[0], &ops[1]};
+    Etcdserverpb__PutRequest first = PUT_REQUEST(.key = text_bytes(key));
+    Etcdserverpb__PutRequest second = PUT_REQUEST(.key = text_bytes(other));
 
-    for (size_t i = 0; i < 2; i++) {
-        etcdserverpb__put_request__init(&puts[i]);
-        puts[i].key = bytes_of(text_slice(i == 0 ? key : other));
-        etcdserverpb__request_op__init(&ops[i]);
-        ops[i].request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
-        ops[i].request_put = &puts[i];
-    }
-    txn.success = &list[0];
-    txn.failure = &list[1];
-    txn.n_success = txn.n_failure = 1;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
-    cmd.txn = &txn;
-    return state_machine_command(&m, &cmd);
+    return state_machine_command(&m, TXN_COMMAND(ON_SUCCESS(PUT_OP(&first)),
+                                                 ON_FAILURE(PUT_OP(&second))));
 }
 
 TEST(I8_only_a_holder_of_its_lock_writes_below_a_prefix)
@@ -102,7 +89,7 @@ TEST(I8_delete_that_only_overlaps_a_prefix_is_refused)
         ck_assert_int_eq(state_machine_delete(&m, rows[i].key, rows[i].end),
                          rows[i].with_l);
     }
-    rest.key = bytes_of(text_slice("e"));
+    rest.key = text_bytes("e");
     rest.range_end = (ProtobufCBinaryData){1, (uint8_t[]){0}};
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
     cmd.delete_range = &rest;

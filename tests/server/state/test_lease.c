@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "raft/base.h"
 #include "server/state/lease.h"
 #include "tests/suite.h"
@@ -19,11 +20,6 @@ static void setup(void)
 static void teardown(void)
 {
     leases_free(ls);
-}
-
-static struct slice key(const char *text)
-{
-    return (struct slice){(const uint8_t *)text, strlen(text)};
 }
 
 static void grant(int64_t id, int64_t ttl_s)
@@ -49,7 +45,7 @@ static void check_keys(int64_t id, size_t n, const char *const *expected)
     ck_assert_uint_eq(found, n);
     ck_assert(n > 0 || keys == NULL);
     for (size_t i = 0; i < n; i++) {
-        ck_assert(slice_equal(keys[i], key(expected[i])));
+        ck_assert(slice_equal(keys[i], slice_of_text(expected[i])));
     }
     free(keys);
 }
@@ -64,15 +60,15 @@ TEST(keys_and_ids_are_had_in_parts)
     grant(-5, 10);
     grant(3, 10);
     grant(4, 10);
-    lease_attach(ls, 3, key("a"));
-    lease_attach(ls, 3, key("b"));
-    lease_attach(ls, 3, key("c"));
-    lease_attach(ls, 4, key("d"));
-    ck_assert_uint_eq(lease_keys_from(ls, 3, key(""), keys, 2), 2);
-    ck_assert(slice_equal(keys[1], key("b")));
-    ck_assert_uint_eq(lease_keys_from(ls, 3, key("c"), keys, 2), 1);
-    ck_assert(slice_equal(keys[0], key("c")));
-    ck_assert_uint_eq(lease_keys_from(ls, 5, key(""), keys, 2), 0);
+    lease_attach(ls, 3, slice_of_text("a"));
+    lease_attach(ls, 3, slice_of_text("b"));
+    lease_attach(ls, 3, slice_of_text("c"));
+    lease_attach(ls, 4, slice_of_text("d"));
+    ck_assert_uint_eq(lease_keys_from(ls, 3, slice_of_text(""), keys, 2), 2);
+    ck_assert(slice_equal(keys[1], slice_of_text("b")));
+    ck_assert_uint_eq(lease_keys_from(ls, 3, slice_of_text("c"), keys, 2), 1);
+    ck_assert(slice_equal(keys[0], slice_of_text("c")));
+    ck_assert_uint_eq(lease_keys_from(ls, 5, slice_of_text(""), keys, 2), 0);
     ck_assert_uint_eq(leases_ids_from(ls, INT64_MIN, ids, 2), 2);
     ck_assert_int_eq(ids[0], -5);
     ck_assert_int_eq(ids[1], 3);
@@ -134,24 +130,24 @@ TEST(LEA13_keys_in_byte_order_each_lease_its_own)
     grant(1, 10);
     grant(2, 10);
     grant(-1, 10);
-    lease_attach(ls, 1, key("c"));
-    lease_attach(ls, 1, key("b"));
-    lease_attach(ls, 1, key("a"));
-    lease_attach(ls, 1, key("b\x01"));
-    lease_attach(ls, 1, key("b"));
-    lease_attach(ls, 2, key("b"));
-    lease_attach(ls, 0, key("z"));
+    lease_attach(ls, 1, slice_of_text("c"));
+    lease_attach(ls, 1, slice_of_text("b"));
+    lease_attach(ls, 1, slice_of_text("a"));
+    lease_attach(ls, 1, slice_of_text("b\x01"));
+    lease_attach(ls, 1, slice_of_text("b"));
+    lease_attach(ls, 2, slice_of_text("b"));
+    lease_attach(ls, 0, slice_of_text("z"));
     check_keys(1, 4, one);
     check_keys(2, 1, other);
     check_keys(-1, 0, NULL);
     check_keys(99, 0, NULL);
-    lease_detach(ls, 1, key("c"));
-    lease_detach(ls, 1, key("c"));
-    lease_detach(ls, 1, key("nothing"));
-    lease_detach(ls, 0, key("a"));
-    lease_detach(ls, 99, key("a"));
+    lease_detach(ls, 1, slice_of_text("c"));
+    lease_detach(ls, 1, slice_of_text("c"));
+    lease_detach(ls, 1, slice_of_text("nothing"));
+    lease_detach(ls, 0, slice_of_text("a"));
+    lease_detach(ls, 99, slice_of_text("a"));
     check_keys(1, 3, one);
-    lease_detach(ls, 2, key("b"));
+    lease_detach(ls, 2, slice_of_text("b"));
     ck_assert_int_eq(lease_revoke(ls, 2), ST_OK);
     check_keys(1, 3, one);
 }

@@ -33,13 +33,13 @@ static struct lock_state inspect(const char *name)
 {
     struct lock_state state;
 
-    lock_inspect(applier_locks(m.applier), text_slice(name), &state);
+    lock_inspect(applier_locks(m.applier), slice_of_text(name), &state);
     return state;
 }
 
 static bool is_holder(const char *key, int64_t token)
 {
-    return lock_is_holder(applier_locks(m.applier), text_slice(key), token);
+    return lock_is_holder(applier_locks(m.applier), slice_of_text(key), token);
 }
 
 static bool release(const char *key, int64_t token)
@@ -53,32 +53,13 @@ static bool release(const char *key, int64_t token)
 static enum status put_two(const char *key, int64_t lease, const char *key2,
                            int64_t lease2)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__TxnRequest outer = ETCDSERVERPB__TXN_REQUEST__INIT;
-    Etcdserverpb__TxnRequest inner = ETCDSERVERPB__TXN_REQUEST__INIT;
-    Etcdserverpb__PutRequest puts[2];
-    Etcdserverpb__RequestOp ops[3], *list[] = {&ops[0], &ops[2], &ops[1]};
+    Etcdserverpb__RequestOp *first =
+        PUT_OP(&PUT_REQUEST(.key = text_bytes(key), .lease = lease));
+    Etcdserverpb__RequestOp *second =
+        PUT_OP(&PUT_REQUEST(.key = text_bytes(key2), .lease = lease2));
+    Etcdserverpb__RequestOp *nested = TXN_OP(&TXN_REQUEST(ON_SUCCESS(second)));
 
-    for (size_t i = 0; i < 2; i++) {
-        const char *k = i == 0 ? key : key2;
-
-        etcdserverpb__put_request__init(&puts[i]);
-        puts[i].key = (ProtobufCBinaryData){strlen(k), (uint8_t *)k};
-        puts[i].lease = i == 0 ? lease : lease2;
-        etcdserverpb__request_op__init(&ops[i]);
-        ops[i].request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
-        ops[i].request_put = &puts[i];
-    }
-    etcdserverpb__request_op__init(&ops[2]);
-    ops[2].request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN;
-    ops[2].request_txn = &inner;
-    outer.success = list;
-    outer.n_success = 2;
-    inner.success = list + 2;
-    inner.n_success = 1;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
-    cmd.txn = &outer;
-    return state_machine_command(&m, &cmd);
+    return state_machine_command(&m, TXN_COMMAND(ON_SUCCESS(first, nested)));
 }
 
 /* ---- names --------------------------------------------------------------- */
@@ -100,7 +81,7 @@ TEST(LCK1_the_key_is_name_and_lease_in_hex)
 
     for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
         struct slice key =
-            lock_key(text_slice(rows[i].name), rows[i].lease, &m.arena);
+            lock_key(slice_of_text(rows[i].name), rows[i].lease, &m.arena);
         struct slice name;
 
         ck_assert(slice_is(key, rows[i].key));
@@ -113,8 +94,8 @@ TEST(a_key_without_a_slash_is_no_lock)
 {
     struct slice name;
 
-    ck_assert(!lock_name_of_key(text_slice("job"), &name));
-    ck_assert(!lock_name_of_key(text_slice(""), &name));
+    ck_assert(!lock_name_of_key(slice_of_text("job"), &name));
+    ck_assert(!lock_name_of_key(slice_of_text(""), &name));
     state_machine_put(&m, "job", "", 0);
     ck_assert(!is_holder("job", 2));
 }
@@ -450,18 +431,10 @@ static struct slice value_of(char mode)
 static enum status ask(int64_t lease, struct slice value, bool try,
                        bool campaign)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__LockAcquire rq = PAWL__COMMAND__V1__LOCK_ACQUIRE__INIT;
-
-    rq.name = bytes_of(text_slice("job"));
-    rq.lease = lease;
-    rq.ttl = 10;
-    rq.value = bytes_of(value);
-    rq.try_ = try;
-    rq.campaign = campaign;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE;
-    cmd.lock_acquire = &rq;
-    return state_machine_command(&m, &cmd);
+    return state_machine_command(
+        &m, ACQUIRE_COMMAND(.name = text_bytes("job"), .lease = lease,
+                            .ttl = 10, .value = bytes_of(value), .try_ = try,
+                            .campaign = campaign));
 }
 
 /* Entry i gets the lease 9 - i, so keys are not in the order of the queue. */
@@ -479,7 +452,7 @@ static void assert_queue(const struct locks *locks, const char *wanted)
     char found[16] = "";
     size_t n = 0;
 
-    while (lock_seek_entry(locks, text_slice("job"), e.token + 1, &e)) {
+    while (lock_seek_entry(locks, slice_of_text("job"), e.token + 1, &e)) {
         found[n++] = lock_is_holder(locks, e.key, e.token) ? 'H' : 'w';
     }
     ck_assert_str_eq(found, wanted);
@@ -540,14 +513,10 @@ TEST(try_joins_holders_of_its_mode_but_overtakes_no_waiter)
 
 static void revoke_at(int64_t lease, uint32_t time_s)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__LeaseRevoke rq = PAWL__COMMAND__V1__LEASE_REVOKE__INIT;
+    Pawl__Command__V1__Command *cmd = REVOKE_COMMAND(.id = lease);
 
-    rq.id = lease;
-    cmd.time = time_s;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE;
-    cmd.lease_revoke = &rq;
-    ck_assert_int_eq(state_machine_command(&m, &cmd), ST_OK);
+    cmd->time = time_s;
+    ck_assert_int_eq(state_machine_command(&m, cmd), ST_OK);
 }
 
 TEST(lock_is_held_since_its_grant_not_since_its_request)
@@ -558,7 +527,7 @@ TEST(lock_is_held_since_its_grant_not_since_its_request)
     revoke_at(9, 100);
     revoke_at(8, 200);
     ck_assert(
-        lock_seek_entry(applier_locks(m.applier), text_slice("job"), 0, &e));
+        lock_seek_entry(applier_locks(m.applier), slice_of_text("job"), 0, &e));
     ck_assert_int_eq(e.since_s, 100);
 }
 
@@ -569,7 +538,7 @@ TEST(lease_has_one_mode_and_one_permit)
     ck_assert_int_eq(m.out.lock_acquire.token, 2);
     ck_assert_int_eq(ask(9, value_of('s'), false, false), ST_LOCK_MODE);
     /* As etcd's Lock and Campaign ask. */
-    ck_assert_int_eq(ask(9, text_slice(""), false, false), ST_LOCK_MODE);
+    ck_assert_int_eq(ask(9, slice_of_text(""), false, false), ST_LOCK_MODE);
     ck_assert_int_eq(ask(9, ann, false, true), ST_LOCK_MODE);
     ck_assert_int_eq(ask(1, value_of('2'), false, true), ST_BAD_LOCK_MODE);
     assert_queue(applier_locks(m.applier), "H");
@@ -604,7 +573,7 @@ TEST(only_an_exact_first_line_is_a_mode)
     };
 
     for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
-        struct lock_value v = lock_parse_value(text_slice(rows[i].value));
+        struct lock_value v = lock_parse_value(slice_of_text(rows[i].value));
 
         ck_assert_uint_eq(v.mode, rows[i].mode);
         ck_assert(v.is_campaign == (rows[i].owner == NULL));
@@ -685,17 +654,11 @@ TEST(a_waiter_that_gives_up_keeps_a_lock_it_got_meanwhile)
 
 static bool abandon(const char *key, int64_t token)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__LockRelease release =
-        PAWL__COMMAND__V1__LOCK_RELEASE__INIT;
+    Pawl__Command__V1__Command *cmd =
+        RELEASE_COMMAND(.key = text_bytes(key), .token = token,
+                        .only_if_waiting = true, .abandoned = true);
 
-    release.key = (ProtobufCBinaryData){strlen(key), (uint8_t *)key};
-    release.token = token;
-    release.only_if_waiting = true;
-    release.abandoned = true;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE;
-    cmd.lock_release = &release;
-    ck_assert_int_eq(state_machine_command(&m, &cmd), ST_OK);
+    ck_assert_int_eq(state_machine_command(&m, cmd), ST_OK);
     return m.out.lock_release.released;
 }
 
@@ -754,10 +717,6 @@ TEST(I9_tokens_rise_with_every_grant)
  * have lost their renewals, and that the lock was passed on. */
 static void recover_with_holder_and_waiter(void)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__SkipRevisions skip =
-        PAWL__COMMAND__V1__SKIP_REVISIONS__INIT;
-
     for (int64_t i = 1; i <= 3; i++) {
         state_machine_grant(&m, i, 10 * i);
     }
@@ -765,10 +724,8 @@ static void recover_with_holder_and_waiter(void)
     acquire("job", 2);
     state_machine_put(&m, "service", "", 3);
     state_machine_checkpoint(&m, 1, 1, 1); /* lease 1 has 1 ms left */
-    skip.revision = 1000;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS;
-    cmd.skip_revisions = &skip;
-    ck_assert_int_eq(state_machine_command(&m, &cmd), ST_OK);
+    ck_assert_int_eq(state_machine_command(&m, SKIP_COMMAND(.revision = 1000)),
+                     ST_OK);
     state_machine_grant(&m, 4, 100);
 }
 

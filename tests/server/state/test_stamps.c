@@ -25,7 +25,7 @@ static void setup(void)
     ck_assert_int_eq(statedb_open(path, NULL, 1, 1, &db, error, sizeof(error)),
                      STATEDB_OK);
     state_machine_init(&m, NULL, NULL);
-    now = (struct stamp){.time_s = 1000000, .user = text_slice("")};
+    now = (struct stamp){.time_s = 1000000, .user = slice_of_text("")};
 }
 
 static void teardown(void)
@@ -48,7 +48,7 @@ static void write_at_random(void)
     int64_t before = state_machine_revision(&m);
 
     if (rng_below(&g, 3) == 0) {
-        now.user = text_slice(users[rng_below(&g, 3)]);
+        now.user = slice_of_text(users[rng_below(&g, 3)]);
     }
     now.time_s += rng_below(&g, 4) == 0 ? (int64_t)rng_below(&g, 5) - 2 : 0;
     c.uptime_added = rng_below(&g, 5) == 0;

@@ -47,11 +47,6 @@ static const char *key_text(uint64_t i)
 
 /* ---- reads --------------------------------------------------------------- */
 
-static ProtobufCBinaryData bytes(const char *text)
-{
-    return (ProtobufCBinaryData){strlen(text), (uint8_t *)(uintptr_t)text};
-}
-
 static void compare_pairs(const Mvccpb__KeyValue *a, const Mvccpb__KeyValue *b)
 {
     ck_assert_mem_eq(a->key.data, b->key.data, b->key.len);
@@ -69,8 +64,8 @@ static void compare_range(const char *from, const char *to, int64_t revision,
     Etcdserverpb__RangeResponse a = ETCDSERVERPB__RANGE_RESPONSE__INIT;
     Etcdserverpb__RangeResponse b = ETCDSERVERPB__RANGE_RESPONSE__INIT;
 
-    rq.key = bytes(from);
-    rq.range_end = bytes(to);
+    rq.key = text_bytes(from);
+    rq.range_end = text_bytes(to);
     rq.revision = revision;
     rq.limit = limit;
     ck_assert_int_eq(state_machine_range(&slow, &rq, &a), ST_OK);
@@ -99,9 +94,9 @@ static void compare_reads(struct rng *g)
 /* A read-only transaction, as a serializable one is served. */
 static void compare_read_only_txn(void)
 {
-    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT, *list = &op;
-    Etcdserverpb__TxnRequest rq = ETCDSERVERPB__TXN_REQUEST__INIT;
+    Etcdserverpb__RangeRequest range =
+        RANGE_REQUEST(.key = text_bytes("a"), .range_end = text_bytes("z"));
+    Etcdserverpb__TxnRequest rq = TXN_REQUEST(ON_SUCCESS(RANGE_OP(&range)));
     const struct txn t = {.kv = state_machine_kv(&slow),
                           .arena = &quick.arena,
                           .compared_max = 1,
@@ -109,12 +104,6 @@ static void compare_read_only_txn(void)
     Etcdserverpb__RangeResponse rs;
     struct txn_result result;
 
-    range.key = bytes("a");
-    range.range_end = bytes("z");
-    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
-    op.request_range = &range;
-    rq.n_success = 1;
-    rq.success = &list;
     ck_assert_int_eq(txn_execute(&t, &rq, &result), ST_OK);
     ck_assert_ptr_nonnull(result.deferred);
     ck_assert_int_eq(
@@ -153,8 +142,6 @@ static void compare_between_steps(void)
 static void random_txn(struct state_machine *m, struct rng *g)
 {
     enum { OPS = 4 };
-    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__TxnRequest rq = ETCDSERVERPB__TXN_REQUEST__INIT;
     Etcdserverpb__DeleteRangeRequest deletes[OPS];
     Etcdserverpb__PutRequest puts[OPS];
     Etcdserverpb__RequestOp ops[OPS], *list[OPS];
@@ -162,25 +149,15 @@ static void random_txn(struct state_machine *m, struct rng *g)
     for (size_t i = 0; i < OPS; i++) {
         unsigned at = (unsigned)rng_below(g, KEYS);
 
-        etcdserverpb__request_op__init(list[i] = &ops[i]);
-        etcdserverpb__delete_range_request__init(&deletes[i]);
-        etcdserverpb__put_request__init(&puts[i]);
-        deletes[i].key = puts[i].key = bytes(key_text(at));
-        deletes[i].range_end = bytes(at % 4 == 0 ? "r" : "q/1");
-        if (rng_below(g, 3) == 0) {
-            ops[i].request_case =
-                ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
-            ops[i].request_delete_range = &deletes[i];
-        } else {
-            ops[i].request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
-            ops[i].request_put = &puts[i];
-        }
+        puts[i] = PUT_REQUEST(.key = text_bytes(key_text(at)));
+        deletes[i] =
+            DELETE_REQUEST(.key = puts[i].key,
+                           .range_end = text_bytes(at % 4 == 0 ? "r" : "q/1"));
+        ops[i] =
+            rng_below(g, 3) == 0 ? *DELETE_OP(&deletes[i]) : *PUT_OP(&puts[i]);
+        list[i] = &ops[i];
     }
-    rq.n_success = OPS;
-    rq.success = list;
-    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
-    c.txn = &rq;
-    state_machine_command(m, &c);
+    state_machine_command(m, TXN_COMMAND(.success = list, .n_success = OPS));
 }
 
 static void random_command(struct state_machine *m, struct rng *g)
@@ -235,8 +212,8 @@ TEST(H1_an_entry_in_steps_is_invisible_until_its_last_step)
         random_command(&quick, &fork);
         ck_assert_int_eq(slow.out.status, quick.out.status);
         compare_states();
-        lock_inspect(applier_locks(slow.applier), text_slice("q"), &a);
-        lock_inspect(applier_locks(quick.applier), text_slice("q"), &b);
+        lock_inspect(applier_locks(slow.applier), slice_of_text("q"), &a);
+        lock_inspect(applier_locks(quick.applier), slice_of_text("q"), &b);
         ck_assert_int_eq(a.token, b.token);
         ck_assert_uint_eq(a.queued, b.queued);
         arena_reset(&slow.arena);
@@ -298,8 +275,8 @@ TEST(DEL4_large_delete_returns_its_pairs)
     struct kv_read read;
 
     put_keys(&slow, MANY, 0);
-    rq.key = bytes("q/00");
-    rq.range_end = bytes("r");
+    rq.key = text_bytes("q/00");
+    rq.range_end = text_bytes("r");
     rq.prev_kv = true;
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
     c.delete_range = &rq;
@@ -335,7 +312,7 @@ TEST(key_of_a_lock_names_its_lease)
     static const int64_t ids[] = {1, 0xff, -0xff, INT64_MAX, INT64_MIN};
 
     for (size_t i = 0; i < ARRAY_LENGTH(ids); i++) {
-        struct slice key = lock_key(text_slice("a/b"), ids[i], &slow.arena);
+        struct slice key = lock_key(slice_of_text("a/b"), ids[i], &slow.arena);
 
         ck_assert_int_eq(lock_lease_of_key(key), ids[i]);
     }

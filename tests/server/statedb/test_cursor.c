@@ -212,19 +212,14 @@ static void on_step(void *context, enum status st, bool is_done)
     etcdserverpb__range_response__free_unpacked(rs, NULL);
 }
 
-static ProtobufCBinaryData bytes(const char *s)
-{
-    return (ProtobufCBinaryData){strlen(s), (uint8_t *)(uintptr_t)s};
-}
-
 /* Keys from .. to (one, if to is "") at revision. */
 static void prepare(struct caller *c, const char *from, const char *to,
                     int64_t revision)
 {
     *c = (struct caller){0};
     etcdserverpb__range_request__init(&c->rq);
-    c->rq.key = bytes(from);
-    c->rq.range_end = bytes(to);
+    c->rq.key = text_bytes(from);
+    c->rq.range_end = text_bytes(to);
     c->rq.revision = revision;
 }
 

@@ -235,17 +235,10 @@ static void same(struct state_machine *a, struct state_machine *b)
 
 static void set_alarm(uint64_t member, bool is_active)
 {
-    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__AlarmRequest rq = ETCDSERVERPB__ALARM_REQUEST__INIT;
-
-    rq.action = is_active
-                    ? ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE
-                    : ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
-    rq.memberid = member;
-    rq.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
-    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM;
-    c.alarm = &rq;
-    ck_assert_int_eq(state_machine_command(&m, &c), ST_OK);
+    ck_assert_int_eq(
+        state_machine_command(
+            &m, ALARM_COMMAND(NOSPACE, is_active, .memberid = member)),
+        ST_OK);
 }
 
 TEST(active_alarms_are_loaded)
@@ -575,7 +568,8 @@ TEST(users_and_roles_are_loaded)
     ck_assert(auth_is_enabled(applier_auth(loaded.applier)));
     ck_assert_int_eq(auth_check(applier_auth(loaded.applier),
                                 (struct auth_subject){"u", 100},
-                                text_slice("a"), text_slice(""), AUTH_WRITE),
+                                slice_of_text("a"), slice_of_text(""),
+                                AUTH_WRITE),
                      ST_OK);
     state_machine_release(&loaded);
     statedb_close(db);

@@ -28,8 +28,8 @@ static struct catchup *start_catchup(const char *from, const char *to,
 {
     const struct catchup_config config = {
         .applier = machine.applier,
-        .from = text_slice(from),
-        .to = text_slice(to),
+        .from = slice_of_text(from),
+        .to = slice_of_text(to),
         .first = first,
         .last = state_machine_revision(&machine),
     };

@@ -54,11 +54,6 @@ static struct subject subjects[WATCHERS];
 static struct hub *hub;
 static struct rng rng;
 
-static struct slice slice(const char *text)
-{
-    return (struct slice){(const uint8_t *)text, strlen(text)};
-}
-
 static void copy_text(char *to, size_t size, const void *data, size_t n)
 {
     ASSERT(n < size);
@@ -231,8 +226,9 @@ static void add_subject(struct subject *s)
         snprintf(s->to, sizeof(s->to), "%02u",
                  (int)strtol(s->from, NULL, 10) + 10);
     }
-    s->watcher.from = slice(s->from);
-    s->watcher.to = s->to[0] != '\0' ? slice(s->to) : (struct slice){NULL, 0};
+    s->watcher.from = slice_of_text(s->from);
+    s->watcher.to =
+        s->to[0] != '\0' ? slice_of_text(s->to) : (struct slice){NULL, 0};
     s->watcher.options.prev_kv = below(2) == 0;
     s->watcher.options.no_put = below(5) == 0;
     s->watcher.options.no_delete = below(5) == 0;
@@ -242,7 +238,7 @@ static void add_subject(struct subject *s)
     }
     if (is_common) {
         s->from[0] = s->to[0] = '\0';
-        s->watcher = (struct watcher){.from = slice(s->from)};
+        s->watcher = (struct watcher){.from = slice_of_text(s->from)};
         s->start = 1 + revision_now() / 500 * 500;
     }
     s->watcher.next = s->start;
@@ -268,9 +264,9 @@ static void change_a_subject(void)
 
 static void change_a_key(void)
 {
-    static struct one_node_write writes[64];
+    static struct fake_write writes[64];
     static unsigned next, value;
-    struct one_node_write *x = &writes[next++ % 64];
+    struct fake_write *x = &writes[next++ % 64];
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     Etcdserverpb__DeleteRangeRequest erase =
@@ -423,7 +419,7 @@ static void watch_all(struct client *c, struct subject *s, int64_t start)
 {
     s->is_in = true;
     s->start = s->watcher.next = start;
-    s->watcher.from = slice(s->from);
+    s->watcher.from = slice_of_text(s->from);
     hub_add(&c->stream, &s->watcher);
 }
 
@@ -463,23 +459,18 @@ static void count_long_previous(void *n, struct watcher *w,
     etcdserverpb__watch_response__free_unpacked(rs, NULL);
 }
 
-static void propose_put(struct one_node_write *x, const char *key, size_t size)
+static void propose_put(struct fake_write *x, const char *key, size_t size)
 {
     static uint8_t value[LONG_BYTES];
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
 
-    put.key = bytes_of(slice(key));
-    put.value = (ProtobufCBinaryData){size, value};
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
-    cmd.put = &put;
-    one_node_propose(x, &cmd);
+    one_node_propose(
+        x, PUT_COMMAND(.key = text_bytes(key), .value = {size, value}));
 }
 
 /* subjects[0] watches all keys from "a" on, with prev_kv. */
 static void watch_previous_values(void)
 {
-    subjects[0].watcher.from = slice("a");
+    subjects[0].watcher.from = slice_of_text("a");
     subjects[0].watcher.next = revision_now() + 1;
     subjects[0].watcher.options.prev_kv = true;
     subjects[0].is_in = true;
@@ -496,18 +487,18 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows)
     Pawl__Command__V1__Command deletion = cmd;
     Etcdserverpb__DeleteRangeRequest range =
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-    struct one_node_write writes[4] = {0};
+    struct fake_write writes[4] = {0};
     size_t n = 0;
 
     node_unlisten(one_node.node, record_changes, NULL);
     new_hub(one_node.node, count_long_previous, &n);
     kv_set_cache_max(kv, 1);
     propose_put(&writes[0], "a", LONG_BYTES);
-    one_node_until(kv_is_cold(kv, slice("a")));
+    one_node_until(kv_is_cold(kv, slice_of_text("a")));
     watch_previous_values();
     compact.revision = revision_now() + 2;
-    range.key = bytes_of(slice("a"));
-    range.range_end = bytes_of(slice("b"));
+    range.key = bytes_of(slice_of_text("a"));
+    range.range_end = bytes_of(slice_of_text("b"));
     deletion.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
     deletion.delete_range = &range;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT;
@@ -530,7 +521,7 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows)
 static size_t put_cold_keys(struct kvhistory *history)
 {
     struct kv *kv = applier_kv(one_node.applier);
-    struct one_node_write writes[COLD_KEYS];
+    struct fake_write writes[COLD_KEYS];
     size_t n_fetches = 0;
     char key[8];
 
@@ -668,12 +659,10 @@ TEST(watcher_of_unchanged_keys_becomes_current_without_a_reading)
 
 static void put_at(struct three_nodes *w, raft_id at, const char *value)
 {
-    struct three_nodes_write put;
-
-    three_nodes_start_put(w, at, &put, "k", value);
-    three_nodes_settle(w);
-    ck_assert_int_eq(put.done, 1);
-    arena_release(&put.arena);
+    ck_assert_int_eq(three_nodes_apply(w, at,
+                                       PUT_COMMAND(.key = text_bytes("k"),
+                                                   .value = text_bytes(value))),
+                     ST_OK);
 }
 
 /* Install a snapshot of one member on another. */
@@ -702,8 +691,8 @@ static void install(struct three_nodes *w, raft_id from, raft_id to)
 static void watch_k(struct subject *s, int64_t next)
 {
     s->is_in = true;
-    s->watcher.from = slice("k");
-    s->watcher.to = slice("l");
+    s->watcher.from = slice_of_text("k");
+    s->watcher.to = slice_of_text("l");
     s->watcher.next = next;
     hub_add(&clients[0].stream, &s->watcher);
 }
@@ -714,8 +703,7 @@ TEST(H6_changes_in_an_installed_snapshot_are_sent)
     struct subject *now = &subjects[0], *later = &subjects[1];
     raft_id leader, asker;
 
-    three_nodes_elect(w);
-    leader = three_nodes_leader_of(w, 1);
+    leader = three_nodes_elect(w);
     asker = three_nodes_follower_of(leader);
     new_hub(w->members[asker - 1].node, send_events, NULL);
     put_at(w, leader, "2");
@@ -749,14 +737,14 @@ TEST(events_for_very_many_watchers_take_several_rounds)
 {
     enum { MANY = 20000, PUTS = 40 };
     static struct subject many[MANY];
-    static struct one_node_write writes[PUTS];
+    static struct fake_write writes[PUTS];
     size_t n = 0;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
 
     new_hub(one_node.node, count_events, &n);
     for (size_t i = 0; i < MANY; i++) {
-        many[i].watcher.from = slice("k");
+        many[i].watcher.from = slice_of_text("k");
         many[i].watcher.next = revision_now() + 1;
         hub_add(&clients[0].stream, &many[i].watcher);
     }
@@ -784,7 +772,7 @@ TEST(events_with_many_large_values_are_not_built_at_once)
 {
     enum { LARGE_KEYS = 5 };
     static uint8_t large[1 << 20];
-    static struct one_node_write writes[LARGE_KEYS + 1];
+    static struct fake_write writes[LARGE_KEYS + 1];
     size_t n = 0;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -804,7 +792,7 @@ TEST(events_with_many_large_values_are_not_built_at_once)
         one_node_until(writes[i].done);
     }
     for (size_t i = 0; i < 2; i++) {
-        subjects[i].watcher.from = slice("a");
+        subjects[i].watcher.from = slice_of_text("a");
         subjects[i].watcher.next = revision_now() + 1;
         subjects[i].watcher.options.prev_kv = i == 0;
         hub_add(&clients[0].stream, &subjects[i].watcher);
@@ -843,7 +831,7 @@ TEST(several_revisions_in_one_batch_stay_below_4_mib)
 {
     enum { PUTS = 11 };
     static uint8_t large[1 << 20];
-    static struct one_node_write writes[PUTS + 1];
+    static struct fake_write writes[PUTS + 1];
     size_t n = 0;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -871,7 +859,7 @@ TEST(several_revisions_in_one_batch_stay_below_4_mib)
     one_node_propose(&writes[PUTS], &cmd);
     one_node_until(writes[PUTS].done);
     one_node_pass_ms(1000);
-    subjects[0].watcher.from = slice("a");
+    subjects[0].watcher.from = slice_of_text("a");
     subjects[0].watcher.next = subjects[0].covered + 1;
     subjects[0].watcher.options.prev_kv = true;
     hub_add(&clients[0].stream, &subjects[0].watcher);
