@@ -183,6 +183,10 @@ struct record *interval_first_touched(const struct kv *kv,
 struct record *interval_next(const struct interval *i, struct index_cursor *c);
 size_t interval_count(const struct kv *kv, const struct interval *i);
 
+/* range.c: as kv_range(), for the writer, which sees its writes so far. */
+bool range_read(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
+                struct arena *arena, Etcdserverpb__RangeResponse *rs,
+                size_t *work, size_t work_max);
 /* range.c: copy the bytes of a response of kv_range() before the next write. */
 void range_keep(Etcdserverpb__RangeResponse *rs, struct arena *arena);
 

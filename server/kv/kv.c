@@ -501,8 +501,8 @@ static void copy_pairs(const struct kv *kv,
 
     range.key = rq->key;
     range.range_end = rq->range_end;
-    if (!kv_range(kv, &range, arena, &pairs, &work,
-                  rs->deleted == 1 ? SIZE_MAX : KV_QUICK_WORK)) {
+    if (!range_read(kv, &range, arena, &pairs, &work,
+                    rs->deleted == 1 ? SIZE_MAX : KV_QUICK_WORK)) {
         return; /* they are read in steps */
     }
     range_keep(&pairs, arena);

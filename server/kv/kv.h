@@ -131,12 +131,12 @@ enum status kv_check_delete_range(const Etcdserverpb__DeleteRangeRequest *rq);
 /*
  * Read a small range of the newest revision at once. The caller initialises *rs
  * and sets its header. Its pairs are in the arena, or in the store until the
- * next write. Between kv_begin() and kv_end() it sees the writes so far, so it
- * is for the writer alone.
+ * next write.
  *
  * The work (task.h) is added to *work. False, and *rs is unchanged: that would
- * exceed work_max, the revision is another one, a value is cold, or the request
- * is invalid. Then a scan (scan.h) reads the range, or returns the error.
+ * exceed work_max, the revision is another one, a value is cold, a write is in
+ * progress, or the request is invalid. Then a scan (scan.h) reads the range, or
+ * returns the error.
  */
 bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
               struct arena *arena, Etcdserverpb__RangeResponse *rs,

@@ -127,9 +127,9 @@ static void add_pairs(Etcdserverpb__RangeResponse *rs, size_t n,
     }
 }
 
-bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
-              struct arena *arena, Etcdserverpb__RangeResponse *rs,
-              size_t *work, size_t work_max)
+bool range_read(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
+                struct arena *arena, Etcdserverpb__RangeResponse *rs,
+                size_t *work, size_t work_max)
 {
     const struct interval interval = interval_of(rq->key, rq->range_end);
     bool needs_values = range_needs_values(rq);
@@ -185,6 +185,13 @@ bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
     }
     *rs = result;
     return true;
+}
+
+bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
+              struct arena *arena, Etcdserverpb__RangeResponse *rs,
+              size_t *work, size_t work_max)
+{
+    return !kv->writing && range_read(kv, rq, arena, rs, work, work_max);
 }
 
 void range_keep(Etcdserverpb__RangeResponse *rs, struct arena *arena)

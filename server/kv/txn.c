@@ -508,8 +508,8 @@ static void execute_range(struct txn_execution *x,
     }
     /* The newest pairs are not for a reader while another one writes. */
     if (is_past || x->kv->writing != x->writes ||
-        !kv_range(x->kv, rq, x->txn.arena, rs, &x->read_work,
-                  x->txn.read_work_max)) {
+        !range_read(x->kv, rq, x->txn.arena, rs, &x->read_work,
+                    x->txn.read_work_max)) {
         read_later(x, rs, read);
     } else if (x->writes) {
         range_keep(rs, x->txn.arena);
