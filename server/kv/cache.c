@@ -158,9 +158,7 @@ void value_attach(struct kv *kv, struct record *r, uint8_t *value, size_t size)
         v->record = r;
         v->state = STAYS;
     }
-    if (v == NULL ||
-        (c->stays != NULL &&
-         c->stays((struct slice){r->key, r->item.key_size}, r->lease))) {
+    if (v == NULL || (c->stays != NULL && c->stays(record_key(r), r->lease))) {
         kv->owned_bytes += value_bytes(r);
     } else {
         enter(c, v, r->mod_revision > kv->persisted ? UNSAVED : SAVED);
@@ -246,7 +244,7 @@ void cache_release_held(struct kv *kv)
 /* NULL if the key does not exist, or its value is in memory. */
 static struct record *find_cold(const struct kv *kv, struct slice key)
 {
-    struct record *r = (struct record *)index_find(kv->index, key);
+    struct record *r = record_find(kv, key);
 
     return r != NULL && r->is_cold ? r : NULL;
 }

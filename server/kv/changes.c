@@ -48,29 +48,6 @@ size_t changes_bytes(const struct changes *c)
            c->capacity * sizeof(c->list[0]) + c->arena.bytes;
 }
 
-/* ---- a record's changes -------------------------------------------------- */
-
-/* The index of the first change at or after this position; the number of
- * changes if there is none. */
-static uint32_t first_from(const struct record *r, int64_t mod_revision,
-                           uint32_t sub)
-{
-    uint32_t low = 0, high = record_n_older(r) + 1;
-
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-        struct revision change = record_change(r, middle);
-
-        if (change.mod_revision < mod_revision ||
-            (change.mod_revision == mod_revision && change.sub < sub)) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    return low;
-}
-
 /* ---- the list ------------------------------------------------------------ */
 
 static int compare(const void *a, const void *b)
@@ -151,7 +128,8 @@ static void add(struct changes *c, struct revision change, struct slice key)
 /* Returns the work. */
 static size_t add_changes(struct changes *c, const struct record *r)
 {
-    uint32_t n = record_n_older(r) + 1, first = first_from(r, c->from, 0);
+    uint32_t n = record_n_older(r) + 1,
+             first = record_first_from(r, c->from, 0);
     struct slice key = {NULL, 0};
     size_t n_before = c->n;
 
@@ -175,8 +153,8 @@ static size_t add_changes(struct changes *c, const struct record *r)
 static bool is_within(const struct changes *c, const struct record *r)
 {
     return r != NULL &&
-           (c->open || slice_compare((struct slice){r->key, r->item.key_size},
-                                     slice_of_buffer(&c->end)) < 0);
+           (c->open ||
+            slice_compare(record_key(r), slice_of_buffer(&c->end)) < 0);
 }
 
 bool changes_walk(struct changes *c, const struct kv *kv, size_t *work)
@@ -232,9 +210,9 @@ static const struct record *find_change(const struct kv *kv, struct slice key,
                                         int64_t mod_revision, uint32_t sub,
                                         uint32_t *i)
 {
-    const struct record *r = (struct record *)index_find(kv->index, key);
+    const struct record *r = record_find(kv, key);
 
-    *i = r != NULL ? first_from(r, mod_revision, sub) : 0;
+    *i = r != NULL ? record_first_from(r, mod_revision, sub) : 0;
     if (r == NULL || *i > record_n_older(r) ||
         record_change(r, *i).mod_revision != mod_revision ||
         record_change(r, *i).sub != sub) {
@@ -264,8 +242,8 @@ bool kv_has_change(const struct kv *kv, struct slice key, int64_t mod_revision,
 bool kv_find_previous(const struct kv *kv, struct slice key,
                       int64_t mod_revision, int64_t *previous, uint32_t *sub)
 {
-    const struct record *r = (struct record *)index_find(kv->index, key);
-    uint32_t i = r != NULL ? first_from(r, mod_revision, 0) : 0;
+    const struct record *r = record_find(kv, key);
+    uint32_t i = r != NULL ? record_first_from(r, mod_revision, 0) : 0;
     struct revision change;
 
     if (i == 0) {

@@ -106,17 +106,9 @@ void record_add_history(struct kv *kv, struct record *r)
  * needs. */
 static uint32_t count_removable(const struct record *r, int64_t revision)
 {
-    uint32_t all = record_n_older(r) + 1, low = 0, high = all;
+    uint32_t all = record_n_older(r) + 1;
+    uint32_t low = record_first_from(r, revision, 0);
 
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-
-        if (record_change(r, middle).mod_revision < revision) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
     if (low == 0 || record_change(r, low - 1).deleted ||
         (low < all && record_change(r, low).mod_revision == revision)) {
         return low;
@@ -142,7 +134,7 @@ static void note_removed(struct kv *kv, struct revision change)
 }
 
 /* Shrink the array after most of its changes were removed. */
-static struct key_history *past_shrink(struct key_history *p)
+static struct key_history *history_shrink(struct key_history *p)
 {
     uint32_t n = p->end - p->first;
 
@@ -159,7 +151,7 @@ static struct key_history *past_shrink(struct key_history *p)
 
 /* Remove compactable[i] from the list: no compaction can remove anything of it.
  */
-static void leave_aged(struct kv *kv, size_t i)
+static void leave_compactable(struct kv *kv, size_t i)
 {
     struct record *r = kv->compactable[i];
 
@@ -184,7 +176,7 @@ static bool trim(struct kv *kv, size_t i, size_t n_max)
     if (is_gone) {
         ASSERT(!r->item.live && r->value == NULL);
         kv->deleted_bytes -= record_deleted_bytes(r);
-        leave_aged(kv, i);
+        leave_compactable(kv, i);
         index_remove(kv->index, &r->item);
         free(r);
         return true;
@@ -194,10 +186,10 @@ static bool trim(struct kv *kv, size_t i, size_t n_max)
         return false;
     }
     if (n == n_older && r->item.live) {
-        leave_aged(kv, i);
+        leave_compactable(kv, i);
     } else {
         kv->owned_bytes -= history_bytes(r->history);
-        r->history = past_shrink(r->history);
+        r->history = history_shrink(r->history);
         kv->owned_bytes += history_bytes(r->history);
         note_next_trim(kv, next_trim_of(r));
     }

@@ -55,8 +55,7 @@ void index_set_created(struct index *ix,
     ix->created = created;
 }
 
-static void node_free(struct index_node *n,
-                      void (*free_item)(struct index_item *item))
+static void node_free(struct index_node *n, void (*free_item)(void *item))
 {
     for (unsigned i = 0; i < n->n; i++) {
         if (!n->leaf) {
@@ -68,7 +67,7 @@ static void node_free(struct index_node *n,
     free(n);
 }
 
-void index_free(struct index *ix, void (*free_item)(struct index_item *item))
+void index_free(struct index *ix, void (*free_item)(void *item))
 {
     if (ix == NULL) {
         return;

@@ -26,7 +26,7 @@ struct index_item {
 
 struct index *index_new(void);
 /* free_item, if not NULL, is called for every item. NULL index is fine. */
-void index_free(struct index *ix, void (*free_item)(struct index_item *item));
+void index_free(struct index *ix, void (*free_item)(void *item));
 
 /* The item with this key, live or not; NULL if there is none. */
 struct index_item *index_find(const struct index *ix, struct slice key);

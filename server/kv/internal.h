@@ -169,6 +169,41 @@ struct kv {
     size_t n_removed, removed_capacity;
 };
 
+static inline struct record *record_of(struct index_item *item)
+{
+    return (struct record *)item; /* the item is its first member */
+}
+
+static inline struct slice record_key(const struct record *r)
+{
+    return (struct slice){r->key, r->item.key_size};
+}
+
+/* Returns the record of a key, even if the key is deleted; or NULL. */
+static inline struct record *record_find(const struct kv *kv, struct slice key)
+{
+    return record_of(index_find(kv->index, key));
+}
+
+/* Returns NULL if the key does not exist. */
+static inline struct record *record_find_live(const struct kv *kv,
+                                              struct slice key)
+{
+    struct record *r = record_find(kv, key);
+
+    return r != NULL && r->item.live ? r : NULL;
+}
+
+/* ---- record.c ------------------------------------------------------------ */
+
+/* Fill in the pair of a live record. Its bytes stay in the store. A cold value
+ * is left empty. */
+void record_pair(const struct record *r, Mvccpb__KeyValue *kv);
+/* Returns the number, as for record_change(), of the first change of r at or
+ * after this position. If there is none, it returns how many changes r has. */
+uint32_t record_first_from(const struct record *r, int64_t mod_revision,
+                           uint32_t sub);
+
 struct interval interval_of(ProtobufCBinaryData key,
                             ProtobufCBinaryData range_end);
 bool interval_has(const struct interval *i, struct slice key);
@@ -182,6 +217,8 @@ struct record *interval_first_touched(const struct kv *kv,
                                       struct index_cursor *c);
 struct record *interval_next(const struct interval *i, struct index_cursor *c);
 size_t interval_count(const struct kv *kv, const struct interval *i);
+
+/* ---- range.c ------------------------------------------------------------- */
 
 /* range.c: as kv_range(), for the writer, which sees its writes so far. */
 bool range_read(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
@@ -207,11 +244,8 @@ bool range_passes(const Etcdserverpb__RangeRequest *rq,
  * in key order, so the response is the same on all members. */
 int range_compare(const void *a, const void *b, void *context);
 
-/* Free kv->unused. It invalidates kv_changes(). */
-void kv_free_unused(struct kv *kv);
-/* The pair of a live record; its bytes are in the store. A cold value is left
- * empty. */
-void record_pair(const struct record *r, Mvccpb__KeyValue *kv);
+/* ---- changes.c ----------------------------------------------------------- */
+
 /*
  * changes.c: the pair that change i of r has put (see record_change()); its
  * bytes are in the store. False: its value is only in state.db. Then key and
@@ -261,6 +295,9 @@ void replaced_keep(struct kv *kv, const struct record *r, int64_t mod_revision,
 /* The pair that this change replaced; NULL: it is not in memory. */
 const struct replaced *replaced_find(const struct kv *kv, int64_t mod_revision,
                                      uint32_t sub);
+/* Free up to n_max pairs that state.db has by now. kv->releases stays true if
+ * there may be more. */
+void replaced_release(struct kv *kv, size_t n_max);
 void replaced_free_all(struct kv *kv);
 
 #endif

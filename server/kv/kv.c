@@ -14,28 +14,6 @@
 
 #define CHANGES_KEPT 4096
 
-static struct slice record_key(const struct record *r)
-{
-    return (struct slice){r->item.key, r->item.key_size};
-}
-
-static struct record *record_of(struct index_item *item)
-{
-    return (struct record *)item; /* its first member */
-}
-
-static struct record *find(const struct kv *kv, struct slice key)
-{
-    return record_of(index_find(kv->index, key));
-}
-
-static struct record *find_live(const struct kv *kv, struct slice key)
-{
-    struct record *r = find(kv, key);
-
-    return r != NULL && r->item.live ? r : NULL;
-}
-
 /* ---- new, free ----------------------------------------------------------- */
 
 static int64_t created(const struct index_item *item)
@@ -58,16 +36,16 @@ struct kv *kv_new(void)
     return kv;
 }
 
-static void free_record(struct index_item *item)
+static void free_record(void *item)
 {
-    struct record *r = record_of(item);
+    struct record *r = item;
 
     free(value_block(r->value, r->value_size));
     free(r->history);
     free(r);
 }
 
-void kv_free_unused(struct kv *kv)
+static void free_unused(struct kv *kv)
 {
     while (kv->n_unused > 0) {
         free(kv->unused[--kv->n_unused]);
@@ -95,7 +73,7 @@ void kv_free(struct kv *kv)
     unpin_all(kv);
     replaced_free_all(kv);
     index_free(kv->index, free_record);
-    kv_free_unused(kv);
+    free_unused(kv);
     free(kv->unused);
     free(kv->cache);
     buffer_release(&kv->orders);
@@ -126,73 +104,10 @@ size_t kv_count(const struct kv *kv)
     return index_count(kv->index);
 }
 
-/* ---- intervals ----------------------------------------------------------- */
-
-struct interval interval_of(ProtobufCBinaryData key,
-                            ProtobufCBinaryData range_end)
-{
-    struct interval i = {.from = slice_of(key), .to = slice_of(range_end)};
-
-    i.single = range_end.len == 0;
-    i.open = range_end.len == 1 && range_end.data[0] == 0;
-    return i;
-}
-
-static bool ends_after(const struct interval *i, struct slice key)
-{
-    if (i->open) {
-        return true;
-    }
-    return i->single ? slice_equal(key, i->from)
-                     : slice_compare(key, i->to) < 0;
-}
-
-bool interval_has(const struct interval *i, struct slice key)
-{
-    return slice_compare(i->from, key) <= 0 && ends_after(i, key);
-}
-
-/* r if it is in the interval, else NULL. It is not before the interval. */
-static struct record *within(const struct interval *i, struct record *r)
-{
-    return r != NULL && ends_after(i, record_key(r)) ? r : NULL;
-}
-
-struct record *interval_first(const struct kv *kv, const struct interval *i,
-                              bool live_only, struct index_cursor *c)
-{
-    return within(i, record_of(index_seek(kv->index, i->from, live_only, c)));
-}
-
-struct record *interval_first_touched(const struct kv *kv,
-                                      const struct interval *i, int64_t since,
-                                      struct index_cursor *c)
-{
-    return within(i,
-                  record_of(index_seek_touched(kv->index, i->from, since, c)));
-}
-
-struct record *interval_next(const struct interval *i, struct index_cursor *c)
-{
-    return i->single ? NULL : within(i, record_of(index_next(c)));
-}
-
-size_t interval_count(const struct kv *kv, const struct interval *i)
-{
-    size_t below, all;
-
-    if (i->single) {
-        return find_live(kv, i->from) != NULL;
-    }
-    below = index_rank(kv->index, i->from);
-    all = i->open ? index_count(kv->index) : index_rank(kv->index, i->to);
-    return all > below ? all - below : 0; /* RNG4: to <= from */
-}
-
 /* ---- older changes ------------------------------------------------------- */
 
 /* Make room for one more change at the end of p, which may move. */
-static struct key_history *past_reserve(struct key_history *p)
+static struct key_history *history_reserve(struct key_history *p)
 {
     if (p->end < p->room) {
         return p;
@@ -217,7 +132,7 @@ static void push_older(struct kv *kv, struct record *r)
         record_add_history(kv, r);
     }
     kv->owned_bytes -= history_bytes(r->history);
-    r->history = past_reserve(r->history);
+    r->history = history_reserve(r->history);
     kv->owned_bytes += history_bytes(r->history);
     r->history->change[r->history->end++] =
         (struct revision){r->mod_revision, r->sub, .deleted = !r->item.live};
@@ -230,6 +145,13 @@ void kv_persisted(struct kv *kv, int64_t revision)
         kv->persisted = revision;
         kv->releases = true;
     }
+}
+
+bool kv_release(struct kv *kv, size_t n_max)
+{
+    free_unused(kv);
+    replaced_release(kv, n_max);
+    return cache_shrink(kv, n_max) || kv->releases;
 }
 
 /* ---- changing a record --------------------------------------------------- */
@@ -325,7 +247,7 @@ static bool is_possible(const struct kv_change *c)
 
 struct record *kv_load(struct kv *kv, const struct kv_change *change)
 {
-    struct record *r = find(kv, change->key);
+    struct record *r = record_find(kv, change->key);
 
     if (!is_possible(change) || (r == NULL && change->deleted &&
                                  change->mod_revision > kv->compacted)) {
@@ -467,17 +389,6 @@ static void record_delete(struct kv *kv, struct record *r)
     write_change(kv, r, &change);
 }
 
-void record_pair(const struct record *r, Mvccpb__KeyValue *kv)
-{
-    mvccpb__key_value__init(kv);
-    kv->key = (ProtobufCBinaryData){r->item.key_size, (uint8_t *)r->key};
-    kv->value = (ProtobufCBinaryData){r->value_size, r->value};
-    kv->create_revision = r->create_revision;
-    kv->mod_revision = r->mod_revision;
-    kv->version = r->version;
-    kv->lease = r->lease;
-}
-
 /* A copy of a pair that stays valid after the next change. */
 static Mvccpb__KeyValue *copy_pair(const struct record *r, struct arena *arena)
 {
@@ -520,7 +431,7 @@ enum status kv_put(struct kv *kv, const Etcdserverpb__PutRequest *rq,
     if (st != ST_OK) {
         return st;
     }
-    r = find(kv, change.key);
+    r = record_find(kv, change.key);
     live = r != NULL && r->item.live ? r : NULL;
     if ((rq->ignore_value || rq->ignore_lease) && live == NULL) {
         return ST_KEY_NOT_FOUND;
@@ -551,7 +462,7 @@ enum status kv_put(struct kv *kv, const Etcdserverpb__PutRequest *rq,
 void kv_delete(struct kv *kv, struct slice key)
 {
     ASSERT(!kv->is_deleting);
-    record_delete(kv, find(kv, key));
+    record_delete(kv, record_find(kv, key));
 }
 
 /* Delete the first live keys of kv->deleting, at least one, until the step is
@@ -601,7 +512,7 @@ enum status kv_delete_range(struct kv *kv,
 void kv_step(struct kv *kv, size_t work_max)
 {
     ASSERT(kv->writing && work_max > 0);
-    kv_free_unused(kv);
+    free_unused(kv);
     kv->n_changes = 0;
     if (kv->changes_capacity > CHANGES_KEPT) {
         free(kv->changes);
@@ -634,7 +545,7 @@ bool kv_is_deleting(const struct kv *kv)
 
 bool kv_get(const struct kv *kv, struct slice key, struct kv_change *out)
 {
-    const struct record *r = find_live(kv, key);
+    const struct record *r = record_find_live(kv, key);
 
     if (r == NULL) {
         return false;

@@ -143,8 +143,8 @@ bool range_read(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
         return false;
     }
     if (interval.single) { /* most reads are of this kind */
-        r = (const struct record *)index_find(kv->index, interval.from);
-        result.count = r != NULL && r->item.live;
+        r = record_find_live(kv, interval.from);
+        result.count = r != NULL;
     } else {
         r = interval_first(kv, &interval, true, &cursor);
         result.count = (int64_t)interval_count(kv, &interval); /* RNG7 */

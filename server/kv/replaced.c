@@ -48,17 +48,16 @@ const struct replaced *replaced_find(const struct kv *kv, int64_t mod_revision,
         kv->replaced, (struct slice){place, sizeof(place)});
 }
 
-static void free_pair(struct index_item *item)
+static void free_pair(void *item)
 {
-    struct replaced *p = (struct replaced *)item;
+    struct replaced *p = item;
 
     free(value_block(p->value, p->value_size));
     free(p);
 }
 
-bool kv_release(struct kv *kv, size_t n_max)
+void replaced_release(struct kv *kv, size_t n_max)
 {
-    kv_free_unused(kv);
     for (size_t n = 0; kv->releases && n < n_max; n++) {
         struct index_cursor c;
         struct replaced *oldest = (struct replaced *)index_seek(
@@ -71,7 +70,6 @@ bool kv_release(struct kv *kv, size_t n_max)
             free_pair(&oldest->item);
         }
     }
-    return cache_shrink(kv, n_max) || kv->releases;
 }
 
 void replaced_free_all(struct kv *kv)

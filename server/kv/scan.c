@@ -157,20 +157,9 @@ size_t scan_count_collected(const struct scan *s)
  * none. */
 static uint32_t older_at(const struct record *r, const struct moment *m)
 {
-    uint32_t low = 0, high = record_n_older(r);
+    uint32_t n_before = record_first_from(r, m->revision, m->sub);
 
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-
-        const struct revision *change = record_older(r, middle);
-
-        if (is_before(change->mod_revision, change->sub, m)) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    return low > 0 ? low - 1 : record_n_older(r);
+    return n_before > 0 ? n_before - 1 : record_n_older(r);
 }
 
 /* Add the pair of r at s->shown to the batch, if it existed then. Returns the
@@ -230,7 +219,7 @@ static struct record *count_part(struct scan *s, const struct kv *kv,
     struct index_cursor cursor;
     struct record *r;
 
-    part.from = (struct slice){first->key, first->item.key_size};
+    part.from = record_key(first);
     r = interval_first_touched(kv, &part, since, &cursor);
     for (size_t n = 1; r != NULL && *work < work_max; n++) {
         *work += n % COUNTED_PER_UNIT == 0;
@@ -241,7 +230,7 @@ static struct record *count_part(struct scan *s, const struct kv *kv,
         r = interval_next(&part, &cursor);
     }
     if (r != NULL) {
-        part.to = (struct slice){r->key, r->item.key_size};
+        part.to = record_key(r);
         part.open = false;
     }
     s->count += interval_count(kv, &part) + existed - exist;

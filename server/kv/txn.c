@@ -47,11 +47,6 @@ struct txn_execution {
 
 /* ---- comparisons --------------------------------------------------------- */
 
-static struct slice record_value(const struct record *r)
-{
-    return (struct slice){r->value, r->value_size};
-}
-
 static int order_of(int64_t stored, int64_t given)
 {
     return stored < given ? -1 : stored > given;
@@ -70,8 +65,7 @@ static bool want_compared(struct txn_execution *x, const struct record *r)
             x->txn.arena, BATCH_PAIRS_MAX * sizeof(out->cold_keys[0]));
     }
     if (out->n_cold_keys < BATCH_PAIRS_MAX) {
-        out->cold_keys[out->n_cold_keys++] =
-            (struct slice){r->key, r->item.key_size};
+        out->cold_keys[out->n_cold_keys++] = record_key(r);
     }
     return out->n_cold_keys < BATCH_PAIRS_MAX;
 }
@@ -100,7 +94,10 @@ static int compare_value(struct txn_execution *x, const struct record *r,
         return 0;
     }
     value_use(x->kv, r);
-    order = (uint8_t)(1 + order_of(slice_compare(record_value(r), given), 0));
+    order = (uint8_t)(1 + order_of(slice_compare(
+                                       (struct slice){r->value, r->value_size},
+                                       given),
+                                   0));
     if (x->is_trial && !x->lacks_value) {
         buffer_append(orders, &order, 1);
     }
@@ -216,8 +213,7 @@ static bool holds(struct txn_execution *x, const Etcdserverpb__Compare *c)
     const struct record *r;
 
     if (i.single) {
-        r = (const struct record *)index_find(kv->index, i.from);
-        return holds_for(x, c, r != NULL && r->item.live ? r : NULL);
+        return holds_for(x, c, record_find_live(kv, i.from));
     }
     r = interval_first(kv, &i, true, &cursor);
     if (r == NULL || is_about_existence(c)) {
@@ -314,9 +310,7 @@ static bool reads_values(const txn_request *rq)
 static size_t want_kept_value(struct kv *kv, const Etcdserverpb__PutRequest *rq)
 {
     const struct record *r =
-        rq->ignore_value
-            ? (const struct record *)index_find(kv->index, slice_of(rq->key))
-            : NULL;
+        rq->ignore_value ? record_find(kv, slice_of(rq->key)) : NULL;
 
     if (r != NULL && r->is_cold) {
         (void)cache_want(kv, r); /* or in the next attempt */

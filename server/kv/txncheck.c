@@ -291,7 +291,7 @@ static bool has_op(const txn_request *rq, bool (*is)(const request_op *op))
     return false;
 }
 
-static bool is_no_range(const request_op *op)
+static bool is_not_range(const request_op *op)
 {
     return op->request_case != OP(RANGE);
 }
@@ -309,7 +309,7 @@ static bool has_put(const request_op *op)
 
 bool txn_is_read_only(const txn_request *rq)
 {
-    return !has_op(rq, is_no_range);
+    return !has_op(rq, is_not_range);
 }
 
 bool txn_is_serializable(const txn_request *rq)

@@ -61,14 +61,9 @@ struct leases *leases_new(void)
     return ls;
 }
 
-static void free_item(struct index_item *item)
+static void free_lease(void *item)
 {
-    free(item);
-}
-
-static void free_lease(struct index_item *item)
-{
-    struct lease *l = (struct lease *)item;
+    struct lease *l = item;
     struct slot *s;
 
     while ((s = SLIST_FIRST(&l->slots)) != NULL) {
@@ -91,7 +86,7 @@ void leases_free(struct leases *ls)
     }
     leases_cancel_claims(ls);
     index_free(ls->by_id, free_lease);
-    index_free(ls->attachments, free_item);
+    index_free(ls->attachments, free);
     free(ls->heap);
     free(ls);
 }

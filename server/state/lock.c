@@ -250,16 +250,11 @@ struct locks *locks_new(void)
     return l;
 }
 
-static void free_item(struct index_item *item)
-{
-    free(item);
-}
-
 void locks_free(struct locks *l)
 {
     if (l != NULL) {
-        index_free(l->entries, free_item);
-        index_free(l->locks, free_item);
+        index_free(l->entries, free);
+        index_free(l->locks, free);
         free(l);
     }
 }

@@ -52,14 +52,9 @@ struct stamps *stamps_new(void)
     return s;
 }
 
-static void free_user(struct index_item *item)
-{
-    free(item);
-}
-
 void stamps_free(struct stamps *s)
 {
-    index_free(s->names, free_user);
+    index_free(s->names, free);
     free(s->users);
     free(s->items);
     free(s);
