@@ -34,7 +34,6 @@ struct operation {
 struct txn_execution {
     struct txn txn;
     struct kv *kv;
-    bool writes;
     struct operation *left, **last; /* last: where check() adds the next one */
     struct txn_deferred **deferred; /* where the next one goes */
     size_t n_compared, copied_bytes, read_work; /* see struct txn_result */
@@ -82,11 +81,11 @@ static int compare_value(struct txn_execution *x, const struct record *r,
     size_t i = x->n_values++;
     uint8_t order; /* 0, 1, 2: less, equal, greater */
 
-    if ((x->is_trial || x->writes) && i < orders->size) {
+    if ((x->is_trial || x->txn.writes) && i < orders->size) {
         return orders->data[i] - 1;
     }
     if (r->is_cold) {
-        ASSERT(!x->writes);
+        ASSERT(!x->txn.writes);
         x->lacks_value = true;
         if (!want_compared(x, r)) {
             x->txn.compared_max = 0; /* this ends the attempt */
@@ -449,7 +448,7 @@ static Etcdserverpb__ResponseHeader *header(const struct txn_execution *x)
     Etcdserverpb__ResponseHeader *h = arena_alloc(x->txn.arena, sizeof(*h));
 
     etcdserverpb__response_header__init(h);
-    h->revision = x->kv->revision + (x->writes && x->kv->n_subs > 0);
+    h->revision = x->kv->revision + (x->txn.writes && x->kv->n_subs > 0);
     return h;
 }
 
@@ -457,7 +456,7 @@ static Etcdserverpb__ResponseHeader *header(const struct txn_execution *x)
 static struct kv_read read_now(const struct txn_execution *x,
                                const Etcdserverpb__RangeRequest *rq)
 {
-    bool has_written = x->writes && x->kv->n_subs > 0;
+    bool has_written = x->txn.writes && x->kv->n_subs > 0;
 
     return (struct kv_read){
         .rq = rq,
@@ -500,12 +499,13 @@ static void execute_range(struct txn_execution *x,
         read.revision = rq->revision;
         read.sub = KV_WHOLE_REVISION;
     }
-    /* The newest pairs are not for a reader while another one writes. */
-    if (is_past || x->kv->writing != x->writes ||
+    /* A read-only transaction must not see the newest key-value pairs while a
+     * write is only partly applied. */
+    if (is_past || (!x->txn.writes && x->kv->writing) ||
         !range_read(x->kv, rq, x->txn.arena, rs, &x->read_work,
                     x->txn.read_work_max)) {
         read_later(x, rs, read);
-    } else if (x->writes) {
+    } else if (x->txn.writes) {
         range_keep(rs, x->txn.arena);
     }
 }
@@ -603,7 +603,7 @@ void txn_continue(struct txn_result *out)
 {
     struct txn_execution *x = out->rest;
 
-    while (x->left != NULL && !(x->writes && kv_step_is_full(x->kv))) {
+    while (x->left != NULL && !(x->txn.writes && kv_step_is_full(x->kv))) {
         const struct operation *op = x->left;
 
         x->left = op->next;
@@ -628,12 +628,12 @@ enum status txn_execute(const struct txn *t, const txn_request *rq,
     *x = (struct txn_execution){
         .txn = *t,
         .kv = t->kv,
-        .writes = t->check_put != NULL,
         .last = &x->left,
         .deferred = &out->deferred,
         .out = out,
     };
-    ASSERT(x->writes ? t->kv->writing : !t->kv->writing || rq->n_compare == 0);
+    ASSERT(!t->writes || (t->kv->writing && t->check_put != NULL));
+    ASSERT(t->writes || !t->kv->writing || rq->n_compare == 0);
     *out = (struct txn_result){0};
     choose(x, rq, &out->response);
     out->n_compared = x->n_compared;

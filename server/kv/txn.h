@@ -94,10 +94,13 @@ struct txn {
     /* True if this member sends the response. If not, no range and no previous
      * pair is read. */
     bool is_awaited;
-    /* Called for each put of the chosen lists before anything changes; a status
-     * other than ST_OK refuses the transaction. NULL: the transaction is
-     * read-only. It needs no kv_begin() then, and may run while another one is
-     * being written if it has no comparisons. */
+    /* True for the transaction of a log entry, which runs after kv_begin().
+     * False for a read-only one. That may also run while another revision is
+     * partly written, if it has no comparisons. */
+    bool writes;
+    /* Required if writes is set. It is called for each put of the chosen lists
+     * before anything changes. A status other than ST_OK rejects the
+     * transaction. */
     enum status (*check_put)(void *context, const Etcdserverpb__PutRequest *rq);
     void *context;
 };

@@ -121,6 +121,7 @@ static enum status apply_txn(struct applier *a,
         .arena = arena,
         .is_awaited = a->self == 0 || (out->member == a->self &&
                                        out->incarnation == a->incarnation),
+        .writes = true,
         .context = &context,
         .check_put = check_put_of_txn,
         .compared_max = TXN_COMPARED_KEYS_MAX,
