@@ -151,67 +151,6 @@ const struct members *applier_member_set(const struct applier *a)
     return &a->members;
 }
 
-/* ---- noting what changed ------------------------------------------------- */
-
-void applier_note(struct applier *a, const struct changeset_row *row)
-{
-    /* The revision of a key's change names its entry. */
-    raft_index entry = row->kind == CHANGESET_KV ? 0 : a->index + 1;
-
-    a->changes->digest += changeset_append(a->changes, row, entry);
-}
-
-static void note_stamp(struct applier *a, struct stamp stamp)
-{
-    applier_note(
-        a, &(struct changeset_row){.kind = CHANGESET_STAMP, .stamp = stamp});
-}
-
-void applier_stamp(struct applier *a, const Pawl__Command__V1__Command *c)
-{
-    a->stamp.time_s = c->time;
-    a->stamp.user = slice_of_text(c->user);
-    if (c->uptime_added > 0) {
-        a->stamp.uptime_s = (uint32_t)(a->stamp.uptime_s + c->uptime_added);
-        note_stamp(a, (struct stamp){.uptime_s = a->stamp.uptime_s});
-    }
-}
-
-void applier_stamp_revision(struct applier *a, int64_t revision, size_t n)
-{
-    a->stamp.revision = revision;
-    if (!stamps_newest_is(a->stamps, &a->stamp)) {
-        stamps_append(a->stamps, &a->stamp);
-        note_stamp(a, a->stamp);
-    }
-    stamps_count(a->stamps, revision, (int64_t)n);
-}
-
-/* Leases and locks follow the keys; the changeset gets what changed. */
-void applier_settle(struct applier *a)
-{
-    size_t n;
-    const struct kv_change *changes = kv_changes(a->kv, &n);
-
-    if (a->n_settled < n) {
-        applier_stamp_revision(a, changes[n - 1].mod_revision,
-                               n - a->n_settled);
-    }
-    for (; a->n_settled < n; a->n_settled++) {
-        const struct kv_change *c = &changes[a->n_settled];
-
-        if (c->lease != c->previous_lease) {
-            lease_detach(a->leases, c->previous_lease, c->key);
-            lease_attach(a->leases, c->lease, c->key);
-            locks_update(a->locks, c, a->stamp.time_s);
-        }
-        applier_note(a,
-                     &(struct changeset_row){.kind = CHANGESET_KV, .kv = *c});
-        a->figures.keys_put += !c->deleted;
-        a->figures.keys_deleted += c->deleted;
-    }
-}
-
 /* ---- applying ------------------------------------------------------------ */
 
 /* False: it needs a higher level than this applier supports, or cold values. */
@@ -286,13 +225,13 @@ bool applier_step(struct applier *a, const struct raft_entry *e,
                   size_t work_max, struct arena *arena, struct applied *out)
 {
     ASSERT(e->index == a->index + 1);
-    a->n_settled = 0;
+    a->n_noted = 0;
     if (!applier_is_settled(a)) {
         next_step(a, work_max, out);
     } else if (!first_step(a, e, work_max, arena, out)) {
         return false;
     }
-    applier_settle(a);
+    applier_note_keys(a);
     out->work += kv_step_work(a->kv);
     if (kv_is_deleting(a->kv) || a->txn != NULL || a->revoking != 0) {
         ASSERT(out->status == ST_OK && kv_step_is_full(a->kv));

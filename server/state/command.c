@@ -16,13 +16,6 @@
 
 typedef Pawl__Command__V1__Command command;
 
-enum status command_refuse(const char *why, struct arena *arena,
-                           struct applied *out)
-{
-    out->text = arena_printf(arena, "pawl: not applied: %s", why);
-    return ST_NOT_APPLIED;
-}
-
 /* ---- keys ---------------------------------------------------------------- */
 
 /* What a put must fulfil beyond the rules of the key-value store. */
@@ -140,12 +133,6 @@ static enum status apply_txn(struct applier *a,
             status_text(st), out->txn.copied_bytes, TXN_COPIED_BYTES_MAX);
     }
     return st;
-}
-
-static enum status apply_compact(struct applier *a,
-                                 const Pawl__Command__V1__Compact *rq)
-{
-    return kv_compact(a->kv, rq->revision);
 }
 
 static enum status
@@ -457,7 +444,7 @@ static enum status apply_change(struct applier *a, const command *c,
     case PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH:
         return apply_member_publish(a, c->member_publish, arena, out);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT:
-        return apply_compact(a, c->compact);
+        return kv_compact(a->kv, c->compact->revision);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS:
         return apply_skip_revisions(a, c->skip_revisions);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_CHECKPOINT:

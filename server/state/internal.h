@@ -41,7 +41,7 @@ struct applier {
      */
     struct changeset *changes;
     raft_index taken; /* index at the last take */
-    size_t n_settled; /* kv_changes() that were noted already */
+    size_t n_noted;   /* kv_changes() that were noted already */
     /* What the next step of the entry in progress continues, beside a delete of
      * the store. At most one is set. */
     struct txn_result *txn; /* it has operations left */
@@ -57,16 +57,20 @@ struct applier {
     struct applier_figures figures;
 };
 
-/* ---- applier.c ----------------------------------------------------------- */
+/* ---- note.c -------------------------------------------------------------- */
 
 /* The row is of the entry that is being applied. */
 void applier_note(struct applier *a, const struct changeset_row *row);
 /* Take the times and the user of a command, before it changes anything. */
 void applier_stamp(struct applier *a, const Pawl__Command__V1__Command *c);
-/* Give them to a revision that has n more changes. applier_settle() does it. */
+/* Give them to a revision that has n more changes. applier_note_keys() does it.
+ */
 void applier_stamp_revision(struct applier *a, int64_t revision, size_t n);
 /* Leases and locks follow the keys; the changeset gets what changed. */
-void applier_settle(struct applier *a);
+void applier_note_keys(struct applier *a);
+/* ST_NOT_APPLIED, with this text. */
+enum status command_refuse(const char *why, struct arena *arena,
+                           struct applied *out);
 
 /* ---- alarm.c ------------------------------------------------------------- */
 
@@ -86,9 +90,6 @@ void command_apply(struct applier *a, const Pawl__Command__V1__Command *c,
                    struct arena *arena, struct applied *out);
 void configuration_apply(struct applier *a, const struct raft_entry *e,
                          struct arena *arena, struct applied *out);
-/* ST_NOT_APPLIED, with this text. */
-enum status command_refuse(const char *why, struct arena *arena,
-                           struct applied *out);
 
 /* ---- leasecommand.c ------------------------------------------------------ */
 

@@ -68,7 +68,7 @@ void command_continue_revoke(struct applier *a)
         }
         kv_delete(a->kv, key);
     }
-    applier_settle(a); /* detaches them */
+    applier_note_keys(a); /* detaches them */
     record_end(a, a->revoking, 0);
     session_end(a, a->revoking);
     st = lease_revoke(a->leases, a->revoking);
@@ -258,7 +258,7 @@ static bool enqueue(struct applier *a,
     }
     st = kv_put(a->kv, &rq, arena, &rs);
     ASSERT(st == ST_OK);
-    applier_settle(a); /* the queue has it */
+    applier_note_keys(a); /* the queue has it */
     return !exists;
 }
 

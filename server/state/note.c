@@ -1,0 +1,71 @@
+/*
+ * note.c - records what the current entry has changed: in the changeset, the
+ * digest and the stamps, and in the indexes of leases and locks. All commands
+ * use it, and it calls none of them.
+ */
+#include "proto/base/bytes.h"
+#include "server/state/internal.h"
+
+void applier_note(struct applier *a, const struct changeset_row *row)
+{
+    /* The revision of a key's change names its entry. */
+    raft_index entry = row->kind == CHANGESET_KV ? 0 : a->index + 1;
+
+    a->changes->digest += changeset_append(a->changes, row, entry);
+}
+
+static void note_stamp(struct applier *a, struct stamp stamp)
+{
+    applier_note(
+        a, &(struct changeset_row){.kind = CHANGESET_STAMP, .stamp = stamp});
+}
+
+void applier_stamp(struct applier *a, const Pawl__Command__V1__Command *c)
+{
+    a->stamp.time_s = c->time;
+    a->stamp.user = slice_of_text(c->user);
+    if (c->uptime_added > 0) {
+        a->stamp.uptime_s = (uint32_t)(a->stamp.uptime_s + c->uptime_added);
+        note_stamp(a, (struct stamp){.uptime_s = a->stamp.uptime_s});
+    }
+}
+
+void applier_stamp_revision(struct applier *a, int64_t revision, size_t n)
+{
+    a->stamp.revision = revision;
+    if (!stamps_newest_is(a->stamps, &a->stamp)) {
+        stamps_append(a->stamps, &a->stamp);
+        note_stamp(a, a->stamp);
+    }
+    stamps_count(a->stamps, revision, (int64_t)n);
+}
+
+void applier_note_keys(struct applier *a)
+{
+    size_t n;
+    const struct kv_change *changes = kv_changes(a->kv, &n);
+
+    if (a->n_noted < n) {
+        applier_stamp_revision(a, changes[n - 1].mod_revision, n - a->n_noted);
+    }
+    for (; a->n_noted < n; a->n_noted++) {
+        const struct kv_change *c = &changes[a->n_noted];
+
+        if (c->lease != c->previous_lease) {
+            lease_detach(a->leases, c->previous_lease, c->key);
+            lease_attach(a->leases, c->lease, c->key);
+            locks_update(a->locks, c, a->stamp.time_s);
+        }
+        applier_note(a,
+                     &(struct changeset_row){.kind = CHANGESET_KV, .kv = *c});
+        a->figures.keys_put += !c->deleted;
+        a->figures.keys_deleted += c->deleted;
+    }
+}
+
+enum status command_refuse(const char *why, struct arena *arena,
+                           struct applied *out)
+{
+    out->text = arena_printf(arena, "pawl: not applied: %s", why);
+    return ST_NOT_APPLIED;
+}
