@@ -421,7 +421,7 @@ static void propose_checkpoint(struct node *n)
         (struct own_entry){index, raft_current_term(n->raft)};
     n->leases->renewals_wait = true;
     for (size_t i = 0; i < count; i++) {
-        lease_is_logged(ls, ids[i]);
+        lease_mark_logged(ls, ids[i]);
     }
 }
 

@@ -141,11 +141,6 @@ const struct member *applier_members(const struct applier *a, size_t *n)
     return a->members.list;
 }
 
-bool applier_is_removed(const struct applier *a, uint64_t id)
-{
-    return members_is_removed(&a->members, id);
-}
-
 const struct members *applier_member_set(const struct applier *a)
 {
     return &a->members;

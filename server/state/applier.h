@@ -154,8 +154,6 @@ size_t command_cost(const struct applier *a,
 /* The members, and the ids of removed ones: see members.h. */
 struct members;
 const struct members *applier_member_set(const struct applier *a);
-/* True if the member was removed. Its id is never used again. */
-bool applier_is_removed(const struct applier *a, uint64_t id);
 
 /*
  * A digest of all changes so far. If two members have different digests at the

@@ -11,8 +11,6 @@
 #include "proto/base/bytes.h"
 #include "server/state/leasetimer.h"
 
-#define ID_BYTES LEASE_ID_BYTES
-
 /* A key of a lease. */
 struct attachment {
     struct index_item item;
@@ -39,12 +37,12 @@ static void put_id(uint8_t *to, int64_t id)
 {
     uint64_t u = htobe64((uint64_t)id ^ (UINT64_C(1) << 63));
 
-    memcpy(to, &u, ID_BYTES);
+    memcpy(to, &u, LEASE_ID_BYTES);
 }
 
 struct lease *lease_find(const struct leases *ls, int64_t id)
 {
-    uint8_t bytes[ID_BYTES];
+    uint8_t bytes[LEASE_ID_BYTES];
 
     put_id(bytes, id);
     return (struct lease *)index_find(ls->by_id,
@@ -129,7 +127,15 @@ struct lease_claim *leases_claim(struct leases *ls, size_t n, const char *user,
     return claim;
 }
 
-static struct slot *find_slot(const struct lease *l, int64_t slot);
+static struct slot *find_slot(const struct lease *l, int64_t slot)
+{
+    struct slot *s = SLIST_FIRST(&l->slots);
+
+    while (s != NULL && s->kept.slot != slot) {
+        s = SLIST_NEXT(s, link);
+    }
+    return s;
+}
 
 void lease_claim_assign(const struct lease_claim *claim, int64_t id,
                         int64_t slot)
@@ -203,7 +209,7 @@ enum status lease_grant(struct leases *ls, int64_t id, int64_t ttl_s,
     l->share = &ls->shares;
     budget_add(l->share, 1);
     put_id(l->id_bytes, id);
-    l->item = (struct index_item){l->id_bytes, ID_BYTES, true};
+    l->item = (struct index_item){l->id_bytes, LEASE_ID_BYTES, true};
     index_insert(ls->by_id, &l->item);
     leasetimer_granted(ls, l);
     return ST_OK;
@@ -291,15 +297,14 @@ uint64_t lease_recorded_end(const struct leases *ls, int64_t id)
 
 static struct attachment *attachment_new(int64_t id, struct slice key)
 {
-    struct attachment *at = mem_alloc(1, sizeof(*at) + ID_BYTES + key.size);
+    struct attachment *at =
+        mem_alloc(1, sizeof(*at) + LEASE_ID_BYTES + key.size);
 
-    ASSERT(key.size < UINT32_MAX - ID_BYTES);
+    ASSERT(key.size < UINT32_MAX - LEASE_ID_BYTES);
     put_id(at->bytes, id);
-    if (key.size > 0) { /* lease_next_key() begins with no key */
-        memcpy(at->bytes + ID_BYTES, key.data, key.size);
-    }
+    memcpy(at->bytes + LEASE_ID_BYTES, key.data, key.size);
     at->item.key = at->bytes;
-    at->item.key_size = (uint32_t)(ID_BYTES + key.size);
+    at->item.key_size = (uint32_t)(LEASE_ID_BYTES + key.size);
     at->item.live = true;
     return at;
 }
@@ -352,10 +357,10 @@ void lease_detach(struct leases *ls, int64_t id, struct slice key)
 /* Keys of all ids before that one. */
 static size_t keys_before(const struct leases *ls, int64_t id)
 {
-    uint8_t bytes[ID_BYTES];
+    uint8_t bytes[LEASE_ID_BYTES];
 
     put_id(bytes, id);
-    return index_rank(ls->attachments, (struct slice){bytes, ID_BYTES});
+    return index_rank(ls->attachments, (struct slice){bytes, LEASE_ID_BYTES});
 }
 
 size_t lease_key_count(const struct leases *ls, int64_t id)
@@ -363,50 +368,6 @@ size_t lease_key_count(const struct leases *ls, int64_t id)
     return (id < INT64_MAX ? keys_before(ls, id + 1)
                            : index_count(ls->attachments)) -
            keys_before(ls, id);
-}
-
-bool lease_next_key(const struct leases *ls, int64_t id, struct slice after,
-                    struct slice *key)
-{
-    struct attachment *at = attachment_new(id, after);
-    struct index_cursor cursor;
-    struct index_item *item =
-        index_seek(ls->attachments, attachment_key(at), true, &cursor);
-    bool found;
-
-    if (item != NULL && slice_equal((struct slice){item->key, item->key_size},
-                                    attachment_key(at))) {
-        item = index_next(&cursor);
-    }
-    found = item != NULL && memcmp(item->key, at->bytes, ID_BYTES) == 0;
-    free(at);
-    if (found) {
-        *key = (struct slice){item->key + ID_BYTES, item->key_size - ID_BYTES};
-    }
-    return found;
-}
-
-struct slice *lease_keys(const struct leases *ls, int64_t id, size_t *n)
-{
-    const struct lease *l = lease_find(ls, id);
-    size_t count = l != NULL ? lease_key_count(ls, id) : 0;
-    struct index_cursor cursor;
-    struct index_item *item;
-    struct slice *keys;
-
-    *n = 0;
-    if (count == 0) {
-        return NULL;
-    }
-    keys = mem_alloc(count, sizeof(keys[0]));
-    item = index_seek(ls->attachments, (struct slice){l->id_bytes, ID_BYTES},
-                      true, &cursor);
-    for (; *n < count; item = index_next(&cursor)) {
-        ASSERT(item != NULL && memcmp(item->key, l->id_bytes, ID_BYTES) == 0);
-        keys[(*n)++] =
-            (struct slice){item->key + ID_BYTES, item->key_size - ID_BYTES};
-    }
-    return keys;
 }
 
 size_t leases_count(const struct leases *ls)
@@ -423,17 +384,9 @@ size_t leases_memory_bytes(const struct leases *ls)
 
 int64_t *leases_ids(const struct leases *ls, size_t *n)
 {
-    size_t count = leases_count(ls);
-    int64_t *ids = mem_alloc(count, sizeof(ids[0]));
-    struct index_cursor cursor;
+    int64_t *ids = mem_alloc(leases_count(ls), sizeof(ids[0]));
 
-    *n = 0;
-    for (struct index_item *item =
-             index_seek(ls->by_id, (struct slice){NULL, 0}, true, &cursor);
-         item != NULL; item = index_next(&cursor)) {
-        ids[(*n)++] = ((struct lease *)item)->id;
-    }
-    ASSERT(*n == count);
+    *n = leases_ids_from(ls, INT64_MIN, ids, leases_count(ls));
     return ids;
 }
 
@@ -448,15 +401,15 @@ size_t lease_keys_from(const struct leases *ls, int64_t id, struct slice from,
     if (lease_find(ls, id) == NULL) {
         return 0;
     }
-    buffer_reserve(&start, ID_BYTES + from.size);
+    buffer_reserve(&start, LEASE_ID_BYTES + from.size);
     put_id(start.data, id);
-    start.size = ID_BYTES;
+    start.size = LEASE_ID_BYTES;
     buffer_append(&start, from.data, from.size);
     item = index_seek(ls->attachments, slice_of_buffer(&start), true, &cursor);
     while (n < n_max && item != NULL &&
-           memcmp(item->key, start.data, ID_BYTES) == 0) {
-        keys[n++] =
-            (struct slice){item->key + ID_BYTES, item->key_size - ID_BYTES};
+           memcmp(item->key, start.data, LEASE_ID_BYTES) == 0) {
+        keys[n++] = (struct slice){item->key + LEASE_ID_BYTES,
+                                   item->key_size - LEASE_ID_BYTES};
         item = index_next(&cursor);
     }
     buffer_release(&start);
@@ -466,7 +419,7 @@ size_t lease_keys_from(const struct leases *ls, int64_t id, struct slice from,
 size_t leases_ids_from(const struct leases *ls, int64_t from, int64_t *ids,
                        size_t n_max)
 {
-    uint8_t start[ID_BYTES];
+    uint8_t start[LEASE_ID_BYTES];
     struct index_cursor cursor;
     struct index_item *item;
     size_t n = 0;
@@ -512,16 +465,6 @@ uint64_t lease_used_slots(const struct leases *ls, int64_t id)
     const struct lease *l = lease_find(ls, id);
 
     return l != NULL ? l->used_slots : 0;
-}
-
-static struct slot *find_slot(const struct lease *l, int64_t slot)
-{
-    struct slot *s = SLIST_FIRST(&l->slots);
-
-    while (s != NULL && s->kept.slot != slot) {
-        s = SLIST_NEXT(s, link);
-    }
-    return s;
 }
 
 const struct lease_slot *lease_find_slot(const struct leases *ls, int64_t id,

@@ -104,15 +104,7 @@ int64_t lease_ttl_s(const struct leases *ls, int64_t id); /* granted; 0: none */
  */
 void lease_attach(struct leases *ls, int64_t id, struct slice key);
 void lease_detach(struct leases *ls, int64_t id, struct slice key);
-/*
- * The keys of a lease in byte order; an array of *n from malloc, the slices
- * point into the lease. NULL and 0 if none.
- */
-struct slice *lease_keys(const struct leases *ls, int64_t id, size_t *n);
 size_t lease_key_count(const struct leases *ls, int64_t id);
-/* The first one after that key; false if none. Good until it is detached. */
-bool lease_next_key(const struct leases *ls, int64_t id, struct slice after,
-                    struct slice *key);
 /*
  * The lease time: for how many ms leases have aged so far. Only checkpoints in
  * the log advance it. It stands still while there is no leader, and never goes
@@ -250,11 +242,11 @@ void lease_expire_again(struct leases *ls, int64_t id, uint64_t due_ms);
  * What the log should have next: renewals of leases with a recorded end, and
  * the remaining TTLs of leases that nobody seems to renew. Up to n_max ids;
  * remaining_ms is 0 for a renewal. leases_expired() finds the latter. They are
- * returned again until lease_is_logged() is called for them.
+ * returned again until lease_mark_logged() is called for them.
  */
 size_t leases_to_log(const struct leases *ls, uint64_t now_ms, int64_t *ids,
                      uint64_t *remaining_ms, size_t n_max);
-void lease_is_logged(struct leases *ls, int64_t id);
+void lease_mark_logged(struct leases *ls, int64_t id);
 /* True if a renewal waits for a checkpoint. */
 bool leases_have_renewals(const struct leases *ls);
 /* The lease time as of now. */

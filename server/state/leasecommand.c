@@ -9,6 +9,8 @@
 
 /* The sum of two fits in a column of state.db. */
 #define LEASE_TIME_MAX_MS ((uint64_t)INT64_MAX / 2)
+/* The end of a lease looks up this many of its keys at a time. */
+#define REVOKED_KEYS 16
 
 /* ---- leases -------------------------------------------------------------- */
 
@@ -59,15 +61,21 @@ static void record_end(struct applier *a, int64_t id, uint64_t end_ms)
 /* In byte order (REV5). */
 void command_continue_revoke(struct applier *a)
 {
-    struct slice key = {NULL, 0};
+    /* The last element is the key at which the next batch begins. */
+    struct slice keys[REVOKED_KEYS + 1] = {0};
     enum status st;
+    size_t n;
 
-    while (lease_next_key(a->leases, a->revoking, key, &key)) {
-        if (kv_step_is_full(a->kv)) {
-            return;
+    do {
+        n = lease_keys_from(a->leases, a->revoking, keys[REVOKED_KEYS], keys,
+                            REVOKED_KEYS + 1);
+        for (size_t i = 0; i < n && i < REVOKED_KEYS; i++) {
+            if (kv_step_is_full(a->kv)) {
+                return;
+            }
+            kv_delete(a->kv, keys[i]);
         }
-        kv_delete(a->kv, key);
-    }
+    } while (n > REVOKED_KEYS);
     applier_note_keys(a); /* detaches them */
     record_end(a, a->revoking, 0);
     session_end(a, a->revoking);

@@ -172,8 +172,8 @@ static uint64_t recording_ms(const struct leases *ls, uint64_t now_ms)
  * renew when a third of the TTL has passed, some at half of it. If the end was
  * recorded by then, their keepalives would have to wait for the log.
  */
-static uint64_t patience_ms(const struct leases *ls, const struct lease *l,
-                            uint64_t now_ms)
+static uint64_t keepalive_wait_ms(const struct leases *ls,
+                                  const struct lease *l, uint64_t now_ms)
 {
     uint64_t ms = smaller(ttl_ms(l) / 3 * 2, recording_ms(ls, now_ms));
 
@@ -185,7 +185,7 @@ static void run_from(struct leases *ls, struct lease *l, uint64_t now_ms)
     leave_to_log(ls, l);
     l->fresh = false;
     l->end_ms = now_ms + ttl_ms(l);
-    set_due(ls, l, now_ms + patience_ms(ls, l, now_ms));
+    set_due(ls, l, now_ms + keepalive_wait_ms(ls, l, now_ms));
 }
 
 /* Leases granted since the last timed call begin to run. */
@@ -209,9 +209,9 @@ static void start_lease(struct leases *ls, struct lease *l, uint64_t now_ms,
             l->recorded_ms > ls->time_ms ? l->recorded_ms - ls->time_ms : 0;
     }
     l->end_ms = now_ms + left_ms + extra_ms;
-    l->due_ms = l->in_log
-                    ? l->end_ms
-                    : smaller(l->end_ms, now_ms + patience_ms(ls, l, now_ms));
+    l->due_ms = l->in_log ? l->end_ms
+                          : smaller(l->end_ms,
+                                    now_ms + keepalive_wait_ms(ls, l, now_ms));
     heap_add(ls, l);
 }
 
@@ -373,7 +373,7 @@ size_t leases_to_log(const struct leases *ls, uint64_t now_ms, int64_t *ids,
     return n;
 }
 
-void lease_is_logged(struct leases *ls, int64_t id)
+void lease_mark_logged(struct leases *ls, int64_t id)
 {
     struct lease *l = lease_find(ls, id);
 

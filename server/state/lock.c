@@ -65,35 +65,33 @@ static size_t print_suffix(char suffix[SUFFIX_BYTES], int64_t lease)
                             lease < 0 ? "-" : "", (unsigned long long)size);
 }
 
+/* Returns a copy of a, followed by b. */
+static struct slice join(struct slice a, struct slice b, struct arena *arena)
+{
+    uint8_t *both = arena_alloc(arena, a.size + b.size);
+
+    if (a.size > 0) {
+        memcpy(both, a.data, a.size);
+    }
+    if (b.size > 0) {
+        memcpy(both + a.size, b.data, b.size);
+    }
+    return (struct slice){both, a.size + b.size};
+}
+
 struct slice lock_key(struct slice name, int64_t lease, struct arena *arena)
 {
     char suffix[SUFFIX_BYTES];
     size_t size = print_suffix(suffix, lease);
-    uint8_t *key = arena_alloc(arena, name.size + size);
 
-    if (name.size > 0) {
-        memcpy(key, name.data, name.size);
-    }
-    memcpy(key + name.size, suffix, size);
-    return (struct slice){key, name.size + size};
-}
-
-static struct slice with_byte(struct slice name, char byte, struct arena *arena)
-{
-    uint8_t *key = arena_alloc(arena, name.size + 1);
-
-    if (name.size > 0) {
-        memcpy(key, name.data, name.size);
-    }
-    key[name.size] = (uint8_t)byte;
-    return (struct slice){key, name.size + 1};
+    return join(name, (struct slice){(uint8_t *)suffix, size}, arena);
 }
 
 void lock_keys_below(struct slice name, struct arena *arena, struct slice *from,
                      struct slice *to)
 {
-    *from = with_byte(name, '/', arena);
-    *to = with_byte(name, '/' + 1, arena);
+    *from = join(name, slice_of_text("/"), arena);
+    *to = join(name, slice_of_text("0"), arena); /* '0' follows '/' */
 }
 
 bool lock_name_of_key(struct slice key, struct slice *name)
@@ -153,7 +151,7 @@ static bool skip(struct slice *s, const char *text)
 {
     size_t size = strlen(text);
 
-    if (s->size < size || memcmp(s->data, text, size) != 0) {
+    if (!slice_begins_with(*s, slice_of_text(text))) {
         return false;
     }
     *s = (struct slice){s->data + size, s->size - size};
@@ -199,7 +197,6 @@ struct slice lock_make_value(uint32_t mode, struct slice owner,
                              struct arena *arena)
 {
     struct slice line;
-    uint8_t *value;
 
     if (mode == LOCK_EXCLUSIVE && owner.size == 0) {
         return owner;
@@ -209,12 +206,7 @@ struct slice lock_make_value(uint32_t mode, struct slice owner,
         : mode == LOCK_SHARED
             ? LOCK_VALUE_PREFIX "shared\n"
             : arena_printf(arena, LOCK_VALUE_PREFIX "permits=%u\n", mode));
-    value = arena_alloc(arena, line.size + owner.size);
-    memcpy(value, line.data, line.size);
-    if (owner.size > 0) {
-        memcpy(value + line.size, owner.data, owner.size);
-    }
-    return (struct slice){value, line.size + owner.size};
+    return join(line, owner, arena);
 }
 
 enum status lock_check_put(const struct kv *kv,
@@ -437,13 +429,11 @@ void locks_update(struct locks *l, const struct kv_change *change,
 {
     struct slice name;
 
-    if (change->lease == change->previous_lease) {
-        return; /* a key that is deleted loses its lease */
-    }
-    if (lock_is_entry(change->key, change->previous_lease, &name)) {
+    if (lock_lost_entry(change, &name)) {
         drop(l, change, name, time_s);
     }
-    if (lock_is_entry(change->key, change->lease, &name)) {
+    if (change->lease != change->previous_lease &&
+        lock_is_entry(change->key, change->lease, &name)) {
         add(l, change, name, time_s);
     }
 }

@@ -158,10 +158,9 @@ void members_put_removed(struct members *ms, uint64_t id)
 {
     size_t i = removed_place(ms, id);
 
-    if (members_is_removed(ms, id)) {
-        return;
+    if (!members_is_removed(ms, id)) {
+        ARRAY_INSERT(ms->removed, ms->n_removed, i, id);
     }
-    ARRAY_INSERT(ms->removed, ms->n_removed, i, id);
 }
 
 static const Pawl__Command__V1__Member *
@@ -177,30 +176,29 @@ listed(const Pawl__Command__V1__MemberList *list, uint64_t id)
 
 /* One server of the configuration; known: as the old list has it, or NULL. */
 static struct member describe(const struct raft_server *server,
-                              const Pawl__Command__V1__Member *said,
+                              const Pawl__Command__V1__Member *listed_as,
                               const struct member *known)
 {
     struct member m = {.id = server->id, .name = (char *)""};
 
-    m.is_learner = server->role == RAFT_LEARNER;
     if (known != NULL) {
         m = *known;
-        m.is_learner = server->role == RAFT_LEARNER;
     }
-    if (said != NULL) {
-        m.auto_promote = said->auto_promote && m.is_learner;
-        m.replaces = m.is_learner ? said->replaces : 0;
-        m.peer_urls = said->peer_urls;
-        m.n_peer_urls = said->n_peer_urls;
+    m.is_learner = server->role == RAFT_LEARNER;
+    if (listed_as != NULL) {
+        m.auto_promote = listed_as->auto_promote && m.is_learner;
+        m.replaces = m.is_learner ? listed_as->replaces : 0;
+        m.peer_urls = listed_as->peer_urls;
+        m.n_peer_urls = listed_as->n_peer_urls;
         if (member_key(&m).size == 0) {
-            member_set_key(&m, slice_of(said->peer_key));
+            member_set_key(&m, slice_of(listed_as->peer_key));
         }
-        if (said->name[0] != '\0') {
-            m.name = said->name;
+        if (listed_as->name[0] != '\0') {
+            m.name = listed_as->name;
         }
-        if (said->n_client_urls > 0) {
-            m.client_urls = said->client_urls;
-            m.n_client_urls = said->n_client_urls;
+        if (listed_as->n_client_urls > 0) {
+            m.client_urls = listed_as->client_urls;
+            m.n_client_urls = listed_as->n_client_urls;
         }
     }
     return m;

@@ -18,11 +18,6 @@ typedef Pawl__Command__V1__MemberChange member_change;
 
 /* ---- the members --------------------------------------------------------- */
 
-static const struct member *find(const struct members *ms, uint64_t id)
-{
-    return members_find(ms, id);
-}
-
 static size_t place(const struct members *ms, const struct member *m)
 {
     return (size_t)(m - ms->list);
@@ -89,7 +84,9 @@ static bool url_is_taken(const struct members *ms, const member_change *change,
 /* The member that it replaces when it becomes a voter; 0: none (any more). */
 static uint64_t replaced_by(const struct members *ms, const struct member *m)
 {
-    return m->replaces != 0 && find(ms, m->replaces) != NULL ? m->replaces : 0;
+    return m->replaces != 0 && members_find(ms, m->replaces) != NULL
+               ? m->replaces
+               : 0;
 }
 
 /* ---- may it? ------------------------------------------------------------- */
@@ -123,7 +120,7 @@ static enum status check_new_id(const struct members *ms, uint64_t id)
     if (members_is_removed(ms, id)) {
         return ST_MEMBER_NOT_FOUND; /* etcd's word for it (CLU5) */
     }
-    return find(ms, id) != NULL || id == 0 ? ST_MEMBER_EXIST : ST_OK;
+    return members_find(ms, id) != NULL || id == 0 ? ST_MEMBER_EXIST : ST_OK;
 }
 
 static enum status check_add(const struct membership_view *v,
@@ -147,7 +144,7 @@ static enum status check_add(const struct membership_view *v,
 static enum status check_remove(const struct membership_view *v,
                                 const member_change *change)
 {
-    const struct member *m = find(v->members, change->id);
+    const struct member *m = members_find(v->members, change->id);
     struct tally rest = count(v, false, change->id);
 
     if (m == NULL) {
@@ -165,26 +162,29 @@ static enum status check_remove(const struct membership_view *v,
     return rest.active < quorum(rest.voters) ? ST_UNHEALTHY : ST_OK;
 }
 
-/* The one that replaces m, or that m replaces: they may share URLs; 0: none. */
-static uint64_t twin(const struct members *ms, const struct member *m)
+/* Returns the learner that is to replace the member id, or 0. */
+static uint64_t replacement_of(const struct members *ms, uint64_t id)
 {
     for (size_t i = 0; i < ms->n; i++) {
-        if (ms->list[i].replaces == m->id) {
+        if (ms->list[i].replaces == id) {
             return ms->list[i].id;
         }
     }
-    return m->replaces;
+    return 0;
 }
 
 static enum status check_update(const struct membership_view *v,
                                 const member_change *change)
 {
-    const struct member *m = find(v->members, change->id);
+    const struct member *m = members_find(v->members, change->id);
+    uint64_t twin = replacement_of(v->members, change->id);
 
     if (m == NULL) {
         return ST_MEMBER_NOT_FOUND;
     }
-    return url_is_taken(v->members, change, m->id, twin(v->members, m))
+    /* A member and its replacement may share URLs. */
+    return url_is_taken(v->members, change, m->id,
+                        twin != 0 ? twin : m->replaces)
                ? ST_PEER_URL_EXIST
                : ST_OK;
 }
@@ -206,7 +206,7 @@ static enum status check_voters_after(const struct membership_view *v,
 static enum status check_promote(const struct membership_view *v,
                                  const member_change *change)
 {
-    const struct member *m = find(v->members, change->id);
+    const struct member *m = members_find(v->members, change->id);
 
     if (m == NULL) {
         return ST_MEMBER_NOT_FOUND;
@@ -220,20 +220,10 @@ static enum status check_promote(const struct membership_view *v,
     return check_voters_after(v, replaced_by(v->members, m));
 }
 
-static bool is_being_replaced(const struct members *ms, uint64_t id)
-{
-    for (size_t i = 0; i < ms->n; i++) {
-        if (ms->list[i].replaces == id) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static enum status check_replace(const struct membership_view *v,
                                  const member_change *change)
 {
-    const struct member *m = find(v->members, change->id);
+    const struct member *m = members_find(v->members, change->id);
     enum status st;
 
     if (m == NULL) {
@@ -246,7 +236,7 @@ static enum status check_replace(const struct membership_view *v,
     if (change->only_if_silent && v->active[place(v->members, m)]) {
         return ST_MEMBER_ALIVE;
     }
-    if (is_being_replaced(v->members, m->id)) {
+    if (replacement_of(v->members, m->id) != 0) {
         return ST_MEMBER_REPLACED;
     }
     /* A member that is itself a replacement may share URLs with the replaced

@@ -101,10 +101,7 @@ TEST(PUT1_an_unknown_lease_comes_before_a_missing_key)
 
 static size_t keys_of(int64_t lease)
 {
-    size_t n;
-
-    free(lease_keys(state_machine_leases(&m), lease, &n));
-    return n;
+    return lease_key_count(state_machine_leases(&m), lease);
 }
 
 TEST(PUT3_DEL3_keys_follow_their_lease)

@@ -39,11 +39,9 @@ static size_t expired(uint64_t now_ms, int64_t *first)
 
 static void check_keys(int64_t id, size_t n, const char *const *expected)
 {
-    size_t found;
-    struct slice *keys = lease_keys(ls, id, &found);
+    struct slice *keys = mem_alloc(n + 1, sizeof(keys[0]));
 
-    ck_assert_uint_eq(found, n);
-    ck_assert(n > 0 || keys == NULL);
+    ck_assert_uint_eq(lease_keys_from(ls, id, key(""), keys, n + 1), n);
     for (size_t i = 0; i < n; i++) {
         ck_assert(slice_equal(keys[i], slice_of_text(expected[i])));
     }
@@ -286,7 +284,7 @@ static size_t apply_checkpoint(uint64_t now_ms)
     for (size_t i = 0; i < n; i++) {
         uint64_t left_ms = remaining_ms[i];
 
-        lease_is_logged(ls, ids[i]);
+        lease_mark_logged(ls, ids[i]);
         ck_assert(
             lease_record_end(ls, ids[i], left_ms > 0 ? time_ms + left_ms : 0));
     }

@@ -430,8 +430,8 @@ TEST(A15_who_left_is_remembered_and_the_asker_is_told)
     ck_assert_uint_eq(m.out.request, 7);
     ck_assert_uint_eq(m.out.member, 5);
     ck_assert(!m.out.half_done);
-    ck_assert(applier_is_removed(m.applier, 2));
-    ck_assert(!applier_is_removed(m.applier, 3));
+    ck_assert(members_is_removed(applier_member_set(m.applier), 2));
+    ck_assert(!members_is_removed(applier_member_set(m.applier), 3));
     /* What was published stays as the list changes. */
     ck_assert_uint_eq(
         members_find(applier_member_set(m.applier), 3)->peer_key[0], 33);
@@ -470,7 +470,7 @@ TEST(C07_state_db_keeps_what_members_are)
     ck_assert(found->is_learner && found->auto_promote);
     ck_assert_uint_eq(found->replaces, 2);
     ck_assert_uint_eq(found->peer_key[0], 99);
-    ck_assert(applier_is_removed(again, 1));
+    ck_assert(members_is_removed(applier_member_set(again), 1));
     ck_assert_uint_eq(applier_digest(again), applier_digest(m.applier));
     applier_free(again);
     state_machine_release(&m);
