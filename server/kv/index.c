@@ -16,6 +16,12 @@
  * wait for memory six times a node. A node therefore keeps four bytes of every
  * key, those behind the prefix that all its keys share (skip): the search runs
  * over these and asks an item only where they are equal.
+ *
+ * Invariants, which index_check() asserts: The keys of a node are strictly
+ * ascending and share its first skip bytes, and each hint matches its key. Only
+ * the root may be empty, and all leaves are at the same depth. For each child,
+ * an inner node has the smallest item and the exact number of live items. No
+ * live item was created before the bound that any of its ancestors has for it.
  */
 #include "server/kv/index.h"
 
@@ -637,12 +643,15 @@ void index_touch(struct index *ix, const struct index_item *item, int64_t time)
 
 /* ---- checking ------------------------------------------------------------ */
 
-static unsigned node_check(const struct index_node *n, bool is_root)
+/* Returns the height of n. created_min is the highest bound of its ancestors.
+ */
+static unsigned node_check(const struct index *ix, const struct index_node *n,
+                           int64_t created_min)
 {
     unsigned height = 0;
 
     ASSERT(n->n <= SLOTS);
-    ASSERT(is_root || n->n > 0);
+    ASSERT(n == ix->root || n->n > 0);
     for (unsigned i = 0; i < n->n; i++) {
         if (i > 0) {
             ASSERT(slice_compare(item_key(n->item[i - 1]),
@@ -653,12 +662,16 @@ static unsigned node_check(const struct index_node *n, bool is_root)
         ASSERT(n->hint[i] == hint_of(item_key(n->item[i]), n->skip));
         if (!n->leaf) {
             const struct inner *in = inner_of_const(n);
-            unsigned h = node_check(in->child[i], false);
+            int64_t bound = in->bounds[i].created;
+            unsigned h = node_check(ix, in->child[i],
+                                    bound > created_min ? bound : created_min);
 
             ASSERT(i == 0 || h == height);
             ASSERT(in->child[i]->item[0] == n->item[i]);
             ASSERT(node_live(in->child[i]) == in->live[i]);
             height = h;
+        } else if (n->item[i]->live && ix->created != NULL) {
+            ASSERT(ix->created(n->item[i]) >= created_min);
         }
     }
     return height + 1;
@@ -666,6 +679,6 @@ static unsigned node_check(const struct index_node *n, bool is_root)
 
 void index_check(const struct index *ix)
 {
-    (void)node_check(ix->root, true);
+    (void)node_check(ix, ix->root, INT64_MIN);
     ASSERT(node_live(ix->root) == ix->live);
 }

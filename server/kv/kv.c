@@ -592,3 +592,9 @@ bool kv_each(const struct kv *kv,
     }
     return true;
 }
+
+void kv_check_indexes(const struct kv *kv)
+{
+    index_check(kv->index);
+    index_check(kv->replaced);
+}

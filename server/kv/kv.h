@@ -243,4 +243,7 @@ bool kv_each(const struct kv *kv,
              bool (*visit)(void *context, const struct kv_change *pair),
              void *context);
 
+/* Assert the invariants of the store's indexes, in O(n). For tests. */
+void kv_check_indexes(const struct kv *kv);
+
 #endif

@@ -1,6 +1,13 @@
 /*
  * applier.c - takes entries, notes what each changed, and gives the changes to
  * state.db. What a command does: command.c.
+ *
+ * Invariants, which applier_check() asserts: An entry is partly applied exactly
+ * while a delete, a transaction or the end of a lease has work left. At all
+ * other times the digest includes every noted row. After each step, the keys of
+ * the leases are exactly the keys of the store that name a lease, and each lock
+ * entry is in its queue. Changes are taken only after they are applied, and
+ * are persisted only after they are taken.
  */
 #include "server/state/applier.h"
 
@@ -216,6 +223,11 @@ static void end_revision(struct applier *a, struct arena *arena,
     }
 }
 
+static bool has_work_left(const struct applier *a)
+{
+    return kv_is_deleting(a->kv) || a->txn != NULL || a->revoking != 0;
+}
+
 bool applier_step(struct applier *a, const struct raft_entry *e,
                   size_t work_max, struct arena *arena, struct applied *out)
 {
@@ -228,7 +240,7 @@ bool applier_step(struct applier *a, const struct raft_entry *e,
     }
     applier_note_keys(a);
     out->work += kv_step_work(a->kv);
-    if (kv_is_deleting(a->kv) || a->txn != NULL || a->revoking != 0) {
+    if (has_work_left(a)) {
         ASSERT(out->status == ST_OK && kv_step_is_full(a->kv));
         return false;
     }
@@ -490,4 +502,51 @@ bool applier_loaded(struct applier *a, raft_index index, raft_term term,
     a->checksum = checksum;
     a->digest = a->changes->digest = digest;
     return true;
+}
+
+/* ---- invariants ---------------------------------------------------------- */
+
+struct key_check {
+    const struct applier *applier;
+    size_t n_attached;
+};
+
+static bool check_key(void *context, const struct kv_change *pair)
+{
+    struct key_check *c = context;
+    struct lock_entry entry;
+    struct slice key, name;
+
+    if (pair->lease != 0) {
+        ASSERT(lease_keys_from(c->applier->leases, pair->lease, pair->key, &key,
+                               1) == 1);
+        ASSERT(slice_equal(key, pair->key));
+        c->n_attached++;
+    }
+    ASSERT(!lock_is_entry(pair->key, pair->lease, &name) ||
+           (lock_seek_entry(c->applier->locks, name, pair->create_revision,
+                            &entry) &&
+            entry.token == pair->create_revision));
+    return true;
+}
+
+void applier_check(const struct applier *a)
+{
+    struct key_check keys = {a, 0};
+    size_t n;
+    int64_t *ids = leases_ids(a->leases, &n);
+
+    ASSERT(applier_is_settled(a) == !has_work_left(a));
+    ASSERT(!applier_is_settled(a) || a->digest == a->changes->digest);
+    ASSERT(a->taken <= a->index && a->n_removals_taken <= a->n_removals);
+    ASSERT(a->n_removals_persisted <= a->n_removals_taken);
+    (void)kv_each(a->kv, check_key, &keys);
+    for (size_t i = 0; i < n; i++) {
+        keys.n_attached -= lease_key_count(a->leases, ids[i]);
+        session_check(a, ids[i]);
+    }
+    ASSERT(keys.n_attached == 0);
+    free(ids);
+    kv_check_indexes(a->kv);
+    leases_check_timer(a->leases);
 }

@@ -255,6 +255,10 @@ size_t applier_delete_bytes(const struct applier *a);
  */
 void applier_persisted(struct applier *a, raft_index index);
 
+/* Assert the invariants of the applier, its indexes, its sessions and its lease
+ * timer. It visits every key, so it is for tests and the simulator. */
+void applier_check(const struct applier *a);
+
 /* ---- loading at start: statedb_load() ------------------------------------ */
 
 /* In any order; then applier_load_change(), then applier_loaded(). */

@@ -134,5 +134,7 @@ void session_record(struct applier *a, int64_t revision_before,
 void session_end(struct applier *a, int64_t lease);
 /* Before the changeset is taken: add the slots that have changed. */
 void sessions_store(struct applier *a);
+/* Assert the invariants of the session of this lease. */
+void session_check(const struct applier *a, int64_t lease);
 
 #endif

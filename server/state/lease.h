@@ -255,4 +255,7 @@ uint64_t leases_time_now(const struct leases *ls, uint64_t now_ms);
  * the lease time alone. */
 bool leases_time_is_old(const struct leases *ls, uint64_t now_ms);
 
+/* Assert the invariants of the timer, in O(n). For tests. */
+void leases_check_timer(const struct leases *ls);
+
 #endif

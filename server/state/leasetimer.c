@@ -13,6 +13,13 @@
  * A lease with regular keepalives needs nothing in the log. One without needs a
  * single record, however long it lives, because then the lease time alone
  * advances.
+ *
+ * Invariants, which leases_check_timer() asserts: While the clock runs, the
+ * heap has every lease once, ordered by (due_ms, id); otherwise it is empty. A
+ * fresh lease is due at once. A lease with a recorded end is in_log, so a
+ * keepalive cannot extend it without a checkpoint. A renewing lease is in_log
+ * and never due, so it cannot expire while its keepalive waits. The list to_log
+ * has exactly the leases with that flag.
  */
 #include "server/state/leasetimer.h"
 
@@ -397,4 +404,29 @@ bool leases_time_is_old(const struct leases *ls, uint64_t now_ms)
     return ls->n_recorded > 0 &&
            leases_time_now(ls, now_ms) - ls->time_ms >=
                smaller(TIME_STEP_MS, recording_ms(ls, now_ms));
+}
+
+/* ---- invariants ---------------------------------------------------------- */
+
+void leases_check_timer(const struct leases *ls)
+{
+    const struct lease *l;
+    size_t n_to_log = 0;
+
+    ASSERT(ls->n_heap == (ls->clock_runs ? leases_count(ls) : 0));
+    for (size_t i = 0; i < ls->n_heap; i++) {
+        l = ls->heap[i];
+        ASSERT(l->place == i &&
+               (i == 0 || is_before(ls->heap[(i - 1) / 2], l)));
+        ASSERT(!l->fresh || l->due_ms == 0);
+        ASSERT(l->recorded_ms == 0 || l->in_log);
+        ASSERT(!l->renewing || (l->in_log && l->due_ms == NEVER));
+        n_to_log += l->to_log;
+    }
+    TAILQ_FOREACH(l, &ls->to_log, link)
+    {
+        ASSERT(l->to_log);
+        n_to_log--;
+    }
+    ASSERT(n_to_log == 0);
 }

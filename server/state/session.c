@@ -16,6 +16,12 @@
  *
  * The outcome of a LockAcquire is its key in the queue, with its token. Whether
  * that key holds the lock is not a part of it: waiters.c looks at the queue.
+ *
+ * Invariants, which session_check() asserts: A command waits for its outcome to
+ * be recorded only while its entry is partly applied. A slot exists exactly if
+ * its bit is set in its lease, and it holds a sequence that maps to it. Its
+ * revision is not in the future. Only a slot with the status ST_OK has an
+ * outcome.
  */
 #include <inttypes.h>
 
@@ -313,4 +319,23 @@ bool session_admit(struct applier *a, const command *c, struct arena *arena,
     }
     a->sequenced = c;
     return true;
+}
+
+/* ---- invariants ---------------------------------------------------------- */
+
+void session_check(const struct applier *a, int64_t lease)
+{
+    uint64_t used = lease_used_slots(a->leases, lease);
+
+    ASSERT(a->sequenced == NULL || kv_is_writing(a->kv));
+    for (int64_t i = 0; i < LEASE_SLOTS; i++) {
+        const struct lease_slot *s = lease_find_slot(a->leases, lease, i);
+
+        ASSERT((s != NULL) == ((used >> i & 1) != 0));
+        if (s != NULL) {
+            ASSERT(s->lease == lease && s->sequence % LEASE_SLOTS == i);
+            ASSERT(s->revision <= kv_revision(a->kv));
+            ASSERT(s->status == ST_OK || s->outcome.size == 0);
+        }
+    }
 }

@@ -732,3 +732,34 @@ void hub_free(struct hub *h)
     buffer_release(&h->buffer);
     free(h);
 }
+
+/* ---- invariants ---------------------------------------------------------- */
+
+static void check_range(void *context, struct interval_node *node)
+{
+    const struct hub *h = context;
+    const struct watch_range *range = (struct watch_range *)node;
+    const struct watcher *w;
+
+    ASSERT(!TAILQ_EMPTY(&range->watchers) && range->changed <= h->newest);
+    TAILQ_FOREACH(w, &range->watchers, range_link)
+    {
+        const struct hub_stream *s = w->stream;
+        const struct watcher *first = TAILQ_FIRST(&s->behind);
+
+        ASSERT(w->range == range);
+        ASSERT(w->state == WATCHER_BEHIND ? first != NULL : !w->is_pinned);
+        ASSERT(first != NULL ? first->state == WATCHER_BEHIND
+                             : s->task.ready_in == NULL);
+        ASSERT(s->reading == NULL || is_reading_for(s->reading, first));
+        ASSERT(s->counted == 0 ||
+               (s->reading != NULL && s->reading->payer == s));
+    }
+}
+
+void hub_check(struct hub *h)
+{
+    ASSERT(h->seen <= kv_revision(the_kv(h)));
+    ASSERT(h->newest == h->seen || h->newest == h->seen + 1);
+    intervals_visit_all(&h->intervals, check_range, h);
+}

@@ -106,4 +106,7 @@ void hub_resume(struct hub_stream *s);
 void hub_add(struct hub_stream *s, struct watcher *w);
 void hub_remove(struct watcher *w);
 
+/* Assert the invariants of the hub, in O(n). For tests and the simulator. */
+void hub_check(struct hub *h);
+
 #endif

@@ -27,6 +27,7 @@ static void put_entry(struct applier *a, raft_term term, const uint8_t *data,
 
     arena_init(&arena);
     applier_apply(a, &e, &arena, &out);
+    applier_check(a);
     ASSERT(out.status < STATUS_COUNT);
     ASSERT(out.revision == kv_revision(applier_kv(a)));
     arena_release(&arena);

@@ -19,6 +19,7 @@ static void setup(void)
 
 static void teardown(void)
 {
+    leases_check_timer(ls);
     leases_free(ls);
 }
 
@@ -33,6 +34,7 @@ static size_t expired(uint64_t now_ms, int64_t *first)
     int64_t ids[8] = {0};
     size_t n = leases_expired(ls, now_ms, ids, 8, SIZE_MAX);
 
+    leases_check_timer(ls);
     *first = ids[0];
     return n;
 }

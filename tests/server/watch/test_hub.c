@@ -382,6 +382,7 @@ static void run(uint64_t seed, size_t allowance)
         }
         if (below(20) == 0) {
             one_node_round();
+            hub_check(hub);
         }
         if (below(200) == 0) {
             one_node_pass_ms(50 * below(50)); /* some reach state.db */
