@@ -2,9 +2,10 @@
  * batch.h - the pairs that one step has read from the store, until they are
  * encoded. Ranges (scan.h) and watches that catch up read them this way.
  *
- * A pair whose value is in memory is copied, because the store goes on. Of any
- * other one, only key and position are known: it is absent until it is fetched
- * from state.db. Pairs are taken in the order in which they were added.
+ * A pair whose value is in memory is copied, because later writes change the
+ * store. For any other pair, only the key and the position are known. Such a
+ * pair is "absent" until it is fetched from state.db. Pairs are taken in the
+ * order in which they were added.
  *
  *     batch_add() ... --> batch_take() ... --> empty
  *                           |        ^
@@ -33,9 +34,10 @@ void batch_init(struct batch *b);
 void batch_release(struct batch *b);
 size_t batch_bytes(const struct batch *b);
 
-/* The pairs that were not taken yet. */
+/* The number of pairs that were not taken yet. */
 size_t batch_count(const struct batch *b);
-/* Before pairs are added: free those that were taken, which must be all. */
+/* Free the pairs, before new ones are added. All of them must have been
+ * taken. */
 void batch_reset(struct batch *b);
 /* Add a copy of pair. If it is absent, only its key and mod_revision are set,
  * and sub is the rest of its position. */
@@ -47,18 +49,19 @@ bool batch_has(const struct batch *b, size_t n);
 Mvccpb__KeyValue *batch_take(struct batch *b);
 
 /* Fills in the pair that was put at pair->mod_revision and sub, with memory of
- * the arena. False: it has failed. */
+ * the arena. Returns false on failure. */
 typedef bool batch_reader(void *context, int64_t sub, struct arena *arena,
                           Mvccpb__KeyValue *pair);
 /*
  * Read absent pairs, about 256 KiB of them, and add the work (task.h) to *work.
  * A fetch ends after an even number of pairs, because an event may have two.
- * The pairs of the last fetch must have been taken. False: read() has failed.
+ * The pairs of the last fetch must have been taken. Returns false if read()
+ * fails.
  */
 bool batch_fetch(struct batch *b, batch_reader *read, void *context,
                  size_t *work);
-/* The next pair of the last fetch, and its sub. *at starts as 0. NULL: there
- * are no more. */
+/* Iterate over the pairs of the last fetch; *at must start as 0. Returns the
+ * next pair and sets *sub, or returns NULL at the end. */
 const Mvccpb__KeyValue *batch_next_fetched(const struct batch *b, size_t *at,
                                            uint32_t *sub);
 

@@ -1,5 +1,6 @@
 /*
- * cache.c - the memory of the newest values, and which long ones are evicted.
+ * cache.c - allocates the newest values, and decides which long values are
+ * evicted. A long value has one of these states:
  *
  *        put              state.db has it              the cache is full
  *     --------> UNSAVED -------------------> SAVED ----------------------> cold
@@ -19,10 +20,11 @@
 #include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 
-/* Enough values to make room for one fetch, of the largest value too. */
+/* Before a fetch is added, up to this many values are evicted. That makes room
+ * even for the largest value. */
 #define SHRINK_STEPS 4096
 
-/* The block of a long value. */
+/* A long value, with the header that the cache needs. */
 struct cached {
     TAILQ_ENTRY(cached) link;
     struct record *record;
@@ -35,7 +37,8 @@ struct cache {
     size_t bytes[STAYS], bytes_max;
     uint64_t hits, misses;
     bool (*stays)(struct slice key, int64_t lease); /* may be NULL */
-    /* The next entry waits for these. They are live, so they are not freed. */
+    /* The records whose values the next entry waits for. They are live, so
+     * compaction does not free them. */
     const struct record *wanted[BATCH_PAIRS_MAX];
     size_t n_wanted;
     int64_t n_previous_watchers;
@@ -118,7 +121,7 @@ static size_t value_bytes(const struct record *r)
     return block_bytes(head_bytes(r->value_size) + r->value_size);
 }
 
-/* NULL if the value is short or cold. */
+/* Returns NULL if the value is short or cold. */
 static struct cached *cached_of(const struct record *r)
 {
     return r->value_size > KV_SHORT_BYTES_MAX
@@ -193,7 +196,8 @@ void value_use(const struct kv *kv, const struct record *r)
 
 /* ---- eviction ------------------------------------------------------------ */
 
-/* False: the cache is small enough, or no value may leave it now. */
+/* Returns false if the cache is small enough, or if no value may be evicted
+ * now. */
 static bool evict_one(struct kv *kv)
 {
     struct cache *c = kv->cache;
@@ -241,7 +245,7 @@ void cache_release_held(struct kv *kv)
 
 /* ---- fetching ------------------------------------------------------------ */
 
-/* NULL if the key does not exist, or its value is in memory. */
+/* Returns NULL if the key does not exist, or if its value is in memory. */
 static struct record *find_cold(const struct kv *kv, struct slice key)
 {
     struct record *r = record_find(kv, key);
@@ -268,15 +272,18 @@ void kv_add_cold(const struct kv *kv, struct slice key, struct batch *b)
     add_absent(find_cold(kv, key), b);
 }
 
-/* A position names one value for ever. So a fetched value is the right one if
- * the newest change of its key still has that position. */
+/*
+ * Add fetched values to the cache. A position always identifies the same value,
+ * so a fetched value is still valid if the newest change of its key has that
+ * position.
+ */
 static void take_fetched(struct kv *kv, struct batch *b)
 {
     const Mvccpb__KeyValue *pair;
     size_t at = 0;
     uint32_t sub;
 
-    /* Eviction comes first, so the cache exceeds its size by one fetch. */
+    /* Eviction comes first, so the cache may exceed its limit by one fetch. */
     (void)cache_shrink(kv, SHRINK_STEPS);
     b->has_fetched = false;
     while ((pair = batch_next_fetched(b, &at, &sub)) != NULL) {
@@ -288,7 +295,7 @@ static void take_fetched(struct kv *kv, struct batch *b)
         }
         kv->cache->misses++;
         if (kv->writing) {
-            continue; /* nothing could be evicted for it */
+            continue; /* A write blocks eviction, so the cache must not grow. */
         }
         value_attach(kv, r, value_copy(slice_of(pair->value)), pair->value.len);
     }
@@ -330,7 +337,9 @@ void kv_want_previous(struct kv *kv, struct slice key)
     const struct record *r = find_cold(kv, key);
 
     if (r != NULL) {
-        (void)cache_want(kv, r); /* or the watcher catches up */
+        /* If the fetch is full, the watcher falls behind and reads the value
+         * later. */
+        (void)cache_want(kv, r);
     }
 }
 

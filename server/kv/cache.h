@@ -21,10 +21,10 @@
 /* A value of up to this size is never cold. */
 #define KV_SHORT_BYTES_MAX 512
 
-/* The size of the cache. Without this call it has no limit. */
+/* Set the size limit of the cache. Without this call it has no limit. */
 void kv_set_cache_max(struct kv *kv, size_t bytes);
-/* The values of keys for which stays() is true are never cold either, and count
- * in kv_memory_bytes(). Call it before the first change. */
+/* The values of keys for which stays() is true never become cold, and count in
+ * kv_memory_bytes(). Call it before the first change. */
 void kv_set_stays(struct kv *kv,
                   bool (*stays)(struct slice key, int64_t lease));
 
@@ -39,27 +39,31 @@ bool kv_cache_needs_write(const struct kv *kv);
 
 /* True if the key exists, and its value is cold. */
 bool kv_is_cold(const struct kv *kv, struct slice key);
-/* Add the pair of such a key to a batch, as an absent one. */
+/* Add the pair of a key with a cold value to a batch, marked as absent. */
 void kv_add_cold(const struct kv *kv, struct slice key, struct batch *b);
 /*
- * Call it after batch_fetch(). The cache takes the fetched values that are
- * still cold, and evicts others for them. No effect while kv_is_writing().
+ * Put the values that batch_fetch() has read into the cache, if they are still
+ * cold, and evict others to make room. Nothing is added while kv_is_writing().
  */
 void kv_cache_fetched(struct kv *kv, struct batch *b);
 
-/* Count a watcher with prev_kv that comes (1) or goes (-1). */
+/* Count the watchers with prev_kv. change is 1 when such a watcher is added,
+ * and -1 when it is removed. */
 void kv_count_previous_watcher(struct kv *kv, int change);
 bool kv_has_previous_watchers(const struct kv *kv);
-/* The next entry waits for the value of key, if that is cold and one fetch has
- * room for another pair. See state/previous.h. */
+/* Make the next entry wait for the value of key, if that value is cold and the
+ * fetch is not full. See state/previous.h. */
 void kv_want_previous(struct kv *kv, struct slice key);
 
 /* True if the next entry cannot begin before kv_supply_wanted(). */
 bool kv_is_waiting(const struct kv *kv);
-/* Add the pairs that it waits for to an empty batch. */
+/* Add the pairs that the next entry waits for to an empty batch. */
 void kv_add_wanted(const struct kv *kv, struct batch *b);
-/* Call it after batch_fetch() of that batch. The fetched values stay until the
- * entry has used them. The entry may then try again, and may want more. */
+/*
+ * Call this after batch_fetch() of that batch. The fetched values are not
+ * evicted until the entry has used them. The entry can now be tried again, and
+ * may need further values.
+ */
 void kv_supply_wanted(struct kv *kv, struct batch *b);
 
 #endif

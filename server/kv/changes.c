@@ -1,9 +1,9 @@
 /*
- * changes.c - the changes of a range, from the positions of older changes that
- * each record has. Records are visited in key order, but the list is in the
- * order of revisions. So a walk collects the changes with the lowest revisions:
- * each step merges what it found into the list. When that is full, the later
- * half is removed, and the walk continues with lower revisions only.
+ * changes.c - lists the changes of a range, using the positions that each
+ * record keeps. Records are visited in key order, but the list is in the order
+ * of revisions. So a walk collects the changes with the lowest revisions: each
+ * step merges what it found into the list. When the list is full, its later
+ * half is dropped, and the walk continues with lower revisions only.
  */
 #include "server/kv/changes.h"
 
@@ -14,11 +14,13 @@
 #include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 
-/* The list has about so many changes; fewer if their keys are long. */
+/* The list is limited to about LIST_MAX changes. If their keys exceed
+ * LIST_KEY_BYTES, the limit is lowered, but not below LIST_MIN. */
 #define LIST_MAX 8192
 #define LIST_MIN 8
 #define LIST_KEY_BYTES ((size_t)4 << 20)
-/* A step moves much of the list, so it is longer than those of other tasks. */
+/* Each step moves much of the list in memory, so steps are longer than those of
+ * other tasks. */
 #define STEP_WORK 512
 #define CHANGES_PER_UNIT 8
 
@@ -96,7 +98,8 @@ static void free_removed_keys(struct changes *c)
     c->n_removed = 0;
 }
 
-/* Keep the lowest revisions, each of them complete. */
+/* Limit the size of the list by dropping its highest revisions. No revision is
+ * kept in part. */
 static void prune(struct changes *c)
 {
     if (c->arena.bytes > LIST_KEY_BYTES && c->n / 2 < c->max) {
@@ -125,7 +128,8 @@ static void add(struct changes *c, struct revision change, struct slice key)
                });
 }
 
-/* Returns the work. */
+/* Add the changes of r between c->from and c->to to the list. Returns the
+ * work. */
 static size_t add_changes(struct changes *c, const struct record *r)
 {
     uint32_t n = record_n_older(r) + 1,
@@ -135,7 +139,7 @@ static size_t add_changes(struct changes *c, const struct record *r)
 
     for (uint32_t i = first; i < n && record_change(r, i).mod_revision <= c->to;
          i++) {
-        if (i - first >= c->max) { /* number of changes of this key */
+        if (i - first >= c->max) { /* this key alone fills the list */
             c->to = record_change(r, i).mod_revision - 1;
             break;
         }
@@ -205,7 +209,8 @@ bool record_find_put(const struct kv *kv, const struct record *r, uint32_t i,
     return p != NULL;
 }
 
-/* The record of key, with the change at *i. NULL: it has no such change. */
+/* Returns the record of key, and sets *i to the number of the change in it.
+ * Returns NULL if the key has no change at this position. */
 static const struct record *find_change(const struct kv *kv, struct slice key,
                                         int64_t mod_revision, uint32_t sub,
                                         uint32_t *i)

@@ -4,11 +4,12 @@
  *
  *     changes_init()    from which revision to which
  *     changes_walk()    one step through the index; repeat it while it is true
- *     changes.list      the first of these changes, all of each revision
+ *     changes.list      the oldest of these changes, in whole revisions
  *
  * The walk visits only keys that changed since that revision. The list has a
  * limit: it ends with the revision changes.to, and the next walk starts after
- * that. Writes between two steps are newer and have no effect. Main thread.
+ * that. Writes between two steps have higher revisions, so they do not affect
+ * the list. Main thread.
  */
 #ifndef PAWL_CHANGES_H
 #define PAWL_CHANGES_H
@@ -26,37 +27,44 @@ struct change {
 struct changes {
     struct buffer key, end; /* of the interval; end is unused if open */
     bool open;
-    int64_t from, to; /* revisions; to falls if there are too many changes */
-    size_t
-        max; /* how many changes to list, plus the rest of the last revision */
+    /* The revisions to list. The walk lowers `to` if there are too many
+     * changes. */
+    int64_t from, to;
+    /* The list has about this many changes, plus the rest of the last
+     * revision. */
+    size_t max;
     struct buffer next; /* the key where the walk continues; empty: the first */
     struct change *list;
     size_t n, capacity;
-    size_t n_removed; /* from the list; their keys are still in the arena */
+    /* Changes that were dropped from the list, but whose keys are still in the
+     * arena. */
+    size_t n_removed;
     struct arena arena;
 };
 
-/* [key, end), or from key to the last key if open. to is at most
- * kv_revision(). */
+/* Prepare to list the changes of the keys in [key, end), or from key on if open
+ * is set. `to` must be at most kv_revision(). */
 void changes_init(struct changes *c, struct slice key, struct slice end,
                   bool open, int64_t from, int64_t to);
 void changes_release(struct changes *c);
 /* The memory that c has allocated, with all its copies of keys. */
 size_t changes_bytes(const struct changes *c);
-/* The work (task.h) is added to *work. */
+/* Take one step, and add its work (task.h) to *work. Returns true if more steps
+ * are needed. */
 bool changes_walk(struct changes *c, const struct kv *kv, size_t *work);
 
 /*
  * Set *pair to the pair that the change at (mod_revision, sub) wrote. Its bytes
- * are in the store until the next write. False: the value is only in state.db.
+ * are in the store until the next write. Returns false if only state.db has the
+ * value.
  */
 bool kv_find_put(const struct kv *kv, struct slice key, int64_t mod_revision,
                  uint32_t sub, Mvccpb__KeyValue *pair);
-/* Is the change at (mod_revision, sub) one of key? */
+/* Returns true if the change at (mod_revision, sub) belongs to key. */
 bool kv_has_change(const struct kv *kv, struct slice key, int64_t mod_revision,
                    uint32_t sub);
-/* The position of the last change of key before mod_revision. False if it was a
- * delete, or there is none. */
+/* Get the position of the last change of key before mod_revision. Returns false
+ * if that change is a delete, or does not exist. */
 bool kv_find_previous(const struct kv *kv, struct slice key,
                       int64_t mod_revision, int64_t *previous, uint32_t *sub);
 

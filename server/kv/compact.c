@@ -1,22 +1,25 @@
 /*
- * compact.c - compaction: old revisions can no longer be read, and what only
- * they show is removed in steps.
+ * compact.c - compaction: old revisions can no longer be read, and the changes
+ * that only those revisions need are removed in steps.
  *
  *     changes of a key    3   5   8   12        compacted at 9: 8 is kept
  *                         3   5   8x  12        8x is a delete: not kept
- *                         3   5   9x  12        a delete at just 9: kept
+ *                         3   5   9x  12        a delete at exactly 9: kept
  *
- * A change at the compacted revision or later is kept, whatever it is, since a
- * watch may start there (CMP3). Of those before it only the last one can still
- * be read: until the next change of the key, and if it is no delete (CMP2).
+ * Every change at the compacted revision or later is kept, since a watch may
+ * start there (CMP3). Of the earlier changes of a key, only the last one can
+ * still be read. It is kept unless it is a delete, or the key changed again at
+ * exactly the compacted revision (CMP2).
  *
- * Only keys that have older changes, or are deleted, have anything to remove:
- * those in kv->compactable. A walk goes through it from the end, so that
- * records may join and leave meanwhile: what joins has nothing to remove yet.
+ * Only keys that have older changes or are deleted have anything to remove.
+ * Their records are in kv->compactable. A walk visits that array from its end,
+ * so records may be added and removed between two steps: a record that is added
+ * has nothing to remove yet.
  *
- * A walk removes what compaction at the next WALK_REVISIONS revisions would,
- * and there are as many walks as it takes. So what is removed together was
- * written at about the same time, and lies close together in state.db.
+ * One walk advances by at most WALK_REVISIONS revisions, and further walks
+ * follow until the compacted revision is reached. So changes that are removed
+ * together were written at about the same time, and are close together in
+ * state.db.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -102,8 +105,8 @@ void record_add_history(struct kv *kv, struct record *r)
 
 /* ---- one record ---------------------------------------------------------- */
 
-/* The number of r's oldest changes that no revision from `compacted` on
- * needs. */
+/* Returns how many of the oldest changes of r a compaction at revision
+ * removes. */
 static uint32_t count_removable(const struct record *r, int64_t revision)
 {
     uint32_t all = record_n_older(r) + 1;
@@ -116,7 +119,8 @@ static uint32_t count_removable(const struct record *r, int64_t revision)
     return low - 1;
 }
 
-/* The lowest revision at which a compaction would remove something of r. */
+/* Returns the lowest revision at which a compaction would remove a change of
+ * r. */
 static int64_t next_trim_of(const struct record *r)
 {
     struct revision oldest = record_change(r, 0);
@@ -149,8 +153,8 @@ static struct key_history *history_shrink(struct key_history *p)
                        1);
 }
 
-/* Remove compactable[i] from the list: no compaction can remove anything of it.
- */
+/* Take compactable[i] out of the list, because it has no more changes that a
+ * compaction could remove. */
 static void leave_compactable(struct kv *kv, size_t i)
 {
     struct record *r = kv->compactable[i];
@@ -161,8 +165,8 @@ static void leave_compactable(struct kv *kv, size_t i)
     kv->compactable[i] = kv->compactable[--kv->n_compactable];
 }
 
-/* Remove up to n_max changes of compactable[i]. False: some are left to remove.
- */
+/* Remove up to n_max changes of compactable[i]. Returns false if it has more to
+ * remove. */
 static bool trim(struct kv *kv, size_t i, size_t n_max)
 {
     struct record *r = kv->compactable[i];
@@ -198,7 +202,7 @@ static bool trim(struct kv *kv, size_t i, size_t n_max)
 
 /* ---- all of them --------------------------------------------------------- */
 
-/* False: nothing is left to remove. */
+/* Begin the next walk. Returns false if nothing is left to remove. */
 static bool start_walk(struct kv *kv)
 {
     int64_t removable = kv_removable(kv);
@@ -227,7 +231,8 @@ bool kv_trim(struct kv *kv, size_t n_max)
         if (kv->n_untrimmed > 0 && trim(kv, kv->n_untrimmed - 1, n_max - n)) {
             kv->n_untrimmed--;
         }
-        /* A record without removals counts too. */
+        /* A visited record counts as work, even if nothing of it was
+         * removed. */
         n += 1 + kv->n_removed - before;
     }
     return kv->n_untrimmed > 0 || kv->trimmed != kv_removable(kv);

@@ -9,13 +9,13 @@
  *            leaf:   item[0]  item[1]  ...          the items themselves
  *
  * All leaves are at the same depth. An inner node repeats the smallest item of
- * each child instead of keeping separators of its own: no key is copied, and
- * what a change leaves stale is refreshed on the way back up.
+ * each child instead of keeping separators of its own: no key is copied, and an
+ * insertion or removal updates these items on its way back to the root.
  *
- * Items lie anywhere in memory, so a search that looked at each of them would
- * wait for memory six times a node. A node therefore keeps four bytes of every
- * key, those behind the prefix that all its keys share (skip): the search runs
- * over these and asks an item only where they are equal.
+ * Items are scattered in memory, so a binary search that read them would have
+ * six cache misses in each node. A node therefore keeps a "hint" for every key:
+ * the four bytes after the prefix that all its keys share (skip). The search
+ * compares hints, and reads an item only if they are equal.
  *
  * Invariants, which index_check() asserts: The keys of a node are strictly
  * ascending and share its first skip bytes, and each hint matches its key. Only
@@ -30,11 +30,16 @@
 
 #include "server/kv/indexnode.h"
 
-#define SLOTS_MIN (SLOTS / 4) /* fewer: merge or borrow; the root may */
-#define MALLOC_OVERHEAD 16    /* of a block, on average: header and alignment */
+/* A node with fewer items after a removal is merged with a neighbour, or takes
+ * items from it. The root is exempt. */
+#define SLOTS_MIN (SLOTS / 4)
+#define MALLOC_OVERHEAD 16 /* of a block, on average: header and alignment */
 #define CACHE_LINE_BYTES 64
-/* In a large store an item is rarely in the processor's cache. A walk requests
- * the item so many slots ahead, so that it does not wait for each in turn. */
+/*
+ * In a large store an item is rarely in the processor's cache. A walk
+ * prefetches the item that is this many slots ahead, so that it does not wait
+ * for each item in turn.
+ */
 #define PREFETCH_ITEMS 8
 
 static struct index_node *node_new(bool leaf)
@@ -84,7 +89,8 @@ void index_free(struct index *ix, void (*free_item)(void *item))
 
 /* ---- finding ------------------------------------------------------------- */
 
-/* The four bytes after the prefix, as a number with the same order. */
+/* Returns the hint of a key: its four bytes after the prefix, as a number that
+ * sorts as they do. */
 static uint32_t hint_of(struct slice key, uint32_t skip)
 {
     uint32_t hint = 0;
@@ -152,7 +158,8 @@ unsigned index_node_child(const struct index_node *n, struct slice key)
     return equal || slot == 0 ? slot : slot - 1;
 }
 
-/* A search would wait for the cache lines of a node one after the other. */
+/* Prefetch a whole node. Otherwise a search would wait for its cache lines one
+ * after the other. */
 static void prefetch_node(const struct index_node *n)
 {
     for (size_t at = 0; at < sizeof(*n); at += CACHE_LINE_BYTES) {
@@ -243,7 +250,7 @@ static struct index_item *cursor_settle(struct index_cursor *c)
     }
 }
 
-/* c has the options of the walk. */
+/* The caller has set live_only and since in the cursor. */
 static struct index_item *seek(const struct index *ix, struct slice from,
                                struct index_cursor *c)
 {
@@ -302,7 +309,7 @@ static uint32_t node_live(const struct index_node *n)
     return live;
 }
 
-/* Compute the shared prefix of n's keys again, and the four bytes after it. */
+/* Recompute the shared prefix of the keys of n, and all hints. */
 static void rehint(struct index_node *n)
 {
     struct slice first, last;
@@ -324,7 +331,8 @@ static void rehint(struct index_node *n)
     }
 }
 
-/* Set the item at slot. Its four bytes follow if it has the prefix. */
+/* Set the item at slot, and its hint. If its key does not have the shared
+ * prefix of the node, all hints are recomputed. */
 static void slot_set(struct index_node *n, unsigned slot,
                      struct index_item *item)
 {
@@ -394,7 +402,8 @@ static void bounds_add(struct bounds *b, struct bounds other)
     b->created = other.created < b->created ? other.created : b->created;
 }
 
-/* Update both after items moved between two neighbours. */
+/* Items have moved between two neighbouring children, so give both the bounds
+ * that cover both. */
 static void share_bounds(struct inner *in, unsigned left)
 {
     struct bounds *at = &in->bounds[left];
@@ -403,7 +412,8 @@ static void share_bounds(struct inner *in, unsigned left)
     at[1] = at[0];
 }
 
-/* Update everything that an inner node has of a child. */
+/* Update the smallest item and the live count that an inner node keeps for a
+ * child. */
 static void slot_refresh(struct inner *in, unsigned slot)
 {
     slot_follow(in, slot);
@@ -453,7 +463,8 @@ int64_t index_node_created(const struct index *ix, const struct index_node *n)
     return oldest;
 }
 
-/* Return the new right sibling if n was split. */
+/* Insert item into the subtree of n. Returns the new right sibling if n was
+ * split, and otherwise NULL. */
 static struct index_node *insert_below(const struct index *ix,
                                        struct index_node *n,
                                        struct index_item *item)

@@ -38,8 +38,8 @@ void index_set_live(struct index *ix, struct index_item *item, uint32_t live);
 
 /*
  * Record that the item changed at a time: any number that only rises. A node
- * keeps the newest time below each child, so a walk over recently changed items
- * visits few others.
+ * keeps the newest time below each child, so a search for recently changed
+ * items skips most of the tree.
  */
 void index_touch(struct index *ix, const struct index_item *item, int64_t time);
 
@@ -65,30 +65,33 @@ struct index_cursor {
     int64_t since;
 };
 
-/* The first item >= from, or NULL; then the next one, and so on. */
+/* index_seek() returns the first item >= from, and index_next() the following
+ * ones. Both return NULL at the end. */
 struct index_item *index_seek(const struct index *ix, struct slice from,
                               bool live_only, struct index_cursor *c);
 struct index_item *index_next(struct index_cursor *c);
-/* The same for all items that were touched since then. It may return others
- * too. */
+/* As index_seek(), for a walk over all items that were touched at the time
+ * since or later. The walk may return other items too. */
 struct index_item *index_seek_touched(const struct index *ix, struct slice from,
                                       int64_t since, struct index_cursor *c);
 
 /*
- * Before the first insertion, for index_oldest(): when was a live item created?
- * After an item was inserted or has become live, call index_touch().
+ * Set the function that returns when a live item was created; index_oldest()
+ * needs it. Call this before the first insertion. After an item was inserted or
+ * has become live, the caller must call index_touch().
  */
 void index_set_created(struct index *ix,
                        int64_t (*created)(const struct index_item *item));
 /*
- * The live item >= from and < to (NULL: no end) that was created first, of
- * equal ones the first; NULL if there is none. O(log n), except that each
- * deletion may make one later search visit more nodes.
+ * Returns the live item in [from, to) that was created first, or NULL if there
+ * is none. Among items of the same age, the lowest key wins. If to is NULL, the
+ * range has no end. It takes O(log n), except that each deletion may make one
+ * later search visit more nodes.
  */
 struct index_item *index_oldest(struct index *ix, struct slice from,
                                 const struct slice *to);
 
-/* Check the invariants; for tests. */
+/* Assert the invariants that index.c lists, in O(n). For tests. */
 void index_check(const struct index *ix);
 
 #endif

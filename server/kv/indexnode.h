@@ -16,8 +16,11 @@ struct index_node {
     struct index_item *item[SLOTS];
 };
 
-/* Of all items below a child. A deletion leaves created too low, which is no
- * mistake, only less help; index_oldest() corrects it. */
+/*
+ * Bounds on the times of all items below a child. A deletion may leave
+ * `created` too low. That only makes a search slower, and index_oldest()
+ * corrects it.
+ */
 struct bounds {
     int64_t touched; /* no change is newer */
     int64_t created; /* no live item is older */
@@ -60,12 +63,13 @@ static inline uint32_t slot_live(const struct index_node *n, unsigned slot)
     return n->leaf ? n->item[slot]->live : inner_of_const(n)->live[slot];
 }
 
-/* The first slot whose item is >= key. *equal: the keys are equal. */
+/* Returns the first slot whose item is >= key. *equal is set if the two keys
+ * are equal. */
 unsigned index_node_lower_bound(const struct index_node *n, struct slice key,
                                 bool *equal);
 /* The child of an inner node whose range has key. */
 unsigned index_node_child(const struct index_node *n, struct slice key);
-/* When the oldest live item below n was created, or earlier. */
+/* Returns a lower bound on the creation time of the live items below n. */
 int64_t index_node_created(const struct index *ix, const struct index_node *n);
 
 #endif

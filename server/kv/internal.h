@@ -32,31 +32,31 @@ static inline bool is_before(int64_t mod_revision, uint32_t sub,
            (mod_revision == m->revision && sub < m->sub);
 }
 
-/* The older changes of a key, ascending: from change[first] to change[end - 1].
- * Those before first were compacted. */
+/* The older changes of a key, oldest first: from change[first] to change[end -
+ * 1]. The elements before first were compacted. */
 struct key_history {
     uint32_t first, end, room;
     struct revision change[];
 };
 
 /*
- * A key, its newest change, and the positions of its older ones. item.live: the
- * newest change is a put, so the key exists. If it is a delete,
+ * A key, its newest change, and the positions of its older ones. item.live is
+ * set if the newest change is a put, so that the key exists. After a delete,
  * create_revision, version, lease and value are 0.
  */
 struct record {
     struct index_item item;
     int64_t create_revision, mod_revision, version, lease;
     uint8_t *value; /* NULL if value_size is 0 */
-    struct key_history
-        *history;             /* not NULL: the record is in kv->compactable */
+    /* If history is not NULL, the record is in kv->compactable. */
+    struct key_history *history;
     uint32_t value_size : 31; /* 0 if is_cold: the size is not known */
     uint32_t is_cold : 1;     /* only state.db has the value: see cache.h */
     uint32_t sub;
     uint8_t key[];
 };
 
-/* The memory that glibc uses for a block of this size; 0: there is none. */
+/* The memory that glibc uses for an allocation of this size. */
 static inline size_t block_bytes(size_t size)
 {
     return size == 0 ? 0 : size <= 24 ? 32 : (size + 8 + 15) / 16 * 16;
@@ -67,8 +67,8 @@ static inline size_t history_bytes(const struct key_history *p)
     return block_bytes(sizeof(*p) + (size_t)p->room * sizeof(p->change[0]));
 }
 
-/* About what a deleted key costs in memory, and more than in state.db. 0 for a
- * live key. */
+/* An estimate of the memory that a deleted key uses, which is more than it uses
+ * in state.db. The result is 0 for a live key. */
 #define DELETED_KEY_BYTES 192
 static inline size_t record_deleted_bytes(const struct record *r)
 {
@@ -76,9 +76,9 @@ static inline size_t record_deleted_bytes(const struct record *r)
 }
 
 /*
- * What the delete of a live key adds to state.db at most; else 0. Pages are at
- * least three quarters full, and a row of more than a quarter of a page may
- * take another page.
+ * The most that the delete of this key adds to state.db; 0 if the key is
+ * already deleted. Pages are at least three quarters full, and a row of more
+ * than a quarter of a page may take another page.
  */
 static inline size_t record_tombstone_bytes(const struct record *r)
 {
@@ -98,7 +98,8 @@ static inline const struct revision *record_older(const struct record *r,
     return &r->history->change[r->history->first + i];
 }
 
-/* All changes that were not compacted, oldest first. */
+/* Change number i of a record. The oldest change that was not compacted has the
+ * number 0, and the newest one has record_n_older(r). */
 static inline struct revision record_change(const struct record *r, uint32_t i)
 {
     return i < record_n_older(r)
@@ -118,10 +119,11 @@ struct replaced {
     uint8_t *value;
 };
 
-/* From the fields key and range_end of a request (RNG1, RNG2, RNG4). */
+/* An interval of keys, from the fields key and range_end of a request (RNG1,
+ * RNG2, RNG4). */
 struct interval {
     struct slice from, to;
-    bool single; /* from alone */
+    bool single; /* only the key from */
     bool open;   /* no end; to is unused */
 };
 
@@ -141,17 +143,19 @@ struct kv {
     struct kv_change *changes; /* of this step */
     size_t n_changes, changes_capacity;
     uint32_t n_subs; /* number of changes in the revision being written */
-    void **unused;   /* values that only `changes` points to; the next step
-                           frees them */
+    /* Replaced values that only `changes` still points to. The next step frees
+     * them. */
+    void **unused;
     size_t n_unused, unused_capacity;
 
     struct cache *cache;
-    /* txn.c: how the values compare that the next entry has compared so far. */
+    /* The results of the value comparisons that the next entry has made so far:
+     * see compare_value() in txn.c. */
     struct buffer orders;
 
     /* replaced.c */
     struct index *replaced;
-    bool releases; /* some of them are in state.db and can be freed */
+    bool releases; /* some replaced pairs may be ready to be freed */
 
     /* compact.c */
     int64_t compacted; /* -1: never */
@@ -159,12 +163,14 @@ struct kv {
         *compactable; /* the records with older changes, or deleted */
     size_t n_compactable, compactable_capacity;
     LIST_HEAD(, kv_pin) pins;
-    int64_t trimmed;    /* the current walk removes what is compacted at this
-                           revision */
-    size_t n_untrimmed; /* the current walk has to check compactable[] up to
-                           here */
-    int64_t
-        next_trim; /* a compaction below this revision removes nothing more */
+    /* The current walk removes the changes that a compaction at this revision
+     * removes. */
+    int64_t trimmed;
+    /* The current walk has yet to visit this many records at the front of
+     * compactable[]. */
+    size_t n_untrimmed;
+    /* A compaction below this revision would remove nothing more. */
+    int64_t next_trim;
     struct kv_place *removed; /* by the last step */
     size_t n_removed, removed_capacity;
 };
@@ -207,11 +213,12 @@ uint32_t record_first_from(const struct record *r, int64_t mod_revision,
 struct interval interval_of(ProtobufCBinaryData key,
                             ProtobufCBinaryData range_end);
 bool interval_has(const struct interval *i, struct slice key);
-/* The first record of the interval, live or not unless live_only; then the next
- * one. */
+/* Returns the first record of the interval, or NULL. Deleted keys are included
+ * unless live_only is set. interval_next() returns the following records. */
 struct record *interval_first(const struct kv *kv, const struct interval *i,
                               bool live_only, struct index_cursor *c);
-/* The same for records that changed at this revision or later, and others. */
+/* As interval_first(), but the walk may skip records whose last change is
+ * before the revision since. */
 struct record *interval_first_touched(const struct kv *kv,
                                       const struct interval *i, int64_t since,
                                       struct index_cursor *c);
@@ -220,36 +227,40 @@ size_t interval_count(const struct kv *kv, const struct interval *i);
 
 /* ---- range.c ------------------------------------------------------------- */
 
-/* range.c: as kv_range(), for the writer, which sees its writes so far. */
+/* As kv_range(), but for the writer, which sees its own writes so far. */
 bool range_read(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
                 struct arena *arena, Etcdserverpb__RangeResponse *rs,
                 size_t *work, size_t work_max);
-/* range.c: copy the bytes of a response of kv_range() before the next write. */
+/* Copy the keys and values of a response into the arena, so that they survive
+ * the next write. */
 void range_keep(Etcdserverpb__RangeResponse *rs, struct arena *arena);
 
-/* range.c, also for scan.c: the options of a RangeRequest. */
-bool range_is_in_order(const Etcdserverpb__RangeRequest *rq); /* of keys */
-/* For the response, or to sort by them. */
+/* The following functions interpret the options of a RangeRequest, also for
+ * scan.c. */
+/* ascending keys */
+bool range_is_in_order(const Etcdserverpb__RangeRequest *rq);
+/* Returns true if values are needed for the response, or for sorting. */
 bool range_needs_values(const Etcdserverpb__RangeRequest *rq);
 /*
- * How many pairs to read in key order. All, if they must be filtered or sorted
- * first; else the limit plus one, to know whether there are more. With
- * sort_order NONE the limit counts even with another target (RNG11).
+ * Returns how many pairs must be read in key order. If they must be filtered or
+ * sorted first, that is all of them. Otherwise it is the limit plus one, which
+ * shows whether there are more. With sort_order NONE, the limit applies even if
+ * the sort target is not the key (RNG11).
  */
 size_t range_take(const Etcdserverpb__RangeRequest *rq);
 /* True if the filters of revisions let the pair pass. */
 bool range_passes(const Etcdserverpb__RangeRequest *rq,
                   const Mvccpb__KeyValue *pair);
-/* For qsort_r() of pointers to pairs; context is the request. Equal pairs are
- * in key order, so the response is the same on all members. */
+/* Compares two pointers to pairs, for qsort_r(); context is the request. Equal
+ * pairs are in key order, so the response is the same on all members. */
 int range_compare(const void *a, const void *b, void *context);
 
 /* ---- changes.c ----------------------------------------------------------- */
 
 /*
- * changes.c: the pair that change i of r has put (see record_change()); its
- * bytes are in the store. False: its value is only in state.db. Then key and
- * mod_revision are set, and for the newest pair all other numbers too.
+ * Get the pair that change i of r has put (see record_change()). Its bytes stay
+ * in the store. Returns false if only state.db has the value. Then only key and
+ * mod_revision are set, or, for the newest pair, all numbers.
  */
 bool record_find_put(const struct kv *kv, const struct record *r, uint32_t i,
                      Mvccpb__KeyValue *pair);
@@ -257,42 +268,46 @@ bool record_find_put(const struct kv *kv, const struct record *r, uint32_t i,
 /* ---- cache.c ------------------------------------------------------------- */
 
 struct cache *cache_new(void); /* from malloc */
-/* Copy the size and the counters. */
+/* Copy the size limit and the counters from old. */
 void cache_take_over(struct cache *c, const struct cache *old);
-/* A copy that can be attached to a record; NULL if it is empty. */
+/* Returns a copy of a value for value_attach(), or NULL if the value is
+ * empty. */
 uint8_t *value_copy(struct slice bytes);
 /* The pointer that free() needs for such a copy. */
 void *value_block(uint8_t *value, size_t size);
-/* Give a copy to r, which has no value. All its numbers must be set. */
+/* Give the result of value_copy() to r. The record must have no value, and its
+ * revisions and lease must be set. */
 void value_attach(struct kv *kv, struct record *r, uint8_t *value, size_t size);
 /* Take the value from r. The caller owns it then. */
 void value_detach(struct kv *kv, struct record *r);
-/* The value of r is read, so it will be evicted last. */
+/* Note that the value of r was read, so that it is evicted last. */
 void value_use(const struct kv *kv, const struct record *r);
-/* Evict up to n_max values. True if there may be more to do. */
+/* Evict up to n_max values. Returns true if there may be more to do. */
 bool cache_shrink(struct kv *kv, size_t n_max);
-/* The next entry needs the cold value of r. False: a fetch has no room for
- * further ones. */
+/* Make the next entry wait for the cold value of r. Returns false if the fetch
+ * is now full. */
 bool cache_want(struct kv *kv, const struct record *r);
-/* The values that were fetched for an entry may be evicted again. */
+/* Allow eviction of the values that were fetched for an entry. */
 void cache_release_held(struct kv *kv);
 
 /* ---- compact.c ----------------------------------------------------------- */
 
-/* Changes that revisions from this one on need are still there. */
+/* Returns the revision up to which compacted changes may be removed: the
+ * compacted revision, or a lower one if there are pins. */
 int64_t kv_removable(const struct kv *kv);
 
-/* Give r, which has none, an empty list of older changes, and add it to
- * kv->compactable. */
+/* Give r an empty list of older changes, and add r to kv->compactable. It must
+ * not have a list yet. */
 void record_add_history(struct kv *kv, struct record *r);
 
 /* ---- replaced.c ---------------------------------------------------------- */
 
-/* Keep r's live pair, which the change at (mod_revision, sub) replaces. Its
- * value is given. */
+/* Keep the live pair of r, which the change at (mod_revision, sub) replaces.
+ * This takes over the ownership of its value. */
 void replaced_keep(struct kv *kv, const struct record *r, int64_t mod_revision,
                    uint32_t sub);
-/* The pair that this change replaced; NULL: it is not in memory. */
+/* Returns the pair that this change replaced, or NULL if it is not in
+ * memory. */
 const struct replaced *replaced_find(const struct kv *kv, int64_t mod_revision,
                                      uint32_t sub);
 /* Free up to n_max pairs that state.db has by now. kv->releases stays true if

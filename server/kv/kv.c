@@ -1,6 +1,6 @@
 /*
- * kv.c - the store: records, changes, and old values that state.db does not
- * have yet. Reading a range: range.c. Compaction: compact.c.
+ * kv.c - creates the store, loads it, and writes changes into its records.
+ * Ranges are read by range.c and scan.c, and compact.c removes old changes.
  */
 #include "server/kv/kv.h"
 
@@ -169,12 +169,14 @@ static struct record *record_new(struct kv *kv, struct slice key, bool live,
     r->create_revision = create_revision;
     index_insert(kv->index, &r->item);
     if (!live) {
-        record_add_history(kv, r); /* a delete whose put was compacted */
+        /* Only loading creates a deleted key: its put was compacted. */
+        record_add_history(kv, r);
     }
     return r;
 }
 
-/* state.db has the value, but kv_changes() may still point to it. */
+/* Free a replaced value that state.db has. During a write this waits for the
+ * next step, because kv_changes() still points to the value. */
 static void free_later(struct kv *kv, void *value)
 {
     if (!kv->writing || value == NULL) { /* loading */
@@ -184,7 +186,11 @@ static void free_later(struct kv *kv, void *value)
     ARRAY_PUSH(kv->unused, kv->n_unused, kv->unused_capacity, value);
 }
 
-/* The newest change of r becomes a part of its history. */
+/*
+ * Move the newest change of r into its history, because the change at
+ * (by_mod_revision, by_sub) replaces it. The value stays in memory if state.db
+ * does not have it yet.
+ */
 static void retire_newest(struct kv *kv, struct record *r,
                           int64_t by_mod_revision, uint32_t by_sub)
 {
@@ -201,12 +207,13 @@ static void retire_newest(struct kv *kv, struct record *r,
     free_later(kv, unused);
 }
 
-/* Make change the newest of its key. r: the key's record, NULL if it has none.
- */
+/* Make change the newest change of its key. r is the record of the key, or NULL
+ * for a new key. */
 static struct record *record_write(struct kv *kv, struct record *r,
                                    const struct kv_change *change)
 {
-    uint8_t *value = value_copy(change->value); /* before the old one goes */
+    /* Copy first: with ignore_value, the new value points into the old one. */
+    uint8_t *value = value_copy(change->value);
 
     if (r == NULL) {
         r = record_new(kv, change->key, !change->deleted,
@@ -233,7 +240,7 @@ static struct record *record_write(struct kv *kv, struct record *r,
 
 /* ---- loading ------------------------------------------------------------- */
 
-/* Could a write have made this change? */
+/* Returns false if no write can have produced this loaded change. */
 static bool is_possible(const struct kv_change *c)
 {
     if (c->key.size == 0 || c->mod_revision < 2 || c->sub < 0 ||
@@ -373,8 +380,9 @@ static void write_change(struct kv *kv, struct record *r,
     change->key = record_key(r);
     change->value = (struct slice){r->value, r->value_size};
     ARRAY_PUSH(kv->changes, kv->n_changes, kv->changes_capacity, *change);
-    /* The key of a lease is in a second index. To free a value costs less than
-     * to copy it. */
+    /* A change of the lease counts twice, because it also updates the index of
+     * the leases. Freeing the replaced value costs less than copying the new
+     * one. */
     kv->work += (change->lease != change->previous_lease ? 2u : 1u) +
                 (change->key.size + change->value.size +
                  change->replaced.value.size / 16) /
@@ -400,7 +408,8 @@ static Mvccpb__KeyValue *copy_pair(const struct record *r, struct arena *arena)
     return pair;
 }
 
-/* Copy the pairs of the interval before they are deleted. */
+/* Copy the pairs that a delete is about to remove into its response, unless
+ * they are too large or cold. */
 static void copy_pairs(const struct kv *kv,
                        const Etcdserverpb__DeleteRangeRequest *rq,
                        struct arena *arena,
@@ -414,7 +423,7 @@ static void copy_pairs(const struct kv *kv,
     range.range_end = rq->range_end;
     if (!range_read(kv, &range, arena, &pairs, &work,
                     rs->deleted == 1 ? SIZE_MAX : KV_QUICK_WORK)) {
-        return; /* they are read in steps */
+        return; /* the caller reads them in steps */
     }
     range_keep(&pairs, arena);
     rs->prev_kvs = pairs.kvs;
@@ -465,8 +474,11 @@ void kv_delete(struct kv *kv, struct slice key)
     record_delete(kv, record_find(kv, key));
 }
 
-/* Delete the first live keys of kv->deleting, at least one, until the step is
- * full. The search skips those of earlier steps by whole subtrees. */
+/*
+ * Delete the first live keys of kv->deleting, at least one, until the step is
+ * full. The search skips whole subtrees of keys that earlier steps have
+ * deleted.
+ */
 static void continue_delete(struct kv *kv)
 {
     struct index_cursor cursor;

@@ -7,11 +7,11 @@
  * clock and no random number, so all members that apply the same commands have
  * the same store.
  *
- * All writes are between kv_begin() and kv_end(). Together they are one
- * revision, or none if nothing changed (REV2, REV4). A large revision is
+ * All writes are between kv_begin() and kv_end(). Together they create one
+ * revision, or no revision if nothing changed (REV2, REV4). A large revision is
  * written in steps, with other work of the main thread between them. Until
- * kv_end(), kv_revision() stays the one before, and a read at that revision
- * (scan.h) shows nothing of the new one. Main thread.
+ * kv_end(), kv_revision() returns the previous revision, and a read at that
+ * revision (scan.h) does not show the new changes. Main thread.
  */
 #ifndef PAWL_KV_H
 #define PAWL_KV_H
@@ -24,13 +24,17 @@
 #include "proto/base/base.h"
 #include "proto/base/status.h"
 
-/* The longest key that can be put; also in the text of ST_KEY_TOO_LONG. Other
- * requests may name longer ones, for example as the end of a range. */
+/*
+ * The longest key that can be put. The text of ST_KEY_TOO_LONG repeats this
+ * number. Other requests may name longer keys, for example as the end of a
+ * range.
+ */
 #define KV_KEY_BYTES_MAX 32768
 
 struct kv;
 
-/* The pair that a change replaced; mod_revision 0: there was none. */
+/* The pair that a change replaced. mod_revision is 0 if the key did not
+ * exist. */
 struct kv_replaced {
     int64_t mod_revision, create_revision, version, lease;
     struct slice value;
@@ -55,11 +59,13 @@ struct kv_change {
 /*
  * A range that is read in steps (scan.h). An operation of a transaction reads
  * the store within a revision: it does not see the changes of that revision
- * from sub on. A struct kv_pin keeps what it needs.
+ * from sub on. A struct kv_pin protects the changes that the read needs from
+ * compaction.
  */
 struct kv_read {
     const Etcdserverpb__RangeRequest *rq;
-    int64_t revision; /* 0: as in rq; sub is unused */
+    /* If 0, the revision of rq is read, and sub is ignored. */
+    int64_t revision;
     uint32_t sub;
     enum kv_encoding {
         KV_AS_RANGE,    /* a RangeResponse */
@@ -77,52 +83,55 @@ static inline size_t kv_pair_work(const Mvccpb__KeyValue *pair)
 
 struct kv *kv_new(void);
 void kv_free(struct kv *kv);
-/* kv replaces old. It gets the size and the counters of its cache, and the pins
- * of old end, so that any thread may free it. */
+/*
+ * Call this when kv replaces the store old. kv inherits the size limit and the
+ * counters of the cache. The pins of old end, so that any thread may free old.
+ */
 void kv_take_over(struct kv *kv, struct kv *old);
 
 /* The revision of the newest change; 1 in a new store (REV1). */
 int64_t kv_revision(const struct kv *kv);
 size_t kv_count(const struct kv *kv); /* live keys */
-/* The memory for keys, the values that are never cold, and the positions of
- * older revisions; not that for the cache, or for old values that wait for
- * state.db. */
+/*
+ * The memory for keys, for values that are never cold, and for the positions of
+ * older changes. It excludes the cache, and old values that wait for state.db.
+ */
 size_t kv_memory_bytes(const struct kv *kv);
 
-/* The compacted revision: lower ones cannot be read any more. -1: nothing was
- * compacted yet (CMP1, CMP2). */
+/* The compacted revision. Lower revisions cannot be read any more. It is -1
+ * before the first compaction (CMP1, CMP2). */
 int64_t kv_compacted(const struct kv *kv);
 
 /*
- * Load a change at start, in the order of (mod_revision, sub). Returns its key,
- * valid until kv_loaded(). NULL if the change is invalid: it has impossible
- * numbers, is out of order, or deletes a key that does not exist. With is_cold,
- * its value is left in state.db.
+ * Load a change at start, in the order of (mod_revision, sub). Returns the
+ * record of its key, which is valid until kv_loaded(). Returns NULL if the
+ * change is invalid: it has impossible numbers, is out of order, or deletes a
+ * key that does not exist. With is_cold, its value is left in state.db.
  */
 struct record;
 struct record *kv_load(struct kv *kv, const struct kv_change *change);
-/* The last change of the key that was loaded. It points into the store. */
+/* Get the newest loaded change of a key. The slices of out point into the
+ * store. */
 void kv_get_loaded(const struct record *key, struct kv_change *out);
 /* Set the value of a live key that was loaded as cold. It is copied. */
 void kv_load_value(struct kv *kv, struct record *key, struct slice value);
-/* Before the first kv_load(): the compacted revision. */
+/* Set the compacted revision. Call it before the first kv_load(). */
 void kv_load_compacted(struct kv *kv, int64_t revision);
-/* After the last kv_load(): the revision of the store, as in state.db. */
+/* Set the revision of the store to that of state.db. Call it after the last
+ * kv_load(). */
 void kv_loaded(struct kv *kv, int64_t revision);
 
-/*
- * state.db has all changes up to revision. So values that were replaced before
- * are no longer needed in memory; kv_release() frees them.
- */
+/* Report that state.db has all changes up to revision. The values that these
+ * changes replaced are no longer needed in memory; kv_release() frees them. */
 void kv_persisted(struct kv *kv, int64_t revision);
-/* Free about n_max of these values, and evict as many from the cache. True if
- * there may be more. It invalidates kv_changes(). */
+/* Free about n_max replaced values, and evict as many values from the cache.
+ * Returns true if there may be more to do. It invalidates kv_changes(). */
 bool kv_release(struct kv *kv, size_t n_max);
 
 /*
- * Checks of the request alone. A service calls them before it proposes a
- * command, and the applier again. ST_OK or an error, in etcd's order (PUT1,
- * RNG5).
+ * These functions check a request without looking at the store. A service calls
+ * them before it proposes a command, and the applier calls them again. They
+ * return ST_OK, or the first error in etcd's order (PUT1, RNG5).
  */
 enum status kv_check_range(const Etcdserverpb__RangeRequest *rq);
 enum status kv_check_put(const Etcdserverpb__PutRequest *rq);
@@ -133,21 +142,26 @@ enum status kv_check_delete_range(const Etcdserverpb__DeleteRangeRequest *rq);
  * and sets its header. Its pairs are in the arena, or in the store until the
  * next write.
  *
- * The work (task.h) is added to *work. False, and *rs is unchanged: that would
- * exceed work_max, the revision is another one, a value is cold, a write is in
- * progress, or the request is invalid. Then a scan (scan.h) reads the range, or
- * returns the error.
+ * The work (task.h) is added to *work. Returns false, with *rs unchanged, if
+ * the work would exceed work_max, the request names another revision, a value
+ * is cold, a write is in progress, or the request is invalid. The caller then
+ * uses a scan (scan.h), which reads the range or returns the error.
  */
 bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
               struct arena *arena, Etcdserverpb__RangeResponse *rs,
               size_t *work, size_t work_max);
-/* So much may one request read at once: some ten microseconds. */
+/* The most work that one request may spend on reading without a scan. It takes
+ * some tens of microseconds. */
 #define KV_QUICK_WORK 256
 
 /*
- * Write. With a status other than ST_OK, nothing changed. rs as for kv_range().
- * prev_kv pairs are copied into the arena, except those of a delete of many
- * keys or bytes, and cold ones: read them in steps, as of the moment before it.
+ * These functions write. If the status is not ST_OK, nothing has changed. rs is
+ * treated as in kv_range().
+ *
+ * Previous pairs (prev_kv) are copied into the arena, unless they are cold or a
+ * delete has many keys or bytes. The caller then reads them in steps, as of the
+ * moment before the write.
+ *
  * The applier checks that rq->lease exists, between kv_check_put() and kv_put()
  * (PUT1, PUT2). The value that ignore_value keeps must not be cold.
  */
@@ -163,16 +177,16 @@ void kv_delete(struct kv *kv, struct slice key); /* key must exist */
 int64_t kv_end(struct kv *kv);
 
 /* True between kv_begin() and kv_end(). Then kv_get(), the counts and
- * kv_oldest() see the writes so far: they are for the writer alone. */
+ * kv_oldest() see the writes so far: only the writer may call them. */
 bool kv_is_writing(const struct kv *kv);
 
 /*
- * Between kv_begin() and kv_end(): begin a step of about work_max units
- * (task.h). Without this call, the revision is one step without a limit.
+ * Begin a step of about work_max units (task.h), between kv_begin() and
+ * kv_end(). Without this call, the revision is one step without a limit.
  *
  * kv_delete_range() stops when the step is full, and the next steps continue
  * it: its request is borrowed, and nothing else is written, until
- * kv_is_deleting() is false. All other writes are done whole.
+ * kv_is_deleting() is false. No other write is divided.
  */
 void kv_step(struct kv *kv, size_t work_max);
 size_t kv_step_work(const struct kv *kv); /* units so far */
@@ -186,31 +200,32 @@ const struct kv_change *kv_changes(const struct kv *kv, size_t *n);
  * Compaction takes effect at once for all reads, with the same result on all
  * members.
  *
- * ST_COMPACTED revision is compacted already
- * ST_FUTURE_REVISION revision is above kv_revision()
+ * ST_COMPACTED        revision is compacted already
+ * ST_FUTURE_REVISION  revision is above kv_revision()
  */
 enum status kv_compact(struct kv *kv, int64_t revision);
 /*
- * For the response to a write, which must not fail because of a compaction that
- * comes after it: what can be read now is not removed before kv_unpin(). It
- * keeps no values in memory: state.db has them. With a snapshot in the place of
- * this store, the pin has no effect any more.
+ * A pin delays the removal of compacted changes: all that can be read at
+ * kv_pin() stays readable until kv_unpin(). The response to a write needs that,
+ * because it must not fail due to a later compaction. A pin keeps no values in
+ * memory, since state.db has them. It loses its effect when a snapshot replaces
+ * the store.
  */
 struct kv_pin {
     LIST_ENTRY(kv_pin) link;
-    struct kv *kv; /* NULL: it was freed */
+    struct kv *kv; /* NULL after the pin has ended */
     int64_t compacted;
 };
 void kv_pin(struct kv *kv, struct kv_pin *pin);
 void kv_unpin(struct kv_pin *pin);
-/* The revision of the store becomes a higher one, and all before it are
- * compacted. Not after a change since kv_begin(). */
+/* Raise the revision of the store, and compact all revisions before the new
+ * one. Nothing may have been written since kv_begin(). */
 void kv_skip_to(struct kv *kv, int64_t revision);
 /*
- * Remove what was compacted, in steps: up to about n_max changes that no
- * revision from kv_compacted() on needs. kv_removed() has their positions until
- * the next call, for state.db. True if more can be removed now. Not between
- * kv_begin() and kv_end(). It invalidates kv_changes().
+ * One step of compaction: remove up to about n_max changes that no revision
+ * from kv_compacted() on needs. Until the next call, kv_removed() returns their
+ * positions, for state.db. Returns true if more can be removed now. It must not
+ * be called between kv_begin() and kv_end(), and it invalidates kv_changes().
  */
 struct kv_place {
     int64_t mod_revision, sub;
@@ -219,22 +234,25 @@ bool kv_trim(struct kv *kv, size_t n_max);
 const struct kv_place *kv_removed(const struct kv *kv, size_t *n);
 bool kv_is_trimmed(const struct kv *kv); /* nothing is left to remove */
 /*
- * The part of bytes, the size of the data in memory or in state.db, that counts
- * for a quota. A compaction at the newest revision keeps the deletes of that
- * revision (CMP3). They do not count until there is a newer one: otherwise a
- * quota would refuse the write that the next compaction needs.
+ * Returns how much of bytes counts for a quota. bytes is the size of the data
+ * in memory or in state.db.
+ *
+ * A compaction at the newest revision keeps the deletes of that revision
+ * (CMP3). They do not count until there is a newer revision. Otherwise the
+ * quota would reject the write that the next compaction needs.
  */
 uint64_t kv_quota_usage(const struct kv *kv, uint64_t bytes);
-/* What state.db would grow by, at most, if all keys were deleted. */
+/* The most that state.db would grow if all keys were deleted. */
 size_t kv_tombstone_bytes(const struct kv *kv);
 
-/* The live pair of a key; false if there is none. Slices as in kv_change. */
+/* Get the newest pair of a key. Returns false if the key does not exist. The
+ * slices of out point into the store. */
 bool kv_get(const struct kv *kv, struct slice key, struct kv_change *out);
 /* The number of live keys in [key, range_end), in O(log n). */
 size_t kv_count_range(const struct kv *kv, struct slice key,
                       struct slice range_end);
-/* The live pair with the lowest create_revision in [key, range_end), in O(log
- * n) as index_oldest(). False if there is none. */
+/* Get the live pair with the lowest create_revision in [key, range_end). It
+ * takes O(log n): see index_oldest(). Returns false if the range is empty. */
 bool kv_oldest(const struct kv *kv, struct slice key, struct slice range_end,
                struct kv_change *out);
 /* Call visit for each live pair in key order, until it returns false. Then

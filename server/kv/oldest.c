@@ -1,6 +1,7 @@
 /*
- * oldest.c - finds the oldest item of the index. It visits the child with the
- * oldest bound first, and ends when no bound is older than what it has found.
+ * oldest.c - finds the live item of the index that was created first. The
+ * search visits the child with the oldest bound first, and ends when no
+ * remaining bound is older than the best item so far.
  */
 #include "server/kv/indexnode.h"
 
@@ -33,8 +34,11 @@ static void search_leaf(struct search *s, const struct index_node *n)
     }
 }
 
-/* Of items that are equally old, the first one counts. One transaction may
- * create thousands. */
+/*
+ * Returns true if child i may have a better item than the best one so far.
+ * Among items of the same age, the lowest key wins. One transaction may create
+ * thousands of them, so later children with an equal bound are skipped.
+ */
 static bool may_have_older(const struct search *s, const struct inner *in,
                            unsigned i)
 {
@@ -45,8 +49,8 @@ static bool may_have_older(const struct search *s, const struct inner *in,
             i <= index_node_child(&in->node, item_key(s->oldest)));
 }
 
-/* The child from first to last with the oldest bound; last + 1 if no other one
- * can have an older item than the search has found. */
+/* Returns the unvisited child between first and last that has the oldest bound,
+ * or last + 1 if no such child can have a better item. */
 static unsigned next_child(const struct search *s, const struct inner *in,
                            unsigned first, unsigned last, uint64_t visited)
 {

@@ -9,7 +9,7 @@
 
 #include "proto/base/base.h"
 
-/* The first byte of a field that has a length; its number is below 16. */
+/* The tag byte of a length-delimited field, whose number must be below 16. */
 #define PACK_TAG(field) ((uint8_t)((field) << 3 | 2))
 
 /* Append the fields of m. */

@@ -114,7 +114,7 @@ int range_compare(const void *a, const void *b, void *context)
 
 /* ---- small reads --------------------------------------------------------- */
 
-/* Memory for n pairs in rs, in one piece. */
+/* Allocate n pairs for rs, in one block. */
 static void add_pairs(Etcdserverpb__RangeResponse *rs, size_t n,
                       struct arena *arena)
 {

@@ -61,7 +61,8 @@ bool interval_has(const struct interval *i, struct slice key)
     return slice_compare(i->from, key) <= 0 && ends_after(i, key);
 }
 
-/* r if it is in the interval, else NULL. It is not before the interval. */
+/* Returns r, or NULL if r is after the interval. It must not be before the
+ * interval. */
 static struct record *within(const struct interval *i, struct record *r)
 {
     return r != NULL && ends_after(i, record_key(r)) ? r : NULL;

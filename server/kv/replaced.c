@@ -1,8 +1,8 @@
 /*
  * replaced.c - pairs that were replaced or deleted before state.db had them.
  *
- * A pair is found by the position of the change that replaced it: that is its
- * key in an index.
+ * They are in an index whose key is the position of the change that replaced
+ * the pair.
  */
 #include <endian.h>
 #include <stdlib.h>
@@ -10,7 +10,8 @@
 
 #include "server/kv/internal.h"
 
-/* Big-endian: the order of the bytes is the order of positions. */
+/* Positions are encoded big-endian, so that the byte order of the index is the
+ * order of the changes. */
 static void put_place(uint8_t *to, int64_t mod_revision, uint32_t sub)
 {
     uint64_t revision = htobe64((uint64_t)mod_revision);

@@ -13,7 +13,8 @@
 #include "server/kv/pack.h"
 #include "server/kv/sorter.h"
 
-/* In one unit of work: records that are only counted, pairs that are freed. */
+/* One unit of work is to count this many records, or to free this many
+ * pairs. */
 #define COUNTED_PER_UNIT 8
 #define FREED_PER_UNIT 8
 
@@ -26,26 +27,26 @@ struct scan {
     struct moment shown;
     enum kv_encoding encoding;
     bool is_pinned;     /* see struct kv_pin */
-    bool walked;        /* to the end */
+    bool walked;        /* the walk has reached its end */
     bool counted;       /* count is final: the walk may end early */
     size_t count;       /* RNG7 */
-    size_t take;        /* how many more pairs, at most */
+    size_t take;        /* the most pairs that are still needed */
     struct buffer next; /* the key where the walk continues; empty: the start */
 
     struct sorter sorter; /* each pair is one allocation, with its bytes */
     size_t sorter_bytes;
 
     size_t n_packed;
-    bool more; /* than the limit */
+    bool more; /* the range has more pairs than the limit */
     bool is_done;
 };
 
 /* ---- new, free ----------------------------------------------------------- */
 
 /*
- * True if the index has exactly this revision: nothing was written since, and
- * no change is in progress. If not, the walk reads the older changes of each
- * record. Only this function decides it.
+ * Returns true if the index is at exactly the revision that the scan shows:
+ * nothing was written since, and no write is in progress. Otherwise the walk
+ * must read the older changes of each record.
  */
 static bool shows_the_present(const struct scan *s, const struct kv *kv)
 {
@@ -68,7 +69,8 @@ static struct moment moment_of(const struct kv_read *read, const struct kv *kv)
     return (struct moment){read->revision, read->sub};
 }
 
-/* To read within a revision, the changes before that point are needed. */
+/* Returns true if the moment m can no longer be read. A moment within a
+ * revision also needs the previous revision. */
 static bool is_compacted(const struct moment *m, bool is_pinned,
                          const struct kv *kv)
 {
@@ -153,8 +155,11 @@ size_t scan_count_collected(const struct scan *s)
 
 /* ---- walking ------------------------------------------------------------- */
 
-/* The last of r's older changes before m; the number of older ones if there is
- * none. */
+/*
+ * Returns the number of the last older change of r before m, or
+ * record_n_older(r) if there is none. The newest change of r must not be before
+ * m.
+ */
 static uint32_t older_at(const struct record *r, const struct moment *m)
 {
     uint32_t n_before = record_first_from(r, m->revision, m->sub);
@@ -186,7 +191,8 @@ static size_t select_record(struct scan *s, const struct kv *kv,
     is_absent = !record_find_put(kv, r, i, &pair);
     if (!range_needs_values(s->rq)) {
         pair.value.len = 0;
-        is_absent = is_absent && !newest; /* its record has all but the value */
+        /* For the newest pair, the record has every field except the value. */
+        is_absent = is_absent && !newest;
     } else if (newest) {
         value_use(kv, r);
     }
@@ -194,7 +200,8 @@ static size_t select_record(struct scan *s, const struct kv *kv,
     return kv_pair_work(&pair);
 }
 
-/* For a record that has changed since m. */
+/* Returns true if the key existed at m. The record must have changed since
+ * m. */
 static bool existed_at(const struct record *r, const struct moment *m)
 {
     uint32_t i = older_at(r, m);
@@ -203,10 +210,13 @@ static bool existed_at(const struct record *r, const struct moment *m)
 }
 
 /*
- * Count the keys of the next part of rest, from first on: those that exist now,
- * corrected by what has changed since s->shown. A part is counted in one step,
- * so writes between steps do no harm. Returns the start of the next part; NULL
- * after the last one. *work rises up to work_max.
+ * Count the keys that existed at s->shown in the next part of the interval,
+ * from the record first on. That is the number of keys that exist now,
+ * corrected by the changes since then. A part is counted within one step, so
+ * writes between steps do no harm.
+ *
+ * The part ends when *work reaches work_max. Returns the first record of the
+ * next part, or NULL after the last part.
  */
 static struct record *count_part(struct scan *s, const struct kv *kv,
                                  struct interval part,
@@ -303,7 +313,8 @@ static void free_copy(struct scan *s, Mvccpb__KeyValue *copy)
     free(copy);
 }
 
-/* With a limit, the sorter keeps one pair more, to know that there are more. */
+/* Copy a pair into the sorter. With a limit, the sorter keeps one extra pair,
+ * which shows that the range has more. */
 static void add_to_sorter(struct scan *s, const Mvccpb__KeyValue *pair)
 {
     Mvccpb__KeyValue *copy = mem_realloc(NULL, size_of_copy(pair), 1);
@@ -352,8 +363,8 @@ static size_t finish(struct scan *s, struct buffer *out, size_t work_max)
     size_t work = 0;
 
     while (sorter_count(&s->sorter) > 0 && work < work_max) {
-        /* The top of the heap shows what a comparison of keys or values costs.
-         */
+        /* The size of the first item serves as an estimate of what a comparison
+         * costs. */
         size_t cost = kv_pair_work(s->sorter.items[s->sorter.n_taken]);
         Mvccpb__KeyValue *pair = sorter_next(&s->sorter);
 

@@ -15,18 +15,24 @@
 
 struct scan;
 
-/* read->rq is borrowed until the last step. NULL: the request is refused, with
- * an error of kv_check_range(), ST_FUTURE_REVISION or ST_COMPACTED in *st. */
+/*
+ * read->rq is borrowed until the last step. Returns NULL if the request is
+ * rejected. Then *st is an error of kv_check_range(), ST_FUTURE_REVISION or
+ * ST_COMPACTED.
+ */
 struct scan *scan_new(const struct kv *kv, const struct kv_read *read,
                       enum status *st);
-/* A scan that sorts may hold a million pairs. False: only some of them were
- * freed; call it again, and nothing else. */
+/*
+ * Free the scan in steps, because a scan that sorts may hold a million pairs.
+ * Returns false if only some were freed. The caller must then call it again,
+ * and no other function of the scan.
+ */
 bool scan_free(struct scan *s, size_t work_max);
 
 /*
  * Do about work_max units of work (task.h), and return how many. The next part
- * of the response, which has no header, is appended to out. b is the same in
- * all steps, and empty in the first.
+ * of the response, which has no header, is appended to out. b must be the same
+ * batch in all steps, and empty before the first.
  */
 size_t scan_step(struct scan *s, const struct kv *kv, struct batch *b,
                  struct buffer *out, size_t work_max);
@@ -37,9 +43,9 @@ bool scan_is_done(const struct scan *s);
 /* True if a compaction has removed changes that this scan may still have to
  * read. Then it cannot continue. */
 bool scan_is_compacted(const struct scan *s, const struct kv *kv);
-/* The memory that it uses, without the batch and the response. */
+/* The memory that the scan uses, without the batch and the response. */
 size_t scan_bytes(const struct scan *s);
-/* How many pairs of the response it has collected. */
+/* The number of pairs that the scan has collected for the response. */
 size_t scan_count_collected(const struct scan *s);
 
 #endif

@@ -23,7 +23,7 @@ static bool is_before(const struct sorter *s, void *a, void *b)
     return s->compare(&a, &b, s->context) < 0;
 }
 
-/* Put item at the free place i of the heap, or above it. */
+/* Insert item into the heap, at the free position i or above it. */
 static void rise(struct sorter *s, size_t i, void *item)
 {
     for (; i > 0 && is_before(s, s->items[(i - 1) / 2], item);

@@ -1,7 +1,7 @@
 /*
  * txn.c - executes a transaction: evaluates the comparisons, chooses the lists,
- * checks for reasons to refuse, and executes the operations. Checks of the
- * request alone: txncheck.c.
+ * checks for reasons to refuse, and executes the operations. txncheck.c has the
+ * checks that need no store.
  */
 #include "server/kv/txn.h"
 
@@ -10,9 +10,10 @@
 #include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 
-/* A search for changes since a revision counts one of so many keys. */
+/* A comparison that searches for changes since a revision counts as one
+ * compared key for every SINCE_KEYS keys of its range. */
 #define SINCE_KEYS 64
-/* The size of a cold value is not known. To fetch it costs about this much. */
+/* The size of a cold value is unknown, so cost estimates assume this size. */
 #define COLD_VALUE_BYTES ((size_t)64 << 10)
 
 #define OP(name) ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_##name
@@ -29,17 +30,22 @@ struct operation {
     response_op *response;
 };
 
-/* A transaction in progress, in the arena. check() lists its operations in
- * their order, and each step executes the first ones of those that are left. */
+/*
+ * A transaction in progress, in the arena. check() lists its operations in
+ * their order, and each step executes some of them from the front of the list.
+ */
 struct txn_execution {
     struct txn txn;
     struct kv *kv;
     struct operation *left, **last; /* last: where check() adds the next one */
     struct txn_deferred **deferred; /* where the next one goes */
     size_t n_compared, copied_bytes, read_work; /* see struct txn_result */
-    /* It is the next entry, and only finds the values that it needs. */
+    /* A trial evaluates the comparisons of the next entry only to find the cold
+     * values that it needs. It changes no key. */
     bool is_trial;
-    bool lacks_value;       /* the results of comparisons mean nothing */
+    /* A compared value was cold, so the results of the comparisons are
+     * invalid. */
+    bool lacks_value;
     size_t n_values;        /* compared so far */
     struct txn_result *out; /* NULL in a trial */
 };
@@ -51,7 +57,8 @@ static int order_of(int64_t stored, int64_t given)
     return stored < given ? -1 : stored > given;
 }
 
-/* False: one fetch has no room for further values. */
+/* Note that the cold value of r must be fetched. Returns false if the fetch is
+ * now full. */
 static bool want_compared(struct txn_execution *x, const struct record *r)
 {
     struct txn_result *out = x->out;
@@ -70,9 +77,11 @@ static bool want_compared(struct txn_execution *x, const struct record *r)
 }
 
 /*
- * An entry notes the result for each value in kv->orders, so a later attempt
- * does not need that value again. The results stay true, because nothing is
- * written before this entry.
+ * Compare the value of r with the given one. Returns -1, 0 or 1.
+ *
+ * A trial records each result in kv->orders, so that later trials and the entry
+ * itself do not need that value again. The results stay valid, because nothing
+ * is written before this entry.
  */
 static int compare_value(struct txn_execution *x, const struct record *r,
                          struct slice given)
@@ -103,8 +112,11 @@ static int compare_value(struct txn_execution *x, const struct record *r,
     return order - 1;
 }
 
-/* r: NULL for a key that is absent, whose numbers are all 0 (TXN9). An operand
- * of another target than the one named is 0, or empty (TXN11). */
+/*
+ * Compare the field of r that c names with the operand of c. r is NULL for a
+ * key that does not exist, whose numbers are all 0 (TXN9). If the operand is
+ * for another field than c names, 0 or the empty value is used (TXN11).
+ */
 static int compare_target(struct txn_execution *x,
                           const Etcdserverpb__Compare *c,
                           const struct record *r)
@@ -147,7 +159,9 @@ static bool holds_for(struct txn_execution *x, const Etcdserverpb__Compare *c,
     }
     order = compare_target(x, c, r);
     if (x->lacks_value) {
-        return true; /* so the same fetch gets the values that may follow */
+        /* Continue, so that one fetch also gets the values of later
+         * comparisons. */
+        return true;
     }
     switch (c->result) {
     case COMPARE(COMPARE_RESULT__EQUAL):
@@ -181,7 +195,8 @@ static bool is_about_existence(const Etcdserverpb__Compare *c)
     }
 }
 
-/* Has nothing changed since a revision? Then few keys have to be visited. */
+/* If c has the form "mod_revision < R", return R; otherwise 0. Such a
+ * comparison needs to visit only the keys that have changed since R. */
 static int64_t changes_since(const Etcdserverpb__Compare *c)
 {
     return c->target == COMPARE(COMPARE_TARGET__MOD) &&
@@ -198,10 +213,12 @@ static bool may_compare(const struct txn_execution *x)
 }
 
 /*
- * Compare each key of an interval. An interval without keys is like an absent
- * key (TXN10). The result means nothing unless may_compare() is still true.
- * All members must count the same, so the keys that a search visits do not
- * count: they depend on the shape of the tree.
+ * Returns true if c holds for each key of its interval. An empty interval is
+ * treated as a key that does not exist (TXN10). The result is invalid unless
+ * may_compare() is still true.
+ *
+ * n_compared must be the same on all members. So a search for changes does not
+ * count the keys that it visits, which depend on the shape of the tree.
  */
 static bool holds(struct txn_execution *x, const Etcdserverpb__Compare *c)
 {
@@ -305,20 +322,22 @@ static bool reads_values(const txn_request *rq)
     return false;
 }
 
-/* Returns the size of the value that the put keeps; 0 if that is cold. */
+/* If the put keeps a cold value, request that value. Returns the size of the
+ * kept value, or 0 if it is cold. */
 static size_t want_kept_value(struct kv *kv, const Etcdserverpb__PutRequest *rq)
 {
     const struct record *r =
         rq->ignore_value ? record_find(kv, slice_of(rq->key)) : NULL;
 
     if (r != NULL && r->is_cold) {
-        (void)cache_want(kv, r); /* or in the next attempt */
+        /* If the fetch is full, the next trial requests the value again. */
+        (void)cache_want(kv, r);
     }
     return r != NULL ? r->value_size : 0;
 }
 
-/* The puts are counted as in check_put(), which needs no value after the one
- * that exceeds the limit. */
+/* Request the cold values that the chosen puts keep. Their sizes are summed as
+ * in check_put(), which needs no further value once the limit is exceeded. */
 static void want_kept_values(struct txn_execution *x, const txn_request *rq,
                              const Etcdserverpb__TxnResponse *rs)
 {
@@ -352,7 +371,9 @@ bool txn_has_values(struct kv *kv, const txn_request *rq, size_t *work)
     arena_init(&arena);
     choose(&x, rq, &rs);
     if (x.lacks_value) {
-        cache_release_held(kv); /* kv->orders has what they were needed for */
+        /* The values of the last fetch are no longer needed: kv->orders has the
+         * results of their comparisons. */
+        cache_release_held(kv);
     } else if (may_compare(&x)) {
         want_kept_values(&x, rq, &rs);
     }
@@ -374,10 +395,14 @@ static enum status check_range(const struct kv *kv,
                                const Etcdserverpb__RangeRequest *rq)
 {
     if (rq->revision > kv->revision) {
-        return ST_FUTURE_REVISION; /* also the one that this one makes */
+        /* This includes the revision that the transaction itself would
+         * create. */
+        return ST_FUTURE_REVISION;
     }
     if (rq->revision != 0 && rq->revision < kv->compacted) {
-        return ST_COMPACTED; /* a negative one too, unlike in Range (RNG6) */
+        /* This includes a negative revision, unlike in a Range request
+         * (RNG6). */
+        return ST_COMPACTED;
     }
     return kv_check_range(rq);
 }
@@ -452,7 +477,8 @@ static Etcdserverpb__ResponseHeader *header(const struct txn_execution *x)
     return h;
 }
 
-/* The point within the revision that the next operation sees. */
+/* Returns a read of the store as the next operation sees it, with the changes
+ * of the earlier operations. */
 static struct kv_read read_now(const struct txn_execution *x,
                                const Etcdserverpb__RangeRequest *rq)
 {

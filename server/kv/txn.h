@@ -16,22 +16,27 @@
 
 #include "server/kv/kv.h"
 
-/* The default for ops_max, and how many times that many operations all levels
- * of nesting can have together. */
+/* TXN_OPS_MAX is the default for ops_max. All levels of nesting together may
+ * have TXN_OPS_TOTAL times ops_max operations. */
 #define TXN_OPS_MAX 128
 #define TXN_OPS_TOTAL 32
-/* compared_max of a transaction in the log. It is the same on all members, and
- * also in the text of the status. */
+/* The compared_max of a transaction in the log. It must be the same on all
+ * members. The text of the status repeats this number. */
 #define TXN_COMPARED_KEYS_MAX 50000
-/* Of the values that puts with ignore_value write again. Above it:
- * ST_COPY_TOO_LARGE. It is the same on all members. */
+/*
+ * The limit on the total size of the values that puts with ignore_value write
+ * again. A transaction above it fails with ST_COPY_TOO_LARGE. It must be the
+ * same on all members.
+ */
 #define TXN_COPIED_BYTES_MAX ((size_t)64 << 20)
 
 /*
- * Checks of the request alone, for both lists (TXN1 to TXN4). ops_max:
- * comparisons or operations of one list. Call it only before a transaction is
- * proposed: the applier executes what is in the log, whatever limits this
- * member has. With ST_TOO_MANY_OPS, excess is set.
+ * txn_check() checks both lists of a request without looking at the store (TXN1
+ * to TXN4). ops_max limits the comparisons, and the operations of each list.
+ * With ST_TOO_MANY_OPS, *excess is set.
+ *
+ * Call it only before a transaction is proposed. The applier must execute
+ * whatever is in the log, regardless of the limits of this member.
  */
 struct txn_excess {
     size_t found, allowed;
@@ -41,18 +46,18 @@ enum status txn_check(const Etcdserverpb__TxnRequest *rq, size_t ops_max,
 /* True if both lists have only ranges (TXN14). */
 bool txn_is_read_only(const Etcdserverpb__TxnRequest *rq);
 /*
- * For a read-only transaction: true if all ranges are serializable (TXN15). Not
- * if there are none, unlike in etcd: who only compares whether a lock is still
- * held must get no stale answer.
+ * Returns true if all ranges of a read-only transaction are serializable
+ * (TXN15). Unlike in etcd, it returns false if there are no ranges: a client
+ * that only compares whether it still holds a lock must not get a stale result.
  */
 bool txn_is_serializable(const Etcdserverpb__TxnRequest *rq);
 /* True if any list has a put. */
 bool txn_has_put(const Etcdserverpb__TxnRequest *rq);
 
 /*
- * What a request would cost beyond its own size, for the store as it is now: in
- * bytes that take as long to copy. It is an estimate, in O(log n) for each
- * comparison and operation, and both lists count.
+ * Estimate what a request would cost beyond its own size, with the store as it
+ * is now. The unit is bytes that take as long to copy. Both lists count. It
+ * takes O(log n) for each comparison and operation.
  */
 size_t txn_cost(const struct kv *kv, const Etcdserverpb__TxnRequest *rq);
 size_t txn_cost_of_put(const struct kv *kv, const Etcdserverpb__PutRequest *rq);
@@ -71,13 +76,15 @@ struct txn_deferred {
 
 struct txn_result {
     Etcdserverpb__TxnResponse response;
-    struct txn_deferred *deferred; /* NULL: it is complete */
+    struct txn_deferred *deferred; /* NULL if the response is complete */
     struct txn_execution *rest;    /* for txn_continue(); NULL: all is done */
-    size_t n_compared;   /* keys, by comparisons of ranges; with any status */
+    /* The number of keys that comparisons of ranges have visited. It is set
+     * with any status. */
+    size_t n_compared;
     size_t read_work;    /* of the pairs that were read at once (task.h) */
     size_t copied_bytes; /* by ignore_value, until the limit is exceeded */
-    /* Of a read-only transaction: some keys whose cold values it compares. They
-     * are in the store until the next write. */
+    /* If a read-only transaction compares cold values, these are some of their
+     * keys. They point into the store, and are valid until the next write. */
     struct slice *cold_keys;
     size_t n_cold_keys;
 };
@@ -85,9 +92,12 @@ struct txn_result {
 struct txn {
     struct kv *kv;
     struct arena *arena;
-    /* Comparisons are evaluated in one go. If n_compared reaches this:
-     * ST_COMPARE_TOO_LARGE. A read-only transaction that compares a cold value
-     * gets that status too, with cold_keys. */
+    /*
+     * Comparisons cannot be divided into steps, so the transaction fails with
+     * ST_COMPARE_TOO_LARGE when n_compared reaches this limit. A read-only
+     * transaction that compares a cold value gets that status too, with
+     * cold_keys.
+     */
     size_t compared_max;
     /* After this much work, ranges and previous pairs are deferred. */
     size_t read_work_max;
@@ -106,19 +116,21 @@ struct txn {
 };
 
 /*
- * Call one of these before the kv_begin() of an entry. True: memory has the
- * values that it compares, and those that it keeps with ignore_value; begin it
- * at once. False: nothing has changed, and the entry waits for them (cache.h).
- * The work (task.h) is added to *work.
+ * Call one of these before the kv_begin() of an entry. They return true if
+ * memory has all values that the entry compares or keeps with ignore_value; the
+ * caller must then begin the entry at once. If they return false, nothing has
+ * changed, and the entry waits for the values (cache.h). The work (task.h) is
+ * added to *work.
  */
 bool txn_has_values(struct kv *kv, const Etcdserverpb__TxnRequest *rq,
                     size_t *work);
 bool txn_put_has_value(struct kv *kv, const Etcdserverpb__PutRequest *rq);
 
 /*
- * The result's memory is in the arena; for a read-only transaction, also in the
- * store until the next write. The caller sets the outer header. With a status
- * other than ST_OK, nothing changed (TXN12, TXN13).
+ * Execute a transaction. The result is in the arena. That of a read-only
+ * transaction also points into the store, and is valid until the next write.
+ * The caller sets the outer header. With a status other than ST_OK, nothing
+ * changed (TXN12, TXN13).
  *
  * A transaction that writes stops when the step of the store is full. While
  * out->rest is set, call kv_step() and txn_continue(); rq and out are borrowed
@@ -127,11 +139,11 @@ bool txn_put_has_value(struct kv *kv, const Etcdserverpb__PutRequest *rq);
 enum status txn_execute(const struct txn *t, const Etcdserverpb__TxnRequest *rq,
                         struct txn_result *out);
 void txn_continue(struct txn_result *out);
-/* The work (task.h) of its comparisons and reads so far. */
+/* The work (task.h) of the comparisons and reads of a transaction so far. */
 size_t txn_work(const struct txn_result *out);
 
-/* *before has the moment before a large delete: add how to read the pairs that
- * it deleted. */
+/* Complete *before, so that it reads the pairs that a large delete has removed.
+ * The caller has set its revision and sub to the moment before the delete. */
 void txn_read_deleted(const Etcdserverpb__DeleteRangeRequest *rq,
                       struct arena *arena, struct kv_read *before);
 /* The same for the pair that a put has replaced. */
@@ -141,9 +153,10 @@ void txn_read_replaced(const Etcdserverpb__PutRequest *rq, struct arena *arena,
 /* ---- txnreplay.c --------------------------------------------------------- */
 
 /*
- * What a response has beyond the request and the history of the store: whether
- * the comparisons held, and one number for each delete and nested transaction
- * that was executed. Returns how many there are; at most n_max are stored.
+ * Summarize the parts of a response that cannot be derived from the request and
+ * the history. There is one number for each executed transaction, nested or not
+ * (whether its comparisons held), and one for each delete (how many keys).
+ * Returns how many numbers there are; at most n_max are stored.
  */
 size_t txn_summarize(const Etcdserverpb__TxnResponse *rs, int64_t *numbers,
                      size_t n_max);
@@ -155,10 +168,10 @@ struct txn_summary {
     size_t n_numbers;
 };
 /*
- * Its result once more, in the arena. Nothing is changed or read: all ranges
- * and previous pairs are deferred.
+ * Build the result of that transaction again, in the arena. Nothing is changed
+ * or read: all ranges and previous pairs are deferred.
  *
- * ST_COMPACTED        one of them cannot be read any more
+ * ST_COMPACTED        a range or previous pair was compacted
  * ST_REUSED_SEQUENCE  the summary is of another request
  */
 enum status txn_replay(const struct kv *kv, const Etcdserverpb__TxnRequest *rq,

@@ -20,7 +20,8 @@ static size_t widest(const txn_request *rq)
     return n > rq->n_failure ? n : rq->n_failure;
 }
 
-/* Limits, and how much of them the levels above have used. */
+/* The limits on the number of operations, and how much of them the outer
+ * transactions have used. */
 struct budget {
     size_t left;  /* for this level and those below it (TXN1) */
     size_t total; /* operations seen, at all levels */
@@ -88,10 +89,11 @@ static enum status check_txn(const txn_request *rq, struct budget *b)
 /* ---- keys that are written twice ----------------------------------------- */
 
 /*
- * The keys written so far, in the order in which etcd checks them: for each
- * list the deletes, then the nested transactions, then the puts (TXN3, TXN4).
- * Only one list of a nested transaction is executed: while the second one is
- * checked, the keys of the first one are hidden.
+ * A transaction must not write a key twice. Its writes are collected in the
+ * order in which etcd checks them: for each list the deletes, then the nested
+ * transactions, then the puts (TXN3, TXN4). Only one of the two lists of a
+ * transaction is executed, so the writes of the first list are hidden while the
+ * second is checked. This struct marks the hidden writes.
  */
 struct hidden {
     const struct hidden *outer; /* starts earlier */
@@ -99,7 +101,7 @@ struct hidden {
     size_t ranges, ranges_end;
 };
 
-/* A key that is put, or deleted by itself. */
+/* A key that is put, or that is deleted as a single key. */
 struct written {
     struct slice key;
     struct written *next; /* of the same bucket, written earlier */
@@ -179,8 +181,8 @@ static bool add_put(struct writes *w, const Etcdserverpb__PutRequest *rq,
     return true;
 }
 
-/* In etcd, a delete without an end counts as empty here, so puts beside it are
- * allowed. */
+/* etcd treats a delete without an end as an empty range here, so it conflicts
+ * with no put. */
 static void add_delete(struct writes *w,
                        const Etcdserverpb__DeleteRangeRequest *rq)
 {
@@ -210,7 +212,7 @@ static bool add_txn(struct writes *w, const txn_request *rq,
     return add_list(w, rq->failure, rq->n_failure, &first);
 }
 
-/* False: a key is written twice. */
+/* Returns false if a key is written twice. */
 static bool add_list(struct writes *w, request_op *const *ops, size_t n,
                      const struct hidden *h)
 {

@@ -2,9 +2,9 @@
  * txnreplay.c - builds the response of an earlier transaction again, for a
  * client that repeats the request.
  *
- * A put is one change of the revision, and a delete is as many as it has
- * deleted. So the request and a few numbers give the moment that each operation
- * has seen, and the history has the pairs of that moment.
+ * A put adds one change to the revision, and a delete adds one for each key
+ * that it deletes. So the request and a few numbers determine the moment at
+ * which each operation ran, and the history has the pairs of that moment.
  */
 #include "server/kv/txn.h"
 
@@ -71,7 +71,7 @@ static int64_t take_number(struct replay *r)
     return i < r->summary->n_numbers ? r->summary->numbers[i] : 0;
 }
 
-/* The point within the revision that the next operation has seen. */
+/* Returns the moment within the revision at which the next operation ran. */
 static struct kv_read moment(const struct replay *r)
 {
     return (struct kv_read){
@@ -201,7 +201,8 @@ enum status txn_replay(const struct kv *kv, const Etcdserverpb__TxnRequest *rq,
 
     *out = (struct txn_result){0};
     replay_txn(&r, rq, &out->response);
-    /* A client can make another request with the same hash. */
+    /* The summary may not fit, because a client can send another request with
+     * the same hash. */
     if (r.n_taken != summary->n_numbers ||
         moment(&r).revision != summary->revision_after) {
         return ST_REUSED_SEQUENCE;

@@ -59,8 +59,8 @@ static void on_changes(struct walk *w, const void *m)
     touch(w, AUTH_READ, ((const Pawl__V1__ChangesRequest *)m)->key, none);
 }
 
-/* Who attaches a key to a lease could be the reason that its other keys are
- * deleted, or renewed. */
+/* A put with a lease needs write permission for all keys of that lease, as a
+ * revoke or a keepalive does. */
 static void on_put(struct walk *w, const void *m)
 {
     const Etcdserverpb__PutRequest *rq = m;
@@ -103,16 +103,16 @@ static void on_operations(struct walk *w, Etcdserverpb__RequestOp *const *ops,
         case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN:
             on_txn(w, op->request_txn);
             break;
-        default: /* of a later version: it is executed as nothing */
+        default: /* an operation of a later version does nothing */
             break;
         }
     }
 }
 
 /*
- * A comparison tells something about the keys, so it is a read. Both lists
- * count, whichever is executed: else the outcome of the comparisons would show
- * in the error.
+ * A comparison reveals something about its keys, so it counts as a read. Both
+ * lists are checked, whichever is executed. Otherwise the error would reveal
+ * the outcome of the comparisons.
  */
 static void on_txn(struct walk *w, const void *m)
 {
@@ -165,7 +165,8 @@ static void on_time_to_live(struct walk *w, const void *m)
     touch_lease(w, AUTH_READ, rq->keys ? rq->id : 0);
 }
 
-/* etcd permits it to who may read the keys of all leases. */
+/* Listing the leases needs read permission for all keys. etcd requires it for
+ * the keys of all leases. */
 static void on_leases(struct walk *w, const void *m)
 {
     uint8_t zero = 0;
@@ -190,8 +191,9 @@ static void touch_queue(struct walk *w, enum auth_access kind,
 }
 
 /*
- * Who waits for a lock writes a key into its queue, and learns who holds it.
- * lease 0: the key is not known yet.
+ * A request for a lock writes a key into the queue, and its response names the
+ * holder. If lease is 0, the key is not known yet, so the whole queue must be
+ * writable.
  */
 static void on_wait(struct walk *w, ProtobufCBinaryData name, int64_t lease)
 {
@@ -273,7 +275,8 @@ static void on_leader(struct walk *w, const void *m)
     touch_queue(w, AUTH_READ, ((const V3electionpb__LeaderRequest *)m)->name);
 }
 
-/* A transaction that compares the key and writes it. */
+/* Proclaim and Resign are transactions that compare the leader's key and write
+ * it. */
 static void write_as_leader(struct walk *w, const V3electionpb__LeaderKey *l)
 {
     if (l != NULL) {
@@ -338,7 +341,7 @@ static const struct row rows[] = {
     {PAWL(break_request), ACCESS_KEYS, on_break},
     {PAWL(check_request), ACCESS_KEYS, on_check},
     {PAWL(inspect_request), ACCESS_KEYS, on_inspect},
-    /* It leaves out what the user may not read: server/locks/lock.c. */
+    /* The handler omits the locks that the user may not read. */
     {PAWL(list_request), ACCESS_USER, NULL},
     {LOCK(lock_request), ACCESS_KEYS, on_lock},
     {LOCK(unlock_request), ACCESS_KEYS, on_unlock},
@@ -369,8 +372,8 @@ static const struct row rows[] = {
     {ETCD(downgrade_request), ACCESS_ROOT, NULL},
     {&grpc__health__v1__health_check_request__descriptor, ACCESS_ANYBODY, NULL},
 
-    /* The changes are decided by auth_apply() once more. Users may see
-     * themselves and their roles: server/api/auth.c. */
+    /* auth_apply() checks changes of users and roles again when they are
+     * applied. The handlers let a user read its own record and its roles. */
     {ETCD(authenticate_request), ACCESS_ANYBODY, NULL},
     {ETCD(auth_status_request), ACCESS_ANYBODY, NULL},
     {ETCD(auth_user_get_request), ACCESS_USER, NULL},
@@ -434,8 +437,8 @@ struct decision {
     struct auth_subject who;
 };
 
-/* From one permitted range to the next, because a lease may have a million
- * keys. */
+/* Returns true if the permitted ranges contain all keys of a lease. The search
+ * jumps from one range to the next, because a lease may have a million keys. */
 static bool covers_lease(const struct auth_ranges *ranges,
                          const struct leases *leases, int64_t lease)
 {
@@ -458,8 +461,11 @@ static bool covers_lease(const struct auth_ranges *ranges,
     return true;
 }
 
-/* The lease keeps the result. Otherwise each keepalive, and each put of a
- * transaction, would search once for each range of the user. */
+/*
+ * Check the permission for all keys of a lease. The result is cached in the
+ * lease. Otherwise each keepalive, and each put of a transaction, would search
+ * once for each range of the user.
+ */
 static enum status check_lease(const struct decision *d, const struct access *a)
 {
     const struct access_state *s = d->state;
@@ -534,9 +540,13 @@ enum status access_check_command(const struct access_state *s,
     if (c->by_member || !auth_is_enabled(s->auth) ||
         c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET ||
         c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH) {
-        return ST_OK; /* the applier, or auth_apply(), refuses it */
+        /* A member's own command is always permitted. The applier rejects an
+         * empty command, and auth_apply() checks a change of users. */
+        return ST_OK;
     }
-    if (c->fence != NULL) { /* else it could try out tokens */
+    /* The user must be able to read the key of the token. Otherwise it could
+     * guess tokens. */
+    if (c->fence != NULL) {
         st = auth_check(s->auth, who, slice_of(c->fence->key),
                         (struct slice){NULL, 0}, AUTH_READ);
     }

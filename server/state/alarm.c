@@ -1,7 +1,7 @@
 /*
  * alarm.c - the alarms that clients activate, and the commands that they
- * refuse. The alarm that a full member raises by itself is no part of the
- * state: server/node/reports/space.c.
+ * refuse. The alarm that a full member raises by itself is not part of the
+ * replicated state: server/node/reports/space.c.
  */
 #include <string.h>
 
@@ -37,7 +37,8 @@ static bool is_before(struct alarm x, struct alarm y)
     return x.member != y.member ? x.member < y.member : x.type < y.type;
 }
 
-/* False if nothing has changed. */
+/* Activate or deactivate an alarm. Returns false if it already had that
+ * state. */
 static bool set_alarm(struct applier *a, struct alarm x, bool is_active)
 {
     size_t i = 0;
@@ -108,10 +109,11 @@ static bool changes_data(const Pawl__Command__V1__Command *c)
 }
 
 /*
- * A member relies on its own commands being applied. But three of them would
- * change the keys or their history, so CORRUPT refuses them, and they are
- * repeated: here the removal of a waiter and automatic compaction, and in
- * command_lease_revoke() the expiry of a lease.
+ * Alarms do not reject the commands that members propose themselves, because
+ * members rely on them. There are three exceptions, which would change the keys
+ * or their history: CORRUPT rejects them, and the member proposes them again
+ * later. Two are checked here: the removal of a waiter, and automatic
+ * compaction. command_lease_revoke() checks the expiry of a lease.
  */
 enum status alarms_check(const struct applier *a,
                          const Pawl__Command__V1__Command *c)

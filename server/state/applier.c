@@ -1,6 +1,6 @@
 /*
- * applier.c - takes entries, notes what each changed, and gives the changes to
- * state.db. What a command does: command.c.
+ * applier.c - applies entries step by step, hands the resulting changes to
+ * state.db, and loads the state at start. command.c executes the commands.
  *
  * Invariants, which applier_check() asserts: An entry is partly applied exactly
  * while a delete, a transaction or the end of a lease has work left. At all
@@ -22,13 +22,14 @@
 #include "server/state/internal.h"
 #include "server/state/previous.h"
 
-/* Compaction: rows that state.db deletes in one transaction, in order. The more
- * they are, the more of them share a page. */
+/* The most rows that compaction deletes from state.db in one transaction. In a
+ * larger transaction, more of the rows share a page. */
 #define REMOVALS_MAX 32768
 
 /* ---- life ---------------------------------------------------------------- */
 
-/* Locks and elections read the values of their entries, and must not wait. */
+/* The values of lock entries never become cold, because locks and elections
+ * read them and must not wait for the disk. */
 static bool is_lock_entry(struct slice key, int64_t lease)
 {
     return lock_is_entry(key, lease, NULL);
@@ -155,7 +156,8 @@ const struct members *applier_member_set(const struct applier *a)
 
 /* ---- applying ------------------------------------------------------------ */
 
-/* False: it needs a higher level than this applier supports, or cold values. */
+/* Begin an entry. Returns false if it cannot begin, because it needs a higher
+ * level than this applier supports, or cold values. */
 static bool first_step(struct applier *a, const struct raft_entry *e,
                        size_t work_max, struct arena *arena,
                        struct applied *out)
@@ -174,7 +176,9 @@ static bool first_step(struct applier *a, const struct raft_entry *e,
     if (c != NULL && !command_has_values(a, c, &out->work)) {
         return false;
     }
-    if (a->previous_wanted != e->index) { /* once, which bounds the memory */
+    /* Previous values are requested only once for an entry, which bounds their
+     * memory. */
+    if (a->previous_wanted != e->index) {
         a->previous_wanted = e->index;
         previous_want(a->kv, c);
         if (kv_is_waiting(a->kv)) {
@@ -276,9 +280,10 @@ static void note_removed_stamp(void *context, int64_t revision)
 }
 
 /*
- * Remove what was compacted: from memory now, from state.db with the next
- * changeset, which has the compaction or comes after it. True if more can be
- * removed before that is taken.
+ * Remove compacted changes from memory, and add their removal to the next
+ * changeset. state.db gets the compaction itself with that changeset or an
+ * earlier one. Returns true if more can be removed before the changeset is
+ * taken.
  */
 static bool trim(struct applier *a, size_t n_max)
 {
@@ -312,7 +317,8 @@ bool applier_is_compacted(const struct applier *a)
            a->n_removals_persisted == a->n_removals;
 }
 
-/* An entry in progress points to the keys of records, so none is removed. */
+/* Compaction pauses while an entry is partly applied, because the entry points
+ * to the keys of records. */
 bool applier_work(struct applier *a, size_t n_max)
 {
     bool more = kv_release(a->kv, n_max);
@@ -326,7 +332,8 @@ void applier_swap(struct applier *a, struct applier *other)
 {
     struct applier was = *a;
 
-    leases_cancel_claims(a->leases); /* another thread may free the old state */
+    /* Claims must not refer to the old state, which another thread may free. */
+    leases_cancel_claims(a->leases);
     *a = *other;
     *other = was;
     a->figures = was.figures;
@@ -393,7 +400,9 @@ void applier_persisted(struct applier *a, raft_index index)
         done++;
     }
     if (done < a->n_marks && a->marks[done].index == index) {
-        done++; /* the next one may have the same index, see trim() */
+        /* Only one mark is done: after trim(), the next changeset may have the
+         * same index. */
+        done++;
     }
     if (done == 0) {
         return;

@@ -25,31 +25,33 @@ struct applier;
 
 /* The result of a command, for the request that waits for it. */
 struct applied {
-    uint64_t member, incarnation,
-        request; /* as in the command; 0: no request waits */
+    /* These identify the request, as in the command. request is 0 if no request
+     * waits. */
+    uint64_t member, incarnation, request;
     enum status status;
-    const char
-        *text; /* more details than status_text(), from the arena; or NULL */
-    int64_t revision; /* the store's after this entry: for the header */
+    /* A more detailed error than status_text(), from the arena; or NULL. */
+    const char *text;
+    int64_t revision; /* of the store after this entry, for the header */
     /* The command has a sequence, and status is the outcome of every attempt
      * with that sequence. */
     bool is_recorded;
-    /* An earlier entry has executed it. This one has changed nothing, and has
-     * the result and the revision of that one. */
+    /* An earlier entry has executed the command. This entry has changed
+     * nothing, and repeats the result and the revision of the earlier one. */
     bool is_replay;
-    /* It is a transaction that has executed its failure operations. */
+    /* The command is a transaction that has executed its failure operations. */
     bool has_failed_comparison;
     /* The result follows with a later entry: this is the first of the two
      * entries of a joint configuration change. */
     bool half_done;
-    bool permissions_changed; /* perhaps */
+    bool permissions_changed; /* may also be set if none have changed */
     size_t work;              /* of the last step, in the units of task.h */
     unsigned level;           /* as in the command */
-    /* put or delete_range lacks its previous pairs, which are large, cold or
-     * old: read them in steps, with a struct kv_pin. rq is from the arena;
-     * NULL: it has them. */
+    /* If prev_kvs.rq is not NULL, put or delete_range lacks its previous pairs,
+     * because they are large, cold or old. The caller reads them in steps, with
+     * a struct kv_pin. rq is from the arena. */
     struct kv_read prev_kvs;
-    /* By the command's kind; from the arena; headers are left to the caller. */
+    /* The response, by the kind of the command. Its memory is from the arena.
+     * The caller sets the headers. */
     union {
         Etcdserverpb__PutResponse put;
         Etcdserverpb__DeleteRangeResponse delete_range;
@@ -59,22 +61,25 @@ struct applied {
             raft_index granted_index;
         } lease_grant;
         struct {
-            bool acquired; /* holds it now */
-            bool queued;   /* waits: has a key, is not the holder */
+            bool acquired; /* the request holds the lock now */
+            bool queued;   /* the request has a key in the queue, and waits */
             bool granted;  /* the lease is new */
             bool created;  /* the key is new */
             struct slice key;
             int64_t token, lease, ttl;
-            /* A replay lacks these two, queued and created. */
+            /* A replay does not set these two fields, nor queued and
+             * created. */
             struct slice holder;
             int64_t holder_token;
         } lock_acquire;
         struct {
             bool released;
-            bool holds; /* only_if_waiting, but it holds the lock by now */
+            /* Nothing was released: only_if_waiting was set, and the key holds
+             * the lock by now. */
+            bool holds;
         } lock_release;
         bool guard_changed;
-        bool has_alarm;          /* it is active now, or was until now */
+        bool has_alarm;          /* the alarm is active, or was until now */
         uint64_t login_revision; /* as in the command */
     };
 };
@@ -91,7 +96,7 @@ struct member {
     size_t n_client_urls;
     bool is_learner;
     bool auto_promote; /* a learner that becomes a voter once caught up */
-    uint64_t replaces; /* the member that it replaces then; 0: none */
+    uint64_t replaces; /* the member that its promotion removes, or 0 */
     /* SHA-256 of its public key (server/peers/key.h); zeros: not known yet. */
     uint8_t peer_key[PEER_KEY_BYTES];
 };
@@ -106,15 +111,17 @@ struct alarm {
 struct applier *applier_new(void);
 void applier_free(struct applier *a);
 /*
- * The member that runs this applier. A transaction's ranges and previous
+ * Set the member that runs this applier. A transaction's ranges and previous
  * pairs are read only by the member that sends the response; no result depends
  * on that. Without this call, they are always read.
  */
 void applier_set_self(struct applier *a, uint64_t member, uint64_t incarnation);
-/* The highest level that applier_step() applies. Without this call: any. */
+/* Set the highest level that applier_step() applies. By default there is no
+ * limit. */
 void applier_limit_level(struct applier *a, unsigned level_max);
 
-/* What this process has applied, for the metrics. No part of the state. */
+/* Counters of what this process has applied, for the metrics. They are not part
+ * of the replicated state. */
 struct applier_figures {
     uint64_t keys_put, keys_deleted;
     uint64_t leases_granted, leases_revoked;
@@ -128,26 +135,29 @@ const struct locks *applier_locks(const struct applier *a);
 const struct guards *applier_guards(const struct applier *a);
 const struct auth *applier_auth(const struct applier *a);
 const struct stamps *applier_stamps(const struct applier *a);
-/* As in struct stamp, at the last applied command. */
+/* The uptime of the cluster (stamps.h) at the last applied command. */
 int64_t applier_uptime_s(const struct applier *a);
-/* May who send this request, as of now? See access_check(). */
+/* Check whether the user `who` may send this request now. See
+ * access_check(). */
 enum status applier_permits(const struct applier *a, struct auth_subject who,
                             const ProtobufCMessage *request);
 raft_index applier_index(const struct applier *a);  /* last applied */
 raft_term applier_term(const struct applier *a);    /* of that entry */
 uint64_t applier_checksum(const struct applier *a); /* likewise */
 unsigned applier_level(const struct applier *a); /* of the cluster: level.h */
-/* Ascending by id. */
+/* The members, sorted by id. */
 const struct member *applier_members(const struct applier *a, size_t *n);
 
-/* Ascending by member, then by type. Good until the next entry is applied. */
+/* The active alarms, sorted by member and then by type. The array is valid
+ * until the next entry is applied. */
 const struct alarm *applier_alarms(const struct applier *a, size_t *n);
 bool applier_has_alarm(const struct applier *a, Etcdserverpb__AlarmType type);
-/* Is it a put, a transaction with one, a lease grant or a lock request? A quota
- * and the alarm NOSPACE refuse these. */
+/* Returns true for a put, a transaction with a put, a lease grant and a lock
+ * request. A quota and the alarm NOSPACE reject these commands. */
 bool command_adds_data(const Pawl__Command__V1__Command *c);
 
-/* What it would cost now, beyond its own size: see txn_cost(). */
+/* Estimate what the command would cost now, beyond its own size: see
+ * txn_cost(). */
 size_t command_cost(const struct applier *a,
                     const Pawl__Command__V1__Command *c);
 
@@ -162,32 +172,35 @@ const struct members *applier_member_set(const struct applier *a);
  */
 uint64_t applier_digest(const struct applier *a);
 /*
- * False between the steps of an entry. Then the index, the revision, the digest
- * and the set of leases are those before the entry, and so is a read in steps
- * (scan.h). But kv_get(), lock queues and the keys of leases show a part of the
- * entry: a response that depends on them must wait.
+ * Returns false while an entry is partly applied, between two of its steps. The
+ * index, the revision, the digest, the set of leases and a scan (scan.h) then
+ * show the state before the entry. But kv_get(), lock queues and the keys of
+ * leases show a part of the entry, so a response that depends on them must
+ * wait. README.md names the few files that may call this.
  */
 bool applier_is_settled(const struct applier *a);
-/* All changes that compaction removes were removed, also from state.db. */
+/* Returns true if compaction has nothing left to remove, in memory or in
+ * state.db. */
 bool applier_is_compacted(const struct applier *a);
 
 /*
- * One step of applying an entry of any type: about work_max units (task.h).
- * e->index must be applier_index() + 1. False: more steps are needed, with the
- * same e, arena and out. Their size makes no difference to any outcome. What a
- * step changed in the store is in kv_changes() until the next one.
+ * Apply one step of an entry of any type: about work_max units (task.h).
+ * e->index must be applier_index() + 1. Returns false if more steps are needed;
+ * pass the same e, arena and out to them. The size of the steps affects no
+ * outcome. Until the next step, kv_changes() has the keys that this step
+ * changed.
  *
- * After the last step, out is filled for commands (else zeroed, with revision);
- * memory from the arena, which is the caller's.
+ * After the last step, out has the result of a command. For other entries it is
+ * zero, except for the revision. Its memory is from the caller's arena.
  *
- * If out->level is above that of applier_limit_level(), the result is false and
- * nothing has changed: this applier can never go on. Nor has anything changed
- * if kv_is_waiting() afterwards: the entry needs cold values (kv/cache.h). When
- * they are supplied, begin it again, with any arena.
+ * In two cases the result is false and nothing has changed. If out->level is
+ * above the limit of applier_limit_level(), this applier can never continue. If
+ * kv_is_waiting() is true, the entry needs cold values (kv/cache.h); begin it
+ * again, with any arena, after they were supplied.
  *
  * A status other than ST_OK means that nothing changed but the uptime, the
  * level and the slot of a session. The permission is checked first (access.h).
- * Beside etcd's statuses:
+ * In addition to etcd's statuses, there are:
  *
  * ST_FENCED           the command's fence is not the holder's; text names the
  *                     holder's
@@ -201,26 +214,27 @@ bool applier_is_compacted(const struct applier *a);
  * ST_BAD_LOCK_MODE    a campaign whose value begins like a mode
  * ST_LOCK_KEY_LEASE, ST_LOCK_MODE, ST_LOCK_KEY_TWICE
  *                     it would break a rule of lock queues (lock.h)
- * ST_LOCK_KEY_TAKEN   LockAcquire whose key exists and is no entry (lock.h)
+ * ST_LOCK_KEY_TAKEN   LockAcquire whose key exists but is not a lock entry
  * ST_NOT_APPLIED      text says why: the command does not parse, is of a
  *                     kind that its level does not have, publishes for a
- *                     member that is not one or with another store than it
+ *                     member that is unknown or with another key than it
  *                     had (F6), or is an expiry that the leader of another
  *                     term had seen (I1)
  *
- * A configuration entry that a request led to fills member, incarnation and
- * request as a command does.
+ * If a request caused a configuration entry, the entry sets member, incarnation
+ * and request as a command does.
  */
 bool applier_step(struct applier *a, const struct raft_entry *e,
                   size_t work_max, struct arena *arena, struct applied *out);
-/* The whole entry in one step. It must need no cold value. */
+/* Apply a whole entry in one step. The entry must not need a cold value. */
 void applier_apply(struct applier *a, const struct raft_entry *e,
                    struct arena *arena, struct applied *out);
 
 /*
- * A look at committed entries that wait to be applied, so that a keepalive need
- * not wait for them. It changes no state. Pass the entry after
- * applier_foreseen(), which is at least applier_index().
+ * Inspect a committed entry that is not applied yet, to find which lease it may
+ * end. Keepalives of other leases then need not wait for it. This changes no
+ * replicated state. Pass the entry after applier_foreseen(), which is at least
+ * applier_index().
  */
 void applier_foresee(struct applier *a, const struct raft_entry *e);
 raft_index applier_foreseen(const struct applier *a);
@@ -230,8 +244,8 @@ bool applier_keeps_lease(const struct applier *a, int64_t id, raft_index index);
 
 /*
  * Free about n_max old values, and remove as many compacted changes: see
- * kv_release() and kv_trim(). True if more can be done now. No outcome depends
- * on when it is done. It invalidates kv_changes().
+ * kv_release() and kv_trim(). Returns true if more can be done now. No outcome
+ * depends on when this is called. It invalidates kv_changes().
  */
 bool applier_work(struct applier *a, size_t n_max);
 
@@ -242,17 +256,15 @@ bool applier_work(struct applier *a, size_t n_max);
  * pass it to the state thread, or call changeset_free().
  */
 struct changeset *applier_take_changes(struct applier *a);
-bool applier_has_changes(const struct applier *a); /* it would not be NULL */
+bool applier_has_changes(const struct applier *a); /* there are some to take */
 size_t applier_changes_bytes(const struct applier *a); /* waiting to be taken */
-/* The memory for keys, leases, locks and stamps; it does not include those
- * changes, or the cache of long values. */
+/* The memory for keys, leases, locks and stamps; it does not include the
+ * changes that wait to be taken, or the cache of long values. */
 size_t applier_memory_bytes(const struct applier *a);
-/* The disk space that it takes, at most, to delete all keys and leases. */
+/* The most disk space that is needed to delete all keys and leases. */
 size_t applier_delete_bytes(const struct applier *a);
-/*
- * state.db has everything up to index. Until then, old values are kept in
- * memory for reads.
- */
+/* Report that state.db has everything up to index. Until then, old values are
+ * kept in memory for reads. */
 void applier_persisted(struct applier *a, raft_index index);
 
 /* Assert the invariants of the applier, its indexes, its sessions and its lease
@@ -261,34 +273,39 @@ void applier_check(const struct applier *a);
 
 /* ---- loading at start: statedb_load() ------------------------------------ */
 
-/* In any order; then applier_load_change(), then applier_loaded(). */
-/* Ascending; false if it is out of order. */
+/*
+ * Call the following functions in any order, unless noted. Then call
+ * applier_load_change() for each change, and last applier_loaded(). A result of
+ * false means that the stored row is invalid.
+ */
+/* Levels must be loaded in ascending order. */
 bool applier_load_level(struct applier *a, unsigned level);
-/* False if that cannot be: id 0, twice the same, a TTL out of range. */
+/* A lease is invalid if its id is 0 or a duplicate, or its TTL is too large. */
 bool applier_load_lease(struct applier *a, int64_t id, int64_t ttl_s,
                         raft_index granted_index);
-/* After the leases: the recorded end of one; id 0: the lease time (lease.h).
- * False if that cannot be. */
+/* Load the recorded end of a lease, or with id 0 the lease time (lease.h). Call
+ * it after the leases are loaded. */
 bool applier_load_lease_time(struct applier *a, int64_t id, int64_t ms);
-/* After the leases. False if that cannot be. */
+/* Call it after the leases are loaded. */
 bool applier_load_slot(struct applier *a, const struct lease_slot *slot);
-/* In the order of auth_load(). False if that cannot be. */
+/* Records must be loaded in the order that auth_load() requires. */
 bool applier_load_auth(struct applier *a, const struct auth_record *record);
-/* False if that cannot be: an unknown type, twice the same. */
+/* An alarm is invalid if its type is unknown, or if it is a duplicate. */
 bool applier_load_alarm(struct applier *a, struct alarm alarm);
-/* False if guards_add() refuses it. */
+/* A guard is invalid if guards_add() rejects it. */
 bool applier_load_guard(struct applier *a, const struct guard *g);
 void applier_load_member(struct applier *a, const struct member *m);
 void applier_load_removed(struct applier *a, uint64_t id);
-/* Ascending by revision; 0: the uptime. False if it is out of order. */
+/* Stamps must be loaded in ascending order of revisions. The stamp with
+ * revision 0 has the uptime. */
 bool applier_load_stamp(struct applier *a, const struct stamp *stamp);
 /* As kv_load(). */
 struct record *applier_load_change(struct applier *a,
                                    const struct kv_change *change);
 /*
- * Everything up to index is loaded. False if it is invalid: a key is attached
- * to a lease that does not exist, or a change, a stamp or the compacted
- * revision is after revision.
+ * Finish loading the state at index. Returns false if the state is invalid: a
+ * key is attached to a lease that does not exist, or a change, a stamp or the
+ * compacted revision is after revision.
  */
 bool applier_loaded(struct applier *a, raft_index index, raft_term term,
                     uint64_t checksum, int64_t revision, uint64_t digest);
@@ -302,9 +319,9 @@ bool applier_loaded(struct applier *a, raft_index index, raft_term term,
 void applier_swap(struct applier *a, struct applier *other);
 
 /*
- * The member list that a RAFT_ENTRY_CONFIG carries in raft_configuration's
- * extra: encode (memory from malloc) and, inside apply, decode. change: what
- * led to it, or NULL.
+ * Encode the member list that a RAFT_ENTRY_CONFIG carries in the field extra of
+ * its raft_configuration. change is the change that caused the entry, or NULL.
+ * The caller frees the result.
  */
 uint8_t *members_encode(const struct member *members, size_t n,
                         const Pawl__Command__V1__MemberChange *change,

@@ -1,7 +1,8 @@
 /*
- * changeset.c - rows in pages: the kind, then each field as a number, and the
- * bytes of a string after its size. These are padded to eight, so that the
- * digest reads whole words.
+ * changeset.c - encodes rows in pages. A row is its kind, followed by one
+ * number for each field. For a string, that number is its size, and its bytes
+ * follow. They are padded to a multiple of eight, so that the digest reads
+ * whole words.
  */
 #include "server/state/changeset.h"
 
@@ -21,7 +22,8 @@
 #define TEXT(member) FIELD(FIELD_TEXT, member)
 #define BYTES(member) FIELD(FIELD_BYTES, member)
 
-/* In the order of the columns in statedb/rows.c. */
+/* The fields of each kind of row, in the order of the columns in
+ * statedb/rows.c. */
 static const struct changeset_field fields[][CHANGESET_FIELDS_MAX + 1] = {
     [CHANGESET_KV] = {NUMBER(kv.mod_revision), NUMBER(kv.sub),
                       NUMBER(kv.deleted), NUMBER(kv.create_revision),
@@ -96,7 +98,7 @@ static bool is_string(const struct changeset_field *f)
     return f->type == FIELD_TEXT || f->type == FIELD_BYTES;
 }
 
-/* A number is a bool, an enum, or has 64 bits. */
+/* A numeric field is a bool, an enum, or a 64-bit integer. */
 size_t changeset_get_values(const struct changeset_row *row,
                             struct changeset_value *values)
 {
@@ -144,9 +146,9 @@ void changeset_set_values(struct changeset_row *row, enum changeset_kind kind,
 }
 
 /*
- * Two members that applied the same entries have the same sum of these. It
- * detects accidents, not attackers, and must not cost more than the copy: a
- * word at a time, spread by splitmix64's finaliser.
+ * Mix one word into the hash of a row, with the finaliser of splitmix64. The
+ * hash only has to detect accidents, not attacks, and must not cost more than
+ * copying the row.
  */
 static uint64_t mix_word(uint64_t digest, uint64_t word)
 {
@@ -192,13 +194,13 @@ static uint8_t *write_number(uint8_t *at, int64_t number)
 static uint8_t *write_string(uint8_t *at, struct slice s)
 {
     if (s.size > 0) {
-        memset(at + padded(s.size) - 8, 0, 8); /* what pads it */
+        memset(at + padded(s.size) - 8, 0, 8); /* zero the padding */
         memcpy(at, s.data, s.size);
     }
     return at + padded(s.size);
 }
 
-/* Room for a row, in the last page or in a new one. */
+/* Returns room for a row, in the last page or in a new one. */
 static uint8_t *take_room(struct changeset *c, size_t size)
 {
     struct changeset_page *page = c->last;

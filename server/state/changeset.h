@@ -1,8 +1,8 @@
 /*
- * changeset.h - what the applier changed, as rows in the order in which
- * state.db gets them. Written by the applier on the main thread, read by
- * statedb on the state thread; it stays in one process, so its form may change
- * with any release, and a reader may trust it.
+ * changeset.h - the changes that the applier has made, as rows in the order in
+ * which state.db gets them. The applier writes a changeset on the main thread,
+ * and statedb reads it on the state thread. It never leaves the process, so its
+ * format may change with any release, and a reader need not validate it.
  */
 #ifndef PAWL_CHANGESET_H
 #define PAWL_CHANGESET_H
@@ -23,18 +23,22 @@ enum changeset_kind {
     CHANGESET_MEMBERS_CLEARED,   /* the rows of the new list follow */
     CHANGESET_MEMBER,            /* new or changed */
     CHANGESET_CONFIGURATION,     /* Raft's, encoded; not in the digest */
-    CHANGESET_MEMBER_REMOVED,    /* member.id alone; it may be known already */
-    CHANGESET_KV_REMOVED,        /* by compaction; not in the digest, since each
-                                    member removes in its own time */
+    /* Only member.id is set. The id may already be stored. */
+    CHANGESET_MEMBER_REMOVED,
+    /* A change that compaction has removed. It is not in the digest, because
+     * members remove changes at different times. */
+    CHANGESET_KV_REMOVED,
     CHANGESET_LEASE_TIME, /* the end of a lease, or with id 0 the lease time */
     CHANGESET_AUTH,       /* a user or role, new, changed or deleted */
     CHANGESET_ALARM,      /* activated or deactivated */
     CHANGESET_GUARD,      /* added; or removed, if its lock is empty */
     CHANGESET_STAMP,      /* a new one, or with revision 0 the uptime */
-    CHANGESET_STAMP_REMOVED, /* stamp.revision alone; as CHANGESET_KV_REMOVED */
-    CHANGESET_SLOT, /* of a session, as of the end of the changeset; not in the
-                       digest, which has each write in it instead */
-    CHANGESET_SLOT_REMOVED, /* slot.lease and slot.slot alone */
+    /* Only stamp.revision is set. It is not in the digest either. */
+    CHANGESET_STAMP_REMOVED,
+    /* A slot of a session, as of the end of the changeset. It is not in the
+     * digest, which includes each write to the slot instead. */
+    CHANGESET_SLOT,
+    CHANGESET_SLOT_REMOVED, /* only slot.lease and slot.slot are set */
     CHANGESET_LEVEL,        /* the level of the cluster has risen */
 };
 
@@ -43,7 +47,7 @@ struct changeset_member {
     bool is_learner, auto_promote;
     uint64_t replaces;
     struct slice name;
-    struct slice peer_urls, client_urls; /* one a line */
+    struct slice peer_urls, client_urls; /* separated by line feeds */
     struct slice peer_key;               /* empty until published */
 };
 
@@ -82,7 +86,7 @@ struct changeset_row {
 #define CHANGESET_FIELDS_MAX 9
 
 struct changeset_field {
-    /* An id is a number that people know in hexadecimal. */
+    /* FIELD_ID is a number that is shown in hexadecimal. */
     enum { FIELD_NUMBER, FIELD_ID, FIELD_TEXT, FIELD_BYTES } type;
     size_t offset, size; /* in struct changeset_row; size 0 ends the list */
 };
@@ -93,7 +97,8 @@ struct changeset_value {
 };
 
 const struct changeset_field *changeset_fields(enum changeset_kind kind);
-/* One value for each field; returns how many. Strings are borrowed. */
+/* Get one value for each field of a row, and return how many. Strings are
+ * borrowed. */
 size_t changeset_get_values(const struct changeset_row *row,
                             struct changeset_value *values);
 void changeset_set_values(struct changeset_row *row, enum changeset_kind kind,
@@ -103,7 +108,7 @@ struct changeset {
     raft_index index;  /* applied up to here ... */
     raft_term term;    /* ... the term of that entry */
     uint64_t checksum; /* ... and its checksum */
-    int64_t revision;  /* the store's after it */
+    int64_t revision;  /* kv_revision() after it */
     int64_t compacted; /* kv_compacted() after it */
     uint64_t digest;   /* applier_digest() after it */
     STAILQ_HEAD(changeset_pages, changeset_page) pages;
@@ -111,8 +116,8 @@ struct changeset {
     size_t bytes; /* of all rows */
 };
 
-/* Rows, whole ones. To grow by pages copies nothing: a large delete has
- * megabytes of rows. */
+/* A page holds only whole rows. A changeset grows by pages, so that nothing is
+ * copied: a large delete has megabytes of rows. */
 struct changeset_page {
     STAILQ_ENTRY(changeset_page) link;
     size_t size, capacity;
@@ -123,18 +128,18 @@ struct changeset *changeset_new(void);
 void changeset_free(struct changeset *c); /* NULL is fine */
 raft_index changeset_index(const struct changeset *c);
 /*
- * Returns what the row adds to the digest: a sum, so it is the same in whatever
- * order rows come. What must count is which entry a row is of: a change of a
- * key shows that by its revision, for others the caller passes the entry.
+ * Append a row, and return the number that it adds to the digest. The digest is
+ * a sum, so it does not depend on the order of rows. But it must depend on
+ * which entry made a change, so the caller passes the index of that entry. For
+ * a change of a key it passes 0, because the revision identifies the entry.
  */
 uint64_t changeset_append(struct changeset *c, const struct changeset_row *row,
                           raft_index entry);
-/* What n numbers of that entry add to the digest, without a row. */
+/* Returns what n numbers of an entry add to the digest, for a change that has
+ * no row. */
 uint64_t changeset_digest(const uint64_t *numbers, size_t n, raft_index entry);
-/*
- * Rows in order: *at starts as all zero. False at the end. Slices point into
- * the changeset.
- */
+/* Iterate over the rows in order; *at must start as all zero. Returns false at
+ * the end. The slices of a row point into the changeset. */
 struct changeset_place {
     const struct changeset_page *page;
     size_t at;

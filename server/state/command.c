@@ -1,10 +1,12 @@
 /*
- * command.c - one command at a time: decode, check the fence, check the rest,
- * change. Here are those about keys and members; leasecommand.c has others.
+ * command.c - checks and executes one command; command_apply() has the order of
+ * the checks. This file has the commands about keys, users, guards and members.
+ * leasecommand.c has those about leases and locks.
  *
- * All or nothing: each function finds every reason to refuse before it changes
- * anything, so nothing is ever rolled back. Nothing here reads a clock, draws a
- * number, or depends on the leader.
+ * A command takes effect completely or not at all: each function finds every
+ * reason to reject it before it changes anything, so nothing is ever rolled
+ * back. Nothing here reads a clock, draws a random number, or depends on which
+ * member is the leader.
  */
 #include <string.h>
 
@@ -18,7 +20,8 @@ typedef Pawl__Command__V1__Command command;
 
 /* ---- keys ---------------------------------------------------------------- */
 
-/* What a put must fulfil beyond the rules of the key-value store. */
+/* Check the rules for a put that the key-value store does not check: those of
+ * leases and of lock queues. */
 static enum status check_put(const struct applier *a,
                              const Etcdserverpb__PutRequest *rq)
 {
@@ -48,7 +51,7 @@ static enum status apply_put(struct applier *a,
         return st;
     }
     if (rq->prev_kv && kv_is_cold(a->kv, slice_of(rq->key))) {
-        out->prev_kvs.revision = kv_revision(a->kv); /* it rises in kv_end() */
+        out->prev_kvs.revision = kv_revision(a->kv); /* still the old one */
         out->prev_kvs.sub = KV_WHOLE_REVISION;
         txn_read_replaced(rq, arena, &out->prev_kvs);
     }
@@ -66,7 +69,7 @@ apply_delete_range(struct applier *a,
     st = kv_delete_range(a->kv, rq, arena, &out->delete_range);
     if (rq->prev_kv && out->delete_range.deleted > 0 &&
         out->delete_range.n_prev_kvs == 0) {
-        out->prev_kvs.revision = kv_revision(a->kv); /* it rises in kv_end() */
+        out->prev_kvs.revision = kv_revision(a->kv); /* still the old one */
         out->prev_kvs.sub = KV_WHOLE_REVISION;
         txn_read_deleted(rq, arena, &out->prev_kvs);
     }
@@ -76,10 +79,13 @@ apply_delete_range(struct applier *a,
 struct txn_context {
     struct applier *applier;
     struct arena *arena;
-    struct index *locks; /* names of those that get an entry; NULL: none yet */
+    /* The names of the locks in which the transaction puts an entry; NULL until
+     * the first one. */
+    struct index *locks;
 };
 
-/* All keys of a transaction have one revision, so a lock may get one entry. */
+/* Check one put of a transaction. All its puts have the same revision, which is
+ * the token of a lock entry. So it may put only one entry for each lock. */
 static enum status check_put_of_txn(void *context,
                                     const Etcdserverpb__PutRequest *rq)
 {
@@ -94,7 +100,7 @@ static enum status check_put_of_txn(void *context,
     if (t->locks == NULL) {
         t->locks = index_new();
     }
-    name.size++; /* with its slash, as the index has no empty key */
+    name.size++; /* Include the slash, because the index allows no empty key. */
     if (index_find(t->locks, name) != NULL) {
         return ST_LOCK_KEY_TWICE;
     }
@@ -142,7 +148,8 @@ apply_skip_revisions(struct applier *a,
     int64_t least = kv_revision(a->kv) + (rq->n_min > 0 ? rq->n_min : 1);
 
     kv_skip_to(a->kv, rq->revision > least ? rq->revision : least);
-    /* All earlier times are compacted: their writes may be lost. */
+    /* The new revision gets a stamp, so that a search by time finds all earlier
+     * times compacted. The recovery may have lost their writes. */
     applier_stamp_revision(a, kv_revision(a->kv), 0);
     command_orphan_leases(a);
     return ST_OK;
@@ -202,8 +209,11 @@ static enum status apply_guard(struct applier *a,
     return st;
 }
 
-/* The end of an error text about this lock. It is empty for a user that may not
- * read the lock: with the token, that user could pass for the holder. */
+/*
+ * Returns the end of an error text, which names the holder of the lock. It is
+ * empty for a user that may not read the lock, because with the token that user
+ * could act as the holder.
+ */
 static const char *describe_holder(const struct applier *a, const command *c,
                                    struct slice name, struct arena *arena)
 {
@@ -223,11 +233,12 @@ static const char *describe_holder(const struct applier *a, const command *c,
 
 struct guard_walk {
     const struct guards *guards;
-    struct slice lock;           /* of the command's fence; empty: none */
+    struct slice lock;           /* the lock of the command's token, or empty */
     const struct guard *refuses; /* with ST_GUARDED */
 };
 
-/* The keys of a lease do not count: it ends without a token in any case. */
+/* Reject a write below a prefix that another lock guards. The keys of a lease
+ * are not checked, because a lease can expire without any token. */
 static enum status check_access(void *context, const struct access *access)
 {
     struct guard_walk *w = context;
@@ -248,7 +259,8 @@ static enum status check_access(void *context, const struct access *access)
     return ST_OK;
 }
 
-/* After check_fence(): a fence that the command has is a holder's. */
+/* Reject a command that writes below a guarded prefix without a token of its
+ * lock. check_fence() has already verified the token, if there is one. */
 static enum status check_guards(const struct applier *a, const command *c,
                                 struct arena *arena, struct applied *out)
 {
@@ -289,8 +301,11 @@ static void note_member(struct applier *a, const struct member *m,
     applier_note(a, &row);
 }
 
-/* The first key is final (F6). But the only member of a cluster may have lost
- * its key files, and no other member could replace it. */
+/*
+ * Returns true if a member publishes another peer key than before. Its first
+ * key is final (F6). The only member of a cluster is exempt: it may have lost
+ * its key files, and no other member could replace it.
+ */
 static bool has_other_key(const struct applier *a, const struct member *known,
                           const Pawl__Command__V1__MemberPublish *rq)
 {
@@ -352,13 +367,15 @@ void configuration_apply(struct applier *a, const struct raft_entry *e,
     struct raft_configuration c;
 
     if (!raft_configuration_decode(&c, e->data, e->size)) {
-        return; /* the core took it from the log, so this cannot be */
+        return; /* cannot happen: the Raft core has decoded it before */
     }
-    /* Should it not parse, members are without addresses: so on all. */
+    /* If the list cannot be decoded, new members get no addresses. That result
+     * is the same on all members. */
     list = members_decode(&c, arena);
     members_update(&a->members, &c, list);
-    /* For a copy of state.db, which must suffice to begin a log with. The
-     * digest has the members that follow. */
+    /* state.db stores the configuration, so that a new log can be started from
+     * a copy of it. This row is not in the digest; the member rows that follow
+     * are. */
     (void)changeset_append(
         a->changes,
         &(struct changeset_row){.kind = CHANGESET_CONFIGURATION,
@@ -382,7 +399,8 @@ static enum status refuse_write(void *context, const struct access *access)
     return access->kind == AUTH_READ ? ST_OK : ST_SHARED_TOKEN;
 }
 
-/* Unlike for txn_is_read_only(), it may have nested transactions. */
+/* Returns true for a transaction that writes nothing. Unlike
+ * txn_is_read_only(), this accepts nested transactions. */
 static bool only_reads(const command *c)
 {
     return c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_TXN &&
@@ -511,8 +529,8 @@ void command_apply(struct applier *a, const command *c, struct arena *arena,
     applier_raise_level(a, c->level);
     applier_stamp(a, c);
     out->status = access_check_command(&state, c);
-    /* Before the token: a write that has succeeded is replayed, even if its
-     * lock is lost by now. */
+    /* The session is checked before the fencing token, so that a write that has
+     * succeeded is replayed even if its lock has been lost since. */
     if (out->status == ST_OK && c->sequence != NULL &&
         !session_admit(a, c, arena, out)) {
         return;

@@ -1,6 +1,6 @@
 /*
- * guard.h - guarded prefixes: keys below one are written only by commands that
- * have the token of a holder of its lock. command.c checks that.
+ * guard.h - guarded prefixes: the keys below such a prefix are written only by
+ * commands that have the token of a holder of its lock. command.c checks that.
  *
  * No prefix begins with another one. So the guards that a range of keys
  * touches are neighbours in the order of prefixes. Main thread.
@@ -11,7 +11,7 @@
 #include "proto/base/base.h"
 #include "proto/base/status.h"
 
-/* Both are also in the texts of statuses. They bound the work of a check. */
+/* These limits bound the work of a check. The texts of statuses repeat them. */
 #define GUARDS_MAX 1000
 #define GUARD_NAME_BYTES_MAX 1024
 
@@ -19,7 +19,8 @@ struct guard {
     struct slice prefix, lock;
 };
 
-/* All zero: there are none. It owns the bytes of its guards. */
+/* The set of guards; all zero is the empty set. It owns the bytes of its
+ * guards. */
 struct guards {
     struct guard *list; /* ascending by prefix */
     size_t n;
@@ -33,13 +34,13 @@ void guards_release(struct guards *gs);
 /* The place of the first guard that covers key or comes after it; gs->n if
  * there is none. */
 size_t guards_seek(const struct guards *gs, struct slice key);
-/* For guards from guards_seek(key) on: does it cover a key of the range? The
- * range is that of a request of etcd. */
+/* Returns true if g covers a key of the range, which is given as in a request
+ * of etcd. g must not come before guards_seek(key). */
 bool guard_touches(const struct guard *g, struct slice key,
                    struct slice range_end);
 
-/* ST_BAD_GUARD: a size is invalid, or the prefix overlaps the queue of the
- * lock, which could then never be acquired. */
+/* Returns ST_BAD_GUARD if a size is invalid, or the prefix overlaps the queue
+ * of the lock, which could then never be acquired. */
 enum status guard_check(const struct guard *g);
 /* The first guard whose prefix overlaps this one, or NULL. */
 const struct guard *guards_find_overlap(const struct guards *gs,
@@ -47,7 +48,7 @@ const struct guard *guards_find_overlap(const struct guards *gs,
 /* g is copied. The statuses are those of guard_check(), ST_GUARD_OVERLAP and
  * ST_TOO_MANY_GUARDS. */
 enum status guards_add(struct guards *gs, const struct guard *g);
-/* False: no guard has exactly this prefix. */
+/* Returns false if no guard has exactly this prefix. */
 bool guards_remove(struct guards *gs, struct slice prefix);
 
 #endif

@@ -1,6 +1,7 @@
 /*
- * internal.h - the applier's state, and its parts: applier.c takes entries and
- * gives changes to state.db, the other files make the changes of a command.
+ * internal.h - the state of the applier, and the functions that its files
+ * share. Calls go one way: applier.c calls command.c, which calls
+ * leasecommand.c, session.c, alarm.c and level.c. All of them call note.c.
  */
 #ifndef PAWL_STATE_INTERNAL_H
 #define PAWL_STATE_INTERNAL_H
@@ -10,7 +11,8 @@
 #include "server/state/changeset.h"
 #include "server/state/members.h"
 
-/* A changeset that was taken: the store's revision at its index. */
+/* A changeset that was taken and is not persisted yet, with the revision of the
+ * store at its index. */
 struct mark {
     raft_index index;
     int64_t revision;
@@ -27,8 +29,8 @@ struct applier {
     struct guards guards;
     struct auth *auth;
     struct stamps *stamps;
-    /* For the changes of the entry in progress; the user is in its arena. The
-     * uptime continues from entry to entry. */
+    /* The stamp for the changes of the entry in progress. Its user is in the
+     * arena of that entry. Its uptime carries over from entry to entry. */
     struct stamp stamp;
     struct members members;
     struct alarm *alarms; /* as applier_alarms() returns them */
@@ -37,20 +39,20 @@ struct applier {
     raft_term term;    /* of the entry at index, or of the one being applied */
     uint64_t checksum; /* of the same entry */
     uint64_t digest;   /* of the state at index */
-    /* Gathered since the last take; its digest includes the entry in progress.
-     */
+    /* The changes since applier_take_changes(). Their digest includes the entry
+     * in progress. */
     struct changeset *changes;
-    raft_index taken; /* index at the last take */
+    raft_index taken; /* the index of the last changeset that was taken */
     size_t n_noted;   /* kv_changes() that were noted already */
-    /* What the next step of the entry in progress continues, beside a delete of
-     * the store. At most one is set. */
-    struct txn_result *txn; /* it has operations left */
-    int64_t revoking;       /* this lease has keys left */
+    /* The work that the next step continues, in addition to an unfinished
+     * delete in the store. At most one of these two is set. */
+    struct txn_result *txn; /* a transaction with operations left */
+    int64_t revoking;       /* a lease with keys left to delete */
     /* The command in progress, if its outcome is to be recorded; or NULL. */
     const Pawl__Command__V1__Command *sequenced;
     raft_index foreseen; /* see applier_foresee() */
-    /* Of compaction, since the start: given to changesets, taken with them, and
-     * deleted in state.db. */
+    /* The rows that compaction has removed since the start: how many were added
+     * to changesets, taken with them, and deleted from state.db. */
     uint64_t n_removals, n_removals_taken, n_removals_persisted;
     struct mark *marks; /* taken and not yet persisted, in order */
     size_t n_marks, marks_capacity;
@@ -59,16 +61,16 @@ struct applier {
 
 /* ---- note.c -------------------------------------------------------------- */
 
-/* The row is of the entry that is being applied. */
+/* Add a row of the current entry to the changeset and to the digest. */
 void applier_note(struct applier *a, const struct changeset_row *row);
-/* Take the times and the user of a command, before it changes anything. */
+/* Take the times and the user from a command, before it changes anything. */
 void applier_stamp(struct applier *a, const Pawl__Command__V1__Command *c);
-/* Give them to a revision that has n more changes. applier_note_keys() does it.
- */
+/* Give the current stamp to a revision, and count n more changes for it. */
 void applier_stamp_revision(struct applier *a, int64_t revision, size_t n);
-/* Leases and locks follow the keys; the changeset gets what changed. */
+/* Process the new changes of keys: add them to the changeset, and update the
+ * keys of leases and the lock queues. */
 void applier_note_keys(struct applier *a);
-/* ST_NOT_APPLIED, with this text. */
+/* Set the error text of out from why, and return ST_NOT_APPLIED. */
 enum status command_refuse(const char *why, struct arena *arena,
                            struct applied *out);
 
@@ -76,16 +78,17 @@ enum status command_refuse(const char *why, struct arena *arena,
 
 void command_alarm(struct applier *a, const Etcdserverpb__AlarmRequest *rq,
                    struct applied *out);
-/* ST_CORRUPT or ST_NO_SPACE if an alarm refuses the command. */
+/* Returns ST_CORRUPT or ST_NO_SPACE if an alarm rejects the command. */
 enum status alarms_check(const struct applier *a,
                          const Pawl__Command__V1__Command *c);
 
 /* ---- command.c ----------------------------------------------------------- */
 
-/* Before the entry begins: see txn_has_values(). */
+/* Returns false if the command must wait for cold values: see
+ * txn_has_values(). */
 bool command_has_values(struct applier *a, const Pawl__Command__V1__Command *c,
                         size_t *work);
-/* c NULL: the entry does not parse. */
+/* c is NULL if the entry could not be decoded. */
 void command_apply(struct applier *a, const Pawl__Command__V1__Command *c,
                    struct arena *arena, struct applied *out);
 void configuration_apply(struct applier *a, const struct raft_entry *e,
@@ -93,7 +96,8 @@ void configuration_apply(struct applier *a, const struct raft_entry *e,
 
 /* ---- leasecommand.c ------------------------------------------------------ */
 
-/* user, here and below: auth_user_id() of the command. It owns a new lease. */
+/* user is the auth_user_id() of the command's user, who owns a lease that the
+ * command creates. */
 enum status command_lease_grant(struct applier *a, uint64_t user,
                                 const Pawl__Command__V1__LeaseGrant *rq,
                                 struct applied *out);
@@ -118,21 +122,23 @@ void command_orphan_leases(struct applier *a);
 
 /* ---- level.c ------------------------------------------------------------- */
 
-/* A command of this level is being applied. */
+/* Raise the level of the cluster to that of the current command, if that is
+ * higher. */
 void applier_raise_level(struct applier *a, unsigned level);
 
 /* ---- session.c ----------------------------------------------------------- */
 
-/* For a command with a sequence. True: execute it. False: out has its result.
- */
+/* Check a command that has a sequence. Returns true if it is to be executed.
+ * Otherwise out has its result: an error, or a replay. */
 bool session_admit(struct applier *a, const Pawl__Command__V1__Command *c,
                    struct arena *arena, struct applied *out);
-/* After the last step of a->sequenced. revision_before: of the store. */
+/* Record the outcome of a->sequenced in its slot, after its last step.
+ * revision_before is the revision of the store before the entry. */
 void session_record(struct applier *a, int64_t revision_before,
                     struct arena *arena, struct applied *out);
-/* Before a lease ends: note the removal of its slots. */
+/* Note the removal of the slots of a lease that is about to end. */
 void session_end(struct applier *a, int64_t lease);
-/* Before the changeset is taken: add the slots that have changed. */
+/* Add the changed slots to the changeset, just before it is taken. */
 void sessions_store(struct applier *a);
 /* Assert the invariants of the session of this lease. */
 void session_check(const struct applier *a, int64_t lease);

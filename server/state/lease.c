@@ -18,10 +18,10 @@ struct attachment {
 };
 
 struct slot {
-    struct lease_slot kept; /* the bytes of its outcome are from malloc */
+    struct lease_slot kept; /* it owns the bytes of its outcome */
     struct budget *share;   /* as in struct lease; NULL for slot 0 */
     SLIST_ENTRY(slot) link;
-    bool is_unstored; /* then it is in that list of struct leases */
+    bool is_unstored; /* it is in leases.unstored_slots */
     LIST_ENTRY(slot) unstored_link;
 };
 
@@ -29,10 +29,11 @@ struct lease_claim {
     LIST_ENTRY(lease_claim) link;
     struct leases *leases; /* NULL: the claim was canceled */
     struct budget *share;
-    size_t n; /* counted there */
+    size_t n; /* reserved in that share */
 };
 
-/* Big-endian with the sign turned: bytewise order is order by value. */
+/* Encode an id big-endian with its sign bit inverted, so that the byte order of
+ * the index is the numerical order. */
 static void put_id(uint8_t *to, int64_t id)
 {
     uint64_t u = htobe64((uint64_t)id ^ (UINT64_C(1) << 63));
@@ -354,7 +355,7 @@ void lease_detach(struct leases *ls, int64_t id, struct slice key)
     }
 }
 
-/* Keys of all ids before that one. */
+/* Returns the number of keys that are attached to leases with a lower id. */
 static size_t keys_before(const struct leases *ls, int64_t id)
 {
     uint8_t bytes[LEASE_ID_BYTES];

@@ -5,8 +5,9 @@
  * It has two parts. The replicated part (grant, revoke, attach, detach, record)
  * changes only when commands are applied, and is the same on every member. The
  * timed part (renew, expired) is used only by the leader. The caller passes the
- * monotonic time. An expiry only causes the proposal of a revoke, and what a
- * new leader has to know of remaining TTLs that of a checkpoint. Main thread.
+ * monotonic time. The timed part changes no replicated state. It only causes
+ * proposals: a revoke when a lease expires, and a checkpoint to record
+ * remaining TTLs for the next leader. Main thread.
  */
 #ifndef PAWL_LEASE_H
 #define PAWL_LEASE_H
@@ -25,39 +26,45 @@ void leases_free(struct leases *ls);
 
 /*
  * Leases outlive connections, and every member holds all of them. Their number
- * is divided among the clients by the rule of proto/base/budget.h. A member
- * knows the client only of those that it has granted since its start or its
- * last snapshot.
+ * is divided among the clients by the rule of proto/base/budget.h. A member can
+ * attribute a lease to a client only if the grant came through this member,
+ * after its start and its last installed snapshot.
  *
- * A claim keeps room in the share of a client for the leases and slots that one
- * proposed command may create. So requests that arrive together cannot all use
- * the same room. A lease or slot gets its client once, from the claim of the
- * command that has created it.
+ * A claim reserves room in the share of a client for the leases and slots that
+ * one proposed command may create. So requests that arrive together cannot all
+ * use the same room. A lease or slot gets its client once, from the claim of
+ * the command that has created it.
  */
 struct lease_claim;
 
-/* How many more may this client have? max: of all leases. user and peer: see
- * budget_open_client(). */
+/* Returns how many more leases this client may have. max is the limit for all
+ * clients together. For user and peer, see budget_open_client(). */
 size_t leases_room(struct leases *ls, size_t max, const char *user,
                    const char *peer);
-/* How many leases, slots and claimed ones count for this client. */
+/* Returns how many leases and slots count for this client, including claims. */
 size_t leases_used_by(struct leases *ls, const char *user, const char *peer);
-/* Count n more for this client until lease_claim_free(). n is not 0. */
+/* Reserve n leases or slots for this client, until lease_claim_free(). n must
+ * not be 0. */
 struct lease_claim *leases_claim(struct leases *ls, size_t n, const char *user,
                                  const char *peer);
-/* The command has created this lease (slot 0), or this other slot of it. No
- * effect if it does not exist or has a client, or if the claim is NULL. */
+/*
+ * Attribute a lease (slot 0), or another slot of it, to the client of the
+ * claim, whose command has created it. It has no effect if the lease or slot
+ * does not exist or already has a client, or if claim is NULL.
+ */
 void lease_claim_assign(const struct lease_claim *claim, int64_t id,
                         int64_t slot);
 void lease_claim_free(struct lease_claim *claim); /* NULL is fine */
-/* The open claims count nothing any more, and no longer refer to ls. */
+/* Release the room of all open claims. They no longer refer to ls, but must
+ * still be freed. */
 void leases_cancel_claims(struct leases *ls);
 
 /* ---- permissions --------------------------------------------------------- */
 
 /*
- * What access.c has last found out about a user and the keys of a lease. It is
- * not replicated, and is reset to zero when the lease gains or loses a key.
+ * The cached result of access.c's last check of a user's permission for the
+ * keys of a lease. It is not replicated, and is reset to zero when the lease
+ * gains or loses a key.
  */
 struct lease_verdicts {
     uint64_t user, auth_revision;
@@ -68,25 +75,26 @@ struct lease_verdicts {
     } read,
         write;
 };
-/* The caller may change them. NULL: there is no such lease. */
+/* Returns the verdicts, which the caller may change, or NULL if the lease does
+ * not exist. */
 struct lease_verdicts *lease_verdicts(const struct leases *ls, int64_t id);
 
 /* ---- replicated ---------------------------------------------------------- */
 
 /*
- * ttl_s below 1 counts as 1; the minimum TTL is applied before the proposal.
- * index: of the log entry that grants it.
- * Errors in etcd's order: ST_LEASE_NOT_FOUND (id 0), ST_LEASE_TTL_TOO_LARGE,
+ * Create a lease. index is that of the log entry that grants it. A ttl_s below
+ * 1 counts as 1; the minimum TTL is enforced before the proposal. The errors,
+ * in etcd's order, are ST_LEASE_NOT_FOUND (id 0), ST_LEASE_TTL_TOO_LARGE and
  * ST_LEASE_EXIST.
  */
 enum status lease_grant(struct leases *ls, int64_t id, int64_t ttl_s,
                         uint64_t index);
-/* That index; 0: no such lease. It tells apart leases that had the same id,
- * which clients may choose. */
+/* Returns the index of the grant, or 0 if the lease does not exist. It
+ * distinguishes leases that had the same id, which clients may choose. */
 uint64_t lease_granted_index(const struct leases *ls, int64_t id);
 /*
  * An orphaned lease was granted before a recovery, by the old cluster. Its
- * client may still count on it, so it keeps its keys for its full TTL. But the
+ * client may still rely on it, so it keeps its keys for its full TTL. But the
  * recovery may have lost its end, so the client can no longer renew or use it.
  * No entry of this cluster has granted it, so its index is LEASE_ORPHANED.
  */
@@ -106,27 +114,29 @@ void lease_attach(struct leases *ls, int64_t id, struct slice key);
 void lease_detach(struct leases *ls, int64_t id, struct slice key);
 size_t lease_key_count(const struct leases *ls, int64_t id);
 /*
- * The lease time: for how many ms leases have aged so far. Only checkpoints in
- * the log advance it. It stands still while there is no leader, and never goes
- * back.
+ * The lease time is the number of milliseconds for which leases have aged so
+ * far. Only checkpoints in the log advance it. It stands still while there is
+ * no leader, and never goes back.
  */
 void leases_set_time(struct leases *ls, uint64_t time_ms);
 uint64_t leases_time(const struct leases *ls);
 /*
  * Record that a lease ends at end_ms of the lease time. A new leader lets it
- * expire then; a lease without a record gets its full TTL. end_ms 0: it was
- * renewed, so its record is removed, and its full TTL starts again. False if
- * there is no such lease.
+ * expire then; a lease without a record gets its full TTL. An end_ms of 0 means
+ * that the lease was renewed: its record is removed, and its full TTL starts
+ * again. Returns false if there is no such lease.
  */
 bool lease_record_end(struct leases *ls, int64_t id, uint64_t end_ms);
 uint64_t lease_recorded_end(const struct leases *ls, int64_t id); /* 0: none */
 size_t leases_count(const struct leases *ls);
 size_t leases_memory_bytes(const struct leases *ls); /* with attached keys */
-/* Ids, ascending; an array of *n from malloc. */
+/* Returns the ids of all *n leases in ascending order. The caller frees the
+ * array. */
 int64_t *leases_ids(const struct leases *ls, size_t *n);
 /*
- * The same in parts, for lists that are long: up to n_max keys at or after from
- * (empty: all), or ids. Returns how many.
+ * Get up to n_max keys of a lease in byte order, or ids of leases, starting at
+ * from. Both functions return how many they stored. A key is valid until it is
+ * detached.
  */
 size_t lease_keys_from(const struct leases *ls, int64_t id, struct slice from,
                        struct slice *keys, size_t n_max);
@@ -138,8 +148,8 @@ size_t leases_ids_from(const struct leases *ls, int64_t from, int64_t *ids,
 /*
  * A lease is also a session for exactly-once writes (session.c). The sequence
  * of a write chooses a slot, which keeps the outcome of its last write until
- * the lease ends. A slot needs about as much memory as a lease, so each one
- * but slot 0 counts as a lease in the shares.
+ * the lease ends. A slot needs about as much memory as a lease, so each slot
+ * except slot 0 counts as a lease in the shares.
  */
 #define LEASE_SLOTS 64
 
@@ -163,61 +173,75 @@ void lease_set_owner(struct leases *ls, int64_t id, /* it must exist */
                      struct lease_owner owner);
 /* All zero if there is no such lease. */
 struct lease_owner lease_owner(const struct leases *ls, int64_t id);
-/* Has another user opened or used it as a session? Then this user must not
- * change it, unless it is root. Any other lease may be shared, as in etcd. */
+/*
+ * Returns true if another user has opened or used the lease as a session. Then
+ * this user must not change the lease, unless it is root. Any other lease may
+ * be shared, as in etcd.
+ */
 bool lease_is_session_of_another(const struct leases *ls, int64_t id,
                                  uint64_t user);
 
-/* Bit i is set if slot i is in use. 0: none is, or there is no such lease. */
+/* Bit i of the result is set if slot i is in use. It is 0 if the lease does not
+ * exist. */
 uint64_t lease_used_slots(const struct leases *ls, int64_t id);
-/* NULL: it is not in use. Good until it is set, or the lease ends. */
+/* Returns NULL if the slot is not in use. The result is valid until the slot is
+ * set again, or the lease ends. */
 const struct lease_slot *lease_find_slot(const struct leases *ls, int64_t id,
                                          int64_t slot);
-/* s is copied. is_stored: state.db has it. False: there is no such lease. */
+/* Store a copy of s in its slot. is_stored means that state.db already has it.
+ * Returns false if the lease does not exist. */
 bool lease_set_slot(struct leases *ls, const struct lease_slot *s,
                     bool is_stored);
-/* A slot that state.db lacks; from now on it counts as stored. NULL: none. */
+/* Returns a slot that state.db lacks, and marks it as stored. Returns NULL if
+ * there is none. */
 const struct lease_slot *leases_take_unstored_slot(struct leases *ls);
 
 /* ---- timed: the leader's clock ------------------------------------------- */
 
 /*
- * This member became leader, and has applied all entries of earlier terms: the
- * leases age from now on. Each has the remaining TTL that is recorded, else its
- * full TTL, and extra_ms in addition (LEA9). Leases expire only between start
- * and stop. The TTL of a lease that is granted meanwhile starts with the next
- * timed call, because applying an entry reads no clock.
+ * Start to age the leases. Call it when this member has become leader and has
+ * applied all entries of earlier terms. Each lease gets its recorded remaining
+ * TTL, or else its full TTL, plus extra_ms (LEA9). Leases expire only between
+ * start and stop. The TTL of a lease that is granted meanwhile starts with the
+ * next timed call, because applying an entry reads no clock.
  *
- * previous_ms: how long the previous leader led. If leaders change often,
+ * previous_ms is how long the previous leader led. If leaders change often,
  * remaining TTLs are recorded early.
  */
 void leases_start_clock(struct leases *ls, uint64_t now_ms, uint64_t extra_ms,
                         uint64_t previous_ms);
 void leases_stop_clock(struct leases *ls);
 /*
- * Keepalive: the full TTL from now. Returns the granted TTL in seconds; 0 if
- * the lease does not exist, is orphaned, or has expired and waits for its
- * revoke (LEA5).
+ * Handle a keepalive: the lease gets its full TTL from now on. Returns the
+ * granted TTL in seconds; 0 if the lease does not exist, is orphaned, or has
+ * expired and waits for its revoke (LEA5).
  *
- * LEASE_RENEWS_LATER: the log has a record of its end, which the next leader
- * would obey. The next checkpoint removes the record; until it is applied,
- * lease_is_renewing() is true, and the lease does not expire. Then call it
- * again.
+ * It returns LEASE_RENEWS_LATER if the log has a record of the lease's end,
+ * which the next leader would obey. The next checkpoint removes the record.
+ * Until that is applied, lease_is_renewing() is true, and the lease does not
+ * expire. Call lease_renew() again afterwards.
  */
 #define LEASE_RENEWS_LATER INT64_C(-1)
 int64_t lease_renew(struct leases *ls, int64_t id, uint64_t now_ms);
 bool lease_is_renewing(const struct leases *ls, int64_t id);
-/* True if it is renewing, and its checkpoint was proposed. Its full TTL starts
- * when that is applied, here or at any later leader. */
+/*
+ * Returns true if the lease is renewing, and its checkpoint was proposed. Its
+ * full TTL starts when the checkpoint is applied, on this leader or any later
+ * one.
+ */
 bool lease_renewal_is_logged(const struct leases *ls, int64_t id);
-/* The committed entry at index may end the lease. No effect if there is no such
- * lease. The second function returns the newest such index, or 0. */
+/* Note that the committed entry at index may end the lease, if the lease
+ * exists. lease_expected_revoke() returns the highest such index, or 0. */
 void lease_expect_revoke(struct leases *ls, int64_t id, uint64_t index);
 uint64_t lease_expected_revoke(const struct leases *ls, int64_t id);
-/* Whole seconds left, rounded down; -1: no such lease or clock stopped. */
+/* Returns the remaining seconds, rounded down; or -1 if the lease does not
+ * exist or the clock is stopped. */
 int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms);
-/* For the order of expiry: by ms, then by number. The lease must exist. If the
- * clock is stopped, each lease has its full TTL from now_ms on. */
+/*
+ * When a lease expires. Leases expire in the order of ms, and then of number.
+ * The lease must exist. If the clock is stopped, each lease has its full TTL
+ * from now_ms on.
+ */
 struct lease_expiry {
     int64_t id;
     uint64_t ms;
@@ -226,23 +250,26 @@ struct lease_expiry {
 struct lease_expiry lease_expiry(const struct leases *ls, int64_t id,
                                  uint64_t now_ms);
 /*
- * Up to max ids of expired leases. Each is returned once, because its revoke is
- * proposed then; a second revoke could end a new lease with the same id. The
- * list ends early when the leases have keys_max keys together, or when much was
- * found for leases_to_log(). Returns the number.
+ * Store the ids of up to max expired leases, and return how many. Each lease is
+ * reported only once, because the caller proposes its revoke, and a second
+ * revoke could end a new lease with the same id. The list ends early when its
+ * leases have keys_max keys together, or when the call has found many overdue
+ * leases for leases_to_log().
  */
 size_t leases_expired(struct leases *ls, uint64_t now_ms, int64_t *ids,
                       size_t max, size_t keys_max);
-/* The proposed revoke will not be applied: return the lease again from due_ms
- * on; 0: at once. No effect on a lease that leases_expired() has not returned.
+/*
+ * Make leases_expired() report a lease again from due_ms on (0: at once),
+ * because its revoke will not be applied. It has no effect on a lease that was
+ * not reported.
  */
 void lease_expire_again(struct leases *ls, int64_t id, uint64_t due_ms);
 
 /*
- * What the log should have next: renewals of leases with a recorded end, and
- * the remaining TTLs of leases that nobody seems to renew. Up to n_max ids;
- * remaining_ms is 0 for a renewal. leases_expired() finds the latter. They are
- * returned again until lease_mark_logged() is called for them.
+ * Get up to n_max leases for the next checkpoint: renewals of leases with a
+ * recorded end, for which remaining_ms is 0, and leases whose keepalive is
+ * overdue, which leases_expired() finds. Returns how many. A lease is returned
+ * again until lease_mark_logged() is called for it.
  */
 size_t leases_to_log(const struct leases *ls, uint64_t now_ms, int64_t *ids,
                      uint64_t *remaining_ms, size_t n_max);

@@ -7,7 +7,8 @@
 #include "proto/base/bytes.h"
 #include "server/state/internal.h"
 
-/* The sum of two fits in a column of state.db. */
+/* The limit on the lease time and on a remaining TTL, so that their sum fits in
+ * a column of state.db. */
 #define LEASE_TIME_MAX_MS ((uint64_t)INT64_MAX / 2)
 /* The end of a lease looks up this many of its keys at a time. */
 #define REVOKED_KEYS 16
@@ -34,7 +35,9 @@ static enum status grant(struct applier *a, int64_t id, int64_t ttl_s,
         lease_set_owner(a->leases, id, owner);
         note_lease(a, CHANGESET_LEASE_GRANTED, id);
         a->figures.leases_granted++;
-        a->foreseen = 0; /* entries that end this lease have not marked it */
+        /* applier_foresee() must inspect the waiting entries again: it could
+         * not mark a lease that did not exist yet. */
+        a->foreseen = 0;
     }
     return st;
 }
@@ -58,7 +61,7 @@ static void record_end(struct applier *a, int64_t id, uint64_t end_ms)
     }
 }
 
-/* In byte order (REV5). */
+/* The keys are deleted in byte order (REV5). */
 void command_continue_revoke(struct applier *a)
 {
     /* The last element is the key at which the next batch begins. */
@@ -76,7 +79,7 @@ void command_continue_revoke(struct applier *a)
             kv_delete(a->kv, keys[i]);
         }
     } while (n > REVOKED_KEYS);
-    applier_note_keys(a); /* detaches them */
+    applier_note_keys(a); /* detaches the keys from the lease */
     record_end(a, a->revoking, 0);
     session_end(a, a->revoking);
     st = lease_revoke(a->leases, a->revoking);
@@ -110,10 +113,12 @@ enum status command_lease_grant(struct applier *a, uint64_t user,
 }
 
 /*
- * A leader that was deposed may have proposed an expiry that a renewal at the
- * new leader has overtaken. Such an entry is of another term than its
- * proposer's and does not count (I1). Nor does an expiry end a lease that got
- * the same id after the leader looked at it.
+ * Revoke a lease, for a client or because it has expired.
+ *
+ * A deposed leader may have proposed an expiry, while the new leader has
+ * renewed the lease. So an expiry has no effect if its entry has another term
+ * than the leader that proposed it (I1). Nor does an expiry end a new lease
+ * that got the same id after the leader found the old one expired.
  */
 enum status command_lease_revoke(struct applier *a,
                                  const Pawl__Command__V1__LeaseRevoke *rq,
@@ -134,7 +139,9 @@ enum status command_lease_revoke(struct applier *a,
         lease_granted_index(a->leases, rq->id) > rq->applied_index) {
         return ST_LEASE_NOT_FOUND;
     }
-    /* An expiry that was proposed before the alarm was applied. */
+    /* No lease expires during the alarm CORRUPT. This expiry was proposed
+     * before the alarm was applied, so the leader must propose it again
+     * later. */
     if (applier_has_alarm(a, ETCDSERVERPB__ALARM_TYPE__CORRUPT)) {
         lease_expire_again(a->leases, rq->id, 0);
         return ST_CORRUPT;
@@ -144,8 +151,8 @@ enum status command_lease_revoke(struct applier *a,
     return ST_OK;
 }
 
-/* Leases may have been revoked, or granted again, since the leader proposed it.
- */
+/* Apply a checkpoint. It skips leases that were revoked, or granted again,
+ * after the leader proposed it. */
 enum status
 command_lease_checkpoint(struct applier *a,
                          const Pawl__Command__V1__LeaseCheckpoint *rq,
@@ -173,7 +180,8 @@ command_lease_checkpoint(struct applier *a,
     return ST_OK;
 }
 
-/* A recorded end is removed, because a later renewal may have been lost. */
+/* The recorded end of each lease is removed, because the recovery may have lost
+ * a later renewal. */
 void command_orphan_leases(struct applier *a)
 {
     size_t n;
@@ -217,29 +225,34 @@ static enum status check_acquire(const struct applier *a,
     if (rq->ttl == 0 && !lease_exists(a->leases, rq->lease)) {
         return ST_LEASE_NOT_FOUND;
     }
-    /* A waiter that has asked for its lease here continues with a new one. */
+    /* An orphaned lease cannot acquire a lock. If the request asked for its own
+     * lease, ST_LOCK_LOST makes the waiter continue with a new one. */
     if (lease_is_orphaned(a->leases, rq->lease)) {
         return rq->ttl != 0 ? ST_LOCK_LOST : ST_LEASE_NOT_FOUND;
     }
     if (!kv_get(a->kv, key, &pair)) {
         return ST_OK;
     }
-    /* A lock must not outlive its lease (I7, I10), and a key that becomes an
-     * entry late has a token below those that were given out meanwhile (I9). */
+    /* An existing key must already be attached to this lease. Otherwise the
+     * lock could outlive the lease (I7, I10), or the key would become an entry
+     * with a lower token than those given out since its creation (I9). */
     if (pair.lease != rq->lease) {
         return ST_LOCK_KEY_TAKEN;
     }
-    /* A lease has one entry. As a shared one it must not pass for exclusive. */
+    /* A lease has only one entry in a queue, so a repeated request must have
+     * the same mode. A shared entry must not be reported as exclusive. */
     return lock_parse_value(pair.value).mode == mode_of(rq) ? ST_OK
                                                             : ST_LOCK_MODE;
 }
 
 /*
- * The entry of this lease: put, unless it is there (LCK2, LCK5). The second
- * acquire writes it once more and changes nothing but its mod_revision, which
- * marks that more than one call may know of the entry. A campaign
- * with another value is a proclamation too (ELE3). True: the entry was not
- * there.
+ * Put the queue entry of this lease, unless it exists (LCK2, LCK5). Returns
+ * true if it was created.
+ *
+ * The second LockAcquire for an entry writes it once more, and changes only its
+ * mod_revision. That marks that more than one call may depend on the entry. A
+ * campaign with a different value replaces the value, as a proclamation does
+ * (ELE3).
  */
 static bool enqueue(struct applier *a,
                     const Pawl__Command__V1__LockAcquire *acquire,
@@ -266,7 +279,7 @@ static bool enqueue(struct applier *a,
     }
     st = kv_put(a->kv, &rq, arena, &rs);
     ASSERT(st == ST_OK);
-    applier_note_keys(a); /* the queue has it */
+    applier_note_keys(a); /* adds the entry to the lock's queue */
     return !exists;
 }
 
@@ -290,7 +303,8 @@ static void answer_acquire(const struct applier *a, struct slice name,
     }
 }
 
-/* May a try have it? A leader must be older than all keys below the name. */
+/* Returns true if a new entry would hold the lock at once. To win an election,
+ * a candidate must be older than all keys below the name. */
 static bool is_free(const struct applier *a,
                     const Pawl__Command__V1__LockAcquire *rq,
                     struct arena *arena)
@@ -321,7 +335,8 @@ enum status command_lock_acquire(struct applier *a, uint64_t user,
         if (!lease_exists(a->leases, rq->lease)) {
             st = grant(a, rq->lease, rq->ttl,
                        (struct lease_owner){.user = user});
-            ASSERT(st == ST_OK); /* a retried call finds it there (I11) */
+            /* A retried call finds that the lease exists (I11). */
+            ASSERT(st == ST_OK);
             out->lock_acquire.granted = true;
         }
         out->lock_acquire.created = enqueue(a, rq, key, arena);
@@ -331,7 +346,8 @@ enum status command_lock_acquire(struct applier *a, uint64_t user,
     return ST_OK;
 }
 
-/* Has the wait of this entry ended with a grant? */
+/* Returns true if the entry that rq names has got the lock, or won the
+ * election. */
 static bool is_granted(const struct applier *a,
                        const Pawl__Command__V1__LockRelease *rq,
                        struct arena *arena)
@@ -345,15 +361,16 @@ static bool is_granted(const struct applier *a,
     if (!rq->after_all_keys) {
         return true;
     }
-    (void)lock_name_of_key(key, &name); /* an entry has one */
+    (void)lock_name_of_key(key, &name); /* cannot fail for an entry */
     lock_keys_below(name, arena, &from, &to);
     return kv_oldest(a->kv, from, to, &oldest) &&
            oldest.create_revision == rq->token;
 }
 
 /*
- * The last value of a broken entry. It is deleted in the same revision, so only
- * watches and the history show it, and its mode does not matter.
+ * Write the reason for breaking a lock as the last value of its entry. The
+ * entry is deleted in the same revision, so only watches and the history show
+ * this value, and its mode does not matter.
  */
 static void write_reason(struct applier *a,
                          const Pawl__Command__V1__LockRelease *release,
@@ -379,8 +396,9 @@ enum status command_lock_release(struct applier *a,
 
     if (!kv_get(a->kv, key, &pair) || pair.create_revision != rq->token ||
         !lock_is_entry(key, pair.lease, NULL)) {
-        return ST_OK; /* an old token does not release the lock of another
-                         holder (I12), and a key that is no entry is data */
+        /* An old token must not release the lock of another holder (I12), and a
+         * key that is not a lock entry must not be deleted. */
+        return ST_OK;
     }
     if (rq->only_if_waiting && is_granted(a, rq, arena) &&
         !(rq->abandoned && pair.mod_revision == pair.create_revision)) {
@@ -406,8 +424,8 @@ raft_index applier_foreseen(const struct applier *a)
     return a->foreseen > a->index ? a->foreseen : a->index;
 }
 
-/* It does not matter whether the command will be refused: then a keepalive
- * waits in vain until it is applied. */
+/* This function does not check whether the command will be rejected. If it is,
+ * a keepalive has only waited longer than necessary. */
 void applier_foresee(struct applier *a, const struct raft_entry *e)
 {
     const Pawl__Command__V1__Command *c = NULL;
@@ -421,7 +439,7 @@ void applier_foresee(struct applier *a, const struct raft_entry *e)
                                                e->data);
     }
     if (c != NULL && c->level > a->level_max) {
-        a->foreseen--; /* its effect is unknown */
+        a->foreseen--; /* stop before a command whose effect is unknown */
         c = NULL;
     }
     switch (c != NULL ? c->change_case
@@ -437,7 +455,7 @@ void applier_foresee(struct applier *a, const struct raft_entry *e)
         }
         break;
     case PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS:
-        a->foreseen--; /* it orphans every lease */
+        a->foreseen--; /* stop here: this command orphans every lease */
         break;
     default:
         break;

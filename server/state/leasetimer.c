@@ -1,18 +1,19 @@
 /*
- * leasetimer.c - when leases end, and what the log should have of that. Only on
- * the leader: a heap of the times at which something is due.
+ * leasetimer.c - decides when leases expire, and which remaining TTLs a
+ * checkpoint must record. It runs only on the leader. Each lease is in a heap,
+ * ordered by due_ms: the next time at which the timer must look at it.
  *
- *     granted --> fresh: in the heap with due 0, its end not known yet, since
- *                 applying a command reads no clock
- *     the next timed call --> runs: due = when a keepalive is overdue
- *     no keepalive until then --> its end is to be recorded: due = end
- *     past its end and reported --> due = NEVER, or when to report it again
- *     renewed --> runs; if its end is recorded, only after the next checkpoint,
- *                 and until then due = NEVER
+ * state     due_ms            reached when
+ * fresh     0                 it is granted, or its record is removed: applying
+ *                             reads no clock, so its end is not known yet
+ * running   keepalive overdue a timed call finds it fresh, or it is renewed
+ * overdue   end_ms            no keepalive came; a checkpoint records its end
+ * renewing  NEVER             it is renewed while its end is recorded
+ * expired   NEVER, or a retry leases_expired() has reported it
  *
- * A lease with regular keepalives needs nothing in the log. One without needs a
- * single record, however long it lives, because then the lease time alone
- * advances.
+ * A lease with regular keepalives needs nothing in the log. A lease without
+ * keepalives needs a single record, however long it lives, because then the
+ * lease time alone advances.
  *
  * Invariants, which leases_check_timer() asserts: While the clock runs, the
  * heap has every lease once, ordered by (due_ms, id); otherwise it is empty. A
@@ -29,11 +30,14 @@
 
 #define NEVER UINT64_MAX
 
-/* Clients that renew a new lease at all usually do so at once. */
+/* The end of a new lease is recorded if it has no keepalive within this time.
+ * Clients that renew a lease at all usually begin at once. */
 #define FIRST_KEEPALIVE_MS 5000
-#define TIME_STEP_MS 10000 /* of the lease time */
+/* A checkpoint advances the lease time at least this often, while any end is
+ * recorded. */
+#define TIME_STEP_MS 10000
 #define RECORDING_MS_MIN 500
-#define OVERDUE_MAX 2000 /* in one call */
+#define OVERDUE_MAX 2000 /* overdue leases in one leases_expired() */
 
 /* ---- the heap ------------------------------------------------------------ */
 
@@ -48,7 +52,8 @@ static void heap_set(struct leases *ls, size_t place, struct lease *l)
     l->place = place;
 }
 
-/* Put l, for which place is free, where it belongs. */
+/* Insert l into the heap, starting at the free position place and moving up or
+ * down. */
 static void heap_sift(struct leases *ls, size_t place, struct lease *l)
 {
     while (place > 0 && is_before(l, ls->heap[(place - 1) / 2])) {
@@ -165,9 +170,11 @@ static uint64_t larger(uint64_t a, uint64_t b)
     return a > b ? a : b;
 }
 
-/* A quarter of the time for which leaders currently lead. If remaining TTLs are
- * recorded within it, each term shortens them, and no number of elections keeps
- * a lease alive (I2). */
+/*
+ * Returns how soon remaining TTLs must be recorded: within a quarter of the
+ * time for which leaders currently last. Then each term shortens them, and
+ * repeated elections cannot keep a lease alive (I2).
+ */
 static uint64_t recording_ms(const struct leases *ls, uint64_t now_ms)
 {
     return larger(larger(now_ms - ls->started_ms, ls->previous_ms) / 4,
@@ -195,7 +202,7 @@ static void run_from(struct leases *ls, struct lease *l, uint64_t now_ms)
     set_due(ls, l, now_ms + keepalive_wait_ms(ls, l, now_ms));
 }
 
-/* Leases granted since the last timed call begin to run. */
+/* Start the TTL of the fresh leases, which are at the top of the heap. */
 static void start_fresh(struct leases *ls, uint64_t now_ms)
 {
     while (ls->n_heap > 0 && ls->heap[0]->fresh) {
@@ -336,7 +343,8 @@ size_t leases_expired(struct leases *ls, uint64_t now_ms, int64_t *ids,
            ls->n_heap > 0 && ls->heap[0]->due_ms <= now_ms) {
         struct lease *l = ls->heap[0];
 
-        if (l->due_ms < l->end_ms) { /* no keepalive came */
+        /* the keepalive is overdue: record the end */
+        if (l->due_ms < l->end_ms) {
             enter_to_log(ls, l);
             set_due(ls, l, l->end_ms);
             n_overdue++;

@@ -1,6 +1,6 @@
 /*
- * leasetimer.h - shared by lease.c and leasetimer.c only: the structs, and what
- * the timers of the leader have to do when a command is applied.
+ * leasetimer.h - the structs that only lease.c and leasetimer.c share, and the
+ * calls that update the leader's timers when a command is applied.
  */
 #ifndef PAWL_LEASETIMER_H
 #define PAWL_LEASETIMER_H
@@ -19,19 +19,22 @@ struct lease {
     int64_t id, ttl_s;
     uint64_t granted_index;   /* of the entry that granted it */
     uint64_t recorded_ms;     /* its end, in lease time; 0: not recorded */
-    struct budget *share;     /* a level of leases.shares; it counts there */
+    struct budget *share;     /* the client's share, or leases.shares itself */
     uint64_t number;          /* of its grant or last renewal on this member */
     uint64_t expected_revoke; /* see lease_expect_revoke() */
     uint64_t used_slots;      /* see lease_used_slots() */
     SLIST_HEAD(, slot) slots;
     struct lease_verdicts verdicts;
     struct lease_owner owner;
-    /* While the clock runs: */
+    /* The following fields are valid only while the clock runs. */
     bool fresh;
-    bool was_renewed; /* or granted before this member led */
-    bool in_log;      /* a record of its end, maybe not yet applied */
-    bool to_log;      /* it is in that list */
-    bool renewing;    /* until a checkpoint is applied */
+    /* The lease has had a keepalive, or was granted before this member became
+     * leader. */
+    bool was_renewed;
+    /* The log has a record of its end, which may not be applied yet. */
+    bool in_log;
+    bool to_log;   /* it is in the list leases.to_log */
+    bool renewing; /* a keepalive waits for a checkpoint */
     uint64_t end_ms, due_ms;
     size_t place; /* in the heap */
     TAILQ_ENTRY(lease) link;
@@ -57,10 +60,11 @@ struct leases {
     size_t n_heap, heap_capacity;
 };
 
-/* In lease.c. NULL: there is none. */
+/* Returns NULL if the lease does not exist. It is defined in lease.c. */
 struct lease *lease_find(const struct leases *ls, int64_t id);
 
-/* In leasetimer.c. No effect unless this member leads. */
+/* These update the timer of a lease, if the clock runs. They are defined in
+ * leasetimer.c. */
 void leasetimer_granted(struct leases *ls, struct lease *l);
 void leasetimer_recorded(struct leases *ls, struct lease *l);
 void leasetimer_revoked(struct leases *ls, struct lease *l);

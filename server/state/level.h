@@ -8,7 +8,7 @@
  * release.
  *
  * server/node/level.c decides when a level may be used. HACKING.md says how to
- * add one. Pure.
+ * add one.
  */
 #ifndef PAWL_LEVEL_H
 #define PAWL_LEVEL_H
@@ -18,7 +18,7 @@
 #define LEVEL_FIRST 1
 #define LEVEL_MAX 1 /* of this release */
 
-/* Tests have a second one: tests/next_release.h. */
+/* A release of pawl. Tests define a second one in tests/next_release.h. */
 struct release {
     unsigned level;
     /* The level that a command needs. */

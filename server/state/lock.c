@@ -56,7 +56,7 @@ enum status lock_check_key(struct slice key, int64_t lease)
     return lock_is_entry(key, lease, &name) ? lock_check_name(name) : ST_OK;
 }
 
-/* "/<lease>" as it ends an entry's key. Returns its size. */
+/* Print "/<lease in hex>", the end of the key of an entry. Returns its size. */
 static size_t print_suffix(char suffix[SUFFIX_BYTES], int64_t lease)
 {
     uint64_t size = lease < 0 ? 0 - (uint64_t)lease : (uint64_t)lease;
@@ -146,7 +146,7 @@ bool lock_lost_entry(const struct kv_change *change, struct slice *name)
 
 /* ---- modes --------------------------------------------------------------- */
 
-/* If *s begins with text, remove that. */
+/* If *s begins with text, remove that prefix and return true. */
 static bool skip(struct slice *s, const char *text)
 {
     size_t size = strlen(text);
@@ -158,7 +158,8 @@ static bool skip(struct slice *s, const char *text)
     return true;
 }
 
-/* Remove the mode from the beginning of *s. 0: there is none. */
+/* Remove the mode from the beginning of *s. Returns the mode, or 0 if there is
+ * no valid one. */
 static uint32_t parse_mode(struct slice *s)
 {
     uint32_t n = 0;
@@ -256,8 +257,10 @@ static struct slice name_of(const struct lock *lock)
     return (struct slice){lock->name, lock->item.key_size - 1};
 }
 
-/* The index has no empty key, so each has a zero byte after the name. That
- * keeps the order of names. */
+/*
+ * Returns the first lock whose name is >= from. The index allows no empty key,
+ * so its keys are the names with a zero byte appended. That keeps their order.
+ */
 static struct lock *seek_lock(const struct locks *l, struct slice from)
 {
     struct index_cursor cursor;
@@ -265,7 +268,8 @@ static struct lock *seek_lock(const struct locks *l, struct slice from)
         (struct lock *)index_seek(l->locks, from, true, &cursor);
 
     if (lock != NULL && slice_compare(name_of(lock), from) < 0) {
-        lock = (struct lock *)index_next(&cursor); /* from ends with a zero */
+        /* This happens only if from ends with a zero byte. */
+        lock = (struct lock *)index_next(&cursor);
     }
     return lock;
 }
@@ -289,7 +293,7 @@ static struct slice make_place(uint8_t place[PLACE_BYTES],
     return (struct slice){place, PLACE_BYTES};
 }
 
-/* NULL if the item is no entry of this lock. */
+/* Returns NULL if the item is not an entry of this lock. */
 static struct entry *entry_of(const struct lock *lock, struct index_item *item)
 {
     struct entry *e = (struct entry *)item;
@@ -313,15 +317,19 @@ static int64_t waiter_token(const struct lock *lock)
     return lock->first_waiter != NULL ? lock->first_waiter->token : INT64_MAX;
 }
 
-/* May the entry after the holders hold the lock too? */
+/* Returns true if an entry of this mode, directly after the holders, may hold
+ * the lock too. */
 static bool has_room(const struct lock *lock, uint32_t mode)
 {
     return lock->n_holders == 0 ||
            (mode == lock->mode && lock->n_holders < mode);
 }
 
-/* The entries before that place are the holders. Add those that follow, as far
- * as the modes allow. time_s: of the grant; 0: unknown. */
+/*
+ * Grant the lock to the entries from (token, lease) on, as far as their modes
+ * allow. All earlier entries must be holders. time_s is the time of the grant,
+ * or 0 if it is unknown.
+ */
 static void admit(struct locks *l, struct lock *lock, int64_t token,
                   int64_t lease, int64_t time_s)
 {
@@ -358,7 +366,8 @@ static struct lock *get_lock(struct locks *l, struct slice name)
     return lock;
 }
 
-/* It is neither a holder nor a waiter yet. */
+/* Add an entry to the queue of its lock, and return the lock. The caller then
+ * uses admit() to decide whether the entry holds it. */
 static struct lock *insert(struct locks *l, const struct kv_change *c,
                            struct slice name, int64_t time_s)
 {
@@ -380,7 +389,7 @@ static struct lock *insert(struct locks *l, const struct kv_change *c,
     return lock;
 }
 
-/* The new entry is the last one of its queue (rule 1). */
+/* Add a new entry, which is always the last one of its queue (rule 1). */
 static void add(struct locks *l, const struct kv_change *c, struct slice name,
                 int64_t time_s)
 {
@@ -391,8 +400,11 @@ static void add(struct locks *l, const struct kv_change *c, struct slice name,
     }
 }
 
-/* Places are compared, not tokens: orphaned entries that were restored from a
- * backup of etcd may have the same token. */
+/*
+ * Remove an entry, and grant the lock to the next waiters. Places are compared,
+ * not tokens, because orphaned entries that were restored from a backup of etcd
+ * may have the same token.
+ */
 static void drop(struct locks *l, const struct kv_change *c, struct slice name,
                  int64_t time_s)
 {
@@ -438,7 +450,8 @@ void locks_update(struct locks *l, const struct kv_change *change,
     }
 }
 
-/* Of all revisions of a key, only the newest is sure to have its stamp. */
+/* The time of a loaded entry is that of its last write, because the stamp of
+ * its creation may have been compacted. */
 void locks_load(struct locks *l, const struct kv_change *pair,
                 const struct stamps *stamps)
 {

@@ -8,8 +8,8 @@
  * are fewer of them than its limit. So the holders are the front of the queue.
  *
  * No other key counts, so "db/size" and the lock "db/backup" have nothing to do
- * with the lock "db". etcd's mutexes create the same entries, so theirs exclude
- * ours.
+ * with the lock "db". etcd's mutexes create the same entries, so they and
+ * pawl's locks exclude each other.
  *
  * Tokens rise, and a holder stays one until its key is deleted, because every
  * command obeys two rules:
@@ -31,29 +31,36 @@
 /* Also in the text of ST_LOCK_NAME_TOO_LONG. */
 #define LOCK_NAME_BYTES_MAX 4096
 
-/* ST_LOCK_NAME_TOO_LONG, or ST_OK. */
+/* Returns ST_LOCK_NAME_TOO_LONG or ST_OK. */
 enum status lock_check_name(struct slice name);
-/* The same for the name of the lock, if a key with this lease is an entry. */
+/* If a key with this lease is a lock entry, check the name of its lock. */
 enum status lock_check_key(struct slice key, int64_t lease);
 /* NAME/<lease in lower-case hex, no padding, negative as -ff> (LCK1). */
 struct slice lock_key(struct slice name, int64_t lease, struct arena *arena);
-/* [*from, *to): all keys below NAME/, entries or not. From the arena. */
+/* Set [*from, *to) to the range of all keys below NAME/, whether they are
+ * entries or not. Both are from the arena. */
 void lock_keys_below(struct slice name, struct arena *arena, struct slice *from,
                      struct slice *to);
-/* The lock that such a key belongs to, if it is an entry: what comes before the
- * last '/'. False if there is none. */
+/* Get the name of the lock from the key of an entry: the part before the last
+ * '/'. Returns false if the key has no '/'. */
 bool lock_name_of_key(struct slice key, struct slice *name);
-/* The lease that such a key is attached to, if it is an entry. Else any id. */
+/* Returns the lease id in the key of an entry. For other keys the result is
+ * arbitrary. */
 int64_t lock_lease_of_key(struct slice key);
-/* Is a key that is attached to this lease (0: none) an entry? *name, if not
- * NULL, gets the lock's name: a part of key. */
+/*
+ * Returns true if a key that is attached to this lease (0: none) is a lock
+ * entry. Then *name, unless name is NULL, gets the name of the lock, which
+ * points into key.
+ */
 bool lock_is_entry(struct slice key, int64_t lease, struct slice *name);
-/* True if this change removed an entry from a lock queue. *name: the lock. */
+/* True if this change removed an entry from a lock queue. Then *name is the
+ * name of the lock. */
 bool lock_lost_entry(const struct kv_change *change, struct slice *name);
 
 /* ---- modes --------------------------------------------------------------- */
 
-/* A mode is its limit on holders. Those between these two are permits. */
+/* A mode is represented by its limit on the number of holders. The numbers
+ * between LOCK_EXCLUSIVE and LOCK_SHARED are counts of permits. */
 #define LOCK_EXCLUSIVE 1U
 #define LOCK_SHARED UINT32_MAX
 #define LOCK_PERMITS_MAX 1000000
@@ -63,22 +70,24 @@ bool lock_lost_entry(const struct kv_change *change, struct slice *name);
 
 /*
  * The value of an entry: a line "pawl-lock: exclusive", "pawl-lock: permits=N"
- * or "pawl-lock: shared", and then the owner. Any other value is exclusive, so
- * those of etcd's clients are.
+ * or "pawl-lock: shared", and then the owner. Any other value means exclusive,
+ * which includes the values that etcd's clients write.
  */
 struct lock_value {
     uint32_t mode;
     struct slice owner; /* a part of the value */
-    /* It has text and no mode, as only a candidate of an election writes it. */
+    /* The value is not empty and has no mode line. Only a candidate of an
+     * election writes such a value. */
     bool is_campaign;
 };
 struct lock_value lock_parse_value(struct slice value);
-/* From the arena. Empty for an exclusive entry without an owner. */
+/* Build the value of an entry in the arena. It is empty for an exclusive entry
+ * without an owner. */
 struct slice lock_make_value(uint32_t mode, struct slice owner,
                              struct arena *arena);
 
 /*
- * Rule 1, for a put into kv.
+ * Check that a put into kv obeys rule 1 above.
  *
  * ST_LOCK_KEY_LEASE  it would turn a key into an entry, or an entry into
  *                    another key
@@ -94,16 +103,20 @@ struct locks;
 
 struct locks *locks_new(void);
 void locks_free(struct locks *l); /* NULL is fine */
-/* A change of the store, in order. Keys that are no entries are skipped.
- * time_s: of the change, for since_s. */
+/*
+ * Update the queues for one change of the store; changes must come in order.
+ * Keys that are not lock entries are ignored. time_s is the time of the change,
+ * for since_s.
+ */
 void locks_update(struct locks *l, const struct kv_change *change,
                   int64_t time_s);
-/* At the start: each live pair in any order, then locks_loaded(). */
+/* At start, call this for each live pair in any order, and then call
+ * locks_loaded(). */
 void locks_load(struct locks *l, const struct kv_change *pair,
                 const struct stamps *stamps);
 void locks_loaded(struct locks *l);
 
-/* The slices of these two structs are good until the next write. */
+/* The slices of these two structs are valid until the next write. */
 struct lock_state {
     bool held;
     struct slice name;
@@ -121,27 +134,29 @@ struct lock_entry {
     int64_t token, lease;
     uint32_t mode;
     bool holds;
-    /* When it began to hold the lock, or to wait; as in struct stamp. The time
-     * of a grant is not stored: for an entry that was loaded as a holder, this
-     * is when its key was last written. So members may differ. */
+    /*
+     * When the entry began to hold the lock, or to wait, as time_s in struct
+     * stamp. The time of a grant is not stored: for an entry that was loaded as
+     * a holder, this is when its key was last written. So members may differ.
+     */
     int64_t since_s;
 };
 
-/* All zero if the lock is free. */
+/* Get the state of a lock. It is all zero if the lock is free. */
 void lock_inspect(const struct locks *l, struct slice name,
                   struct lock_state *out);
-/* The first lock whose name is not below from. False: there is none. */
+/* Get the first lock whose name is >= from. Returns false if there is none. */
 bool locks_seek(const struct locks *l, struct slice from,
                 struct lock_state *out);
-/* The first entry of a lock whose token is not below from. False: there is
- * none. */
+/* Get the first entry of a lock whose token is >= from. Returns false if there
+ * is none. */
 bool lock_seek_entry(const struct locks *l, struct slice name, int64_t from,
                      struct lock_entry *out);
 /* Whether (key, token) holds its lock now: the check of fenced writes. */
 bool lock_is_holder(const struct locks *l, struct slice key, int64_t token);
 /* Whether a new entry of this mode would hold the lock at once. */
 bool lock_has_room(const struct locks *l, struct slice name, uint32_t mode);
-/* Locks with a holder; entries that wait. */
+/* The number of locks that have a holder, and the number of waiting entries. */
 size_t locks_held(const struct locks *l);
 size_t locks_waiting(const struct locks *l);
 size_t locks_memory_bytes(const struct locks *l);

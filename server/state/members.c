@@ -99,7 +99,10 @@ struct member_label members_label(const struct members *ms, uint64_t id)
     return label;
 }
 
-/* A URL has no line feed; one that does would come back as two. */
+/*
+ * Copy a list of URLs, without those that are empty or contain a line feed.
+ * state.db separates URLs by line feeds, so such a URL would be loaded as two.
+ */
 static char **copy_urls(char *const *urls, size_t n, size_t *n_copied)
 {
     char **copy = mem_alloc(n, sizeof(copy[0]));
@@ -126,7 +129,8 @@ struct member member_copy(const struct member *m)
 
 void members_put(struct members *ms, const struct member *m)
 {
-    struct member copy = member_copy(m); /* m may be the one that goes */
+    /* Copy first, because m may point to the member that is replaced. */
+    struct member copy = member_copy(m);
     size_t i = place_of(ms, m->id);
 
     if (i < ms->n && ms->list[i].id == copy.id) {
@@ -174,7 +178,10 @@ listed(const Pawl__Command__V1__MemberList *list, uint64_t id)
     return NULL;
 }
 
-/* One server of the configuration; known: as the old list has it, or NULL. */
+/*
+ * Build the member for one server of a configuration. listed_as is its entry in
+ * the new member list, and known its entry in the old one. Either may be NULL.
+ */
 static struct member describe(const struct raft_server *server,
                               const Pawl__Command__V1__Member *listed_as,
                               const struct member *known)

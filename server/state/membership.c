@@ -10,8 +10,8 @@
 
 #include "proto/base/url.h"
 
-/* Learners without auto_promote, such as read replicas. The leader sends each
- * of them the whole log. */
+/* The most learners without auto_promote, such as read replicas. They are
+ * limited because the leader sends each of them the whole log. */
 #define LEARNERS_MAX 16
 
 typedef Pawl__Command__V1__MemberChange member_change;
@@ -48,7 +48,8 @@ struct tally {
     size_t voters, started, active;
 };
 
-/* Of the voters and future voters, without the member except. */
+/* Count the voters other than the member except. With joining_too, learners
+ * that are about to become additional voters count as well. */
 static struct tally count(const struct membership_view *v, bool joining_too,
                           uint64_t except)
 {
@@ -66,7 +67,8 @@ static struct tally count(const struct membership_view *v, bool joining_too,
     return t;
 }
 
-/* Another member than these two that has one of the change's URLs; 0: none. */
+/* Returns true if a member other than owner and other_owner has one of the URLs
+ * of the change. Pass 0 for no owner. */
 static bool url_is_taken(const struct members *ms, const member_change *change,
                          uint64_t owner, uint64_t other_owner)
 {
@@ -81,7 +83,8 @@ static bool url_is_taken(const struct members *ms, const member_change *change,
     return false;
 }
 
-/* The member that it replaces when it becomes a voter; 0: none (any more). */
+/* Returns the member that m replaces when it becomes a voter, or 0 if there is
+ * none or it was already removed. */
 static uint64_t replaced_by(const struct members *ms, const struct member *m)
 {
     return m->replaces != 0 && members_find(ms, m->replaces) != NULL
@@ -91,7 +94,11 @@ static uint64_t replaced_by(const struct members *ms, const struct member *m)
 
 /* ---- may it? ------------------------------------------------------------- */
 
-/* CLU8. One voter may always get a second: how else would it. */
+/*
+ * A voter may be added only if the larger cluster has a quorum without it
+ * (CLU8). A single voter is exempt, because it could otherwise never get a
+ * second one.
+ */
 static enum status check_room_for_voter(const struct membership_view *v)
 {
     struct tally t = count(v, true, 0);
@@ -118,7 +125,7 @@ static enum status check_learners(const struct members *ms)
 static enum status check_new_id(const struct members *ms, uint64_t id)
 {
     if (members_is_removed(ms, id)) {
-        return ST_MEMBER_NOT_FOUND; /* etcd's word for it (CLU5) */
+        return ST_MEMBER_NOT_FOUND; /* as etcd does (CLU5) */
     }
     return members_find(ms, id) != NULL || id == 0 ? ST_MEMBER_EXIST : ST_OK;
 }
@@ -140,7 +147,8 @@ static enum status check_add(const struct membership_view *v,
     return st;
 }
 
-/* CLU9. Of the last voter nothing would be left (C12). */
+/* A voter may be removed only if the remaining voters have a quorum (CLU9). So
+ * the last voter cannot be removed (C12). */
 static enum status check_remove(const struct membership_view *v,
                                 const member_change *change)
 {
@@ -157,7 +165,7 @@ static enum status check_remove(const struct membership_view *v,
         return ST_MEMBER_NOT_ENOUGH_STARTED;
     }
     if (m->id != v->leader && !v->active[place(v->members, m)]) {
-        return ST_OK; /* it is missed already */
+        return ST_OK; /* removing an inactive voter cannot cost the quorum */
     }
     return rest.active < quorum(rest.voters) ? ST_UNHEALTHY : ST_OK;
 }
@@ -189,14 +197,15 @@ static enum status check_update(const struct membership_view *v,
                : ST_OK;
 }
 
-/* Will the voters of then, without the member that goes (0: none), have a
- * quorum? */
+/* Check that the voters have a quorum after a promotion. leaves is the member
+ * that the promotion removes, or 0. */
 static enum status check_voters_after(const struct membership_view *v,
                                       uint64_t leaves)
 {
     struct tally t = count(v, false, leaves);
 
-    /* The new one counts as started (CLU11), and as active: it caught up. */
+    /* The promoted member counts as started (CLU11), and as active, because it
+     * has caught up. */
     if (t.started + 1 < quorum(t.voters + 1)) {
         return ST_MEMBER_NOT_ENOUGH_STARTED;
     }
@@ -263,16 +272,19 @@ enum status membership_check(const struct membership_view *v,
     case PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REPLACE:
         return check_replace(v, change);
     default:
-        return ST_NOT_APPLIED; /* of a newer pawl */
+        return ST_NOT_APPLIED; /* a kind of change from a newer release */
     }
 }
 
 /* ---- what comes of it ---------------------------------------------------- */
 
-/* The members to be; strings are borrowed from the old ones and the change. */
+/* The member list after a change. Its strings are borrowed from the old list
+ * and from the change. */
 struct draft {
     struct member *list;
-    bool *leaves; /* described, but not a server any more */
+    /* For each member, whether it is removed. It stays in the list, but is not
+     * a server of the new configuration. */
+    bool *leaves;
     size_t n;
 };
 
@@ -294,7 +306,8 @@ static void draft_init(struct draft *d, const struct members *ms)
     d->n = ms->n;
     for (size_t i = 0; i < ms->n; i++) {
         d->list[i] = ms->list[i];
-        /* What was published stays as it is, or as it is by then. */
+        /* The published name and client URLs are left out, so that applying the
+         * entry keeps whatever the member has published by then. */
         d->list[i].name = (char *)"";
         d->list[i].n_client_urls = 0;
     }
@@ -339,7 +352,7 @@ static void replace(struct draft *d, const member_change *change)
     m.id = change->new_id;
     m.auto_promote = true;
     m.replaces = old->id;
-    if (old->is_learner) { /* nothing to wait for */
+    if (old->is_learner) { /* a learner can be removed at once */
         m.auto_promote = old->auto_promote;
         m.replaces = old->replaces;
         draft_drop(d, old->id);

@@ -22,35 +22,39 @@ struct membership_view {
 };
 
 /*
- * ST_OK, or why not; see MemberChange for the fields. Beside etcd's:
- * ST_MEMBER_REPLACED  a learner that is to replace it is there already
- * ST_MEMBER_ALIVE     only_if_silent, and it is not
+ * Returns ST_OK, or the reason to reject the change. MemberChange describes its
+ * fields. In addition to etcd's statuses, there are:
+ *
+ * ST_MEMBER_REPLACED  a learner is already waiting to replace the member
+ * ST_MEMBER_ALIVE     only_if_silent is set, and the member responds
  */
 enum status membership_check(const struct membership_view *v,
                              const Pawl__Command__V1__MemberChange *change);
 
 /*
- * The configuration that a checked change leads to, the change itself in its
- * extra; NULL: the one that is. membership_target_release() frees it.
+ * Compute the configuration that results from a checked change. Its field extra
+ * includes the change itself. If change is NULL, the result is the current
+ * configuration. Free it with membership_target_release().
  */
 void membership_target(const struct members *ms,
                        const Pawl__Command__V1__MemberChange *change,
                        struct raft_configuration *target);
 void membership_target_release(struct raft_configuration *target);
 
-/* The change by which a learner that was asked to becomes a voter. */
+/* Fill in the change that promotes a learner with auto_promote to a voter. */
 void membership_promotion(const struct members *ms, const struct member *m,
                           Pawl__Command__V1__MemberChange *change);
 
 /* The first bytes of SHA-1, as a number; never 0. */
 uint64_t membership_digest(const void *data, size_t size);
-/* http://host:port, at least one and at most so many, none twice. */
+/* A list of peer URLs is valid if each has the form http://host:port, none is
+ * repeated, and there are between 1 and MEMBERSHIP_URLS_MAX. */
 #define MEMBERSHIP_URLS_MAX 64
 bool membership_urls_are_good(char *const *urls, size_t n);
 /*
- * As etcd makes ids: the first bytes of SHA-1 over the sorted URLs, the
- * cluster's token and the time (CLU1). Never 0. time_ns 0: a founder's,
- * without.
+ * Compute a member id as etcd does: the first bytes of SHA-1 over the sorted
+ * URLs, the cluster's token and the time (CLU1). It is never 0. For a founding
+ * member, time_ns is 0, and the time is left out.
  */
 uint64_t membership_new_id(char *const *urls, size_t n, const char *token,
                            uint64_t time_ns);

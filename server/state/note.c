@@ -8,7 +8,8 @@
 
 void applier_note(struct applier *a, const struct changeset_row *row)
 {
-    /* The revision of a key's change names its entry. */
+    /* The digest must depend on the entry of each row. For a change of a key,
+     * its revision already does that. */
     raft_index entry = row->kind == CHANGESET_KV ? 0 : a->index + 1;
 
     a->changes->digest += changeset_append(a->changes, row, entry);

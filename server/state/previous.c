@@ -7,8 +7,11 @@
 #include "server/base/task.h"
 #include "server/kv/cache.h"
 
-/* A fetch reads about 256 KiB, and a value is about as long as its successor.
- * Some of the values are not cold. */
+/*
+ * The most bytes of later entries that are inspected. A fetch reads about 256
+ * KiB, and an old value is about as long as the new one in the entry. The limit
+ * is twice that, because some of the old values are not cold.
+ */
 #define AHEAD_BYTES ((size_t)512 << 10)
 
 static void want_deleted(struct kv *kv,

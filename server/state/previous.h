@@ -16,8 +16,11 @@
  * kv_is_waiting() is true if there are any. */
 void previous_want(struct kv *kv, const Pawl__Command__V1__Command *c);
 
-/* Call it when an entry has begun to wait, with the committed entries after it.
- * The same fetch then serves the first of them. Returns the work (task.h). */
+/*
+ * Also request the cold values of the committed entries that follow an entry
+ * which has begun to wait. One fetch then serves several entries. Returns the
+ * work (task.h).
+ */
 size_t previous_want_ahead(struct kv *kv, const struct raft_entry *entries,
                            size_t n);
 

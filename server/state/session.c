@@ -1,21 +1,22 @@
 /*
  * session.c - commands with a sequence are executed once (§6.3).
  *
- * A session is a lease, together with the index of its grant: clients choose
- * ids, so an id may return with empty slots. It is known only to the user that
- * has granted it. The sequence of a command is compared with the last one of
- * its slot (lease.h):
+ * A session is identified by a lease and the index of its grant. The index is
+ * needed because clients choose lease ids, so an id may be granted again, with
+ * empty slots. Only the user that has granted the lease may use the session.
+ * The sequence of a command is compared with the last sequence in its slot
+ * (lease.h):
  *
  *     higher  the command is executed, and its outcome is recorded, even if it
  *             is an error
  *     equal   the outcome is replayed
- *     lower   refused: so a later write stops an abandoned one for good
+ *     lower   rejected, so that an abandoned write cannot follow a later one
  *
- * A slot keeps no response, which may have any size. The repeated command
- * brings the request again, and the history has the pairs that it has read.
+ * A slot does not keep the response, which may have any size. The response is
+ * built again from the repeated request and the history of the store.
  *
  * The outcome of a LockAcquire is its key in the queue, with its token. Whether
- * that key holds the lock is not a part of it: waiters.c looks at the queue.
+ * that key holds the lock by now is not recorded: waiters.c checks the queue.
  *
  * Invariants, which session_check() asserts: A command waits for its outcome to
  * be recorded only while its entry is partly applied. A slot exists exactly if
@@ -27,14 +28,16 @@
 
 #include "server/state/internal.h"
 
-/* Of an outcome. A transaction with TXN_OPS_MAX deletes fits. */
+/* The most numbers in a recorded outcome. A transaction with TXN_OPS_MAX
+ * deletes fits. */
 #define NUMBERS_MAX 160
 
 #define CHANGE(name) PAWL__COMMAND__V1__COMMAND__CHANGE_##name
 
 typedef Pawl__Command__V1__Command command;
 
-/* With the kind of the command, so that no collision replays another kind. */
+/* The hash of a request includes the kind of the command, so that a collision
+ * cannot replay the outcome of another kind. */
 static uint64_t hash_of(const command *c)
 {
     return c->sequence->request_hash << 8 | (uint8_t)c->change_case;
@@ -50,8 +53,8 @@ static enum status without_response(const struct applied *result)
 
 /* ---- recording ----------------------------------------------------------- */
 
-/* What replay() needs of a command that has succeeded. Returns how many numbers
- * that are; it may be more than NUMBERS_MAX. */
+/* Store the numbers that replay() needs for a command that has succeeded.
+ * Returns how many are needed, which may be more than NUMBERS_MAX. */
 static size_t summarize(const command *c, const struct applied *result,
                         int64_t revision_before, int64_t numbers[NUMBERS_MAX])
 {
@@ -135,8 +138,8 @@ void session_record(struct applier *a, int64_t revision_before,
     a->sequenced = NULL;
 }
 
-/* A slot gets one row, however many writes it had since the last changeset. A
- * row for each would cost as much as the write itself. */
+/* A slot gets one row in a changeset, however many writes it had since the last
+ * changeset. A row for each write would cost as much as the write itself. */
 void sessions_store(struct applier *a)
 {
     const struct lease_slot *s;
@@ -163,7 +166,8 @@ void session_end(struct applier *a, int64_t lease)
 
 /* ---- replaying ----------------------------------------------------------- */
 
-/* The previous pairs of a put or a delete are those of the revision before. */
+/* Make out read the previous pairs of a replayed put or delete, from the
+ * revision before it. */
 static enum status read_previous(const struct applier *a, struct applied *out)
 {
     out->prev_kvs.revision = out->revision - 1;
@@ -197,7 +201,8 @@ static enum status replay_delete(const struct applier *a,
     return read_previous(a, out);
 }
 
-/* The result of a command that has succeeded, from what summarize() gave. */
+/* Rebuild the result of a successful command from the numbers of
+ * summarize(). */
 static enum status replay_result(const struct applier *a, const command *c,
                                  const int64_t *numbers, size_t n,
                                  struct arena *arena, struct applied *out)
@@ -274,7 +279,8 @@ static enum status replay(const struct applier *a, const command *c,
 
 /* ---- admission ----------------------------------------------------------- */
 
-/* last: the slot of the command; NULL: it is not in use. */
+/* Check the sequence of a command against its session. last is its slot, or
+ * NULL if the slot is unused. */
 static enum status check(const struct applier *a, const command *c,
                          const struct lease_slot *last)
 {
@@ -286,8 +292,9 @@ static enum status check(const struct applier *a, const command *c,
     if (lease_granted_index(a->leases, s->lease) != s->granted_index) {
         return ST_UNKNOWN_SESSION;
     }
-    /* The hash of a request does not resist an attack: another user could fill
-     * a slot so that the owner's next write is taken for a repetition. */
+    /* Only the owner may use the session. The hash of a request is not
+     * cryptographic, so another user could fill a slot in such a way that the
+     * owner's next write is mistaken for a repetition. */
     if (lease_owner(a->leases, s->lease).user !=
         auth_user_id(a->auth, c->user)) {
         return ST_UNKNOWN_SESSION;

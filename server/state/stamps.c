@@ -22,11 +22,12 @@
 struct item {
     int64_t revision;
     uint32_t time_s, uptime_s;
-    uint32_t n_changes; /* that the store has of its revisions */
+    uint32_t n_changes; /* changes of its revisions that the store has */
     uint32_t user;      /* in users[], plus 1; 0: none */
 };
 
-/* Each name is kept once, until the next start. */
+/* A user name. Each name is stored once, and is not freed until the next
+ * start. */
 struct user {
     struct index_item item; /* first */
     uint32_t number;        /* as in struct item */
@@ -83,7 +84,8 @@ static bool is_after(const struct item *item, enum order by, int64_t value)
     return (by == BY_TIME ? item->time_s : item->uptime_s) > value;
 }
 
-/* The first place from low on whose stamp is after value; or length(). */
+/* Returns the first position from low on whose stamp is after value, or
+ * length() if there is none. */
 static size_t first_after(const struct stamps *s, size_t low, enum order by,
                           int64_t value)
 {
@@ -101,13 +103,14 @@ static size_t first_after(const struct stamps *s, size_t low, enum order by,
     return low;
 }
 
-/* NULL: the revision is older than all stamps. */
+/* Returns NULL if the revision is older than all stamps. */
 static struct item *item_of(const struct stamps *s, int64_t revision)
 {
     size_t end = length(s);
 
     if (end > 0 && item_at(s, end - 1)->revision > revision) {
-        end = first_after(s, 0, BY_REVISION, revision); /* not for a write */
+        /* Only old revisions need this search; a write finds the last stamp. */
+        end = first_after(s, 0, BY_REVISION, revision);
     }
     return end > 0 ? item_at(s, end - 1) : NULL;
 }
@@ -211,8 +214,8 @@ void stamps_count(struct stamps *s, int64_t revision, int64_t n)
 
 /* ---- trimming ------------------------------------------------------------ */
 
-/* The stamp of the compacted revision stays: that revision can be read, also if
- * it has no change. */
+/* Returns true if stamp i can be removed. The stamp of the compacted revision
+ * stays, because that revision can be read even if it has no change. */
 static bool is_unused(const struct stamps *s, size_t i)
 {
     return item_at(s, i)->n_changes == 0 && i + 1 < length(s) &&

@@ -20,10 +20,11 @@ struct stamp {
     /* The leader's wall clock, since 1970. For information only: it may be
      * wrong, and may go back. 0: unknown. */
     int64_t time_s;
-    /* The cluster's uptime: for how long it had had a leader. It never goes
-     * back, and it is never faster than real time. */
+    /* The cluster's uptime: the total time for which it has had a leader. It
+     * never goes back, and it is never faster than real time. */
     int64_t uptime_s;
-    struct slice user; /* empty: none. A zero byte follows it in results */
+    /* Empty if there is no user. In results, a zero byte follows the name. */
+    struct slice user;
 };
 
 struct stamps *stamps_new(void);
@@ -31,13 +32,14 @@ void stamps_free(struct stamps *s);
 
 /* ---- reading ------------------------------------------------------------- */
 
-/* O(log n). The user is valid as long as s. */
+/* Returns the stamp of a revision, in O(log n). Its user is valid as long as
+ * s. */
 struct stamp stamps_find(const struct stamps *s, int64_t revision);
 /*
- * The newest revision that was written at or before time_s; INT64_MAX if no
- * revision is later. Revisions below oldest are not searched: a result below
- * it means only that. If a clock went back, several revisions are followed by a
- * later one, and the result is one of them.
+ * Returns the newest revision that was written at or before time_s, or
+ * INT64_MAX if no revision was written later. Revisions below oldest are not
+ * searched, so a result below oldest is not exact. If a clock went back,
+ * several revisions may fit, and the result is one of them.
  */
 int64_t stamps_revision_at_time(const struct stamps *s, int64_t oldest,
                                 int64_t time_s);
@@ -48,18 +50,19 @@ size_t stamps_memory_bytes(const struct stamps *s); /* without names */
 
 /* ---- changing ------------------------------------------------------------ */
 
-/* True if the newest stamp differs only in its revision. Then it serves that
- * revision too. */
+/* Returns true if stamp differs from the newest stamp only in its revision.
+ * Then the newest stamp covers that revision too. */
 bool stamps_newest_is(const struct stamps *s, const struct stamp *stamp);
 /* stamp is copied. Its revision is above that of all others. */
 void stamps_append(struct stamps *s, const struct stamp *stamp);
-/* The store has n more changes of this revision, or fewer if n is negative. */
+/* Count n more changes that the store has of this revision, or fewer if n is
+ * negative. */
 void stamps_count(struct stamps *s, int64_t revision, int64_t n);
 
 /*
- * One step of about work_max units (task.h) that removes stamps which are not
- * needed any more. The store has removed all changes that it can at this
- * compacted revision. True: more steps are needed.
+ * Remove stamps that are no longer needed, in a step of about work_max units
+ * (task.h). Call it after the store has removed all changes that the compaction
+ * at this revision removes. Returns true if more steps are needed.
  */
 bool stamps_trim(struct stamps *s, int64_t compacted, size_t work_max,
                  void (*on_removed)(void *context, int64_t revision),

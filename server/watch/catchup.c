@@ -12,24 +12,28 @@
 /* A batch ends with the revision that reaches one of these limits. */
 #define BATCH_EVENTS 1000
 #define BATCH_BYTES ((size_t)256 << 10)
-/* In the units of task.h. The previous values of a step are fetched together,
- * so a small step would need a fetch for every few events. */
+/* The work of one step (task.h). The values of a step are fetched together, so
+ * small steps would need a fetch for every few events. */
 #define STEP_WORK 512
 
 struct catchup {
     struct catchup_config config;
     bool finding; /* found is not complete */
     struct changes found;
-    /* In found.list: the changes before at are encoded, and the pairs of those
-     * from there to gathered are in the batch. */
+    /* Positions in found.list. The changes before `at` are encoded. The batch
+     * has the pairs of the changes from `at` up to `gathered`. */
     size_t at, gathered;
     struct history_batch *batch;
-    size_t batch_bytes; /* of it, before it was lent */
+    /* The size of the batch before its last fetch. It cannot be measured while
+     * the history thread uses it. */
+    size_t batch_bytes;
 
-    struct buffer packed;  /* the events for the caller */
-    struct shared *shared; /* has taken them, if they are returned and large */
+    struct buffer packed; /* the events for the caller */
+    /* If the events were returned and are large, this owns them in place of
+     * `packed`. */
+    struct shared *shared;
     size_t n_packed;
-    bool returned; /* the caller has them */
+    bool returned; /* the caller has received the events */
 };
 
 /* ---- new, free ----------------------------------------------------------- */
@@ -92,9 +96,10 @@ static size_t gather_put(struct catchup *cu, struct slice key,
 }
 
 /*
- * An event has one pair in the batch, or two with prev_kv. The second is the
- * pair as of the revision before, unless that is compacted (WAT20); if there is
- * none, its mod_revision is 0. Returns the work.
+ * Add the pairs of the next changes to the batch. An event has one pair, or two
+ * with prev_kv. The second is the pair as of the previous revision. Its
+ * mod_revision is 0 if the key did not exist then, or if that revision is
+ * compacted (WAT20). Returns the work.
  */
 static size_t gather(struct catchup *cu)
 {
@@ -125,7 +130,8 @@ static size_t gather(struct catchup *cu)
     return work;
 }
 
-/* The events reached a limit, and their last revision is complete. */
+/* Returns true if the events have reached a limit, and their last revision is
+ * complete. */
 static bool is_full(const struct catchup *cu)
 {
     const struct change *next = &cu->found.list[cu->at];
@@ -135,7 +141,8 @@ static bool is_full(const struct catchup *cu)
             next[-1].mod_revision != next->mod_revision);
 }
 
-/* Encode what was gathered. False: the next event lacks a value. */
+/* Encode the gathered changes as events. Returns false if a value of the next
+ * event must be fetched first. */
 static bool pack(struct catchup *cu)
 {
     const struct event_options options = cu->config.options;
@@ -183,7 +190,7 @@ static void return_batch(struct catchup *cu, struct event_batch *batch)
     cu->returned = true;
 }
 
-/* The caller has sent the last batch. */
+/* Discard the events that the caller has sent, and prepare the next batch. */
 static void drop_batch(struct catchup *cu)
 {
     cu->returned = false;

@@ -30,28 +30,29 @@ struct catchup_config {
     struct slice from, to;     /* keys, as in struct interval_node; borrowed */
     int64_t first, last;       /* revisions */
     struct event_options options;
-    bool is_pinned; /* a struct kv_pin keeps all revisions from first - 1 on */
+    /* A struct kv_pin keeps all revisions from first - 1 on readable. */
+    bool is_pinned;
     void (*on_fetched)(void *context); /* the next step can be taken */
     void *context;
 };
 
 /* config is copied. */
 struct catchup *catchup_new(const struct catchup_config *config);
-/* on_fetched is not called any more. NULL is fine. */
+/* After this call, on_fetched is not called any more. cu may be NULL. */
 void catchup_free(struct catchup *cu);
 
 enum catchup_result {
     CATCHUP_MORE,     /* not complete: take the next step */
-    CATCHUP_FETCHING, /* reading state.db: take it after on_fetched */
+    CATCHUP_FETCHING, /* take the next step after on_fetched */
     CATCHUP_BATCH,    /* *batch is to be sent; valid until the next call */
     /* A snapshot was installed or revisions were compacted meanwhile. Free this
      * object and start again after the last batch. */
     CATCHUP_OUTDATED,
 };
-/* The work (task.h) is added to *work. */
+/* Take one step, and add its work (task.h) to *work. */
 enum catchup_result catchup_step(struct catchup *cu, struct event_batch *batch,
                                  size_t *work);
-/* The memory that it uses, with the batch. */
+/* The memory that the catch-up uses, including its batch. */
 size_t catchup_bytes(const struct catchup *cu);
 /* True if the last batch reached config.last. */
 bool catchup_is_done(const struct catchup *cu);

@@ -46,7 +46,7 @@ void event_set_previous(struct event_parts *p, const Mvccpb__KeyValue *kv)
     p->event.prev_kv = &p->prev_kv;
 }
 
-/* A put that creates a key has no previous pair, also if its own transaction
+/* A put that creates a key has no previous pair, even if its own transaction
  * has deleted one (WAT20). */
 static Mvccpb__Event *finish(struct event_parts *p)
 {
@@ -56,7 +56,8 @@ static Mvccpb__Event *finish(struct event_parts *p)
     return &p->event;
 }
 
-/* A repeated field is the concatenation of its parts. */
+/* The events are encoded in groups. In protobuf, concatenated parts of a
+ * repeated field are read as one list. */
 void events_pack(struct buffer *b, struct event_parts *parts, size_t n)
 {
     Mvccpb__Event *events[PACK_AT_ONCE];
@@ -83,7 +84,7 @@ void events_set_packed(struct event_batch *batch, struct buffer *b)
 
 /* ---- packed events ------------------------------------------------------- */
 
-/* Of the fields in rpc.proto and kv.proto. */
+/* Field numbers, as in kv.proto. */
 #define EVENT_KV 2
 #define KV_MOD_REVISION 3
 
@@ -99,8 +100,8 @@ static uint64_t take_varint(const uint8_t **at)
     return value;
 }
 
-/* Skip to a field that the message has. Returns its value, or its size.
- */
+/* Advance *at to a field, which the message must have. Returns the value of a
+ * varint field, or the size of a length-delimited one. */
 static uint64_t find_field(const uint8_t **at, unsigned number)
 {
     for (;;) {
@@ -129,7 +130,8 @@ size_t events_first_size(struct slice packed)
     return (size_t)(at - packed.data) + size;
 }
 
-/* part is the beginning of batch. Extend it by one revision. */
+/* Returns part, which is a prefix of batch, extended by the events of one more
+ * revision. */
 static struct event_batch add_revision(struct event_batch part,
                                        const struct event_batch *batch)
 {

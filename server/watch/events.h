@@ -13,17 +13,18 @@ struct event_options {
     bool prev_kv, no_put, no_delete;
 };
 #define EVENT_OPTIONS 8 /* combinations */
-/* An index below EVENT_OPTIONS. */
+/* Returns a number below EVENT_OPTIONS that identifies the combination. */
 unsigned event_options_number(struct event_options o);
-/* False: a filter (no_put, no_delete) removes the event. */
+/* Returns false if a filter (no_put, no_delete) removes the event. */
 bool event_is_wanted(struct event_options o, bool deleted);
 
-/* The next events of a watcher. With them it has all up to revision. */
+/* The next events of a watcher. After them, the watcher has all events up to
+ * revision. */
 struct event_batch {
     int64_t revision;
     size_t n;              /* number of events; 0: nothing to send */
     struct slice packed;   /* the encoded field `events` of a WatchResponse */
-    struct shared *shared; /* that packed is a part of; NULL: it is small */
+    struct shared *shared; /* owns packed; NULL if the events are small */
 };
 
 /* One event and the messages that it points to. Keys and values are borrowed.

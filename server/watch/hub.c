@@ -1,5 +1,28 @@
 /*
- * hub.c - see hub.h.
+ * hub.c - delivers events to watchers. hub.h has the two states of a watcher.
+ *
+ * Watchers with equal keys share a struct watch_range. Each watcher also
+ * belongs to the struct hub_stream of its client. Events take one of two paths:
+ *
+ * CURRENT watchers: the node calls on_changes() for each applied entry. That
+ * finds the ranges that contain the changed keys (struct match), encodes the
+ * events once for each range and set of options, and sends them at once. A
+ * watcher that cannot get them at once falls behind. If the revision was
+ * written in several steps, or a snapshot was installed, the changes only mark
+ * their ranges, whose watchers fall behind when the revision is complete.
+ *
+ * BEHIND watchers: the task of the stream, catch_up(), reads the missed events
+ * from the history in batches (struct reading), starting at the watcher's next
+ * revision. A watcher becomes current when its range has no change from that
+ * revision on. The check and the change of state are in the same step, so no
+ * event is lost or repeated between the two paths.
+ *
+ * Invariants, which hub_check() asserts: The hub has seen no revision that the
+ * store lacks, and at most one revision is in progress. Every range has a
+ * watcher, and no range has changed after the newest revision. Only a watcher
+ * that is behind is pinned. The task of a stream is ready only while one of its
+ * watchers is behind, and its reading is for the first of these. Only the payer
+ * of a reading counts memory for it.
  */
 #include "server/watch/hub.h"
 
@@ -13,37 +36,42 @@
 
 /* The default of hub_config.packed_bytes_max. */
 #define PACKED_BYTES_MAX ((size_t)4 << 20)
-/* Of several revisions in one response. gRPC clients refuse 4 MiB by default.
- */
+/* A response with the events of several revisions has at most this size,
+ * because gRPC clients reject more than 4 MiB by default. */
 #define JOINED_BYTES_MAX ((size_t)1 << 20)
-/* Pairs of a change and a range that are handled at once. If a revision has
- * more, all watchers fall behind, and read it in steps. */
+/* The most matches (a change that falls into a range) that are handled at once.
+ * If a revision has more, all watchers fall behind, and read it in steps. */
 #define MATCHED_MAX 250000
-/* A key is compared with the ends of its ranges, so a long one counts as one
- * more match for so many bytes. */
+/* Comparing a long key with the ends of ranges takes longer, so every
+ * MATCH_KEY_BYTES of a key count as one more match. */
 #define MATCH_KEY_BYTES 128
-/* So many matches or watchers are as much work as a small entry. */
+/* Visiting this many matches or watchers costs one unit of work (task.h), as
+ * much as applying a small entry. */
 #define VISITS_PER_ENTRY 32
-/* A watcher that lags by more revisions no longer delays a compaction. */
+/* A pinned watcher that lags by more than this many revisions loses its pin, so
+ * that it cannot delay compaction forever. */
 #define PINNED_REVISIONS_MAX 10000
 
 /* All watchers of one range of keys. */
 struct watch_range {
     struct interval_node node; /* first; its keys are in bytes */
     TAILQ_HEAD(, watcher) watchers;
-    int64_t changed;         /* no key of it has changed after this revision */
-    struct match *match;     /* its changes in this round, or NULL */
-    struct reading *reading; /* the newest one, or NULL */
+    int64_t changed;     /* no key of it has changed after this revision */
+    struct match *match; /* set only within find_matches() */
+    /* The reading that was started last for this range, which other streams may
+     * join; or NULL. */
+    struct reading *reading;
     uint8_t bytes[];
 };
 
 /*
- * The next batch of the events that a watcher has missed. Thousands of watchers
- * of one key fall behind together, so those that miss the same events share a
- * reading, within a stream and among streams. Each of these streams takes its
- * next step when it has a turn. Its memory is counted once: for the stream that
- * took the last step, or for another one if that has left. The last one frees
- * it.
+ * A reading builds the next batch of events that a watcher has missed.
+ * Thousands of watchers of one key may fall behind together, so watchers that
+ * miss the same events share a reading, within a stream and among streams.
+ * Whichever of these streams has its turn takes the next step. The memory of
+ * the reading counts for only one stream, the payer: the one that took the last
+ * step, or another if that one has left. The last stream to leave frees the
+ * reading.
  *
  *     FETCHING <----> BUILDING ----> COMPLETE
  *                        ^--------------' the next batch, if it is not shared
@@ -52,10 +80,10 @@ struct reading {
     enum reading_state { BUILDING, FETCHING, COMPLETE } state;
     struct watch_range *range;
     struct event_options options;
-    int64_t first;  /* revision */
+    int64_t first;  /* the first revision of the batch */
     bool is_pinned; /* as its watchers are */
     LIST_HEAD(, hub_stream) streams;
-    struct hub_stream *payer; /* one of them; NULL: nothing is counted yet */
+    struct hub_stream *payer; /* one of streams; NULL until memory is counted */
     bool is_shared;           /* more than one watcher has used it */
     struct catchup *catchup;  /* NULL: the next step starts it */
     struct event_batch batch; /* if COMPLETE */
@@ -67,9 +95,12 @@ struct match {
     struct watch_range *range;
     const struct kv_change **changes;
     size_t n, capacity;
-    size_t bytes, previous_bytes; /* of their keys and values; with prev_kv */
+    /* The size of the keys and values of the changes, and of the pairs that
+     * they replaced. */
+    size_t bytes, previous_bytes;
     bool has_cold_previous;
-    /* Packed when the first watcher needs it; until then revision is 0. */
+    /* The encoded events, for each set of options. A batch is encoded when the
+     * first watcher needs it; until then its revision is 0. */
     struct event_batch batches[EVENT_OPTIONS];
 };
 
@@ -77,13 +108,14 @@ struct hub {
     struct hub_config config;
     struct intervals intervals;
     int64_t seen; /* kv_revision() at the end of the last on_changes() */
-    int64_t
-        newest; /* seen + 1 while a revision is written in steps; else seen */
+    /* This is seen + 1 while a revision is written in steps, and otherwise
+     * equal to seen. */
+    int64_t newest;
     /* Used only during on_changes(). */
     struct arena arena;
     struct match *matches;
-    size_t n_matched;    /* changes, in all of them */
-    size_t packed_bytes; /* likewise */
+    size_t n_matched;    /* matches so far: see MATCHED_MAX */
+    size_t packed_bytes; /* of the events that were encoded so far */
     const struct kv_change *change;
     struct buffer buffer;
 };
@@ -143,9 +175,9 @@ void hub_resume(struct hub_stream *s)
 }
 
 /*
- * A watcher that falls behind because a previous value is cold must get what it
- * would have got at once, also if a compaction follows. So it has a pin until
- * it is current again, or turns out to be slow.
+ * Pin or unpin a watcher. A watcher that falls behind only because a previous
+ * value is cold is not at fault, so a compaction must not cancel it. It keeps a
+ * pin until it is current again, or turns out to be slow.
  */
 static void set_pinned(struct watcher *w, bool is_pinned)
 {
@@ -159,7 +191,8 @@ static void set_pinned(struct watcher *w, bool is_pinned)
     }
 }
 
-/* The client of s is slow. The caller has left the reading. */
+/* End the pins of all watchers of s, because its client is slow. The caller
+ * must have called leave_reading(). */
 static void unpin_stream(struct hub_stream *s)
 {
     for (struct watcher *w = TAILQ_FIRST(&s->behind); s->n_pinned > 0;
@@ -168,8 +201,11 @@ static void unpin_stream(struct hub_stream *s)
     }
 }
 
-/* Before a step of w, the first watcher of its stream: end its pin, or move it
- * to the last compaction if w has passed that. */
+/*
+ * Update the pin of w, the first watcher of its stream, before its step. The
+ * pin ends if w lags too far. If w has passed the compacted revision, the pin
+ * is renewed, so that older changes can be removed.
+ */
 static void update_pin(struct watcher *w)
 {
     const struct kv *kv = the_kv(w->stream->hub);
@@ -183,8 +219,12 @@ static void update_pin(struct watcher *w)
     }
 }
 
-/* From BEHIND to BEHIND: its turn ends. The task of a stream is ready only
- * while a watcher is behind, and a reading is always for the first one. */
+/*
+ * Change the state of a watcher. A watcher that is set to BEHIND goes to the
+ * end of its stream's queue, so setting that state again ends its turn. The
+ * stream leaves a reading that does not fit its new first watcher, and its task
+ * stops if no watcher is behind.
+ */
 static void set_state(struct watcher *w, enum watcher_state state)
 {
     struct hub_stream *s = w->stream;
@@ -207,7 +247,8 @@ static void set_state(struct watcher *w, enum watcher_state state)
     }
 }
 
-/* w received all events up to revision, and misses the later ones. */
+/* Make w a watcher that is behind. It has received all events up to
+ * revision. */
 static void fall_behind(struct watcher *w, int64_t revision)
 {
     ASSERT(w->state == WATCHER_CURRENT);
@@ -259,8 +300,11 @@ static Mvccpb__KeyValue pair_of(struct slice key, struct slice value)
     return pair;
 }
 
-/* What the key had before this revision, which may have changed it before:
- * mod_revision is 0 if it had nothing. */
+/*
+ * Returns the pair that the key of change i had before this revision. The
+ * revision may change a key twice; then the first change has that pair. Its
+ * mod_revision is 0 if the key did not exist.
+ */
 static const struct kv_replaced *find_replaced(const struct match *m, size_t i)
 {
     const struct kv_change *c = m->changes[i];
@@ -322,7 +366,8 @@ static void pack_match(struct hub *h, struct match *m, struct event_options o,
     }
 }
 
-/* Can the events of m be packed and queued for w in this round? */
+/* Returns true if the events of m can be encoded and queued for w in this
+ * round. */
 static bool can_send(const struct hub *h, const struct match *m,
                      const struct watcher *w)
 {
@@ -347,7 +392,7 @@ static void send_match(struct hub *h, struct match *m, struct watcher *w,
         &m->batches[event_options_number(w->options)];
 
     if (revision < w->next) {
-        return; /* it starts later */
+        return; /* the watcher starts at a later revision */
     }
     if (!can_send(h, m, w)) {
         fall_behind(w, revision - 1);
@@ -366,7 +411,8 @@ static void send_match(struct hub *h, struct match *m, struct watcher *w,
     }
 }
 
-/* False: there are too many, and some are missing. */
+/* Collect the changes of each range in h->matches. Returns false if there are
+ * more than MATCHED_MAX matches; then the list is incomplete. */
 static bool find_matches(struct hub *h, const struct kv_change *changes,
                          size_t n)
 {
@@ -434,9 +480,11 @@ static void fall_behind_if_changed(void *context, struct interval_node *node)
 }
 
 /*
- * Changes are sent at once only if they are the whole next revision. Otherwise
- * they only mark their ranges. When the revision is complete, the watchers of
- * these ranges fall behind, and read it.
+ * The node calls this after each step of an entry, and with n = 0 if any key
+ * may have changed. The changes are sent at once only if they are the whole
+ * next revision. Otherwise they only mark their ranges. When the revision is
+ * complete, the watchers of these ranges fall behind, and read it from the
+ * history.
  */
 static void on_changes(void *context, const struct kv_change *changes, size_t n)
 {
@@ -478,8 +526,11 @@ static void join_reading(struct hub_stream *s, const struct watcher *w)
     LIST_INSERT_HEAD(&r->streams, s, reading_link);
 }
 
-/* Count the reading of s as its client's memory. False: that is too much. The
- * reading was dropped, and the next watcher has its turn after hub_resume(). */
+/*
+ * Count the memory of the stream's reading for its client. Returns false if
+ * that exceeds the client's share. Then the stream has dropped the reading, and
+ * its next watcher gets a turn after hub_resume().
+ */
 static bool hold_reading(struct hub_stream *s)
 {
     const struct hub_config *c = &s->hub->config;
@@ -492,7 +543,8 @@ static bool hold_reading(struct hub_stream *s)
     }
     bytes = catchup_bytes(r->catchup);
     set_payer(r, s, bytes);
-    if (budget_allows(s->memory, 1) && bytes <= INT32_MAX) { /* of protobuf */
+    /* A protobuf message cannot exceed INT32_MAX bytes. */
+    if (budget_allows(s->memory, 1) && bytes <= INT32_MAX) {
         return true;
     }
     leave_reading(s);
@@ -515,7 +567,7 @@ static void on_fetched(void *context)
     }
 }
 
-/* Returns the units of work. */
+/* Take one step of building the batch of r. Returns the units of work. */
 static size_t build_batch(const struct hub *h, struct reading *r)
 {
     size_t work = 1;
@@ -558,9 +610,9 @@ static bool has_all_events(const struct hub *h, const struct watcher *w)
 }
 
 /*
- * Send the batch to the first watcher, and end its turn. But if no other
- * watcher needs the batch, the catch-up goes on: it has found more changes than
- * fit in one. Returns the units of work.
+ * Send the batch to the first watcher, and end its turn. The turn continues
+ * only if the reading is not shared, has found more changes than fit in one
+ * batch, and the stream has room. Returns the units of work.
  */
 static size_t send_batch(const struct hub *h, struct watcher *w)
 {
@@ -591,7 +643,12 @@ static size_t send_batch(const struct hub *h, struct watcher *w)
     return work;
 }
 
-/* One step for the first watcher of a stream that is behind. */
+/*
+ * The task of a stream: one step for its first watcher that is behind. Over
+ * several steps the watcher joins a reading, builds the batch, and sends it. If
+ * the stream must wait for room, memory or a fetch, the task stays idle until
+ * hub_resume().
+ */
 static size_t catch_up(struct task *t, size_t work_max)
 {
     struct hub_stream *s = CONTAINER_OF(t, struct hub_stream, task);
@@ -614,13 +671,16 @@ static size_t catch_up(struct task *t, size_t work_max)
     if (has_all_events(h, w)) {
         set_state(w, WATCHER_CURRENT);
     } else if (!h->config.has_room(h->config.context, s, 0)) {
-        leave_reading(s); /* a client that does not read holds none */
+        /* A client that does not read must not hold memory or pins. */
+        leave_reading(s);
         unpin_stream(s);
         return work;
     } else if (s->reading == NULL) {
         join_reading(s, w);
     } else if (!hold_reading(s) || s->reading->state == FETCHING) {
-        return work; /* other streams may have changed it since the last step */
+        /* The memory was counted again, because other streams may have advanced
+         * the reading since the last step. */
+        return work;
     } else if (s->reading->state == BUILDING) {
         work = build_batch(h, s->reading);
     } else {
@@ -688,7 +748,8 @@ void hub_remove(struct watcher *w)
     struct watch_range *range = w->range;
 
     set_state(w, WATCHER_CURRENT);
-    hub_resume(w->stream); /* the next watcher may not have to wait */
+    /* The next watcher may be able to continue, even if w had to wait. */
+    hub_resume(w->stream);
     if (w->options.prev_kv) {
         kv_count_previous_watcher(the_kv(w->stream->hub), -1);
     }

@@ -31,11 +31,12 @@ struct kvhistory;
 struct hub;
 
 /*
- * The watchers that send to one client through one queue. Those that are behind
- * take turns: the stream's task reads a batch of missed events for the first
- * one, sends it, and moves that watcher to the end. So a stream needs memory
- * for one batch however many watchers it has, and a client that does not read
- * delays no other. The task is idle while the stream has no room or no memory.
+ * A stream is the set of watchers whose events go to one client through one
+ * queue. Its watchers that are behind take turns: the stream's task reads a
+ * batch of missed events for the first one, sends it, and moves that watcher to
+ * the end. So a stream needs memory for one batch however many watchers it has,
+ * and a client that does not read delays no other client. The task is idle
+ * while the stream's queue is full or its client has no memory left.
  *
  * The owner embeds it and calls hub_stream_init(). It must exist as long as it
  * has watchers. The fields are private to the hub.
@@ -44,25 +45,31 @@ struct hub_stream {
     struct hub *hub;
     struct task task;
     TAILQ_HEAD(, watcher) behind;
-    struct reading *reading; /* for the first of them; or NULL */
+    struct reading *reading; /* for the first watcher in behind, or NULL */
     LIST_ENTRY(hub_stream) reading_link;
     struct budget *memory; /* of the client's connection */
-    size_t counted;        /* bytes of the reading, if it pays for that */
-    size_t n_pinned;       /* of its watchers */
+    /* The bytes of the reading that count in `memory`; 0 unless this stream is
+     * its payer. */
+    size_t counted;
+    size_t n_pinned; /* watchers with is_pinned */
 };
 
-/* The owner embeds it, sets the first part and leaves the rest zero. It must
- * exist until hub_remove() or on_compacted. */
+/* The owner embeds a watcher, sets its first four fields, and leaves the rest
+ * zero. It must exist until hub_remove() or on_compacted. */
 struct watcher {
-    struct slice from, to; /* keys, as in struct interval_node; hub_add()
-                              replaces them by copies of its own */
-    int64_t next;          /* the next revision to send; the hub does not
-                              advance it while the watcher is CURRENT */
+    /* The watched keys, as in struct interval_node. hub_add() replaces the
+     * slices with its own copies. */
+    struct slice from, to;
+    /* The next revision to send. The hub does not advance it while the watcher
+     * is CURRENT. */
+    int64_t next;
     struct event_options options;
 
     /* Only the hub changes these. */
     enum watcher_state { WATCHER_CURRENT, WATCHER_BEHIND } state;
-    bool is_pinned; /* it is behind only because a value was cold: see hub.c */
+    /* The watcher is behind only because a previous value was cold, so `pin`
+     * protects it from compaction. */
+    bool is_pinned;
     struct kv_pin pin;
     struct hub_stream *stream;
     struct watch_range *range;
@@ -73,21 +80,23 @@ struct hub_config {
     struct node *node;         /* borrowed */
     struct kvhistory *history; /* borrowed */
     void *context;
-    /* No more bytes of events are encoded at once for current watchers. The
-     * others fall behind, and their events are encoded in steps. 0: 4 MiB. */
+    /* The most bytes of events that are encoded at once for current watchers.
+     * Watchers beyond that fall behind, and their events are encoded in steps.
+     * 0 means 4 MiB. */
     size_t packed_bytes_max;
-    /* May a batch be sent that needs size bytes of memory? After false, the
-     * owner calls hub_resume(). */
+    /* Returns true if the stream can queue a batch that needs size bytes of
+     * memory. After false, the owner must call hub_resume() when there is
+     * room. */
     bool (*has_room)(void *context, struct hub_stream *s, size_t size);
     /* batch is borrowed for the call. */
     void (*send)(void *context, struct watcher *w,
                  const struct event_batch *batch);
 
-    /* Only the following two may add or remove watchers. */
+    /* Only the following two callbacks may add or remove watchers. */
 
-    /* The next batch of w needs at least so many bytes. The client's share has
-     * no room for them, so it was dropped. It is read again after hub_resume().
-     */
+    /* The next batch of w was dropped, because it needs at least `bytes` of
+     * memory, and the client's share does not have that much. The batch is read
+     * again after hub_resume(). */
     void (*on_refused)(void *context, struct watcher *w, size_t bytes);
     /* The next revision of w is compacted. The hub has removed w. */
     void (*on_compacted)(void *context, struct watcher *w, int64_t compacted);
@@ -100,7 +109,7 @@ void hub_free(struct hub *h); /* removes all watchers. NULL is fine. */
 /* memory is borrowed as long as s has watchers. */
 void hub_stream_init(struct hub *h, struct hub_stream *s,
                      struct budget *memory);
-/* The stream may have room or memory again. */
+/* Call this when the stream may have room or memory again. */
 void hub_resume(struct hub_stream *s);
 
 void hub_add(struct hub_stream *s, struct watcher *w);

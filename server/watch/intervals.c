@@ -3,7 +3,7 @@
  */
 #include "server/watch/intervals.h"
 
-/* A range without an end has the greatest one. */
+/* Compare the ends of two ranges. A missing end is greater than any key. */
 static int compare_ends(struct slice a, struct slice b)
 {
     if (a.data == NULL || b.data == NULL) {
@@ -20,7 +20,7 @@ static int compare(struct slice from, struct slice to,
     return order != 0 ? order : compare_ends(to, node->to);
 }
 
-/* Call it after the subtrees of node have changed. */
+/* Recompute the greatest end below node, after its subtrees have changed. */
 static void update(struct interval_node *node)
 {
     node->end = node->to;
