@@ -55,11 +55,9 @@ size_t changes_bytes(const struct changes *c)
 static int compare(const void *a, const void *b)
 {
     const struct change *x = a, *y = b;
+    int order = order_of(x->mod_revision, y->mod_revision);
 
-    if (x->mod_revision != y->mod_revision) {
-        return x->mod_revision < y->mod_revision ? -1 : 1;
-    }
-    return x->sub < y->sub ? -1 : x->sub > y->sub;
+    return order != 0 ? order : order_of(x->sub, y->sub);
 }
 
 /* Sort the changes from n_sorted on, and merge them with those before. The

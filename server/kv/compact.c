@@ -131,12 +131,6 @@ static int64_t next_trim_of(const struct record *r)
     return record_n_older(r) > 0 ? record_change(r, 1).mod_revision : INT64_MAX;
 }
 
-static void note_removed(struct kv *kv, struct revision change)
-{
-    ARRAY_PUSH(kv->removed, kv->n_removed, kv->removed_capacity,
-               (struct kv_place){change.mod_revision, change.sub});
-}
-
 /* Shrink the array after most of its changes were removed. */
 static struct key_history *history_shrink(struct key_history *p)
 {
@@ -175,7 +169,10 @@ static bool trim(struct kv *kv, size_t i, size_t n_max)
 
     n = is_all ? n : (uint32_t)n_max;
     for (uint32_t k = 0; k < n; k++) {
-        note_removed(kv, record_change(r, k));
+        struct revision change = record_change(r, k);
+
+        ARRAY_PUSH(kv->removed, kv->n_removed, kv->removed_capacity,
+                   (struct kv_place){change.mod_revision, change.sub});
     }
     if (is_gone) {
         ASSERT(!r->item.live && r->value == NULL);

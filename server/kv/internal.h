@@ -18,6 +18,12 @@ struct revision {
     bool deleted;
 };
 
+/* Returns -1, 0 or 1 if a is less than, equal to or greater than b. */
+static inline int order_of(int64_t a, int64_t b)
+{
+    return a < b ? -1 : a > b;
+}
+
 /* A point in the order of all changes: after all changes of older revisions,
  * and after those of this revision before sub. */
 struct moment {
@@ -32,8 +38,8 @@ static inline bool is_before(int64_t mod_revision, uint32_t sub,
            (mod_revision == m->revision && sub < m->sub);
 }
 
-/* The older changes of a key, oldest first: from change[first] to change[end -
- * 1]. The elements before first were compacted. */
+/* The older changes of a key, oldest first: change[first, end). The elements
+ * before first were compacted. */
 struct key_history {
     uint32_t first, end, room;
     struct revision change[];
@@ -235,9 +241,7 @@ bool range_read(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
  * the next write. */
 void range_keep(Etcdserverpb__RangeResponse *rs, struct arena *arena);
 
-/* The following functions interpret the options of a RangeRequest, also for
- * scan.c. */
-/* ascending keys */
+/* Returns true if the response is in ascending order of keys. */
 bool range_is_in_order(const Etcdserverpb__RangeRequest *rq);
 /* Returns true if values are needed for the response, or for sorting. */
 bool range_needs_values(const Etcdserverpb__RangeRequest *rq);

@@ -29,14 +29,9 @@ static bool has_filters(const Etcdserverpb__RangeRequest *rq)
            rq->min_create_revision != 0 || rq->max_create_revision != 0;
 }
 
-static bool sorts_by_key(const Etcdserverpb__RangeRequest *rq)
-{
-    return rq->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY;
-}
-
 bool range_is_in_order(const Etcdserverpb__RangeRequest *rq)
 {
-    return sorts_by_key(rq) &&
+    return rq->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY &&
            rq->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
 }
 
@@ -78,21 +73,16 @@ static int compare_bytes(ProtobufCBinaryData a, ProtobufCBinaryData b)
     return slice_compare(slice_of(a), slice_of(b));
 }
 
-static int compare_numbers(int64_t a, int64_t b)
-{
-    return a < b ? -1 : a > b;
-}
-
 static int compare_target(const Etcdserverpb__RangeRequest *rq,
                           const Mvccpb__KeyValue *a, const Mvccpb__KeyValue *b)
 {
     switch (rq->sort_target) {
     case ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VERSION:
-        return compare_numbers(a->version, b->version);
+        return order_of(a->version, b->version);
     case ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__CREATE:
-        return compare_numbers(a->create_revision, b->create_revision);
+        return order_of(a->create_revision, b->create_revision);
     case ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__MOD:
-        return compare_numbers(a->mod_revision, b->mod_revision);
+        return order_of(a->mod_revision, b->mod_revision);
     case ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE:
         return compare_bytes(a->value, b->value);
     default:

@@ -52,11 +52,6 @@ struct txn_execution {
 
 /* ---- comparisons --------------------------------------------------------- */
 
-static int order_of(int64_t stored, int64_t given)
-{
-    return stored < given ? -1 : stored > given;
-}
-
 /* Note that the cold value of r must be fetched. Returns false if the fetch is
  * now full. */
 static bool want_compared(struct txn_execution *x, const struct record *r)
@@ -311,8 +306,7 @@ static bool reads_values(const txn_request *rq)
         }
     }
     for (size_t i = 0; i < rq->n_success + rq->n_failure; i++) {
-        const request_op *op =
-            i < rq->n_success ? rq->success[i] : rq->failure[i - rq->n_success];
+        const request_op *op = txn_operation(rq, i);
 
         if ((op->request_case == OP(PUT) && op->request_put->ignore_value) ||
             (op->request_case == OP(TXN) && reads_values(op->request_txn))) {
@@ -722,8 +716,7 @@ size_t txn_cost(const struct kv *kv, const txn_request *rq)
         cost += cost_of_comparison(kv, rq->compare[i]);
     }
     for (size_t i = 0; i < rq->n_success + rq->n_failure; i++) {
-        const request_op *op =
-            i < rq->n_success ? rq->success[i] : rq->failure[i - rq->n_success];
+        const request_op *op = txn_operation(rq, i);
 
         if (op->request_case == OP(PUT)) {
             cost += txn_cost_of_put(kv, op->request_put);

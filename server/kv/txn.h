@@ -43,6 +43,12 @@ struct txn_excess {
 };
 enum status txn_check(const Etcdserverpb__TxnRequest *rq, size_t ops_max,
                       struct txn_excess *excess);
+/* Operation i of both lists together: first success, then failure. */
+static inline const Etcdserverpb__RequestOp *
+txn_operation(const Etcdserverpb__TxnRequest *rq, size_t i)
+{
+    return i < rq->n_success ? rq->success[i] : rq->failure[i - rq->n_success];
+}
 /* True if both lists have only ranges (TXN14). */
 bool txn_is_read_only(const Etcdserverpb__TxnRequest *rq);
 /*

@@ -280,13 +280,8 @@ enum status txn_check(const txn_request *rq, size_t ops_max,
 /* True if is() returns true for any operation in either list. */
 static bool has_op(const txn_request *rq, bool (*is)(const request_op *op))
 {
-    for (size_t i = 0; i < rq->n_success; i++) {
-        if (is(rq->success[i])) {
-            return true;
-        }
-    }
-    for (size_t i = 0; i < rq->n_failure; i++) {
-        if (is(rq->failure[i])) {
+    for (size_t i = 0; i < rq->n_success + rq->n_failure; i++) {
+        if (is(txn_operation(rq, i))) {
             return true;
         }
     }

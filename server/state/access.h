@@ -29,7 +29,7 @@ enum access_rule {
     ACCESS_UNKNOWN, /* the message is not in the table: only root */
     ACCESS_ANYBODY, /* also without credentials */
     ACCESS_USER,    /* any user */
-    ACCESS_KEYS,    /* a user with permission for each access_each() */
+    ACCESS_KEYS,    /* a user that is permitted all its accesses */
     ACCESS_ROOT,
 };
 enum access_rule access_rule(const ProtobufCMessageDescriptor *type);

@@ -26,7 +26,7 @@
  * larger transaction, more of the rows share a page. */
 #define REMOVALS_MAX 32768
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- new, free ----------------------------------------------------------- */
 
 /* The values of lock entries never become cold, because locks and elections
  * read them and must not wait for the disk. */

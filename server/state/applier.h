@@ -97,7 +97,7 @@ struct member {
     bool is_learner;
     bool auto_promote; /* a learner that becomes a voter once caught up */
     uint64_t replaces; /* the member that its promotion removes, or 0 */
-    /* SHA-256 of its public key (server/peers/key.h); zeros: not known yet. */
+    /* SHA-256 of its public key (server/peers/key.h); zeros if unknown. */
     uint8_t peer_key[PEER_KEY_BYTES];
 };
 
@@ -198,7 +198,7 @@ bool applier_is_compacted(const struct applier *a);
  * kv_is_waiting() is true, the entry needs cold values (kv/cache.h); begin it
  * again, with any arena, after they were supplied.
  *
- * A status other than ST_OK means that nothing changed but the uptime, the
+ * A status other than ST_OK means that nothing changed except the uptime, the
  * level and the slot of a session. The permission is checked first (access.h).
  * In addition to etcd's statuses, there are:
  *
@@ -278,6 +278,7 @@ void applier_check(const struct applier *a);
  * applier_load_change() for each change, and last applier_loaded(). A result of
  * false means that the stored row is invalid.
  */
+
 /* Levels must be loaded in ascending order. */
 bool applier_load_level(struct applier *a, unsigned level);
 /* A lease is invalid if its id is 0 or a duplicate, or its TTL is too large. */

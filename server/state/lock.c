@@ -301,15 +301,16 @@ static struct entry *entry_of(const struct lock *lock, struct index_item *item)
     return e != NULL && e->lock == lock ? e : NULL;
 }
 
-/* The first entry whose token is not below from, or NULL. */
+/* Returns the first entry of the lock from (token, lease) on, or NULL. */
 static struct entry *seek_entry(const struct locks *l, const struct lock *lock,
-                                int64_t from, struct index_cursor *cursor)
+                                int64_t token, int64_t lease,
+                                struct index_cursor *cursor)
 {
     uint8_t place[PLACE_BYTES];
 
-    return entry_of(
-        lock,
-        index_seek(l->entries, make_place(place, lock, from, 0), true, cursor));
+    return entry_of(lock, index_seek(l->entries,
+                                     make_place(place, lock, token, lease),
+                                     true, cursor));
 }
 
 static int64_t waiter_token(const struct lock *lock)
@@ -333,11 +334,8 @@ static bool has_room(const struct lock *lock, uint32_t mode)
 static void admit(struct locks *l, struct lock *lock, int64_t token,
                   int64_t lease, int64_t time_s)
 {
-    uint8_t place[PLACE_BYTES];
     struct index_cursor cursor;
-    struct entry *e = entry_of(
-        lock, index_seek(l->entries, make_place(place, lock, token, lease),
-                         true, &cursor));
+    struct entry *e = seek_entry(l, lock, token, lease, &cursor);
 
     while (e != NULL && has_room(lock, e->mode)) {
         e->since_s = time_s != 0 ? time_s : e->since_s;
@@ -487,7 +485,7 @@ static bool describe(const struct locks *l, const struct lock *lock,
         *out = (struct lock_state){0};
         return false;
     }
-    e = seek_entry(l, lock, 0, &cursor);
+    e = seek_entry(l, lock, 0, 0, &cursor);
     *out = (struct lock_state){
         .held = true,
         .name = name_of(lock),
@@ -520,7 +518,8 @@ bool lock_seek_entry(const struct locks *l, struct slice name, int64_t from,
     const struct lock *lock = find_lock(l, name);
     struct index_cursor cursor;
     const struct entry *e =
-        lock != NULL ? seek_entry(l, lock, from > 0 ? from : 0, &cursor) : NULL;
+        lock != NULL ? seek_entry(l, lock, from > 0 ? from : 0, 0, &cursor)
+                     : NULL;
 
     if (e != NULL) {
         *out = (struct lock_entry){

@@ -19,7 +19,7 @@ static void free_urls(char **urls, size_t n)
     free(urls);
 }
 
-void member_release(struct member *m)
+static void member_release(struct member *m)
 {
     free(m->name);
     free_urls(m->peer_urls, m->n_peer_urls);
@@ -116,7 +116,7 @@ static char **copy_urls(char *const *urls, size_t n, size_t *n_copied)
     return copy;
 }
 
-struct member member_copy(const struct member *m)
+static struct member member_copy(const struct member *m)
 {
     struct member copy = *m;
 

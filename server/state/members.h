@@ -66,9 +66,6 @@ bool members_is_configured(const struct raft_configuration *c, uint64_t id);
 
 /* Fill a message with m; strings are borrowed. */
 void member_fill(Pawl__Command__V1__Member *to, const struct member *m);
-/* A copy on the heap; member_release() frees it. */
-struct member member_copy(const struct member *m);
-void member_release(struct member *m);
 /* Returns the peer_key of m, borrowed, or an empty slice if it is unknown. */
 struct slice member_key(const struct member *m);
 /* Returns true if key is the peer key of m, and false if m has no key yet. */

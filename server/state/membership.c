@@ -23,15 +23,10 @@ static size_t place(const struct members *ms, const struct member *m)
     return (size_t)(m - ms->list);
 }
 
-static bool is_joining(const struct member *m)
-{
-    return m->is_learner && m->auto_promote;
-}
-
 /* A voter, or a learner that is about to become one and replaces no member. */
 static bool is_to_vote(const struct member *m)
 {
-    return !m->is_learner || (is_joining(m) && m->replaces == 0);
+    return !m->is_learner || (m->auto_promote && m->replaces == 0);
 }
 
 static bool is_started(const struct member *m)
@@ -290,13 +285,11 @@ struct draft {
 
 static struct member *draft_find(struct draft *d, uint64_t id)
 {
-    for (size_t i = 0; i < d->n; i++) {
-        if (d->list[i].id == id) {
-            return &d->list[i];
-        }
-    }
-    ASSERT(false); /* checked before */
-    return NULL;
+    struct member *m =
+        members_find(&(struct members){.list = d->list, .n = d->n}, id);
+
+    ASSERT(m != NULL); /* membership_check() has found it */
+    return m;
 }
 
 static void draft_init(struct draft *d, const struct members *ms)
@@ -455,7 +448,8 @@ static int compare_urls(const void *a, const void *b)
     return strcmp(*(char *const *)a, *(char *const *)b);
 }
 
-uint64_t membership_digest(const void *data, size_t size)
+/* Returns the first bytes of SHA-1 as a number, which is never 0. */
+static uint64_t sha1_id(const void *data, size_t size)
 {
     uint8_t digest[EVP_MAX_MD_SIZE];
     uint64_t id = 0;
@@ -488,7 +482,7 @@ uint64_t membership_new_id(char *const *urls, size_t n, const char *token,
         snprintf(text, sizeof(text), "%" PRIu64, time_ns);
         buffer_append(&b, text, strlen(text));
     }
-    id = membership_digest(b.data, b.size);
+    id = sha1_id(b.data, b.size);
     buffer_release(&b);
     free(sorted);
     return id;

@@ -45,8 +45,6 @@ void membership_target_release(struct raft_configuration *target);
 void membership_promotion(const struct members *ms, const struct member *m,
                           Pawl__Command__V1__MemberChange *change);
 
-/* The first bytes of SHA-1, as a number; never 0. */
-uint64_t membership_digest(const void *data, size_t size);
 /* A list of peer URLs is valid if each has the form http://host:port, none is
  * repeated, and there are between 1 and MEMBERSHIP_URLS_MAX. */
 #define MEMBERSHIP_URLS_MAX 64

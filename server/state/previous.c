@@ -26,8 +26,7 @@ static void want_deleted(struct kv *kv,
 static void want_of_txn(struct kv *kv, const Etcdserverpb__TxnRequest *rq)
 {
     for (size_t i = 0; i < rq->n_success + rq->n_failure; i++) {
-        const Etcdserverpb__RequestOp *op =
-            i < rq->n_success ? rq->success[i] : rq->failure[i - rq->n_success];
+        const Etcdserverpb__RequestOp *op = txn_operation(rq, i);
 
         switch (op->request_case) {
         case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT:

@@ -18,24 +18,18 @@ bool event_is_wanted(struct event_options o, bool deleted)
     return deleted ? !o.no_delete : !o.no_put;
 }
 
-static void start(struct event_parts *p)
+void event_put(struct event_parts *p, const Mvccpb__KeyValue *kv)
 {
     mvccpb__event__init(&p->event);
     p->event.kv = &p->kv;
-}
-
-void event_put(struct event_parts *p, const Mvccpb__KeyValue *kv)
-{
-    start(p);
     p->kv = *kv;
 }
 
 /* A delete event has only the key and its mod_revision (KEY4). */
 void event_delete(struct event_parts *p, struct slice key, int64_t mod_revision)
 {
-    start(p);
+    event_put(p, &(Mvccpb__KeyValue)MVCCPB__KEY_VALUE__INIT);
     p->event.type = MVCCPB__EVENT__EVENT_TYPE__DELETE;
-    mvccpb__key_value__init(&p->kv);
     p->kv.key = bytes_of(key);
     p->kv.mod_revision = mod_revision;
 }
