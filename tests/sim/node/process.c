@@ -16,6 +16,8 @@
 #include "tests/sim/node/upgrades.h"
 #include "tests/sim/system/threads.h"
 
+#define CHECKED_ROUNDS 16 /* one in this many: see check_invariants() */
+
 static void put(struct process *p, enum event_kind kind, uint64_t after_us)
 {
     struct event e = {.kind = kind,
@@ -564,6 +566,14 @@ static void count_cache_use(struct process *p)
     p->cluster->figures.cold_rounds += kv_is_waiting(kv);
 }
 
+/* These checks visit every key and watcher, so they skip most rounds. */
+static void check_invariants(struct process *p)
+{
+    if (p->n_rounds++ % CHECKED_ROUNDS == 0) {
+        applier_check(p->applier);
+    }
+}
+
 void process_round(struct process *p)
 {
     p->round_due = false;
@@ -582,6 +592,7 @@ void process_round(struct process *p)
         volumes_check(p);
         elections_check_member(p);
         upgrades_check_member(p);
+        check_invariants(p);
     }
     if (p->is_over) {
         die_of_disk(p, "its state is of no use", true, disk_errors(p->disk));

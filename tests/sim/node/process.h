@@ -69,8 +69,9 @@ struct process {
     bool is_replaced;   /* a repair replaced its log in this start */
     bool owes_snapshot; /* of a state that diverged: another has to send one */
     struct damaged damaged;
-    unsigned n_aside;      /* files of state.db that were set aside */
-    uint64_t boot_errors;  /* of its disk, before it */
+    unsigned n_aside;     /* files of state.db that were set aside */
+    uint64_t boot_errors; /* of its disk, before it */
+    uint64_t n_rounds;
     uint64_t cache_misses; /* that the figures of the cluster have */
     struct worker *workers[PROCESS_WORKERS_MAX]; /* see threads.h */
     size_t n_workers;
