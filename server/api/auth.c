@@ -5,15 +5,13 @@
  * never gets there: it is hashed first, on a thread of its own, and removed
  * from the request. A login changes nothing: see tokens.h.
  */
+#include "server/api/auth.h"
+
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
-#include "server/api/services.h"
 #include "server/base/utf8.h"
 #include "server/login/passwords.h"
-#include "server/login/tokens.h"
-#include "server/request/authorize.h"
 #include "server/request/write.h"
 
 /* In a backup a name is a key of bbolt, which has this limit. */
@@ -21,71 +19,91 @@
 
 typedef Pawl__Command__V1__AuthChange auth_change;
 
-/* ---- the user of a request ----------------------------------------------- */
-
-static struct tokens_time tokens_now(const struct service *s)
+static const struct auth *auth_of(const struct rpc_call *c)
 {
-    return (struct tokens_time){node_now_ms(s->node), time(NULL)};
+    return applier_auth(service_of(c)->applier);
 }
 
-enum status svc_auth_identify(const struct service *s, struct slice token,
-                              struct arena *arena, struct auth_subject *who)
+/* ---- marks for the age of tokens ----------------------------------------- */
+
+void logins_init(struct logins *l, struct service *s)
 {
-    return tokens_identify(s->tokens, applier_auth(s->applier), token,
-                           tokens_now(s), arena, who);
+    *l = (struct logins){.service = s};
+    l->passwords = passwords_new(rpc_loop_base(s->loop), s->config.bcrypt_cost);
+}
+
+void logins_release(struct logins *l)
+{
+    if (l->is_reading) {
+        node_read_cancel(&l->read);
+    }
+    passwords_free(l->passwords);
 }
 
 static void add_mark(struct node_read *r, enum status st)
 {
-    struct token_mark *m = (struct token_mark *)r;
+    struct logins *l = (struct logins *)r;
 
-    m->is_reading = false;
+    l->is_reading = false;
     if (st == ST_OK) {
-        tokens_mark(m->service->tokens, applier_index(m->service->applier),
-                    m->started_ms);
+        tokens_mark(l->service->tokens, applier_index(l->service->applier),
+                    l->read_started_ms);
     }
 }
 
-/* With a read index, because a member that lags would take old entries for new
- * ones. */
-bool svc_auth_round(struct service *s)
+/* A mark relates a log index to a time, from which the age of tokens follows.
+ * It needs a read index, because a member that lags would take old entries for
+ * new ones. */
+bool logins_round(struct logins *l)
 {
+    const struct service *s = l->service;
     uint64_t now_ms = node_now_ms(s->node);
 
-    if (!auth_is_enabled(applier_auth(s->applier)) || s->mark.is_reading ||
+    if (!auth_is_enabled(applier_auth(s->applier)) || l->is_reading ||
         !tokens_need_mark(s->tokens, now_ms)) {
         return false;
     }
-    s->mark = (struct token_mark){.read.done = add_mark,
-                                  .service = s,
-                                  .is_reading = true,
-                                  .started_ms = now_ms};
-    node_read(s->node, &s->mark.read);
+    l->read = (struct node_read){.done = add_mark};
+    l->is_reading = true;
+    l->read_started_ms = now_ms;
+    node_read(s->node, &l->read);
     return true;
 }
 
 /* ---- changes ------------------------------------------------------------- */
 
-/* m: the request itself, but for AuthEnable. AuthChange has one field of each
- * such type. */
-static void propose(struct rpc_call *c, const void *m)
+static void propose(struct rpc_call *c, auth_change *change)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    auth_change change = PAWL__COMMAND__V1__AUTH_CHANGE__INIT;
-    const ProtobufCMessageDescriptor *type = change.base.descriptor;
-    const ProtobufCFieldDescriptor *field = type->fields;
 
-    while (field->descriptor != ((const ProtobufCMessage *)m)->descriptor) {
-        field++;
-        ASSERT(field < type->fields + type->n_fields);
-    }
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH;
-    cmd.auth = &change;
-    change.change_case = (Pawl__Command__V1__AuthChange__ChangeCase)field->id;
-    /* All members of the union are pointers to messages. */
-    change.user_add = (Etcdserverpb__AuthUserAddRequest *)m; /* only read */
-    service_write(c, &cmd, service_reply_header);
+    cmd.auth = change;
+    write_command(c, &cmd, write_reply_header);
 }
+
+/* Defines the handler propose_FIELD(), which proposes an AuthChange that has
+ * the message m in this field. m is only read. */
+#define DEFINE_PROPOSE(field, FIELD)                                           \
+    static void propose_##field(struct rpc_call *c, const void *m)             \
+    {                                                                          \
+        auth_change change = PAWL__COMMAND__V1__AUTH_CHANGE__INIT;             \
+                                                                               \
+        change.change_case = PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_##FIELD;   \
+        change.field = (void *)(uintptr_t)m;                                   \
+        propose(c, &change);                                                   \
+    }
+
+DEFINE_PROPOSE(enable, ENABLE)
+DEFINE_PROPOSE(disable, DISABLE)
+DEFINE_PROPOSE(user_add, USER_ADD)
+DEFINE_PROPOSE(user_delete, USER_DELETE)
+DEFINE_PROPOSE(user_change_password, USER_CHANGE_PASSWORD)
+DEFINE_PROPOSE(user_grant_role, USER_GRANT_ROLE)
+DEFINE_PROPOSE(user_revoke_role, USER_REVOKE_ROLE)
+DEFINE_PROPOSE(role_add, ROLE_ADD)
+DEFINE_PROPOSE(role_delete, ROLE_DELETE)
+DEFINE_PROPOSE(role_grant_permission, ROLE_GRANT_PERMISSION)
+DEFINE_PROPOSE(role_revoke_permission, ROLE_REVOKE_PERMISSION)
 
 /*
  * For a new user or role. False: the call has ended. etcd does not start from a
@@ -106,7 +124,7 @@ static bool check_name(struct rpc_call *c, const char *name)
 static void on_role_add(struct rpc_call *c, const void *m)
 {
     if (check_name(c, ((const Etcdserverpb__AuthRoleAddRequest *)m)->name)) {
-        propose(c, m);
+        propose_role_add(c, m);
     }
 }
 
@@ -120,7 +138,7 @@ static void on_enable(struct rpc_call *c, const void *m)
         key[i] = random_u64();
     }
     rq.token_key = (ProtobufCBinaryData){sizeof(key), (uint8_t *)key};
-    propose(c, &rq);
+    propose_enable(c, &rq);
 }
 
 /* ---- passwords ----------------------------------------------------------- */
@@ -130,8 +148,11 @@ struct password_call {
     struct call_context context;
     struct password_task *task;
     struct rpc_call *call;
-    const ProtobufCMessage *request;
-    /* Of a login: */
+    /* For a new password: the field of the request that gets the hash, and the
+     * function that proposes the request then. */
+    char **hash;
+    method_handler *propose;
+    /* For a login: */
     struct auth_subject who;
     const char *expected; /* the user's hash */
     enum status refusal;  /* whatever the password is; or ST_OK */
@@ -147,10 +168,10 @@ static void start_hashing(struct password_call *p,
                           const struct password_login *login, char *password,
                           void (*done)(void *context, const char *hash))
 {
-    const struct service *s = rpc_call_service(p->call);
+    const struct logins *l = service_state(p->call);
 
     p->task =
-        passwords_hash(s->passwords, login, password, p->expected, done, p);
+        passwords_hash(l->passwords, login, password, p->expected, done, p);
     explicit_bzero(password, strlen(password));
     if (p->task == NULL) {
         rpc_call_fail(p->call, ST_OVERLOADED);
@@ -160,56 +181,45 @@ static void start_hashing(struct password_call *p,
     rpc_call_set_context(p->call, p);
 }
 
-static struct password_call *password_call_new(struct rpc_call *c,
-                                               const ProtobufCMessage *m)
-{
-    struct password_call *p = arena_alloc(rpc_call_arena(c), sizeof(*p));
-
-    p->call = c;
-    p->request = m;
-    return p;
-}
-
-/* For a new user, or a new password: the field of the request. */
 static void set_hash(void *context, const char *hash)
 {
     struct password_call *p = context;
-    char *copy = arena_printf(rpc_call_arena(p->call), "%s", hash);
 
     rpc_call_set_context(p->call, NULL);
-    if (p->request->descriptor ==
-        &etcdserverpb__auth_user_add_request__descriptor) {
-        ((Etcdserverpb__AuthUserAddRequest *)(uintptr_t)p->request)
-            ->hashedpassword = copy;
-    } else {
-        ((Etcdserverpb__AuthUserChangePasswordRequest *)(uintptr_t)p->request)
-            ->hashedpassword = copy;
-    }
-    propose(p->call, p->request);
+    *p->hash = arena_printf(rpc_call_arena(p->call), "%s", hash);
+    p->propose(p->call, rpc_call_request(p->call));
 }
 
-static void hash_new(struct rpc_call *c, const ProtobufCMessage *m,
-                     char *password)
+/* Hashes a new password into *hash, a field of the request, and then proposes
+ * the request. */
+static void hash_new(struct rpc_call *c, char *password, char **hash,
+                     method_handler *propose_request)
 {
+    struct password_call *p = arena_alloc(rpc_call_arena(c), sizeof(*p));
+
     if (strlen(password) > PASSWORD_BYTES_MAX) {
         rpc_call_fail(c, ST_PASSWORD_TOO_LONG);
         return;
     }
-    start_hashing(password_call_new(c, m), NULL, password, set_hash);
+    p->call = c;
+    p->hash = hash;
+    p->propose = propose_request;
+    start_hashing(p, NULL, password, set_hash);
 }
 
 /* As in etcd, a hash in the request has no effect here. */
 static void on_user_add(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__AuthUserAddRequest *rq = m;
+    Etcdserverpb__AuthUserAddRequest *rq =
+        (Etcdserverpb__AuthUserAddRequest *)m;
 
     if (!check_name(c, rq->name)) {
         explicit_bzero(rq->password, strlen(rq->password));
     } else if (rq->options != NULL && rq->options->no_password) {
         explicit_bzero(rq->password, strlen(rq->password));
-        propose(c, m);
+        propose_user_add(c, m);
     } else {
-        hash_new(c, m, rq->password);
+        hash_new(c, rq->password, &rq->hashedpassword, propose_user_add);
     }
 }
 
@@ -219,7 +229,8 @@ static void on_change_password(struct rpc_call *c, const void *m)
         (Etcdserverpb__AuthUserChangePasswordRequest *)m;
 
     if (rq->password[0] != '\0') {
-        hash_new(c, m, rq->password);
+        hash_new(c, rq->password, &rq->hashedpassword,
+                 propose_user_change_password);
         return;
     }
     rq->hashedpassword =
@@ -228,29 +239,28 @@ static void on_change_password(struct rpc_call *c, const void *m)
         rpc_call_fail(c, ST_NO_PASSWORD_USER);
         return;
     }
-    propose(c, m);
+    propose_user_change_password(c, m);
 }
 
 /* ---- logins -------------------------------------------------------------- */
 
-static void reply_token(struct write_call *w, const struct applied *result)
+static void reply_token(struct rpc_call *c, const struct applied *result)
 {
-    const struct service *s = w->service;
-    struct rpc_call *c = w->call;
+    const struct service *s = service_of(c);
     const Etcdserverpb__AuthenticateRequest *rq =
         (const Etcdserverpb__AuthenticateRequest *)rpc_call_request(c);
     Etcdserverpb__AuthenticateResponse rs =
         ETCDSERVERPB__AUTHENTICATE_RESPONSE__INIT;
     struct auth_subject who = {rq->name, result->login_revision};
     char *token = tokens_issue(s->tokens, applier_auth(s->applier), who,
-                               applier_index(s->applier), tokens_now(s));
+                               applier_index(s->applier), caller_token_time(s));
 
     if (token == NULL) {
         rpc_call_finish(c, GRPC_UNKNOWN,
                         "auth: token signing attempted with verify-only key");
         return;
     }
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+    rs.header = service_header_now(c);
     rs.token = token;
     rpc_call_reply(c, &rs.base);
     free(token);
@@ -264,25 +274,27 @@ static void propose_login(struct rpc_call *c, uint64_t revision)
     login.auth_revision = revision;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOGIN;
     cmd.login = &login;
-    service_write(c, &cmd, reply_token);
+    write_command(c, &cmd, reply_token);
 }
 
 /* An unknown name is not logged: it may be a password in the wrong field. */
-static void log_wrong_password(struct service *s, const struct password_call *p)
+static void log_wrong_password(const struct service *s,
+                               const struct password_call *p)
 {
+    struct logins *l = service_state(p->call);
     const char *reason = "it logs in as an unknown user";
 
     if (auth_find_user(applier_auth(s->applier), p->who.user) != NULL) {
         reason = arena_printf(rpc_call_arena(p->call),
                               "wrong password for user %.64s", p->who.user);
     }
-    service_log_refusal(&s->wrong_passwords, p->call, reason);
+    caller_log_refusal(&l->wrong_passwords, p->call, reason);
 }
 
 static void check_password(void *context, const char *hash)
 {
     const struct password_call *p = context;
-    struct service *s = rpc_call_service(p->call);
+    struct service *s = service_of(p->call);
     const struct auth *a = applier_auth(s->applier);
     enum status st = p->refusal;
 
@@ -312,23 +324,24 @@ static void check_password(void *context, const char *hash)
  * which names exist. */
 static void serve_authenticate(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
+    const struct logins *l = service_state(c);
     const Etcdserverpb__AuthenticateRequest *rq = m;
-    const struct auth *a = applier_auth(s->applier);
+    const struct auth *a = auth_of(c);
     const struct auth_user *u = auth_find_user(a, rq->name);
     const struct password_login login = {rpc_call_peer(c), rq->name};
-    struct password_call *p = password_call_new(c, m);
+    struct password_call *p = arena_alloc(rpc_call_arena(c), sizeof(*p));
 
     if (!auth_is_enabled(a)) {
         explicit_bzero(rq->password, strlen(rq->password));
         rpc_call_fail(c, ST_AUTH_NOT_ENABLED);
         return;
     }
+    p->call = c;
     p->who = (struct auth_subject){rq->name, auth_revision(a)};
     if (u == NULL || u->password[0] == '\0') {
         p->refusal =
             u != NULL && u->no_password ? ST_NO_PASSWORD_USER : ST_AUTH_FAILED;
-        p->expected = passwords_decoy(s->passwords);
+        p->expected = passwords_decoy(l->passwords);
     } else {
         p->expected = arena_printf(rpc_call_arena(c), "%s", u->password);
     }
@@ -339,25 +352,23 @@ static void serve_authenticate(struct rpc_call *c, const void *m)
 
 static void serve_status(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
-    const struct auth *a = applier_auth(s->applier);
+    const struct auth *a = auth_of(c);
     Etcdserverpb__AuthStatusResponse rs =
         ETCDSERVERPB__AUTH_STATUS_RESPONSE__INIT;
 
     (void)m; /* has no fields */
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+    rs.header = service_header_now(c);
     rs.enabled = auth_is_enabled(a);
     rs.authrevision = auth_revision(a);
     rpc_call_reply(c, &rs.base);
 }
 
 /* Root may see everything, others themselves and their roles. */
-static bool may_see(struct service *s, struct rpc_call *c, const char *user,
-                    const char *role)
+static bool may_see(struct rpc_call *c, const char *user, const char *role)
 {
-    const struct auth *a = applier_auth(s->applier);
+    const struct auth *a = auth_of(c);
     const struct auth_user *u;
-    struct auth_subject who = service_subject(s, c);
+    struct auth_subject who = caller_subject(c);
     enum status st = auth_check_root(a, who);
 
     if (st == ST_PERMISSION_DENIED) {
@@ -375,20 +386,19 @@ static bool may_see(struct service *s, struct rpc_call *c, const char *user,
 
 static void serve_user_get(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
     const char *name = ((const Etcdserverpb__AuthUserGetRequest *)m)->name;
-    const struct auth_user *u = auth_find_user(applier_auth(s->applier), name);
+    const struct auth_user *u = auth_find_user(auth_of(c), name);
     Etcdserverpb__AuthUserGetResponse rs =
         ETCDSERVERPB__AUTH_USER_GET_RESPONSE__INIT;
 
-    if (!may_see(s, c, name, NULL)) {
+    if (!may_see(c, name, NULL)) {
         return;
     }
     if (u == NULL) {
         rpc_call_fail(c, ST_USER_NOT_FOUND);
         return;
     }
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+    rs.header = service_header_now(c);
     rs.roles = u->roles;
     rs.n_roles = u->n_roles;
     rpc_call_reply(c, &rs.base);
@@ -396,17 +406,15 @@ static void serve_user_get(struct rpc_call *c, const void *m)
 
 static void serve_user_list(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
     Etcdserverpb__AuthUserListResponse rs =
         ETCDSERVERPB__AUTH_USER_LIST_RESPONSE__INIT;
-    const struct auth_user *users =
-        auth_users(applier_auth(s->applier), &rs.n_users);
+    const struct auth_user *users = auth_users(auth_of(c), &rs.n_users);
 
     (void)m; /* has no fields */
-    if (!may_see(s, c, NULL, NULL)) {
+    if (!may_see(c, NULL, NULL)) {
         return;
     }
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+    rs.header = service_header_now(c);
     rs.users = arena_alloc(rpc_call_arena(c), rs.n_users * sizeof(rs.users[0]));
     for (size_t i = 0; i < rs.n_users; i++) {
         rs.users[i] = users[i].name;
@@ -416,16 +424,15 @@ static void serve_user_list(struct rpc_call *c, const void *m)
 
 static void serve_role_get(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
     static const struct auth_permission everything = {
         {NULL, 0}, {(const uint8_t *)"", 1}, AUTH_READ | AUTH_WRITE};
     const char *name = ((const Etcdserverpb__AuthRoleGetRequest *)m)->role;
-    const struct auth_role *r = auth_find_role(applier_auth(s->applier), name);
+    const struct auth_role *r = auth_find_role(auth_of(c), name);
     Etcdserverpb__AuthRoleGetResponse rs =
         ETCDSERVERPB__AUTH_ROLE_GET_RESPONSE__INIT;
     const struct auth_permission *list;
 
-    if (!may_see(s, c, NULL, name)) {
+    if (!may_see(c, NULL, name)) {
         return;
     }
     if (r == NULL) {
@@ -434,7 +441,7 @@ static void serve_role_get(struct rpc_call *c, const void *m)
     }
     rs.n_perm = strcmp(name, AUTH_ROOT) == 0 ? 1 : r->n_permissions;
     list = strcmp(name, AUTH_ROOT) == 0 ? &everything : r->permissions;
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+    rs.header = service_header_now(c);
     rs.perm = arena_alloc(rpc_call_arena(c), rs.n_perm * sizeof(rs.perm[0]));
     for (size_t i = 0; i < rs.n_perm; i++) {
         rs.perm[i] = auth_encode_permission(&list[i], rpc_call_arena(c));
@@ -444,17 +451,15 @@ static void serve_role_get(struct rpc_call *c, const void *m)
 
 static void serve_role_list(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
     Etcdserverpb__AuthRoleListResponse rs =
         ETCDSERVERPB__AUTH_ROLE_LIST_RESPONSE__INIT;
-    const struct auth_role *roles =
-        auth_roles(applier_auth(s->applier), &rs.n_roles);
+    const struct auth_role *roles = auth_roles(auth_of(c), &rs.n_roles);
 
     (void)m; /* has no fields */
-    if (!may_see(s, c, NULL, NULL)) {
+    if (!may_see(c, NULL, NULL)) {
         return;
     }
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+    rs.header = service_header_now(c);
     rs.roles = arena_alloc(rpc_call_arena(c), rs.n_roles * sizeof(rs.roles[0]));
     for (size_t i = 0; i < rs.n_roles; i++) {
         rs.roles[i] = roles[i].name;
@@ -471,16 +476,18 @@ static void serve_role_list(struct rpc_call *c, const void *m)
 
 static const struct method methods[] = {
     CHANGE("AuthEnable", enable, on_enable),
-    CHANGE("AuthDisable", disable, propose),
+    CHANGE("AuthDisable", disable, propose_disable),
     CHANGE("UserAdd", user_add, on_user_add),
-    CHANGE("UserDelete", user_delete, propose),
+    CHANGE("UserDelete", user_delete, propose_user_delete),
     CHANGE("UserChangePassword", user_change_password, on_change_password),
-    CHANGE("UserGrantRole", user_grant_role, propose),
-    CHANGE("UserRevokeRole", user_revoke_role, propose),
+    CHANGE("UserGrantRole", user_grant_role, propose_user_grant_role),
+    CHANGE("UserRevokeRole", user_revoke_role, propose_user_revoke_role),
     CHANGE("RoleAdd", role_add, on_role_add),
-    CHANGE("RoleDelete", role_delete, propose),
-    CHANGE("RoleGrantPermission", role_grant_permission, propose),
-    CHANGE("RoleRevokePermission", role_revoke_permission, propose),
+    CHANGE("RoleDelete", role_delete, propose_role_delete),
+    CHANGE("RoleGrantPermission", role_grant_permission,
+           propose_role_grant_permission),
+    CHANGE("RoleRevokePermission", role_revoke_permission,
+           propose_role_revoke_permission),
     READ("Authenticate", authenticate, serve_authenticate),
     READ("AuthStatus", auth_status, serve_status),
     READ("UserGet", auth_user_get, serve_user_get),
@@ -489,7 +496,4 @@ static const struct method methods[] = {
     READ("RoleList", auth_role_list, serve_role_list),
 };
 
-void svc_auth_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table auth_service = {methods, ARRAY_LENGTH(methods)};

@@ -8,6 +8,7 @@
  */
 #include "pawl.pb-c.h"
 #include "server/api/services.h"
+#include "server/request/read.h"
 #include "server/request/write.h"
 #include "server/state/members.h"
 #include "server/state/membership.h"
@@ -32,11 +33,11 @@ static Etcdserverpb__Member *member_message(const struct member *m,
     return out;
 }
 
-/* All of them, by id (CLU4). */
-static Etcdserverpb__Member **all_members(const struct service *s,
-                                          struct arena *arena, size_t *n)
+/* Returns all members, in the order of their ids (CLU4). */
+static Etcdserverpb__Member **all_members(struct rpc_call *c, size_t *n)
 {
-    const struct member *members = applier_members(s->applier, n);
+    struct arena *arena = rpc_call_arena(c);
+    const struct member *members = applier_members(service_of(c)->applier, n);
     Etcdserverpb__Member **list = arena_alloc(arena, *n * sizeof(*list));
 
     for (size_t i = 0; i < *n; i++) {
@@ -48,40 +49,37 @@ static Etcdserverpb__Member **all_members(const struct service *s,
 /* Responses of these services have no revision. */
 static void serve_list(struct rpc_call *c, const void *m)
 {
-    const struct service *s = rpc_call_service(c);
     Etcdserverpb__MemberListResponse rs =
         ETCDSERVERPB__MEMBER_LIST_RESPONSE__INIT;
 
     (void)m; /* it selects nothing */
-    rs.header = service_header(s, c, 0);
-    rs.members = all_members(s, rpc_call_arena(c), &rs.n_members);
+    rs.header = service_header(c, 0);
+    rs.members = all_members(c, &rs.n_members);
     rpc_call_reply(c, &rs.base);
 }
 
 /* On the wire, the responses to MemberRemove, MemberUpdate and MemberPromote
  * are that to MemberList. */
-static void reply_list(struct write_call *w, const struct applied *result)
+static void reply_list(struct rpc_call *c, raft_id member)
 {
-    (void)result; /* the response lists the members */
-    serve_list(w->call, NULL);
+    (void)member; /* the response lists all members */
+    serve_list(c, NULL);
 }
 
 /* Likewise, pawl's AddResponse is a MemberAddResponse. */
-static void reply_add(struct write_call *w, const struct applied *result)
+static void reply_add(struct rpc_call *c, raft_id member)
 {
     Etcdserverpb__MemberAddResponse rs =
         ETCDSERVERPB__MEMBER_ADD_RESPONSE__INIT;
 
-    (void)result; /* the response lists the members */
-    rs.header = service_header(w->service, w->call, 0);
-    rs.members =
-        all_members(w->service, rpc_call_arena(w->call), &rs.n_members);
+    rs.header = service_header(c, 0);
+    rs.members = all_members(c, &rs.n_members);
     for (size_t i = 0; i < rs.n_members; i++) {
-        if (rs.members[i]->id == w->new_member) {
+        if (rs.members[i]->id == member) {
             rs.member = rs.members[i];
         }
     }
-    rpc_call_reply(w->call, &rs.base);
+    rpc_call_reply(c, &rs.base);
 }
 
 /* ---- List ---------------------------------------------------------------- */
@@ -91,20 +89,13 @@ static void on_list(struct rpc_call *c, const void *m)
     const Etcdserverpb__MemberListRequest *rq = m;
 
     if (rq->linearizable) {
-        service_read(c, m, false, serve_list);
+        read_linearizable(c, m, serve_list);
     } else {
         serve_list(c, m);
     }
 }
 
 /* ---- changes ------------------------------------------------------------- */
-
-static raft_id new_id(const struct rpc_call *c, char *const *urls, size_t n)
-{
-    const struct service *s = rpc_call_service(c);
-
-    return node_new_member_id(s->node, urls, n);
-}
 
 static enum status check_urls(struct rpc_call *c, char *const *urls, size_t n)
 {
@@ -129,11 +120,12 @@ static void on_add(struct rpc_call *c, const void *m)
     member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
 
     change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__ADD;
-    change.id = new_id(c, rq->peerurls, rq->n_peerurls);
+    change.id =
+        node_new_member_id(service_of(c)->node, rq->peerurls, rq->n_peerurls);
     change.peer_urls = rq->peerurls;
     change.n_peer_urls = rq->n_peerurls;
     change.is_learner = rq->islearner;
-    service_change(c, &change, reply_add);
+    write_members(c, &change, reply_add);
 }
 
 static void on_remove(struct rpc_call *c, const void *m)
@@ -142,7 +134,7 @@ static void on_remove(struct rpc_call *c, const void *m)
 
     change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REMOVE;
     change.id = ((const Etcdserverpb__MemberRemoveRequest *)m)->id;
-    service_change(c, &change, reply_list);
+    write_members(c, &change, reply_list);
 }
 
 /* etcd does not check the URLs here (CLU6). With wrong ones, the other members
@@ -163,7 +155,7 @@ static void on_update(struct rpc_call *c, const void *m)
     change.id = rq->id;
     change.peer_urls = rq->peerurls;
     change.n_peer_urls = rq->n_peerurls;
-    service_change(c, &change, reply_list);
+    write_members(c, &change, reply_list);
 }
 
 /* If the learner was added to replace a member, its promotion removes that one.
@@ -171,7 +163,7 @@ static void on_update(struct rpc_call *c, const void *m)
 static void on_promote(struct rpc_call *c, const void *m)
 {
     uint64_t id = ((const Etcdserverpb__MemberPromoteRequest *)m)->id;
-    struct service *s = rpc_call_service(c);
+    struct service *s = service_of(c);
     const struct members *ms = applier_member_set(s->applier);
     const struct member *known = members_find(ms, id);
     member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
@@ -181,7 +173,7 @@ static void on_promote(struct rpc_call *c, const void *m)
     if (known != NULL) {
         membership_promotion(ms, known, &change);
     }
-    service_change(c, &change, reply_list);
+    write_members(c, &change, reply_list);
 }
 
 /* ---- pawl.v1.Cluster ----------------------------------------------------- */
@@ -199,12 +191,13 @@ static void on_pawl_add(struct rpc_call *c, const void *m)
     member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
 
     change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__ADD;
-    change.id = new_id(c, rq->peer_urls, rq->n_peer_urls);
+    change.id =
+        node_new_member_id(service_of(c)->node, rq->peer_urls, rq->n_peer_urls);
     change.peer_urls = rq->peer_urls;
     change.n_peer_urls = rq->n_peer_urls;
     change.is_learner = rq->is_learner;
     change.auto_promote = rq->auto_promote;
-    service_change(c, &change, reply_add);
+    write_members(c, &change, reply_add);
 }
 
 static enum status check_replace(struct rpc_call *c, const void *m)
@@ -221,13 +214,14 @@ static void on_replace(struct rpc_call *c, const void *m)
 
     change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REPLACE;
     change.id = rq->id;
-    change.new_id = new_id(c, rq->peer_urls, rq->n_peer_urls);
+    change.new_id =
+        node_new_member_id(service_of(c)->node, rq->peer_urls, rq->n_peer_urls);
     change.peer_urls = rq->peer_urls;
     change.n_peer_urls = rq->n_peer_urls;
-    service_change(c, &change, reply_add);
+    write_members(c, &change, reply_add);
 }
 
-/* A change is proposed after a read index: see service_change(). */
+/* A change is proposed after a read index: see write_members(). */
 static const struct method methods[] = {
     ETCD_METHOD("Cluster/MemberList", member_list_request, METHOD_VOTER, NULL,
                 on_list),
@@ -245,7 +239,4 @@ static const struct method methods[] = {
            check_replace, on_replace),
 };
 
-void svc_cluster_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table cluster_service = {methods, ARRAY_LENGTH(methods)};

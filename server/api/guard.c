@@ -11,13 +11,13 @@
 
 #define FIELD_GUARDS 2 /* of a ListGuardsResponse */
 
-static void reply(struct write_call *w, const struct applied *result)
+static void reply(struct rpc_call *c, const struct applied *result)
 {
     Pawl__V1__GuardResponse rs = PAWL__V1__GUARD_RESPONSE__INIT;
 
-    rs.header = service_header(w->service, w->call, result->revision);
+    rs.header = service_header(c, result->revision);
     rs.changed = result->guard_changed;
-    rpc_call_reply(w->call, &rs.base);
+    rpc_call_reply(c, &rs.base);
 }
 
 static void change(struct rpc_call *c, ProtobufCBinaryData prefix,
@@ -30,7 +30,7 @@ static void change(struct rpc_call *c, ProtobufCBinaryData prefix,
     rq.lock = lock;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD;
     cmd.guard = &rq;
-    service_write(c, &cmd, reply);
+    write_command(c, &cmd, reply);
 }
 
 static enum status check_add(struct rpc_call *c, const void *m)
@@ -59,7 +59,7 @@ static void on_remove(struct rpc_call *c, const void *m)
 /* In the call's arena. */
 struct list_call {
     struct cursor_list list; /* first; next: the last prefix that it has */
-    const struct service *service;
+    const struct applier *applier;
     Pawl__V1__ListGuardsResponse head;
 };
 
@@ -67,7 +67,7 @@ static size_t list_step(struct cursor_list *l, struct buffer *out,
                         size_t work_max)
 {
     const struct list_call *lc = (struct list_call *)l;
-    const struct guards *gs = applier_guards(lc->service->applier);
+    const struct guards *gs = applier_guards(lc->applier);
     Pawl__V1__Guard item = PAWL__V1__GUARD__INIT;
     size_t i = guards_seek(gs, slice_of_buffer(&l->next)), work = 0;
 
@@ -91,7 +91,7 @@ static void serve_list(struct rpc_call *c, const void *m)
 
     (void)m; /* has no fields */
     lc->list.step = list_step;
-    lc->service = rpc_call_service(c);
+    lc->applier = service_of(c)->applier;
     pawl__v1__list_guards_response__init(&lc->head);
     cursor_add_list(
         response_start(c, &lc->head.base, &lc->head.header, 0, false),
@@ -107,7 +107,4 @@ static const struct method methods[] = {
            NULL, serve_list),
 };
 
-void svc_guard_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table guard_service = {methods, ARRAY_LENGTH(methods)};

@@ -30,19 +30,18 @@ static Grpc__Health__V1__HealthCheckResponse health_of(const struct service *s)
     return rs;
 }
 
-/* Not service_check(): without a leader the status is the response. */
+/* Not method_check_member(): without a leader the status is the response. */
 static enum status check_voter(struct rpc_call *c, const void *m)
 {
     (void)m;
-    return service_is_restricted(rpc_call_service(c))
-               ? ST_NOT_SUPPORTED_FOR_LEARNER
-               : ST_OK;
+    return service_is_restricted(service_of(c)) ? ST_NOT_SUPPORTED_FOR_LEARNER
+                                                : ST_OK;
 }
 
 static void on_check(struct rpc_call *c, const void *m)
 {
     const Grpc__Health__V1__HealthCheckRequest *rq = m;
-    struct service *s = rpc_call_service(c);
+    struct service *s = service_of(c);
     Grpc__Health__V1__HealthCheckResponse rs = health_of(s);
 
     if (rq->service[0] != '\0') {
@@ -58,8 +57,7 @@ static void on_check(struct rpc_call *c, const void *m)
 static void send_if_changed(void *context)
 {
     struct watch *w = context;
-    Grpc__Health__V1__HealthCheckResponse rs =
-        health_of(rpc_call_service(w->call));
+    Grpc__Health__V1__HealthCheckResponse rs = health_of(service_of(w->call));
 
     if (!w->known) {
         rs.status = STATUS(SERVICE_UNKNOWN);
@@ -73,7 +71,7 @@ static void send_if_changed(void *context)
 static void on_watch(struct rpc_call *c, const void *m)
 {
     const Grpc__Health__V1__HealthCheckRequest *rq = m;
-    struct service *s = rpc_call_service(c);
+    struct service *s = service_of(c);
     struct watch *w = arena_alloc(rpc_call_arena(c), sizeof(*w));
 
     *w = (struct watch){.call = c, .known = rq->service[0] == '\0'};
@@ -99,10 +97,7 @@ static const struct method methods[] = {
     METHOD_WITH("/grpc.health.v1.Health/Watch",
                 grpc__health__v1__health_check_request, METHOD_ANY_MEMBER,
                 check_voter, on_watch, .server_streams = true,
-                .on_message = service_dispatch, .on_close = on_watch_close),
+                .on_message = method_dispatch, .on_close = on_watch_close),
 };
 
-void svc_health_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table health_service = {methods, ARRAY_LENGTH(methods)};

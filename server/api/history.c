@@ -76,7 +76,7 @@ static void add_change(struct cursor *cursor, const struct kv *kv,
 static void on_changes(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__ChangesRequest *rq = m;
-    const struct service *s = rpc_call_service(c);
+    const struct service *s = service_of(c);
     const struct kv *kv = applier_kv(s->applier);
     Pawl__V1__ChangesResponse *head =
         arena_alloc(rpc_call_arena(c), sizeof(*head));
@@ -144,7 +144,7 @@ static void fail_as_unknown(struct rpc_call *c, int64_t revision)
 static void on_revision_at(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__RevisionAtRequest *rq = m;
-    const struct service *s = rpc_call_service(c);
+    const struct service *s = service_of(c);
     const struct stamps *stamps = applier_stamps(s->applier);
     const struct kv *kv = applier_kv(s->applier);
     Pawl__V1__RevisionAtResponse rs = PAWL__V1__REVISION_AT_RESPONSE__INIT;
@@ -155,7 +155,7 @@ static void on_revision_at(struct rpc_call *c, const void *m)
         fail_as_compacted(c, oldest, stamps_find(stamps, oldest).time_s);
         return;
     }
-    rs.header = service_header(s, c, kv_revision(kv));
+    rs.header = service_header(c, kv_revision(kv));
     rs.revision = found < kv_revision(kv) ? found : kv_revision(kv);
     rs.time = stamps_find(stamps, rs.revision).time_s;
     if (rs.time == 0 && rs.revision > 1) {
@@ -172,7 +172,4 @@ static const struct method methods[] = {
            METHOD_READ, NULL, on_revision_at),
 };
 
-void svc_history_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table history_service = {methods, ARRAY_LENGTH(methods)};

@@ -2,6 +2,7 @@
  * kv.c - etcdserverpb.KV, and pawl.v1.KV for a fence or a sequence.
  */
 #include "server/api/services.h"
+#include "server/request/read.h"
 #include "server/request/response.h"
 #include "server/request/write.h"
 
@@ -37,25 +38,32 @@ static void on_range_stream(struct rpc_call *c, const void *m)
     if (unsupported_in_stream(rq) != NULL) {
         rpc_call_finish(c, GRPC_UNIMPLEMENTED, unsupported_in_stream(rq));
     } else {
-        service_read_keys(c, m, rq->serializable, response_send_range);
+        read_keys(c, rq->serializable ? READ_SERIALIZABLE : READ_LINEARIZABLE,
+                  response_send_range);
     }
 }
 
-static void reply_put(struct write_call *w, const struct applied *result)
+/* Sends rs, the response to a put or a delete, whose header is *header. Large
+ * previous pairs are read in steps, so rs must be in the call's arena. */
+static void reply_with_prev_kvs(struct rpc_call *c, const ProtobufCMessage *rs,
+                                Etcdserverpb__ResponseHeader **header,
+                                const struct applied *result)
 {
-    Etcdserverpb__PutResponse rs = result->put;
-
     if (result->prev_kvs.rq != NULL) {
-        Etcdserverpb__PutResponse *head =
-            arena_copy(rpc_call_arena(w->call), &rs, sizeof(rs));
-
-        cursor_add_range(response_start(w->call, &head->base, &head->header,
-                                        result->revision, true),
+        cursor_add_range(response_start(c, rs, header, result->revision, true),
                          &result->prev_kvs);
-        return;
+    } else {
+        *header = service_header(c, result->revision);
+        rpc_call_reply(c, rs);
     }
-    rs.header = service_header(w->service, w->call, result->revision);
-    rpc_call_reply(w->call, &rs.base);
+}
+
+static void reply_put(struct rpc_call *c, const struct applied *result)
+{
+    Etcdserverpb__PutResponse *rs =
+        arena_copy(rpc_call_arena(c), &result->put, sizeof(*rs));
+
+    reply_with_prev_kvs(c, &rs->base, &rs->header, result);
 }
 
 static enum status check_put(struct rpc_call *c, const void *m)
@@ -73,25 +81,15 @@ static void on_put(struct rpc_call *c, const void *m)
 
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
     cmd.put = (Etcdserverpb__PutRequest *)m; /* only read */
-    service_write_keys(c, &cmd, reply_put);
+    write_keys(c, &cmd, reply_put);
 }
 
-static void reply_delete_range(struct write_call *w,
-                               const struct applied *result)
+static void reply_delete_range(struct rpc_call *c, const struct applied *result)
 {
-    Etcdserverpb__DeleteRangeResponse rs = result->delete_range;
+    Etcdserverpb__DeleteRangeResponse *rs =
+        arena_copy(rpc_call_arena(c), &result->delete_range, sizeof(*rs));
 
-    if (result->prev_kvs.rq != NULL) {
-        Etcdserverpb__DeleteRangeResponse *head =
-            arena_copy(rpc_call_arena(w->call), &rs, sizeof(rs));
-
-        cursor_add_range(response_start(w->call, &head->base, &head->header,
-                                        result->revision, true),
-                         &result->prev_kvs);
-        return;
-    }
-    rs.header = service_header(w->service, w->call, result->revision);
-    rpc_call_reply(w->call, &rs.base);
+    reply_with_prev_kvs(c, &rs->base, &rs->header, result);
 }
 
 static enum status check_delete_range(struct rpc_call *c, const void *m)
@@ -109,7 +107,7 @@ static void on_delete_range(struct rpc_call *c, const void *m)
 
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
     cmd.delete_range = (Etcdserverpb__DeleteRangeRequest *)m; /* only read */
-    service_write_keys(c, &cmd, reply_delete_range);
+    write_keys(c, &cmd, reply_delete_range);
 }
 
 static const struct method methods[] = {
@@ -118,20 +116,18 @@ static const struct method methods[] = {
     ETCD_METHOD("KV/Put", put_request, METHOD_WRITE, check_put, on_put),
     ETCD_METHOD("KV/DeleteRange", delete_range_request, METHOD_WRITE,
                 check_delete_range, on_delete_range),
-    ETCD_METHOD("KV/Txn", txn_request, METHOD_WRITE, svc_txn_check, svc_txn),
+    ETCD_METHOD("KV/Txn", txn_request, METHOD_WRITE, txn_method_check,
+                txn_method_handler),
     METHOD_WITH("/etcdserverpb.KV/RangeStream", etcdserverpb__range_request,
                 METHOD_VOTER, check_range, on_range_stream,
-                .server_streams = true, .on_message = service_dispatch,
+                .server_streams = true, .on_message = method_dispatch,
                 .on_sent = response_on_sent, .on_close = service_closed),
     METHOD("/pawl.v1.KV/Put", etcdserverpb__put_request, METHOD_GUARDED,
            check_put, on_put),
     METHOD("/pawl.v1.KV/DeleteRange", etcdserverpb__delete_range_request,
            METHOD_GUARDED, check_delete_range, on_delete_range),
     METHOD("/pawl.v1.KV/Txn", etcdserverpb__txn_request, METHOD_GUARDED,
-           svc_txn_check, svc_txn),
+           txn_method_check, txn_method_handler),
 };
 
-void svc_kv_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table kv_service = {methods, ARRAY_LENGTH(methods)};

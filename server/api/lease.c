@@ -1,49 +1,49 @@
 /*
  * lease.c - etcdserverpb.Lease, and pawl.v1.Session.
  */
+#include "server/api/lease.h"
+
 #include <stdlib.h>
 #include <sys/queue.h>
 
 #include "pawl.pb-c.h"
 #include "proto/base/bytes.h"
-#include "server/api/services.h"
 #include "server/kv/pack.h"
-#include "server/request/authorize.h"
+#include "server/request/caller.h"
+#include "server/request/read.h"
 #include "server/request/response.h"
-#include "server/request/session.h"
 #include "server/request/write.h"
 
 /* ---- grant, revoke ------------------------------------------------------- */
 
-static void reply_grant(struct write_call *w, const struct applied *result)
+static void reply_grant(struct rpc_call *c, const struct applied *result)
 {
     Etcdserverpb__LeaseGrantResponse rs =
         ETCDSERVERPB__LEASE_GRANT_RESPONSE__INIT;
 
-    rpc_call_set_metadata(w->call, "pawl-session",
-                          service_session_text(w->call, result));
-    rs.header = service_header(w->service, w->call, result->revision);
+    rpc_call_set_metadata(c, "pawl-session", metadata_session_text(c, result));
+    rs.header = service_header(c, result->revision);
     rs.id = result->lease_grant.id;
     rs.ttl = result->lease_grant.ttl;
-    rpc_call_reply(w->call, &rs.base);
+    rpc_call_reply(c, &rs.base);
 }
 
-static void reply_open(struct write_call *w, const struct applied *result)
+static void reply_open(struct rpc_call *c, const struct applied *result)
 {
     Pawl__V1__OpenResponse rs = PAWL__V1__OPEN_RESPONSE__INIT;
 
-    rs.header = service_header(w->service, w->call, result->revision);
+    rs.header = service_header(c, result->revision);
     rs.lease = result->lease_grant.id;
     rs.ttl = result->lease_grant.ttl;
-    rs.session = service_session_text(w->call, result);
-    rpc_call_reply(w->call, &rs.base);
+    rs.session = metadata_session_text(c, result);
+    rpc_call_reply(c, &rs.base);
 }
 
 static void propose_grant(struct rpc_call *c,
                           const Etcdserverpb__LeaseGrantRequest *rq,
                           write_reply *reply)
 {
-    struct service *s = rpc_call_service(c);
+    struct service *s = service_of(c);
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LeaseGrant grant = PAWL__COMMAND__V1__LEASE_GRANT__INIT;
 
@@ -51,12 +51,12 @@ static void propose_grant(struct rpc_call *c,
         rpc_call_fail(c, ST_LEASE_TTL_TOO_LARGE);
         return;
     }
-    grant.id = rq->id != 0 ? rq->id : service_new_lease_id(s);
-    grant.ttl = service_clamp_ttl(s, rq->ttl);
+    grant.id = rq->id != 0 ? rq->id : write_new_lease_id(s);
+    grant.ttl = write_clamp_ttl(s, rq->ttl);
     grant.is_session = reply == reply_open;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT;
     cmd.lease_grant = &grant;
-    service_write(c, &cmd, reply);
+    write_command(c, &cmd, reply);
 }
 
 static void on_grant(struct rpc_call *c, const void *m)
@@ -79,7 +79,7 @@ static void on_revoke(struct rpc_call *c, const void *m)
     revoke.id = rq->id;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE;
     cmd.lease_revoke = &revoke;
-    service_write(c, &cmd, service_reply_header);
+    write_command(c, &cmd, write_reply_header);
 }
 
 /* ---- LeaseKeepAlive: a stream; responses are in the order of requests ---- */
@@ -110,6 +110,7 @@ struct keep_alive_stream {
     LIST_ENTRY(keep_alive_stream) link; /* if requires_leader */
     bool requires_leader;
     struct service *service;
+    struct keep_alives *all;
     struct rpc_call *call;
     struct keep_alive_list list;
     size_t n, n_started;              /* in the list */
@@ -122,8 +123,7 @@ static bool can_start(const struct keep_alive_stream *ks)
 {
     return ks->first_waiting != NULL &&
            (ks->n_started == 0 ||
-            ks->n_started + ks->service->n_started_keep_alives <
-                STARTED_KEEP_ALIVES_MAX);
+            ks->n_started + ks->all->n_started < STARTED_KEEP_ALIVES_MAX);
 }
 
 static void start_keep_alive(struct keep_alive_stream *ks)
@@ -134,7 +134,7 @@ static void start_keep_alive(struct keep_alive_stream *ks)
     k->state = KEEP_ALIVE_STARTED;
     ks->first_waiting = TAILQ_NEXT(k, link);
     ks->n_started++;
-    ks->service->n_started_keep_alives++;
+    ks->all->n_started++;
     node_lease_query(ks->service->node, &k->query);
 }
 
@@ -143,7 +143,7 @@ static void end_keep_alive(struct keep_alive_stream *ks, struct keep_alive *k)
     ASSERT(k->state == KEEP_ALIVE_STARTED);
     k->state = KEEP_ALIVE_DONE;
     ks->n_started--;
-    ks->service->n_started_keep_alives--;
+    ks->all->n_started--;
 }
 
 static size_t start_waiting(struct task *t, size_t work_max)
@@ -243,15 +243,15 @@ static void keep_alive_done(struct node_lease_query *q, enum status st,
 static void on_keep_alive_open(struct rpc_call *c, const void *m)
 {
     struct keep_alive_stream *ks = arena_alloc(rpc_call_arena(c), sizeof(*ks));
-    struct service *s = rpc_call_service(c);
 
     (void)m;
-    ks->service = s;
+    ks->service = service_of(c);
+    ks->all = service_state(c);
     ks->call = c;
     ks->starter.step = start_waiting;
-    ks->requires_leader = service_requires_leader(c);
+    ks->requires_leader = caller_of(c)->metadata.requires_leader;
     if (ks->requires_leader) {
-        LIST_INSERT_HEAD(&s->leader_streams, ks, link);
+        LIST_INSERT_HEAD(&ks->all->leader_streams, ks, link);
     }
     TAILQ_INIT(&ks->list);
     rpc_call_set_context(c, ks);
@@ -299,11 +299,11 @@ static void on_keep_alive_close(struct rpc_call *c)
     release_stream(rpc_call_context(c));
 }
 
-void svc_lease_fail_without_leader(struct service *s)
+void keep_alives_fail_without_leader(struct keep_alives *all)
 {
     struct keep_alive_stream *ks;
 
-    while ((ks = LIST_FIRST(&s->leader_streams)) != NULL) {
+    while ((ks = LIST_FIRST(&all->leader_streams)) != NULL) {
         fail_stream(ks, ST_NO_LEADER);
     }
 }
@@ -331,7 +331,7 @@ static size_t list_keys(struct cursor_list *l, struct buffer *out,
                         size_t work_max)
 {
     struct ttl_call *t = CONTAINER_OF(l, struct ttl_call, keys);
-    struct service *s = rpc_call_service(t->call);
+    struct service *s = service_of(t->call);
     Etcdserverpb__LeaseTimeToLiveResponse part =
         ETCDSERVERPB__LEASE_TIME_TO_LIVE_RESPONSE__INIT;
     ProtobufCBinaryData list[STEP_ITEMS];
@@ -340,10 +340,7 @@ static size_t list_keys(struct cursor_list *l, struct buffer *out,
                                slice_of_buffer(&l->next), keys, STEP_ITEMS + 1);
     size_t i = 0, work = 0;
 
-    if (!applier_is_settled(s->applier)) {
-        return work_max; /* the lease may have a part of its keys: try again */
-    }
-    l->status = service_permits(s, t->call); /* it may have other keys now */
+    l->status = caller_permits(t->call); /* it may have other keys now */
     part.keys = list;
     for (; i < n && i < STEP_ITEMS && work < work_max; i++) {
         work += 1 + keys[i].size / WORK_UNIT_BYTES;
@@ -372,7 +369,6 @@ static void time_to_live_done(struct node_lease_query *query, enum status st,
 {
     struct ttl_call *t = CONTAINER_OF(query, struct ttl_call, query);
     struct rpc_call *c = t->call;
-    const struct service *s = rpc_call_service(c);
     const Etcdserverpb__LeaseTimeToLiveRequest *rq =
         (const Etcdserverpb__LeaseTimeToLiveRequest *)rpc_call_request(c);
 
@@ -384,10 +380,9 @@ static void time_to_live_done(struct node_lease_query *query, enum status st,
     if (st != ST_OK) {
         rpc_call_fail(c, st);
     } else if (rq->keys && ttl_s >= 0) {
-        service_read(c, t, false, serve_keys);
+        read_linearizable(c, t, serve_keys);
     } else {
-        t->head.header =
-            service_header(s, c, kv_revision(applier_kv(s->applier)));
+        t->head.header = service_header_now(c);
         rpc_call_reply(c, &t->head.base);
     }
 }
@@ -400,7 +395,7 @@ static void cancel_time_to_live(struct call_context *context)
 static void on_time_to_live(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__LeaseTimeToLiveRequest *rq = m;
-    const struct service *s = rpc_call_service(c);
+    const struct service *s = service_of(c);
     struct ttl_call *t = arena_alloc(rpc_call_arena(c), sizeof(*t));
 
     t->context.cancel = cancel_time_to_live;
@@ -439,7 +434,7 @@ static size_t list_leases(struct cursor_list *l, struct buffer *out,
                           size_t work_max)
 {
     struct leases_call *lc = (struct leases_call *)l;
-    const struct service *s = rpc_call_service(lc->call);
+    const struct service *s = service_of(lc->call);
     const struct leases *ls = applier_leases(s->applier);
     Etcdserverpb__LeaseStatus lease = ETCDSERVERPB__LEASE_STATUS__INIT;
     size_t work = 0;
@@ -472,7 +467,7 @@ static size_t list_leases(struct cursor_list *l, struct buffer *out,
 
 static void on_leases(struct rpc_call *c, const void *m)
 {
-    const struct service *s = rpc_call_service(c);
+    const struct service *s = service_of(c);
     struct leases_call *lc = arena_alloc(rpc_call_arena(c), sizeof(*lc));
 
     (void)m; /* has no fields */
@@ -497,7 +492,7 @@ static const struct method methods[] = {
     METHOD_WITH("/etcdserverpb.Lease/LeaseKeepAlive",
                 etcdserverpb__lease_keep_alive_request, METHOD_VOTER, NULL,
                 on_keep_alive_open, .client_streams = true,
-                .on_open = service_dispatch_stream, .on_message = on_keep_alive,
+                .on_open = method_dispatch_stream, .on_message = on_keep_alive,
                 .on_half_close = on_keep_alive_half_close,
                 .on_close = on_keep_alive_close),
     ETCD_METHOD("Lease/LeaseTimeToLive", lease_time_to_live_request,
@@ -506,7 +501,4 @@ static const struct method methods[] = {
                 on_leases),
 };
 
-void svc_lease_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table lease_service = {methods, ARRAY_LENGTH(methods)};

@@ -2,7 +2,7 @@
  * maintenance.c - etcdserverpb.Maintenance: alarms, the status of this member,
  * backups, and leadership transfer.
  */
-#include "server/api/services.h"
+#include "server/api/maintenance.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -69,25 +69,25 @@ static void list_alarms(const struct service *s, struct rpc_call *c,
     }
 }
 
-static void reply_alarm(struct write_call *w, const struct applied *result)
+static void reply_alarm(struct rpc_call *c, const struct applied *result)
 {
     const Etcdserverpb__AlarmRequest *rq =
-        (const Etcdserverpb__AlarmRequest *)rpc_call_request(w->call);
+        (const Etcdserverpb__AlarmRequest *)rpc_call_request(c);
     Etcdserverpb__AlarmResponse rs = ETCDSERVERPB__ALARM_RESPONSE__INIT;
     Etcdserverpb__AlarmMember *one;
 
-    rs.header = service_header(w->service, w->call, result->revision);
+    rs.header = service_header(c, result->revision);
     rs.alarms = &one;
     if (result->has_alarm) {
-        add_alarm(w->call, &rs, (struct alarm){rq->memberid, rq->alarm});
+        add_alarm(c, &rs, (struct alarm){rq->memberid, rq->alarm});
     }
-    rpc_call_reply(w->call, &rs.base);
+    rpc_call_reply(c, &rs.base);
 }
 
 static void on_alarm(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__AlarmRequest *rq = m;
-    const struct service *s = rpc_call_service(c);
+    const struct service *s = service_of(c);
     Etcdserverpb__AlarmResponse rs = ETCDSERVERPB__ALARM_RESPONSE__INIT;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     enum status st;
@@ -95,13 +95,13 @@ static void on_alarm(struct rpc_call *c, const void *m)
     if (rq->action != ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE &&
         rq->action != ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE) {
         list_alarms(s, c, rq->alarm, &rs);
-        rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+        rs.header = service_header_now(c);
         rpc_call_reply(c, &rs.base);
         return;
     }
     st = service_check_request_size(c, m);
     if (st == ST_OK) {
-        st = service_check(s, c);
+        st = method_check_member(c);
     }
     if (st != ST_OK) {
         rpc_call_fail(c, st);
@@ -109,14 +109,14 @@ static void on_alarm(struct rpc_call *c, const void *m)
     }
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM;
     cmd.alarm = (Etcdserverpb__AlarmRequest *)rq; /* only read */
-    service_write(c, &cmd, reply_alarm);
+    write_command(c, &cmd, reply_alarm);
 }
 
 /* ---- status -------------------------------------------------------------- */
 
 static void on_status(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
+    struct service *s = service_of(c);
     struct raft *raft = node_raft(s->node);
     Etcdserverpb__StatusResponse rs = ETCDSERVERPB__STATUS_RESPONSE__INIT;
     Etcdserverpb__DowngradeInfo downgrade = ETCDSERVERPB__DOWNGRADE_INFO__INIT;
@@ -128,7 +128,7 @@ static void on_status(struct rpc_call *c, const void *m)
     char **errors;
 
     (void)m; /* has no fields */
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+    rs.header = service_header_now(c);
     rs.version = (char *)ETCD_VERSION; /* only read */
     rs.storageversion = (char *)SERVICE_STORAGE_VERSION;
     rs.dbsize = (int64_t)statedb_bytes(s->config.statedb);
@@ -212,11 +212,10 @@ static enum status check_downgrade(struct rpc_call *c, const void *m)
 
 static void on_downgrade(struct rpc_call *c, const void *m)
 {
-    const struct service *s = rpc_call_service(c);
     Etcdserverpb__DowngradeResponse rs = ETCDSERVERPB__DOWNGRADE_RESPONSE__INIT;
 
     (void)m; /* see check_downgrade() */
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+    rs.header = service_header_now(c);
     rs.version =
         arena_printf(rpc_call_arena(c), "%.*s",
                      (int)strcspn(&ETCD_VERSION[2], ".") + 2, ETCD_VERSION);
@@ -228,7 +227,7 @@ static void on_downgrade(struct rpc_call *c, const void *m)
 /* Learners serve it too, as in etcd. */
 static void on_snapshot(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
+    struct service *s = service_of(c);
 
     (void)m; /* has no fields */
     if (s->config.snapshots == NULL) {
@@ -257,19 +256,19 @@ static void cancel_move(struct call_context *context)
  * core accepts no input while reads are served. */
 static void queue_move(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
+    struct leader_moves *moves = service_state(c);
     struct move_call *mc = arena_alloc(rpc_call_arena(c), sizeof(*mc));
 
     mc->context.cancel = cancel_move;
     mc->call = c;
     mc->target = ((const Etcdserverpb__MoveLeaderRequest *)m)->targetid;
     rpc_call_set_context(c, mc);
-    LIST_INSERT_HEAD(&s->moves, mc, link);
+    LIST_INSERT_HEAD(&moves->calls, mc, link);
 }
 
 static enum status check_move(struct rpc_call *c, const void *m)
 {
-    const struct service *s = rpc_call_service(c);
+    const struct service *s = service_of(c);
 
     (void)m; /* the core checks the target */
     return raft_role(node_raft(s->node)) == RAFT_LEADER ? ST_OK : ST_NOT_LEADER;
@@ -291,26 +290,28 @@ static enum status start_move(struct service *s, struct move_call *mc)
     }
 }
 
-void svc_maintenance_tick(struct service *s)
+void leader_moves_tick(struct leader_moves *moves, struct service *s)
 {
     Etcdserverpb__MoveLeaderResponse rs =
         ETCDSERVERPB__MOVE_LEADER_RESPONSE__INIT;
     raft_id leader = raft_leader(node_raft(s->node));
     struct move_call *mc, *next;
 
-    for (mc = LIST_FIRST(&s->moves); mc != NULL; mc = next) {
+    for (mc = LIST_FIRST(&moves->calls); mc != NULL; mc = next) {
         enum status st = mc->deadline_ms == 0 ? start_move(s, mc) : ST_OK;
 
         next = LIST_NEXT(mc, link);
-        if (st != ST_OK) {
-            LIST_REMOVE(mc, link);
-            rpc_call_fail(mc->call, st);
-        } else if (leader == mc->target) {
-            LIST_REMOVE(mc, link);
+        if (st == ST_OK && leader != mc->target) {
+            if (node_now_ms(s->node) < mc->deadline_ms) {
+                continue;
+            }
+            st = ST_TRANSFER_TIMEOUT;
+        }
+        LIST_REMOVE(mc, link);
+        if (st == ST_OK) {
             rpc_call_reply(mc->call, &rs.base);
-        } else if (node_now_ms(s->node) >= mc->deadline_ms) {
-            LIST_REMOVE(mc, link);
-            rpc_call_fail(mc->call, ST_TRANSFER_TIMEOUT);
+        } else {
+            rpc_call_fail(mc->call, st);
         }
     }
 }
@@ -327,10 +328,8 @@ static const struct method methods[] = {
     METHOD_WITH(
         "/etcdserverpb.Maintenance/Snapshot", etcdserverpb__snapshot_request,
         METHOD_ANY_MEMBER, NULL, on_snapshot, .server_streams = true,
-        .on_message = service_dispatch, .on_close = snapshots_backup_closed),
+        .on_message = method_dispatch, .on_close = snapshots_backup_closed),
 };
 
-void svc_maintenance_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table maintenance_service = {methods,
+                                                 ARRAY_LENGTH(methods)};

@@ -15,9 +15,10 @@
  * can be sent. Only one call at a time has a step there, or many calls would
  * keep the thread from its writes. The others try again at the next tick.
  */
+#include "server/api/storage.h"
+
 #include <stdlib.h>
 
-#include "server/api/services.h"
 #include "server/request/write.h"
 #include "server/statedb/statedb.h"
 #include "server/statedb/thread.h"
@@ -29,8 +30,9 @@
 struct storage_call {
     struct call_context context;
     LIST_ENTRY(storage_call) link;
-    struct service *service; /* NULL: it has ended */
-    struct rpc_call *call;   /* NULL: it has ended */
+    struct storage_calls *owner; /* NULL after storage_calls_stop() */
+    struct service *service;
+    struct rpc_call *call; /* NULL when the call has ended */
     struct budget *memory; /* of the connection: a step may outlive the call */
     bool in_step;          /* the state thread is executing a step */
     /* Continue when state.db is ready; also called after each step. */
@@ -51,7 +53,7 @@ struct storage_call {
 
 static void call_free(struct storage_call *t)
 {
-    if (t->service != NULL) {
+    if (t->owner != NULL) {
         LIST_REMOVE(t, link);
     }
     budget_subtract(t->memory, sizeof(*t));
@@ -74,7 +76,8 @@ static struct storage_call *call_new(struct rpc_call *c,
 {
     struct storage_call *t = mem_alloc(1, sizeof(*t));
 
-    t->service = rpc_call_service(c);
+    t->owner = service_state(c);
+    t->service = service_of(c);
     t->call = c;
     t->memory = rpc_call_memory(c);
     budget_add(t->memory, sizeof(*t));
@@ -82,7 +85,7 @@ static struct storage_call *call_new(struct rpc_call *c,
     t->index = applier_index(t->service->applier);
     t->context.cancel = call_cancel;
     rpc_call_set_context(c, &t->context);
-    LIST_INSERT_HEAD(&t->service->storage_calls, t, link);
+    LIST_INSERT_HEAD(&t->owner->list, t, link);
     return t;
 }
 
@@ -110,10 +113,10 @@ static void step_done(void *context)
     struct storage_call *t = context;
 
     t->in_step = false;
-    if (t->service != NULL) {
-        t->service->has_storage_step = false;
+    if (t->owner != NULL) {
+        t->owner->has_step = false;
     }
-    if (t->service == NULL || t->call == NULL) {
+    if (t->owner == NULL || t->call == NULL) {
         call_free(t);
         return;
     }
@@ -125,8 +128,8 @@ static void step_done(void *context)
 static void start_step(struct storage_call *t,
                        void (*step)(void *context, struct statedb *db))
 {
-    if (!t->service->has_storage_step) {
-        t->service->has_storage_step = t->in_step = true;
+    if (!t->owner->has_step) {
+        t->owner->has_step = t->in_step = true;
         statethread_call(t->service->config.statethread, step, step_done, t);
     }
 }
@@ -148,11 +151,11 @@ static void resume_or_write(struct storage_call *t)
     }
 }
 
-void svc_storage_tick(struct service *s)
+void storage_calls_tick(struct storage_calls *calls)
 {
     struct storage_call *t, *next;
 
-    for (t = LIST_FIRST(&s->storage_calls); t != NULL; t = next) {
+    for (t = LIST_FIRST(&calls->list); t != NULL; t = next) {
         next = LIST_NEXT(t, link);
         if (!t->in_step) {
             resume_or_write(t);
@@ -160,13 +163,13 @@ void svc_storage_tick(struct service *s)
     }
 }
 
-void svc_storage_stop(struct service *s)
+void storage_calls_stop(struct storage_calls *calls)
 {
     struct storage_call *t;
 
-    while ((t = LIST_FIRST(&s->storage_calls)) != NULL) {
+    while ((t = LIST_FIRST(&calls->list)) != NULL) {
         LIST_REMOVE(t, link);
-        t->service = NULL;
+        t->owner = NULL;
         if (!t->in_step) {
             call_free(t);
         }
@@ -175,8 +178,7 @@ void svc_storage_stop(struct service *s)
 
 /* ---- compaction ---------------------------------------------------------- */
 
-static void respond_compact(struct service *s, struct rpc_call *c,
-                            enum status st)
+static void respond_compact(struct rpc_call *c, enum status st)
 {
     Etcdserverpb__CompactionResponse rs =
         ETCDSERVERPB__COMPACTION_RESPONSE__INIT;
@@ -185,26 +187,25 @@ static void respond_compact(struct service *s, struct rpc_call *c,
         rpc_call_fail(c, st);
         return;
     }
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+    rs.header = service_header_now(c);
     rpc_call_reply(c, &rs.base);
 }
 
 static void removal_done(struct storage_call *t)
 {
-    struct service *s = t->service;
     enum status st = t->result;
 
-    respond_compact(s, call_end(t), st);
+    respond_compact(call_end(t), st);
 }
 
-static void reply_compact(struct write_call *w, const struct applied *result)
+static void reply_compact(struct rpc_call *c, const struct applied *result)
 {
-    respond_compact(w->service, w->call, result->status);
+    respond_compact(c, result->status);
 }
 
-static void reply_removed(struct write_call *w, const struct applied *result)
+static void reply_removed(struct rpc_call *c, const struct applied *result)
 {
-    call_new(w->call, removal_done)->result = result->status;
+    call_new(c, removal_done)->result = result->status;
 }
 
 static void on_compact(struct rpc_call *c, const void *m)
@@ -216,7 +217,8 @@ static void on_compact(struct rpc_call *c, const void *m)
     compact.revision = rq->revision;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT;
     cmd.compact = &compact;
-    service_write_any(c, &cmd, rq->physical ? reply_removed : reply_compact);
+    write_with_any_result(c, &cmd,
+                          rq->physical ? reply_removed : reply_compact);
 }
 
 /* ---- hashes -------------------------------------------------------------- */
@@ -232,7 +234,6 @@ static void respond_hash(struct storage_call *t)
 {
     Etcdserverpb__HashKVResponse kv = ETCDSERVERPB__HASH_KVRESPONSE__INIT;
     Etcdserverpb__HashResponse all = ETCDSERVERPB__HASH_RESPONSE__INIT;
-    struct service *s = t->service;
     bool of_all = t->of_all;
     uint32_t hash = (uint32_t)(t->hash.sum ^ t->hash.sum >> 32);
     struct rpc_call *c;
@@ -242,8 +243,7 @@ static void respond_hash(struct storage_call *t)
     /* A store without rows has the sum 0, which clients take for no hash. */
     kv.hash = all.hash = hash != 0 ? hash : 1;
     c = call_end(t);
-    kv.header = all.header =
-        service_header(s, c, kv_revision(applier_kv(s->applier)));
+    kv.header = all.header = service_header_now(c);
     rpc_call_reply(c, of_all ? &all.base : &kv.base);
 }
 
@@ -285,7 +285,7 @@ static void resume_hash(struct storage_call *t)
 
 static void start_hash(struct rpc_call *c, int64_t revision, bool of_all)
 {
-    const struct service *s = rpc_call_service(c);
+    const struct service *s = service_of(c);
     int64_t newest = kv_revision(applier_kv(s->applier));
     enum status st = service_check_local(s);
     struct storage_call *t;
@@ -358,7 +358,4 @@ static const struct method methods[] = {
                 NULL, on_defragment),
 };
 
-void svc_storage_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table storage_service = {methods, ARRAY_LENGTH(methods)};

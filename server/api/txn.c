@@ -9,8 +9,9 @@
  */
 #include "server/api/services.h"
 #include "server/kv/cache.h"
+#include "server/request/caller.h"
+#include "server/request/read.h"
 #include "server/request/response.h"
-#include "server/request/session.h"
 #include "server/request/write.h"
 #include "server/statedb/kvhistory.h"
 
@@ -25,6 +26,20 @@
 
 #define FIELD_RESPONSES 3 /* of a TxnResponse: etcd/rpc.proto */
 
+static const ProtobufCMessage *message_of(const Etcdserverpb__ResponseOp *op)
+{
+    switch (op->response_case) {
+    case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE:
+        return &op->response_range->base;
+    case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT:
+        return &op->response_put->base;
+    case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE:
+        return &op->response_delete_range->base;
+    default: /* a nested transaction, or an empty operation */
+        return NULL;
+    }
+}
+
 /* Add the responses of the operations to the cursor, in their order. *deferred
  * is the next range that one of them lacks. */
 static void add_responses(struct cursor *cursor,
@@ -33,9 +48,7 @@ static void add_responses(struct cursor *cursor,
 {
     for (size_t i = 0; i < rs->n_responses; i++) {
         const Etcdserverpb__ResponseOp *op = rs->responses[i];
-        /* All members of the union are pointers to messages, and the case is
-         * the number of the field. */
-        const ProtobufCMessage *m = &op->response_range->base;
+        const ProtobufCMessage *m = message_of(op);
         bool is_nested = op->response_case ==
                          ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_TXN;
         Etcdserverpb__TxnResponse one = ETCDSERVERPB__TXN_RESPONSE__INIT;
@@ -49,6 +62,7 @@ static void add_responses(struct cursor *cursor,
             continue;
         }
         outer = cursor_begin_field(cursor, FIELD_RESPONSES);
+        /* The case of a oneof is the number of its field. */
         inner = cursor_begin_field(cursor, op->response_case);
         if (is_nested) {
             Etcdserverpb__TxnResponse head = *op->response_txn;
@@ -73,7 +87,7 @@ static void respond(struct rpc_call *c, const struct txn_result *result,
     Etcdserverpb__TxnResponse rs = result->response, *head;
 
     if (deferred == NULL) {
-        rs.header = service_header(rpc_call_service(c), c, revision);
+        rs.header = service_header(c, revision);
         rpc_call_reply(c, &rs.base);
         return;
     }
@@ -86,9 +100,9 @@ static void respond(struct rpc_call *c, const struct txn_result *result,
     response_count_parts(c);
 }
 
-static void reply(struct write_call *w, const struct applied *result)
+static void reply(struct rpc_call *c, const struct applied *result)
 {
-    respond(w->call, &result->txn, result->revision, true);
+    respond(c, &result->txn, result->revision, true);
 }
 
 static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
@@ -102,15 +116,14 @@ static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
     }
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
     cmd.txn = (Etcdserverpb__TxnRequest *)rq; /* only read */
-    service_write_keys(c, &cmd, reply);
+    write_keys(c, &cmd, reply);
 }
 
 /* A read-only transaction that waits for the cold values that it compares, and
  * then begins again. In the call's arena. */
 struct cold_txn {
     struct call_context context; /* first */
-    struct task task;
-    struct rpc_call *call;
+    struct read_turn turn;
     struct history_batch *batch;
     int64_t revision; /* of the store, when the batch was filled */
     unsigned n_fetches;
@@ -122,50 +135,41 @@ static void cancel_fetch(struct call_context *context)
 {
     struct cold_txn *t = (struct cold_txn *)context;
 
-    task_stop(&t->task);
+    task_stop(&t->turn.task);
     history_batch_free(t->batch);
 }
 
-static void on_fetched(void *context)
+static void on_fetched(void *turn)
 {
-    struct cold_txn *t = context;
-    const struct service *s = rpc_call_service(t->call);
-
-    task_wake(s->cursors.tasks, &t->task);
+    read_in_turn(turn);
 }
 
-static size_t execute_again(struct task *task, size_t work_max)
+static size_t execute_again(struct read_turn *turn)
 {
-    struct cold_txn *t = CONTAINER_OF(task, struct cold_txn, task);
-    const struct service *s = rpc_call_service(t->call);
-    struct kv *kv = applier_kv(s->applier);
+    struct cold_txn *t = CONTAINER_OF(turn, struct cold_txn, turn);
+    struct kv *kv = applier_kv(service_of(turn->call)->applier);
     size_t work = batch_bytes(history_batch_pairs(t->batch)) / WORK_UNIT_BYTES;
 
-    if (!applier_is_settled(s->applier)) {
-        task_wake(s->cursors.tasks, task);
-        return work_max;
-    }
     if (history_batch_is_valid(t->batch, t->revision < kv_compacted(kv))) {
         kv_cache_fetched(kv, history_batch_pairs(t->batch));
     }
     history_batch_free(t->batch);
-    rpc_call_set_context(t->call, NULL);
-    execute(t->call, t->n_fetches);
+    rpc_call_set_context(turn->call, NULL);
+    execute(turn->call, t->n_fetches);
     return work;
 }
 
 static void fetch(struct rpc_call *c, const struct txn_result *result,
                   unsigned n_fetches)
 {
-    const struct service *s = rpc_call_service(c);
+    const struct service *s = service_of(c);
     const struct kv *kv = applier_kv(s->applier);
     struct cold_txn *t = arena_alloc(rpc_call_arena(c), sizeof(*t));
 
     *t = (struct cold_txn){
         .context.cancel = cancel_fetch,
-        .task.step = execute_again,
-        .call = c,
-        .batch = history_batch_new(s->cursors.history, on_fetched, t),
+        .turn = {.call = c, .read = execute_again},
+        .batch = history_batch_new(s->config.history, on_fetched, &t->turn),
         .revision = kv_revision(kv),
         .n_fetches = n_fetches + 1,
     };
@@ -180,7 +184,7 @@ static void execute(struct rpc_call *c, unsigned n_fetches)
 {
     const Etcdserverpb__TxnRequest *m =
         (const Etcdserverpb__TxnRequest *)rpc_call_request(c);
-    struct service *s = rpc_call_service(c);
+    struct service *s = service_of(c);
     size_t work_max = response_work_at_once(s);
     const struct txn t = {
         .kv = applier_kv(s->applier),
@@ -211,9 +215,9 @@ static void serve(struct rpc_call *c, const void *m)
     execute(c, 0);
 }
 
-enum status svc_txn_check(struct rpc_call *c, const void *m)
+enum status txn_method_check(struct rpc_call *c, const void *m)
 {
-    const struct service *s = rpc_call_service(c);
+    const struct service *s = service_of(c);
     struct txn_excess excess = {0};
     enum status st = txn_check(m, s->config.txn_ops_max, &excess);
 
@@ -226,20 +230,20 @@ enum status svc_txn_check(struct rpc_call *c, const void *m)
     return st;
 }
 
-/* A fence and a sequence are checked at apply, so a read that has one goes
- * through the log. */
-void svc_txn(struct rpc_call *c, const void *m)
+/* A fence and a sequence are checked at apply time, so a read-only transaction
+ * that has one of them goes through the log. */
+void txn_method_handler(struct rpc_call *c, const void *m)
 {
-    const struct service *s = rpc_call_service(c);
     const Etcdserverpb__TxnRequest *rq = m;
-    /* Comparisons look at the newest pairs. During a long entry they wait for
-     * its end, as a linearizable read does. */
-    bool waits = rq->n_compare > 0 && !applier_is_settled(s->applier);
+    const struct call_metadata *md = &caller_of(c)->metadata;
 
-    if (txn_is_read_only(m) && !service_has_fence(c) &&
-        !service_has_sequence(c)) {
-        service_read_keys(c, m, txn_is_serializable(m) && !waits, serve);
+    if (!txn_is_read_only(rq) || md->has_fence || md->has_sequence) {
+        write(c, rq);
+    } else if (!txn_is_serializable(rq)) {
+        read_keys(c, READ_LINEARIZABLE, serve);
     } else {
-        write(c, m);
+        read_keys(
+            c, rq->n_compare > 0 ? READ_SERIALIZABLE_NEWEST : READ_SERIALIZABLE,
+            serve);
     }
 }

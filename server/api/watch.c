@@ -6,6 +6,8 @@
  * chosen. One that was canceled because of a compaction stays until the client
  * cancels it, as in etcd: until then no progress is reported (WAT27).
  */
+#include "server/api/watch.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,9 +18,8 @@
 
 #include "proto/base/bytes.h"
 #include "proto/base/text.h"
-#include "server/api/services.h"
 #include "server/base/looptimer.h"
-#include "server/request/authorize.h"
+#include "server/request/caller.h"
 #include "server/watch/hub.h"
 
 /* etcd's texts, which clients compare. */
@@ -59,7 +60,7 @@ struct watch {
 struct watch_stream {
     struct hub_stream hub_stream; /* first */
     LIST_ENTRY(watch_stream) link;
-    struct watch_service *owner;
+    struct watch_streams *owner;
     struct rpc_call *call;
     struct watch *watches; /* by id */
     int64_t next_id;
@@ -76,7 +77,7 @@ struct packed_header {
     uint8_t data[HEADER_BYTES_MAX];
 };
 
-struct watch_service {
+struct watch_streams {
     struct service *service;
     struct hub *hub;
     struct packed_header header; /* of the last events */
@@ -88,22 +89,9 @@ struct watch_service {
 
 /* ---- responses ----------------------------------------------------------- */
 
-static int64_t revision_now(const struct watch_service *ws)
+static int64_t revision_now(const struct watch_streams *ws)
 {
     return kv_revision(applier_kv(ws->service->applier));
-}
-
-static Etcdserverpb__ResponseHeader header_of(const struct watch_stream *st,
-                                              int64_t revision)
-{
-    const struct service *s = st->owner->service;
-    Etcdserverpb__ResponseHeader h = ETCDSERVERPB__RESPONSE_HEADER__INIT;
-
-    h.cluster_id = s->config.cluster_id;
-    h.member_id = s->config.member_id;
-    h.revision = revision;
-    h.raft_term = raft_current_term(node_raft(s->node));
-    return h;
 }
 
 /* rs has no header yet, and no events: those are packed. */
@@ -111,10 +99,11 @@ static void send_response(struct watch_stream *st,
                           Etcdserverpb__WatchResponse *rs, int64_t revision,
                           struct slice events, struct shared *shared)
 {
-    Etcdserverpb__ResponseHeader header = header_of(st, revision);
+    Etcdserverpb__ResponseHeader header;
     size_t size;
     uint8_t *out;
 
+    service_fill_header(st->owner->service, &header, revision);
     rs->header = &header;
     size = protobuf_c_message_get_packed_size(&rs->base);
     out = rpc_call_reserve_with_tail(st->call, size, events, shared);
@@ -151,7 +140,7 @@ static void send_progress(struct watch_stream *st, int64_t id)
 /* ---- events -------------------------------------------------------------- */
 
 /* WAT24 */
-static uint64_t next_progress_ms(const struct watch_service *ws)
+static uint64_t next_progress_ms(const struct watch_streams *ws)
 {
     uint64_t interval_ms = ws->service->config.progress_interval_ms;
     uint64_t jitter_ms = random_u64() % (interval_ms / 10);
@@ -179,11 +168,12 @@ static const struct packed_header *packed_header(struct watch_stream *st,
                                                  int64_t revision)
 {
     struct packed_header *h = &st->owner->header;
-    Etcdserverpb__ResponseHeader header = header_of(st, revision);
+    Etcdserverpb__ResponseHeader header;
     Etcdserverpb__WatchResponse rs = ETCDSERVERPB__WATCH_RESPONSE__INIT;
 
     if (h->size == 0 || h->revision != revision ||
-        h->term != header.raft_term) {
+        h->term != raft_current_term(node_raft(st->owner->service->node))) {
+        service_fill_header(st->owner->service, &header, revision);
         rs.header = &header;
         h->revision = revision;
         h->term = header.raft_term;
@@ -216,7 +206,7 @@ static void send_all(const struct watch *w, const struct event_batch *batch)
 static void send_events(void *context, struct watcher *watcher,
                         const struct event_batch *batch)
 {
-    struct watch_service *ws = context;
+    struct watch_streams *ws = context;
     struct watch *w = (struct watch *)watcher;
     size_t bytes_max = ws->service->config.fragment_bytes;
     struct event_batch rest = *batch;
@@ -349,7 +339,7 @@ static void add_watch(struct watch_stream *st,
                       const Etcdserverpb__WatchCreateRequest *rq,
                       const struct watcher *range, size_t bytes)
 {
-    struct watch_service *ws = st->owner;
+    struct watch_streams *ws = st->owner;
     struct watch *w = mem_alloc(1, sizeof(*w));
     int64_t now = revision_now(ws);
     Etcdserverpb__WatchResponse rs = ETCDSERVERPB__WATCH_RESPONSE__INIT;
@@ -467,7 +457,7 @@ static void respond_progress(struct watch_stream *st)
 
 static void respond_all_progress(void *context)
 {
-    struct watch_service *ws = context;
+    struct watch_streams *ws = context;
     struct watch_stream *st;
 
     LIST_FOREACH(st, &ws->streams, link)
@@ -502,7 +492,8 @@ static const char *refusal_text(struct arena *arena, enum status why)
                         status_text(why));
 }
 
-void svc_watch_refuse(struct rpc_call *c, enum status why)
+/* A watch that its user may not create does not end the stream (WAT6). */
+static void refuse_watch(struct rpc_call *c, enum status why)
 {
     struct arena arena;
 
@@ -517,8 +508,7 @@ static void cancel_if_forbidden(struct watch *w)
     struct watch_stream *st = w->stream;
     const struct slice all = {zero, 1}, to = w->watcher.to;
     enum status why =
-        service_may_read(st->owner->service, st->call, w->watcher.from,
-                         to.data != NULL ? to : all);
+        caller_may_read(st->call, w->watcher.from, to.data != NULL ? to : all);
     struct arena arena;
 
     if (why == ST_OK) {
@@ -529,7 +519,7 @@ static void cancel_if_forbidden(struct watch *w)
     arena_release(&arena);
 }
 
-void svc_watch_check(struct watch_service *ws)
+void watch_streams_check(struct watch_streams *ws)
 {
     struct watch_stream *st;
     struct watch *w, *next;
@@ -614,9 +604,8 @@ static void start_reports(struct watch_stream *st)
 
 static void on_open(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
-    struct watch_service *ws = s->watches;
-    enum status status = service_check_local(s);
+    struct watch_streams *ws = service_state(c);
+    enum status status = service_check_local(ws->service);
     struct watch_stream *st;
 
     (void)m;
@@ -628,7 +617,7 @@ static void on_open(struct rpc_call *c, const void *m)
     hub_stream_init(ws->hub, &st->hub_stream, rpc_call_memory(c));
     st->owner = ws;
     st->call = c;
-    st->requires_leader = service_requires_leader(c);
+    st->requires_leader = caller_of(c)->metadata.requires_leader;
     LIST_INSERT_HEAD(&ws->streams, st, link);
     rpc_call_set_context(c, st);
     start_reports(st);
@@ -673,7 +662,7 @@ static void fail_stream(struct watch_stream *st, enum status status)
 /* Not for a watch that has sent events since the last report (WAT24). */
 static void report_progress(struct watch *w, uint64_t now_ms)
 {
-    struct watch_service *ws = w->stream->owner;
+    struct watch_streams *ws = w->stream->owner;
 
     if (w->progress_ms > now_ms) {
         return;
@@ -684,7 +673,7 @@ static void report_progress(struct watch *w, uint64_t now_ms)
     w->progress_ms = next_progress_ms(ws);
 }
 
-void svc_watch_touch(struct watch_service *ws)
+void watch_streams_touch(struct watch_streams *ws)
 {
     struct watch_stream *st;
 
@@ -694,7 +683,7 @@ void svc_watch_touch(struct watch_service *ws)
     }
 }
 
-struct watch_figures svc_watch_figures(const struct watch_service *ws)
+struct watch_figures watch_streams_figures(const struct watch_streams *ws)
 {
     struct watch_figures f = {0};
     const struct watch_stream *st;
@@ -710,7 +699,7 @@ struct watch_figures svc_watch_figures(const struct watch_service *ws)
     return f;
 }
 
-void svc_watch_tick(struct watch_service *ws)
+void watch_streams_tick(struct watch_streams *ws)
 {
     uint64_t now_ms = node_now_ms(ws->service->node);
     struct watch_stream *st;
@@ -732,7 +721,7 @@ void svc_watch_tick(struct watch_service *ws)
     }
 }
 
-void svc_watch_fail_without_leader(struct watch_service *ws)
+void watch_streams_fail_without_leader(struct watch_streams *ws)
 {
     struct watch_stream *st, *next;
 
@@ -747,15 +736,21 @@ void svc_watch_fail_without_leader(struct watch_service *ws)
 /* ---- new, free ----------------------------------------------------------- */
 
 static const struct method methods[] = {
-    METHOD_WITH("/etcdserverpb.Watch/Watch", etcdserverpb__watch_request,
-                METHOD_VOTER, NULL, on_open, .client_streams = true,
-                .on_open = service_dispatch_stream, .on_message = on_request,
-                .on_sent = on_sent, .on_close = on_close),
+    {.rpc = {.path = "/etcdserverpb.Watch/Watch",
+             .request = &etcdserverpb__watch_request__descriptor,
+             .client_streams = true,
+             .on_open = method_dispatch_stream,
+             .on_message = on_request,
+             .on_sent = on_sent,
+             .on_close = on_close},
+     .kind = METHOD_VOTER,
+     .handler = on_open,
+     .refuse_message = refuse_watch},
 };
 
-struct watch_service *svc_watch_new(struct service *s)
+struct watch_streams *watch_streams_new(struct service *s)
 {
-    struct watch_service *ws = mem_alloc(1, sizeof(*ws));
+    struct watch_streams *ws = mem_alloc(1, sizeof(*ws));
     const struct hub_config config = {
         .node = s->node,
         .history = s->config.history,
@@ -775,13 +770,10 @@ struct watch_service *svc_watch_new(struct service *s)
     return ws;
 }
 
-void svc_watch_free(struct watch_service *ws)
+void watch_streams_free(struct watch_streams *ws)
 {
     struct watch_stream *st;
 
-    if (ws == NULL) {
-        return;
-    }
     while ((st = LIST_FIRST(&ws->streams)) != NULL) {
         fail_stream(st, ST_STOPPED);
     }
@@ -790,7 +782,4 @@ void svc_watch_free(struct watch_service *ws)
     free(ws);
 }
 
-void svc_watch_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table watch_service = {methods, ARRAY_LENGTH(methods)};

@@ -288,7 +288,7 @@ static void on_figures(void *context, raft_id from, struct slice encoded)
     const struct daemon *d = context;
 
     if (d->service != NULL) { /* else it is stopping */
-        service_on_figures(d->service, from, encoded);
+        figures_receive(d->api->figures, from, encoded);
     }
 }
 
@@ -400,8 +400,9 @@ static void build_service(struct daemon *d)
         quorum_new(d->node, d->peers, o->member_id, d->config.node.election_ms);
     config.quorum = d->quorum;
     config.peers = d->peers;
-    d->service = service_new(s->config.loop, d->node, &config);
-    service_serve(d->service, d->clients);
+    d->api = api_new(s->config.loop, d->node, &config);
+    d->service = &d->api->service;
+    api_serve(d->api, d->clients);
     peers_serve(d->peers, s->config.members);
 }
 
@@ -475,7 +476,7 @@ bool daemon_round(struct daemon *d)
     more = node_round(d->node);
     kvhistory_fetch_for_entry(d->entry_history,
                               applier_kv(node_applier(d->node)));
-    more = service_round(d->service) || more;
+    more = api_round(d->api) || more;
     peers_flush(d->peers);
     rpc_loop_flush(d->start->config.loop);
     return more || tasks_are_ready(node_tasks(d->node));
@@ -489,7 +490,7 @@ enum peers_refusal daemon_tick(struct daemon *d)
     quorum_tick(d->quorum);
     identify_tick(&d->start->identify);
     kvhistory_tick(d->entry_history);
-    service_tick(d->service);
+    api_tick(d->api);
     splitbrain_tick(&d->splitbrain);
     if (d->splitbrain.is_found) {
         /* The note stops later starts too. By then the real cluster may be
@@ -519,7 +520,8 @@ void daemon_scrub(struct daemon *d)
 
 void daemon_stop(struct daemon *d, bool write)
 {
-    service_free(d->service);
+    api_free(d->api);
+    d->api = NULL;
     d->service = NULL;
     if (write) {
         node_flush_state(d->node);

@@ -16,6 +16,7 @@
 #ifndef PAWL_DAEMON_H
 #define PAWL_DAEMON_H
 
+#include "server/api/api.h"
 #include "server/daemon/capacity.h"
 #include "server/daemon/start.h"
 #include "server/join/advertise.h"
@@ -26,7 +27,6 @@
 #include "server/peers/peers.h"
 #include "server/peers/quorum.h"
 #include "server/recovery/scrub.h"
-#include "server/request/service.h"
 #include "server/snapshot/snapshot.h"
 #include "server/statedb/kvhistory.h"
 #include "server/statedb/thread.h"
@@ -71,7 +71,8 @@ struct daemon {
     struct kvhistory *history, *entry_history; /* see enum statedb_fetcher */
     struct quorum *quorum;
     struct advertise advertise;
-    struct service *service;
+    struct api *api;
+    struct service *service; /* a part of api */
     struct removal removal;
     enum peers_refusal refusal; /* that ends the process; 0: none */
     struct splitbrain splitbrain;

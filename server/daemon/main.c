@@ -514,8 +514,8 @@ static void begin(struct pawld *p)
     waiting_free(p->waiting);
     p->holds_clients = splitbrain_is_waiting(&p->daemon->splitbrain);
     rpc_server_set_accepting(p->clients, !p->holds_clients);
-    gateway_set_service(p->gateway, p->daemon->service);
-    gateway_set_service(p->metrics_gateway, p->daemon->service);
+    gateway_set_api(p->gateway, p->daemon->api);
+    gateway_set_api(p->metrics_gateway, p->daemon->api);
     log_line(LOG_INFO,
              "pawld %s started: member %" PRIx64 " (%s) of cluster %" PRIx64
              ", serves clients on %s and members on %s, data in %s",

@@ -141,6 +141,12 @@ struct json_call {
     size_t held_bytes; /* of value, counted as the client's memory */
 };
 
+/* Returns NULL if the request is for a page. */
+static struct json_call *json_of(const struct rpc_call *c)
+{
+    return ((struct page_request *)rpc_http_state(c))->json;
+}
+
 /* ---- errors -------------------------------------------------------------- */
 
 /* For each code of gRPC. */
@@ -210,7 +216,7 @@ static void respond_with_error(struct page_request *r, int status,
         json_write_string(&body, detail, strlen(detail));
     }
     append_error(&body, code, text);
-    gateway_respond(r, status, "application/json", body.data, body.size);
+    page_respond(r, status, "application/json", body.data, body.size);
     buffer_release(&body);
 }
 
@@ -314,13 +320,16 @@ static void pass_message(struct json_call *j)
     j->scan = (struct json_scan){0};
 }
 
-void json_call_data(struct json_call *j, const uint8_t *data, size_t size)
+void json_call_data(struct rpc_call *c, const uint8_t *data, size_t size)
 {
-    const struct rpc_method *m = rpc_http_called(j->call);
-    size_t max = BODY_FACTOR * rpc_http_message_bytes_max(j->call);
+    struct json_call *j = json_of(c);
 
+    if (j == NULL) {
+        return; /* a page ignores the body */
+    }
     while (size > 0 && !j->is_finished &&
-           (m->client_streams || !j->has_request)) {
+           (rpc_http_called(c)->client_streams || !j->has_request)) {
+        size_t max = BODY_FACTOR * rpc_http_message_bytes_max(c);
         size_t n = json_scan(&j->scan, data, size);
 
         if (j->scan.n_values > VALUES_MAX) {
@@ -346,15 +355,19 @@ void json_call_data(struct json_call *j, const uint8_t *data, size_t size)
     count_memory(j);
 }
 
-void json_call_end(struct json_call *j)
+void json_call_end(struct rpc_call *c)
 {
-    const struct rpc_method *m = rpc_http_called(j->call);
+    struct json_call *j = json_of(c);
 
+    if (j == NULL) {
+        return;
+    }
     if (j->scan.has_begun) {
         rpc_http_abort(j->call, GRPC_INVALID_ARGUMENT, "unexpected EOF");
         return;
     }
-    if (!m->client_streams && !j->has_request) { /* no body: no fields */
+    if (!rpc_http_called(c)->client_streams && !j->has_request) {
+        /* A request without a body is a message without fields. */
         j->value.size = 0;
         text_add(&j->value, "{}");
         pass_message(j);
@@ -379,10 +392,12 @@ static bool has_stream(const struct json_call *j)
     return m->client_streams || m->server_streams;
 }
 
-void json_call_start(struct json_call *j)
+void json_call_start(struct rpc_call *c)
 {
+    struct json_call *j = json_of(c);
+
     j->has_started = true;
-    gateway_start(j->request, "application/json");
+    page_start_response(j->request, "application/json");
 }
 
 /* etcd3gw 2.1 parses a chunk of white space as JSON, and its watch ends without
@@ -402,26 +417,29 @@ static bool may_reject_space(const struct json_call *j)
  * that parse each line. Nothing is sent before a single response. Its status is
  * not known yet, and 200 would report a lock as acquired.
  */
-void json_call_touch(struct json_call *j)
+void json_call_touch(struct rpc_call *c)
 {
+    struct json_call *j = json_of(c);
+
     if (!has_stream(j) || may_reject_space(j)) {
         return;
     }
     if (!j->has_started) {
-        json_call_start(j);
+        json_call_start(c);
     }
     if (!j->is_writing && j->text.size == 0) {
         text_add(&j->text, " ");
     }
 }
 
-void json_call_finish(struct json_call *j, enum grpc_code code,
-                      const char *text)
+void json_call_finish(struct rpc_call *c, enum grpc_code code, const char *text)
 {
+    struct json_call *j = json_of(c);
+
     j->is_finished = true;
     if (!j->has_started) {
         if (code == GRPC_OK) { /* a stream without messages */
-            gateway_respond(j->request, 200, "application/json", NULL, 0);
+            page_respond(j->request, 200, "application/json", NULL, 0);
         } else {
             respond_with_error(j->request, http_status(code), code, text);
         }
@@ -495,9 +513,10 @@ static bool measure_more(struct json_call *j)
     return is_complete;
 }
 
-size_t json_call_translate(struct json_call *j, uint8_t *text, size_t size,
+size_t json_call_translate(struct rpc_call *c, uint8_t *text, size_t size,
                            bool *more)
 {
+    struct json_call *j = json_of(c);
     size_t n = 0;
     bool has_more = true;
 

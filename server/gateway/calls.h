@@ -5,7 +5,7 @@
 #ifndef PAWL_GATEWAY_CALLS_H
 #define PAWL_GATEWAY_CALLS_H
 
-#include "server/gateway/gateway.h"
+#include "server/gateway/page.h"
 
 struct json_call;
 
@@ -15,14 +15,14 @@ bool json_call_has_path(const char *path);
  */
 void json_call_open(struct page_request *r);
 /* As those of struct rpc_http. */
-void json_call_data(struct json_call *j, const uint8_t *data, size_t size);
-void json_call_end(struct json_call *j);
+void json_call_data(struct rpc_call *c, const uint8_t *data, size_t size);
+void json_call_end(struct rpc_call *c);
 void json_call_close(struct json_call *j);
-void json_call_start(struct json_call *j);
-void json_call_touch(struct json_call *j);
-void json_call_finish(struct json_call *j, enum grpc_code code,
+void json_call_start(struct rpc_call *c);
+void json_call_touch(struct rpc_call *c);
+void json_call_finish(struct rpc_call *c, enum grpc_code code,
                       const char *text);
-size_t json_call_translate(struct json_call *j, uint8_t *text, size_t size,
+size_t json_call_translate(struct rpc_call *c, uint8_t *text, size_t size,
                            bool *more);
 
 #endif

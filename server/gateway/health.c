@@ -5,11 +5,12 @@
  * quorum. The response comes within two seconds, because load balancers do not
  * wait for longer.
  */
-#include "server/gateway/gateway.h"
+#include "server/gateway/page.h"
 
 #include <stdio.h>
 #include <string.h>
 
+#include "server/api/api.h"
 #include "server/base/deadline.h"
 #include "server/base/looptimer.h"
 #include "server/base/startup.h"
@@ -82,7 +83,7 @@ void page_version(struct page_request *r)
         "\"etcdcluster\":\"" SERVICE_STORAGE_VERSION "\","
         "\"storage\":\"" SERVICE_STORAGE_VERSION "\"}";
 
-    gateway_respond(r, 200, "application/json", text, sizeof(text) - 1);
+    page_respond(r, 200, "application/json", text, sizeof(text) - 1);
 }
 
 /* ---- /health ------------------------------------------------------------- */
@@ -95,10 +96,10 @@ static void respond_health(struct page_request *r, const char *why)
         why == NULL ? "" : "\n");
 
     if (r->service != NULL) {
-        r->service->health_successes += why == NULL;
-        r->service->health_failures += why != NULL;
+        r->api->health.successes += why == NULL;
+        r->api->health.failures += why != NULL;
     }
-    gateway_respond_text(r, why == NULL ? 200 : 503, text);
+    page_respond_text(r, why == NULL ? 200 : 503, text);
 }
 
 static void on_health(struct page_request *r, const char *why)
@@ -113,7 +114,7 @@ static bool has(struct page_request *r, const char *name, const char *value)
 {
     const char *found;
 
-    for (size_t i = 0; (found = gateway_parameter(r, name, i)) != NULL; i++) {
+    for (size_t i = 0; (found = page_parameter(r, name, i)) != NULL; i++) {
         if (strcmp(found, value) == 0) {
             return true;
         }
@@ -238,24 +239,24 @@ static void respond_checks(struct page_request *r, const char *quorum)
     if (failed && awaited != NULL) {
         lines = arena_printf(rpc_call_arena(r->call), "%s%s\n", lines, awaited);
     } else if (!failed) {
-        lines = arena_printf(rpc_call_arena(r->call), "%sok\n",
-                             gateway_parameter(r, "verbose", 0) != NULL ? lines
-                                                                        : "");
+        lines =
+            arena_printf(rpc_call_arena(r->call), "%sok\n",
+                         page_parameter(r, "verbose", 0) != NULL ? lines : "");
     }
-    gateway_respond_text(r, failed ? 503 : 200, lines);
+    page_respond_text(r, failed ? 503 : 200, lines);
 }
 
 /* A member that starts is alive: a restart would only begin its work again. */
 static void respond_starting(struct page_request *r)
 {
     if (r->path[1] == 'l') {
-        gateway_respond_text(r, 200, "ok\n");
+        page_respond_text(r, 200, "ok\n");
         return;
     }
-    gateway_respond_text(r, 503,
-                         arena_printf(rpc_call_arena(r->call),
-                                      "[-]started failed: %s\n",
-                                      startup_text().text));
+    page_respond_text(r, 503,
+                      arena_printf(rpc_call_arena(r->call),
+                                   "[-]started failed: %s\n",
+                                   startup_text().text));
 }
 
 void page_checks(struct page_request *r)
@@ -272,7 +273,7 @@ void page_checks(struct page_request *r)
             needs_quorum || (checks[i].run == NULL && is_wanted(r, &checks[i]));
     }
     if (!is_known) {
-        gateway_respond_text(r, 404, "404 page not found\n");
+        page_respond_text(r, 404, "404 page not found\n");
     } else if (r->service == NULL) {
         respond_starting(r);
     } else if (needs_quorum) {

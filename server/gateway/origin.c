@@ -10,7 +10,7 @@
  * Origin and Host agree, as they do for the page for operators. So that counts
  * only for a host that a stranger cannot point here.
  */
-#include "server/gateway/gateway.h"
+#include "server/gateway/page.h"
 
 #include <arpa/inet.h>
 #include <string.h>
@@ -143,7 +143,7 @@ bool origin_admit(struct page_request *r)
     const char *origin = header(r, "origin");
 
     if (!is_host_allowed(r)) {
-        gateway_respond_text(r, 421, "this Host is not in --host-whitelist\n");
+        page_respond_text(r, 421, "this Host is not in --host-whitelist\n");
         return false;
     }
     if (strncmp(r->path, "/ui/", 4) == 0) {
@@ -153,7 +153,7 @@ bool origin_admit(struct page_request *r)
         r->origin = "*";
     } else if (origin[0] != '\0') {
         if (!is_origin_allowed(r, origin)) {
-            gateway_respond_text(r, 403, "this Origin is not in --cors\n");
+            page_respond_text(r, 403, "this Origin is not in --cors\n");
             return false;
         }
         r->origin = origin;

@@ -4,7 +4,7 @@
  * The page reads the cluster through the JSON API, as any client
  * does, so it shows only what its user may read.
  */
-#include "server/gateway/gateway.h"
+#include "server/gateway/page.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -124,14 +124,14 @@ static void respond(struct page_request *r, const struct file *f)
     const char *tag = make_tag(r, f, policy);
     struct slice known;
 
-    gateway_add_header(r, "Content-Security-Policy", policy);
-    gateway_add_header(r, "ETag", tag);
-    gateway_add_header(r, "Cache-Control", "no-cache"); /* ask with the ETag */
+    page_add_header(r, "Content-Security-Policy", policy);
+    page_add_header(r, "ETag", tag);
+    page_add_header(r, "Cache-Control", "no-cache"); /* ask with the ETag */
     if (rpc_call_metadata(r->call, "if-none-match", &known) &&
         memmem(known.data, known.size, tag, strlen(tag)) != NULL) {
-        gateway_respond(r, 304, f->type, NULL, 0);
+        page_respond(r, 304, f->type, NULL, 0);
     } else {
-        gateway_respond(r, 200, f->type, f->begin, (size_t)(f->end - f->begin));
+        page_respond(r, 200, f->type, f->begin, (size_t)(f->end - f->begin));
     }
 }
 
@@ -165,7 +165,7 @@ static void respond_with_flags(struct page_request *r)
 void page_ui(struct page_request *r)
 {
     if (!r->config->serves_json) {
-        gateway_respond_text(r, 404, "the page needs --enable-grpc-gateway\n");
+        page_respond_text(r, 404, "the page needs --enable-grpc-gateway\n");
         return;
     }
     if (strcmp(r->path, "/ui/flags.js") == 0) {
@@ -178,12 +178,12 @@ void page_ui(struct page_request *r)
             return;
         }
     }
-    gateway_respond_text(r, 404, "404 page not found\n");
+    page_respond_text(r, 404, "404 page not found\n");
 }
 
 /* Relative, so that it works behind a proxy which adds a path. */
 void page_home(struct page_request *r)
 {
-    gateway_add_header(r, "Location", "ui/");
-    gateway_respond_text(r, 302, "See ui/\n");
+    page_add_header(r, "Location", "ui/");
+    page_respond_text(r, 302, "See ui/\n");
 }

@@ -7,9 +7,10 @@
 
 #include "etcd/v3election.pb-c.h"
 #include "proto/base/bytes.h"
-#include "server/api/services.h"
 #include "server/kv/pack.h"
+#include "server/locks/services.h"
 #include "server/locks/waiters.h"
+#include "server/request/caller.h"
 #include "server/request/response.h"
 #include "server/request/write.h"
 #include "server/statedb/kvhistory.h"
@@ -19,26 +20,26 @@
 
 /* ---- Campaign ------------------------------------------------------------ */
 
-static void respond_campaign(struct service *s, struct rpc_call *c,
-                             const struct waiter_outcome *o)
+static void respond_campaign(struct rpc_call *c, const struct waiter_outcome *o)
 {
     V3electionpb__CampaignResponse rs = V3ELECTIONPB__CAMPAIGN_RESPONSE__INIT;
     V3electionpb__LeaderKey leader = V3ELECTIONPB__LEADER_KEY__INIT;
 
     if (o->status == ST_LOCK_LOST) {
         /* With another lease, or with the same one, it can try again. */
-        service_fail(c,
-                     lease_exists(applier_leases(s->applier), o->lease)
-                         ? ST_CANDIDATE_GONE
-                         : ST_LEASE_NOT_FOUND,
-                     NULL);
+        service_fail(
+            c,
+            lease_exists(applier_leases(service_of(c)->applier), o->lease)
+                ? ST_CANDIDATE_GONE
+                : ST_LEASE_NOT_FOUND,
+            NULL);
         return;
     }
     if (o->status != ST_OK) {
         service_fail(c, o->status, o->text);
         return;
     }
-    rs.header = service_header(s, c, o->queued_revision); /* ELE2 */
+    rs.header = service_header(c, o->queued_revision); /* ELE2 */
     rs.leader = &leader;
     leader.name = bytes_of(o->name);
     leader.key = bytes_of(o->key);
@@ -50,14 +51,16 @@ static void respond_campaign(struct service *s, struct rpc_call *c,
 static void on_campaign(struct rpc_call *c, const void *m)
 {
     const V3electionpb__CampaignRequest *rq = m;
+    const struct election_calls *es = service_state(c);
 
-    waiter_start_as_etcd(c, &(struct waiter_options){
-                                .name = slice_of(rq->name),
-                                .lease = rq->lease,
-                                .campaign = true,
-                                .value = slice_of(rq->value),
-                                .respond = respond_campaign,
-                            });
+    waiter_start_as_etcd(es->waiters, c,
+                         &(struct waiter_options){
+                             .name = slice_of(rq->name),
+                             .lease = rq->lease,
+                             .campaign = true,
+                             .value = slice_of(rq->value),
+                             .respond = respond_campaign,
+                         });
 }
 
 /* ---- Proclaim, Resign ---------------------------------------------------- */
@@ -84,7 +87,7 @@ static void write_as_leader(struct rpc_call *c,
     txn.n_success = 1;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
     cmd.txn = &txn;
-    service_write(c, &cmd, reply);
+    write_command(c, &cmd, reply);
 }
 
 static enum status check_leader_key(struct rpc_call *c,
@@ -111,13 +114,13 @@ static enum status check_resign(struct rpc_call *c, const void *m)
     return check_leader_key(c, rq->leader, 0);
 }
 
-static void reply_proclaim(struct write_call *w, const struct applied *result)
+static void reply_proclaim(struct rpc_call *c, const struct applied *result)
 {
     if (result->txn.response.succeeded) {
-        service_reply_header(w, result);
+        write_reply_header(c, result);
     } else {
-        service_set_failed(w->call);
-        service_fail(w->call, ST_ELECTION_NOT_LEADER, NULL);
+        write_set_failed(c);
+        service_fail(c, ST_ELECTION_NOT_LEADER, NULL);
     }
 }
 
@@ -145,7 +148,7 @@ static void on_resign(struct rpc_call *c, const void *m)
     delete.key = rq->leader->key;
     op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
     op.request_delete_range = &delete;
-    write_as_leader(c, rq->leader, &op, service_reply_header);
+    write_as_leader(c, rq->leader, &op, write_reply_header);
 }
 
 /* ---- Leader, Observe ----------------------------------------------------- */
@@ -187,7 +190,7 @@ static enum status check_name(struct rpc_call *c, const void *m)
  */
 static void send_cold_leader(struct rpc_call *c, struct slice key)
 {
-    const struct service *s = rpc_call_service(c);
+    const struct service *s = service_of(c);
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     const struct kv_read read = {
         .rq = &range,
@@ -207,7 +210,7 @@ static void send_cold_leader(struct rpc_call *c, struct slice key)
 
 static void serve_leader(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
+    struct service *s = service_of(c);
     const V3electionpb__LeaderRequest *rq = m;
     struct leader_response rs;
     struct kv_change leader;
@@ -239,6 +242,7 @@ struct observer {
     struct node_read read; /* before it starts: so it never sends an older
                               leader than another member did */
     LIST_ENTRY(observer) link;
+    struct election_calls *owner;
     struct service *service;
     struct rpc_call *call;
     struct slice name; /* in the call's arena */
@@ -258,24 +262,25 @@ struct packed_leader {
     uint8_t key[];
 };
 
-static void forget_packed_leader(struct service *s)
+static void forget_packed_leader(struct election_calls *es)
 {
-    if (s->packed_leader != NULL) {
-        shared_release(s->packed_leader->field);
-        free(s->packed_leader);
-        s->packed_leader = NULL;
+    if (es->packed_leader != NULL) {
+        shared_release(es->packed_leader->field);
+        free(es->packed_leader);
+        es->packed_leader = NULL;
     }
 }
 
-static bool is_packed(const struct service *s, const Mvccpb__KeyValue *kv)
+static bool is_packed(const struct election_calls *es,
+                      const Mvccpb__KeyValue *kv)
 {
-    const struct packed_leader *p = s->packed_leader;
+    const struct packed_leader *p = es->packed_leader;
 
     return p != NULL && p->mod_revision == kv->mod_revision &&
            slice_equal((struct slice){p->key, p->key_size}, slice_of(kv->key));
 }
 
-static void pack_leader(struct service *s, Mvccpb__KeyValue *kv)
+static void pack_leader(struct election_calls *es, Mvccpb__KeyValue *kv)
 {
     V3electionpb__LeaderResponse rs = V3ELECTIONPB__LEADER_RESPONSE__INIT;
     struct packed_leader *p = mem_alloc(1, sizeof(*p) + kv->key.len);
@@ -287,14 +292,14 @@ static void pack_leader(struct service *s, Mvccpb__KeyValue *kv)
     p->mod_revision = kv->mod_revision;
     p->key_size = kv->key.len;
     memcpy(p->key, kv->key.data, kv->key.len);
-    forget_packed_leader(s);
-    s->packed_leader = p;
+    forget_packed_leader(es);
+    es->packed_leader = p;
 }
 
 /* False: the client's share has no room for the response now. */
 static bool send_to_observer(struct observer *o, struct leader_response *rs)
 {
-    struct service *s = o->service;
+    struct election_calls *es = o->owner;
     size_t size = rs->kv.key.len + rs->kv.value.len;
     struct shared *field;
     uint8_t *out;
@@ -303,16 +308,16 @@ static bool send_to_observer(struct observer *o, struct leader_response *rs)
         rpc_call_send(o->call, &rs->response.base);
         return true;
     }
-    if (is_packed(s, &rs->kv)) {
-        size = shared_room_needed(s->packed_leader->field);
+    if (is_packed(es, &rs->kv)) {
+        size = shared_room_needed(es->packed_leader->field);
     }
     if (!rpc_call_has_room(o->call, WINDOW_BYTES, size)) {
         return false;
     }
-    if (!is_packed(s, &rs->kv)) {
-        pack_leader(s, &rs->kv);
+    if (!is_packed(es, &rs->kv)) {
+        pack_leader(es, &rs->kv);
     }
-    field = s->packed_leader->field;
+    field = es->packed_leader->field;
     rs->response.kv = NULL;
     out = rpc_call_reserve_with_tail(
         o->call, protobuf_c_message_get_packed_size(&rs->response.base),
@@ -329,7 +334,7 @@ static void observer_free(struct observer *o)
         node_read_cancel(&o->read);
     }
     LIST_REMOVE(o, link);
-    forget_packed_leader(o->service);
+    forget_packed_leader(o->owner);
     waiters_unobserve(&o->changes);
     free(o);
 }
@@ -373,7 +378,7 @@ static size_t send_leader(struct lock_observer *changes,
     if (!has_leader) {
         rs.response.kv = NULL;
     }
-    if (!is_packed(o->service, &rs.kv)) {
+    if (!is_packed(o->owner, &rs.kv)) {
         work += (leader.key.size + leader.value.size) / WORK_UNIT_BYTES;
     }
     o->is_paused = !send_to_observer(o, &rs);
@@ -393,26 +398,27 @@ static void start_observing(struct node_read *r, enum status st)
         observer_fail(o, st);
         return;
     }
-    waiters_observe(o->service->waiters, o->name, &o->changes);
+    waiters_observe(o->owner->waiters, o->name, &o->changes);
     waiters_check_soon(&o->changes);
 }
 
 static void on_observe(struct rpc_call *c, const void *m)
 {
     const V3electionpb__LeaderRequest *rq = m;
-    struct service *s = rpc_call_service(c);
+    struct service *s = service_of(c);
     struct observer *o = mem_alloc(1, sizeof(*o));
     struct slice value;
 
     o->changes.check = send_leader;
+    o->owner = service_state(c);
     o->service = s;
     o->call = c;
     o->name = slice_of(rq->name);
-    o->requires_leader = service_requires_leader(c);
+    o->requires_leader = caller_of(c)->metadata.requires_leader;
     o->reports_vacancy = rpc_call_metadata(c, "pawl-report-vacancy", &value) &&
                          slice_is(value, "true");
     o->create_revision = -1;
-    LIST_INSERT_HEAD(&s->observers, o, link);
+    LIST_INSERT_HEAD(&o->owner->observers, o, link);
     o->is_reading = true;
     o->read.done = start_observing;
     o->read.give_up_ms = service_give_up_ms(c);
@@ -429,11 +435,11 @@ static void on_observe_closed(struct rpc_call *c)
     }
 }
 
-void svc_election_fail_without_leader(struct service *s)
+void elections_fail_without_leader(struct election_calls *es)
 {
     struct observer *o, *next;
 
-    for (o = LIST_FIRST(&s->observers); o != NULL; o = next) {
+    for (o = LIST_FIRST(&es->observers); o != NULL; o = next) {
         next = LIST_NEXT(o, link);
         if (o->requires_leader) {
             observer_fail(o, ST_NO_LEADER);
@@ -441,22 +447,22 @@ void svc_election_fail_without_leader(struct service *s)
     }
 }
 
-void svc_election_touch(struct service *s)
+void elections_touch(struct election_calls *es)
 {
     struct observer *o;
 
-    LIST_FOREACH(o, &s->observers, link)
+    LIST_FOREACH(o, &es->observers, link)
     {
         rpc_call_touch(o->call);
     }
 }
 
-void svc_election_tick(struct service *s)
+void elections_tick(struct election_calls *es)
 {
     struct observer *o;
 
-    forget_packed_leader(s);
-    LIST_FOREACH(o, &s->observers, link)
+    forget_packed_leader(es);
+    LIST_FOREACH(o, &es->observers, link)
     {
         if (o->is_paused) {
             waiters_check_soon(&o->changes);
@@ -467,7 +473,7 @@ void svc_election_tick(struct service *s)
 static const struct method methods[] = {
     METHOD_WITH("/v3electionpb.Election/Campaign",
                 v3electionpb__campaign_request, METHOD_WRITE, NULL, on_campaign,
-                .on_message = service_dispatch, .on_close = waiter_closed),
+                .on_message = method_dispatch, .on_close = waiter_closed),
     METHOD("/v3electionpb.Election/Proclaim", v3electionpb__proclaim_request,
            METHOD_WRITE, check_proclaim, on_proclaim),
     METHOD("/v3electionpb.Election/Resign", v3electionpb__resign_request,
@@ -476,10 +482,7 @@ static const struct method methods[] = {
            METHOD_READ, check_name, serve_leader),
     METHOD_WITH("/v3electionpb.Election/Observe", v3electionpb__leader_request,
                 METHOD_VOTER, check_name, on_observe, .server_streams = true,
-                .on_message = service_dispatch, .on_close = on_observe_closed),
+                .on_message = method_dispatch, .on_close = on_observe_closed),
 };
 
-void svc_election_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table election_service = {methods, ARRAY_LENGTH(methods)};

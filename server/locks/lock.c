@@ -3,10 +3,10 @@
  */
 #include "pawl.pb-c.h"
 #include "proto/base/bytes.h"
-#include "server/api/services.h"
 #include "server/kv/pack.h"
+#include "server/locks/services.h"
 #include "server/locks/waiters.h"
-#include "server/request/authorize.h"
+#include "server/request/caller.h"
 #include "server/request/response.h"
 #include "server/request/write.h"
 
@@ -50,8 +50,7 @@ static enum status check_acquire(struct rpc_call *c, const void *m)
     return service_check_size(c, rq->name.len + rq->value.len);
 }
 
-static void respond_acquire(struct service *s, struct rpc_call *c,
-                            const struct waiter_outcome *o)
+static void respond_acquire(struct rpc_call *c, const struct waiter_outcome *o)
 {
     Pawl__V1__AcquireResponse rs = PAWL__V1__ACQUIRE_RESPONSE__INIT;
 
@@ -59,7 +58,7 @@ static void respond_acquire(struct service *s, struct rpc_call *c,
         service_fail(c, o->status, o->text);
         return;
     }
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+    rs.header = service_header_now(c);
     rs.acquired = o->acquired;
     if (o->acquired) {
         rs.key = bytes_of(o->key);
@@ -77,13 +76,12 @@ static void respond_acquire(struct service *s, struct rpc_call *c,
 static void on_acquire(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__AcquireRequest *rq = m;
-    struct service *s = rpc_call_service(c);
     struct slice value = slice_of(rq->value);
 
     if (!rq->campaign) {
         value = lock_make_value(mode_of(rq), value, rpc_call_arena(c));
     }
-    waiter_start(c, s,
+    waiter_start(service_state(c), c,
                  &(struct waiter_options){
                      .name = slice_of(rq->name),
                      .lease = rq->lease,
@@ -101,13 +99,13 @@ static void on_acquire(struct rpc_call *c, const void *m)
 
 /* ---- Release, Break ------------------------------------------------------ */
 
-static void reply_release(struct write_call *w, const struct applied *result)
+static void reply_release(struct rpc_call *c, const struct applied *result)
 {
     Pawl__V1__ReleaseResponse rs = PAWL__V1__RELEASE_RESPONSE__INIT;
 
-    rs.header = service_header(w->service, w->call, result->revision);
+    rs.header = service_header(c, result->revision);
     rs.released = result->lock_release.released;
-    rpc_call_reply(w->call, &rs.base);
+    rpc_call_reply(c, &rs.base);
 }
 
 static void release(struct rpc_call *c, ProtobufCBinaryData key, int64_t token,
@@ -125,7 +123,7 @@ static void release(struct rpc_call *c, ProtobufCBinaryData key, int64_t token,
     rq.last_value = bytes_of(slice_of_text(last_value));
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE;
     cmd.lock_release = &rq;
-    service_write(c, &cmd, reply_release);
+    write_command(c, &cmd, reply_release);
 }
 
 static void on_release(struct rpc_call *c, const void *m)
@@ -148,7 +146,7 @@ static enum status check_break(struct rpc_call *c, const void *m)
 static void on_break(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__BreakRequest *rq = m;
-    const char *user = service_subject(rpc_call_service(c), c).user;
+    const char *user = caller_subject(c).user;
 
     release(c, rq->key, rq->token,
             arena_printf(rpc_call_arena(c),
@@ -160,7 +158,7 @@ static void on_break(struct rpc_call *c, const void *m)
 
 static void serve_check(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
+    struct service *s = service_of(c);
     const Pawl__V1__CheckRequest *rq = m;
     Pawl__V1__CheckResponse rs = PAWL__V1__CHECK_RESPONSE__INIT;
     struct kv *kv = applier_kv(s->applier);
@@ -171,7 +169,7 @@ static void serve_check(struct rpc_call *c, const void *m)
     struct kv_change pair;
 
     lock_inspect(locks, name, &ls);
-    rs.header = service_header(s, c, kv_revision(kv));
+    rs.header = service_header(c, kv_revision(kv));
     if (ls.held) {
         rs.held = lock_seek_entry(locks, name, rq->token, &e) &&
                   e.token == rq->token && e.holds &&
@@ -258,7 +256,7 @@ static size_t add_within_limit(struct list_call *lc, struct buffer *out,
 
 static size_t add_entry(struct list_call *lc, struct buffer *out)
 {
-    const struct service *s = rpc_call_service(lc->call);
+    const struct service *s = service_of(lc->call);
     Pawl__V1__LockEntry item;
     struct lock_entry e;
 
@@ -280,14 +278,14 @@ static bool may_read_queue(struct rpc_call *c, struct slice name)
 
     arena_init(&arena);
     lock_keys_below(name, &arena, &from, &to);
-    st = service_may_read(rpc_call_service(c), c, from, to);
+    st = caller_may_read(c, from, to);
     arena_release(&arena);
     return st == ST_OK;
 }
 
 static size_t add_lock(struct list_call *lc, struct buffer *out)
 {
-    const struct service *s = rpc_call_service(lc->call);
+    const struct service *s = service_of(lc->call);
     const struct locks *locks = applier_locks(s->applier);
     struct buffer *next = &lc->list.next;
     Pawl__V1__LockSummary item = PAWL__V1__LOCK_SUMMARY__INIT;
@@ -320,12 +318,8 @@ static size_t list_step(struct cursor_list *l, struct buffer *out,
                         size_t work_max)
 {
     struct list_call *lc = (struct list_call *)l;
-    const struct service *s = rpc_call_service(lc->call);
     size_t work = 0;
 
-    if (!applier_is_settled(s->applier)) {
-        return work_max; /* the queues show a part of an entry: try again */
-    }
     while (!l->is_done && work < work_max) {
         work += ITEM_WORK + lc->add_item(lc, out);
     }
@@ -374,7 +368,7 @@ static void serve_list(struct rpc_call *c, const void *m)
 static const struct method methods[] = {
     METHOD_WITH("/pawl.v1.Lock/Acquire", pawl__v1__acquire_request,
                 METHOD_WRITE, check_acquire, on_acquire,
-                .on_message = service_dispatch, .on_close = waiter_closed),
+                .on_message = method_dispatch, .on_close = waiter_closed),
     METHOD("/pawl.v1.Lock/Release", pawl__v1__release_request, METHOD_WRITE,
            service_check_request_size, on_release),
     METHOD("/pawl.v1.Lock/Check", pawl__v1__check_request, METHOD_READ,
@@ -387,7 +381,4 @@ static const struct method methods[] = {
            serve_list),
 };
 
-void svc_lock_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table lock_service = {methods, ARRAY_LENGTH(methods)};

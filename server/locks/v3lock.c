@@ -6,12 +6,11 @@
  */
 #include "etcd/v3lock.pb-c.h"
 #include "proto/base/bytes.h"
-#include "server/api/services.h"
+#include "server/locks/services.h"
 #include "server/locks/waiters.h"
 #include "server/request/write.h"
 
-static void respond_lock(struct service *s, struct rpc_call *c,
-                         const struct waiter_outcome *o)
+static void respond_lock(struct rpc_call *c, const struct waiter_outcome *o)
 {
     V3lockpb__LockResponse rs = V3LOCKPB__LOCK_RESPONSE__INIT;
 
@@ -21,7 +20,7 @@ static void respond_lock(struct service *s, struct rpc_call *c,
                      o->text);
         return;
     }
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+    rs.header = service_header_now(c);
     rs.key = bytes_of(o->key);
     rpc_call_reply(c, &rs.base);
 }
@@ -30,11 +29,12 @@ static void on_lock(struct rpc_call *c, const void *m)
 {
     const V3lockpb__LockRequest *rq = m;
 
-    waiter_start_as_etcd(c, &(struct waiter_options){
-                                .name = slice_of(rq->name),
-                                .lease = rq->lease,
-                                .respond = respond_lock,
-                            });
+    waiter_start_as_etcd(service_state(c), c,
+                         &(struct waiter_options){
+                             .name = slice_of(rq->name),
+                             .lease = rq->lease,
+                             .respond = respond_lock,
+                         });
 }
 
 static void on_unlock(struct rpc_call *c, const void *m)
@@ -51,18 +51,15 @@ static void on_unlock(struct rpc_call *c, const void *m)
     delete.key = rq->key;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
     cmd.delete_range = &delete;
-    service_write(c, &cmd, service_reply_header);
+    write_command(c, &cmd, write_reply_header);
 }
 
 static const struct method methods[] = {
     METHOD_WITH("/v3lockpb.Lock/Lock", v3lockpb__lock_request, METHOD_WRITE,
-                NULL, on_lock, .on_message = service_dispatch,
+                NULL, on_lock, .on_message = method_dispatch,
                 .on_close = waiter_closed),
     METHOD("/v3lockpb.Lock/Unlock", v3lockpb__unlock_request, METHOD_WRITE,
            service_check_request_size, on_unlock),
 };
 
-void svc_v3lock_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table v3lock_service = {methods, ARRAY_LENGTH(methods)};

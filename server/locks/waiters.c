@@ -53,8 +53,9 @@
 #include "server/base/deadline.h"
 #include "server/base/looptimer.h"
 #include "server/locks/waiters.h"
-#include "server/request/authorize.h"
-#include "server/request/session.h"
+#include "server/request/admit.h"
+#include "server/request/caller.h"
+#include "server/request/read.h"
 #include "server/request/write.h"
 
 #define ETCD_TTL_S 60
@@ -100,7 +101,7 @@ struct waiter {
 
     /* PROPOSED and LEAVING. */
     struct node_proposal proposal;
-    struct command_claim claim;             /* of LockAcquire */
+    struct admission admission;             /* of LockAcquire */
     Pawl__Command__V1__LockRelease release; /* the last one */
     bool is_deferred; /* an alarm refused it; there is no proposal */
 
@@ -281,7 +282,7 @@ static void set_state(struct waiter *w, enum waiter_state state)
         waiters_observe(w->owner, w->options.name, &w->changes);
     } else if (state == CONFIRMING) {
         ASSERT(w->state == WAITING || w->state == CONFIRMING);
-    } else if (w->changes.queue != NULL) {
+    } else {
         dequeue(w);
     }
     ASSERT((w->changes.queue != NULL) == (state != LEAVING));
@@ -296,10 +297,8 @@ static void set_state(struct waiter *w, enum waiter_state state)
 static void waiter_free(struct waiter *w)
 {
     ASSERT(w->call == NULL); /* it has its response, or it has ended */
-    if (w->changes.queue != NULL) {
-        dequeue(w);
-    }
-    service_settle_claim(&w->claim, NULL);
+    dequeue(w);
+    admission_end(&w->admission, NULL);
     LIST_REMOVE(w, all);
     looptimer_free(w->timer);
     arena_release(&w->arena);
@@ -361,7 +360,7 @@ static void respond(struct waiter *w, const struct waiter_outcome *o)
     ASSERT(c != NULL);
     w->call = NULL;
     rpc_call_set_context(c, NULL);
-    w->options.respond(w->owner->service, c, o);
+    w->options.respond(c, o);
 }
 
 /* The option try has found the lock held. */
@@ -408,7 +407,7 @@ static void fail(struct waiter *w, enum status st, const char *text)
         return;
     }
     if (st == ST_LOCK_LOST || st == ST_LOCK_WAIT_TIMEOUT) {
-        service_set_failed(w->call); /* its key has left the queue */
+        write_set_failed(w->call); /* its key has left the queue */
     }
     respond(w, &(struct waiter_outcome){
                    .status = st, .text = text, .lease = w->lease});
@@ -584,7 +583,7 @@ static void check_again(struct waiter *w)
 {
     struct lock_state ls;
 
-    if (!applier_is_settled(w->owner->service->applier)) {
+    if (!read_is_settled(w->owner->service)) {
         waiters_check_soon(&w->changes);
         return;
     }
@@ -641,7 +640,7 @@ bool waiters_round(struct waiters *ws)
     struct tasks *tasks = node_tasks(ws->service->node);
     size_t work = 0;
 
-    if (!applier_is_settled(ws->service->applier)) {
+    if (!read_is_settled(ws->service)) {
         return false;
     }
     while (work < tasks->allowance && !TAILQ_EMPTY(&ws->changed)) {
@@ -734,10 +733,10 @@ static void acquire_applied(struct node_proposal *p, enum status st,
     struct kv_change older;
 
     ASSERT(w->state == PROPOSED);
-    service_settle_claim(&w->claim, result);
+    admission_end(&w->admission, result);
     if (st != ST_OK) {
         if (w->call != NULL) {
-            service_set_outcome(w->call, st, result);
+            write_set_outcome(w->call, st, result);
         }
         fail(w, st, result != NULL ? result->text : NULL);
         waiter_free(w);
@@ -844,10 +843,9 @@ static struct waiter *waiter_new(struct waiters *ws, struct rpc_call *c,
     w->changes.is_waiter = true;
     w->call = c;
     w->options = *options;
-    w->has_sequence = service_has_sequence(c);
+    w->has_sequence = caller_of(c)->metadata.has_sequence;
     o->name.data = arena_copy(&w->arena, o->name.data, o->name.size);
     o->value.data = arena_copy(&w->arena, o->value.data, o->value.size);
-    w->lease = o->lease != 0 ? o->lease : service_new_lease_id(ws->service);
     w->query_sent_ms = node_boot_ms(ws->service->node);
     w->started_ms = clock_ms();
     if (o->wait_ms > 0) {
@@ -888,43 +886,40 @@ void waiters_each_waiting(const struct waiters *ws, waiter_visit *visit,
     }
 }
 
-void waiter_start(struct rpc_call *c, struct service *s,
+void waiter_start(struct waiters *ws, struct rpc_call *c,
                   const struct waiter_options *options)
 {
+    const struct service *s = ws->service;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LockAcquire acquire =
         PAWL__COMMAND__V1__LOCK_ACQUIRE__INIT;
     size_t bytes = WAITER_BYTES + NAME_COPIES * options->name.size +
                    VALUE_COPIES * options->value.size;
+    struct admission admission = {0};
     struct waiter *w;
 
+    acquire.lease =
+        options->lease != 0 ? options->lease : write_new_lease_id(s);
+    acquire.ttl = options->ttl_s > 0 ? write_clamp_ttl(s, options->ttl_s) : 0;
+    acquire.try_ = options->try;
+    acquire.campaign = options->campaign;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE;
-    if (!service_prepare_command(c, &cmd) || !service_allow_data(c)) {
+    cmd.lock_acquire = &acquire;
+    if (!admit_lock_acquire(c, &cmd, bytes, &admission)) {
         return;
     }
-    if (!budget_allows(rpc_call_memory(c), bytes)) {
-        rpc_call_finish(c, GRPC_RESOURCE_EXHAUSTED, rpc_call_over_share(c));
-        return;
-    }
-    w = waiter_new(s->waiters, c, options);
+    w = waiter_new(ws, c, options);
+    w->admission = admission;
+    w->lease = acquire.lease;
     w->memory = rpc_call_memory(c);
     arena_count_in(&w->arena, w->memory);
     budget_count(w->memory, &w->bytes,
                  sizeof(*w) + sizeof(struct lock_queue) +
                      2 * options->name.size + BLOCKER_BYTES_MAX);
     acquire.name = bytes_of(w->options.name);
-    acquire.lease = w->lease;
-    acquire.ttl = options->ttl_s > 0 ? service_clamp_ttl(s, options->ttl_s) : 0;
-    acquire.try_ = options->try;
-    acquire.campaign = options->campaign;
     acquire.value = bytes_of(w->options.value);
-    cmd.lock_acquire = &acquire;
-    if (!service_claim_leases(c, &cmd, &w->claim)) {
-        w->call = NULL;
-        waiter_free(w);
-        return;
-    }
-    /* A large value must not overtake other writes, as a lock does. */
+    /* A LockAcquire normally overtakes bulk writes. With a large value, it is a
+     * bulk write itself. */
     w->proposal.is_bulk = options->value.size > s->config.bulk_bytes;
     w->proposal.writer = w->memory;
     w->proposal.done = acquire_applied;
@@ -934,10 +929,9 @@ void waiter_start(struct rpc_call *c, struct service *s,
     node_propose(s->node, &w->proposal, &cmd, &w->arena, false);
 }
 
-void waiter_start_as_etcd(struct rpc_call *c,
+void waiter_start_as_etcd(struct waiters *ws, struct rpc_call *c,
                           const struct waiter_options *options)
 {
-    struct service *s = rpc_call_service(c);
     struct waiter_options o = *options;
     enum status st = lock_check_name(o.name);
 
@@ -950,7 +944,7 @@ void waiter_start_as_etcd(struct rpc_call *c,
     }
     o.after_all_keys = true;
     o.ttl_s = o.lease == 0 ? ETCD_TTL_S : 0;
-    waiter_start(c, s, &o);
+    waiter_start(ws, c, &o);
 }
 
 void waiter_closed(struct rpc_call *c)
@@ -983,9 +977,6 @@ void waiters_free(struct waiters *ws)
 {
     struct waiter *w;
 
-    if (ws == NULL) {
-        return;
-    }
     while ((w = LIST_FIRST(&ws->all)) != NULL) {
         if (w->state == PROPOSED || (w->state == LEAVING && !w->is_deferred)) {
             node_cancel_proposal(ws->service->node, &w->proposal);

@@ -46,8 +46,7 @@ struct waiter_options {
     bool campaign;       /* write value to the key, even if the key exists */
     struct slice value;  /* of the key: it has the mode (lock.h) */
     /* It must end the call. */
-    void (*respond)(struct service *s, struct rpc_call *c,
-                    const struct waiter_outcome *o);
+    void (*respond)(struct rpc_call *c, const struct waiter_outcome *o);
 };
 
 /* The calls that wait on this member. Returns for how long the oldest one has
@@ -62,14 +61,14 @@ void waiters_each_waiting(const struct waiters *ws, waiter_visit *visit,
                           void *context);
 
 /* Start to wait. The on_close of the method must be waiter_closed(). */
-void waiter_start(struct rpc_call *c, struct service *s,
+void waiter_start(struct waiters *ws, struct rpc_call *c,
                   const struct waiter_options *options);
 /*
  * The same for etcd's services: it checks the request and sets after_all_keys.
  * With lease 0, the server grants a lease of 60 s and does not renew it while
  * the call waits (LCK6, ELE8).
  */
-void waiter_start_as_etcd(struct rpc_call *c,
+void waiter_start_as_etcd(struct waiters *ws, struct rpc_call *c,
                           const struct waiter_options *options);
 void waiter_closed(struct rpc_call *c);
 
@@ -102,8 +101,8 @@ bool waiters_oldest_key(const struct service *s, struct slice name,
                         struct kv_change *pair);
 
 struct waiters *waiters_new(struct service *s);
-void waiters_free(struct waiters *ws);  /* NULL is fine */
-bool waiters_round(struct waiters *ws); /* as service_round() */
+void waiters_free(struct waiters *ws);
+bool waiters_round(struct waiters *ws); /* see api_round() */
 void waiters_tick(struct waiters *ws);
 void waiters_touch(struct waiters *ws); /* see rpc_call_touch() */
 /* End all waits with an error: there is no leader for a long time, or committed

@@ -5,6 +5,8 @@
  * Each member sends its figures to the others once per second. So one member
  * has those of all, and a browser needs a connection only to that one.
  */
+#include "server/monitor/figures.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,7 +16,6 @@
 #include "proto/base/array.h"
 #include "proto/base/url.h"
 #include "proto/tls/tls.h"
-#include "server/api/services.h"
 #include "server/locks/waiters.h"
 #include "server/log/space.h"
 #include "server/log/thread.h"
@@ -49,6 +50,21 @@ struct link_state {
     uint64_t since_ms;
 };
 
+struct member_figures {
+    const struct service *service;
+    const struct waiters *waiters;
+    struct member_report *reports; /* of the other members */
+    size_t n_reports;
+    struct link_state *links; /* to the other members */
+    size_t n_links;
+    uint64_t reported_ms; /* when this member sent its last report */
+    /* The last report that had new writes of the Raft log: the number and total
+     * duration of all writes until then, the time of the report, and the
+     * average duration of the new writes. */
+    uint64_t log_writes, log_writes_us, log_written_ms, log_write_ms;
+    struct backup_times times;
+};
+
 /* Since 1970. It decides nothing but the texts for operators. */
 static int64_t wall_ms(void)
 {
@@ -58,11 +74,12 @@ static int64_t wall_ms(void)
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
-static struct member_report *find_report(const struct service *s, raft_id id)
+static struct member_report *find_report(const struct member_figures *mf,
+                                         raft_id id)
 {
-    for (size_t i = 0; i < s->n_reports; i++) {
-        if (s->reports[i].id == id) {
-            return &s->reports[i];
+    for (size_t i = 0; i < mf->n_reports; i++) {
+        if (mf->reports[i].id == id) {
+            return &mf->reports[i];
         }
     }
     return NULL;
@@ -71,14 +88,16 @@ static struct member_report *find_report(const struct service *s, raft_id id)
 /* ---- links to the other members ------------------------------------------ */
 
 /* Why another member does not respond; NULL: it does. */
-static const char *failure_of(const struct service *s, raft_id id,
+static const char *failure_of(const struct member_figures *mf, raft_id id,
                               struct arena *arena)
 {
-    const struct member_report *r = find_report(s, id);
-    uint64_t silent_ms = r != NULL ? node_now_ms(s->node) - r->received_ms : 0;
+    const struct member_report *r = find_report(mf, id);
+    uint64_t silent_ms =
+        r != NULL ? node_now_ms(mf->service->node) - r->received_ms : 0;
     struct peers_state peer;
 
-    for (size_t i = 0; peers_state_at(s->config.peers, i, &peer); i++) {
+    for (size_t i = 0; peers_state_at(mf->service->config.peers, i, &peer);
+         i++) {
         if (peer.id == id && !peer.up) {
             return arena_printf(arena, "%s",
                                 peer.failure[0] != '\0' ? peer.failure
@@ -92,39 +111,40 @@ static const char *failure_of(const struct service *s, raft_id id,
 }
 
 /* Note for each other member since when it responds, or does not. */
-static void watch_links(struct service *s, struct arena *arena)
+static void watch_links(struct member_figures *mf, struct arena *arena)
 {
+    const struct service *s = mf->service;
     size_t n, n_links = 0;
     const struct member *members = applier_members(s->applier, &n);
     struct link_state *links = mem_alloc(n + 1, sizeof(*links));
 
     for (size_t i = 0; i < n; i++) {
         struct link_state k = {members[i].id,
-                               failure_of(s, members[i].id, arena) != NULL,
+                               failure_of(mf, members[i].id, arena) != NULL,
                                node_now_ms(s->node)};
 
-        for (size_t j = 0; j < s->n_links; j++) {
-            if (s->links[j].id == k.id &&
-                s->links[j].is_broken == k.is_broken) {
-                k = s->links[j];
+        for (size_t j = 0; j < mf->n_links; j++) {
+            if (mf->links[j].id == k.id &&
+                mf->links[j].is_broken == k.is_broken) {
+                k = mf->links[j];
             }
         }
         if (k.id != s->config.member_id) {
             links[n_links++] = k;
         }
     }
-    free(s->links);
-    s->links = links;
-    s->n_links = n_links;
+    free(mf->links);
+    mf->links = links;
+    mf->n_links = n_links;
 }
 
-static void add_links(const struct service *s, struct arena *arena,
+static void add_links(const struct member_figures *mf, struct arena *arena,
                       Pawl__V1__FiguresResponse *f)
 {
-    f->links = arena_alloc(arena, s->n_links * sizeof(f->links[0]));
-    for (size_t i = 0; i < s->n_links; i++) {
-        const struct link_state *k = &s->links[i];
-        const char *failure = failure_of(s, k->id, arena);
+    f->links = arena_alloc(arena, mf->n_links * sizeof(f->links[0]));
+    for (size_t i = 0; i < mf->n_links; i++) {
+        const struct link_state *k = &mf->links[i];
+        const char *failure = failure_of(mf, k->id, arena);
         Pawl__V1__FiguresResponse__Link *link;
 
         if (k->is_broken != (failure != NULL) ||
@@ -145,13 +165,14 @@ static void add_links(const struct service *s, struct arena *arena,
 
 /* A new leader's match index is 0 until the member responds, so for ever if it
  * is down. What the member had applied is committed, and so is in this log. */
-bool service_lag_entries(const struct service *s, const struct raft_progress *p,
-                         uint64_t *entries)
+bool figures_lag_entries(const struct member_figures *mf,
+                         const struct raft_progress *p, uint64_t *entries)
 {
-    const struct member_report *r = find_report(s, p->id);
+    const struct member_report *r = find_report(mf, p->id);
     const struct member *m =
-        members_find(applier_member_set(s->applier), p->id);
-    raft_index last = raft_last_index(node_raft(s->node)), has = p->match_index;
+        members_find(applier_member_set(mf->service->applier), p->id);
+    raft_index last = raft_last_index(node_raft(mf->service->node)),
+               has = p->match_index;
 
     if (has == 0 && r != NULL) {
         has = r->figures->applied_index;
@@ -161,9 +182,10 @@ bool service_lag_entries(const struct service *s, const struct raft_progress *p,
     return has > 0 || r != NULL || m == NULL || m->n_client_urls == 0;
 }
 
-static void add_lags(const struct service *s, struct arena *arena,
+static void add_lags(const struct member_figures *mf, struct arena *arena,
                      Pawl__V1__FiguresResponse *f)
 {
+    const struct service *s = mf->service;
     const struct raft *raft = node_raft(s->node);
     struct raft_progress p;
     size_t n = 0;
@@ -180,7 +202,7 @@ static void add_lags(const struct service *s, struct arena *arena,
             pawl__v1__figures_response__lag__init(lag);
             lag->member = p.id;
             lag->ms = node_lag_ms(s->node, &p);
-            lag->is_unknown = !service_lag_entries(s, &p, &lag->entries);
+            lag->is_unknown = !figures_lag_entries(mf, &p, &lag->entries);
             lag->entries = lag->is_unknown ? 0 : lag->entries;
             f->lags[f->n_lags++] = lag;
         }
@@ -207,11 +229,12 @@ static void add_log_writes(const struct histogram *h,
     f->log_writes_us = h->sum_us;
 }
 
-static void add_clocks(const struct service *s, Pawl__V1__FiguresResponse *f)
+static void add_clocks(const struct member_figures *mf,
+                       Pawl__V1__FiguresResponse *f)
 {
     f->time_ms = wall_ms();
-    for (size_t i = 0; i < s->n_reports; i++) {
-        const struct member_report *r = &s->reports[i];
+    for (size_t i = 0; i < mf->n_reports; i++) {
+        const struct member_report *r = &mf->reports[i];
 
         if (f->clock_ms - r->received_ms < SILENT_MS &&
             r->ahead_ms > (int64_t)f->ahead_ms) {
@@ -249,9 +272,10 @@ static void add_certificates(const struct tls *tls, bool always,
 }
 
 /* What only problems.c needs. */
-static void add_condition(const struct service *s, struct arena *arena,
+static void add_condition(const struct member_figures *mf, struct arena *arena,
                           Pawl__V1__FiguresResponse *f)
 {
+    const struct service *s = mf->service;
     const struct service_ports *ports = &s->config.ports;
     const struct member *self = s->config.self;
     const char *awaited = service_waits_for(s, arena);
@@ -259,18 +283,18 @@ static void add_condition(const struct service *s, struct arena *arena,
     if (awaited != NULL) {
         f->waits_for = (char *)(uintptr_t)awaited; /* only read */
     }
-    if (f->clock_ms - s->log_written_ms < LOG_WRITE_KEPT_MS) {
-        f->log_write_ms = s->log_write_ms;
+    if (f->clock_ms - mf->log_written_ms < LOG_WRITE_KEPT_MS) {
+        f->log_write_ms = mf->log_write_ms;
     }
     f->is_disk_stalled = raft_disk_is_stalled(node_raft(s->node));
     f->db_data_bytes = statedb_data_bytes(s->config.statedb);
-    f->backup_time = s->backup_time;
+    f->backup_time = mf->times.backup_s;
     f->admits_any_client = ports->admits_any_client;
     f->has_clear_text = ports->has_clear_text;
     f->admits_any_peer = ports->admits_any_peer;
-    add_clocks(s, f);
+    add_clocks(mf, f);
     if (s->config.peers != NULL) {
-        add_links(s, arena, f);
+        add_links(mf, arena, f);
         add_certificates(ports->client_tls, false, self->client_urls,
                          self->n_client_urls, f);
         add_certificates(peers_tls(s->config.peers), true, self->peer_urls,
@@ -278,9 +302,10 @@ static void add_condition(const struct service *s, struct arena *arena,
     }
 }
 
-static Pawl__V1__FiguresResponse *own_figures(const struct service *s,
+static Pawl__V1__FiguresResponse *own_figures(const struct member_figures *mf,
                                               struct arena *arena)
 {
+    const struct service *s = mf->service;
     const struct kv *kv = applier_kv(s->applier);
     Pawl__V1__FiguresResponse *f = arena_alloc(arena, sizeof(*f));
     size_t n_waiters;
@@ -306,34 +331,34 @@ static Pawl__V1__FiguresResponse *own_figures(const struct service *s,
     f->leases = leases_count(applier_leases(s->applier));
     f->locks_held = locks_held(applier_locks(s->applier));
     f->locks_waiting = locks_waiting(applier_locks(s->applier));
-    f->oldest_wait_ms = waiters_oldest_ms(s->waiters, &n_waiters);
-    add_lags(s, arena, f);
-    add_condition(s, arena, f);
+    f->oldest_wait_ms = waiters_oldest_ms(mf->waiters, &n_waiters);
+    add_lags(mf, arena, f);
+    add_condition(mf, arena, f);
     return f;
 }
 
 static void on_figures(struct rpc_call *c, const void *m)
 {
     (void)m; /* has no fields */
-    rpc_call_reply(c,
-                   &own_figures(rpc_call_service(c), rpc_call_arena(c))->base);
+    rpc_call_reply(c, &own_figures(service_state(c), rpc_call_arena(c))->base);
 }
 
 /* ---- reports between members --------------------------------------------- */
 
-static void measure_log_writes(struct service *s)
+static void measure_log_writes(struct member_figures *mf)
 {
+    const struct service *s = mf->service;
     Pawl__V1__FiguresResponse f = PAWL__V1__FIGURES_RESPONSE__INIT;
 
     if (s->config.logthread != NULL) {
         add_log_writes(logthread_write_times(s->config.logthread), &f);
     }
-    if (f.log_writes > s->log_writes) {
-        s->log_write_ms = (f.log_writes_us - s->log_writes_us) /
-                          (f.log_writes - s->log_writes) / 1000;
-        s->log_writes = f.log_writes;
-        s->log_writes_us = f.log_writes_us;
-        s->log_written_ms = node_now_ms(s->node);
+    if (f.log_writes > mf->log_writes) {
+        mf->log_write_ms = (f.log_writes_us - mf->log_writes_us) /
+                           (f.log_writes - mf->log_writes) / 1000;
+        mf->log_writes = f.log_writes;
+        mf->log_writes_us = f.log_writes_us;
+        mf->log_written_ms = node_now_ms(s->node);
     }
 }
 
@@ -342,29 +367,29 @@ static void measure_log_writes(struct service *s)
  * of each. A time in the future is from a wrong clock, and would hide that
  * backups have stopped.
  */
-static void note_backup(struct service *s, int64_t time_s)
+static void note_backup(struct member_figures *mf, int64_t time_s)
 {
     int64_t now_s = wall_ms() / 1000;
 
-    if (s->backup_time > now_s) {
-        s->backup_time = 0;
+    if (mf->times.backup_s > now_s) {
+        mf->times.backup_s = 0;
     }
-    if (time_s > s->backup_time && time_s <= now_s) {
-        s->backup_time = time_s;
+    if (time_s > mf->times.backup_s && time_s <= now_s) {
+        mf->times.backup_s = time_s;
     }
 }
 
-static void note_own_backup(struct service *s)
+static void note_own_backup(struct member_figures *mf)
 {
     struct snapshots_figures f = {0};
 
-    if (s->config.snapshots != NULL) {
-        snapshots_get_figures(s->config.snapshots, &f);
+    if (mf->service->config.snapshots != NULL) {
+        snapshots_get_figures(mf->service->config.snapshots, &f);
     }
-    note_backup(s, f.backup_time);
+    note_backup(mf, f.backup_time);
 }
 
-static void send_report(struct service *s)
+static void send_report(struct member_figures *mf)
 {
     Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
     const Pawl__V1__FiguresResponse *f;
@@ -372,29 +397,31 @@ static void send_report(struct service *s)
     struct arena arena;
 
     arena_init(&arena);
-    watch_links(s, &arena);
-    f = own_figures(s, &arena);
+    watch_links(mf, &arena);
+    f = own_figures(mf, &arena);
     item.what_case = PAWL__PEER__V1__FORWARD__WHAT_FIGURES;
     item.figures.data =
         arena_alloc(&arena, protobuf_c_message_get_packed_size(&f->base));
     item.figures.len = protobuf_c_message_pack(&f->base, item.figures.data);
-    for (size_t i = 0; peers_state_at(s->config.peers, i, &peer); i++) {
+    for (size_t i = 0; peers_state_at(mf->service->config.peers, i, &peer);
+         i++) {
         if (peer.up) {
-            peers_forward(s->config.peers, peer.id, &item);
+            peers_forward(mf->service->config.peers, peer.id, &item);
         }
     }
     arena_release(&arena);
 }
 
-static void forget(struct service *s, size_t i)
+static void forget(struct member_figures *mf, size_t i)
 {
-    pawl__v1__figures_response__free_unpacked(s->reports[i].figures, NULL);
-    ARRAY_REMOVE(s->reports, s->n_reports, i);
+    pawl__v1__figures_response__free_unpacked(mf->reports[i].figures, NULL);
+    ARRAY_REMOVE(mf->reports, mf->n_reports, i);
 }
 
-void service_on_figures(struct service *s, raft_id from, struct slice encoded)
+void figures_receive(struct member_figures *mf, raft_id from,
+                     struct slice encoded)
 {
-    const struct member_report *old = find_report(s, from);
+    const struct member_report *old = find_report(mf, from);
     Pawl__V1__FiguresResponse *f =
         pawl__v1__figures_response__unpack(NULL, encoded.size, encoded.data);
     int64_t ahead_ms;
@@ -403,63 +430,71 @@ void service_on_figures(struct service *s, raft_id from, struct slice encoded)
         return;
     }
     if (old != NULL) {
-        forget(s, (size_t)(old - s->reports));
+        forget(mf, (size_t)(old - mf->reports));
     }
     ahead_ms = f->time_ms > 0 ? f->time_ms - wall_ms() : 0;
-    ARRAY_APPEND(
-        s->reports, s->n_reports,
-        (struct member_report){from, node_now_ms(s->node), ahead_ms, f});
-    note_backup(s, f->backup_time);
+    ARRAY_APPEND(mf->reports, mf->n_reports,
+                 (struct member_report){from, node_now_ms(mf->service->node),
+                                        ahead_ms, f});
+    note_backup(mf, f->backup_time);
 }
 
-void svc_figures_start(struct service *s)
+struct member_figures *figures_new(const struct service *s,
+                                   const struct waiters *waiters)
 {
-    s->start_time = wall_ms() / 1000;
+    struct member_figures *mf = mem_alloc(1, sizeof(*mf));
+
+    mf->service = s;
+    mf->waiters = waiters;
+    mf->times.start_s = wall_ms() / 1000;
+    return mf;
 }
 
-void svc_figures_tick(struct service *s)
+void figures_tick(struct member_figures *mf)
 {
+    const struct service *s = mf->service;
     uint64_t now_ms = node_now_ms(s->node);
 
     if (s->config.peers == NULL || s->server == NULL ||
-        now_ms - s->reported_ms < REPORT_MS) {
+        now_ms - mf->reported_ms < REPORT_MS) {
         return;
     }
-    s->reported_ms = now_ms;
-    measure_log_writes(s);
-    note_own_backup(s);
-    send_report(s);
-    for (size_t i = s->n_reports; i-- > 0;) {
-        if (members_find(applier_member_set(s->applier), s->reports[i].id) ==
+    mf->reported_ms = now_ms;
+    measure_log_writes(mf);
+    note_own_backup(mf);
+    send_report(mf);
+    for (size_t i = mf->n_reports; i-- > 0;) {
+        if (members_find(applier_member_set(s->applier), mf->reports[i].id) ==
             NULL) {
-            forget(s, i);
+            forget(mf, i);
         }
     }
 }
 
-void svc_figures_stop(struct service *s)
+void figures_free(struct member_figures *mf)
 {
-    while (s->n_reports > 0) {
-        forget(s, 0);
+    while (mf->n_reports > 0) {
+        forget(mf, 0);
     }
-    free(s->reports);
-    free(s->links);
+    free(mf->reports);
+    free(mf->links);
+    free(mf);
 }
 
 /* ---- the figures of all members ------------------------------------------ */
 
-static Pawl__V1__MemberFigures *describe(const struct service *s, raft_id id,
-                                         struct arena *arena)
+static Pawl__V1__MemberFigures *describe(const struct member_figures *mf,
+                                         raft_id id, struct arena *arena)
 {
-    const struct member_report *r = find_report(s, id);
+    const struct member_report *r = find_report(mf, id);
     Pawl__V1__MemberFigures *m = arena_alloc(arena, sizeof(*m));
     const char *failure;
 
     pawl__v1__member_figures__init(m);
     m->id = id;
-    if (id == s->config.member_id) {
-        m->figures = own_figures(s, arena);
-    } else if ((failure = failure_of(s, id, arena)) != NULL) {
+    if (id == mf->service->config.member_id) {
+        m->figures = own_figures(mf, arena);
+    } else if ((failure = failure_of(mf, id, arena)) != NULL) {
         m->failure = (char *)(uintptr_t)failure; /* only read */
     } else if (r != NULL) {
         m->figures = r->figures;
@@ -469,19 +504,20 @@ static Pawl__V1__MemberFigures *describe(const struct service *s, raft_id id,
 
 static void on_cluster_figures(struct rpc_call *c, const void *m)
 {
-    const struct service *s = rpc_call_service(c);
+    const struct member_figures *mf = service_state(c);
+    const struct service *s = mf->service;
     struct arena *arena = rpc_call_arena(c);
     Pawl__V1__ClusterFiguresResponse rs =
         PAWL__V1__CLUSTER_FIGURES_RESPONSE__INIT;
     const struct member *members = applier_members(s->applier, &rs.n_members);
 
     (void)m; /* has no fields */
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+    rs.header = service_header_now(c);
     rs.members = arena_alloc(arena, rs.n_members * sizeof(rs.members[0]));
     for (size_t i = 0; i < rs.n_members; i++) {
-        rs.members[i] = describe(s, members[i].id, arena);
+        rs.members[i] = describe(mf, members[i].id, arena);
     }
-    problems_find(s, wall_ms() / 1000, arena, &rs);
+    problems_find(s, mf->times, wall_ms() / 1000, arena, &rs);
     rpc_call_reply(c, &rs.base);
 }
 
@@ -493,7 +529,4 @@ static const struct method methods[] = {
            METHOD_ANY_MEMBER, NULL, on_cluster_figures),
 };
 
-void svc_figures_serve(struct service *s, struct rpc_server *server)
-{
-    service_add(s, server, methods, ARRAY_LENGTH(methods));
-}
+const struct method_table figures_service = {methods, ARRAY_LENGTH(methods)};

@@ -6,7 +6,7 @@
  * All values are read when they are requested. scripts/reference reads names,
  * types and help texts from this file.
  */
-#include "server/gateway/gateway.h"
+#include "server/monitor/metrics.h"
 
 #include <dirent.h>
 #include <inttypes.h>
@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "proto/base/text.h"
+#include "proto/tls/tls.h"
 #include "server/audit/audit.h"
 #include "server/kv/cache.h"
 #include "server/locks/waiters.h"
@@ -132,7 +133,8 @@ static void print_server(struct buffer *out, const struct service *s)
             f.failed_proposals);
 }
 
-static void print_delays(struct buffer *out, const struct service *s)
+static void print_delays(struct buffer *out, const struct service *s,
+                         struct health_counts health)
 {
     struct node_figures f = node_figures(s->node);
 
@@ -152,58 +154,44 @@ static void print_delays(struct buffer *out, const struct service *s)
             "the previous ones.",
             f.late_heartbeats);
     counter(out, "etcd_server_health_success",
-            "Requests for /health that succeeded.", s->health_successes);
+            "Requests for /health that succeeded.", health.successes);
     counter(out, "etcd_server_health_failures",
-            "Requests for /health that failed.", s->health_failures);
+            "Requests for /health that failed.", health.failures);
 }
 
-/* Negative: unknown. */
-static double lag_entries(const struct service *s,
-                          const struct raft_progress *p)
-{
-    uint64_t n;
-
-    return service_lag_entries(s, p, &n) ? (double)n : -1;
-}
-
-static double lag_seconds(const struct service *s,
-                          const struct raft_progress *p)
-{
-    return (double)node_lag_ms(s->node, p) / 1000;
-}
-
-/* Only the leader knows the progress of the other members. */
-static void print_progress(struct buffer *out, const struct service *s,
-                           const char *name, const char *help,
-                           double (*value)(const struct service *s,
-                                           const struct raft_progress *p))
+/* Only the leader has the progress of the other members. */
+static void print_lag(struct buffer *out, const struct service *s,
+                      const struct member_figures *figures)
 {
     const struct raft *raft = node_raft(s->node);
     struct raft_progress p;
+    uint64_t n;
 
     if (raft_role(raft) != RAFT_LEADER) {
         return;
     }
-    describe(out, name, "gauge", help);
+    describe(out, "pawl_member_lag_entries", "gauge",
+             "Entries of the leader's log that a member has not "
+             "confirmed. On the leader; absent if the member has been "
+             "down since the leader's process started. Label: member.");
     for (size_t i = 0; raft_progress_at(raft, i, &p); i++) {
-        if (p.id != s->config.member_id && value(s, &p) >= 0) {
-            text_printf(out, "%s{member=\"%" PRIx64 "\"} %.15g\n", name, p.id,
-                        value(s, &p));
+        if (p.id != s->config.member_id &&
+            figures_lag_entries(figures, &p, &n)) {
+            text_printf(
+                out, "pawl_member_lag_entries{member=\"%" PRIx64 "\"} %.15g\n",
+                p.id, (double)n);
         }
     }
-}
-
-static void print_lag(struct buffer *out, const struct service *s)
-{
-    print_progress(out, s, "pawl_member_lag_entries",
-                   "Entries of the leader's log that a member has not "
-                   "confirmed. On the leader; absent if the member has been "
-                   "down since the leader's process started. Label: member.",
-                   lag_entries);
-    print_progress(out, s, "pawl_member_lag_seconds",
-                   "For how long a member has lacked entries of the leader's "
-                   "log. On the leader. Label: member.",
-                   lag_seconds);
+    describe(out, "pawl_member_lag_seconds", "gauge",
+             "For how long a member has lacked entries of the leader's "
+             "log. On the leader. Label: member.");
+    for (size_t i = 0; raft_progress_at(raft, i, &p); i++) {
+        if (p.id != s->config.member_id) {
+            text_printf(
+                out, "pawl_member_lag_seconds{member=\"%" PRIx64 "\"} %.15g\n",
+                p.id, (double)node_lag_ms(s->node, &p) / 1000);
+        }
+    }
 }
 
 static double lower(double a, double b)
@@ -327,10 +315,8 @@ static void print_operations(struct buffer *out, const struct service *s)
             "Leases that have expired.", f.leases_expired);
 }
 
-static void print_watches(struct buffer *out, const struct service *s)
+static void print_watches(struct buffer *out, struct watch_figures f)
 {
-    struct watch_figures f = svc_watch_figures(s->watches);
-
     gauge(out, "etcd_debugging_mvcc_watch_stream_total",
           "Watch streams on this member.", (double)f.streams);
     gauge(out, "etcd_debugging_mvcc_watcher_total", "Watches on this member.",
@@ -339,11 +325,12 @@ static void print_watches(struct buffer *out, const struct service *s)
           "Watches that have not received all events yet.", (double)f.behind);
 }
 
-static void print_locks(struct buffer *out, const struct service *s)
+static void print_locks(struct buffer *out, const struct service *s,
+                        const struct waiters *waiters)
 {
     const struct locks *locks = applier_locks(s->applier);
     size_t n;
-    uint64_t oldest_ms = waiters_oldest_ms(s->waiters, &n);
+    uint64_t oldest_ms = waiters_oldest_ms(waiters, &n);
 
     gauge(out, "pawl_locks_held", "Locks and elections that have a holder.",
           (double)locks_held(locks));
@@ -524,14 +511,14 @@ static void print_largest_connections(struct buffer *out,
     }
 }
 
-static void print_network(struct buffer *out, const struct page_request *r)
+static void print_network(struct buffer *out, const struct service *s)
 {
-    const struct rpc_server *clients = r->service->config.clients;
-    struct net_traffic channels = rpc_loop_channel_traffic(r->service->loop);
+    const struct rpc_server *clients = s->config.clients;
+    struct net_traffic channels = rpc_loop_channel_traffic(s->loop);
     struct rpc_figures f, members;
 
     rpc_server_get_figures(clients, &f);
-    rpc_server_get_figures(r->service->config.members, &members);
+    rpc_server_get_figures(s->config.members, &members);
     counter(out, "etcd_network_client_grpc_received_bytes_total",
             "Bytes received from clients.", f.traffic.received);
     counter(out, "etcd_network_client_grpc_sent_bytes_total",
@@ -679,25 +666,21 @@ static void print_certificates(struct buffer *out, const struct tls *clients,
                     &(struct expiry_context){out, "peer"});
 }
 
-void page_metrics(struct page_request *r)
+void metrics_print(struct buffer *out, const struct metrics_sources *from)
 {
-    struct buffer out = {0};
+    const struct service *s = from->service;
 
-    print_server(&out, r->service);
-    print_delays(&out, r->service);
-    print_lag(&out, r->service);
-    print_store(&out, r->service);
-    print_operations(&out, r->service);
-    print_watches(&out, r->service);
-    print_locks(&out, r->service);
-    print_audit(&out, r->service);
-    print_backups(&out, r->service);
-    print_network(&out, r);
-    print_certificates(&out, r->config->tls,
-                       peers_tls(r->service->config.peers));
-    print_peers(&out, r->service);
-    print_process(&out, r->config->start_time);
-    gateway_respond(r, 200, "text/plain; version=0.0.4; charset=utf-8",
-                    out.data, out.size);
-    buffer_release(&out);
+    print_server(out, s);
+    print_delays(out, s, from->health);
+    print_lag(out, s, from->figures);
+    print_store(out, s);
+    print_operations(out, s);
+    print_watches(out, from->watches);
+    print_locks(out, s, from->waiters);
+    print_audit(out, s);
+    print_backups(out, s);
+    print_network(out, s);
+    print_certificates(out, from->client_tls, peers_tls(s->config.peers));
+    print_peers(out, s);
+    print_process(out, from->start_time);
 }

@@ -445,21 +445,20 @@ static void check_versions(struct checkup *c)
     }
 }
 
-static void check_backup(struct checkup *c)
+static void check_backup(struct checkup *c, struct backup_times times)
 {
-    const struct service *s = c->service;
     int64_t age_s =
-        c->now_s - (s->backup_time != 0 ? s->backup_time : s->start_time);
+        c->now_s - (times.backup_s != 0 ? times.backup_s : times.start_s);
     const char *advice = "Run 'pawlctl snapshot save' every day. If a timer "
                          "does that, look at its last error.";
 
     if (age_s > BACKUP_AGE_S_MAX) {
         add(c, SEVERITY(WARNING), "backup", 0,
             TEXT("No backup was made for %s%s",
-                 s->backup_time != 0 ? "" : "at least ",
+                 times.backup_s != 0 ? "" : "at least ",
                  duration_text(c, age_s)),
             advice);
-    } else if (s->backup_time == 0) {
+    } else if (times.backup_s == 0) {
         add(c, SEVERITY(NOTE), "backup", 0,
             "No backup was made since the members started", advice);
     }
@@ -467,7 +466,8 @@ static void check_backup(struct checkup *c)
 
 /* ---- all checks ---------------------------------------------------------- */
 
-void problems_find(const struct service *s, int64_t now_s, struct arena *arena,
+void problems_find(const struct service *s, struct backup_times times,
+                   int64_t now_s, struct arena *arena,
                    Pawl__V1__ClusterFiguresResponse *r)
 {
     struct checkup c = {
@@ -493,7 +493,7 @@ void problems_find(const struct service *s, int64_t now_s, struct arena *arena,
     check_ports(&c);
     check_clocks(&c);
     check_versions(&c);
-    check_backup(&c);
+    check_backup(&c, times);
     r->problems = arena_alloc(arena, c.n_problems * sizeof(r->problems[0]));
     for (int severity = SEVERITY(ERROR); severity >= SEVERITY(NOTE);
          severity--) {

@@ -11,11 +11,18 @@
 #include "pawl.pb-c.h"
 #include "server/request/service.h"
 
+/* In seconds since 1970. */
+struct backup_times {
+    int64_t start_s;  /* of this process */
+    int64_t backup_s; /* of the newest backup of any member; 0 if unknown */
+};
+
 /*
  * Sets the problems of r, in the arena. r has the figures of all members, in
  * the order of applier_members(). now_s: the wall clock.
  */
-void problems_find(const struct service *s, int64_t now_s, struct arena *arena,
+void problems_find(const struct service *s, struct backup_times times,
+                   int64_t now_s, struct arena *arena,
                    Pawl__V1__ClusterFiguresResponse *r);
 
 #endif

@@ -1,37 +1,36 @@
 /*
- * authorize.h - users and permissions. Main thread.
+ * authorize.h - checks the permissions of each request before its method gets
+ * it, and records the request in the audit log. Main thread.
  *
- * Each request is authorized before its method gets it. The user comes from
- * the request's metadata, and the table in server/state/access.c says what a
- * message needs; service_serve() ends the process if a method's message is not
- * in it.
+ * The table in server/state/access.c lists what each type of message needs.
  *
- * Permissions can change while a call is open. A write is decided again when it
- * is applied: service_sign() puts its user into the command. All other calls
- * are decided again with each change, before this member serves anything from
- * the state after it. So a read that waited for a read index is decided on the
+ * Permissions can change while a call is open. A write is checked again when it
+ * is applied, because admit.c puts its user into the command. All other calls
+ * are checked again after each change, before this member serves anything from
+ * the new state. So a read that waited for a read index is checked against the
  * state that it reads.
  */
 #ifndef PAWL_AUTHORIZE_H
 #define PAWL_AUTHORIZE_H
 
-#include "server/request/service.h"
+#include "server/request/caller.h"
 
-void service_guard(struct service *s, struct rpc_server *server);
-/* The user of the request of c. All zero while authentication is off, or if
- * there are no credentials. */
-struct auth_subject service_subject(struct service *s, struct rpc_call *c);
-/* For every command that a client causes. */
-void service_sign(struct service *s, struct rpc_call *c,
-                  Pawl__Command__V1__Command *cmd);
-/* May the user of c still send its request? For what depends on more than
- * permissions: the keys of a lease change, too. */
-enum status service_permits(struct service *s, struct rpc_call *c);
-/* May the user of c read these keys? As in auth_check(). */
-enum status service_may_read(struct service *s, struct rpc_call *c,
-                             struct slice key, struct slice range_end);
-/* Count the call in r, and log it; at most one line a minute for each r. */
-void service_log_refusal(struct refusals *r, const struct rpc_call *c,
-                         const char *reason);
+/* All zero at first. Only authorize.c uses the fields. */
+struct authorizer {
+    struct service *service;
+    /* The last change of permissions that was in the log at the start, and was
+     * not applied yet. The index is 0 if there was none. */
+    raft_index change_index;
+    raft_term change_term;
+    bool has_permissions; /* see has_permissions(); once true, it stays true */
+    struct refusals invalid_tokens;
+};
+
+/* Intercepts all requests of s->server from now on. The process ends if the
+ * request of a method has no row in server/state/access.c. */
+void authorizer_start(struct authorizer *a, struct service *s);
+/* Call this after each change of permissions. It ends the open calls that are
+ * no longer permitted, except for streams of requests. */
+void authorizer_check_calls(struct authorizer *a);
 
 #endif

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "server/kv/pack.h"
+#include "server/request/read.h"
 
 #define RESPONSE_BYTES_MAX ((size_t)256 << 20) /* see ST_ANSWER_TOO_LARGE */
 /* A response that holds more waits for earlier ones of its connection. */
@@ -28,9 +29,17 @@ struct response {
     size_t held;          /* bytes, with rpc_call_hold() */
     struct kv_pin pin;    /* if the header has a revision from the start */
     bool is_waiting;      /* for an earlier response, or a stream's client */
-    bool is_large;        /* it is in service.large_responses */
+    bool is_large;        /* it is in responses.large */
     TAILQ_ENTRY(response) link;
 };
+
+void responses_init(struct responses *rs, const struct service *s)
+{
+    rs->cursors = (struct cursors){.tasks = node_tasks(s->node),
+                                   .applier = s->applier,
+                                   .history = s->config.history};
+    TAILQ_INIT(&rs->large);
+}
 
 static bool is_stream(const struct rpc_call *c)
 {
@@ -43,7 +52,7 @@ static struct response *first_large(const struct service *s,
 {
     struct response *r;
 
-    TAILQ_FOREACH(r, &s->large_responses, link)
+    TAILQ_FOREACH(r, &s->responses->large, link)
     {
         if (r->connection == connection) {
             break;
@@ -63,13 +72,13 @@ static void resume(struct response *r)
 /* Release all but the buffer. The call has not ended yet. */
 static void stop(struct response *r)
 {
-    struct service *s = rpc_call_service(r->call);
+    struct service *s = service_of(r->call);
 
     rpc_call_set_context(r->call, NULL);
     cursor_free(r->cursor);
     kv_unpin(&r->pin);
     if (r->is_large) {
-        TAILQ_REMOVE(&s->large_responses, r, link);
+        TAILQ_REMOVE(&s->responses->large, r, link);
         resume(first_large(s, r->connection));
     }
 }
@@ -141,7 +150,7 @@ static void send_piece(struct rpc_call *c, const struct buffer *packed)
 static void finish(struct response *r)
 {
     struct rpc_call *c = r->call;
-    const struct service *s = rpc_call_service(c);
+    const struct service *s = service_of(c);
     struct buffer packed = r->packed; /* r is freed with the call */
 
     if (r->header->revision == 0) {
@@ -165,7 +174,7 @@ static void on_step(void *context, enum status st, bool is_done)
 {
     struct response *r = context;
     struct rpc_call *c = r->call;
-    struct service *s = rpc_call_service(c);
+    struct service *s = service_of(c);
 
     ASSERT(!r->is_waiting);
     rpc_call_drop(c, r->held);
@@ -194,7 +203,7 @@ static void on_step(void *context, enum status st, bool is_done)
     } else if (r->held > LARGE_BYTES && !r->is_large) {
         r->is_waiting = first_large(s, r->connection) != NULL;
         r->is_large = true;
-        TAILQ_INSERT_TAIL(&s->large_responses, r, link);
+        TAILQ_INSERT_TAIL(&s->responses->large, r, link);
     }
     if (!r->is_waiting) {
         cursor_continue(r->cursor);
@@ -212,7 +221,7 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
                               int64_t revision, bool was_applied)
 {
     static const uint8_t room_for_head[RPC_HEAD_BYTES_MAX];
-    struct service *s = rpc_call_service(c);
+    struct service *s = service_of(c);
     struct response *r = arena_alloc(rpc_call_arena(c), sizeof(*r));
 
     r->context = (struct call_context){cancel, was_applied};
@@ -220,15 +229,15 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
     r->connection = rpc_call_connection(c);
     r->started_ms = node_now_ms(s->node);
     r->head = head;
-    r->header = *header = service_header(s, c, revision);
+    r->header = *header = service_header(c, revision);
     if (!is_stream(c)) {
         buffer_append(&r->packed, room_for_head, sizeof(room_for_head));
     }
     if (revision != 0) {
         kv_pin(applier_kv(s->applier), &r->pin);
     }
-    r->cursor =
-        cursor_new(&s->cursors, rpc_call_arena(c), &r->packed, on_step, r);
+    r->cursor = cursor_new(&s->responses->cursors, rpc_call_arena(c),
+                           &r->packed, on_step, r);
     rpc_call_set_context(c, r);
     cursor_continue(r->cursor);
     return r->cursor;
@@ -241,7 +250,7 @@ void response_count_parts(struct rpc_call *c)
 
 size_t response_work_at_once(const struct service *s)
 {
-    size_t left = tasks_work_left(s->cursors.tasks);
+    size_t left = tasks_work_left(node_tasks(s->node));
 
     return left > SMALL_WORK ? left : SMALL_WORK;
 }
@@ -249,39 +258,33 @@ size_t response_work_at_once(const struct service *s)
 void response_count_work(const struct service *s, size_t work)
 {
     if (work > SMALL_WORK) {
-        tasks_spend(s->cursors.tasks, work);
+        tasks_spend(node_tasks(s->node), work);
     }
 }
 
 /* A read that waits in response_take_turn(). In the call's arena. */
 struct turn {
     struct call_context context; /* first */
-    struct task task;
-    struct rpc_call *call;
+    struct read_turn turn;
     method_handler *serve;
 };
 
 static void cancel_turn(struct call_context *context)
 {
-    task_stop(&((struct turn *)context)->task);
+    task_stop(&((struct turn *)context)->turn.task);
 }
 
-static size_t serve_in_turn(struct task *task, size_t work_max)
+static size_t serve_in_turn(struct read_turn *turn)
 {
-    struct turn *t = CONTAINER_OF(task, struct turn, task);
-    const struct service *s = rpc_call_service(t->call);
+    const struct turn *t = CONTAINER_OF(turn, struct turn, turn);
 
-    if (!applier_is_settled(s->applier)) {
-        task_wake(s->cursors.tasks, task);
-        return work_max;
-    }
-    t->serve(t->call, rpc_call_request(t->call));
-    return 1; /* response_take_turn() has counted the rest */
+    t->serve(turn->call, rpc_call_request(turn->call));
+    return 1; /* response_take_turn() counts the rest */
 }
 
 bool response_take_turn(struct rpc_call *c, size_t bytes, method_handler *serve)
 {
-    const struct service *s = rpc_call_service(c);
+    const struct service *s = service_of(c);
     struct turn *t = rpc_call_context(c);
     size_t work = bytes / WORK_UNIT_BYTES;
 
@@ -291,18 +294,17 @@ bool response_take_turn(struct rpc_call *c, size_t bytes, method_handler *serve)
     }
     t = arena_alloc(rpc_call_arena(c), sizeof(*t));
     t->context.cancel = cancel_turn;
-    t->task.step = serve_in_turn;
-    t->call = c;
+    t->turn = (struct read_turn){.call = c, .read = serve_in_turn};
     t->serve = serve;
     rpc_call_set_context(c, t);
-    task_wake(s->cursors.tasks, &t->task);
+    read_in_turn(&t->turn);
     return false;
 }
 
 void response_send_range(struct rpc_call *c, const void *request)
 {
     const Etcdserverpb__RangeRequest *rq = request;
-    struct service *s = rpc_call_service(c);
+    struct service *s = service_of(c);
     struct kv *kv = applier_kv(s->applier);
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT, *head;
     Etcdserverpb__RangeStreamResponse piece =
@@ -315,7 +317,7 @@ void response_send_range(struct rpc_call *c, const void *request)
     if (!kv_is_writing(kv) &&
         kv_range(kv, rq, rpc_call_arena(c), &rs, &work, work_max)) {
         response_count_work(s, work);
-        rs.header = service_header(s, c, kv_revision(kv));
+        rs.header = service_header(c, kv_revision(kv));
         piece.range_response = &rs;
         rpc_call_reply(c, is_stream(c) ? &piece.base : &rs.base);
         return;

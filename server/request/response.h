@@ -11,7 +11,14 @@
 #ifndef PAWL_RESPONSE_H
 #define PAWL_RESPONSE_H
 
-#include "server/request/method.h"
+#include "server/request/service.h"
+
+/* The responses that are being built. Release it with cursors_release(). */
+struct responses {
+    struct cursors cursors;
+    TAILQ_HEAD(, response) large; /* the oldest is first */
+};
+void responses_init(struct responses *rs, const struct service *s);
 
 /*
  * Start a response, and return its cursor. The caller adds the parts before it

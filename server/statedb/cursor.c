@@ -211,6 +211,10 @@ static bool step_part(struct cursor *c, struct cursor_part *p, size_t *work,
     case RANGE:
         return step_range(c, p, work, work_max);
     case LIST:
+        if (!applier_is_settled(c->cursors->applier)) {
+            *work += work_max; /* the list would show a part of an entry */
+            return false;
+        }
         *work += c->list->step(c->list, c->out, work_max);
         c->status = c->list->status;
         c->revision = kv_revision(applier_kv(c->cursors->applier));

@@ -75,7 +75,8 @@ void cursor_add_range(struct cursor *c, const struct kv_read *read);
  * next and sorter, and releases them.
  */
 struct cursor_list {
-    /* Encode the next items, as a task's step. Sets is_done and status. */
+    /* Encode the next items, as a task's step. Sets is_done and status. It is
+     * not called while an entry is only partly applied. */
     size_t (*step)(struct cursor_list *l, struct buffer *out, size_t work_max);
     bool is_done;
     enum status status;

@@ -51,9 +51,10 @@ static const struct cause {
       leases_used_by(leases, run->user, SENDER))                               \
     X(MEMORY, "the memory of clients", run->member->memory.used)               \
     X(PROPOSALS, "the number of proposals", node_pending_proposals(s->node))   \
-    X(WAITERS, "the number of waiters", count_waiters(s))                      \
-    X(WATCHES, "the number of watches", svc_watch_figures(s->watches).watches) \
-    X(KEEP_ALIVES, "the number of keepalives", s->n_started_keep_alives)
+    X(WAITERS, "the number of waiters", count_waiters(api))                    \
+    X(WATCHES, "the number of watches",                                        \
+      watch_streams_figures(api->watches).watches)                             \
+    X(KEEP_ALIVES, "the number of keepalives", api->keep_alives.n_started)
 
 #define AS_ENUM(name, text, value) name,
 #define AS_TEXT(name, text, value) text,
@@ -77,11 +78,11 @@ struct trial {
     size_t n_refused, n_refused_at_apply;
 };
 
-static size_t count_waiters(const struct service *s)
+static size_t count_waiters(const struct api *api)
 {
     size_t n;
 
-    (void)waiters_oldest_ms(s->waiters, &n);
+    (void)waiters_oldest_ms(api->waiters, &n);
     return n;
 }
 
@@ -99,7 +100,8 @@ static void count_errors(void *context, const struct rpc_method *m,
 static struct view look(const struct trial *t)
 {
     const struct refusal_run *run = t->run;
-    const struct service *s = run->member->daemon->service;
+    const struct api *api = run->member->daemon->api;
+    const struct service *s = &api->service;
     struct applier *a = s->applier;
     struct leases *leases = applier_leases(a);
     struct view v = {.effects = {EFFECTS(AS_VALUE)},

@@ -423,7 +423,7 @@ static void start_member(void)
            raft_role(node_raft(member.daemon->node)) != RAFT_LEADER) {
         (void)run_round();
     }
-    gateway_set_service(gateway, member.daemon->service);
+    gateway_set_api(gateway, member.daemon->api);
 }
 
 TEST(J6_memory_for_slow_clients_is_counted_and_limited,

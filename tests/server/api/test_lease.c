@@ -104,7 +104,7 @@ TEST(flood_of_keepalives_does_not_delay_another_stream, .no_fixture = true)
     one_node_round();
     one_node_pass_ms(600);
     one_node_until(quiet.n_messages == 1 && flood.n_messages == FLOOD);
-    ck_assert_uint_eq(one_node.service->n_started_keep_alives, 0);
+    ck_assert_uint_eq(one_node.api->keep_alives.n_started, 0);
     rpc_call_cancel(flood.call);
     rpc_call_cancel(quiet.call);
     one_node_teardown();

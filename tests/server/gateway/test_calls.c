@@ -29,7 +29,7 @@ static void setup(void)
     one_node_setup_with_state();
     gateway = gateway_new(&(struct gateway_config){.serves_json = true});
     gateway_serve(gateway, one_node.server);
-    gateway_set_service(gateway, one_node.service);
+    gateway_set_api(gateway, one_node.api);
 }
 
 static void teardown(void)
@@ -114,7 +114,7 @@ TEST(observer_without_a_leader_gets_headers_and_a_space)
 {
     struct client c = post("election/observe", "{\"name\":\"YQ==\"}");
 
-    one_node_until(!LIST_EMPTY(&one_node.service->observers));
+    one_node_until(!LIST_EMPTY(&one_node.api->elections.observers));
     one_node_pass_ms(IDLE_MS);
     one_node_until(has_received(&c, "\r\n\r\n" SPACE_CHUNK));
     close(c.fd);

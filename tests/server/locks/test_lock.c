@@ -125,7 +125,7 @@ TEST(waiter_with_keep_place_stays_before_later_waiters, .runs = 2)
         one_node_until(queued("job") == 2);
         rpc_call_cancel(first.call);
     }
-    one_node_until((waiters_oldest_ms(one_node.service->waiters, &n), n == 0));
+    one_node_until((waiters_oldest_ms(one_node.api->waiters, &n), n == 0));
     start_acquire_with(&later, "job", plain);
     one_node_until(queued("job") == 3);
     propose_release(&release, &holder);

@@ -60,7 +60,7 @@ TEST(only_reads_of_keys_need_no_leader)
     struct call x;
 
     one_node_setup_without_leader();
-    one_node.service->has_permissions = true;
+    one_node.api->authorizer.has_permissions = true;
     start_read(&x, "1", KV "Range", GET);
     ck_assert_int_eq(x.code, GRPC_OK);
     users_call(&x, "/pawl.v1.Lock/Check", NULL, "{\"name\":<l>}");

@@ -234,7 +234,7 @@ TEST(J1_repeated_acquire_waits_for_the_key_of_the_first_attempt)
     call_metadata[3] = "2";
     users_start(&first, LOCK "Acquire", NULL, request);
     users_start(&again, LOCK "Acquire", NULL, request);
-    wait_until((waiters_oldest_ms(one_node.service->waiters, &n), n == 2),
+    wait_until((waiters_oldest_ms(one_node.api->waiters, &n), n == 2),
                one_node_pass_ms(50));
     ck_assert_int_eq(revision(), 11);
     users_apply("{\"lock_release\":" RELEASE "}");

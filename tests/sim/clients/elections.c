@@ -157,7 +157,7 @@ void elections_check_member(struct process *p)
     for (size_t i = 0; i < p->cluster->model.n_locks; i++) {
         check_holders(p, i);
     }
-    waiters_each_waiting(p->daemon->service->waiters, check_waiter, p);
+    waiters_each_waiting(p->daemon->api->waiters, check_waiter, p);
 }
 
 bool elections_is_broken(const struct cluster *c, const char *name,

@@ -926,14 +926,12 @@ void rpc_call_withdraw(struct rpc_call *c)
 
 void *rpc_call_get_caller(const struct rpc_call *c)
 {
-    (void)c;
-    return NULL;
+    return c->caller;
 }
 
 void rpc_call_set_caller(struct rpc_call *c, void *caller)
 {
-    (void)c;
-    (void)caller;
+    c->caller = caller;
 }
 
 const ProtobufCMessage *rpc_call_request(const struct rpc_call *c)

@@ -35,7 +35,7 @@ struct rpc_call {
     struct rpc_call *asks; /* the next one of this process */
     uint8_t *reply;
     size_t reply_size;
-    void *context;
+    void *context, *caller;
     struct arena arena;
     size_t request_bytes;
     const ProtobufCMessage *request; /* of a unary call of a client */

@@ -1,0 +1,202 @@
+/*
+ * api.c - starts, ticks and stops the services of the client port.
+ */
+#include "server/api/api.h"
+
+#include <stdlib.h>
+
+#include "server/api/services.h"
+#include "server/base/logger.h"
+#include "server/kv/txn.h"
+#include "server/locks/waiters.h"
+#include "server/peers/quorum.h"
+
+#define TOUCH_MS 20000
+
+/* etcd's defaults. */
+#define PROGRESS_INTERVAL_MS 600000
+#define AUTH_TOKEN_TTL_S 300
+#define BCRYPT_COST 10
+
+#define BULK_BYTES ((size_t)4 << 10)
+#define FRAGMENT_OVERHEAD ((size_t)512 << 10) /* WAT22 */
+
+#define SET_DEFAULT(field, value) ((field) = (field) ? (field) : (value))
+
+static void set_defaults(struct service_config *c)
+{
+    SET_DEFAULT(c->txn_ops_max, TXN_OPS_MAX);
+    SET_DEFAULT(c->progress_interval_ms, PROGRESS_INTERVAL_MS);
+    SET_DEFAULT(c->leases_max, SIZE_MAX);
+    SET_DEFAULT(c->bulk_bytes, BULK_BYTES);
+    SET_DEFAULT(c->fragment_bytes,
+                c->request_bytes_max + FRAGMENT_OVERHEAD - RPC_HEAD_BYTES_MAX);
+    SET_DEFAULT(c->auth_token, "simple");
+    SET_DEFAULT(c->auth_token_ttl_s, AUTH_TOKEN_TTL_S);
+    SET_DEFAULT(c->bcrypt_cost, BCRYPT_COST);
+}
+
+struct api *api_new(struct rpc_loop *loop, struct node *node,
+                    const struct service_config *config)
+{
+    struct api *api = mem_alloc(1, sizeof(*api));
+    struct service *s = &api->service;
+    char error[256];
+
+    *s = (struct service){
+        .config = *config,
+        .loop = loop,
+        .node = node,
+        .applier = node_applier(node),
+        .leader_seen_ms = node_now_ms(node), /* a leader is expected soon */
+        .writes = &api->writes,
+        .responses = &api->responses,
+    };
+    set_defaults(&s->config);
+    s->tokens = tokens_new(s->config.auth_token, s->config.auth_token_ttl_s,
+                           config->cluster_id, error, sizeof(error));
+    if (s->tokens == NULL) { /* a file has changed since options.c checked it */
+        log_die("--auth-token: %s", error);
+    }
+    responses_init(&api->responses, s);
+    logins_init(&api->logins, s);
+    api->waiters = api->elections.waiters = waiters_new(s);
+    api->figures = figures_new(s, api->waiters);
+    api->watches = watch_streams_new(s);
+    return api;
+}
+
+void api_free(struct api *api)
+{
+    if (api == NULL) {
+        return;
+    }
+    publisher_stop(&api->publisher, &api->service);
+    writes_stop(&api->writes);
+    node_on_permissions(api->service.node, NULL, NULL);
+    watch_streams_free(api->watches);
+    storage_calls_stop(&api->storage);
+    figures_free(api->figures);
+    cursors_release(&api->responses.cursors);
+    waiters_free(api->waiters);
+    logins_release(&api->logins);
+    tokens_free(api->service.tokens);
+    free(api->bindings);
+    free(api);
+}
+
+static const char *quorum_detail(void *quorum)
+{
+    return quorum_problem(quorum);
+}
+
+static void on_permissions(void *context)
+{
+    struct api *api = context;
+
+    if (auth_is_enabled(applier_auth(api->service.applier))) {
+        authorizer_check_calls(&api->authorizer);
+        watch_streams_check(api->watches);
+    }
+}
+
+void api_serve(struct api *api, struct rpc_server *server)
+{
+    /* Each gRPC service, and the state that service_state() returns for its
+     * calls. A new service needs a row here. */
+    const struct {
+        const struct method_table *table;
+        void *state;
+    } services[] = {
+        {&auth_service, &api->logins},
+        {&kv_service, NULL},
+        {&guard_service, NULL},
+        {&history_service, NULL},
+        {&lease_service, &api->keep_alives},
+        {&cluster_service, NULL},
+        {&figures_service, api->figures},
+        {&maintenance_service, &api->moves},
+        {&storage_service, &api->storage},
+        {&lock_service, api->waiters},
+        {&v3lock_service, api->waiters},
+        {&election_service, &api->elections},
+        {&health_service, NULL},
+        {&watch_service, api->watches},
+    };
+    struct service *s = &api->service;
+
+    s->server = server;
+    if (s->config.quorum != NULL) {
+        rpc_server_set_detail(server, quorum_detail, s->config.quorum);
+    }
+    api->bindings = mem_alloc(ARRAY_LENGTH(services), sizeof(api->bindings[0]));
+    for (size_t i = 0; i < ARRAY_LENGTH(services); i++) {
+        api->bindings[i] = (struct service_binding){s, services[i].state};
+        method_add_table(services[i].table, &api->bindings[i]);
+    }
+    authorizer_start(&api->authorizer, s);
+    node_on_permissions(s->node, on_permissions, api);
+}
+
+bool api_round(struct api *api)
+{
+    bool more = logins_round(&api->logins);
+
+    return waiters_round(api->waiters) || more;
+}
+
+/*
+ * Without a leader, or with a disk that hangs, this member cannot renew a lease
+ * or grant a lock. Then waiting calls fail, so that their clients try another
+ * member before their leases expire.
+ */
+static void fail_stalled_calls(struct api *api)
+{
+    struct service *s = &api->service;
+    const struct raft *raft = node_raft(s->node);
+    uint64_t now_ms = node_now_ms(s->node);
+    uint64_t stalled_ms = STALLED_ELECTIONS * (uint64_t)s->config.election_ms;
+
+    if (raft_leader(raft) != 0) {
+        s->leader_seen_ms = now_ms;
+    }
+    if (applier_index(s->applier) >= api->committed) {
+        api->committed = raft_commit_index(raft);
+        api->caught_up_ms = now_ms;
+    }
+    if (service_is_leaderless(s)) {
+        keep_alives_fail_without_leader(&api->keep_alives);
+        elections_fail_without_leader(&api->elections);
+        waiters_fail_all(api->waiters);
+        watch_streams_fail_without_leader(api->watches);
+    } else if (now_ms - api->caught_up_ms >= stalled_ms) {
+        waiters_fail_all(api->waiters); /* no grant would be applied here */
+    }
+}
+
+/* Proxies close a connection on which nothing was sent for 60 s. Waiters,
+ * observers and watches may have nothing to send for hours. */
+static void touch_idle_calls(struct api *api)
+{
+    uint64_t now_ms = node_now_ms(api->service.node);
+
+    if (now_ms - api->touched_ms >= TOUCH_MS) {
+        api->touched_ms = now_ms;
+        waiters_touch(api->waiters);
+        elections_touch(&api->elections);
+        watch_streams_touch(api->watches);
+    }
+}
+
+void api_tick(struct api *api)
+{
+    publisher_tick(&api->publisher, &api->service);
+    fail_stalled_calls(api);
+    leader_moves_tick(&api->moves, &api->service);
+    figures_tick(api->figures);
+    storage_calls_tick(&api->storage);
+    waiters_tick(api->waiters);
+    elections_tick(&api->elections);
+    watch_streams_tick(api->watches);
+    touch_idle_calls(api);
+}

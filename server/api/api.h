@@ -1,0 +1,68 @@
+/*
+ * api.h - all gRPC services of the client port together, as the rest of pawld
+ * sees them. Main thread.
+ *
+ *     api_new(), api_serve()
+ *     api_round(), api_tick()   after the same steps of the node
+ *     api_free()
+ */
+#ifndef PAWL_API_API_H
+#define PAWL_API_API_H
+
+#include "server/api/auth.h"
+#include "server/api/lease.h"
+#include "server/api/maintenance.h"
+#include "server/api/publish.h"
+#include "server/api/storage.h"
+#include "server/api/watch.h"
+#include "server/locks/services.h"
+#include "server/monitor/figures.h"
+#include "server/request/authorize.h"
+#include "server/request/response.h"
+#include "server/request/write.h"
+
+/* The parts of the client port. None of them sees this struct: a part gets the
+ * service, and the parts below it that it needs. */
+struct api {
+    struct service service;
+    /* server/request/ */
+    struct authorizer authorizer;
+    struct writes writes;
+    struct responses responses;
+    /* server/locks/ */
+    struct waiters *waiters;
+    struct election_calls elections;
+    /* server/monitor/ */
+    struct member_figures *figures;
+    struct health_counts health;
+    /* server/api/ */
+    struct logins logins;
+    struct keep_alives keep_alives;
+    struct leader_moves moves;
+    struct storage_calls storage;
+    struct watch_streams *watches;
+    struct publisher publisher;
+
+    /* The rest belongs to api.c. The times are those of node_now_ms(). */
+    struct service_binding *bindings; /* one for each gRPC service */
+    /* At caught_up_ms, the commit index was committed, and the previous value
+     * of committed had been applied. */
+    raft_index committed;
+    uint64_t caught_up_ms;
+    uint64_t touched_ms; /* see touch_idle_calls() */
+};
+
+/* config is copied. */
+struct api *api_new(struct rpc_loop *loop, struct node *node,
+                    const struct service_config *config);
+void api_free(struct api *api); /* NULL is fine */
+/* Adds the methods of all services to the client port. */
+void api_serve(struct api *api, struct rpc_server *server);
+/* Call this after each node_round(), before the responses are sent. Returns
+ * true if the node may have new work, so that the next round must not wait for
+ * input. */
+bool api_round(struct api *api);
+/* Call this after each node_tick(). */
+void api_tick(struct api *api);
+
+#endif

@@ -1,0 +1,26 @@
+/*
+ * auth.h - the state of the service etcdserverpb.Auth. Main thread.
+ */
+#ifndef PAWL_API_AUTH_H
+#define PAWL_API_AUTH_H
+
+#include "server/request/caller.h"
+#include "server/request/method.h"
+
+/* Only auth.c uses the fields. */
+struct logins {
+    struct node_read read; /* first; for the next tokens_mark() */
+    bool is_reading;
+    uint64_t read_started_ms;
+    struct service *service;
+    struct passwords *passwords;
+    struct refusals wrong_passwords;
+};
+
+extern const struct method_table auth_service;
+
+void logins_init(struct logins *l, struct service *s);
+void logins_release(struct logins *l);
+bool logins_round(struct logins *l); /* see api_round() */
+
+#endif

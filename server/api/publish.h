@@ -1,0 +1,20 @@
+/*
+ * publish.h - proposes the name, client URLs and key of this member, until the
+ * replicated list of members has them. Main thread.
+ */
+#ifndef PAWL_API_PUBLISH_H
+#define PAWL_API_PUBLISH_H
+
+#include "server/request/service.h"
+
+/* All zero at first. Only publish.c uses the fields. */
+struct publisher {
+    struct node_proposal proposal; /* first */
+    struct arena arena;
+    bool is_proposed; /* the two fields above are in use */
+};
+
+void publisher_tick(struct publisher *pub, const struct service *s);
+void publisher_stop(struct publisher *pub, const struct service *s);
+
+#endif

@@ -1,0 +1,26 @@
+/*
+ * watch.h - the state of the service etcdserverpb.Watch: the watch streams of
+ * this member. Main thread.
+ */
+#ifndef PAWL_API_WATCH_H
+#define PAWL_API_WATCH_H
+
+#include "server/monitor/metrics.h"
+#include "server/request/method.h"
+
+struct watch_streams;
+
+extern const struct method_table watch_service;
+
+struct watch_streams *watch_streams_new(struct service *s);
+void watch_streams_free(struct watch_streams *ws); /* ends all streams */
+void watch_streams_tick(struct watch_streams *ws);
+void watch_streams_touch(struct watch_streams *ws); /* see rpc_call_touch() */
+/* Ends the streams that require a leader, with an error. */
+void watch_streams_fail_without_leader(struct watch_streams *ws);
+/* Call this after each change of permissions. It cancels the watches that are
+ * no longer permitted. */
+void watch_streams_check(struct watch_streams *ws);
+struct watch_figures watch_streams_figures(const struct watch_streams *ws);
+
+#endif

@@ -1,0 +1,95 @@
+/*
+ * page.c - the responses to requests of HTTP/1.1, and the parameters of their
+ * queries.
+ */
+#include "server/gateway/page.h"
+
+#include <event2/http.h>
+#include <stdlib.h>
+#include <string.h>
+
+void page_add_header(struct page_request *r, const char *name,
+                     const char *value)
+{
+    ASSERT(r->n_headers < ARRAY_LENGTH(r->headers));
+    r->headers[r->n_headers++] = (struct rpc_http_header){name, value};
+}
+
+/* The first fields are those of all responses. Returns the number of headers.
+ */
+#define HEADERS_MAX (7 + PAGE_HEADERS_MAX)
+static size_t make_headers(const struct page_request *r,
+                           struct rpc_http_header *headers, int status,
+                           const char *type)
+{
+    size_t n = 5;
+
+    headers[0] = (struct rpc_http_header){
+        "Access-Control-Allow-Headers", "accept, content-type, authorization"};
+    headers[1] = (struct rpc_http_header){"Access-Control-Allow-Methods",
+                                          "POST, GET, OPTIONS, PUT, DELETE"};
+    headers[2] = (struct rpc_http_header){"Vary", "Origin"};
+    headers[3] = (struct rpc_http_header){"Content-Type", type};
+    headers[4] = (struct rpc_http_header){"X-Content-Type-Options", "nosniff"};
+    if (r->origin != NULL) {
+        headers[n++] =
+            (struct rpc_http_header){"Access-Control-Allow-Origin", r->origin};
+    }
+    if (status == 405) {
+        headers[n++] = (struct rpc_http_header){"Allow", "GET"};
+    }
+    for (size_t i = 0; i < r->n_headers; i++) {
+        headers[n++] = r->headers[i];
+    }
+    return n;
+}
+
+void page_respond(struct page_request *r, int status, const char *type,
+                  const void *body, size_t size)
+{
+    struct rpc_http_header headers[HEADERS_MAX];
+    size_t n = make_headers(r, headers, status, type);
+
+    r->cancel = NULL;
+    rpc_http_respond(r->call, status, headers, n, body, size);
+}
+
+void page_start_response(struct page_request *r, const char *type)
+{
+    struct rpc_http_header headers[HEADERS_MAX];
+    size_t n = make_headers(r, headers, 200, type);
+
+    rpc_http_start(r->call, headers, n);
+}
+
+void page_respond_text(struct page_request *r, int status, const char *text)
+{
+    page_respond(r, status, "text/plain; charset=utf-8", text, strlen(text));
+}
+
+/* libevent's parser of queries refuses parameters without a value. */
+const char *page_parameter(struct page_request *r, const char *name, size_t i)
+{
+    size_t size = strlen(name);
+    const char *at = r->query;
+
+    while (*at != '\0') {
+        size_t length = strcspn(at, "&");
+
+        if (length >= size && memcmp(at, name, size) == 0 &&
+            (length == size || at[size] == '=') && i-- == 0) {
+            const char *value = at + size + (length > size ? 1 : 0);
+            char *encoded =
+                arena_printf(rpc_call_arena(r->call), "%.*s",
+                             (int)(length - (size_t)(value - at)), value);
+            char *decoded = evhttp_uridecode(encoded, 1, NULL);
+
+            value = arena_printf(rpc_call_arena(r->call), "%s",
+                                 decoded != NULL ? decoded : encoded);
+            free(decoded);
+            return value;
+        }
+        at += length + (at[length] == '&' ? 1 : 0);
+    }
+    return NULL;
+}

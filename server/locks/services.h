@@ -1,0 +1,24 @@
+/*
+ * services.h - the three gRPC services of locks. The state of the first two is
+ * a struct waiters; that of the third is a struct election_calls. Main thread.
+ */
+#ifndef PAWL_LOCKS_SERVICES_H
+#define PAWL_LOCKS_SERVICES_H
+
+#include "server/request/method.h"
+
+extern const struct method_table lock_service, v3lock_service, election_service;
+
+/* All zero at first, except for waiters. */
+struct election_calls {
+    struct waiters *waiters;
+    LIST_HEAD(, observer) observers;     /* the calls of Observe */
+    struct packed_leader *packed_leader; /* or NULL */
+};
+
+void elections_tick(struct election_calls *es);
+void elections_touch(struct election_calls *es); /* see rpc_call_touch() */
+/* Ends the calls of Observe that require a leader, with an error. */
+void elections_fail_without_leader(struct election_calls *es);
+
+#endif

@@ -1,0 +1,278 @@
+/*
+ * admit.c - checks the command of a client before it is proposed. The lists at
+ * the end show the order of the checks.
+ *
+ * Each check returns false if it has ended the call with an error.
+ */
+#include "server/request/admit.h"
+
+#include <inttypes.h>
+#include <string.h>
+#define XXH_INLINE_ALL /* allows a hash state on the stack */
+#include <xxhash.h>
+
+#include "pawl.pb-c.h"
+#include "server/request/caller.h"
+
+/* This size is added to that of each write, so that the number of tiny writes
+ * is limited too. */
+#define WRITE_OVERHEAD 256
+
+static bool refuse(struct rpc_call *c, enum status st, const char *detail)
+{
+    rpc_call_set_detail(c, detail);
+    service_fail(c, st, NULL);
+    return false;
+}
+
+/* ---- quotas -------------------------------------------------------------- */
+
+static bool check_memory_quota(struct rpc_call *c)
+{
+    const char *problem =
+        node_memory_problem(service_of(c)->node, rpc_call_arena(c));
+
+    return problem == NULL || refuse(c, ST_NO_SPACE, problem);
+}
+
+/* As in etcd, the member that receives a write checks its own quota (LIM2). The
+ * quota of a read replica refuses nothing: see server/node/learner.c. */
+static bool check_disk_quota(struct rpc_call *c)
+{
+    struct service *s = service_of(c);
+    size_t size = rpc_call_request_bytes(c);
+    uint64_t used;
+
+    if (s->config.quota_bytes == 0 || service_is_learner(s)) {
+        return true;
+    }
+    used = kv_quota_usage(applier_kv(s->applier),
+                          statedb_data_bytes(s->config.statedb) +
+                              node_unwritten_bytes(s->node));
+    s->is_at_quota = used + size >= s->config.quota_bytes;
+    return !s->is_at_quota ||
+           refuse(c, ST_NO_SPACE,
+                  arena_printf(rpc_call_arena(c),
+                               "%zu bytes in addition to %" PRIu64
+                               ", at most %" PRIu64
+                               ": see --quota-backend-bytes",
+                               size, used, s->config.quota_bytes));
+}
+
+/* ---- fence, user and sequence -------------------------------------------- */
+
+/* The hash is computed incrementally, so it does not depend on how protobuf-c
+ * divides the encoding into pieces. The pieces differ between two members if
+ * only one of them has a field of the request in its .proto. */
+struct hasher {
+    ProtobufCBuffer buffer; /* first */
+    XXH64_state_t state;
+};
+
+static void hash_piece(ProtobufCBuffer *b, size_t size, const uint8_t *data)
+{
+    struct hasher *h = (struct hasher *)b;
+
+    (void)XXH64_update(&h->state, data, size); /* cannot fail */
+}
+
+/* All attempts of an exactly-once write must have the same hash. So it is the
+ * hash of the request and not of the command, in which the member chooses some
+ * values, such as the id of a lease. */
+static uint64_t hash_request(const ProtobufCMessage *m)
+{
+    const char *type = m->descriptor->name;
+    struct hasher h = {.buffer = {hash_piece}};
+    Pawl__V1__AcquireRequest acquire;
+
+    /* Like a deadline, wait_ms belongs to one attempt. */
+    if (m->descriptor == &pawl__v1__acquire_request__descriptor) {
+        acquire = *(const Pawl__V1__AcquireRequest *)m;
+        acquire.wait_ms = 0;
+        m = &acquire.base;
+    }
+    /* The type is the seed, because a Proclaim and a Resign may have the same
+     * encoding. */
+    (void)XXH64_reset(&h.state, XXH64(type, strlen(type), 0));
+    protobuf_c_message_pack_to_buffer(m, &h.buffer);
+    return XXH64_digest(&h.state);
+}
+
+/* Copies the fence, the user and the sequence of the call into the command.
+ * Only their syntax is checked here: the state machine decides about all three
+ * when it applies the command. */
+static bool add_metadata(struct rpc_call *c, Pawl__Command__V1__Command *cmd)
+{
+    const struct call_metadata *md = &caller_of(c)->metadata;
+    struct auth_subject who = caller_subject(c);
+
+    if (md->has_fence && md->fence == NULL) {
+        rpc_call_fail(c, ST_BAD_FENCE);
+        return false;
+    }
+    if (md->has_sequence && md->sequence == NULL) {
+        rpc_call_fail(c, ST_BAD_SEQUENCE);
+        return false;
+    }
+    cmd->fence = md->fence;
+    cmd->sequence = md->sequence;
+    if (cmd->sequence != NULL) {
+        cmd->sequence->request_hash = hash_request(rpc_call_request(c));
+    }
+    if (who.user != NULL) {
+        cmd->user = (char *)(uintptr_t)who.user; /* only read */
+        cmd->auth_revision = who.revision;
+    }
+    return true;
+}
+
+/* ---- the shares of the client -------------------------------------------- */
+
+/* Returns the id of the lease that cmd grants unless it exists, or 0. */
+static int64_t lease_to_grant(const Pawl__Command__V1__Command *cmd)
+{
+    switch (cmd->change_case) {
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT:
+        return cmd->lease_grant->id;
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE:
+        return cmd->lock_acquire->ttl != 0 ? cmd->lock_acquire->lease : 0;
+    default:
+        return 0;
+    }
+}
+
+static bool refuse_lease(struct rpc_call *c)
+{
+    const struct service *s = service_of(c);
+    const char *text = arena_printf(
+        rpc_call_arena(c),
+        "pawl: too many leases: there are %zu of at most %zu, and this address "
+        "or user has used its share: see --memory-limit",
+        leases_count(applier_leases(s->applier)), s->config.leases_max);
+
+    rpc_call_report_refused(c, text);
+    rpc_call_finish(c, GRPC_RESOURCE_EXHAUSTED, text);
+    return false;
+}
+
+/* A lease that exists needs no free room, so that a client at its limit can
+ * repeat a request. Room is reserved for it nevertheless, because the lease may
+ * end before cmd is applied. */
+static bool reserve_leases(struct rpc_call *c,
+                           const Pawl__Command__V1__Command *cmd,
+                           struct admission *a)
+{
+    const struct service *s = service_of(c);
+    struct leases *leases = applier_leases(s->applier);
+    const Pawl__Command__V1__Sequence *q = cmd->sequence;
+    const char *user;
+    size_t n, n_needed;
+
+    a->lease = lease_to_grant(cmd);
+    a->is_acquire =
+        cmd->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE;
+    if (q != NULL &&
+        lease_find_slot(leases, q->lease, q->number % LEASE_SLOTS) == NULL) {
+        a->session = q->lease;
+        a->slot = q->number % LEASE_SLOTS;
+    }
+    n = (size_t)(a->lease != 0) + (a->slot != 0);
+    if (n == 0) {
+        return true;
+    }
+    user = caller_subject(c).user;
+    n_needed = n - lease_exists(leases, a->lease);
+    if (leases_room(leases, s->config.leases_max, user, rpc_call_peer(c)) <
+        n_needed) {
+        return refuse_lease(c);
+    }
+    a->room = leases_claim(leases, n, user, rpc_call_peer(c));
+    return true;
+}
+
+/*
+ * Counts the log entry of a write, which may outlive the call. The pending
+ * writes of a connection have their own budget inside its memory, so they leave
+ * room for its other requests. The first write is always accepted.
+ */
+static bool reserve_bytes(struct rpc_call *c,
+                          const Pawl__Command__V1__Fence *fence,
+                          struct admission *a)
+{
+    size_t bytes = WRITE_OVERHEAD + rpc_call_request_bytes(c) +
+                   (fence != NULL ? fence->key.len : 0);
+    struct budget *writer = budget_open(rpc_call_memory(c), "writes");
+    const char *text;
+
+    if (writer->used == 0 || budget_allows(writer, bytes)) {
+        a->writer = writer;
+        budget_count(writer, &a->bytes, bytes);
+        budget_close(writer);
+        return true;
+    }
+    text = arena_printf(rpc_call_arena(c),
+                        "%zu bytes of writes wait on this connection",
+                        writer->used);
+    budget_close(writer);
+    admission_end(a, NULL);
+    rpc_call_report_refused(c, text);
+    return refuse(c, ST_TOO_MANY_REQUESTS, text);
+}
+
+static bool check_connection_memory(struct rpc_call *c, size_t bytes)
+{
+    if (!budget_allows(rpc_call_memory(c), bytes)) {
+        rpc_call_finish(c, GRPC_RESOURCE_EXHAUSTED, rpc_call_over_share(c));
+        return false;
+    }
+    return true;
+}
+
+/* ---- the order of the checks --------------------------------------------- */
+
+/* clang-format off */
+bool admit_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
+                 struct admission *a)
+{
+    bool adds_data = command_adds_data(cmd);
+
+    return (!adds_data || check_memory_quota(c)) &&
+           (!adds_data || check_disk_quota(c)) &&
+           add_metadata(c, cmd) &&
+           reserve_leases(c, cmd, a) &&
+           reserve_bytes(c, cmd->fence, a);
+}
+
+bool admit_lock_acquire(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
+                        size_t bytes, struct admission *a)
+{
+    return add_metadata(c, cmd) &&
+           check_memory_quota(c) &&
+           check_disk_quota(c) &&
+           check_connection_memory(c, bytes) &&
+           reserve_leases(c, cmd, a);
+}
+/* clang-format on */
+
+bool admit_member_change(struct rpc_call *c, struct admission *a)
+{
+    return reserve_bytes(c, NULL, a);
+}
+
+void admission_end(struct admission *a, const struct applied *result)
+{
+    if (result != NULL && !result->is_replay) {
+        if (a->lease != 0 && result->status == ST_OK &&
+            (!a->is_acquire || result->lock_acquire.granted)) {
+            lease_claim_assign(a->room, a->lease, 0);
+        }
+        if (a->slot != 0 && result->is_recorded) {
+            lease_claim_assign(a->room, a->session, a->slot);
+        }
+    }
+    lease_claim_free(a->room);
+    if (a->writer != NULL) {
+        budget_subtract(a->writer, a->bytes);
+    }
+    *a = (struct admission){0};
+}

@@ -1,0 +1,41 @@
+/*
+ * admit.h - the checks that the command of a client passes before it is
+ * proposed: quotas, its fence and sequence, and its client's share of leases
+ * and of memory. Main thread.
+ *
+ * Each admit_ function is a list of these checks. If one fails, the function
+ * ends the call with that error, reserves nothing, and returns false. Otherwise
+ * cmd has the user, fence and sequence of the call, which live in its arena.
+ */
+#ifndef PAWL_ADMIT_H
+#define PAWL_ADMIT_H
+
+#include "server/request/service.h"
+
+/* What an admitted command reserves of its client's shares, until its outcome
+ * is known. It is all zero before. */
+struct admission {
+    /* Room in the share of leases: for a lease that the command may grant, and
+     * for a new slot of its session. NULL if it needs neither. */
+    struct lease_claim *room;
+    int64_t lease;         /* the id to grant, or 0 */
+    bool is_acquire;       /* the lease is granted only if it does not exist */
+    int64_t session, slot; /* the slot is 0 if no new one is needed */
+    struct budget *writer; /* the pending writes of the connection, or NULL */
+    size_t bytes;          /* counted in writer */
+};
+
+bool admit_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
+                 struct admission *a);
+/* For a LockAcquire. Its waiter needs bytes of the connection's memory. The
+ * waiter counts them itself, because it outlives the proposal. */
+bool admit_lock_acquire(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
+                        size_t bytes, struct admission *a);
+bool admit_member_change(struct rpc_call *c, struct admission *a);
+
+/* Ends the reservation; a second call does nothing. The lease and the slot that
+ * the command has created count for its client from now on. result is NULL if
+ * the command was not applied, or if its result is unknown. */
+void admission_end(struct admission *a, const struct applied *result);
+
+#endif

@@ -1,0 +1,134 @@
+/*
+ * caller.c - finds the user of a request, and checks that user's permissions.
+ */
+#include "server/request/caller.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <time.h>
+
+#include "server/base/logger.h"
+#include "server/state/access.h"
+
+#define REFUSED_LOG_MS 60000
+
+static const struct auth *auth_of(const struct rpc_call *c)
+{
+    return applier_auth(service_of(c)->applier);
+}
+
+static enum status find_user_of_token(struct rpc_call *c, struct arena *arena,
+                                      struct auth_subject *who)
+{
+    const struct service *s = service_of(c);
+
+    return tokens_identify(s->tokens, auth_of(c), caller_of(c)->metadata.token,
+                           caller_token_time(s), arena, who);
+}
+
+struct caller *caller_of(struct rpc_call *c)
+{
+    struct caller *g = rpc_call_get_caller(c);
+
+    if (g == NULL) {
+        g = arena_alloc(rpc_call_arena(c), sizeof(*g));
+        metadata_parse(&g->metadata, c);
+        rpc_call_set_caller(c, g);
+    }
+    return g;
+}
+
+/* The token names the user. Without a token, the user is the common name of the
+ * client's certificate, if a CA of --trusted-ca-file signed it (AUT3). */
+struct caller *caller_identify(struct rpc_call *c)
+{
+    struct caller *g = caller_of(c);
+    const char *name;
+
+    if (g->is_identified || !auth_is_enabled(auth_of(c))) {
+        return g;
+    }
+    name = rpc_call_tls_name(c);
+    g->is_identified = true;
+    g->identity = ST_OK;
+    g->who = (struct auth_subject){0};
+    if (g->metadata.has_token) {
+        g->identity = find_user_of_token(c, rpc_call_arena(c), &g->who);
+    } else if (name != NULL && name[0] != '\0') {
+        g->who.user = arena_copy(rpc_call_arena(c), name, strlen(name) + 1);
+        g->who.revision = auth_revision(auth_of(c));
+    }
+    if (g->identity == ST_OK && g->who.user != NULL) {
+        rpc_call_set_user(c, g->who.user);
+    }
+    return g;
+}
+
+struct auth_subject caller_subject(struct rpc_call *c)
+{
+    return auth_is_enabled(auth_of(c)) ? caller_identify(c)->who
+                                       : (struct auth_subject){0};
+}
+
+enum status caller_check(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    const struct caller *g = caller_identify(c);
+
+    if (g->identity != ST_OK && access_rule(m->descriptor) != ACCESS_ANYBODY) {
+        return g->identity;
+    }
+    return applier_permits(service_of(c)->applier, g->who, m);
+}
+
+enum status caller_permits(struct rpc_call *c)
+{
+    return auth_is_enabled(auth_of(c)) ? caller_check(c, rpc_call_request(c))
+                                       : ST_OK;
+}
+
+enum status caller_may_read(struct rpc_call *c, struct slice key,
+                            struct slice range_end)
+{
+    const struct caller *g = caller_identify(c);
+
+    if (!auth_is_enabled(auth_of(c))) {
+        return ST_OK;
+    }
+    return g->identity != ST_OK
+               ? g->identity
+               : auth_check(auth_of(c), g->who, key, range_end, AUTH_READ);
+}
+
+enum status caller_check_token(struct rpc_call *c)
+{
+    struct auth_subject who;
+    struct arena arena;
+    enum status st = ST_OK;
+
+    arena_init(&arena);
+    if (auth_is_enabled(auth_of(c)) && caller_of(c)->metadata.has_token) {
+        st = find_user_of_token(c, &arena, &who);
+    }
+    arena_release(&arena);
+    return st;
+}
+
+struct tokens_time caller_token_time(const struct service *s)
+{
+    return (struct tokens_time){node_now_ms(s->node), time(NULL)};
+}
+
+void caller_log_refusal(struct refusals *r, const struct rpc_call *c,
+                        const char *reason)
+{
+    uint64_t now_ms = clock_ms();
+
+    r->n++;
+    if (r->logged_ms == 0 || now_ms - r->logged_ms >= REFUSED_LOG_MS) {
+        r->logged_ms = now_ms;
+        log_line(LOG_WARN,
+                 "client %s was rejected: %s (%" PRIu64
+                 " such requests since the start)",
+                 rpc_call_peer(c), reason, r->n);
+    }
+}

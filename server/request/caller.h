@@ -1,0 +1,55 @@
+/*
+ * caller.h - who sent a request: its metadata, its user, and what that user may
+ * do. Main thread.
+ */
+#ifndef PAWL_CALLER_H
+#define PAWL_CALLER_H
+
+#include "server/login/tokens.h"
+#include "server/request/metadata.h"
+
+/* Each call has one, in its arena. */
+struct caller {
+    struct call_metadata metadata;
+    /* The next two fields are set. That happens only while authentication is
+     * on; otherwise credentials are ignored. */
+    bool is_identified;
+    struct auth_subject who;
+    enum status identity; /* why the token is invalid; or ST_OK */
+    /* The rest belongs to authorize.c. */
+    struct node_read *held; /* the request waits for this read index; or NULL */
+    enum status refusal;    /* why the request is held or refused; or ST_OK */
+};
+
+/* The first use for a call parses its metadata. */
+struct caller *caller_of(struct rpc_call *c);
+/* The same, and finds the user if authentication is on. */
+struct caller *caller_identify(struct rpc_call *c);
+/* Returns the user of the call. The result is all zero while authentication is
+ * off, or if the call has no credentials. */
+struct auth_subject caller_subject(struct rpc_call *c);
+
+/* Checks whether the user may send the message m, by the current state. */
+enum status caller_check(struct rpc_call *c, const ProtobufCMessage *m);
+/* Checks the request of the call again. The result can change with the
+ * permissions, and also with the keys of a lease. */
+enum status caller_permits(struct rpc_call *c);
+/* Checks whether the user may read these keys, as auth_check() does. */
+enum status caller_may_read(struct rpc_call *c, struct slice key,
+                            struct slice range_end);
+/* Checks whether the token of the call is still valid. The call keeps its user
+ * in either case. */
+enum status caller_check_token(struct rpc_call *c);
+/* Returns the current time, for the functions of tokens.h. */
+struct tokens_time caller_token_time(const struct service *s);
+
+/* Counts the requests with one kind of wrong credentials. */
+struct refusals {
+    uint64_t n;
+    uint64_t logged_ms; /* 0 until the first log line */
+};
+/* Counts the call in r, and logs at most one line a minute for each r. */
+void caller_log_refusal(struct refusals *r, const struct rpc_call *c,
+                        const char *reason);
+
+#endif

@@ -1,0 +1,126 @@
+/*
+ * metadata.c - parses the metadata of a request.
+ */
+#include "server/request/metadata.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/base/bytes.h"
+#include "proto/base/text.h"
+
+/* libpawl sends the id of the cluster that its other endpoints belong to. */
+static bool is_for_other_cluster(const struct rpc_call *c)
+{
+    struct slice wanted;
+    char own[17];
+
+    if (!rpc_call_metadata(c, "pawl-cluster-id", &wanted)) {
+        return false;
+    }
+    snprintf(own, sizeof(own), "%" PRIx64, service_of(c)->config.cluster_id);
+    return !slice_is(wanted, own);
+}
+
+static void parse_token(struct call_metadata *m, const struct rpc_call *c)
+{
+    const struct slice bearer = slice_of_text("Bearer ");
+
+    m->has_token = rpc_call_metadata(c, "token", &m->token) ||
+                   rpc_call_metadata(c, "authorization", &m->token);
+    if (m->has_token && slice_begins_with(m->token, bearer)) {
+        m->token.data += bearer.size;
+        m->token.size -= bearer.size;
+    }
+}
+
+static bool parse_fencing_token(struct slice text, int64_t *token)
+{
+    char digits[24];
+    char *end;
+
+    if (text.size == 0 || text.size >= sizeof(digits)) {
+        return false;
+    }
+    memcpy(digits, text.data, text.size);
+    digits[text.size] = '\0';
+    errno = 0;
+    *token = strtoll(digits, &end, 10);
+    return errno == 0 && *end == '\0' && *token > 0;
+}
+
+static void parse_fence(struct call_metadata *m, struct rpc_call *c)
+{
+    Pawl__Command__V1__Fence f = PAWL__COMMAND__V1__FENCE__INIT;
+    struct slice key, token;
+    bool has_key = rpc_call_metadata(c, "pawl-fence-key-bin", &key);
+    bool has_token = rpc_call_metadata(c, "pawl-fence-token", &token);
+
+    m->has_fence = has_key || has_token;
+    if (has_key && has_token && key.size > 0 &&
+        parse_fencing_token(token, &f.token)) {
+        f.key = bytes_of(key);
+        m->fence = arena_copy(rpc_call_arena(c), &f, sizeof(f));
+    }
+}
+
+/* Returns -1 unless text is a decimal number from 0 to INT64_MAX. */
+static int64_t parse_number(struct slice text)
+{
+    uint64_t n;
+
+    return text_to_number(text, 10, &n) && n <= INT64_MAX ? (int64_t)n : -1;
+}
+
+static bool parse_session(struct slice text, Pawl__Command__V1__Sequence *s)
+{
+    const uint8_t *dot =
+        text.size > 0 ? memchr(text.data, '.', text.size) : NULL;
+    struct slice id = {text.data, dot != NULL ? (size_t)(dot - text.data) : 0};
+    uint64_t lease;
+
+    if (!text_to_number(id, 16, &lease)) {
+        return false;
+    }
+    s->lease = (int64_t)lease;
+    return text_to_number((struct slice){dot + 1, text.size - id.size - 1}, 10,
+                          &s->granted_index);
+}
+
+static void parse_sequence(struct call_metadata *m, struct rpc_call *c)
+{
+    Pawl__Command__V1__Sequence s = PAWL__COMMAND__V1__SEQUENCE__INIT;
+    struct slice session, number;
+    bool has_session = rpc_call_metadata(c, "pawl-session", &session);
+    bool has_number = rpc_call_metadata(c, "pawl-sequence", &number);
+
+    m->has_sequence = has_session || has_number;
+    s.number = has_number ? parse_number(number) : -1;
+    if (has_session && s.number >= 0 && parse_session(session, &s)) {
+        m->sequence = arena_copy(rpc_call_arena(c), &s, sizeof(s));
+    }
+}
+
+void metadata_parse(struct call_metadata *m, struct rpc_call *c)
+{
+    struct slice value;
+
+    m->is_for_other_cluster = is_for_other_cluster(c);
+    m->requires_leader =
+        rpc_call_metadata(c, "hasleader", &value) && slice_is(value, "true");
+    m->has_min_revision = rpc_call_metadata(c, "pawl-min-revision", &value);
+    m->min_revision = m->has_min_revision ? parse_number(value) : 0;
+    parse_token(m, c);
+    parse_fence(m, c);
+    parse_sequence(m, c);
+}
+
+char *metadata_session_text(struct rpc_call *c, const struct applied *grant)
+{
+    return arena_printf(rpc_call_arena(c), "%" PRIx64 ".%" PRIu64,
+                        (uint64_t)grant->lease_grant.id,
+                        grant->lease_grant.granted_index);
+}

@@ -1,0 +1,35 @@
+/*
+ * metadata.h - the gRPC metadata that any request may have, parsed into one
+ * struct. caller_of() parses it once for each call. docs/reference/metadata.md
+ * describes it for clients. Main thread.
+ */
+#ifndef PAWL_REQUEST_METADATA_H
+#define PAWL_REQUEST_METADATA_H
+
+#include "server/request/service.h"
+
+/*
+ * A has_ flag is true if the request has the metadata or a part of it, even if
+ * that is malformed. The error is reported later, by the step that needs the
+ * value. The pointers are valid as long as the call.
+ */
+struct call_metadata {
+    bool is_for_other_cluster; /* pawl-cluster-id is not this cluster's */
+    bool requires_leader;      /* hasleader: fail if there is no leader */
+    bool has_token, has_fence, has_sequence, has_min_revision;
+    struct slice token;   /* token or authorization, without "Bearer " */
+    int64_t min_revision; /* pawl-min-revision; negative if malformed */
+    /* pawl-fence-key-bin and pawl-fence-token; NULL if absent or malformed. */
+    Pawl__Command__V1__Fence *fence;
+    /* pawl-session and pawl-sequence, which make a write exactly-once; NULL if
+     * absent or malformed. admit.c sets the request_hash. */
+    Pawl__Command__V1__Sequence *sequence;
+};
+
+/* m must be all zero. */
+void metadata_parse(struct call_metadata *m, struct rpc_call *c);
+/* Returns the value of pawl-session for a lease that was granted, in the call's
+ * arena: the id in hexadecimal, a dot, and the log index of the grant. */
+char *metadata_session_text(struct rpc_call *c, const struct applied *grant);
+
+#endif

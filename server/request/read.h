@@ -1,0 +1,45 @@
+/*
+ * read.h - decides when a call may read the state of this member. Main thread.
+ *
+ * read_linearizable() and read_keys() call serve() when that time has come,
+ * which may be at once. If it does not come, they end the call with an error.
+ *
+ * A large entry is applied in several steps, and between them the newest pairs
+ * show only a part of it. The state is "settled" when no entry is in that
+ * condition. This module waits for a settled state, so handlers need not.
+ */
+#ifndef PAWL_REQUEST_READ_H
+#define PAWL_REQUEST_READ_H
+
+#include "server/request/service.h"
+
+/* Waits for a read index. serve() gets argument as its request. */
+void read_linearizable(struct rpc_call *c, const void *argument,
+                       method_handler *serve);
+
+enum read_mode {
+    READ_LINEARIZABLE,
+    /* The state of this member is read as it is. */
+    READ_SERIALIZABLE,
+    /* The same for a read of the newest pairs, such as a comparison. If the
+       state is not settled, the read waits as a linearizable one does. */
+    READ_SERIALIZABLE_NEWEST,
+};
+
+/* For ranges and transactions. With the metadata pawl-min-revision, the call
+ * waits for that revision instead of a read index, in any mode. */
+void read_keys(struct rpc_call *c, enum read_mode mode, method_handler *serve);
+
+/* A read that continues later, as a task (task.h). task_stop() cancels it. */
+struct read_turn {
+    struct task task; /* first */
+    struct rpc_call *call;
+    size_t (*read)(struct read_turn *t); /* returns its units of work */
+};
+/* Calls t->read() once, in the next turn in which the state is settled. */
+void read_in_turn(struct read_turn *t);
+
+/* For the calls that wait for locks, which cannot wait for a turn. */
+bool read_is_settled(const struct service *s);
+
+#endif
