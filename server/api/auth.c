@@ -1,9 +1,9 @@
 /*
  * auth.c - etcdserverpb.Auth: logins, users, roles and permissions.
  *
- * A change is a command (AuthChange) with etcd's request in it. A password
- * never gets there: it is hashed first, on a thread of its own, and removed
- * from the request. A login changes nothing: see tokens.h.
+ * A change is a command (AuthChange) that contains etcd's request. A password
+ * never reaches the log: it is hashed first, on another thread, and erased from
+ * the request. A login does not change the state: see tokens.h.
  */
 #include "server/api/auth.h"
 
@@ -14,7 +14,8 @@
 #include "server/login/passwords.h"
 #include "server/request/write.h"
 
-/* In a backup a name is a key of bbolt, which has this limit. */
+/* In a backup, the name of a user or role is a key of bbolt, which has this
+ * limit. */
 #define NAME_BYTES_MAX 32768
 
 typedef Pawl__Command__V1__AuthChange auth_change;
@@ -106,9 +107,10 @@ DEFINE_PROPOSE(role_grant_permission, ROLE_GRANT_PERMISSION)
 DEFINE_PROPOSE(role_revoke_permission, ROLE_REVOKE_PERMISSION)
 
 /*
- * For a new user or role. False: the call has ended. etcd does not start from a
- * backup in which a user has a role whose name is not UTF-8, and most clients
- * cannot decode a list with such a name.
+ * Checks the name of a new user or role. Returns false if it has ended the call
+ * with an error. etcd does not start from a backup in which a user has a role
+ * whose name is not UTF-8, and most clients cannot decode a list with such a
+ * name.
  */
 static bool check_name(struct rpc_call *c, const char *name)
 {
@@ -154,8 +156,10 @@ struct password_call {
     method_handler *propose;
     /* For a login: */
     struct auth_subject who;
-    const char *expected; /* the user's hash */
-    enum status refusal;  /* whatever the password is; or ST_OK */
+    const char *expected; /* the stored hash of the user's password */
+    /* The login fails with this error whatever the password is, unless it is
+     * ST_OK. */
+    enum status refusal;
 };
 
 static void cancel_hashing(struct call_context *w)
@@ -163,7 +167,7 @@ static void cancel_hashing(struct call_context *w)
     passwords_cancel(((struct password_call *)w)->task);
 }
 
-/* The password is removed from the request, so that nothing can log it. */
+/* The password is erased from the request, so that nothing can log it. */
 static void start_hashing(struct password_call *p,
                           const struct password_login *login, char *password,
                           void (*done)(void *context, const char *hash))
@@ -207,7 +211,7 @@ static void hash_new(struct rpc_call *c, char *password, char **hash,
     start_hashing(p, NULL, password, set_hash);
 }
 
-/* As in etcd, a hash in the request has no effect here. */
+/* As in etcd, UserAdd ignores the field hashedPassword of the request. */
 static void on_user_add(struct rpc_call *c, const void *m)
 {
     Etcdserverpb__AuthUserAddRequest *rq =
@@ -277,7 +281,8 @@ static void propose_login(struct rpc_call *c, uint64_t revision)
     write_command(c, &cmd, reply_token);
 }
 
-/* An unknown name is not logged: it may be a password in the wrong field. */
+/* The name of an unknown user is not logged, because it may be a password that
+ * was typed into the wrong field. */
 static void log_wrong_password(const struct service *s,
                                const struct password_call *p)
 {
@@ -320,8 +325,8 @@ static void check_password(void *context, const char *hash)
     propose_login(p->call, p->who.revision);
 }
 
-/* An unknown user costs as much time as another one, so the time does not show
- * which names exist. */
+/* The login of an unknown user takes as long as that of a known one, so an
+ * attacker cannot find out which names exist. */
 static void serve_authenticate(struct rpc_call *c, const void *m)
 {
     const struct logins *l = service_state(c);
@@ -363,7 +368,8 @@ static void serve_status(struct rpc_call *c, const void *m)
     rpc_call_reply(c, &rs.base);
 }
 
-/* Root may see everything, others themselves and their roles. */
+/* Root may see all users and roles. Other users may see only themselves and
+ * their own roles. Returns false if it has ended the call with an error. */
 static bool may_see(struct rpc_call *c, const char *user, const char *role)
 {
     const struct auth *a = auth_of(c);
@@ -467,7 +473,8 @@ static void serve_role_list(struct rpc_call *c, const void *m)
     rpc_call_reply(c, &rs.base);
 }
 
-/* A change has no fence. All reads are linearizable, as in etcd. */
+/* A change is a METHOD_VOTER, so that it refuses a fence and a sequence. All
+ * reads are linearizable, as in etcd. */
 #define CHANGE(name, type, handler)                                            \
     ETCD_METHOD("Auth/" name, auth_##type##_request, METHOD_VOTER,             \
                 service_check_request_size, handler)

@@ -1,10 +1,10 @@
 /*
- * cluster.c - lists and changes the members: etcdserverpb.Cluster, and what it
- * lacks (pawl.v1.Cluster).
+ * cluster.c - lists and changes the members: etcdserverpb.Cluster, and pawl's
+ * additions in pawl.v1.Cluster.
  *
- * Every member accepts a change, and sends the response when it has applied it
- * (CLU12). The leader checks the change (membership.h). Only the request itself
- * is checked here.
+ * Every member accepts a change, and sends the response when it has applied the
+ * change (CLU12). This file checks only the syntax of the request. The leader
+ * checks whether the change is safe (membership.h).
  */
 #include "pawl.pb-c.h"
 #include "server/api/services.h"
@@ -46,27 +46,27 @@ static Etcdserverpb__Member **all_members(struct rpc_call *c, size_t *n)
     return list;
 }
 
-/* Responses of these services have no revision. */
+/* The headers of these responses have the revision 0. */
 static void serve_list(struct rpc_call *c, const void *m)
 {
     Etcdserverpb__MemberListResponse rs =
         ETCDSERVERPB__MEMBER_LIST_RESPONSE__INIT;
 
-    (void)m; /* it selects nothing */
+    (void)m; /* the list is always complete */
     rs.header = service_header(c, 0);
     rs.members = all_members(c, &rs.n_members);
     rpc_call_reply(c, &rs.base);
 }
 
-/* On the wire, the responses to MemberRemove, MemberUpdate and MemberPromote
- * are that to MemberList. */
+/* The responses to MemberRemove, MemberUpdate and MemberPromote have the same
+ * encoding as the response to MemberList. */
 static void reply_list(struct rpc_call *c, raft_id member)
 {
     (void)member; /* the response lists all members */
     serve_list(c, NULL);
 }
 
-/* Likewise, pawl's AddResponse is a MemberAddResponse. */
+/* pawl's AddResponse has the same encoding as MemberAddResponse. */
 static void reply_add(struct rpc_call *c, raft_id member)
 {
     Etcdserverpb__MemberAddResponse rs =
@@ -137,8 +137,8 @@ static void on_remove(struct rpc_call *c, const void *m)
     write_members(c, &change, reply_list);
 }
 
-/* etcd does not check the URLs here (CLU6). With wrong ones, the other members
- * cannot connect to this member any more. */
+/* Unlike etcd (CLU6), pawl checks the URLs of an update too. With wrong URLs,
+ * the other members could no longer connect to the updated one. */
 static enum status check_update(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__MemberUpdateRequest *rq = m;
@@ -158,8 +158,8 @@ static void on_update(struct rpc_call *c, const void *m)
     write_members(c, &change, reply_list);
 }
 
-/* If the learner was added to replace a member, its promotion removes that one.
- */
+/* If the learner was added to replace a member, its promotion also removes that
+ * member. */
 static void on_promote(struct rpc_call *c, const void *m)
 {
     uint64_t id = ((const Etcdserverpb__MemberPromoteRequest *)m)->id;

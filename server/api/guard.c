@@ -56,9 +56,10 @@ static void on_remove(struct rpc_call *c, const void *m)
     change(c, rq->prefix, (ProtobufCBinaryData){0, NULL});
 }
 
-/* In the call's arena. */
+/* A call of List. list.next is the last prefix that was listed. In the call's
+ * arena. */
 struct list_call {
-    struct cursor_list list; /* first; next: the last prefix that it has */
+    struct cursor_list list; /* first */
     const struct applier *applier;
     Pawl__V1__ListGuardsResponse head;
 };

@@ -1,8 +1,8 @@
 /*
- * health.c - grpc.health.v1.Health: can this member serve requests?
+ * health.c - grpc.health.v1.Health, for load balancers.
  *
- * It can while there is a leader, and without a quorum there is none. Load
- * balancers send an empty service name; single services have no status.
+ * The status is SERVING while this member has a leader, which needs a quorum.
+ * Only the empty service name, which stands for the whole server, has a status.
  */
 #include "etcd/health.pb-c.h"
 #include "server/api/services.h"
@@ -10,11 +10,11 @@
 
 #define WATCH_MS 500 /* how often the status is checked for a Watch */
 
-/* A Watch; from the call's arena. */
+/* A call of Watch. In the call's arena. */
 struct watch {
     struct looptimer *timer;
     struct rpc_call *call;
-    bool known; /* the service name in the request is */
+    bool known; /* the request has the empty service name */
     Grpc__Health__V1__HealthCheckResponse__ServingStatus sent;
 };
 
@@ -30,7 +30,8 @@ static Grpc__Health__V1__HealthCheckResponse health_of(const struct service *s)
     return rs;
 }
 
-/* Not method_check_member(): without a leader the status is the response. */
+/* This check replaces method_check_member(), which would fail a call without a
+ * leader. Here the client must get the status NOT_SERVING instead. */
 static enum status check_voter(struct rpc_call *c, const void *m)
 {
     (void)m;
@@ -53,7 +54,7 @@ static void on_check(struct rpc_call *c, const void *m)
 
 /* ---- Watch --------------------------------------------------------------- */
 
-/* Send the status if it is not the one that was sent last. */
+/* Sends the status if it differs from the last one that was sent. */
 static void send_if_changed(void *context)
 {
     struct watch *w = context;

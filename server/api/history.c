@@ -11,19 +11,23 @@
 #include "server/kv/changes.h"
 #include "server/request/response.h"
 
-/* A page is listed at once; only its values are read in steps. So it is shorter
- * if the round has little of its allowance left. */
+/* The changes of a page are listed at once; only their values are read in
+ * steps. So a page has fewer changes if little of the round's allowance is
+ * left. */
 #define PAGE_CHANGES_MAX 100
-#define CHANGE_WORK 2 /* task.h; it also copies the key and a user's name */
+/* The units of work (task.h) for one change, without the copies of its key and
+ * of its user's name. */
+#define CHANGE_WORK 2
 
 #define FIELD_CHANGES 2 /* of ChangesResponse */
 
 /* ---- Changes ------------------------------------------------------------- */
 
 /*
- * Sets *change to the last change of key before that revision. False: there is
- * none, or it is compacted. Of the changes up to the compacted revision, only a
- * put that this revision still shows is left. *sub: its place in its revision.
+ * Sets *change to the last change of key before the revision "before", and *sub
+ * to its position within its revision. Returns false if there is no such
+ * change, or if it was compacted. Of the changes up to the compacted revision,
+ * only a put that is still visible at that revision is left.
  */
 static bool find_change(const struct service *s, struct slice key,
                         int64_t before, Pawl__V1__Change *change, uint32_t *sub)
@@ -45,9 +49,10 @@ static bool find_change(const struct service *s, struct slice key,
 }
 
 /*
- * Change.kv has the number of PutResponse.prev_kv, and so its encoding. A
- * delete has it if it follows a put of its key at once: that is the reason of a
- * break.
+ * The cursor can encode Change.kv, because it has the same field number as
+ * PutResponse.prev_kv. A delete has this field only if it directly follows a
+ * put of its key in the same revision. That put has the reason for breaking a
+ * lock.
  */
 static void add_change(struct cursor *cursor, const struct kv *kv,
                        const Pawl__V1__ChangesRequest *rq,
@@ -131,7 +136,8 @@ static void fail_as_compacted(struct rpc_call *c, int64_t oldest, time_t time_s)
                               text, oldest));
 }
 
-/* Any of the revisions without a stamp may be the one of that time. */
+/* Revisions from an etcd backup have no time stamps, so any of them may be the
+ * revision of the requested time. */
 static void fail_as_unknown(struct rpc_call *c, int64_t revision)
 {
     service_fail(c, ST_COMPACTED,

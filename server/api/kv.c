@@ -1,5 +1,6 @@
 /*
- * kv.c - etcdserverpb.KV, and pawl.v1.KV for a fence or a sequence.
+ * kv.c - etcdserverpb.KV, and pawl.v1.KV, whose writes require a fence or a
+ * sequence. Txn is in txn.c, and Compact in storage.c.
  */
 #include "server/api/services.h"
 #include "server/request/read.h"
@@ -12,8 +13,8 @@ static enum status check_range(struct rpc_call *c, const void *m)
     return kv_check_range(m);
 }
 
-/* etcd's error text for options that RangeStream does not support; NULL: none.
- */
+/* Returns etcd's error text if the request has an option that RangeStream does
+ * not support, or else NULL. */
 static const char *unsupported_in_stream(const Etcdserverpb__RangeRequest *rq)
 {
     bool by_key =

@@ -84,14 +84,15 @@ static void on_revoke(struct rpc_call *c, const void *m)
 
 /* ---- LeaseKeepAlive: a stream; responses are in the order of requests ---- */
 
-/* So many waiting requests of a stream need less memory than the stream itself.
- * They are not counted, so they are served whatever other clients hold. */
+/* This many waiting keepalives need less memory than their stream does. They
+ * are not counted in the client's share, so they are served even when memory is
+ * short. */
 #define OWN_KEEP_ALIVES 16
 /*
  * The node serves keepalives in the order of their arrival, and many in one
- * round. So it gets only about this many at a time: a stream may have one
- * there, and as many as are left for other streams. The rest wait in their
- * stream.
+ * round. To keep rounds short and fair, it gets only about this many at a time.
+ * A stream may always have one keepalive at the node, and more as long as it
+ * leaves as many for other streams. The other keepalives wait in their stream.
  */
 #define STARTED_KEEP_ALIVES_MAX 16384
 
@@ -101,7 +102,7 @@ struct keep_alive {
     struct keep_alive_stream *stream;
     enum { KEEP_ALIVE_WAITING, KEEP_ALIVE_STARTED, KEEP_ALIVE_DONE } state;
     int64_t ttl_s;
-    int64_t revision; /* before the renewal */
+    int64_t revision; /* of the store, before the renewal */
 };
 
 TAILQ_HEAD(keep_alive_list, keep_alive);
@@ -113,9 +114,11 @@ struct keep_alive_stream {
     struct keep_alives *all;
     struct rpc_call *call;
     struct keep_alive_list list;
-    size_t n, n_started;              /* in the list */
-    struct keep_alive *first_waiting; /* all later ones wait too; or NULL */
-    struct task starter;              /* starts those that had to wait */
+    size_t n, n_started; /* keepalives in the list */
+    /* The first keepalive that is not started, or NULL. No later one is started
+     * either. */
+    struct keep_alive *first_waiting;
+    struct task starter; /* starts the waiting keepalives */
     bool half_closed;
 };
 
@@ -155,7 +158,9 @@ static size_t start_waiting(struct task *t, size_t work_max)
     for (; work < work_max && can_start(ks); work++) {
         start_keep_alive(ks);
     }
-    if (work > 0) { /* also if all are started: the node needs another round */
+    if (work > 0) {
+        /* The task is woken even if none waits any more, because the node needs
+         * another round to serve the started ones. */
         task_wake(node_tasks(ks->service->node), t);
     }
     return work;
@@ -174,7 +179,7 @@ static void keep_alive_free(struct keep_alive_stream *ks, struct keep_alive *k)
     free(k);
 }
 
-/* Called however the stream ends. */
+/* This function is called for every way in which a stream can end. */
 static void release_stream(struct keep_alive_stream *ks)
 {
     task_stop(&ks->starter);
@@ -310,17 +315,17 @@ void keep_alives_fail_without_leader(struct keep_alives *all)
 
 /* ---- LeaseTimeToLive, LeaseLeases ---------------------------------------- */
 
-/*
- * There may be a million leases, or keys of a lease, so a cursor lists them. A
- * lease that is granted or ends meanwhile may be listed or not.
- */
+/* There may be a million leases, or a million keys of one lease, so a cursor
+ * lists them in steps. A lease that is granted or ends meanwhile may or may not
+ * be listed. */
 #define STEP_ITEMS 128
 #define FIELD_LEASES 2 /* of a LeaseLeasesResponse: etcd/rpc.proto */
 
-/* The leader returns the remaining TTL. The keys are read from the state of
- * this member, after a read index. In the call's arena. */
+/* A call of LeaseTimeToLive. The remaining TTL comes from the leader. The keys
+ * are read from the state of this member, after a read index. In the call's
+ * arena. */
 struct ttl_call {
-    struct call_context context; /* first; while it waits for the leader */
+    struct call_context context; /* first; used while the leader is asked */
     struct node_lease_query query;
     struct rpc_call *call;
     Etcdserverpb__LeaseTimeToLiveResponse head;
@@ -340,7 +345,7 @@ static size_t list_keys(struct cursor_list *l, struct buffer *out,
                                slice_of_buffer(&l->next), keys, STEP_ITEMS + 1);
     size_t i = 0, work = 0;
 
-    l->status = caller_permits(t->call); /* it may have other keys now */
+    l->status = caller_permits(t->call); /* the lease may have new keys */
     part.keys = list;
     for (; i < n && i < STEP_ITEMS && work < work_max; i++) {
         work += 1 + keys[i].size / WORK_UNIT_BYTES;
@@ -407,15 +412,16 @@ static void on_time_to_live(struct rpc_call *c, const void *m)
     node_lease_query(s->node, &t->query);
 }
 
-/* etcd reads the state of the member as it is (LEA12). The request has no field
- * "serializable", so here it is a linearizable read. In the call's arena. */
+/* A call of LeaseLeases. It is a linearizable read, because the request has no
+ * field "serializable"; etcd reads the local state instead (LEA12). In the
+ * call's arena. */
 struct leases_call {
     struct cursor_list leases; /* first */
     struct rpc_call *call;
     Etcdserverpb__LeaseLeasesResponse head;
     uint64_t start_ms;
-    int64_t next_id; /* for the sorter */
-    bool has_all;    /* in the sorter */
+    int64_t next_id; /* the next lease to add to the sorter */
+    bool has_all;    /* all leases are in the sorter */
 };
 
 /* Leases are listed in the order of expiry (LEA12). */
@@ -440,7 +446,7 @@ static size_t list_leases(struct cursor_list *l, struct buffer *out,
     size_t work = 0;
 
     for (; !lc->has_all && work < work_max; work += SORTER_WORK) {
-        int64_t ids[2]; /* this one and the next */
+        int64_t ids[2]; /* the lease to add, and the next one */
         size_t n = leases_ids_from(ls, lc->next_id, ids, 2);
 
         if (n > 0) {

@@ -37,11 +37,9 @@ static bool has_no_space_alarm(const struct alarm *alarms, size_t n,
     return false;
 }
 
-/*
- * The alarms that clients have activated, and NOSPACE for each member that
- * reports that it is full. type NONE: all. It needs no read index, because a
- * full member may be unable to get one.
- */
+/* Lists the alarms that clients have activated, and NOSPACE for each member
+ * that reports that it is full. The type NONE selects all alarms. The list
+ * needs no read index, because a full member may be unable to get one. */
 static void list_alarms(const struct service *s, struct rpc_call *c,
                         Etcdserverpb__AlarmType type,
                         Etcdserverpb__AlarmResponse *rs)
@@ -173,7 +171,7 @@ static void on_status(struct rpc_call *c, const void *m)
 
 /* ---- downgrades ---------------------------------------------------------- */
 
-/* "3.5" or "3.5.0". */
+/* Parses a version such as "3.5" or "3.5.0". */
 static bool parse_version(const char *text, int *major, int *minor)
 {
     int patch, end = 0, end_of_patch = 0;
@@ -184,11 +182,9 @@ static bool parse_version(const char *text, int *major, int *minor)
             (end_of_patch > 0 && text[end_of_patch] == '\0'));
 }
 
-/*
- * The version that is announced is etcd's, and says nothing of pawl's files: so
- * one minor version less is a valid target, as in etcd, but none can be enabled
- * (MNT9).
- */
+/* pawl reports etcd's version number, which is unrelated to the format of its
+ * files. As in etcd, the previous minor version is a valid target. But no
+ * downgrade can be enabled (MNT9). */
 static enum status check_downgrade(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__DowngradeRequest *rq = m;
@@ -197,7 +193,7 @@ static enum status check_downgrade(struct rpc_call *c, const void *m)
     (void)c;
     if (rq->action ==
         ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__CANCEL) {
-        return ST_OK; /* nothing is under way */
+        return ST_OK; /* there is no downgrade to cancel */
     }
     if (!parse_version(rq->version, &major, &minor)) {
         return ST_DOWNGRADE_FORMAT;
@@ -224,7 +220,7 @@ static void on_downgrade(struct rpc_call *c, const void *m)
 
 /* ---- backups, leadership ------------------------------------------------- */
 
-/* Learners serve it too, as in etcd. */
+/* Learners send backups too, as in etcd. */
 static void on_snapshot(struct rpc_call *c, const void *m)
 {
     struct service *s = service_of(c);
@@ -244,7 +240,7 @@ struct move_call {
     LIST_ENTRY(move_call) link;
     struct rpc_call *call;
     raft_id target;
-    uint64_t deadline_ms; /* 0: the next tick starts the transfer */
+    uint64_t deadline_ms; /* 0 until the next tick starts the transfer */
 };
 
 static void cancel_move(struct call_context *context)
@@ -252,8 +248,9 @@ static void cancel_move(struct call_context *context)
     LIST_REMOVE((struct move_call *)context, link);
 }
 
-/* After a read index, so all earlier changes of permissions are applied. The
- * core accepts no input while reads are served. */
+/* This handler runs after a read index, so all earlier changes of permissions
+ * are applied. It leaves the transfer to the next tick, because the Raft core
+ * accepts no input while reads are served. */
 static void queue_move(struct rpc_call *c, const void *m)
 {
     struct leader_moves *moves = service_state(c);

@@ -2,18 +2,17 @@
  * storage.c - calls that work on state.db: KV/Compact, and Hash, HashKV and
  * Defragment of the Maintenance service.
  *
- * These calls wait for a disk, so they are no tasks of the main thread. Each
- * tick checks whether one can continue. The work is done in steps on the state
- * thread, between its writes:
+ * These calls wait for the disk, so they are not tasks of the main thread.
+ * Instead, each tick checks whether a call can continue. A call has two phases.
  *
- * 1. Wait until state.db has all entries that were applied when the call
- * arrived, and until compacted changes are removed. A physical compaction is
- * complete then. Applied changes are written early for it, without the usual
- * delay.
+ * First it waits until state.db has all entries that were applied when the call
+ * arrived, and until compacted changes are removed. The applied changes are
+ * written early for it, without the usual delay. A physical compaction is
+ * complete after this phase.
  *
- * 2. Take one step on the state thread, then the next one, until the response
- * can be sent. Only one call at a time has a step there, or many calls would
- * keep the thread from its writes. The others try again at the next tick.
+ * Then it takes steps on the state thread, between that thread's writes, until
+ * the response can be sent. Only one call at a time has a step there, so that
+ * many calls cannot delay the writes. The others try again at the next tick.
  */
 #include "server/api/storage.h"
 
@@ -23,9 +22,11 @@
 #include "server/statedb/statedb.h"
 #include "server/statedb/thread.h"
 
-#define HASH_ROWS 5000 /* rows in one step: a few milliseconds */
+#define HASH_ROWS 5000 /* rows per step, which takes a few ms */
 #define SHRINK_PAGES (4 * STATEDB_PAGES_PER_MIB)
-#define DEFRAGMENT_MS 3000 /* the rest is done after the response */
+/* After this time, Defragment responds even if state.db still has free pages.
+ * They are released later. */
+#define DEFRAGMENT_MS 3000
 
 struct storage_call {
     struct call_context context;
@@ -33,17 +34,19 @@ struct storage_call {
     struct storage_calls *owner; /* NULL after storage_calls_stop() */
     struct service *service;
     struct rpc_call *call; /* NULL when the call has ended */
-    struct budget *memory; /* of the connection: a step may outlive the call */
-    bool in_step;          /* the state thread is executing a step */
-    /* Continue when state.db is ready; also called after each step. */
+    /* The memory of the connection. It is kept here because a step may outlive
+     * the call. */
+    struct budget *memory;
+    bool in_step; /* the state thread is executing a step */
+    /* Continues the call when state.db is ready, and again after each step. */
     void (*resume)(struct storage_call *t);
     raft_index index;   /* state.db must have this entry */
-    enum status result; /* physical: of the compaction */
+    enum status result; /* of a physical compaction */
 
     struct statedb_hash hash;
-    int64_t compacted; /* when the hash was started */
+    int64_t compacted; /* the compacted revision at the hash's start */
     uint64_t generation;
-    bool of_all; /* Hash, not HashKV */
+    bool of_all; /* the call is Hash, not HashKV */
 
     uint64_t end_ms; /* of a defragmentation */
     bool has_free_pages;
@@ -89,7 +92,7 @@ static struct storage_call *call_new(struct rpc_call *c,
     return t;
 }
 
-/* Free t and return its call, which has no response yet. */
+/* Frees t and returns its call, which has no response yet. */
 static struct rpc_call *call_end(struct storage_call *t)
 {
     struct rpc_call *c = t->call;
@@ -107,7 +110,7 @@ static bool is_ready(const struct storage_call *t)
            applier_is_compacted(s->applier);
 }
 
-/* On the main thread. */
+/* Runs on the main thread, after a step on the state thread. */
 static void step_done(void *context)
 {
     struct storage_call *t = context;
@@ -140,7 +143,9 @@ static void no_step(void *context, struct statedb *db)
     (void)db;
 }
 
-/* If it has to wait, write what it waits for; the step comes after that. */
+/* Continues the call if state.db is ready. Otherwise it starts the write that
+ * the call waits for. The empty step is queued after that write, so step_done()
+ * runs as soon as the write is done. */
 static void resume_or_write(struct storage_call *t)
 {
     if (is_ready(t)) {
@@ -240,17 +245,16 @@ static void respond_hash(struct storage_call *t)
 
     kv.compact_revision = t->compacted;
     kv.hash_revision = t->hash.revision;
-    /* A store without rows has the sum 0, which clients take for no hash. */
+    /* An empty store has the sum 0, which clients take for a missing hash. */
     kv.hash = all.hash = hash != 0 ? hash : 1;
     c = call_end(t);
     kv.header = all.header = service_header_now(c);
     rpc_call_reply(c, of_all ? &all.base : &kv.base);
 }
 
-/*
- * After a compaction or an installed snapshot, counted rows may have been
- * removed: start again. False: the call has ended.
- */
+/* Restarts the hash after a compaction or an installed snapshot, because rows
+ * that it includes may have been removed. Returns false if it has ended the
+ * call, because the requested revision was compacted. */
 static bool check_hash(struct storage_call *t)
 {
     const struct service *s = t->service;
@@ -275,7 +279,8 @@ static void resume_hash(struct storage_call *t)
         return;
     }
     if (t->status != STATEDB_OK && t->status != STATEDB_LOCKED) {
-        rpc_call_fail(call_end(t), ST_CORRUPT); /* a scrub ends the process */
+        /* The next scrub will end the process. */
+        rpc_call_fail(call_end(t), ST_CORRUPT);
     } else if (t->hash.done) {
         respond_hash(t);
     } else {
@@ -325,7 +330,7 @@ static void shrink_step(void *context, struct statedb *db)
     t->status = statedb_shrink(db, SHRINK_PAGES, true, &t->has_free_pages);
 }
 
-/* In steps, so that no other request waits for it. */
+/* Free pages are released in steps, so that no other request waits for long. */
 static void resume_defragment(struct storage_call *t)
 {
     Etcdserverpb__DefragmentResponse rs =

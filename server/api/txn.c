@@ -15,13 +15,15 @@
 #include "server/request/write.h"
 #include "server/statedb/kvhistory.h"
 
-/* A read-only transaction that compares more goes through the log: a round
- * serves all reads that wait, but applies only a limited amount of work. */
+/* A read-only transaction that compares more keys than this goes through the
+ * log. The reason is that a round serves all waiting reads, but spends only a
+ * limited amount of work on entries. */
 #define READ_COMPARED_KEYS_MAX 1000
 #define LATE_COMPARED_KEYS_MAX 64 /* if the round has little work left */
 
-/* It also does if the cache lacks its values after so many fetches. An entry
- * needs no room for all of them at once. */
+/* A read-only transaction also goes through the log if the cache still lacks
+ * some of its values after this many fetches. An entry does not need all its
+ * values in the cache at the same time. */
 #define FETCHES_MAX 64
 
 #define FIELD_RESPONSES 3 /* of a TxnResponse: etcd/rpc.proto */
@@ -40,8 +42,8 @@ static const ProtobufCMessage *message_of(const Etcdserverpb__ResponseOp *op)
     }
 }
 
-/* Add the responses of the operations to the cursor, in their order. *deferred
- * is the next range that one of them lacks. */
+/* Adds the responses of the operations to the cursor, in their order. *deferred
+ * is the next range whose pairs are still missing in one of these responses. */
 static void add_responses(struct cursor *cursor,
                           const Etcdserverpb__TxnResponse *rs,
                           const struct txn_deferred **deferred)
@@ -56,7 +58,7 @@ static void add_responses(struct cursor *cursor,
 
         if (*deferred == NULL ||
             (!is_nested && (*deferred)->response != (const void *)m)) {
-            one.responses = &rs->responses[i]; /* it is complete */
+            one.responses = &rs->responses[i]; /* op lacks no pairs */
             one.n_responses = 1;
             cursor_add_fields(cursor, &one.base);
             continue;
@@ -119,8 +121,8 @@ static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
     write_keys(c, &cmd, reply);
 }
 
-/* A read-only transaction that waits for the cold values that it compares, and
- * then begins again. In the call's arena. */
+/* A read-only transaction that waits until the values that it compares are
+ * fetched from disk, and is then executed again. In the call's arena. */
 struct cold_txn {
     struct call_context context; /* first */
     struct read_turn turn;

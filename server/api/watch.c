@@ -3,8 +3,9 @@
  * event is decided in server/watch.
  *
  * A stream has many watches, each with an id that the client or the server has
- * chosen. One that was canceled because of a compaction stays until the client
- * cancels it, as in etcd: until then no progress is reported (WAT27).
+ * chosen. A watch that was canceled because of a compaction stays in its stream
+ * until the client cancels it too, as in etcd. Until then, the stream reports
+ * no progress (WAT27).
  */
 #include "server/api/watch.h"
 
@@ -26,21 +27,23 @@
 #define RANGE_EMPTY "mvcc: watcher range is empty"
 #define DUPLICATE_ID "mvcc: duplicate watch ID provided on the WatchStream"
 
-/* More often if progress is reported every few seconds. */
+/* The interval at which watches are checked for due progress notifications. It
+ * is shorter if they are due every few seconds. */
 #define CHECK_MS 1000
-/* A stream queues at most this part of its connection's share. A burst of
- * events for each of many watches should fit: that is much faster than to read
- * the events again. The rest is left for the client's other calls. */
+/* A stream queues at most 1/STREAM_PARTS of its connection's share. That should
+ * hold a burst of events for many watches, because queuing is much faster than
+ * reading the events again. The rest is left for the client's other calls. */
 #define STREAM_PARTS 16
-/* With more watches on a stream, its progress requests of one round share one
- * check of them. */
+/* If a stream has more watches than this, all its progress requests of one
+ * round share one pass over the watches. */
 #define FEW_WATCHES 100
-/* With this metadata, a stream reports its progress by itself, at intervals of
- * that many milliseconds. So its client can tell when the member hangs. */
+/* With this metadata, a stream reports its progress without being asked. The
+ * value is the interval in milliseconds. So the client can detect a member that
+ * hangs. */
 #define PROGRESS_METADATA "pawl-progress-ms"
 #define PROGRESS_MIN_MS 100
 #define HEADER_BYTES_MAX 64 /* tag, length and four numbers */
-/* Of the hub, for a watch with its own range. */
+/* The memory that the hub needs for a watch whose range no other watch has. */
 #define RANGE_BYTES ((size_t)192)
 
 struct watch_stream;
@@ -50,11 +53,14 @@ struct watch {
     UT_hash_handle hh;
     struct watch_stream *stream;
     int64_t id;
-    int64_t start;     /* the request's start_revision; 0: now */
-    size_t bytes;      /* counted as the client's memory */
-    bool is_compacted; /* its revisions were compacted: it is not in the hub */
+    int64_t start; /* the request's start_revision; 0: now */
+    size_t bytes;  /* counted as the client's memory */
+    /* It was canceled by a compaction, and is no longer in the hub. */
+    bool is_compacted;
     bool fragment, progress_notify;
-    uint64_t progress_ms; /* when it reports next, unless it sends events */
+    /* The time of its next progress notification. It is 0 if events were sent
+     * in this interval. */
+    uint64_t progress_ms;
 };
 
 struct watch_stream {
@@ -64,12 +70,13 @@ struct watch_stream {
     struct rpc_call *call;
     struct watch *watches; /* by id */
     int64_t next_id;
-    size_t n_progress_requests; /* that wait for the end of the round */
-    struct looptimer *reports;  /* for PROGRESS_METADATA; NULL: none */
+    size_t n_progress_requests; /* answered at the end of the round */
+    struct looptimer *reports;  /* for PROGRESS_METADATA; or NULL */
     bool requires_leader;
 };
 
-/* An event is sent to many watches: what they have in common is packed once. */
+/* An event is sent to many watches, so the header of their responses is encoded
+ * only once. */
 struct packed_header {
     int64_t revision;
     raft_term term;
@@ -83,7 +90,9 @@ struct watch_streams {
     struct packed_header header; /* of the last events */
     LIST_HEAD(, watch_stream) streams;
     uint64_t checked_ms;
-    uint64_t seed; /* random: clients must not find ids that collide */
+    /* A random seed for the hash of ids, so that clients cannot choose ids that
+     * collide. */
+    uint64_t seed;
     struct looptimer *progress; /* for n_progress_requests */
 };
 
@@ -94,7 +103,7 @@ static int64_t revision_now(const struct watch_streams *ws)
     return kv_revision(applier_kv(ws->service->applier));
 }
 
-/* rs has no header yet, and no events: those are packed. */
+/* Sends rs with a header, followed by events, which are encoded already. */
 static void send_response(struct watch_stream *st,
                           Etcdserverpb__WatchResponse *rs, int64_t revision,
                           struct slice events, struct shared *shared)
@@ -139,7 +148,8 @@ static void send_progress(struct watch_stream *st, int64_t id)
 
 /* ---- events -------------------------------------------------------------- */
 
-/* WAT24 */
+/* Returns the time of a watch's next progress notification, with up to 10 % of
+ * jitter (WAT24). */
 static uint64_t next_progress_ms(const struct watch_streams *ws)
 {
     uint64_t interval_ms = ws->service->config.progress_interval_ms;
@@ -148,7 +158,8 @@ static uint64_t next_progress_ms(const struct watch_streams *ws)
     return node_now_ms(ws->service->node) + interval_ms + jitter_ms;
 }
 
-/* As many events as fit, but at least one. */
+/* Removes as many events as fit into bytes_max from the front of *events, but
+ * at least one, and returns them. */
 static struct slice take_fragment(struct slice *events, size_t bytes_max)
 {
     struct slice part = {events->data, 0};
@@ -184,7 +195,8 @@ static const struct packed_header *packed_header(struct watch_stream *st,
     return h;
 }
 
-/* As send_response() does, but faster. */
+/* Sends a batch of events in one response. This is a faster form of
+ * send_response(), for the common case. */
 static void send_all(const struct watch *w, const struct event_batch *batch)
 {
     const struct packed_header *h = packed_header(w->stream, batch->revision);
@@ -213,7 +225,7 @@ static void send_events(void *context, struct watcher *watcher,
     Etcdserverpb__WatchResponse rs = ETCDSERVERPB__WATCH_RESPONSE__INIT;
 
     rs.watch_id = w->id;
-    w->progress_ms = 0; /* not in this interval: see report_progress() */
+    w->progress_ms = 0; /* skips a notification: report_progress() */
     while (w->fragment && rest.packed.size >= bytes_max) {
         struct slice part = take_fragment(&rest.packed, bytes_max);
 
@@ -234,7 +246,8 @@ static bool has_room(void *context, struct hub_stream *s, size_t size)
     return rpc_call_has_room(c, rpc_call_queue_max(c) / STREAM_PARTS, size);
 }
 
-/* Without a reason and with revision 0, as in etcd (WAT13). */
+/* Cancels a watch whose next events were compacted. As in etcd, the response
+ * has no reason, and the revision 0 (WAT13). */
 static void on_compacted(void *context, struct watcher *watcher,
                          int64_t compacted)
 {
@@ -251,7 +264,7 @@ static void on_compacted(void *context, struct watcher *watcher,
 
 /* ---- requests ------------------------------------------------------------ */
 
-/* As in SplitMix64. */
+/* The hash of a watch id is the mixing function of SplitMix64. */
 static unsigned hash_of(const struct watch_stream *st, int64_t id)
 {
     uint64_t x = (uint64_t)id + st->owner->seed;
@@ -280,7 +293,9 @@ static void watch_free(struct watch *w)
     free(w);
 }
 
-/* The one that the client chose, or the next free one. */
+/*
+ * Returns the id that the client chose. If that is 0, returns the next free id.
+ */
 static int64_t choose_id(struct watch_stream *st, int64_t wanted)
 {
     if (wanted != 0) {
@@ -292,8 +307,12 @@ static int64_t choose_id(struct watch_stream *st, int64_t wanted)
     return st->next_id++;
 }
 
-/* An empty key is 0x00, an end of 0x00 is none (WAT4). False: an empty range.
- * storage, key's length and one byte, is for the end of a single key. */
+/*
+ * Sets the range of the watcher, and returns false if it is empty. An empty key
+ * means 0x00, and the end 0x00 means that the range has no end (WAT4). storage
+ * receives the end of the range of a single key, so it needs one byte more than
+ * that key.
+ */
 static bool set_range(struct watcher *w,
                       const Etcdserverpb__WatchCreateRequest *rq,
                       uint8_t *storage)
@@ -356,7 +375,7 @@ static void add_watch(struct watch_stream *st,
                          w);
     rs.watch_id = w->id;
     rs.created = true;
-    send_plain(st, &rs, now); /* before any event */
+    send_plain(st, &rs, now); /* must precede the first event */
     hub_add(&st->hub_stream, &w->watcher);
 }
 
@@ -383,7 +402,8 @@ static void create(struct watch_stream *st,
     free(storage);
 }
 
-/* reason: "" if the client has asked for it. Frees w. */
+/* Sends the response "canceled", and frees w. reason is "" if the client has
+ * asked for it. */
 static void end_watch(struct watch *w, const char *reason)
 {
     struct watch_stream *st = w->stream;
@@ -400,15 +420,16 @@ static void cancel(struct watch_stream *st, int64_t id)
 {
     struct watch *w = find_watch(st, id);
 
-    if (w != NULL) { /* WAT7 */
+    if (w != NULL) { /* an unknown id gets no response (WAT7) */
         end_watch(w, "");
     }
 }
 
 /*
- * The events of a revision are queued together, also as fragments. If they need
- * most of the connection's share, and do not fit although the stream has
- * nothing queued, then to wait for memory is useless.
+ * The hub calls this function if the events of one revision do not fit into the
+ * stream. They must be queued together, even as fragments. If they need more
+ * than half of the connection's share, and the stream has nothing queued,
+ * waiting for memory is useless: the watch is canceled.
  */
 static void on_refused(void *context, struct watcher *watcher, size_t bytes)
 {
@@ -430,15 +451,17 @@ static void on_refused(void *context, struct watcher *watcher, size_t bytes)
     free(reason);
 }
 
-/* True if it received all events up to revision, and does not start later. */
+/* Returns true if the watch has received all events up to revision, and does
+ * not start at a later one. */
 static bool is_in_sync(const struct watch *w, int64_t revision)
 {
     return !w->is_compacted && w->watcher.state == WATCHER_CURRENT &&
            w->start <= revision;
 }
 
-/* The response is sent after all queued events, so it is true for the whole
- * stream. */
+/* Responds to the progress requests of a stream, if all its watches are in
+ * sync. The response follows all queued events, so its revision holds for the
+ * whole stream. */
 static void respond_progress(struct watch_stream *st)
 {
     int64_t revision = revision_now(st->owner);
@@ -480,7 +503,8 @@ static void request_progress(struct watch_stream *st)
 
 /* ---- permissions --------------------------------------------------------- */
 
-/* etcd's text has this prefix, by mistake; clients search the whole. */
+/* etcd's text has the prefix "rpc error" by mistake, and clients search for the
+ * whole text. */
 static const char *refusal_text(struct arena *arena, enum status why)
 {
     const char *code =
@@ -552,18 +576,16 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
     case ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST:
         request_progress(st);
         break;
-    default: /* WAT8 */
+    default: /* an empty request is ignored (WAT8) */
         break;
     }
 }
 
 /* ---- streams ------------------------------------------------------------- */
 
-/*
- * Report the revision up to which all watches of the stream have received their
- * events. A member that lacks revisions before the start of a watch reports
- * nothing, so that the client turns to another one.
- */
+/* Reports the revision up to which all watches of the stream have received
+ * their events. If this member has not reached the start revision of a watch,
+ * it reports nothing, so that the client switches to another member. */
 static void report_stream(void *context)
 {
     struct watch_stream *st = context;
@@ -587,7 +609,8 @@ static void report_stream(void *context)
     send_plain(st, &rs, revision);
 }
 
-/* A value that is not a number is ignored. */
+/* Starts the reports if the stream has PROGRESS_METADATA. A value that is not a
+ * number is ignored. */
 static void start_reports(struct watch_stream *st)
 {
     struct slice text;
@@ -659,7 +682,8 @@ static void fail_stream(struct watch_stream *st, enum status status)
 
 /* ---- ticks --------------------------------------------------------------- */
 
-/* Not for a watch that has sent events since the last report (WAT24). */
+/* Sends a progress notification if it is due, unless the watch has sent events
+ * since the previous one (WAT24). */
 static void report_progress(struct watch *w, uint64_t now_ms)
 {
     struct watch_streams *ws = w->stream->owner;

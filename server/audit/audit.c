@@ -23,22 +23,26 @@
 #include "server/base/worker.h"
 #include "server/state/access.h"
 
-/* Clients divide it, so one of them cannot push the lines of others out. */
+/* The limit for the lines that wait to be written. Each client gets a share of
+ * it, so one client cannot displace the lines of others. */
 #define WAITING_BYTES_MAX ((size_t)32 << 20)
 #define COMPLAIN_MS 60000
 
-/* Any client can cause a line, and the main thread formats it. */
-#define STRING_BYTES_MAX 512              /* before they are escaped */
-#define LIST_BYTES_MAX ((size_t)32 << 10) /* then no further item is added */
+/* The size of a line is limited, because any client can cause one, and the main
+ * thread formats it. */
+#define STRING_BYTES_MAX 512 /* of a string, before escaping */
+#define LIST_BYTES_MAX                                                         \
+    ((size_t)32 << 10) /* a longer list gets no more items                     \
+                        */
 
 struct batch {
     struct job job; /* first */
     struct audit *audit;
     struct buffer text;
     uint64_t n_lines;
-    uint64_t missing; /* that text reports */
+    uint64_t missing; /* lost lines that are reported in text */
     bool reopen;
-    int error, reopen_error; /* errno; 0: none */
+    int error, reopen_error; /* values of errno, or 0 */
 };
 
 struct line {
@@ -48,16 +52,16 @@ struct line {
 
 struct audit {
     struct worker *worker;
-    char *path; /* NULL: standard error */
-    int fd;     /* of the worker thread */
+    char *path; /* NULL for standard error */
+    int fd;     /* only the worker thread uses it */
     struct buffer text;
     struct budget waiting; /* the bytes of text, by client */
-    struct line *lines;    /* in text */
+    struct line *lines;    /* contained in text */
     size_t n_lines, lines_capacity;
     bool is_writing, is_stopping, reopen;
-    uint64_t missing;       /* lost, and not reported in the audit log yet */
-    uint64_t reported;      /* in text */
-    uint64_t complained_ms; /* of clock_ms(); 0: never */
+    uint64_t missing;       /* lost lines that are not reported yet */
+    uint64_t reported;      /* contained in text */
+    uint64_t complained_ms; /* of clock_ms(); 0 before the first complaint */
     struct audit_figures figures;
 };
 
@@ -68,7 +72,8 @@ static int open_file(const char *path)
     return open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
 }
 
-/* All of the lines, or none. */
+/* Writes all lines, or none: after an error, the file is truncated to its old
+ * size. Returns errno, or 0. */
 static int write_batch(int fd, const struct buffer *text)
 {
     struct stat before;
@@ -76,7 +81,7 @@ static int write_batch(int fd, const struct buffer *text)
     int error = fdwrite_all(fd, text->data, text->size);
 
     if (error != 0 && is_file && ftruncate(fd, before.st_size) != 0) {
-        return error; /* then the file has a part of a line */
+        return error; /* the file may end with a part of a line */
     }
     return error;
 }
@@ -218,7 +223,7 @@ void audit_free(struct audit *a)
         return;
     }
     a->is_stopping = true;
-    a->is_writing = false; /* the last batch follows the one before */
+    a->is_writing = false; /* the worker queues the last batch */
     submit(a);
     worker_free(a->worker);
     if (a->path != NULL) {
@@ -236,8 +241,9 @@ struct audit_figures audit_figures(const struct audit *a)
 
 /* ---- lines --------------------------------------------------------------- */
 
-/* As in log lines: what is not plain ASCII becomes \xNN. So does a backslash,
- * so no client can imitate the mark of a truncated string. */
+/* Appends a JSON string. As in log lines, each byte that is not plain ASCII
+ * becomes \xNN. So does a backslash, so that no client can imitate the mark of
+ * a truncated string. */
 static void add_string(struct buffer *b, const void *data, size_t size)
 {
     static const char hex[] = "0123456789abcdef";
@@ -267,7 +273,8 @@ static void add_text(struct buffer *b, const char *name, const char *text)
     add_string(b, text, strlen(text));
 }
 
-/* Among log lines in JSON, it has their fields too. */
+/* Begins a line with its time. If the audit log goes to standard error between
+ * log lines in JSON, it also gets their fields level, ts and msg. */
 static void begin_line(struct audit *a)
 {
     struct timespec now;
@@ -288,10 +295,11 @@ static void begin_line(struct audit *a)
     }
 }
 
-/* Reads and writes have a limit each, so that reads cannot hide writes. */
+/* The keys of one request. Reads and writes have separate limits, so that many
+ * reads cannot hide a write. */
 struct list {
     struct buffer *text;
-    size_t read_bytes, write_bytes; /* in text */
+    size_t read_bytes, write_bytes; /* contained in text */
     size_t write_bytes_max;
     size_t n, n_omitted;
 };
@@ -305,7 +313,7 @@ static enum status add_access(void *context, const struct access *a)
     size_t start = b->size;
 
     if (a->kind == 0) {
-        return ST_OK; /* it has no keys */
+        return ST_OK; /* this access is not to keys */
     }
     if (*bytes >= (is_read ? LIST_BYTES_MAX : list->write_bytes_max)) {
         list->n_omitted++;
@@ -328,7 +336,7 @@ static enum status add_access(void *context, const struct access *a)
     return ST_OK;
 }
 
-/* False: it has none. */
+/* Appends the keys of the request. Returns false if it has no keys. */
 static bool add_keys(struct buffer *b, const struct audit_entry *e)
 {
     struct list keys = {
@@ -344,8 +352,8 @@ static bool add_keys(struct buffer *b, const struct audit_entry *e)
     return keys.n > 0;
 }
 
-/* What a request without keys is about. Only fields of these names are
- * written. */
+/* A request without keys is described by its fields. Only the fields with these
+ * names are written, so a new field cannot leak a secret. */
 static bool is_shown(const char *field)
 {
     static const char *const shown[] = {
@@ -386,7 +394,7 @@ static void add_value(struct buffer *b, const ProtobufCFieldDescriptor *f,
         if (strcmp(f->name, "revision") == 0) {
             text_printf(b, "%" PRIu64, *(const uint64_t *)at);
             break;
-        } /* else an id, in hex as everywhere */
+        } /* other numbers are ids, which are shown in hex */
         text_printf(b, "\"%" PRIx64 "\"", *(const uint64_t *)at);
         break;
     case PROTOBUF_C_TYPE_BOOL:
@@ -410,7 +418,7 @@ static void add_field(struct buffer *b, const ProtobufCMessage *m,
     }
     memcpy(&n, (const uint8_t *)m + f->quantifier_offset, sizeof(n));
     text_add(b, "[");
-    for (size_t i = 0; i < n; i++) { /* of strings: the lists of URLs */
+    for (size_t i = 0; i < n; i++) { /* only lists of URLs are shown */
         text_add(b, i > 0 ? "," : "");
         if (b->size - start >= LIST_BYTES_MAX) {
             text_printf(b, "\"\\\\...(%" PRIu64 " items)\"", n);

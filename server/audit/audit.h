@@ -17,26 +17,29 @@
 struct audit;
 struct event_base;
 
-/* path: of the file, which is appended to; "log": standard error. NULL: it
- * cannot be opened; see errno. */
+/* Appends to the file at path; the path "log" means standard error. Returns
+ * NULL and sets errno if the file cannot be opened. */
 struct audit *audit_new(struct event_base *base, const char *path);
-/* So many bytes of lines may wait to be written; the default is 32 MiB. */
+/*
+ * Sets the limit for the lines that wait to be written. The default is 32 MiB.
+ */
 void audit_set_waiting_max(struct audit *a, size_t bytes);
-/* Open the file again, after it was renamed. If that fails, the old one stays
+/* Opens the file again, after it was renamed. If that fails, the old file stays
  * in use. */
 void audit_reopen(struct audit *a);
 void audit_free(struct audit *a); /* writes what is left. NULL is fine */
 
-/* All borrowed for the call. */
+/* All pointers are borrowed during audit_record(). */
 struct audit_entry {
-    const char *user; /* NULL: without credentials, or authentication is off */
+    const char *user; /* NULL without credentials or authentication */
     const char *client;
     const char *method;
-    const ProtobufCMessage *request; /* NULL: a stream of them was refused */
-    /* Of an exactly-once write, whose attempts all have the same: the lease of
-     * its session (0: none) and its sequence. */
+    /* NULL if a stream of requests was refused when it was opened. */
+    const ProtobufCMessage *request;
+    /* The lease of the session and the sequence of an exactly-once write. They
+     * are the same for all its attempts. session is 0 for other requests. */
     int64_t session, sequence;
-    bool is_refused; /* certainly none of its writes was applied */
+    bool is_refused; /* it is certain that nothing was written */
     enum grpc_code code;
     const char *text; /* of the error; or "" */
 };

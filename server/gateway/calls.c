@@ -23,17 +23,21 @@
 #include "proto/rpc/http.h"
 #include "server/base/startup.h"
 
-/* Written ahead of the socket. It is well below BUDGET_OWN_BYTES. */
+/* A response is translated ahead of the socket by about this size. It is well
+ * below BUDGET_OWN_BYTES. */
 #define TEXT_BYTES ((size_t)8 << 10)
-/* Of a message, measured in one flush. */
+/* measure_more() counts about this many bytes of a message before it lets other
+ * calls run. */
 #define MEASURE_BYTES ((size_t)64 << 10)
-/* Around each message of a stream. */
+/* These texts enclose each message of a stream. */
 #define RESULT_BEGIN "{\"result\":"
 #define RESULT_END "}\n"
-/* Base64 makes a request longer by a third, and there is white space. */
+/* The JSON of a request may be this many times as large as the largest gRPC
+ * message. Base64 adds a third, and there is white space. */
 #define BODY_FACTOR 2
-/* Of a message: several times what the largest transaction has. Without a
- * limit, a megabyte of zeros would need forty to be read. */
+/* The limit for the JSON values in one message. It is several times what the
+ * largest transaction has. Without a limit, parsing one megabyte of "0,0,0"
+ * would need forty megabytes. */
 #define VALUES_MAX 100000
 
 static const struct path {
@@ -126,15 +130,15 @@ struct json_call {
     const ProtobufCMethodDescriptor *method;
 
     struct json_scan scan;
-    struct buffer value; /* of the body, not complete */
-    bool has_request;    /* a message was passed on */
+    struct buffer value; /* the incomplete JSON value of the body */
+    bool has_request;    /* the method has got a message */
 
-    bool has_started; /* the response */
+    bool has_started; /* the headers of the response are sent */
     bool is_finished;
     enum grpc_code error_code;
-    const char *error_text; /* to end a stream with; NULL: none */
+    const char *error_text; /* the error that ends the stream, or NULL */
     bool is_writing;        /* a message is being written */
-    size_t measured_bytes;  /* of the next one, so far: measure_more() */
+    size_t measured_bytes;  /* of the next message: see measure_more() */
     struct json_writer writer;
     struct buffer text; /* to be sent */
     size_t text_start;
@@ -149,7 +153,7 @@ static struct json_call *json_of(const struct rpc_call *c)
 
 /* ---- errors -------------------------------------------------------------- */
 
-/* For each code of gRPC. */
+/* Returns the HTTP status for a gRPC code. The table is indexed by the code. */
 static const char *http_status_line(enum grpc_code code)
 {
     static const char *const lines[] = {
@@ -181,7 +185,7 @@ static int http_status(enum grpc_code code)
     return (int)strtol(http_status_line(code), NULL, 10);
 }
 
-/* The last fields of an error, and its end. */
+/* Appends the last fields of an error object, and its closing brace. */
 static void append_error(struct buffer *b, enum grpc_code code,
                          const char *text)
 {
@@ -190,7 +194,8 @@ static void append_error(struct buffer *b, enum grpc_code code,
     text_add(b, "}");
 }
 
-/* The first fields are those of etcd up to 3.5. lua-resty-etcd needs them. */
+/* The first three fields are those that etcd sent up to version 3.5.
+ * lua-resty-etcd needs them. */
 static void append_stream_error(struct buffer *b, enum grpc_code code,
                                 const char *text)
 {
@@ -222,8 +227,8 @@ static void respond_with_error(struct page_request *r, int status,
 
 /* ---- requests ------------------------------------------------------------ */
 
-/* Count the incomplete value for the call, so that the RPC layer ends a request
- * that needs too much. */
+/* Counts the incomplete JSON value as memory of the call, so that the RPC layer
+ * ends a request that needs too much. */
 static void count_memory(struct json_call *j)
 {
     size_t bytes = j->value.capacity;
@@ -236,7 +241,8 @@ static void count_memory(struct json_call *j)
     j->held_bytes = bytes;
 }
 
-/* The part after "/v3" or "/v3beta"; NULL: another path. */
+/* Returns the part of the path after "/v3" or "/v3beta", or NULL if the path
+ * has neither prefix. */
 static const char *path_in_api(const char *path)
 {
     if (strncmp(path, "/v3/", 4) == 0) {
@@ -300,7 +306,8 @@ void json_call_open(struct page_request *r)
     }
 }
 
-/* A value of the body is complete. */
+/* Translates a complete JSON value of the body, and passes the message to the
+ * method. */
 static void pass_message(struct json_call *j)
 {
     struct buffer message = {0};
@@ -400,8 +407,10 @@ void json_call_start(struct rpc_call *c)
     page_start_response(j->request, "application/json");
 }
 
-/* etcd3gw 2.1 parses a chunk of white space as JSON, and its watch ends without
- * an error. It sends only the name of its HTTP library. */
+/*
+ * etcd3gw 2.1 tries to parse a chunk of white space as JSON, and then its watch
+ * ends without an error. Its user agent is only the name of its HTTP library.
+ */
 static bool may_reject_space(const struct json_call *j)
 {
     static const char name[] = "python-requests/";
@@ -413,9 +422,10 @@ static bool may_reject_space(const struct json_call *j)
 }
 
 /*
- * A space before the next line: an empty line would be an error for clients
- * that parse each line. Nothing is sent before a single response. Its status is
- * not known yet, and 200 would report a lock as acquired.
+ * Keeps an idle stream open by sending a space before its next line. An empty
+ * line would be an error for clients that parse each line. A unary call gets
+ * nothing: its HTTP status is not known yet, and 200 would report a lock as
+ * acquired.
  */
 void json_call_touch(struct rpc_call *c)
 {
@@ -452,7 +462,8 @@ void json_call_finish(struct rpc_call *c, enum grpc_code code, const char *text)
     rpc_http_end(j->call);
 }
 
-/* Write the next part of the response into text. False: there is none now. */
+/* Writes the next part of the response into j->text. Returns false if there is
+ * nothing to write now. */
 static bool write_more(struct json_call *j)
 {
     bool is_stream = has_stream(j);
@@ -481,10 +492,13 @@ static bool write_more(struct json_call *j)
 }
 
 /*
+ * Counts the size of the next message's JSON, and begins a chunk of that size.
+ * Returns false if more is left to count.
+ *
  * etcd3gw and other clients parse each chunk of a stream as one message. A
- * chunk begins with its size, and the text of a message may be too large to
- * keep. So it is written twice, at first only to count its bytes. False: more
- * is left to count.
+ * chunk begins with its size, but the JSON of a message may be too large to
+ * keep in memory. So it is generated twice, the first time only to count its
+ * bytes.
  */
 static bool measure_more(struct json_call *j)
 {

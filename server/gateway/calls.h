@@ -9,12 +9,12 @@
 
 struct json_call;
 
-/* Does the path belong to the API: "/v3/..."? */
+/* Returns true if the path belongs to the API: "/v3/..." or "/v3beta/...". */
 bool json_call_has_path(const char *path);
-/* Call the method, or respond with an error. Sets r->json if there is a method.
- */
+/* Calls the method of the path, or responds with an error. Sets r->json if the
+ * path has a method. */
 void json_call_open(struct page_request *r);
-/* As those of struct rpc_http. */
+/* These functions handle the events of struct rpc_http. */
 void json_call_data(struct rpc_call *c, const uint8_t *data, size_t size);
 void json_call_end(struct rpc_call *c);
 void json_call_close(struct json_call *j);

@@ -1,5 +1,5 @@
 /*
- * gateway.c - finds what serves a path.
+ * gateway.c - passes each request of HTTP/1.1 to the JSON API or to a page.
  */
 #include "server/gateway/gateway.h"
 

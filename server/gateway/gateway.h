@@ -2,8 +2,8 @@
  * gateway.h - what the client port serves beside gRPC: health checks and other
  * pages, over HTTP/1.1.
  *
- * A path is served by the function in its row of pages[] (gateway.c). The
- * function responds with page_respond(), at once or later. Main thread.
+ * A path is served by the function in its row of pages[] (gateway.c), which
+ * responds through page.h, at once or later. Main thread.
  */
 #ifndef PAWL_GATEWAY_H
 #define PAWL_GATEWAY_H
@@ -17,20 +17,21 @@ struct tls;
 /* Pointers are borrowed until gateway_free(), and may be NULL. */
 struct gateway_config {
     const struct tls *tls; /* of the client port, for the metrics */
-    const char *origins;   /* --cors; NULL: none */
-    const char *hosts;     /* --host-whitelist; NULL: all */
-    bool serves_json;      /* and the page for operators, which needs it */
-    bool page_writes;      /* that page offers to change keys */
-    int64_t start_time;    /* of the process, in seconds since 1970 */
+    const char *origins;   /* --cors; NULL allows none */
+    const char *hosts;     /* --host-whitelist; NULL allows all */
+    /* The JSON API is served, and the page for operators, which needs it. */
+    bool serves_json;
+    bool page_writes;   /* that page may change keys */
+    int64_t start_time; /* of the process, in seconds since 1970 */
 };
 
 /* config is copied. */
 struct gateway *gateway_new(const struct gateway_config *config);
-/* Serve HTTP/1.1 on all connections of server from now on. The JSON API calls
- * the methods of this server. Free the gateway after it. */
+/* Serves HTTP/1.1 on all connections of server from now on. The JSON API calls
+ * the methods of this server. The gateway must be freed after the server. */
 void gateway_serve(struct gateway *g, struct rpc_server *server);
-/* The member has started. Before this, requests get 503 with startup_text(),
- * except /livez and /version. */
+/* Call this when the member has started. Until then, requests get 503 with
+ * startup_text(), except for /livez and /version. */
 void gateway_set_api(struct gateway *g, struct api *api);
 void gateway_free(struct gateway *g); /* NULL is fine */
 

@@ -1,9 +1,9 @@
 /*
  * health.c - /version, /health, /livez and /readyz, as etcd has them.
  *
- * A member is healthy if it completes a linearizable read, so if it can reach a
- * quorum. The response comes within two seconds, because load balancers do not
- * wait for longer.
+ * A member is healthy if it completes a linearizable read, which shows that it
+ * reaches a quorum. The response comes within two seconds, because load
+ * balancers do not wait for longer.
  */
 #include "server/gateway/page.h"
 
@@ -19,12 +19,12 @@
 
 /* ---- a linearizable read ------------------------------------------------- */
 
-/* In the call's arena. */
+/* A linearizable read with a time limit. In the call's arena. */
 struct probe {
     struct node_read read;
     struct page_request *request;
     struct looptimer *timer;
-    /* why: NULL if the read succeeded. */
+    /* why is the reason of the failure, or NULL if the read succeeded. */
     void (*done)(struct page_request *r, const char *why);
 };
 
@@ -163,8 +163,12 @@ void page_health(struct page_request *r)
 
 /* ---- /livez and /readyz -------------------------------------------------- */
 
-/* NULL: passed. Else why it failed. A member whose data differs from the
- * others' ends itself, so only a client activates this alarm. */
+/*
+ * Each check returns why it has failed, or NULL if it has passed.
+ *
+ * The alarm CORRUPT always comes from a client: a member whose data differs
+ * from that of the others stops instead.
+ */
 static const char *check_data(const struct service *s)
 {
     return applier_has_alarm(s->applier, ETCDSERVERPB__ALARM_TYPE__CORRUPT)
@@ -187,7 +191,8 @@ static const char *check_voter(const struct service *s)
 static const struct check {
     const char *name;
     bool of_livez;
-    const char *(*run)(const struct service *s); /* NULL: probe_quorum() */
+    /* If NULL, probe_quorum() decides. */
+    const char *(*run)(const struct service *s);
 } checks[] = {
     {"data_corruption", false, check_data},
     {"serializable_read", true, check_serializable},
@@ -195,7 +200,7 @@ static const struct check {
     {"non_learner", false, check_voter},
 };
 
-/* "": all checks. */
+/* Returns the name of the check in the path, or "" for all checks. */
 static const char *wanted_check(const struct page_request *r)
 {
     const char *name = strchr(r->path + 1, '/');
@@ -212,7 +217,7 @@ static bool is_wanted(struct page_request *r, const struct check *check)
            !has(r, "exclude", check->name);
 }
 
-/* quorum: why the linearizable read failed; NULL: it did not. */
+/* quorum is the reason why the linearizable read has failed, or NULL. */
 static void respond_checks(struct page_request *r, const char *quorum)
 {
     const char *awaited =
@@ -246,7 +251,8 @@ static void respond_checks(struct page_request *r, const char *quorum)
     page_respond_text(r, failed ? 503 : 200, lines);
 }
 
-/* A member that starts is alive: a restart would only begin its work again. */
+/* A member that is still starting counts as alive, because a restart would only
+ * make it begin again. */
 static void respond_starting(struct page_request *r)
 {
     if (r->path[1] == 'l') {

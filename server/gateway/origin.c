@@ -7,8 +7,9 @@
  * other clients send none.
  *
  * A page can also point its own host name at this member (DNS rebinding). Then
- * Origin and Host agree, as they do for the page for operators. So that counts
- * only for a host that a stranger cannot point here.
+ * Origin and Host agree, as they do for the page for operators. So their
+ * agreement is accepted only for a host name that an attacker cannot point at
+ * this member.
  */
 #include "server/gateway/page.h"
 
@@ -21,10 +22,11 @@
 
 #define SEPARATORS ", \t"
 #define LOOPBACK_HOSTS "localhost,127.0.0.1,::1"
-/* Above the longest host name. An origin is sent back in a header. */
+/* The limit for an origin, which is sent back in a header. It exceeds the
+ * longest host name. */
 #define ORIGIN_BYTES_MAX 512
 
-/* In the call's arena; "": there is none. */
+/* Returns the value of a header in the call's arena, or "" if it is absent. */
 static const char *header(const struct page_request *r, const char *name)
 {
     struct slice value;
@@ -36,7 +38,7 @@ static const char *header(const struct page_request *r, const char *name)
                         (const char *)value.data);
 }
 
-/* Case, and a '/' at the end of an item, do not count. */
+/* The comparison ignores case, and a '/' at the end of an item. */
 static bool is_listed(const char *list, const char *text, size_t size)
 {
     while (list != NULL && *list != '\0') {
@@ -51,7 +53,7 @@ static bool is_listed(const char *list, const char *text, size_t size)
     return false;
 }
 
-/* "[::1]:2379" to "::1", in the call's arena. */
+/* Turns "[::1]:2379" into "::1", in the call's arena. */
 static const char *without_port(const struct page_request *r, const char *host)
 {
     bool is_ipv6 = host[0] == '[';
@@ -74,8 +76,8 @@ static bool is_host_allowed(const struct page_request *r)
            has(hosts, without_port(r, header(r, "host")));
 }
 
-/* Is it certain that no stranger's DNS has led the browser here? With TLS, the
- * handshake fails for a stranger's name. */
+/* Returns true if an attacker's DNS cannot have led the browser to this member.
+ * With TLS, the handshake fails for an attacker's host name. */
 static bool is_host_trusted(const struct page_request *r)
 {
     const char *host = without_port(r, header(r, "host"));
@@ -100,7 +102,8 @@ static bool is_same_origin(const struct page_request *r, const char *origin)
            strcasecmp(origin + 7, host) == 0;
 }
 
-/* Is origin the port of url on the browser's own machine? */
+/* Returns true if origin is on the browser's own machine, and has the same port
+ * as url. */
 static bool is_on_loopback(const struct page_request *r, const char *origin,
                            const char *url)
 {
@@ -111,7 +114,8 @@ static bool is_on_loopback(const struct page_request *r, const char *origin,
            has(LOOPBACK_HOSTS, without_port(r, host + 3));
 }
 
-/* The page for operators of one member sends requests to all. */
+/* The origins of all members are allowed, because the page for operators that
+ * one member has served sends requests to all members. */
 static bool is_of_member(const struct page_request *r, const char *origin)
 {
     const struct members *ms = applier_member_set(r->service->applier);
@@ -147,7 +151,9 @@ bool origin_admit(struct page_request *r)
         return false;
     }
     if (strncmp(r->path, "/ui/", 4) == 0) {
-        return true; /* without its scripts the page could give no advice */
+        /* The files of the page are always served. Without its scripts, the
+         * page could not explain why its requests are refused. */
+        return true;
     }
     if (has(r->config->origins, "*")) {
         r->origin = "*";

@@ -15,8 +15,8 @@ void page_add_header(struct page_request *r, const char *name,
     r->headers[r->n_headers++] = (struct rpc_http_header){name, value};
 }
 
-/* The first fields are those of all responses. Returns the number of headers.
- */
+/* Fills headers, and returns their number. Up to seven of them are set here,
+ * and the page may add more. */
 #define HEADERS_MAX (7 + PAGE_HEADERS_MAX)
 static size_t make_headers(const struct page_request *r,
                            struct rpc_http_header *headers, int status,
@@ -67,7 +67,8 @@ void page_respond_text(struct page_request *r, int status, const char *text)
     page_respond(r, status, "text/plain; charset=utf-8", text, strlen(text));
 }
 
-/* libevent's parser of queries refuses parameters without a value. */
+/* The query is parsed here, because libevent's parser refuses parameters
+ * without a value. */
 const char *page_parameter(struct page_request *r, const char *name, size_t i)
 {
     size_t size = strlen(name);

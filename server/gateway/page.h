@@ -10,44 +10,48 @@
 
 #define PAGE_HEADERS_MAX 3
 
-/* In the call's arena: rpc_call_arena(). */
+/* One request. In the call's arena. */
 struct page_request {
     struct rpc_call *call;
     /* These two are NULL until the member has started. */
     struct service *service;
     struct api *api;
     const struct gateway_config *config;
-    const char *origin; /* that may read the response, or "*"; NULL: none */
-    const char *path;   /* "/livez/serializable_read" */
-    const char *query;  /* "verbose&exclude=x"; may be "" */
-    /* The page may set it: the client disconnected before the response. */
+    /* The origin that may read the response, or "*", or NULL. */
+    const char *origin;
+    const char *path;  /* "/livez/serializable_read" */
+    const char *query; /* "verbose&exclude=x"; may be "" */
+    /* A page that responds later sets this function. It is called if the client
+     * disconnects before the response. */
     void (*cancel)(struct page_request *r);
-    void *context;          /* the page's */
-    struct json_call *json; /* NULL: not of the JSON API */
-    struct rpc_http_header headers[PAGE_HEADERS_MAX]; /* the page's */
+    void *context;          /* for the page's own use */
+    struct json_call *json; /* NULL unless it is for the JSON API */
+    /* For the page's own use. */
+    struct rpc_http_header headers[PAGE_HEADERS_MAX];
     size_t n_headers;
 };
 
-/* For the response, beside those of all responses. Both are borrowed until
- * then. */
+/* Adds a header to those that all responses have. Both strings are borrowed
+ * until the response is sent. */
 void page_add_header(struct page_request *r, const char *name,
                      const char *value);
 
-/* r must not be used afterwards. type: of the content. body is copied. */
+/* Sends the response; r must not be used afterwards. type is the content type.
+ * body is copied. */
 void page_respond(struct page_request *r, int status, const char *type,
                   const void *body, size_t size);
-/* The response of a method: its body is translated from messages. */
+/* Sends only the headers, with the status 200. The JSON API uses this, and
+ * translates the body from messages. */
 void page_start_response(struct page_request *r, const char *type);
 void page_respond_text(struct page_request *r, int status, const char *text);
 
-/*
- * The i-th value of a parameter of the query, decoded, in the call's arena; ""
- * if it has none. NULL: there is no i-th.
- */
+/* Returns the i-th value of a parameter of the query, decoded, in the call's
+ * arena. A parameter without a value gives "". Returns NULL if the parameter
+ * occurs fewer times. */
 const char *page_parameter(struct page_request *r, const char *name, size_t i);
 
-/* Check Host and Origin, and set r->origin. False: the request was refused, and
- * r must not be used. */
+/* Checks the headers Host and Origin, and sets r->origin. Returns false if it
+ * has refused the request; then r must not be used. */
 bool origin_admit(struct page_request *r);
 
 void page_version(struct page_request *r);

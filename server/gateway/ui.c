@@ -1,5 +1,5 @@
 /*
- * ui.c - the page for operators: the files of ui/, as parts of the program.
+ * ui.c - serves the page for operators. The files of ui/ are embedded in pawld.
  *
  * The page reads the cluster through the JSON API, as any client
  * does, so it shows only what its user may read.
@@ -52,7 +52,8 @@ static const struct file {
     {"/ui/locks.js", JAVASCRIPT, ui_locks_begin, ui_locks_end},
 };
 
-/* Of all addresses in a header, which may have 8 KiB. */
+/* The limit for all addresses in the Content-Security-Policy. A header may have
+ * 8 KiB. */
 #define ADDRESS_BYTES_MAX 4096
 
 /* Content-Security-Policy has no syntax for addresses like [::1]. */
@@ -62,7 +63,8 @@ static bool is_source(const char *url)
                            "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-.:/")] == '\0';
 }
 
-/* The client URLs of all members, separated by spaces. */
+/* Appends the client URLs of all members, separated by spaces. If the policy
+ * cannot list them, it allows all addresses. */
 static void append_addresses(const struct members *ms, struct buffer *out)
 {
     size_t begin = out->size;
@@ -106,7 +108,8 @@ static const char *make_policy(const struct page_request *r)
     return copy;
 }
 
-/* Also of the policy: with a 304, browsers keep the one that they have. */
+/* The ETag covers the policy too, because after a 304 a browser keeps its old
+ * policy. */
 static const char *make_tag(const struct page_request *r, const struct file *f,
                             const char *policy)
 {
@@ -135,7 +138,7 @@ static void respond(struct page_request *r, const struct file *f)
     }
 }
 
-/* The user that the browser's certificate names; "": none. */
+/* Returns the user that the browser's certificate names, or "". */
 static const char *certificate_user(const struct page_request *r)
 {
     const struct auth *auth = applier_auth(r->service->applier);
@@ -181,7 +184,8 @@ void page_ui(struct page_request *r)
     page_respond_text(r, 404, "404 page not found\n");
 }
 
-/* Relative, so that it works behind a proxy which adds a path. */
+/* The location is relative, so that it works behind a proxy which adds a prefix
+ * to the path. */
 void page_home(struct page_request *r)
 {
     page_add_header(r, "Location", "ui/");

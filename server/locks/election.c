@@ -1,6 +1,6 @@
 /*
- * election.c - v3electionpb.Election. A campaign is a wait for the lock of that
- * name with a value (waiters.h); the leader is its holder.
+ * election.c - v3electionpb.Election. A campaign is a wait for the lock of the
+ * same name, with a value (waiters.h). The leader is the holder of that lock.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -15,7 +15,8 @@
 #include "server/request/write.h"
 #include "server/statedb/kvhistory.h"
 
-/* While more than this is queued for an observer, nothing more is sent. */
+/* An observer gets no further response while more than this size is queued for
+ * it. */
 #define WINDOW_BYTES ((size_t)64 << 10)
 
 /* ---- Campaign ------------------------------------------------------------ */
@@ -26,7 +27,8 @@ static void respond_campaign(struct rpc_call *c, const struct waiter_outcome *o)
     V3electionpb__LeaderKey leader = V3ELECTIONPB__LEADER_KEY__INIT;
 
     if (o->status == ST_LOCK_LOST) {
-        /* With another lease, or with the same one, it can try again. */
+        /* The error shows the client whether it can campaign again with the
+         * same lease, or needs a new one. */
         service_fail(
             c,
             lease_exists(applier_leases(service_of(c)->applier), o->lease)
@@ -65,8 +67,8 @@ static void on_campaign(struct rpc_call *c, const void *m)
 
 /* ---- Proclaim, Resign ---------------------------------------------------- */
 
-/* A transaction: execute op if the key still has the create_revision with which
- * it became the leader's. */
+/* Proposes a transaction that executes op only if the leader's key still has
+ * the create_revision with which it was elected. */
 static void write_as_leader(struct rpc_call *c,
                             const V3electionpb__LeaderKey *leader,
                             Etcdserverpb__RequestOp *op, write_reply *reply)
@@ -132,7 +134,7 @@ static void on_proclaim(struct rpc_call *c, const void *m)
 
     put.key = rq->leader->key;
     put.value = rq->value;
-    put.ignore_lease = true; /* the key keeps it */
+    put.ignore_lease = true; /* the key keeps its lease */
     op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
     op.request_put = &put;
     write_as_leader(c, rq->leader, &op, reply_proclaim);
@@ -184,9 +186,10 @@ static enum status check_name(struct rpc_call *c, const void *m)
 }
 
 /*
- * The value of a candidate is never cold. But by etcd's rule any key below the
- * name can be the leader. LeaderResponse.kv has the number of
- * PutResponse.prev_kv, and so its encoding.
+ * Sends a leader whose value is not in memory. That never happens to a
+ * candidate, but by etcd's rule any key below the name can be the leader. The
+ * cursor can encode LeaderResponse.kv, because it has the same field number as
+ * PutResponse.prev_kv.
  */
 static void send_cold_leader(struct rpc_call *c, struct slice key)
 {
@@ -231,30 +234,35 @@ static void serve_leader(struct rpc_call *c, const void *m)
 }
 
 /*
- * A stream that sends the leader's pair whenever it has changed. It may skip
- * pairs, so nothing is queued for a slow client. Leaders are sent in the order
- * of create_revision, and the pairs of one leader in the order of mod_revision.
+ * A call of Observe: a stream that sends the leader's pair whenever it has
+ * changed. It may skip pairs, so nothing accumulates for a slow client. Leaders
+ * are sent in the order of create_revision, and the pairs of one leader in the
+ * order of mod_revision.
+ *
  * With the metadata "pawl-report-vacancy: true", a response without a pair
  * means that there is no leader. etcd's clients do not expect such a response.
  */
 struct observer {
     struct lock_observer changes; /* first */
-    struct node_read read; /* before it starts: so it never sends an older
-                              leader than another member did */
+    /* The observer starts after this read index, so it never sends an older
+     * leader than another member has sent before. */
+    struct node_read read;
     LIST_ENTRY(observer) link;
     struct election_calls *owner;
     struct service *service;
     struct rpc_call *call;
     struct slice name; /* in the call's arena */
     bool is_reading, requires_leader, reports_vacancy;
-    /* Until the client has read what was sent, or a cold value is fetched. */
+    /* The observer waits until the client has read what was sent, or until a
+     * value is fetched from disk. */
     bool is_paused;
-    /* Of the last pair that was sent; 0: no leader; -1: nothing was sent. */
+    /* The revisions of the last pair that was sent. create_revision is 0 after
+     * a response without a leader, and -1 before the first response. */
     int64_t create_revision, mod_revision;
 };
 
-/* The last large pair that was sent, as the field kv of a LeaderResponse.
- * Observers share it until the next tick. */
+/* The last large pair that was sent, encoded as the field kv of a
+ * LeaderResponse. Observers share it until the next tick. */
 struct packed_leader {
     struct shared *field;
     int64_t mod_revision;
@@ -296,7 +304,7 @@ static void pack_leader(struct election_calls *es, Mvccpb__KeyValue *kv)
     es->packed_leader = p;
 }
 
-/* False: the client's share has no room for the response now. */
+/* Returns false if the client's share has no room for the response now. */
 static bool send_to_observer(struct observer *o, struct leader_response *rs)
 {
     struct election_calls *es = o->owner;

@@ -12,7 +12,7 @@
 
 #define REASON_BYTES_MAX 1024 /* also in the text of ST_BAD_REASON */
 #define FIELD_ITEMS 2         /* of an InspectResponse and of a ListResponse */
-#define ITEM_WORK 4           /* each item takes a few searches */
+#define ITEM_WORK 4           /* units of work for an item's searches */
 
 /* ---- Acquire ------------------------------------------------------------- */
 
@@ -201,20 +201,23 @@ static enum status check_check(struct rpc_call *c, const void *m)
 
 /* ---- Inspect, List ------------------------------------------------------- */
 
-/* A queue may have any length, so a cursor lists it. In the call's arena. */
+/* A call of Inspect or List. The number of items has no limit, so a cursor
+ * lists them in steps. In the call's arena. */
 struct list_call {
     struct cursor_list list; /* first */
     struct rpc_call *call;
-    /* Adds the next item to out, or sets list.is_done. Returns the work. */
+    /* Adds the next item to out, or sets list.is_done. Returns the units of
+     * work. */
     size_t (*add_item)(struct list_call *lc, struct buffer *out);
     struct slice name; /* of the lock; or the prefix of the names */
-    int64_t left;      /* of the limit */
+    int64_t left;      /* items that the limit still allows */
     int64_t next_token;
-    /* Of both kinds of response: they differ in their items only. */
+    /* An InspectResponse has the same encoding, except for the type of its
+     * items. */
     Pawl__V1__ListResponse head;
 };
 
-/* The result borrows from the store. */
+/* The result points into the store. */
 static Pawl__V1__LockEntry describe(const struct service *s,
                                     const struct lock_entry *e)
 {
@@ -238,7 +241,8 @@ static Pawl__V1__LockEntry describe(const struct service *s,
     return m;
 }
 
-/* Returns the work. */
+/* Adds the item, or ends the list if the limit is reached. Returns the units of
+ * work. */
 static size_t add_within_limit(struct list_call *lc, struct buffer *out,
                                const ProtobufCMessage *item)
 {
@@ -305,7 +309,8 @@ static size_t add_lock(struct list_call *lc, struct buffer *out)
     if (!may_read_queue(lc->call, ls.name)) {
         return ls.name.size / WORK_UNIT_BYTES;
     }
-    (void)lock_seek_entry(locks, ls.name, 0, &e); /* it has a holder */
+    /* A listed lock has a holder. */
+    (void)lock_seek_entry(locks, ls.name, 0, &e);
     holder = describe(s, &e);
     item.name = bytes_of(ls.name);
     item.holder = &holder;

@@ -1,8 +1,9 @@
 /*
- * v3lock.c - v3lockpb.Lock: etcd's locks, on the queue of pawl's own.
+ * v3lock.c - v3lockpb.Lock: etcd's locks, which use the same queues as pawl's.
  *
- * With lease 0 the server grants one of 60 s that only the client renews: its
- * id is in the key (LCK6). Unlock deletes any key (LCK9).
+ * With lease 0, the server grants a lease of 60 s. Only the client renews it,
+ * and finds its id in the key (LCK6). Unlock deletes whatever key it is given
+ * (LCK9).
  */
 #include "etcd/v3lock.pb-c.h"
 #include "proto/base/bytes.h"

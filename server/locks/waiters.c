@@ -30,10 +30,10 @@
  * That is the same client over a new connection.
  *
  * All attempts of a request with a sequence share one key, which the first one
- * has created. The others are replayed and change nothing, so the store cannot
- * tell whether one of them has been granted the lock. That key is therefore
- * removed only while it waits. If it holds the lock, the client has lost a
- * response, and gets it by repeating the request.
+ * has created. The later attempts are replayed and change nothing, so the store
+ * does not show whether one of them has been granted the lock. That key is
+ * therefore removed only while it waits. If it holds the lock, the client has
+ * lost a response, and gets it by repeating the request.
  *
  * wait_ms counts from the start of the call. If the call has no response
  * OVERTIME_MS later, in any state, it fails as if the client had disconnected.
@@ -59,29 +59,36 @@
 #include "server/request/write.h"
 
 #define ETCD_TTL_S 60
-/* If the client renews the lease: after the leader has confirmed that the lease
- * exists, a grant may be sent for this time. It counts from the request, which
- * takes two round trips on a follower: so it is at least two election timeouts.
+/*
+ * If the client renews the lease, a grant may be sent for this time after the
+ * leader was asked and has confirmed the lease. That query takes two round
+ * trips on a follower, so the time is extended to at least two election
+ * timeouts.
  */
 #define FRESH_MS 1000
-/* After wait_ms: the time for the removal of the key, or for a late grant. */
+/* The time after wait_ms that is left for removing the key, or for a late
+ * grant. */
 #define OVERTIME_MS 1000
 
-/* A queue keeps so many bytes of its blocker after the name. */
+/* A queue stores at most this many bytes of its blocker's key, in addition to
+ * the length of the name. */
 #define BLOCKER_BYTES_MAX ((size_t)256)
 
-/* A waiter with its arena needs so much, and copies of its name and value: in
- * its options, its key, its queue and its commands. */
+/* The memory that a new waiter needs is estimated as WAITER_BYTES for the
+ * struct and its arena, plus the copies of its name and value in its options,
+ * its key, its queue and its commands. */
 #define WAITER_BYTES ((size_t)5 << 10)
 #define NAME_COPIES 5
 #define VALUE_COPIES 2
 
-/* Units of work (task.h) that one queue gets before the next one. */
+/* A queue gets this many units of work (task.h) before the next queue has its
+ * turn. */
 #define QUEUE_TURN_WORK 64
-/* To search so many bytes of a key for the names of queues is one unit. */
+/* Searching this many bytes of a changed key for the names of queues costs one
+ * unit of work. */
 #define SEARCHED_UNIT_BYTES 64
-/* If that search takes more allowances for one step of an entry, all queues are
- * checked instead. */
+/* If the search costs more than this many allowances for one batch of changes,
+ * it is given up, and all queues are checked instead. */
 #define SEARCH_ALLOWANCES_MAX 4
 
 enum waiter_state { PROPOSED, WAITING, CONFIRMING, LEAVING };
@@ -90,43 +97,48 @@ struct waiter {
     enum waiter_state state; /* only set_state() changes it */
     struct waiters *owner;
     LIST_ENTRY(waiter) all;
-    struct rpc_call *call;         /* NULL: it has ended */
+    struct rpc_call *call;         /* NULL when the call has ended */
     struct waiter_options options; /* name and value are in the arena */
     struct arena arena;            /* name, key, commands */
-    struct budget *memory;         /* of its connection, which it may outlive */
-    size_t bytes;                  /* counted there, beside the arena */
+    /* The memory of its connection. The waiter may outlive the connection. */
+    struct budget *memory;
+    size_t bytes; /* counted in memory, in addition to the arena */
     uint64_t started_ms;
-    struct looptimer *timer; /* wait_ms, then OVERTIME_MS; NULL: none */
+    struct looptimer *timer; /* for wait_ms, then OVERTIME_MS; or NULL */
     bool is_overtime;        /* wait_ms has passed */
 
-    /* PROPOSED and LEAVING. */
+    /* These fields are used in the states PROPOSED and LEAVING. */
     struct node_proposal proposal;
     struct admission admission;             /* of LockAcquire */
-    Pawl__Command__V1__LockRelease release; /* the last one */
-    bool is_deferred; /* an alarm refused it; there is no proposal */
+    Pawl__Command__V1__LockRelease release; /* the last one proposed */
+    /* The alarm CORRUPT has refused the release. It is proposed again when the
+     * alarm ends. */
+    bool is_deferred;
 
-    /* What LockAcquire has done. */
+    /* The result of LockAcquire. */
     struct slice key;
     int64_t token, lease, ttl_s, queued_revision;
     bool has_sequence;
-    bool created_lease; /* it is revoked if the key is removed */
-    bool owns_key; /* no other call is known to wait for it: it is removed even
-                      if it holds the lock */
+    bool created_lease; /* the lease is revoked when the key is removed */
+    /* No other call is known to wait for the key, so the key is removed even if
+     * it holds the lock. */
+    bool owns_key;
 
-    /* WAITING and CONFIRMING. The times are of node_boot_ms(). */
+    /* These fields are used in the states WAITING and CONFIRMING. The times are
+     * those of node_boot_ms(). */
     struct lock_observer changes;
     struct node_lease_query query;
     bool is_querying;
     uint64_t query_sent_ms;  /* of the last request for the lease */
-    uint64_t fresh_until_ms; /* so long its response allows a grant */
+    uint64_t fresh_until_ms; /* until then, its response allows a grant */
     uint64_t renew_ms;       /* the next renewal, with options.renew */
 };
 
 /*
  * The calls of this member that wait for one lock, or observe it. Each waiter
- * is an observer too. Those that have not had a turn since the last change are
- * at the front of the list, and a turn moves one to the back. So a change costs
- * the same however many there are, and none is left out.
+ * is an observer too. The observers that have not had a turn since the last
+ * change are at the front of the list, and a turn moves an observer to the
+ * back. So noting a change takes constant time, and no observer is skipped.
  */
 struct lock_queue {
     UT_hash_handle hh;
@@ -134,22 +146,24 @@ struct lock_queue {
     size_t name_size;
     TAILQ_HEAD(, lock_observer) observers;
     size_t n_others;    /* observers that are not waiters */
-    uint64_t n_changes; /* that may affect them */
-    /* With etcd's rule: an older key below the name that is not in the lock
-     * queue. The first waiter waits for it. Of a long key, this is only the
-     * beginning. Empty: none was found. */
+    uint64_t n_changes; /* changes that may affect the observers */
+    /* With etcd's rule, an older key below the name that is not in the lock
+     * queue blocks the first waiter. This is that key, or its beginning if it
+     * is long. It is empty if none was found. */
     struct buffer blocker;
     bool changed; /* in the list waiters.changed */
     TAILQ_ENTRY(lock_queue) changed_link;
 };
 
 struct waiters {
-    unsigned seed; /* random: clients must not find names that collide */
+    /* A random seed for the hash of names, so that clients cannot choose names
+     * that collide. */
+    unsigned seed;
     struct service *service;
     struct lock_queue *queues; /* by name */
     LIST_HEAD(, waiter) all;
     TAILQ_HEAD(, lock_queue) changed; /* their observers wait for turns */
-    struct lock_queue *checking;      /* in check_queue(): it is not freed */
+    struct lock_queue *checking; /* check_queue() uses it; do not free it */
 };
 
 static struct kv *the_kv(const struct waiters *ws)
@@ -164,8 +178,10 @@ static const struct locks *the_locks(const struct waiters *ws)
 
 /* ---- queues -------------------------------------------------------------- */
 
-/* It can be continued, so all prefixes of a key take one pass. The shift makes
- * the bucket depend on all bits of the seed. */
+/*
+ * This hash is computed byte by byte, so one pass gives the hashes of all
+ * prefixes of a key. The shift makes the bucket depend on all bits of the seed.
+ */
 static unsigned hash_next(unsigned hash, uint8_t byte)
 {
     hash = (hash ^ byte) * 2654435761U;
@@ -289,14 +305,16 @@ static void set_state(struct waiter *w, enum waiter_state state)
     ASSERT(w->call != NULL || state == LEAVING);
     w->state = state;
     if (w->call != NULL) {
-        rpc_call_set_blocked(w->call, false); /* until check_waiter() */
+        /* check_waiter() may set it again */
+        rpc_call_set_blocked(w->call, false);
     }
 }
 
-/* No proposal of w is in progress. */
+/* The waiter must have no proposal in progress. */
 static void waiter_free(struct waiter *w)
 {
-    ASSERT(w->call == NULL); /* it has its response, or it has ended */
+    /* The call has ended, with or without a response. */
+    ASSERT(w->call == NULL);
     dequeue(w);
     admission_end(&w->admission, NULL);
     LIST_REMOVE(w, all);
@@ -329,8 +347,8 @@ static bool has_older_key(const struct waiter *w, struct kv_change *oldest)
            oldest->create_revision < w->token;
 }
 
-/* With etcd's rule, for the first waiter: is there an older key below the name?
- */
+/* Applies etcd's rule to a waiter that is first in the lock queue. Returns true
+ * if any key below the name is older than the waiter's. */
 static bool is_blocked(struct waiter *w)
 {
     struct buffer *blocker = &w->changes.queue->blocker;
@@ -363,7 +381,7 @@ static void respond(struct waiter *w, const struct waiter_outcome *o)
     w->options.respond(c, o);
 }
 
-/* The option try has found the lock held. */
+/* Responds to a call with the option try that has found the lock held. */
 static void respond_held(struct waiter *w)
 {
     struct waiter_outcome o = {
@@ -407,7 +425,7 @@ static void fail(struct waiter *w, enum status st, const char *text)
         return;
     }
     if (st == ST_LOCK_LOST || st == ST_LOCK_WAIT_TIMEOUT) {
-        write_set_failed(w->call); /* its key has left the queue */
+        write_set_failed(w->call); /* the key is no longer in the queue */
     }
     respond(w, &(struct waiter_outcome){
                    .status = st, .text = text, .lease = w->lease});
@@ -428,15 +446,18 @@ static void release_applied(struct node_proposal *p, enum status st,
     if (st == ST_CORRUPT) {
         fail(w, st, NULL);
         w->is_deferred = true;
-    } else if (holds && w->call != NULL) { /* it became the holder before */
+    } else if (holds && w->call != NULL) {
+        /* The key became the holder's before the removal was applied. */
         set_state(w, WAITING);
         check_again(w);
     } else if ((holds && w->owns_key && !w->release.abandoned) ||
                (result == NULL && st == ST_TIMEOUT)) {
-        /* The client has disconnected meanwhile; or the proposal was lost, or a
-         * snapshot was installed. Repeat it: a key without a waiter would
-         * become the holder. The removal is idempotent, because it has the
-         * key's token. */
+        /*
+         * The client has disconnected meanwhile, or the proposal was lost, or a
+         * snapshot was installed. The removal is repeated, because otherwise a
+         * key without a waiter would become the holder. It is idempotent,
+         * because it has the key's token.
+         */
         leave(w);
     } else {
         fail(w, result != NULL ? ST_LOCK_WAIT_TIMEOUT : st, NULL);
@@ -444,11 +465,9 @@ static void release_applied(struct node_proposal *p, enum status st,
     }
 }
 
-/*
- * Remove the waiter's key. The proposal has no deadline: it is repeated until
- * it is applied, or until this process ends. With keep_place the key stays, and
- * w is freed at once.
- */
+/* Removes the waiter's key. The proposal has no deadline: it is repeated until
+ * it is applied, or until this process ends. With keep_place, the key stays and
+ * w is freed at once. */
 static void leave(struct waiter *w)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -475,8 +494,12 @@ static void leave(struct waiter *w)
     node_propose(w->owner->service->node, &w->proposal, &cmd, &w->arena, true);
 }
 
-/* In CONFIRMING, the grant may still be sent in overtime. In PROPOSED and
- * LEAVING, the result of the proposal decides what happens to the key. */
+/*
+ * This function is called when wait_ms has passed, and again after the
+ * overtime. In CONFIRMING, the grant may still be sent during the overtime. In
+ * PROPOSED and LEAVING, the result of the proposal decides what happens to the
+ * key.
+ */
 static void on_time_limit(void *context)
 {
     struct waiter *w = context;
@@ -496,7 +519,8 @@ static void on_time_limit(void *context)
 
 /* ---- the lease ----------------------------------------------------------- */
 
-/* The leader confirmed the lease as of query_sent_ms. */
+/* The leader has confirmed that the lease existed at query_sent_ms. Sets the
+ * time until which a grant may rely on that. */
 static void lease_confirmed(struct waiter *w)
 {
     uint64_t query_ms = 2 * (uint64_t)w->owner->service->config.election_ms;
@@ -507,8 +531,9 @@ static void lease_confirmed(struct waiter *w)
         (w->options.renew ? (uint64_t)w->ttl_s * 1000 / 2 : fresh_ms);
 }
 
-/* After a failure, waiters_tick() asks again. A lease that was granted again
- * under the same id confirms nothing: the key ended with the earlier one. */
+/* If the query has failed, waiters_tick() repeats it. A response about a later
+ * lease with the same id does not count, because the waiter's key was deleted
+ * with the earlier lease. */
 static void lease_query_done(struct node_lease_query *q, enum status st,
                              int64_t ttl_s, int64_t granted_ttl_s)
 {
@@ -526,10 +551,10 @@ static void lease_query_done(struct node_lease_query *q, enum status st,
 }
 
 /*
- * Ask the leader for the lease, or to renew it. Only this member renews a lease
- * that was granted for a waiting call. It stops when the client's connection
- * does not respond. Otherwise a client that has crashed could become the
- * holder.
+ * Asks the leader whether the lease exists, or renews it. A lease that was
+ * granted for a waiting call is renewed only by this member. The renewals stop
+ * when the client's connection does not respond, because otherwise a client
+ * that has crashed could become the holder.
  */
 static void query_lease(struct waiter *w)
 {
@@ -550,7 +575,7 @@ static void query_lease(struct waiter *w)
 
 /* ---- waiting ------------------------------------------------------------- */
 
-/* Move w on as far as the store allows. It may be freed. */
+/* Advances w as far as the store allows. It may free w. */
 static void check_waiter(struct waiter *w, const struct lock_state *ls)
 {
     struct kv_change pair;
@@ -575,10 +600,11 @@ static void check_waiter(struct waiter *w, const struct lock_state *ls)
         grant(w, ls);
     } else if (!w->is_querying && !w->options.renew) {
         query_lease(w);
-    } /* a renewal follows at the next tick */
+    } /* with options.renew, the next tick renews the lease */
 }
 
-/* Between the steps of an entry, a queue shows only a part of it. */
+/* Checks the waiter now if the state is settled, or else in a later turn. A
+ * queue that shows only a part of an entry could grant the lock wrongly. */
 static void check_again(struct waiter *w)
 {
     struct lock_state ls;
@@ -600,7 +626,7 @@ static size_t take_turn(struct lock_observer *o, const struct lock_state *ls)
     return work;
 }
 
-/* The next observer that needs a turn, or NULL. */
+/* Returns the next observer that needs a turn, or NULL. */
 static struct lock_observer *next_to_check(const struct lock_queue *q)
 {
     struct lock_observer *o = TAILQ_FIRST(&q->observers);
@@ -608,7 +634,8 @@ static struct lock_observer *next_to_check(const struct lock_queue *q)
     return o != NULL && o->n_changes != q->n_changes ? o : NULL;
 }
 
-/* Returns the units of work. It may free q. */
+/* Gives turns to the observers of q, and returns the units of work. It may free
+ * q. */
 static size_t check_queue(struct waiters *ws, struct lock_queue *q)
 {
     struct lock_observer *o;
@@ -633,8 +660,9 @@ static size_t check_queue(struct waiters *ws, struct lock_queue *q)
     return work;
 }
 
-/* This is not a task, because a grant must not wait for the turns of bulk work.
- * It gets as much as the entries of a round, which cause its work. */
+/* The checks are not a task, because a grant must not wait for the turns of
+ * bulk work. They get one allowance per round, the same as the entries that
+ * cause them. */
 bool waiters_round(struct waiters *ws)
 {
     struct tasks *tasks = node_tasks(ws->service->node);
@@ -650,17 +678,17 @@ bool waiters_round(struct waiters *ws)
     return work > 0;
 }
 
-/*
- * Check the queue at the end of this round, once for all changes. If thousands
- * of waiters leave together, a check of the others for each would take minutes.
- */
+/* Schedules one check of the queue at the end of this round, for all its
+ * changes. If thousands of waiters leave together, checking all others after
+ * each of them would take minutes. */
 static void check_after_round(struct waiters *ws, struct lock_queue *q)
 {
     q->n_changes++;
     wait_for_turn(ws, q);
 }
 
-/* Any lock may have another holder, for example after a snapshot. */
+/* Schedules a check of all queues. This is needed when any lock may have a new
+ * holder, for example after a snapshot was installed. */
 static void check_all(struct waiters *ws)
 {
     struct lock_queue *q, *next;
@@ -671,7 +699,8 @@ static void check_all(struct waiters *ws)
     }
 }
 
-/* Can this change of a key below the name affect a waiter or observer of q? */
+/* Returns true if this change of a key below q's name can affect a waiter or an
+ * observer of q. */
 static bool is_relevant(const struct lock_queue *q,
                         const struct kv_change *change)
 {
@@ -685,7 +714,8 @@ static bool is_relevant(const struct lock_queue *q,
            (lock_lost_entry(change, &name) && name.size == q->name_size);
 }
 
-/* Find the queues that the key is below. Returns the units of work. */
+/* Finds the queues whose names are prefixes of the changed key, and schedules
+ * their checks. Returns the units of work. */
 static size_t notice_change(struct waiters *ws, const struct kv_change *c)
 {
     unsigned hash = ws->seed;
@@ -742,7 +772,8 @@ static void acquire_applied(struct node_proposal *p, enum status st,
         waiter_free(w);
         return;
     }
-    w->lease = result->lock_acquire.lease; /* of the first attempt */
+    /* A replay has that of the first attempt. */
+    w->lease = result->lock_acquire.lease;
     w->ttl_s = result->lock_acquire.ttl;
     w->token = result->lock_acquire.token;
     w->key.data = arena_copy(&w->arena, result->lock_acquire.key.data,
@@ -757,7 +788,8 @@ static void acquire_applied(struct node_proposal *p, enum status st,
     if (w->options.try &&
         (!result->lock_acquire.acquired ||
          (w->options.after_all_keys && has_older_key(w, &older)))) {
-        /* If it has found a key, another call with its lease created it. */
+        /* No key needs to be removed: if the command has found one, another
+         * call with the same lease created it. */
         if (w->call != NULL) {
             respond_held(w);
         }
@@ -803,11 +835,9 @@ void waiters_tick(struct waiters *ws)
     }
 }
 
-/*
- * The client may find a leader at another member. If it chose the lease itself,
- * or sent a sequence, its key stays in the queue, so that it can continue there
- * in its place.
- */
+/* The client may find a leader at another member. If the client chose the lease
+ * itself, or sent a sequence, its key stays in the queue. So it keeps its
+ * position when it continues at the other member. */
 void waiters_fail_all(struct waiters *ws)
 {
     struct waiter *w, *next;
@@ -958,7 +988,7 @@ void waiter_closed(struct rpc_call *c)
     w->call = NULL;
     if (w->state == WAITING || w->state == CONFIRMING) {
         leave(w);
-    } /* else that follows when the proposal is applied */
+    } /* in other states, the result of the proposal decides */
 }
 
 struct waiters *waiters_new(struct service *s)

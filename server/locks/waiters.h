@@ -1,8 +1,8 @@
 /*
  * waiters.h - calls that wait for a lock, on the member that received them.
- * They come from pawl.v1.Lock, etcd's Lock and etcd's Election: a campaign is a
- * wait for the lock with a value. So all of them exclude each other. The lock
- * queue is in the store (lock.h).
+ * They come from pawl.v1.Lock, etcd's Lock and etcd's Election; a campaign is a
+ * wait for the lock, with a value. So the calls of all three services exclude
+ * each other. The lock queue is in the store (server/state/lock.h).
  *
  * waiter_start() proposes the call's key. options.respond() sends the response
  * when the key holds the lock, or when the wait has failed. Main thread.
@@ -13,8 +13,10 @@
 #include "server/request/service.h"
 #include "server/state/lock.h"
 
-/* A search of the store for a name or key costs one unit of work (task.h) for
- * so many of its bytes, since they are compared many times. */
+/*
+ * Searching the store for a name or key costs one unit of work (task.h) for
+ * each LOCK_SEARCH_UNIT_BYTES of its length, because it is compared many times.
+ */
 #define LOCK_SEARCH_UNIT_BYTES 128
 
 struct waiters;
@@ -23,44 +25,46 @@ struct waiters;
 struct waiter_outcome {
     enum status status;
     const char *text; /* more details than status_text(), or NULL */
-    bool acquired;    /* false with ST_OK: the option try or keep_place */
+    /* Only the options try and keep_place can give ST_OK without the lock. */
+    bool acquired;
     struct slice name;
-    struct slice key; /* key, token, ttl_s: only if acquired */
+    struct slice key; /* key, token and ttl_s are set only if acquired */
     int64_t token;    /* the fencing token: the key's create_revision */
     int64_t lease, ttl_s;
     int64_t queued_revision;  /* of the store after the acquire was applied */
-    struct lock_state holder; /* with ST_OK */
+    struct lock_state holder; /* set only with ST_OK */
 };
 
 struct waiter_options {
     struct slice name; /* name and value are copied */
-    int64_t lease;     /* 0: a new one */
-    int64_t ttl_s;     /* grant the lease with this TTL, unless it exists; 0: it
-                          must exist */
-    uint64_t wait_ms;  /* 0: until the call ends */
-    bool try;          /* do not wait */
-    bool keep_place;   /* the key stays in the queue when the call ends */
-    bool renew;        /* renew the lease while the call waits */
+    int64_t lease;     /* 0 chooses a new id */
+    /* If the lease does not exist, it is granted with this TTL. With 0, it must
+     * exist. */
+    int64_t ttl_s;
+    uint64_t wait_ms;    /* 0 waits until the call ends */
+    bool try;            /* do not wait */
+    bool keep_place;     /* the key stays in the queue when the call ends */
+    bool renew;          /* renew the lease while the call waits */
     bool after_all_keys; /* etcd's rule: wait for all older keys below NAME/,
                             not only for those of the lock */
     bool campaign;       /* write value to the key, even if the key exists */
     struct slice value;  /* of the key: it has the mode (lock.h) */
-    /* It must end the call. */
+    /* This function must end the call. */
     void (*respond)(struct rpc_call *c, const struct waiter_outcome *o);
 };
 
-/* The calls that wait on this member. Returns for how long the oldest one has
- * waited. */
+/* Sets *n to the number of calls that wait on this member, and returns for how
+ * long the oldest one has waited. */
 uint64_t waiters_oldest_ms(const struct waiters *ws, size_t *n);
 
-/* For the simulator: the calls that will not look at their keys before their
- * queue changes. */
+/* For the simulator: visits the waiters that will not be checked again before
+ * their queue changes. */
 typedef void waiter_visit(void *context, const struct waiter_options *options,
                           struct slice key, int64_t token);
 void waiters_each_waiting(const struct waiters *ws, waiter_visit *visit,
                           void *context);
 
-/* Start to wait. The on_close of the method must be waiter_closed(). */
+/* Starts to wait. The on_close of the method must be waiter_closed(). */
 void waiter_start(struct waiters *ws, struct rpc_call *c,
                   const struct waiter_options *options);
 /*
@@ -73,16 +77,17 @@ void waiter_start_as_etcd(struct waiters *ws, struct rpc_call *c,
 void waiter_closed(struct rpc_call *c);
 
 /*
- * An observer gets a turn soon after a key below NAME/ has changed. One turn
- * may follow several changes. check() is called only while the state is
- * settled, and returns its units of work (task.h). It may end its observer.
+ * An observer of a lock gets a turn soon after a key below NAME/ has changed.
+ * One turn may cover several changes. check() is called only while the state is
+ * settled (server/request/read.h), and returns its units of work (task.h). It
+ * may end its own observer.
  */
 struct lock_observer {
     size_t (*check)(struct lock_observer *o, const struct lock_state *ls);
     /* The rest belongs to waiters.c. */
     TAILQ_ENTRY(lock_observer) link;
     struct waiters *waiters;
-    struct lock_queue *queue; /* NULL: it is not observing */
+    struct lock_queue *queue; /* NULL while it does not observe */
     uint64_t n_changes;       /* of the queue, at its last turn */
     bool is_waiter;
 };
@@ -90,13 +95,12 @@ struct lock_observer {
 void waiters_observe(struct waiters *ws, struct slice name,
                      struct lock_observer *o);
 void waiters_unobserve(struct lock_observer *o); /* may be called twice */
-/* Give o a turn, although nothing may have changed. */
+/* Gives o a turn soon, even if nothing has changed. */
 void waiters_check_soon(struct lock_observer *o);
 
-/*
- * The pair with the lowest create_revision of all keys below NAME/. In etcd,
- * this is the holder or leader. False if there is no key.
- */
+/* Sets *pair to the pair with the lowest create_revision of all keys below
+ * NAME/. By etcd's rule, that is the holder or leader. Returns false if there
+ * is no such key. */
 bool waiters_oldest_key(const struct service *s, struct slice name,
                         struct kv_change *pair);
 
@@ -105,8 +109,8 @@ void waiters_free(struct waiters *ws);
 bool waiters_round(struct waiters *ws); /* see api_round() */
 void waiters_tick(struct waiters *ws);
 void waiters_touch(struct waiters *ws); /* see rpc_call_touch() */
-/* End all waits with an error: there is no leader for a long time, or committed
- * entries are not applied. */
+/* Ends all waits with an error. This is for a member that has had no leader for
+ * a long time, or that does not apply committed entries. */
 void waiters_fail_all(struct waiters *ws);
 
 #endif

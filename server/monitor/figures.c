@@ -2,8 +2,8 @@
  * figures.c - pawl.v1.Maintenance: what `pawlctl top`, `pawlctl doctor` and the
  * page for operators show of the members.
  *
- * Each member sends its figures to the others once per second. So one member
- * has those of all, and a browser needs a connection only to that one.
+ * Each member sends its figures to the others once per second. So every member
+ * has the figures of all, and a browser needs a connection to only one member.
  */
 #include "server/monitor/figures.h"
 
@@ -25,21 +25,22 @@
 #include "server/state/members.h"
 
 #define REPORT_MS 1000
-/* A member whose last report is older does not respond. */
+/* A member counts as not responding if its last report is older than this. */
 #define SILENT_MS 3500
-/* A link is reported when it has been working, or broken, for this long. The
- * members notice the start or stop of another one at different moments, and
- * that must not look like a broken link. */
+/* A link is reported only after it has been working, or broken, for this time.
+ * The members notice the start or stop of another member at different moments,
+ * and that must not look like a broken link. */
 #define LINK_SETTLED_MS 3000
-/* A slow write is not reported for ever if no other one follows. */
+/* The duration of the last writes is reported for this time. Otherwise an idle
+ * member would report one slow write for ever. */
 #define LOG_WRITE_KEPT_MS 60000
 
 /* The last figures of another member. */
 struct member_report {
     raft_id id;
     uint64_t received_ms;
-    /* Its wall clock, less this member's. A delay of the report only makes it
-     * smaller, so a positive value is a real difference. */
+    /* The other member's wall clock minus this member's. A delayed report only
+     * makes the value smaller, so a positive value is a real difference. */
     int64_t ahead_ms;
     Pawl__V1__FiguresResponse *figures;
 };
@@ -65,7 +66,8 @@ struct member_figures {
     struct backup_times times;
 };
 
-/* Since 1970. It decides nothing but the texts for operators. */
+/* Returns the milliseconds since 1970. The wall clock affects only the texts
+ * for operators. */
 static int64_t wall_ms(void)
 {
     struct timespec now;
@@ -87,7 +89,8 @@ static struct member_report *find_report(const struct member_figures *mf,
 
 /* ---- links to the other members ------------------------------------------ */
 
-/* Why another member does not respond; NULL: it does. */
+/* Returns the reason why another member does not respond, or NULL if it
+ * responds. */
 static const char *failure_of(const struct member_figures *mf, raft_id id,
                               struct arena *arena)
 {
@@ -110,7 +113,8 @@ static const char *failure_of(const struct member_figures *mf, raft_id id,
                               silent_ms / 1000);
 }
 
-/* Note for each other member since when it responds, or does not. */
+/* Notes for each other member since when it has been responding, or not
+ * responding. */
 static void watch_links(struct member_figures *mf, struct arena *arena)
 {
     const struct service *s = mf->service;
@@ -163,8 +167,9 @@ static void add_links(const struct member_figures *mf, struct arena *arena,
 
 /* ---- the figures of this member ------------------------------------------ */
 
-/* A new leader's match index is 0 until the member responds, so for ever if it
- * is down. What the member had applied is committed, and so is in this log. */
+/* A new leader's match index for a member is 0 until that member responds,
+ * which never happens if it is down. Then the applied index of its last report
+ * is used: those entries are committed, so they are in this log too. */
 bool figures_lag_entries(const struct member_figures *mf,
                          const struct raft_progress *p, uint64_t *entries)
 {
@@ -178,7 +183,7 @@ bool figures_lag_entries(const struct member_figures *mf,
         has = r->figures->applied_index;
     }
     *entries = has < last ? last - has : 0;
-    /* A member without client URLs has never started, and has nothing. */
+    /* A member without client URLs has never started, so its log is empty. */
     return has > 0 || r != NULL || m == NULL || m->n_client_urls == 0;
 }
 
@@ -190,7 +195,7 @@ static void add_lags(const struct member_figures *mf, struct arena *arena,
     struct raft_progress p;
     size_t n = 0;
 
-    while (raft_progress_at(raft, n, &p)) { /* none unless this member leads */
+    while (raft_progress_at(raft, n, &p)) { /* only a leader has any */
         n++;
     }
     f->lags = arena_alloc(arena, n * sizeof(f->lags[0]));
@@ -254,7 +259,8 @@ static void keep_first_expiry(void *context, const char *file, int64_t expires)
     }
 }
 
-/* tls may be NULL. always: it is also used for URLs with http://. */
+/* Adds the first expiry of the certificates, and a URL that they do not cover.
+ * tls may be NULL. With always, TLS is used also for URLs with http://. */
 static void add_certificates(const struct tls *tls, bool always,
                              char *const *urls, size_t n,
                              Pawl__V1__FiguresResponse *f)
@@ -271,7 +277,7 @@ static void add_certificates(const struct tls *tls, bool always,
     }
 }
 
-/* What only problems.c needs. */
+/* Adds the figures that only problems.c needs. */
 static void add_condition(const struct member_figures *mf, struct arena *arena,
                           Pawl__V1__FiguresResponse *f)
 {
@@ -363,9 +369,9 @@ static void measure_log_writes(struct member_figures *mf)
 }
 
 /*
- * The members pass the time of the newest backup on, so it survives the restart
- * of each. A time in the future is from a wrong clock, and would hide that
- * backups have stopped.
+ * Keeps the time of the newest backup. The members send it to each other, so it
+ * survives the restart of any one of them. A time in the future comes from a
+ * wrong clock. It is dropped, because it would hide that backups have stopped.
  */
 static void note_backup(struct member_figures *mf, int64_t time_s)
 {
@@ -521,7 +527,8 @@ static void on_cluster_figures(struct rpc_call *c, const void *m)
     rpc_call_reply(c, &rs.base);
 }
 
-/* Permissions go by the type of the request, so these have those of Status. */
+/* Permissions depend on the type of the request, so these methods need the same
+ * as Status. */
 static const struct method methods[] = {
     METHOD("/pawl.v1.Maintenance/Figures", etcdserverpb__status_request,
            METHOD_ANY_MEMBER, NULL, on_figures),

@@ -46,7 +46,7 @@ static void counter(struct buffer *out, const char *name, const char *help,
     text_printf(out, "%s %" PRIu64 "\n", name, value);
 }
 
-/* label is NAME="VALUE", or "": none. */
+/* label is NAME="VALUE", or empty. */
 static void print_times(struct buffer *out, const char *name, const char *label,
                         const struct histogram *h)
 {
@@ -200,11 +200,11 @@ static double lower(double a, double b)
 }
 
 /*
- * The size of state.db at which puts will be refused. etcd has one limit, and
- * its rules compare the size of the database with it. pawl has three: the disk,
- * --quota-backend-bytes and the memory quota. Neither quota counts the whole
- * file. So each is converted: the size is the same fraction of the result as
- * the data is of the quota.
+ * Returns the size of state.db at which puts will be refused. etcd has one
+ * limit, and its alert rules compare the size of the database with it. pawl has
+ * three: the disk, --quota-backend-bytes and the memory quota. Neither quota
+ * counts the whole file, so each is scaled: if the data uses half of a quota,
+ * the result is twice the present size.
  */
 static double size_limit(const struct service *s, double size)
 {
@@ -220,7 +220,8 @@ static double size_limit(const struct service *s, double size)
                              (double)statedb_bytes_in_use(s->config.statedb));
     }
     if (m.own_quota_bytes > 0 && m.own_quota_bytes < m.quota_bytes) {
-        m.quota_bytes = m.own_quota_bytes; /* a learner stops there */
+        /* A learner stops at its own quota. */
+        m.quota_bytes = m.own_quota_bytes;
     }
     if (m.quota_bytes > 0 && used > 0) {
         limit = lower(limit, size * (double)m.quota_bytes / (double)used);
@@ -374,7 +375,7 @@ static void print_backups(struct buffer *out, const struct service *s)
 
 /* ---- the network --------------------------------------------------------- */
 
-/* As gRPC's packages for Go call them. */
+/* The names of the codes, as gRPC's packages for Go spell them. */
 static const char *const code_names[GRPC_CODES] = {
     "OK",
     "Canceled",
@@ -395,7 +396,8 @@ static const char *const code_names[GRPC_CODES] = {
     "Unauthenticated",
 };
 
-/* grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_type="unary" */
+/* Formats labels such as
+ * grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_type="unary". */
 static void format_labels(const struct rpc_method *m, char *text, size_t size)
 {
     const char *service = m->path + 1, *method = strchr(service, '/') + 1;
@@ -418,10 +420,9 @@ static void print_started(void *out, const struct rpc_method *m,
                 f->started);
 }
 
-/*
- * Codes that a method never had are left out. Two are always there, so that the
- * rates of requests and of failures begin with 0 and not with a gap.
- */
+/* Codes that a method has never returned are left out. OK and Unavailable are
+ * always printed, so that the rates of requests and of failures begin at 0 and
+ * not with a gap. */
 static void print_handled(void *out, const struct rpc_method *m,
                           const struct rpc_method_figures *f)
 {
@@ -438,7 +439,8 @@ static void print_handled(void *out, const struct rpc_method *m,
     }
 }
 
-/* Methods without an ended call are left out: they would be most lines. */
+/* Methods without a completed call are left out, because they would make up
+ * most of the output. */
 static void print_handling(void *out, const struct rpc_method *m,
                            const struct rpc_method_figures *f)
 {
@@ -465,7 +467,8 @@ static void print_handling(void *out, const struct rpc_method *m,
     text_printf(out, "%s_count{%s} %" PRIu64 "\n", name, labels, total);
 }
 
-/* Only the client that uses most is named: there may be very many. */
+/* Only the client that uses the most memory gets a label, because there may be
+ * very many clients. */
 static void print_client_memory(struct buffer *out, const struct rpc_server *s,
                                 const struct rpc_figures *f)
 {

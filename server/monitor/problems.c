@@ -22,7 +22,7 @@
 #define QUOTA_PERCENT_MAX 90
 #define CERTIFICATE_DAYS_MIN 30
 #define CLOCK_MS_MAX 1000
-#define BACKUP_AGE_S_MAX (26 * HOUR_S) /* a daily one may be late */
+#define BACKUP_AGE_S_MAX (26 * HOUR_S) /* a daily backup may be late */
 
 #define SEVERITY(x) PAWL__V1__PROBLEM__SEVERITY__##x
 
@@ -39,7 +39,8 @@ struct checkup {
     size_t n_problems;
 };
 
-/* The texts are literals, or in the arena. member: 0 for the whole cluster. */
+/* Adds a problem. The texts are literals, or in the arena. member is 0 for a
+ * problem of the whole cluster. */
 static void add(struct checkup *c, Pawl__V1__Problem__Severity severity,
                 const char *check, raft_id member, const char *title,
                 const char *advice)
@@ -49,7 +50,7 @@ static void add(struct checkup *c, Pawl__V1__Problem__Severity severity,
     pawl__v1__problem__init(p);
     p->severity = severity;
     p->member = member;
-    p->check = (char *)(uintptr_t)check; /* only read, as the next two */
+    p->check = (char *)(uintptr_t)check; /* the three texts are only read */
     p->title = (char *)(uintptr_t)title;
     p->advice = (char *)(uintptr_t)advice;
     ARRAY_APPEND(c->problems, c->n_problems, p);
@@ -74,7 +75,7 @@ static const char *join(const struct checkup *c, const char *list,
     return list != NULL ? TEXT("%s, %s", list, item) : item;
 }
 
-/* "5 hours" */
+/* Returns a text such as "5 hours". */
 static const char *duration_text(const struct checkup *c, int64_t s)
 {
     return s >= 2 * DAY_S    ? TEXT("%" PRId64 " days", s / DAY_S)
@@ -94,7 +95,7 @@ static bool responds(const struct checkup *c, size_t i)
     return c->reports[i]->failure[0] == '\0';
 }
 
-/* Why this member has no quorum; NULL: it has one. */
+/* Returns the reason why this member has no quorum, or NULL if it has one. */
 static const char *missing_quorum(const struct checkup *c)
 {
     struct quorum *q = c->service->config.quorum;
@@ -180,9 +181,10 @@ static bool is_reached_by_any_member(const struct checkup *c, raft_id id)
 }
 
 /*
- * A link is broken if a member does not respond to one member, but does to
- * another. Each end reports its own view. The title has no figures, so that
- * doctor recognises the same problem from several members.
+ * A link is broken if a member does not respond to one member, but does respond
+ * to another. Each end of the link reports its own view. The title contains no
+ * numbers, so that `pawlctl doctor` recognises the same problem in the
+ * responses of several members.
  */
 static void check_links(struct checkup *c, raft_id id, const figures *f)
 {
@@ -206,7 +208,7 @@ static void check_links(struct checkup *c, raft_id id, const figures *f)
     }
 }
 
-/* The leader's figures for that member; NULL: there are none. */
+/* Returns the lag of that member as the leader has reported it, or NULL. */
 static const Pawl__V1__FiguresResponse__Lag *lag_of(const struct checkup *c,
                                                     raft_id id)
 {
@@ -397,7 +399,8 @@ static void check_ports(struct checkup *c)
 
 /* ---- clocks, versions, backups ------------------------------------------- */
 
-/* Only the largest difference: one wrong clock differs from all others. */
+/* Only the largest difference is reported, because one wrong clock differs from
+ * all the others. */
 static void check_clocks(struct checkup *c)
 {
     const Pawl__V1__MemberFigures *late = NULL;

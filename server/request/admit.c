@@ -36,7 +36,8 @@ static bool check_memory_quota(struct rpc_call *c)
 }
 
 /* As in etcd, the member that receives a write checks its own quota (LIM2). The
- * quota of a read replica refuses nothing: see server/node/learner.c. */
+ * quota of a read replica refuses nothing: see server/node/reports/learner.c.
+ */
 static bool check_disk_quota(struct rpc_call *c)
 {
     struct service *s = service_of(c);

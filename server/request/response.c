@@ -9,27 +9,33 @@
 #include "server/request/read.h"
 
 #define RESPONSE_BYTES_MAX ((size_t)256 << 20) /* see ST_ANSWER_TOO_LARGE */
-/* A response that holds more waits for earlier ones of its connection. */
+/* A response that needs more memory than this waits until the earlier large
+ * responses of its connection are complete. */
 #define LARGE_BYTES ((size_t)256 << 10)
-/* While more than this is queued for its client, a stream reads nothing. */
+/* A stream pauses while more than this size is queued for its client. */
 #define WINDOW_BYTES ((size_t)1 << 20)
-/* A read of so many units costs no more than to receive its request. */
+/* A read of up to this many units of work (task.h) costs no more than receiving
+ * its request, and is not counted. */
 #define SMALL_WORK 8
 
 /* In the call's arena. */
 struct response {
     struct call_context context; /* first */
     struct rpc_call *call;
-    uint64_t connection; /* its number */
+    uint64_t connection; /* see rpc_call_connection() */
     struct cursor *cursor;
     const ProtobufCMessage *head;
-    Etcdserverpb__ResponseHeader *header; /* revision 0: not known yet */
-    struct buffer packed; /* unary: begins with RPC_HEAD_BYTES_MAX for head */
-    uint64_t started_ms;  /* of node_now_ms() */
-    size_t held;          /* bytes, with rpc_call_hold() */
-    struct kv_pin pin;    /* if the header has a revision from the start */
-    bool is_waiting;      /* for an earlier response, or a stream's client */
-    bool is_large;        /* it is in responses.large */
+    Etcdserverpb__ResponseHeader *header; /* its revision is 0 until known */
+    /* The encoded parts. For a unary call, they follow RPC_HEAD_BYTES_MAX bytes
+     * that are reserved for head. */
+    struct buffer packed;
+    uint64_t started_ms; /* of node_now_ms() */
+    size_t held;         /* bytes counted with rpc_call_hold() */
+    /* Keeps the revision readable, if it was fixed at the start. */
+    struct kv_pin pin;
+    /* It waits for an earlier response, or until a stream's client reads. */
+    bool is_waiting;
+    bool is_large; /* it is in responses.large */
     TAILQ_ENTRY(response) link;
 };
 
@@ -46,7 +52,7 @@ static bool is_stream(const struct rpc_call *c)
     return rpc_call_method(c)->server_streams;
 }
 
-/* The oldest large response on a connection; NULL: there is none. */
+/* Returns the oldest large response on a connection, or NULL. */
 static struct response *first_large(const struct service *s,
                                     uint64_t connection)
 {
@@ -69,7 +75,7 @@ static void resume(struct response *r)
     }
 }
 
-/* Release all but the buffer. The call has not ended yet. */
+/* Releases everything except the buffer. The call has not ended yet. */
 static void stop(struct response *r)
 {
     struct service *s = service_of(r->call);
@@ -96,7 +102,7 @@ static void fail(struct response *r, enum status st, const char *text)
     struct rpc_call *c = r->call;
 
     cancel(&r->context);
-    if (r->context.is_decided) { /* not a code that clients retry */
+    if (r->context.is_decided) { /* the client must not retry the write */
         rpc_call_finish(
             c, GRPC_RESOURCE_EXHAUSTED,
             arena_printf(rpc_call_arena(c),
@@ -106,7 +112,8 @@ static void fail(struct response *r, enum status st, const char *text)
     }
 }
 
-/* Count the cursor's memory for the connection. False: the call has failed. */
+/* Counts the cursor's memory for the connection. Returns false if that is too
+ * much, and the call has failed. */
 static bool hold_memory(struct response *r)
 {
     struct rpc_call *c = r->call;
@@ -121,8 +128,9 @@ static bool hold_memory(struct response *r)
     }
     text = fits ? NULL : rpc_call_over_share(c);
     limit = limit < RESPONSE_BYTES_MAX ? limit : RESPONSE_BYTES_MAX;
-    if (r->held >
-        limit / 2) { /* else other memory of the client is the reason */
+    if (r->held > limit / 2) {
+        /* A smaller response is not to blame: then the client's other calls
+         * use the memory. */
         text = arena_printf(
             rpc_call_arena(c),
             "pawl: the response needs more than %zu bytes of memory after %zu "
@@ -134,7 +142,8 @@ static bool hold_memory(struct response *r)
     return false;
 }
 
-/* Send the buffer, fields of a RangeResponse, as a RangeStreamResponse. */
+/* Sends the buffer, which has the fields of a RangeResponse, as one
+ * RangeStreamResponse. */
 static void send_piece(struct rpc_call *c, const struct buffer *packed)
 {
     uint8_t head[1 + VARINT_BYTES_MAX] = {PACK_TAG(1)}; /* range_response */
@@ -210,7 +219,8 @@ static void on_step(void *context, enum status st, bool is_done)
     }
 }
 
-/* Nothing was sent before the call has a struct response. */
+/* A RangeStream sends nothing before response_start(), so its context is a
+ * struct response here. */
 void response_on_sent(struct rpc_call *c)
 {
     resume(rpc_call_context(c));
@@ -245,7 +255,7 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
 
 void response_count_parts(struct rpc_call *c)
 {
-    (void)hold_memory(rpc_call_context(c)); /* it has failed the call */
+    (void)hold_memory(rpc_call_context(c)); /* on failure, the call has ended */
 }
 
 size_t response_work_at_once(const struct service *s)
@@ -312,7 +322,7 @@ void response_send_range(struct rpc_call *c, const void *request)
     size_t work = 0, work_max = response_work_at_once(s);
 
     if (rq->range_end.len > 0 && work_max > KV_QUICK_WORK) {
-        work_max = KV_QUICK_WORK; /* a single pair is one step anyway */
+        work_max = KV_QUICK_WORK; /* a single key cannot be read in steps */
     }
     if (!kv_is_writing(kv) &&
         kv_range(kv, rq, rpc_call_arena(c), &rs, &work, work_max)) {
@@ -322,7 +332,8 @@ void response_send_range(struct rpc_call *c, const void *request)
         rpc_call_reply(c, is_stream(c) ? &piece.base : &rs.base);
         return;
     }
-    response_count_work(s, work < work_max ? work : work_max); /* in vain */
+    /* The attempt above was work too. */
+    response_count_work(s, work < work_max ? work : work_max);
     head = arena_copy(rpc_call_arena(c), &rs, sizeof(rs));
     cursor_add_range(response_start(c, &head->base, &head->header, 0, false),
                      &(struct kv_read){.rq = rq});
