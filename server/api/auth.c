@@ -73,15 +73,6 @@ bool logins_round(struct logins *l)
 
 /* ---- changes ------------------------------------------------------------- */
 
-static void propose(struct rpc_call *c, auth_change *change)
-{
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH;
-    cmd.auth = change;
-    write_command(c, &cmd, write_reply_header);
-}
-
 /* Defines the handler propose_FIELD(), which proposes an AuthChange that has
  * the message m in this field. m is only read. */
 #define DEFINE_PROPOSE(field, FIELD)                                           \
@@ -91,7 +82,8 @@ static void propose(struct rpc_call *c, auth_change *change)
                                                                                \
         change.change_case = PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_##FIELD;   \
         change.field = (void *)(uintptr_t)m;                                   \
-        propose(c, &change);                                                   \
+        write_command(c, COMMAND_WITH(AUTH, auth, &change),                    \
+                      write_reply_header);                                     \
     }
 
 DEFINE_PROPOSE(enable, ENABLE)
@@ -272,24 +264,20 @@ static void reply_token(struct rpc_call *c, const struct applied *result)
 
 static void propose_login(struct rpc_call *c, uint64_t revision)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__Login login = PAWL__COMMAND__V1__LOGIN__INIT;
 
     login.auth_revision = revision;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOGIN;
-    cmd.login = &login;
-    write_command(c, &cmd, reply_token);
+    write_command(c, COMMAND_WITH(LOGIN, login, &login), reply_token);
 }
 
 /* The name of an unknown user is not logged, because it may be a password that
  * was typed into the wrong field. */
-static void log_wrong_password(const struct service *s,
-                               const struct password_call *p)
+static void log_wrong_password(const struct password_call *p)
 {
     struct logins *l = service_state(p->call);
     const char *reason = "it logs in as an unknown user";
 
-    if (auth_find_user(applier_auth(s->applier), p->who.user) != NULL) {
+    if (auth_find_user(auth_of(p->call), p->who.user) != NULL) {
         reason = arena_printf(rpc_call_arena(p->call),
                               "wrong password for user %.64s", p->who.user);
     }
@@ -299,8 +287,7 @@ static void log_wrong_password(const struct service *s,
 static void check_password(void *context, const char *hash)
 {
     const struct password_call *p = context;
-    struct service *s = service_of(p->call);
-    const struct auth *a = applier_auth(s->applier);
+    const struct auth *a = auth_of(p->call);
     enum status st = p->refusal;
 
     rpc_call_set_context(p->call, NULL);
@@ -316,7 +303,7 @@ static void check_password(void *context, const char *hash)
         st = ST_AUTH_FAILED;
     }
     if (st == ST_AUTH_FAILED || st == ST_NO_PASSWORD_USER) {
-        log_wrong_password(s, p);
+        log_wrong_password(p);
     }
     if (st != ST_OK) {
         rpc_call_fail(p->call, st);

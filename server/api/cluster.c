@@ -114,18 +114,25 @@ static enum status check_add(struct rpc_call *c, const void *m)
     return check_urls(c, rq->peerurls, rq->n_peerurls);
 }
 
-static void on_add(struct rpc_call *c, const void *m)
+static void add_member(struct rpc_call *c, char **urls, size_t n_urls,
+                       bool is_learner, bool auto_promote)
 {
-    const Etcdserverpb__MemberAddRequest *rq = m;
     member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
 
     change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__ADD;
-    change.id =
-        node_new_member_id(service_of(c)->node, rq->peerurls, rq->n_peerurls);
-    change.peer_urls = rq->peerurls;
-    change.n_peer_urls = rq->n_peerurls;
-    change.is_learner = rq->islearner;
+    change.id = node_new_member_id(service_of(c)->node, urls, n_urls);
+    change.peer_urls = urls;
+    change.n_peer_urls = n_urls;
+    change.is_learner = is_learner;
+    change.auto_promote = auto_promote;
     write_members(c, &change, reply_add);
+}
+
+static void on_add(struct rpc_call *c, const void *m)
+{
+    const Etcdserverpb__MemberAddRequest *rq = m;
+
+    add_member(c, rq->peerurls, rq->n_peerurls, rq->islearner, false);
 }
 
 static void on_remove(struct rpc_call *c, const void *m)
@@ -163,8 +170,7 @@ static void on_update(struct rpc_call *c, const void *m)
 static void on_promote(struct rpc_call *c, const void *m)
 {
     uint64_t id = ((const Etcdserverpb__MemberPromoteRequest *)m)->id;
-    struct service *s = service_of(c);
-    const struct members *ms = applier_member_set(s->applier);
+    const struct members *ms = applier_member_set(service_of(c)->applier);
     const struct member *known = members_find(ms, id);
     member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
 
@@ -188,16 +194,9 @@ static enum status check_pawl_add(struct rpc_call *c, const void *m)
 static void on_pawl_add(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__AddRequest *rq = m;
-    member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
 
-    change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__ADD;
-    change.id =
-        node_new_member_id(service_of(c)->node, rq->peer_urls, rq->n_peer_urls);
-    change.peer_urls = rq->peer_urls;
-    change.n_peer_urls = rq->n_peer_urls;
-    change.is_learner = rq->is_learner;
-    change.auto_promote = rq->auto_promote;
-    write_members(c, &change, reply_add);
+    add_member(c, rq->peer_urls, rq->n_peer_urls, rq->is_learner,
+               rq->auto_promote);
 }
 
 static enum status check_replace(struct rpc_call *c, const void *m)

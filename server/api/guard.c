@@ -23,14 +23,11 @@ static void reply(struct rpc_call *c, const struct applied *result)
 static void change(struct rpc_call *c, ProtobufCBinaryData prefix,
                    ProtobufCBinaryData lock)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__GuardChange rq = PAWL__COMMAND__V1__GUARD_CHANGE__INIT;
 
     rq.prefix = prefix;
     rq.lock = lock;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD;
-    cmd.guard = &rq;
-    write_command(c, &cmd, reply);
+    write_command(c, COMMAND_WITH(GUARD, guard, &rq), reply);
 }
 
 static enum status check_add(struct rpc_call *c, const void *m)

@@ -42,8 +42,7 @@ static enum status check_voter(struct rpc_call *c, const void *m)
 static void on_check(struct rpc_call *c, const void *m)
 {
     const Grpc__Health__V1__HealthCheckRequest *rq = m;
-    struct service *s = service_of(c);
-    Grpc__Health__V1__HealthCheckResponse rs = health_of(s);
+    Grpc__Health__V1__HealthCheckResponse rs = health_of(service_of(c));
 
     if (rq->service[0] != '\0') {
         rpc_call_finish(c, GRPC_NOT_FOUND, "unknown service");

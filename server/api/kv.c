@@ -78,11 +78,7 @@ static enum status check_put(struct rpc_call *c, const void *m)
 
 static void on_put(struct rpc_call *c, const void *m)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
-    cmd.put = (Etcdserverpb__PutRequest *)m; /* only read */
-    write_keys(c, &cmd, reply_put);
+    write_keys(c, COMMAND_WITH(PUT, put, (void *)m), reply_put);
 }
 
 static void reply_delete_range(struct rpc_call *c, const struct applied *result)
@@ -104,11 +100,8 @@ static enum status check_delete_range(struct rpc_call *c, const void *m)
 
 static void on_delete_range(struct rpc_call *c, const void *m)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
-    cmd.delete_range = (Etcdserverpb__DeleteRangeRequest *)m; /* only read */
-    write_keys(c, &cmd, reply_delete_range);
+    write_keys(c, COMMAND_WITH(DELETE_RANGE, delete_range, (void *)m),
+               reply_delete_range);
 }
 
 static const struct method methods[] = {

@@ -44,7 +44,6 @@ static void propose_grant(struct rpc_call *c,
                           write_reply *reply)
 {
     struct service *s = service_of(c);
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LeaseGrant grant = PAWL__COMMAND__V1__LEASE_GRANT__INIT;
 
     if (rq->ttl > LEASE_TTL_MAX_S) {
@@ -54,9 +53,7 @@ static void propose_grant(struct rpc_call *c,
     grant.id = rq->id != 0 ? rq->id : write_new_lease_id(s);
     grant.ttl = write_clamp_ttl(s, rq->ttl);
     grant.is_session = reply == reply_open;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT;
-    cmd.lease_grant = &grant;
-    write_command(c, &cmd, reply);
+    write_command(c, COMMAND_WITH(LEASE_GRANT, lease_grant, &grant), reply);
 }
 
 static void on_grant(struct rpc_call *c, const void *m)
@@ -72,14 +69,12 @@ static void on_open_session(struct rpc_call *c, const void *m)
 static void on_revoke(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__LeaseRevokeRequest *rq = m;
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LeaseRevoke revoke =
         PAWL__COMMAND__V1__LEASE_REVOKE__INIT;
 
     revoke.id = rq->id;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE;
-    cmd.lease_revoke = &revoke;
-    write_command(c, &cmd, write_reply_header);
+    write_command(c, COMMAND_WITH(LEASE_REVOKE, lease_revoke, &revoke),
+                  write_reply_header);
 }
 
 /* ---- LeaseKeepAlive: a stream; responses are in the order of requests ---- */
@@ -400,7 +395,6 @@ static void cancel_time_to_live(struct call_context *context)
 static void on_time_to_live(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__LeaseTimeToLiveRequest *rq = m;
-    const struct service *s = service_of(c);
     struct ttl_call *t = arena_alloc(rpc_call_arena(c), sizeof(*t));
 
     t->context.cancel = cancel_time_to_live;
@@ -409,7 +403,7 @@ static void on_time_to_live(struct rpc_call *c, const void *m)
     t->query.read.give_up_ms = service_give_up_ms(c);
     t->query.done = time_to_live_done;
     rpc_call_set_context(c, t);
-    node_lease_query(s->node, &t->query);
+    node_lease_query(service_of(c)->node, &t->query);
 }
 
 /* A call of LeaseLeases. It is a linearizable read, because the request has no
@@ -440,8 +434,7 @@ static size_t list_leases(struct cursor_list *l, struct buffer *out,
                           size_t work_max)
 {
     struct leases_call *lc = (struct leases_call *)l;
-    const struct service *s = service_of(lc->call);
-    const struct leases *ls = applier_leases(s->applier);
+    const struct leases *ls = applier_leases(service_of(lc->call)->applier);
     Etcdserverpb__LeaseStatus lease = ETCDSERVERPB__LEASE_STATUS__INIT;
     size_t work = 0;
 
@@ -473,14 +466,13 @@ static size_t list_leases(struct cursor_list *l, struct buffer *out,
 
 static void on_leases(struct rpc_call *c, const void *m)
 {
-    const struct service *s = service_of(c);
     struct leases_call *lc = arena_alloc(rpc_call_arena(c), sizeof(*lc));
 
     (void)m; /* has no fields */
     lc->leases.step = list_leases;
     lc->leases.sorter.compare = compare_expiry;
     lc->call = c;
-    lc->start_ms = node_lease_now_ms(s->node);
+    lc->start_ms = node_lease_now_ms(service_of(c)->node);
     lc->next_id = INT64_MIN;
     etcdserverpb__lease_leases_response__init(&lc->head);
     cursor_add_list(

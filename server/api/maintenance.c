@@ -4,6 +4,7 @@
  */
 #include "server/api/maintenance.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -85,14 +86,12 @@ static void reply_alarm(struct rpc_call *c, const struct applied *result)
 static void on_alarm(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__AlarmRequest *rq = m;
-    const struct service *s = service_of(c);
     Etcdserverpb__AlarmResponse rs = ETCDSERVERPB__ALARM_RESPONSE__INIT;
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     enum status st;
 
     if (rq->action != ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE &&
         rq->action != ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE) {
-        list_alarms(s, c, rq->alarm, &rs);
+        list_alarms(service_of(c), c, rq->alarm, &rs);
         rs.header = service_header_now(c);
         rpc_call_reply(c, &rs.base);
         return;
@@ -105,12 +104,18 @@ static void on_alarm(struct rpc_call *c, const void *m)
         rpc_call_fail(c, st);
         return;
     }
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM;
-    cmd.alarm = (Etcdserverpb__AlarmRequest *)rq; /* only read */
-    write_command(c, &cmd, reply_alarm);
+    write_command(c, COMMAND_WITH(ALARM, alarm, (void *)rq), reply_alarm);
 }
 
 /* ---- status -------------------------------------------------------------- */
+
+/* text may be NULL, and is only read. */
+static void add_error(Etcdserverpb__StatusResponse *rs, const char *text)
+{
+    if (text != NULL) {
+        rs->errors[rs->n_errors++] = (char *)(uintptr_t)text;
+    }
+}
 
 static void on_status(struct rpc_call *c, const void *m)
 {
@@ -121,9 +126,7 @@ static void on_status(struct rpc_call *c, const void *m)
     const char *problem =
         s->config.quorum != NULL ? quorum_problem(s->config.quorum) : NULL;
     Etcdserverpb__AlarmResponse alarms = ETCDSERVERPB__ALARM_RESPONSE__INIT;
-    const char *memory = node_memory_problem(s->node, rpc_call_arena(c));
-    const char *awaited = service_waits_for(s, rpc_call_arena(c));
-    char **errors;
+    struct arena *arena = rpc_call_arena(c);
 
     (void)m; /* has no fields */
     rs.header = service_header_now(c);
@@ -143,29 +146,19 @@ static void on_status(struct rpc_call *c, const void *m)
     rs.downgradeinfo = &downgrade;
     rs.islearner = service_is_learner(s);
     list_alarms(s, c, ETCDSERVERPB__ALARM_TYPE__NONE, &alarms);
-    rs.errors = errors = arena_alloc(rpc_call_arena(c),
-                                     (4 + alarms.n_alarms) * sizeof(errors[0]));
-    if (rs.leader == 0) {
-        errors[rs.n_errors++] = (char *)status_text(ST_NO_LEADER);
-    }
-    if (problem != NULL) {
-        errors[rs.n_errors++] = (char *)(uintptr_t)problem; /* only read */
-    }
-    if (awaited != NULL) {
-        errors[rs.n_errors++] = (char *)(uintptr_t)awaited; /* only read */
-    }
+    rs.errors = arena_alloc(arena, (4 + alarms.n_alarms) * sizeof(char *));
+    add_error(&rs, rs.leader == 0 ? status_text(ST_NO_LEADER) : NULL);
+    add_error(&rs, problem);
+    add_error(&rs, service_waits_for(s, arena));
     for (size_t i = 0; i < alarms.n_alarms; i++) {
         const Etcdserverpb__AlarmMember *a = alarms.alarms[i];
+        bool is_corrupt = a->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT;
 
-        errors[rs.n_errors++] = arena_printf(
-            rpc_call_arena(c), "memberID:%llu alarm:%s ",
-            (unsigned long long)a->memberid,
-            a->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT ? "CORRUPT"
-                                                          : "NOSPACE");
+        add_error(&rs, arena_printf(arena, "memberID:%" PRIu64 " alarm:%s ",
+                                    a->memberid,
+                                    is_corrupt ? "CORRUPT" : "NOSPACE"));
     }
-    if (memory != NULL) {
-        errors[rs.n_errors++] = (char *)(uintptr_t)memory; /* only read */
-    }
+    add_error(&rs, node_memory_problem(s->node, arena));
     rpc_call_reply(c, &rs.base);
 }
 

@@ -216,13 +216,10 @@ static void reply_removed(struct rpc_call *c, const struct applied *result)
 static void on_compact(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__CompactionRequest *rq = m;
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__Compact compact = PAWL__COMMAND__V1__COMPACT__INIT;
 
     compact.revision = rq->revision;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT;
-    cmd.compact = &compact;
-    write_with_any_result(c, &cmd,
+    write_with_any_result(c, COMMAND_WITH(COMPACT, compact, &compact),
                           rq->physical ? reply_removed : reply_compact);
 }
 

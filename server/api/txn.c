@@ -109,16 +109,13 @@ static void reply(struct rpc_call *c, const struct applied *result)
 
 static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     enum status st = service_check_request_size(c, rq);
 
     if (st != ST_OK) {
         rpc_call_fail(c, st);
         return;
     }
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
-    cmd.txn = (Etcdserverpb__TxnRequest *)rq; /* only read */
-    write_keys(c, &cmd, reply);
+    write_keys(c, COMMAND_WITH(TXN, txn, (void *)rq), reply);
 }
 
 /* A read-only transaction that waits until the values that it compares are
@@ -219,9 +216,8 @@ static void serve(struct rpc_call *c, const void *m)
 
 enum status txn_method_check(struct rpc_call *c, const void *m)
 {
-    const struct service *s = service_of(c);
     struct txn_excess excess = {0};
-    enum status st = txn_check(m, s->config.txn_ops_max, &excess);
+    enum status st = txn_check(m, service_of(c)->config.txn_ops_max, &excess);
 
     if (st == ST_TOO_MANY_OPS) {
         rpc_call_set_detail(

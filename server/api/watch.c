@@ -138,12 +138,12 @@ static void reject(struct watch_stream *st, const char *reason)
     send_plain(st, &rs, revision_now(st->owner));
 }
 
-static void send_progress(struct watch_stream *st, int64_t id)
+static void send_progress(struct watch_stream *st, int64_t id, int64_t revision)
 {
     Etcdserverpb__WatchResponse rs = ETCDSERVERPB__WATCH_RESPONSE__INIT;
 
     rs.watch_id = id;
-    send_plain(st, &rs, revision_now(st->owner));
+    send_plain(st, &rs, revision);
 }
 
 /* ---- events -------------------------------------------------------------- */
@@ -474,7 +474,7 @@ static void respond_progress(struct watch_stream *st)
         }
     }
     for (size_t i = 0; i < n && st->watches != NULL; i++) {
-        send_progress(st, -1);
+        send_progress(st, -1, revision);
     }
 }
 
@@ -504,26 +504,24 @@ static void request_progress(struct watch_stream *st)
 /* ---- permissions --------------------------------------------------------- */
 
 /* etcd's text has the prefix "rpc error" by mistake, and clients search for the
- * whole text. */
-static const char *refusal_text(struct arena *arena, enum status why)
+ * whole text. The caller frees the result. */
+static char *refusal_text(enum status why)
 {
     const char *code =
         status_code(why) == GRPC_INVALID_ARGUMENT  ? "InvalidArgument"
         : status_code(why) == GRPC_UNAUTHENTICATED ? "Unauthenticated"
                                                    : "PermissionDenied";
 
-    return arena_printf(arena, "rpc error: code = %s desc = %s", code,
-                        status_text(why));
+    return mem_printf("rpc error: code = %s desc = %s", code, status_text(why));
 }
 
 /* A watch that its user may not create does not end the stream (WAT6). */
 static void refuse_watch(struct rpc_call *c, enum status why)
 {
-    struct arena arena;
+    char *reason = refusal_text(why);
 
-    arena_init(&arena);
-    reject(rpc_call_context(c), refusal_text(&arena, why));
-    arena_release(&arena);
+    reject(rpc_call_context(c), reason);
+    free(reason);
 }
 
 static void cancel_if_forbidden(struct watch *w)
@@ -533,14 +531,13 @@ static void cancel_if_forbidden(struct watch *w)
     const struct slice all = {zero, 1}, to = w->watcher.to;
     enum status why =
         caller_may_read(st->call, w->watcher.from, to.data != NULL ? to : all);
-    struct arena arena;
 
-    if (why == ST_OK) {
-        return;
+    if (why != ST_OK) {
+        char *reason = refusal_text(why);
+
+        end_watch(w, reason);
+        free(reason);
     }
-    arena_init(&arena);
-    end_watch(w, refusal_text(&arena, why));
-    arena_release(&arena);
 }
 
 void watch_streams_check(struct watch_streams *ws)
@@ -589,7 +586,6 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
 static void report_stream(void *context)
 {
     struct watch_stream *st = context;
-    Etcdserverpb__WatchResponse rs = ETCDSERVERPB__WATCH_RESPONSE__INIT;
     int64_t now = revision_now(st->owner), revision = now;
 
     if (st->watches == NULL || rpc_call_queued(st->call) > 0) {
@@ -605,8 +601,7 @@ static void report_stream(void *context)
             revision = w->watcher.next - 1;
         }
     }
-    rs.watch_id = -1;
-    send_plain(st, &rs, revision);
+    send_progress(st, -1, revision);
 }
 
 /* Starts the reports if the stream has PROGRESS_METADATA. A value that is not a
@@ -692,7 +687,7 @@ static void report_progress(struct watch *w, uint64_t now_ms)
         return;
     }
     if (w->progress_ms > 0 && is_in_sync(w, revision_now(ws))) {
-        send_progress(w->stream, w->id);
+        send_progress(w->stream, w->id, revision_now(ws));
     }
     w->progress_ms = next_progress_ms(ws);
 }

@@ -8,7 +8,6 @@
  */
 #include "server/gateway/calls.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

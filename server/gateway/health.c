@@ -7,7 +7,6 @@
  */
 #include "server/gateway/page.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "server/api/api.h"
@@ -135,10 +134,17 @@ static bool is_a_member_full(const struct service *s)
     return false;
 }
 
+/* Returns why a serializable read would fail, or NULL. */
+static const char *check_serializable(const struct service *s)
+{
+    enum status st = service_check_local(s);
+
+    return st == ST_OK ? NULL : status_text(st);
+}
+
 void page_health(struct page_request *r)
 {
     const struct service *s = r->service;
-    enum status st;
 
     if (s == NULL) {
         respond_health(r, startup_text().text);
@@ -152,8 +158,7 @@ void page_health(struct page_request *r)
                !has(r, "exclude", "CORRUPT")) {
         respond_health(r, "ALARM CORRUPT");
     } else if (has(r, "serializable", "true")) {
-        st = service_check_local(s);
-        on_health(r, st == ST_OK ? NULL : status_text(st));
+        on_health(r, check_serializable(s));
     } else if (raft_leader(node_raft(s->node)) == 0) {
         respond_health(r, "RAFT NO LEADER");
     } else {
@@ -174,13 +179,6 @@ static const char *check_data(const struct service *s)
     return applier_has_alarm(s->applier, ETCDSERVERPB__ALARM_TYPE__CORRUPT)
                ? "alarm activated: CORRUPT"
                : NULL;
-}
-
-static const char *check_serializable(const struct service *s)
-{
-    enum status st = service_check_local(s);
-
-    return st == ST_OK ? NULL : status_text(st);
 }
 
 static const char *check_voter(const struct service *s)

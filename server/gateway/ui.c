@@ -18,19 +18,20 @@
 
 #define EMBED(symbol, file) EMBED_FILE(symbol, "server/gateway/ui/" file)
 
+/* The files NAME.js of the page. */
+/* clang-format off */
+#define SCRIPTS(X) \
+    X(main) X(api) X(text) X(dom) X(cluster) X(problems) \
+    X(keys) X(history) X(edit) X(locks)
+/* clang-format on */
+#define EMBED_SCRIPT(name) EMBED(ui_##name, #name ".js");
+#define SCRIPT_ROW(name)                                                       \
+    {"/ui/" #name ".js", JAVASCRIPT, ui_##name##_begin, ui_##name##_end},
+
+SCRIPTS(EMBED_SCRIPT)
 EMBED(ui_index, "index.html");
 EMBED(ui_style, "style.css");
 EMBED(ui_icon, "icon.svg");
-EMBED(ui_main, "main.js");
-EMBED(ui_api, "api.js");
-EMBED(ui_text, "text.js");
-EMBED(ui_dom, "dom.js");
-EMBED(ui_cluster, "cluster.js");
-EMBED(ui_problems, "problems.js");
-EMBED(ui_keys, "keys.js");
-EMBED(ui_history, "history.js");
-EMBED(ui_edit, "edit.js");
-EMBED(ui_locks, "locks.js");
 
 #define JAVASCRIPT "text/javascript; charset=utf-8"
 
@@ -40,17 +41,7 @@ static const struct file {
     {"/ui/", "text/html; charset=utf-8", ui_index_begin, ui_index_end},
     {"/ui/style.css", "text/css; charset=utf-8", ui_style_begin, ui_style_end},
     {"/ui/icon.svg", "image/svg+xml", ui_icon_begin, ui_icon_end},
-    {"/ui/main.js", JAVASCRIPT, ui_main_begin, ui_main_end},
-    {"/ui/api.js", JAVASCRIPT, ui_api_begin, ui_api_end},
-    {"/ui/text.js", JAVASCRIPT, ui_text_begin, ui_text_end},
-    {"/ui/dom.js", JAVASCRIPT, ui_dom_begin, ui_dom_end},
-    {"/ui/cluster.js", JAVASCRIPT, ui_cluster_begin, ui_cluster_end},
-    {"/ui/problems.js", JAVASCRIPT, ui_problems_begin, ui_problems_end},
-    {"/ui/keys.js", JAVASCRIPT, ui_keys_begin, ui_keys_end},
-    {"/ui/history.js", JAVASCRIPT, ui_history_begin, ui_history_end},
-    {"/ui/edit.js", JAVASCRIPT, ui_edit_begin, ui_edit_end},
-    {"/ui/locks.js", JAVASCRIPT, ui_locks_begin, ui_locks_end},
-};
+    SCRIPTS(SCRIPT_ROW)};
 
 /* The limit for all addresses in the Content-Security-Policy. A header may have
  * 8 KiB. */

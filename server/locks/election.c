@@ -73,7 +73,6 @@ static void write_as_leader(struct rpc_call *c,
                             const V3electionpb__LeaderKey *leader,
                             Etcdserverpb__RequestOp *op, write_reply *reply)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
     Etcdserverpb__Compare is_leader = ETCDSERVERPB__COMPARE__INIT;
     Etcdserverpb__Compare *compare = &is_leader;
@@ -87,9 +86,7 @@ static void write_as_leader(struct rpc_call *c,
     txn.n_compare = 1;
     txn.success = &op;
     txn.n_success = 1;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
-    cmd.txn = &txn;
-    write_command(c, &cmd, reply);
+    write_command(c, COMMAND_WITH(TXN, txn, &txn), reply);
 }
 
 static enum status check_leader_key(struct rpc_call *c,
@@ -193,11 +190,10 @@ static enum status check_name(struct rpc_call *c, const void *m)
  */
 static void send_cold_leader(struct rpc_call *c, struct slice key)
 {
-    const struct service *s = service_of(c);
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     const struct kv_read read = {
         .rq = &range,
-        .revision = kv_revision(applier_kv(s->applier)),
+        .revision = kv_revision(applier_kv(service_of(c)->applier)),
         .sub = KV_WHOLE_REVISION,
         .encoding = KV_AS_PREV_KV,
     };

@@ -111,7 +111,6 @@ static void reply_release(struct rpc_call *c, const struct applied *result)
 static void release(struct rpc_call *c, ProtobufCBinaryData key, int64_t token,
                     const char *last_value)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LockRelease rq = PAWL__COMMAND__V1__LOCK_RELEASE__INIT;
 
     if (key.len == 0) {
@@ -121,9 +120,8 @@ static void release(struct rpc_call *c, ProtobufCBinaryData key, int64_t token,
     rq.key = key;
     rq.token = token;
     rq.last_value = bytes_of(slice_of_text(last_value));
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE;
-    cmd.lock_release = &rq;
-    write_command(c, &cmd, reply_release);
+    write_command(c, COMMAND_WITH(LOCK_RELEASE, lock_release, &rq),
+                  reply_release);
 }
 
 static void on_release(struct rpc_call *c, const void *m)

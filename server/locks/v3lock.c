@@ -41,7 +41,6 @@ static void on_lock(struct rpc_call *c, const void *m)
 static void on_unlock(struct rpc_call *c, const void *m)
 {
     const V3lockpb__UnlockRequest *rq = m;
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__DeleteRangeRequest delete =
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
 
@@ -50,9 +49,8 @@ static void on_unlock(struct rpc_call *c, const void *m)
         return;
     }
     delete.key = rq->key;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
-    cmd.delete_range = &delete;
-    write_command(c, &cmd, write_reply_header);
+    write_command(c, COMMAND_WITH(DELETE_RANGE, delete_range, &delete),
+                  write_reply_header);
 }
 
 static const struct method methods[] = {

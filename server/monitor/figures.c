@@ -225,13 +225,17 @@ static void count_requests(void *context, const struct rpc_method *m,
     }
 }
 
-static void add_log_writes(const struct histogram *h,
+static void add_log_writes(const struct service *s,
                            Pawl__V1__FiguresResponse *f)
 {
-    for (size_t i = 0; i < HISTOGRAM_BUCKETS; i++) {
-        f->log_writes += h->buckets[i];
+    if (s->config.logthread != NULL) {
+        const struct histogram *h = logthread_write_times(s->config.logthread);
+
+        for (size_t i = 0; i < HISTOGRAM_BUCKETS; i++) {
+            f->log_writes += h->buckets[i];
+        }
+        f->log_writes_us = h->sum_us;
     }
-    f->log_writes_us = h->sum_us;
 }
 
 static void add_clocks(const struct member_figures *mf,
@@ -327,9 +331,7 @@ static Pawl__V1__FiguresResponse *own_figures(const struct member_figures *mf,
     f->leader = raft_leader(node_raft(s->node));
     f->applied_index = applier_index(s->applier);
     rpc_server_each_method(s->server, count_requests, f);
-    if (s->config.logthread != NULL) {
-        add_log_writes(logthread_write_times(s->config.logthread), f);
-    }
+    add_log_writes(s, f);
     f->disk_free_bytes = space_free_bytes(s->config.space);
     f->db_bytes_in_use = statedb_bytes_in_use(s->config.statedb);
     f->db_bytes_quota = s->config.quota_bytes;
@@ -353,18 +355,15 @@ static void on_figures(struct rpc_call *c, const void *m)
 
 static void measure_log_writes(struct member_figures *mf)
 {
-    const struct service *s = mf->service;
     Pawl__V1__FiguresResponse f = PAWL__V1__FIGURES_RESPONSE__INIT;
 
-    if (s->config.logthread != NULL) {
-        add_log_writes(logthread_write_times(s->config.logthread), &f);
-    }
+    add_log_writes(mf->service, &f);
     if (f.log_writes > mf->log_writes) {
         mf->log_write_ms = (f.log_writes_us - mf->log_writes_us) /
                            (f.log_writes - mf->log_writes) / 1000;
         mf->log_writes = f.log_writes;
         mf->log_writes_us = f.log_writes_us;
-        mf->log_written_ms = node_now_ms(s->node);
+        mf->log_written_ms = node_now_ms(mf->service->node);
     }
 }
 

@@ -14,7 +14,6 @@
 #include "server/request/method.h"
 #include "server/request/write.h"
 #include "server/state/access.h"
-#include "server/state/members.h"
 
 /* A request that waits for a read index. In the call's arena. */
 struct held_request {

@@ -159,7 +159,6 @@ static void send_piece(struct rpc_call *c, const struct buffer *packed)
 static void finish(struct response *r)
 {
     struct rpc_call *c = r->call;
-    const struct service *s = service_of(c);
     struct buffer packed = r->packed; /* r is freed with the call */
 
     if (r->header->revision == 0) {
@@ -171,7 +170,7 @@ static void finish(struct response *r)
         send_piece(c, &packed);
         rpc_call_finish(c, GRPC_OK, NULL);
     } else {
-        node_check_apply_time(s->node, r->started_ms,
+        node_check_apply_time(service_of(c)->node, r->started_ms,
                               "reading a response at revision",
                               (uint64_t)r->header->revision);
         rpc_call_reply_packed(c, r->head, &packed);

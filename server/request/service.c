@@ -5,7 +5,6 @@
 #include "server/request/service.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 #include "proto/base/bytes.h"
 #include "server/snapshot/snapshot.h"

@@ -15,6 +15,18 @@ struct writes {
 /* Gives up these writes, as if they had timed out. */
 void writes_stop(struct writes *ws);
 
+/*
+ * A pointer to a command that has the message in one field of its oneof, as in
+ * COMMAND_WITH(PUT, put, request). The command lives until the end of the
+ * enclosing block. The message is only read.
+ */
+#define COMMAND_WITH(CASE, field, message)                                     \
+    (&(Pawl__Command__V1__Command){                                            \
+        PROTOBUF_C_MESSAGE_INIT(&pawl__command__v1__command__descriptor),      \
+        .user = (char *)protobuf_c_empty_string,                               \
+        .change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_##CASE,              \
+        .field = (message)})
+
 /* Ends the call, with the response for a command that was applied. */
 typedef void write_reply(struct rpc_call *c, const struct applied *result);
 
