@@ -7,7 +7,7 @@
  *
  * Part of the replicated state machine, so it is deterministic: no clock, no
  * randomness. Passwords are hashed, and tokens made and checked, by
- * server/api/.
+ * server/login/.
  *
  * How a request is decided:
  * 1. When it arrives, its user becomes a struct auth_subject.
