@@ -43,8 +43,8 @@ type response[T any] interface {
 }
 
 // call is the retry loop of all requests. It alone decides on ErrMaybeApplied:
-// once an attempt may have been applied, only a response that is about all
-// attempts ends the doubt.
+// once an attempt may have been applied, only a response that covers all
+// attempts makes the outcome known.
 func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, error) {
 	if r.deadline.IsZero() {
 		r.deadline = time.Now().Add(c.timeout)
@@ -98,7 +98,7 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 		if !f.mayRetry || inDoubt && r.isOnce {
 			return fail(because(f.kind, f.err))
 		}
-		// An attempt with almost no time left could only add doubt.
+		// An attempt with almost no time left would probably end as "maybe applied".
 		pause := c.backoff(failures, limit)
 		if time.Until(r.deadline) < pause+limit/8 {
 			return fail(because(ErrUnavailable, f.err))
@@ -109,7 +109,7 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 	}
 }
 
-// backoff returns the pause after so many failures. It is 0 until all endpoints
+// backoff returns the pause after a number of failures. It is 0 until all endpoints
 // were tried, and then random, with a bound that doubles in each round.
 func (c *Client) backoff(failures int, limit time.Duration) time.Duration {
 	round := min(failures/len(c.endpoints), 6)
@@ -119,7 +119,7 @@ func (c *Client) backoff(failures int, limit time.Duration) time.Duration {
 	return rand.N(min(25*time.Millisecond<<round, limit/2) + 1)
 }
 
-// attempt sends r to the current endpoint, and leaves that if another one may
+// attempt sends r to the current endpoint, and moves to the next endpoint if that may
 // do better. It returns nil for a success.
 func (c *Client) attempt(ctx context.Context, r *request, out headed, wait, limit time.Duration) *failure {
 	l, err := c.link()
@@ -142,7 +142,7 @@ func (c *Client) attempt(ctx context.Context, r *request, out headed, wait, limi
 		c.end(because(f.kind, f.err))
 	case ctx.Err() == context.Canceled, ctx.Err() != nil && wait > 0: // The member is not at fault.
 	case f.mayRetry:
-		c.leave(l, time.Since(start) >= wait+c.timeout/4) // A short limit does not prove silence.
+		c.leave(l, time.Since(start) >= wait+c.timeout/4) // After a short limit, the member may just be slow.
 		f.err = fmt.Errorf("%s: %w", c.endpoints[l.index], f.err)
 	}
 	return f
@@ -174,7 +174,7 @@ func (c *Client) login(ctx context.Context, l link, limit time.Duration) (*strin
 	return nil, f
 }
 
-// metadata adds what each request has to the given names and values.
+// metadata returns the given names and values, with the metadata that every request has.
 func (c *Client) metadata(token *string, pairs ...string) metadata.MD {
 	md := metadata.Pairs(pairs...)
 	if token != nil && *token != "" {
@@ -305,7 +305,7 @@ func classify(err error, trailer metadata.MD) *failure {
 	case code != codes.InvalidArgument && code != codes.FailedPrecondition && code != codes.NotFound && code != codes.OutOfRange:
 		f.outcome = outcomeUnknown
 	}
-	// The outcome so far is a careful guess, for an error that is not from pawl.
+	// The trailer of pawl replaces the outcome that was guessed from the error.
 	if values := trailer.Get("pawl-outcome"); len(values) > 0 {
 		f.outcome = values[0]
 	}

@@ -96,7 +96,7 @@ type link struct {
 
 // link returns the connection to the current endpoint. The connection of the
 // etcd client itself is not used, since it spreads calls over all endpoints: a
-// member that hangs would get its part of them for ever.
+// member that hangs would keep getting its share of the calls.
 func (c *Client) link() (link, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -222,13 +222,13 @@ func (w *writer) Update(ctx context.Context, key string, f func(old string, exis
 	}
 }
 
-// An update is the result of an Update that has met no other writer.
+// An update is the result of an Update that had no conflict with another writer.
 type update struct {
 	kv KeyValue
 	at time.Time
 }
 
-// guess returns what a key probably is, if u has just written it. That saves
+// guess returns the probable state of a key, if u has just written it. That saves
 // the read in a series of updates. A wrong guess only fails the comparison.
 func (u *update) guess(key string) (*KeyValue, bool) {
 	if u == nil || u.kv.Key != key || time.Since(u.at) > 100*time.Millisecond {

@@ -92,7 +92,7 @@ func (l *lease) err() error {
 }
 
 // startClock makes the lease end when its TTL has passed without a renewal. The
-// lease of a waiter does not, so that it keeps its place through an outage.
+// lease of a waiter has no such clock, so that it keeps its place through an outage.
 func (l *lease) startClock() {
 	l.mu.Lock()
 	l.isTimed = true

@@ -268,7 +268,7 @@ func (l *Lock) watch() {
 }
 
 // refused ends the lock after the cluster has refused its token. The watch gets
-// a moment to end it first, because only that learns the reason of a break.
+// a moment to end the lock first, because only the watch receives the reason of a break.
 func (l *Lock) refused() {
 	sleep(l.lease.ctx, min(l.client.timeout/10, 250*time.Millisecond))
 	l.lease.end(fmt.Errorf("%w: the cluster has refused its token", ErrLockLost))

@@ -67,7 +67,7 @@ func (c *Client) openSession(ctx context.Context) (*session, error) {
 		if err != nil {
 			return nil, err
 		}
-		// A session that ends by the clock may still resolve a write in doubt.
+		// The lease is left to expire: the session may still show whether a write was applied.
 		lease := c.keep(out.Lease, time.Duration(out.TTL)*time.Second, sentAt, true)
 		lease.startClock()
 		return &session{lease, out.Session}, nil
@@ -112,7 +112,7 @@ func write[T any, R response[T]](ctx context.Context, w *writer, method string, 
 		if w.lock != nil && errors.Is(err, errNotHolder) {
 			w.lock.refused()
 		}
-		// An error in doubt does not match. Another session would apply that write again.
+		// ErrMaybeApplied does not match errUnknownSession: a new session could apply that write again.
 		if s == nil || !errors.Is(err, errUnknownSession) {
 			return out, err
 		}

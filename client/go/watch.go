@@ -60,7 +60,7 @@ func (m *mirror) apply(events []*mvccpb.Event, changed onChange) bool {
 // follow keeps m up to date until changed returns false, or with an error until
 // ctx or the client ends or a read is refused.
 //
-// A read follows each watch that has failed. So it is call that finds a member,
+// Each failed watch is followed by a read. So the retry loop in call finds a member,
 // logs in again, and decides which errors are final.
 func (c *Client) follow(parent context.Context, m *mirror, changed onChange) error {
 	ctx, cancel := joined(parent, c.ctx)

@@ -156,7 +156,7 @@ class Connection:
                         if not waits_on and not self._recover(failure, token, write):
                             raise self._error(failure, write) from failure
                     await self.back_off(attempts, limit)
-                    # An attempt without time for its response would only leave a doubt.
+                    # An attempt with almost no time left would probably end as MaybeApplied.
                     if time.monotonic() > wait_end + self.timeout * 0.9:
                         break
         except asyncio.TimeoutError:
@@ -238,7 +238,7 @@ class Connection:
         try:
             while self._revocations:
                 await asyncio.wait(self._revocations)
-            if session:  # No client waits for its end, so it is not worth a long wait.
+            if session:  # No other client waits for this lease to end, so the wait is short.
                 await asyncio.wait([self.revoke(session.lease)], timeout=self.timeout / 5)
         finally:
             for task in self._tasks:
@@ -294,7 +294,7 @@ class Connection:
         check: Callable[[], None] | None,
     ) -> Json:
         was_uncertain = write.is_uncertain
-        if not was_uncertain:  # Another session would not know the earlier attempt.
+        if not was_uncertain:  # A new session has no record of an earlier attempt.
             write.session = await self._open_session(token)
             (check or self.check)()
         headers = dict(fence or {})
@@ -334,12 +334,12 @@ class Connection:
         return response
 
     def _headers(self, token: str | None) -> dict[str, str]:
-        # With hasleader, a member that is cut off from the quorum refuses a request at once.
+        # With hasleader, a member that is partitioned from the quorum refuses a request at once.
         headers = {"hasleader": "true", "pawl-cluster-id": self._cluster_id, "authorization": token}
         return {name: value for name, value in headers.items() if value}
 
     def _check_cluster(self, endpoint: Endpoint, response: Json) -> None:
-        """Compare the cluster of a response. The first requests could not name one."""
+        """Check the cluster id of a response: the first requests are sent without an id."""
         if number := int(response["header"].get("cluster_id", 0)):
             self._cluster_id = self._cluster_id or f"{number:x}"
             if self._cluster_id != f"{number:x}":

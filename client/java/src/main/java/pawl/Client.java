@@ -196,7 +196,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
     waiters.remove(lease);
   }
 
-  /** Returns the lock, unless the client has ended too early to see it. */
+  /** Registers a new lock and returns it. If the client has ended, it releases the lock. */
   Lock addLock(Lock lock) {
     locks.add(lock);
     if (isClosed.get() || transport.ended.isDone()) {

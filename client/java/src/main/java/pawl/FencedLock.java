@@ -46,7 +46,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
     this.holds = holds;
   }
 
-  /** Waits for the lock. An interrupt does not end the wait, and does not cost its place. */
+  /** Waits for the lock. After an interrupt the wait goes on, at the same place in the queue. */
   @Override
   public void lock() {
     Background.uninterruptibly(() -> enter(options, false));

@@ -17,7 +17,7 @@ import java.util.function.Supplier;
  * FencedLock}.
  */
 public final class Lock extends KeyWriter implements AutoCloseable {
-  /** A lock that is released within this time needs no watch. The watch misses nothing by it. */
+  /** The watch begins after this delay, so a brief hold needs none. It misses no event. */
   private static final long WATCH_DELAY_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
 
   private static final String BREAK_PREFIX = "pawl-lock: ";
@@ -204,7 +204,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     }
   }
 
-  /** Returns why the key is gone, if the watch has not seen that. The history has a break. */
+  /** Reads why the key is gone from its history, in case the watch has not reported that. */
   private String askForReason() {
     Call call = client.transport.newCall("pawl/history/changes", Json.key(key).with("limit", 1));
     try {

@@ -110,7 +110,7 @@ public final class TestServer implements AutoCloseable {
     }
   }
 
-  /** Reads the log and not the port, where another server could respond. */
+  /** Waits by reading the log, because another server could respond at the port. */
   private boolean becomesLeader(Path log) throws IOException {
     Deadline deadline = Deadline.in(START_TIMEOUT);
     while (process.isAlive() && !deadline.hasPassed()) {

@@ -60,7 +60,7 @@ final class Transport {
     return call(newCall(path, body));
   }
 
-  /** Runs a call to its end. An interrupt only costs it one attempt. */
+  /** Runs a call to its end. An interrupt ends only the present attempt. */
   Json call(Call call) {
     return Background.uninterruptibly(() -> callInterruptibly(call));
   }
@@ -105,7 +105,7 @@ final class Transport {
         throw endIfOtherCluster(failure.toException());
       }
       long pause = failures < endpoints.size() ? 0 : pauseNanos(failures / endpoints.size(), call);
-      // A write that is cut off at once would end as "maybe applied" without need.
+      // An attempt with almost no time left would needlessly end a write as "maybe applied".
       if (call.deadline.nanosLeft() - pause < call.attemptLimit.toNanos() / 4) {
         throw giveUp(call);
       }
