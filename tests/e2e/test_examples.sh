@@ -45,7 +45,7 @@ awk -v to="$dir/recipes" '
     /^(#+|\.SH) / { heading = substr($0, length($1) + 2); gsub("/", " ", heading) }
     { previous = $0 }
     END { end_block() }
-' README.md SECURITY.md docs/*.md client/README.md client/*.1 server/*.8
+' README.md SECURITY.md docs/*.md client/README.md client/*.1 server/*/*.8
 
 # recipe NAME [SED_SCRIPT]: its text; the script fills in placeholders
 recipe() {

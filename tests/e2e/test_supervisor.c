@@ -27,6 +27,7 @@
 
 #include "client/pawl.h"
 #include "tests/e2e/lib/cluster.h"
+#include "tests/e2e/lib/membership.h"
 #include "tests/e2e/lib/program.h"
 
 #define COMMAND_CODE 33
@@ -133,6 +134,7 @@ static int ctl_end;
 static void start_cluster(void)
 {
     cluster = cluster_up(&(struct cluster_config){.n = 1});
+    members_wait(cluster, 0, 1); /* top needs the published client URL */
     ck_assert_int_gt(readlink("/proc/self/exe", self, sizeof(self) - 1), 0);
 }
 
