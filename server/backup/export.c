@@ -1,6 +1,7 @@
 /*
- * export.c - turns each row of state.db into a pair of a bucket.
- * proto/etcdfile/README.md has the buckets, and says what is left out.
+ * export.c - turns each row of state.db into a key-value pair in a bucket of
+ * etcd's file. proto/etcdfile/README.md lists the buckets, and the rows that
+ * are left out.
  */
 #include "server/backup/export.h"
 
@@ -11,7 +12,7 @@
 #include "proto/etcdfile/etcdfile.h"
 #include "server/statedb/dump.h"
 
-#define ROW_BYTES 64 /* what a row costs beside its key and value */
+#define ROW_BYTES 64 /* the work for a row, besides its key and value */
 
 struct exporter {
     char *path;
@@ -23,9 +24,9 @@ struct exporter {
     struct buffer key, value;   /* of the next pair */
     struct arena arena;         /* of one row */
     size_t work_bytes;          /* of this step of export_measure() */
-    struct buffer out;          /* pages that are not read yet, */
-    size_t out_offset;          /* from here on */
-    const char *error;          /* NULL: that of the dump */
+    struct buffer out;          /* pages for export_read() */
+    size_t out_offset;          /* the first byte of out that is not read */
+    const char *error;          /* NULL: see statedb_dump_error() */
 };
 
 /* ---- pairs --------------------------------------------------------------- */
@@ -41,7 +42,8 @@ static void append_message(struct buffer *to, const ProtobufCMessage *m)
     to->size += protobuf_c_message_pack(m, to->data + to->size);
 }
 
-/* Write e->key and e->value. False: the rows are out of order. */
+/* Write the pair in e->key and e->value. Returns false if its key is out of
+ * order. */
 static bool put(struct exporter *e, enum etcdfile_bucket bucket)
 {
     bool ok = bolt_put(e->writer, bucket, slice_of_buffer(&e->key),
@@ -202,7 +204,7 @@ static bool put_row(struct exporter *e, const struct changeset_row *row)
     case CHANGESET_STAMP:
         return put_stamp(e, &row->stamp);
     default:
-        return true; /* it belongs to this cluster, not to its data */
+        return true; /* a backup omits what describes the cluster */
     }
 }
 
@@ -212,8 +214,8 @@ static bool put_compacted(struct exporter *e, const char *name)
     return put_named(e, BUCKET_META, name);
 }
 
-/* The file has no revision of its own: that is the one of the last change, or
- * the compacted one if it is higher. */
+/* etcd's file does not store the current revision. A reader takes that of the
+ * last change, or the compacted revision if that is higher. */
 static void begin_pass(struct exporter *e)
 {
     bool is_measured = e->header.n_pages > 0, ok;
@@ -318,8 +320,9 @@ uint64_t export_size(const struct exporter *e)
     return e->header.n_pages * BOLT_PAGE_BYTES;
 }
 
-/* The last pages exist only after the last row. So all rows are checked before
- * the last byte is read, also that none is missing. */
+/* The writer produces the last pages only after the last row. So before the
+ * last byte is returned, all rows have been checked, and it is certain that
+ * none is missing. */
 enum statedb_status export_read(struct exporter *e, uint8_t *to, size_t size)
 {
     if (e->out.size - e->out_offset < size) {

@@ -16,19 +16,21 @@
 
 struct exporter;
 
-/* Does no I/O. path is copied; the file may be unlinked after the first call of
- * export_measure(). is_stale: mark the backup so. */
+/* This function does no I/O. path is copied; the file may be unlinked after the
+ * first call of export_measure(). If is_stale is true, the backup is marked as
+ * possibly stale. */
 struct exporter *export_new(const char *path, bool is_stale);
 void export_free(struct exporter *e); /* NULL is fine */
 
-/* After a status other than STATEDB_OK, only export_error() may be called.
- * STATEDB_CORRUPT: the copy is damaged. */
+/* After a status other than STATEDB_OK, only export_error() and export_free()
+ * may be called. STATEDB_CORRUPT means that the copy is damaged. */
 
-/* One step, which reads about bytes_max of the copy. */
+/* Take one step of the first pass, which reads about bytes_max of the copy. */
 enum statedb_status export_measure(struct exporter *e, size_t bytes_max);
-/* Of the file, without its SHA-256; 0: not known yet. */
+/* Returns the size of the backup without its SHA-256, or 0 if it is not known
+ * yet. */
 uint64_t export_size(const struct exporter *e);
-/* The next bytes of the file, which must have that many more. */
+/* Read the next bytes of the backup. At least size bytes must be left. */
 enum statedb_status export_read(struct exporter *e, uint8_t *to, size_t size);
 
 const char *export_error(const struct exporter *e);

@@ -9,9 +9,9 @@
 #include "server/base/logger.h"
 #include "server/recovery/replace.h"
 
-/* Read the configurations of the log: *identity becomes that of the newest one.
- * False: this member is removed once they are applied, and the id of a removed
- * member is never used again. */
+/* Returns false if this member is removed once all configurations in its log
+ * are applied. It cannot continue then, because the id of a removed member is
+ * never used again. *identity gets the identity of the newest configuration. */
 static bool stays_member(const struct datadir *d,
                          struct cluster_identity *identity)
 {
@@ -89,8 +89,8 @@ char *force_prepare(struct datadir *d, struct member self)
     return error != NULL ? error : notes_write_founding(d->path, note);
 }
 
-/* Each step can be repeated. The file metadata has the old cluster id, so the
- * next load replaces it. */
+/* Each step can be repeated after a crash. The file "metadata" keeps the old
+ * cluster id, so the next load ignores and replaces it. */
 char *force_finish(const char *data_dir, struct founding_note *note)
 {
     char *error = notes_read_founding(data_dir, note), *log;

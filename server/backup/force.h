@@ -17,11 +17,12 @@
 #include "server/join/founding.h"
 #include "server/recovery/datadir.h"
 
-/* All entries stay, because any of them may have been acknowledged. self has
- * the id and key of this member, and peer URLs for the case that the state has
- * none. */
+/* The new log keeps all entries, because any of them may have been
+ * acknowledged. self has the id and the key of this member. Its peer URLs are
+ * used only if the state does not list the member. */
 char *force_prepare(struct datadir *d, struct member self);
-/* Returns the note of the data directory in *note, also if no change is due. */
+/* Finish the change if one was prepared. In any case, *note gets the note of
+ * the data directory. */
 char *force_finish(const char *data_dir, struct founding_note *note);
 
 #endif

@@ -15,7 +15,7 @@ struct importer {
     Pawl__Command__V1__AuthState auth;
 };
 
-/* NULL: it is no such message. */
+/* Returns NULL if value is not a valid message of that type. */
 static const void *unpack(struct importer *im,
                           const ProtobufCMessageDescriptor *descriptor,
                           struct slice value)
@@ -25,7 +25,7 @@ static const void *unpack(struct importer *im,
                                      value.size, value.data);
 }
 
-/* If *s begins with prefix, remove that. */
+/* If *s begins with prefix, remove the prefix and return true. */
 static bool take_prefix(struct slice *s, const char *prefix)
 {
     size_t size = strlen(prefix);
@@ -106,8 +106,8 @@ static bool read_auth_state(void *context, struct slice key, struct slice value)
     return true;
 }
 
-/* The comparison of the names also refuses one with a zero byte, which would
- * pass for a shorter one. */
+/* The name in the message must equal the key. This also refuses a name with a
+ * zero byte, which would be taken for a shorter name. */
 static bool read_role(void *context, struct slice key, struct slice value)
 {
     struct importer *im = context;
@@ -136,12 +136,13 @@ static bool read_user(void *context, struct slice key, struct slice value)
     m.no_password = from->options != NULL && from->options->no_password;
     m.roles = from->roles;
     m.n_roles = from->n_roles;
-    m.since = im->auth.revision; /* the password may be as new as that */
+    m.since = im->auth.revision; /* the password may have changed last */
     visit_auth(im, AUTH_RECORD_USER, key, &m.base);
     return true;
 }
 
-/* The key that signs tokens stays empty: the new cluster makes one. */
+/* The key that signs tokens stays empty, because the new cluster makes its
+ * own. */
 static bool read_auth(struct importer *im, struct etcdfile *f)
 {
     pawl__command__v1__auth_state__init(&im->auth);

@@ -12,9 +12,10 @@
 typedef void import_visit(void *context, const struct changeset_row *row);
 
 /*
- * Visit leases (granted_index is 1 or LEASE_ORPHANED), users and roles, levels,
- * guards, stamps, and then the changes of keys. Whether the rows agree with
- * each other is not checked. False: the file is damaged, see f->error.
+ * Visit the rows in this order: leases (with a granted_index of 1 or
+ * LEASE_ORPHANED), users and roles, levels, guards, stamps, and the changes of
+ * keys. The rows are not checked against each other. Returns false if the file
+ * is damaged; f->error has the reason.
  */
 bool import_rows(struct etcdfile *f, import_visit *visit, void *context);
 

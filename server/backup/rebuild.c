@@ -27,11 +27,12 @@
 
 #define TRANSACTION_BYTES ((size_t)16 << 20)
 #define PROGRESS_MS 2000
-/* The limit for revisions and versions. They only rise, so it is far below the
- * highest number that a backup can have. */
+/* The highest revision or version that a restore accepts. These numbers only
+ * rise, so the limit leaves ample room below INT64_MAX. */
 #define NUMBER_MAX (INT64_MAX / 4)
 
-/* A key whose last change so far has attached it to a lease. */
+/* A key that is attached to a lease, according to the rows that were read so
+ * far. */
 struct leased_key {
     UT_hash_handle hh;
     int64_t lease;
@@ -42,13 +43,13 @@ struct leased_key {
 struct rebuild {
     const struct options *options;
     const char *source; /* for messages */
-    const char *file;   /* its path, or that of its unpacked copy */
+    const char *file;   /* the source, or its unpacked copy */
     const char *target;
     struct statedb *db;
     struct changeset *rows; /* not written yet */
     int64_t revision, compacted;
     uint64_t digest;
-    struct leases *leases; /* those that were copied */
+    struct leases *leases; /* the leases that were copied */
     struct leased_key *leased_keys;
     uint64_t bytes, source_bytes, reported_ms; /* for the progress */
 };
@@ -61,7 +62,7 @@ static void check_number(const struct rebuild *r, const char *name, int64_t n)
     }
 }
 
-/* Old revisions and deletes count too, because watches can read them. */
+/* Old revisions and deletes are checked too, because watches can read them. */
 static void check_key(const struct rebuild *r, const struct kv_change *c)
 {
     enum status st = c->key.size > KV_KEY_BYTES_MAX
@@ -111,10 +112,9 @@ static void write_rows(struct rebuild *r)
     r->rows = changeset_new();
 }
 
-/*
- * During a move, etcd runs on the same disk, and exits if that is full. The
- * size of its file says little in advance, since most pages may be free.
- */
+/* The restore stops before the disk is full: during a migration, etcd may run
+ * on the same disk, and would exit. The space cannot be checked in advance,
+ * because most pages of the source may be free. */
 static void check_space(const struct rebuild *r)
 {
     char error[512];
@@ -139,11 +139,12 @@ static void add_row(struct rebuild *r, const struct changeset_row *row)
 }
 
 /*
- * A session is a lease together with the index of its grant. No cluster grants
- * one at this index, so each session of the old cluster is unknown in the new
- * one: a repeated write is refused, and never applied twice.
+ * A restored lease gets RESTORED_INDEX as the index of its grant. A session is
+ * identified by its lease and that index, and no cluster grants a lease at this
+ * index. So the new cluster knows no session of the old one: it refuses a
+ * repeated write, and never applies it twice.
  *
- * Unless revisions are kept, the founding entries will orphan every lease.
+ * Unless --keep-revisions is set, the founding entries will orphan every lease.
  */
 static void add_lease(struct rebuild *r, int64_t id, int64_t ttl_s,
                       bool is_orphaned)
@@ -191,7 +192,8 @@ static void free_leased_keys(struct rebuild *r)
     }
 }
 
-/* etcd keeps a key whose lease is missing for ever. */
+/* A backup of etcd may have a key whose lease is missing. etcd never deletes
+ * such a key, so the lease is created here with the longest TTL. */
 static void add_missing_leases(struct rebuild *r)
 {
     struct arena arena;
@@ -211,10 +213,9 @@ static void add_missing_leases(struct rebuild *r)
     arena_release(&arena);
 }
 
-/*
- * All older revisions are compacted: clients may have seen others with the same
- * numbers, so a watch that continues from one has to be canceled.
- */
+/* Raise the revision, and mark all older ones as compacted. Clients may have
+ * seen other changes with the same revisions, so a watch that continues from
+ * one of them must be canceled. */
 static void move_revision_on(struct rebuild *r)
 {
     int64_t step = r->options->revision_step;
@@ -314,7 +315,7 @@ static bool warn_of_guard(void *context, struct slice key, struct slice lock)
     return true;
 }
 
-/* False: the file is damaged. */
+/* Log what the backup may lack. Returns false if the file is damaged. */
 static bool warn_of_losses(struct rebuild *r, struct etcdfile *f)
 {
     if (f->is_stale) {
@@ -366,8 +367,8 @@ static void read_file(struct rebuild *r, bool is_copy)
     }
 }
 
-/* The name of the copy begins with that of the target, so a later restore
- * accepts the directory if this one fails. */
+/* The name of the unpacked copy begins with the name of the target. So if this
+ * restore fails, the next one accepts the file as a leftover. */
 static void read_source(struct rebuild *r)
 {
     const char *from = r->options->restore_from;
@@ -391,9 +392,12 @@ static void read_source(struct rebuild *r)
 
 /* ---- checking ------------------------------------------------------------ */
 
-/* etcd has no rules for lock queues (lock.h). A past breach does no harm, but
- * two entries of a queue must not have the same token now, unless their tokens
- * are refused. */
+/*
+ * etcd does not enforce the rules of lock queues (lock.h). A breach in the
+ * history does no harm. But two current entries of a queue must not have the
+ * same token, unless their leases are orphaned, so that their tokens are
+ * refused.
+ */
 static bool check_token(void *context, const struct kv_change *pair)
 {
     struct applier *a = context;
@@ -428,8 +432,8 @@ static void check_users(const struct rebuild *r, const struct auth *auth)
     }
 }
 
-/* Load it as a member does, which would otherwise set it aside at its first
- * start, and have no other copy. */
+/* Load the new file as a member does. A member would set a faulty file aside at
+ * its first start, and would then have no data at all. */
 static void check_state(struct rebuild *r)
 {
     struct applier *a = applier_new();

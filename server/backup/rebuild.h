@@ -7,24 +7,20 @@
 
 #include "server/options/options.h"
 
-/*
- * No entry of the new log contains this state. So it counts as a snapshot of
- * entry 1, and each member that joins gets a snapshot.
- */
+/* The restored state is treated as a snapshot of entry 1, because no entry of
+ * the new log contains it. So each member that joins later gets a snapshot. */
 #define RESTORED_INDEX 1
 #define RESTORED_TERM 1
 
 struct rebuilt {
     int64_t revision;
-    /* Equal for two restores if they give the same state. */
+    /* Two restores have the same digest if they result in the same state. */
     uint64_t digest;
 };
 
-/*
- * Fill the empty file at path from o->restore_from, and check that a member can
- * load it. It gets the ids of o. Logs its progress, and ends the process if it
- * fails.
- */
+/* Fill the empty file at path from o->restore_from, and check that a member can
+ * load it. The file gets the ids of o. This function logs its progress, and
+ * ends the process if it fails. */
 struct rebuilt rebuild_state(const struct options *o, const char *path);
 
 #endif

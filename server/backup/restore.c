@@ -1,6 +1,6 @@
 /*
- * restore.c - the steps of a restore, in an order that leaves nothing that
- * would start if one of them fails. rebuild.c copies the data.
+ * restore.c - the steps of a restore. Their order makes sure that no member can
+ * start in the directory if a step fails. rebuild.c copies the data.
  */
 #include "server/backup/restore.h"
 
@@ -17,7 +17,7 @@
 #include "server/statedb/statedb.h"
 
 /* Mark the file as a snapshot that this member has installed. Its configuration
- * keeps --initial-cluster for the first start. */
+ * passes --initial-cluster on to the first start. */
 static void adopt(const char *path, const struct options *o)
 {
     struct buffer c = {0};
@@ -59,7 +59,8 @@ static void begin(const char *data_dir, const char *draft)
     }
 }
 
-/* The last step. A WAL would have content that the file lacks. */
+/* The rename is the last step. It is refused if a WAL is left, which would have
+ * content that the file lacks. */
 static void put_in_place(const char *draft, const char *path)
 {
     char *wal = mem_printf("%s-wal", draft);

@@ -9,21 +9,19 @@
 #include "server/options/options.h"
 #include "server/state/members.h"
 
-/*
- * Fill --data-dir, which exists, is locked, and is unused or has an unfinished
- * restore. Ends the process if it fails; then no member starts in the
- * directory.
- */
+/* Restore into --data-dir. The directory must exist and be locked, and it must
+ * be unused or contain an unfinished restore. A failure ends the process, and
+ * no member starts in the directory afterwards. */
 void restore_backup(const struct options *o);
 
 /* What restore_backup() has left for the first start. */
 struct restored {
     uint64_t member_id;
     struct members founders;  /* without keys */
-    struct store_content log; /* empty, after the state */
+    struct store_content log; /* has no entries; starts after the state */
 };
 
-/* r is zero-initialised. NULL, or an error, from malloc. */
+/* r must be zero-initialised. Returns NULL, or an error from malloc. */
 char *restored_read(struct restored *r, const char *data_dir);
 void restored_release(struct restored *r);
 

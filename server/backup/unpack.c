@@ -1,6 +1,6 @@
 /*
- * unpack.c - copies a stream to a file. zlib passes on unchanged what is not
- * compressed, so one loop serves both.
+ * unpack.c - copies a stream to a file. zlib passes data that is not compressed
+ * through unchanged, so one loop serves both kinds of input.
  */
 #include "server/backup/unpack.h"
 
@@ -36,13 +36,13 @@ bool unpack_is_needed(const char *source)
             size == sizeof(start) && memcmp(start, GZIP_MAGIC, size) == 0);
 }
 
-/* After the last gzread(), which has left its errno. NULL: the end is reached.
- */
+/* Returns the error of the last gzread(), or NULL if that has reached the end.
+ * errno must still be as gzread() has left it. */
 static char *read_error(gzFile in)
 {
     int error = errno, code;
 
-    (void)gzerror(in, &code); /* its text has the number of a descriptor */
+    (void)gzerror(in, &code); /* its text would name a descriptor */
     switch (code) {
     case Z_OK:
         return NULL;

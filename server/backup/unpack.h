@@ -1,14 +1,16 @@
 /*
  * unpack.h - gives a restore a plain file to read, if --restore-from names a
- * pipe, standard input ("-") or a file that gzip has compressed. Neither format
- * of a source can be read in one pass. Main thread; it blocks.
+ * pipe, standard input ("-") or a file that gzip has compressed. The copy is
+ * needed because neither a backup nor a state.db can be read in one pass. Main
+ * thread; it blocks.
  */
 #ifndef PAWL_UNPACK_H
 #define PAWL_UNPACK_H
 
 #include <stdbool.h>
 
-/* False: source is a regular file that is not compressed, or does not exist. */
+/* Returns false if source is a regular file that is not compressed, or if it
+ * does not exist. */
 bool unpack_is_needed(const char *source);
 /*
  * Read source to its end, and write its plain content to path, which is created

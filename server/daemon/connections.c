@@ -1,6 +1,6 @@
 /*
- * connections.c - the limits of connections, and when they are reached.
- *
+ * connections.c - computes the limits of connections, and reports when they are
+ * reached.
  */
 #include "server/daemon/connections.h"
 
@@ -11,10 +11,11 @@
 
 #include "server/base/logger.h"
 
-#define MEMBER_CONNECTIONS_MAX 1000 /* each member needs two or three */
+#define MEMBER_CONNECTIONS_MAX 1000 /* a member opens only a few */
 #define REPORT_MS 60000
 
-/* Lower the limit to a share of the files that may be open, in eighths. */
+/* Lower connections_max to this many eighths of the files that the process may
+ * open. Returns false if it is low enough already. */
 static bool bound(struct rpc_limits *limits, size_t eighths)
 {
     long files = sysconf(_SC_OPEN_MAX);
@@ -48,7 +49,8 @@ static bool is_due(uint64_t reported_ms, uint64_t now_ms)
     return reported_ms == 0 || now_ms - reported_ms >= REPORT_MS;
 }
 
-/* True: a line is due. Then *since has what was counted since the last one. */
+/* Returns true if a log line is due. Then *since has the counts since the last
+ * line. */
 static bool take_report(struct connections_report *r,
                         const struct rpc_server *s, uint64_t now_ms,
                         struct rpc_figures *since)
@@ -137,8 +139,8 @@ bool connections_report_streams(struct connections_report *r,
     return true;
 }
 
-/* The line with that reason, or one that is free or old; NULL: there is none.
- */
+/* Returns the element for that reason. If there is none, it takes over one that
+ * is unused or old. Returns NULL if all are in use. */
 static struct rejection *find_rejection(struct rejections *r,
                                         const char *reason, uint64_t now_ms)
 {

@@ -1,71 +1,67 @@
 /*
- * connections.h - the limits of connections on the two ports, and log lines
- * when clients reach theirs, or their share of the memory. Main thread.
- *
+ * connections.h - limits the connections on the client port and the peer port,
+ * and makes the log lines for limits that were reached. Each kind of line
+ * appears at most once a minute. Main thread.
  */
 #ifndef PAWL_CONNECTIONS_H
 #define PAWL_CONNECTIONS_H
 
 #include "proto/rpc/rpc.h"
 
-/*
- * Set connections_max. Each port gets a share of the files that the process may
- * open, so clients cannot use up those that the other members and the disk
- * need.
- */
+/* Set limits->connections_max. Each port gets a share of the files that the
+ * process may open, so clients cannot use up the descriptors that the other
+ * members and the databases need. */
 void connections_limit_clients(struct rpc_limits *limits);
 void connections_limit_members(struct rpc_limits *limits);
 
-/* The last report. Initialise it with zeros. */
+/* The time and the counters of the last log line. Zero-initialise it. */
 struct connections_report {
     uint64_t reported_ms;
     struct rpc_figures figures;
 };
 
 /*
- * True if connections were refused, or closed to accept others, since the last
- * report, and that report is at least a minute old. text gets the line for the
- * log: how many, and which client has most connections, or most memory if that
- * was the reason.
+ * Returns true if a log line is due, because connections were refused, or were
+ * closed to make room for others. text gets the line. It names the client that
+ * has the most connections, or that uses the most memory if memory was the
+ * reason.
  */
 bool connections_report(struct connections_report *r,
                         const struct rpc_server *clients, uint64_t now_ms,
                         char *text, size_t size);
-/* The same for the peer port. */
+/* As connections_report(), for the peer port. */
 bool connections_report_members(struct connections_report *r,
                                 const struct rpc_server *members,
                                 uint64_t now_ms, char *text, size_t size);
 
-/*
- * The same if connections have reached streams_max. Their clients get no error:
- * HTTP/2 makes them wait with further requests.
- */
+/* As connections_report(), for connections that have reached streams_max. Only
+ * the log shows this, because the clients get no error: HTTP/2 makes their
+ * further requests wait. */
 bool connections_report_streams(struct connections_report *r,
                                 const struct rpc_figures *f, size_t streams_max,
                                 uint64_t now_ms, char *text, size_t size);
 
-/* The reasons for which clients were rejected because of TLS. Initialise it
- * with zeros. */
+/* The subjects of the log lines of the last minute: reasons of TLS failures, or
+ * addresses of clients. Zero-initialise it. */
 #define REJECTIONS_MAX 16
 struct rejections {
     struct rejection {
         char reason[160];
-        uint64_t reported_ms; /* 0: free */
+        uint64_t reported_ms; /* 0: this element is unused */
         uint64_t unreported;
     } lines[REJECTIONS_MAX];
 };
 
-/* The same for such a client: true at most once a minute for each reason, and
- * REJECTIONS_MAX times in all. */
+/* A client has failed the TLS handshake. Returns true, and the line in text, at
+ * most once a minute for each reason, and for at most REJECTIONS_MAX
+ * reasons. */
 bool connections_report_rejected(struct rejections *r, const char *client,
                                  const char *reason, uint64_t now_ms,
                                  char *text, size_t size);
 
-/*
- * A request from that address was refused, because it uses its share of the
- * memory. True if the log should get a line: at most one a minute for an
- * address, and MEMORY_REPORTS_MAX in all.
- */
+/* A request was refused because its address has used up its share of the
+ * memory. Returns true if a log line is due: at most once a minute for each
+ * address, and for at most REJECTIONS_MAX addresses. */
 bool connections_report_memory(struct rejections *r, const char *address,
                                uint64_t now_ms);
 

@@ -1,7 +1,6 @@
 /*
  * daemon.c - creates the parts of a member, connects them, and frees them in
  * the right order.
- *
  */
 #include "server/daemon/daemon.h"
 
@@ -13,8 +12,8 @@
 #include "server/base/logger.h"
 #include "server/state/membership.h"
 
-/* raft.db holds up to twice the tail that the log keeps, and more while a
- * snapshot is sent. */
+/* Lower the limits of the log and of unwritten changes on a small disk. raft.db
+ * holds up to twice log_keep_bytes, and more while a snapshot is sent. */
 static void fit_to_disk(struct node_config *c, const struct space *space)
 {
     uint64_t tail_bytes = space_total_bytes(space) / 16;
@@ -52,7 +51,8 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
     c->node.slow_apply_ms = o->slow_apply_ms;
     c->node.log_keep_entries = o->log_keep_entries;
     c->node.memory_quota_bytes = o->memory_quota_bytes;
-    /* The log is in memory too, with up to twice the tail that it keeps. */
+    /* The log is kept in memory too, where it needs up to twice
+     * log_keep_bytes. */
     if (o->memory_quota_bytes > 0 &&
         o->memory_quota_bytes / 4 < c->node.log_keep_bytes) {
         c->node.log_keep_bytes = o->memory_quota_bytes / 4 + 1;
@@ -85,9 +85,10 @@ static void on_statedb_damage(void *context)
 }
 
 /*
- * A leader that can make no valid copy of state.db would block each member that
- * needs a snapshot. The file may still be readable, and may be the only copy of
- * the state.
+ * The process must end if it cannot make a valid copy of state.db: as a leader
+ * it would block each member that needs a snapshot. The note asks for a
+ * rewrite, not for a new file, because the file may still be readable, and may
+ * be the only copy of the state.
  */
 static void on_state_damaged(void *context, const char *why)
 {
@@ -184,7 +185,7 @@ static raft_id env_new_member_id(void *context, char *const *peer_urls,
     const struct daemon *d = context;
     struct timespec now;
 
-    clock_gettime(CLOCK_REALTIME, &now); /* only makes the id unique */
+    clock_gettime(CLOCK_REALTIME, &now); /* the time only makes the id unique */
     return membership_new_id(
         peer_urls, n, d->start->config.options->initial_cluster_token,
         (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec);
@@ -203,8 +204,9 @@ static unsigned env_member_level(void *context, raft_id id)
     return peers_level_of(((struct daemon *)context)->peers, id);
 }
 
-/* The main thread waits for the disk here, once for each level. If the note is
- * missing, an older version still finds the level in state.db. */
+/* This function makes the main thread wait for the disk, but only once for each
+ * level. A failure is harmless, because an older version also finds the level
+ * in state.db. */
 static void env_level_reached(void *context, unsigned level)
 {
     const struct daemon *d = context;
@@ -269,7 +271,7 @@ static void on_persisted(void *context, raft_index index)
 
 static void on_refused(void *context, enum peers_refusal why)
 {
-    struct daemon *d = context; /* see daemon_tick() */
+    struct daemon *d = context; /* daemon_tick() acts on it */
 
     if (why == PEERS_REMOVED) {
         d->removal.is_reported = true;
@@ -453,7 +455,8 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
 
 /* ---- the loop ------------------------------------------------------------ */
 
-/* In each round, because clients can fill a disk between two ticks. */
+/* The expected use of the disk is updated in each round, because clients can
+ * fill a disk between two ticks. */
 static void expect_disk_use(struct daemon *d)
 {
     space_expect(d->start->space, applier_delete_bytes(node_applier(d->node)),

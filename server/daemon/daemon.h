@@ -34,7 +34,7 @@
 #define DAEMON_SCRUB_MS 1000
 
 struct daemon_config {
-    /* From the flags: see daemon_config_defaults(). */
+    /* daemon_config_defaults() sets these from the flags. */
     struct ram_plan bounds;
     struct node_config node;
     struct snapshots_config snapshots;
@@ -43,17 +43,15 @@ struct daemon_config {
     struct service_ports ports;
 
     void *context;
-    /*
-     * on_diverged: the state of this member differs from that of a majority,
-     * since this entry at the latest. on_state_damaged: no valid copy of
-     * state.db can be made. A note for the next start was written, which
-     * rebuilds the file. This process must not serve any more requests: end it
-     * at once, or as soon as daemon_round() returns.
-     */
+    /* on_diverged is called if the state of this member differs from that of a
+     * majority, at this entry or earlier. on_state_damaged is called if no
+     * valid copy of state.db can be made. In both cases a note was written, so
+     * the next start rebuilds the file. The process must not serve any more
+     * requests: end it at once, or as soon as daemon_round() returns. */
     void (*on_diverged)(void *context, raft_index index);
     void (*on_state_damaged)(void *context, const char *why);
-    /* May replace functions in env by its own, which call the original ones, so
-     * that a simulator can observe the node. May be NULL. */
+    /* This hook lets a simulator observe the node: it may wrap the functions in
+     * env. May be NULL. */
     void (*observe)(void *context, struct node_env *env);
 };
 
@@ -63,7 +61,7 @@ struct daemon {
     struct start *start;         /* borrowed */
     struct rpc_server *clients;  /* the client port; borrowed */
     struct member self;          /* as this member publishes it */
-    struct logthread *logthread; /* both NULL: stopped */
+    struct logthread *logthread; /* both are NULL after daemon_stop() */
     struct statethread *statethread;
     struct peers *peers;
     struct node *node;
@@ -74,7 +72,7 @@ struct daemon {
     struct api *api;
     struct service *service; /* a part of api */
     struct removal removal;
-    enum peers_refusal refusal; /* that ends the process; 0: none */
+    enum peers_refusal refusal; /* why the process must end; 0: it need not */
     struct splitbrain splitbrain;
     struct scrub scrub;
     struct capacity capacity;
@@ -82,21 +80,21 @@ struct daemon {
 
 void daemon_config_defaults(struct daemon_config *c, const struct start *s);
 
-/* s must be START_READY; it and clients are borrowed, config is copied. Serves
- * members and clients from now on. */
+/* start_step() must have returned START_READY. s and clients are borrowed,
+ * config is copied. The member serves other members and clients from now on. */
 struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
                           struct rpc_server *clients);
 
-/* True: more work is left, so do not wait before the next round. */
+/* Returns true if work is left, so that the caller must not wait for events
+ * before the next round. */
 bool daemon_round(struct daemon *d);
-/* Not 0: the process has to end, for that reason. */
+/* Returns the reason for which the process must end, or 0. */
 enum peers_refusal daemon_tick(struct daemon *d);
-/* Check some stored rows, so that damage is found while the other members can
- * still repair it. */
+/* Take the next step of server/recovery/scrub.h. */
 void daemon_scrub(struct daemon *d);
 
-/* After both servers were freed. write: first write all applied changes to
- * state.db; false if the disk has failed. */
+/* Call this after both servers were freed. If write is true, all applied
+ * changes are written to state.db first; pass false if the disk has failed. */
 void daemon_stop(struct daemon *d, bool write);
 /* Waiting requests end with ST_STOPPED. */
 void daemon_free(struct daemon *d);

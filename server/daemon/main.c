@@ -1,7 +1,6 @@
 /*
- * main.c - pawld: flags, ports, signals, exit status. The member itself:
- * start.h, daemon.h.
- *
+ * main.c - the process pawld: flags, ports, signals and the exit status.
+ * start.h and daemon.h run the member itself.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -41,16 +40,17 @@
 #include "server/peers/peers.h"
 #include "server/recovery/claim.h"
 
-/* Added to --max-request-bytes, as in etcd. */
+/* A gRPC message may exceed --max-request-bytes by this many bytes, as in
+ * etcd. */
 #define REQUEST_OVERHEAD ((size_t)512 << 10)
 /* How often the files for TLS are checked for changes. */
 #define CERTIFICATES_MS 1000
 
 /*
- * A start that has waited this long for other members is complete for the
- * service manager. They may be started only afterwards, by a script that waits
- * for `systemctl start`. Members that run respond sooner, so most errors of a
- * join still make that command fail.
+ * After the start has waited this long for other members, the service manager
+ * is told that it is complete. A script may start those members only after
+ * `systemctl start` has returned. Members that are running respond sooner, so
+ * most errors of a join still make that command fail.
  */
 #define READY_WHILE_WAITING_MS 3000
 
@@ -73,31 +73,31 @@ struct pawld {
     struct event_base *base;
     struct rpc_loop *loop;
     struct rpc_server *clients, *members; /* the two ports */
-    struct rpc_server *metrics;           /* only health checks and metrics */
+    struct rpc_server *metrics;           /* serves only health and metrics */
     struct gateway *gateway, *metrics_gateway; /* HTTP of clients, metrics */
     struct peertls peertls;
     struct start *start;
     struct waiting *waiting; /* serves the clients until the start ends */
     struct daemon *daemon;   /* NULL: not started yet */
     struct audit *audit;     /* NULL: no --audit-log */
-    struct event *hangup;    /* the same */
+    struct event *hangup;    /* SIGHUP reopens the audit log */
     struct addressfile *addresses;
-    struct notifier *notifier;          /* NULL: no service manager */
-    struct tls *tls;                    /* of https:// URLs; or NULL */
-    uint64_t expiry_warned_ms[2];       /* tlsoptions_warn() */
+    struct notifier *notifier;    /* NULL: no service manager */
+    struct tls *tls;              /* of https:// URLs; or NULL */
+    uint64_t expiry_warned_ms[2]; /* for tlsoptions_warn(): clients, members */
     struct connections_report reported; /* of client connections */
     struct connections_report reported_streams, reported_members;
-    struct rejections rejected; /* the same */
+    struct rejections rejected; /* of TLS handshakes */
     struct budget memory;       /* for clients: --memory-limit */
     struct rejections memory_reports;
     struct slowlog slow_requests;
     struct ram_plan bounds;
     mode_t socket_mode; /* of Unix sockets: what the inherited umask allows */
     struct event *interrupt, *terminate;
-    bool holds_clients; /* their connections are not accepted yet */
+    bool holds_clients; /* see splitbrain_is_waiting() */
     bool stopping;
     uint64_t stop_requested_ms; /* when the first signal came; 0: not yet */
-    bool transfers_leadership;  /* a leadership transfer was started then */
+    bool transfers_leadership;  /* the signal has started a transfer */
     bool clients_drained;       /* all client requests are completed */
     time_t start_time;
     int exit_status;
@@ -110,11 +110,9 @@ static void on_clients_drained(void *context)
     ((struct pawld *)context)->clients_drained = true;
 }
 
-/*
- * A graceful stop. Requests in progress are completed, so that a restart causes
- * no errors at clients. A leader transfers its leadership, so that the cluster
- * does not wait for an election timeout.
- */
+/* Begin a graceful stop. Requests in progress are completed, so that a restart
+ * causes no errors for clients. A leader transfers its leadership, so that the
+ * cluster does not wait for an election timeout. */
 static void begin_shutdown(struct pawld *p)
 {
     raft_id to = node_transfer_leadership(p->daemon->node);
@@ -131,10 +129,10 @@ static void begin_shutdown(struct pawld *p)
 }
 
 /*
- * Stop when the clients' requests are completed and there is a new leader,
- * which may need this member's vote. Wait at most an election timeout: that is
- * how long an election without a transfer takes, and some clients renew a
- * lease, or wait for a lock, forever.
+ * A graceful stop is over when the requests are completed and there is a new
+ * leader, whose election may need this member's vote. It takes at most an
+ * election timeout: an election without a transfer takes no longer, and some
+ * requests never end, such as keepalives and waits for a lock.
  */
 static bool has_shut_down(const struct pawld *p)
 {
@@ -157,7 +155,7 @@ static void on_signal(evutil_socket_t number, short what, void *arg)
     }
 }
 
-/* Signals during the start: waiting.h. */
+/* These handlers replace those of waiting.h, which apply during the start. */
 static void listen_to_signals(struct pawld *p)
 {
     p->interrupt = evsignal_new(p->base, SIGINT, on_signal, p);
@@ -168,7 +166,7 @@ static void listen_to_signals(struct pawld *p)
 
 /* ---- ports --------------------------------------------------------------- */
 
-/* urls may be NULL: none. Members use TLS also on http:// URLs. */
+/* urls may be NULL. The peer port uses TLS even on http:// URLs. */
 static void listen_on(const struct pawld *p, struct rpc_server *server,
                       const char *urls, const char *flag)
 {
@@ -195,8 +193,8 @@ static void listen_on(const struct pawld *p, struct rpc_server *server,
     url_list_free(list, n);
 }
 
-/* Can other machines reach one of these URLs? only_http: one without TLS. urls
- * may be NULL. */
+/* Can other machines reach one of these URLs? If only_http is true, URLs with
+ * TLS are ignored. urls may be NULL. */
 static bool is_exposed(const char *urls, bool only_http)
 {
     size_t n;
@@ -242,7 +240,8 @@ static void on_refused(void *context, const char *client, const char *text)
     }
 }
 
-/* The line has no key: keys may be secret, and the audit log has them. */
+/* The log line does not name the key of the request, because keys may be
+ * secret. The audit log has them. */
 static void on_slow(void *context, const struct rpc_call *c,
                     enum grpc_code code, uint64_t took_ms)
 {
@@ -256,7 +255,8 @@ static void on_slow(void *context, const struct rpc_call *c,
                 took_ms, grpc_code_name((int)code), p->options.slow_request_ms);
 }
 
-/* A client that is connected must not keep its access after a revocation. */
+/* Load certificates whose files have changed. Open connections are then checked
+ * again, so that a revoked certificate loses its access at once. */
 static void check_certificates(void *context)
 {
     struct pawld *p = context;
@@ -316,17 +316,17 @@ static void listen_to_clients(struct pawld *p)
               "listen-client-urls");
     listen_on(p, p->clients, p->options.listen_client_http_urls,
               "listen-client-http-urls");
-    /* It has no methods, so it serves pages only. */
+    /* The metrics port gets no gRPC methods, so it serves only HTTP pages. */
     p->metrics = rpc_server_new(p->loop, &limits);
     rpc_server_on_rejected(p->metrics, on_rejected, p);
     listen_on(p, p->metrics, p->options.listen_metrics_urls,
               "listen-metrics-urls");
-    check_certificates(p); /* with a wrong one, the start may never end */
+    check_certificates(p); /* warn now: the start may wait for ever */
     serve_ports(p, &limits);
 }
 
-/* Before all other steps: founding members that start at the same time ask each
- * other for their ids. */
+/* The peer port opens before all other steps of the start, because founding
+ * members that start at the same time need responses from each other. */
 static void listen_to_members(struct pawld *p)
 {
     struct rpc_limits limits;
@@ -351,7 +351,7 @@ static void listen_to_members(struct pawld *p)
 
 /* ---- the start ----------------------------------------------------------- */
 
-/* The data directory is never used again. */
+/* A removed member can never start with its data directory again. */
 static void exit_removed(void)
 {
     log_line(LOG_ERROR,
@@ -373,7 +373,7 @@ static void log_split_brain(const char *data_dir)
              data_dir, data_dir);
 }
 
-/* Wakes the loop, so that start_step() is called. */
+/* This timer only wakes the loop, so that start_step() is called. */
 static void on_time(void *context)
 {
     (void)context;
@@ -444,8 +444,8 @@ static void start(struct pawld *p)
     claim_mark(p->options.data_dir);
 }
 
-/* The process ends at once, so it serves no request and gives no vote. A note
- * on disk makes the next start rebuild state.db. */
+/* The process ends at once, so that it serves no request and gives no vote with
+ * a wrong state. A note on disk makes the next start rebuild state.db. */
 static void on_diverged(void *context, raft_index index)
 {
     (void)context;
@@ -586,8 +586,9 @@ static void report_connections(struct pawld *p)
     }
 }
 
-/* Ready means that clients are accepted. A quorum is not needed: it may depend
- * on members that are started after this one. */
+/* The service manager is told "ready" as soon as clients are accepted. A quorum
+ * is not required, because it may need members that are started only after this
+ * one is ready. */
 static void report_to_manager(struct pawld *p)
 {
     struct node *node = p->daemon->node;
@@ -661,7 +662,8 @@ static void run(struct pawld *p)
     }
 }
 
-/* In this order: connections, the parts that they use, threads, files. */
+/* The order matters: first the connections, then the parts that they use, then
+ * the threads, and last the files. */
 static void shut_down(struct pawld *p)
 {
     notifier_free(p->notifier);
@@ -690,8 +692,8 @@ static void shut_down(struct pawld *p)
     event_base_free(p->base);
 }
 
-/* A thousand connections are common, so use the limit that the system
- * allows. */
+/* Raise the limit of open files as far as the system allows. The usual limit of
+ * 1,024 is too low for the connections of many clusters. */
 static void raise_file_limit(void)
 {
     struct rlimit limit;
@@ -702,15 +704,15 @@ static void raise_file_limit(void)
     }
 }
 
-/* What pawld never needs. Errors are harmless: an old kernel, or a container
- * that forbids it. */
+/* Give up the rights that pawld never needs. Errors are ignored, because an old
+ * kernel or a container may not allow these calls. */
 static void drop_privileges(struct pawld *p)
 {
-    p->socket_mode =
-        0777 & ~umask(077); /* other files are for this user only */
+    /* Except for sockets, only this user may access the files of pawld. */
+    p->socket_mode = 0777 & ~umask(077);
     (void)prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
-    if (!p->options
-             .dumpable) { /* also for handlers that ignore the core limit */
+    /* A limit on the size of core dumps would not stop every handler. */
+    if (!p->options.dumpable) {
         (void)prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
     }
 }
@@ -742,7 +744,8 @@ static void divide_memory(struct pawld *p)
     }
 }
 
-/* Else libevent writes to standard error itself, in a format of its own. */
+/* Without this callback, libevent would write to standard error itself, in a
+ * format of its own. */
 static void on_libevent_message(int severity, const char *text)
 {
     log_line(severity == EVENT_LOG_ERR ? LOG_ERROR : LOG_WARN, "libevent: %s",
@@ -752,7 +755,8 @@ static void on_libevent_message(int severity, const char *text)
     }
 }
 
-/* libevent's default clock is coarse: waits would end up to 4 ms early. */
+/* The loop uses a precise clock, because with libevent's default clock a timer
+ * may fire up to 4 ms early. */
 static struct event_base *new_event_base(void)
 {
     struct event_config *config = event_config_new();
@@ -797,7 +801,7 @@ int main(int argc, char **argv)
     struct pawld p = {.start_time = time(NULL)};
     enum options_result parsed;
 
-    signal(SIGHUP, SIG_IGN); /* until there is an audit log to open again */
+    signal(SIGHUP, SIG_IGN); /* later it reopens the audit log, if any */
     parsed = options_parse(&p.options, argc, argv);
     if (parsed != OPTIONS_RUN) {
         options_release(&p.options);

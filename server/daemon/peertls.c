@@ -9,7 +9,7 @@
 #include "server/base/files.h"
 #include "server/base/logger.h"
 
-/* "peer-cert-file" is not given: "". */
+/* Returns NULL for a flag that is missing or empty. */
 static const char *given(const char *value)
 {
     return value != NULL && value[0] != '\0' ? value : NULL;
@@ -17,7 +17,8 @@ static const char *given(const char *value)
 
 /* ---- a key of its own ---------------------------------------------------- */
 
-/* Anybody who connects can try secrets, so it must not be a password. */
+/* The secret must be long and random, because anybody who can connect can try
+ * to guess it. */
 #define SECRET_CHARACTERS_MIN 32
 
 /* Returns the first line of the file, from malloc, or NULL and an error. */
@@ -53,7 +54,8 @@ static void free_secret(char *text)
     free(text);
 }
 
-/* The secret acts as a CA, but an operator knows it only as the secret. */
+/* The cluster secret works as a CA. The operator has never seen that CA, so the
+ * errors speak of the secret. */
 static bool use_own_key(struct peertls *p, const struct options *o,
                         char **error)
 {
@@ -77,7 +79,7 @@ static bool use_own_key(struct peertls *p, const struct options *o,
     if (ca != NULL) {
         config.check = TLS_CHECK_CA;
         config.ca = ca;
-        config.any_host = true; /* the keys tell which member it is */
+        config.any_host = true; /* the key identifies the member */
     }
     p->tls = tls_new(&config, error);
     free(certificate);
@@ -103,9 +105,11 @@ static void on_reload(void *context, const char *error)
 }
 
 /*
- * The CA may sign the certificates of clients, too. Without allowed names, only
- * serverAuth distinguishes members from them. But a --peer-client-cert-file
- * usually lacks it, so with that flag a CA that is not the clients' is enough.
+ * Must the certificate of a member be valid for servers (serverAuth)? The same
+ * CA may sign the certificates of clients. Unless a flag lists the allowed
+ * names, only serverAuth then keeps a client from connecting as a member. But a
+ * --peer-client-cert-file usually lacks serverAuth, so with that flag it is
+ * enough that the clients have another CA.
  */
 static bool needs_server_usage(const struct options *o)
 {
@@ -118,7 +122,8 @@ static bool needs_server_usage(const struct options *o)
            (given(o->peer_client_cert_file) == NULL || is_of_clients);
 }
 
-/* The first flag that is set and asks for certificates of a CA; or NULL. */
+/* Returns the first flag that is set and asks for certificates of a CA, or
+ * NULL. */
 static const char *certificate_flag(const struct options *o)
 {
     const char *const flags[][2] = {

@@ -1,13 +1,12 @@
 /*
- * peertls.h - how the members of a cluster authenticate each other, by the
- * flags:
+ * peertls.h - sets up the way in which members authenticate each other. The
+ * flags choose one of three:
  *
- *     none                  each member has its own key; see
- * server/peers/trust.h
- *     --cluster-secret-file the same, and each certificate is signed with a key
- *                           that is computed from the secret
- *     --peer-cert-file ...  certificates of a CA decide which servers are
- * members
+ *     no flag                each member has a key of its own, see
+ *                            server/peers/trust.h
+ *     --cluster-secret-file  likewise, and each certificate is signed with a
+ *                            key that is computed from the secret
+ *     --peer-cert-file ...   a CA decides which servers are members
  *
  * Connections between members always use TLS, whatever the scheme of the URLs.
  */
@@ -23,10 +22,12 @@ struct peertls {
     struct peer_key
         key; /* of the data directory; not saved yet, if it is new */
     struct trust *trust;
-    bool rejects_strangers; /* in the handshake: by the secret, or by a CA */
+    /* The handshake requires the secret, or a certificate of the CA. */
+    bool rejects_strangers;
 };
 
-/* False: *error is a text for the operator, which the caller frees. */
+/* Returns false on a failure. Then *error is a text for the operator, which the
+ * caller frees. */
 bool peertls_init(struct peertls *p, const struct options *o, char **error);
 void peertls_release(struct peertls *p);
 

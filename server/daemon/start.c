@@ -73,7 +73,8 @@ fail(struct start *s, const char *format, ...)
     return START_FAILED;
 }
 
-/* error is from malloc, and is freed; NULL: there is none. */
+/* Returns true if error is NULL. Otherwise error, which is from malloc, becomes
+ * the error of the start, and is freed. */
 static bool succeeds(struct start *s, char *error)
 {
     if (error != NULL) {
@@ -99,7 +100,7 @@ static bool lock_dir(struct start *s, bool create)
 
 /* ---- the member id ------------------------------------------------------- */
 
-/* Read the names of the files again. */
+/* Check again which files the data directory has. */
 static bool look(struct start *s)
 {
     datadir_release(&s->dir);
@@ -118,9 +119,12 @@ static bool save_key(struct start *s)
                                   data_dir, strerror(error)));
 }
 
-/* The member would publish the name, and an operator who removes a member by
- * its name could then remove the wrong one. A replacement may have the name of
- * the member that it replaces. */
+/*
+ * A member must not start with the name of another member. It would publish
+ * that name, and an operator who removes a member by its name could then remove
+ * the wrong one. Only a replacement may have the name of the member that it
+ * replaces.
+ */
 static bool has_own_name(struct start *s, const struct members *ms, raft_id id)
 {
     const struct member *self = members_find(ms, id);
@@ -174,7 +178,8 @@ static char *plan_from_flags(const struct start *s, struct join_config *c)
                : NULL;
 }
 
-/* The flags of the restore count, not those of this start. */
+/* After a restore, the founding members are those that the restore has stored
+ * in state.db, not those of this start's flags. */
 static char *plan_from_restore(struct start *s, struct join_config *c)
 {
     const struct options *o = s->config.options;
@@ -191,7 +196,7 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
                           "it, then use 'pawlctl member add'",
                           o->n_founders, o->data_dir);
     }
-    if (founders->n > 1 && o->force) { /* it would leave the others at once */
+    if (founders->n > 1 && o->force) { /* it would leave them at once */
         return mem_printf("--force-new-cluster: %s was restored as one of %zu "
                           "members, and this member would form a second "
                           "cluster. Start it without the flag",
@@ -202,7 +207,7 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
     c->self = *members_find(founders, s->restored.member_id);
     member_set_key(&c->self, trust_own_key(s->config.trust));
     c->is_founder = true;
-    if (founders->n > 1) { /* a single member: advertise_check() */
+    if (founders->n > 1) { /* advertise_check() covers a single one */
         advertise_warn_unless_listening(o, &c->self);
     }
     return NULL;
@@ -260,7 +265,7 @@ static enum start_status inspect_directory(struct start *s)
     if (s->dir_fd < 0 && files_exist(o->data_dir) && !lock_dir(s, false)) {
         return START_FAILED;
     }
-    /* Before any step that may change a file. */
+    /* The notes are checked before any step that may change a file. */
     if (notes_have_level(o->data_dir, s->config.release->level + 1)) {
         (void)fail(s, DATADIR_TOO_NEW_FORMAT, o->data_dir,
                    s->config.release->level);
@@ -272,7 +277,8 @@ static enum start_status inspect_directory(struct start *s)
     if (!succeeds(s, force_finish(o->data_dir, &s->note)) || !look(s)) {
         return START_FAILED;
     }
-    /* Unless it was restored, a state without a log has lost its log. */
+    /* A state.db without a raft.db belongs to a member that has lost its log,
+     * unless a restore has just written it. */
     if (s->dir.has_log || (s->dir.has_state && s->note.revision == 0)) {
         s->state = STATE_IDENTIFIED;
         return START_IDENTIFIED;
@@ -293,7 +299,7 @@ static bool create_log(struct start *s)
                                     .observer = s->config.log_observer};
     bool had_state = s->dir.has_state;
 
-    if (!look(s)) { /* the other members may have taken hours */
+    if (!look(s)) { /* the wait for the others may have taken hours */
         return false;
     }
     if (s->dir.has_log || s->dir.has_state != had_state) {
@@ -346,7 +352,8 @@ static enum start_status begin_repair(struct start *s)
     return START_WAITING;
 }
 
-/* The checkpoint of a WAL must fit into the disk reserve. 0: the default. */
+/* Returns the size of a WAL, in pages. Unless it is configured, it is chosen so
+ * that a checkpoint fits into the disk reserve. 0 means the default. */
 static unsigned wal_pages(const struct start *s, unsigned configured,
                           unsigned page_bytes)
 {
@@ -377,7 +384,8 @@ static enum datadir_status load_directory(struct start *s)
     return status;
 }
 
-/* Afterwards the data directory is closed again. */
+/* Carry out --force-new-cluster. This closes the data directory, so it must be
+ * loaded again. */
 static bool force_new_cluster(struct start *s)
 {
     struct options *o = s->config.options;
@@ -397,7 +405,8 @@ static bool force_new_cluster(struct start *s)
 static enum start_status use_directory(struct start *s,
                                        enum datadir_status status)
 {
-    /* Before --force-new-cluster, which cannot be undone. */
+    /* The name is checked before --force-new-cluster, which cannot be
+     * undone. */
     if (status == DATADIR_OK &&
         !has_own_name(s, applier_member_set(s->dir.applier),
                       s->dir.member_id)) {
@@ -426,8 +435,11 @@ static enum start_status use_directory(struct start *s,
     return START_READY;
 }
 
-/* --force-new-cluster counts once, until a start without it. Else a service
- * manager that keeps the flag would exclude the members that have joined since.
+/*
+ * Remove the note "founding", unless --force-new-cluster has taken effect and
+ * is still set. The note then makes this start ignore the flag. Otherwise a
+ * service manager that keeps the flag would, at each restart, exclude the
+ * members that have joined since.
  */
 static bool end_founding(struct start *s)
 {
@@ -475,7 +487,8 @@ static enum start_status continue_repair(struct start *s)
     return use_directory(s, datadir_repair_end(&s->dir));
 }
 
-/* The SRV records have changed. Go on as after a restart with these members. */
+/* The SRV records have changed, so the start begins again with the new list of
+ * members. */
 static enum start_status ask_other_members(struct start *s, char *cluster)
 {
     log_line(LOG_INFO, "the SRV records have changed; the members are now %s",

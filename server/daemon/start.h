@@ -41,8 +41,8 @@ enum start_status {
     START_FAILED,
     START_REMOVED,       /* the member was removed from its cluster */
     START_REJECTED,      /* see NOTE_REJECTED */
-    START_BEYOND_REPAIR, /* no other member has a log to repair this one from */
-    START_TOO_OLD, /* this release lacks the level or the format of the data */
+    START_BEYOND_REPAIR, /* see DATADIR_BEYOND_REPAIR */
+    START_TOO_OLD,       /* the data needs a newer version of pawl */
 };
 
 struct start_config {
@@ -67,7 +67,7 @@ enum start_state {
     STATE_READY,
 };
 
-/* The caller may read it; the daemon uses its parts. */
+/* The caller may read this struct. The daemon uses its parts. */
 struct start {
     struct start_config config;
     enum start_state state;
@@ -79,22 +79,23 @@ struct start {
     char **peer_urls; /* of this member; borrowed by dir */
     size_t n_peer_urls;
 
-    /* Services for other members that start at the same time. */
+    /* These services of the peer port run during the start too, because the
+     * other members may be starting at the same time. */
     struct identify identify;
     struct repair *repair;
 
     struct founding_note note; /* as the start has found or written it */
-    /* Of a first start; else empty. */
+    /* These fields are used only in the first start of a member. */
     struct restored restored;
     struct joiner *joiner;       /* while ASKING */
-    struct discovery *discovery; /* then too, with --discovery-srv */
+    struct discovery *discovery; /* while ASKING, with --discovery-srv */
     struct join_result joined;
 };
 
 struct start *start_new(const struct start_config *config);
 void start_free(struct start *s); /* NULL is fine */
 
-/* Do the next step. Not from inside a callback of the loop. */
+/* Take the next step. Do not call it from a callback of the loop. */
 enum start_status start_step(struct start *s);
 const char *start_error(const struct start *s);
 
@@ -102,8 +103,8 @@ const char *start_error(const struct start *s);
  * from s. */
 struct member start_describe_self(const struct start *s);
 
-/* Note on disk that the member was removed, so that no later start uses this
- * data directory. Only while no log thread runs. */
+/* Record in raft.db that the member was removed, so that no later start uses
+ * this data directory. The log thread must not be running. */
 void start_note_removal(struct start *s);
 
 #endif

@@ -16,20 +16,20 @@
 #include "server/base/worker.h"
 #include "server/daemon/connections.h"
 
-/* Most starts are shorter. Their clients wait in the queue of the system, and
- * get no error. */
+/* Connections are accepted only after this time. Most starts are shorter, so
+ * their clients wait in the kernel's queue and get no error. */
 #define ACCEPT_AFTER_MS 250
-#define DRAIN_MS 200 /* for the clients to confirm the end of a connection */
+#define DRAIN_MS 200 /* how long clients get to confirm a GOAWAY */
 #define TICK_MS 10   /* how soon a signal or the end of the start is noticed */
 #define LOG_MS 10000
 
 struct waiting {
-    struct job job; /* first; it lasts for the whole start */
+    struct job job; /* must be first; runs for the whole start */
     struct worker *worker;
     struct rpc_server *successors[WAITING_PORTS]; /* of the main loop */
     atomic_bool has_started;
 
-    /* Only for the thread, while it runs. */
+    /* While the thread runs, only it may use the fields below. */
     struct event_base *base;
     struct rpc_loop *loop;
     struct rpc_server *servers[WAITING_PORTS];
@@ -75,10 +75,11 @@ static bool is_go_client(const struct rpc_call *c)
 }
 
 /*
- * etcd's Go client spreads its calls over all members that accept a connection.
- * After UNAVAILABLE it repeats a read at the next member, but a write only if
- * the error has exactly this text. Without it, a part of all writes would fail
- * whenever a member restarts.
+ * Returns the error for a call during the start. etcd's Go client spreads its
+ * calls over all members that accept a connection. After UNAVAILABLE it repeats
+ * a read at the next member, but it repeats a write only if the error has
+ * exactly the text below. With any other text, some writes would fail whenever
+ * a member restarts.
  */
 static const char *refusal_text(struct rpc_call *c, const char *path)
 {
@@ -123,7 +124,8 @@ static void on_tick(void *context)
     if (clock_ms() - w->logged_ms >= LOG_MS) {
         log_progress(w);
     }
-    /* Also without progress: a restart would only begin the same work again. */
+    /* The service manager gets a report even if the start makes no progress. If
+     * it restarted the process, the same work would only begin again. */
     if (notifier_is_due(w->notifier)) {
         notifier_report(w->notifier, "%s", startup_text().text);
     }
@@ -149,7 +151,8 @@ static void run_round(struct waiting *w)
     rpc_loop_flush(w->loop);
 }
 
-/* With GOAWAY, a client learns that its last requests were not applied. */
+/* Connections end with a GOAWAY, from which a client learns that its last
+ * requests were not applied. */
 static void drain(struct waiting *w)
 {
     uint64_t end_ms = clock_ms() + DRAIN_MS;
@@ -245,7 +248,7 @@ void waiting_free(struct waiting *w)
 {
     atomic_store(&w->has_started, true);
     worker_free(w->worker);
-    exit_if_signaled(); /* after the thread's last tick */
+    exit_if_signaled(); /* a signal may follow the thread's last tick */
     rpc_loop_free(w->loop);
     event_base_free(w->base);
     free(w);

@@ -16,7 +16,8 @@
 #include "server/base/notifier.h"
 #include "server/gateway/gateway.h"
 
-/* A server of the main loop that listens already, and how it is set up. */
+/* A server of the main loop, which is already listening, and the configuration
+ * of its gateway. */
 struct waiting_port {
     struct rpc_server *server;
     struct gateway_config gateway;
@@ -27,10 +28,10 @@ struct waiting_port {
 struct waiting;
 
 /*
- * The servers stop accepting connections. Until waiting_free(), the main thread
- * must not use their TLS configuration. ports and limits are copied. ram_bytes:
- * for ram_warn_if_low(). notifier is borrowed; until waiting_free(), only this
- * thread reports to it.
+ * Take over the ports: their servers stop accepting connections. Until
+ * waiting_free(), the main thread must not use their TLS configuration or the
+ * notifier, which is borrowed. ports and limits are copied. ram_bytes is passed
+ * to ram_warn_if_low().
  */
 struct waiting *waiting_new(struct event_base *main_base,
                             const struct waiting_port ports[WAITING_PORTS],

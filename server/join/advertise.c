@@ -13,7 +13,8 @@
 #include "server/base/logger.h"
 #include "server/state/members.h"
 
-/* A member of a larger cluster first gets the entries that it has missed. */
+/* A member of a larger cluster waits this many election timeouts before the
+ * check, so that it has received the changes of the list that it missed. */
 #define CATCH_UP_ELECTIONS 3
 
 static bool is_name(const char *host)
@@ -24,7 +25,8 @@ static bool is_name(const char *host)
            inet_pton(AF_INET6, host, &number) != 1;
 }
 
-/* Names are not resolved, so for them only the port counts. */
+/* Does a server that listens on listen_url receive the connections to url? Host
+ * names are not resolved, so for them only the port is compared. */
 static bool serves(const char *listen_url, const char *url)
 {
     char *own = url_address(listen_url), *wanted = url_address(url);
@@ -68,8 +70,12 @@ void advertise_warn_unless_listening(const struct options *o,
     }
 }
 
-/* The others connect to the first URL of the list. Without the flag, self has
- * the URLs on which it listens, which may be wildcards. */
+/*
+ * Does the list have an outdated URL for this member? Only the first URL
+ * matters, because the other members connect to it. Without
+ * --initial-advertise-peer-urls, self has the URLs on which it listens, which
+ * may be wildcards.
+ */
 static bool has_moved(const struct options *o, const struct member *listed,
                       const struct member *self)
 {
@@ -122,8 +128,8 @@ void advertise_check(struct advertise *a, struct node *n,
     if (!a->is_done) {
         return;
     }
-    /* It publishes a new key, but a new member that replays the log applies
-     * the old one first. */
+    /* A member that has lost its key publishes a new one. But a member that
+     * joins later replays the log, and so expects the old key at first. */
     if (ms->n == 1 && member_key(listed).size > 0 &&
         member_key(self).size > 0 &&
         !member_has_key(listed, member_key(self))) {
@@ -132,7 +138,7 @@ void advertise_check(struct advertise *a, struct node *n,
                  "reject it; before you add one, save a backup and restore it");
     }
     if (!has_moved(o, listed, self)) {
-        if (ms->n == 1) { /* else the others report it */
+        if (ms->n == 1) { /* otherwise the other members report it */
             advertise_warn_unless_listening(o, listed);
         }
     } else if (ms->n == 1) {

@@ -1,8 +1,9 @@
 /*
- * advertise.h - compares a member's peer URLs in the member list with its
- * flags, once after each start. If they differ, a single member takes those of
- * the flags; any other one logs what to do. A single member also logs
- * that its key is not the listed one, since no other member does. Main thread.
+ * advertise.h - once after each start, compares the peer URLs that the member
+ * list has for this member with its flags. If they differ, the only member of a
+ * cluster changes the list; a member of a larger cluster logs what the operator
+ * should do. The only member also logs if its key is not the listed one,
+ * because no other member can report that. Main thread.
  */
 #ifndef PAWL_ADVERTISE_H
 #define PAWL_ADVERTISE_H
@@ -10,18 +11,20 @@
 #include "server/node/node.h"
 #include "server/options/options.h"
 
-/* Zero-initialised at first. */
+/* Zero-initialise it. */
 struct advertise {
-    struct node_proposal update; /* first: its callback gets this */
+    struct node_proposal update; /* must be first: see on_updated() */
     struct arena arena;          /* of update */
-    uint64_t since_ms;           /* of the first call */
+    uint64_t since_ms;           /* when advertise_check() was first called */
     bool is_done;
 };
 
-/* Before each round of the node. self: as the flags describe this member. */
+/* Call this before each round of the node, until is_done is set. self is this
+ * member as its flags describe it. */
 void advertise_check(struct advertise *a, struct node *n,
                      const struct options *o, const struct member *self);
-/* Warn of each peer URL of m that --listen-peer-urls does not serve. */
+/* Log a warning for each peer URL of m that --listen-peer-urls does not
+ * serve. */
 void advertise_warn_unless_listening(const struct options *o,
                                      const struct member *m);
 

@@ -13,10 +13,12 @@
 #include "server/state/membership.h"
 #include "server/statedb/statedb.h"
 
-/* No leader has this term: the first election is for the next one. */
+/* The term of the founding entries. It has no leader, because the first
+ * election is for the next term. */
 #define FOUNDING_TERM 1
 
-/* docs/recovery.md, "Revisions after a recovery", has the reasons. */
+/* After a recovery, the revision is computed from the clock. docs/recovery.md,
+ * "Revisions after a recovery", has the reasons. */
 #define CLOCK_START_S 1735689600 /* 2025-01-01 */
 #define CLOCK_REVISIONS_PER_S 50000
 #define STEP_WITHOUT_CLOCK 1000000000
@@ -36,7 +38,8 @@ static void encode_command(Pawl__Command__V1__Command *c, struct buffer *out)
     out->size = pawl__command__v1__command__pack(c, out->data);
 }
 
-/* Clients may have seen revisions that the recovered data does not have. */
+/* Encode the command that raises the revision. Clients may have seen revisions
+ * that the recovered data does not have, and these must not be used again. */
 static void encode_skip(int64_t newest, struct buffer *out)
 {
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;

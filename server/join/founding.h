@@ -1,13 +1,14 @@
 /*
- * founding.h - the entries with which a cluster begins, and the file
- * `founding`, which records how far a member has come with that. Main thread.
+ * founding.h - the entries with which a cluster begins, and the first log of a
+ * member. Main thread. A first start takes these steps:
  *
- *     notes_write_founding()  FOUNDING_FIRST_START; then save the key
- *     founding_create_log()  once the member id is known (join.h)
- *     notes_remove_founding()         before the member runs
+ *     notes_write_founding()    FOUNDING_FIRST_START; then the key is saved
+ *     founding_create_log()     once the member id is known (join.h)
+ *     notes_remove_founding()   before the member runs
  *
- * A key without a raft.db is used only at the step FOUNDING_FIRST_START. So a
- * key that has voted never gets a new, empty log (F6).
+ * A key without a raft.db is used only while the note has the step
+ * FOUNDING_FIRST_START. So a key that has voted never gets a new, empty log
+ * (F6).
  */
 #ifndef PAWL_FOUNDING_H
 #define PAWL_FOUNDING_H
@@ -20,46 +21,53 @@
 
 #define FOUNDING_ENTRIES_MAX 3
 
-/* The data of the entries: a configuration, which has the key of each member;
- * after a recovery also the command that raises the revision, and after a
- * restore that with the key for tokens. Zero-initialised: none. */
+/*
+ * The data of the founding entries. The first is a configuration with the key
+ * of each member. After a recovery, a command that raises the revision follows;
+ * after a restore, also one with the key that signs tokens. A zero-initialised
+ * struct has no entries.
+ */
 struct founding {
     struct buffer entries[FOUNDING_ENTRIES_MAX];
     size_t n;
 };
 
-/* Draws the cookie of identity. revision: the new cluster skips revisions after
- * this one; 0: it does not. Returns the id of the new cluster, which is random.
- */
+/* Make the entries of a new cluster, with a random cookie in its identity.
+ * Unless revision is 0, the cluster skips ahead from that revision. Returns the
+ * id of the new cluster, which is random. */
 uint64_t founding_make(struct founding *f, const struct member *voters,
                        size_t n, struct cluster_identity identity,
                        int64_t revision);
-/* After founding_make(), for restored data. A backup has no key that signs
- * tokens, and all members need the same random one. */
+/* Add the key that signs tokens, after founding_make() for restored data. A
+ * backup does not contain that key, and all members need the same random
+ * one. */
 void founding_add_token_key(struct founding *f);
-/* From another member. f stays empty if they are not valid. */
+/* Copy the entries that another member has sent. f stays empty if they are not
+ * valid. */
 void founding_copy(struct founding *f, const ProtobufCBinaryData *entries,
                    size_t n);
 void founding_release(struct founding *f);
-/* Add copies of them to log, in its term, in which no leader may have written.
- * All entries of log are committed then. */
+/* Append copies of the entries to log, in its current term, in which no leader
+ * may have written. Afterwards all entries of log are committed. */
 void founding_append(const struct founding *f, struct store_content *log);
-/* Borrow them from a log. Returns their number; 0: they are compacted. */
+/* Borrow the founding entries from the log of r. Returns their number, or 0 if
+ * they are compacted. */
 size_t founding_find(const struct raft *r,
                      ProtobufCBinaryData entries[FOUNDING_ENTRIES_MAX]);
-/* A configuration of these voters, encoded. */
+/* Encode a configuration with these voters. */
 void founding_encode(const struct member *voters, size_t n,
                      struct cluster_identity identity, struct buffer *out);
-/* The revision with which a cluster continues if it is recovered at this time
- * (CLOCK_REALTIME). Below 10^14 until 2088; negative before 2025. Pure. */
+/* Returns the revision with which a cluster continues if it is recovered at
+ * this time (CLOCK_REALTIME). The result is negative before 2025, and below
+ * 10^14 until 2088. Pure. */
 int64_t founding_clock_revision(struct timespec now);
 
-/* These return NULL, or the text of an error, from malloc. */
+/* These functions return NULL, or an error from malloc. */
 
-/* Make the closed state.db that of another cluster. May be repeated. */
+/* Change the cluster id in state.db, which must be closed. May be repeated. */
 char *founding_set_cluster(const char *data_dir, uint64_t cluster_id);
-/* Append f to log, which has no entries, and write it. raft.db appears
- * complete, or not at all. options: see replace_write_log(). */
+/* Append f to log, which must have no entries, and write raft.db. The file
+ * appears complete or not at all. options is as for replace_write_log(). */
 char *founding_create_log(struct store_options options,
                           struct store_content *log, const struct founding *f);
 

@@ -1,5 +1,5 @@
 /*
- * identify.c - responds to Identify, and sends it.
+ * identify.c - serves Peer.Identify, and sends such requests.
  */
 #include "server/join/identify.h"
 
@@ -31,8 +31,8 @@ static const struct members *applied_members(const struct identify *s)
     return applier_member_set(node_applier(s->node));
 }
 
-/* The member with the caller's URLs; 0: none. A member and its replacement may
- * share them: then the replacement. */
+/* Returns the member that has one of the caller's URLs, or 0. If a member and
+ * its replacement share the URL, it returns the replacement. */
 static raft_id find_caller(const struct identify *s, const request *rq)
 {
     const struct members *ms = applied_members(s);
@@ -86,9 +86,9 @@ static void respond_without_data(struct identify *s, struct rpc_call *c,
     rpc_call_reply(c, &rs.base);
 }
 
-/* A request that waits for a member change, or else for a read index. */
+/* A request that waits for a member change or for a read index. */
 struct waiting {
-    struct node_proposal change; /* first: its callback gets this */
+    struct node_proposal change; /* must be first: see on_changed() */
     struct node_read read;
     bool is_change;
     struct rpc_call *call;
@@ -230,7 +230,7 @@ static void on_closed(struct rpc_call *c, enum grpc_code code, const char *text,
     struct identify_call *call = rpc_call_context(c);
     bool has_text = text != NULL && text[0] != '\0';
 
-    (void)maybe_processed; /* the next round shows it */
+    (void)maybe_processed; /* the next round shows the effect */
     ASSERT(call->round->n_open > 0);
     call->round->n_open--;
     call->error = arena_printf(&call->round->arena, "%s",
@@ -299,8 +299,8 @@ void identify_round_free(struct identify_round *r)
 
 /* ---- the list of members for a running member ---------------------------- */
 
-/* Only the newest list counts: a server that lags, or was removed, may have old
- * addresses. */
+/* Use the list of the server with the highest applied index. A server that
+ * lags, or was removed, may have old addresses. */
 static void use_responses(struct identify *s)
 {
     const response *newest = NULL;

@@ -14,7 +14,7 @@
 #include "server/base/startup.h"
 
 #define PAUSE_MS 100
-#define UNLISTED_MS 15000 /* 'member add' may follow the start by so long */
+#define UNLISTED_MS 15000 /* how long a server waits for 'member add' */
 #define LOG_MS_MIN 1000   /* between two log lines that differ */
 #define LOG_MS 10000      /* between two equal ones */
 
@@ -23,13 +23,13 @@ typedef Pawl__Peer__V1__IdentifyResponse response;
 struct joiner {
     struct join_config config;
     uint64_t flags_hash;     /* of config.servers */
-    struct members founders; /* with the keys that they reported last */
+    struct members founders; /* with the keys of their last responses */
     Pawl__Peer__V1__IdentifyRequest request;
     struct identify_round *round; /* NULL: the next one begins at next_ms */
     uint64_t next_ms;
-    uint64_t n_creates;   /* of config.identify when the round began */
-    size_t n_rejoins;     /* each goes to another server */
-    uint64_t unlisted_ms; /* since when no member has its URLs; 0: one has */
+    uint64_t n_creates;   /* of config.identify, when the round began */
+    size_t n_rejoins;     /* requests to rejoin; they rotate over the servers */
+    uint64_t unlisted_ms; /* since when its URLs are unlisted; or 0 */
     uint64_t logged_ms;
     char logged[512];
 };
@@ -78,7 +78,8 @@ static void show_waiting(struct joiner *j, const char *text)
 
 /* ---- responses ----------------------------------------------------------- */
 
-/* Empty: the member is not listed, or has no key yet. */
+/* Returns the key that the response lists for that member. It is empty if the
+ * member is not listed, or has no key yet. */
 static struct slice listed_key(const response *rs, raft_id id)
 {
     for (size_t i = 0; i < rs->n_members; i++) {
@@ -97,8 +98,8 @@ static bool is_of_cluster(const struct joiner *j, const response *rs)
     if (rs == NULL || !rs->has_data) {
         return false;
     }
-    /* A restored member has a new key: only the cluster that was created from
-     * this restore lists it. */
+    /* A restored member has a new key, so only the cluster that was created
+     * from this restore lists that key. */
     if (c->restored.revision != 0 &&
         !member_has_key(&c->self, listed_key(rs, c->self.id))) {
         return false;
@@ -130,7 +131,7 @@ static enum join_outcome rejoin(struct joiner *j, raft_id id)
 {
     const struct join_config *c = &j->config;
 
-    ASSERT(c->restored.revision == 0); /* its state.db would stay */
+    ASSERT(c->restored.revision == 0); /* it would keep its state.db */
     if (j->n_rejoins == 0) {
         log_line(LOG_WARN,
                  "member %" PRIx64
@@ -162,9 +163,12 @@ static enum join_outcome wait_for_add(struct joiner *j, struct join_result *out)
                   url, url);
 }
 
-/* Each response was sent after a read index, so it has each key that was
- * published before this server started. A server may also have a key that is
- * not published yet, so a response with a key is preferred. */
+/*
+ * Decide for a joining member. Each response was sent after a read index, so it
+ * has every key that was published before this server started. A responder may
+ * also know a key that is not published yet, so a response with a key is
+ * preferred.
+ */
 static enum join_outcome judge_joining(struct joiner *j,
                                        const struct identify_round *r,
                                        struct join_result *out)
@@ -182,11 +186,11 @@ static enum join_outcome judge_joining(struct joiner *j,
     }
     if (best == NULL) {
         j->unlisted_ms = 0;
-        return report(out, JOIN_WAITING,
-                      "waiting for the members of the cluster: %s: %s",
-                      r->calls[0].address,
-                      r->calls[0].response != NULL ? "it has no data of it"
-                                                   : r->calls[0].error);
+        return report(
+            out, JOIN_WAITING, "waiting for the members of the cluster: %s: %s",
+            r->calls[0].address,
+            r->calls[0].response != NULL ? "it has no data of this cluster"
+                                         : r->calls[0].error);
     }
     if (best->member == 0) {
         return wait_for_add(j, out);
@@ -219,8 +223,9 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
     return JOIN_DONE;
 }
 
-/* Why this call does not count for the founding. NULL: it counts; its server is
- * the expected founding member, and has no data. */
+/* Returns the reason why this response does not allow the founding. Returns
+ * NULL if it comes from the expected founding member, and that member has no
+ * data. */
 static const char *find_obstacle(const struct joiner *j,
                                  const struct identify_call *call)
 {
@@ -244,7 +249,8 @@ static const char *find_obstacle(const struct joiner *j,
                : NULL;
 }
 
-/* A call to that founding member, if possible one without an obstacle. */
+/* Returns a call to that founding member, if possible one without an obstacle.
+ * The member may have several addresses. */
 static const struct identify_call *
 find_call(const struct joiner *j, const struct identify_round *r, raft_id id)
 {
@@ -259,8 +265,9 @@ find_call(const struct joiner *j, const struct identify_round *r, raft_id id)
     return found;
 }
 
-/* The cluster is created after two rounds in a row in which all others had no
- * data and the same keys. Between the two, none of them had data. */
+/* The cluster is created only after two rounds in a row in which all other
+ * founders had no data and the same keys. That proves that none of them had
+ * data between the two rounds. */
 static enum join_outcome collect_keys(struct joiner *j,
                                       const struct identify_round *r,
                                       bool is_second, struct join_result *out)
@@ -279,7 +286,7 @@ static enum join_outcome collect_keys(struct joiner *j,
             member_set_key(m, slice_of(call->response->key));
             n_ready++;
         } else if (call != NULL && (missing == NULL || call->response)) {
-            missing = call; /* a wrong response needs the operator: show it */
+            missing = call; /* prefer a wrong response: it needs the operator */
         }
     }
     if (missing != NULL) {
@@ -301,11 +308,11 @@ static enum join_outcome collect_keys(struct joiner *j,
     return ask_all(j);
 }
 
-/* What the servers with data report of this founding member. */
+/* What the servers with data report about this founding member. */
 struct findings {
-    const response *own;   /* lists it with this key */
-    const response *other; /* of another cluster */
-    bool exists;           /* the cluster */
+    const response *own;   /* a response that lists it with its key */
+    const response *other; /* a response from another cluster */
+    bool exists;           /* its cluster has been created */
     bool is_removed, has_successor;
 };
 
@@ -340,8 +347,9 @@ static enum join_outcome judge_founding(struct joiner *j,
     const struct join_config *c = &j->config;
     struct findings f = examine(j, r);
 
-    /* The creator has counted this server as one without data. A response that
-     * was under way may have the entries of a cluster that is lost. */
+    /* During this round, the creator has counted this server as one without
+     * data. So the round is discarded: a response that was under way may have
+     * the entries of an earlier cluster that is lost. */
     if (j->n_creates != c->identify->n_creates) {
         return JOIN_WAITING;
     }

@@ -1,16 +1,17 @@
 /*
- * join.h - which member is a server at its first start? It asks the others in
- * rounds until that is decided: README.md, "Identity". Main thread.
+ * join.h - decides which member a server is at its first start. The server asks
+ * the others, in rounds, until one of these cases applies (README.md). Main
+ * thread.
  *
- *     a founding member
- *         no other one has data    the one with the lowest id creates the
- *                                  cluster; the others wait for it
- *         listed with this key     it is that member
- *         listed with another key  it continues as a joining member
- *     a joining member: the member with its peer URLs
- *         has no key yet           it is that member
- *         has another key          it has lost its data, and requests a new
- *                                  member in place of that one (F6)
+ *     The server is a founding member, and
+ *         no other one has data       the founder with the lowest id creates
+ *                                     the cluster; the others wait for it
+ *         is listed with its key      it is that member
+ *         is listed with another key  it continues as a joining member
+ *     The server joins, and the member with its peer URLs
+ *         has no key yet              the server is that member
+ *         has another key             that member has lost its data, so the
+ *                                     server asks to replace it (F6)
  */
 #ifndef PAWL_JOIN_H
 #define PAWL_JOIN_H
@@ -20,11 +21,12 @@
 
 /* All pointers are borrowed until joiner_free(). */
 struct join_config {
-    struct identify *identify; /* of this server; reports that it has no data */
-    /* The founding members, ascending by id; or the members to ask. */
+    struct identify *identify; /* this server's; it will report "no data" */
+    /* The founding members, ascending by id. For a joining member, the members
+     * to ask. */
     const struct member *servers;
     size_t n_servers;
-    struct member self; /* its id and name in servers; its peer URLs and key */
+    struct member self; /* id and name are as in servers */
     bool is_founder;
     struct founding_note restored; /* its revision is 0 without a restore */
 };
@@ -37,24 +39,24 @@ enum join_outcome {
 };
 
 struct join_result {
-    /* JOIN_DONE */
+    /* These fields are set for JOIN_DONE. */
     uint64_t cluster_id, member_id;
     struct members members;   /* with their keys */
-    struct founding founding; /* the first entries of its log; may be none */
-    /* JOIN_WAITING: for what, in one line. JOIN_FAILED: why. */
+    struct founding founding; /* its first entries; may be empty */
+    /* One line: what the server waits for (JOIN_WAITING), or why it has failed
+     * (JOIN_FAILED). */
     char text[512];
 };
 
 void join_result_release(struct join_result *r);
 
-/* The key must be on disk: the responses of this server name it from now on. */
+/* The key of this server must be on disk already, because its responses contain
+ * the key from now on. */
 struct joiner *joiner_new(const struct join_config *config);
 void joiner_free(struct joiner *j); /* NULL is fine */
-/*
- * Call it in each turn of the loop, at least every JOIN_STEP_MS, until it
- * returns another outcome than JOIN_WAITING; not from inside a callback. out is
- * the same each time, and zero-initialised at first.
- */
+/* Call joiner_step() in each round of the loop, at least every JOIN_STEP_MS,
+ * until it returns an outcome other than JOIN_WAITING. Do not call it from a
+ * callback. Pass the same out each time, zero-initialised at first. */
 #define JOIN_STEP_MS 50
 enum join_outcome joiner_step(struct joiner *j, struct join_result *out);
 

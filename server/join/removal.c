@@ -1,16 +1,20 @@
 /*
- * removal.c - the two ways in which a member learns of its removal.
+ * removal.c - a member learns of its removal in two ways: from its own log, or
+ * from another server that rejects it.
  */
 #include "server/join/removal.h"
 
 #include "server/base/logger.h"
 
-/* After its removal a member runs for so many election timeouts, so that its
- * last responses arrive. */
+/* After its removal is committed, a member runs for this many election
+ * timeouts, so that its last responses reach their receivers. */
 #define LINGER_ELECTIONS 2
-/* A report may come from any server at the address of a member. So it counts
- * only after more time without a leader than a working cluster needs to elect
- * one. A removed member has no leader. */
+/*
+ * Any server at the address of a member could report a removal. A member that
+ * really is removed has no leader. So a report is trusted only after this many
+ * election timeouts without a leader, which is more than a working cluster
+ * needs to elect one.
+ */
 #define LEADERLESS_ELECTIONS 6
 
 bool removal_is_due(struct removal *s, const struct raft *r, uint64_t now_ms,
@@ -21,7 +25,7 @@ bool removal_is_due(struct removal *s, const struct raft *r, uint64_t now_ms,
         log_line(LOG_WARN, "this member is removed from the cluster");
     }
     if (raft_has_active_leader(r)) {
-        s->is_reported = false; /* a true report is repeated */
+        s->is_reported = false; /* a true report would be repeated */
         s->leaderless_ms = 0;
     } else if (s->leaderless_ms == 0) {
         s->leaderless_ms = now_ms;

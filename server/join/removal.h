@@ -6,14 +6,14 @@
 
 #include "raft/raft.h"
 
-/* Zero-initialised at first. */
+/* Zero-initialise it. */
 struct removal {
-    bool is_reported;       /* set it when a server reports the removal */
-    uint64_t committed_ms;  /* when its own log showed the removal; 0: not */
-    uint64_t leaderless_ms; /* since when it has no leader; 0: it has one */
+    bool is_reported;       /* the caller sets it after ST_REMOVED */
+    uint64_t committed_ms;  /* when the removal was committed here; or 0 */
+    uint64_t leaderless_ms; /* since when there is no leader; or 0 */
 };
 
-/* Call it on each tick. True: exit, for good. */
+/* Call this on each tick. Returns true if the member must exit for good. */
 bool removal_is_due(struct removal *s, const struct raft *r, uint64_t now_ms,
                     unsigned election_ms);
 

@@ -1,5 +1,6 @@
 /*
- * splitbrain.c - the callers that show that a member is in a second cluster.
+ * splitbrain.c - recognises callers which prove that this member is in a second
+ * cluster.
  */
 #include "server/join/splitbrain.h"
 
@@ -18,7 +19,8 @@ static bool is_from_client(const struct raft_entry *e, struct arena *arena)
     return c == NULL || !c->by_member;
 }
 
-/* The log decides, because the state machine may lag after a start. */
+/* Has any client written to this cluster, or changed its members? The log is
+ * searched, because the state machine may lag after a start. */
 static bool has_data(const struct raft *r)
 {
     bool found = raft_first_index(r) > 1;
@@ -40,7 +42,8 @@ static bool is_known(const struct splitbrain *s, raft_id id)
 }
 
 /* A member gets its id only after the entry that adds it is committed. So after
- * a linearizable read, each caller of the same history is known. */
+ * a linearizable read this member knows every caller that shares its
+ * history. */
 static void on_read(struct node_read *r, enum status st)
 {
     struct splitbrain *s = (struct splitbrain *)r;
@@ -48,7 +51,7 @@ static void on_read(struct node_read *r, enum status st)
     if (st == ST_OK) {
         s->is_found |= !is_known(s, s->unknown);
         s->unknown = 0;
-    } else if (st != ST_STOPPED) { /* an accepted caller sends no new Hello */
+    } else if (st != ST_STOPPED) { /* try again: no new Hello will come */
         node_read(s->node, r);
     }
 }
@@ -57,7 +60,8 @@ void splitbrain_init(struct splitbrain *s, struct splitbrain_config config,
                      const struct options *o, struct node *node,
                      unsigned tick_ms)
 {
-    /* Members begin an attempt to connect after each election timeout. */
+    /* The wait is long enough for one attempt to connect, which the members of
+     * the real cluster begin after each election timeout. */
     uint64_t wait_ms = o->election_ms + peers_attempt_ms(o->election_ms);
     const struct members of_flags = {.list = o->founders, .n = o->n_founders};
 

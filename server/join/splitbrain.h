@@ -1,7 +1,7 @@
 /*
  * splitbrain.h - decides from the Hello of a caller that this member belongs to
- * a second cluster, and must stop for good. README.md, "Identity", has the
- * rule. Main thread.
+ * a second cluster, and must stop for good. README.md has the rule. Main
+ * thread.
  */
 #ifndef PAWL_SPLITBRAIN_H
 #define PAWL_SPLITBRAIN_H
@@ -9,8 +9,7 @@
 #include "server/node/node.h"
 #include "server/options/options.h"
 
-/* Zero-initialised: only this machine reaches the peer port, without a
- * secret. */
+/* How well the peer port is protected. */
 struct splitbrain_config {
     bool is_exposed;    /* other machines can reach the peer port */
     bool authenticates; /* each caller has the secret, or a certificate */
@@ -22,19 +21,20 @@ struct splitbrain {
     struct node *node;
     uint64_t cluster_id;
     bool is_founder;     /* its id follows from its flags */
-    uint64_t ticks_left; /* of the wait for callers */
-    raft_id unknown;     /* the caller for which read is under way; 0: none */
+    uint64_t ticks_left; /* until the wait for callers ends */
+    raft_id unknown;     /* the caller that read is checking; or 0 */
     bool is_found;       /* the result: this member must stop */
 };
 
-/* At each start. The node is borrowed; free it before s. */
+/* Call this at each start. The node is borrowed, and must be freed before s. */
 void splitbrain_init(struct splitbrain *s, struct splitbrain_config config,
                      const struct options *o, struct node *node,
                      unsigned tick_ms);
 void splitbrain_tick(struct splitbrain *s);
-/* For the Hello of each caller, whether it is accepted or not. */
+/* Call this for the Hello of each caller, whether it is accepted or not. */
 void splitbrain_on_hello(struct splitbrain *s, const Pawl__Peer__V1__Hello *h);
-/* True: accept no client yet. */
+/* Returns true while the member must not accept clients, because members of the
+ * real cluster may still call. */
 bool splitbrain_is_waiting(const struct splitbrain *s);
 
 #endif

@@ -11,13 +11,13 @@
 #include "server/base/files.h"
 #include "server/base/logger.h"
 
-/* Enough for DNS_CACHE_MAX lines. */
+/* This size is enough for DNS_CACHE_MAX lines. */
 #define FILE_BYTES_MAX ((size_t)64 << 10)
 
 struct addressfile {
     char *path;
     struct dns_cache *names;
-    uint64_t version; /* of names, as in the file, or as being written */
+    uint64_t version; /* the version of names that was last written */
     char *text;       /* being written by the state thread; NULL: idle */
 };
 
@@ -27,7 +27,8 @@ struct addressfile *addressfile_new(const char *data_dir,
     struct addressfile *f = mem_alloc(1, sizeof(*f));
     char *text = mem_alloc(1, FILE_BYTES_MAX + 1);
     size_t size;
-    /* The file lacks the names that a first start has already resolved. */
+    /* A first start has resolved names before it gets here, and the file lacks
+     * them. */
     bool has_new_names = dns_cache_version(names) > 0;
     int error;
 
@@ -53,7 +54,7 @@ void addressfile_free(struct addressfile *f)
     }
 }
 
-/* On the state thread. */
+/* Runs on the state thread. */
 static void write_text(void *context, struct statedb *db)
 {
     const struct addressfile *f = context;

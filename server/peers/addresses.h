@@ -18,10 +18,11 @@ struct addressfile;
  * copied. */
 struct addressfile *addressfile_new(const char *data_dir,
                                     struct dns_cache *names);
-/* After the state thread has ended. NULL is fine. */
+/* Call this after the state thread has ended. NULL is fine. */
 void addressfile_free(struct addressfile *f);
 
-/* On each tick: if names has changed, the state thread writes the file. */
+/* Call this on each tick. If names has changed, the state thread writes the
+ * file. */
 void addressfile_update(struct addressfile *f, struct statethread *t);
 
 #endif

@@ -1,12 +1,13 @@
 /*
- * hello.c - the checks of a Hello: cluster, member ids, keys, and whether
- * the member was removed or runs twice.
+ * hello.c - makes the Hello of this member, and checks that of another one: its
+ * cluster, member ids and key, and whether its sender was removed or runs
+ * twice.
  */
 #include "proto/base/bytes.h"
 #include "server/base/deadline.h"
 #include "server/peers/internal.h"
 
-/* Time for the response to a ping. */
+/* A process that is connected has this long to answer a ping. */
 #define PROBE_MS 2000
 #define ATTEMPT_ROUND_TRIPS 4
 #define ATTEMPT_MS_MIN 2000
@@ -24,8 +25,10 @@ void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
     const struct raft_configuration *c = raft_configuration_now(r);
 
     pawl__peer__v1__hello__init(h);
-    /* A forced member still calls the members that it has left. They may be a
-     * healthy cluster, which this identity would stop (splitbrain.h). */
+    /* The identity is sent only to members of the current configuration. After
+     * --force-new-cluster, a member still calls the members that it has left.
+     * They may be a healthy cluster, which the identity would stop
+     * (server/join/splitbrain.h). */
     if (members_is_configured(c, to)) {
         struct cluster_identity own = members_identity(c);
 
@@ -45,7 +48,6 @@ void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
     h->n_peer_urls = p->config.n_peer_urls;
 }
 
-/* So a member with an old list accepts newer members. */
 void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to)
 {
     Pawl__Peer__V1__Hello hello;
@@ -58,7 +60,7 @@ void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to)
 
 /* ---- faults -------------------------------------------------------------- */
 
-/* NULL: the member is not in the list. */
+/* Returns NULL if the member is not in the list. */
 static const char *listed_address(const struct peers *p, raft_id id)
 {
     const struct link *k = peers_find_link(p, id);
@@ -152,7 +154,8 @@ void peers_check_runs_twice(struct link *k, enum status why)
         k->twice_since_ms = 0;
         return;
     }
-    /* Each rejection needs a new connection. */
+    /* Each rejection needs a new connection. After a pause that is longer than
+     * one attempt to connect, a new series of rejections begins. */
     if (k->twice_since_ms == 0 ||
         now_ms - k->twice_last_ms > peers_attempt_ms(c->election_ms)) {
         k->twice_since_ms = now_ms;

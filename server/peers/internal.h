@@ -10,7 +10,7 @@
 #include "server/peers/peers.h"
 #include "server/state/members.h"
 
-#define ROUND_TRIP_MS 4000 /* between two measurements, as in etcd */
+#define ROUND_TRIP_MS 4000 /* the time between two measurements */
 #define RECONNECT_MS 100
 #define REFUSED_LOG_MS 60000 /* between two log lines about rejections */
 
@@ -28,16 +28,16 @@ struct peer_stream {
     const char *path;
     const ProtobufCMessageDescriptor *answer;
     struct rpc_channel *channel;
-    struct rpc_call *call; /* NULL: the stream is closed */
+    struct rpc_call *call; /* NULL while the stream is closed */
     uint64_t opened_ms;    /* the last attempt to open it */
     uint64_t refused_ms;   /* when a refusal was logged last */
     unsigned n_unknown;    /* refusals because of an unknown key, in a row */
     bool hello_sent;       /* this member's Hello was sent */
     bool up;               /* the other member's Hello was received */
     bool no_answer; /* the last stream was closed before a Hello was received */
-    struct batch_buffer *batch; /* requests to send; NULL: of Raft */
-    bool refused; /* the last stream was rejected, and channel still has the
-                     same connection */
+    struct batch_buffer *batch; /* requests to send; NULL for Raft */
+    /* The last stream was rejected, and channel still has that connection. */
+    bool refused;
 };
 
 enum link_kind { LINK_MEMBER, LINK_UNLISTED, LINK_REMOVED };
@@ -46,7 +46,7 @@ struct link {
     struct peers *peers;
     raft_id id;
     enum link_kind kind;
-    uint64_t until_ms;    /* REMOVED: freed then */
+    uint64_t until_ms;    /* when a LINK_REMOVED is freed */
     bool listed;          /* in the list that peers_set_members() is reading */
     char *address;        /* in use: listed_address or hello_address */
     char *listed_address; /* from the member list */
@@ -56,27 +56,26 @@ struct link {
                              connection */
     char failure[192]; /* why the last Raft stream was closed; empty: it is up,
                           or new */
-    uint64_t incarnation; /* of the process that opened the inbounds */
-    unsigned level;       /* that it supports, while the Raft stream is up */
+    uint64_t incarnation; /* of the process that has opened the inbounds */
+    unsigned level;       /* its highest level, while raft.up */
     uint64_t timed_ms;    /* when round_trips was updated last */
     struct histogram round_trips;
     uint64_t n_unsent;   /* see struct peers_state */
     uint64_t probed_ms;  /* when the inbounds were last pinged, because another
                             process connected as this member */
-    uint64_t dropped_ms; /* of the last log line about an impossible message; 0:
-                            none */
-    bool is_alive;       /* one of them answered the ping */
-    uint64_t twice_since_ms; /* since when this member is rejected there because
-                                another process is connected with its id; 0: it
-                                is not */
-    uint64_t twice_last_ms;  /* the last rejection for that reason */
-    bool other_key_logged;   /* since the Raft stream was last up */
+    uint64_t dropped_ms; /* when an impossible message was last logged, or 0 */
+    bool is_alive;       /* one of the inbounds has answered that ping */
+    /* Since when the other member rejects this process because another one is
+     * connected with the same id; 0 if it does not. */
+    uint64_t twice_since_ms;
+    uint64_t twice_last_ms; /* the last rejection for that reason */
+    bool other_key_logged;  /* is reset when the Raft stream is up */
     struct peer_stream raft, forward, lease;
     struct batch_buffer forwards;       /* Pawl__Peer__V1__Forward */
-    struct batch_buffer lease_forwards; /* those that must overtake writes */
+    struct batch_buffer lease_forwards; /* requests that overtake writes */
     struct batch_buffer replies;        /* Pawl__Peer__V1__ForwardResult */
-    struct rpc_call *forward_inbound;   /* the last one on which it sent a
-                                           request; NULL: none */
+    /* The stream on which the other member sent its last request, or NULL. */
+    struct rpc_call *forward_inbound;
 };
 
 struct peers {
@@ -86,10 +85,10 @@ struct peers {
     struct link **links; /* ascending by id */
     size_t n_links;
     struct members expected; /* keys that the state machine may not have yet */
-    uint64_t introduced_ms; /* when the list of members was last compared ... */
-    uint64_t introduced;    /* ... with the one that others have: its sum */
-    uint64_t refused_ms[STATUS_COUNT]; /* of the last log line about a rejection
-                                          for that reason; 0: none */
+    uint64_t introduced_ms;  /* when sum_of_keys() was last computed */
+    uint64_t introduced;     /* that sum for the list that was last sent */
+    /* When a rejection for each reason was last logged, or 0. */
+    uint64_t refused_ms[STATUS_COUNT];
     uint64_t hurry_until_ms; /* until then, connect every RECONNECT_MS */
     struct arena arena;
 };

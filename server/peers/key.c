@@ -78,7 +78,7 @@ int peer_key_load(struct peer_key *k, const char *data_dir)
     }
     k->is_saved = n_intact == ARRAY_LENGTH(names);
     if (n_intact == 0 && error != 0) {
-        return error; /* it may have the key */
+        return error; /* the unreadable file may have the key */
     }
     for (size_t i = 0; n_intact == 0 && i < N_NUMBERS; i++) {
         numbers[i] = random_u64();
@@ -120,8 +120,8 @@ static void set_name(X509_NAME *name, const char *text)
                                       0) == 1);
 }
 
-/* A certificate in PEM. It is valid at all times, because the clocks of members
- * may be wrong. */
+/* Returns a certificate in PEM format. It is valid at all times, because the
+ * clocks of members may be wrong. */
 static char *sign(const char *subject, EVP_PKEY *key, const char *issuer,
                   EVP_PKEY *issuer_key, bool is_ca)
 {

@@ -11,7 +11,8 @@
 
 #include "server/state/applier.h"
 
-/* Two files and their temporary ones; for the check of an unused directory. */
+/* The names of the two files and of their temporary files, for
+ * claim_check_unused(). */
 #define PEER_KEY_FILES                                                         \
     "peerkey", "peerkey.copy", "peerkey.new", "peerkey.copy.new"
 
@@ -22,18 +23,18 @@ struct peer_key {
     bool is_saved;                /* in both files */
 };
 
-/* Read the key, or make a new one if there is no intact file. Writes nothing.
- * 0, or an errno: a file exists, but cannot be read. */
+/* Read the key, or make a new one if neither file is intact. Nothing is
+ * written. Returns 0, or an errno if a file exists but cannot be read. */
 int peer_key_load(struct peer_key *k, const char *data_dir);
-/* Write the files that lack the key. 0 or an errno. */
+/* Write both files, unless both have the key already. Returns 0 or an errno. */
 int peer_key_save(struct peer_key *k, const char *data_dir);
 
 /*
  * Make a certificate for the key. Without a cluster secret it is self-signed.
- * With one it is signed by a CA whose private key is computed from the secret.
- * So the members of a cluster have the same CA, and only a server
- * with the secret has a certificate. *ca is the certificate of that CA, or
- * NULL. All are texts in PEM format, which the caller frees.
+ * With a secret, it is signed by a CA whose private key is computed from the
+ * secret. So all members of a cluster have the same CA, and only a server with
+ * the secret can get a certificate. *ca gets the certificate of that CA, or
+ * NULL. All results are in PEM format, and the caller frees them.
  */
 void peer_key_certify(const struct peer_key *k, const char *cluster_secret,
                       char **certificate, char **private_key, char **ca);

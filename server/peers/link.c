@@ -1,6 +1,7 @@
 /*
- * link.c - the two streams that this member opens to another one: opened when
- * there is something to send, and again after they are lost.
+ * link.c - the three streams that this member opens to another one: for Raft,
+ * for forwarded requests, and for leases. A stream is opened when there is
+ * something to send, and again after it is lost.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,12 +15,14 @@
 
 #define PING_INTERVAL_MS 2000
 #define PING_TIMEOUT_MS 4000
-/* Attempts in which the other member may not know yet that this one has
+/* A rejection for an unknown key is logged only after this many attempts in a
+ * row. At first, the other member may not know yet that this one has
  * started. */
 #define UNKNOWN_MAX 20
 /* The default of peers_config.queued_bytes_max: more than Raft's window. */
 #define QUEUED_BYTES_MAX ((size_t)64 << 20)
-/* Enough for a batch of Raft messages, or of requests for the leader. */
+/* A batch of Raft messages or of forwarded requests ends once it has this many
+ * bytes. */
 #define BATCH_BYTES ((size_t)64 << 10)
 
 /* ---- collected messages -------------------------------------------------- */
@@ -74,7 +77,8 @@ struct rpc_channel *peers_open_channel(const struct peers *p, raft_id id)
 
 /* ---- streams ------------------------------------------------------------- */
 
-/* Its key counts for the member, as this is where the member list has it. */
+/* Record the key of the server if the stream goes to the listed address of the
+ * member. A caller with that key is then accepted as the member (trust.h). */
 static void note_server(const struct peer_stream *s)
 {
     const struct link *k = s->link;
@@ -105,10 +109,11 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
     bool is_unknown = why == ST_UNKNOWN_KEY && ++s->n_unknown >= UNKNOWN_MAX;
     bool refused = (code == GRPC_FAILED_PRECONDITION || is_unknown) &&
                    now_ms - s->refused_ms >= REFUSED_LOG_MS;
-    /* Logged once for both streams, and not if this member ended it. */
+    /* A lost connection is logged only for the Raft stream, and not if this
+     * member has ended the stream. */
     bool lost = s->up && s == &s->link->raft && code != GRPC_CANCELLED;
 
-    if (code == GRPC_UNIMPLEMENTED) { /* it adds these methods last */
+    if (code == GRPC_UNIMPLEMENTED) { /* they are added after the start */
         text = "the member is starting, or repairing its data";
     }
     if (s == &s->link->raft && code != GRPC_CANCELLED) {
@@ -137,8 +142,8 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
     report_refusal(&s->link->peers->config, why);
 }
 
-/* The request certainly was not received. The node proposes it again at once;
- * otherwise its client would wait until the deadline. */
+/* Report a request that certainly was not received, so that the node proposes
+ * it again at once. Otherwise its client would wait until the deadline. */
 static void unsent(const struct peers *p, uint64_t request, raft_term term)
 {
     if (p->node != NULL) {
@@ -146,7 +151,8 @@ static void unsent(const struct peers *p, uint64_t request, raft_term term)
     }
 }
 
-/* They were collected for a stream that never came up. */
+/* Report all requests that were collected for a stream that cannot send
+ * them. */
 static void return_unsent(struct peer_stream *s)
 {
     for (size_t i = 0; i < s->batch->n; i++) {
@@ -157,9 +163,13 @@ static void return_unsent(struct peer_stream *s)
     batch_reset(s->batch);
 }
 
-/* Only a member may stop this one by a rejection. But whoever is at the address
- * of a former member may report that this one was removed: all that knew it may
- * be gone. That counts only while there is no leader (join/removal.h). */
+/*
+ * Returns the rejection if it can be trusted, or else ST_OK. A rejection may
+ * end this process, so it must come from a server with the key of the member.
+ * ST_REMOVED is accepted from any server at the address, because all members
+ * whose keys are known here may be gone. It takes effect only while there is no
+ * leader (server/join/removal.h).
+ */
 static enum status believed_refusal(const struct peer_stream *s,
                                     enum status why)
 {
@@ -167,7 +177,8 @@ static enum status believed_refusal(const struct peer_stream *s,
                                                                       : ST_OK;
 }
 
-/* Such a server may replace the member, even if it never sends a Hello. */
+/* Warn once if the server at a member's address has another key. That server
+ * may be about to replace the member, even if it never sends a Hello. */
 static void log_other_key(struct link *k)
 {
     uint8_t key[PEER_KEY_BYTES];
@@ -190,9 +201,9 @@ static void on_stream_close(struct rpc_call *c, enum grpc_code code,
     bool was_up = s->up;
 
     ASSERT(c == s->call);  /* one call at a time */
-    (void)maybe_processed; /* certainly not, if it was not up */
+    (void)maybe_processed; /* it was not, unless the stream was up */
     note_server(s);
-    if (code != GRPC_CANCELLED) { /* else the link may be half freed */
+    if (code != GRPC_CANCELLED) { /* a canceled link may be half freed */
         log_other_key(s->link);
     }
     stream_closed(s, code, text, believed_refusal(s, rpc_call_status(c)));
@@ -224,8 +235,8 @@ static enum status find_fault(const struct peer_stream *s,
     return peers_runs_twice(k, h->incarnation) ? ST_RUNS_TWICE : ST_OK;
 }
 
-/* Is this the expected member? If not, end the stream. h may be NULL: only the
- * first message has a Hello. */
+/* Does the response come from the expected member? If not, the stream is ended.
+ * h may be NULL, because only the first message must have a Hello. */
 static bool check_answer(struct rpc_call *c, const Pawl__Peer__V1__Hello *h)
 {
     struct peer_stream *s = rpc_call_context(c);
@@ -295,7 +306,8 @@ static const struct rpc_call_events forward_events = {
     .on_close = on_stream_close,
 };
 
-/* The call of the stream, opened if needed; NULL: not now. */
+/* Returns the call of the stream, which is opened if needed. Returns NULL if it
+ * is too early for another attempt, or if too much is queued. */
 static struct rpc_call *stream_get_call(struct peer_stream *s,
                                         const struct rpc_call_events *events)
 {
@@ -466,11 +478,9 @@ static size_t entry_bytes(const Pawl__Peer__V1__Message *m)
     return size;
 }
 
-/*
- * The receiver handles a batch when its last byte has arrived. With all of
- * Raft's window in one batch, a slow link would deliver no heartbeat for that
- * long (B13).
- */
+/* The messages are split into batches, because the receiver handles a batch
+ * only when its last byte has arrived. If one batch held all of Raft's window,
+ * a slow link would deliver no heartbeat until all of it was sent (B13). */
 static void send_in_parts(struct link *k, Pawl__Peer__V1__Message **messages,
                           size_t n)
 {
@@ -486,8 +496,9 @@ static void send_in_parts(struct link *k, Pawl__Peer__V1__Message **messages,
     }
 }
 
-/* Another process may have voted and acknowledged entries with this member's
- * id. */
+/* Does any member report that another process has this member's id? That
+ * process may have voted and acknowledged entries, so this one must send no
+ * Raft messages. */
 static bool runs_twice(const struct peers *p)
 {
     for (size_t i = 0; i < p->n_links; i++) {
@@ -580,8 +591,8 @@ void peers_forward_reply(void *context, raft_id to,
     }
 }
 
-/* Split into batches: requests that were collected while there was no leader
- * may exceed the size limit of a message. */
+/* The requests are split into batches, because those that were collected while
+ * there was no leader may exceed the size limit of a message. */
 static void send_forwards(struct rpc_call *call,
                           const struct batch_buffer *batch)
 {

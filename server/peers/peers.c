@@ -1,6 +1,6 @@
 /*
- * peers.c - the list of links, one for each other member. Outgoing streams:
- * link.c. Incoming ones: hello.c, serve.c.
+ * peers.c - keeps one link for each other member, and maintains the links in
+ * each round. link.c has the outgoing streams, and serve.c the incoming ones.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -96,8 +96,9 @@ static void list_member(struct peers *p, raft_id id, const char *address)
     k->listed = true;
 }
 
-/* A member that is not in the list was removed or is unknown. An unlisted one
- * may have been added and removed within one installed snapshot. */
+/* A member that is not in the list was either removed or is unknown here. Even
+ * a LINK_UNLISTED may turn out to be removed: one installed snapshot may cover
+ * both its addition and its removal. */
 static void update_kind(struct peers *p, struct link *k)
 {
     if (k->listed || k->kind == LINK_REMOVED) {
@@ -131,11 +132,9 @@ void peers_set_members(struct peers *p, const struct member *members, size_t n)
     trust_keep_only(p->config.trust, members, n);
 }
 
-/*
- * May the link be freed? An unlisted member may have closed its streams because
- * this one was removed. So wait for its Hello, or for the rejection, on this
- * member's own stream.
- */
+/* May the link be freed? An unlisted member may have closed its streams because
+ * this member was removed. So its link stays until this member's own stream has
+ * received a Hello or a rejection. */
 static bool is_obsolete(const struct link *k, uint64_t now_ms)
 {
     switch (k->kind) {
@@ -149,10 +148,11 @@ static bool is_obsolete(const struct link *k, uint64_t now_ms)
 }
 
 /*
- * The member does not answer at this address: try the other one. The list may
- * be old, even if the leader is the member that moved; then only the leader's
- * Hello has its new address. And a member with an old address in its flags may
- * still be at the listed one.
+ * If the member does not answer, switch between its listed address and that of
+ * its last Hello. Either may be the right one. If the leader has moved, this
+ * member cannot receive the new list without first using the address in the
+ * leader's Hello. And a member whose flags have an old address may still be at
+ * the listed one.
  */
 static void try_other_address(struct link *k)
 {
@@ -239,7 +239,8 @@ void peers_bootstrap(struct peers *p, const struct member *members, size_t n)
     }
 }
 
-/* A connection alone is not enough: the list of that member may be old too. */
+/* A working connection is not enough without a leader, because the list of the
+ * connected member may be old too. */
 bool peers_needs_introduction(const struct peers *p)
 {
     bool has_leader = raft_has_active_leader(node_raft(p->node));
@@ -252,7 +253,7 @@ bool peers_needs_introduction(const struct peers *p)
     return !has_list(p) || clock_ms() < p->hurry_until_ms;
 }
 
-/* Changes with each new member and key. */
+/* Returns a number that changes with each new member and each new key. */
 static uint64_t sum_of_keys(const struct peers *p)
 {
     size_t n;
@@ -266,7 +267,8 @@ static uint64_t sum_of_keys(const struct peers *p)
     return sum;
 }
 
-/* The others may not have applied the entries that added the newest members. */
+/* Send the list of members to the others whenever it changes. They may not have
+ * applied the entries that added the newest members, and would reject them. */
 static void introduce_new_members(struct peers *p)
 {
     uint64_t now_ms = clock_ms(), sum;

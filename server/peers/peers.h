@@ -7,18 +7,19 @@
  *                                effects of the node (struct node_env)
  *     peers_flush()              once per round of the main loop
  *
- * There are two connections to each member: one for Raft messages, one for
- * requests that are forwarded to the leader, so that many writes never delay a
- * heartbeat. Each stream begins with a Hello. It is rejected if it comes from
- * another cluster, is for another member, or comes from a member that was
- * removed or has lost its data (A15, F6).
+ * There are three connections to each member: for Raft messages, for requests
+ * that are forwarded to the leader, and for forwarded lease requests. So many
+ * writes never delay a heartbeat or a keepalive. Each stream begins with a
+ * Hello. A Hello is rejected if it comes from another cluster, is meant for
+ * another member, or comes from a member that was removed or has lost its data
+ * (A15, F6).
  *
- * The Raft connection is always open, between followers too. A lost one is
- * opened again every reconnect_ms; every 100 ms while there are messages to
- * send; and at once when the other member connects. The second connection is
- * opened for the first request. While a connection is down, Raft messages are
- * dropped. The node is informed of requests that certainly did not leave:
- * node_on_forward_unsent().
+ * The Raft connection is always open, between followers too. If it is lost, it
+ * is opened again every reconnect_ms; every 100 ms while there are messages to
+ * send; and at once when the other member connects. The other two are opened
+ * for their first request. While a connection is down, Raft messages are
+ * dropped. node_on_forward_unsent() reports the requests that certainly were
+ * not sent.
  *
  *     MEMBER --- not in the list, and removed ---> REMOVED
  *       |  ^                                          |
@@ -26,9 +27,9 @@
  *       |                        |                    v
  *       +-- not in the list --> UNLISTED --no stream--> freed
  *
- * UNLISTED: a member that connected to this one and is not in our list, because
- * our list may be older (4.1). REMOVED: the connection is kept for a while, so
- * that the member learns that it was removed.
+ * An UNLISTED member has connected to this one, but is not in this member's
+ * list, which may be old (§4.1). The link to a REMOVED member is kept for a
+ * while, so that the member learns of its removal.
  *
  * Main thread.
  */
@@ -42,21 +43,24 @@
 #include "server/peers/trust.h"
 
 #define PEERS_PROTOCOL_VERSION 1 /* Hello.version */
-/* Of a message between members. It does not depend on any flag. */
+/* The largest message between members. The limit does not depend on any
+ * flag. */
 #define PEERS_MESSAGE_BYTES_MAX ((size_t)64 << 20)
 _Static_assert(RAFT_ENTRY_BYTES_MAX + (8 << 20) <= PEERS_MESSAGE_BYTES_MAX,
                "the largest entry may follow a batch of others");
 
 struct peers;
 
-/* Why other members reject this one; the process must end then. */
+/* The reasons for which a member cannot stay in its cluster, so that its
+ * process must end. This module reports the first three, and the daemon finds
+ * the others. */
 enum peers_refusal {
     PEERS_REMOVED = 1, /* this member was removed from the cluster */
     PEERS_LOST_DATA,   /* its id belongs to another data directory */
     PEERS_RUNS_TWICE,  /* another process has been connected with this member id
                           for PEERS_TWICE_MS */
     PEERS_TOO_OLD,     /* see node_is_too_old() */
-    PEERS_TOO_SMALL,   /* a learner that the data has outgrown; it is logged */
+    PEERS_TOO_SMALL,   /* see server/daemon/capacity.h */
     PEERS_SPLIT_BRAIN, /* see server/join/splitbrain.h */
 };
 
@@ -69,13 +73,13 @@ enum peers_refusal {
 #define PEERS_TWICE_MS 10000
 
 /*
- * The time that one attempt to connect to a member and to get its Hello may
- * take: four round trips (TCP, TLS, HTTP/2, Hello), each of an election timeout
- * at most. The first lookup of a host name is not included. It may take any
- * time, and the attempts fail until its result is there.
+ * Returns the time that one attempt to connect to a member and to get its Hello
+ * may take: four round trips (TCP, TLS, HTTP/2, Hello) of at most an election
+ * timeout each. This does not include the first lookup of a host name, which
+ * may take any time. Attempts fail until that lookup has a result.
  */
 uint64_t peers_attempt_ms(unsigned election_ms);
-/* A channel to the peer port at address, with the deadlines that fit this
+/* Returns a channel to the peer port at address, with deadlines that fit this
  * election timeout. address is copied, trust is borrowed. */
 struct rpc_channel *peers_channel_new(struct rpc_loop *loop,
                                       const struct trust *trust,
@@ -89,7 +93,7 @@ struct peers_config {
     struct trust *trust;    /* borrowed; see trust.h */
     char *const *peer_urls; /* of this member; borrowed */
     size_t n_peer_urls;
-    unsigned election_ms;        /* all deadlines follow it */
+    unsigned election_ms;        /* scales all deadlines */
     uint64_t removed_contact_ms; /* how long the connection to a removed member
                                     is kept */
     uint64_t reconnect_ms;   /* between two attempts to connect while there is
@@ -97,36 +101,39 @@ struct peers_config {
     size_t queued_bytes_max; /* if a stream has more, its connection is stuck,
                                 and messages are dropped; 0: 64 MiB */
     void (*on_refused)(void *context, enum peers_refusal why); /* may be NULL */
-    /* The Hello of each caller, before it is checked; borrowed. May be NULL. */
+    /* This is called with the Hello of each caller, even if it is rejected. h
+     * is borrowed. May be NULL. */
     void (*on_hello)(void *context, const Pawl__Peer__V1__Hello *h);
-    /* The field figures of a Forward; borrowed. May be NULL. */
+    /* This is called with the field `figures` of a Forward, which is borrowed.
+     * May be NULL. */
     void (*on_figures)(void *context, raft_id from, struct slice encoded);
     void *context;
 };
 
 struct peers *peers_new(struct rpc_loop *loop, const struct peers_config *c);
 void peers_free(struct peers *p);
-/* An orderly stop: tell the other members, so that none of them takes it for a
- * lost connection. rpc_loop_flush() sends it. */
+/* Announce an orderly stop to the other members, so that they do not take it
+ * for a lost connection. rpc_loop_flush() sends the messages. */
 void peers_stop(struct peers *p);
 
-/* Set the node that receives the messages; borrowed. Once, before the loop
- * runs. */
+/* Set the node that receives the messages, once, before the loop runs. It is
+ * borrowed. */
 void peers_set_node(struct peers *p, struct node *node);
 /* Add the Peer service to the server of the peer port. */
 void peers_serve(struct peers *p, struct rpc_server *server);
 /*
- * The key of a member; empty: unknown. It comes from the state machine; else
- * from the newest configuration at the start, from another member, or from the
+ * Returns the key of a member, or an empty slice if it is unknown. The key in
+ * the state machine takes precedence. Otherwise the key comes from the newest
+ * configuration at the start, from the list of another member, or from the
  * member's first Hello to this process.
  */
 struct slice peers_key_of(const struct peers *p, raft_id id);
-/* The applied members with these keys, for a message. It is from the arena, and
- * borrows from the state machine. */
+/* Returns the applied members with their peers_key_of(), for a message. The
+ * list is from the arena, and borrows from the state machine. */
 Pawl__Command__V1__Member **peers_list_members(const struct peers *p,
                                                struct arena *arena, size_t *n);
-/* Connect to these members, self excluded. A connection that works is kept,
- * also if the list has another address for the member. */
+/* Connect to these members, except to this member itself. A connection that
+ * works is kept, even if the list has another address for its member. */
 void peers_set_members(struct peers *p, const struct member *members, size_t n);
 
 /* Take the keys of these members. If this member has no list of members yet, in
@@ -136,61 +143,65 @@ void peers_bootstrap(struct peers *p, const struct member *members, size_t n);
 /* Connect to all members again without the usual pause, to learn the key of one
  * that has just started. */
 void peers_connect_soon(struct peers *p);
-/* Does this member lack a leader or any connection, while it has no list, or
- * has just rejected a member whose key is unknown? */
+/* Should this member ask other servers for their list of members? It should if
+ * it lacks a leader or any connection, and it either has no list or has just
+ * rejected a caller whose key is unknown. */
 bool peers_needs_introduction(const struct peers *p);
 
-/* Is the Raft connection to this member up? It is once the member's Hello was
- * received. */
+/* Is the Raft connection to this member up? It is up once the member's Hello
+ * has arrived. */
 bool peers_is_linked(const struct peers *p, raft_id id);
 /* Is the Raft connection down because the two members have different cluster
  * secrets, or because only one of them has a secret? */
 bool peers_secret_differs(const struct peers *p, raft_id id);
-/* The highest level that the member supports; 0: it is not linked. */
+/* Returns the highest level that the member supports, or 0 if it is not
+ * linked. */
 unsigned peers_level_of(const struct peers *p, raft_id id);
 
-/* The state of the Raft connection to a member, for messages. */
+/* The state of the Raft connection to a member, for log lines and metrics. */
 struct peers_state {
     raft_id id;
-    const char *address; /* valid as long as that of peers_address() */
+    /* Valid until the next peers_set_members() or peers_flush(). */
+    const char *address;
     bool up;
     uint64_t silent_ms;  /* since the last byte was received, or since the link
                             was made */
     const char *failure; /* why it was lost or could not be opened; or "" */
-    /* Of a ping every few seconds, on that connection. */
+    /* The round trips of a ping that is sent every few seconds. */
     const struct histogram *round_trips;
     uint64_t n_unsent; /* Raft messages that were dropped: it was not up */
 };
-/* False: there are only i links. */
+/* Describe the link with index i. Returns false if there is no such link. */
 bool peers_state_at(const struct peers *p, size_t i, struct peers_state *s);
 
 /*
- * For streams of other services between members. peers_hello() fills the Hello
- * that this member sends; its strings are borrowed from the config.
- * peers_accept_hello() checks one that was received, and returns its sender; 0:
- * it was rejected, and the call is finished.
+ * The functions below are for the streams of other services between members.
+ * peers_hello() fills the Hello that this member sends; its strings are
+ * borrowed from the config. peers_accept_hello() checks a received Hello, and
+ * returns its sender. If it rejects the Hello, it finishes the call and returns
+ * 0.
  */
 void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h);
-/* Has the caller the key of the server at the address of this member, whatever
- * key is published? ST_OK or ST_UNKNOWN_KEY. */
+/* Does the caller have the key of the server at the listed address of that
+ * member? The published key is ignored. Returns ST_OK or ST_UNKNOWN_KEY. */
 enum status peers_check_address(const struct peers *p, raft_id id,
                                 const struct rpc_call *c);
-/* Log that a call is rejected, at most once a minute for each reason: a
- * rejected member connects again each 100 ms. h may be NULL. */
+/* Log that a call is rejected, at most once a minute for each reason, because a
+ * rejected member connects again every 100 ms. h may be NULL. */
 void peers_log_refusal(struct peers *p, const struct rpc_call *c,
                        const Pawl__Peer__V1__Hello *h, enum status why,
                        const char *text);
-/* Is the caller the member of this cluster that its Hello names? ST_OK, or why
- * it is rejected. h may be NULL. */
+/* Is the caller the member of this cluster that its Hello names? Returns ST_OK,
+ * or the reason to reject it. h may be NULL. */
 enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,
                               const Pawl__Peer__V1__Hello *h);
-/* Is that channel, to peers_address(), connected to the member? If not, send it
- * no data. */
+/* Is this channel of peers_open_channel() connected to the member itself? If
+ * not, no data may be sent on it. */
 bool peers_is_server(const struct peers *p, raft_id id,
                      const struct rpc_channel *ch);
 struct tls *peers_tls(const struct peers *p); /* of this member */
-/* A new channel to peers_address(); the caller frees it. NULL: there is no
- * link. */
+/* Returns a new channel to the address of that member, which the caller frees,
+ * or NULL if there is no link to the member. */
 struct rpc_channel *peers_open_channel(const struct peers *p, raft_id id);
 raft_id peers_accept_hello(struct peers *p, struct rpc_call *c,
                            const Pawl__Peer__V1__Hello *h);
@@ -202,8 +213,9 @@ void peers_forward(void *context, raft_id to,
                    const Pawl__Peer__V1__Forward *item);
 void peers_forward_reply(void *context, raft_id to,
                          const Pawl__Peer__V1__ForwardResult *item);
-/* Send the collected requests and results, connect again where needed, and free
- * links that are not used any more. Once per round of the main loop. */
+/* Call this once per round of the main loop. It sends the collected requests
+ * and results, connects again where needed, and frees links that are no longer
+ * used. */
 void peers_flush(struct peers *p);
 
 #endif

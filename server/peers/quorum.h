@@ -21,12 +21,12 @@ struct quorum *quorum_new(struct node *node, const struct peers *peers,
                           raft_id self, unsigned election_ms);
 void quorum_free(struct quorum *q); /* NULL is fine */
 
-/* On each tick: log when the leader is missing, every minute, and when there is
- * one. */
+/* Call this on each tick. It logs when the leader is lost, then once a minute,
+ * and when there is a leader again. */
 void quorum_tick(struct quorum *q);
 
-/* NULL: there is a leader, and a message from it arrived within an election
- * timeout. Valid until the next call. */
+/* Returns the text, which is valid until the next call. Returns NULL if a
+ * message from a leader has arrived within the last election timeout. */
 const char *quorum_problem(struct quorum *q);
 
 #endif

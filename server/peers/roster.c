@@ -27,7 +27,8 @@ struct member_label link_label(const struct link *k)
 
 /* ---- keys ---------------------------------------------------------------- */
 
-/* NULL: its key is unknown. */
+/* Returns the record that has the key of this member, or NULL if the key is
+ * unknown. */
 static const struct member *find_key(const struct peers *p, raft_id id)
 {
     const struct member *m = members_find(peers_known_members(p), id);
@@ -47,7 +48,6 @@ struct slice peers_key_of(const struct peers *p, raft_id id)
                                 : (struct slice){0};
 }
 
-/* The first key counts. */
 void peers_expect_key(struct peers *p, raft_id id, struct slice key)
 {
     struct member m = {.id = id, .name = (char *)""};
@@ -85,7 +85,8 @@ bool peers_names_other_key(const struct peers *p,
            !member_has_key(m, slice_of(h->key));
 }
 
-/* If its key is unknown, its address counts, but only that of the list. */
+/* If the key of the member is unknown, the server at its address is trusted,
+ * but only if the member is in the list or was removed from it. */
 bool peers_is_server(const struct peers *p, raft_id id,
                      const struct rpc_channel *ch)
 {

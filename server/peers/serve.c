@@ -1,7 +1,6 @@
 /*
- * serve.c - the Peer service: Raft messages and forwarded requests from other
- * members.
- *
+ * serve.c - the Peer service, which receives Raft messages and forwarded
+ * requests from other members.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -23,8 +22,8 @@ static void on_open(struct rpc_call *c)
     rpc_call_set_context(c, in);
 }
 
-/* A link to a member that is not in the list. NULL: it has no valid address, or
- * there are too many. */
+/* Add a link to a member that is not in the list. Returns NULL if its Hello has
+ * no valid address, or if there are too many such links. */
 static struct link *add_unlisted_link(struct peers *p,
                                       const Pawl__Peer__V1__Hello *h)
 {
@@ -70,8 +69,8 @@ void peers_log_refusal(struct peers *p, const struct rpc_call *c,
              h != NULL ? h->cluster : 0, text);
 }
 
-/* The link of the sender. NULL: the Hello was rejected, and the call is
- * finished. */
+/* Returns the link of the sender. If the Hello is rejected, this finishes the
+ * call and returns NULL. */
 static struct link *check_hello(struct peers *p, struct rpc_call *c,
                                 const Pawl__Peer__V1__Hello *h)
 {
@@ -83,7 +82,7 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
         p->config.on_hello(p->config.context, h);
     }
     if (fault == ST_UNKNOWN_KEY) {
-        peers_connect_soon(p); /* the server at its address has its key */
+        peers_connect_soon(p); /* to learn the key at the caller's address */
     }
     if (fault == ST_OK && k == NULL) {
         k = add_unlisted_link(p, h);
@@ -112,7 +111,8 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
     return k;
 }
 
-/* The member is reachable, so connect to it at once, without waiting for
+/* Attach the stream to the link of its sender. That member is evidently
+ * reachable, so the outgoing streams may connect at once, without waiting for
  * RECONNECT_MS. */
 static bool accept_hello(struct peers *p, struct inbound *in,
                          const Pawl__Peer__V1__Hello *h)
@@ -138,8 +138,9 @@ raft_id peers_accept_hello(struct peers *p, struct rpc_call *c,
 
 /* ---- messages ------------------------------------------------------------ */
 
-/* A working member sends invalid messages, too, for example after its removal;
- * but none with an impossible term or index, or a wrong checksum. */
+/* RAFT_BAD_MESSAGE is logged only for debugging, because a working member can
+ * cause it, for example after its removal. But no working member sends an
+ * impossible term or index, or a wrong checksum. */
 static void log_dropped(struct link *k, const Pawl__Peer__V1__Message *m,
                         enum raft_status why)
 {
@@ -215,8 +216,8 @@ static void on_forward_request(struct rpc_call *c, const ProtobufCMessage *m)
         reply.hello = &hello;
         rpc_call_send(c, &reply.base);
     }
-    /* The stream of the newest request, not the newest stream: its Hello may
-     * arrive earlier. */
+    /* Results are sent on the stream of the newest request. That need not be
+     * the stream whose Hello has arrived last. */
     in->link->forward_inbound = c;
     for (size_t i = 0; i < request->n_items; i++) {
         const Pawl__Peer__V1__Forward *item = request->items[i];
@@ -246,9 +247,10 @@ static void on_close(struct rpc_call *c)
         return;
     }
     inbound_leave(in);
-    /* The loss of the outgoing stream was reported. But messages of a dead
-     * leader may have been read from this one afterwards, and have restarted
-     * the election timer. */
+    /* The node has learned of the lost leader when the outgoing stream ended.
+     * But this stream may have delivered old messages of that leader
+     * afterwards, which restart the election timer. So the loss is reported
+     * again. */
     if (in->is_raft && !k->raft.up &&
         raft_leader(node_raft(k->peers->node)) == k->id) {
         node_link_lost(k->peers->node, k->id);

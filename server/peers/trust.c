@@ -18,7 +18,7 @@ struct trust {
     struct tls *tls;
     const struct peer_key *key;
     bool has_ca;
-    struct seen *seen; /* they are few: one for each address of a member */
+    struct seen *seen; /* one for each address of a member */
     size_t n;
 };
 

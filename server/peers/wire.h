@@ -8,13 +8,13 @@
 #include "proto/base/arena.h"
 #include "raft/raft.h"
 
-/* Encode m. The data of the entries is borrowed from m, the rest is the
- * arena's. */
+/* Encode m. The result is from the arena, except for the data of the entries,
+ * which is borrowed from m. */
 Pawl__Peer__V1__Message *wire_encode(const struct raft_message *m,
                                      struct arena *arena);
-/* Decode p. The data of the entries is borrowed from p, the rest is the
- * arena's. False if a type is unknown; all other fields are checked by the
- * core. */
+/* Decode p. The result is from the arena, except for the data of the entries,
+ * which is borrowed from p. Returns false if a type is unknown. The core checks
+ * all other fields. */
 bool wire_decode(const Pawl__Peer__V1__Message *p, struct arena *arena,
                  struct raft_message *m);
 /* The result borrows its data from e, and has no checksum. */

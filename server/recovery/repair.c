@@ -1,15 +1,17 @@
 /*
- * repair.c - fetches damaged entries from the other members, and serves theirs.
+ * repair.c - fetches damaged entries from the other members, and serves the
+ * entries that they request.
  *
- * Each other member is asked again and again for the newest entry that is not
- * verified, and for those before it. salvage.h accepts what fits its checksum.
- * A member that is being repaired serves what it could read, so logs that are
- * damaged in different places repair each other.
+ * The member repeatedly asks each other member for the newest entry that is not
+ * verified, and for the entries before it. salvage.h accepts an entry if it
+ * fits its checksum. A member that is being repaired serves the entries that it
+ * could read, so logs that are damaged in different places repair each other.
  *
- * An entry may be nowhere: compacted, or never committed. Then the log loses
- * its end, and the member will not vote until the others have elected a leader
- * without it. So it gives up only when they have one: before, that would gain
- * nothing, and drop entries that they may need.
+ * An entry may exist on no other member, because it was compacted or never
+ * committed. Then the log loses its end, and the member does not vote until the
+ * others have elected a leader without it. So the member gives up only when the
+ * others have a leader. To give up earlier would gain nothing, and would drop
+ * entries that the others may need.
  */
 #include "server/recovery/repair.h"
 
@@ -28,28 +30,30 @@
 #define RETRY_MS 200
 #define FIRST_WARNING_MS 3000
 #define WARNING_MS 10000
-/* A leader that needed this member steps down after one election timeout, and
- * its followers notice that after another. */
+/* A member waits this many election timeouts before it trusts that the others
+ * have a leader. A leader that needs this member for its quorum steps down
+ * after one timeout, and its followers notice that after another. */
 #define PATIENCE_ELECTIONS 3
-/* Of one reply. The entry that exceeds the bytes is still sent. */
+/* The limits of one reply. The entry that exceeds REPLY_BYTES_MAX is still
+ * sent. */
 #define REPLY_BYTES_MAX ((size_t)1 << 20)
 #define REPLY_ENTRIES_MAX 2000
 
-/* Another member. */
+/* Another member, which is asked for entries. */
 struct source {
     struct repair *repair;
     const struct member *member;
     char *address;
     struct rpc_channel *channel;
     struct rpc_call *call; /* NULL: no request is open */
-    bool has_helped;       /* with its last reply */
-    bool is_damaged;       /* according to its last reply */
+    bool has_helped;       /* its last reply had a wanted entry */
+    bool is_damaged;       /* it is being repaired too */
     char state[200];       /* for the log: why it does not help */
 };
 
 struct repair {
     struct rpc_loop *loop;
-    const struct raft *raft; /* these two: once the node runs */
+    const struct raft *raft; /* both are set once the node runs */
     struct peers *peers;
 
     /* From repair_begin() to repair_end(). */
@@ -57,15 +61,16 @@ struct repair {
     struct source *sources;
     size_t n_sources;
     struct looptimer *timer;
-    uint64_t progress_ms; /* of the last verified entry, or of the begin */
-    uint64_t accepted_ms; /* of the last reply of a running member, likewise */
+    uint64_t progress_ms; /* when an entry was last verified */
+    uint64_t accepted_ms; /* when a running member last replied */
     uint64_t warning_due_ms;
     bool is_removed;
 };
 
 /* ---- serving ------------------------------------------------------------- */
 
-/* Type 0: this member does not have it. Its checksum may be known anyway. */
+/* Returns the entry from the log of this member. Its type is 0 if the log lacks
+ * the entry; its checksum may be known even then. */
 static struct raft_entry own_entry(const struct repair *r, raft_index index)
 {
     const struct store_content *log;
@@ -85,8 +90,9 @@ static struct raft_entry own_entry(const struct repair *r, raft_index index)
                : (struct raft_entry){0};
 }
 
-/* From index backwards. The reply ends with a checksum without its entry, since
- * the receiver needs that to verify the entry after it. */
+/* Add entries to the reply, from index backwards. Of the oldest one, only the
+ * checksum may be sent: the receiver needs that to verify the entry after
+ * it. */
 static void add_entries(const struct repair *r, raft_index index,
                         struct arena *arena, Pawl__Peer__V1__FetchReply *reply)
 {
@@ -115,7 +121,8 @@ static void add_entries(const struct repair *r, raft_index index,
     reply->n_entries = REPLY_ENTRIES_MAX - first;
 }
 
-/* While this member is being repaired, it has no struct peers to do that. */
+/* Authenticate a caller during the repair, when there is no struct peers
+ * yet. */
 static enum status check_caller(const struct repair *r,
                                 const struct rpc_call *c,
                                 const Pawl__Peer__V1__Hello *h)
@@ -189,7 +196,8 @@ static bool has_waited_since(const struct repair *r, uint64_t since_ms)
            PATIENCE_ELECTIONS * (uint64_t)r->config.election_ms;
 }
 
-/* True if an entry was verified. */
+/* Pass the entries of a reply to the salvage. Returns true if it has verified
+ * one. */
 static bool offer(struct store_salvage *salvage,
                   const Pawl__Peer__V1__FetchReply *reply)
 {
@@ -252,8 +260,9 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
         (void)snprintf(s->state, sizeof(s->state), "%s",
                        text != NULL ? text : grpc_code_name((int)code));
     }
-    /* The report may come from any server at a member's address, so it counts
-     * only if no member accepts this one. */
+    /* Any server at a member's address could report that this member was
+     * removed. So the report is trusted only if no running member has accepted
+     * a request for a while. */
     if (rpc_call_status(c) == ST_REMOVED &&
         has_waited_since(r, r->accepted_ms)) {
         r->is_removed = true;
@@ -290,8 +299,9 @@ static void fetch(struct source *s)
     rpc_call_half_close(s->call);
 }
 
-/* To continue without an entry that is intact nowhere might lose an
- * acknowledged write. Only an operator may decide that. */
+/* The member only warns, and keeps waiting. To continue without an entry that
+ * is intact on no member might lose an acknowledged write, and only an operator
+ * may decide that. */
 static void warn(const struct repair *r)
 {
     size_t n = r->n_sources + 1, n_damaged = 1;

@@ -1,15 +1,15 @@
 /*
- * repair.h - Peer.FetchEntries, both sides: a member whose log has damaged
+ * repair.h - both sides of Peer.FetchEntries: a member whose log has damaged
  * entries fetches them from the other members, before its node starts.
  *
  *     repair_new()           adds the method to the peer port
- *     repair_begin()         fetch entries; serve those of the damaged log
+ *     repair_begin()         fetches entries; serves those of the damaged log
  *     repair_result()        until it is not REPAIR_FETCHING
  *     repair_end()
- *     repair_serve_node()    from now on, serve the entries of the core
- *     repair_free()          after the server of the peer port
+ *     repair_serve_node()    from now on, serves the entries of the core
+ *     repair_free()          after the server of the peer port is freed
  *
- * Main thread. Nothing here touches the disk.
+ * Main thread. No function here touches the disk.
  */
 #ifndef PAWL_REPAIR_H
 #define PAWL_REPAIR_H
@@ -32,7 +32,7 @@ struct repair_config {
 
 enum repair_result {
     REPAIR_FETCHING,
-    REPAIR_DONE,    /* the salvage wants nothing: it is complete, or given up */
+    REPAIR_DONE,    /* the salvage is complete, or was given up */
     REPAIR_REMOVED, /* this member was removed from its cluster */
 };
 

@@ -25,8 +25,9 @@ static void drop_files(const char *path, const char *stage)
     }
 }
 
-/* A missing file is no error. One that cannot be checked is: SQLite would apply
- * a WAL that stays to the next file with that name. */
+/* Rename a file if it exists. A failure to check that is an error, because
+ * SQLite would apply a WAL that stays behind to the next file with the same
+ * name. */
 static char *move(const char *from, const char *to)
 {
     bool exists;
@@ -61,7 +62,7 @@ char *replace_write_log(struct store_options options,
 
     options.path = draft;
     options.create = true;
-    options.wal_pages = 1; /* as small as possible: it is used once */
+    options.wal_pages = 1; /* the draft is written only once */
     if (store_open(&options, &store, why, sizeof(why)) != STORE_OK) {
         error = mem_strdup(why);
     } else if (store_fill(store, log) != STORE_OK ||
@@ -90,7 +91,7 @@ char *replace_commit(const char *path)
     char *error = move(draft, complete);
 
     if (error == NULL) {
-        drop_files(path, DRAFT); /* its WAL, which is checkpointed */
+        drop_files(path, DRAFT); /* removes its checkpointed WAL */
         error = put_in_place(complete, path);
     }
     free(draft);

@@ -15,26 +15,28 @@
 
 #include "raft/store/store.h"
 
-/* Remove leftovers; returns the path of the draft, from malloc. */
+/* Remove the leftovers of an earlier attempt. Returns the path of the draft,
+ * from malloc. */
 char *replace_begin(const char *path);
-/* The draft cannot be completed: remove it. */
+/* Remove a draft that cannot be completed. */
 void replace_cancel(const char *path);
-/* Write the draft of the raft.db at options.path. Of options, also the ids, the
- * vfs and the observer are used. */
+/* Write the draft for the raft.db at options.path. The ids, the vfs and the
+ * observer of options are used too. */
 char *replace_write_log(struct store_options options,
                         const struct store_content *log);
 
-/* The draft is complete and synced, and needs no WAL. path may be missing. */
+/* Put the draft in place, and set the old file aside if there is one. The draft
+ * must be complete and synced, and must not need its WAL. */
 char *replace_commit(const char *path);
-/* The same, but the old file is removed, first. After a crash it must be
- * repeated before replace_recover(); without a draft it does nothing. */
+/* As replace_commit(), but the old file is removed first. After a crash, call
+ * this again before replace_recover(). Without a draft it does nothing. */
 char *replace_overwrite(const char *path);
-/* Before path is opened: complete an interrupted replace_commit(), or remove
- * the leftovers of an earlier step. */
+/* Call this before path is opened. It completes an interrupted
+ * replace_commit(), or removes the leftovers of an earlier step. */
 char *replace_recover(const char *path);
 
-/* Only rename the file and then its WAL to PATH.damaged-N, durably. Either may
- * be missing. */
+/* Rename the file and then its WAL to PATH.damaged-N, durably, without a
+ * replacement. Either may be missing. */
 char *replace_set_aside(const char *path);
 
 #endif

@@ -28,18 +28,18 @@
 struct backup {
     LIST_ENTRY(backup) link;
     struct snapshots *owner;
-    struct rpc_call *call; /* NULL: ended; freed when no thread uses it */
-    struct budget *share;  /* it counts 1 there */
+    struct rpc_call *call; /* NULL after the call has ended */
+    struct budget *share;  /* of its client; a backup counts as 1 */
     const char *version;
     bool is_stale;
     struct node_read read;
     bool is_reading_index;
     raft_index wanted;         /* 0: not known yet */
-    struct copy *copy;         /* NULL: not yet */
+    struct copy *copy;         /* NULL until a copy is ready */
     struct exporter *exporter; /* of that copy */
     uint64_t size; /* of the file without its hash; 0: not known yet */
     uint64_t sent, started_ms;
-    /* One step of measuring, or one chunk being read and hashed. */
+    /* The job is one step of measuring, or reads and hashes one chunk. */
     struct file_job job;
     bool hash_failed;
     enum statedb_status status;
@@ -60,7 +60,8 @@ static void backup_free(struct backup *b)
     free(b);
 }
 
-/* The call has ended. The tick, or snapshot_backup_free(), frees the backup. */
+/* Separate the backup from its call, which has ended. The tick frees the backup
+ * as soon as no thread uses it. */
 static void detach_call(struct backup *b)
 {
     if (b->is_reading_index) {
@@ -111,10 +112,10 @@ static void finish(struct backup *b)
              b->copy->header.index, b->sent, clock_ms() - b->started_ms);
     b->owner->figures.backups++;
     b->owner->n_damaged = 0;
-    if (!b->is_stale) { /* else an alert on old backups would stay silent */
+    if (!b->is_stale) { /* a stale backup must not silence the alert */
         struct timespec now;
 
-        clock_gettime(CLOCK_REALTIME, &now); /* which the simulator replaces */
+        clock_gettime(CLOCK_REALTIME, &now); /* time() is not simulated */
         b->owner->figures.backup_time = now.tv_sec;
     }
     detach_call(b);
@@ -166,7 +167,8 @@ static void step_done(struct file_job *j)
     take_next_step(b);
 }
 
-/* A chunk is read only if the connection and the throttle have room. */
+/* Start the next job. A chunk is read only if the connection and the rate limit
+ * have room for it. */
 static void take_next_step(struct backup *b)
 {
     struct snapshots *s = b->owner;
@@ -197,8 +199,8 @@ static void find_copy(struct backup *b)
     b->copy =
         snapshot_copy_acquire(b->owner, b->wanted, COPY_FOR_BACKUPS, &failed);
     if (b->copy != NULL) {
-        /* The first step opens the file. The thread takes jobs in order, so
-         * that is before a later request has it unlinked. */
+        /* The first step opens the file. The thread runs its jobs in order, so
+         * a later request cannot unlink the file before that. */
         b->exporter = export_new(b->copy->path, b->is_stale);
         b->chunk = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
         take_next_step(b);
@@ -223,7 +225,7 @@ static void index_applied(struct node_read *r, enum status st)
         return;
     }
     b->wanted = applier_index(node_applier(n));
-    node_flush_state(n); /* else it would be written after a delay */
+    node_flush_state(n); /* the copy needs that entry in state.db */
     snapshots_wake(b->owner);
 }
 

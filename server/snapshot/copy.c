@@ -29,8 +29,8 @@
 #include "server/snapshot/internal.h"
 #include "server/statedb/dump.h"
 
-/* An unused copy is kept for a transfer that was interrupted and begins
- * again. */
+/* An unused copy is kept this long, because an interrupted transfer can resume
+ * only with the same copy. */
 #define COPY_LINGER_MS 30000
 
 static void copy_remove(struct file_job *j)
@@ -75,7 +75,7 @@ static void copy_unlinked(struct file_job *j)
     struct copy *c = CONTAINER_OF(j, struct copy, job);
 
     if (c->path != NULL) {
-        c->state = COPY_READY; /* a new copy would overwrite it */
+        c->state = COPY_READY; /* the unlink failed: keep the name */
         return;
     }
     c->state = COPY_REPLACED;
@@ -89,7 +89,8 @@ static void copy_failed(struct copy *c)
     c->failed = true;
 }
 
-/* If two copies in a row are damaged, state.db itself is. */
+/* One damaged copy may be the fault of the disk under the copy. If two in a row
+ * are damaged, state.db itself must be. */
 static void report_damaged(struct copy *c)
 {
     struct snapshots *s = c->owner;
@@ -131,16 +132,15 @@ static void described(struct file_job *j)
              c->header.index, c->header.size);
 }
 
-/*
- * The hash comes first. So the bytes that it stands for are verified, and
- * damage that happens later makes the hash wrong at the receiver.
- */
+/* The copy is hashed before it is verified. So the verification covers the
+ * hashed bytes, and any later damage makes the hash wrong at the receiver. */
 static bool describe(struct copy *c)
 {
     bool is_described =
         snapshot_describe(c->path, &c->header, c->error, sizeof(c->error));
     char why[SNAPSHOT_ERROR_BYTES];
-    /* Also after a failure, since damage may be its cause. */
+    /* The copy is verified even if that has failed, because damage may be the
+     * cause. */
     enum statedb_status st = statedb_verify_file(c->path, why, sizeof(why));
 
     c->is_damaged = st == STATEDB_CORRUPT;
@@ -150,7 +150,9 @@ static bool describe(struct copy *c)
     return st == STATEDB_OK && is_described;
 }
 
-/* A copy whose index cannot be read is verified, since it may be damaged. */
+/* Runs on the snapshot thread. For a backup it is enough to read the index of
+ * the copy. If that fails, the copy is verified too, because it may be
+ * damaged. */
 static void open_copy(struct file_job *j)
 {
     struct copy *c = CONTAINER_OF(j, struct copy, job);
@@ -167,7 +169,8 @@ static void open_copy(struct file_job *j)
     }
 }
 
-/* State thread: one step, so that writes are possible between two steps. */
+/* Runs on the state thread. It copies only one step, so that writes to state.db
+ * can run between the steps. */
 static void copy_step(void *context, struct statedb *db)
 {
     struct copy *c = context;
@@ -208,7 +211,7 @@ static void copy_stepped(void *context)
     }
     c->state = COPY_DESCRIBING;
     if (c->failed || c->unwanted || s->stopping) {
-        c->failed = true; /* snapshot_sender_tick() or _free() frees it */
+        c->failed = true; /* snapshot_copy_tick() removes it */
         return;
     }
     c->log_begin = raft_first_index(node_raft(s->parts.node));
@@ -258,7 +261,7 @@ struct copy *snapshot_copy_acquire(struct snapshots *s, raft_index from,
         c->n_users++;
         return c;
     } else if (c->state == COPY_READY) {
-        c->unwanted = true; /* the tick makes way for a new one */
+        c->unwanted = true; /* the tick replaces it with a new copy */
     }
     s->copy->is_asked_for = true;
     return NULL;
@@ -272,7 +275,8 @@ void snapshot_copy_release(struct copy *c)
     }
 }
 
-/* On the thread, because removing a large file takes time. */
+/* The snapshot thread removes the file, because that takes time for a large
+ * one. */
 static void begin_removal(struct copy *c)
 {
     c->state = COPY_REMOVING;

@@ -1,8 +1,9 @@
 /*
- * file.c - the file of a snapshot, PATH.
+ * file.c - writes, hashes and checks the file of a snapshot.
  *
- * PATH.header has the header of the copy that is being received. So an
- * interrupted transfer is resumed only with bytes of the same copy.
+ * Beside a file PATH that is being received, PATH.header has the header of the
+ * sender's copy. So an interrupted transfer is resumed only with bytes of the
+ * same copy.
  */
 #include "server/snapshot/file.h"
 
@@ -118,7 +119,8 @@ static bool hash_file(const char *path, bool sync, uint64_t *size,
         (!sync || (fsync(fd) == 0 && files_sync_directory(path) == 0)) &&
         state != NULL && XXH3_128bits_reset(state) == XXH_OK) {
         while ((n = snapshot_read(fd, *size, bytes, READ_BYTES)) > 0) {
-            (void)XXH3_128bits_update(state, bytes, (size_t)n); /* NULL only */
+            /* The update fails only if its input is NULL. */
+            (void)XXH3_128bits_update(state, bytes, (size_t)n);
             *size += (uint64_t)n;
         }
         XXH128_canonicalFromHash(&canonical, XXH3_128bits_digest(state));
@@ -205,7 +207,7 @@ bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
 
 /* ---- receiving ----------------------------------------------------------- */
 
-/* PATH.header: a checksum, then the header's message. */
+/* The file PATH.header contains a checksum, and then the encoded header. */
 static bool save_header(const char *path, const struct snapshot_header *h)
 {
     Pawl__Peer__V1__SnapshotHeader m;
@@ -288,14 +290,15 @@ static void remove_with(const char *path, const char *suffix)
 {
     char *name = mem_printf("%s%s", path, suffix);
 
-    (void)unlink(name); /* it need not be there */
+    (void)unlink(name); /* it may not exist */
     free(name);
 }
 
 void snapshot_receive_drop(const char *path)
 {
-    remove_with(path, ".header"); /* first, because without a header the file is
-                                     never resumed */
+    /* The header goes first, because a file without a header is never
+     * resumed. */
+    remove_with(path, ".header");
     remove_with(path, ".header.new");
     remove_with(path, "-wal");
     remove_with(path, "-shm");
@@ -330,8 +333,7 @@ int snapshot_receive_open(const char *path, const struct snapshot_header *h,
         (void)FAIL("%s: cannot create the file for a snapshot: %s", path,
                    strerror(errno));
     } else if (!files_have_room(path, h->size - *offset, error, error_size)) {
-        snapshot_receive_drop(
-            path); /* a partly received file would only use space */
+        snapshot_receive_drop(path); /* the file would only use up space */
         ok = false;
     }
     if (!ok && fd >= 0) {
@@ -407,8 +409,8 @@ static bool load(const char *path, uint64_t cluster_id, uint64_t member_id,
     return ok;
 }
 
-/* Closing the database checkpointed its WAL into the file. If not, the file
- * alone is not the state. */
+/* Closing the database should have checkpointed its WAL into the file. If it
+ * has not, the file alone is not the whole state, and must not be installed. */
 static bool close_wal(const char *path, char *error, size_t error_size)
 {
     char *wal = mem_printf("%s-wal", path);

@@ -16,7 +16,8 @@
 
 #define SNAPSHOT_HASH_BYTES 16
 
-/* The identity of a copy: a transfer is resumed only for the same header. */
+/* The header identifies a copy. A transfer is resumed only if the header is the
+ * same. */
 struct snapshot_header {
     raft_index index;
     raft_term term;
@@ -32,7 +33,7 @@ bool snapshot_header_equal(const struct snapshot_header *a,
 /* m borrows from h. */
 void snapshot_header_encode(const struct snapshot_header *h,
                             Pawl__Peer__V1__SnapshotHeader *m);
-/* False if the fields are invalid; then there is nothing to release. */
+/* Returns false if a field is invalid. Then h has nothing to release. */
 bool snapshot_header_decode(const Pawl__Peer__V1__SnapshotHeader *m,
                             struct snapshot_header *h);
 
@@ -49,30 +50,32 @@ bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
                        size_t error_size);
 
 /*
- * Open the file for a snapshot with this header. If an earlier transfer of the
- * same copy was interrupted, it is resumed at *offset. Else a new file is
- * begun. unsynced: bytes at the end of an existing file that are received
- * again. If a power failure has damaged more, snapshot_adopt() finds that.
- * Returns a descriptor; -1: failed, or not enough space for the rest.
+ * Open the file that receives the snapshot with this header. If an earlier
+ * transfer of the same copy was interrupted, *offset is where it resumes;
+ * otherwise the file is new and *offset is 0. The last `unsynced` bytes of an
+ * existing file are received again. If a power failure has damaged more,
+ * snapshot_adopt() detects that. Returns a descriptor, or -1 on a failure or if
+ * the disk lacks room for the rest.
  */
 int snapshot_receive_open(const char *path, const struct snapshot_header *h,
                           uint64_t unsynced, uint64_t *offset, char *error,
                           size_t error_size);
-/* sync: wait until the whole file is on disk. Else the disk only begins to
- * write. */
+/* If sync is true, wait until the whole file is on disk. Otherwise only start
+ * the write to the disk. */
 bool snapshot_receive_write(int fd, uint64_t offset, const void *data,
                             size_t size, bool sync, char *error,
                             size_t error_size);
-/* The entry of the partly received snapshot at path; 0: there is none. */
+/* Returns the entry of the partly received snapshot at path, or 0 if there is
+ * no such file. */
 raft_index snapshot_receive_index(const char *path);
 /* Remove the file and its header. */
 void snapshot_receive_drop(const char *path);
 
 /*
- * Verify a completely received file: does it have the hash of the copy that the
- * sender has verified, and is it of this cluster? Then store this member's id
- * in it, load it into a new applier, which checks each row that it gets, and
- * sync it, ready for the rename (D5). After false the file is useless.
+ * Prepare a completely received file for the rename (D5). It must have the hash
+ * of the copy that the sender has verified, and belong to this cluster. Then it
+ * gets this member's id, is loaded into the new applier, which checks each row,
+ * and is synced. If the result is false, the file is useless.
  */
 bool snapshot_adopt(const char *path, const struct snapshot_header *h,
                     uint64_t cluster_id, uint64_t member_id,

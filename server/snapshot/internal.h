@@ -1,6 +1,6 @@
 /*
- * internal.h - shared by snapshot.c, copy.c (makes the copy), sender.c (sends
- * it to members), backup.c (to clients) and receiver.c.
+ * internal.h - what the files of this folder share. Each file calls only those
+ * that are listed before it; snapshot.c comes last.
  */
 #ifndef PAWL_SNAPSHOTINTERNAL_H
 #define PAWL_SNAPSHOTINTERNAL_H
@@ -12,14 +12,18 @@
 #include "server/snapshot/file.h"
 #include "server/snapshot/snapshot.h"
 
-/* The largest window of any member: bytes that are sent and not acknowledged,
- * per receiver. A receiver keeps them in memory. */
+/* The window is the number of bytes that a sender has sent to one receiver
+ * without an acknowledgement. The receiver keeps them in memory. No member has
+ * a larger window than this. */
 #define SNAPSHOT_WINDOW_BYTES ((size_t)4 << 20)
-/* 4 MiB per step: a write to state.db waits for a few milliseconds. */
+/* One step of a copy takes 4 MiB, so a write to state.db waits for only a few
+ * milliseconds. */
 #define SNAPSHOT_COPY_STEP_PAGES (4 * STATEDB_PAGES_PER_MIB)
-/* Well below the size from which malloc() maps new pages for each block. */
+/* A chunk is well below the size from which malloc() maps new pages for each
+ * block. */
 #define SNAPSHOT_CHUNK_BYTES ((size_t)120 << 10)
-/* Each has a chunk in memory, and may keep a replaced copy on the disk. */
+/* The number of concurrent backups is limited, because each has a chunk in
+ * memory, and may keep a replaced copy on the disk. */
 #define SNAPSHOT_BACKUPS_MAX 8
 #define SNAPSHOT_ERROR_BYTES 512
 
@@ -32,26 +36,28 @@ struct snapshots {
     bool timer_runs;
     bool stopping;
 
-    /* sender.c */
+    /* For sending: sender.c, backup.c and copy.c. */
     LIST_HEAD(, transfer) transfers;
     raft_index needed_index;           /* see snapshot_sender_needed_index() */
-    struct budget backup_shares;       /* in backups, by client address */
+    struct budget backup_shares;       /* counts backups, by client address */
     LIST_HEAD(, backup) backups;       /* backup.c */
-    struct copy *copy;                 /* the one for new users; NULL: none */
-    LIST_HEAD(, copy) replaced_copies; /* older ones that are still sent */
+    struct copy *copy;                 /* the current copy; may be NULL */
+    LIST_HEAD(, copy) replaced_copies; /* older copies that are still in use */
     unsigned n_damaged;                /* damaged copies in a row */
-    bool request_failed; /* a transfer that a member requested failed before the
-                            member responded; not reported yet */
-    uint64_t tokens;     /* rate limit: bytes that may be sent now */
+    /* A transfer that a member had requested failed before that member
+     * responded, and the failure is not reported yet. */
+    bool request_failed;
+    uint64_t tokens; /* rate limit: bytes that may be sent now */
     uint64_t refilled_us;
 
     /* receiver.c */
     struct incoming *incoming; /* NULL: none */
-    raft_index partial_index; /* entry of a partly received snapshot on disk; 0:
-                                 none */
-    raft_index oversized_index; /* entry of the last snapshot that was offered,
-                                   if the disk had no room for it; else 0 */
-    uint64_t copy_failed_ms;    /* of the last copy that failed; 0: none */
+    /* The entry of a partly received snapshot on the disk, or 0. */
+    raft_index partial_index;
+    /* The entry of the last snapshot that was offered, if the disk had no room
+     * for it; otherwise 0. */
+    raft_index oversized_index;
+    uint64_t copy_failed_ms; /* when a copy last failed; or 0 */
     struct snapshots_figures figures;
 };
 
@@ -63,8 +69,9 @@ static inline raft_index snapshots_lower_index(raft_index a, raft_index b)
 
 /* ---- resources.c --------------------------------------------------------- */
 
-/* Blocking work: work() runs on the snapshot thread, then done() on the main
- * thread. Embedded in the object that it works for; one at a time for each. */
+/* A job that blocks: work() runs on the snapshot thread, and then done() on the
+ * main thread. The struct is embedded in the object that it works for, so each
+ * object has one job at a time. */
 struct file_job {
     struct job job;
     void (*work)(struct file_job *j);
@@ -102,10 +109,10 @@ struct copy {
     LIST_ENTRY(copy) link; /* in replaced_copies */
     struct snapshots *owner;
     enum copy_state state;
-    enum copy_use use;    /* backups may use one for members too */
-    atomic_bool unwanted; /* it gets no more users */
+    enum copy_use use;    /* a backup may use either kind */
+    atomic_bool unwanted; /* it accepts no new users */
     bool is_asked_for;    /* requested since the last tick */
-    raft_index log_begin; /* first log index after the last step */
+    raft_index log_begin; /* the log's first index when copying ended */
     bool failed;
     bool is_damaged;  /* the copy is damaged, so state.db may be, too */
     size_t n_users;   /* see snapshot_copy_acquire() */
@@ -121,19 +128,21 @@ struct copy {
 };
 
 /*
- * Get the copy, if it contains entry from; 0: if the log continues after it. It
- * stays until snapshot_copy_release(). NULL: it is being made; try again on
- * each tick. *failed: it could not be made, and s->copy->error says why.
+ * Returns the current copy if it contains the entry `from`. If from is 0, the
+ * copy must be recent enough for the log to continue after it. The copy stays
+ * until snapshot_copy_release(). Returns NULL while a new copy is being made:
+ * try again on each tick. If *failed is set, the copy could not be made, and
+ * s->copy->error has the reason.
  */
 struct copy *snapshot_copy_acquire(struct snapshots *s, raft_index from,
                                    enum copy_use use, bool *failed);
 void snapshot_copy_release(struct copy *c); /* NULL is fine */
-/* A backup has found damage in the copy, which then gets no more users. */
+/* A backup has found damage in the copy, which then accepts no new users. */
 void snapshot_copy_report_damage(struct copy *c, const char *error);
-/* On each tick, after all users of the copy. */
+/* Call this on each tick, after the ticks of all users of the copy. */
 void snapshot_copy_tick(struct snapshots *s, bool leading);
-/* Is the state thread copying? If so, it stops soon, because state.db will be
- * closed. */
+/* Is the state thread making a copy? If so, this call also cancels the copy,
+ * because the caller needs to close state.db. */
 bool snapshot_copy_is_under_way(struct snapshots *s);
 /* Make the node keep the log entries that the transfers need, and those that a
  * receiver of the new copy will need. */

@@ -1,20 +1,21 @@
 /*
  * receiver.c - receives a snapshot and installs it as the state of this member.
  *
- *     OPENING ──► RECEIVING ──complete──► VERIFYING ──valid──► INSTALLING
- *        │            │                       │                     │
- *        └────────────┴── stream broken ──► freed ◄──── done ───────┘
+ *     OPENING ──► RECEIVING ──► VERIFYING ──► VERIFIED ──► INSTALLING
+ *        │            │             │            │             │
+ *        └────────────┴─────────────┴──► freed ◄─┴─────────────┘
  *
- * OPENING     the snapshot thread looks for a partly received file
- * RECEIVING   chunks are checked, collected, written, acknowledged
- * VERIFYING   the snapshot thread checks the file and loads it into a new
- *             applier; then the file is ready for the rename
- * INSTALLING  the core does not apply entries, and the state thread renames
- *             the file
+ *  OPENING     the snapshot thread looks for a partly received file
+ *  RECEIVING   chunks are checked, collected, written and acknowledged
+ *  VERIFYING   the snapshot thread checks the file and loads it into a new
+ *              applier
+ *  VERIFIED    the file waits until the core and the state thread are ready
+ *  INSTALLING  the core applies no entries, and the state thread renames the
+ *              file
  *
  * Until the rename the old state is in use and unchanged, whatever is received
- * (D5). After it the main thread only exchanges two pointers; the snapshot
- * thread frees the old state.
+ * (D5). After the rename the main thread only exchanges two pointers, and the
+ * snapshot thread frees the old state.
  *
  * One snapshot is received at a time. A broken stream leaves the file and its
  * header on disk, so the next transfer of the same copy is resumed.
@@ -28,10 +29,12 @@
 #include "server/base/logger.h"
 #include "server/snapshot/internal.h"
 
-/* Between two acknowledgements; less than the SILENCE_MS of the sender. */
+/* The longest time between two acknowledgements. It is well below SILENCE_MS in
+ * sender.c. */
 #define ALIVE_MS 1000
-/* The file is synced after so many windows of data. A sync for each write would
- * leave the disk idle while the next chunks are written to the page cache. */
+/* The file is synced after this many windows of data. With a sync for each
+ * write, the disk would be idle while the next chunks are copied to the page
+ * cache. */
 #define SYNC_WINDOWS 8
 #define TRIM_BYTES ((size_t)16 << 20)
 
@@ -40,20 +43,20 @@ enum incoming_state { OPENING, RECEIVING, VERIFYING, VERIFIED, INSTALLING };
 struct incoming {
     struct snapshots *owner;
     enum incoming_state state;
-    struct rpc_call *call; /* NULL: it has ended */
+    struct rpc_call *call; /* NULL after the stream has ended */
     raft_id from;
     struct snapshot_header header;
     struct file_job job;
-    bool busy;       /* a thread uses it */
-    bool has_ended;  /* freed when no thread uses it */
-    bool is_useless; /* the received file is useless: remove it */
-    bool ok;         /* of the job */
+    bool busy;       /* a thread is working on this transfer */
+    bool has_ended;  /* the tick frees it once it is not busy */
+    bool is_useless; /* the received file must be removed */
+    bool ok;         /* the result of the last job */
     bool lacks_room; /* the disk has no room for the file */
     int fd;
     char *path;
-    uint64_t received, stored; /* offsets; stored: written to the file */
-    uint64_t synced;           /* offset of the last sync; the thread's */
-    struct buffer gathered;    /* up to received */
+    uint64_t received, stored; /* offsets: in memory, and in the file */
+    uint64_t synced;           /* offset of the last sync; used by the thread */
+    struct buffer gathered;    /* not written yet; ends at received */
     struct buffer writing;     /* starts at stored; used by the thread */
     struct applier *loaded; /* the new state; after the exchange, the old one */
     uint64_t acked_ms;
@@ -98,7 +101,8 @@ static void incoming_free(struct incoming *in)
     free(in);
 }
 
-/* Snapshot thread: freeing an applier with millions of keys takes time. */
+/* Runs on the snapshot thread, because it takes time to free an applier with
+ * millions of keys. */
 static void clean_up(struct file_job *j)
 {
     struct incoming *in = incoming_of(j);
@@ -107,8 +111,9 @@ static void clean_up(struct file_job *j)
 
     applier_free(in->loaded);
     in->loaded = NULL;
-    /* Each thread has its own heap. If that of the old state stayed, the next
-     * snapshot would need memory for a third state. */
+    /* Each thread has its own heap, so the next snapshot may not reuse the
+     * memory of the old state. Unless that memory returns to the system, the
+     * process would need room for three states. */
     if (is_large) {
         (void)malloc_trim(0);
     }
@@ -133,7 +138,7 @@ static void end_call(struct incoming *in, enum grpc_code code, const char *text)
     }
 }
 
-/* End the transfer. is_useless: the received file is removed. */
+/* End the transfer. If is_useless is true, the received file is removed. */
 static void end(struct incoming *in, enum grpc_code code, const char *text,
                 bool is_useless)
 {
@@ -172,8 +177,9 @@ static void send_ack(struct incoming *in, bool with_hello, bool installed)
 
 /* ---- installing ---------------------------------------------------------- */
 
-/* State thread. If neither the old nor the new state.db is open, the process
- * ends: the next call on this thread would have no database. */
+/* Runs on the state thread. If afterwards neither the old nor the new state.db
+ * is open, the process ends, because the next job of this thread would have no
+ * database. */
 static void install(void *context, struct statedb *db)
 {
     struct incoming *in = context;
@@ -220,8 +226,8 @@ static void installed(void *context)
     end(in, GRPC_OK, NULL, true);
 }
 
-/* Begin if the core and the state thread are ready for it; else the tick tries
- * again. */
+/* Begin the installation if the core and the state thread are ready for it.
+ * Otherwise the tick tries again. */
 static void begin_install(struct incoming *in)
 {
     struct snapshots *s = in->owner;
@@ -234,7 +240,7 @@ static void begin_install(struct incoming *in)
         !raft_configuration_decode(&rs.configuration,
                                    in->header.configuration.data,
                                    in->header.configuration.size)) {
-        return; /* decoding succeeded before, so the copy is in progress */
+        return; /* a copy must end first; the header is valid */
     }
     st = node_restore_begin(s->parts.node, &rs);
     raft_configuration_release(&rs.configuration);
@@ -248,8 +254,8 @@ static void begin_install(struct incoming *in)
     case RAFT_BUSY:
         break; /* the tick tries again */
     case RAFT_STALE_SNAPSHOT:
-        send_ack(in, false,
-                 true); /* this member has applied that entry from its log */
+        /* This member has applied that entry from its log in the meantime. */
+        send_ack(in, false, true);
         end(in, GRPC_OK, NULL, true);
         break;
     default:
@@ -326,7 +332,7 @@ static void written(struct file_job *j)
         return;
     }
     if (!in->ok) {
-        end(in, GRPC_UNAVAILABLE, in->error, true); /* frees space, too */
+        end(in, GRPC_UNAVAILABLE, in->error, true); /* the disk may be full */
         return;
     }
     in->stored += in->writing.size;
@@ -393,7 +399,8 @@ static void opened(struct file_job *j)
     send_ack(in, true, false);
 }
 
-/* NULL if this is the next chunk; else why it is rejected. */
+/* Returns NULL if this is the expected next chunk, or else the reason to reject
+ * it. */
 static const char *check_chunk(const struct incoming *in,
                                const Pawl__Peer__V1__SnapshotChunk *m)
 {
@@ -467,8 +474,8 @@ static void respond_installed(struct snapshots *s, struct rpc_call *c,
     rpc_call_finish(c, GRPC_OK, NULL);
 }
 
-/* A new stream replaces one that is still receiving. The data on disk is
- * kept. */
+/* End a transfer that is still receiving, because a new stream has arrived. The
+ * sender will try again, and can resume with the data on disk. */
 static void replace_stream(struct snapshots *s)
 {
     struct incoming *in = s->incoming;
@@ -493,8 +500,7 @@ static void on_first(struct snapshots *s, struct rpc_call *c,
         return;
     }
     if (!raft_wants_snapshot(node_raft(s->parts.node), header.index)) {
-        respond_installed(s, c,
-                          from); /* stale: this member has that entry (D5) */
+        respond_installed(s, c, from); /* this member has that entry (D5) */
     } else if (s->stopping || s->incoming != NULL) {
         replace_stream(s);
         refuse(s, c, from, GRPC_UNAVAILABLE,
@@ -574,11 +580,9 @@ void snapshot_receiver_start(struct snapshots *s)
     free(path);
 }
 
-/*
- * A partly received snapshot is kept for a later transfer. It is removed when
- * this member has reached its index by the log, because then it only uses
- * space.
- */
+/* A partly received snapshot is kept so that a later transfer can resume. It is
+ * removed once this member has reached its index through the log. Returns true
+ * if the removal has begun. */
 static bool remove_obsolete_partial(struct snapshots *s)
 {
     struct incoming *in;

@@ -1,20 +1,20 @@
 /*
- * sender.c - sends snapshots to members. Any number of them share one copy
- * (copy.c).
+ * sender.c - sends snapshots to members. All transfers share one copy (copy.c).
  *
  * A transfer begins because Raft requests a snapshot, which only a leader does,
- * or because another member requests one (node/recovery.c). A leader that has
- * no room for the copy delegates its transfer: it asks the other members in
- * turn to send their snapshot, and keeps its log as for its own transfer.
+ * or because another member requests one. A leader that has no room for the
+ * copy delegates its transfer: it asks the other members in turn to send their
+ * snapshot, and keeps its log as it would for its own transfer.
  *
  * A transfer reads a chunk on the snapshot thread, sends it, and reads the next
  * one. It waits while a window of data is not acknowledged, while too much is
- * queued on the connection, and while the rate limit is used up. It ends with
- * raft_snapshot_sent(). After a failure Raft requests the snapshot again, and
- * the receiver says at which offset to resume. After the receiver has installed
- * the snapshot, it still needs the entries that were written meanwhile. Until
- * it has them, the log is not compacted beyond its match index; otherwise it
- * would need the next snapshot.
+ * queued on the connection, and while the rate limit is used up. After a
+ * failure Raft requests the snapshot again, and the receiver replies with the
+ * offset at which to resume.
+ *
+ * After the receiver has installed the snapshot, it still needs the entries
+ * that were written meanwhile. Until it has them, the log is not compacted
+ * beyond its match index; otherwise it would need another snapshot.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -23,10 +23,12 @@
 #include "server/base/logger.h"
 #include "server/snapshot/internal.h"
 
-/* A receiver sends an acknowledgement at least every second. */
+/* A transfer fails after this time without a message. A working receiver sends
+ * an acknowledgement at least every second. */
 #define SILENCE_MS 15000
-/* The next member is asked after this many requests without a response. The
- * first one may come before state.db of that member has the entry. */
+/* A delegated transfer moves on to the next member after this many requests
+ * without a response. One is not enough, because it may arrive before the
+ * state.db of that member has the entry. */
 #define UNANSWERED_MAX 2
 
 /*
@@ -105,8 +107,9 @@ static void set_state(struct transfer *t, enum transfer_state next)
 
 /* ---- transfers ----------------------------------------------------------- */
 
-/* The leader may have delegated the transfer. The receiver informs it too, but
- * only once. */
+/* Report an installed snapshot to the leader, which may have delegated this
+ * transfer. The receiver reports it too, but only once, and that message may be
+ * lost. */
 static void report_installed(const struct transfer *t)
 {
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
@@ -149,8 +152,8 @@ static void fail_transfer(struct transfer *t, const char *why)
     }
 }
 
-/* End the call, and free what the transfer no longer needs. No thread uses it.
- * Not from inside a callback of its call. */
+/* End the call, and free what an ended transfer no longer needs. Do not call
+ * this from a callback of that call. */
 static void end_call(struct transfer *t)
 {
     ASSERT(has_ended(t) && !t->job.is_busy);
@@ -203,8 +206,8 @@ static void chunk_read(struct file_job *j)
     send_next_chunk(t);
 }
 
-/* Read and send the next chunk, if the receiver, the connection and the
- * throttle have room for it. */
+/* Begin to read the next chunk, if the window, the connection and the rate
+ * limit have room for it. */
 static void send_next_chunk(struct transfer *t)
 {
     struct snapshots *s = t->owner;
@@ -269,8 +272,7 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     struct transfer *t = rpc_call_context(c);
 
     (void)code;
-    (void)maybe_processed; /* the next transfer begins with the receiver's
-                              offset */
+    (void)maybe_processed; /* the receiver knows where to resume */
     t->call = NULL;
     fail_transfer(t, text != NULL ? text : "the connection was lost");
 }
@@ -311,9 +313,10 @@ static void open_stream(struct transfer *t)
 /* ---- delegated transfers ------------------------------------------------- */
 
 /*
- * Choose the next member, by id, that is connected and up to date. One whose
- * removal is not committed counts too: that commit may need the receiver. If
- * there is none, the transfer fails, and the next one tries a copy again.
+ * Delegate to the next member, by id, that is connected and up to date. A
+ * member whose removal is not committed yet qualifies too, because that commit
+ * may need the receiver. If no member is left, the transfer fails, and the next
+ * transfer tries to make a copy again.
  */
 static void delegate_to_next(struct transfer *t)
 {
@@ -360,7 +363,7 @@ static void delegated_tick(struct transfer *t)
     }
 }
 
-/* The delegated transfer of this term to that member; NULL: there is none. */
+/* Returns the delegated transfer of this term to that member, or NULL. */
 static struct transfer *find_delegated(const struct snapshots *s, raft_id to)
 {
     struct transfer *t;
@@ -398,12 +401,10 @@ static void find_copy(struct transfer *t)
 
     t->received_ms = clock_ms();
     if (t->wanted == 0 && !peers_is_linked(s->parts.peers, t->to)) {
-        /*
-         * Raft requests a snapshot as soon as the log is compacted, maybe
-         * before it is known that the member is down. A copy made now would be
-         * too old when it returns. One that has just returned gets the time to
-         * connect.
-         */
+        /* No copy is made for a member that is not connected, because it would
+         * be too old when the member returns. Raft may request the snapshot
+         * before it knows that the member is down. A member that has just
+         * returned gets the time of one attempt to connect. */
         if (t->received_ms - t->started_ms >=
             peers_attempt_ms(s->config.election_ms)) {
             fail_transfer(t, "the member is unreachable");
@@ -478,7 +479,7 @@ bool snapshots_send_requested(void *context, raft_id to, raft_index from)
         }
     }
     if (s->request_failed) {
-        s->request_failed = false; /* the next attempt may succeed */
+        s->request_failed = false; /* a later request is tried again */
         return false;
     }
     if (s->stopping || node_state_index(s->parts.node) < from) {
@@ -490,8 +491,9 @@ bool snapshots_send_requested(void *context, raft_id to, raft_index from)
 
 /* ---- life ---------------------------------------------------------------- */
 
-/* The match index of a member that installed the snapshot and catches up. 0: it
- * has caught up, or is down. */
+/* Returns the match index of a member that has installed the snapshot and is
+ * still catching up. Returns 0 if it has caught up, is down, or has not
+ * installed the snapshot. */
 static raft_index catch_up_index(const struct transfer *t)
 {
     struct raft *r = node_raft(t->owner->parts.node);

@@ -1,7 +1,6 @@
 /*
- * snapshot.c - shared by sending and receiving snapshots: the thread, the
- * timer, start and stop.
- *
+ * snapshot.c - creates and stops the parts that send and receive snapshots, and
+ * runs their ticks.
  */
 #include "server/snapshot/snapshot.h"
 
@@ -14,7 +13,8 @@
 #include "server/base/logger.h"
 #include "server/snapshot/internal.h"
 
-/* While only a partly received snapshot is left, maybe for days. */
+/* The timer runs this slowly while its only job is to check a partly received
+ * snapshot, which may stay for days. */
 #define PARTIAL_CHECK_MS 1000
 
 static void on_timer(void *context)

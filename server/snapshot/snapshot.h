@@ -1,7 +1,7 @@
 /*
- * snapshot.h - snapshots: a copy of state.db is streamed to a member over a
- * connection of its own, verified, and installed there. Backups: a client
- * receives the data of the same copy, in etcd's format (export.h).
+ * snapshot.h - streams a copy of state.db to another member, over a connection
+ * of its own; that member verifies and installs it. A client can receive the
+ * data of such a copy too, as a backup (server/backup/export.h).
  *
  *     snapshots_clean()     at start, before any file is written
  *     snapshots_new(), snapshots_serve()
@@ -29,10 +29,10 @@ struct snapshots_config {
                              snapshot/ is used */
     uint64_t cluster_id;
     raft_id self;
-    unsigned election_ms;      /* the deadlines of a transfer follow it */
+    unsigned election_ms;      /* scales the deadlines of a transfer */
     uint64_t bytes_per_second; /* upper limit for all receivers together */
-    /* Called when two copies in a row are damaged, so that state.db must be
-     * damaged itself. May be NULL. Main thread. */
+    /* This is called on the main thread when two copies in a row are damaged,
+     * which shows that state.db itself is damaged. May be NULL. */
     void (*on_state_damaged)(void *context, const char *error);
     void *context;
     size_t window_bytes; /* sent and not acknowledged, per receiver; 0: 4 MiB */
@@ -48,11 +48,9 @@ struct snapshots_parts {
     struct statethread *statethread;
 };
 
-/*
- * Remove files that an earlier process left and that cannot be resumed.
- * is_full: remove a partly received snapshot too, as it may have filled the
- * disk.
- */
+/* Remove the files of an earlier process that cannot be resumed. If is_full is
+ * true, also remove a partly received snapshot, which may have filled the
+ * disk. */
 void snapshots_clean(const char *data_dir, bool is_full);
 
 struct snapshots *snapshots_new(const struct snapshots_config *config,
@@ -62,11 +60,9 @@ void snapshots_serve(struct snapshots *s, struct rpc_server *server);
 /* Effect of struct node_env: send a snapshot to these members. context is the
  * struct snapshots. */
 void snapshots_send(void *context, const raft_id *members, size_t n);
-/*
- * Effect of struct node_env: a snapshot of entry from or a later one is
- * requested for a member. False: this member cannot send one, or its last
- * attempt failed, so another member should be asked.
- */
+/* Effect of struct node_env: a member needs a snapshot of the entry `from` or
+ * of a later one. Returns false if this member cannot send one, or if its last
+ * attempt has failed. Then another member should be asked. */
 bool snapshots_send_requested(void *context, raft_id to, raft_index from);
 /* Effect of struct node_env: the member that this leader has asked to send a
  * snapshot has responded. */
@@ -83,31 +79,28 @@ void snapshots_send_backup(struct snapshots *s, struct rpc_call *c,
                            const char *version);
 void snapshots_backup_closed(struct rpc_call *c);
 
-/*
- * Two steps, because the state thread may be working on a copy: after
- * snapshots_stop() nothing new begins; snapshots_free() comes after the state
- * thread has ended, and before the node and the loop are freed.
- */
+/* The shutdown has two steps, because the state thread may be working on a
+ * copy. After snapshots_stop(), no new work begins. Call snapshots_free() after
+ * the state thread has ended, and before the node and the loop are freed. */
 void snapshots_stop(struct snapshots *s);
 void snapshots_free(struct snapshots *s); /* NULL is fine */
 
 /* Does this member need a snapshot that it has rejected, because its disk has
  * no room for it? */
 bool snapshots_lack_room(const struct snapshots *s);
-/* Has a copy of state.db failed recently? The usual cause is a lack of room,
- * and a copy includes the free pages of the file. */
+/* Has a copy of state.db failed recently? The usual cause is a lack of room. A
+ * copy includes the free pages of the file, so it helps to shrink state.db. */
 bool snapshots_want_room(const struct snapshots *s);
 
-/* Counters, for status and tests. */
-/* How far the snapshot is that this member receives, in the arena; NULL: there
- * is none. */
+/* Returns a text, from the arena, that describes the progress of the snapshot
+ * that this member is receiving. Returns NULL if it is not receiving one. */
 const char *snapshots_progress(const struct snapshots *s, struct arena *arena);
 
 struct snapshots_figures {
     uint64_t copies, sent, installed, refused;
     uint64_t resumed;        /* received from an offset above 0 */
     uint64_t backups;        /* sent to clients, complete */
-    time_t backup_time;      /* of the newest one */
+    time_t backup_time;      /* when the newest backup was completed */
     uint64_t install_us_max; /* longest time that installing one blocked the
                                 main thread */
 };

@@ -149,7 +149,7 @@ static size_t find_last(const uint8_t *wal, size_t size, size_t frame_size,
 /*
  * Where the last three transactions of a WAL begin: the last one cannot be
  * distinguished from a torn one, nor in each case the one before
- * (server/recovery/README.md, "What is not detected"); state.db has no such
+ * (docs/failures.md, "Damaged files"); state.db has no such
  * check.
  */
 static size_t end_of_promised(const uint8_t *wal, size_t size,
