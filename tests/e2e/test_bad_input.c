@@ -11,21 +11,18 @@
 #include "tests/e2e/clients/raw.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 static struct cluster *cluster;
 static struct client *client; /* connected before the bad input comes */
 
 static void set_up(size_t members)
 {
-    struct answer a;
-
     cluster = cluster_up(&(struct cluster_config){
         .n = members, .heartbeat_ms = "40", .election_ms = "400"});
     cluster_settle(cluster);
     client = client_new(cluster_address(cluster, 0));
-    a = client_put(client, "before", "kept", 0, NULL);
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
+    step_succeeds(client_put(client, "before", "kept", 0, NULL));
 }
 
 static void set_up_one(void)

@@ -14,6 +14,7 @@
 #include "tests/e2e/clients/client.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 #include "tests/requests.h"
 
 #define CPU_S_MAX 10 /* each test needs about one, or minutes */
@@ -32,8 +33,7 @@ static void setup(void)
     cluster = cluster_up(&(struct cluster_config){.n = 1});
     ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_CPU, &cpu, NULL) == 0);
     ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_DATA, &data, NULL) == 0);
-    client = client_new(cluster_address(cluster, 0));
-    client_set_timeout(client, PATIENCE_MS);
+    client = step_connect(cluster, 0);
     memset(large, '/', LARGE_BYTES);
 }
 
@@ -267,8 +267,7 @@ TEST(large_value_for_many_observers_stays_within_the_limit)
         observe(&calls[i], "e");
     }
     expect(GRPC_OK, client_get(client, "after the observers", 0, false));
-    other = client_new(cluster_address(cluster, 0));
-    client_set_timeout(other, PATIENCE_MS);
+    other = step_connect(cluster, 0);
     expect(GRPC_OK, client_put(other, "e/1", large, 0, NULL));
     expect(GRPC_OK, client_put(other, "after the value", "", 0, NULL));
     client_free(other);

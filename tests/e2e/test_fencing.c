@@ -13,6 +13,7 @@
 
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define NAME "fencing/lock"
 #define LONG_TTL_S 60
@@ -24,14 +25,10 @@ static size_t observer;           /* the member that Check is asked of */
 /* A connection that is up: what is sent on it leaves at once. */
 static void connect_to(size_t i)
 {
-    struct answer a;
-
     client_free(clients[i]);
     clients[i] = client_new(cluster_address(cluster, i));
     client_set_timeout(clients[i], PATIENCE_MS);
-    a = client_status(clients[i]);
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
+    step_succeeds(client_status(clients[i]));
 }
 
 static void set_up(void)
@@ -146,14 +143,6 @@ static bool is_held(const struct fence *f)
     return held;
 }
 
-static void put(struct client *c, const char *value, const struct fence *f)
-{
-    struct answer a = client_put(c, "guarded", value, 0, f);
-
-    assert_ok(&a);
-    answer_release(&a);
-}
-
 static void assert_put_refused(struct client *c, const struct fence *f)
 {
     struct answer a = client_put(c, "guarded", "refused", 0, f);
@@ -163,13 +152,7 @@ static void assert_put_refused(struct client *c, const struct fence *f)
 
 static void assert_value(const char *value)
 {
-    struct answer a = client_get(clients[0], "guarded", 0, false);
-
-    assert_ok(&a);
-    ck_assert_uint_eq(a.range->n_kvs, 1);
-    ck_assert_uint_eq(a.range->kvs[0]->value.len, strlen(value));
-    ck_assert_mem_eq(a.range->kvs[0]->value.data, value, strlen(value));
-    answer_release(&a);
+    step_assert_answer(client_get(clients[0], "guarded", 0, false), value);
 }
 
 /* ---- a holder in a process of its own ------------------------------------ */
@@ -235,7 +218,8 @@ TEST(I8_paused_holder_cannot_write_after_the_next_holder)
     ck_assert_int_eq(waitpid(holder, &status, WUNTRACED), holder);
     f = acquire(clients[1], 7, LONG_TTL_S); /* once the lease has ended */
     ck_assert_int_gt(f.token, old_token);
-    put(clients[1], "by the new holder", &f);
+    step_succeeds(
+        client_put(clients[1], "guarded", "by the new holder", 0, &f));
     kill(holder, SIGCONT);
     do { /* what the pipe and the socket held when it was stopped */
         report = next_report(reports);
@@ -519,7 +503,8 @@ TEST(wait_may_be_longer_than_the_ttl)
     wait_for_waiters(1);
     ck_assert(release(clients[0], &holder));
     f = granted(&call);
-    put(clients[2], "after a long wait", &f);
+    step_succeeds(
+        client_put(clients[2], "guarded", "after a long wait", 0, &f));
 }
 
 /* ---- guarded writes ------------------------------------------------------ */
@@ -530,7 +515,8 @@ TEST(guarded_write_needs_key_and_token_of_the_holder)
     struct call waiter;
     struct answer a;
 
-    put(clients[1], "by the holder", &holder);
+    step_succeeds(
+        client_put(clients[1], "guarded", "by the holder", 0, &holder));
     wrong = holder;
     wrong.token--;
     assert_put_refused(clients[0], &wrong);
@@ -554,7 +540,7 @@ TEST(guarded_write_needs_key_and_token_of_the_holder)
     ck_assert_int_eq(granted(&waiter).token, wrong.token);
     assert_put_refused(clients[0], &holder);
     assert_value("by the holder");
-    put(clients[1], "by the next", &wrong);
+    step_succeeds(client_put(clients[1], "guarded", "by the next", 0, &wrong));
     a = client_delete(clients[2], "guarded", &wrong);
     assert_ok(&a);
     ck_assert_int_eq(a.deleted->deleted, 1);

@@ -21,6 +21,7 @@
 #include "proto/h2/grpc.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 #include "tests/requests.h"
 
 #define CLIENTS 100
@@ -326,19 +327,15 @@ static void setup(void)
 {
     const char *const flags[] = {"--memory-limit", LIMIT_TEXT, NULL};
     char *value = mem_alloc(LARGE_BYTES + 1, 1), key[32];
-    struct answer a;
 
     cluster = cluster_new(&(struct cluster_config){.n = 1});
     cluster_start_with(cluster, 0, flags);
     (void)cluster_leader(cluster);
-    good = client_new(cluster_address(cluster, 0));
-    client_set_timeout(good, PATIENCE_MS);
+    good = step_connect(cluster, 0);
     memset(value, 'v', LARGE_BYTES);
     for (int i = 0; i < LARGE_KEYS; i++) {
         snprintf(key, sizeof(key), "large%d", i);
-        a = client_put(good, key, value, 0, NULL);
-        ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-        answer_release(&a);
+        step_succeeds(client_put(good, key, value, 0, NULL));
     }
     free(value);
 }

@@ -13,6 +13,7 @@
 #include "tests/e2e/clients/client.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 #include "tests/requests.h"
 
 #define PUTS_MAX 1000000
@@ -58,9 +59,8 @@ struct other {
 static void *write_on(void *context)
 {
     struct other *o = context;
-    struct client *c = client_new(cluster_address(cluster, leader));
+    struct client *c = step_connect(cluster, leader);
 
-    client_set_timeout(c, PATIENCE_MS);
     while (!atomic_load(&o->stop) && o->n < PUTS_MAX && o->error[0] == '\0') {
         uint64_t start_us = clock_us();
         struct answer a = client_put(c, "other", "x", 0, NULL);
@@ -367,8 +367,7 @@ static void put_keys(void)
 
     batch = BATCH_BYTES / (value_bytes + 1) + 1;
     batch = batch < BATCH_KEYS ? batch : BATCH_KEYS;
-    c = client_new(cluster_address(cluster, leader));
-    client_set_timeout(c, PATIENCE_MS);
+    c = step_connect(cluster, leader);
     for (size_t i = 0; i < n_keys; i += batch) {
         put_batch(c, i, n_keys - i < batch ? n_keys - i : batch);
     }
@@ -484,11 +483,10 @@ TEST(events_arrive_while_a_large_range_is_read)
 static size_t put_revisions(size_t n)
 {
     static struct call calls[PUTS_AT_A_TIME];
-    struct client *c = client_new(cluster_address(cluster, leader));
+    struct client *c = step_connect(cluster, leader);
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
     size_t done = 0;
 
-    client_set_timeout(c, PATIENCE_MS);
     rq.key = rq.value = text_bytes("k/000000000");
     for (; done < n; done += PUTS_AT_A_TIME) {
         for (size_t i = 0; i < PUTS_AT_A_TIME; i++) {
@@ -656,8 +654,7 @@ TEST(all_watchers_of_one_key_receive_each_event)
     uint64_t at_ms;
 
     start_cluster(1);
-    writer = client_new(cluster_address(cluster, leader));
-    client_set_timeout(writer, PATIENCE_MS);
+    writer = step_connect(cluster, leader);
     seen = (struct watches){0};
     value_bytes = 100;
     watch.count = note_response;

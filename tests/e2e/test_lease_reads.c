@@ -7,6 +7,7 @@
 
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 /* So leases are of 200 ms. */
 static const char heartbeat_ms[] = "40", election_ms[] = "400";
@@ -27,14 +28,6 @@ static struct cluster *up(const char *const *first, const char *const *others,
     }
     (void)cluster_leader(c);
     return c;
-}
-
-static void put(struct client *client, const char *value)
-{
-    struct answer a = client_put(client, "k", value, 0, NULL);
-
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
 }
 
 /* From now on, for some time, the leader has a lease. */
@@ -91,7 +84,7 @@ TEST(E4_paused_leader_serves_no_stale_reads)
         struct call get;
 
         snprintf(value, sizeof(value), "old %u", round);
-        put(clients[leader], value);
+        step_succeeds(client_put(clients[leader], "k", value, 0, NULL));
         start_get(&get, clients[leader]); /* and the connection is there */
         assert_answer(&get, value);
         cluster_pause(c, leader);
@@ -99,7 +92,7 @@ TEST(E4_paused_leader_serves_no_stale_reads)
         next = cluster_leader(c); /* so 400 ms at least */
         ck_assert_uint_ne(next, leader);
         snprintf(value, sizeof(value), "new %u", round);
-        put(clients[next], value);
+        step_succeeds(client_put(clients[next], "k", value, 0, NULL));
         start_get(&get, clients[leader]);
         cluster_resume(c, leader);
         ck_assert_msg(!call_wait(&get, 200), "answered by the clock alone");
@@ -131,14 +124,12 @@ TEST(E4_lease_reads_can_be_enabled_member_by_member)
             cluster_start_with(c, leader, round % 2 != 0 ? with : without);
             cluster_settle(c);
         }
-        client = client_new(cluster_address(c, cluster_leader(c)));
-        client_set_timeout(client, PATIENCE_MS);
+        client = step_connect(c, cluster_leader(c));
         snprintf(value, sizeof(value), "%u", round);
-        put(client, value);
+        step_succeeds(client_put(client, "k", value, 0, NULL));
         client_free(client);
         for (size_t i = 0; i < 3; i++) {
-            client = client_new(cluster_address(c, i));
-            client_set_timeout(client, PATIENCE_MS);
+            client = step_connect(c, i);
             start_get(&get, client);
             assert_answer(&get, value);
             client_free(client);

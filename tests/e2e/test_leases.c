@@ -10,27 +10,12 @@
 
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define AT_A_TIME 500
 #define REST_MS 5000
 
 static struct cluster *cluster;
-
-static struct client *client_at(size_t i)
-{
-    struct client *client = client_new(cluster_address(cluster, i));
-
-    client_set_timeout(client, PATIENCE_MS);
-    return client;
-}
-
-static struct member_status status_of(size_t i)
-{
-    struct member_status s;
-
-    ck_assert(cluster_status(cluster, i, &s));
-    return s;
-}
 
 /* The clock of a test may stand still, see tests/clock.c; that of leases does
  * not. */
@@ -240,10 +225,10 @@ TEST(I13_many_leases_that_expire_at_once_cause_no_election, .tags = "many")
     size_t leader;
 
     leader = start_cluster();
-    client = client_at((leader + 1) % cluster_size(cluster));
-    list = client_at((leader + 1) % cluster_size(cluster));
+    client = step_connect(cluster, (leader + 1) % cluster_size(cluster));
+    list = step_connect(cluster, (leader + 1) % cluster_size(cluster));
     waited_ms = cluster_waited_ms(cluster);
-    before = status_of(leader);
+    before = step_status(cluster, leader);
     idle = rest_ms(leader);
     kb = resident_kb(leader);
     cpu = cpu_ms(leader);
@@ -296,13 +281,11 @@ TEST(end_of_a_lease_with_many_keys_causes_no_election, .tags = "many")
     struct answer a;
 
     leader = start_cluster();
-    owner = client_at((leader + 1) % cluster_size(cluster));
-    other = client_at((leader + 1) % cluster_size(cluster));
+    owner = step_connect(cluster, (leader + 1) % cluster_size(cluster));
+    other = step_connect(cluster, (leader + 1) % cluster_size(cluster));
     waited_ms = cluster_waited_ms(cluster);
-    status = status_of(leader);
-    a = client_lease_grant(owner, 7, 6000);
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
+    status = step_status(cluster, leader);
+    step_succeeds(client_lease_grant(owner, 7, 6000));
     call_many(owner, n, start_put, 0);
     for (int i = 0; i < 100; i++) {
         put_and_get(other, &before);
@@ -366,15 +349,12 @@ TEST(I13_keepalive_overtakes_writes, .runs = 2)
     static struct call writes[WRITES];
     struct client *writer, *owner;
     size_t at, left = 0;
-    struct answer a;
 
     cluster = cluster_up(&(struct cluster_config){.n = 3});
     at = (cluster_leader(cluster) + (size_t)_i) % 3;
-    writer = client_at(at);
-    owner = client_at(at);
-    a = client_lease_grant(owner, 7, 600);
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
+    writer = step_connect(cluster, at);
+    owner = step_connect(cluster, at);
+    step_succeeds(client_lease_grant(owner, 7, 600));
     renew(owner, 7);
     start_writes(writes, writer);
     renew(owner, 7);

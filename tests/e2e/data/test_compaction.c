@@ -9,6 +9,7 @@
 
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define KEYS 50
 #define ROUNDS 200
@@ -70,11 +71,10 @@ static enum grpc_code get_at(struct client *c, int64_t revision)
 static uint32_t whole_hash(size_t member)
 {
     Etcdserverpb__HashRequest rq = ETCDSERVERPB__HASH_REQUEST__INIT;
-    struct client *c = client_new(cluster_address(cluster, member));
+    struct client *c = step_connect(cluster, member);
     struct answer a;
     uint32_t hash;
 
-    client_set_timeout(c, PATIENCE_MS);
     a = client_call(c, "/etcdserverpb.Maintenance/Hash", &rq.base,
                     &etcdserverpb__hash_response__descriptor);
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
@@ -202,9 +202,7 @@ TEST(LIM2_quota_refuses_puts_until_a_compaction_made_room)
     cluster_settle(cluster);
     c = client_new(cluster_address(cluster, 0));
     fill(c);
-    a = client_delete(c, "large", NULL);
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
+    step_succeeds(client_delete(c, "large", NULL));
     ck_assert_int_eq(compact(c, newest_revision(c), true), GRPC_OK);
     do { /* no request disarms the alarm */
         a = client_put(c, "small", "", 0, NULL);

@@ -16,6 +16,7 @@
 #include "tests/e2e/lib/membership.h"
 #include "tests/e2e/lib/program.h"
 #include "tests/e2e/lib/statefile.h"
+#include "tests/e2e/lib/steps.h"
 
 #define N_KEYS 300
 /* In SQL: of the row that holds this entry, maybe among others. */
@@ -41,12 +42,8 @@ static void put_keys(struct cluster *c, unsigned first, unsigned n)
     char key[32], value[200];
 
     for (unsigned i = first; i < first + n; i++) {
-        struct answer a;
-
         key_value(i, key, value);
-        a = client_put(client, key, value, 0, NULL);
-        ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-        answer_release(&a);
+        step_succeeds(client_put(client, key, value, 0, NULL));
     }
     client_free(client);
 }
@@ -339,7 +336,7 @@ TEST(F2_cluster_of_two_with_a_lost_log_end_needs_its_operator)
     cluster_stop(c, 1);
     sql(c, 1, "raft.db", "DELETE FROM state");
     cluster_start(c, 1);
-    wait_until(cluster_log_has(c, 1, "--force-new-cluster"), short_pause());
+    step_wait_for_log(c, 1, "--force-new-cluster");
     /* The status has the same text. */
     wait_until(cluster_log_has(c, 1, "reachable; this member does not vote"),
                short_pause());

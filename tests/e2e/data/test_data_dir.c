@@ -13,6 +13,7 @@
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/disk.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define START_MS 10000
 
@@ -22,16 +23,6 @@ static struct cluster *up(size_t n, const char *data_parent)
                                                .heartbeat_ms = "30",
                                                .election_ms = "250",
                                                .data_parent = data_parent});
-}
-
-static void put(struct cluster *c, const char *key, const char *value)
-{
-    struct client *client = client_new(cluster_address(c, 0));
-    struct answer a = client_put(client, key, value, 0, NULL);
-
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
-    client_free(client);
 }
 
 static void assert_holds(struct cluster *c, const char *key, const char *value)
@@ -103,7 +94,7 @@ TEST(port_in_use_is_reported)
     assert_start_fails(argv, 1, "Address already in use");
     assert_start_fails(argv, 1, cluster_address(c, 0));
     ck_assert_int_ne(stat(data, &st), 0); /* nothing was begun */
-    put(c, "k", "v");
+    step_put(c, 0, "k", "v");
     free(client);
     free(peer_address);
     free(peer);
@@ -137,7 +128,7 @@ TEST(second_process_on_a_data_directory_exits)
         ck_assert_int_eq(fclose(f), 0);
         free(path);
     }
-    put(c, "k", "v");
+    step_put(c, 0, "k", "v");
     assert_start_fails(argv, 1, "another process uses it");
     for (size_t i = 0; i < ARRAY_LENGTH(at_work); i++) {
         char *path = mem_printf("%s/%s", cluster_data_dir(c, 0), at_work[i]);
@@ -145,7 +136,7 @@ TEST(second_process_on_a_data_directory_exits)
         ck_assert_msg(access(path, F_OK) == 0, "%s is gone", path);
         free(path);
     }
-    put(c, "k", "w");
+    step_put(c, 0, "k", "w");
     cluster_kill(c, 0);
     cluster_start(c, 0);
     (void)cluster_leader(c);
@@ -229,7 +220,7 @@ TEST(state_of_another_member_is_set_aside)
     char *original = mem_printf("%s/state.db", cluster_data_dir(c, 1));
     const char *mix_up[] = {"/bin/cp", original, copy, NULL};
 
-    put(c, "k", "v");
+    step_put(c, 0, "k", "v");
     cluster_settle(c);
     for (size_t i = 0; i < 3; i++) {
         cluster_stop(c, i);
@@ -264,7 +255,7 @@ TEST(F6_copy_of_a_running_member_does_not_replace_it)
     char output[32768];
     int status;
 
-    put(c, "k", "v");
+    step_put(c, 0, "k", "v");
     cluster_settle(c);
     ck_assert_int_eq(run_program(make, START_MS, NULL, 0), 0);
     status = run_program(argv, 3 * START_MS, output, sizeof(output));
@@ -272,7 +263,7 @@ TEST(F6_copy_of_a_running_member_does_not_replace_it)
                   "%s", output);
     ck_assert_int_eq(status, OTHER_DATA);
     ck_assert(!cluster_log_has(c, 0, "another process"));
-    put(c, "k", "w"); /* at the member itself */
+    step_put(c, 0, "k", "w"); /* at the member itself */
     assert_holds(c, "k", "w");
     for (size_t i = 0; i < 2; i++) {
         free(addresses[i]);
@@ -329,13 +320,9 @@ static void put_many(struct cluster *c)
     char key[32], value[200];
 
     for (int i = 0; i < 300; i++) {
-        struct answer a;
-
         snprintf(key, sizeof(key), "key-%03d", i);
         snprintf(value, sizeof(value), "value-%03d-%0150d", i, i);
-        a = client_put(client, key, value, 0, NULL);
-        ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-        answer_release(&a);
+        step_succeeds(client_put(client, key, value, 0, NULL));
     }
     client_free(client);
 }
@@ -384,7 +371,7 @@ TEST(missing_state_is_rebuilt_from_the_log)
     char *path = mem_printf("%s/state.db", cluster_data_dir(c, 0));
     char *wal = mem_printf("%s-wal", path);
 
-    put(c, "k", "v");
+    step_put(c, 0, "k", "v");
     cluster_stop(c, 0);
     ck_assert_int_eq(unlink(path), 0);
     (void)unlink(wal); /* may not be there */
@@ -422,10 +409,9 @@ static unsigned fill(struct cluster *c)
 
 static void assert_all_there(struct cluster *c, unsigned n)
 {
-    struct client *client = client_new(cluster_address(c, 0));
+    struct client *client = step_connect(c, 0);
     char key[32];
 
-    client_set_timeout(client, PATIENCE_MS);
     for (unsigned i = 0; i < n; i++) {
         struct answer a;
 
@@ -467,7 +453,7 @@ TEST(F7_full_disk_without_a_reserve_stops_the_server_without_data_loss)
     cluster_start(c, 0);
     (void)cluster_leader(c);
     assert_all_there(c, n);
-    put(c, "after", "served");
+    step_put(c, 0, "after", "served");
     printf("a disk of 40 MB took %u values of 64 KiB\n", n);
     cluster_free(c);
     disk_unmount(disk);

@@ -9,41 +9,12 @@
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/membership.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define REMOVED_STATUS 3
 #define BEYOND_REPAIR_STATUS 6
 
 static const char heartbeat_ms[] = "30", election_ms[] = "250";
-
-static void put(struct cluster *c, size_t i, const char *key, const char *value)
-{
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-    struct client *client = client_new(cluster_address(c, i));
-    struct answer a = client_put(client, key, value, 0, NULL);
-
-    while (a.code == GRPC_UNAVAILABLE && clock_ms() < deadline_ms) {
-        answer_release(&a);
-        short_pause();
-        a = client_put(client, key, value, 0, NULL);
-    }
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
-    client_free(client);
-}
-
-static void assert_value(struct cluster *c, size_t i, const char *key,
-                         int64_t revision, const char *value)
-{
-    struct client *client = client_new(cluster_address(c, i));
-    struct answer a = client_get(client, key, revision, false);
-
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    ck_assert_uint_eq(a.range->n_kvs, 1);
-    ck_assert_uint_eq(a.range->kvs[0]->value.len, strlen(value));
-    ck_assert_mem_eq(a.range->kvs[0]->value.data, value, strlen(value));
-    answer_release(&a);
-    client_free(client);
-}
 
 /* Clients may have seen other changes at this revision, which are lost: a watch
  * must not continue from there. */
@@ -66,8 +37,8 @@ static struct cluster *up(size_t n, size_t n_founders)
     for (size_t i = 0; i < n_founders; i++) {
         member_found(c, i, n_founders);
     }
-    put(c, 0, "k", "old");
-    put(c, 0, "k", "new");
+    step_put_with_retries(c, 0, "k", "old");
+    step_put_with_retries(c, 0, "k", "new");
     members_wait(c, 0, n_founders);
     return c;
 }
@@ -129,17 +100,6 @@ static int restore(struct cluster *c, const char *file, size_t to, char *output,
     return restore_among(c, file, to, NULL, output, size);
 }
 
-static void wait_for_log(struct cluster *c, size_t i, const char *text)
-{
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-
-    while (!cluster_log_has(c, i, text)) {
-        ck_assert_msg(clock_ms() < deadline_ms, "member %zu never logged: %s",
-                      i, text);
-        short_pause();
-    }
-}
-
 #define BLOB(text) "CAST('" text "' AS BLOB)"
 static const char *const damages[] = {
     /* of the past */
@@ -178,8 +138,8 @@ TEST(J07_damaged_backup_and_a_start_after_it_are_rejected,
     ck_assert_msg(restore(c, good, 1, output, sizeof(output)) == 0, "%s",
                   output);
     member_join(c, 1, 0);
-    put(c, 1, "k2", "x");
-    assert_value(c, 1, "k", 0, "new");
+    step_put_with_retries(c, 1, "k2", "x");
+    step_assert_value(c, 1, "k", 0, "new");
     free(good);
     free(bad);
     cluster_free(c);
@@ -197,18 +157,18 @@ TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
     ck_assert_msg(restore(c, backup, 1, output, sizeof(output)) == 0, "%s",
                   output);
     member_join(c, 1, 0);
-    put(c, 1, "k2", "x");
+    step_put_with_retries(c, 1, "k2", "x");
     assert_compacted(c, 1,
                      1000000000); /* of the same backup, restored before */
     members_wait(c, 1, 1);
     (void)member_add(c, 1, 2, false);
     member_join(c, 2, 2);
     members_wait(c, 1, 2);
-    assert_value(c, 2, "k2", 0, "x");
-    assert_value(c, 2, "k", 0, "new");
+    step_assert_value(c, 2, "k2", 0, "x");
+    step_assert_value(c, 2, "k", 0, "new");
     cluster_stop(c, 1);
     member_found(c, 1, 3); /* a list counts only at the first start */
-    put(c, 1, "k3", "x");
+    step_put_with_retries(c, 1, "k3", "x");
     free(backup);
     cluster_free(c);
 }
@@ -232,11 +192,11 @@ static struct member_status assert_one_cluster(struct cluster *c)
 {
     struct member_status s[3];
 
-    put(c, 0, "k2", "x");
+    step_put_with_retries(c, 0, "k2", "x");
     members_wait(c, 0, 3);
     for (size_t i = 0; i < 3; i++) {
-        assert_value(c, i, "k", 0, "new");
-        assert_value(c, i, "k2", 0, "x");
+        step_assert_value(c, i, "k", 0, "new");
+        step_assert_value(c, i, "k2", 0, "x");
         ck_assert(cluster_status(c, i, &s[i]));
         ck_assert_uint_eq(s[i].cluster, s[0].cluster);
         ck_assert_int_eq(s[i].revision, s[0].revision);
@@ -270,7 +230,7 @@ TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
     member_found(c, 2, 3);
     (void)member_id(c, 2); /* it runs, as a learner at first */
     members_wait(c, 0, 3);
-    assert_value(c, 2, "k", 0, "new");
+    step_assert_value(c, 2, "k", 0, "new");
     free(backup);
     cluster_free(c);
 }
@@ -284,13 +244,13 @@ TEST(J07_members_restored_from_different_backups_refuse_each_other)
     backup = backup_of(c, 0);
     restore_one_of_three(c, backup, 2);
     member_found(c, 0, 1);
-    put(c, 0, "later", "x");
+    step_put_with_retries(c, 0, "later", "x");
     cluster_stop(c, 0);
     free(backup_of(c, 0)); /* to the same file */
     restore_one_of_three(c, backup, 0);
     restore_one_of_three(c, backup, 1);
     for (size_t i = 0; i < 3; i++) {
-        wait_for_log(c, i, "not restored from the same backup");
+        step_wait_for_log(c, i, "not restored from the same backup");
     }
     cluster_kill(c, 2);
     restore_one_of_three(c, backup, 2);
@@ -311,7 +271,7 @@ TEST(single_member_takes_its_new_peer_url)
     member_wipe(c, 0);
     ck_assert_int_eq(restore(c, backup, 0, output, sizeof(output)), 0);
     member_join_with(c, 1, 0, flags);
-    put(c, 1, "k2", "x");
+    step_put_with_retries(c, 1, "k2", "x");
     (void)member_add(c, 1, 0, false); /* its old URL is free */
     flags[1] = cluster_data_dir(c, 2);
     member_join_with(c, 0, 2, flags);
@@ -355,7 +315,7 @@ TEST(J07_leftover_wal_counts_as_existing_data)
     ck_assert_int_eq(run_program(make, PATIENCE_MS, NULL, 0), 0);
     ck_assert_int_eq(run_program(leave, PATIENCE_MS, NULL, 0), 0);
     member_found(c, 0, 1);
-    put(c, 0, "k", "newest");
+    step_put_with_retries(c, 0, "k", "newest");
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
     ck_assert_msg(restore(c, backup, 1, output, sizeof(output)) == 1, "%s",
@@ -366,8 +326,8 @@ TEST(J07_leftover_wal_counts_as_existing_data)
     ck_assert_msg(restore(c, backup, 1, output, sizeof(output)) == 0, "%s",
                   output);
     member_join(c, 1, 0);
-    put(c, 1, "k2", "x");
-    assert_value(c, 1, "k", 0, "newest");
+    step_put_with_retries(c, 1, "k2", "x");
+    step_assert_value(c, 1, "k", 0, "newest");
     free(wal);
     free(of_before);
     free(backup);
@@ -409,14 +369,14 @@ TEST(J08_learner_starts_with_force_new_cluster)
     cluster_kill(c, 0);
     cluster_kill(c, 1);
     member_join_with(c, 1, 1, forced);
-    put(c, 1, "k2", "x");
-    assert_value(c, 1, "k", 0, "new");
+    step_put_with_retries(c, 1, "k2", "x");
+    step_assert_value(c, 1, "k", 0, "new");
     assert_compacted(c, 1, s.revision);
     ck_assert_uint_eq(member_id(c, 1), id);
     ck_assert_uint_eq(members_count(c, 1, id).voters, 1);
     cluster_kill(c, 1);
     member_join(c, 1, 1); /* without the flag */
-    put(c, 1, "k3", "x");
+    step_put_with_retries(c, 1, "k3", "x");
     cluster_free(c);
 }
 
@@ -427,21 +387,21 @@ TEST(J08_repeated_force_new_cluster_keeps_members_that_joined)
 
     cluster_kill(c, 0);
     member_found_with(c, 0, 1, forced);
-    put(c, 0, "k2", "x");
+    step_put_with_retries(c, 0, "k2", "x");
     (void)member_add(c, 0, 1, false);
     member_join(c, 1, 1);
     members_wait(c, 0, 2);
     cluster_kill(c, 0);
     member_found_with(c, 0, 1, forced);
-    put(c, 1, "k3", "x"); /* needs both */
-    assert_value(c, 0, "k3", 0, "x");
+    step_put_with_retries(c, 1, "k3", "x"); /* needs both */
+    step_assert_value(c, 0, "k3", 0, "x");
     cluster_kill(c, 0);
     cluster_kill(c, 1);
     member_found(c, 0, 1); /* without the flag, so it counts again */
     ck_assert_uint_ne(member_id(c, 0), 0);
     cluster_kill(c, 0);
     member_found_with(c, 0, 1, forced);
-    put(c, 0, "k4", "x"); /* alone */
+    step_put_with_retries(c, 0, "k4", "x"); /* alone */
     cluster_free(c);
 }
 
@@ -472,8 +432,8 @@ TEST(J08_removed_member_rejects_force_new_cluster)
     ck_assert_msg(restore(c, backup, 2, output, sizeof(output)) == 0, "%s",
                   output);
     member_join(c, 2, 0);
-    put(c, 2, "k2", "x");
-    assert_value(c, 2, "k", 0, "new");
+    step_put_with_retries(c, 2, "k2", "x");
+    step_assert_value(c, 2, "k", 0, "new");
     members_wait(c, 2, 1);
     free(backup);
     cluster_free(c);
@@ -509,7 +469,7 @@ TEST(J08_force_new_cluster_without_the_key_reports_the_state)
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
     ck_assert(cluster_log_has(c, 0, "has lost its key"));
     member_found(c, 0, 1);
-    wait_for_log(c, 0, "a member that joins may reject it");
+    step_wait_for_log(c, 0, "a member that joins may reject it");
     cluster_free(c);
 }
 

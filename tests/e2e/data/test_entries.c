@@ -13,6 +13,7 @@
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/logfile.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define MEMBERS 3
 #define KINDS 32
@@ -99,26 +100,16 @@ static void take_census(size_t i, struct census *out)
 
 /* ---- what clients do ----------------------------------------------------- */
 
-static void put(size_t i, const char *key, int64_t lease)
-{
-    struct answer a = client_put(clients[i], key, "v", lease, NULL);
-
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
-}
-
 /* No client renews them. */
 static void let_leases_end(void)
 {
     char key[32];
 
     for (size_t i = 0; i < MEMBERS; i++) {
-        struct answer a = client_lease_grant(clients[i], 1000 + (int64_t)i, 1);
-
-        ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-        answer_release(&a);
+        step_succeeds(client_lease_grant(clients[i], 1000 + (int64_t)i, 1));
         snprintf(key, sizeof(key), "leased/%zu", i);
-        put(i, key, 1000 + (int64_t)i);
+        step_succeeds(
+            client_put(clients[i], key, "v", 1000 + (int64_t)i, NULL));
     }
     for (size_t i = 0; i < MEMBERS; i++) {
         bool there = true;
@@ -207,7 +198,7 @@ TEST(B11_each_command_is_one_log_entry)
 
     for (size_t i = 0; i < 60; i++) {
         snprintf(key, sizeof(key), "key/%zu", i);
-        put(i % MEMBERS, key, 0);
+        step_succeeds(client_put(clients[i % MEMBERS], key, "v", 0, NULL));
     }
     hand_a_lock_round();
     let_leases_end();

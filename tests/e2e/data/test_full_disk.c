@@ -15,6 +15,7 @@
 #include "tests/e2e/lib/disk.h"
 #include "tests/e2e/lib/membership.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define NO_SPACE "etcdserver: mvcc: database space exceeded"
 #define DISK "160m"
@@ -136,10 +137,9 @@ static bool holds(struct client *client, const char *key, bool serializable)
 /* All that was acknowledged, from first on. */
 static void assert_all_there(struct fixture *f, size_t i, unsigned first)
 {
-    struct client *client = client_new(cluster_address(f->c, i));
+    struct client *client = step_connect(f->c, i);
     char key[32];
 
-    client_set_timeout(client, PATIENCE_MS);
     for (unsigned n = first; n < f->n; n++) {
         key_of(n, key);
         ck_assert_msg(holds(client, key, false),
@@ -222,8 +222,7 @@ TEST(F7_leader_with_a_full_disk_transfers_leadership)
     disk_clear(dir_of(&f, leader));
     wait_until_it_says(&f, leader, false);
     /* The log thread writes the line after it has changed the status. */
-    wait_until(cluster_log_has(f.c, leader, "disk space is available again"),
-               short_pause());
+    step_wait_for_log(f.c, leader, "disk space is available again");
     ck_assert(has_reserve(&f, leader));
     cluster_settle(f.c);
     fixture_release(&f);
@@ -241,10 +240,8 @@ static struct answer grant(struct fixture *f, int64_t id)
 static void assert_revokes(struct fixture *f, int64_t id)
 {
     struct client *client = client_new(cluster_address(f->c, 0));
-    struct answer a = client_lease_revoke(client, id);
 
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
+    step_succeeds(client_lease_revoke(client, id));
     client_free(client);
 }
 

@@ -8,21 +8,12 @@
 
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 static struct cluster *up(void)
 {
     return cluster_up(&(struct cluster_config){
         .n = 1, .heartbeat_ms = "30", .election_ms = "250"});
-}
-
-static void put(struct cluster *c, const char *key, const char *value)
-{
-    struct client *client = client_new(cluster_address(c, 0));
-    struct answer a = client_put(client, key, value, 0, NULL);
-
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
-    client_free(client);
 }
 
 static void assert_revision(struct cluster *c, int64_t revision)
@@ -56,31 +47,22 @@ static void run_sql(sqlite3 *shell, const char *sql)
                   sqlite3_errmsg(shell));
 }
 
-static void wait_for_log(struct cluster *c, const char *text)
-{
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-
-    while (!cluster_log_has(c, 0, text)) {
-        ck_assert_msg(clock_ms() < deadline_ms, "not logged: %s", text);
-        short_pause();
-    }
-}
-
 TEST(member_serves_while_its_state_file_is_locked)
 {
     struct cluster *c = up();
     sqlite3 *shell = open_shell(c, "state.db");
     char *holder = mem_printf("process %d (", (int)getpid());
 
-    put(c, "k", "before");
+    step_put(c, 0, "k", "before");
     run_sql(shell, "BEGIN IMMEDIATE");
-    put(c, "k", "meanwhile"); /* revision 3, which state.db cannot take */
-    wait_for_log(c, holder);
-    put(c, "k", "later");
+    step_put(c, 0, "k",
+             "meanwhile"); /* revision 3, which state.db cannot take */
+    step_wait_for_log(c, 0, holder);
+    step_put(c, 0, "k", "later");
     run_sql(shell, "COMMIT");
-    wait_for_log(c, "the lock was released after");
+    step_wait_for_log(c, 0, "the lock was released after");
     run_sql(shell, "BEGIN IMMEDIATE"); /* nor does it hold up the end */
-    put(c, "k", "last");
+    step_put(c, 0, "k", "last");
     cluster_stop(c, 0);
     ck_assert_int_eq(sqlite3_close(shell), SQLITE_OK);
     cluster_start(c, 0);
@@ -103,14 +85,14 @@ TEST(start_waits_for_a_locked_file, .runs = ARRAY_LENGTH(held))
     struct cluster *c = up();
     sqlite3 *shell;
 
-    put(c, "k", "v");
+    step_put(c, 0, "k", "v");
     cluster_stop(c, 0);
     shell = open_shell(c, held[_i].file);
     run_sql(shell, held[_i].sql);
     cluster_start(c, 0);
-    wait_for_log(c, "is locked by");
+    step_wait_for_log(c, 0, "is locked by");
     ck_assert_int_eq(sqlite3_close(shell), SQLITE_OK);
-    wait_for_log(c, "the lock was released after");
+    step_wait_for_log(c, 0, "the lock was released after");
     assert_revision(c, 2);
     ck_assert(!cluster_log_has(c, 0, "set aside"));
     cluster_free(c);

@@ -12,6 +12,7 @@
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
 #include "tests/e2e/lib/statefile.h"
+#include "tests/e2e/lib/steps.h"
 
 #define VALUE_BYTES ((size_t)16 << 10)
 #define KEYS 600
@@ -58,26 +59,12 @@ static char *last_in_log(struct cluster *c, size_t i, const char *text)
     return found;
 }
 
-static size_t count_in_log(struct cluster *c, size_t i, const char *text)
-{
-    FILE *f = fopen(cluster_log(c, i), "re");
-    char line[1024];
-    size_t n = 0;
-
-    ck_assert_ptr_nonnull(f);
-    while (fgets(line, sizeof(line), f) != NULL) {
-        n += strstr(line, text) != NULL;
-    }
-    ck_assert_int_eq(fclose(f), 0);
-    return n;
-}
-
 static void wait_for_log(struct cluster *c, size_t i, const char *text,
                          size_t times)
 {
     uint64_t deadline_ms = clock_ms() + 2 * PATIENCE_MS;
 
-    while (count_in_log(c, i, text) < times) {
+    while (step_count_in_log(c, i, text) < times) {
         ck_assert_msg(clock_ms() < deadline_ms, "member %zu never said: %s", i,
                       text);
         short_pause();
@@ -172,7 +159,7 @@ TEST(D8_lagging_member_gets_a_snapshot_while_writes_continue)
     ck_assert(cluster_status(c, leader, &before));
     start_ms = clock_ms();
     cluster_start_with(c, follower, slow);
-    while (count_in_log(c, follower, "installed a snapshot") == 0) {
+    while (step_count_in_log(c, follower, "installed a snapshot") == 0) {
         uint64_t ms = put_many(client, n, 20);
 
         n += 20;
@@ -224,7 +211,8 @@ TEST(D8_killed_receiver_resumes_the_transfer)
     ck_assert_int_gt(strtol(said + strlen("from byte "), NULL, 10), 0);
     free(said);
     verify(c);
-    ck_assert_uint_ge(count_in_log(c, follower, "installed a snapshot"), 1);
+    ck_assert_uint_ge(step_count_in_log(c, follower, "installed a snapshot"),
+                      1);
     cluster_free(c);
 }
 
@@ -258,7 +246,7 @@ TEST(D4_D7_D9_receiver_killed_at_any_time_has_the_old_or_new_state, .runs = 3)
         cluster_start_with(c, follower, fast);
         nanosleep(&moment, NULL); /* the moment is the input here */
         cluster_kill(c, follower);
-        if (count_in_log(c, follower, "installed a snapshot") > 0) {
+        if (step_count_in_log(c, follower, "installed a snapshot") > 0) {
             struct client *client =
                 client_new(cluster_address(c, cluster_leader(c)));
 
@@ -269,7 +257,7 @@ TEST(D4_D7_D9_receiver_killed_at_any_time_has_the_old_or_new_state, .runs = 3)
     cluster_start_with(c, follower, fast);
     verify(c);
     printf("installed %zu times\n",
-           count_in_log(c, follower, "installed a snapshot"));
+           step_count_in_log(c, follower, "installed a snapshot"));
     cluster_free(c);
 }
 
@@ -360,7 +348,7 @@ TEST(D6_continuous_writes_and_snapshots_lose_nothing)
         size_t leader = cluster_leader(r.cluster);
         size_t follower = (leader + 1) % 3;
         size_t installed =
-            count_in_log(r.cluster, follower, "installed a snapshot");
+            step_count_in_log(r.cluster, follower, "installed a snapshot");
         uint64_t start;
 
         writers_start(w);
@@ -371,8 +359,8 @@ TEST(D6_continuous_writes_and_snapshots_lose_nothing)
         }
         /* However fast the writers are: the log is compacted above it. */
         wait_for_log(r.cluster, leader, "compacting the Raft log up to entry",
-                     count_in_log(r.cluster, leader,
-                                  "compacting the Raft log up to entry") +
+                     step_count_in_log(r.cluster, leader,
+                                       "compacting the Raft log up to entry") +
                          2);
         cluster_start_with(r.cluster, follower, fast);
         wait_for_log(r.cluster, follower, "installed a snapshot",
@@ -417,7 +405,7 @@ TEST(D8_log_compaction_waits_for_a_slow_copy)
         cluster_start_with(r.cluster, i, short_log);
     }
     follower = leave_behind(r.cluster);
-    installed = count_in_log(r.cluster, follower, "installed a snapshot");
+    installed = step_count_in_log(r.cluster, follower, "installed a snapshot");
     set_slow(r.cluster, follower, 600);
     w = writers_new(&r, 100, 1);
     writers_start(w);

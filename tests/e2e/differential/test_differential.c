@@ -21,6 +21,7 @@
 #include "tests/e2e/differential/known.h"
 #include "tests/e2e/differential/print.h"
 #include "tests/e2e/differential/watches.h"
+#include "tests/e2e/lib/steps.h"
 
 #define STEPS 30
 #define SAMPLE_MS 15000
@@ -132,14 +133,6 @@ static int64_t revision_of(struct client *c)
     return revision;
 }
 
-static void put(struct client *c)
-{
-    struct answer a = client_put(c, "a", "", 0, NULL);
-
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
-}
-
 /* After a difference, one of them may have a higher revision. */
 static void align_revisions(struct pair *p)
 {
@@ -147,7 +140,8 @@ static void align_revisions(struct pair *p)
 
     while ((pawl = revision_of(p->clients[PAWL])) !=
            (etcd = revision_of(p->clients[ETCD]))) {
-        put(p->clients[pawl < etcd ? PAWL : ETCD]);
+        step_succeeds(client_put(p->clients[pawl < etcd ? PAWL : ETCD], "a", "",
+                                 0, NULL));
     }
 }
 
@@ -164,8 +158,9 @@ static void empty_stores(struct run *r)
     revoke_all(r->pair->clients[PAWL]);
     revoke_all(r->pair->clients[ETCD]);
     align_revisions(r->pair);
-    put(r->pair->clients[PAWL]); /* so that the next request deletes some */
-    put(r->pair->clients[ETCD]);
+    step_succeeds(client_put(r->pair->clients[PAWL], "a", "", 0,
+                             NULL)); /* so that the next request deletes some */
+    step_succeeds(client_put(r->pair->clients[ETCD], "a", "", 0, NULL));
     all.key = all.range_end = (ProtobufCBinaryData){1, zero};
     x = pair_call(r->pair, "/etcdserverpb.KV/DeleteRange", &all.base,
                   &etcdserverpb__delete_range_response__descriptor);

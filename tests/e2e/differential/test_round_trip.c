@@ -16,6 +16,7 @@
 #include "tests/e2e/differential/known.h"
 #include "tests/e2e/differential/print.h"
 #include "tests/e2e/lib/membership.h"
+#include "tests/e2e/lib/steps.h"
 
 #define REVISIONS_COMPARED 40
 
@@ -240,8 +241,7 @@ static void move_to_pawl(struct store *s, struct cluster *c, const char *file)
         cluster_data_dir(c, 0), "--initial-advertise-peer-urls", peer);
     member_join(c, 0, 0);
     members_wait(c, 0, 1);
-    client = client_new(cluster_address(c, 0));
-    client_set_timeout(client, PATIENCE_MS);
+    client = step_connect(c, 0);
     compare_store(s, client);
     client_free(client);
     free(peer);

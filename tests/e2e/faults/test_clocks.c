@@ -8,6 +8,7 @@
 
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define MEMBERS 3
 #define LEASE 77
@@ -25,8 +26,7 @@ static void set_up(void)
                                                   .election_ms = "600",
                                                   .wall_clocks = true});
     cluster_settle(cluster);
-    client = client_new(cluster_address(cluster, 0));
-    client_set_timeout(client, PATIENCE_MS);
+    client = step_connect(cluster, 0);
 }
 
 static void tear_down(void)
@@ -38,14 +38,6 @@ static void tear_down(void)
 static void set_clock(size_t i, long ahead_s)
 {
     atomic_store(&cluster_wall_clock(cluster, i)->ahead_s, ahead_s);
-}
-
-static void put(const char *key, int64_t lease)
-{
-    struct answer a = client_put(client, key, "v", lease, NULL);
-
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
 }
 
 static bool is_there(const char *key)
@@ -63,11 +55,8 @@ static int64_t ttl_s; /* of LEASE */
 
 static void grant(void)
 {
-    struct answer a = client_lease_grant(client, LEASE, ttl_s);
-
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
-    put("leased", LEASE);
+    step_succeeds(client_lease_grant(client, LEASE, ttl_s));
+    step_succeeds(client_put(client, "leased", "v", LEASE, NULL));
 }
 
 /* Says when it was sent. */
@@ -106,7 +95,7 @@ TEST(I05_wall_clock_changes_end_no_lease_and_no_term)
             set_clock(i, steps[k].ahead_s);
         }
         do {
-            put("other", 0);
+            step_succeeds(client_put(client, "other", "v", 0, NULL));
             ck_assert_msg(is_there("leased"), "step %zu ended it", k);
             short_pause();
         } while (clock_ms() < until_ms);

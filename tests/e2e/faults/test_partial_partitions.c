@@ -9,6 +9,7 @@
 
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define ELECTION_MS 300
 static const char heartbeat_ms[] = "30", election_ms[] = "300";
@@ -116,26 +117,17 @@ static const bool all_members[CLUSTER_MAX] = {true, true, true, true, true};
 
 /* ---- the leader ---------------------------------------------------------- */
 
-static struct member_status status_of(size_t i)
-{
-    struct member_status s;
-
-    ck_assert(cluster_status(cluster, i, &s));
-    return s;
-}
-
 /*
  * No other member leads, and no term begins, for longer than any election
  * timer; and each write is acknowledged in that term, over the remaining links.
  */
 static void assert_calm(size_t at)
 {
-    struct client *client = client_new(cluster_address(cluster, at));
-    struct member_status before = status_of(at), after;
+    struct client *client = step_connect(cluster, at);
+    struct member_status before = step_status(cluster, at), after;
     uint64_t end_ms = clock_ms() + CALM_MS;
     uint64_t waited_ms = cluster_waited_ms(cluster);
 
-    client_set_timeout(client, PATIENCE_MS);
     while (clock_ms() < end_ms) {
         struct answer a = client_put(client, "k", "", 0, NULL);
 
@@ -147,7 +139,7 @@ static void assert_calm(size_t at)
         answer_release(&a);
         short_pause();
     }
-    after = status_of(at);
+    after = step_status(cluster, at);
     ck_assert_uint_eq(after.leader, before.leader);
     ck_assert_uint_eq(after.term, before.term);
     client_free(client);
@@ -156,10 +148,10 @@ static void assert_calm(size_t at)
 /* The member that it says leads. */
 static size_t leader_as_seen_by(size_t at)
 {
-    uint64_t leader = status_of(at).leader;
+    uint64_t leader = step_status(cluster, at).leader;
 
     for (size_t i = 0; i < cluster_size(cluster); i++) {
-        if (status_of(i).member == leader) {
+        if (step_status(cluster, i).member == leader) {
             return i;
         }
     }
@@ -275,7 +267,7 @@ TEST(A12_member_returns_from_a_long_partition_without_an_election)
     up(3);
     leader = cluster_leader(cluster);
     lost = (leader + 1) % 3;
-    before = status_of(leader);
+    before = step_status(cluster, leader);
     network_cut_from_all(net, lost, true);
     assert_calm(leader);
     assert_calm(leader);
@@ -284,8 +276,8 @@ TEST(A12_member_returns_from_a_long_partition_without_an_election)
     assert_calm(leader);
     cluster_settle(cluster);
     printf("back after %" PRIu64 " ms\n", clock_ms() - healed_ms);
-    ck_assert_uint_eq(status_of(lost).term, before.term);
-    ck_assert_uint_eq(status_of(lost).leader, before.leader);
+    ck_assert_uint_eq(step_status(cluster, lost).term, before.term);
+    ck_assert_uint_eq(step_status(cluster, lost).leader, before.leader);
     down();
 }
 
@@ -316,7 +308,8 @@ TEST(A14_leader_with_a_one_way_partition_is_replaced, .runs = 2)
     assert_written_since(start_ms, asked,
                          _i == 0 ? "deaf leader" : "mute leader");
     /* It noticed by itself, or learns of the next term. */
-    while (status_of(leader).leader == status_of(leader).member) {
+    while (step_status(cluster, leader).leader ==
+           step_status(cluster, leader).member) {
         ck_assert_uint_lt(clock_ms() - start_ms, PATIENCE_MS);
         short_pause();
     }
@@ -375,10 +368,9 @@ static void assert_refused(struct call *call, uint64_t start_ms)
 
 static void assert_value(size_t at, const char *value, bool serializable)
 {
-    struct client *client = client_new(cluster_address(cluster, at));
+    struct client *client = step_connect(cluster, at);
     struct answer a;
 
-    client_set_timeout(client, PATIENCE_MS);
     a = client_get(client, "half", 0, serializable);
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     ck_assert_uint_eq(a.range->n_kvs, 1);
@@ -389,13 +381,9 @@ static void assert_value(size_t at, const char *value, bool serializable)
 
 static void assert_put(size_t at, const char *value)
 {
-    struct client *client = client_new(cluster_address(cluster, at));
-    struct answer a;
+    struct client *client = step_connect(cluster, at);
 
-    client_set_timeout(client, PATIENCE_MS);
-    a = client_put(client, "half", value, 0, NULL);
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
+    step_succeeds(client_put(client, "half", value, 0, NULL));
     client_free(client);
 }
 

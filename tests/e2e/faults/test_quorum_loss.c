@@ -8,6 +8,7 @@
 
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 struct minority {
     struct cluster *cluster;
@@ -28,13 +29,6 @@ static struct answer ok(struct answer a)
     return a;
 }
 
-static void put(struct minority *m, const char *value)
-{
-    struct answer a = ok(client_put(m->client, "k", value, 0, NULL));
-
-    answer_release(&a);
-}
-
 /* The one that is left was the leader, or a follower. */
 static void leave_one(struct minority *m, bool leader, bool kill)
 {
@@ -47,7 +41,7 @@ static void leave_one(struct minority *m, bool leader, bool kill)
     m->killed = kill;
     m->client = client_new(cluster_address(m->cluster, m->left));
     client_set_timeout(m->client, 2 * PATIENCE_MS);
-    put(m, "old");
+    step_succeeds(client_put(m->client, "k", "old", 0, NULL));
     cluster_settle(m->cluster);
     for (i = 1; i < 3; i++) {
         if (kill) {
@@ -104,17 +98,6 @@ static void ask(struct minority *m)
                &pawl__v1__check_response__descriptor, NULL, 0);
 }
 
-static void assert_value(struct minority *m, const char *value,
-                         bool serializable)
-{
-    struct answer a = ok(client_get(m->client, "k", 0, serializable));
-
-    ck_assert_uint_eq(a.range->n_kvs, 1);
-    ck_assert_uint_eq(a.range->kvs[0]->value.len, strlen(value));
-    ck_assert_mem_eq(a.range->kvs[0]->value.data, value, strlen(value));
-    answer_release(&a);
-}
-
 static void assert_refuses(struct minority *m)
 {
     struct answer a;
@@ -122,7 +105,8 @@ static void assert_refuses(struct minority *m)
     for (size_t i = 0; i < ARRAY_LENGTH(m->calls); i++) {
         assert_unavailable(&m->calls[i], asked[i]);
     }
-    assert_value(m, "old", true); /* that one may be old */
+    step_assert_answer(client_get(m->client, "k", 0, true),
+                       "old"); /* that one may be old */
     a = ok(client_status(m->client));
     ck_assert_uint_eq(a.status->leader, 0);
     ck_assert_uint_eq(a.status->n_errors, 2);
@@ -145,8 +129,8 @@ TEST(one_of_three_members_rejects_writes_and_linearizable_reads)
     for (size_t i = 0; i < ARRAY_LENGTH(m); i++) {
         assert_refuses(&m[i]);
         bring_back(&m[i]);
-        put(&m[i], "new");
-        assert_value(&m[i], "new", false);
+        step_succeeds(client_put(m[i].client, "k", "new", 0, NULL));
+        step_assert_answer(client_get(m[i].client, "k", 0, false), "new");
         end(&m[i]);
     }
 }

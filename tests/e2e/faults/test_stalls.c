@@ -11,6 +11,7 @@
 
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define ELECTION_MS 300
 static const char heartbeat_ms[] = "30", election_ms[] = "300";
@@ -31,14 +32,6 @@ static void up(bool slow_disks)
     cluster_settle(cluster);
 }
 
-static struct member_status status_of(size_t i)
-{
-    struct member_status s;
-
-    ck_assert(cluster_status(cluster, i, &s));
-    return s;
-}
-
 /* ---- writes, one after the other ----------------------------------------- */
 
 /* The term in which it was acknowledged, as that member knew it. */
@@ -53,14 +46,6 @@ static uint64_t put(struct client *client)
     return term;
 }
 
-static struct client *client_at(size_t i)
-{
-    struct client *client = client_new(cluster_address(cluster, i));
-
-    client_set_timeout(client, PATIENCE_MS);
-    return client;
-}
-
 /*
  * Write through that member for so long. Each write is acknowledged in the old
  * term: no write waited for a stalled member, and no other member led.
@@ -69,7 +54,7 @@ static void assert_calm(size_t at, const struct member_status *before,
                         uint64_t ms)
 {
     uint64_t waited_ms = cluster_waited_ms(cluster);
-    struct client *client = client_at(at);
+    struct client *client = step_connect(cluster, at);
     struct member_status now = *before;
 
     for (uint64_t end_ms = clock_ms() + ms;
@@ -78,7 +63,7 @@ static void assert_calm(size_t at, const struct member_status *before,
         short_pause();
     }
     client_free(client);
-    now = status_of(at);
+    now = step_status(cluster, at);
     if (now.term != before->term) {
         cluster_excuse(cluster, waited_ms);
     }
@@ -108,7 +93,7 @@ static void wait_for_hung_sync(size_t i)
  * they can. */
 static uint64_t until_replaced_ms(size_t at, const struct member_status *before)
 {
-    struct client *client = client_at(at);
+    struct client *client = step_connect(cluster, at);
     uint64_t start_ms = clock_ms();
 
     while (put(client) == before->term) {
@@ -129,7 +114,7 @@ TEST(F8_leader_with_a_stalled_disk_is_replaced_within_the_bound)
     up(true);
     leader = cluster_leader(cluster);
     other = (leader + 1) % 3;
-    before = status_of(other);
+    before = step_status(cluster, other);
     stall(leader, true); /* and again not: that is no reason */
     assert_calm(other, &before, 2 * ELECTION_MS);
     wait_for_hung_sync(leader);
@@ -147,7 +132,7 @@ TEST(F8_leader_with_a_stalled_disk_is_replaced_within_the_bound)
         cluster, ms,
         (STALL_ELECTIONS + HAND_OVER_ELECTIONS) * ELECTION_MS + 1000,
         waited_ms);
-    before = status_of(other);
+    before = step_status(cluster, other);
     assert_calm(other, &before, 3 * ELECTION_MS); /* it follows, and hangs */
     stall(leader, false);
     assert_calm(other, &before, 2 * ELECTION_MS);
@@ -163,7 +148,7 @@ TEST(F8_B12_follower_with_a_stalled_disk_delays_no_write_and_catches_up)
     up(true);
     leader = cluster_leader(cluster);
     follower = (leader + 1) % 3;
-    before = status_of(leader);
+    before = step_status(cluster, leader);
     stall(follower, true);
     assert_calm(leader, &before, (STALL_ELECTIONS + 2) * ELECTION_MS);
     wait_for_hung_sync(follower);
@@ -183,7 +168,7 @@ static void stall_all(bool stalled)
 /* A write that begins while no disk of all moves, and ends after so long. */
 static void write_in_burst(size_t at, uint64_t burst_ms)
 {
-    struct client *client = client_at(at);
+    struct client *client = step_connect(cluster, at);
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
     struct call call;
 
@@ -209,7 +194,7 @@ TEST(F9_slow_disks_below_the_bound_cause_no_election)
     cluster = cluster_up(&(struct cluster_config){.n = 3, .slow_disks = true});
     cluster_settle(cluster);
     leader = cluster_leader(cluster);
-    before = status_of(leader);
+    before = step_status(cluster, leader);
     for (size_t i = 0; i < 3; i++) {
         atomic_store(&cluster_disk(cluster, i)->max_ms, 95);
         atomic_store(&cluster_disk(cluster, i)->min_ms, 10);
@@ -232,14 +217,14 @@ TEST(A12_paused_leader_is_replaced_and_returns_without_an_election)
     up(false);
     leader = cluster_leader(cluster);
     other = (leader + 1) % 3;
-    before = status_of(other);
+    before = step_status(cluster, other);
     cluster_pause(cluster, leader);
     waited_ms = cluster_waited_ms(cluster);
     ms = until_replaced_ms(other, &before);
     printf("a leader that is stopped: writes pause for %" PRIu64 " ms\n", ms);
     cluster_assert_within(cluster, ms, SILENCE_ELECTIONS * ELECTION_MS,
                           waited_ms);
-    before = status_of(other);
+    before = step_status(cluster, other);
     assert_calm(other, &before, 2 * ELECTION_MS);
     cluster_resume(cluster, leader);
     assert_calm(other, &before, 3 * ELECTION_MS);
@@ -255,7 +240,7 @@ TEST(A12_paused_follower_returns_without_an_election)
     up(false);
     leader = cluster_leader(cluster);
     other = (leader + 1) % 3;
-    before = status_of(leader);
+    before = step_status(cluster, leader);
     cluster_pause(cluster, other);
     assert_calm(leader, &before, 5 * ELECTION_MS);
     cluster_resume(cluster, other);
@@ -279,7 +264,7 @@ static void *flood(void *context)
 {
     struct flood *f = context;
     size_t turn = atomic_fetch_add(&f->started, 1) % 2;
-    struct client *client = client_at((f->leader + 1 + turn) % 3);
+    struct client *client = step_connect(cluster, (f->leader + 1 + turn) % 3);
     char *value = mem_alloc(FLOOD_BYTES + 1, 1);
 
     memset(value, 'v', FLOOD_BYTES);
@@ -313,7 +298,7 @@ TEST(B13_forwarded_writes_do_not_delay_heartbeats)
     cluster_settle(cluster);
     network_limit(net, 50);
     f.leader = cluster_leader(cluster);
-    before = status_of(f.leader);
+    before = step_status(cluster, f.leader);
     for (size_t i = 0; i < FLOODERS; i++) {
         ck_assert_int_eq(pthread_create(&threads[i], NULL, flood, &f), 0);
     }
@@ -329,9 +314,9 @@ TEST(B13_forwarded_writes_do_not_delay_heartbeats)
     printf("%u MB through the followers in %" PRIu64 " ms, %u refused\n",
            atomic_load(&f.written), clock_ms() - start_ms,
            atomic_load(&f.refused));
-    ck_assert_uint_eq(status_of(f.leader).leader, before.leader);
+    ck_assert_uint_eq(step_status(cluster, f.leader).leader, before.leader);
     cluster_settle(cluster);
-    ck_assert_uint_eq(status_of(f.leader).term, before.term);
+    ck_assert_uint_eq(step_status(cluster, f.leader).term, before.term);
     cluster_free(cluster);
     network_free(net);
 }

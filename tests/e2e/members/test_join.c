@@ -12,6 +12,7 @@
 
 #include "tests/e2e/lib/membership.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 static const char heartbeat_ms[] = "30", election_ms[] = "300";
 static const char *const flags[] = {"--snapshot-catchup-entries", "50", NULL};
@@ -49,27 +50,10 @@ static void put_one(struct client *client, const char *key, const char *value)
     answer_release(&a);
 }
 
-static struct client *client_at(struct cluster *c, size_t i)
-{
-    struct client *client = client_new(cluster_address(c, i));
-
-    client_set_timeout(client, PATIENCE_MS);
-    return client;
-}
-
-static void put(struct cluster *c, size_t at, const char *key,
-                const char *value)
-{
-    struct client *client = client_at(c, at);
-
-    put_one(client, key, value);
-    client_free(client);
-}
-
 /* Every key once more: more than any log keeps here. */
 static void put_many(struct cluster *c, size_t at)
 {
-    struct client *client = client_at(c, at);
+    struct client *client = step_connect(c, at);
     char *value = mem_alloc(VALUE_BYTES + 1, 1);
     char key[32];
 
@@ -84,7 +68,7 @@ static void put_many(struct cluster *c, size_t at)
 
 static void assert_all_there(struct cluster *c, size_t at)
 {
-    struct client *client = client_at(c, at);
+    struct client *client = step_connect(c, at);
     struct answer a = client_range(client, "big/", "big0", 0, 0, true);
 
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
@@ -94,31 +78,6 @@ static void assert_all_there(struct cluster *c, size_t at)
     }
     answer_release(&a);
     client_free(client);
-}
-
-static void wait_for_log(struct cluster *c, size_t i, const char *text)
-{
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-
-    while (!cluster_log_has(c, i, text)) {
-        ck_assert_msg(clock_ms() < deadline_ms, "member %zu never said: %s", i,
-                      text);
-        short_pause();
-    }
-}
-
-static size_t count_in_log(struct cluster *c, size_t i, const char *text)
-{
-    FILE *f = fopen(cluster_log(c, i), "re");
-    char line[1024];
-    size_t n = 0;
-
-    ck_assert_ptr_nonnull(f);
-    while (fgets(line, sizeof(line), f) != NULL) {
-        n += strstr(line, text) != NULL;
-    }
-    ck_assert_int_eq(fclose(f), 0);
-    return n;
 }
 
 /* It has no log at all, and all others have compacted the first entries. */
@@ -140,7 +99,7 @@ TEST(D8_member_that_joins_after_log_compaction_gets_a_snapshot_and_votes)
     assert_all_there(c, 3);
     /* It counts: with one of the others gone the three are a majority. */
     cluster_kill(c, 0);
-    put(c, 3, "k", "v");
+    step_put_with_retries(c, 3, "k", "v");
     /* And what it has is there after a restart. */
     cluster_kill(c, 3);
     member_join_with(c, 3, 3, flags);
@@ -202,15 +161,16 @@ TEST(D6_one_copy_serves_two_members)
         member_found_with(c, behind[i], 5, flags);
     }
     for (size_t i = 0; i < 2; i++) {
-        wait_for_log(c, behind[i], "installed a snapshot");
+        step_wait_for_log(c, behind[i], "installed a snapshot");
     }
     cluster_settle(c);
     for (size_t i = 0; i < 2; i++) {
         assert_all_there(c, behind[i]);
     }
     ck_assert_uint_eq(cluster_leader(c), leader);
-    ck_assert_uint_eq(count_in_log(c, leader, "copied state.db"), 1);
-    ck_assert_uint_eq(count_in_log(c, leader, "has installed the snapshot"), 2);
+    ck_assert_uint_eq(step_count_in_log(c, leader, "copied state.db"), 1);
+    ck_assert_uint_eq(
+        step_count_in_log(c, leader, "has installed the snapshot"), 2);
     cluster_free(c);
 }
 
@@ -242,7 +202,7 @@ static unsigned put_for(struct cluster *c, uint64_t moment_ms)
 
 static void assert_early(struct cluster *c, size_t at, unsigned n)
 {
-    struct client *client = client_at(c, at);
+    struct client *client = step_connect(c, at);
 
     for (unsigned i = 0; i < n; i++) {
         struct answer a;
@@ -299,7 +259,7 @@ TEST(F06_founding_member_wiped_after_its_first_start_rejoins, .runs = 6)
     known = s.member != 0 && is_known(c, victim, s.member);
     member_wipe(c, victim);
     if (n > 0) { /* else the two that are left may wait for it to found */
-        put(c, 0, "k", "1");
+        step_put_with_retries(c, 0, "k", "1");
     }
     member_found(c, victim, 3);
     id = member_id(c, victim);
@@ -308,10 +268,10 @@ TEST(F06_founding_member_wiped_after_its_first_start_rejoins, .runs = 6)
     ck_assert(!known || id != s.member); /* it may have promised something */
     members_wait(c, 0, 3);
     cluster_settle(c);
-    put(c, victim, "k", "2");
+    step_put_with_retries(c, victim, "k", "2");
     assert_early(c, victim, n);
     /* The others connect to the old member until they learn of the new one. */
-    ck_assert_uint_le(count_in_log(c, victim, "rejected a connection"), 2);
+    ck_assert_uint_le(step_count_in_log(c, victim, "rejected a connection"), 2);
     cluster_free(c);
 }
 

@@ -12,6 +12,7 @@
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/membership.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define REMOVED_STATUS 3
 
@@ -24,49 +25,6 @@ static struct cluster *new_cluster(size_t n)
 {
     return cluster_new(&(struct cluster_config){
         .n = n, .heartbeat_ms = heartbeat_ms, .election_ms = election_ms});
-}
-
-static struct answer put_at(struct cluster *c, size_t i, const char *key,
-                            const char *value)
-{
-    struct client *client = client_new(cluster_address(c, i));
-    struct answer a;
-
-    client_set_timeout(client, PATIENCE_MS);
-    a = client_put(client, key, value, 0, NULL);
-    client_free(client);
-    return a;
-}
-
-/* Waits for a leader, too. */
-static void put(struct cluster *c, size_t i, const char *key, const char *value)
-{
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-    struct answer a = put_at(c, i, key, value);
-
-    while (a.code == GRPC_UNAVAILABLE && clock_ms() < deadline_ms) {
-        answer_release(&a);
-        short_pause();
-        a = put_at(c, i, key, value);
-    }
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
-}
-
-static void assert_value(struct cluster *c, size_t i, const char *key,
-                         const char *value)
-{
-    struct client *client = client_new(cluster_address(c, i));
-    struct answer a = client_get(client, key, 0, false);
-
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    ck_assert_uint_eq(a.range->n_kvs, value != NULL);
-    if (value != NULL) {
-        ck_assert_uint_eq(a.range->kvs[0]->value.len, strlen(value));
-        ck_assert_mem_eq(a.range->kvs[0]->value.data, value, strlen(value));
-    }
-    answer_release(&a);
-    client_free(client);
 }
 
 /* ---- calls --------------------------------------------------------------- */
@@ -158,7 +116,7 @@ static struct cluster *up(size_t n, size_t n_founders)
     for (size_t i = 0; i < n_founders; i++) {
         member_found(c, i, n_founders);
     }
-    put(c, 0, "first", "1");
+    step_put_with_retries(c, 0, "first", "1");
     members_wait(c, 0, n_founders); /* all have published their client URLs */
     return c;
 }
@@ -215,7 +173,7 @@ TEST(C07_members_grow_from_one_to_five_and_shrink_under_load)
     for (size_t i = 0; i < 5; i++) {
         member_found(r.cluster, i, 1 + (i > 0) * 4);
     }
-    put(r.cluster, 4, "again", "1");
+    step_put_with_retries(r.cluster, 4, "again", "1");
     members_wait(r.cluster, 4, 5);
     for (size_t i = 4; i > 0; i--) {
         uint64_t id = member_id(r.cluster, i);
@@ -223,7 +181,7 @@ TEST(C07_members_grow_from_one_to_five_and_shrink_under_load)
         remove_member(r.cluster, 0, id);
         assert_stays_down(r.cluster, i);
         members_wait(r.cluster, 0, i);
-        put(r.cluster, 0, "left", "x");
+        step_put_with_retries(r.cluster, 0, "left", "x");
     }
     cluster_free(r.cluster);
 }
@@ -267,7 +225,7 @@ TEST(C06_dead_member_is_replaced_in_one_step)
     members_wait(c, 0, 3);
     ck_assert(!members_count(c, 0, dead).has);
     ck_assert(members_count(c, 0, id).has);
-    assert_value(c, 3, "first", "1");
+    step_assert_value(c, 3, "first", 0, "1");
     /* The replaced member starts again and learns of its removal. */
     member_found(c, 2, 3);
     ck_assert_int_eq(cluster_wait_exit(c, 2), REMOVED_STATUS);
@@ -311,7 +269,7 @@ TEST(C09_wrong_address_does_not_cost_the_quorum)
     struct answer a = member_try_add_url(c, 0, url, false);
     uint64_t id = member_added(&a);
 
-    put(c, 0, "k", "v");
+    step_put_with_retries(c, 0, "k", "v");
     ck_assert_uint_eq(members_count(c, 0, id).voters, 1);
     assert_refused(try_promote(c, 0, id), GRPC_FAILED_PRECONDITION,
                    status_text(ST_LEARNER_NOT_READY));
@@ -319,7 +277,7 @@ TEST(C09_wrong_address_does_not_cost_the_quorum)
     ck_assert_int_eq(a.code, GRPC_OK);
     answer_release(&a);
     ck_assert(!members_count(c, 0, id).has);
-    put(c, 0, "k", "w");
+    step_put_with_retries(c, 0, "k", "w");
     free(url);
     free(nowhere);
     cluster_free(c);
@@ -331,7 +289,7 @@ TEST(C10_learner_can_be_added_while_a_member_is_down)
     uint64_t id;
 
     cluster_kill(c, cluster_leader(c) == 2 ? 1 : 2);
-    put(c, 0, "k", "v");
+    step_put_with_retries(c, 0, "k", "v");
     /* A fourth voter would need three of four, and there are two. */
     for (uint64_t end_ms = clock_ms() + PATIENCE_MS; clock_ms() < end_ms;) {
         struct answer a = member_try_add(c, 0, 3, false);
@@ -433,7 +391,7 @@ TEST(A16_learner_serves_serializable_reads_only)
     }
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     answer_release(&a);
-    put(c, 1, "k", "v");
+    step_put_with_retries(c, 1, "k", "v");
     cluster_free(c);
 }
 
@@ -457,7 +415,7 @@ TEST(C11_member_changes_its_address)
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     answer_release(&a);
     cluster_start_with(c, 2, flags);
-    put(c, 2, "k", "v");
+    step_put_with_retries(c, 2, "k", "v");
     cluster_settle(c);
     ck_assert_uint_eq(member_id(c, 2), id);
     free(address);
@@ -496,8 +454,8 @@ TEST(C11_all_members_change_their_addresses_at_once)
         cluster_start_with(c, i, flags);
         free(urls[i]);
     }
-    put(c, 0, "k", "v");
-    put(c, 1, "k", "v");
+    step_put_with_retries(c, 0, "k", "v");
+    step_put_with_retries(c, 1, "k", "v");
     cluster_free(c);
 }
 
@@ -515,11 +473,11 @@ TEST(C11_snapshot_is_sent_to_the_new_address)
     for (size_t i = 0; i < 3; i++) {
         member_found_with(c, i, 3, brief);
     }
-    put(c, 0, "first", "1");
+    step_put_with_retries(c, 0, "first", "1");
     members_wait(c, 0, 3);
     cluster_stop(c, 2);
     for (int i = 0; i < 200; i++) {
-        put(c, 0, "k", "v");
+        step_put_with_retries(c, 0, "k", "v");
     }
     for (size_t i = 0; i < 2; i++) {
         while (!cluster_log_has(c, i, "compacting the Raft log up to entry")) {
@@ -527,7 +485,7 @@ TEST(C11_snapshot_is_sent_to_the_new_address)
         }
     }
     cluster_start_with(c, 2, flags);
-    put(c, 2, "k", "w");
+    step_put_with_retries(c, 2, "k", "w");
     free(address);
     free(url);
     cluster_free(c);
@@ -557,17 +515,6 @@ TEST(F06_wiped_member_rejoins_as_a_learner_with_a_new_id)
     cluster_free(r.cluster);
 }
 
-static void wait_for_log(struct cluster *c, size_t i, const char *text)
-{
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-
-    while (!cluster_log_has(c, i, text)) {
-        ck_assert_msg(clock_ms() < deadline_ms, "member %zu never said: %s", i,
-                      text);
-        short_pause();
-    }
-}
-
 /* Deployment tools rewrite them. The last list lacks this member. */
 TEST(initial_flags_count_only_at_the_first_start)
 {
@@ -581,11 +528,11 @@ TEST(initial_flags_count_only_at_the_first_start)
 
     cluster_kill(c, 1);
     member_found_with(c, 1, 2, flags);
-    put(c, 1, "k", "v");
-    wait_for_log(c, 1, "if it has moved, run 'pawlctl member update");
+    step_put_with_retries(c, 1, "k", "v");
+    step_wait_for_log(c, 1, "if it has moved, run 'pawlctl member update");
     cluster_kill(c, 1);
     cluster_start_with(c, 1, list);
-    put(c, 1, "k", "w");
+    step_put_with_retries(c, 1, "k", "w");
     ck_assert_uint_eq(member_id(c, 1), id);
     free(address);
     free(url);
@@ -615,7 +562,7 @@ TEST(start_with_the_name_of_another_member_is_refused)
     ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
     ck_assert(!cluster_log_has(c, 1, "the only one of the new cluster"));
     member_found_with(c, 1, 2, unused);
-    put(c, 1, "k", "v");
+    step_put_with_retries(c, 1, "k", "v");
     free(list);
     cluster_free(c);
 }
@@ -627,23 +574,23 @@ TEST(A15_wiped_member_waits_until_peers_are_reachable)
     uint64_t id = member_id(c, 2);
     struct member_status s;
 
-    put(c, 0, "k", "v");
+    step_put_with_retries(c, 0, "k", "v");
     cluster_settle(c);
     for (size_t i = 0; i < 3; i++) {
         cluster_kill(c, i);
     }
     member_wipe(c, 2);
     member_found(c, 2, 3);
-    wait_for_log(c, 2, "waiting for all founding members");
+    step_wait_for_log(c, 2, "waiting for all founding members");
     ck_assert(!cluster_status(c, 2, &s)); /* it has no member id yet */
     member_found(c, 0, 3);
     member_found(c, 1, 3);
-    put(c, 0, "k2", "v2");
+    step_put_with_retries(c, 0, "k2", "v2");
     ck_assert_uint_ne(member_id(c, 2), id);
     members_wait(c, 0, 3);
-    assert_value(c, 0, "k", "v");
-    put(c, 2, "k3", "v3");
-    assert_value(c, 2, "k", "v");
+    step_assert_value(c, 0, "k", 0, "v");
+    step_put_with_retries(c, 2, "k3", "v3");
+    step_assert_value(c, 2, "k", 0, "v");
     cluster_free(c);
 }
 
@@ -660,7 +607,7 @@ TEST(data_that_came_while_a_member_waited_is_not_replaced)
     ck_assert_int_eq(rename(log, kept), 0);
     member_wipe(c, 2);
     member_found(c, 2, 3);
-    wait_for_log(c, 2, "waiting for all founding members: 0 of 2");
+    step_wait_for_log(c, 2, "waiting for all founding members: 0 of 2");
     ck_assert_int_eq(rename(kept, log), 0);
     member_found(c, 0, 3);
     member_found(c, 1, 3);
@@ -681,27 +628,27 @@ TEST(J08_member_starts_with_force_new_cluster)
                            NULL};
     uint64_t learner = member_add(c, 0, 3, true);
 
-    put(c, 0, "k", "v");
+    step_put_with_retries(c, 0, "k", "v");
     for (size_t i = 0; i < 3; i++) {
         cluster_kill(c, i);
     }
     cluster_start_with(c, 2, flags);
-    put(c, 2, "k2", "v2");
-    assert_value(c, 2, "k2", "v2");
+    step_put_with_retries(c, 2, "k2", "v2");
+    step_assert_value(c, 2, "k2", 0, "v2");
     ck_assert_uint_eq(members_count(c, 2, learner).voters, 1);
     ck_assert_uint_eq(members_count(c, 2, learner).learners, 0);
     cluster_stop(c, 2);
     member_found(c, 2, 3); /* without the flag */
-    put(c, 2, "k3", "v3");
+    step_put_with_retries(c, 2, "k3", "v3");
     members_wait(c, 2, 1);
     member_found(c, 0, 3); /* it was left out, and is of another cluster now */
-    wait_for_log(c, 0, status_text(ST_OTHER_CLUSTER));
+    step_wait_for_log(c, 0, status_text(ST_OTHER_CLUSTER));
     cluster_kill(c, 0);
     member_wipe(c, 0);
     (void)member_add(c, 2, 0, false);
     member_found(c, 0, 3); /* its old flags will do */
     members_wait(c, 2, 2);
-    assert_value(c, 0, "k3", "v3");
+    step_assert_value(c, 0, "k3", 0, "v3");
     free(founders);
     cluster_free(c);
 }
@@ -756,12 +703,12 @@ TEST(J07_restored_cluster_continues_above_all_old_revisions)
     restore(c, 0, 1, 0);
     restore(c, 0, 1, 1); /* nothing is ever overwritten */
     member_join(c, 1, 0);
-    put(c, 1, "k", "v");
+    step_put_with_retries(c, 1, "k", "v");
     ck_assert(cluster_status(c, 1, &s));
     ck_assert_uint_ne(s.cluster, old_cluster);
     ck_assert_int_gt(s.revision, revision + 1000000000);
-    assert_value(c, 1, "first", "1");
-    assert_value(c, 1, "held", "x"); /* its lease does not end early */
+    step_assert_value(c, 1, "first", 0, "1");
+    step_assert_value(c, 1, "held", 0, "x"); /* its lease does not end early */
     client = client_new(cluster_address(c, 1));
     /* A watch that continues from there is canceled too. */
     a = client_get(client, "held", revision, false);

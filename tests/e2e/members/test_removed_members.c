@@ -9,28 +9,13 @@
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/membership.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define REMOVED_STATUS 3
 
 static const char heartbeat_ms[] = "30", election_ms[] = "250";
 
 /* ---- a cluster ----------------------------------------------------------- */
-
-static void put(struct cluster *c, size_t i, const char *key)
-{
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-    struct client *client = client_new(cluster_address(c, i));
-    struct answer a = client_put(client, key, "v", 0, NULL);
-
-    while (a.code == GRPC_UNAVAILABLE && clock_ms() < deadline_ms) {
-        answer_release(&a);
-        short_pause();
-        a = client_put(client, key, "v", 0, NULL);
-    }
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
-    client_free(client);
-}
 
 /* n places; the first n_founders run and lead. */
 static struct cluster *up(size_t n, size_t n_founders)
@@ -41,7 +26,7 @@ static struct cluster *up(size_t n, size_t n_founders)
     for (size_t i = 0; i < n_founders; i++) {
         member_found(c, i, n_founders);
     }
-    put(c, 0, "first");
+    step_put_with_retries(c, 0, "first", "v");
     members_wait(c, 0, n_founders);
     return c;
 }
@@ -57,17 +42,6 @@ static void remove_member(struct cluster *c, size_t via, uint64_t id)
                     &etcdserverpb__member_remove_response__descriptor);
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     answer_release(&a);
-}
-
-static void wait_for_log(struct cluster *c, size_t i, const char *text)
-{
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-
-    while (!cluster_log_has(c, i, text)) {
-        ck_assert_msg(clock_ms() < deadline_ms, "member %zu never said: %s", i,
-                      text);
-        short_pause();
-    }
 }
 
 static void wait_until_applied(struct cluster *c, size_t i)
@@ -133,7 +107,7 @@ TEST(C11_learner_removed_while_suspended_stops)
     for (size_t i = 0; i < 2; i++) {
         member_found(c, i, 2);
     }
-    put(c, 0, "k");
+    step_put_with_retries(c, 0, "k", "v");
     cluster_resume(c, 2);
     assert_ends(c, 2);
     assert_stays_down(c, 2);
@@ -181,7 +155,7 @@ TEST(C11_member_removed_before_its_first_entry_stops, .runs = 2)
     uint64_t id = member_add(c, 0, 1, _i != 0);
 
     join_unheard(c, 1);
-    wait_for_log(c, 1, "pawld ");
+    step_wait_for_log(c, 1, "pawld ");
     remove_member(c, 0, id);
     assert_ends(c, 1);
     assert_stays_down(c, 1);
@@ -194,7 +168,7 @@ TEST(C11_member_removed_while_down_before_its_first_entry_stops, .runs = 2)
     uint64_t id = member_add(c, 0, 1, _i != 0);
 
     join_unheard(c, 1);
-    wait_for_log(c, 1, "pawld ");
+    step_wait_for_log(c, 1, "pawld ");
     cluster_kill(c, 1);
     remove_member(c, 0, id);
     member_join(c, 1, 1);
@@ -210,7 +184,7 @@ TEST(C11_member_without_entries_resumes_its_join)
     uint64_t id = member_add(c, 0, 1, false);
 
     join_unheard(c, 1);
-    wait_for_log(c, 1, "pawld ");
+    step_wait_for_log(c, 1, "pawld ");
     cluster_kill(c, 1);
     member_join(c, 1, 1);
     ck_assert_uint_eq(member_id(c, 1), id);
@@ -253,14 +227,14 @@ TEST(C11_forced_new_cluster_does_not_stop_the_quorum)
 
     cluster_kill(c, 2);
     cluster_start_with(c, 2, flags);
-    put(c, 2, "alone");
+    step_put_with_retries(c, 2, "alone", "v");
     for (size_t i = 0; i < 2; i++) {
         cluster_kill(
             c, i); /* there is an election, and it gets messages of both */
         member_found(c, i, 3);
-        wait_for_log(c, i, status_text(ST_OTHER_CLUSTER));
-        put(c, 1 - i, "k");
-        put(c, i, "k");
+        step_wait_for_log(c, i, status_text(ST_OTHER_CLUSTER));
+        step_put_with_retries(c, 1 - i, "k", "v");
+        step_put_with_retries(c, i, "k", "v");
     }
     cluster_stop(c, 0);
     cluster_stop(c, 1);

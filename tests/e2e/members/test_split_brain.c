@@ -8,6 +8,7 @@
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/membership.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define OTHER_DATA_STATUS 4
 #define SECOND_CLUSTER "belongs to a second cluster"
@@ -129,8 +130,7 @@ TEST(F06_wiped_founding_members_with_data_stop_only_for_a_quorum, .first = 1,
         member_found_with(c, i, n_founders, flags);
     }
     member_join_with(c, n_founders, n_founders, flags);
-    wait_until(cluster_log_has(c, 0, status_text(ST_OTHER_CLUSTER)),
-               short_pause());
+    step_wait_for_log(c, 0, status_text(ST_OTHER_CLUSTER));
     member_assert_goes_on(c, 0);
     start_from(n_founders + 1);
     assert_founders_stop(n_founders);

@@ -15,6 +15,7 @@
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/membership.h"
 #include "tests/e2e/lib/program.h"
+#include "tests/e2e/lib/steps.h"
 
 #define HUGE_TERM (UINT64_C(1) << 60)
 #define PEER "/pawl.peer.v1.Peer/"
@@ -234,16 +235,6 @@ static void teardown(void)
     event_base_free(base);
 }
 
-static void put(struct cluster *c, size_t i)
-{
-    struct client *client = client_new(cluster_address(c, i));
-    struct answer a = client_put(client, "k", "v", 0, NULL);
-
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
-    client_free(client);
-}
-
 TEST(strangers_are_rejected_by_every_method)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 3});
@@ -258,7 +249,7 @@ TEST(strangers_are_rejected_by_every_method)
     take_place(c, other, leader);
     ck_assert(cluster_log_has(c, leader, "rejected a connection from"));
     for (size_t i = 0; i < 3; i++) {
-        put(c, i);
+        step_put(c, i, "k", "v");
         ck_assert(cluster_status(c, i, &s));
         ck_assert_uint_lt(s.term, HUGE_TERM);
     }
@@ -278,7 +269,7 @@ TEST(place_of_a_member_that_is_down_cannot_be_taken)
     take_place(c, other, leader);
     cluster_start(c, other);
     ck_assert_uint_eq(member_id(c, other), id);
-    put(c, other);
+    step_put(c, other, "k", "v");
     cluster_free(c);
 }
 
@@ -292,8 +283,7 @@ TEST(key_at_the_address_of_a_member_counts_for_no_other_member)
     ids.from = 0xbad;
     pretend(cluster_peer_address(c, 0), &ids, ST_UNKNOWN_KEY);
     take_place(c, 1, 0);
-    wait_until(cluster_log_has(c, 0, "does not have the key of member"),
-               short_pause());
+    step_wait_for_log(c, 0, "does not have the key of member");
     cluster_free(c);
 }
 
@@ -312,7 +302,7 @@ TEST(rejected_request_for_entries_is_logged)
     assert_rejected(send_request(cluster_peer_address(c, 0), own_key,
                                  PEER "FetchEntries", &fetch.base),
                     ST_UNKNOWN_KEY);
-    wait_until(cluster_log_has(c, 0, "(member bad,"), short_pause());
+    step_wait_for_log(c, 0, "(member bad,");
     cluster_free(c);
 }
 
@@ -353,7 +343,7 @@ TEST(F06_stranger_stops_only_a_founding_member_without_data)
 
     cluster_start(c, 0);
     cluster_settle(c);
-    put(c, 0);
+    step_put(c, 0, "k", "v");
     ids = find_ids(c, 0, 0);
     cluster_stop(c, 0);
     cluster_start(c, 0); /* it has data, so it does not wait */
@@ -365,7 +355,7 @@ TEST(F06_stranger_stops_only_a_founding_member_without_data)
 
     member_wipe(c, 0);
     cluster_start_with(c, 0, slow);
-    wait_until(cluster_log_has(c, 0, "wait for 250000 ms"), short_pause());
+    step_wait_for_log(c, 0, "wait for 250000 ms");
     ck_assert(!cluster_status(c, 0, &s));
     cluster_kill(c, 0); /* the next start waits again */
     cluster_start_with(c, 0, slow);
@@ -406,7 +396,7 @@ TEST(large_message_of_a_stranger_is_refused_and_logged)
     r = send_request(cluster_peer_address(c, 0), own_key, PEER "Identify",
                      &rq.base);
     ck_assert_int_eq(r.code, GRPC_RESOURCE_EXHAUSTED);
-    wait_until(cluster_log_has(c, 0, "larger than max"), short_pause());
+    step_wait_for_log(c, 0, "larger than max");
     cluster_free(c);
 }
 
