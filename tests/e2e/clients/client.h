@@ -17,12 +17,12 @@ struct client; /* a connection to one address */
 struct client *client_new(const char *address);
 /* For the peer port: with a key that no member knows. */
 struct client *client_new_stranger(const char *address);
-/* What is started and not done yet is cancelled. NULL is fine. */
+/* Calls that are not done yet are canceled. c may be NULL. */
 void client_free(struct client *c);
-/* Of each later call; 5000 at first. */
+/* Set the timeout of all later calls. It is 5000 ms at first. */
 void client_set_timeout(struct client *c, uint64_t timeout_ms);
 
-/* Let its connection work until something arrives, or for that time. */
+/* Run the client's event loop until something arrives, or until the timeout. */
 void client_turn(struct client *c, uint64_t timeout_ms);
 
 /* How a call ended. any is NULL unless code is GRPC_OK. If the server sent
@@ -73,11 +73,13 @@ void stream_open(struct call *call, struct client *c, const char *path,
                  void (*receive)(void *context, const ProtobufCMessage *m),
                  void *context);
 void stream_send(struct call *call, const ProtobufCMessage *m);
-/* True once it is done; false if it is not after that time. */
+/* Wait for the end of the call. Returns false if it is not done after the
+ * timeout. */
 bool call_wait(struct call *call, uint64_t timeout_ms);
 void call_cancel(struct call *call);
 
-/* It is repeated while the member is starting, until the timeout. */
+/* Send a request and wait for its answer. While the member is starting, the
+ * call is repeated until the timeout. */
 struct answer client_call(struct client *c, const char *path,
                           const ProtobufCMessage *request,
                           const ProtobufCMessageDescriptor *response);
@@ -95,10 +97,10 @@ struct answer client_put(struct client *c, const char *key, const char *value,
                          int64_t lease, const struct fence *fence);
 struct answer client_delete(struct client *c, const char *key,
                             const struct fence *fence);
-/* revision 0: now. */
+/* Revision 0 is the newest revision. */
 struct answer client_get(struct client *c, const char *key, int64_t revision,
                          bool serializable);
-/* From key up to end (both texts; "\0" is not needed here), limited. */
+/* Read at most `limit` keys, from `key` up to but not including `end`. */
 struct answer client_range(struct client *c, const char *key, const char *end,
                            int64_t revision, int64_t limit, bool serializable);
 struct answer client_status(struct client *c);

@@ -50,14 +50,16 @@ const char *cluster_address(const struct cluster *c, size_t i); /* clients' */
 const char *cluster_peer_address(const struct cluster *c, size_t i);
 const char *cluster_data_dir(const struct cluster *c, size_t i);
 const char *cluster_log(const struct cluster *c, size_t i);
-/* How often member i was started: two equal answers, one incarnation. */
+/* How often member i was started. If two calls return the same number, there
+ * was no restart between them. */
 unsigned cluster_starts(const struct cluster *c, size_t i);
 pid_t cluster_pid(const struct cluster *c, size_t i); /* 0: does not run */
 bool cluster_is_paused(const struct cluster *c, size_t i);
 
-/* The disk of member i, at first a healthy one; if config.slow_disks. */
+/* The disk of member i, which is healthy at first. Needs config.slow_disks. */
 struct slowdisk *cluster_disk(struct cluster *c, size_t i);
-/* The wall clock of member i, at first the true one; if config.wall_clocks. */
+/* The wall clock of member i, which is correct at first. Needs
+ * config.wall_clocks. */
 struct wallclock *cluster_wall_clock(struct cluster *c, size_t i);
 
 void cluster_start(struct cluster *c, size_t i);
@@ -72,7 +74,8 @@ void cluster_stop(struct cluster *c, size_t i);
 /* Wait until it ends by itself: its exit status, 128 + n for a signal. */
 int cluster_wait_exit(struct cluster *c, size_t i);
 
-/* What member i says of itself. False if it does not answer at once. */
+/* The status that member i reports. cluster_status() returns false if the
+ * member does not respond at once. */
 struct member_status {
     uint64_t member, cluster;
     uint64_t leader; /* member id; 0: none */
@@ -82,15 +85,15 @@ struct member_status {
 bool cluster_status(struct cluster *c, size_t i, struct member_status *out);
 /* Wait for a leader that a majority of the running members agrees on. */
 size_t cluster_leader(struct cluster *c);
-/* Wait until all members run the same term and have applied all there is. */
+/* Wait until all members are in the same term and have applied all entries. */
 void cluster_settle(struct cluster *c);
 
-/*
- * For promises about time, on a machine that is busy: how long members have
- * waited for a processor so far. Read it before what is measured.
- */
+/* How long the members have waited for a processor so far. A test that checks a
+ * time limit reads this value before it measures, because the machine may be
+ * busy. */
 uint64_t cluster_waited_ms(struct cluster *c);
-/* It took ms; the bound is longer by what members have waited since then. */
+/* Check that `ms` is within the bound. The bound is extended by the time that
+ * the members have waited for a processor since waited_before_ms was read. */
 void cluster_assert_within(struct cluster *c, uint64_t ms, uint64_t bound_ms,
                            uint64_t waited_before_ms);
 /* There was an election. If members have waited for long since then, that says
@@ -102,7 +105,7 @@ uint64_t cluster_term(struct cluster *c);
 void cluster_assert_same_term(struct cluster *c, uint64_t term,
                               uint64_t waited_before_ms);
 
-/* Does the log of member i hold this text (in bytes from offset on)? */
+/* Does the log of member i contain this text? */
 bool cluster_log_has(const struct cluster *c, size_t i, const char *text);
 
 /* ---- pawld by itself ----------------------------------------------------- */
@@ -118,7 +121,7 @@ int run_program(const char *const *argv, uint64_t timeout_ms, char *output,
                 size_t output_size);
 /* "127.x.y.z:port", free a moment ago; from malloc. */
 char *free_address(void);
-/* Between two questions to a server. */
+/* Sleep briefly between two requests of a loop that polls a server. */
 void short_pause(void);
 
 #endif

@@ -127,8 +127,8 @@ TEST(only_reads_from_disk_wait_for_the_disk)
     release_disk();
     for (size_t i = 0; i < 2; i++) {
         ck_assert_str_eq(value_of(&old[i]), "1");
-        ck_assert_int_eq(old[i].revision,
-                         first + 1); /* of the time of the request */
+        /* The header has the revision at which the request arrived. */
+        ck_assert_int_eq(old[i].revision, first + 1);
     }
 }
 
@@ -192,7 +192,8 @@ TEST(J06_a_response_stops_at_the_share_of_its_connection)
     ck_assert_uint_lt(memory->peak, 3 << 20);
 }
 
-/* All at once, they would need more than the share. */
+/* If the four responses were built at once, they would need more than the
+ * connection's share of memory. */
 TEST(large_responses_of_a_connection_are_built_one_after_the_other)
 {
     Etcdserverpb__RangeRequest rq = put_large_values(12);
@@ -208,7 +209,7 @@ TEST(large_responses_of_a_connection_are_built_one_after_the_other)
     }
 }
 
-/* Each is small enough to be read at once, but not all of them. */
+/* Each read is small enough for one round, but all of them together are not. */
 TEST(reads_beyond_the_allowance_of_a_round_wait_for_the_next, .runs = 2)
 {
     Etcdserverpb__RangeRequest rq = put_large_values(2);
@@ -268,7 +269,8 @@ static void start_txn(struct call *q, Etcdserverpb__TxnRequest rq)
     call_start(q, KV "Txn", &rq.base);
 }
 
-#define MANY 1200 /* keys, too many to be read at once */
+/* This number of keys is too large to be read in one step. */
+#define MANY 1200
 #define AT_ONCE 100
 
 /* Put the keys k0000, k0001, and so on. Returns the last revision. */
@@ -341,8 +343,8 @@ static void check_large(const Mvccpb__KeyValue *pair, char key)
     ck_assert_int_eq(pair->value.data[LARGE_BYTES - 1], key);
 }
 
-/* Only the first one is copied at once. The others are in memory, or only in
- * state.db. */
+/* Only the first previous pair is copied while the transaction is applied. The
+ * others are read later: from memory, or in the second run from state.db. */
 TEST(txn_responds_with_large_previous_pairs, .runs = 2)
 {
     static char large[LARGE_BYTES + 1];
@@ -404,7 +406,7 @@ TEST(txn_that_reads_old_revisions_delays_no_other_request)
                      '1');
 }
 
-/* It was applied, so its client must not get an error. */
+/* The transaction was applied, so its client must not get an error. */
 TEST(compaction_during_the_response_of_a_txn_does_not_fail_it)
 {
     Etcdserverpb__RangeRequest old = RANGE_REQUEST(ALL_K);
@@ -430,7 +432,8 @@ TEST(compaction_during_the_response_of_a_txn_does_not_fail_it)
     ck_assert_uint_eq(rs->n_kvs, MANY + 1);
     ck_assert_mem_eq(rs->kvs[0]->value.data, "old", 3);
     ck_assert_mem_eq(rs->kvs[MANY]->value.data, "many", 4);
-    one_node_until(kv_is_trimmed(kv)); /* now that nobody reads it */
+    /* The history is removed when no response reads it any more. */
+    one_node_until(kv_is_trimmed(kv));
 }
 
 TEST(DEL4_large_delete_responds_with_its_pairs)
@@ -606,7 +609,9 @@ TEST(RST2_slow_client_limits_what_is_queued)
     rq.limit = 99;
     start_stream(&q, &rq);
     rpc_loop_flush(one_node.loop);
-    do { /* nothing is written to the client: it has to wait */
+    /* This loop does not flush the connections, so the server cannot send its
+     * pieces. */
+    do {
         node_round(one_node.node);
         event_base_loop(one_node.base, EVLOOP_ONCE);
         rpc_server_get_figures(one_node.server, &figures);
@@ -627,7 +632,7 @@ TEST(RST2_slow_client_limits_what_is_queued)
     free(value);
 }
 
-/* The second time the range is read in steps. */
+/* In the second run the range is so large that it is read in steps. */
 TEST(RST1_sort_target_without_an_order_sorts_the_range, .runs = 2)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
@@ -711,7 +716,9 @@ TEST(D12_reads_after_a_restart_return_all_acknowledged_writes, .runs = 2)
     arena_release(&arena);
     /* The last entries must be replayed. */
     ck_assert_uint_lt(applier_index(one_node.applier), log.n_entries);
-    one_node.disk_hangs = true; /* all requests arrive before */
+    /* The first entry of the term is not synced before the requests have
+     * arrived. */
+    one_node.disk_hangs = true;
     start_read(&now[0], "a", 0, false);
     start_read(&now[1], "b", 0, false);
     start_read(&local, "b", 0, true);
@@ -722,14 +729,16 @@ TEST(D12_reads_after_a_restart_return_all_acknowledged_writes, .runs = 2)
     call_wait(&now[1]);
     ck_assert_str_eq(value_of(&now[0]), "2");
     ck_assert_str_eq(value_of(&now[1]), "2");
-    if (_i == 1) { /* else it may return the state of state.db */
+    /* Without the commit index, the serializable read may return the older
+     * state of state.db. */
+    if (_i == 1) {
         ck_assert_str_eq(value_of(&local), "2");
     }
     ck_assert_str_eq(get("a", first), "1");
 }
 
-/* A member that is joining, or whose state.db was removed. It must not return
- * "no keys". */
+/* A member that is joining, or whose state.db was removed, has an empty store.
+ * It must not respond that there are no keys. */
 TEST(D12_member_that_applied_nothing_serves_no_reads)
 {
     struct call now, local;
@@ -754,7 +763,8 @@ TEST(D12_member_that_lost_acknowledged_entries_serves_no_reads)
     one_node.node->abstain_term = 9;
     start_read(&local, "a", 0, true);
     ck_assert_int_eq(call_wait(&local), GRPC_UNAVAILABLE);
-    ck_assert_str_eq(get("a", 0), "1"); /* the other members have it */
+    /* A linearizable read is still served, because a quorum confirms it. */
+    ck_assert_str_eq(get("a", 0), "1");
     one_node.node->abstain_term = 0;
     start_read(&local, "a", 0, true);
     ck_assert_str_eq(value_of(&local), "1");

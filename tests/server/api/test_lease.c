@@ -110,7 +110,7 @@ TEST(flood_of_keepalives_does_not_delay_another_stream, .no_fixture = true)
     one_node_teardown();
 }
 
-/* The other member is the leader. */
+/* Make member 2 the leader. */
 static void receive_heartbeat(void)
 {
     one_node_receive_heartbeat();
@@ -153,7 +153,8 @@ TEST(stream_with_hasleader_ends_after_a_long_time_without_a_leader,
     rpc_call_cancel(without.call);
 }
 
-/* Both at the same time: the first one that fails ends the stream. */
+/* All keepalives time out in the same tick. The first one that fails ends the
+ * stream. */
 TEST(renewals_of_a_stream_time_out_together,
      .setup = one_node_setup_without_leader)
 {
@@ -168,7 +169,7 @@ TEST(renewals_of_a_stream_time_out_together,
     ck_assert_int_eq(call_wait(&r), GRPC_UNAVAILABLE);
 }
 
-/* They are small, and a client could send them without a limit. */
+/* Keepalives are small, but a client could send any number of them. */
 TEST(waiting_renewals_count_for_the_share_of_memory,
      .setup = one_node_setup_without_leader)
 {
@@ -243,7 +244,8 @@ static void start_leases(struct call *a)
 
 #define MANY_LEASES 1200 /* more than two steps */
 
-/* Lease i is granted after lease i + 1, and odd ones are shorter. */
+/* Lease i is granted after lease i + 1, and leases with an odd id have a
+ * shorter TTL. The lease MANY_LEASES was renewed last. */
 static void check_order(const Etcdserverpb__LeaseLeasesResponse *rs)
 {
     int64_t id = MANY_LEASES - 1;
@@ -332,7 +334,7 @@ static void put_key(const char *key)
                      ST_OK);
 }
 
-/* More than one step lists. */
+/* The lists are so long that they are built in several steps. */
 TEST(long_lists_are_complete)
 {
     struct call a;

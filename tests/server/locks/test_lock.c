@@ -10,7 +10,7 @@
 #include "tests/server/fixture/lockers.h"
 #include "tests/suite.h"
 
-/* A client holds the lock. */
+/* Acquire a free lock as a client. */
 static void hold(struct call *r, const char *name)
 {
     start_acquire(r, name, 0);
@@ -234,8 +234,8 @@ TEST(client_that_disconnects_while_its_acquire_is_proposed_leaves_no_key)
     rpc_call_cancel(gone.call);
     one_node_settle();
     one_node.disk_hangs = false;
-    one_node_until(kv_revision(applier_kv(one_node.applier)) ==
-                   3); /* put, deleted */
+    /* The key is put at revision 2, and deleted at revision 3. */
+    one_node_until(kv_revision(applier_kv(one_node.applier)) == 3);
     ck_assert(!inspect("job").held);
     ck_assert_uint_eq(leases_count(applier_leases(one_node.applier)), 0);
 }
@@ -279,7 +279,7 @@ static void set_frozen(bool is_frozen)
     one_node_apply(FREEZE_COMMAND(is_frozen));
 }
 
-/* In the second run the member stops first. */
+/* In the second run the member stops while the store is still frozen. */
 TEST(waiter_of_a_frozen_store_leaves_after_the_alarm, .runs = 2)
 {
     struct call holder, waiter;
@@ -390,7 +390,7 @@ TEST(waiter_that_does_not_respond_leaves_the_queue)
     event_base_free(base);
 }
 
-/* Waiters after the holder of "job". */
+/* Acquire the lock "job", and put n waiters in its queue. */
 static void start_waiters(struct call *holder, struct call *waiters, size_t n)
 {
     hold(holder, "job");
@@ -429,7 +429,8 @@ TEST(many_waiters_leave_in_one_step)
     one_node_until(queued("job") == 1);
 }
 
-/* Waiters in each state. The sanitizer checks the memory. */
+/* The server ends with a waiter in each state. The address sanitizer checks
+ * that their memory is freed. */
 TEST(server_may_end_while_calls_wait)
 {
     struct call holder, waiting, leaving, proposed;
@@ -472,7 +473,8 @@ static void setup_with_holder(void)
                              applier_digest(a)));
 }
 
-/* The acquire that a call for "job" with lease 5 proposed. */
+/* The leader replicates the command that this member forwarded for the lock
+ * "job" with lease 5. */
 static void receive_acquire(void)
 {
     Pawl__Command__V1__Command *cmd =
@@ -587,7 +589,8 @@ static void start_client(struct client *k, uint64_t *state)
     start_acquire_with(&k->r, k->name, rq);
 }
 
-/* k was just granted the lock: no earlier holder may still have its key. */
+/* The client k was just granted the lock, so no earlier holder may still have
+ * its key. */
 static void check_exclusive(const struct client *k)
 {
     for (size_t i = 0; i < CALLS; i++) {

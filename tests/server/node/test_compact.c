@@ -1,6 +1,6 @@
 /*
- * Automatic compaction: the leader proposes it, history is kept as long as was
- * asked for at least, and neither elections nor restarts start it over.
+ * test_compact.c - the leader proposes automatic compaction. History is kept at
+ * least as long as configured, and its age survives elections and restarts.
  */
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
@@ -23,7 +23,7 @@ static struct three_nodes *start(uint64_t keep_ms, int64_t keep_revisions)
     return w;
 }
 
-/* A put each second: revision r is written at second r. */
+/* Put a key every second, so that revisions count seconds. */
 static void write_for(struct three_nodes *w, int64_t seconds)
 {
     for (int64_t i = 0; i < seconds; i++) {
@@ -98,7 +98,7 @@ TEST(I05_wall_clocks_do_not_change_what_is_kept)
     three_nodes_free(w);
 }
 
-/* No process lives for half of the time to keep, and nothing is written. */
+/* No process runs for even half of KEEP_MS, and no key is written. */
 TEST(revisions_age_across_restarts_but_not_while_all_are_down)
 {
     struct three_nodes *w = start(KEEP_MS, 0);
@@ -128,7 +128,8 @@ TEST(a_number_of_revisions_is_kept)
     three_nodes_free(w);
 }
 
-/* Else each would be an entry for nothing. */
+/* Otherwise each compaction would add an entry to the log that has no
+ * effect. */
 TEST(an_idle_store_is_not_compacted_again)
 {
     struct three_nodes *w = start(KEEP_MS, 0);

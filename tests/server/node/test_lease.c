@@ -1,5 +1,5 @@
 /*
- * test_lease.c - leases by the clock of the node that leads.
+ * test_lease.c - leases expire by the clock of the leader.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -12,7 +12,7 @@ struct pair_of_queries {
     int done;
 };
 
-/* As a stream of renewals does: one that fails takes the others along. */
+/* A query that fails cancels the other one, as a stream of keepalives does. */
 static void cancel_the_other(struct node_lease_query *q, enum status st,
                              int64_t ttl_s, int64_t granted_ttl_s)
 {
@@ -43,9 +43,9 @@ TEST(lease_query_that_times_out_may_cancel_others)
     three_nodes_free(w);
 }
 
-/* As after an outage: ten thousand clients, each of which asked every half
- * second. To look through all for each answer takes far longer than an election
- * timeout, and this test's time. */
+/* After an outage, ten thousand clients may each have sent a keepalive every
+ * half second. A search through all requests for each response would take far
+ * longer than an election timeout. */
 TEST(a_hundred_thousand_lease_responses_cause_no_delay)
 {
     enum { N = 100000 };
@@ -77,8 +77,8 @@ TEST(lease_ends_after_its_ttl_and_not_before)
     three_nodes_settle(w);
     ck_assert_int_eq(grant.st, ST_OK);
     three_nodes_pass_ms(w, 4900);
-    three_nodes_start_renew(w, three_nodes_follower_of(leader), &renew,
-                            77); /* by way of the leader */
+    /* The follower forwards the renewal to the leader. */
+    three_nodes_start_renew(w, three_nodes_follower_of(leader), &renew, 77);
     three_nodes_settle(w);
     ck_assert_int_eq(renew.done, 1);
     ck_assert_int_eq(renew.ttl_s, 5);
@@ -109,7 +109,8 @@ TEST(lease_does_not_age_while_the_store_is_frozen, .runs = 2)
     three_nodes_elect(w);
     three_nodes_start_grant(w, 1, &grant, 77, 10);
     three_nodes_settle(w);
-    three_nodes_pass_ms(w, 6000); /* the log has its end now */
+    /* After this time, the log has recorded when the lease ends. */
+    three_nodes_pass_ms(w, 6000);
     set_frozen(w, true);
     three_nodes_pass_ms(w, 30000);
     for (raft_id id = 1; id <= THREE_NODES && _i == 1; id++) {
@@ -155,7 +156,7 @@ TEST(expiry_that_follows_the_freeze_in_the_log_waits_for_its_end)
     three_nodes_free(w);
 }
 
-/* I1, I3: a deposed leader neither ends leases nor promises them. */
+/* I1, I3: a deposed leader neither revokes leases nor renews them. */
 TEST(I1_deposed_leader_cannot_revoke_or_renew_a_lease)
 {
     struct three_nodes *w = three_nodes_new();
@@ -173,7 +174,8 @@ TEST(I1_deposed_leader_cannot_revoke_or_renew_a_lease)
     ck_assert_uint_ne(next, 0);
     ck_assert_uint_ne(next, leader);
     ck_assert_int_eq(old.done, 0); /* it could not confirm its leadership */
-    for (int i = 0; i < 4; i++) {  /* the owner lives at the new leader */
+    /* The client renews its lease at the new leader. */
+    for (int i = 0; i < 4; i++) {
         three_nodes_start_renew(w, next, &new, 77);
         three_nodes_pass_ms(w, 2000);
         ck_assert_int_eq(new.ttl_s, 5);
@@ -259,7 +261,7 @@ TEST(I4_no_lease_expires_before_it_could_be_renewed)
 
 /* ---- remaining TTLs outlive their leader --------------------------------- */
 
-/* Another member leads afterwards. */
+/* Isolate the leader until another member is elected, and reconnect it. */
 static void depose_leader(struct three_nodes *w)
 {
     raft_id old = three_nodes_leader_of(w, 1);
@@ -273,7 +275,8 @@ static void depose_leader(struct three_nodes *w)
     three_nodes_pass_ms(w, 200);
 }
 
-/* Nobody renews it. Each election may add its own time, and a grace. */
+/* No client renews the lease. Each election may extend it by the duration of
+ * the election and a grace period. */
 TEST(I2_lease_expires_however_often_the_leader_changes)
 {
     struct three_nodes *w = three_nodes_new();
@@ -315,8 +318,8 @@ TEST(I2_remaining_ttl_survives_a_restart_of_all_members)
     three_nodes_free(w);
 }
 
-/* The log says that the lease ends soon. A keepalive that was answered counts
- * for the next leader, too. */
+/* The log has recorded that the lease ends soon. A keepalive that was
+ * acknowledged after that must hold at the next leader too. */
 TEST(I2_I3_keepalive_of_a_recorded_lease_outlives_the_leader)
 {
     struct three_nodes *w = three_nodes_new();
@@ -437,7 +440,8 @@ TEST(lease_granted_again_outlives_the_expiry_of_the_old_one)
     three_nodes_free(w);
 }
 
-/* At each tick the log has a grant of its id that is not applied yet. */
+/* At each tick the log has a grant with the id of the lease that is not applied
+ * yet. */
 TEST(I10_refused_grants_do_not_keep_a_lease_alive)
 {
     struct three_nodes *w = three_nodes_new();
@@ -493,8 +497,8 @@ TEST(expiry_of_a_lease_does_not_end_the_next_one)
 
 #define KEYS 200
 
-/* A lease of a minute with KEYS keys, which takes a round for each key to end.
- */
+/* Returns a cluster that has a lease of one minute with KEYS keys. The members
+ * delete only one key of it in each round. */
 static struct three_nodes *three_nodes_with_large_lease(int64_t id)
 {
     struct three_nodes *w = three_nodes_new();
@@ -574,7 +578,8 @@ TEST(LEA8_a_revoke_in_progress_survives_a_change_of_the_leader)
     three_nodes_free(w);
 }
 
-/* With _i the keepalives come so late that the end of the lease is recorded. */
+/* In the second run the keepalives come so late that the log has recorded the
+ * end of the lease. */
 TEST(keepalives_are_served_while_a_long_entry_is_applied, .runs = 2)
 {
     struct three_nodes *w = three_nodes_with_large_lease(7);
@@ -610,7 +615,8 @@ TEST(keepalives_are_served_while_a_long_entry_is_applied, .runs = 2)
     three_nodes_free(w);
 }
 
-/* A faster member may have responded to them already. */
+/* A faster member may have acknowledged the grant and the revoke to their
+ * clients already. */
 TEST(keepalive_waits_for_a_committed_grant_or_revoke_of_its_lease)
 {
     struct three_nodes *w = three_nodes_with_large_lease(7);

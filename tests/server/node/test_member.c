@@ -1,5 +1,5 @@
 /*
- * test_member.c - a leader takes changes of the members, one at a time.
+ * test_member.c - a leader accepts one member change at a time.
  */
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
@@ -13,7 +13,7 @@ static void start_change(struct three_nodes *w, raft_id at,
                         &out->arena);
 }
 
-/* That member is to be called there. */
+/* Start a change that gives the member `id` this peer URL. */
 static void start_move(struct three_nodes *w, raft_id at,
                        struct fake_write *out, raft_id id, const char *url)
 {

@@ -1,7 +1,6 @@
 /*
- * test_node.c - writes are applied once, whatever happens to the leader; and
- * requests that are cancelled or time out.
- *
+ * test_node.c - a write is applied once, whatever happens to the leader. Also
+ * requests that are canceled or time out.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -99,13 +98,16 @@ TEST(B15_write_lost_with_its_leader_is_repeated_once, .runs = 2)
 }
 
 struct chain {
-    struct fake_write write; /* first: fake_write_done() has it */
+    /* This field is the first one, because fake_write_done() casts the
+     * proposal. */
+    struct fake_write write;
     struct three_nodes *three_nodes;
     raft_id at;
     int left;
 };
 
-/* What a callback starts, in the middle of applying, waits for its turn. */
+/* This callback proposes the next write while the node is applying entries.
+ * That write must wait for its turn. */
 static void chain_done(struct node_proposal *p, enum status st,
                        const struct applied *result)
 {
@@ -118,10 +120,9 @@ static void chain_done(struct node_proposal *p, enum status st,
     }
 }
 
-/*
- * Each is one entry: those that set out in a term whose first entry is still
- * to be applied as well, and those that a callback proposes.
- */
+/* Each write becomes exactly one entry. This includes writes that are sent
+ * before the first entry of the term is applied, and writes that a callback
+ * proposes. */
 TEST(B11_each_write_is_one_entry)
 {
     struct three_nodes *w = three_nodes_new();
@@ -150,14 +151,16 @@ TEST(B11_each_write_is_one_entry)
         ck_assert_int_eq(chains[at - 1].left, 0);
         ck_assert_int_eq(chains[at - 1].write.st, ST_OK);
         ck_assert_int_eq(three_nodes_version_of(w, at, "k"), 5 * THREE_NODES);
-        /* and the members, and the leader's first */
+        /* The two other entries are the founding entry and the leader's first
+         * one. */
         ck_assert_uint_eq(raft_last_index(node_raft(w->members[at - 1].node)),
                           5 * THREE_NODES + 2);
     }
     three_nodes_free(w);
 }
 
-/* An answer to the first sending comes when the second is on its way. */
+/* The rejection of the first attempt arrives after the write was sent for the
+ * second time. */
 TEST(B15_late_rejection_does_not_repeat_a_write, .runs = 2)
 {
     static const Pawl__Peer__V1__ForwardStatus statuses[] = {
@@ -251,7 +254,8 @@ TEST(minority_rejects_writes_and_reads)
     three_nodes_elect(w);
     alone = three_nodes_follower_of(three_nodes_leader_of(w, 1));
     three_nodes_isolate(w, alone, true);
-    three_nodes_pass_ms(w, 3000); /* it has given its leader up by now */
+    /* After this time the member has no leader any more. */
+    three_nodes_pass_ms(w, 3000);
     three_nodes_start_put(w, alone, &put, "k", "v");
     three_nodes_start_read(w, alone, &read);
     three_nodes_pass_ms(w, 6500);
@@ -269,7 +273,8 @@ TEST(minority_rejects_writes_and_reads)
     three_nodes_free(w);
 }
 
-/* What certainly was not applied says so while the caller still listens. */
+/* A write that was never sent fails while its client still waits, so the client
+ * learns that it was not applied. */
 TEST(unsent_write_ends_before_the_client_timeout)
 {
     struct three_nodes *w = three_nodes_new();
@@ -310,7 +315,8 @@ TEST(write_above_the_size_of_an_entry_is_refused, .first = 1,
     three_nodes_free(w);
 }
 
-/* Its caller has so little time that it should have given up already. */
+/* The client's timeout is so short that the time to give up has already
+ * passed. */
 TEST(write_that_arrives_with_a_tick_is_proposed)
 {
     struct three_nodes *w = three_nodes_new();
@@ -363,8 +369,8 @@ TEST(cancelled_requests_are_not_completed)
     three_nodes_free(w);
 }
 
-/* The leader stays, so no newer term ever tells that it is lost (I7: it may be
- * what removes a waiter from a lock's queue). */
+/* The leader does not change, so no newer term shows that the write is lost.
+ * I7: such a write may remove a waiter from the queue of a lock. */
 TEST(I7_lost_write_without_a_deadline_is_completed)
 {
     struct three_nodes *w = three_nodes_new();
@@ -386,7 +392,7 @@ TEST(I7_lost_write_without_a_deadline_is_completed)
     three_nodes_free(w);
 }
 
-/* And one that a leader has no room for is tried again. */
+/* A write without a deadline is sent again if the leader has no room for it. */
 TEST(I7_rejected_write_without_a_deadline_is_repeated)
 {
     Pawl__Peer__V1__ForwardResult busy = PAWL__PEER__V1__FORWARD_RESULT__INIT;
@@ -411,7 +417,8 @@ TEST(I7_rejected_write_without_a_deadline_is_repeated)
     three_nodes_free(w);
 }
 
-/* It may have a million entries to apply, and must answer heartbeats. */
+/* A member may have a million entries to apply, and must still respond to
+ * heartbeats. */
 TEST(member_that_catches_up_applies_a_limited_number_per_turn)
 {
     enum { ENTRIES = 10000 };
@@ -543,7 +550,7 @@ TEST(bulk_copies_wait_for_state_db_and_other_writes_do_not)
     three_nodes_free(w);
 }
 
-/* Each write costs several pages, however little it changes. */
+/* Each write to state.db costs several pages, however little it changes. */
 TEST(few_changes_are_written_to_state_db_every_two_seconds)
 {
     struct three_nodes *w = three_nodes_new();

@@ -1,5 +1,6 @@
 /*
- * test_read.c - linearizable reads at a node: by asking, and from a lease.
+ * test_read.c - linearizable reads at a node, with a read index and with a
+ * leader lease.
  */
 #include "server/peers/wire.h"
 #include "server/state/lock.h"
@@ -15,7 +16,8 @@ TEST(E5_follower_reads_wait_for_the_leader_s_index)
 
     leader = three_nodes_elect(w);
     lagging = three_nodes_follower_of(leader);
-    w->members[lagging - 1].disk_hangs = true; /* cannot apply what it gets */
+    /* The follower receives entries, but cannot apply them. */
+    w->members[lagging - 1].disk_hangs = true;
     three_nodes_start_put(w, leader, &put, "k", "v");
     three_nodes_settle(w);
     ck_assert_int_eq(put.done, 1);
@@ -31,7 +33,8 @@ TEST(E5_follower_reads_wait_for_the_leader_s_index)
     three_nodes_free(w);
 }
 
-/* The number that the first question for a read index on its way has. */
+/* Returns the number of the first request for a read index among the packets in
+ * flight. */
 static uint64_t question_under_way(const struct three_nodes *w)
 {
     for (size_t i = 0; i < w->n_packets; i++) {
@@ -54,7 +57,8 @@ static uint64_t question_under_way(const struct three_nodes *w)
     return 0;
 }
 
-/* The answer to a question that was given up comes when others are asked. */
+/* The response to an abandoned request for a read index arrives after the
+ * member has sent newer requests. */
 TEST(E2_late_response_confirms_no_later_read)
 {
     struct three_nodes *w = three_nodes_new();
@@ -72,8 +76,9 @@ TEST(E2_late_response_confirms_no_later_read)
     late.to = asker;
     late.term = raft_current_term(node_raft(w->members[leader - 1].node));
     late.log_index = raft_commit_index(node_raft(w->members[leader - 1].node));
-    w->disconnected[leader][asker] =
-        true; /* that answer is late, others are lost */
+    /* The test delivers that response later. All other messages of the leader
+     * are lost. */
+    w->disconnected[leader][asker] = true;
     three_nodes_start_put(w, leader, &put, "k", "v");
     three_nodes_settle(w);
     ck_assert_int_eq(put.done, 1);
@@ -93,7 +98,8 @@ TEST(E2_late_response_confirms_no_later_read)
     three_nodes_free(w);
 }
 
-/* Between continents it always comes when others were asked already. */
+/* Between continents, a response always arrives after the member has sent newer
+ * requests. */
 TEST(slow_response_confirms_its_read)
 {
     struct three_nodes *w = three_nodes_new();
@@ -110,7 +116,8 @@ TEST(slow_response_confirms_its_read)
     slow.to = asker;
     slow.term = raft_current_term(node_raft(w->members[leader - 1].node));
     slow.log_index = raft_commit_index(node_raft(w->members[leader - 1].node));
-    w->disconnected[asker][leader] = true; /* no other is answered */
+    /* No later request reaches the leader. */
+    w->disconnected[asker][leader] = true;
     three_nodes_pass_ms(w, 700);
     ck_assert_int_eq(read.done, 0);
     ck_assert_int_eq(node_step(w->members[asker - 1].node, &slow), RAFT_OK);
@@ -179,7 +186,8 @@ TEST(E3_deposed_leader_serves_no_read)
     ck_assert_int_eq(read.done, 0);
     three_nodes_isolate(w, leader, false);
     three_nodes_pass_ms(w, 1000);
-    ck_assert_int_eq(read.done, 1); /* by the index of the next one */
+    /* The read is served with the read index of the next leader. */
+    ck_assert_int_eq(read.done, 1);
     ck_assert_int_eq(read.st, ST_OK);
     ck_assert_int_eq(three_nodes_version_of(w, leader, "k"), 1);
     three_nodes_free(w);
@@ -188,7 +196,8 @@ TEST(E3_deposed_leader_serves_no_read)
 /* ---- reads from a lease -------------------------------------------------- */
 
 #define LEASE_MS 500
-/* 25 % more, for clocks that differ, and a tick. */
+/* A new leader waits for the lease, plus 25 % for clocks that differ, plus one
+ * tick. */
 #define WAIT_MS (625 + 50)
 
 static void wish_leases(unsigned first, unsigned others)
@@ -203,7 +212,7 @@ static uint32_t lease_of(struct three_nodes *w, raft_id at)
     return raft_configuration_now(node_raft(w->members[at - 1].node))->lease_ms;
 }
 
-/* Hand over, and wait until that is done. */
+/* Transfer the leadership, and wait until the transfer is complete. */
 static void transfer_leadership(struct three_nodes *w, raft_id from, raft_id to)
 {
     ck_assert_int_eq(raft_transfer(node_raft(w->members[from - 1].node), to),
@@ -213,7 +222,7 @@ static void transfer_leadership(struct three_nodes *w, raft_id from, raft_id to)
                      RAFT_LEADER);
 }
 
-/* 1 leads, and its lease is fresh. */
+/* Returns a cluster in which member 1 is the leader, with a fresh lease. */
 static struct three_nodes *with_leases(void)
 {
     struct three_nodes *w = three_nodes_new();
@@ -233,7 +242,8 @@ static struct three_nodes *with_leases(void)
     return w;
 }
 
-/* 1 has transferred leadership to 2, and receives nothing any more. */
+/* Member 1 transfers its leadership to member 2, and receives no more
+ * messages. */
 static void depose_1(struct three_nodes *w)
 {
     ck_assert_int_eq(raft_transfer(node_raft(w->members[0].node), 2), RAFT_OK);
@@ -283,7 +293,7 @@ TEST(leader_with_a_read_lease_sends_no_messages)
     three_nodes_free(w);
 }
 
-/* Row: how the clocks run, of the old leader and of the new one. */
+/* Each run has other clock rates for the old and the new leader. */
 TEST(E4_new_leader_acknowledges_nothing_while_the_old_one_serves, .runs = 6)
 {
     static const unsigned clocks[][2] = {{50, 50}, {50, 62}, {41, 50}};
@@ -316,8 +326,8 @@ TEST(E4_new_leader_acknowledges_nothing_while_the_old_one_serves, .runs = 6)
     wish_leases(0, 0);
 }
 
-/* When it resumes, its state is that of before. The reads that it received
- * meanwhile are served by the new leader. */
+/* When the old leader resumes, it has the state from before the pause. Reads
+ * that it received meanwhile must be confirmed by the new leader. */
 TEST(E4_suspended_leader_serves_no_old_read_when_it_resumes)
 {
     struct three_nodes *w;
@@ -369,8 +379,8 @@ TEST(E4_read_lease_is_that_of_the_current_leader)
     wish_leases(0, 0);
 }
 
-/* The client gets the reason before its own timeout; so also for lease
- * requests. */
+/* The client gets the reason before its own timeout. The same holds for
+ * requests about leases. */
 TEST(read_without_a_leader_ends_before_the_client_timeout)
 {
     struct three_nodes *w = three_nodes_new();

@@ -6,7 +6,7 @@
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
-/* The state of a member, as a snapshot would bring it. */
+/* Returns a copy of a member's state, as if it were loaded from a snapshot. */
 static struct applier *state_of(const struct three_nodes *w, raft_id at)
 {
     struct raft *r = node_raft(w->members[at - 1].node);
@@ -48,11 +48,9 @@ static void note_everything(void *context, const struct kv_change *changes,
     everything_changed += n == 0;
 }
 
-/*
- * A member's write is applied by the others and comes back to it in a snapshot.
- * Then an entry of a newer term proves nothing: proposed again it would be
- * applied twice.
- */
+/* The other members apply a member's write, and it gets the result only in a
+ * snapshot. An entry of a newer term then does not prove that the write was
+ * lost. If it were proposed again, it would be applied twice. */
 TEST(D10_write_that_a_snapshot_contains_is_not_repeated)
 {
     struct three_nodes *w = three_nodes_new();
@@ -100,7 +98,7 @@ static void put_many(struct three_nodes *w, int n)
     three_nodes_pass_ms(w, 2500); /* state.db has it all */
 }
 
-/* So that its client can try another member at once. */
+/* The write is refused, so that its client can try another member at once. */
 static void assert_write_is_refused(struct three_nodes *w, raft_id at)
 {
     struct fake_write put;
@@ -113,7 +111,8 @@ static void assert_write_is_refused(struct three_nodes *w, raft_id at)
         three_nodes_version_of(w, three_nodes_leader_of(w, at), "refused"), 0);
 }
 
-/* Such as the removal of a waiter whose client is gone. */
+/* A member's own write is accepted. An example is the removal of a waiter whose
+ * client is gone. */
 static void assert_own_write_is_accepted(struct three_nodes *w, raft_id at)
 {
     Pawl__Command__V1__Command *cmd = GRANT_COMMAND(.id = 7, .ttl = 60);
@@ -148,7 +147,7 @@ TEST(leader_refuses_writes_of_a_member_that_needs_a_snapshot)
     three_nodes_log_keep_entries = 5000;
 }
 
-/* Founding members that start later copy it. */
+/* Founding members that start later copy the founding entry from the log. */
 TEST(F6_founding_entry_is_compacted_only_after_an_election)
 {
     struct three_nodes *w;
@@ -189,7 +188,8 @@ TEST(member_refuses_requests_while_its_disk_hangs)
     three_nodes_free(w);
 }
 
-/* Its receiver needs what follows; but not so much that memory fills. */
+/* The receiver of a snapshot needs the entries after it. But the leader must
+ * not keep so many that its memory fills. */
 TEST(D1_log_is_kept_for_a_snapshot_transfer_up_to_a_limit)
 {
     struct three_nodes *w;
@@ -216,7 +216,7 @@ TEST(D1_log_is_kept_for_a_snapshot_transfer_up_to_a_limit)
     three_nodes_free(w);
 }
 
-/* Else a few thousand large values would fill the memory. */
+/* Otherwise a few thousand large values would fill the memory. */
 TEST(D1_log_is_compacted_by_its_size_too)
 {
     struct three_nodes *w;
@@ -235,7 +235,7 @@ TEST(D1_log_is_compacted_by_its_size_too)
     three_nodes_log_keep_bytes = 1 << 20;
 }
 
-/* Without a deadline nothing else would ever end it. */
+/* The write has no deadline, so only the snapshot can end it. */
 TEST(D10_write_without_a_deadline_is_completed_after_a_snapshot)
 {
     struct three_nodes *w = three_nodes_new();
@@ -256,8 +256,9 @@ TEST(D10_write_without_a_deadline_is_completed_after_a_snapshot)
     three_nodes_free(w);
 }
 
-/* Nothing is given to state.db while another one is put in its place, and
- * nothing is applied (A11); if that fails all goes on as before. */
+/* While state.db is replaced, no change is written to it and no entry is
+ * applied (A11). If the replacement fails, the member continues with its old
+ * state. */
 TEST(D6_nothing_is_applied_while_a_snapshot_is_installed)
 {
     struct three_nodes *w = three_nodes_new();
@@ -297,7 +298,8 @@ TEST(D6_nothing_is_applied_while_a_snapshot_is_installed)
     three_nodes_free(w);
 }
 
-/* What is not in state.db yet is in the log, and a tail more. */
+/* The log keeps all entries that state.db does not have yet, and a tail before
+ * them. */
 TEST(D1_log_is_compacted_only_up_to_what_state_db_has_synced)
 {
     struct three_nodes *w;
@@ -327,7 +329,8 @@ TEST(D1_log_is_compacted_only_up_to_what_state_db_has_synced)
     three_nodes_log_keep_entries = 5000;
 }
 
-/* They are in the log, too, and nothing but state.db says that it may go. */
+/* Entries that change nothing are in the log too. They can only be removed
+ * after state.db has recorded their index. */
 TEST(D1_log_of_entries_without_changes_is_compacted)
 {
     struct three_nodes *w;
@@ -338,7 +341,8 @@ TEST(D1_log_of_entries_without_changes_is_compacted)
     for (int i = 0; i < 100; i++) {
         struct fake_write refused;
 
-        three_nodes_start_grant(w, 1, &refused, 7, 10); /* but for the first */
+        /* Every grant except the first one is refused. */
+        three_nodes_start_grant(w, 1, &refused, 7, 10);
         three_nodes_pass_ms(w, 50);
         ck_assert_int_eq(refused.done, 1);
     }

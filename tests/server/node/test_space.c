@@ -1,5 +1,5 @@
 /*
- * test_space.c - nodes whose disks are full, and the others (F7).
+ * test_space.c - a cluster in which some members have a full disk (F7).
  */
 #include <string.h>
 
@@ -28,13 +28,14 @@ TEST(F7_leader_with_a_full_disk_transfers_leadership_to_a_member_with_space)
     set_full(w, leader, true);
     for (int i = 0; i < 100 && three_nodes_leader_of(w, 1) == leader; i++) {
         three_nodes_pass_ms(w, 50);
-        if (three_nodes_leader_of(w, 1) ==
-            leader) { /* meanwhile it takes nothing on */
+        /* Until the transfer, the leader refuses puts. */
+        if (three_nodes_leader_of(w, 1) == leader) {
             ck_assert_int_eq(three_nodes_put_at(w, leader), ST_NO_SPACE);
         }
     }
     ck_assert_uint_eq(three_nodes_leader_of(w, 1), other);
-    /* Two of three are full: nothing that grows, from whomever. */
+    /* Two of the three disks are full, so every member refuses writes that need
+     * more space. */
     for (raft_id at = 1; at <= THREE_NODES; at++) {
         ck_assert_int_eq(three_nodes_put_at(w, at), ST_NO_SPACE);
         ck_assert_int_eq(delete_at(w, at), ST_OK);
@@ -81,8 +82,8 @@ TEST(F7_leader_with_a_full_disk_stays_if_all_disks_are_full)
     }
     set_full(w, leader, false);
     three_nodes_pass_ms(w, 50);
-    ck_assert_int_eq(three_nodes_put_at(w, leader),
-                     ST_NO_SPACE); /* the others */
+    /* The disks of both followers are still full. */
+    ck_assert_int_eq(three_nodes_put_at(w, leader), ST_NO_SPACE);
     set_full(w, three_nodes_follower_of(leader), false);
     three_nodes_pass_ms(w, 50);
     ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);

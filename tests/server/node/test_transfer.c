@@ -1,11 +1,12 @@
 /*
- * test_transfer.c - when another node leads: links that break, disks that
- * stand still, leadership that is given away.
+ * test_transfer.c - changes of the leader after lost connections, after a
+ * stalled disk, and by a transfer.
  */
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
-/* All notice at once that a killed leader's connections broke. */
+/* All members notice at once that the connections of a killed leader have
+ * broken. */
 TEST(leader_that_lost_its_connections_is_replaced_before_the_timeout)
 {
     struct three_nodes *w = three_nodes_new();
@@ -100,8 +101,9 @@ TEST(F8_leader_with_a_stalled_disk_is_replaced)
     three_nodes_free(w);
 }
 
-/* The transferee does not receive the message. The transfer ends after an
- * election timeout. Row: the write comes to the leader, or is forwarded. */
+/* The target does not receive the message, so the transfer ends after an
+ * election timeout. In one run the write goes to the leader, and in the other
+ * it is forwarded. */
 TEST(A10_write_during_a_leadership_transfer_waits, .runs = 2)
 {
     struct three_nodes *w = three_nodes_new();
@@ -144,7 +146,7 @@ TEST(A10_write_during_a_leadership_transfer_goes_to_the_next_leader)
     three_nodes_free(w);
 }
 
-/* Not the one that is away. */
+/* The leader must not choose the member that is disconnected. */
 TEST(A10_leadership_is_transferred_to_an_active_member, .runs = 2)
 {
     struct three_nodes *w = three_nodes_new();

@@ -1,8 +1,7 @@
 /*
- * test_hello.c - a member connects to all members that it has an address of,
- * also when it has nothing to send; and a removed member is rejected as such.
- * There is one member; sockets stand for another one.
- *
+ * test_hello.c - a member connects to all members whose address it has, even if
+ * it has nothing to send, and a removed member is rejected as removed. Only one
+ * member runs; a server stands for the second one.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,9 +19,12 @@
 static struct fake_node me;      /* member 1 */
 static struct rpc_server *other; /* stands for member 2 */
 static char other_url[48];
-static unsigned n_calls, n_messages;  /* that the other got */
-static enum status other_refuses;     /* ST_OK: nothing */
-static struct rpc_call *their_stream; /* that the other accepted last */
+/* The calls and messages that member 2 has received. */
+static unsigned n_calls, n_messages;
+/* Member 2 rejects calls with this status, unless it is ST_OK. */
+static enum status other_refuses;
+/* The stream that member 2 has accepted last. */
+static struct rpc_call *their_stream;
 static enum peers_refusal refused;
 
 /* ---- the other ----------------------------------------------------------- */
@@ -134,7 +136,7 @@ static void turn(void)
 
 /* ---- calling ------------------------------------------------------------- */
 
-/* It has nothing to say: a learner asks for no votes. */
+/* The member has no message to send, because a learner requests no votes. */
 TEST(C11_member_without_a_leader_connects_and_learns_of_its_removal)
 {
     build_node(1);
@@ -151,7 +153,8 @@ TEST(C11_member_that_applied_nothing_connects_to_members_in_its_log)
     until(refused == PEERS_REMOVED);
 }
 
-/* A stream that stands is enough: it is ended when there is more to say. */
+/* One open stream is enough: the other member ends it if it has a refusal to
+ * report. */
 TEST(connected_member_gets_no_second_connection)
 {
     uint64_t end_ms;
@@ -318,8 +321,9 @@ static void assert_rejected(struct caller *x, enum status why)
     rpc_channel_free(x->channel);
 }
 
-/* A killed leader's two connections break at once, but its last message may be
- * read from the one after the loss of the other was noticed. */
+/* The two connections of a killed leader break at the same time. But the member
+ * may read the last message from one of them after it has noticed the loss of
+ * the other. */
 TEST(last_message_of_a_dead_leader_does_not_hide_its_loss)
 {
     struct caller x;
@@ -344,7 +348,7 @@ static void keep_members(void)
     peers_set_members(me.peers, list, n);
 }
 
-/* But not if it is another cluster that it was removed from. */
+/* The exception is a member that was removed from another cluster. */
 TEST(C11_removed_member_is_rejected_as_removed)
 {
     struct caller x;
@@ -357,7 +361,8 @@ TEST(C11_removed_member_is_rejected_as_removed)
     assert_rejected(&x, ST_OTHER_CLUSTER);
 }
 
-/* Its time as a member came and went in one snapshot: no list ever named it. */
+/* The member was added and removed within the entries of one snapshot, so no
+ * member list here ever had it. */
 TEST(C11_unlisted_member_is_informed_of_its_removal)
 {
     struct caller x;

@@ -22,7 +22,8 @@
 
 static struct fake_node me; /* member 1. Its clock stands still. */
 
-/* The leader, as far as it is needed. */
+/* A server that stands for the leader. It counts the requests that it
+ * receives. */
 static struct rpc_server *leader;
 static char leader_address[40];
 static bool leader_answers; /* with a Hello */
@@ -57,7 +58,7 @@ static void start_member(void)
     ck_assert_uint_eq(applier_index(me.applier), 1);
 }
 
-/* A heartbeat: it is connected, and the leader. */
+/* Deliver a heartbeat, so that the member has a leader. */
 static void hear_of_leader(void)
 {
     const struct raft_message m = {
@@ -201,7 +202,8 @@ TEST(B15_write_is_sent_later_if_the_leader_refuses_the_connection)
     ck_assert_uint_eq(n_proposals, 1);
 }
 
-/* The link was tried a moment ago, and is left alone for a while. */
+/* A connection attempt has just failed, so the member waits before the next
+ * one. */
 TEST(B15_write_is_sent_later_if_the_connection_has_just_failed)
 {
     leader_is_gone();
@@ -214,7 +216,8 @@ TEST(B15_write_is_sent_later_if_the_connection_has_just_failed)
     ck_assert_uint_eq(n_proposals, 1);
 }
 
-/* It may be in the leader's log: only the log can tell. */
+/* The write may be in the leader's log. Only the replicated log can show
+ * whether it is. */
 TEST(B15_write_that_the_leader_may_have_received_is_not_sent_again)
 {
     hear_of_leader();
@@ -230,7 +233,8 @@ TEST(B15_write_that_the_leader_may_have_received_is_not_sent_again)
     ck_assert_int_eq(put.proposal.state, PROPOSAL_SENT);
 }
 
-/* Before that, the server at its address may be another one. */
+/* Until the hello arrives, the server at the leader's address may be another
+ * member. */
 TEST(requests_are_sent_after_the_leader_has_sent_its_hello)
 {
     leader_answers = false;
@@ -256,8 +260,8 @@ TEST(server_that_responds_without_a_hello_gets_no_requests)
     wait_until(n_proposals == 1, tick());
 }
 
-/* Members take messages of a certain size. Writes that waited for a leader, or
- * locks that are left, may be more. */
+/* The size of a message between members is limited. The writes that waited for
+ * a leader may be larger than that limit together. */
 TEST(requests_that_waited_for_a_leader_are_sent_in_parts)
 {
     static uint8_t bytes[1000000];
@@ -351,7 +355,7 @@ TEST(A10_member_that_reconnects_gets_a_connection_back_at_once)
     rpc_server_free(server);
 }
 
-/* The client of the keepalive waits for as long as its lease, at most. */
+/* A keepalive is useless if it arrives after its lease has expired. */
 TEST(I13_keepalive_overtakes_forwarded_writes)
 {
     static uint8_t bytes[1000000];
@@ -405,8 +409,8 @@ static struct rpc_call *ask(struct rpc_channel *channel, struct asker *a)
     return call;
 }
 
-/* Of two streams, each on a connection of its own, the one that was given up
- * may be heard of later than its successor, and ends soon after. */
+/* The leader has two streams, each on its own connection. The stream that it
+ * has abandoned may arrive after the new one, and ends soon after that. */
 TEST(B15_responses_use_the_stream_of_the_requests)
 {
     Pawl__Peer__V1__ForwardRequest again =
@@ -462,8 +466,8 @@ static bool is_accepted(uint64_t caller, struct rpc_channel **channel,
     return welcome;
 }
 
-/* A copy of its data directory was started: the two processes would vote
- * twice. */
+/* A second process was started on a copy of the member's data directory. The
+ * two processes could vote twice in one term. */
 TEST(F6_second_process_of_a_member_is_refused_until_the_first_is_gone)
 {
     struct rpc_channel *first, *second;
@@ -491,7 +495,8 @@ static void count_impossible(enum log_level level, const char *text)
                     strstr(text, "no working member can have reached") != NULL;
 }
 
-/* A member that was taken over, or has a faulty memory. */
+/* Such a term comes from a member that an attacker controls, or that has faulty
+ * memory. */
 TEST(A19_impossible_term_of_a_member_is_refused_and_logged_once)
 {
     const struct log_sink sink = {.write = count_impossible};

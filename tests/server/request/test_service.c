@@ -26,7 +26,8 @@ static size_t memory_used(void)
 TEST(writes_that_wait_for_a_leader_have_a_size_limit,
      .setup = one_node_setup_without_leader)
 {
-    enum { N = 70, FIT = 67 }; /* of 1 MB in a sixteenth of the memory */
+    /* FIT writes of 1 MB fit in a sixteenth of the memory. */
+    enum { N = 70, FIT = 67 };
     struct call r[N];
     int refused = 0;
 
@@ -53,7 +54,8 @@ TEST(writes_that_wait_for_a_leader_have_a_size_limit,
     one_node_until(memory_used() < 1000000);
 }
 
-/* Large writes of one connection, while the disk hangs. The last is refused. */
+/* flood() sends this many large writes on one connection while the disk hangs.
+ * The last one is refused. */
 #define FLOOD 68
 
 static void flood(struct call *r)
@@ -90,7 +92,8 @@ TEST(I13_small_write_overtakes_bulk_writes_of_another_connection)
                    large.closed);
     one_node.disk_hangs = false;
     one_node_until(small.closed && large.closed && r[FLOOD - 2].closed);
-    ck_assert_int_lt(large.revision, r[10].revision); /* they took turns */
+    /* The two connections took turns. */
+    ck_assert_int_lt(large.revision, r[10].revision);
     ck_assert_int_eq(small.code, GRPC_OK);
     ck_assert_int_eq(large.code, GRPC_OK);
     ck_assert_int_eq(r[FLOOD - 2].code, GRPC_OK);
