@@ -43,7 +43,8 @@ static void check_keys(int64_t id, size_t n, const char *const *expected)
 {
     struct slice *keys = mem_alloc(n + 1, sizeof(keys[0]));
 
-    ck_assert_uint_eq(lease_keys_from(ls, id, key(""), keys, n + 1), n);
+    ck_assert_uint_eq(lease_keys_from(ls, id, slice_of_text(""), keys, n + 1),
+                      n);
     for (size_t i = 0; i < n; i++) {
         ck_assert(slice_equal(keys[i], slice_of_text(expected[i])));
     }
