@@ -4,11 +4,12 @@ import {certificateUser} from './flags.js';
 
 const TIMEOUT_MS = 4000;
 
-// The member that serves requests: '' is the one that served this page.
+// The URL of the member that gets the requests. '' is the member that served this page.
 export let member = '';
 export const useMember = url => { member = url; };
 
-// From the member that serves requests now: the first one may be down.
+// The page is loaded from the member that gets the requests now, because the first one may be
+// down.
 export function loadPageAgain() {
   if (member === '') {
     location.reload();
@@ -17,7 +18,7 @@ export function loadPageAgain() {
   }
 }
 
-// `code` is gRPC's; undefined if there was no response.
+// `code` is the gRPC code, or undefined if there was no response.
 export class Failure extends Error {
   constructor(message, code) {
     super(message);
@@ -41,7 +42,7 @@ async function send(url, options, signal) {
   return response;
 }
 
-// With an expired token, once more after a new login.
+// If the token has expired, the request is repeated once after a new login.
 async function request(url, options, makeSignal) {
   const used = token;
   try {
@@ -61,14 +62,15 @@ async function request(url, options, makeSignal) {
 const post = message => ({method: 'POST', body: JSON.stringify(message)});
 const soon = () => AbortSignal.timeout(TIMEOUT_MS);
 
-// call('kv/range', {...}): the response of one request.
+// Returns the response to one request, as in call('kv/range', {...}).
 export async function call(path, message = {}, at = member) {
   return (await request(`${at || '..'}/v3/${path}`, post(message), soon)).json();
 }
 
 // ---- the user --------------------------------------------------------------
 
-// Only in memory: they end with the page. The password is for the next token.
+// The credentials are kept only in memory, so they are gone when the page is closed. The
+// password is needed for the next token.
 export let user = certificateUser || undefined;
 let password, token, renewal;
 export const hasPassword = () => password !== undefined;
@@ -97,7 +99,8 @@ async function logIn() {
 
 export const ALL_KEYS = [['\0', '\0']]; // as in the API, this end has no limit
 
-// What the user may read: [[first key, end]...], in order, without overlaps.
+// Returns the ranges that the user may read, as [[first key, end]...], in order and without
+// overlaps.
 export async function readableRanges() {
   const {roles = []} = user === undefined ? {} : await call('auth/user/get', {name: user});
   if (user === undefined || roles.includes('root')) {
@@ -122,14 +125,15 @@ export async function readableRanges() {
 
 const isBefore = (key, end) => end === '\0' || key < end;
 
-// The parts of the ranges that are in [from, end).
+// Returns the parts of the ranges that are in [from, end).
 export const intersect = (ranges, from, end) => ranges
   .map(([first, last]) => [first < from ? from : first, last !== '\0' && isBefore(last, end) ? last : end])
   .filter(([first, last]) => isBefore(first, last));
 
 // ---- requests --------------------------------------------------------------
 
-// The keys of [key, end); without an end, the one key. Old: at a revision.
+// Reads the keys of [key, end), or the single key if there is no end. options has further
+// fields of the request.
 export async function range(key, end, options = {}) {
   const response = await call('kv/range', {
     key: btoa(key), range_end: end === undefined ? undefined : btoa(end), ...options});
@@ -141,7 +145,7 @@ export async function range(key, end, options = {}) {
   };
 }
 
-// The keys of ranges, in pages. All are read only if the caller goes on.
+// Yields the keys of the ranges in pages. A page is read only when the caller asks for it.
 export async function* keysOf(ranges, limit) {
   for (const [first, end] of ranges) {
     for (let from = first, more = true; more;) {
@@ -153,7 +157,8 @@ export async function* keysOf(ranges, limit) {
   }
 }
 
-// With the key and the value as bytes (text.js), and revisions as numbers.
+// Converts a pair of the API: the key and the value become bytes (text.js), and revisions
+// become numbers.
 export const pairOf = kv => ({
   key: atob(kv.key),
   value: atob(kv.value ?? ''),
@@ -163,8 +168,8 @@ export const pairOf = kv => ({
   lease: kv.lease ?? '0',
 });
 
-// A page of the changes of a key before a revision (0: all), the newest first: each is a
-// pair or has `deleted`, with its time and user.
+// Reads a page of the changes of a key before a revision, or from the newest one with 0. The
+// newest change is first. Each has its time and user, and is a pair or has `deleted`.
 export async function changes(key, before) {
   const response = await call('pawl/history/changes', {key: btoa(key), before, limit: 25});
   return {
@@ -176,7 +181,7 @@ export async function changes(key, before) {
   };
 }
 
-// The responses of one watch, until the signal or the end of the connection.
+// Yields the responses of one watch, until the signal aborts it or the connection ends.
 export async function* watch(key, end, revision, signal) {
   const message = {create_request: {
     key: btoa(key), range_end: end === undefined ? undefined : btoa(end),
@@ -206,11 +211,11 @@ export async function* watch(key, end, revision, signal) {
   }
 }
 
-// A change is shown within a second.
+// With this polling period, a change is shown within a second.
 const PERIOD_MS = 700;
 
-// Repeat work() until the signal, but not while nobody looks. Slow work is done
-// less often, so that a page does not keep a member busy.
+// Repeats work() until the signal aborts it, but not while the page is hidden. Slow work is
+// done less often, so that a page does not keep a member busy.
 export async function repeat(signal, work) {
   while (!signal.aborted) {
     const start = performance.now();

@@ -1,4 +1,4 @@
-// cluster.js - reads the members all the time, and shows them.
+// cluster.js - polls the members, and shows them.
 
 import {call, loadPageAgain, loginTime, member as server, repeat, useMember} from './api.js';
 import {h} from './dom.js';
@@ -14,10 +14,11 @@ export const cluster = {
   failure: undefined, // of the last linearizable read
 };
 
-// Read everything until the page is closed. changed() is called after each response.
+// Polls the members and their figures until the page is closed. changed() is called after each
+// response.
 export function readCluster(changed) {
   const forever = new AbortController().signal;
-  for (const read of [readMembers, readFigures]) { // the first one waits for a quorum
+  for (const read of [readMembers, readFigures]) { // separately, because readMembers() waits for a quorum
     repeat(forever, async () => {
       await read();
       changed();
@@ -39,7 +40,7 @@ async function readMembers() {
   try {
     list = await call('cluster/member/list', {linearizable: true});
     cluster.failure = undefined;
-    if (cluster.members.length > 0 && loginTime < start) { // the first one had to connect
+    if (cluster.members.length > 0 && loginTime < start) { // leave out reads that had to connect or log in
       keepRecent(cluster.reads, {time: Date.now(), ms: performance.now() - start});
     }
   } catch (failure) {
@@ -66,7 +67,8 @@ function setMembers(list) {
 
 let reports = []; // of the last readFigures()
 
-// One member has the figures of all. If it does not respond, the page uses another one.
+// Each member has the figures of all. If the current member does not respond, the page
+// switches to another one.
 async function readFigures() {
   const urls = cluster.members.flatMap(m => m.clientURLs ?? []).filter(url => /^http/i.test(url));
   for (const url of new Set([server, '', ...urls])) {
@@ -106,7 +108,7 @@ function findRates(member) {
   }
   member.measured = now;
   if (!before || added('clock_ms') < 0 || added('log_writes') < 0 || added('requests') < 0) {
-    return; // it has just started
+    return; // the member has just started
   }
   member.requestRate = 1000 * added('requests') / added('clock_ms');
   member.entryRate = 1000 * Math.max(added('applied_index'), 0) / added('clock_ms');
@@ -116,17 +118,18 @@ function findRates(member) {
   }
 }
 
-// Of members that respond, one in the newest term that has a leader.
+// Returns a responding member with the newest term, preferably one that has a leader.
 const newest = () => cluster.members.filter(m => m.figures).sort(({figures: a}, {figures: b}) =>
   b.header.raft_term - a.header.raft_term || Boolean(b.leader) - Boolean(a.leader))[0];
 
-export const isUp = member => member.isUp; // also before its first figures
+export const isUp = member => member.isUp; // true even before its first figures arrive
 
 export const leader = () => cluster.members.find(m => m.ID === newest()?.figures.leader && isUp(m));
 
 const lagOf = member => leader()?.figures?.lags?.find(({member: id}) => id === member.ID);
 
-// Entries that a member lacks; undefined if the leader does not know.
+// Returns the number of entries that a member lacks, or undefined if the leader has not
+// reported it.
 const lag = member => lagOf(member) && !lagOf(member).is_unknown ? Number(lagOf(member).entries ?? 0) : undefined;
 
 function lagText(member) {
@@ -198,8 +201,8 @@ function describe(name, points) {
       `longest ${milliseconds(times.at(-1))}${failed > 0 ? `, ${failed} failed` : ''}`;
 }
 
-// lines: [[class, name, points]...]. Points that failed are marks at the bottom. The
-// scale is logarithmic: disks and networks differ by powers of ten.
+// lines is [[class, name, points]...]. Failed reads are drawn as marks at the bottom. The
+// scale is logarithmic, because the latencies of disks and networks differ by powers of ten.
 function chart(lines) {
   const now = Date.now();
   const width = Math.min(document.body.clientWidth - 64, 1100); // text keeps its size

@@ -3,7 +3,7 @@
 const SVG = new Set(['svg', 'path', 'line', 'text', 'circle']);
 const HANDLERS = ['onclick', 'oninput', 'onchange', 'ontoggle'];
 
-// h('a', {href: '#'}, 'text', child): an element. A property that is false or
+// Returns an element, as in h('a', {href: '#'}, 'text', child). A property that is false or
 // undefined is left out. `key` identifies an element among its siblings.
 export function h(name, properties = {}, ...children) {
   const element = SVG.has(name)
@@ -23,7 +23,8 @@ export function h(name, properties = {}, ...children) {
 const flatten = children =>
   children.flat(Infinity).filter(child => child !== undefined && child !== null && child !== false);
 
-// draw() at most once per frame, however often the result is called.
+// Returns a function that schedules draw(). However often it is called, draw() runs at most
+// once per frame.
 export function perFrame(draw) {
   let isPlanned = false;
   return () => {
@@ -37,8 +38,8 @@ export function perFrame(draw) {
   };
 }
 
-// Make `children` the content of `parent`. Elements that stay are changed and not
-// replaced, so they keep the focus, and a <details> stays open.
+// Makes `children` the content of `parent`. Elements that stay are changed and not replaced,
+// so they keep the focus, and a <details> stays open.
 export function update(parent, ...children) {
   const next = flatten(children).map(child =>
     child instanceof Node ? child : document.createTextNode(child));

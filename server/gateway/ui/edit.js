@@ -5,7 +5,8 @@ import {h} from './dom.js';
 import {mayWrite} from './flags.js';
 import {bytesOf, pathOf, textOf} from './text.js';
 
-// A text field would change other bytes, also a carriage return.
+// Only plain text can be edited, because a text field would change other bytes, even a
+// carriage return.
 const isText = bytes => bytesOf(textOf(bytes)) === bytes;
 
 export const createButton = () => mayWrite &&
@@ -19,7 +20,8 @@ export const changeButtons = pair => mayWrite && h('p', {class: 'actions'},
 export const breakButton = (name, entry) => mayWrite &&
   h('button', {onclick: () => breakLock(name, entry)}, 'Break');
 
-// Only if the key still has the revision that the user saw; 0: it did not exist.
+// The write is applied only if the key still has the revision that the user saw. The revision
+// 0 means that the key did not exist.
 async function write({key, revision}, operation, fields) {
   const {succeeded} = await call('kv/txn', {
     compare: [{key: btoa(key), target: 'MOD', result: 'EQUAL', mod_revision: String(revision)}],
@@ -79,7 +81,8 @@ function remove(pair) {
       'Delete', () => write(pair, 'request_delete_range'));
 }
 
-// With its token, so a client that has got the lock meanwhile keeps it.
+// The request has the holder's token, so a client that has acquired the lock meanwhile keeps
+// it.
 function breakLock(name, {key, token}) {
   const reason = h('input', {required: true});
   ask(`Break ${name}?`, [

@@ -1,4 +1,5 @@
-// history.js - a key: its value, and how that changed, as long as the view is open.
+// history.js - shows the value of a key and its changes, and follows them while the view is
+// open.
 
 import {changes, sleep, watch} from './api.js';
 import {h, perFrame, update} from './dom.js';
@@ -7,7 +8,7 @@ import {count, difference, idOf, lines, size, textOf} from './text.js';
 
 const PAGE_VERSIONS = 500, TEXT_MAX = 100000;
 
-// At most the last `max` changes.
+// Shows at most the last `max` changes.
 export function showHistory(element, key, viewSignal, max = PAGE_VERSIONS) {
   const versions = []; // the newest first: pairs (api.js), or deleted
   const stop = new AbortController(), signal = AbortSignal.any([viewSignal, stop.signal]);

@@ -1,4 +1,4 @@
-// keys.js - all keys as a tree, which is read as far as it is open, and a search.
+// keys.js - the tree of all keys, and the search. Only the open folders of the tree are read.
 
 import {intersect, keysOf, range, readableRanges, sleep, watch} from './api.js';
 import {h, update} from './dom.js';
@@ -8,7 +8,7 @@ import {bytesOf, count, endOf, keyOf, number, pathOf, textOf} from './text.js';
 
 const PAGE_KEYS = 500, CHILDREN = 200, MATCHES_MAX = 100, SEARCH_PAGE_KEYS = 5000;
 
-// These stay when another key is selected.
+// The open folders and the search text stay when another key is selected.
 const folders = new Map([['', {children: CHILDREN}]]); // those that are open
 let searched = '';
 
@@ -45,16 +45,15 @@ const link = (key, name, selected) =>
 
 // ---- the tree --------------------------------------------------------------
 
-// What is directly below a prefix: keys, and folders, which end with '/'. Each
-// request skips the rest of the folder that the last one ended in, so folders
-// may have any size.
+// Lists what is directly below a prefix: keys, and folders, which end with '/'. Each request
+// skips the rest of the folder in which the previous page ended, so folders may have any size.
 async function listRange(prefix, [from, end], children, revision) {
   const entries = [];
   let folder;
   for (;;) {
     const page = await range(from, end, {limit: PAGE_KEYS, keys_only: true, revision});
     revision ??= page.revision;
-    if (folder) { // it began `size` keys before the end; now `count` are left
+    if (folder) { // `size` keys were left at the folder's start, and `count` are left now
       folder.size -= page.count;
     }
     page.pairs.forEach(({key}, i) => {
@@ -86,7 +85,7 @@ async function listRange(prefix, [from, end], children, revision) {
   }
 }
 
-// The user may read only these ranges. A folder may be in several.
+// Lists a prefix within the ranges that the user may read. A folder may span several of them.
 async function list(prefix, children, readable) {
   const entries = [];
   let revision, more = false;
@@ -106,8 +105,8 @@ async function list(prefix, children, readable) {
   return {entries, revision, more};
 }
 
-// Resolves when a key has changed after the revision. The watch ends with the
-// first change: a busy cluster would send all its data to this page.
+// Resolves when a key has changed after the revision. The watch ends with the first change,
+// because otherwise a busy cluster would send all its writes to this page.
 async function nextChange([from, end], revision, signal) {
   const one = new AbortController();
   try {
@@ -176,12 +175,12 @@ async function showTree(element, selected = '', signal) {
   draw();
   while (!signal.aborted) {
     const start = performance.now();
-    await load(''); // it finds out what the user may read
+    await load(''); // this also reads the user's permissions
     await Promise.all([...folders.keys()].filter(Boolean).map(load));
     draw();
     const {revision, failure} = folders.get('');
     const pause = sleep(failure ? 2000 : Math.max(300, 2 * (performance.now() - start)));
-    if (!failure) { // a browser has few connections, so it does not watch several ranges
+    if (!failure) { // several ranges are polled, because a browser has few connections
       await (readable.length === 1 ? nextChange(readable[0], revision, signal).catch(() => sleep(1000))
         : sleep(1000));
     }
@@ -191,12 +190,12 @@ async function showTree(element, selected = '', signal) {
 
 // ---- the search ------------------------------------------------------------
 
-// All keys that contain the text, of those that the user may read.
+// Shows the keys that contain the text, among those that the user may read.
 async function searchKeys(element, text, selected, signal) {
   const found = [], wanted = text.toLowerCase();
   let total = 0, isComplete = true, failure;
 
-  await sleep(200); // the next letter may follow
+  await sleep(200); // wait for the next letter
   if (signal.aborted || text === '') {
     update(element);
     return;

@@ -27,7 +27,7 @@ function show(view, signal, read) {
 
 // ---- reading ---------------------------------------------------------------
 
-// read(item) for all items, a few at a time.
+// Calls read(item) for all items, a few at a time.
 function readEach(items, read) {
   const queue = [...items];
   return Promise.all(Array.from({length: PARALLEL}, async () => {
@@ -37,7 +37,8 @@ function readEach(items, read) {
   }));
 }
 
-// A Map from the ID of each lease to its keys, from the keys that the user may read.
+// Returns a Map from the ID of each lease to its keys. It searches the keys that the user may
+// read.
 async function findLeases(readable) {
   const found = new Map();
   let searched = 0;
@@ -53,7 +54,7 @@ async function findLeases(readable) {
   return found;
 }
 
-// Only root may list all leases.
+// Only root may list all leases. For other users, the leases are found through their keys.
 async function readLeases() {
   const readable = await readableRanges(), isAll = readable === ALL_KEYS;
   const found = isAll ? new Map(((await call('lease/leases')).leases ?? []).map(({ID}) => [ID]))
@@ -69,7 +70,7 @@ async function readLeases() {
   return {leases: leases.sort((a, b) => a.id < b.id ? -1 : 1), total: found.size, isAll};
 }
 
-// Each lock gets the front of its queue, and the lease of its oldest holder.
+// Reads the locks, each with the front of its queue and the lease of its oldest holder.
 async function readLocks() {
   const {locks = [], more} = await call('pawl/lock/list', {limit: LOCKS_MAX});
   await readEach(locks, async lock => {
@@ -98,7 +99,8 @@ const remaining = ({left, granted}) => h('span', {class: 'remaining'},
 const kindOf = ({campaign, shared, permits}) => campaign ? 'election'
   : shared ? 'shared lock' : permits ? `semaphore with ${number(permits)} permits` : 'lock';
 
-// The owner is a candidate's value, or that of a lock. Many clients store none.
+// A client is shown by the value that it stored with its campaign or lock. Many clients store
+// no value; then the lease is shown.
 const client = ({key, owner, lease}) =>
   keyLink(atob(key), owner ? textOf(atob(owner)) : `lease ${idOf(lease)}`);
 

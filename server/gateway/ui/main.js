@@ -14,7 +14,8 @@ const error = document.getElementById('sign-in-error');
 const signOut = document.getElementById('sign-out');
 let current = {name: '', stop: new AbortController()};
 
-// show(element, path, signal): fills the element until the signal.
+// Each view is a function (element, path, signal). It keeps the element up to date until the
+// signal aborts it.
 const views = {
   cluster: element => update(element, clusterView()),
   keys: showKeys,
@@ -42,7 +43,8 @@ function route() {
   }
 }
 
-// To the selected key, so that Tab goes to the next one; else to the new view.
+// The focus moves to the selected key, so that Tab goes to the next key. Without a selected
+// key, it moves to the new view.
 function moveFocus() {
   const selected = view.querySelector('a[aria-current]');
   if (selected?.offsetParent) { // it is visible
@@ -93,7 +95,8 @@ const askForUser = () => new Promise(resolve => {
   };
 });
 onUserNeeded(askForUser);
-// The user of a certificate cannot sign out, but a password has precedence.
+// The user of a certificate cannot sign out, but can sign in with a password, which has
+// precedence.
 signOut.onclick = () => hasPassword() ? location.reload() : askForUser().then(route);
 showForm(false);
 

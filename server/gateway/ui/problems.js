@@ -1,9 +1,9 @@
-// problems.js - what is wrong, and what to do about it. The checks of the cluster are those
-// of the member (server/monitor/problems.c). Here is what only this browser can find.
+// problems.js - what is wrong, and what to do about it. The member checks the cluster
+// (server/monitor/problems.c). This file adds the problems that only the browser can detect.
 
 import {cluster, isUp} from './cluster.js';
 
-// [{title, advice, serious}...]; the most important first.
+// Returns [{title, advice, serious}...], with the most important problem first.
 export function findProblems() {
   const {members, problems, failure} = cluster;
   const found = problems.filter(({severity}) => severity === 'ERROR' || severity === 'WARNING')

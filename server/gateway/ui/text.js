@@ -9,7 +9,7 @@ export function bytesOf(text) {
   return Array.from(new TextEncoder().encode(text), byte => String.fromCharCode(byte)).join('');
 }
 
-// For people. Bytes that are no text become \xNN.
+// Returns bytes as readable text. Control characters and invalid UTF-8 become \xNN.
 export function textOf(bytes) {
   try {
     return utf8.decode(Uint8Array.from(bytes, c => c.charCodeAt(0)))
@@ -21,13 +21,13 @@ export function textOf(bytes) {
 
 const hex = c => '\\x' + c.charCodeAt(0).toString(16).padStart(2, '0');
 
-// A key in the address of a view, and back.
+// These two functions encode a key for the address of a view, and decode it.
 export const pathOf = key => key.replace(/[^\w/.:@-]/g, c =>
   '%' + c.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0'));
 export const keyOf = path => bytesOf(path).replace(/%([0-9a-f]{2})/gi, (_, digits) =>
   String.fromCharCode(parseInt(digits, 16)));
 
-// The end of the range of all keys with this prefix. '\0' is the end of all keys.
+// Returns the end of the range of all keys with this prefix. '\0' is the end of all keys.
 export function endOf(prefix) {
   const stem = prefix.replace(/\xff+$/, '');
   return stem === '' ? '\0'
@@ -62,8 +62,8 @@ export function seconds(s) {
     : s < 172800 ? `${Math.round(s / 3600)} h` : `${Math.round(s / 86400)} days`;
 }
 
-// JSON with one member a line. The tokens stay as they are: JSON.parse() would
-// change large numbers. Other text is returned unchanged.
+// Formats JSON with one member per line. Its tokens stay as they are, because JSON.parse()
+// would change large numbers. Other text is returned unchanged.
 export function lines(text) {
   try {
     if (typeof JSON.parse(text) !== 'object') {
@@ -87,9 +87,9 @@ export function lines(text) {
   return out;
 }
 
-// The lines of two texts: [[' ' | '-' | '+', line]...], by the longest common
-// subsequence. Large texts with many changes are shown as replaced. A text may be
-// undefined: it has no lines.
+// difference() compares the lines of two texts by their longest common subsequence, and
+// returns [[' ' | '-' | '+', line]...]. Large texts with many changes are shown as replaced.
+// An undefined text has no lines.
 const CELLS_MAX = 4e6;
 export function difference(from, to) {
   const a = from?.split('\n') ?? [], b = to?.split('\n') ?? [];
