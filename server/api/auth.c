@@ -18,8 +18,6 @@
  * limit. */
 #define NAME_BYTES_MAX 32768
 
-typedef Pawl__Command__V1__AuthChange auth_change;
-
 static const struct auth *auth_of(const struct rpc_call *c)
 {
     return applier_auth(service_of(c)->applier);
@@ -78,7 +76,8 @@ bool logins_round(struct logins *l)
 #define DEFINE_PROPOSE(field, FIELD)                                           \
     static void propose_##field(struct rpc_call *c, const void *m)             \
     {                                                                          \
-        auth_change change = PAWL__COMMAND__V1__AUTH_CHANGE__INIT;             \
+        Pawl__Command__V1__AuthChange change =                                 \
+            PAWL__COMMAND__V1__AUTH_CHANGE__INIT;                              \
                                                                                \
         change.change_case = PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_##FIELD;   \
         change.field = (void *)(uintptr_t)m;                                   \

@@ -136,17 +136,6 @@ static void fail_as_compacted(struct rpc_call *c, int64_t oldest, time_t time_s)
                               text, oldest));
 }
 
-/* Revisions from an etcd backup have no time stamps, so any of them may be the
- * revision of the requested time. */
-static void fail_as_unknown(struct rpc_call *c, int64_t revision)
-{
-    service_fail(c, ST_COMPACTED,
-                 arena_printf(rpc_call_arena(c),
-                              "pawl: the times of the revisions up to %" PRId64
-                              " are not known: they were restored from etcd",
-                              revision));
-}
-
 static void on_revision_at(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__RevisionAtRequest *rq = m;
@@ -165,7 +154,14 @@ static void on_revision_at(struct rpc_call *c, const void *m)
     rs.revision = found < kv_revision(kv) ? found : kv_revision(kv);
     rs.time = stamps_find(stamps, rs.revision).time_s;
     if (rs.time == 0 && rs.revision > 1) {
-        fail_as_unknown(c, rs.revision);
+        /* Revisions from an etcd backup have no time stamps, so any of them may
+         * be the revision of the requested time. */
+        service_fail(
+            c, ST_COMPACTED,
+            arena_printf(rpc_call_arena(c),
+                         "pawl: the times of the revisions up to %" PRId64
+                         " are not known: they were restored from etcd",
+                         rs.revision));
         return;
     }
     rpc_call_reply(c, &rs.base);

@@ -46,7 +46,7 @@
 /* The memory that the hub needs for a watch whose range no other watch has. */
 #define RANGE_BYTES ((size_t)192)
 
-struct watch_stream;
+#define FILTER(x) ETCDSERVERPB__WATCH_CREATE_REQUEST__FILTER_TYPE__##x
 
 struct watch {
     struct watcher watcher; /* first */
@@ -341,16 +341,9 @@ static void set_options(struct watch *w,
     w->progress_notify = rq->progress_notify;
     w->watcher.options.prev_kv = rq->prev_kv;
     for (size_t i = 0; i < rq->n_filters; i++) {
-        switch (rq->filters[i]) {
-        case ETCDSERVERPB__WATCH_CREATE_REQUEST__FILTER_TYPE__NOPUT:
-            w->watcher.options.no_put = true;
-            break;
-        case ETCDSERVERPB__WATCH_CREATE_REQUEST__FILTER_TYPE__NODELETE:
-            w->watcher.options.no_delete = true;
-            break;
-        default: /* etcd ignores it too */
-            break;
-        }
+        /* As in etcd, an unknown filter is ignored. */
+        w->watcher.options.no_put |= rq->filters[i] == FILTER(NOPUT);
+        w->watcher.options.no_delete |= rq->filters[i] == FILTER(NODELETE);
     }
 }
 

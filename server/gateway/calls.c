@@ -412,12 +412,10 @@ void json_call_start(struct rpc_call *c)
  */
 static bool may_reject_space(const struct json_call *j)
 {
-    static const char name[] = "python-requests/";
     struct slice agent;
 
     return rpc_call_metadata(j->call, "user-agent", &agent) &&
-           agent.size >= strlen(name) &&
-           memcmp(agent.data, name, strlen(name)) == 0;
+           slice_begins_with(agent, slice_of_text("python-requests/"));
 }
 
 /*

@@ -29,12 +29,11 @@ static void respond_campaign(struct rpc_call *c, const struct waiter_outcome *o)
     if (o->status == ST_LOCK_LOST) {
         /* The error shows the client whether it can campaign again with the
          * same lease, or needs a new one. */
-        service_fail(
-            c,
-            lease_exists(applier_leases(service_of(c)->applier), o->lease)
-                ? ST_CANDIDATE_GONE
-                : ST_LEASE_NOT_FOUND,
-            NULL);
+        bool has_lease =
+            lease_exists(applier_leases(service_of(c)->applier), o->lease);
+
+        service_fail(c, has_lease ? ST_CANDIDATE_GONE : ST_LEASE_NOT_FOUND,
+                     NULL);
         return;
     }
     if (o->status != ST_OK) {

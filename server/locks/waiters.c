@@ -470,7 +470,8 @@ static void release_applied(struct node_proposal *p, enum status st,
  * w is freed at once. */
 static void leave(struct waiter *w)
 {
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__Command *cmd =
+        COMMAND_WITH(LOCK_RELEASE, lock_release, &w->release);
 
     if (w->options.keep_place) {
         fail(w, ST_OK, NULL); /* the response has acquired false */
@@ -486,12 +487,10 @@ static void leave(struct waiter *w)
     w->release.abandoned = w->call == NULL && w->owns_key;
     w->release.after_all_keys = w->options.after_all_keys;
     w->release.revoke_lease = w->created_lease;
-    cmd.by_member = true;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE;
-    cmd.lock_release = &w->release;
+    cmd->by_member = true;
     w->proposal.is_bulk = false;
     w->proposal.done = release_applied;
-    node_propose(w->owner->service->node, &w->proposal, &cmd, &w->arena, true);
+    node_propose(w->owner->service->node, &w->proposal, cmd, &w->arena, true);
 }
 
 /*
@@ -704,13 +703,11 @@ static void check_all(struct waiters *ws)
 static bool is_relevant(const struct lock_queue *q,
                         const struct kv_change *change)
 {
-    const struct slice blocker = {q->blocker.data, q->blocker.size};
     struct slice name;
 
     return q->n_others > 0 ||
-           (change->deleted && blocker.size > 0 &&
-            change->key.size >= blocker.size &&
-            memcmp(change->key.data, blocker.data, blocker.size) == 0) ||
+           (change->deleted && q->blocker.size > 0 &&
+            slice_begins_with(change->key, slice_of_buffer(&q->blocker))) ||
            (lock_lost_entry(change, &name) && name.size == q->name_size);
 }
 
@@ -920,9 +917,10 @@ void waiter_start(struct waiters *ws, struct rpc_call *c,
                   const struct waiter_options *options)
 {
     const struct service *s = ws->service;
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LockAcquire acquire =
         PAWL__COMMAND__V1__LOCK_ACQUIRE__INIT;
+    Pawl__Command__V1__Command *cmd =
+        COMMAND_WITH(LOCK_ACQUIRE, lock_acquire, &acquire);
     size_t bytes = WAITER_BYTES + NAME_COPIES * options->name.size +
                    VALUE_COPIES * options->value.size;
     struct admission admission = {0};
@@ -933,9 +931,7 @@ void waiter_start(struct waiters *ws, struct rpc_call *c,
     acquire.ttl = options->ttl_s > 0 ? write_clamp_ttl(s, options->ttl_s) : 0;
     acquire.try_ = options->try;
     acquire.campaign = options->campaign;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE;
-    cmd.lock_acquire = &acquire;
-    if (!admit_lock_acquire(c, &cmd, bytes, &admission)) {
+    if (!admit_lock_acquire(c, cmd, bytes, &admission)) {
         return;
     }
     w = waiter_new(ws, c, options);
@@ -956,7 +952,7 @@ void waiter_start(struct waiters *ws, struct rpc_call *c,
     w->proposal.give_up_ms = service_give_up_ms(c);
     rpc_call_set_context(c, w);
     rpc_call_set_outcome(c, RPC_OUTCOME_UNKNOWN); /* also while it waits */
-    node_propose(s->node, &w->proposal, &cmd, &w->arena, false);
+    node_propose(s->node, &w->proposal, cmd, &w->arena, false);
 }
 
 void waiter_start_as_etcd(struct waiters *ws, struct rpc_call *c,

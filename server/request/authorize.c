@@ -388,15 +388,6 @@ static void on_end(void *context, struct rpc_call *c, enum grpc_code code,
     }
 }
 
-static void check_method(void *context, const struct rpc_method *m,
-                         const struct rpc_method_figures *f)
-{
-    (void)context;
-    (void)f;
-    /* A new method needs a row in server/state/access.c. */
-    ASSERT(access_rule(m->request) != ACCESS_UNKNOWN);
-}
-
 void authorizer_start(struct authorizer *a, struct service *s)
 {
     static const struct rpc_interceptor authorize = {.decide = decide,
@@ -404,7 +395,6 @@ void authorizer_start(struct authorizer *a, struct service *s)
 
     a->service = s;
     find_unapplied_auth_change(a);
-    rpc_server_each_method(s->server, check_method, NULL);
     rpc_server_set_interceptor(s->server, &authorize, a);
 }
 

@@ -26,8 +26,7 @@ struct authorizer {
     struct refusals invalid_tokens;
 };
 
-/* Intercepts all requests of s->server from now on. The process ends if the
- * request of a method has no row in server/state/access.c. */
+/* Intercepts all requests of s->server from now on. */
 void authorizer_start(struct authorizer *a, struct service *s);
 /* Call this after each change of permissions. It ends the open calls that are
  * no longer permitted, except for streams of requests. */

@@ -5,6 +5,7 @@
 
 #include "server/request/caller.h"
 #include "server/request/read.h"
+#include "server/state/access.h"
 
 void method_add_table(const struct method_table *t, struct service_binding *b)
 {
@@ -12,6 +13,8 @@ void method_add_table(const struct method_table *t, struct service_binding *b)
         /* A method that bypassed the dispatch would get unchecked requests. */
         ASSERT(m->rpc.client_streams ? m->rpc.on_open == method_dispatch_stream
                                      : m->rpc.on_message == method_dispatch);
+        /* A new method needs a row in server/state/access.c. */
+        ASSERT(access_rule(m->rpc.request) != ACCESS_UNKNOWN);
         rpc_server_add(b->service->server, &m->rpc, 1, b);
     }
 }

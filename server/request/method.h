@@ -64,7 +64,8 @@ struct method_table {
 };
 
 /* Adds the methods to the client port. The table and the binding are borrowed
- * as long as calls arrive. */
+ * as long as calls arrive. The process ends if the request of a method has no
+ * row in server/state/access.c. */
 void method_add_table(const struct method_table *t, struct service_binding *b);
 /* The on_message of each method with a single request. */
 void method_dispatch(struct rpc_call *c, const ProtobufCMessage *request);

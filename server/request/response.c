@@ -323,8 +323,7 @@ void response_send_range(struct rpc_call *c, const void *request)
     if (rq->range_end.len > 0 && work_max > KV_QUICK_WORK) {
         work_max = KV_QUICK_WORK; /* a single key cannot be read in steps */
     }
-    if (!kv_is_writing(kv) &&
-        kv_range(kv, rq, rpc_call_arena(c), &rs, &work, work_max)) {
+    if (kv_range(kv, rq, rpc_call_arena(c), &rs, &work, work_max)) {
         response_count_work(s, work);
         rs.header = service_header(c, kv_revision(kv));
         piece.range_response = &rs;
