@@ -36,6 +36,18 @@ void suite_add(TTest test, struct test_options (*options)(void))
     tests[i].options = options;
 }
 
+/*
+ * ROWS_MAX=4 in the environment selects at most four rows of each table,
+ * evenly spaced. CI uses that for the builds with sanitizers.
+ */
+static int row_step(int n_rows)
+{
+    const char *text = getenv("ROWS_MAX");
+    int rows_max = text != NULL ? (int)strtol(text, NULL, 10) : 0;
+
+    return rows_max > 0 ? (n_rows + rows_max - 1) / rows_max : 1;
+}
+
 /* Each test is a test case of Check, so that CK_RUN_CASE can select it. */
 static TCase *case_of(const TTest *test, struct test_options o,
                       void (*setup)(void), void (*teardown)(void))
@@ -53,7 +65,7 @@ static TCase *case_of(const TTest *test, struct test_options o,
     if (o.timeout_s > 0) {
         tcase_set_timeout(tc, o.timeout_s);
     }
-    for (int i = o.first; i < end; i++) {
+    for (int i = o.first; i < end; i += row_step(end - o.first)) {
         if (o.only_if == NULL || o.only_if(i)) {
             _tcase_add_test(tc, test, o.signal, o.exit_status, i, i + 1);
         }

@@ -143,7 +143,9 @@ TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage, .tags = "slow")
         {&sum.exact_repairs, 2}, {&sum.states_given, 2},
     };
 
-    for (uint64_t seed = 1000; seed < 1300; seed++) {
+    for (uint64_t seed = 1000;
+         seed < 1300 && !has_figures(wanted, sizeof wanted / sizeof wanted[0]);
+         seed++) {
         struct run_options o;
         struct cluster *c;
 
@@ -163,7 +165,9 @@ TEST(F7_puts_work_again_after_the_volumes_were_full, .tags = "slow")
     const struct wanted wanted[] = {
         {&sum.full_volumes, 3}, {&sum.full_starts, 3}, {&sum.ballasts, 1}};
 
-    for (uint64_t seed = 1; seed < 250; seed++) {
+    for (uint64_t seed = 1;
+         seed < 250 && !has_figures(wanted, sizeof wanted / sizeof wanted[0]);
+         seed++) {
         struct run_options o;
         struct cluster *c;
 
