@@ -5,13 +5,16 @@
 # This file has the products and their installation. scripts/rules.mk says how
 # they are compiled, and tests/tests.mk has the tests and their targets.
 #
-# Everything is found by wildcard: a new raft/x.c, proto/x.c, server/x.c,
-# client/x.c or tests/<dir>/test_x.c needs no line here. Each flavour builds in
-# a directory of its own:
+# Wildcards find all sources, so a new file or folder below raft/, proto/,
+# server/, client/ or tests/ needs no line here. Each kind of build has its own
+# directory:
 #     make B=build/asan SAN="-fsanitize=address,undefined"
 #     make B=build/clang CC=clang
 
--include config.mk
+# OUT_PREFIX is the directory that has config.mk and build/, with a slash at its end.
+# It is empty unless configure ran outside the sources: see scripts/forward.mk.in.
+export OUT_PREFIX :=
+-include $(OUT_PREFIX)config.mk
 
 PREFIX ?= /usr/local
 BINDIR ?= $(PREFIX)/bin
@@ -25,14 +28,15 @@ AR ?= ar
 OBJCOPY ?= objcopy
 INSTALL ?= install
 PKG_CONFIG ?= pkg-config
-B ?= build/release
+B ?= $(OUT_PREFIX)build/release
 SAN ?=
 WERROR ?=
 # `make check` and `make demo` install missing packages of Debian, unless this is "no".
 export INSTALL_PACKAGES ?= yes
 
-# Flags that are given replace these defaults, since distributions have their own
-# hardening. Sanitizers check more, and do not see into the functions of _FORTIFY_SOURCE.
+# The user's CFLAGS and LDFLAGS replace these defaults, because distributions have their
+# own hardening. Builds with sanitizers are not hardened: a sanitizer cannot check the
+# functions that _FORTIFY_SOURCE substitutes.
 HARDENING_x86_64 := -fcf-protection
 HARDENING_aarch64 := -mbranch-protection=standard
 HARDENING = -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2 -fstack-protector-strong \
@@ -50,13 +54,13 @@ VERSION := $(shell cat VERSION 2>/dev/null || echo 0.0.0)
 COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null || echo $(VERSION))
 SONAME := libpawl.so.$(firstword $(subst ., ,$(VERSION)))
 
-# ---- what it stands on ------------------------------------------------------
+# ---- libraries --------------------------------------------------------------
 # Modules of pkg-config; scripts/libraries.txt has their lowest versions.
 PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c sqlite3 libssl libcrypto libxxhash yaml-0.1 json-c zlib
 LIBPAWL_PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c libssl libcrypto
 CTL_PKGS := smartcols
 
-# ---- what there is ----------------------------------------------------------
+# ---- sources ----------------------------------------------------------------
 PROTOS := $(wildcard proto/*.proto proto/etcd/*.proto)
 GEN_C := $(PROTOS:proto/%.proto=$(B)/gen/%.pb-c.c)
 GEN_H := $(GEN_C:.c=.h)
@@ -66,8 +70,8 @@ RAFT_SRC := $(call sources,raft,c)
 PROTO_SRC := $(call sources,proto,c)
 SERVER_SRC := $(filter-out server/daemon/main.c,$(call sources,server,c))
 CTL_SRC := $(filter-out client/ctl/pawlctl.c,$(call sources,client/ctl,c))
-CLIENT_SRC := $(wildcard client/*.c client/call/*.c)
-# Only servers have HTTP/1 and JSON, and only programs read backups.
+CLIENT_SRC := $(filter-out client/ctl/%,$(call sources,client,c))
+# libpawl does not need HTTP/1, JSON or the format of etcd's backups.
 LIBPAWL_SRC := $(CLIENT_SRC) \
 	$(filter-out proto/h2/http1.c proto/json/% proto/etcdfile/%,$(PROTO_SRC))
 objects = $(patsubst %.c,$(B)/%.o,$(1))
@@ -77,7 +81,8 @@ PROTO_A := $(B)/libproto.a
 SERVER_A := $(B)/libserver.a
 CLIENT_A := $(B)/libclient.a
 CTL_A := $(B)/libctl.a
-# What is installed: the client and the rpc layer, showing only pawl.h's names.
+# The installed libraries contain the client and the rpc layer. They export only the
+# names of pawl.h.
 PAWL_A := $(B)/libpawl.a
 PAWL_SO := $(B)/$(SONAME)
 
@@ -116,7 +121,7 @@ include tests/tests.mk
 # ---- units for systemd, packages: deb, check-deb, check-image ----------------
 include packaging/packaging.mk
 
-# ---- the rest ----------------------------------------------------------------
+# ---- tools -------------------------------------------------------------------
 demo: ## three servers, a killed leader, a lock with its token
 	@scripts/demo
 
@@ -130,11 +135,37 @@ format: ## lay out the sources as .clang-format says
 	@scripts/format
 
 lint: ## clang-tidy, cppcheck, shellcheck
-	@scripts/lint
+	@B=$(B) scripts/lint
+
+lines: ## lines of code in each folder
+	@scripts/count-lines
+
+print-cppflags: $(GEN_H) # for scripts/lint
+	@echo '$(subst \",",$(CPPFLAGS_ALL)) $(CHECK_CFLAGS)'
+
+JSON_COMMAND = $(subst ",\",$(subst \,\\,$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(CHECK_CFLAGS)))
+compile_commands.json: $(GEN_H) ## the flags of each source file, for editors and clangd
+	@separator=[; for file in $(call sources,raft proto server client tests,c); do \
+		printf '%s\n{"directory": "%s", "file": "%s", "command": "%s -c %s"}' \
+			"$$separator" '$(CURDIR)' $$file '$(JSON_COMMAND)' $$file; \
+		separator=,; done >$(OUT_PREFIX)$@
+	@printf '\n]\n' >>$(OUT_PREFIX)$@
+
+# ---- installation and releases -----------------------------------------------
+# A file that `install` creates must also be in INSTALLED; `make distcheck` checks that.
+API_PROTOS := etcd/auth.proto etcd/kv.proto etcd/rpc.proto
+INSTALLED = $(addprefix $(BINDIR)/,$(notdir $(PROGRAMS))) \
+	$(addprefix $(LIBDIR)/,$(notdir $(LIBRARIES)) libpawl.so pkgconfig/pawl.pc) \
+	$(addprefix $(INCLUDEDIR)/,pawl.h $(addprefix pawl/,pawl.proto $(API_PROTOS))) \
+	$(addprefix $(MANDIR)/,man1/pawlctl.1 man3/libpawl.3 man8/pawld.8) \
+	$(addprefix $(DOCDIR)/,COPYING \
+		$(wildcard *.md docs/*.md docs/*.png docs/reference/*.md examples/*))
+# These directories belong to pawl alone. Subdirectories come before their parents.
+INSTALLED_DIRS = $(INCLUDEDIR)/pawl/etcd $(INCLUDEDIR)/pawl \
+	$(addprefix $(DOCDIR)/,docs/reference docs examples) $(DOCDIR)
 
 install: all ## to DESTDIR, under PREFIX (/usr/local)
-	$(INSTALL) -d $(addprefix $(DESTDIR),$(BINDIR) $(LIBDIR)/pkgconfig \
-		$(INCLUDEDIR)/pawl/etcd $(DOCDIR)/docs/reference $(DOCDIR)/examples \
+	$(INSTALL) -d $(addprefix $(DESTDIR),$(BINDIR) $(LIBDIR)/pkgconfig $(INSTALLED_DIRS) \
 		$(MANDIR)/man1 $(MANDIR)/man3 $(MANDIR)/man8)
 	$(INSTALL) -m 755 $(PROGRAMS) $(DESTDIR)$(BINDIR)
 	$(INSTALL) -m 644 $(PAWL_A) $(DESTDIR)$(LIBDIR)
@@ -142,8 +173,7 @@ install: all ## to DESTDIR, under PREFIX (/usr/local)
 	ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libpawl.so
 	$(INSTALL) -m 644 client/pawl.h $(DESTDIR)$(INCLUDEDIR)
 	$(INSTALL) -m 644 proto/pawl.proto $(DESTDIR)$(INCLUDEDIR)/pawl
-	$(INSTALL) -m 644 $(patsubst %,proto/etcd/%.proto,auth kv rpc) \
-		$(DESTDIR)$(INCLUDEDIR)/pawl/etcd
+	$(INSTALL) -m 644 $(API_PROTOS:%=proto/%) $(DESTDIR)$(INCLUDEDIR)/pawl/etcd
 	sed -e 's|@PREFIX@|$(PREFIX)|' -e 's|@LIBDIR@|$(LIBDIR)|' \
 		-e 's|@INCLUDEDIR@|$(INCLUDEDIR)|' -e 's|@VERSION@|$(VERSION)|' \
 		-e 's|@REQUIRES@|$(LIBPAWL_PKGS)|' client/pawl.pc.in \
@@ -156,18 +186,28 @@ install: all ## to DESTDIR, under PREFIX (/usr/local)
 	$(INSTALL) -m 644 docs/reference/*.md $(DESTDIR)$(DOCDIR)/docs/reference
 	$(INSTALL) -m 644 examples/* $(DESTDIR)$(DOCDIR)/examples
 
-print-cppflags: $(GEN_H) # for scripts/lint
-	@echo '$(subst \",",$(CPPFLAGS_ALL)) $(CHECK_CFLAGS)'
+uninstall: ## remove the files that `make install` has created
+	rm -f $(addprefix $(DESTDIR),$(INSTALLED))
+	for directory in $(addprefix $(DESTDIR),$(INSTALLED_DIRS)); do \
+		rmdir $$directory 2>/dev/null || true; done
 
-dist: ## build/pawl-VERSION.tar.gz
+dist: ## build/pawl-VERSION.tar.gz, with configure (needs autoconf)
 	@scripts/dist
 
+distcheck: ## build, test, install and uninstall that tarball
+	@scripts/distcheck
+
 clean: ## remove everything that was built
-	rm -rf build
+	rm -rf $(OUT_PREFIX)build
+
+distclean: clean ## also remove what configure has written
+	rm -rf $(addprefix $(OUT_PREFIX),config.mk config.log config.status autom4te.cache \
+		compile_commands.json $(if $(OUT_PREFIX),Makefile))
 
 help: ## this list
-	@sed -n 's/^\([a-z0-9-]*\):.*## /\1	/p' Makefile tests/tests.mk \
-		packaging/packaging.mk | expand -t 16
+	@sed -n 's/^\([a-z0-9_.-]*\):.*## /\1	/p' Makefile tests/tests.mk \
+		packaging/packaging.mk | expand -t 23
 
-.PHONY: all clean demo deps dist format help install lint print-cppflags reference FORCE
+.PHONY: all clean compile_commands.json demo deps dist distcheck distclean format help \
+	install lines lint print-cppflags reference uninstall FORCE
 .SECONDARY:

@@ -1,5 +1,5 @@
-dnl configure looks around and writes config.mk, which the Makefile reads if it
-dnl is there; nothing else depends on it. Made by `autoconf`, not kept in git.
+dnl configure checks the tools and libraries, and writes config.mk. The Makefile reads
+dnl that file if it exists. `autoconf` creates configure, which is not kept in git.
 AC_PREREQ([2.71])
 AC_INIT([pawl], m4_normalize(m4_include([VERSION])))
 AC_CONFIG_SRCDIR([raft/raft.h])
@@ -27,4 +27,6 @@ AS_IF(["$srcdir/scripts/check-libraries" --test >&AS_MESSAGE_FD], [],
     [AC_MSG_WARN([only the tests need this])])
 
 AC_CONFIG_FILES([config.mk])
+dnl A directory outside the sources also needs a Makefile.
+AS_IF([test ! -f raft/raft.h], [AC_CONFIG_FILES([Makefile:scripts/forward.mk.in])])
 AC_OUTPUT

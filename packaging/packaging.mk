@@ -4,20 +4,28 @@ UNITDIR ?= $(PREFIX)/lib/systemd/system
 SHAREDIR ?= $(PREFIX)/share
 ZSHDIR ?= $(SHAREDIR)/zsh/site-functions
 
+UNITS := pawld.service pawl-backup.service pawl-backup.timer
+BASH_COMPLETION = $(SHAREDIR)/bash-completion/completions/pawlctl
+ZSH_COMPLETION = $(ZSHDIR)/_pawlctl
+FISH_COMPLETION = $(SHAREDIR)/fish/vendor_completions.d/pawlctl.fish
+
 install: install-units install-completion
+uninstall: uninstall-packaging
 
 install-units:
 	$(INSTALL) -d $(DESTDIR)$(UNITDIR)
-	set -e; for unit in pawld.service pawl-backup.service pawl-backup.timer; do \
+	set -e; for unit in $(UNITS); do \
 		sed 's|=/usr/bin/|=$(BINDIR)/|' packaging/systemd/$$unit >$(DESTDIR)$(UNITDIR)/$$unit; \
 		chmod 644 $(DESTDIR)$(UNITDIR)/$$unit; done
 
 install-completion:
-	$(INSTALL) -D -m 644 client/ctl/shells/pawlctl.bash \
-		$(DESTDIR)$(SHAREDIR)/bash-completion/completions/pawlctl
-	$(INSTALL) -D -m 644 client/ctl/shells/pawlctl.zsh $(DESTDIR)$(ZSHDIR)/_pawlctl
-	$(INSTALL) -D -m 644 client/ctl/shells/pawlctl.fish \
-		$(DESTDIR)$(SHAREDIR)/fish/vendor_completions.d/pawlctl.fish
+	$(INSTALL) -D -m 644 client/ctl/shells/pawlctl.bash $(DESTDIR)$(BASH_COMPLETION)
+	$(INSTALL) -D -m 644 client/ctl/shells/pawlctl.zsh $(DESTDIR)$(ZSH_COMPLETION)
+	$(INSTALL) -D -m 644 client/ctl/shells/pawlctl.fish $(DESTDIR)$(FISH_COMPLETION)
+
+uninstall-packaging:
+	rm -f $(addprefix $(DESTDIR),$(UNITS:%=$(UNITDIR)/%) $(BASH_COMPLETION) \
+		$(ZSH_COMPLETION) $(FISH_COMPLETION))
 
 deb: ## Debian packages, in build/deb/
 	@packaging/make-deb
@@ -28,4 +36,4 @@ check-deb: deb ## docs/install.md with the packages, under systemd in a bare Deb
 check-image: $(PROGRAMS) ## the content of the container image, with the compose file (needs root)
 	@B=$(B) tests/packaging/test_image.sh
 
-.PHONY: check-deb check-image deb install-completion install-units
+.PHONY: check-deb check-image deb install-completion install-units uninstall-packaging

@@ -1,17 +1,18 @@
 # How pawl is compiled; a part of the Makefile.
 
 # ---- libraries ---------------------------------------------------------------
-# `make check` installs the missing ones, as `make demo` does. Other targets name
-# them, instead of a page of errors.
+# `make check` installs missing libraries, as `make demo` does. Other targets stop with
+# the names of these libraries, instead of a page of compiler errors.
 GOALS := $(or $(MAKECMDGOALS),all)
-SELF_SUFFICIENT := bench check-deb check-platforms clean coverage deb demo deps dist \
-	format hazards help lint
+# These goals need no libraries, or run another make that checks them.
+SELF_SUFFICIENT := bench check-deb check-platforms check-release clean coverage deb demo \
+	deps dist distcheck distclean format hazards help lines lint uninstall
 ifneq ($(filter-out $(SELF_SUFFICIENT),$(GOALS)),)
 TESTS_WANTED := $(if $(filter check% test-programs,$(GOALS)),--test)
 CHECK_LIBRARIES := CC='$(CC)' CPPFLAGS='$(CPPFLAGS)' PKG_CONFIG='$(PKG_CONFIG)' \
 	HTTP_PARSER='$(HTTP_PARSER)' scripts/check-libraries $(TESTS_WANTED)
 are_missing = $(shell $(CHECK_LIBRARIES) $(1) || echo yes)
-# This runs while the Makefile is read, so -n, -q and -t would not prevent it.
+# The installation runs while make reads this file, so -n, -q and -t must be checked here.
 DRY_RUN := $(strip $(foreach f,n q t,$(findstring $(f),$(firstword -$(MAKEFLAGS)))))
 ifeq ($(TESTS_WANTED) $(INSTALL_PACKAGES)$(DRY_RUN),--test yes)
 ifneq ($(call are_missing),)
@@ -26,7 +27,7 @@ endif
 pkg_config = $(shell $(PKG_CONFIG) $(1) 2>/dev/null)
 PKG_CFLAGS := $(call pkg_config,--cflags $(PKGS))
 PKG_LIBS := $(call pkg_config,--libs $(PKGS) libxcrypt) -lpthread -lresolv
-# llhttp if the system has it, unless HTTP_PARSER is given.
+# The HTTP/1 parser is llhttp if the system has it, unless HTTP_PARSER names the parser.
 ifeq ($(or $(HTTP_PARSER),$(if $(call pkg_config,--modversion libllhttp),llhttp)),llhttp)
 PKG_CFLAGS += -DPAWL_LLHTTP $(call pkg_config,--cflags libllhttp)
 PKG_LIBS += $(call pkg_config,--libs libllhttp)
@@ -39,7 +40,8 @@ LIBPAWL_LIBS := $(call pkg_config,--libs $(LIBPAWL_PKGS)) -lresolv
 CTL_LIBS := $(call pkg_config,--libs $(CTL_PKGS))
 
 # ---- flags ------------------------------------------------------------------
-CFLAGS := $(CFLAGS)# asks the compiler once, and only after it was installed
+# The default of CFLAGS runs the compiler. Expand it once, now that the compiler is installed.
+CFLAGS := $(CFLAGS)
 WARN := -Wall -Wextra -Wconversion -Wshadow -Wstrict-prototypes \
 	-Wmissing-prototypes -Wvla
 CPPFLAGS_ALL := -D_GNU_SOURCE -DPAWL_VERSION=\"$(VERSION)\" \
@@ -47,17 +49,17 @@ CPPFLAGS_ALL := -D_GNU_SOURCE -DPAWL_VERSION=\"$(VERSION)\" \
 CFLAGS_ALL := -std=c11 -fno-plt $(WARN) $(CFLAGS) $(SAN)
 LDFLAGS_ALL := -Wl,--as-needed $(LDFLAGS) $(SAN)
 LDFLAGS_SHARED := -shared $(filter-out -pie,$(LDFLAGS_ALL))
-# For what libpawl.so takes in; PAWL_API in pawl.h says what it shows.
+# These flags are for the objects of libpawl.so, which exports only what has PAWL_API.
 PIC := -fPIC -fvisibility=hidden
 
 # ---- rules ------------------------------------------------------------------
-# One short line a command; V=1 shows the commands.
+# Each command prints one short line. V=1 shows the commands instead.
 ifeq ($(V),)
 say = @printf '  %-7s%s\n' $(1) $@;
 endif
 
-# Files that change when what they hold does: no object outlives its flags, no
-# simulator its commit.
+# Each of these files is rewritten only if its content changes. So objects are compiled
+# again when the flags change, and the simulator when the commit changes.
 $(B)/flags: HELD = $(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(LDFLAGS_ALL)
 $(B)/lto/flags: HELD = $(LTO)
 $(B)/commit: HELD = $(COMMIT)
@@ -82,11 +84,11 @@ $(B)/%.o: %.c $(B)/flags | $(GEN_H)
 	@mkdir -p $(@D)
 	$(COMPILE)
 
-# Files that are part of a program: proto/base/embed.h.
+# The compiler does not report embedded files (proto/base/embed.h) as dependencies.
 $(B)/server/gateway/ui.o $(B)/lto/server/gateway/ui.o: $(wildcard server/gateway/ui/*)
 $(B)/client/ctl/completion.o: $(wildcard client/ctl/shells/*)
 
-# For pawld only: each test would need as long for its link.
+# Only pawld uses link-time optimisation, which would make the link of each test slow.
 $(B)/lto/%.o: %.c $(B)/flags $(B)/lto/flags | $(GEN_H)
 	@mkdir -p $(@D)
 	$(COMPILE)
@@ -94,7 +96,8 @@ $(B)/lto/%.o: %.c $(B)/flags $(B)/lto/flags | $(GEN_H)
 $(B)/lto/%.o: EXTRA_CFLAGS = $(LTO)
 $(B)/proto/%.o $(B)/client/%.o: EXTRA_CFLAGS = $(PIC)
 
-# Folders have files of the same name: q adds them all, r would keep the last.
+# Several folders have objects of the same name. `ar q` adds them all, but `ar r` would
+# keep only the last one.
 %.a:
 	@rm -f $@
 	$(call say,AR)$(AR) qcs $@ $^

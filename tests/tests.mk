@@ -1,39 +1,61 @@
 # The test programs, and the targets that run them; a part of the Makefile.
 
-# ---- what there is -----------------------------------------------------------
+# ---- sources -----------------------------------------------------------------
 HEADERS := $(call sources,raft proto server client tests,h)
 CORE_SRC := $(wildcard raft/*.c)
-STATE_SRC := $(wildcard server/auth/*.c server/kv/*.c server/state/*.c)
-# The same code with the claims that cost a scan (ASSERT_SLOW), for its tests.
+STATE_SRC := $(call sources,server/auth server/kv server/state,c)
+# The tests of raft/ use a build with ASSERT_SLOW, whose assertions scan the whole log.
 RAFT_SLOW_A := $(B)/slow/libraft.a
 
-# Each test_*.c below tests/<dir>/ is a program of its own; other .c files there
-# are helpers that all tests of that directory link, but for main*.c and bench_*.c.
-# Those that take longest come first, so that no processor waits for them.
-# Sanitizers would falsify the work and the memory that hostile/ counts.
-TEST_SRC := $(foreach d,sim $(if $(SAN),,hostile) raft proto server client bench,\
-	$(wildcard tests/$(d)/test_*.c tests/$(d)/*/test_*.c))
+# Each test_*.c below tests/<dir>/ is a program of its own. The other .c files there,
+# except for main*.c and bench_*.c, are helpers that all tests of that directory link.
+# The directories with the longest tests come first, so that no processor is idle at the
+# end. Sanitizers would falsify the work and the memory that hostile/ counts.
+test_files = $(wildcard $(foreach d,$(1),$(foreach s,/ /*/ /*/*/,tests/$(d)$(s)test_*.$(2))))
+TEST_SRC := $(call test_files,sim $(if $(SAN),,hostile) client proto raft server bench,c)
 TESTS := $(TEST_SRC:%.c=$(B)/%)
 test_helpers = $(call objects,$(foreach f,\
 	$(filter-out tests/$(1)/preload/%,$(call sources,tests/$(1),c)),\
 	$(if $(filter test_% main% bench_%,$(notdir $(f))),,$(f))))
-# What a test program of that directory links besides.
+# test_objects DIRECTORY: the objects that each test program of that directory links.
 test_objects = $(B)/tests/clock.o $(test_helpers) \
 	$(if $(filter server sim,$(1)),$(B)/tests/next_release.o)
 FUZZERS := $(patsubst %.c,$(B)/%,$(wildcard tests/fuzz/fuzz_*.c))
-SIM := $(if $(wildcard tests/sim/main.c),$(B)/sim)
-# Programs with the rpc client side; they find pawld two directories up, and
-# what they put in front of its C library in preload/.
+SIM := $(B)/sim
+# End-to-end programs run the pawld of their own build. With the libraries of preload/,
+# they replace functions of the C library in pawld.
 E2E_PRELOADS := $(patsubst %.c,$(B)/%.so,$(wildcard tests/e2e/preload/*.c))
-E2E_PROGRAMS := $(patsubst %.c,$(B)/%,$(wildcard tests/e2e/test_*.c tests/e2e/*/test_*.c))
-E2E_TESTS := $(E2E_PROGRAMS) $(wildcard tests/e2e/test_*.sh tests/e2e/*/test_*.sh)
-# Most of them wait, for timers and disks, so three run side by side; those whose
-# figures docs/failures.md gives have the machine to themselves.
+E2E_PROGRAMS := $(patsubst %.c,$(B)/%,$(call test_files,e2e,c))
+E2E_TESTS := $(E2E_PROGRAMS) $(call test_files,e2e,sh)
+# Most end-to-end tests wait for timers and disks, so several run side by side. The tests
+# that measure the figures of docs/failures.md run alone.
 E2E_JOBS ?= 3
 E2E_ALONE := $(filter %/test_failover %/test_stalls,$(E2E_TESTS))
 KUBERNETES_TESTS := $(wildcard tests/kubernetes/test_*.sh)
 
-# ---- how it is built ---------------------------------------------------------
+# DIR=server/kv selects the tests below tests/server/kv/. A variable of the environment
+# with this common name is ignored.
+ONLY := $(if $(filter command,$(origin DIR)),$(patsubst %/,%,$(DIR:tests/%=%)))
+selected = $(if $(ONLY),$(filter $(B)/tests/$(ONLY)/% tests/$(ONLY)/%,$(1)),$(1))
+folders_of = $(sort $(patsubst tests/%/,%,$(dir $(1:$(B)/%=%))))
+require_tests = $(if $(call selected,$(1)),,$(error make $@ has no tests in tests/$(ONLY)/. \
+	DIR can be: $(call folders_of,$(1))))
+
+# A run fails if more tests than this are skipped. The limit is higher where the tests
+# cannot install the tools that they need.
+ifndef SKIPS_MAX
+SKIPS_MAX := $(shell [ '$(INSTALL_PACKAGES)' != no ] && [ "$$(id -u)" = 0 ] && \
+	command -v apt-get >/dev/null && echo 3 || echo 10)
+endif
+export SKIPS_MAX
+
+# ---- how the tests are built -------------------------------------------------
+# There are hundreds of test programs, so they are linked with mold if it is installed.
+ifndef TEST_LDFLAGS
+TEST_LDFLAGS := $(shell $(CC) -fuse-ld=mold -Wl,--version >/dev/null 2>&1 && echo -fuse-ld=mold)
+endif
+$(B)/tests/% $(B)/sim: private LINK += $(TEST_LDFLAGS)
+
 $(B)/slow/%.o: %.c $(B)/flags
 	@mkdir -p $(@D)
 	$(COMPILE)
@@ -42,7 +64,7 @@ $(B)/slow/%.o: EXTRA_CFLAGS = -DPAWL_SLOW_ASSERTS
 $(B)/tests/%.o: EXTRA_CFLAGS = $(CHECK_CFLAGS)
 $(RAFT_SLOW_A): $(RAFT_SRC:%.c=$(B)/slow/%.o)
 
-# pawld with one more level, for tests of upgrades: tests/next_release.h.
+# Tests of upgrades need a pawld with one more level: see tests/next_release.h.
 $(B)/tests/next/main.o: EXTRA_CFLAGS = -Dthis_release=next_release
 $(B)/tests/next/main.o: server/daemon/main.c $(B)/flags | $(GEN_H)
 	@mkdir -p $(@D)
@@ -51,7 +73,7 @@ $(B)/tests/next/pawld: $(B)/tests/next/main.o $(B)/tests/next_release.o \
 		$(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK)
 
-# Without the clock of tests, which stands still while the program waits for a processor.
+# The benchmark needs the real clock, so it does not link tests/clock.c.
 $(B)/pawl-bench: $(B)/tests/bench/main.o $(call test_helpers,bench) $(PROTO_A)
 	$(LINK) -lm
 
@@ -61,9 +83,9 @@ bench-programs: $(B)/pawl-bench $(patsubst tests/bench/micro/%.c,$(B)/%,\
 $(B)/bench_%: $(B)/tests/bench/micro/bench_%.o $(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK) -lm
 
-# The simulator has these system calls go to simulated disks and clocks. Nothing
-# of pawl is replaced by its name: what has another implementation there is left
-# out of the archive, so a function that is missing fails the link.
+# The simulator redirects these system calls to simulated disks and clocks. It also has
+# its own implementation of the files in SIM_OWN. These files are left out of the archive,
+# so the link fails if the simulator lacks one of their functions.
 COMMA := ,
 SIM_WRAP := $(patsubst %,-Wl$(COMMA)--wrap=%,open close read write pread pwrite \
 	fsync fdatasync ftruncate fstat stat sync_file_range access rename unlink \
@@ -78,10 +100,12 @@ $(B)/tests/sim/main.o: $(B)/commit
 $(B)/sim: $(B)/tests/sim/main.o $(call test_objects,sim) $(SIM_A) $(RAFT_SLOW_A)
 	$(LINK) $(SIM_WRAP)
 
-# The search for hostile requests counts the basic blocks of these folders, and the
-# calls of these functions. Its objects come first, so they replace the archives'.
-COUNTED := proto/h2 proto/rpc $(addprefix server/,api request locks monitor auth kv node node/reports state statedb watch)
-COUNTED_OBJ := $(patsubst %.c,$(B)/counted/%.o,$(wildcard $(COUNTED:=/*.c)))
+# The search for hostile requests counts the basic blocks that the path of a request
+# executes, and the calls of the functions in COUNTED_WRAP. A new folder of server/ is
+# counted. The counted objects come first in the link, so they replace those in the archives.
+UNCOUNTED := audit backup base daemon gateway join log login options peers recovery snapshot
+COUNTED_OBJ := $(patsubst %.c,$(B)/counted/%.o,$(call sources,proto/h2 proto/rpc,c) \
+	$(filter-out $(UNCOUNTED:%=server/%/%),$(SERVER_SRC)))
 COUNTED_WRAP := $(patsubst %,-Wl$(COMMA)--wrap=%,memcpy memmove memcmp \
 	protobuf_c_message_pack sqlite3_step)
 $(B)/counted/%.o: EXTRA_CFLAGS = -fsanitize-coverage=trace-pc -U_FORTIFY_SOURCE
@@ -90,7 +114,7 @@ $(B)/counted/%.o: %.c $(B)/flags | $(GEN_H)
 	$(COMPILE)
 
 $(TESTS) $(E2E_PROGRAMS): $(B)/tests/suite.o
-# What each kind of test links: tests_of DIRECTORY.
+# The tests of each directory link other archives.
 tests_of = $(filter $(B)/tests/$(1)/%,$(TESTS))
 $(call tests_of,raft): $(B)/%: $(B)/%.o $(call test_objects,raft) $(RAFT_SLOW_A)
 	$(LINK) $(CHECK_LIBS)
@@ -122,39 +146,58 @@ $(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
 	$(LINK) $(CTL_LIBS)
 
 # ---- checks -----------------------------------------------------------------
-# Every test runs, whatever the others do; count-tests then adds up and fails
-# if one failed. Its line of counts comes last.
-check: check-units check-layers check-headers check-rules $(if $(SAN),,check-reference) ## unit tests, layers, headers: two minutes on two cores
-	@scripts/count-tests $(TESTS:%=%.log)
+# Every test runs, even if another one fails. count-tests then adds up the results, and
+# fails if a test has failed. The checks of the sources do not depend on a sanitizer.
+check: check-units $(if $(ONLY)$(SAN),,check-layers check-headers check-rules check-reference)
+check: ## unit tests, layers, headers: minutes; DIR=server/kv: the tests of one folder
+	@$(call require_tests,$(TESTS))scripts/count-tests $(addsuffix .log,$(call selected,$(TESTS)))
 
-test-programs: $(TESTS) $(SIM) $(E2E_PROGRAMS) ## only build the tests
+check-release: ## every long check once, with one table: hours; CHECKS="deb ui": some; CONTINUE=1
+	@scripts/check-release
 
-check-units: $(TESTS:%=%.ran) # what `make coverage` runs
+test-programs: unit-programs $(SIM) $(E2E_PROGRAMS) ## only build the tests
+unit-programs: $(TESTS)
+
+check-units: $(addsuffix .ran,$(call selected,$(TESTS))) # also for `make coverage`
 
 %.ran: %
 	@scripts/run-test $<.log $<
 
-# Tests tagged as slow would compute for minutes here, and the others run the same
-# code.
-ASAN := B=build/asan SAN="-fsanitize=address,undefined -fno-sanitize-recover=undefined"
-check-asan: ## the same with address and undefined sanitizers
-	+@CK_EXCLUDE_TAGS=slow $(MAKE) --no-print-directory check $(ASAN)
+# Sanitizers at -O2 take twice as long to compile. They also cause false warnings in gcc.
+SAN_CFLAGS ?= -O1 -g1
+SANITIZED := --no-print-directory CFLAGS='$(SAN_CFLAGS)' WERROR=
+ASAN := $(SANITIZED) B=$(OUT_PREFIX)build/asan \
+	SAN="-fsanitize=address,undefined -fno-sanitize-recover=undefined"
 
-# The core, the state machine and the simulator have one thread: nothing for it to
-# see there.
-check-tsan: ## tests of what has threads, with the thread sanitizer
-	+@$(MAKE) --no-print-directory check B=build/tsan SAN=-fsanitize=thread \
-		TEST_SRC="$(filter-out $(addprefix tests/,raft/% sim/% server/kv/% \
-			server/state/%),$(TEST_SRC))"
+# The tests that are tagged as slow would take minutes with sanitizers, and other tests
+# run the same code.
+check-asan: ## the unit tests with the address and undefined sanitizers
+	+@CK_EXCLUDE_TAGS=slow $(MAKE) check $(ASAN)
+
+# These tests start no thread, so the thread sanitizer cannot find anything in them.
+ONE_THREAD := hostile/% raft/% sim/% $(addsuffix /%,$(addprefix proto/,etcdfile h2 json tls)) \
+	$(patsubst %,proto/rpc/test_%.c,bad_input channel clients http limits rpc tls wire) \
+	$(addsuffix /%,$(addprefix server/,auth backup join kv options peers recovery state)) \
+	%/test_cert.c %/test_outcomes.c %/test_transactions.c
+TSAN := $(SANITIZED) B=$(OUT_PREFIX)build/tsan SAN=-fsanitize=thread \
+	TEST_SRC="$(filter-out $(addprefix tests/,$(ONE_THREAD)),$(TEST_SRC))"
+check-tsan: ## the unit tests that start threads, with the thread sanitizer
+	+@CK_EXCLUDE_TAGS=slow $(MAKE) check $(TSAN)
+
+# .ci/run builds these while other tests wait.
+build-asan:
+	+@$(MAKE) unit-programs $(ASAN)
+build-tsan:
+	+@$(MAKE) unit-programs $(TSAN)
 
 coverage: ## lines and branches that the unit tests reach, by folder: five minutes
-	@find build/coverage -name '*.gcda' -delete 2>/dev/null || true
-	+@$(MAKE) --no-print-directory check-units B=build/coverage SAN=--coverage
-	@scripts/coverage build/coverage
+	@find $(OUT_PREFIX)build/coverage -name '*.gcda' -delete 2>/dev/null || true
+	+@$(MAKE) --no-print-directory check-units B=$(OUT_PREFIX)build/coverage SAN=--coverage
+	@scripts/coverage $(OUT_PREFIX)build/coverage
 
-check-layers: $(call objects,$(CORE_SRC) $(STATE_SRC)) ## who includes whom, and what pure code links to
-	@scripts/check-layers $(if $(SAN),--san) --core $(call objects,$(CORE_SRC)) \
-		--state $(call objects,$(STATE_SRC))
+PROGRAM_OBJ := $(call objects,$(PROTO_SRC) $(SERVER_SRC) $(CLIENT_SRC) $(CTL_SRC))
+check-layers: $(call objects,$(CORE_SRC)) $(PROGRAM_OBJ) ## includes between folders, circles of calls, what pure code links to
+	@scripts/check-layers --core $(call objects,$(CORE_SRC)) --state $(call objects,$(STATE_SRC))
 
 check-reference: $(PROGRAMS) ## docs/reference/ and the man pages are current
 	@B=$(B) scripts/reference --check
@@ -164,13 +207,21 @@ check-rules: ## each rule of etcd that is cited is in docs/etcd-behaviour.md
 
 check-headers: $(HEADERS:%=$(B)/%.ok) $(B)/pawl.h.alone.ok ## each header compiles on its own
 
+# This is the quick way to see the warnings of another compiler.
+check-syntax: $(patsubst %,$(B)/%.ok,$(call sources,raft proto server client,c)) ## compile without generating code; CC=clang B=build/clang
+
+$(B)/%.c.ok: %.c $(B)/flags | $(GEN_H)
+	@mkdir -p $(@D)
+	@$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(WERROR) -MD -MP -MT $@ -MF $@.d -fsyntax-only $<
+	@touch $@
+
 $(B)/%.h.ok: %.h $(B)/flags | $(GEN_H)
 	@mkdir -p $(@D)
 	@printf '#include "%s"\n' $< | $(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) \
 		$(WERROR) $(CHECK_CFLAGS) -MD -MP -MT $@ -MF $@.d -fsyntax-only -x c -
 	@touch $@
 
-# What is installed must do without our flags and directories, and for C++.
+# The installed header must compile without pawl's flags and directories, and as C++.
 $(B)/pawl.h.alone.ok: client/pawl.h
 	@echo '#include "client/pawl.h"' | \
 		$(CC) -std=c99 -Wall -Wextra -pedantic -Werror -fsyntax-only -x c -
@@ -179,25 +230,26 @@ $(B)/pawl.h.alone.ok: client/pawl.h
 	@touch $@
 
 check-sim: $(SIM) ## simulated clusters: two minutes; TIME=8h JOBS=2; SEED=0x5eed RUNS=1: one again
-	@for sim in $(SIM); do \
-		$$sim $(if $(TARGET),--target $(TARGET)) $(if $(SEED),--seed $(SEED)) \
-			$(if $(RUNS),--runs $(RUNS)) $(if $(TIME),--time $(TIME)) \
-			$(if $(JOBS),--jobs $(JOBS)); done
+	@$(SIM) $(if $(TARGET),--target $(TARGET)) $(if $(SEED),--seed $(SEED)) \
+		$(if $(RUNS),--runs $(RUNS)) $(if $(TIME),--time $(TIME)) \
+		$(if $(JOBS),--jobs $(JOBS))
 
 # Tests with leases of a second cannot wait for a disk that other programs keep busy.
-# So the data is in memory if 4 GiB are free there, and programs can run from there.
+# So they keep their data in /dev/shm, if it has 4 GiB free and allows programs to run.
 TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
 check-crowd check-differential check-e2e check-large check-mutants check-sdk: export TMPDIR ?= $(TEST_TMPDIR)
 
-check-e2e: $(PROGRAMS) $(PAWL_SO) $(B)/tests/next/pawld $(E2E_PROGRAMS) $(E2E_PRELOADS)
-check-e2e: ## real servers, real sockets, kill -9: minutes
-	@scripts/deps --e2e
+e2e-programs: $(PROGRAMS) $(LIBRARIES) $(B)/tests/next/pawld $(E2E_PRELOADS) \
+	$(call selected,$(E2E_PROGRAMS))
+
+check-e2e: e2e-programs ## real servers, real sockets, kill -9: minutes; DIR=e2e/data: one folder
+	@$(call require_tests,$(E2E_TESTS))scripts/deps --e2e
 	@run() { printf '%s\n' "$$@" | B=$(B) xargs -P "$$jobs" -I{} sh -c \
 		't={}; exec scripts/run-test $(B)/$${t#$(B)/}.log $$t'; }; \
-	jobs=1; run $(E2E_ALONE); \
-	jobs=$(E2E_JOBS); run $(filter-out $(E2E_ALONE),$(E2E_TESTS))
-	@scripts/count-tests $(foreach t,$(E2E_TESTS),$(B)/$(t:$(B)/%=%).log)
+	jobs=1; run $(call selected,$(E2E_ALONE)); \
+	jobs=$(E2E_JOBS); run $(call selected,$(filter-out $(E2E_ALONE),$(E2E_TESTS)))
+	@scripts/count-tests $(foreach t,$(call selected,$(E2E_TESTS)),$(B)/$(t:$(B)/%=%).log)
 
 check-crowd: $(PROGRAMS) $(B)/tests/e2e/faults/test_crowd
 check-crowd: ## 1,000 clients with locks and counters under faults: half an hour; TIME=5m; their logins last TOKEN_TTL=3s
@@ -253,12 +305,13 @@ check-platforms: ## `make check` in a bare Debian 12 and 13, with gcc and clang,
 	@tests/platforms/run $(PLATFORMS)
 
 check-fuzz: ## replay the kept inputs of every fuzz target, in the build of check-asan
-	+@$(MAKE) --no-print-directory replay-fuzz $(ASAN)
+	+@$(MAKE) replay-fuzz $(ASAN)
 
 replay-fuzz: $(FUZZERS)
 	@for f in $(FUZZERS); do \
 		name=$${f##*/fuzz_}; scripts/corpus unpack $$name $(B)/corpus/$$name && \
 		$$f $(B)/corpus/$$name || exit 1; done
+	@echo '$(words $(FUZZERS)) passed, 0 failed'
 
 FUZZ = hostile $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
 FUZZ_PARSERS = $(filter-out hostile,$(FUZZ))
@@ -291,7 +344,9 @@ hazards: ## known bugs of such stores: which tests and planted bugs show each
 bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much data
 	@scripts/bench
 
-.PHONY: bench bench-programs bench-sdk check-sdk check-sdk-quick check check-asan check-clients check-crowd \
-	check-differential check-e2e check-fuzz check-headers check-large check-layers check-mutants \
-	check-kubernetes check-platforms check-reference check-rules check-sim check-tsan check-ui check-units coverage fuzz fuzz-hostile \
-	fuzz-parsers hazards replay-fuzz test-programs
+.PHONY: bench bench-programs bench-sdk build-asan build-tsan check check-asan \
+	check-clients check-crowd check-differential check-e2e check-fuzz check-headers \
+	check-kubernetes check-large check-layers check-mutants check-platforms \
+	check-reference check-release check-rules check-sdk check-sdk-quick check-sim \
+	check-syntax check-tsan check-ui check-units coverage e2e-programs fuzz \
+	fuzz-hostile fuzz-parsers hazards replay-fuzz test-programs unit-programs
