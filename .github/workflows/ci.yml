@@ -16,7 +16,7 @@ jobs:
   check:
     name: ${{ matrix.name }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
@@ -37,7 +37,7 @@ jobs:
           apt-get install -y --no-install-recommends ca-certificates git make
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5 # Debian's is too old for etcd's client
+      - uses: actions/setup-go@v5 # Debian's Go is too old for etcd's client
         with:
           go-version-file: client/go/go.mod
       - run: ${{ matrix.command }}
