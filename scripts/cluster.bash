@@ -34,7 +34,7 @@
 #     check NAME COMMAND...                a test: does the command succeed?
 #     until_true COMMAND...                wait until it does; false after two minutes
 
-# free_ports N: ports that are not in use now.
+# free_ports N prints N ports that are not in use now.
 free_ports() {
     local count=$1 port taken=" "
     while [ "$count" -gt 0 ]; do
@@ -63,7 +63,7 @@ cluster_use_tls() {
     member_flags=(--cert-file "$PAWL_CERTS/server.crt"
         --key-file "$PAWL_CERTS/server.key"
         --trusted-ca-file "$PAWL_CERTS/ca.crt" --client-cert-auth
-        --bcrypt-cost 4) # most of the time of a test goes into logins
+        --bcrypt-cost 4) # otherwise logins take most of the time of a test
     unset ETCDCTL_USER # there are no users yet
     export ETCDCTL_CACERT=$PAWL_CERTS/ca.crt
     export ETCDCTL_CERT=$PAWL_CERTS/root.crt ETCDCTL_KEY=$PAWL_CERTS/root.key
@@ -109,8 +109,8 @@ cluster_start() {
     done
 }
 
-# A member serves requests before the member list has its client URLs, and
-# --cluster leaves out members without.
+# A member serves requests before the member list has its client URLs. Until then,
+# `pawlctl --cluster` leaves out that member.
 cluster_is_listed() {
     local endpoints list url
     endpoints=$(cat "$1/endpoints")
@@ -139,7 +139,7 @@ member_restart() {
     mapfile -t command <"$1/$2.command"
     setsid "${command[@]}" >>"$1/$2.log" 2>&1 </dev/null &
     echo $! >"$1/$2.pid"
-    disown # the shell prints nothing when it ends
+    disown # otherwise the shell prints a message when the server is killed
 }
 
 replica_start() {
@@ -178,8 +178,8 @@ cluster_kill() {
     fi
 }
 
-# runs_here() does not tell: it is false before the program is executed, and while an
-# exiting process still holds its ports.
+# This function cannot use runs_here(), which is also false before the program is
+# executed, and while an exiting process still holds its ports.
 member_has_ended() {
     [ ! -e "/proc/$(cat "$1/$2.pid")" ]
 }

@@ -1,6 +1,6 @@
 # A pawl cluster of three members. docs/kubernetes.md has the two Secrets that it needs.
 
-# For clients: the members that are ready.
+# Clients use this Service. It has the members that are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,7 @@ spec:
     - name: client
       port: 2379
 ---
-# Gives each member its name in DNS.
+# This Service gives each member its name in DNS.
 apiVersion: v1
 kind: Service
 metadata:
@@ -115,7 +115,7 @@ spec:
             - --data-dir=/var/lib/pawl
             - --listen-client-urls=https://0.0.0.0:2379
             - --advertise-client-urls=https://$(POD).$(DOMAIN):2379
-            - --listen-peer-urls=http://0.0.0.0:2380 # encrypted nevertheless
+            - --listen-peer-urls=http://0.0.0.0:2380 # pawld encrypts this traffic itself
             - --initial-advertise-peer-urls=http://$(POD).$(DOMAIN):2380
             - --initial-cluster=pawl-0=http://pawl-0.$(DOMAIN):2380,pawl-1=http://pawl-1.$(DOMAIN):2380,pawl-2=http://pawl-2.$(DOMAIN):2380
             - --initial-cluster-state=new
@@ -132,14 +132,15 @@ spec:
               containerPort: 2380
             - name: metrics
               containerPort: 2381
-          # Succeeds without a quorum and during a long start: a restart helps in neither.
+          # This probe succeeds without a quorum and during a long start, because a
+          # restart would help in neither case.
           livenessProbe:
             httpGet:
               path: /livez
               port: metrics
             timeoutSeconds: 5
             failureThreshold: 6
-          # Succeeds if the member is a voter and completes a linearizable read.
+          # This probe succeeds if the member is a voter and completes a linearizable read.
           readinessProbe:
             httpGet:
               path: /readyz
