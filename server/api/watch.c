@@ -795,3 +795,8 @@ void watch_streams_free(struct watch_streams *ws)
 }
 
 const struct method_table watch_service = {methods, ARRAY_LENGTH(methods)};
+
+void watch_streams_check_hub(struct watch_streams *ws)
+{
+    hub_check(ws->hub);
+}

@@ -22,5 +22,7 @@ void watch_streams_fail_without_leader(struct watch_streams *ws);
  * no longer permitted. */
 void watch_streams_check(struct watch_streams *ws);
 struct watch_figures watch_streams_figures(const struct watch_streams *ws);
+/* Assert the invariants of the hub, for the simulator: see hub_check(). */
+void watch_streams_check_hub(struct watch_streams *ws);
 
 #endif

@@ -176,7 +176,7 @@ uint64_t applier_digest(const struct applier *a);
  * index, the revision, the digest, the set of leases and a scan (scan.h) then
  * show the state before the entry. But kv_get(), lock queues and the keys of
  * leases show a part of the entry, so a response that depends on them must
- * wait. README.md names the few files that may call this.
+ * wait. README.md names the few files that call this.
  */
 bool applier_is_settled(const struct applier *a);
 /* Returns true if compaction has nothing left to remove, in memory or in

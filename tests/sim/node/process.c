@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "raft/base.h"
+#include "server/api/watch.h"
 #include "server/kv/cache.h"
 #include "tests/sim/node/boot.h"
 #include "tests/sim/node/bounds.h"
@@ -571,6 +572,7 @@ static void check_invariants(struct process *p)
 {
     if (p->n_rounds++ % CHECKED_ROUNDS == 0) {
         applier_check(p->applier);
+        watch_streams_check_hub(p->daemon->api->watches);
     }
 }
 
