@@ -135,7 +135,8 @@ check "a record that is too large" answered '\x16\x03\x01\xff\xff\x01' "TLS: pac
 check "a handshake that is too large" answered '\x16\x03\x01\x00\x04\x01\xff\xff\xff' \
     "TLS: excessive message size"
 
-# So many at once that the good client would notice if they had to wait for each other.
+# The handshakes are so many that the good client would notice if they blocked
+# each other.
 unfinished() {
     local fds=() fd
     ulimit -n "$(ulimit -Hn)"

@@ -63,8 +63,8 @@ until_true() {
 
 # ---- the same output ------------------------------------------------------------
 
-# One command a line. Words have no spaces; '' is an empty one. etcd 3.4 answers
-# those after 3.7: in another way.
+# One command a line. Words have no spaces; '' is an empty one. etcd 3.4
+# responds differently to the commands that are marked "3.7:".
 commands() {
     if "$etcd" --version | grep -q 'Version: 3\.4'; then
         all_commands | grep -v '^3\.7: '

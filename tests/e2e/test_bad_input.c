@@ -47,7 +47,7 @@ static void assert_serves(struct client *c)
     answer_release(&a);
 }
 
-/* Whatever happened, an old and a new connection are served. */
+/* After each test, an old and a new connection must still be served. */
 static void tear_down(void)
 {
     struct client *fresh = client_new(cluster_address(cluster, 0));
@@ -68,7 +68,7 @@ static void tear_down(void)
 static const struct garbage {
     const char *what, *bytes;
     size_t size;
-    bool may_go_on; /* to become something: the server waits for the rest */
+    bool may_go_on; /* a valid prefix: the server waits for the rest */
 } garbage[] = {
     {"text", "hello, is this the lock service?\r\n\r\n", 36, false},
     {"zeros", "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0", 29,
@@ -160,11 +160,11 @@ static const struct bad_call {
     {"/etcdserverpb.KV/Put", "\0\xff\xff\xff\xff", 5, false,
      GRPC_RESOURCE_EXHAUSTED,
      "grpc: received message larger than max (4294967295 vs. 2097152)"},
-    /* The frame says 25 bytes, the stream ends after 3. */
+    /* The message's prefix announces 25 bytes, but the stream ends after 3. */
     {"/etcdserverpb.KV/Put", "\0\0\0\0\x19\n\1k", 8, false, GRPC_INTERNAL, ""},
     {"/etcdserverpb.KV/Put", "\0\0", 2, false, GRPC_INTERNAL, ""},
     {"/etcdserverpb.KV/Put", "", 0, true, GRPC_INTERNAL, ""},
-    /* Two messages where one is meant. */
+    /* A unary call has two messages. */
     {"/etcdserverpb.KV/Range", "\0\0\0\0\3\n\1k\0\0\0\0\3\n\1k", 16, false,
      GRPC_INTERNAL, ""},
     {"/etcdserverpb.KV/Put", "\0\0\0\0\0", 5, false, GRPC_INVALID_ARGUMENT,
@@ -264,8 +264,10 @@ static const struct stranger {
     {NO_HELLO, true, "pawl: a peer stream must begin with a Hello"},
 };
 
-/* Messages of a server that is no member and claims to lead a far term are
- * ignored. */
+/*
+ * Messages are ignored if they come from a non-member that claims to lead in a
+ * much later term.
+ */
 static void speak(const struct stranger *s, Pawl__Peer__V1__Hello *h,
                   struct call *call, struct client *c)
 {
@@ -364,7 +366,7 @@ static void set_up_few_files(void)
 
 TEST(too_many_clients_leave_connections_for_peers, .setup = set_up_few_files)
 {
-    struct raw *crowd[175]; /* more than it can have beside its files */
+    struct raw *crowd[175]; /* more than its limit on open files allows */
     size_t leader = cluster_leader(cluster);
     struct client *other =
         client_new(cluster_address(cluster, (leader + 2) % 3));
@@ -375,7 +377,7 @@ TEST(too_many_clients_leave_connections_for_peers, .setup = set_up_few_files)
     }
     cluster_pause(cluster, leader);
     client_set_timeout(other, PATIENCE_MS);
-    assert_serves(other); /* with the vote of the crowded one */
+    assert_serves(other); /* needs the vote of the crowded member */
     for (size_t i = 0; i < ARRAY_LENGTH(crowd); i++) {
         raw_free(crowd[i]);
     }

@@ -76,7 +76,8 @@ fails() { ! "$@"; }
 logged() { grep -q -- "$2" "$dir/$1.log"; } # NAME PATTERN
 until_true is_healthy || exit
 
-# One write after the other, each with a new connection. The watch keeps its one.
+# Write continuously, with a new connection for each write. The watch keeps its
+# connection.
 write_on() {
     local i=0
     until [ -e "$dir/stop" ]; do

@@ -64,8 +64,8 @@ check "a certificate of another CA is refused" stranger_is_refused
 check "curl accepts the server" curl -sf --cacert "$dir/ca.crt" \
     --cert "$dir/root.crt" --key "$dir/root.key" -o "$dir/health" "$url/health"
 
-# The server reads the renewed file for its next connection, or is still content
-# with the one before.
+# The server reads the renewed file for its next connection, or still uses the
+# old certificate, which is valid too.
 (cd "$dir" && pawlctl cert renew server.crt root.crt) >>"$dir/created.log"
 check "renewed certificates work" put root
 

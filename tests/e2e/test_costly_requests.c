@@ -56,7 +56,7 @@ static struct answer call_txn(const Etcdserverpb__TxnRequest *rq)
                        &etcdserverpb__txn_response__descriptor);
 }
 
-/* A transaction that has op 3600 times, in two levels. */
+/* Send a transaction that contains op 3600 times, nested in two levels. */
 static struct answer call_many_times(Etcdserverpb__RequestOp *op)
 {
     enum { WIDTH = 60 };

@@ -58,7 +58,7 @@ jq -R '{global: {scrape_interval: "1s"}, scrape_configs: [{job_name: "pawl",
 prometheus --config.file="$dir/prometheus.yml" --storage.tsdb.path="$dir/tsdb" \
     --web.listen-address="$address" >"$dir/prometheus.log" 2>&1 &
 prometheus=$!
-# The age of the newest backup needs one.
+# The panel for the age of the newest backup needs a backup.
 end=$((SECONDS + 120))
 until ctl snapshot save "$dir/backup.db" >/dev/null 2>&1 ||
     [ "$SECONDS" -ge "$end" ]; do

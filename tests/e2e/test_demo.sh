@@ -14,7 +14,7 @@ clean_up() {
     done
 }
 
-# after MARK PATTERN: the output has the pattern somewhere behind the mark.
+# after MARK PATTERN: the output has the pattern somewhere after the mark.
 after() {
     sed "1,/$1/d" "$dir/output.log" | grep -qE "$2"
 }

@@ -13,8 +13,8 @@ test_begin
 
 PATH=$dir/bin:$build:$PATH
 
-# reports STATUS FILTER [FLAG...]: doctor exits with it ("*": any), and jq's filter is true.
-# With writes=yes, a write comes first.
+# reports STATUS FILTER [FLAG...]: doctor exits with STATUS ("*": any), and jq's
+# filter is true. With writes=yes, a write comes first.
 reports() {
     [ -z "${writes:-}" ] || pawlctl put a b >>"$dir/put.log" 2>&1
     pawlctl doctor -w json --command-timeout 2s "${@:3}" >"$dir/doctor.log"
@@ -24,7 +24,7 @@ reports() {
     false
 }
 
-# finds SEVERITY CHECK PATTERN [FLAG...]: soon, it has such a problem
+# finds SEVERITY CHECK PATTERN [FLAG...]: doctor soon reports such a problem.
 finds() {
     check "$1 $2: $3" until_true reports "$([ "$1" = error ] && echo 9 || echo '*')" \
         "any(.problems[]; .severity == \"$1\" and .check == \"$2\" and

@@ -58,7 +58,7 @@ cluster_start "$dir" "$build/pawld" n1 n2 n3
 until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit 1
 until_true ctl get x >"$dir/start.log" 2>&1 || exit 1
 touch "$dir/leaders"
-# Not ctl: its process id would be that of a shell.
+# The function ctl is not used, because $! would be the process id of a shell.
 "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" \
     elect --listen job --print-value-only >"$dir/seen" 2>"$dir/listen.log" &
 echo $! >"$dir/listener.pid"

@@ -2,10 +2,10 @@
 # test_etcdctl.sh - etcdctl as it comes from its package, against every member
 # of three.
 #
-# B says where pawld was built (build/release), ETCDCTL which etcdctl to run: that
-# of Debian (3.4), or the one of tests/clients/etcdctl (3.7). Each check compares all
-# that etcdctl printed, or the last line of its complaint, and its exit status.
-# With SECURE=1 etcdctl is root, over mutual TLS.
+# B says where pawld was built (build/release), ETCDCTL which etcdctl to run:
+# that of Debian (3.4), or the one of tests/clients/etcdctl (3.7). Each check
+# compares all that etcdctl printed, or the last line of its error, and its exit
+# status. With SECURE=1 etcdctl is root, over mutual TLS.
 set -u
 cd "$(dirname "$0")/../.." || exit
 # shellcheck source=scripts/cluster.bash
@@ -51,7 +51,7 @@ verdict() { # NAME WANTED GOT
     fi
 }
 
-# says WANTED ARGUMENT...: the output, and success.
+# says WANTED ARGUMENT...: the command succeeds with this output.
 says() {
     local wanted=$1 got
     shift
@@ -60,7 +60,7 @@ says() {
     verdict "etcdctl $*" "$wanted" "$got"
 }
 
-# refuses WANTED ARGUMENT...: the last line of the complaint, and failure.
+# refuses WANTED ARGUMENT...: the command fails, with this last line of errors.
 refuses() {
     local wanted=$1 got
     shift
@@ -237,7 +237,7 @@ END
     : >"$dir/won"
     "$build/pawlctl" --endpoints "$endpoint" elect "$name" -- "$dir/hold" &
     until_true key_exists "$name/"
-    # It prints something once it holds the lock or leads.
+    # etcdctl prints something once it holds the lock or leads.
     timeout -k 5 30 "$etcdctl" --endpoints "$endpoint" "$@" </dev/null \
         >"$dir/won" &
     waiter=$!
@@ -326,7 +326,7 @@ check_members() {
         "$(ctl endpoint status | cut -d, -f2 | tr -d ' ')"
 }
 
-# Old revisions go, at all members; what was compacted stays so.
+# A compaction removes old revisions at all members, and cannot be undone.
 check_compaction() { # PREFIX
     local p=$1 revision
     says OK put "$p/a" one
@@ -367,7 +367,7 @@ id_at() {
     "$etcdctl" --endpoints "$1" endpoint status | awk -F', ' '{ print $2 }'
 }
 
-# pawlctl looks into the file: what is wrong with it would be printed.
+# pawlctl checks the file, and would print any fault in it.
 check_snapshot() { # FILE
     verdict "snapshot save" "Snapshot saved at $1" \
         "$(ctl snapshot save "$1" 2>/dev/null | head -n 1)"
@@ -421,7 +421,7 @@ in sync with leader" member promote "$id"
 # A mirror copies what there is, and then each change.
 check_mirror() { # PREFIX
     local p=$1 pid secure=()
-    # Without a password, it is the user whom its certificate names.
+    # Without a password, the user is the one that the certificate names.
     [ -z "${SECURE:-}" ] || secure=(--dest-cacert "$ETCDCTL_CACERT"
         --dest-cert "$ETCDCTL_CERT" --dest-key "$ETCDCTL_KEY")
     ctl put "$p/from/a" 1 >/dev/null

@@ -20,9 +20,9 @@
 
 static struct cluster *cluster;
 static struct client *clients[3]; /* to each member */
-static size_t observer;           /* the member that Check is asked of */
+static size_t observer;           /* the member that gets the Check calls */
 
-/* A connection that is up: what is sent on it leaves at once. */
+/* Connect to member i in advance, so that later requests are sent at once. */
 static void connect_to(size_t i)
 {
     client_free(clients[i]);
@@ -157,7 +157,7 @@ static void assert_value(const char *value)
 
 /* ---- a holder in a process of its own ------------------------------------ */
 
-/* Acquires and writes under its token until it is refused. */
+/* Acquire the lock, and write with its token until a write is refused. */
 static void be_a_holder(int report)
 {
     struct client *c = client_new(cluster_address(cluster, 0));
@@ -232,7 +232,7 @@ TEST(I8_paused_holder_cannot_write_after_the_next_holder)
     fclose(reports);
 }
 
-/* I10 too: its key is gone on all members. */
+/* The test also covers I10: the holder's key is deleted on all members. */
 TEST(lock_of_a_dead_holder_is_granted_after_its_ttl_and_not_before)
 {
     uint64_t start_ms = clock_boot_ms(), waited_ms;
@@ -428,7 +428,7 @@ TEST(I7_waiter_with_an_expired_lease_fails_and_leaves_the_queue)
     ck_assert(release(clients[0], &holder));
 }
 
-/* Its lease ended while the member that it waits at was stopped. */
+/* The waiter's lease ends while the member at which it waits is paused. */
 TEST(I7_suspended_member_does_not_grant_a_lock_that_passed_on)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S), next;
@@ -492,7 +492,7 @@ TEST(acquire_with_try_returns_at_once)
     answer_release(&a);
 }
 
-/* The lease of such a call is the server's to keep alive while it waits. */
+/* The server keeps the lease of such a call alive while the call waits. */
 TEST(wait_may_be_longer_than_the_ttl)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S), f;

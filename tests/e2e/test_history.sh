@@ -15,7 +15,7 @@ ctl() {
     timeout 120 pawlctl --command-timeout 100s "$@"
 }
 
-# prints TEXT COMMAND...: that is its output and its errors
+# prints TEXT COMMAND...: TEXT is the command's output, including errors.
 prints() {
     local got
     got=$("${@:2}" 2>&1)
@@ -31,7 +31,7 @@ fails_with() {
 
 put() { ctl put "$@" -w json | jq .header.revision; }
 changes() { ctl history "$1" -w json | jq -r ".changes[] | $2" | xargs; }
-# is_after TIME SECONDS: more than so many whole seconds have begun since TIME
+# is_after TIME SECONDS: more than SECONDS whole seconds have begun since TIME
 is_after() { [ "$(date +%s)" -gt $(($(date -d "$1" +%s) + $2)) ]; }
 
 cluster_start "$dir" pawld n1

@@ -32,7 +32,8 @@
 #define OWN_MIB 64
 #define LARGE_KEYS 40
 #define LARGE_BYTES 50000
-#define QUIET_ROUNDS 5 /* in which none of them can send: that was all */
+#define QUIET_ROUNDS 5 /* the test ends after this many rounds without a send  \
+                        */
 
 static struct cluster *cluster;
 static struct client *good;
@@ -179,7 +180,7 @@ static void many_sessions(struct buffer *b)
     }
 }
 
-/* Streams that are open and say nothing. */
+/* Streams that are open and send nothing. */
 static void many_streams(struct buffer *b)
 {
     put_preface(b);
@@ -236,7 +237,7 @@ static void hostile_connect(struct hostile *h, int number)
                   "connect: %s", strerror(errno));
 }
 
-/* True: it could send something. */
+/* Returns true if the client could send something. */
 static bool hostile_send(struct hostile *h, const struct buffer *b)
 {
     ssize_t n = send(h->fd, b->data + h->sent, b->size - h->sent,
@@ -279,7 +280,7 @@ static size_t resident_mib(void)
     return resident * (size_t)sysconf(_SC_PAGESIZE) >> 20;
 }
 
-/* The server has reached the part that is too much. */
+/* True if the server has begun to refuse, or if this kind is never refused. */
 static bool is_done(const struct kind *k)
 {
     return !k->is_refused ||

@@ -103,7 +103,7 @@ struct work {
     const char *name, *path;
     const ProtobufCMessageDescriptor *response;
     size_t (*count)(const ProtobufCMessage *m); /* pairs or events */
-    size_t n, n_wanted; /* it is complete with so many, or when the call ends */
+    size_t n, n_wanted; /* it is complete at n_wanted, or when the call ends */
     size_t n_clients; /* each sends the request on its own connection; 0: one */
     size_t closed;    /* calls */
     enum grpc_code code;
@@ -179,7 +179,7 @@ static struct rpc_call *work_start(struct rpc_channel *channel, struct work *w,
     return call;
 }
 
-/* In MiB: of the leader, the most since the last clear. */
+/* The leader's peak memory use since the last clear, in MiB. */
 static long peak_memory(bool clear)
 {
     char *path = mem_printf("/proc/%d/%s", (int)cluster_pid(cluster, leader),
@@ -428,7 +428,7 @@ TEST(others_write_during_large_reads_watches_and_deletes)
     ck_assert_uint_eq(deleted.n, fits ? n_keys : 0);
 }
 
-/* Of the same connection. */
+/* The events and the range use the same connection. */
 TEST(events_arrive_while_a_large_range_is_read)
 {
     Etcdserverpb__RangeRequest range = all_keys();
@@ -479,7 +479,10 @@ TEST(events_arrive_while_a_large_range_is_read)
     connection_close(&c);
 }
 
-/* Each has a revision of its own. Returns their number: at least n. */
+/*
+ * Put keys, each at its own revision. Returns their number, which is at least
+ * n.
+ */
 static size_t put_revisions(size_t n)
 {
     static struct call calls[PUTS_AT_A_TIME];
@@ -514,7 +517,9 @@ static size_t count_in_order(const ProtobufCMessage *m)
     for (size_t i = 0; i < rs->n_events; i++) {
         int64_t revision = rs->events[i]->kv->mod_revision;
 
-        /* Not ck_assert(), which writes to a file each time. */
+        /*
+         * ck_assert() is too slow here, because it writes to a file each time.
+         */
         if (revision != 1 + ++received[rs->watch_id]) {
             ck_abort_msg("revision %lld is out of order", (long long)revision);
         }

@@ -9,7 +9,7 @@
 #include "tests/e2e/lib/program.h"
 #include "tests/e2e/lib/steps.h"
 
-/* So leases are of 200 ms. */
+/* With these timeouts, the leader's lease lasts 200 ms. */
 static const char heartbeat_ms[] = "40", election_ms[] = "400";
 static const char *const with[] = {"--lease-reads=true", NULL};
 static const char *const without[] = {"--lease-reads=false", NULL};
@@ -64,8 +64,8 @@ static void assert_answer(struct call *call, const char *value)
 }
 
 /*
- * When it goes on it finds the question, and no word of what others did
- * meanwhile. It has no way to know but its clock.
+ * When the old leader resumes, it finds the read, but no message about the new
+ * leader. Only its clock shows that its lease has ended.
  */
 TEST(E4_paused_leader_serves_no_stale_reads)
 {
@@ -107,7 +107,10 @@ TEST(E4_paused_leader_serves_no_stale_reads)
     network_free(net);
 }
 
-/* The leader serves reads as its flag says, and waits as the log says. */
+/*
+ * The leader's flag decides how it serves reads, and the log decides how long
+ * it waits.
+ */
 TEST(E4_lease_reads_can_be_enabled_member_by_member)
 {
     struct cluster *c = up(with, without, NULL);
@@ -117,7 +120,7 @@ TEST(E4_lease_reads_can_be_enabled_member_by_member)
         struct client *client;
         struct call get;
 
-        if (round > 0) { /* the leader goes, and comes back as another */
+        if (round > 0) { /* the leader restarts with the other flag */
             size_t leader = cluster_leader(c);
 
             cluster_stop(c, leader);

@@ -65,7 +65,7 @@ static unsigned long cpu_ms(size_t i)
     return (user + system) * 10;
 }
 
-/* Processor time, while it has nothing to do. */
+/* The processor time that an idle member uses. */
 static unsigned long rest_ms(size_t i)
 {
     uint64_t start_ms = boot_ms();
@@ -101,7 +101,7 @@ static void call_many(struct client *client, int64_t n, start_call *start,
     }
 }
 
-/* All end at about the same time. */
+/* All these leases expire at about the same time. */
 static void start_grant(struct call *call, struct client *client, int64_t i,
                         uint64_t end_ms)
 {
@@ -183,8 +183,10 @@ static void report(const char *when, struct latencies *l)
     free(l->us);
 }
 
-/* Returns the leader. MEMBERS=1: members do not wait for each other's use of
- * the processors. */
+/*
+ * Returns the leader. With MEMBERS=1, members do not compete for the
+ * processors.
+ */
 static size_t start_cluster(void)
 {
     const char *members = getenv("MEMBERS");

@@ -323,7 +323,7 @@ static void await_loss_of(const struct pawl_hold *h)
     ck_assert_int_eq(poll(&lost, 1, (int)PATIENCE_MS), 1);
 }
 
-/* -1: it has ended. */
+/* Returns -1 if the lease has ended. */
 static int64_t ttl_of(int64_t lease)
 {
     struct pawl_lease_info *info;
@@ -366,7 +366,7 @@ TEST(lock_with_a_delay_stays_taken_after_its_holder_has_lost_it)
                      PAWL_NOT_ACQUIRED);
 }
 
-/* Until the first renewal, it counts on half of the TTL. */
+/* Until the first renewal, the holder relies on only half of the TTL. */
 TEST(holder_does_not_count_on_the_delay)
 {
     struct pawl_hold *h =

@@ -17,7 +17,7 @@ ctl() {
     "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" "$@"
 }
 
-# queue_is NAME N: so many hold or wait for the lock.
+# queue_is NAME N: N clients hold the lock or wait for it.
 queue_is() {
     [ "$(ctl get "$1/" --prefix --keys-only | grep -c .)" -eq "$2" ]
 }
@@ -26,7 +26,7 @@ queue_is() {
 one_round() {
     local name=$1 pids=() i
     for i in 1 2 3; do
-        # Not ctl: the process itself is to be stopped.
+        # The function ctl is not used, because pawlctl itself must be stopped.
         "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" \
             lock "$name" --ttl="${ttl}s" >"$dir/$i.out" 2>>"$dir/lockers.log" &
         pids+=($!)

@@ -82,7 +82,7 @@ check "the owner of a lock is user, host and process" \
 check "--owner sets another" test "$(owner --owner 'night shift')" = "night shift"
 
 # command_gets SIZE: a watch's command gets the file "value" as its input, and
-# PAWL_VALUE has so many bytes
+# PAWL_VALUE has SIZE bytes
 command_gets() {
     ctl put value <"$dir/value" >/dev/null
     # shellcheck disable=SC2016 # for the other shell

@@ -176,7 +176,10 @@ static pid_t fork_as_init(void)
     return pid;
 }
 
-/* output: its standard output and error; -1: those of the test. */
+/*
+ * output is the descriptor for its standard output and error; -1 keeps those of
+ * the test.
+ */
 static void start_ctl(const char *words, bool is_init, int output)
 {
     char *line = mem_printf("exec %.*sctl --endpoints %s --dial-timeout 2m "
@@ -334,7 +337,7 @@ static const struct incident {
     {"SIGUSR2", SIGNAL, SIGUSR2},
     {"the command exits", EXIT, 0},
     {"pawlctl is killed", KILL_CTL, 0},
-    /* The others are only for verbs with a lock. */
+    /* The following cases are only for verbs with a lock. */
     {"the supervisor is killed", KILL_SUPERVISOR, 0},
     {"the lock is broken", BREAK, 0},
 };

@@ -68,13 +68,14 @@ check "pawlctl queries the status of the endpoint" has "$url" pawl_ctl endpoint 
 check "pawlctl top, with metrics" has "locks: 0 held" pawl_ctl top --once
 check "curl gets metrics" has etcd_server_has_leader page /metrics
 
-# has_expiry PORT FILE: the metric has the end of that certificate.
+# has_expiry PORT FILE: the metric has the expiry time of that certificate.
 has_expiry() {
     local ends
     ends=$(openssl x509 -noout -enddate -in "$dir/$2" | cut -d= -f2)
     has "{port=\"$1\",file=\"$dir/$2\"} $(date -d "$ends" +%s)" page /metrics
 }
-# warned FILE DAYS: one day less, unless it is the second in which it was created.
+# warned FILE DAYS: the log warns of an expiry in DAYS days, or in one day less
+# if a second has passed since the certificate was created.
 warned() {
     grep -qE "/$1: the certificate expires in ($2|$(($2 - 1))) days" "$dir/server.log"
 }

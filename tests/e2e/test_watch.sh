@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# test_watch.sh - watchers whose servers are killed one after the other, and
-# installed snapshots on the way, miss no change and see none twice (H5, H6).
+# test_watch.sh - watchers miss no change and see none twice, although their
+# servers are killed in turn and install snapshots (H5, H6).
 #
-# A watch that begins in the past when all is over shows what there was. B says
-# where pawld was built (build/release).
+# At the end, a watch from the first revision shows which changes there were. B
+# says where pawld was built (build/release).
 set -u
 cd "$(dirname "$0")/../.." || exit
 # shellcheck source=scripts/cluster.bash
@@ -40,7 +40,7 @@ watch_from() {
     watchers+=($!)
 }
 
-# The events alone: how they are spread over responses may differ.
+# Only the events are compared, because their split into responses may differ.
 events_of() {
     grep -o '"kv":{[^}]*}' "$1"
 }
@@ -60,7 +60,7 @@ write_on() {
     done
 }
 
-# Wait until there are 20 more, which is more than members keep.
+# Wait for 20 more writes, which is more than the members' logs keep.
 await_writes() {
     local n
     n=$(wc -l <"$dir/writes")

@@ -21,20 +21,23 @@ struct seen_config {
 };
 
 struct configs {
-    struct seen_config *items; /* by index, rising; several of one index */
+    struct seen_config *items; /* by rising index, which may repeat */
     size_t n, room;
 };
 
 void configs_release(struct configs *c);
 
 /*
- * The entry at h->last is e, which holds a configuration. NULL if that is a
- * step that may be taken after the one before it in h; else what is wrong.
+ * Record the configuration in e, the entry at h->last. Returns NULL if it may
+ * follow the previous configuration of h, and otherwise a text that says why
+ * not.
  */
 const char *configs_note(struct configs *c, const struct history *h,
                          const struct raft_entry *e);
-/* The newest one that h holds up to that index. NULL: none. Good until the
- * next configs_note(). */
+/*
+ * The newest configuration of h up to this index, or NULL. The result is valid
+ * until the next configs_note().
+ */
 const struct seen_config *configs_at(const struct configs *c,
                                      const struct history *h, raft_index upto);
 /* Are the servers with these ids (bit n: id n) a majority, of each set of
@@ -43,7 +46,7 @@ bool seen_config_is_quorum(const struct seen_config *c, uint64_t ids);
 bool seen_config_is_joint(const struct seen_config *c);
 bool seen_config_names(const struct seen_config *c, raft_id id);
 bool seen_config_votes(const struct seen_config *c, raft_id id);
-/* NULL is one without servers. */
+/* Are the configurations equal? NULL stands for one without servers. */
 bool seen_config_is(const struct seen_config *c,
                     const struct raft_configuration *r);
 

@@ -21,10 +21,10 @@ enum event_kind {
     EVENT_START,          /* a member's process starts */
     EVENT_CLIENT,         /* a client begins its next operation */
     EVENT_TIMEOUT,        /* a client gives up waiting */
-    EVENT_FAULT,          /* something breaks, or is mended */
+    EVENT_FAULT,          /* something breaks, or is repaired */
     EVENT_TARGETED_FAULT, /* at a new leader, a candidate, ... */
     EVENT_HEAL,           /* all partitions end */
-    /* Of the core only: */
+    /* For the target `core` only: */
     EVENT_RESUME,          /* a member goes on where it was stopped */
     EVENT_SAVED,           /* a member's state is on its disk */
     EVENT_SNAPSHOT,        /* arrives at a member */
@@ -32,7 +32,7 @@ enum event_kind {
     EVENT_INSTALLED,       /* a member's state is replaced, or could not be */
     EVENT_CONNECTION_LOST, /* a member's connection to another broke */
     EVENT_CHANGE,          /* a membership change */
-    /* Of whole nodes only: */
+    /* For whole nodes only: */
     EVENT_ROUND,     /* a member's main loop turns */
     EVENT_THREAD,    /* a member's worker thread is done */
     EVENT_TIMER,     /* of a member's event loop */
@@ -53,9 +53,9 @@ struct event {
     uint64_t number; /* set by events_put() */
     enum event_kind kind;
     unsigned target; /* place of the member or client */
-    uint64_t life;   /* for that life of the member only; 0: any */
+    uint64_t life;   /* only for this start of the member; 0: any */
     uint64_t value, attempt;
-    struct raft_message *message; /* given */
+    struct raft_message *message; /* owned by the event */
 };
 
 struct events {
@@ -67,8 +67,10 @@ struct events {
 
 void events_release(struct events *q);
 void events_put(struct events *q, struct event e);
-/* One that was taken comes later; it keeps its number, and so its place among
- * others of that time. */
+/*
+ * Put a taken event back for a later time. It keeps its number, and so its
+ * order among events of that time.
+ */
 void events_postpone(struct events *q, struct event e);
 bool events_take(struct events *q, struct event *e);     /* false: none left */
 const struct event *events_next(const struct events *q); /* NULL: none */

@@ -48,13 +48,13 @@ struct sums {
     struct site_figures site;
 };
 
-/* What is wanted. */
+/* The series of runs that the command line asks for. */
 struct series {
     enum target target;
     uint64_t seed, runs; /* 0 runs: no end */
     double time_s;       /* 0: no end */
     unsigned jobs;
-    bool show, keep; /* every step; the last steps */
+    bool show, keep; /* print every step; keep the last steps */
     bool
         only_volumes; /* skip the runs of whole nodes whose disks do not fill */
 };
@@ -98,7 +98,7 @@ static void show_failure(void)
     (void)fflush(stdout);
 }
 
-/* That one again, with a trace. Does not return. */
+/* Repeat the current run with a trace. Does not return. */
 static void run_again(void)
 {
     char seed[32];
@@ -114,7 +114,7 @@ static void run_again(void)
     _exit(1);
 }
 
-/* The first process that fails says how. */
+/* Only the first process that fails reports its failure; the others exit. */
 static void fail_first(void)
 {
     if (__atomic_exchange_n(&shared->has_failed, true, __ATOMIC_SEQ_CST)) {
@@ -136,7 +136,7 @@ static void on_crash(int signal_number)
     _exit(1);
 }
 
-/* Figures are numbers and nothing else. */
+/* A struct of figures consists of uint64_t only, so it is added as an array. */
 static void add_figures(void *sum, const void *one, size_t size)
 {
     for (size_t i = 0; i < size; i += sizeof(uint64_t)) {
@@ -412,7 +412,7 @@ static void show_time(uint64_t us)
     (void)printf("%.2f %s", s / units[i].s, units[i].name);
 }
 
-/* How long that was for the clusters, and how much could happen. */
+/* Print the simulated time, and the number of election timeouts in it. */
 static void show_length(const struct sums *sums, double took_s)
 {
     (void)printf("%" PRIu64 " runs in %.0f s", sums->runs, took_s);
@@ -452,7 +452,7 @@ static bool includes(const struct series *s, enum target target)
     return s->target == target || s->target == ALL;
 }
 
-/* Every so manieth seed, from the k-th on. */
+/* Run the seeds of job k: every n-th seed from the k-th on, for n jobs. */
 static bool run_share(const struct series *s, unsigned k, double begin)
 {
     struct sums *sums = &shared->sums[k];
@@ -474,7 +474,7 @@ static bool run_share(const struct series *s, unsigned k, double begin)
     return ok;
 }
 
-/* The first to fail ends all of them. */
+/* Wait for the jobs. The first failure ends all of them. */
 static bool wait_for(pid_t *children, unsigned n, double begin)
 {
     static const struct timespec while_ago = {0, 200000000};
@@ -582,7 +582,7 @@ static enum target target_or_die(const char *text)
     exit(2);
 }
 
-/* 90, 90s, 10m, 8h, 2d. */
+/* Parse a duration such as 90, 90s, 10m, 8h or 2d. */
 static double seconds_or_die(const char *text)
 {
     static const char names[] = "smhd";
@@ -620,7 +620,10 @@ int main(int argc, char **argv)
         {NULL, 0, NULL, 0}};
     struct series s = {
         .target = ALL,
-        /* Runs count up from it: two programs get ranges that are far apart. */
+        /*
+         * Seeds count up from here, so two programs get ranges that are far
+         * apart.
+         */
         .seed = (uint64_t)time(NULL) << 32 ^ (uint64_t)getpid() << 20,
         .jobs = 1,
     };

@@ -197,7 +197,10 @@ static void cut_off_one(struct net *net, bool one_way)
     }
 }
 
-/* Each link by itself: some members meet only through others (A13). */
+/*
+ * Block links independently, so that some members are connected only through
+ * others (A13).
+ */
 static void partition_links(struct net *net, bool one_way)
 {
     for (unsigned a = 0; a < net->n_nodes; a++) {

@@ -10,8 +10,8 @@
 #include "raft/raft.h"
 #include "tests/sim/events.h"
 
-#define NODES_MAX 12 /* places */
-#define IDS_MAX 60   /* and ids that members may have, from 1 */
+#define NODES_MAX 12 /* the number of places */
+#define IDS_MAX 60   /* the number of member ids, from 1 */
 
 /* Chances in a million messages; times in microseconds. */
 struct net_quality {
@@ -28,7 +28,7 @@ struct net {
     uint64_t n_sent, n_lost, n_duplicated;
 };
 
-/* A copy in one piece of memory, entries and data as well. */
+/* Copy a message, with its entries and their data, into one allocation. */
 struct raft_message *message_copy(const struct raft_message *m);
 void message_free(struct raft_message *m); /* NULL is fine */
 const char *message_name(enum raft_message_type type);
@@ -41,9 +41,12 @@ void net_send(struct net *net, struct events *events,
 /* Would a message arriving now get through? */
 bool net_delivers(const struct net *net, const struct raft_message *m);
 void net_heal(struct net *net);
-/* That member alone, in both directions, by its place. */
+/* Block all links from and to the member at this place. */
 void net_isolate(struct net *net, unsigned place);
-/* Links from or to that member, or between it and one other, by chance. */
+/*
+ * Clog the links from or to this member, or those between it and one other
+ * member, at random.
+ */
 void net_clog(struct net *net, unsigned place, uint64_t until_us);
 
 /*

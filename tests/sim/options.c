@@ -14,13 +14,16 @@ static uint64_t between(struct rng *g, uint64_t low, uint64_t high)
     return low + rng_below(g, high - low + 1);
 }
 
-/* Does this kind of fault occur in the run? And how often? */
+/*
+ * Draw the weight of a kind of fault. In half of the runs it is 0, and the
+ * fault does not occur.
+ */
 static unsigned weight(struct rng *g)
 {
     return rng_below(g, 2) ? 0 : (unsigned)between(g, 1, 10);
 }
 
-/* Each power of two is as likely as the next. */
+/* Draw a number such that each power of two is equally likely. */
 static uint64_t log_between(struct rng *g, uint64_t low, uint64_t high)
 {
     unsigned first = 0, last = 0;
@@ -36,7 +39,9 @@ static uint64_t log_between(struct rng *g, uint64_t low, uint64_t high)
     return between(g, from > low ? from : low, to < high ? to : high);
 }
 
-/* A time for elections of 100 ms: patient clusters may be slow in it, or not.
+/*
+ * Scale a duration, given for an election timeout of 100 ms, by a random
+ * factor. A cluster with long timeouts may have slow machines, or fast ones.
  */
 static uint64_t stretched(const struct run_options *o, struct rng *g,
                           uint64_t us)
@@ -46,7 +51,10 @@ static uint64_t stretched(const struct run_options *o, struct rng *g,
     return us * (most <= 1000 ? most : log_between(g, 1000, most)) / 1000;
 }
 
-/* A time that is as long for all, in election timeouts. */
+/*
+ * Scale a duration so that it is the same number of election timeouts in every
+ * run.
+ */
 static uint64_t scaled(const struct run_options *o, uint64_t us)
 {
     return us * o->time_unit_us / 10000;
@@ -69,7 +77,9 @@ static void draw_raft(struct run_options *o, struct rng *g)
     c->no_check_quorum = rng_below(g, 8) == 0;
 }
 
-/* Clusters that elect in 50 ms, and clusters that take hours. */
+/*
+ * Draw the pace. Some clusters elect a leader in 50 ms, and others take hours.
+ */
 static void draw_pace(struct run_options *o, struct rng *g)
 {
     struct raft_config *c = &o->raft;
@@ -162,8 +172,10 @@ static void draw_members(struct run_options *o, struct rng *g)
         o->change_every_us = scaled(o, log_between(g, 100000, 3000000));
         o->n_places += (unsigned)between(g, 0, NODES_MAX - o->n_nodes);
         o->changes_leases = rng_below(g, 2);
-        /* Else a removed member that did not learn of it keeps asking for
-         * votes. */
+        /*
+         * Without pre-vote, a removed member that has not learned of its
+         * removal keeps asking for votes.
+         */
         o->raft.no_pre_vote = false;
     }
 }
@@ -238,8 +250,8 @@ static void draw_usurpers(struct run_options *o, struct rng *g)
 }
 
 /*
- * Now and then a run is long and mostly quiet: what comes with time alone, and
- * with leases of hours and days.
+ * A few runs are long and mostly quiet. They find bugs that need only time, or
+ * leases of hours and days.
  */
 static void draw_length(struct run_options *o, struct rng *g)
 {
@@ -256,9 +268,12 @@ static void draw_length(struct run_options *o, struct rng *g)
     }
 }
 
-/* A busy disk is not stalled: a batch may wait for another one and for
- * compactions, and the clock may be fast. Leaders would transfer their
- * leadership for ever, and nothing would commit. */
+/*
+ * The lowest stall limit that a merely busy disk does not reach: a batch may
+ * wait for another batch and for compactions, and the clock may be fast. With a
+ * lower limit, leaders would transfer their leadership for ever, and nothing
+ * would commit.
+ */
 static unsigned stall_ticks_min(const struct run_options *o,
                                 uint64_t drift_permille)
 {
@@ -322,10 +337,12 @@ static bool has_damage(const struct run_options *o)
            o->disjoint > 0 || o->divergences > 0;
 }
 
-/* Some are patient: what is theirs takes longer, in step; the machines they run
- * on are as fast. Not if members change, or data is damaged: what follows from
- * that goes by times of its own. Members that are far apart must be patient in
- * any case. */
+/*
+ * In some runs all timeouts are longer by one factor, while the machines stay
+ * as fast. Runs with membership changes or damage are left out, because those
+ * depend on fixed times. Members that are far apart always need longer
+ * timeouts.
+ */
 static void be_patient(struct run_options *o, struct rng *g)
 {
     bool has_own_pace = o->change_every_us > 0 || o->wipes > 0 || has_damage(o);
@@ -362,7 +379,10 @@ uint64_t options_draw_boot_clock_us(uint64_t seed)
                : wraps_us[rng_below(g, 2)] - between(g, 0, 30000000);
 }
 
-/* Most runs have none: there, whatever is found damaged is a bug. */
+/*
+ * Most runs have no damage, so any damage that a member reports in them is a
+ * bug.
+ */
 static void draw_damage(struct run_options *o, struct rng *g)
 {
     if (rng_below(g, 3) > 0) {
@@ -373,14 +393,16 @@ static void draw_damage(struct run_options *o, struct rng *g)
     o->lost_writes = 3 * weight(g);
     o->disjoint = weight(g);
     o->divergences = weight(g);
-    if (rng_below(g, 4) == 0) { /* nothing but that, and much of it */
+    if (rng_below(g, 4) == 0) { /* only this kind of damage, and much of it */
         o->rots = o->misplaced = o->lost_writes = o->divergences = 0;
         o->disjoint = 20;
     }
 }
 
-/* Clocks that leases of reads rely on differ by no more than they may; others,
- * on which no more depends than how long things take, at times by more. */
+/*
+ * Clocks that lease reads rely on differ by no more than the bound. Without
+ * lease reads, clocks affect only durations, and sometimes differ by more.
+ */
 static void draw_lease_reads(struct run_options *o, struct rng *g)
 {
     if (rng_below(g, 2)) {
@@ -388,7 +410,7 @@ static void draw_lease_reads(struct run_options *o, struct rng *g)
             (unsigned)log_between(g, 2, 4 * o->raft.election_ticks);
         o->lease_flags_differ = rng_below(g, 3) == 0;
         o->isolating_transfers = weight(g);
-        if (rng_below(g, 3) == 0) { /* nothing but leaders that are none */
+        if (rng_below(g, 3) == 0) { /* concentrate on deposed leaders */
             o->raft.lease_ticks =
                 (unsigned)between(g, 2, o->raft.election_ticks);
             o->isolating_transfers = 30;
@@ -403,8 +425,10 @@ static void draw_lease_reads(struct run_options *o, struct rng *g)
     }
 }
 
-/* Some transfer their leadership as soon as a disk stalls, some late, some
- * never. */
+/*
+ * Some leaders transfer their leadership as soon as their disk stalls, some
+ * late, and some never.
+ */
 static void draw_stalls(struct run_options *o, struct rng *g)
 {
     unsigned least = stall_ticks_min(o, 10 * o->drift_percent);
@@ -454,13 +478,15 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     struct rng g;
 
     draw_common(o, seed);
-    rng_init(&g, seed ^ 0x636c7573746572); /* another run, for all else */
+    /* All other options differ from the core's run. */
+    rng_init(&g, seed ^ 0x636c7573746572);
     o->n_nodes = sizes[rng_below(&g, sizeof sizes / sizeof sizes[0])];
     o->n_clients = (unsigned)between(&g, 1, 12);
     o->tick_us = between(&g, 1, 5) * 10000;
     o->length_us = between(&g, 5, 40) * 1000000;
     o->net.loss = rng_below(&g, 2) ? 0 : (uint32_t)between(&g, 0, 300000);
-    o->raft.no_pre_vote = o->raft.no_check_quorum = false; /* not to be had */
+    /* Pawld always has both. */
+    o->raft.no_pre_vote = o->raft.no_check_quorum = false;
     o->wal_pages = (unsigned)between(&g, 16, 200);
     o->stops = weight(&g);
     o->suspends = weight(&g);

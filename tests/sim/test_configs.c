@@ -1,6 +1,6 @@
 /*
- * test_configs.c - changes of the members of which we know whether they are
- * right, and what an oracle says of commits and leaders by them.
+ * test_configs.c - the oracles for configurations, commits and leaders, on
+ * membership changes that are known to be valid or invalid.
  */
 #include <stdlib.h>
 
@@ -164,7 +164,7 @@ TEST(quorums_are_judged_correctly, .runs = sizeof quorums / sizeof quorums[0])
     configs_release(&c);
 }
 
-/* Neither truncated entries of a log count, nor those after its end. */
+/* Truncated entries do not count, nor do entries after the log's end. */
 TEST(configuration_is_the_newest_of_the_log)
 {
     static const int three[] = {V, V, V, NO, NO, NO};
@@ -188,7 +188,7 @@ TEST(configuration_is_the_newest_of_the_log)
     configs_release(&c);
 }
 
-/* ---- what an oracle makes of it ------------------------------------------ */
+/* ---- the oracle ---------------------------------------------------------- */
 
 struct group {
     struct oracle o;
@@ -260,7 +260,7 @@ TEST(commit_by_a_learner_is_detected)
     group_release(&g);
 }
 
-/* The log already has four voters, of which two are no majority. */
+/* The log already has four voters, so two are not a majority. */
 TEST(commit_uses_the_newest_configuration_of_the_log)
 {
     static const int four[] = {V, V, V, V, NO, NO};
@@ -355,7 +355,7 @@ TEST(member_that_wrongly_considers_itself_removed_is_detected)
     group_release(&g);
 }
 
-/* As served by a lease that was over. */
+/* The read is stale, as if it was served under an expired lease. */
 TEST(stale_read_is_detected)
 {
     struct group g;

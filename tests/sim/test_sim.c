@@ -1,6 +1,6 @@
 /*
- * test_sim.c - a short sample of the simulator, and that it repeats itself.
- * The long runs: make check-sim.
+ * test_sim.c - runs a short sample of the simulator, and checks that runs are
+ * deterministic. For long runs, use make check-sim.
  */
 #include "tests/sim/core/core_cluster.h"
 #include "tests/sim/node/cluster.h"

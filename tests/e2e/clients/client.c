@@ -227,7 +227,9 @@ void call_cancel(struct call *call)
 
 static struct answer finish(struct call *call)
 {
-    /* The call's own deadline ends it; the grace is for a hung rpc layer. */
+    /*
+     * The call's own deadline ends it; the extra time is for a hung rpc layer.
+     */
     if (!call_wait(call, call->client->timeout_ms + 5000)) {
         fprintf(stderr, "a call outlived its deadline by 5 s\n");
         abort();

@@ -1,9 +1,9 @@
 /*
- * client.h - calls to one server, each waited for.
+ * client.h - synchronous calls to one server.
  *
- * A client has an event loop of its own and belongs to one thread. A call
- * either is waited for at once (client_put() and its like), or is started,
- * and waited for or cancelled later (struct call).
+ * A client has its own event loop and belongs to one thread. A call is either
+ * waited for at once (client_put() and the like), or started and then waited
+ * for or cancelled later (struct call).
  */
 #ifndef E2E_CLIENT_H
 #define E2E_CLIENT_H
@@ -15,7 +15,7 @@
 struct client; /* a connection to one address */
 
 struct client *client_new(const char *address);
-/* For the peer port: with a key that no member knows. */
+/* A client for the peer port, with a key that no member knows. */
 struct client *client_new_stranger(const char *address);
 /* Calls that are not done yet are canceled. c may be NULL. */
 void client_free(struct client *c);
@@ -51,7 +51,10 @@ void answer_release(struct answer *a);
 
 /* ---- any call ------------------------------------------------------------ */
 
-/* In the caller's memory from call_start() until it is done. */
+/*
+ * A call in progress. The caller keeps this memory from call_start() until the
+ * call is done.
+ */
 struct call {
     struct client *client;
     struct rpc_call *rpc; /* NULL: done */
@@ -84,7 +87,7 @@ struct answer client_call(struct client *c, const char *path,
                           const ProtobufCMessage *request,
                           const ProtobufCMessageDescriptor *response);
 
-/* ---- the usual ones ------------------------------------------------------ */
+/* ---- common calls -------------------------------------------------------- */
 
 /* What a guarded write carries: pawl-fence-key-bin and pawl-fence-token. */
 struct fence {

@@ -33,7 +33,7 @@ struct locker {
     struct links links;
     struct hold *holds;
     size_t n, capacity;
-    struct fence past[LOCKS]; /* given back for certain; token 0: none */
+    struct fence past[LOCKS]; /* certainly released; token 0: none */
     uint64_t grants, forgotten, lost, guarded, fenced, retries;
 };
 
@@ -48,7 +48,10 @@ static const char *const names[LOCKS] = {"lock/a", "lock/b"};
 
 /* ---- one round ----------------------------------------------------------- */
 
-/* Until it is granted or the run ends. A retry has the same lease (I11). */
+/*
+ * Retry until the lock is granted or the run ends. A retry has the same lease
+ * (I11).
+ */
 static bool acquire(struct locker *l, size_t lock, struct fence *out)
 {
     struct lock_request rq = {
@@ -83,7 +86,7 @@ static bool is_fenced(const struct answer *a)
                    strlen(status_text(ST_FENCED))) == 0;
 }
 
-/* The token, to g/NAME. True if the store refused it. */
+/* Write the token to g/NAME. Returns true if the store refused the write. */
 static bool write_guarded(struct locker *l, size_t lock, const struct fence *f)
 {
     char key[64], value[32];
@@ -135,7 +138,10 @@ static void note_hold(struct locker *l, const struct hold *h)
     l->holds[l->n++] = *h;
 }
 
-/* Until it is answered: else the lock stays with us until its lease ends. */
+/*
+ * Repeat the release until it gets a response. Otherwise the lock would stay
+ * held until its lease ends.
+ */
 static bool release_until_answered(struct locker *l, const struct fence *f,
                                    bool *first_answer, bool *released)
 {
@@ -217,7 +223,7 @@ static void *run_locker(void *context)
     return NULL;
 }
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- start and stop ------------------------------------------------------ */
 
 struct lock_clients *lock_clients_start(struct run *r, size_t n)
 {
@@ -303,7 +309,7 @@ static int64_t number_in(ProtobufCBinaryData b)
     return strtoll(text, NULL, 10);
 }
 
-/* Back through the guarded key: the tokens in it only fall. */
+/* Read the guarded key's history backwards: its tokens must never rise. */
 static void verify_guarded(struct lock_clients *all, size_t lock)
 {
     struct client *c = client_new(cluster_address(all->run->cluster, 0));

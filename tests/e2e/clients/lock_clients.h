@@ -2,9 +2,9 @@
  * lock_clients.h - clients that take and give back a few locks, and write under
  * their tokens.
  *
- * A locker acquires, does a guarded write of its token to g/NAME, and
- * releases; now and then it forgets its lock, as one that died would, or
- * tries a write under a token of its past.
+ * A locker acquires, does a guarded write of its token to g/NAME, and releases;
+ * now and then it abandons its lock, as a crashed client would, or tries a
+ * write with one of its old tokens.
  */
 #ifndef E2E_LOCKERS_H
 #define E2E_LOCKERS_H

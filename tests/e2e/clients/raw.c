@@ -54,7 +54,10 @@ void raw_free(struct raw *r)
     free(r);
 }
 
-/* The server may have closed already: what it thinks is read later. */
+/*
+ * Errors are ignored: the server may have closed the connection already, and
+ * its response is read later.
+ */
 void raw_write(struct raw *r, const void *data, size_t size)
 {
     const uint8_t *p = data;
@@ -131,7 +134,7 @@ void raw_data(struct raw *r, const void *data, size_t size, bool end_stream)
 
 /* ---- reading ------------------------------------------------------------- */
 
-/* False at the end of the connection, or of patience. */
+/* Returns false at the end of the connection, or on a timeout. */
 static bool read_some(struct raw *r)
 {
     struct pollfd p = {.fd = r->fd, .events = POLLIN};
@@ -182,7 +185,10 @@ static void take_headers(struct raw *r, const uint8_t *p, size_t size)
     nghttp2_hd_inflate_end_headers(r->inflater);
 }
 
-/* The next whole frame: 0 if there is none yet, 1, or 2 if it ends stream 1. */
+/*
+ * Take the next whole frame. Returns 0 if there is none yet, 2 if it ends
+ * stream 1, and otherwise 1.
+ */
 static int take_frame(struct raw *r)
 {
     const uint8_t *p = r->in.data;

@@ -13,7 +13,7 @@ void raw_free(struct raw *r);
 
 void raw_write(struct raw *r, const void *data, size_t size);
 void raw_preface(struct raw *r); /* and empty SETTINGS */
-/* A frame with that payload; size may lie. */
+/* Send a frame. size goes into its header, and may differ from payload_size. */
 void raw_frame(struct raw *r, uint8_t type, uint8_t flags, uint32_t stream,
                size_t size, const void *payload, size_t payload_size);
 /* HEADERS of a gRPC call on stream 1: POST path. */
@@ -26,7 +26,9 @@ void raw_data(struct raw *r, const void *data, size_t size, bool end_stream);
  * message gets grpc-message as it is on the wire.
  */
 int raw_status(struct raw *r, char *message, size_t size);
-/* Wait until the server closes the connection. False: it does not. */
+/*
+ * Wait until the server closes the connection. Returns false if it stays open.
+ */
 bool raw_wait_closed(struct raw *r);
 
 #endif

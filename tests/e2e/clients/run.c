@@ -44,7 +44,7 @@ enum outcome outcome_of(const struct answer *a)
     if (a->code == GRPC_OK) {
         return OUTCOME_ACKNOWLEDGED;
     }
-    /* What node.h says of these: certainly not applied. */
+    /* With these errors the write was certainly not applied; see node.h. */
     if (!a->maybe_processed || a->code == GRPC_FAILED_PRECONDITION ||
         strcmp(a->text, status_text(ST_NO_LEADER)) == 0 ||
         strcmp(a->text, status_text(ST_NOT_CAUGHT_UP)) == 0 ||
@@ -80,5 +80,5 @@ struct client *links_current(struct links *l)
 void links_next(struct links *l)
 {
     l->current = (l->current + 1) % l->n;
-    short_pause(); /* all may be away: a refused connection costs nothing */
+    short_pause(); /* all members may be down; avoid a busy loop */
 }

@@ -14,13 +14,13 @@
 struct run {
     struct cluster *cluster;
     atomic_bool stop;
-    /* No call that begins now may be answered with an older one. */
+    /* A call that begins now must not return an older revision. */
     atomic_llong newest_revision;
     atomic_ullong acknowledged; /* writes of all kinds */
     atomic_uint findings;
 };
 
-/* Print it (the first few) and count it. */
+/* Count an error, and print it if it is one of the first few. */
 void run_finding(struct run *r, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Main thread: the test fails if anything was found. */
@@ -32,11 +32,11 @@ void raise_to(atomic_llong *highest, int64_t value);
 enum outcome {
     OUTCOME_ACKNOWLEDGED,
     OUTCOME_UNKNOWN, /* applied, or not, or not yet */
-    OUTCOME_REFUSED  /* never to be seen */
+    OUTCOME_REFUSED  /* never applied */
 };
 enum outcome outcome_of(const struct answer *a);
 
-/* ---- connections to all members, one thread's ---------------------------- */
+/* ---- one thread's connections to all members ----------------------------- */
 
 struct links {
     struct run *run;
@@ -48,7 +48,7 @@ void links_open(struct links *l, struct run *r, uint64_t timeout_ms,
                 size_t first);
 void links_close(struct links *l);
 struct client *links_current(struct links *l);
-/* After a failure. */
+/* Switch to the next member after a failure. */
 void links_next(struct links *l);
 
 #endif

@@ -178,7 +178,10 @@ static void read_linearizable(struct reader *r)
     answer_release(&a);
 }
 
-/* May be old, but never older than what the same process answered before. */
+/*
+ * A serializable read may be stale, but never older than an earlier response of
+ * the same process.
+ */
 static void read_serializable(struct reader *r)
 {
     struct run *run = r->all->run;
@@ -215,7 +218,7 @@ static void *run_reader(void *context)
     return NULL;
 }
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- start and stop ------------------------------------------------------ */
 
 struct writers *writers_new(struct run *r, size_t n_writers, size_t n_readers)
 {
@@ -366,7 +369,7 @@ static void check_pair(struct writers *w, const Mvccpb__KeyValue *kv)
     }
 }
 
-/* Pages of all members side by side; the unique keys checked on the way. */
+/* Compare the keys of all members page by page, and check the unique keys. */
 static void verify_all_keys(struct writers *w, int64_t revision)
 {
     struct links l;
@@ -397,14 +400,17 @@ static void verify_all_keys(struct writers *w, int64_t revision)
             snprintf(from, sizeof(from), "%.*s", (int)kv->key.len,
                      (const char *)kv->key.data);
         }
-        /* The least key after it: text that sorts after, before all others. */
+        /*
+         * Continue with the next key: "!" sorts before all other characters in
+         * keys.
+         */
         snprintf(from + strlen(from), sizeof(from) - strlen(from), "!");
         answer_release(&first);
     }
     links_close(&l);
 }
 
-/* Back through all versions of one key, each asked of another member. */
+/* Read all versions of one key backwards, each from another member. */
 static void verify_history(struct writers *w, const char *key)
 {
     struct links l;

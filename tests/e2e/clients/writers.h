@@ -13,7 +13,7 @@
 struct writers;
 
 struct writers *writers_new(struct run *r, size_t n_writers, size_t n_readers);
-/* Their threads begin, or go on after a join. */
+/* Start the clients' threads, also after writers_stop(). */
 void writers_start(struct writers *w);
 /* Stop them (run->stop) and wait until they have ended. */
 void writers_stop(struct writers *w);

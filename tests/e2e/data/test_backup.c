@@ -15,7 +15,10 @@
 
 #define MEMBERS 3
 #define WRITERS 4
-/* By then state.db has been written several times, and lags again. */
+/*
+ * After this number of writes, state.db has been written several times, and
+ * lags again.
+ */
 #define WRITES_BEFORE 300
 
 /* Puts "wI/00000001", "wI/00000002" ... at member I. */
@@ -76,7 +79,7 @@ static void stop_writers(struct writer *writers)
     }
 }
 
-/* pawlctl snapshot save, at member i; its exit status. */
+/* Run pawlctl snapshot save at member i. Returns its exit status. */
 static int save(struct cluster *c, size_t i, const char *file, char *output,
                 size_t size)
 {
@@ -177,7 +180,7 @@ static void flip_a_byte(const char *file)
     ck_assert_int_eq(fclose(f), 0);
 }
 
-/* Also with the hash removed, as a tool may do. */
+/* A tool may remove the hash from a backup. */
 TEST(damaged_backup_is_rejected_and_one_without_its_hash_is_accepted)
 {
     struct cluster *c = up();

@@ -1,7 +1,7 @@
 /*
- * Compaction with real servers: all members compact the same, one that was
- * killed in the middle of it goes on, and one that comes by a snapshot has the
- * same hash (CMP5, CMP7, MNT5).
+ * test_compaction.c - compaction with real servers. All members compact alike,
+ * a member that is killed during a compaction resumes it, and a member that
+ * gets a snapshot has the same hash (CMP5, CMP7, MNT5).
  */
 #include <stdio.h>
 #include <string.h>
@@ -117,7 +117,7 @@ TEST(CMP7_member_killed_in_a_compaction_finishes_it)
     int64_t revision = write_rounds(c, ROUNDS);
 
     ck_assert_int_eq(compact(c, revision - KEYS, false), GRPC_OK);
-    cluster_kill(cluster, 1); /* it has begun to remove, or is about to */
+    cluster_kill(cluster, 1); /* its compaction has begun, or is about to */
     ck_assert_int_eq(compact(c, revision - KEYS, true), GRPC_OUT_OF_RANGE);
     cluster_start(cluster, 1);
     cluster_settle(cluster);

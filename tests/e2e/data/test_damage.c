@@ -19,7 +19,10 @@
 #include "tests/e2e/lib/steps.h"
 
 #define N_KEYS 300
-/* In SQL: of the row that holds this entry, maybe among others. */
+/*
+ * SQL for the index of the row that holds entry i. A row may hold several
+ * entries.
+ */
 #define ROW_OF(i) "(SELECT max(\"index\") FROM entry WHERE \"index\" <= " #i ")"
 
 static struct cluster *up(size_t n)
@@ -93,7 +96,10 @@ static char *file_of(struct cluster *c, size_t i, const char *name)
     return mem_printf("%s/%s", cluster_data_dir(c, i), name);
 }
 
-/* Entries are meant one by one, so each has its own row before that. */
+/*
+ * Run SQL on a member's file. The SQL addresses single entries, so each entry
+ * first gets its own row.
+ */
 static void sql(struct cluster *c, size_t i, const char *name, const char *text)
 {
     char *path = file_of(c, i, name), *message = NULL;
@@ -109,7 +115,9 @@ static void sql(struct cluster *c, size_t i, const char *name, const char *text)
     free(path);
 }
 
-/* Turn over a bit in every place where the text is; how many there were. */
+/*
+ * Flip a bit in each occurrence of the text. Returns the number of occurrences.
+ */
 static unsigned flip(struct cluster *c, size_t i, const char *name,
                      const char *text)
 {
@@ -163,7 +171,7 @@ static void copy_file(const char *from, const char *to)
     ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
 }
 
-/* raft.db and its WAL: away, and back again. */
+/* Copy raft.db and its WAL, to save them or to bring them back. */
 static void copy_log(struct cluster *c, size_t i, const char *from_suffix,
                      const char *to_suffix)
 {
@@ -216,7 +224,10 @@ static const struct log_damage {
     {"DROP TABLE entry", "does not vote until"},
 };
 
-/* F2, F4: it is repaired before it takes part; the others never stopped. */
+/*
+ * F2, F4: the member is repaired before it takes part, and the other members
+ * keep running.
+ */
 TEST(F2_F4_damaged_log_is_repaired_from_peers,
      .runs = ARRAY_LENGTH(log_damages))
 {
@@ -232,13 +243,13 @@ TEST(F2_F4_damaged_log_is_repaired_from_peers,
     cluster_settle(c);
     ck_assert_msg(cluster_log_has(c, 1, d->logged), "%s", d->sql);
     assert_holds(c, N_KEYS + 10);
-    /* And it counts again: with it alone the other one can write. */
+    /* The repaired member counts for the quorum again. */
     cluster_kill(c, cluster_leader(c) == 0 ? 0 : 2);
     put_keys(c, N_KEYS + 10, 5);
     cluster_free(c);
 }
 
-/* A15: what the others' logs hold is not for it any more. */
+/* A15: a removed member must not get entries from the other members. */
 TEST(A15_damaged_member_that_was_removed_exits_without_a_repair)
 {
     Etcdserverpb__MemberRemoveRequest rq =
@@ -282,7 +293,7 @@ TEST(F2_bits_flipped_in_the_files_are_repaired, .runs = 2)
     cluster_free(c);
 }
 
-/* The file of yesterday: a lost write as large as can be. */
+/* An old copy of the file is the largest possible lost write. */
 TEST(F2_F4_old_copy_of_the_log_is_detected_and_repaired)
 {
     struct cluster *c = up(3);
@@ -299,7 +310,10 @@ TEST(F2_F4_old_copy_of_the_log_is_detected_and_repaired)
     copy_log(c, 1, ".old", "");
     cluster_start(c, 1);
     cluster_settle(c);
-    /* Found by state.db or, if there was an election meanwhile, by metadata. */
+    /*
+     * state.db reveals the old copy, or the metadata does if there was an
+     * election meanwhile.
+     */
     ck_assert(cluster_log_has(c, 1, "is an old copy"));
     assert_holds(c, N_KEYS);
     cluster_free(c);
@@ -327,7 +341,10 @@ TEST(F2_truncated_log_is_detected_and_repaired, .runs = ARRAY_LENGTH(lengths))
     cluster_free(c);
 }
 
-/* No leader can be elected without its vote, which the log must report. */
+/*
+ * No leader can be elected without the damaged member's vote, which the log
+ * must report.
+ */
 TEST(F2_cluster_of_two_with_a_lost_log_end_needs_its_operator)
 {
     struct cluster *c = up(2);
@@ -405,7 +422,7 @@ TEST(F3_entry_damaged_on_all_members_stops_the_cluster)
     cluster_free(c);
 }
 
-/* ---- a state that is not the others' ------------------------------------- */
+/* ---- a damaged or diverged state ----------------------------------------- */
 
 static const char *const state_damages[] = {
     "UPDATE revisions SET value = x'00' WHERE mod_revision = 100",
@@ -417,7 +434,10 @@ static const char *const state_damages[] = {
     "DROP TABLE revisions",
 };
 
-/* F2, F4: it is rebuilt, from the log as long as that has all entries since. */
+/*
+ * F2, F4: the state is rebuilt from the log, as long as the log has all
+ * entries.
+ */
 TEST(F2_F4_damaged_state_is_rebuilt, .runs = ARRAY_LENGTH(state_damages))
 {
     struct cluster *c = up(3);
@@ -459,8 +479,9 @@ static const struct rot {
 };
 
 /*
- * F2: the files of a member that runs, and asks for nothing old, rot. It finds
- * that by itself, ends at once, and its next start mends it.
+ * F2: the files of a running member rot, and no request reads the damaged part.
+ * The member detects the damage by itself and exits, and its next start repairs
+ * it.
  */
 TEST(F2_scrub_detects_damage_on_a_running_member, .runs = ARRAY_LENGTH(rots))
 {
@@ -474,7 +495,7 @@ TEST(F2_scrub_detects_damage_on_a_running_member, .runs = ARRAY_LENGTH(rots))
     cluster_settle(c);
     i = (cluster_leader(c) + 1) % 3;
     /*
-     * state.db gets them a little later, in several transactions. Until the
+     * state.db gets the keys a little later, in several transactions. Until the
      * last one, SQLite can write the page again from memory, undamaged.
      */
     while (!contains(c, i, r->file, last) && !contains(c, i, r->wal, last)) {
@@ -541,7 +562,7 @@ TEST(F2_damaged_old_value_is_repaired_after_it_is_found, .runs = 2)
     cluster_free(c);
 }
 
-/* ---- nothing but a snapshot helps ---------------------------------------- */
+/* ---- repairs that need a snapshot ---------------------------------------- */
 
 static void stop_and_start_cut(struct cluster *c, size_t i, const char *text,
                                const char *name)
@@ -647,8 +668,8 @@ TEST(F3_cluster_without_a_valid_state_asks_for_a_backup)
 }
 
 /*
- * Until the snapshot is here the member shows nothing, which is not the same as
- * an empty store.
+ * Until the snapshot arrives, the member must reject reads rather than respond
+ * like an empty store.
  */
 TEST(D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt)
 {
@@ -691,7 +712,7 @@ TEST(D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt)
     cluster_free(c);
 }
 
-/* Another digest, and nothing in the file shows that it is wrong. */
+/* Give the state another digest, in a way that no check of the file detects. */
 static void let_diverge(struct cluster *c, size_t i)
 {
     char *path = file_of(c, i, "state.db");
@@ -722,7 +743,7 @@ TEST(F11_diverged_member_stops_and_is_repaired)
     assert_holds(c, 1150);
     put_keys(c, 1150, 1100);
     cluster_settle(c);
-    cluster_stop(c, 1); /* it was there to be stopped */
+    cluster_stop(c, 1); /* fails unless it still runs */
     cluster_free(c);
 }
 

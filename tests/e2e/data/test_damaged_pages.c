@@ -32,7 +32,7 @@ static void key_value(unsigned i, char key[32], char value[200])
     snprintf(value, 200, "value-%06u-%0150u", i, i);
 }
 
-/* By member i. */
+/* Put key n through member i. */
 static enum grpc_code put_key(struct cluster *c, size_t i, unsigned n)
 {
     struct client *client = client_new(cluster_address(c, i));
@@ -76,7 +76,7 @@ static void assert_holds(struct cluster *c, unsigned n)
     }
 }
 
-/* ---- ways to wear a file out --------------------------------------------- */
+/* ---- ways to damage a page ----------------------------------------------- */
 
 enum where { FIRST_LEAF, LAST_LEAF, ROOT, FREE_LIST };
 
@@ -106,7 +106,10 @@ static int64_t number(sqlite3 *db, const char *sql)
     return n;
 }
 
-/* Of the page; all is in the file then, and nothing in a WAL. */
+/*
+ * The offset of the page. Afterwards all data is in the file, and the WAL is
+ * empty.
+ */
 static off_t find_page(const char *path, const struct page_damage *w)
 {
     char *sql = mem_printf("SELECT pageno FROM dbstat WHERE name = '%s' AND "
@@ -126,7 +129,7 @@ static off_t find_page(const char *path, const struct page_damage *w)
 
 static void wear_out(struct cluster *c, size_t i, const struct page_damage *w)
 {
-    /* A list of free bytes, or of free pages, that cannot be. */
+    /* An impossible list of free bytes, or of free pages. */
     static const uint8_t bytes[2] = {0, 3};
     static const uint8_t pages[8] = {0, 0xff, 0xff, 0xff, 0, 0, 0, 1};
     char *path = mem_printf("%s/%s", cluster_data_dir(c, i), w->file);
@@ -144,7 +147,9 @@ static void wear_out(struct cluster *c, size_t i, const struct page_damage *w)
 
 /* ---- three members ------------------------------------------------------- */
 
-/* F2: it ends once, and comes back; the others never stopped. */
+/*
+ * F2: the member exits once and recovers, and the other members keep running.
+ */
 TEST(F2_damage_detected_by_a_write_is_repaired_at_the_next_start,
      .runs = ARRAY_LENGTH(damages))
 {
@@ -168,13 +173,13 @@ TEST(F2_damage_detected_by_a_write_is_repaired_at_the_next_start,
     cluster_settle(c);
     ck_assert(cluster_log_has(c, i, w->logged));
     assert_holds(c, n);
-    /* And it counts: with it alone the other one can write. */
+    /* The repaired member counts for the quorum again. */
     cluster_kill(c, (i + 1) % 3);
     put_keys(c, n, 100);
     cluster_free(c);
 }
 
-/* ---- one alone ----------------------------------------------------------- */
+/* ---- a single member ----------------------------------------------------- */
 
 /* F2: a single node repairs itself without peers. */
 TEST(F2_single_node_repairs_damage_detected_by_a_write,
@@ -202,8 +207,8 @@ TEST(F2_single_node_repairs_damage_detected_by_a_write,
 }
 
 /*
- * F2: not a write but a copy detects it, which a new member needs and rejects.
- * No other member has a state, so the node must not go on without its own.
+ * F2: the damage is detected in a snapshot, which a new member needs and
+ * rejects. No other member has a state, so the node must keep its own.
  */
 TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
 {
@@ -239,8 +244,8 @@ TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
 }
 
 /*
- * F2: an entry of a node alone is lost. It says so and what to do, with a
- * status of its own, and touches nothing: at every start the same.
+ * F2: a single node has lost an entry. At every start it reports the loss and
+ * the remedy, exits with a special status, and changes no file.
  */
 TEST(F2_single_node_that_cannot_be_repaired_stays_down)
 {
@@ -266,7 +271,7 @@ TEST(F2_single_node_that_cannot_be_repaired_stays_down)
         ck_assert(cluster_log_has(c, 0, "--restore-from"));
         ck_assert(cluster_log_has(c, 0, state_file));
     }
-    /* What it says is possible. */
+    /* The remedy in the message works. */
     ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
     free(log_file);
     free(state_file);

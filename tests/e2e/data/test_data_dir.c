@@ -38,7 +38,7 @@ static void assert_holds(struct cluster *c, const char *key, const char *value)
     client_free(client);
 }
 
-/* It ends with that status and a line that holds the text. */
+/* The start must fail with this exit status, and print the text. */
 static void assert_start_fails(const char *const *argv, int status,
                                const char *text)
 {
@@ -116,8 +116,7 @@ TEST(second_process_on_a_data_directory_exits)
                           "--listen-peer-urls",
                           peer,
                           NULL};
-    /* As if a member had just received it, or the log had been written again.
-     */
+    /* These files look like a snapshot in transfer and a log under repair. */
     const char *const at_work[] = {"snapshot/outgoing.db", "raft.db.repairing"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(at_work); i++) {
@@ -148,7 +147,10 @@ TEST(second_process_on_a_data_directory_exits)
     cluster_free(c);
 }
 
-/* Whatever may be looked into above them: they hold all keys. */
+/*
+ * The directories hold all keys, so they are private whatever the permissions
+ * of their parent.
+ */
 TEST(data_directory_is_private_to_its_owner)
 {
     struct cluster *c = up(1, NULL);
@@ -192,10 +194,10 @@ TEST(data_directory_that_cannot_be_created_is_reported)
     free(peer);
 }
 
-/* A single member that needs a backup: docs/recovery.md. */
+/* The exit status of a single member that needs a backup (docs/recovery.md). */
 #define BEYOND_REPAIR 6
 
-/* It ends by itself, and its log holds the text. */
+/* The member must exit by itself, with the text in its log. */
 static void assert_ends(struct cluster *c, const char *const *flags, int wanted,
                         const char *text)
 {
@@ -276,7 +278,9 @@ TEST(F6_copy_of_a_running_member_does_not_replace_it)
 
 /* ---- damage -------------------------------------------------------------- */
 
-/* Turn over one bit of each place where the text is; how many there were. */
+/*
+ * Flip a bit in each occurrence of the text. Returns the number of occurrences.
+ */
 static unsigned damage(const char *path, const char *text)
 {
     int fd = open(path, O_RDWR | O_CLOEXEC);
@@ -341,7 +345,7 @@ TEST(F2_damaged_log_is_rejected_and_not_truncated, .runs = 2)
     }
     ck_assert_uint_gt(damage_log(c, "value-150-"), 0);
     assert_ends(c, nothing, BEYOND_REPAIR, "damaged");
-    /* And again, not repaired away. */
+    /* A second start fails too: the first did not truncate the damage away. */
     assert_ends(c, nothing, BEYOND_REPAIR, "raft.db");
     cluster_free(c);
 }
@@ -385,7 +389,7 @@ TEST(missing_state_is_rebuilt_from_the_log)
 
 /* ---- a full disk --------------------------------------------------------- */
 
-/* Until the server ends. How many were acknowledged. */
+/* Put keys until the server exits. Returns the number of acknowledged puts. */
 static unsigned fill(struct cluster *c)
 {
     struct client *client = client_new(cluster_address(c, 0));
@@ -425,7 +429,10 @@ static void assert_all_there(struct cluster *c, unsigned n)
     client_free(client);
 }
 
-/* F7: with no reserve, and in the end with one too. */
+/*
+ * F7: without a reserve the disk fills at once; with one it can fill in the
+ * end.
+ */
 TEST(F7_full_disk_without_a_reserve_stops_the_server_without_data_loss)
 {
     const char *flags[] = {"--disk-reserve", "0", NULL};
@@ -447,7 +454,7 @@ TEST(F7_full_disk_without_a_reserve_stops_the_server_without_data_loss)
     ck_assert(cluster_log_has(c, 0, "full"));
     ck_assert(cluster_log_has(c, 0, "start again"));
     ck_assert_uint_gt(n, 10);
-    assert_refuses(c, flags, "full"); /* it is no better yet */
+    assert_refuses(c, flags, "full"); /* the disk is still full */
     ck_assert(cluster_log_has(c, 0, "free some space"));
     disk_resize(disk, "200m");
     cluster_start(c, 0);

@@ -67,7 +67,7 @@ static void execute(const char *file, const char *sql)
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }
 
-/* founders: the --initial-cluster; NULL: none. */
+/* founders is the --initial-cluster, or NULL. */
 static int restore_among(struct cluster *c, const char *file, size_t to,
                          const char *founders, char *output, size_t size)
 {
@@ -109,7 +109,10 @@ static const char *const damages[] = {
     "UPDATE state SET revision = revision - 1",
 };
 
-/* What a failed restore leaves would be a new cluster without data. */
+/*
+ * A start after a failed restore must fail, or it would create a new cluster
+ * without data.
+ */
 static void assert_does_not_start(struct cluster *c, size_t i)
 {
     member_found(c, i, i + 1);
@@ -117,8 +120,10 @@ static void assert_does_not_start(struct cluster *c, size_t i)
     ck_assert(cluster_log_has(c, i, "repeat it (--restore-from)"));
 }
 
-/* A copy that is not what was copied is not passed on as sound; and nothing is
- * left of it that would be in the way of a better one. */
+/*
+ * A restore rejects a damaged backup, and leaves nothing that prevents the
+ * restore of a good one.
+ */
 TEST(J07_damaged_backup_and_a_start_after_it_are_rejected,
      .runs = ARRAY_LENGTH(damages))
 {
@@ -173,8 +178,10 @@ TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
     cluster_free(c);
 }
 
-/* As one of three, in place of its data. It starts without --initial-cluster,
- * as in etcd's manual. */
+/*
+ * Restore member i of three, in place of its data. It starts without
+ * --initial-cluster, as in etcd's manual.
+ */
 static void restore_one_of_three(struct cluster *c, const char *file, size_t i)
 {
     char output[4096], *founders = members_list(c, 3, 0);
@@ -259,7 +266,7 @@ TEST(J07_members_restored_from_different_backups_refuse_each_other)
     cluster_free(c);
 }
 
-/* It was restored for one address, and starts at another one. */
+/* The member was restored for one address, and starts at another. */
 TEST(single_member_takes_its_new_peer_url)
 {
     struct cluster *c = up(3, 1);
@@ -353,7 +360,9 @@ TEST(file_that_is_not_a_backup_is_reported)
 
 static const char *const forced[] = {"--force-new-cluster", NULL};
 
-/* All voters are gone, and it has all that it heard of. */
+/*
+ * All voters are gone, and the learner keeps all entries that it has received.
+ */
 TEST(J08_learner_starts_with_force_new_cluster)
 {
     struct cluster *c = up(2, 1);
@@ -380,7 +389,7 @@ TEST(J08_learner_starts_with_force_new_cluster)
     cluster_free(c);
 }
 
-/* As by a service manager that starts it with the same flags again. */
+/* A service manager restarts the member with the same flags. */
 TEST(J08_repeated_force_new_cluster_keeps_members_that_joined)
 {
     struct cluster *c = up(2, 1);
@@ -418,7 +427,7 @@ static void remove_member(struct cluster *c, size_t via, uint64_t id)
     answer_release(&a);
 }
 
-/* For ever; but its state may be restored. */
+/* A removal is final, but the member's state can still be restored. */
 TEST(J08_removed_member_rejects_force_new_cluster)
 {
     struct cluster *c = up(3, 2);
@@ -439,7 +448,7 @@ TEST(J08_removed_member_rejects_force_new_cluster)
     cluster_free(c);
 }
 
-/* Its state is worth restoring, and no other member has more. */
+/* The member's state is worth restoring, and no other member has more. */
 TEST(J08_force_new_cluster_without_a_log_reports_the_state)
 {
     struct cluster *c = up(2, 2);
@@ -456,7 +465,7 @@ TEST(J08_force_new_cluster_without_a_log_reports_the_state)
     cluster_free(c);
 }
 
-/* Its log has the old key, so a member that joins may reject it. */
+/* The member's log has the old key, so a member that joins may reject it. */
 TEST(J08_force_new_cluster_without_the_key_reports_the_state)
 {
     struct cluster *c = up(1, 1);

@@ -1,7 +1,6 @@
 /*
- * test_entries.c - each command of a client is one log entry, and there are no
- * others: however many members apply it, and whatever their services do when
- * they see it applied (B11).
+ * test_entries.c - each command of a client is exactly one log entry, however
+ * many members apply it and whatever their services do then (B11).
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -151,8 +150,8 @@ static void wait_for_queue(struct call *call, int64_t n)
 }
 
 /*
- * One waits at each member, and one more that goes away. Each release is seen
- * applied by all members, and each looks at its waiters then.
+ * A client waits at each member, and one more client gives up. All members
+ * apply each release, and then check their waiters.
  */
 static void hand_a_lock_round(void)
 {
@@ -165,7 +164,7 @@ static void hand_a_lock_round(void)
     }
     call_acquire(&gone, clients[1], &lock);
     wait_for_queue(&gone, MEMBERS + 1);
-    if (gone.rpc == NULL) { /* it came first: then it has to give it back */
+    if (gone.rpc == NULL) { /* it got the lock first, and must release it */
         struct fence f = granted(&gone);
         struct answer a = client_release(clients[1], &f);
 
@@ -212,7 +211,10 @@ TEST(B11_each_command_is_one_log_entry)
         ck_assert_uint_eq(census.of_kind[ACQUIRE], MEMBERS + 1);
         ck_assert_uint_eq(census.of_kind[RELEASE], MEMBERS + 1);
         ck_assert_uint_eq(census.of_kind[GRANT], MEMBERS);
-        /* What a leader had proposed to end, the next one proposes again. */
+        /*
+         * A new leader proposes again the revokes that the old leader had
+         * proposed.
+         */
         ck_assert_uint_ge(census.of_kind[REVOKE], MEMBERS);
         ck_assert_uint_lt(census.of_kind[REVOKE], 2 * MEMBERS);
         ck_assert_uint_eq(census.of_kind[PUBLISH], MEMBERS);

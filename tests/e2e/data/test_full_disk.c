@@ -88,7 +88,7 @@ static void key_of(unsigned n, char key[32])
     snprintf(key, 32, "key/%06u", n);
 }
 
-/* The next value, by member i; what became of it. */
+/* Put the next value through member i. Returns the gRPC code. */
 static enum grpc_code put_next(struct fixture *f, size_t i)
 {
     static char value[VALUE_BYTES];
@@ -110,7 +110,7 @@ static enum grpc_code put_next(struct fixture *f, size_t i)
     return code;
 }
 
-/* Until it is so, or the end of patience. */
+/* Put values until a put returns the wanted code, or until the timeout. */
 static void put_until(struct fixture *f, size_t i, enum grpc_code wanted)
 {
     uint64_t end_ms = clock_ms() + PATIENCE_MS;
@@ -134,7 +134,7 @@ static bool holds(struct client *client, const char *key, bool serializable)
     return found;
 }
 
-/* All that was acknowledged, from first on. */
+/* Member i must have all acknowledged values from number `first` on. */
 static void assert_all_there(struct fixture *f, size_t i, unsigned first)
 {
     struct client *client = step_connect(f->c, i);
@@ -349,7 +349,10 @@ TEST(F7_disks_filled_by_writes_keep_acknowledged_data, .runs = 2)
     fixture_release(&f);
 }
 
-/* Two of three: the third could go on, and nothing would be committed. */
+/*
+ * Two of three disks are full. The third member could append, but nothing would
+ * commit.
+ */
 TEST(F7_quorum_of_full_disks_rejects_writes)
 {
     struct fixture f;
@@ -397,7 +400,7 @@ static void wait_for_reserve(struct fixture *f, size_t i)
     }
 }
 
-/* The process died of a snapshot that met the end of the disk. */
+/* The process died when a snapshot filled the disk. */
 TEST(F7_start_on_a_full_disk_deletes_partial_snapshots, .runs = 2)
 {
     static const char *const left[] = {"snapshot/outgoing.db",

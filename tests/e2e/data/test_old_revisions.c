@@ -26,7 +26,7 @@ struct past {
     atomic_long written; /* writes that were answered */
     atomic_bool over;
     atomic_long wrong;
-    char what[256]; /* was wrong, first */
+    char what[256]; /* the first error */
 };
 
 struct reader {
@@ -113,7 +113,7 @@ static void check(struct past *p, const struct reader *r, long as_of,
     }
 }
 
-/* One key or all, at a revision that all keys have been written before. */
+/* Read one key or all keys, at a revision at which all keys exist. */
 static void read_once(struct reader *r, struct client *client)
 {
     struct past *p = r->past;
@@ -131,7 +131,7 @@ static void read_once(struct reader *r, struct client *client)
         atomic_fetch_add(&r->served, 1);
         check(p, r, as_of, &a, all ? 0 : key, all ? KEYS : 1);
     } else {
-        short_pause(); /* it is down, or has not come so far yet */
+        short_pause(); /* the member is down, or lags */
     }
     answer_release(&a);
 }
@@ -170,7 +170,7 @@ static void stop_readers(struct past *p, struct reader *readers)
                   atomic_load(&p->wrong), p->what);
 }
 
-/* Wait until each member has served so many more. */
+/* Wait until each member has served n more reads. */
 static void read_more(struct reader *readers, long n)
 {
     uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
@@ -204,7 +204,7 @@ TEST(old_revisions_are_equal_on_all_members)
     cluster_settle(p.cluster);
     read_more(readers, 100);
     ck_assert(cluster_log_has(p.cluster, lagging, "installed a snapshot"));
-    cluster_pause(p.cluster, lagging); /* for longer than the log remembers */
+    cluster_pause(p.cluster, lagging); /* until the log is compacted above it */
     write_some(&p, client, 1000);
     cluster_resume(p.cluster, lagging); /* and goes on with its readers */
     write_some(&p, client, 300);

@@ -11,7 +11,7 @@ test_begin
 
 PATH=$build:$PATH
 
-# still_has FILE FUNCTION: it prints each line of the file.
+# still_has FILE FUNCTION: the function's output has each line of the file.
 still_has() {
     ! LC_ALL=C comm -23 "$1" <("$2") | sed 's/^/missing: /' | grep .
 }

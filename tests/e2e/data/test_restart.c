@@ -17,7 +17,10 @@
 
 static const char heartbeat_ms[] = "30", election_ms[] = "250";
 
-/* Some writes, then the blow; what is in flight has an unknown outcome. */
+/*
+ * Wait for n more acknowledged writes. Writes in flight at the following kill
+ * have an unknown outcome.
+ */
 static void wait_for_writes(struct run *r, uint64_t n)
 {
     uint64_t start = atomic_load(&r->acknowledged);
@@ -99,7 +102,7 @@ TEST(node_killed_during_a_start_starts_again)
                                              1000000};
 
         cluster_start(r.cluster, 0);
-        nanosleep(&moment, NULL); /* the moment is the input here */
+        nanosleep(&moment, NULL); /* the time of the kill is the test's input */
         cluster_kill(r.cluster, 0);
     }
     cluster_start(r.cluster, 0);

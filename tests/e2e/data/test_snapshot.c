@@ -19,8 +19,10 @@
 
 static const char heartbeat_ms[] = "30", election_ms[] = "300";
 
-/* About 10 MB take so long at the slow rate that a member can be killed
- * meanwhile. */
+/*
+ * At the slow rate, about 10 MB take long enough to kill a member during the
+ * transfer.
+ */
 static const char *const fast[] = {"--snapshot-catchup-entries", "100",
                                    "--log-level", "debug", NULL};
 static const char *const short_log[] = {"--snapshot-catchup-entries", "10",
@@ -41,8 +43,10 @@ static struct cluster *up(const char *const *flags)
     return c;
 }
 
-/* Newest place of text in the member's log, or NULL. From malloc: the rest of
- * the log from there on. */
+/*
+ * The member's log from the last occurrence of text on, or NULL. The caller
+ * frees it.
+ */
 static char *last_in_log(struct cluster *c, size_t i, const char *text)
 {
     FILE *f = fopen(cluster_log(c, i), "re");
@@ -71,7 +75,7 @@ static void wait_for_log(struct cluster *c, size_t i, const char *text,
     }
 }
 
-/* Returns the longest that one took. */
+/* Returns the duration of the slowest put. */
 static uint64_t put_many(struct client *c, size_t first, size_t n)
 {
     char *value = mem_alloc(VALUE_BYTES + 1, 1);
@@ -94,7 +98,7 @@ static uint64_t put_many(struct client *c, size_t first, size_t n)
     return longest_ms;
 }
 
-/* All that a member holds, as one number. */
+/* A hash of all keys and values of a member. */
 static uint64_t content_of(struct cluster *c, size_t i)
 {
     struct client *client = client_new(cluster_address(c, i));
@@ -168,14 +172,14 @@ TEST(D8_lagging_member_gets_a_snapshot_while_writes_continue)
     }
     ck_assert(cluster_status(c, leader, &after));
     ck_assert_uint_eq(after.term, before.term); /* no election */
-    ck_assert_uint_gt(n, KEYS + 100);           /* they did go on */
+    ck_assert_uint_gt(n, KEYS + 100);           /* the writes continued */
     printf("%zu writes in %" PRIu64 " ms with a snapshot, the longest took "
            "%" PRIu64 " ms\n",
            n - KEYS, clock_ms() - start_ms, longest_ms);
-    /* None waited for it. */
+    /* No write waited for the snapshot. */
     ck_assert_uint_lt(longest_ms, (clock_ms() - start_ms) / 2);
     verify(c);
-    /* And what it installed is there after a restart. */
+    /* The installed snapshot survives a restart. */
     cluster_kill(c, follower);
     cluster_start_with(c, follower, slow);
     verify(c);
@@ -195,7 +199,7 @@ TEST(D8_killed_receiver_resumes_the_transfer)
     snprintf(path, sizeof(path), "%s/snapshot/incoming.db",
              cluster_data_dir(c, follower));
     wait_for_log(c, follower, "receiving a snapshot", 1);
-    while (size < 9 << 20) { /* more than is taken to be not yet synced */
+    while (size < 9 << 20) { /* more than may be unsynced */
         f = fopen(path, "re");
         if (f != NULL) {
             ck_assert_int_eq(fseek(f, 0, SEEK_END), 0);
@@ -232,7 +236,10 @@ TEST(D8_new_leader_sends_the_snapshot_after_a_failover)
 
 #define KILLS 7
 
-/* At whatever moment it dies, it starts again, and ends with what all have. */
+/*
+ * Whenever the receiver is killed, it restarts, and ends with the same state as
+ * the other members.
+ */
 TEST(D4_D7_D9_receiver_killed_at_any_time_has_the_old_or_new_state, .runs = 3)
 {
     struct cluster *c = up(fast);
@@ -244,7 +251,7 @@ TEST(D4_D7_D9_receiver_killed_at_any_time_has_the_old_or_new_state, .runs = 3)
                                              1000000};
 
         cluster_start_with(c, follower, fast);
-        nanosleep(&moment, NULL); /* the moment is the input here */
+        nanosleep(&moment, NULL); /* the time of the kill is the test's input */
         cluster_kill(c, follower);
         if (step_count_in_log(c, follower, "installed a snapshot") > 0) {
             struct client *client =
@@ -375,7 +382,7 @@ TEST(D6_continuous_writes_and_snapshots_lose_nothing)
     cluster_free(r.cluster);
 }
 
-/* The syncs of all members but one. */
+/* Slow down the syncs of all members except `but`. */
 static void set_slow(struct cluster *c, size_t but, unsigned ms)
 {
     for (size_t i = 0; i < cluster_size(c); i++) {

@@ -48,7 +48,9 @@ static ProtobufCBinaryData some_end(struct choice *c)
     return choose_one_in(c, 3) ? some_key(c) : text(c, "");
 }
 
-/* From before the first of the sequence, which is compacted, to the future. */
+/*
+ * Draw a revision, from compacted ones before the sequence up to future ones.
+ */
 static int64_t some_revision(struct choice *c)
 {
     int64_t before = choose_one_in(c, 6) ? 3 : 0;
@@ -172,7 +174,10 @@ static Etcdserverpb__Compare *some_compare(struct choice *c)
         cmp->value = text(c, choose_one_in(c, 2) ? value_of(c, 5) : "");
         return cmp;
     }
-    /* version 4, create_revision 5, mod_revision 6, lease 8: one place. */
+    /*
+     * These are the field numbers of the union: version 4, create_revision 5,
+     * mod_revision 6, value 7, lease 8.
+     */
     cmp->target_union_case = (unsigned[]){4, 5, 6, 7, 8}[cmp->target];
     if (choose_one_in(c, 10)) { /* of another target */
         cmp->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_LEASE;
@@ -257,7 +262,7 @@ static Etcdserverpb__HashKVRequest *some_hash(struct choice *c)
 
 /* ---- leases -------------------------------------------------------------- */
 
-/* None that expires within a sequence: those are expiry.c's. */
+/* None of these leases expires within a sequence. */
 static Etcdserverpb__LeaseGrantRequest *some_grant(struct choice *c)
 {
     static const int64_t ttl_s[] = {600, 3600, 9000000000, 9000000001};

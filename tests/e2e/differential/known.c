@@ -14,7 +14,7 @@ static bool is_call(const struct exchange *x, const char *method)
     return strcmp(strrchr(x->path, '/') + 1, method) == 0;
 }
 
-/* ---- what never counts --------------------------------------------------- */
+/* ---- fields that are never compared -------------------------------------- */
 
 static int compare_ids(const void *a, const void *b)
 {
@@ -85,7 +85,10 @@ struct difference {
     int since, until; /* versions of etcd: 307 is 3.7; 0: any */
     const char *what, *reason;
     enum known id;
-    /* Of KNOWN_RESPONSE one of the two. True: the responses count as equal. */
+    /*
+     * A KNOWN_RESPONSE has either excuses() or remove(). excuses() returns true
+     * if the responses count as equal.
+     */
     bool (*excuses)(const struct exchange *x);
     /* Remove the difference from both responses, in a transaction, too. */
     void (*remove)(const Etcdserverpb__RangeRequest *rq,
@@ -104,7 +107,10 @@ static bool is_hash_of_compaction(const struct exchange *x)
                 : strcmp(pawl->text, status_text(ST_COMPACTED)) == 0);
 }
 
-/* The store refuses it, not the request's own check. */
+/*
+ * True if the request failed because of the store's state, and not because it
+ * is invalid.
+ */
 static bool is_refused_by_state(const struct answer *a)
 {
     static const enum status of_state[] = {ST_KEY_NOT_FOUND, ST_LEASE_NOT_FOUND,
@@ -162,7 +168,7 @@ static int compare_pairs(const void *a, const void *b)
     return compare_keys(&(*x)->key, &(*y)->key);
 }
 
-/* Up to 12 pairs are in a certain order in etcd, too. */
+/* etcd's sort is stable only for up to 12 pairs. */
 static void remove_order(const Etcdserverpb__RangeRequest *rq,
                          Etcdserverpb__RangeResponse *rs)
 {

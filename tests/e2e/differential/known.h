@@ -20,8 +20,10 @@ enum known {
 };
 bool is_known(enum known id, int etcd_version);
 
-/* Ids, times and the order of lists without one do not count: they are removed
- * from the responses. */
+/*
+ * Compare both responses. Ids, times and the order of unordered lists do not
+ * count, and are removed from the responses.
+ */
 bool exchange_is_same(struct exchange *x, int etcd_version);
 
 bool messages_are_equal(const ProtobufCMessage *a, const ProtobufCMessage *b);

@@ -12,7 +12,9 @@
 #include <unistd.h>
 
 #define CALL_MS 60000 /* the machine may be busy */
-/* A lease of 1 s is possible then; shorter than that is raised (LEA2). */
+/*
+ * These timeouts allow a lease of 1 s; a shorter TTL is raised to that (LEA2).
+ */
 #define HEARTBEAT_MS "50"
 #define ELECTION_MS "500"
 
@@ -47,7 +49,7 @@ static pid_t start_process(const char *dir, const char *address)
     return pid;
 }
 
-/* "3.7.4" is 307. Waits until etcd responds. */
+/* Wait until etcd responds, and return its version: "3.7.4" is 307. */
 static int wait_for_version(struct etcd *e)
 {
     uint64_t deadline_ms = clock_ms() + PATIENCE_MS;

@@ -28,7 +28,7 @@ struct pair {
     struct etcd etcd;
 };
 
-/* cache_bytes: the --value-cache-bytes of pawld. */
+/* Start both servers. cache_bytes is the --value-cache-bytes of pawld. */
 void pair_up(struct pair *p, const char *cache_bytes);
 void pair_down(struct pair *p);
 

@@ -6,7 +6,10 @@
 
 #include <protobuf-c/protobuf-c.h>
 
-/* Without its end of line, and without fields that have their default. */
+/*
+ * Print the message without a newline, and without fields that have their
+ * default.
+ */
 void print_message(const ProtobufCMessage *m);
 
 #endif

@@ -317,7 +317,10 @@ static bool step(struct run *r)
         return expire(r);
     }
     chosen = choose_call(&r->choice);
-    /* A watch that is behind would be canceled, or not. */
+    /*
+     * Watches catch up first, because only one of the servers might cancel a
+     * lagging watch.
+     */
     if (strcmp(chosen.path, "/etcdserverpb.KV/Compact") == 0 && !settle(r)) {
         return false;
     }

@@ -35,7 +35,8 @@ struct store {
 static void expect_ok(struct store *s, struct answer a)
 {
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    s->choice.now = a.put->header->revision; /* each response begins so */
+    /* Each response begins with its header. */
+    s->choice.now = a.put->header->revision;
     answer_release(&a);
 }
 

@@ -11,15 +11,17 @@
 #include "tests/e2e/differential/known.h"
 #include "tests/e2e/differential/print.h"
 
-/* Of a response with several events, if the client has asked for fragments:
- * --max-request-bytes and 512 KiB (WAT22). */
+/*
+ * The largest response with several events, if the client has asked for
+ * fragments: --max-request-bytes plus 512 KiB (WAT22).
+ */
 #define FRAGMENT_BYTES_MAX (1572864 + (512 << 10))
 
 uint64_t watches_patience_ms;
 
 /* ---- responses ----------------------------------------------------------- */
 
-/* The latest with that id: ids can be used again after a cancel. */
+/* Find the latest watch with this id. Ids can be reused after a cancel. */
 static struct watch_seen *find(struct watch_side *side, int64_t id)
 {
     for (size_t i = side->n_created; i > 0; i--) {
@@ -219,7 +221,10 @@ bool watches_create(struct watches *w, Etcdserverpb__WatchCreateRequest *create)
     return wait_for_all(w);
 }
 
-/* Of the latest watch with that id, unless the client has canceled it. */
+/*
+ * Expect a cancel response for the latest watch with this id, unless the client
+ * has canceled it before.
+ */
 static void expect_cancel(struct watches *w, int64_t id)
 {
     const struct watch_side *etcd = &w->sides[ETCD];
@@ -269,7 +274,7 @@ bool watches_ask_progress(struct watches *w)
     return watches_create(w, &next);
 }
 
-/* Its revision. */
+/* Send a write to both servers. Returns its revision. */
 static int64_t write(struct watches *w, const char *path,
                      const ProtobufCMessage *rq,
                      const ProtobufCMessageDescriptor *response)
@@ -337,8 +342,10 @@ bool watches_settle(struct watches *w, int64_t *revision)
 
 /* ---- comparing ----------------------------------------------------------- */
 
-/* After a cancel by the client, one may lack the last events; and those after
- * the awaited one, if a difference has ended the sequence. */
+/*
+ * One server may lack the last events after a cancel by the client. It may also
+ * lack those after the awaited event, if a difference has ended the sequence.
+ */
 static bool has_same_events(const struct watch_asked *asked,
                             const struct watch_seen *a,
                             const struct watch_seen *b, bool print)

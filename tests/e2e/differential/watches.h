@@ -36,7 +36,7 @@ struct watch_side {
     char problem[128]; /* a rule that this server has broken */
 };
 
-/* What both were asked for. */
+/* A watch as it was requested from both servers. */
 struct watch_asked {
     uint8_t key[8], end[8];
     size_t key_size, end_size; /* end as in the request */
@@ -59,12 +59,17 @@ struct watches {
 void watches_open(struct watches *w, struct pair *p);
 void watches_close(struct watches *w);
 
-/* False, here and below: nothing came in time. */
+/* This function and the following ones return false on a timeout. */
 bool watches_create(struct watches *w, Etcdserverpb__WatchCreateRequest *rq);
-/* Watch i, or one that does not exist. If it has started in the past, settle
- * first. */
+/*
+ * Cancel watch i, or a watch that does not exist. If the watch started in the
+ * past, call watches_settle() first.
+ */
 bool watches_cancel(struct watches *w, size_t i);
-/* Wait until both have handled it. It takes the place of a watch. */
+/*
+ * Request progress, and wait until both servers have handled the request. It
+ * counts toward WATCHES_MAX.
+ */
 bool watches_ask_progress(struct watches *w);
 /*
  * Put and delete a key of each watch, and wait until its events have arrived.
@@ -72,7 +77,7 @@ bool watches_ask_progress(struct watches *w);
  */
 bool watches_settle(struct watches *w, int64_t *revision);
 
-/* Compare all that has arrived. print: say what differs. */
+/* Compare all responses so far. With print, print the differences. */
 bool watches_are_same(struct watches *w, bool print);
 
 /* How long to wait; PATIENCE_MS at first. */

@@ -16,14 +16,14 @@
 #include "tests/e2e/lib/program.h"
 
 #define ROUNDS 20
-/* Acknowledged writes that are waited for between two blows. */
+/* The number of acknowledged writes to wait for between two faults. */
 #define PROGRESS 600
 
 struct counts {
     unsigned leader_kills, follower_kills, leader_stops, lonely_leaders;
 };
 
-/* Writes of some count are acknowledged from now on. */
+/* Wait until PROGRESS more writes are acknowledged. */
 static void wait_for_progress(struct run *r, const char *when)
 {
     uint64_t start = atomic_load(&r->acknowledged);
@@ -43,7 +43,7 @@ static void kill_and_restart(struct run *r, size_t i, const char *when)
     cluster_start(r->cluster, i);
 }
 
-/* It still believes that it leads when it wakes. */
+/* Pause the leader. It still considers itself the leader when it resumes. */
 static void stop_leader(struct run *r, size_t i)
 {
     cluster_pause(r->cluster, i);
@@ -53,8 +53,8 @@ static void stop_leader(struct run *r, size_t i)
 }
 
 /*
- * What a leader alone has taken must not have been acknowledged: it is gone
- * once the others go on without it.
+ * Writes that only the leader has must not be acknowledged, because they are
+ * lost once the others continue without it.
  */
 static void leave_leader_alone(struct run *r, size_t leader)
 {
@@ -64,7 +64,7 @@ static void leave_leader_alone(struct run *r, size_t leader)
     for (size_t i = 1; i < n; i++) {
         cluster_kill(r->cluster, (leader + i) % n);
     }
-    nanosleep(&moment, NULL); /* time to be wrong in */
+    nanosleep(&moment, NULL); /* time for a wrong acknowledgement */
     cluster_kill(r->cluster, leader);
     for (size_t i = 1; i < n; i++) {
         cluster_start(r->cluster, (leader + i) % n);

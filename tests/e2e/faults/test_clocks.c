@@ -59,7 +59,7 @@ static void grant(void)
     step_succeeds(client_put(client, "leased", "v", LEASE, NULL));
 }
 
-/* Says when it was sent. */
+/* Renew the lease. Returns the time at which the keepalive was sent. */
 static uint64_t renew(void)
 {
     uint64_t sent_ms = clock_ms();
@@ -71,7 +71,7 @@ static uint64_t renew(void)
     return sent_ms;
 }
 
-/* In every direction, on one member and on all. */
+/* The clock changes forward and backward, on one member and on all. */
 static const struct {
     size_t from, to; /* members */
     long ahead_s;
@@ -105,7 +105,7 @@ TEST(I05_wall_clock_changes_end_no_lease_and_no_term)
     cluster_assert_same_term(cluster, term, waited_ms);
     for (size_t i = 0; i < MEMBERS; i++) {
         ck_assert_uint_gt(atomic_load(&cluster_wall_clock(cluster, i)->asked),
-                          0); /* it was looked at, by the log at least */
+                          0); /* at least the logger has read the clock */
     }
 }
 

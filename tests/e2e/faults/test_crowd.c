@@ -5,7 +5,7 @@
  *
  * The deadline of each call outlasts every fault. So no call may fail, least of
  * all as "maybe applied". Each kind of fault happens once; with TIME=30m in the
- * environment, faults of random kinds and lengths go on for so long. With
+ * environment, faults of random kinds and lengths continue for that time. With
  * TOKEN_TTL=3s the clients are users, whose tokens expire after that time.
  */
 #include <inttypes.h>
@@ -71,7 +71,7 @@ static atomic_uint n_lost; /* grants whose release has not found the key */
 
 /* ---- all clients --------------------------------------------------------- */
 
-/* The end of the test ends it early. */
+/* Sleep for ms, or until the test ends. */
 static void pause_ms(uint64_t ms)
 {
     (void)poll(&(struct pollfd){stop_fd, POLLIN, 0}, 1, (int)ms);

@@ -18,9 +18,9 @@ struct timing {
 };
 
 /*
- * docs/failures.md promises two election timeouts. A fifth of one is usual, so
- * with one of a second the rest of the bound is for a busy machine; with a
- * short one there would be too little of it.
+ * docs/failures.md promises two election timeouts, and a fifth of one is usual.
+ * With a timeout of a second, the rest of the bound allows for a busy machine.
+ * With a short timeout it would not, so there is no bound.
  */
 static const struct timing timings[] = {
     {"20", "150", 7, 0},
@@ -34,7 +34,10 @@ static int compare(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* From the kill to the response of a write at a running member. */
+/*
+ * Measure the time from the kill to the response of a write at a running
+ * member.
+ */
 static uint64_t measure(struct cluster *c, struct random *r)
 {
     size_t leader = cluster_leader(c);
@@ -138,8 +141,8 @@ static void wait_for_writes(struct writing *w, unsigned n, const char *when)
 }
 
 /*
- * The target of the transfer leads in the next term, and the old leader knew
- * before it ended: no election timer was waited for.
+ * True if the target of the transfer leads in the next term, and the old leader
+ * learned that before it exited. Then no election timer had to expire.
  */
 static bool was_handed_over(struct cluster *c, size_t old, uint64_t old_term)
 {
@@ -156,7 +159,7 @@ static bool was_handed_over(struct cluster *c, size_t old, uint64_t old_term)
 }
 
 struct stop {
-    uint64_t longest_us; /* that a write of another member's client took */
+    uint64_t longest_us; /* the slowest write through another member */
     bool handed_over;
 };
 
@@ -166,7 +169,10 @@ static void wait_for_both(struct writing *w, const char *when)
     wait_for_writes(&w[1], 100, when);
 }
 
-/* Clients of both others write all the time, and none is refused. */
+/*
+ * Stop the leader while clients of both other members write. No write may be
+ * refused.
+ */
 static struct stop stop_the_leader(struct cluster *c)
 {
     size_t leader = cluster_leader(c);
@@ -223,7 +229,10 @@ TEST(leader_transfers_leadership_before_it_stops)
     cluster_free(c);
 }
 
-/* Two of three are left, and one of them does not answer: no reason to stay. */
+/*
+ * Two of three members are left, and the follower does not respond. The leader
+ * must not wait for it.
+ */
 TEST(leader_without_a_transfer_target_stops_in_time)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 3});
@@ -235,8 +244,10 @@ TEST(leader_without_a_transfer_target_stops_in_time)
     cluster_pause(c, (leader + 2) % 3);
     start_ms = clock_ms();
     cluster_stop(c, leader);
-    /* One election timeout and the end of the process are usual; the next
-     * longer thing that a server waits for are a request's seven. */
+    /*
+     * A stop usually takes one election timeout plus the exit. The next longer
+     * wait in a server is the request timeout of seven election timeouts.
+     */
     cluster_assert_within(c, clock_ms() - start_ms, 5 * ELECTION_MS, waited_ms);
     cluster_resume(c, (leader + 1) % 3);
     cluster_resume(c, (leader + 2) % 3);

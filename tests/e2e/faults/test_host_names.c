@@ -1,6 +1,6 @@
 /*
- * test_host_names.c - members that know each other by host name, while those do
- * not resolve. preload/resolver.c answers the look-ups.
+ * test_host_names.c - members that know each other by host name, while the
+ * names do not resolve. preload/resolver.c answers the look-ups.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,7 +17,10 @@ static const char *const failures[] = {"fail", "silent"};
 
 static char resolver_path[256];
 
-/* Replaced atomically: servers read it at any time. */
+/*
+ * Set the resolver's answer. The file is replaced atomically, because servers
+ * read it at any time.
+ */
 static void resolve_to(const char *answer)
 {
     char *next = mem_printf("%s.next", resolver_path);
@@ -35,7 +38,7 @@ static const char *port_of(const struct cluster *c, size_t i)
     return strrchr(cluster_peer_address(c, i), ':') + 1;
 }
 
-/* Its flags give all members by name. */
+/* Start member i with flags that give all members by host name. */
 static void start(struct cluster *c, size_t i)
 {
     char *urls[N], *all;

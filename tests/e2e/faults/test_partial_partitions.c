@@ -15,10 +15,10 @@
 static const char heartbeat_ms[] = "30", election_ms[] = "300";
 
 /*
- * What docs/failures.md promises: writes go on within so many election timeouts
- * where a member that may lead reaches a majority. One for the leader or its
- * followers to notice, up to two for the timers, and as much again for an
- * election that is split or lost.
+ * docs/failures.md promises that writes resume within this number of election
+ * timeouts, if an electable member reaches a majority. That is one timeout to
+ * notice the partition, up to two for the timers, and the same again for a
+ * split or lost election.
  */
 #define BOUND_ELECTIONS 6
 /* No election timer is longer than two timeouts. */
@@ -45,7 +45,10 @@ static void down(void)
 
 /* ---- writes -------------------------------------------------------------- */
 
-/* One put to each of them at once; false if none was acknowledged in time. */
+/*
+ * Send one put to each asked member at once. Returns false if no put was
+ * acknowledged in time.
+ */
 static bool somebody_writes(struct client **clients, const bool *asked,
                             uint64_t timeout_ms)
 {
@@ -77,7 +80,9 @@ static bool somebody_writes(struct client **clients, const bool *asked,
     return ok;
 }
 
-/* From then until a member among those acknowledges a write. */
+/*
+ * The time from start_ms until one of the asked members acknowledges a write.
+ */
 static uint64_t until_written_ms(uint64_t start_ms, const bool *asked)
 {
     struct client *clients[CLUSTER_MAX] = {NULL};
@@ -145,7 +150,7 @@ static void assert_calm(size_t at)
     client_free(client);
 }
 
-/* The member that it says leads. */
+/* The leader according to member `at`. */
 static size_t leader_as_seen_by(size_t at)
 {
     uint64_t leader = step_status(cluster, at).leader;
@@ -158,7 +163,7 @@ static size_t leader_as_seen_by(size_t at)
     return CLUSTER_MAX;
 }
 
-/* All links but those that are named. */
+/* Cut all links between members. */
 static void cut_all_links(void)
 {
     for (size_t a = 0; a < cluster_size(cluster); a++) {
@@ -191,7 +196,7 @@ TEST(A13_quorum_loss_elects_the_member_that_reaches_a_quorum, .runs = 2)
     down();
 }
 
-/* The same, and the leader is isolated. */
+/* All followers reach only one follower, and the leader is isolated. */
 TEST(A13_constrained_election_elects_the_only_possible_leader, .runs = 2)
 {
     size_t leader, centre;
@@ -292,7 +297,7 @@ static void cut_direction(size_t i, bool is_deaf)
     }
 }
 
-/* It is deaf, or mute. */
+/* The leader cannot receive, or cannot send. */
 TEST(A14_leader_with_a_one_way_partition_is_replaced, .runs = 2)
 {
     size_t leader;
@@ -353,7 +358,9 @@ static void start_all(struct call *calls, struct client *client)
                &etcdserverpb__put_response__descriptor, NULL, 0);
 }
 
-/* By the member, and not by the client's own deadline. */
+/*
+ * The call must be refused by the member, and not end at the client's deadline.
+ */
 static void assert_refused(struct call *call, uint64_t start_ms)
 {
     ck_assert(call_wait(call, PATIENCE_MS));
@@ -361,8 +368,10 @@ static void assert_refused(struct call *call, uint64_t start_ms)
            grpc_code_name((int)call->answer.code), clock_ms() - start_ms,
            call->answer.text);
     ck_assert_int_eq(call->answer.code, GRPC_UNAVAILABLE);
-    /* The promise; then two seconds for a busy machine. Nothing else that would
-     * end the call comes before the client's deadline. */
+    /*
+     * The bound is the promised time plus two seconds for a busy machine.
+     * Nothing else would end the call before the client's deadline.
+     */
     ck_assert_uint_le(clock_ms() - start_ms, 5000 + 2 * ELECTION_MS + 2000);
 }
 

@@ -13,8 +13,8 @@
 struct minority {
     struct cluster *cluster;
     size_t left;
-    bool killed;           /* the others; or they were stopped */
-    struct client *client; /* of the one that is left */
+    bool killed;           /* the others were killed, not paused */
+    struct client *client; /* of the remaining member */
     struct call calls[3];
 };
 
@@ -116,8 +116,11 @@ static void assert_refuses(struct minority *m)
     answer_release(&a);
 }
 
-/* Four clusters, for each call is given up only after the server's patience:
- * the leader is left, or a follower; the others are killed, or stopped. */
+/*
+ * The test uses four clusters at once, because each call fails only at the
+ * server's timeout. The remaining member is the leader or a follower, and the
+ * others are killed or paused.
+ */
 TEST(one_of_three_members_rejects_writes_and_linearizable_reads)
 {
     struct minority m[4];
@@ -135,7 +138,7 @@ TEST(one_of_three_members_rejects_writes_and_linearizable_reads)
     }
 }
 
-/* Most clients wait for less than the server does. */
+/* Most clients have a shorter timeout than the server. */
 TEST(read_without_a_quorum_fails_before_the_client_times_out)
 {
     uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
@@ -156,7 +159,7 @@ TEST(read_without_a_quorum_fails_before_the_client_times_out)
     end(&m);
 }
 
-/* Before it notices, too: nothing is answered on the strength of the past. */
+/* This holds even before the leader notices that its followers are gone. */
 TEST(leader_without_followers_acknowledges_nothing)
 {
     struct minority m;

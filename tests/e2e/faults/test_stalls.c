@@ -16,7 +16,7 @@
 #define ELECTION_MS 300
 static const char heartbeat_ms[] = "30", election_ms[] = "300";
 
-/* What docs/failures.md promises: see there. */
+/* The bounds that docs/failures.md promises, in election timeouts. */
 #define STALL_ELECTIONS 5
 #define HAND_OVER_ELECTIONS 2
 #define SILENCE_ELECTIONS 6
@@ -34,7 +34,7 @@ static void up(bool slow_disks)
 
 /* ---- writes, one after the other ----------------------------------------- */
 
-/* The term in which it was acknowledged, as that member knew it. */
+/* Put a key. Returns the term in the response's header. */
 static uint64_t put(struct client *client)
 {
     struct answer a = client_put(client, "k", "", 0, NULL);
@@ -47,8 +47,8 @@ static uint64_t put(struct client *client)
 }
 
 /*
- * Write through that member for so long. Each write is acknowledged in the old
- * term: no write waited for a stalled member, and no other member led.
+ * Write through member `at` for ms milliseconds. Each write is acknowledged in
+ * the old term: no write waited for a stalled member, and no other member led.
  */
 static void assert_calm(size_t at, const struct member_status *before,
                         uint64_t ms)
@@ -78,7 +78,7 @@ static void stall(size_t i, bool stalled)
 
 /* ---- disks --------------------------------------------------------------- */
 
-/* A sync waits for that disk, which hangs. */
+/* Wait until a sync of member i hangs. */
 static void wait_for_hung_sync(size_t i)
 {
     uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
@@ -89,8 +89,10 @@ static void wait_for_hung_sync(size_t i)
     }
 }
 
-/* Until a write is acknowledged in a newer term; before that they go on, if
- * they can. */
+/*
+ * The time until a write is acknowledged in a newer term. Writes are sent all
+ * the while.
+ */
 static uint64_t until_replaced_ms(size_t at, const struct member_status *before)
 {
     struct client *client = step_connect(cluster, at);
@@ -104,7 +106,7 @@ static uint64_t until_replaced_ms(size_t at, const struct member_status *before)
     return clock_ms() - start_ms;
 }
 
-/* No error, and no end either. */
+/* The leader's syncs neither fail nor return. */
 TEST(F8_leader_with_a_stalled_disk_is_replaced_within_the_bound)
 {
     size_t leader, other;
@@ -165,7 +167,7 @@ static void stall_all(bool stalled)
     }
 }
 
-/* A write that begins while no disk of all moves, and ends after so long. */
+/* Send a write while all disks stall for burst_ms. */
 static void write_in_burst(size_t at, uint64_t burst_ms)
 {
     struct client *client = step_connect(cluster, at);

@@ -1,6 +1,4 @@
-/*
- * cluster.c - starts, kills, pauses and asks pawld processes.
- */
+/* cluster.c - starts, kills, pauses and queries pawld processes. */
 #include "tests/e2e/lib/cluster.h"
 
 #include <arpa/inet.h>
@@ -29,11 +27,11 @@ struct member {
     pid_t pid; /* 0: does not run */
     bool paused;
     atomic_uint starts;
-    char *disk_path; /* NULL: as it is */
+    char *disk_path; /* NULL: the real disk */
     struct wallclock *clock;
-    char *clock_path; /* likewise */
+    char *clock_path; /* NULL: the real clock */
     struct slowdisk *disk;
-    int64_t waited_ns; /* for a processor, of this process */
+    int64_t waited_ns; /* how long it has waited for a processor */
 };
 
 struct cluster {
@@ -44,7 +42,7 @@ struct cluster {
     int64_t waited_ns; /* of all processes so far */
 };
 
-/* ---- small things -------------------------------------------------------- */
+/* ---- helpers ------------------------------------------------------------- */
 
 void short_pause(void)
 {
@@ -53,8 +51,10 @@ void short_pause(void)
     nanosleep(&ts, NULL);
 }
 
-/* A built file: NAME below the nearest directory above this program that has
- * it. */
+/*
+ * Find a built file: name, in the nearest directory above this program that has
+ * it.
+ */
 static void built_path(char *path, size_t size, const char *name)
 {
     ssize_t n = readlink("/proc/self/exe", path, size - 1);
@@ -94,8 +94,9 @@ static bool port_is_free(const char *host, int port)
 }
 
 /*
- * Below the range of outgoing ports, and on a host of 127/8 that hardly any
- * other program uses: a free port stays free while a killed server is down.
+ * Choose a port below the range of outgoing ports, on a host of 127/8 that
+ * hardly any other program uses. Such a port stays free while a killed server
+ * is down.
  */
 static char *address_on(const char *host)
 {
@@ -124,7 +125,7 @@ char *free_address(void)
     return address;
 }
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- creating and freeing ------------------------------------------------ */
 
 static char *make_dir(void)
 {
@@ -163,8 +164,10 @@ static bool is_given(const struct cluster *c, const char *address)
     return false;
 }
 
-/* For clients or for members, on the host that all share; in a namespace of its
- * own each port is free. */
+/*
+ * A client or peer address of member i, on the host that all members share. In
+ * a member's own namespace, every port is free.
+ */
 static char *address_of(const struct cluster *c, size_t i, const char *shared,
                         int port)
 {
@@ -274,7 +277,7 @@ void cluster_free(struct cluster *c)
     free(c);
 }
 
-/* ---- questions ----------------------------------------------------------- */
+/* ---- accessors ----------------------------------------------------------- */
 
 size_t cluster_size(const struct cluster *c)
 {
@@ -385,8 +388,10 @@ void cluster_assert_same_term(struct cluster *c, uint64_t term,
     ck_assert_uint_eq(now, term);
 }
 
-/* A thread of the member writes its log: until that has nothing to do, lines
- * are missing that were logged before a response which we have. */
+/*
+ * Wait until the member's logger thread is idle. Until then, lines may be
+ * missing that were logged before a response that the test has received.
+ */
 static void wait_for_logger(pid_t pid)
 {
     char pattern[40], text[200];
@@ -435,7 +440,10 @@ bool cluster_log_has(const struct cluster *c, size_t i, const char *text)
 
 /* ---- processes ----------------------------------------------------------- */
 
-/* In a child: dies with its parent, says all to fd, has nothing else open. */
+/*
+ * Execute argv in a child. It dies with its parent, writes all output to fd,
+ * and has no other file open.
+ */
 static void become(const char *const *argv, int fd, pid_t parent)
 {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
@@ -460,7 +468,7 @@ static pid_t spawn(const char *const *argv, int fd)
     return pid;
 }
 
-/* The same, on the member's network and disk, by its clock. */
+/* Start argv with the network, disk and clock of member i. */
 static pid_t spawn_member(struct cluster *c, size_t i, const char *const *argv,
                           int fd)
 {
@@ -556,7 +564,7 @@ static int status_of(int status)
     return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
 }
 
-/* -1: still runs at the end of that time. */
+/* Returns -1 if the process still runs after timeout_ms. */
 static int wait_exit(pid_t pid, uint64_t timeout_ms)
 {
     uint64_t deadline_ms = clock_ms() + timeout_ms;
@@ -655,7 +663,7 @@ int run_program(const char *const *argv, uint64_t timeout_ms, char *output,
     return status;
 }
 
-/* ---- asking -------------------------------------------------------------- */
+/* ---- queries ------------------------------------------------------------- */
 
 bool cluster_status(struct cluster *c, size_t i, struct member_status *out)
 {
@@ -685,7 +693,10 @@ bool cluster_status(struct cluster *c, size_t i, struct member_status *out)
     return out->member != 0;
 }
 
-/* The member that leads in the newest term and is followed by most; or n. */
+/*
+ * The member that leads in the newest term and that a majority follows, or n if
+ * there is no such member.
+ */
 static size_t find_leader(struct cluster *c)
 {
     struct member_status s[CLUSTER_MAX];
@@ -709,7 +720,7 @@ static size_t find_leader(struct cluster *c)
     return followers > c->config.n / 2 ? place : c->config.n;
 }
 
-/* A server that ended by itself will not be waited for. */
+/* Fail at once if a server has exited by itself, instead of waiting for it. */
 static void check_alive(struct cluster *c)
 {
     for (size_t i = 0; i < c->config.n; i++) {
@@ -757,7 +768,7 @@ static bool is_settled(struct cluster *c)
     return true;
 }
 
-/* Answered once the leader knows what was committed before its term. */
+/* A read succeeds once the leader knows what was committed before its term. */
 static bool reads(struct cluster *c, size_t i)
 {
     struct client *client = client_new(c->members[i].address);

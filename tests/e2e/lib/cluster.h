@@ -33,14 +33,18 @@ struct cluster_config {
         *network;     /* network namespaces of the members; NULL: on loopback */
     bool slow_disks;  /* see cluster_disk() */
     bool wall_clocks; /* see cluster_wall_clock(); not both */
-    bool quotas; /* what is a full disk is an exceeded quota; alone as well */
+    /* A full disk appears as an exceeded quota; not with the above. */
+    bool quotas;
 };
 
 struct cluster;
 
-/* No member runs yet. */
+/* Create a cluster in which no member runs yet. */
 struct cluster *cluster_new(const struct cluster_config *config);
-/* All serve requests, and have the same leader. */
+/*
+ * Create a cluster, and wait until all members serve requests and have the same
+ * leader.
+ */
 struct cluster *cluster_up(const struct cluster_config *config);
 void cluster_free(struct cluster *c);
 
@@ -63,15 +67,21 @@ struct slowdisk *cluster_disk(struct cluster *c, size_t i);
 struct wallclock *cluster_wall_clock(struct cluster *c, size_t i);
 
 void cluster_start(struct cluster *c, size_t i);
-/* The same, with more or other flags: pairs, NULL last. The last one counts. */
+/*
+ * Start member i with more flags, as pairs that end with NULL. The last value
+ * of a flag counts.
+ */
 void cluster_start_with(struct cluster *c, size_t i, const char *const *flags);
 /* kill -9; it is gone when this returns. */
 void cluster_kill(struct cluster *c, size_t i);
 void cluster_pause(struct cluster *c, size_t i); /* SIGSTOP */
 void cluster_resume(struct cluster *c, size_t i);
-/* SIGTERM; it ends with status 0. */
+/* Send SIGTERM. The member must exit with status 0. */
 void cluster_stop(struct cluster *c, size_t i);
-/* Wait until it ends by itself: its exit status, 128 + n for a signal. */
+/*
+ * Wait until the member exits by itself. Returns its exit status, or 128 + n
+ * for signal n.
+ */
 int cluster_wait_exit(struct cluster *c, size_t i);
 
 /* The status that member i reports. cluster_status() returns false if the
@@ -96,8 +106,11 @@ uint64_t cluster_waited_ms(struct cluster *c);
  * the members have waited for a processor since waited_before_ms was read. */
 void cluster_assert_within(struct cluster *c, uint64_t ms, uint64_t bound_ms,
                            uint64_t waited_before_ms);
-/* There was an election. If members have waited for long since then, that says
- * nothing: the test ends here, and counts as skipped. */
+/*
+ * Call it after an unexpected election. If members have waited long for a
+ * processor, the election proves nothing: the test ends here, and counts as
+ * skipped.
+ */
 void cluster_excuse(struct cluster *c, uint64_t waited_before_ms);
 /* The term of the leader, once all members have applied all entries. */
 uint64_t cluster_term(struct cluster *c);
@@ -113,9 +126,9 @@ bool cluster_log_has(const struct cluster *c, size_t i, const char *text);
 /* Path of the program under test. */
 const char *pawld_path(void);
 /*
- * Run a program and wait: its exit status as above, or -1 if it still ran
- * after that time (and was killed). output (may be NULL) gets what it said on
- * both streams.
+ * Run a program and wait for it. Returns its exit status as cluster_wait_exit()
+ * does, or -1 if it was killed after timeout_ms. output, which may be NULL,
+ * gets its standard output and error.
  */
 int run_program(const char *const *argv, uint64_t timeout_ms, char *output,
                 size_t output_size);

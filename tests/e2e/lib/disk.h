@@ -6,14 +6,16 @@
 
 #include <stdint.h>
 
-/* Mounts of our own from now on, as root or in a user namespace. */
+/* Enter a private mount namespace, as root or in a user namespace. */
 void disk_enter_namespace(void);
-/* At the directory, which is made if need be. size: "40m". */
+/*
+ * Mount a tmpfs of a size such as "40m" at dir, which is created if necessary.
+ */
 void disk_mount(const char *dir, const char *size);
 void disk_resize(const char *dir, const char *size);
 void disk_unmount(const char *dir); /* and removes the directory */
 
-/* A file that leaves so many bytes free there, or none. */
+/* Create a file that leaves only leave_bytes free. */
 void disk_fill(const char *dir, uint64_t leave_bytes);
 void disk_clear(const char *dir); /* removes that file */
 

@@ -30,7 +30,7 @@ static sqlite3_stmt *prepare(sqlite3 *db, const char *sql)
     return st;
 }
 
-/* The one at the head of those bytes; what it takes of them. */
+/* Decode the first entry of these bytes. Returns its encoded size. */
 static size_t take(const uint8_t *at, size_t left, struct logfile_entry *e)
 {
     uint64_t numbers[2];

@@ -1,6 +1,6 @@
 /*
- * logfile.h - the entries in a raft.db that stands still, one by one: a row may
- * hold a run of them (raft/store/row.h).
+ * logfile.h - reads the entries of a raft.db that is not in use, one by one. A
+ * row may hold several entries (raft/store/row.h).
  */
 #ifndef E2E_LOGFILE_H
 #define E2E_LOGFILE_H
@@ -15,11 +15,11 @@ struct logfile_entry {
     const uint8_t *data;
 };
 
-/* Each in its turn; borrowed for the call. */
+/* Call each() for every entry, in order. The entry is borrowed for the call. */
 void logfile_read(const char *path,
                   void (*each)(void *context, const struct logfile_entry *e),
                   void *context);
-/* From now on each has a row of its own, which is as good. */
+/* Give each entry its own row. The log stays valid. */
 void logfile_unfold(const char *path);
 
 #endif

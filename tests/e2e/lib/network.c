@@ -28,7 +28,7 @@ struct network {
     int own; /* the namespace that the test came from */
     int hub;
     int spaces[CLUSTER_MAX];
-    int sockets[CLUSTER_MAX]; /* in there, to speak with the kernel */
+    int sockets[CLUSTER_MAX]; /* netlink or ioctl access to each namespace */
     char hosts[CLUSTER_MAX][16];
     bool cut[CLUSTER_MAX][CLUSTER_MAX];
 };
@@ -58,7 +58,7 @@ static void go_to(int space)
                   strerror(errno));
 }
 
-/* `ip` or `tc` with these words, in that namespace. */
+/* Run `ip` or `tc` with these arguments in the given namespace. */
 __attribute__((format(printf, 2, 3))) static void
 run_in(int space, const char *format, ...)
 {
@@ -83,7 +83,9 @@ run_in(int space, const char *format, ...)
 
 /* ---- the bridge ---------------------------------------------------------- */
 
-/* In the namespace of that socket, host has that address from now on. */
+/*
+ * Set the neighbour table's entry for host, in the namespace of the socket fd.
+ */
 static void know(int fd, unsigned host, unsigned address)
 {
     struct arpreq rq = {.arp_flags = ATF_PERM | ATF_COM, .arp_dev = "eth0"};

@@ -17,21 +17,30 @@
 
 struct network;
 
-/* The calling process goes into it, for good: one for each test. */
+/*
+ * Create the network. The calling process enters it for good, so each test
+ * creates its own.
+ */
 struct network *network_new(size_t n);
 void network_free(struct network *net);
 
 const char *network_host(const struct network *net, size_t i);
-/* In a child that becomes member i. */
+/*
+ * Enter the namespace of member i. Call it in the child that becomes this
+ * member.
+ */
 void network_enter(const struct network *net, size_t i);
 
-/* What member `from` sends to member `to` is lost, or arrives again. */
+/* Drop the packets from one member to another, or deliver them again. */
 void network_cut(struct network *net, size_t from, size_t to, bool cut);
 void network_cut_both(struct network *net, size_t a, size_t b, bool cut);
-/* All links between members, both ways. The test still reaches them. */
+/*
+ * Cut or restore all links of member i, in both directions. The test still
+ * reaches it.
+ */
 void network_cut_from_all(struct network *net, size_t i, bool cut);
 void network_heal(struct network *net);
-/* What each member sends, to all together, is no faster than that. */
+/* Limit the total rate at which each member sends. */
 void network_limit(struct network *net, unsigned mbit);
 bool network_is_cut(const struct network *net, size_t from, size_t to);
 

@@ -17,7 +17,7 @@ struct random {
     uint64_t state;
 };
 
-/* Stream number which of the run's seed. */
+/* A random generator that depends only on the run's seed and on `which`. */
 struct random random_stream(uint64_t which);
 uint64_t random_below(struct random *r, uint64_t bound);
 

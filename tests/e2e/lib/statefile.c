@@ -13,7 +13,10 @@
 
 #include "proto/base/base.h"
 
-/* Of numbers, and of one string at most, as server/statedb/README.md has it. */
+/*
+ * The checksum of some numbers and at most one string, as in
+ * server/statedb/README.md.
+ */
 static uint64_t checksum(const char *table, const uint64_t *numbers, size_t n,
                          const void *text, size_t size)
 {

@@ -2,7 +2,7 @@
  * wallclock.h - a wall clock that the test sets.
  *
  * preload/wallclock.c replaces a server's functions for the time of day. They
- * read a file that they share with the test: one of these.
+ * read this struct from a file that they share with the test.
  */
 #ifndef E2E_WALLCLOCK_H
 #define E2E_WALLCLOCK_H

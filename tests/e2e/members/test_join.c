@@ -91,13 +91,13 @@ TEST(D8_member_that_joins_after_log_compaction_gets_a_snapshot_and_votes)
     put_many(c, 0);
     id = member_add(c, 0, 3, false);
     member_join_with(c, 3, 3, flags);
-    put_many(c, 0); /* while it comes */
+    put_many(c, 0); /* while the snapshot is transferred */
     members_wait(c, 0, 4);
     ck_assert_uint_eq(member_id(c, 3), id);
     ck_assert(cluster_log_has(c, 3, "installed a snapshot"));
     cluster_settle(c);
     assert_all_there(c, 3);
-    /* It counts: with one of the others gone the three are a majority. */
+    /* The new member counts for the quorum: three of four are a majority. */
     cluster_kill(c, 0);
     step_put_with_retries(c, 3, "k", "v");
     /* And what it has is there after a restart. */
@@ -139,8 +139,9 @@ static void wait_for_state(struct cluster *c, size_t i)
 }
 
 /*
- * Not one that was made while they were down: for an election timeout Raft
- * takes them for active, and the log is compacted meanwhile.
+ * The shared copy must not be one that was made while the members were down.
+ * Raft considers them active for an election timeout, and the log is compacted
+ * meanwhile.
  */
 TEST(D6_one_copy_serves_two_members)
 {
@@ -176,7 +177,10 @@ TEST(D6_one_copy_serves_two_members)
 
 /* ---- founders in their first moments ------------------------------------- */
 
-/* Until so long after the first one is acknowledged: how many keys were. */
+/*
+ * Put keys until moment_ms after the first acknowledgement. Returns the number
+ * of acknowledged keys.
+ */
 static unsigned put_for(struct cluster *c, uint64_t moment_ms)
 {
     struct client *client = client_new(cluster_address(c, 0));
@@ -217,7 +221,7 @@ static void assert_early(struct cluster *c, size_t at, unsigned n)
     client_free(client);
 }
 
-/* Has one of the others spoken with that member? */
+/* Has another member had a connection with this member? */
 static bool is_known(struct cluster *c, size_t victim, uint64_t id)
 {
     char text[64];
@@ -230,12 +234,18 @@ static bool is_known(struct cluster *c, size_t victim, uint64_t id)
     return known;
 }
 
-/* Wiped at whatever moment: it may have voted and acknowledged, and the others
- * may know which data it had, or not yet. What was acknowledged stays, and in
- * the end it takes part again, under its id or a new one. */
+/*
+ * A founding member is wiped at a random moment. It may have voted and
+ * acknowledged entries, and the other members may or may not know its data yet.
+ * Acknowledged writes survive, and the member rejoins, under its old id or a
+ * new one.
+ */
 TEST(F06_founding_member_wiped_after_its_first_start_rejoins, .runs = 6)
 {
-    /* After the first write; the first two: after the start. */
+    /*
+     * The times count from the first write, except for the first two, which
+     * count from the start.
+     */
     static const uint64_t moments_ms[] = {600, 600, 5, 5, 20, 60};
     struct random random = random_stream((uint64_t)_i);
     uint64_t moment_ms = random_below(&random, moments_ms[_i]), id;
@@ -251,7 +261,7 @@ TEST(F06_founding_member_wiped_after_its_first_start_rejoins, .runs = 6)
     if (_i < 2) {
         struct timespec moment = {.tv_nsec = (long)moment_ms * 1000000};
 
-        nanosleep(&moment, NULL); /* the moment is the input here */
+        nanosleep(&moment, NULL); /* the time of the wipe is the test's input */
     }
     n = _i < 2 ? 0 : put_for(c, moment_ms);
     (void)cluster_status(c, victim, &s); /* 0 if it does not answer yet */

@@ -18,9 +18,9 @@
 
 static const char heartbeat_ms[] = "30", election_ms[] = "250";
 
-/* ---- a cluster whose members are not those of its founding --------------- */
+/* ---- a cluster whose membership changes ---------------------------------- */
 
-/* n places; the first n_founders found it. */
+/* Create a cluster with n places. */
 static struct cluster *new_cluster(size_t n)
 {
     return cluster_new(&(struct cluster_config){
@@ -39,8 +39,10 @@ static struct answer try_remove(struct cluster *c, size_t via, uint64_t id)
                        &etcdserverpb__member_remove_response__descriptor);
 }
 
-/* A removal is rejected while one of the others was inactive for a moment: then
- * retry, nothing was done. */
+/*
+ * A removal is rejected, without effect, if another member was inactive for a
+ * moment. It is retried then.
+ */
 static void remove_member(struct cluster *c, size_t via, uint64_t id)
 {
     uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
@@ -108,7 +110,10 @@ static void assert_refused(struct answer a, enum grpc_code code,
     answer_release(&a);
 }
 
-/* founders run and lead; the other places are empty. */
+/*
+ * Start the founding members, and wait for a leader. The other places stay
+ * empty.
+ */
 static struct cluster *up(size_t n, size_t n_founders)
 {
     struct cluster *c = new_cluster(n);
@@ -142,7 +147,7 @@ static void verify(struct run *r, struct writers *w)
     writers_free(w);
 }
 
-/* It ends by itself, and again when it is started. */
+/* The member must exit by itself, and again after a restart. */
 static void assert_stays_down(struct cluster *c, size_t i)
 {
     ck_assert_int_eq(cluster_wait_exit(c, i), REMOVED_STATUS);
@@ -186,7 +191,7 @@ TEST(C07_members_grow_from_one_to_five_and_shrink_under_load)
     cluster_free(r.cluster);
 }
 
-/* Over and over, each time back as another member. */
+/* The leader is removed repeatedly, and rejoins each time as a new member. */
 TEST(C05_leader_is_removed_under_load)
 {
     struct run r = {.cluster = up(3, 3)};
@@ -298,7 +303,8 @@ TEST(C10_learner_can_be_added_while_a_member_is_down)
             assert_refused(a, GRPC_UNAVAILABLE, status_text(ST_UNHEALTHY));
             break;
         }
-        a = try_remove(c, 0, member_added(&a)); /* it was not missed yet */
+        /* The absent member was not noticed yet. */
+        a = try_remove(c, 0, member_added(&a));
         answer_release(&a);
     }
     id = member_add(c, 0, 3, true);
@@ -329,7 +335,7 @@ TEST(C08_invalid_changes_are_rejected_as_by_etcd)
     assert_refused(member_try_add_url(c, 0, "nonsense", true),
                    GRPC_INVALID_ARGUMENT,
                    "etcdserver: given member URLs are invalid");
-    /* The last voter does not go (C12). */
+    /* The last voter cannot be removed (C12). */
     assert_refused(try_remove(c, 0, self), GRPC_UNKNOWN,
                    "etcdserver: re-configuration failed due to not enough "
                    "started members");
@@ -344,7 +350,7 @@ TEST(C08_invalid_changes_are_rejected_as_by_etcd)
     answer_release(&a);
     assert_refused(try_remove(c, 0, id), GRPC_NOT_FOUND,
                    "etcdserver: member not found");
-    /* One that is to vote and never started holds up the next (CLU8). */
+    /* A future voter that has never started blocks the next addition (CLU8). */
     (void)member_add(c, 0, 1, false);
     assert_refused(member_try_add(c, 0, 2, false), GRPC_UNKNOWN,
                    "etcdserver: re-configuration failed due to not enough "
@@ -423,8 +429,10 @@ TEST(C11_member_changes_its_address)
     cluster_free(c);
 }
 
-/* Two of two: nothing is agreed on while one is stopped. What one knows of the
- * other's new address may be in its log alone. */
+/*
+ * With two voters, nothing commits while one is stopped. A member may have the
+ * other's new address only in its log.
+ */
 TEST(C11_all_members_change_their_addresses_at_once)
 {
     struct cluster *c = up(2, 2);
@@ -459,7 +467,10 @@ TEST(C11_all_members_change_their_addresses_at_once)
     cluster_free(c);
 }
 
-/* The list still has it where it was, and its log is too old to go on with. */
+/*
+ * The member list still has the old address, and the member's log is too old to
+ * catch up from.
+ */
 TEST(C11_snapshot_is_sent_to_the_new_address)
 {
     static const char *const brief[] = {"--snapshot-catchup-entries", "10",
@@ -618,7 +629,7 @@ TEST(data_that_came_while_a_member_waited_is_not_replaced)
     cluster_free(c);
 }
 
-/* ---- the ways back ------------------------------------------------------- */
+/* ---- recoveries ---------------------------------------------------------- */
 
 TEST(J08_member_starts_with_force_new_cluster)
 {

@@ -74,7 +74,7 @@ static void assert_stays_down(struct cluster *c, size_t i)
     assert_ends(c, i);
 }
 
-/* ---- away ---------------------------------------------------------------- */
+/* ---- removed while unreachable ------------------------------------------- */
 
 TEST(C11_learner_removed_while_down_stops)
 {
@@ -83,7 +83,7 @@ TEST(C11_learner_removed_while_down_stops)
 
     member_join(c, 2, 2);
     wait_until_applied(c, 2);
-    cluster_stop(c, 2); /* so it has nothing to say */
+    cluster_stop(c, 2); /* so it has no message to send */
     remove_member(c, 0, id);
     member_join(c, 2, 2);
     assert_ends(c, 2);
@@ -91,7 +91,7 @@ TEST(C11_learner_removed_while_down_stops)
     cluster_free(c);
 }
 
-/* It is not restarted, so it goes by the leader that it had. */
+/* The learner is not restarted, so it still follows its old leader. */
 TEST(C11_learner_removed_while_suspended_stops)
 {
     struct cluster *c = up(3, 2);
@@ -114,7 +114,10 @@ TEST(C11_learner_removed_while_suspended_stops)
     cluster_free(c);
 }
 
-/* All of its former peers are gone. Others are where these were. */
+/*
+ * All former peers of the removed member are gone, and new members have their
+ * addresses.
+ */
 TEST(C11_removed_member_learns_of_it_from_an_unknown_member)
 {
     struct cluster *c = up(4, 4);
@@ -137,7 +140,7 @@ TEST(C11_removed_member_learns_of_it_from_an_unknown_member)
 
 /* ---- before it got anything ---------------------------------------------- */
 
-/* It joins, but no process is at its advertised address. */
+/* Start a joining member that does not listen at its advertised address. */
 static void join_unheard(struct cluster *c, size_t i)
 {
     char *elsewhere = free_address();
@@ -177,7 +180,7 @@ TEST(C11_member_removed_while_down_before_its_first_entry_stops, .runs = 2)
     cluster_free(c);
 }
 
-/* It goes on where it was, although its key is known by now. */
+/* The member resumes its join, although its key is published by now. */
 TEST(C11_member_without_entries_resumes_its_join)
 {
     struct cluster *c = up(2, 1);

@@ -168,8 +168,10 @@ TEST(F06_founding_member_that_was_set_back_stops, .runs = 2)
     cluster_free(c);
 }
 
-/* The old members call it, and it has their flags; but the operator has decided
- * that it is the cluster now. */
+/*
+ * The old members connect to the forced member, which has their flags. But the
+ * operator has decided that it is the cluster now.
+ */
 TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
 {
     const char *forced[] = {NULL, NULL, "--force-new-cluster", NULL};

@@ -24,7 +24,7 @@ static struct event_base *base;
 static struct rpc_loop *loop;
 static struct tls *own_key; /* of the attacker */
 
-/* ---- what it knows ------------------------------------------------------- */
+/* ---- what the attacker knows --------------------------------------------- */
 
 struct ids {
     uint64_t cluster, from, to;
@@ -43,7 +43,7 @@ static struct ids find_ids(struct cluster *c, size_t from, size_t to)
     return ids;
 }
 
-/* ---- what it does -------------------------------------------------------- */
+/* ---- what the attacker does ---------------------------------------------- */
 
 struct result {
     bool is_over, answered;
@@ -114,7 +114,7 @@ static void assert_rejected(struct result r, enum status why)
     ck_assert_int_eq(r.status, why);
 }
 
-/* As that member, with every method that begins with a Hello. */
+/* Impersonate a member, with every method that begins with a Hello. */
 static void pretend(const char *address, const struct ids *ids,
                     enum status expected)
 {
@@ -153,7 +153,7 @@ static void pretend(const char *address, const struct ids *ids,
                      GRPC_UNAVAILABLE);
 }
 
-/* It reports that a member lost its data, to take its place. */
+/* The attacker reports that a member lost its data, to take its place. */
 static void take_place(struct cluster *c, size_t victim, size_t via)
 {
     Pawl__Peer__V1__IdentifyRequest rq = PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
@@ -244,7 +244,7 @@ TEST(strangers_are_rejected_by_every_method)
     struct member_status s;
 
     pretend(address, &ids, ST_OTHER_KEY);
-    ids.from = 0xbad; /* a member that this one does not know yet? */
+    ids.from = 0xbad; /* it might be a member that was just added */
     pretend(address, &ids, ST_UNKNOWN_KEY);
     take_place(c, other, leader);
     ck_assert(cluster_log_has(c, leader, "rejected a connection from"));
@@ -330,10 +330,10 @@ static enum status call_as_member(struct cluster *c, uint64_t cluster,
         .status;
 }
 
-/* Its peer port is not on loopback. */
+/* The member's peer port is not on loopback. */
 TEST(F06_stranger_stops_only_a_founding_member_without_data)
 {
-    /* With these it waits for longer than the test runs. */
+    /* With these flags, the member waits for longer than the test runs. */
     static const char *const slow[] = {"--election-timeout", "50000", NULL};
     struct network *net = network_new(1);
     struct cluster *c =
@@ -366,7 +366,10 @@ TEST(F06_stranger_stops_only_a_founding_member_without_data)
     network_free(net);
 }
 
-/* They have the cookie, and after a restore the key that signs tokens. */
+/*
+ * The founding entries contain the cookie, and after a restore the key that
+ * signs tokens.
+ */
 TEST(stranger_does_not_get_the_founding_entries)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 1});

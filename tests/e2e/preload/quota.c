@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #define REAL(name) ((__typeof__(name) *)(intptr_t)dlsym(RTLD_NEXT, #name))
-/* That the file system seems to have beside what it has. */
+/* The free space that statvfs() reports in addition to the real one. */
 #define ROOM_BYTES ((fsblkcnt_t)10 << 30)
 
 static ssize_t judge(ssize_t written)

@@ -1,8 +1,8 @@
 /*
- * resolver.c - in front of the C library's getaddrinfo(): host names that end
- * with ".test" resolve to what the file that RESOLVER_ENV names holds at that
- * moment: an address, or "fail", or "silent": no answer for as long as it says
- * so. After an address, a number is the time that each lookup takes, in ms.
+ * resolver.c - intercepts the C library's getaddrinfo() for host names that end
+ * with ".test". The file that RESOLVER_ENV names decides each result. It holds
+ * an address, "fail", or "silent", which blocks lookups until the file changes.
+ * A number after an address is the duration of each lookup, in ms.
  */
 #include <dlfcn.h>
 #include <netdb.h>

@@ -1,6 +1,6 @@
 /*
- * slowdisk.c - in front of the C library's fsync(), fdatasync() and pread64():
- * what the file that SLOWDISK_ENV names says of this server's disk.
+ * slowdisk.c - intercepts the C library's fsync(), fdatasync() and pread64(),
+ * and delays them as set in the file that SLOWDISK_ENV names.
  */
 #include "tests/e2e/lib/slowdisk.h"
 

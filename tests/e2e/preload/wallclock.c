@@ -1,7 +1,7 @@
 /*
- * wallclock.c - in front of the C library's clock_gettime(), gettimeofday() and
- * time(): the time of day is what the file that WALLCLOCK_ENV names makes of
- * it. All other clocks are as they are.
+ * wallclock.c - intercepts the C library's clock_gettime(), gettimeofday() and
+ * time(), and shifts the time of day as set in the file that WALLCLOCK_ENV
+ * names. Other clocks are unchanged.
  */
 #include "tests/e2e/lib/wallclock.h"
 

@@ -1,9 +1,11 @@
 /*
- * checker.c - the search. Begins and ends stand in one list in order of time.
- * Walking it from the front, an operation whose begin is met may come next; an
- * end that is met means that its operation had to come before: back up. Sets
- * of operations done, together with the value that they left, are remembered
- * by their hash and not tried twice.
+ * checker.c - the search for a linearization.
+ *
+ * The starts and ends of all operations are in one list, ordered by time. The
+ * search walks the list from the front. An operation whose start it meets may
+ * be placed next. If it meets an end, that operation had to be placed earlier,
+ * so the search backtracks. Each set of placed operations is remembered by a
+ * hash, together with the resulting value, and is not tried twice.
  */
 #include "tests/sim/check/checker.h"
 
@@ -16,7 +18,7 @@ struct moment {
     uint64_t at;
     size_t op;
     bool is_end;
-    struct moment *next, *previous, *match; /* match: of a begin, its end */
+    struct moment *next, *previous, *match; /* match: the end of this start */
 };
 
 struct memory {
@@ -29,12 +31,12 @@ struct search {
     size_t n;
     struct moment *nodes; /* [0] is the head */
     uint64_t *marks;      /* a random number for each operation */
-    uint64_t done;        /* of the operations placed so far, xored */
-    size_t n_to_end;      /* with an end, not placed yet */
+    uint64_t done;        /* XOR of the marks of all placed operations */
+    size_t n_to_end;      /* unplaced operations that have an end */
     uint64_t value;
     struct {
         struct moment *begin;
-        uint64_t value; /* before it */
+        uint64_t value; /* the key's value before the operation */
     } * stack;
     size_t n_stack;
     struct memory memory;
@@ -48,7 +50,7 @@ static uint64_t scramble(uint64_t x)
     return rng_next(&g);
 }
 
-/* False: it was there. */
+/* Remember the hash. Returns false if it was already known. */
 static bool remember(struct memory *m, uint64_t hash)
 {
     size_t i;
@@ -138,7 +140,10 @@ static void relink_one(struct moment *x)
 
 /* ---- the search ---------------------------------------------------------- */
 
-/* Place the operation that starts there next, if that state is new. */
+/*
+ * Place the operation that starts at begin, unless the resulting state was
+ * tried before.
+ */
 static bool advance(struct search *s, struct moment *begin)
 {
     const struct check_op *op = &s->ops[begin->op];
@@ -161,7 +166,10 @@ static bool advance(struct search *s, struct moment *begin)
     return true;
 }
 
-/* Take the last one back. Returns where to go on; NULL: nowhere. */
+/*
+ * Undo the last placement. Returns where the search continues, or NULL if no
+ * placement is left to undo.
+ */
 static struct moment *back_up(struct search *s)
 {
     struct moment *begin;

@@ -30,7 +30,10 @@ void history_release(struct history *h)
     *h = (struct history){0};
 }
 
-/* Up to where are they equal? Mostly almost to the end: look from there. */
+/*
+ * The last index up to which both logs are equal. Logs mostly differ only near
+ * the end, so the search starts there.
+ */
 static raft_index common(const struct history *a, const struct history *b)
 {
     raft_index i = a->last < b->last ? a->last : b->last;
@@ -41,7 +44,7 @@ static raft_index common(const struct history *a, const struct history *b)
     return i;
 }
 
-/* All but the hard state. */
+/* Copy the entries up to last, but not the hard state. */
 static void copy_places(struct history *to, const struct history *from,
                         raft_index last)
 {

@@ -25,7 +25,7 @@ void history_init(struct history *h);
 void history_release(struct history *h);
 void history_copy(struct history *to, const struct history *from);
 bool history_equal(const struct history *a, const struct history *b);
-/* Is it that, term and vote with it? */
+/* Does the history equal the store's content, including term and vote? */
 bool history_is(const struct history *h, const struct store_content *c);
 struct place place_of(const struct place *before, const struct raft_entry *e);
 void history_append(struct history *h, const struct raft_entry *e);
@@ -34,7 +34,7 @@ void history_write(struct history *h, const struct store_batch *b);
  * there. */
 void history_restore(struct history *h, const struct history *committed,
                      raft_index index);
-/* Does it hold that, at that index? */
+/* Does the history have the entry p at this index? */
 bool history_holds(const struct history *h, raft_index index,
                    const struct place *p);
 

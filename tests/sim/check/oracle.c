@@ -1,6 +1,4 @@
-/*
- * oracle.c - the promises, checked.
- */
+/* oracle.c - checks the invariants that oracle.h lists. */
 #include "tests/sim/check/oracle.h"
 
 #include <inttypes.h>
@@ -54,7 +52,9 @@ void oracle_fail(struct oracle *o, const char *format, ...)
     va_end(args);
 }
 
-/* Make room for an element of that number; new ones are zero. */
+/*
+ * Grow the array so that it has an element at `number`. New elements are zero.
+ */
 static void *grow(void *array, size_t *n, size_t number, size_t size)
 {
     if (number >= *n) {
@@ -240,8 +240,11 @@ void oracle_leader_log(struct oracle *o, raft_id id, raft_term term,
 {
     raft_index i = o->committed.last;
 
-    /* A candidate may learn late that it won, when a later term has already
-     * committed things; even old entries, that no quorum had before. */
+    /*
+     * A candidate may learn late that it won. By then a later term may have
+     * committed entries, even old ones that no quorum had before. The candidate
+     * need not have those entries.
+     */
     while (i > 1 && o->commit_terms[i] >= term) {
         i--;
     }
@@ -268,10 +271,10 @@ static uint64_t who_holds(const struct oracle *o, raft_index index,
 }
 
 /*
- * A quorum of the newest configuration in the log. If the member was seen to
- * stand with an older one, that may be what it counted by: the newest came into
- * its log with what follows from the commit. So may one that was cut from its
- * log since, by a new leader.
+ * The entry must be on a quorum of the newest configuration in the log. The
+ * configuration that the member was last seen to use is accepted too: the
+ * newest one may have been appended as a result of this commit, or a new leader
+ * may have truncated the one that was used.
  */
 static bool quorum_holds(const struct oracle *o, raft_id id, raft_index index,
                          const struct history *log,
@@ -452,7 +455,7 @@ void oracle_answer(struct oracle *o, uint64_t operation, uint64_t revision)
 {
     struct operation *op = &o->operations[operation];
 
-    /* A write makes a revision of its own; a read shows at least the floor. */
+    /* A write creates a new revision; a read returns at least the floor. */
     if (revision < op->floor + op->is_write) {
         oracle_fail(o,
                     "O8: %s %" PRIu64 " answers revision %" PRIu64

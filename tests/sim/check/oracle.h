@@ -25,7 +25,10 @@
 #include "tests/sim/configs.h"
 #include "tests/sim/net.h"
 
-/* The state machine's whole state: how many commands, and which. */
+/*
+ * The whole state of the state machine: the number of applied commands, and
+ * their digest.
+ */
 struct state {
     raft_index applied;
     uint64_t revision;
@@ -34,12 +37,12 @@ struct state {
 
 enum operation_end { OPERATION_OPEN, OPERATION_DONE, OPERATION_NOT_APPLIED };
 
-/* One of a client's operations; its number is its place. */
+/* An operation of a client. Its number is its index in the array. */
 struct operation {
     bool is_write;
     enum operation_end end;
     uint64_t floor;       /* the response must have at least this revision */
-    raft_index committed; /* where the write stands in the log; 0: not (yet) */
+    raft_index committed; /* the write's log index; 0: not committed */
 };
 
 struct oracle {
@@ -58,15 +61,15 @@ struct oracle {
     struct known *known; /* (index, term) -> log up to there; a hash table */
     size_t n_known, room_known;
 
-    struct history committed; /* what a quorum once held synced */
-    raft_term *commit_terms;  /* by index: the term in which that was seen */
+    struct history committed; /* entries that a quorum has synced */
+    raft_term *commit_terms;  /* by index: the term of its commit */
     size_t n_commit_terms;
     struct state *states; /* by applied index */
     size_t n_states;
 
     struct operation *operations;
     size_t n_operations, room_operations;
-    uint64_t revision_seen; /* highest one that a client got an answer with */
+    uint64_t revision_seen; /* highest in any response so far */
 };
 
 void oracle_init(struct oracle *o, unsigned n_nodes);
@@ -75,51 +78,60 @@ void oracle_release(struct oracle *o);
 __attribute__((format(printf, 2, 3))) void oracle_fail(struct oracle *o,
                                                        const char *format, ...);
 
-/* The entry that all logs begin with is committed by agreement. */
+/* The first entry of all logs counts as committed from the start. */
 void oracle_founds(struct oracle *o, const struct raft_entry *e);
-/* O1. */
+/* O1: this member leads this term. */
 void oracle_leads(struct oracle *o, raft_id id, raft_term term);
-/* O2: with log, it has the votes of a quorum. Call after oracle_leads(). */
+/*
+ * O2: the leader has the votes of a quorum of the configuration in its log.
+ * Call after oracle_leads().
+ */
 void oracle_is_elected(struct oracle *o, raft_id id, raft_term term,
                        const struct history *log);
-/* O2: that member's vote in that term, on disk or on the wire. */
+/* O2: record a member's vote in a term, as found on disk or in a message. */
 void oracle_votes(struct oracle *o, raft_id id, raft_term term,
                   raft_id voted_for);
-/* O3. */
+/* O3: a log has the entry p at this index. */
 void oracle_holds(struct oracle *o, raft_index index, const struct place *p);
 /* C1, C6: log ends with e, a configuration. The member that has it assumes that
  * all up to commit is committed, which is checked next. */
 void oracle_configures(struct oracle *o, const struct history *log,
                        const struct raft_entry *e, raft_index commit);
-/* That is the whole log of a member, with all that it has handed out, and c
- * the configuration that it goes by. */
+/*
+ * Record the configuration c that a member uses. log is its whole log,
+ * including all entries that its core has handed out.
+ */
 void oracle_stands(struct oracle *o, raft_id id, const struct history *log,
                    const struct raft_configuration *c);
-/* C4: c is the one as of that committed entry. */
+/* C4: c must be the configuration as of this committed index. */
 void oracle_configuration_at(struct oracle *o, raft_id id, raft_index index,
                              const struct raft_configuration *c);
-/* C11: it holds itself for removed. */
+/* C11: the member considers itself removed, which must be true. */
 void oracle_removed(struct oracle *o, raft_id id);
-/* O4: a new leader's log. */
+/* O4: the log of a new leader must have all committed entries. */
 void oracle_leader_log(struct oracle *o, raft_id id, raft_term term,
                        const struct history *log);
 /*
- * A member's commit index rose, in that term: log is what it believes in,
- * durable what each member has synced. O6: a quorum has it.
+ * O6: a member's commit index rose in this term, so a quorum must have synced
+ * the entry. log is the member's own log, and durable has what each member has
+ * synced.
  */
 void oracle_commits(struct oracle *o, raft_id id, raft_term term,
                     raft_index commit, const struct history *log,
                     const struct history *const *durable);
-/* O6: id sends m while its disk holds durable. */
+/* O6: the sender's synced log, durable, must cover what m claims. */
 void oracle_sends(struct oracle *o, const struct raft_message *m,
                   const struct history *durable);
-/* O5, O11: state is what applying e gave. operation 0: none. */
+/*
+ * O5, O11: applying an entry resulted in state. operation is 0 if the entry
+ * belongs to no operation.
+ */
 void oracle_applies(struct oracle *o, raft_id id, const struct state *state,
                     uint64_t operation);
 
 /* O8. A client begins; returns the operation's number, from 1. */
 uint64_t oracle_begin(struct oracle *o, bool is_write);
-/* It got an answer, with the revision that the answer stands for. */
+/* The operation received a response with this revision. */
 void oracle_answer(struct oracle *o, uint64_t operation, uint64_t revision);
 /* The response was that the write has not and will not take effect. */
 void oracle_refuse(struct oracle *o, uint64_t operation);

@@ -1,5 +1,6 @@
 /*
- * test_checker.c - histories of which we know whether an order explains them.
+ * test_checker.c - the checker, on histories that are known to be linearizable
+ * or not.
  */
 #include <stdlib.h>
 
@@ -113,8 +114,8 @@ TEST(histories_are_judged_correctly,
 #define N 400
 
 /*
- * A register that works, asked by a few clients at a time: each operation
- * takes effect at a moment between its begin and its end.
+ * Draw a history of a correct register with a few concurrent clients. Each
+ * operation takes effect at a moment between its start and its end.
  */
 static void draw_history(uint64_t seed, struct check_op *ops)
 {
@@ -125,7 +126,7 @@ static void draw_history(uint64_t seed, struct check_op *ops)
     for (size_t i = 0; i < N; i++) {
         struct check_op *o = &ops[i];
 
-        at += 1 + rng_below(&g, 10); /* its moment */
+        at += 1 + rng_below(&g, 10); /* when it takes effect */
         *o = (struct check_op){.begin = at - rng_below(&g, 10),
                                .end = at + rng_below(&g, 60),
                                .sees = rng_below(&g, 3) > 0,
@@ -149,7 +150,7 @@ TEST(long_histories_of_a_register_are_linearizable, .runs = 20)
     ck_assert_int_eq(checker_run(ops, N, 10000000), CHECK_GOOD);
 }
 
-/* What was seen is of a value that had been replaced, and read so, for long. */
+/* One read returns a value that was replaced long before. */
 TEST(one_stale_read_makes_a_long_history_invalid, .runs = 20)
 {
     struct check_op ops[N];

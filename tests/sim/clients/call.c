@@ -34,7 +34,7 @@ bool call_is_for(const struct op *op)
 
 /* ---- requests ------------------------------------------------------------ */
 
-/* op may move. */
+/* Copy the text, because the array of operations may be reallocated. */
 static ProtobufCBinaryData text(struct arena *arena, const char *s)
 {
     return (ProtobufCBinaryData){strlen(s),
@@ -168,7 +168,7 @@ void call_start(struct process *p, const struct op *op, struct ask *a,
 
 /* ---- errors -------------------------------------------------------------- */
 
-/* What a command or a wait results in. */
+/* The errors that can result from applying a command, or from waiting. */
 static const enum status results[] = {
     ST_LEASE_NOT_FOUND,    ST_COMPACTED,
     ST_FUTURE_REVISION,    ST_FENCED,
@@ -183,14 +183,17 @@ static const enum status results[] = {
     ST_COMPARISON_FAILED,
 };
 
-/* Refused before it was proposed, or never proposed to a leader. */
+/* The errors of a request that was never proposed to a leader. */
 static const enum status refusals[] = {
     ST_NO_LEADER,     ST_TOO_MANY_REQUESTS,         ST_STOPPED,
     ST_NOT_CAUGHT_UP, ST_NOT_SUPPORTED_FOR_LEARNER, ST_OVERLOADED,
     ST_NO_SPACE,
 };
 
-/* etcd's Lock and Election services send texts only. */
+/*
+ * Find the call's status in the list. etcd's Lock and Election services send
+ * only a text, so texts are compared too.
+ */
 static bool is_one_of(const enum status *list, size_t n, const struct ask *a,
                       const char *text, enum status *st)
 {
@@ -222,8 +225,10 @@ static struct op_answer error_answer(const struct op *op, const struct ask *ask,
 
 /* ---- responses ----------------------------------------------------------- */
 
-/* Of the entry that this attempt became, or of the earlier one whose success it
- * has replayed. NULL: it is none. */
+/*
+ * The model's outcome of this attempt's entry, or of the earlier entry whose
+ * success it replayed. Returns NULL if the attempt is not in the log.
+ */
 static const struct model_outcome *outcome_of(struct process *p,
                                               uint64_t attempt)
 {
@@ -248,7 +253,9 @@ static void mismatch(struct process *p, const struct op *op, const char *what,
                 p->id, op_name(op->kind), revision, what);
 }
 
-/* All reads and writes of it at one revision. */
+/*
+ * All reads and writes of a transaction must match the model at one revision.
+ */
 static void read_txn(struct process *p, uint64_t attempt, const struct op *op,
                      struct arena *arena, const uint8_t *reply, size_t size,
                      struct op_answer *a)
@@ -394,9 +401,9 @@ static void wrong_status(struct process *p, const struct op *op, enum status st)
 }
 
 /*
- * Can a transaction that only reads result in that error? The error does not
- * say at which revision the member compared, and other operations may follow
- * from that than from the newest one.
+ * Can a read-only transaction result in the error st? The error does not
+ * include the revision of the comparisons, and at an older revision they may
+ * select other operations than at the newest one.
  */
 static bool may_result_in(struct cluster *c, const struct op *op,
                           enum status st)
@@ -415,7 +422,7 @@ static bool may_result_in(struct cluster *c, const struct op *op,
     return found;
 }
 
-/* An error that is the result of the command. */
+/* Check an error that results from applying the command. */
 static void check_error(struct process *p, uint64_t attempt,
                         const struct op *op, enum status st)
 {

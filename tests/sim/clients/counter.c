@@ -1,6 +1,4 @@
-/*
- * counter.c - see counter.h.
- */
+/* counter.c - exactly-once increments of a counter, and their checks. */
 #include "tests/sim/clients/counter.h"
 
 #include <inttypes.h>
@@ -17,14 +15,16 @@ static ProtobufCBinaryData bytes(const char *text)
     return bytes_of(slice_of_text(text));
 }
 
-/* Such an increment has a comparison that fails, and then it only reads. */
+/* Every fifth increment has a comparison that fails, so it only reads. */
 static bool is_doomed(size_t number)
 {
     return number % 5 == 0;
 }
 
-/* Beside the counter it writes or deletes other keys, and reads all of them
- * before and after that: so a replay needs the history. */
+/*
+ * An increment also writes or deletes other keys, and reads all of them before
+ * and afterwards. A replay of its response therefore needs old revisions.
+ */
 void counter_increment(struct process *p, const struct op *op, struct ask *a,
                        struct arena *arena)
 {

@@ -9,10 +9,10 @@
 #include "tests/sim/clients/session.h"
 #include "tests/sim/system/calls.h"
 
-/* As call_start(). */
+/* Send an increment. The arguments are those of call_start(). */
 void counter_increment(struct process *p, const struct op *op, struct ask *a,
                        struct arena *arena);
-/* The response must be that of the one entry that has executed it. */
+/* Check that the response matches the one entry that executed the increment. */
 struct op_answer counter_check_response(struct process *p, uint64_t attempt,
                                         struct arena *arena,
                                         const uint8_t *reply, size_t size);

@@ -173,7 +173,7 @@ void elections_check_grant(struct cluster *c, const struct process *p,
 {
     const struct run_options *o = &c->options;
     const struct tenure *t = find(c, name, token);
-    /* Its clock may be slow, and it looks at it once a tick. */
+    /* The member's clock may be slow, and is read only once per tick. */
     uint64_t late_us = fresh_ms * 1000 * 100 / (100 - o->drift_percent) +
                        2 * o->tick_us * 100 / (100 - o->drift_percent);
 

@@ -1,6 +1,7 @@
 /*
- * elections.h - who holds each lock, or leads each election, and since when:
- * from what is committed. All services for locks and elections use one queue.
+ * elections.h - who holds each lock or leads each election, and since when,
+ * according to the committed log. All lock and election services use the same
+ * queues.
  */
 #ifndef TESTS_SIM_ELECTIONS_H
 #define TESTS_SIM_ELECTIONS_H
@@ -17,11 +18,13 @@ struct process;
 
 /* The time in which one key held a lock. */
 struct tenure {
-    size_t lock; /* in the model's */
+    size_t lock; /* index into the model's locks */
     int64_t token;
     raft_index first, last; /* entries that began and ended it; last 0: none */
     uint64_t end_us;        /* 0: it holds the lock now */
-    /* A plain delete or a break ended it, which its client cannot foresee. */
+    /*
+     * A plain delete or a break ended the tenure; a client cannot foresee that.
+     */
     bool broken;
 };
 
@@ -45,9 +48,9 @@ void elections_check_member(struct process *p);
 bool elections_is_broken(const struct cluster *c, const char *name,
                          int64_t token);
 /*
- * A member sends a client the response that it holds the lock, or leads. That
- * must be so, or have been so until a moment ago: the member has asked for the
- * lease up to fresh_ms of its clock ago.
+ * A member sends a client the response that it holds the lock, or leads. This
+ * must be true, or have been true until a moment ago: the member confirmed the
+ * lease up to fresh_ms earlier, by its own clock.
  */
 void elections_check_grant(struct cluster *c, const struct process *p,
                            const char *name, int64_t token, uint64_t fresh_ms);
@@ -55,14 +58,20 @@ void elections_check_grant(struct cluster *c, const struct process *p,
  * still that of the leader. */
 void elections_check_proclaim(struct cluster *c, const struct op *op,
                               int64_t revision, bool succeeded);
-/* A response of Leader, or of Observe: the leader's pair at its revision. */
+/*
+ * Check that a response of Leader or Observe has the leader's key-value pair at
+ * the response's revision.
+ */
 void elections_check_leader(struct cluster *c, const char *name,
                             const V3electionpb__LeaderResponse *rs);
-/* Leader responds that there is none: at some revision from that one on. */
+/*
+ * Leader responded that there is no leader. This must be true at the given
+ * revision or a later one.
+ */
 void elections_check_vacancy(struct cluster *c, const char *name,
                              int64_t revision);
 
-/* What a client that observes has received, from one member after the other. */
+/* What an observing client has received so far, from any member. */
 struct observed {
     char name[MODEL_KEY_SIZE];
     bool is_first;            /* the next response is its stream's first */

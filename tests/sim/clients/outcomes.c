@@ -1,5 +1,6 @@
 /*
- * outcomes.c - see outcomes.h.
+ * outcomes.c - checks writes with a sequence, and the outcomes of failed
+ * writes.
  */
 #include "tests/sim/clients/outcomes.h"
 
@@ -58,7 +59,7 @@ void outcomes_note(struct cluster *c, uint64_t attempt,
     c->figures.increments += op->kind == OP_INCREMENT;
 }
 
-/* Has the entry at index, which is of op, changed something that has lasted? */
+/* Has op's entry at this index made a lasting change? */
 static bool has_effect(const struct cluster *c, const struct op *op,
                        raft_index index)
 {

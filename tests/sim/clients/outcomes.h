@@ -14,9 +14,9 @@
 void outcomes_add_metadata(const struct op *op, struct ask *a,
                            struct arena *arena);
 /*
- * The newest entry of the model is of this attempt, and the shipping applier
- * has given this result. Only one entry of an operation may be executed, and
- * none that was reported as not applied may succeed.
+ * Record the model's newest entry, which belongs to this attempt; result comes
+ * from the real applier. Only one entry of an operation may be executed, and an
+ * entry that was reported as not applied must not succeed.
  */
 void outcomes_note(struct cluster *c, uint64_t attempt,
                    const struct applied *result);

@@ -16,7 +16,7 @@
 enum request_state { PROPOSED, READING, FETCHING, ASKING, CALLING };
 
 struct request {
-    struct node_proposal proposal; /* first: done() gets this */
+    struct node_proposal proposal; /* must be first: done() casts it back */
     struct node_read read;
     struct node_lease_query query;
     struct cursor *cursor; /* FETCHING */
@@ -76,7 +76,7 @@ static void answer(struct request *rq, const struct op_answer *a)
     }
 }
 
-/* ---- what a state machine said, compared with the model ------------------ */
+/* ---- results of the state machine, compared with the model --------------- */
 
 static uint64_t value_of(const Mvccpb__KeyValue *kv)
 {
@@ -114,8 +114,11 @@ static void check_outcome(const struct request *rq, enum status st,
     }
 }
 
-/* Cold previous pairs are read later, by a service. Transactions go through
- * one, and check that; this request takes the value from the model. */
+/*
+ * The previous value of a key. If it is not in memory, a service reads it from
+ * disk later. Transactions use a service and check that; this request takes the
+ * value from the model.
+ */
 static uint64_t previous_value(const struct request *rq,
                                const struct applied *r,
                                const Mvccpb__KeyValue *pair)
@@ -303,7 +306,7 @@ static void call_done(struct ask *ask, enum grpc_code code, const char *text,
 
 /* ---- reads --------------------------------------------------------------- */
 
-/* What op asks; memory from the arena. */
+/* Build the range request of op in the arena. */
 static Etcdserverpb__RangeRequest range_of(const struct op *op,
                                            struct arena *arena)
 {
@@ -311,7 +314,8 @@ static Etcdserverpb__RangeRequest range_of(const struct op *op,
     char *end = arena_printf(arena, "%s", op->key);
 
     end[strlen(end) - 1]++;
-    rq.key = text(arena_printf(arena, "%s", op->key)); /* op may move */
+    /* Op may be reallocated. */
+    rq.key = text(arena_printf(arena, "%s", op->key));
     rq.revision = op->revision;
     if (op->kind != OP_GET) {
         rq.range_end = text(end);
@@ -319,7 +323,9 @@ static Etcdserverpb__RangeRequest range_of(const struct op *op,
     return rq;
 }
 
-/* What the store said, and the model when asked the same. */
+/*
+ * Compare the store's response with the model's response to the same request.
+ */
 static struct op_answer check_range(struct process *p, const struct op *op,
                                     const Etcdserverpb__RangeResponse *rs,
                                     int64_t shown)
@@ -366,7 +372,9 @@ static struct op_answer check_range(struct process *p, const struct op *op,
     return a;
 }
 
-/* Ask the store for the present, and end the request. False: a value is cold.
+/*
+ * Read the current revision from the store, and end the request. Returns false
+ * if a value is not in memory.
  */
 static bool serve_at_once(struct request *rq)
 {
@@ -456,13 +464,16 @@ static void query_done(struct node_lease_query *q, enum status st,
     request_free(rq);
 }
 
-/* From what is here, as it is. */
+/* Serve a serializable read from this member's current state. */
 static void serve_locally(struct process *p, uint64_t attempt)
 {
     struct request *rq = request_new(p, attempt);
 
     rq->range = range_of(op_of(rq), &rq->arena);
-    /* In steps too what would be quick, as ranges here are small. */
+    /*
+     * Ranges are small here, so half of the reads that could be served at once
+     * are served in steps instead.
+     */
     if (rq->range.revision == 0 && !kv_is_writing(applier_kv(p->applier)) &&
         cluster_chance(p->cluster, 500000) && serve_at_once(rq)) {
         return;

@@ -10,11 +10,13 @@ struct process;
 
 /* An attempt of a client's operation arrives. */
 void request_start(struct process *p, uint64_t attempt);
-/* The client is gone: as when a call is closed. */
+/* The client has gone away, which closes its call. */
 void request_close(struct process *p, uint64_t attempt);
-/* The process is gone, its node as well. */
+/* Drop the requests of a process that has ended, with its node. */
 void requests_drop(struct process *p);
-/* Before the service is freed: reads in steps end with ST_STOPPED. */
+/*
+ * End all reads in steps with ST_STOPPED. Call it before the service is freed.
+ */
 void requests_stop_cursors(struct process *p);
 
 #endif

@@ -16,7 +16,7 @@
 static const struct {
     const char *name;
     bool is_write;
-    bool may_repeat; /* though its outcome is unknown */
+    bool may_repeat; /* safe even if its outcome is unknown */
 } kinds[] = {
     [OP_PUT] = {"put", true, false},
     [OP_DELETE] = {"delete", true, false},
@@ -141,7 +141,10 @@ static void use_session(struct cluster *c, struct op *op,
     }
 }
 
-/* As a client of pawl does for locks. Clients of etcd send no sequence. */
+/*
+ * Most lock requests have a sequence, like those of pawl's clients. Clients of
+ * etcd send no sequence.
+ */
 static void mostly_use_session(struct cluster *c, struct op *op)
 {
     if (draws(c, 70)) {
@@ -218,7 +221,10 @@ static void use_keys(struct cluster *c, unsigned k)
     begin(c, op);
 }
 
-/* Granted again under the same id as soon as it has ended by itself. */
+/*
+ * Each client has a fixed lease id, which it grants again as soon as the lease
+ * has expired.
+ */
 static int64_t own_lease(unsigned client)
 {
     return 0x100 + (int64_t)client;
@@ -252,7 +258,7 @@ static void use_lease(struct cluster *c, unsigned k)
         return;
     }
     if (draw < 10) {
-        forget_lease(s); /* it has to end by itself */
+        forget_lease(s); /* the lease is left to expire */
         grant(c, k);
         return;
     }
@@ -317,7 +323,7 @@ static unsigned draw_lock(struct cluster *c)
     return (unsigned)cluster_between(c, 1, c->options.n_locks);
 }
 
-/* Mostly g/N by the lock l/N. */
+/* Add or remove a guard. Mostly the lock l/N guards the prefix g/N. */
 static void change_guard(struct cluster *c, unsigned k)
 {
     struct op *op = op_new(c, k, OP_GUARD);
@@ -382,7 +388,7 @@ static void release(struct cluster *c, unsigned k)
     begin(c, op);
 }
 
-/* Also after it has lost the leadership. */
+/* A client also proclaims after it has lost the leadership. */
 static void proclaim(struct cluster *c, unsigned k)
 {
     const struct session *s = &c->sessions[k];
@@ -404,7 +410,10 @@ static void ask_for_leader(struct cluster *c, unsigned k)
     begin(c, op);
 }
 
-/* Different leases, mostly those of clients, whose keys may be in the queue. */
+/*
+ * Draw distinct leases, mostly those of clients, whose keys may be in the
+ * queue.
+ */
 static void draw_queue_leases(struct cluster *c, struct op *op)
 {
     unsigned n = c->options.n_clients;
@@ -420,7 +429,7 @@ static void draw_queue_leases(struct cluster *c, struct op *op)
     }
 }
 
-/* Of a client that has the lock, or had it. */
+/* Break the lock of a client that holds it, or has held it. */
 static void break_lock(struct cluster *c, unsigned k)
 {
     const struct session *s =
@@ -544,7 +553,7 @@ void session_begin(struct cluster *c, unsigned client)
     if (c->requests_over || s->op != 0 || volumes_use(c, client)) {
         return;
     }
-    /* Past the end of its lease a client may notice, or not. */
+    /* A client notices the end of its lease only half of the time. */
     if (s->lease != 0 && cluster_now(c) >= s->safe_until_us && draws(c, 50)) {
         forget_lease(s);
     }
@@ -596,7 +605,10 @@ void session_keepalive(struct cluster *c, unsigned client)
 
 /* ---- leases as seen from outside ----------------------------------------- */
 
-/* So long at least, by any clock that a leader may have. */
+/*
+ * The least simulated time that this TTL lasts, on the fastest clock of a
+ * leader.
+ */
 static uint64_t shortest_us(const struct cluster *c, int64_t ttl_s)
 {
     return (uint64_t)ttl_s * 1000000 * 100 / (100 + c->options.drift_percent);
@@ -618,7 +630,7 @@ static struct lease_record *record_of(struct cluster *c, int64_t id)
     return &c->leases[c->n_leases++];
 }
 
-/* I2: clocks of milliseconds are this coarse. */
+/* I2: the tolerance for clocks that count in milliseconds. */
 #define COARSE_US 2000
 
 static void check_expiry(struct cluster *c, const struct lease_record *r)
@@ -638,13 +650,14 @@ static void note_renewal(struct cluster *c, const struct op *op, int64_t ttl_s)
     struct lease_record *r = record_of(c, op->lease);
 
     if (op->begin_us >= r->granted_us && op->begin_us > r->renewed_us) {
-        r->renewed_us = op->begin_us; /* else it was a life before */
+        /* Otherwise it renewed an earlier lease with this id. */
+        r->renewed_us = op->begin_us;
         r->ttl_s = ttl_s;
         check_expiry(c, r);
     }
 }
 
-/* The leader's clock runs from then on at the earliest. */
+/* The leader starts the lease's timer no earlier than this commit. */
 void session_granted(struct cluster *c, int64_t lease)
 {
     struct lease_record *r = record_of(c, lease);
@@ -665,7 +678,10 @@ void session_expired(struct cluster *c, int64_t lease)
 
 /* ---- what an answer means ------------------------------------------------ */
 
-/* A client cannot know that somebody has deleted its key. */
+/*
+ * Does the client rely on its lock? Broken locks do not count, because a client
+ * cannot know that its key was deleted.
+ */
 static bool relies_on_lock(const struct cluster *c, const struct session *s)
 {
     char name[MODEL_KEY_SIZE];
@@ -675,8 +691,10 @@ static bool relies_on_lock(const struct cluster *c, const struct session *s)
            !elections_is_broken(c, name, s->token);
 }
 
-/* O10, as the clients see it: all that count on a lock at a time have one mode,
- * and are no more than it allows. */
+/*
+ * O10, as the clients see it: all clients that rely on a lock at the same time
+ * have the same mode, and are no more than the mode allows.
+ */
 static void check_holders(struct cluster *c, unsigned client)
 {
     const struct session *s = &c->sessions[client];
@@ -744,8 +762,10 @@ static void take_lock(struct cluster *c, struct op *op)
     check_holders(c, op->client);
 }
 
-/* The state of such a member is invalid. Until it detects that, it sends
- * responses all the same; if it leads, so do the members that ask it. */
+/*
+ * A member that has diverged keeps sending invalid responses until it detects
+ * the divergence. If it is the leader, so do the members that query it.
+ */
 static bool has_one_diverged(const struct cluster *c)
 {
     for (unsigned i = 0; i < c->n_places; i++) {
@@ -756,7 +776,8 @@ static bool has_one_diverged(const struct cluster *c)
     return false;
 }
 
-/* I3: no response says that a lease has expired on which its client may rely.
+/*
+ * I3: a lease must not be reported as expired while its client may rely on it.
  */
 static void check_gone(struct cluster *c, const struct op *op)
 {
@@ -778,7 +799,7 @@ static void take_keepalive(struct cluster *c, const struct op *op)
     struct session *s = session_of(c, op);
 
     if (s->lease != op->lease) {
-        return; /* has another one by now */
+        return; /* the client has another lease by now */
     }
     if (op->answer.ttl_s > 0) {
         take_lease(c, op, op->answer.ttl_s);
@@ -789,7 +810,7 @@ static void take_keepalive(struct cluster *c, const struct op *op)
     }
 }
 
-/* The effects of an answer on the client. */
+/* Update the client's state from the response. */
 static void conclude(struct cluster *c, struct op *op)
 {
     struct session *s = session_of(c, op);
@@ -848,9 +869,11 @@ static void end(struct cluster *c, struct op *op, enum op_end how)
         return;
     }
     s->op = 0;
-    /* It may hold it, come to, or lose it: give all up. An Unlock of etcd has
-     * no token, so without a sequence an earlier try may take away what the
-     * client acquires next.
+    /*
+     * The client cannot tell whether it holds the lock, will get it, or will
+     * lose it, so it gives everything up. etcd's Unlock has no token: without a
+     * sequence, an earlier attempt may release the lock that the client
+     * acquires next.
      */
     if ((how != OP_DONE &&
          (op->kind == OP_ACQUIRE || op->kind == OP_RELEASE)) ||
@@ -862,7 +885,10 @@ static void end(struct cluster *c, struct op *op, enum op_end how)
                 cluster_between(c, 0, c->options.think_us), 0, 0);
 }
 
-/* O8: it shows all that was seen before it began, and a change is newer. */
+/*
+ * O8: a response has at least the highest revision that any client had seen
+ * before the request, and a change has a higher one.
+ */
 static void check_revision(struct cluster *c, const struct op *op)
 {
     const struct op_answer *a = &op->answer;
@@ -873,7 +899,7 @@ static void check_revision(struct cluster *c, const struct op *op)
     if (op->kind == OP_LOCAL_RANGE || op->kind == OP_OLD_RANGE ||
         op->kind == OP_KEEP_ALIVE || op->kind == OP_TIME_TO_LIVE ||
         (call_is_for(op) && a->status != ST_OK)) {
-        return; /* there is none, or an old one */
+        return; /* the response has no revision, or an old one */
     }
     if (a->revision < op->floor + changed) {
         oracle_fail(&c->oracle,
@@ -939,7 +965,7 @@ static void try_again(struct cluster *c, struct op *op, bool refused)
     }
     c->figures.refused += refused;
     c->figures.unknown += !refused;
-    /* An earlier try may be on its way. */
+    /* An earlier attempt may still be in the network. */
     end(c, op, refused && !may_repeat ? OP_REFUSED : OP_UNKNOWN);
 }
 

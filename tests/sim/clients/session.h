@@ -28,7 +28,7 @@ enum op_kind {
     OP_TIME_TO_LIVE,
     OP_ACQUIRE,
     OP_RELEASE,
-    OP_PROCLAIM, /* as the leader of an election, or as one that was it */
+    OP_PROCLAIM, /* as the current or a former leader */
     OP_LEADER,
     OP_TXN,
     OP_COMPACT,
@@ -37,7 +37,7 @@ enum op_kind {
     OP_MONOTONIC, /* a range with a minimum revision: counter.h */
 };
 
-/* Of locks and elections; all use the same queue. */
+/* The service of a lock or an election. All of them use the same queue. */
 enum lock_service { LOCKS_PAWL, LOCKS_ETCD, ELECTIONS_ETCD };
 
 const char *op_name(enum op_kind kind);
@@ -50,18 +50,22 @@ enum op_end {
     OP_REFUSED, /* certainly not applied, and the client gave up */
 };
 
-/* What a member says. */
+/* A member's response. */
 struct op_answer {
-    bool not_applied; /* certainly; else status is the outcome */
-    bool unknown;     /* perhaps, perhaps not */
+    bool not_applied; /* certainly; otherwise status is the result */
+    bool unknown;     /* it may or may not have been applied */
     enum status status;
     int64_t revision;
-    uint64_t value; /* seen or replaced; of a range, the hash of all; 0: none */
+    /*
+     * The value that was read or replaced; for a range, a hash of all values; 0
+     * if there is no value.
+     */
+    uint64_t value;
     int64_t mod_revision, create_revision;
     int64_t count; /* deleted, or in the range */
     int64_t ttl_s;
     bool acquired;
-    bool changed; /* of a transaction: something */
+    bool changed; /* a transaction changed something */
     int64_t token;
     int64_t lease;            /* of a lock of pawl */
     raft_index granted_index; /* of a lease */
@@ -79,8 +83,8 @@ struct op {
     char key[MODEL_KEY_SIZE];
     char key_end[MODEL_KEY_SIZE]; /* of a delete; empty: key alone */
     char value[64];
-    size_t key_padding;   /* of a put: bytes more, for long keys */
-    size_t value_padding; /* bytes more, for large values */
+    size_t key_padding;   /* extra bytes in the key of a put */
+    size_t value_padding; /* extra bytes, for large values */
     int64_t lease, ttl_s, token;
     bool previous; /* asks for the value replaced */
     bool fenced;   /* by fence_key and token */
@@ -95,11 +99,13 @@ struct op {
     uint64_t wait_ms;
     uint64_t txn_seed; /* see txn.h */
     int64_t revision;  /* asked for */
-    /* Of a write with a sequence (outcomes.h): the lease of its session (0: it
-     * has none), and the entry that executed it (0: none so far). */
+    /*
+     * For a write with a sequence (outcomes.h): the lease of its session (0
+     * without a session), and the entry that executed it (0 until then).
+     */
     int64_t session, sequence;
     raft_index granted_index, executed;
-    bool intrudes; /* it is from another user than the owner of the session */
+    bool intrudes;    /* sent by a user who does not own the session */
     uint64_t attempt; /* the newest; see struct attempt */
     unsigned tries;
     struct op_answer answer;
@@ -109,7 +115,7 @@ struct op {
 struct attempt {
     uint64_t op;
     raft_index committed; /* 0: not (yet) */
-    bool refused;         /* the member said that it never will be */
+    bool refused;         /* the member reported that it will never commit */
     bool
         is_reported_not_applied; /* it may be committed, but must not succeed */
     struct op_answer answer;
@@ -119,35 +125,36 @@ struct session {
     uint64_t op, keepalive; /* under way; 0: none */
     unsigned hint;
     unsigned role;            /* 0 keys, 1 leases, 2 locks, 3 the counter */
-    int64_t lease, ttl_s;     /* 0: has none */
+    int64_t lease, ttl_s;     /* 0: no lease */
     raft_index granted_index; /* of that lease if it came from OP_GRANT; or 0 */
-    uint64_t safe_until_us;   /* it may count on its lease until then */
-    bool keepalive_due;       /* an event for the next one exists */
+    uint64_t safe_until_us;   /* the lease is valid until then */
+    bool keepalive_due;       /* the next keepalive is scheduled */
     unsigned lock;
-    enum lock_service service; /* that gave it */
+    enum lock_service service; /* that granted the lock */
     enum model_mode mode;
     char lock_key[MODEL_KEY_SIZE];
-    int64_t token; /* 0: has no lock, nor had */
-    bool holds;    /* and did not let go */
+    int64_t token; /* 0: it never had a lock */
+    bool holds;    /* it has not released the lock */
 };
 
-/* What is known of a lease from outside. */
+/* What an outside observer knows about a lease. */
 struct lease_record {
     int64_t id, ttl_s;
-    uint64_t granted_us; /* when that was committed, the last time */
-    uint64_t renewed_us; /* or the latest begin of a renewal with an OK */
-    uint64_t ended_us;   /* an expiry of it was committed; 0: none */
+    uint64_t granted_us; /* when its latest grant was committed */
+    /* The grant, or the start of the latest successful renewal. */
+    uint64_t renewed_us;
+    uint64_t ended_us; /* an expiry of it was committed; 0: none */
 };
 
 void session_begin(struct cluster *c, unsigned client);
-/* The client, which is idle, begins an operation like that one. */
+/* Make an idle client begin a copy of the operation `like`. */
 void session_start(struct cluster *c, unsigned client, const struct op *like);
 void session_keepalive(struct cluster *c, unsigned client);
 /* The answer to an attempt arrives. */
 void session_answer(struct cluster *c, uint64_t attempt);
-/* Its patience is over. */
+/* The client's timeout for this attempt has expired. */
 void session_timeout(struct cluster *c, uint64_t number, uint64_t attempt);
-/* A lease's begin, or its expiry, was committed. */
+/* The grant of a lease, or its expiry, was committed. */
 void session_granted(struct cluster *c, int64_t lease);
 void session_expired(struct cluster *c, int64_t lease);
 

@@ -43,7 +43,7 @@ static int64_t queue_lease_at(const struct draft *d, unsigned i)
     return d->op->queue_leases[(d->first + i) % QUEUE_LEASES];
 }
 
-/* A guarded transaction has one key: that which its lock guards. */
+/* A guarded transaction uses only the key that its lock guards. */
 static ProtobufCBinaryData key_at(struct draft *d, unsigned i)
 {
     if (d->op->fenced) {
@@ -131,8 +131,10 @@ static void draw_delete(struct draft *d, request_op *op, unsigned key)
     etcdserverpb__delete_range_request__init(del);
     del->key = key_at(d, key);
     del->prev_kv = true;
-    /* Without an end, so that the same list may put the keys again. No keys
-     * come after those of locks. */
+    /*
+     * The range has no end, so that the same list may put the keys again. No
+     * other keys sort after those of locks.
+     */
     if (d->op->attacks_queue && draw(d, 3) == 0) {
         del->key = bytes(arena_printf(d->arena, "%s/", d->op->key));
         del->range_end = (ProtobufCBinaryData){1, arena_alloc(d->arena, 1)};
@@ -245,7 +247,7 @@ static struct txn_part *part_new(struct cluster *c, uint64_t attempt,
     return part;
 }
 
-/* What it did with that key so far, if anything. */
+/* What the attempt has done with this key so far, if anything. */
 static struct txn_part *part_of(struct cluster *c, uint64_t attempt,
                                 ProtobufCBinaryData key)
 {

@@ -1,6 +1,6 @@
 /*
- * txn.h - the transactions of clients. One is drawn from the seed in its
- * operation, so each try of it, and the checker, can build it again.
+ * txn.h - the transactions of clients. A transaction is drawn from the seed in
+ * its operation, so each attempt, and the checker, can build it again.
  */
 #ifndef TESTS_SIM_TXN_H
 #define TESTS_SIM_TXN_H
@@ -20,11 +20,13 @@ struct txn_part {
     struct check_op effect; /* without its times */
 };
 
-/* Memory from the arena. */
+/* Build the transaction of op in the arena. */
 Etcdserverpb__TxnRequest *txn_build(const struct cluster *c,
                                     const struct op *op, struct arena *arena);
-/* Note the parts of an attempt for the checker. rs NULL: the outcome is
- * unknown, so either list may have been executed. */
+/*
+ * Note the parts of an attempt for the checker. If rs is NULL, the outcome is
+ * unknown, so either list may have been executed.
+ */
 void txn_note_parts(struct cluster *c, uint64_t attempt,
                     const Etcdserverpb__TxnRequest *rq,
                     const Etcdserverpb__TxnResponse *rs);

@@ -53,7 +53,7 @@ static bool is_wanted(const struct watch *w, const struct model_pair *p)
            !(p->deleted ? w->no_delete : w->no_put);
 }
 
-/* The next change that it has to receive; NULL: none yet. */
+/* The next change that the watch must receive, or NULL if there is none yet. */
 static const struct model_pair *next_change(const struct cluster *c,
                                             struct watch *w)
 {
@@ -65,7 +65,10 @@ static const struct model_pair *next_change(const struct cluster *c,
 
 /* ---- events -------------------------------------------------------------- */
 
-/* It may be missing if the revision before is compacted. */
+/*
+ * An event's previous pair may be missing if the revision before it is
+ * compacted.
+ */
 static bool has_previous(const struct cluster *c, const Mvccpb__Event *e)
 {
     char key[MODEL_KEY_SIZE] = "";

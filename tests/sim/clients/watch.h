@@ -1,13 +1,13 @@
 /*
  * watch.h - one watch, compared with the model (O9): each event once, in the
- * order of revisions, all of a revision in one response, nothing missing; a
- * progress response comes after all that it covers; a watch is canceled for a
- * compaction only if its next revision was compacted. Fragments of a response
- * are joined: nothing else of the watch comes between them, and each is as
- * small as it should be.
+ * order of revisions, all events of a revision in one response, nothing
+ * missing; a progress response comes after all that it covers; a watch is
+ * canceled for a compaction only if its next revision was compacted. Fragments
+ * of a response are joined: nothing else of the watch comes between them, and
+ * each is as small as it should be.
  *
- * It goes on after its stream has ended, from the next revision, as client
- * libraries do. So nothing may be missing over the whole run.
+ * The watch continues after its stream has ended, from the next revision, as
+ * client libraries do. So nothing may be missing over the whole run.
  */
 #ifndef TESTS_SIM_WATCH_H
 #define TESTS_SIM_WATCH_H
@@ -20,13 +20,13 @@ struct cluster;
 struct watch {
     enum watch_state {
         WATCH_NEW,       /* to be created with the next request */
-        WATCH_ASKED,     /* the response follows */
+        WATCH_ASKED,     /* waits for the response */
         WATCH_RUNNING,   /* */
         WATCH_CANCEL,    /* to be canceled with the next request */
-        WATCH_CANCELING, /* the response follows */
+        WATCH_CANCELING, /* waits for the response */
     } state;
     bool is_compacted; /* it starts again when it is canceled */
-    uint64_t order;    /* of requests: the first is responded to first */
+    uint64_t order;    /* requests are answered in this order */
     int64_t id, chosen_id;
     char key[MODEL_KEY_SIZE], end[MODEL_KEY_SIZE]; /* end "": key alone */
     bool prev_kv, no_put, no_delete, fragment;
@@ -36,15 +36,18 @@ struct watch {
 };
 
 void watch_draw(struct cluster *c, struct watch *w);
-/* After the stream has ended, or a cancel. */
+/*
+ * Prepare the watch to be created again, after a cancel or the end of its
+ * stream.
+ */
 void watch_restart(struct watch *w);
-/* A response with events. */
+/* Check a response with events. */
 void watch_check_events(struct cluster *c, struct watch *w,
                         const Etcdserverpb__WatchResponse *rs);
 void watch_check_progress(struct cluster *c, struct watch *w, int64_t revision);
 void watch_check_compacted(struct cluster *c, struct watch *w,
                            int64_t compacted);
-/* It has received all that was committed. */
+/* Has the watch received all committed changes? */
 bool watch_is_complete(const struct cluster *c, struct watch *w);
 
 #endif

@@ -264,7 +264,7 @@ static void read_message(struct watcher *w)
     raft_mem_free(m.data);
 }
 
-/* As time goes by. */
+/* Let the client take a random action. */
 static void do_something(struct watcher *w)
 {
     struct cluster *c = w->cluster;
@@ -444,7 +444,8 @@ void watcher_refuse(struct cluster *c, uint64_t number)
     struct watcher *w = &c->watchers[number];
 
     w->request_due = false;
-    if (w->state != WATCHER_OPEN) { /* else the news of its end are coming */
+    /* Otherwise the end of the stream is on its way. */
+    if (w->state != WATCHER_OPEN) {
         stream_ended(w);
     }
 }

@@ -14,7 +14,7 @@
 #define WATCHES_MAX 4
 
 struct watch_message {
-    uint64_t at_us; /* it arrives */
+    uint64_t at_us; /* when it arrives */
     size_t size;
     uint8_t *data; /* NULL: the stream has ended */
 };
@@ -25,30 +25,35 @@ struct watcher {
     unsigned place; /* of the member */
     enum { WATCHER_IDLE, WATCHER_OPENING, WATCHER_OPEN, WATCHER_LEAVING } state;
     struct watch watches[WATCHES_MAX];
-    size_t n_watches; /* 0: it observes */
+    size_t n_watches; /* 0: it observes an election */
     struct observed observed;
     uint64_t n_asked;
     struct watch_message *inbox;
     size_t n_inbox, room_inbox;
-    size_t messages_max; /* that it lets wait before the member has to stop */
+    size_t messages_max; /* unread messages at which the member must pause */
     bool was_full;
     bool wants_progress;
-    bool is_useless; /* the member's state is not that of the cluster */
+    bool is_useless; /* the member's state has diverged */
     bool request_due;
 };
 
 void watchers_init(struct cluster *c);
 void watchers_release(struct cluster *c);
-/* EVENT_WATCH: a message arrives, or with value 1 it does something else. */
+/*
+ * EVENT_WATCH: a message arrives. With value 1, the client takes another action
+ * instead.
+ */
 void watcher_wake(struct cluster *c, const struct event *e);
-/* EVENT_WATCH_REQUEST at a member; or no process is there. */
+/*
+ * EVENT_WATCH_REQUEST reaches a member, or is refused because no process runs.
+ */
 void watcher_request(struct process *p, uint64_t number);
 void watcher_refuse(struct cluster *c, uint64_t number);
-/* A member's state is not that of the cluster any more. */
+/* The state of this member has diverged from that of the cluster. */
 void watchers_distrust(struct cluster *c, const struct process *p);
-/* All have received all events. */
+/* Have all watchers received all events? */
 bool watchers_are_complete(const struct cluster *c);
-/* They end their streams, until none is open. */
+/* Make all watchers end their streams. */
 void watchers_end(struct cluster *c);
 bool watchers_are_gone(const struct cluster *c);
 

@@ -62,7 +62,7 @@ void core_schedule(struct core_cluster *cl, enum event_kind kind,
 
 /* ---- clients ------------------------------------------------------------- */
 
-/* One that was ever started, or is not yet. */
+/* Draw a member that has been started and is not retired. */
 static unsigned draw_place(struct core_cluster *cl)
 {
     unsigned place = (unsigned)core_between(cl, 0, cl->options.n_places - 1);
@@ -214,7 +214,10 @@ static bool is_postponed(struct core_cluster *cl, const struct replica *n,
     return true;
 }
 
-/* Of the whole machine, or of a process that may be stopped. */
+/*
+ * Does this event happen even if the process is paused? Events of the whole
+ * machine do.
+ */
 static bool happens_anyway(struct core_cluster *cl, struct replica *n,
                            const struct event *e)
 {
@@ -226,7 +229,8 @@ static bool happens_anyway(struct core_cluster *cl, struct replica *n,
         return true;
     case EVENT_RESUME:
         if (replica_is_up(n)) {
-            core_start_read(cl, n); /* this one came after the clock was read */
+            /* This read arrives after the clock was read. */
+            core_start_read(cl, n);
             replica_resume(cl, n);
         }
         return true;
@@ -250,7 +254,7 @@ static void handle_node_event(struct core_cluster *cl, struct event *e)
         return;
     }
     if (is_postponed(cl, n, e)) {
-        e->message = NULL; /* went with it */
+        e->message = NULL; /* the member owns the message now */
         return;
     }
     deliver(cl, n, e);

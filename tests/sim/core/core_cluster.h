@@ -16,7 +16,7 @@
 
 struct client {
     uint64_t operation; /* open; 0: none */
-    unsigned hint;      /* place of the node that led when last heard of */
+    unsigned hint;      /* place of the last known leader */
 };
 
 struct core_figures {
@@ -30,9 +30,9 @@ struct core_figures {
     uint64_t compactions, snapshots, installs, torn_installs, stale_snapshots,
         broken_snapshots;
     uint64_t quorum_only,
-        some_links; /* liveness phases that began with these alone */
+        some_links; /* liveness phases that began with only some links */
     uint64_t messages, disk_errors, events;
-    uint64_t election_timeouts; /* that passed, by the shortest one */
+    uint64_t election_timeouts; /* elapsed, in units of the shortest timeout */
 };
 
 /* A copy of a member's state on its way to another. */
@@ -40,7 +40,7 @@ struct transfer {
     raft_id from, to;
     uint64_t from_life;
     struct image image;
-    bool is_told; /* the sender knows what came of it, or will */
+    bool is_told; /* the sender has, or will get, the result */
 };
 
 struct core_cluster {
@@ -57,8 +57,8 @@ struct core_cluster {
     struct transfer *transfers;
     size_t n_transfers, room_transfers;
     uint64_t next_context; /* of reads */
-    struct replica *busy;  /* has something to do, once all has arrived */
-    bool faults_over;      /* faults are over */
+    struct replica *busy;  /* has work to do once all its events have arrived */
+    bool faults_over;      /* no more faults are injected */
     bool requests_over;    /* clients begin nothing new */
     uint64_t
         first_write; /* its commit proves that the cluster makes progress */
@@ -68,28 +68,34 @@ struct core_cluster {
 struct core_cluster *core_new(const struct run_options *o);
 void core_free(struct core_cluster *cl);
 
-/* Run to the end. False: an oracle failed, w->oracle.failure says how. */
+/*
+ * Run to the end. Returns false if an oracle failed; cl->oracle.failure has the
+ * reason.
+ */
 bool core_run(struct core_cluster *cl);
 
-/* For nodes. */
+/* Time, randomness and events, for the members. */
 uint64_t core_now(const struct core_cluster *cl);
 bool core_chance(struct core_cluster *cl, uint32_t in_a_million);
 uint64_t core_between(struct core_cluster *cl, uint64_t low, uint64_t high);
-/* A time, given for elections of 100 ms; others have others. */
+/*
+ * Draw a duration. The bounds are for an election timeout of 100 ms, and are
+ * scaled to that of the run.
+ */
 uint64_t core_draw_time(struct core_cluster *cl, uint64_t low_us,
                         uint64_t high_us);
-/* What a configuration may say, so many times over. */
+/* A lease duration for a configuration, multiplied by factor. */
 uint32_t core_lease_ms(const struct run_options *o, unsigned factor);
 /* How fast a member's clock may run. */
 uint64_t core_draw_clock_rate(struct core_cluster *cl);
 void core_schedule(struct core_cluster *cl, enum event_kind kind,
                    unsigned target, uint64_t after_us, uint64_t value);
-/* That node leads a new term. */
+/* The member has become the leader of a new term. */
 void core_on_elected(struct core_cluster *cl, const struct replica *n);
 enum answer { ANSWER_OK, ANSWER_NOT_APPLIED, ANSWER_UNKNOWN };
-/* It asks for votes. */
+/* The member has started to request votes. */
 void core_on_campaign(struct core_cluster *cl, const struct replica *n);
-/* A client that happens to be idle reads there, now. */
+/* Make an idle client, if there is one, read from this member now. */
 void core_start_read(struct core_cluster *cl, struct replica *n);
 /* A member's response to that operation. */
 void core_respond(struct core_cluster *cl, uint64_t operation,
@@ -97,28 +103,31 @@ void core_respond(struct core_cluster *cl, uint64_t operation,
 
 /* ---- core_faults.c ------------------------------------------------------- */
 
-/* One that is drawn, and the time of the next one. */
+/* Inject a random fault, and schedule the next one. */
 void core_inject_fault(struct core_cluster *cl);
 enum fault_target { TARGET_LEADER, TARGET_CANDIDATE, TARGET_DEPOSED };
 /* Inject a fault at a new leader or a candidate, if it is still the same
  * process. */
 void core_inject_targeted_fault(struct core_cluster *cl, struct replica *n,
                                 const struct event *e);
-/* Disks that were bad for long enough. */
+/* Repair the disks whose period of faults is over. */
 void core_repair_disks(struct core_cluster *cl);
 
 /* ---- core_membership.c --------------------------------------------------- */
 
 /* Propose another configuration to the leader. */
 void core_change_members(struct core_cluster *cl);
-/* Which places are members, and must keep pace: by what is committed. */
+/*
+ * The places of the members in the committed configuration, which must catch
+ * up.
+ */
 uint64_t core_committed_members(const struct core_cluster *cl);
 
 /* ---- core_liveness.c ----------------------------------------------------- */
 
 /* Faults end, and the cluster must make progress (O12). */
 void core_check_liveness(struct core_cluster *cl);
-/* Run until that time, or until a claim becomes true (NULL: never). */
+/* Run until end_us, or until done() returns true. done may be NULL. */
 void core_run_until(struct core_cluster *cl, uint64_t end_us,
                     bool (*done)(const struct core_cluster *cl));
 

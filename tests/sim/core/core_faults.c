@@ -6,7 +6,10 @@
 
 #include "tests/sim/core/core_cluster.h"
 
-/* Any member that was ever started, or more often a leader: there it hurts. */
+/*
+ * Draw a member that was ever started. Leaders are preferred, because their
+ * faults are the most disruptive.
+ */
 static struct replica *draw_node(struct core_cluster *cl)
 {
     unsigned n = cl->options.n_places;
@@ -34,7 +37,9 @@ static bool is_running(const struct core_cluster *cl, const struct replica *n)
 
 /* ---- processes ----------------------------------------------------------- */
 
-/* Others see their connections to a killed process break; mostly. */
+/*
+ * Most other members notice that their connections to a killed process break.
+ */
 static void break_connections(struct core_cluster *cl, const struct replica *n)
 {
     for (unsigned i = 0; i < cl->options.n_places; i++) {
@@ -72,7 +77,10 @@ static void cut_power(struct core_cluster *cl, struct replica *n)
     crash(cl, n, true);
 }
 
-/* Clocks that leases rely on go on meanwhile; others may not. */
+/*
+ * Pause a process. A clock that leases rely on keeps running; other clocks may
+ * stop.
+ */
 static void pause_node(struct core_cluster *cl, struct replica *n)
 {
     n->paused_until_us = core_now(cl) + core_draw_time(cl, 10000, 3000000);
@@ -209,7 +217,9 @@ static void transfer_and_isolate(struct core_cluster *cl, struct replica *n)
     events_put(&cl->events, e);
 }
 
-/* Isolate, kill or pause it, while its last messages are in the network. */
+/*
+ * Isolate, kill or pause the member while its last messages are in the network.
+ */
 void core_inject_targeted_fault(struct core_cluster *cl, struct replica *n,
                                 const struct event *e)
 {
@@ -256,9 +266,12 @@ void core_on_elected(struct core_cluster *cl, const struct replica *n)
     }
 }
 
-/* ---- which --------------------------------------------------------------- */
+/* ---- choosing a fault ---------------------------------------------------- */
 
-/* Paused, so that it wins without knowing how long ago. */
+/*
+ * A candidate may be paused, so that it wins without knowing how old its votes
+ * are.
+ */
 void core_on_campaign(struct core_cluster *cl, const struct replica *n)
 {
     struct event e = {.kind = EVENT_TARGETED_FAULT,

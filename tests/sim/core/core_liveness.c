@@ -9,11 +9,13 @@
 
 #include "tests/sim/core/core_cluster.h"
 
-/* O12: something must be applied within so many of the longest election
- * timeouts, each with what a disk, a message and a client may take. */
+/*
+ * O12: an entry must be applied within this number of the longest election
+ * timeouts, each extended by the delays of a disk, a message and a client.
+ */
 #define LIVENESS_TIMEOUTS 40
 
-/* ---- what is mended ------------------------------------------------------ */
+/* ---- ending the faults --------------------------------------------------- */
 
 static bool is_wanted(const struct core_cluster *cl, const struct replica *n)
 {
@@ -50,7 +52,7 @@ static void end_faults(struct core_cluster *cl)
             replica_hold_clock(cl, n, core_now(cl));
         }
         if (!replica_is_up(n)) {
-            n->life++; /* the start that is scheduled is too late */
+            n->life++; /* cancels the scheduled start, which is too late */
             replica_start(cl, n);
         }
     }
@@ -59,8 +61,8 @@ static void end_faults(struct core_cluster *cl)
 /* ---- a quorum alone ------------------------------------------------------ */
 
 /*
- * The last entry that a member's log has, or that it was sent and has not begun
- * to write: what it goes by once it gets on.
+ * The last entry that a member has received, including entries that it has not
+ * begun to write. The member uses them as soon as it continues.
  */
 static raft_index last_got(const struct replica *n)
 {
@@ -77,7 +79,7 @@ static raft_term term_got(const struct oracle *o, const struct replica *n,
     if (e != NULL) {
         return e->term;
     }
-    /* Else it is the end of a snapshot, which replaced a committed log. */
+    /* Otherwise i is the end of a snapshot, which replaced a committed log. */
     return i <= h->last ? h->places[i].term : o->committed.places[i].term;
 }
 
@@ -87,7 +89,7 @@ static bool has_got(const struct oracle *o, const struct replica *n,
     return s->index <= last_got(n) && term_got(o, n, s->index) == s->place.term;
 }
 
-/* The newest configuration that it goes by. */
+/* The newest configuration that the member has received. */
 static const struct seen_config *config_got(const struct oracle *o,
                                             const struct replica *n)
 {
@@ -131,7 +133,10 @@ static bool one_can_win(const struct core_cluster *cl, uint64_t ids)
     return own != NULL && seen_config_votes(own, best->id);
 }
 
-/* Every configuration that one of them may go by has a quorum among them. */
+/*
+ * Do these members form a quorum in every configuration that one of them may
+ * use?
+ */
 static bool are_enough(const struct core_cluster *cl, uint64_t ids)
 {
     const struct oracle *o = &cl->oracle;
@@ -199,7 +204,7 @@ static void restore_a_quorum(struct core_cluster *cl)
 
 /* ---- a graph of links ---------------------------------------------------- */
 
-/* All go by the same members, and no others are about to be. */
+/* The configuration that all members use, if no change is pending. */
 static const struct seen_config *settled_config(const struct core_cluster *cl)
 {
     const struct oracle *o = &cl->oracle;
@@ -273,7 +278,7 @@ static bool restore_some_links(struct core_cluster *cl)
     return true;
 }
 
-/* ---- the cluster gets on ------------------------------------------------- */
+/* ---- the cluster makes progress ------------------------------------------ */
 
 /* A write that began after the faults has taken effect. */
 static bool write_commits(const struct core_cluster *cl)
@@ -306,8 +311,8 @@ static bool have_caught_up(const struct core_cluster *cl)
 }
 
 /*
- * Run until a claim is true. A backlog, small windows and slow disks may make
- * that long, but within each bound_us something must be applied.
+ * Run until done() returns true. A backlog, small windows and slow disks may
+ * make that take long, but within each bound_us something must be applied.
  */
 static void expect(struct core_cluster *cl, uint64_t bound_us,
                    bool (*done)(const struct core_cluster *cl),

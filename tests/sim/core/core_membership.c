@@ -8,7 +8,10 @@
 
 #define MEMBERS_MAX 7
 
-/* Named by a committed configuration: the newest, or any. */
+/*
+ * The ids in the newest committed configuration, or with `any` in any committed
+ * one.
+ */
 static uint64_t named(const struct core_cluster *cl, bool any)
 {
     const struct oracle *o = &cl->oracle;
@@ -90,7 +93,7 @@ static void draw_target(struct core_cluster *cl, const struct replica *leader,
     }
 }
 
-/* New ones are started before, or soon after, or it was forgotten. */
+/* A new member is started before the change, soon after it, or not at all. */
 static void start_new(struct core_cluster *cl,
                       const struct raft_configuration *target)
 {

@@ -8,7 +8,7 @@
 
 #include <xxhash.h>
 
-#include "raft/internal.h" /* for how long it has been up */
+#include "raft/internal.h" /* to set the member's uptime */
 #include "tests/sim/core/core_cluster.h"
 
 #define OPERATION_SIZE 8 /* a command begins with its operation's number */
@@ -50,8 +50,10 @@ static uint64_t clock_us(const struct clock *c, uint64_t now_us)
                              : (now_us - c->since_us) * c->rate_ppm / 1000000);
 }
 
-/* How many ticks may pass before the core has something to do? A process that
- * looks only then is one that looks late, no more. */
+/*
+ * The number of ticks that may pass before the core has work to do. A process
+ * that sleeps until then behaves like one that reads its clock late.
+ */
 static uint64_t idle_ticks(const struct core_cluster *cl,
                            const struct replica *n)
 {
@@ -91,7 +93,10 @@ static void set_alarm(struct core_cluster *cl, struct replica *n)
     events_put(&cl->events, e);
 }
 
-/* If it rang, or now there is something to do before it would. */
+/*
+ * Set the alarm again if it has fired, or if the core has work before it is
+ * due.
+ */
 static void keep_alarm(struct core_cluster *cl, struct replica *n)
 {
     if (n->clock.due == 0 ||
@@ -107,7 +112,7 @@ void replica_alarm(struct replica *n, uint64_t which)
     }
 }
 
-/* All that passed, at once. */
+/* Give the core all ticks that have passed, at once. */
 static void pass_time(struct core_cluster *cl, struct replica *n)
 {
     uint64_t ticks = clock_us(&n->clock, core_now(cl)) / cl->options.tick_us;
@@ -178,7 +183,7 @@ static void forget_process(struct core_cluster *cl, struct replica *n)
 static void end_process(struct core_cluster *cl, struct replica *n,
                         bool power_failure)
 {
-    if (n->n_running > 0) { /* it gets done up to some point */
+    if (n->n_running > 0) { /* the running write is partly done */
         disk_stop_at(n->disk, 1 + core_between(cl, 0, 40));
         (void)replica_run_disk(cl, n); /* no result is reported */
     }
@@ -217,7 +222,10 @@ static void die_of_disk(struct core_cluster *cl, struct replica *n,
     start_later(cl, n);
 }
 
-/* As long as any lease is, or less, or nothing. */
+/*
+ * Draw the member's lease setting: the longest lease of the run, a shorter one,
+ * or none.
+ */
 static unsigned draw_lease_flag(struct core_cluster *cl)
 {
     unsigned most = 2 * cl->options.raft.lease_ticks;
@@ -259,7 +267,7 @@ static void begin_raft(struct core_cluster *cl, struct replica *n,
     n->state = n->saved.state;
     n->state_term = n->saved.term;
     n->compacted = raft_first_index(n->raft) - 1;
-    n->commit_index = 0; /* look at what it starts with, too */
+    n->commit_index = 0; /* so that the initial commit index is checked too */
     n->led_term = 0;
     n->clock.ticks = clock_us(&n->clock, core_now(cl)) / cl->options.tick_us;
     cl->oracle.stood_by[n->id - 1] = (struct seen_config){0};
@@ -440,7 +448,9 @@ static void serve_reads(struct core_cluster *cl, struct replica *n)
     n->n_reads = kept;
 }
 
-/* O1, O4, O6, O7 of a member, with all of its log handed out. */
+/*
+ * Check O1, O4, O6 and O7 for a member whose core has handed out its whole log.
+ */
 static void check_standing(struct core_cluster *cl, struct replica *n)
 {
     const struct history *durable[NODES_MAX];
@@ -453,7 +463,7 @@ static void check_standing(struct core_cluster *cl, struct replica *n)
     for (unsigned i = 0; i < cl->options.n_places; i++) {
         durable[i] = &cl->nodes[i].durable;
     }
-    /* What an installed copy stands for is on disk as well. */
+    /* The entries that an installed snapshot covers count as synced too. */
     if (raft_stable_index(n->raft) > n->durable.last &&
         (!n->saved.is_copy ||
          raft_stable_index(n->raft) > n->saved.state.applied)) {
@@ -543,7 +553,7 @@ void replica_work(struct core_cluster *cl, struct replica *n)
     events_put(&cl->events, e);
 }
 
-/* ---- what happens to it -------------------------------------------------- */
+/* ---- events of a member -------------------------------------------------- */
 
 /* A removed member, or one that does not have our configuration yet, may send
  * messages too. */
@@ -594,9 +604,9 @@ void replica_disk_done(struct core_cluster *cl, struct replica *n)
         n->n_running = 0;
         raft_stable(n->raft, batch); /* 0 changes nothing */
         st = store_checkpoint(n->store, core_chance(cl, 20000));
-        st = st == STORE_FULL ? STORE_OK : st; /* some other time */
+        st = st == STORE_FULL ? STORE_OK : st; /* it can be done later */
     } else if (st == STORE_FULL && !core_chance(cl, 200000)) {
-        n->has_maybe = false; /* nothing of it counts: it is repeated */
+        n->has_maybe = false; /* the write is discarded, and repeated */
         replica_disk_goes(cl, n);
         return;
     }

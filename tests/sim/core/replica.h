@@ -3,7 +3,7 @@
  * store, a log thread that takes simulated time, a state machine of one
  * number. A node is a process that can die and start again on its disk.
  *
- *     replica.c        its life, its clock, what it makes of raft_ready()
+ *     replica.c        start and stop, the clock, handling raft_ready()
  *     replica_log.c    the log thread; what the disk must hold at a start
  *     replica_state.c  the state machine's storage, and copies for others
  */
@@ -24,12 +24,14 @@ struct member_bytes {
     size_t size; /* 0: none */
 };
 
-/* The state machine's storage, or a copy of it on its way: it is replaced as
- * one. */
+/*
+ * The saved state of the state machine, or a snapshot of it. It is replaced
+ * atomically.
+ */
 struct image {
     struct state state;
-    raft_term term;    /* of the last entry in it */
-    uint64_t checksum; /* likewise */
+    raft_term term;    /* of the last entry that it covers */
+    uint64_t checksum; /* of the same entry */
     struct member_bytes members;
     bool is_copy; /* it came from another member, and nothing was added */
 };
@@ -43,7 +45,7 @@ struct log_write {
     struct member_bytes members;
 };
 
-/* A client waits for this. */
+/* A proposal that a client waits for. */
 struct proposal {
     raft_index index;
     raft_term term;
@@ -59,12 +61,12 @@ struct read {
 
 /* What a process reads with CLOCK_BOOTTIME; without leases it may be wrong. */
 struct clock {
-    uint64_t base_us;  /* it showed that */
-    uint64_t since_us; /* then; before, it stands still */
-    uint64_t rate_ppm; /* and has run at this rate since */
-    uint64_t ticks;    /* that the core knows of */
-    uint64_t alarm;    /* which EVENT_TICK is meant, */
-    uint64_t due;      /* and for which tick; 0: it rang */
+    uint64_t base_us;  /* the clock's reading at since_us */
+    uint64_t since_us; /* before this time the clock stands still */
+    uint64_t rate_ppm; /* its rate after since_us */
+    uint64_t ticks;    /* that the core was given */
+    uint64_t alarm;    /* identifies the valid EVENT_TICK */
+    uint64_t due;      /* the alarm's tick; 0: it has fired */
 };
 
 struct replica {
@@ -72,14 +74,14 @@ struct replica {
     struct disk *disk;
     struct store *store; /* NULL: the process is down */
     struct raft *raft;
-    uint64_t life;   /* which process it is, from 1: 0 in an event is any */
+    uint64_t life;   /* counts starts from 1; 0 in an event matches any */
     bool is_used;    /* it was started once */
     bool is_retired; /* it was removed: down for ever */
     uint64_t paused_until_us;
     uint64_t bad_disk_until_us;
     struct clock clock;
 
-    struct log_write *jobs; /* the first n_running are with the disk */
+    struct log_write *jobs; /* the disk works on the first n_running */
     size_t n_jobs, room_jobs, n_running;
 
     struct history submitted; /* what the core handed out */
@@ -90,11 +92,11 @@ struct replica {
     struct state state;   /* in memory */
     raft_term state_term; /* of the last entry in it */
     struct image saved;   /* what the state machine would find at a start */
-    struct image saving;  /* on its way there */
+    struct image saving;  /* is being written */
     bool is_saving;
-    struct image incoming; /* is about to be put in its place */
+    struct image incoming; /* is about to be installed */
     bool is_installing;
-    uint64_t incoming_number; /* which transfer that is */
+    uint64_t incoming_number; /* the number of its transfer */
     raft_index compacted;     /* the log starts after it */
 
     struct proposal *proposals;
@@ -103,27 +105,29 @@ struct replica {
     size_t n_reads, room_reads;
 
     raft_term led_term;      /* the last one that it was seen to lead */
-    raft_index commit_index; /* as seen last, in this life */
+    raft_index commit_index; /* as last seen since this start */
 };
 
 void replica_init(struct replica *n, raft_id id, struct core_cluster *cl);
 void replica_release(struct replica *n);
 
 bool replica_is_up(const struct replica *n);
-/* The process starts. If the disk refuses it tries again later. */
+/* Start the process. If the disk fails, the start is retried later. */
 void replica_start(struct core_cluster *cl, struct replica *n);
-/* It dies, with its work half done; with power_failure so does its page cache.
+/*
+ * Kill the process in the middle of its work. With power_failure, its page
+ * cache is lost too.
  */
 void replica_stop(struct core_cluster *cl, struct replica *n,
                   bool power_failure);
-/* Dead, removed, and never to start again. */
+/* Stop a removed member for good. */
 void replica_retire(struct core_cluster *cl, struct replica *n);
 
-/* ---- what arrives; replica_work() follows when all of it has ------------- */
+/* ---- incoming events; replica_work() follows after the last one ---------- */
 
 void replica_receive(struct core_cluster *cl, struct replica *n,
                      const struct raft_message *m);
-/* The disk is through with what it was given. */
+/* The disk has completed its work. */
 void replica_disk_done(struct core_cluster *cl, struct replica *n);
 void replica_transfer(struct core_cluster *cl, struct replica *n, raft_id to);
 /* A client's operation; the answer goes to core_respond(). */
@@ -133,17 +137,20 @@ void replica_connection_lost(struct core_cluster *cl, struct replica *n,
                              raft_id id);
 void replica_alarm(struct replica *n, uint64_t which);
 
-/* It reads the clock and does what is to be done; or is stopped in between. */
+/*
+ * Read the clock, and do the pending work. The process may be paused in
+ * between.
+ */
 void replica_work(struct core_cluster *cl, struct replica *n);
-/* The second half of that. */
+/* The second half of replica_work(), after such a pause. */
 void replica_resume(struct core_cluster *cl, struct replica *n);
 
 /* ---- its clock ----------------------------------------------------------- */
 
-/* From now on it shows so much more, and runs at that rate. */
+/* Advance the clock by jump_us, and set its rate. */
 void replica_set_clock(struct core_cluster *cl, struct replica *n,
                        uint64_t jump_us, uint64_t rate_ppm);
-/* It stands still until then. */
+/* Stop the clock until until_us. */
 void replica_hold_clock(struct core_cluster *cl, struct replica *n,
                         uint64_t until_us);
 
@@ -153,16 +160,16 @@ void replica_submit(struct core_cluster *cl, struct replica *n,
                     const struct raft_ready *rd);
 void replica_compact_log(struct core_cluster *cl, struct replica *n,
                          raft_index to);
-/* An idle disk takes what queued up. */
+/* If the disk is idle, give it the queued writes. */
 void replica_start_disk(struct core_cluster *cl, struct replica *n);
 void replica_disk_goes(struct core_cluster *cl,
                        struct replica *n); /* what runs */
-/* What is with the disk gets done. */
+/* Execute the writes that the disk was given. */
 enum store_status replica_run_disk(struct core_cluster *cl, struct replica *n);
-/* O6, O7: the disk holds what was confirmed, or that and the last write. */
+/* O6, O7: the disk holds the confirmed log, with or without the last write. */
 void replica_check_loaded(struct core_cluster *cl, struct replica *n,
                           const struct store_content *c);
-/* A first start of a founder. */
+/* Write the initial log of a founding member. */
 enum store_status replica_found(struct core_cluster *cl, struct replica *n);
 uint64_t replica_draw_disk_time(struct core_cluster *cl);
 
@@ -171,7 +178,7 @@ uint64_t replica_draw_disk_time(struct core_cluster *cl);
 /* Put the state on disk, and then compact the log, if it is time. */
 void replica_save(struct core_cluster *cl, struct replica *n);
 void replica_saved(struct core_cluster *cl, struct replica *n);
-/* Send a member what it needs. */
+/* Send a snapshot to a member that needs one. */
 void replica_send_snapshot(struct core_cluster *cl, struct replica *n,
                            raft_id to);
 void replica_take_snapshot(struct core_cluster *cl, struct replica *n,
@@ -179,9 +186,12 @@ void replica_take_snapshot(struct core_cluster *cl, struct replica *n,
 void replica_snapshot_sent(struct core_cluster *cl, struct replica *n,
                            uint64_t number, bool ok);
 void replica_installed(struct core_cluster *cl, struct replica *n, bool ok);
-/* A crash: what was on its way to the disk got there, or did not. */
+/*
+ * After a crash, decide whether the state that was being written reached the
+ * disk.
+ */
 void replica_settle_state(struct core_cluster *cl, struct replica *n);
-/* The configuration as of that entry of its log. */
+/* Encode and decode a configuration. */
 void member_bytes_encode(struct member_bytes *m,
                          const struct raft_configuration *c);
 bool member_bytes_decode(const struct member_bytes *m,

@@ -19,7 +19,7 @@ static struct log_write *add_job(struct replica *n)
 
 /* ---- what the core writes ------------------------------------------------ */
 
-/* What the log is after that batch. */
+/* Apply the batch to the history. */
 static void write_history(struct core_cluster *cl, struct replica *n,
                           struct history *h, const struct store_batch *b)
 {
@@ -177,7 +177,7 @@ static enum store_status compact_running(struct core_cluster *cl,
 
 enum store_status replica_run_disk(struct core_cluster *cl, struct replica *n)
 {
-    /* The array of jobs may have moved since they were put in. */
+    /* The array of jobs may have been reallocated since they were queued. */
     for (size_t i = 0; i < n->n_running; i++) {
         if (n->jobs[i].write.hard_state != NULL) {
             n->jobs[i].write.hard_state = &n->jobs[i].hard_state;

@@ -43,7 +43,10 @@ static void put(struct core_cluster *cl, const struct replica *n,
     events_put(&cl->events, e);
 }
 
-/* What is in memory, or only what is saved: both stand for themselves. */
+/*
+ * Take a snapshot of the state in memory, or of the saved state. Both are
+ * valid.
+ */
 static struct image take_image(struct replica *n)
 {
     struct image i = {.state = n->state,
@@ -101,7 +104,7 @@ void replica_saved(struct core_cluster *cl, struct replica *n)
 
 /* ---- sending ------------------------------------------------------------- */
 
-/* A copy with the same number is one that arrives twice. */
+/* Add a transfer. One with a known number is a duplicate. */
 static void add_transfer(struct core_cluster *cl, const struct transfer *t)
 {
     if (cl->n_transfers == cl->room_transfers) {
@@ -238,7 +241,8 @@ void replica_take_snapshot(struct core_cluster *cl, struct replica *n,
     st = begin_install(cl, n, &t->image);
     TRACE(cl, "n%" PRIu64 " gets a snapshot at %" PRIu64 " of n%" PRIu64 ": %s",
           n->id, t->image.state.applied, t->from, raft_status_text(st));
-    if (st != RAFT_OK) { /* it has all that, or is busy with another */
+    /* The member does not need it, or is installing another. */
+    if (st != RAFT_OK) {
         cl->figures.stale_snapshots++;
         tell_sender(cl, t, st == RAFT_STALE_SNAPSHOT);
         return;

@@ -1,6 +1,6 @@
 /*
  * disk.c - the simulated disk: files in memory, and the VFS that SQLite uses.
- * Looking at files and damaging them: look.c.
+ * inspect.c reads and damages the files.
  */
 #include "tests/sim/disk/disk.h"
 
@@ -62,7 +62,7 @@ struct file *disk_find_file(const struct disk *d, const char *name)
     return n != NULL ? n->seen : NULL;
 }
 
-/* The name, with a file or without. */
+/* Find or create the name, which may have no file. */
 static struct name *take_name(struct disk *d, const char *text)
 {
     struct name *n = find_name(d, text);
@@ -94,7 +94,7 @@ static void add_renaming(struct disk *d, const struct renaming *r)
     d->renamings[d->n_renamings++] = *r;
 }
 
-/* The second may be NULL. */
+/* Change one name, or two at once. second may be NULL. */
 static void set_names(struct disk *d, struct name *first, struct file *file,
                       struct name *second, struct file *second_file)
 {
@@ -141,7 +141,7 @@ static void drop_changes(struct file *f)
     f->n_changes = 0;
 }
 
-/* What lies on the platter there, before a write replaces it. */
+/* Remember the platter's content in this range, before a write replaces it. */
 static void remember(struct file *f, size_t offset, size_t size)
 {
     struct overwritten *o = &f->overwritten[f->n_overwritten % REMEMBERED_MAX];
@@ -160,7 +160,7 @@ static void remember(struct file *f, size_t offset, size_t size)
 /* How much of what was written reaches the platter. */
 struct chance {
     unsigned percent; /* of the sectors */
-    bool keeps_size;  /* each truncation does, whatever the percentage */
+    bool keeps_size;  /* every truncation does, whatever the percentage */
 };
 
 static void settle_change(struct disk *d, struct file *f,
@@ -264,7 +264,7 @@ static bool is_beside(const struct name *n, const char *name)
            strncmp(n->text, name, length) == 0;
 }
 
-/* Of the directory that the named file is in. */
+/* Sync the directory that contains the named file. */
 static void sync_directory(struct disk *d, const char *name)
 {
     size_t n = 0;
@@ -282,7 +282,10 @@ static void sync_directory(struct disk *d, const char *name)
     free_unused(d);
 }
 
-/* All, nothing, or anything between: each is a crash of its own kind. */
+/*
+ * The share of unsynced sectors that survive a crash. All and none are cases of
+ * their own, so they are drawn often.
+ */
 static unsigned draw_percent(struct disk *d)
 {
     switch (rng_below(&d->rng, 4)) {
@@ -355,7 +358,7 @@ static bool happens(struct disk *d, uint32_t chance)
     return chance > 0 && rng_below(&d->rng, 1000000) < chance;
 }
 
-/* What an operation of this kind answers: SQLITE_OK, or the fault. */
+/* The result of an operation of this kind: SQLITE_OK, or the injected error. */
 static int fault_of(struct disk *d, enum disk_operation kind, uint32_t chance,
                     int code)
 {
@@ -383,7 +386,7 @@ static int shm_unmap(sqlite3_file *base, int delete)
 {
     struct handle *h = (struct handle *)base;
 
-    (void)delete; /* it is no file of ours */
+    (void)delete; /* shared memory is not a file here */
     h->has_shm = false;
     h->shm_shared = h->shm_exclusive = 0;
     for (const struct handle *o = h->file->handles; o != NULL; o = o->next) {
@@ -436,7 +439,7 @@ static int file_read(sqlite3_file *base, void *to, int n, sqlite3_int64 at)
     return here == size ? SQLITE_OK : SQLITE_IOERR_SHORT_READ;
 }
 
-/* How much of a refused write was done all the same: some whole sectors. */
+/* A failed write may have written some whole sectors. Returns their size. */
 static size_t size_of_refused(struct disk *d, size_t offset, size_t size)
 {
     size_t end = offset + rng_below(&d->rng, size + 1);
@@ -586,7 +589,7 @@ static int shm_map(sqlite3_file *base, int region, int size, int extend,
     if (h->disk->stopped) {
         return SQLITE_IOERR_SHMMAP;
     }
-    /* raft.db has one connection, which must do without (G1). */
+    /* raft.db has one connection, which must not use shared memory (G1). */
     ASSERT(region < SHM_REGIONS_MAX && !f->is_log);
     h->has_shm = true;
     if (f->shm[region] == NULL && extend) {
@@ -732,7 +735,7 @@ static int vfs_access(sqlite3_vfs *vfs, const char *name, int flags, int *out)
 
     *out = f != NULL;
     if (flags == SQLITE_ACCESS_EXISTS && *out && f->seen.size == 0) {
-        *out = 0; /* as SQLite's own VFS: an empty file is none */
+        *out = 0; /* as in SQLite's own VFS, an empty file does not exist */
     }
     return rc;
 }
@@ -776,7 +779,7 @@ static int vfs_last_error(sqlite3_vfs *vfs, int n, char *out)
     return 0;
 }
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- creating and freeing ------------------------------------------------ */
 
 struct disk *disk_new(uint64_t seed, size_t sector_size)
 {

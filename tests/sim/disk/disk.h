@@ -46,7 +46,7 @@ struct disk_faults {
 struct disk *disk_new(uint64_t seed, size_t sector_size);
 void disk_free(struct disk *d); /* no file may be open */
 const char *disk_vfs(const struct disk *d);
-/* What its VFS needs for an open file, in bytes. */
+/* The size of an open file's handle in the disk's VFS, in bytes. */
 int disk_handle_size(void);
 /* A copy of the whole disk with a VFS of its own. No file may be open. */
 struct disk *disk_clone(const struct disk *d, uint64_t seed);
@@ -54,12 +54,12 @@ struct disk *disk_clone(const struct disk *d, uint64_t seed);
 /* ---- for programs other than SQLite -------------------------------------- */
 
 /*
- * What SQLite has no call for; both answer an SQLite code. Names may have a
- * directory before a '/'. What happened to a name is on the platter once its
- * directory is synced, which syncing the file does not do.
+ * Operations for which SQLite has no call. Both return an SQLite code. A name
+ * may have a directory before a '/'. A change of a name is durable once its
+ * directory is synced; syncing the file is not enough.
  */
 int disk_rename(struct disk *d, const char *from, const char *to);
-/* Of the directory that name is in. */
+/* Sync the directory that contains name. */
 int disk_sync_directory(struct disk *d, const char *name);
 
 /* ---- space -----------------------------------------------------------------
@@ -69,39 +69,42 @@ int disk_sync_directory(struct disk *d, const char *name);
  * refused, which disk_errors() does not count. */
 void disk_set_capacity(struct disk *d, uint64_t bytes);
 uint64_t disk_capacity(const struct disk *d);
-/* So many bytes of it are used by another program. */
+/* Set how many bytes of the volume another program uses. */
 void disk_set_ballast(struct disk *d, uint64_t bytes);
 uint64_t disk_free_bytes(const struct disk *d);
 
 /* ---- faults -------------------------------------------------------------- */
 
 void disk_set_faults(struct disk *d, const struct disk_faults *faults);
-/* The n-th operation of these kinds from now on (1: next) answers code once. */
+/*
+ * The n-th operation of these kinds from now on (1: next) fails with code,
+ * once.
+ */
 void disk_fail_operation(struct disk *d, unsigned kinds, uint64_t n, int code);
-/* The power goes (or the process dies) before the n-th operation from now. */
+/* The power fails, or the process dies, before the n-th operation from now. */
 void disk_stop_at(struct disk *d, uint64_t n);
-/* Is it over that point? */
+/* Has the disk reached the operation of disk_stop_at()? */
 bool disk_stopped(const struct disk *d);
-/* It has not come to that point, and will not. */
+/* Cancel a disk_stop_at() that has not been reached. */
 void disk_cancel_stop(struct disk *d);
 /* Operations since disk_new(). */
 uint64_t disk_operations(const struct disk *d);
-/* Errors answered since disk_new(), by chance or by disk_fail_operation(). */
+/* Errors returned since disk_new(), by chance or by disk_fail_operation(). */
 uint64_t disk_errors(const struct disk *d);
 
 /*
- * All files are closed and the process is gone: back to working order. With
- * power_failure what was not synced is kept or lost, sector by sector.
+ * Make the disk work again, after the process has ended and all files are
+ * closed. With power_failure, each unsynced sector is either kept or lost.
  */
 void disk_restart(struct disk *d, bool power_failure);
-/* The same with each unsynced sector lost. */
+/* Restart after a power failure that loses all unsynced sectors. */
 void disk_restart_and_lose_all(struct disk *d);
 
-/* ---- looking and damaging; of files by name ------------------------------ */
+/* ---- reading and damaging files ------------------------------------------ */
 
-/* Those that programs see, from 0 on; NULL: there are no more. */
+/* The name of the i-th visible file, or NULL if there are no more. */
 const char *disk_file_name(const struct disk *d, size_t i);
-/* -1: no such file. */
+/* Returns -1 if the file does not exist. */
 long disk_file_size(const struct disk *d, const char *name);
 const uint8_t *disk_file_bytes(const struct disk *d, const char *name);
 /* Bytes not synced yet. */
@@ -109,9 +112,10 @@ size_t disk_unsynced(const struct disk *d, const char *name);
 void disk_flip_bit(struct disk *d, const char *name, size_t offset,
                    unsigned bit);
 /*
- * What writes that were synced have replaced, the oldest first, as far as it
- * is remembered; and to take one back, as if it had been dropped. False: it is
- * no news, or something of that file is not synced.
+ * After disk_remember(), the disk keeps the old content of recent synced
+ * writes, oldest first. Such a write can be undone, as if the disk had dropped
+ * it. That returns false if it would change nothing, or if the file has
+ * unsynced data.
  */
 void disk_remember(struct disk *d); /* from now on */
 size_t disk_n_overwritten(const struct disk *d, const char *name);

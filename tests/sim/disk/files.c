@@ -43,7 +43,9 @@ static struct open_file open_files[FILES_OPEN_MAX];
 
 /* ---- paths --------------------------------------------------------------- */
 
-/* The disk that path is on, and its name there; NULL: a real one. */
+/*
+ * The disk of a path, and the file's name on it. Returns NULL for a real path.
+ */
 static struct disk *disk_of(const char *path, const char **name)
 {
     const struct process *p = threads_current();
@@ -142,7 +144,10 @@ static int vfs_randomness(sqlite3_vfs *vfs, int n, char *out)
     return n;
 }
 
-/* Made from that of a disk: both have the same clock. */
+/*
+ * Register the default VFS. It is derived from a disk's VFS, so both have the
+ * same clock.
+ */
 static void register_vfs(const struct disk *d)
 {
     static sqlite3_vfs vfs;
@@ -285,7 +290,7 @@ static ssize_t write_at(struct open_file *f, const void *data, size_t size,
 
 /* ---- system calls -------------------------------------------------------- */
 
-/* The linker has each call of x go to __wrap_x, and __real_x is x. */
+/* The linker redirects each call of x to __wrap_x; __real_x is the original. */
 #define WRAP(type, name, ...)                                                  \
     type __real_##name(__VA_ARGS__);                                           \
     type __wrap_##name(__VA_ARGS__);                                           \
@@ -519,7 +524,7 @@ WRAP(int, unlink, const char *path)
     return rc == SQLITE_OK ? 0 : fail(rc);
 }
 
-/* Directories are there when something is in them. */
+/* A directory exists if it contains a file. */
 WRAP(int, mkdir, const char *path, mode_t mode)
 {
     const char *name;
@@ -532,9 +537,9 @@ WRAP(int, mkdir, const char *path, mode_t mode)
 }
 
 /*
- * A member that receives a copy of another's state has room for that one, and
- * for no second one beside what came of it before. For all else there is
- * plenty.
+ * The free space for a file. A member that receives a snapshot has room for
+ * one, but not for a second one beside an earlier partial transfer. All other
+ * files have plenty of room.
  */
 static uint64_t room_on(const struct disk *d, const char *name)
 {

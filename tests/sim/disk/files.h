@@ -14,10 +14,12 @@
 
 #define FILES_ROOT_SIZE 24
 
-/* name: a few letters. root gets "/sim/NAME". If others have the same name, it
- * is that of the process that asks. */
+/*
+ * Mount the disk under a short name, and set root to "/sim/NAME". If several
+ * disks have the same name, a path refers to the disk of the calling process.
+ */
 void files_mount(struct disk *d, const char *name, char root[FILES_ROOT_SIZE]);
-/* No file of it may be open. */
+/* No file of the disk may be open. */
 void files_unmount(const struct disk *d);
 
 #endif

@@ -1,6 +1,4 @@
-/*
- * look.c - what lies on a simulated disk, and damage to it.
- */
+/* inspect.c - reads and damages the files of a simulated disk. */
 #include <string.h>
 
 #include "tests/sim/disk/internal.h"

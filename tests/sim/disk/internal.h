@@ -57,8 +57,10 @@ struct name {
     struct file *seen, *platter; /* NULL: there is no such file */
 };
 
-/* What is seen of names and not on the platter yet: one was set to a file, or
- * to none; or two of them at once, by a rename. */
+/*
+ * A change of names that is visible but not yet on the platter: one name was
+ * set or removed, or two were changed at once by a rename.
+ */
 struct renaming {
     struct name *names[2]; /* the second may be NULL */
     struct file *files[2];
@@ -78,7 +80,7 @@ struct disk {
     unsigned fail_kinds;
     uint64_t fail_in; /* 0: not armed */
     int fail_code;
-    bool remembers; /* what is overwritten */
+    bool remembers; /* keeps what writes overwrite */
     bool stopping, stopped;
     uint64_t stop_in;
     uint64_t n_operations, n_errors;
@@ -103,7 +105,7 @@ struct handle {
 void disk_bytes_resize(struct bytes *b, size_t size);
 void disk_bytes_put(struct bytes *b, size_t offset, const void *data,
                     size_t size);
-/* NULL: there is none. */
+/* Returns NULL if the file does not exist. */
 struct file *disk_find_file(const struct disk *d, const char *name);
 
 #endif

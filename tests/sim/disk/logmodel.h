@@ -187,7 +187,9 @@ static inline bool store_holds(struct store *s, const struct wanted *w)
     return right;
 }
 
-/* Open, and look whether it holds a or, if not NULL, b. Says which: 'a', 'b'.
+/*
+ * Open the log, and compare it with a and with b, which may be NULL. Returns
+ * 'a' or 'b' for the one that matches.
  */
 static inline char open_and_compare(struct disk *d, const struct wanted *a,
                                     const struct wanted *b)

@@ -61,7 +61,7 @@ static void core_free(struct core_cluster *w)
     free(w);
 }
 
-/* The power goes: what was not synced is gone, or part of it is. */
+/* Simulate a power failure, which loses all or part of the unsynced data. */
 static void lose_power(struct core_cluster *w, bool all)
 {
     store_close(w->store);
@@ -76,7 +76,10 @@ static void lose_power(struct core_cluster *w, bool all)
 
 /* ---- steps --------------------------------------------------------------- */
 
-/* From from on (0: at the end) n entries of that term; false: it failed. */
+/*
+ * Append n entries of this term at `from` (0: at the end). Returns false on
+ * failure.
+ */
 static bool append(struct core_cluster *w, raft_index from, size_t n,
                    raft_term term)
 {
@@ -106,7 +109,7 @@ static bool append(struct core_cluster *w, raft_index from, size_t n,
     return true;
 }
 
-/* A bounded step of it; *left as store_compact(). */
+/* One bounded step of a compaction. *left is set as by store_compact(). */
 static bool cut(struct core_cluster *w, raft_index index, size_t n_max,
                 size_t *left)
 {
@@ -137,7 +140,7 @@ static bool is_log(const struct store_content *c, const struct log *l)
     return true;
 }
 
-/* What is there is what the last step left, or the one under way would. */
+/* The log must be as it was before the interrupted step, or after it. */
 static void assert_before_or_after(struct core_cluster *w)
 {
     struct store_content c;
@@ -204,8 +207,10 @@ TEST(A3_term_and_vote_survive_a_snapshot_and_a_crash)
     }
 }
 
-/* Old rows go in small steps; between them the log grows, and its end is
- * replaced. Nothing is lost, and nothing comes back. */
+/*
+ * Old rows are deleted in small steps; between them the log grows, and its end
+ * is replaced. Nothing is lost, and nothing comes back.
+ */
 TEST(D11_entries_appended_during_compaction_stay)
 {
     bool stopped = true;
@@ -258,7 +263,9 @@ static void close_state(struct state *s)
     statedb_close(s->db);
 }
 
-/* Apply up to index and write that down; false: it failed. */
+/*
+ * Apply the entries up to index, and save the state. Returns false on failure.
+ */
 static bool save(struct state *s, raft_index index)
 {
     struct changeset *c;

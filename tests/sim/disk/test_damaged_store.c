@@ -13,7 +13,7 @@
 
 /* ---- rot ----------------------------------------------------------------- */
 
-/* A log of some pages, all of it moved out of the WAL. */
+/* A log of several pages, with all of its WAL checkpointed. */
 static struct disk *make_settled_log(struct wanted *w)
 {
     struct disk *d = disk_new(1, 4096);
@@ -28,7 +28,7 @@ static struct disk *make_settled_log(struct wanted *w)
     ck_assert_int_eq(store_checkpoint(s, true), STORE_OK);
     store_close(s);
     disk_restart(d, false);
-    /* Else recovery would mend the file from the WAL's old frames. */
+    /* Otherwise recovery would repair the file from the WAL's old frames. */
     disk_truncate_file(d, WAL, 0);
     return d;
 }
@@ -157,7 +157,7 @@ static struct disk *make_second_wal(struct wanted *w, struct disk **first)
     store_close(s);
     disk_restart(d, false);
     *first = disk_clone(d, 2);
-    s = open_ok(d); /* which moves all that there is */
+    s = open_ok(d); /* opening checkpoints the whole WAL */
     for (int i = 0; i < 4; i++) {
         ck_assert_int_eq(write_entries(s, w, 0, 1, 1), STORE_OK);
     }
@@ -166,8 +166,10 @@ static struct disk *make_second_wal(struct wanted *w, struct disk **first)
     return d;
 }
 
-/* F4: a write that went to the WAL's header in the place of another one leaves
- * it empty, as if there had never been a frame; a lost one leaves the old. */
+/*
+ * F4: a misdirected write to the WAL's header makes the WAL look empty, as if
+ * it never had a frame. A lost write leaves the old header.
+ */
 TEST(F4_empty_or_old_wal_header_is_detected)
 {
     static const uint8_t zeros[4096];
@@ -189,7 +191,10 @@ TEST(F4_empty_or_old_wal_header_is_detected)
     disk_free(d);
 }
 
-/* The tail of a torn commit must not be mistaken for one, commits later. */
+/*
+ * The remains of a torn commit must not be taken for a commit after later
+ * writes.
+ */
 TEST(F2_torn_commit_is_not_taken_for_damage, .runs = 20)
 {
     static struct wanted before, after;
@@ -204,7 +209,10 @@ TEST(F2_torn_commit_is_not_taken_for_damage, .runs = 20)
 
         ck_assert(store_holds(s, &before));
         after = before;
-        /* A long transaction dies, then short ones die over its remains. */
+        /*
+         * A long transaction is interrupted, and then short ones that overwrite
+         * its remains.
+         */
         disk_stop_at(d, 2 + rng_below(&g, 30));
         (void)write_entries(s, &after, 0, i % 4 == 0 ? 60 : 1, 1);
         store_close(s);
@@ -260,7 +268,10 @@ static void assert_damage_is_seen(struct disk *copy, const char *what,
     disk_free(copy);
 }
 
-/* How much the log holds, and the last two transactions append: 0 is a vote. */
+/*
+ * The entries in the log before the last two transactions, and the entries that
+ * each of them appends. 0 stands for a vote.
+ */
 static const struct {
     size_t n_before, n_last_but_one, n_last;
 } ends[] = {
@@ -310,8 +321,8 @@ TEST(F2_damaged_second_to_last_transaction_is_not_taken_for_a_torn_tail,
 }
 
 /*
- * F2: the last transaction that carries anything, once an empty one followed:
- * any byte of it.
+ * F2: damage to any byte of the last transaction with content is detected, once
+ * an empty transaction follows it.
  */
 TEST(F2_damaged_last_transaction_is_detected_after_an_empty_one,
      .runs = (sizeof ends / sizeof ends[0]))
@@ -353,7 +364,10 @@ TEST(F2_damaged_last_transaction_is_detected_after_an_empty_one,
     disk_free(d);
 }
 
-/* Of d's WAL each sector from `from` on is as before, or not, by lot. */
+/*
+ * Give each sector of the WAL from `from` on either its old or its new content,
+ * at random.
+ */
 static void mix_sectors(struct disk *d, const uint8_t *before, size_t from,
                         struct rng *g)
 {
@@ -409,7 +423,10 @@ TEST(F5_any_sectors_of_the_last_write_may_be_missing, .runs = 24)
     disk_free(d);
 }
 
-/* F5: one that does not fit into SQLite's cache is torn like any other. */
+/*
+ * F5: a transaction that does not fit into SQLite's cache is torn like any
+ * other.
+ */
 TEST(F5_torn_transaction_of_any_size_is_not_taken_for_damage)
 {
     static struct wanted w;

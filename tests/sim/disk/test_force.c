@@ -104,7 +104,7 @@ static bool is_forced(struct disk *disk)
     return forced;
 }
 
-/* _i: the power fails too. */
+/* If _i is 1, the power fails too. */
 TEST(J08_force_that_is_interrupted_anywhere_is_all_or_nothing, .runs = 2)
 {
     struct disk *member = make_member();

@@ -12,7 +12,7 @@
 #include "tests/sim/disk/disk.h"
 #include "tests/suite.h"
 
-/* For the life of one process. */
+/* The state of one process, from its start to its end. */
 struct life {
     struct statedb *db;
     struct applier *applier;
@@ -29,7 +29,7 @@ static void begin(struct life *l, struct disk *d)
     ck_assert_int_eq(statedb_load(l->db, l->applier), STATEDB_OK);
 }
 
-/* It dies: closing writes nothing. */
+/* Kill the process: closing the database writes nothing. */
 static raft_index end(struct life *l, struct disk *d, bool power_failure)
 {
     raft_index applied = applier_index(l->applier);
@@ -110,9 +110,9 @@ TEST(written_state_survives_a_power_failure, .runs = 10)
 }
 
 /*
- * F1: a sync fails and the process ends. The next one finds frames that look
- * valid and are on no platter; frames that it adds after them must not be lost
- * with them at a power failure.
+ * F1: a sync fails and the process ends. The next process finds frames that
+ * look valid but are not on the platter. The frames that it appends must not be
+ * lost with them at a power failure.
  */
 TEST(F1_writes_after_a_failed_sync_survive_a_power_failure, .runs = 20)
 {
@@ -134,9 +134,9 @@ TEST(F1_writes_after_a_failed_sync_survive_a_power_failure, .runs = 20)
 }
 
 /*
- * The same, and the power goes before anything else is written. If frames that
- * are on no platter were moved into the file, the older ones that come back
- * would stand for some of its pages and not for others.
+ * A sync fails, and then the power fails before anything else is written. If
+ * frames that are not on the platter were checkpointed, the older frames that
+ * reappear would override only some pages of the file.
  */
 TEST(F1_transaction_of_a_failed_sync_is_atomic, .runs = 20)
 {
@@ -157,7 +157,7 @@ TEST(F1_transaction_of_a_failed_sync_is_atomic, .runs = 20)
 }
 
 /*
- * The same, and the sync of the next start fails too. SQLite has read the
+ * A sync fails, and the sync of the next start fails too. SQLite has read the
  * frames by then, and the page cache may forget them: they must not be copied
  * into the file when that start closes it.
  */

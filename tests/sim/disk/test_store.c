@@ -39,9 +39,9 @@ static enum store_status random_step(struct store *s, struct wanted *w,
 }
 
 /*
- * A2, F5: at whatever operation of the disk the power goes or the process
- * dies, the log is what the last finished step left or what the interrupted
- * one was about to, and nothing else; again and again on one disk.
+ * A2, F5: whichever disk operation a crash or a power failure interrupts, the
+ * log is as it was before the interrupted step or after it. The test repeats
+ * this many times on one disk.
  */
 TEST(A2_F5_write_interrupted_by_a_crash_is_atomic, .runs = 60)
 {
@@ -100,8 +100,8 @@ TEST(G2_confirmed_write_survives_the_loss_of_all_unsynced_data)
 }
 
 /*
- * What a killed process wrote and never synced looks fine to the next one.
- * Once that one has opened the log, it may be believed: it is synced.
+ * Unsynced writes of a killed process look valid to the next process. Opening
+ * the log syncs them, so that they can be relied on.
  */
 TEST(F1_recovered_wal_is_synced_before_it_is_used)
 {
@@ -136,9 +136,9 @@ TEST(F1_recovered_wal_is_synced_before_it_is_used)
 }
 
 /*
- * A sync failed, the process died of it, the next one finds pages in the cache
- * that are on no disk and that no sync will bring there. If it reads them as
- * log, they are log for good.
+ * After a failed sync, the next process finds pages in the cache that are not
+ * on disk, and that no sync will write. If it accepts them as part of the log,
+ * it must make them durable.
  */
 TEST(F1_data_of_a_failed_sync_is_rewritten_or_gone, .runs = 60)
 {
@@ -236,7 +236,10 @@ TEST(F1_failed_sync_is_never_retried, .runs = 8)
     disk_free(d);
 }
 
-/* A life of the store from nothing; *w follows each step that was begun. */
+/*
+ * Create a store and run some steps on it. *w includes each step that was
+ * begun.
+ */
 static enum store_status live(struct disk *d, struct wanted *done,
                               struct wanted *w)
 {
@@ -320,9 +323,9 @@ static const struct {
 };
 
 /*
- * G7: each code at each call that can give it. It comes out as a status, the
- * store is poisoned, and the next start finds the log before or after. A write
- * that finds no space is the one that is repeated (F7).
+ * G7: inject each error code at each call that can return it. The store reports
+ * it and is poisoned, and the next start finds the log as it was before or
+ * after the step. Only a write that finds no space is retried (F7).
  */
 TEST(G7_every_disk_error_is_reported,
      .runs = (sizeof refusals / sizeof refusals[0]))
@@ -355,8 +358,8 @@ TEST(G7_every_disk_error_is_reported,
 }
 
 /*
- * F7: the n-th write finds no space. Nothing of that call counts, neither then
- * nor after a crash, and repeated it is done.
+ * F7: the n-th write finds no space. The call has no effect, neither at once
+ * nor after a crash, and a retry succeeds.
  */
 TEST(F7_write_rejected_by_a_full_disk_can_be_retried, .runs = 24)
 {
@@ -383,14 +386,14 @@ TEST(F7_write_rejected_by_a_full_disk_can_be_retried, .runs = 24)
             ck_assert_ptr_nonnull(strstr(store_error(s), "full"));
             ck_assert(store_holds(s, &before));
         }
-        if (failed && _i % 3 == 0) { /* it ends now, somehow */
+        if (failed && _i % 3 == 0) { /* the process ends now */
             store_close(s);
             disk_restart(d, _i % 2);
             ck_assert_int_eq(open_and_compare(d, &before, NULL), 'a');
             disk_free(d);
             continue;
         }
-        if (failed) { /* again, and not the same: less than what it left */
+        if (failed) { /* retry with a write that is shorter than the remains */
             after = before;
             ck_assert_int_eq(write_entries(s, &after, 41, 1, 2), STORE_OK);
         }
@@ -403,7 +406,7 @@ TEST(F7_write_rejected_by_a_full_disk_can_be_retried, .runs = 24)
     ck_assert_int_gt((int)n, 8);
 }
 
-/* How many times a write of so many entries to a new log calls the disk. */
+/* The number of disk writes for appending n_entries to a new log. */
 static uint64_t count_writes(size_t n_entries)
 {
     static struct wanted w;
@@ -455,9 +458,10 @@ TEST(F7_remains_of_a_rejected_write_are_not_damage)
 }
 
 /*
- * F7: a checkpoint has moved all of the WAL, and its new header, with which it
- * would begin again, is refused. So the old frames still count: if the power
- * goes while they are tidied away, the first ones must not be left alone.
+ * F7: a checkpoint has moved the whole WAL, and the write of the WAL's new
+ * header fails. The old frames are therefore still valid. If the power fails
+ * while they are being cleared, the first frames must not survive without the
+ * later ones.
  */
 TEST(F7_rejected_write_of_the_wal_header_leaves_its_frames_unchanged)
 {
@@ -504,7 +508,7 @@ TEST(F7_sync_without_space_is_not_retried)
 
 /* ---- the WAL's size ------------------------------------------------------ */
 
-/* G3: however busy, without one call of store_checkpoint(). */
+/* G3: the limit holds under any load, without a call of store_checkpoint(). */
 TEST(G3_wal_stays_within_its_limit)
 {
     struct disk *d = disk_new(1, 4096);
@@ -532,7 +536,7 @@ TEST(G3_wal_stays_within_its_limit)
     disk_free(d);
 }
 
-/* G6: rows that went make room for new ones; the file does not grow. */
+/* G6: new rows reuse the space of deleted rows, so the file does not grow. */
 TEST(G6_regularly_compacted_log_keeps_its_file_size)
 {
     struct disk *d = disk_new(1, 4096);

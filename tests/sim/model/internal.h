@@ -7,14 +7,16 @@
 #include "command.pb-c.h"
 #include "tests/sim/model/model.h"
 
-/* Each changes a key at the next revision. */
+/* Each of these functions changes a key at the next revision. */
 void model_put(struct model *m, const char *key, uint64_t value, int64_t lease);
 void model_delete(struct model *m, struct model_pair *p);
 
 struct model_pair *model_insert(struct model *m, const char *key);
 struct model_pair *model_find(const struct model *m, const char *key);
-/* The pairs from key up to end as of a revision, in key order; end "": key
- * alone. release: give the memory back. */
+/*
+ * The pairs from key up to end as of a revision, in key order; An empty end
+ * selects the key alone. A view must be released.
+ */
 struct model_view {
     const struct model_pair *pairs;
     size_t n;
@@ -40,7 +42,9 @@ void model_take_text(char out[MODEL_KEY_SIZE], ProtobufCBinaryData b);
 bool model_may_write(const Pawl__Command__V1__Command *c, const char *from,
                      const char *end);
 
-/* *answer gets what model_txn_answer() makes of the response. */
+/*
+ * Apply a transaction. out->answer gets the model_txn_answer() of its response.
+ */
 enum status model_txn(struct model *m, const Etcdserverpb__TxnRequest *rq,
                       struct model_outcome *out, size_t *changes);
 

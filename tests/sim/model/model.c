@@ -56,7 +56,7 @@ __attribute__((format(printf, 2, 3))) static void fail(struct model *m,
 
 uint64_t model_value(const void *data, size_t size)
 {
-    return XXH3_64bits(data, size) | 1; /* 0 is none */
+    return XXH3_64bits(data, size) | 1; /* 0 means no value */
 }
 
 uint64_t model_mix(uint64_t hash, struct slice key, uint64_t value,
@@ -174,7 +174,7 @@ void model_take_text(char out[MODEL_KEY_SIZE], ProtobufCBinaryData b)
         memcpy(out, b.data, b.len);
     }
     if (b.len == 1 && b.data[0] == 0) {
-        out[0] = 0x7f; /* the end of a range that has none */
+        out[0] = 0x7f; /* the end of an unbounded range */
     }
 }
 
@@ -204,7 +204,10 @@ static void grant(struct model *m, int64_t id, int64_t ttl_s)
     m->content += model_lease_part(id, ttl_s > 0 ? ttl_s : 1);
 }
 
-/* With its keys, at one revision. Returns how many there were. */
+/*
+ * Revoke a lease, and delete its keys at one revision. Returns the number of
+ * keys.
+ */
 static size_t revoke(struct model *m, int64_t id)
 {
     struct model_lease *l = find_lease(m, id);
@@ -250,7 +253,7 @@ static bool has_mode_of(const struct model_pair *p, ProtobufCBinaryData value)
            model_mode_of(model_value(value.data, value.len));
 }
 
-/* Is it NAME/<its own lease in hex>? */
+/* Is the key NAME/<its own lease in hex>, and so in the lock's queue? */
 static bool is_entry(const struct model_pair *p, const char *name)
 {
     char key[2 * MODEL_KEY_SIZE];
@@ -524,8 +527,10 @@ static void look_at_locks(struct model *m)
     }
 }
 
-/* O10: a resource outside, which refuses tokens below that of the oldest
- * holder, refuses no holder. */
+/*
+ * O10: an external resource that rejects tokens below that of the oldest holder
+ * must never reject a holder.
+ */
 static enum status check_fence(struct model *m, const command *c)
 {
     char key[MODEL_KEY_SIZE];
@@ -580,7 +585,10 @@ static enum status apply_guard(struct model *m,
     return ST_OK;
 }
 
-/* Its fence, if it has one, is a holder's. No guard covers a lock queue. */
+/*
+ * Check a write against the guards. Its fence, if any, is known to be a
+ * holder's. No guard covers a lock queue.
+ */
 static enum status check_guards(const struct model *m, const command *c)
 {
     char lock[MODEL_KEY_SIZE] = "", end[MODEL_KEY_SIZE];
@@ -719,7 +727,7 @@ static void apply_publish(struct model *m,
     }
 }
 
-/* Those of the founding members are in the first configuration. */
+/* The keys of the founding members are in the first configuration. */
 static void take_keys(struct model *m, const struct raft_configuration *c)
 {
     Pawl__Command__V1__MemberList *list =
@@ -820,7 +828,10 @@ static enum status replay(const struct model *m, const command *c,
     return first->status;
 }
 
-/* False: it is not executed. All leases are granted without a user. */
+/*
+ * Returns false if the command is not to be executed. All leases are granted
+ * without a user.
+ */
 static bool admit_sequence(struct model *m, const command *c,
                            struct model_outcome *out)
 {

@@ -14,7 +14,7 @@
 #include "proto/base/status.h"
 #include "raft/raft.h"
 
-#define MODEL_KEY_SIZE 48 /* of a longer key, the model knows the start */
+#define MODEL_KEY_SIZE 48 /* longer keys are truncated */
 #define MODEL_LOCKS_MAX 16
 #define MODEL_HOLDERS_MAX 256
 
@@ -34,12 +34,12 @@ struct model_pair {
     int64_t create_revision, mod_revision, version, lease;
 };
 
-/* What a command should have answered. */
+/* The expected result of a command. */
 struct model_outcome {
     uint64_t member, incarnation, request;
     enum status status;
     int64_t revision;
-    /* put, delete: hash of the value that was there; 0: none */
+    /* For a put or delete: the hash of the previous value, or 0. */
     uint64_t previous;
     int64_t deleted;
     uint64_t answer;            /* txn: model_txn_answer() of its response */
@@ -50,9 +50,9 @@ struct model_outcome {
     /* lock release */
     bool released, holds;
     int64_t granted;  /* a lease that begins */
-    int64_t expired;  /* one that an expiry ended which counted */
+    int64_t expired;  /* a lease that this command expired */
     uint64_t content; /* hash of all keys and leases after it */
-    bool is_own;      /* proposed by a member of itself */
+    bool is_own;      /* proposed by a member, not a client */
 };
 
 struct model_lease {
@@ -63,12 +63,12 @@ struct model_lease {
     raft_index written_index;
 };
 
-/* Of one lock name: what fencing promises of it (O10). */
+/* The state of one lock, for checking its fencing tokens (O10). */
 struct model_lock {
     char name[MODEL_KEY_SIZE];
     struct model_pair holders[MODEL_HOLDERS_MAX]; /* the oldest first */
     size_t n_holders;
-    int64_t highest; /* token that ever held it */
+    int64_t highest; /* the highest token of any holder so far */
     /* The highest token of an oldest holder at a guarded command: what a
      * resource outside would keep. */
     int64_t accepted;
@@ -111,27 +111,37 @@ struct model {
 void model_init(struct model *m);
 void model_release(struct model *m);
 
-/* The next committed entry; its outcome stays m->outcomes[e->index]. */
+/*
+ * Apply the next committed entry. Its outcome stays in m->outcomes[e->index].
+ */
 const struct model_outcome *model_apply(struct model *m,
                                         const struct raft_entry *e);
 
-/* The pair as of that revision; NULL: there was none. */
+/* The pair as of this revision, or NULL if the key did not exist. */
 const struct model_pair *model_at(const struct model *m, const char *key,
                                   int64_t revision);
-/* Is that pair the one which a member sends? Of a deletion only its key and
- * revision count. */
+/*
+ * Does kv, which a member sent, equal p? For a deletion, only the key and the
+ * revision are compared.
+ */
 bool model_is_pair(const struct model_pair *p, const Mvccpb__KeyValue *kv);
-/* The pair below NAME/ with the lowest create_revision, as of a revision: the
- * holder of that lock, or the leader. False: there is none. */
+/*
+ * The pair below NAME/ with the lowest create_revision, as of a revision: the
+ * holder of that lock, or the leader. Returns false if there is no such pair.
+ */
 bool model_oldest(const struct model *m, const char *name, int64_t revision,
                   struct model_pair *oldest);
-/* The live pairs with that prefix as of a revision: how many, and a hash that
- * model_mix() makes in key order. */
+/*
+ * Count the pairs with this prefix as of a revision, and hash them in key order
+ * with model_mix().
+ */
 size_t model_range(const struct model *m, const char *prefix, int64_t revision,
                    uint64_t *hash);
-/* A transaction that only reads, as of a revision, and a hash of all that a
- * response contains except revisions in headers. With ST_COMPACTED, *answer is
- * what it was before the compaction. */
+/*
+ * Execute a read-only transaction as of a revision. *answer gets a hash of the
+ * response, except for the revisions in its headers. With ST_COMPACTED, it is
+ * the hash from before the compaction.
+ */
 enum status model_read(struct model *m, const Etcdserverpb__TxnRequest *rq,
                        int64_t revision, uint64_t *answer);
 uint64_t model_txn_answer(const Etcdserverpb__TxnResponse *rs);
@@ -148,7 +158,7 @@ uint64_t model_lease_part(int64_t id, int64_t ttl_s);
 
 enum model_mode model_mode_of(uint64_t value);
 
-/* Did that member say which store is its own? */
+/* Has this member published its key? */
 bool model_has_key(const struct model *m, raft_id id);
 
 const struct model_lease *model_lease(const struct model *m, int64_t id);

@@ -26,7 +26,10 @@ bool model_is_in(const char *key, const char *from, const char *end)
                           : strcmp(key, from) >= 0 && strcmp(key, end) < 0;
 }
 
-/* Keys are few, so what was live is found key by key. */
+/*
+ * Collect the pairs that were live at a revision. Keys are few, so a simple
+ * scan is enough.
+ */
 static void collect(const struct model *m, const char *key, const char *end,
                     int64_t revision, struct model *then)
 {

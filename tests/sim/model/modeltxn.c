@@ -19,7 +19,7 @@ typedef Etcdserverpb__RequestOp request_op;
 
 struct execution {
     struct model *m;
-    int64_t revision; /* that is read; of a transaction that writes, none */
+    int64_t revision; /* the revision that a read-only transaction reads */
     bool writes;
     bool succeeded[NESTED_MAX]; /* by transaction, the outermost first */
     size_t n, at;
@@ -97,7 +97,9 @@ static int order_of(int64_t a, int64_t b)
     return a < b ? -1 : a > b;
 }
 
-/* Of values only whether they are equal is known. */
+/*
+ * The model has only hashes of values, so it compares them for equality only.
+ */
 static bool holds_for(const Etcdserverpb__Compare *c,
                       const struct model_pair *p)
 {
@@ -307,7 +309,10 @@ static void execute(struct execution *x, const txn_request *rq)
     }
 }
 
-/* What a read shows is known even if it is compacted by now. */
+/*
+ * The model knows the result of a read even if its revision is compacted by
+ * now.
+ */
 static enum status run(struct execution *x, const txn_request *rq)
 {
     enum status st;

@@ -29,7 +29,10 @@ static raft_index committed_part(const struct oracle *o,
     return i;
 }
 
-/* A log that lost its end, as a history; false: it holds what never was. */
+/*
+ * Convert a log that lost its end into a history. Returns false if it has
+ * entries that never existed.
+ */
 static bool history_of(struct process *p, const struct store_content *c,
                        struct history *h)
 {
@@ -91,8 +94,8 @@ static void accept_lost_end(struct process *p, const struct store_content *c)
 }
 
 /*
- * The log is what was confirmed, or that and the last write. Damage changes
- * that only as a repair says.
+ * The log must be the confirmed one, with or without the last write. Only a
+ * repair of damage may change that.
  */
 static void check_log(struct process *p)
 {
@@ -121,8 +124,10 @@ static void check_log(struct process *p)
     if (p->is_replaced) {
         p->log_peak = (struct log_peak){0};
     }
-    /* A new file; or all entries are there and correct: the damaged ones were
-     * rewritten with others of their page, or truncated. */
+    /*
+     * The damage is gone if the file is new, or if all entries are correct: the
+     * damaged ones were rewritten with others of their page, or truncated.
+     */
     p->damaged.log &= !p->is_replaced && !p->damaged.entry;
     p->damaged.entry &= p->damaged.log;
     p->has_maybe = false;
@@ -195,8 +200,10 @@ struct content {
     uint64_t sum;
 };
 
-/* A cold value is compared with the model when a client reads it. Here only the
- * rest of its pair is. */
+/*
+ * A cold value is compared with the model when a client reads it. Here only the
+ * rest of its pair is compared.
+ */
 static uint64_t value_of(const struct model *m, const struct kv_change *pair)
 {
     char key[MODEL_KEY_SIZE];
@@ -242,7 +249,7 @@ static bool is_elsewhere(const struct process *p, raft_index applied)
     if (applied == p->saved ||
         (applied > p->saved &&
          applied == p->start->dir.log_start.installed_index)) {
-        return false; /* of a snapshot, what it holds shows the rest */
+        return false; /* for a snapshot, the content is checked instead */
     }
     for (size_t i = 0; i < p->n_saving; i++) {
         if (p->saving[i] == applied) {
@@ -263,8 +270,10 @@ static unsigned n_set_aside(const struct process *p)
     return n;
 }
 
-/* Damage from now on affects another file; unless a power failure undoes the
- * rename of this one. */
+/*
+ * Record that the damaged file was renamed. Later damage affects the new file,
+ * unless a power failure undoes the rename.
+ */
 static void note_set_aside(struct process *p)
 {
     unsigned n = n_set_aside(p);
@@ -276,7 +285,7 @@ static void note_set_aside(struct process *p)
     p->n_aside = n;
 }
 
-/* Is that what all agreed on? */
+/* Does the member's state equal the committed state at its applied index? */
 static bool state_is_right(const struct process *p)
 {
     const struct cluster *c = p->cluster;
@@ -381,7 +390,7 @@ static void finish(struct process *p)
     }
 }
 
-/* A start, or what ends a repair, may be interrupted anywhere. */
+/* A start, or the last step of a repair, may be interrupted anywhere. */
 static void maybe_stop(struct process *p)
 {
     struct cluster *c = p->cluster;
@@ -391,7 +400,7 @@ static void maybe_stop(struct process *p)
     }
 }
 
-/* A server without data knows which member it is. */
+/* A server without data has learned its member id. */
 static void enter(struct process *p)
 {
     bool joined = p->flags.member_id != p->cluster->machines[p->place].id;
@@ -404,7 +413,7 @@ static void enter(struct process *p)
           joined ? ", as others say" : "");
 }
 
-/* Its questions to other members came to that. */
+/* The member's queries to the other members have failed for good. */
 static void give_up(struct process *p, const char *why)
 {
     char text[DATADIR_ERROR_BYTES];
@@ -422,7 +431,7 @@ static void end_as_removed(struct process *p)
     process_end_for_good(p, "it was removed");
 }
 
-/* What the start came to. */
+/* Check the result of the start. */
 static void judge(struct process *p, enum start_status status)
 {
     if (disk_stopped(p->disk)) {
@@ -455,7 +464,7 @@ static void judge(struct process *p, enum start_status status)
     }
 }
 
-/* The repair is over: what the log must hold from now on. */
+/* Record what the log must hold now that the repair is complete. */
 static void note_repair(struct process *p)
 {
     bool is_exact = p->start->dir.salvage.has_end;
@@ -527,7 +536,7 @@ static void set_flags(struct process *p)
     };
 }
 
-/* False: its key cannot be read. */
+/* Returns false if the member's key cannot be read. */
 static bool open_process(struct process *p)
 {
     static const struct rpc_limits limits;

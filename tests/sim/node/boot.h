@@ -9,25 +9,35 @@
 #include "tests/sim/events.h"
 #include "tests/sim/node/process.h"
 
-/* If the disk refuses it tries again later. */
+/* Start the member. If the disk fails, the start is retried later. */
 void boot(struct process *p);
-/* Then it is not up, but has work under way. */
+/*
+ * Is the member repairing its data? It is not up yet, but has work in progress.
+ */
 bool boot_is_repairing(const struct process *p);
-/* Other members, which member it is: it has no data. */
+/* Is the member without data, and asking other members for its id? */
 bool boot_is_asking(const struct process *p);
-/* Does it take that event though it is not up? */
+/* Does the member handle this event although it is not up? */
 bool boot_takes(const struct process *p, const struct event *e);
-/* With each tick until it is up. */
+/* Continue the start. Call it at each tick until the member is up. */
 void boot_step(struct process *p);
 
-/* What of its log counts, at that place: it may have acknowledged the entry
- * before its log lost its end. */
+/*
+ * The history that counts as the member's log at this index. The member may
+ * have acknowledged the entry before its log lost its end.
+ */
 const struct history *boot_counts(const struct process *p, raft_index index,
                                   const struct place *at);
-/* Its log had lost its end, and its disk does not show yet that it may vote. */
+/*
+ * True if the member's log lost its end, and its disk does not show yet that it
+ * may vote again.
+ */
 bool boot_must_abstain(const struct process *p);
-/* It sends m. After its log lost its end it must abstain; and no vote may go to
- * a candidate that lacks a committed entry of the lost log. */
+/*
+ * Check a message that the member sends. After its log lost its end it must
+ * abstain; and no vote may go to a candidate that lacks a committed entry of
+ * the lost log.
+ */
 void boot_check_message(struct process *p, const struct raft_message *m);
 
 #endif

@@ -14,16 +14,19 @@
 /* As in server/node/state.c: the entries that the log keeps for a snapshot. */
 #define RETAIN_TAILS_MAX 10
 #define RETAIN_ENTRIES_MAX 10000
-#define STATE_WAL_PAGES                                                        \
-    (8 * (uint64_t)STATEDB_PAGES_PER_MIB) /* if the options do not say */
+#define STATE_WAL_PAGES (8 * (uint64_t)STATEDB_PAGES_PER_MIB) /* the default   \
+                                                               */
 
 #define LOG_PAGE_SIZE 4096
 #define FRAME_HEADER_SIZE 24
-/* What an empty database takes, and what is in the way of being removed. */
+/* Pages for an empty database, and for data that is being removed. */
 #define FILE_PAGES 32
-/* Pages that are half full, and compacted entries that are not deleted yet. */
+/*
+ * A factor for half-full pages, and for compacted entries that are not deleted
+ * yet.
+ */
 #define WASTE 3
-/* Of a row, beside what the entry brought. */
+/* The overhead of a row, beyond the entry's data. */
 #define LOG_ROW_BYTES 64
 #define STATE_ROW_BYTES 200
 
@@ -54,7 +57,7 @@ static uint64_t log_bytes_max(const struct process *p)
            WASTE * (p->log_peak.bytes + LOG_ROW_BYTES * p->log_peak.entries);
 }
 
-/* It keeps every change. */
+/* The bound assumes that the state keeps every change. */
 static uint64_t state_bytes_max(const struct process *p)
 {
     const struct history *h = &p->cluster->oracle.committed;
@@ -66,7 +69,10 @@ static uint64_t state_bytes_max(const struct process *p)
            WASTE * (h->places[h->last].bytes + STATE_ROW_BYTES * h->last);
 }
 
-/* Full, when a transaction that may change all of the file comes on top. */
+/*
+ * The largest WAL is a full one, plus a transaction that changes the whole
+ * file.
+ */
 static uint64_t wal_bytes_max(uint64_t page_size, uint64_t pages,
                               uint64_t file_bytes_max)
 {
@@ -104,7 +110,7 @@ void bounds_check(struct process *p)
     look_at_size(p, "snapshot/outgoing.db", state);
 }
 
-/* A small file that was to take the place of another. */
+/* Is this a temporary file that was to replace another file? */
 static bool is_unfinished(const char *name)
 {
     size_t size = strlen(name);
@@ -112,8 +118,10 @@ static bool is_unfinished(const char *name)
     return size > 4 && strcmp(name + size - 4, ".new") == 0;
 }
 
-/* What may lie in a data directory while nothing is under way: a snapshot that
- * broke off may be gone on with, until the next one takes its place. */
+/*
+ * May this file be in an idle data directory? An interrupted snapshot may stay,
+ * to be resumed, until the next one replaces it.
+ */
 static bool is_of_use(const struct process *p, const char *name)
 {
     static const char *const names[] = {
@@ -132,12 +140,14 @@ static bool is_of_use(const struct process *p, const char *name)
     if (strncmp(name, "level-", 6) == 0) {
         return p->cluster->level_index != 0;
     }
-    /* One that the disk did not let go: the next start tries again. */
+    /*
+     * A disk error may have prevented its removal; the next start tries again.
+     */
     return is_unfinished(name) &&
            disk_file_size(p->disk, name) < STATEDB_PAGE_BYTES;
 }
 
-/* Files that were damaged are kept, for a person. */
+/* Damaged files are kept for the operator, so they are allowed. */
 static void look_at_names(struct process *p)
 {
     const char *name;
@@ -213,7 +223,7 @@ static bool is_named(const struct cluster *c, const struct process *p)
     return process_is_up(p) && seen_config_names(now, p->id);
 }
 
-/* Members that are there have answered all that they were sent. */
+/* Have all running members answered all messages from p? */
 static bool all_have_answered(const struct process *p)
 {
     struct cluster *c = p->cluster;
@@ -229,7 +239,7 @@ static bool all_have_answered(const struct process *p)
     return true;
 }
 
-/* NULL: nothing. */
+/* Describe what is pending at this member. Returns NULL if nothing is. */
 static const char *what_waits(const struct process *p)
 {
     const struct node *n = p->node;

@@ -1,25 +1,28 @@
 /*
- * bounds.h - nothing grows without bound (O12): what a member has on its disk,
- * waiting and under way stays within what its configuration, and the state that
- * all agreed on, make of it.
+ * bounds.h - checks that nothing grows without bound (O12). A member's files,
+ * queues and open requests must stay within limits that follow from its
+ * configuration and the committed state.
  */
 #ifndef TESTS_SIM_BOUNDS_H
 #define TESTS_SIM_BOUNDS_H
 
 #include "tests/sim/node/process.h"
 
-/* Its log is another now. */
+/* Record that the member's log has changed. */
 void bounds_note_log(struct process *p);
-/* Check the sizes of its files. Call it now and then. */
+/* Check the sizes of the member's files. Call it now and then. */
 void bounds_check(struct process *p);
-/* Its clock ticks. */
+/* Call it at each tick of the member. */
 void bounds_tick(struct process *p);
-/* state.db holds all up to index, and the node knows. */
+/*
+ * Check the log's compaction when the node learns that state.db holds all
+ * entries up to index.
+ */
 void bounds_check_compaction(struct process *p, raft_index index);
 
 /* Faults are over and clients are idle: is nothing waiting or under way? */
 bool bounds_is_idle(const struct cluster *c);
-/* Then: no more than that, and no file that is of no use. */
+/* Check that an idle cluster has nothing pending, and no unneeded files. */
 void bounds_check_idle(struct cluster *c);
 
 #endif

@@ -21,10 +21,16 @@
 #include "tests/sim/node/upgrades.h"
 #include "tests/sim/system/threads.h"
 
-/* O12: within so many of the longest election timeouts. */
+/*
+ * O12: the cluster must make progress within this number of the longest
+ * election timeouts.
+ */
 #define LIVENESS_TIMEOUTS 40
-/* And this many lookups in a row: one that still fails, that of a new member,
- * and that of its name by the others, at each of its two addresses. */
+/*
+ * The bound also allows for this number of name lookups in a row: one that
+ * still fails, that of a new member, and that of its name by the other members,
+ * at each of its two addresses.
+ */
 #define LIVENESS_LOOKUPS 4
 /* A copy for a snapshot stays half a minute, in case a transfer breaks; a
  * transfer that receives nothing takes half of that to end. */
@@ -112,7 +118,10 @@ void cluster_name_request(struct cluster *c, uint64_t incarnation,
         (struct request_key){incarnation, request, attempt};
 }
 
-/* A fault hits the member soon after: its response must hold all the same. */
+/*
+ * Schedule a fault at this member soon. Its response must remain true in spite
+ * of the fault.
+ */
 void cluster_schedule_targeted_fault(struct cluster *c, const struct process *p)
 {
     struct event e = {
@@ -156,7 +165,7 @@ void cluster_answer(struct cluster *c, struct process *p, uint64_t attempt,
 
 /* ---- what is committed --------------------------------------------------- */
 
-/* Returns the operation that the entry is of; NULL: none. */
+/* Returns the operation that the entry belongs to, or NULL. */
 static const struct op *note_effect(struct cluster *c,
                                     const struct model_outcome *m,
                                     const struct applied *result)
@@ -167,7 +176,7 @@ static const struct op *note_effect(struct cluster *c,
     struct attempt *a;
 
     if (m->is_own) {
-        return NULL; /* a member's own */
+        return NULL; /* a member proposed it by itself */
     }
     if (key == NULL || key->request == 0) {
         oracle_fail(&c->oracle, "O11: entry %" PRIu64 " has no request",
@@ -468,7 +477,7 @@ static void handle(struct cluster *c, struct event *e)
     message_free(e->message);
 }
 
-/* Run until that time, or until a claim becomes true (NULL: never). */
+/* Run until end_us, or until done() returns true. done may be NULL. */
 static void run_until(struct cluster *c, uint64_t end_us,
                       bool (*done)(const struct cluster *c))
 {
@@ -513,7 +522,7 @@ static void end_faults(struct cluster *c)
         p->bad_disk_until_us = 0;
         disk_set_faults(p->disk, &none);
         if (!process_is_running(p)) {
-            p->life++; /* the start that is scheduled is too late */
+            p->life++; /* cancels the scheduled start, which is too late */
             boot(p);
         }
     }
@@ -557,8 +566,10 @@ static bool leases_are_gone(const struct cluster *c)
     return c->model.n_leases == 0 && have_caught_up(c);
 }
 
-/* Nor does a member work on one that its client has given up: a waiter for a
- * lock has its lease renewed as long. */
+/*
+ * No member may still work on an operation that its client has given up,
+ * because a lock waiter's lease is renewed for as long as it waits.
+ */
 static bool no_op_is_open(const struct cluster *c)
 {
     for (unsigned i = 0; i < c->n_places; i++) {
@@ -580,13 +591,13 @@ bool cluster_has_no_open_op(const struct cluster *c)
     return no_op_is_open(c);
 }
 
-/* So long at most by any clock, in simulated time; with some room. */
+/* The simulated time that `us` lasts on the slowest clock, with a margin. */
 static uint64_t by_slowest_clock(const struct cluster *c, uint64_t us)
 {
     return us * 110 / (100 - c->options.drift_percent);
 }
 
-/* To read a piece, send it, write it, and get the acknowledgement. */
+/* The time to read, send, write and acknowledge the pieces of a snapshot. */
 static uint64_t snapshot_pieces_us(const struct cluster *c, uint64_t bytes)
 {
     const struct run_options *o = &c->options;
@@ -602,9 +613,9 @@ static uint64_t snapshot_pieces_us(const struct cluster *c, uint64_t bytes)
 }
 
 /*
- * How long the snapshots take that a leader has to send now: to all members
- * together so many bytes a second, and the first is there when the last is;
- * and each piece by itself, where few may be under way.
+ * The time for the snapshots that a leader has to send now. The rate limit is
+ * shared by all transfers, so they end together. With a small window, each
+ * piece also takes its own round trip.
  */
 static uint64_t snapshots_us(const struct cluster *c)
 {
@@ -632,7 +643,7 @@ static uint64_t snapshots_us(const struct cluster *c)
                                      snapshot_pieces_us(c, longest));
 }
 
-/* First the member that has not caught up. */
+/* Fail the run. The message first names the member that has not caught up. */
 static void fail_to(struct cluster *c, const char *claim)
 {
     char laggard[200] = "all have caught up", all[400];
@@ -724,8 +735,11 @@ static void check_liveness(struct cluster *c)
               no_op_is_open);
     /* A delayed copy of a forwarded keepalive still renews its lease. */
     run_until(c, last_detour_us, leases_are_gone);
-    /* Timeouts of operations take their time; then TTL, the clocks' drift,
-     * the grace of a new leader, and a second try of the revoke (I2, I10). */
+    /*
+     * Wait for the timeouts of operations, and then for the TTL, the clock
+     * drift, the grace period of a new leader, and a second attempt to revoke
+     * (I2, I10).
+     */
     let_leases_end(c, ttl_us + timeout_us + 2 * lease_us + 5000000);
     expect(c, bound_us, have_caught_up, "all members catch up");
     expect(c, bound_us, watchers_are_complete, "O9: watches get all events");
@@ -796,7 +810,9 @@ bool cluster_run(struct cluster *c)
     }
     watchers_init(c);
     disturb_founding(c);
-    /* All founders have to run at a time once: in most runs they do at first.
+    /*
+     * All founding members must run at the same time once. In most runs they do
+     * so before the faults begin.
      */
     if (cluster_chance(c, 800000)) {
         run_until(c, c->options.length_us, machines_founders_had_data);
@@ -825,7 +841,10 @@ static void commit_founding(struct cluster *c, const struct raft_entry *e)
     cluster_commit(c, e);
 }
 
-/* Until a member writes the founding entry, one without keys stands for it. */
+/*
+ * Until a member writes the founding entry, the oracles use one without keys in
+ * its place.
+ */
 static void expect_founding(struct cluster *c)
 {
     struct buffer b = {0};
@@ -871,9 +890,11 @@ void cluster_note_founding(struct cluster *c, const struct process *p,
     c->gone[0].last = 0; /* no member has got anything from it */
 }
 
-/* Does a member have it? Otherwise it is assigned again: a member that finds
- * none asks often, and ids are few. If two members get the same one, the leader
- * rejects one of them. */
+/*
+ * Does a member have this id? Unused ids are assigned again, because a machine
+ * without an id asks often, and ids are few. If two members get the same id,
+ * the leader rejects one of them.
+ */
 static bool is_taken(const struct cluster *c, raft_id id)
 {
     for (size_t i = 0; i < c->oracle.configs.n; i++) {

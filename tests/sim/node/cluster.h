@@ -69,12 +69,12 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     uint64_t quotas_freed, too_small_exits, dead_replicas, delegated_snapshots;
     uint64_t full_volumes, full_starts, ballasts;
     uint64_t rollbacks, levels_used, too_old_exits, too_old_starts;
-    /* Runs in which that happened: */
+    /* The number of runs in which each of these happened. */
     uint64_t damaged_runs, disjoint_runs, changed_too, snapshots_too;
     uint64_t checked_keys, checked_ops, undecided;
 };
 
-#define PAUSE_US 4000000 /* at most, of a process */
+#define PAUSE_US 4000000 /* the longest pause of a process */
 
 struct cluster {
     struct run_options options;
@@ -85,10 +85,13 @@ struct cluster {
     struct trace trace;
     struct oracle oracle;
     uint64_t wiped_founders; /* while only entry 1 was committed; bit: place */
-    /* What the flags of each say; id: as a founder. The founders come first. */
+    /*
+     * The flags of each machine; id is its id as a founding member. The
+     * founding members come first.
+     */
     struct member machines[NODES_MAX];
     unsigned n_places;
-    raft_id last_id;              /* given to a member */
+    raft_id last_id;              /* the last id given to a member */
     struct history gone[IDS_MAX]; /* content of lost disks, which their members
                                      may have acknowledged */
     struct change_request *change_requests; /* see members.h */
@@ -117,10 +120,10 @@ struct cluster {
     size_t n_parts, room_parts;
     struct watcher watchers[WATCHERS_MAX];
     size_t n_watchers;
-    int64_t revision_seen; /* highest one that a client got an answer with */
+    int64_t revision_seen; /* highest in any response so far */
 
-    bool is_over;       /* all of it: nothing new is begun */
-    bool faults_over;   /* faults are over */
+    bool is_over;       /* the run has ended */
+    bool faults_over;   /* no more faults are injected */
     bool requests_over; /* clients begin nothing new */
     bool watches_over;  /* clients watch no more */
     raft_index faults_over_index;
@@ -135,7 +138,10 @@ struct request_key {
 struct cluster *cluster_new(const struct run_options *o);
 void cluster_free(struct cluster *c);
 
-/* Run to the end. False: an oracle failed, c->oracle.failure says how. */
+/*
+ * Run to the end. Returns false if an oracle failed; c->oracle.failure has the
+ * reason.
+ */
 bool cluster_run(struct cluster *c);
 
 /* The first start of p writes this entry. It may differ from an earlier first
@@ -143,7 +149,7 @@ bool cluster_run(struct cluster *c);
 void cluster_note_founding(struct cluster *c, const struct process *p,
                            const struct raft_entry *e);
 
-/* Run until that time, or until a claim becomes true (NULL: never). */
+/* Run until end_us, or until done() returns true. done may be NULL. */
 void cluster_run_until(struct cluster *c, uint64_t end_us,
                        bool (*done)(const struct cluster *c));
 
@@ -163,19 +169,21 @@ bool cluster_has_no_open_op(const struct cluster *c);
 /* A new try of an operation. */
 uint64_t cluster_attempt(struct cluster *c, uint64_t op);
 
-/* For members. */
+/* The member has become the leader. */
 void cluster_elected(struct cluster *c, const struct process *p);
-/* A machine in use. */
+/* Draw a machine that is in use. */
 struct process *cluster_draw_place(struct cluster *c);
-/* NULL: it has no machine (any more). */
+/* The process of a member, or NULL if the member has no machine. */
 struct process *cluster_member(struct cluster *c, raft_id id);
 raft_id cluster_new_id(struct cluster *c);
-/* By ids, [id - 1]: the log on that member's disk, or what counts as its log.
+/*
+ * Set durable[id - 1] to the log on each member's disk, or to what counts as
+ * its log.
  */
 void cluster_histories(const struct cluster *c, raft_index index,
                        const struct place *at,
                        const struct history *durable[IDS_MAX]);
-/* A fault hits it within the time that messages and disks take. */
+/* Schedule a fault at p, within the delays of messages and disks. */
 void cluster_schedule_targeted_fault(struct cluster *c,
                                      const struct process *p);
 /* The next entry is committed. */

@@ -26,7 +26,7 @@ static const struct seen_config *config_now(const struct cluster *c)
     return configs_at(&o->configs, &o->committed, o->committed.last);
 }
 
-/* The machine that is that member, for ever or not; NULL: none is. */
+/* The machine that currently runs this member, or NULL. */
 static const struct process *machine_of(const struct cluster *c, raft_id id)
 {
     const struct process *p = cluster_member((struct cluster *)c, id);
@@ -34,7 +34,7 @@ static const struct process *machine_of(const struct cluster *c, raft_id id)
     return p != NULL && p->in_use && !p->over ? p : NULL;
 }
 
-/* Which machine is at its address; see machines_init(). */
+/* The place of the machine at the member's address; see machines_init(). */
 static unsigned member_place(const struct member *m)
 {
     const char *port = strrchr(m->peer_urls[0], ':') + 1;
@@ -52,8 +52,10 @@ static bool has_url(const struct member *m, const char *url)
     return false;
 }
 
-/* It has no member id yet, and may become m: it has the address for which it
- * asks. */
+/*
+ * True if p has no member id yet, and has the address of m, so that it may
+ * become m.
+ */
 static bool may_become(const struct process *p, const struct member *m)
 {
     return p->in_use && !p->over && p->id == 0 &&
@@ -84,7 +86,7 @@ bool convergence_is_replaced(const struct cluster *c, const struct member *m)
 
 /* ---- what cannot be expected --------------------------------------------- */
 
-/* Does one of the members run where that one was once? */
+/* Does a current member run at the address that `known` once had? */
 static bool is_still_there(const struct cluster *c, const struct process *p,
                            const struct member *known,
                            const struct seen_config *now)
@@ -114,9 +116,9 @@ bool convergence_is_cut_off(const struct cluster *c, const struct process *p)
 }
 
 /*
- * It asks for its member id and gets none: no member without a machine has its
- * address (any more). It gives up or waits, as it was started before it was
- * added.
+ * True if p asks for its member id and cannot get one, because no member
+ * without a machine has its address. It gives up or waits, like a server that
+ * was started before it was added.
  */
 static bool asks_in_vain(const struct cluster *c, const struct process *p,
                          const struct seen_config *now)
@@ -223,7 +225,7 @@ bool convergence_is_reached(const struct cluster *c, char *text, size_t size)
     return true;
 }
 
-/* ---- for people ---------------------------------------------------------- */
+/* ---- descriptions for failure messages ----------------------------------- */
 
 static const char *doing(const struct process *p)
 {

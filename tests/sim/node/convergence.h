@@ -12,14 +12,17 @@ struct cluster;
 struct member;
 struct process;
 
-/* A machine runs that member, or asks for its id and will run it: it has one of
- * the member's addresses. */
+/*
+ * True if a machine runs this member, or has one of its addresses and is asking
+ * for its id.
+ */
 bool convergence_has_machine(const struct cluster *c, const struct member *m);
-/* Another member is to take its place. */
+/* True if another member is to replace m. */
 bool convergence_is_replaced(const struct cluster *c, const struct member *m);
 
-/* Removed while it was unreachable, and no member uses an address that it knows
- * any more, as all have moved or were replaced: it cannot learn of its removal.
+/*
+ * True if p cannot learn of its removal: it was unreachable at that time, and
+ * all members whose addresses it has have moved or were replaced since.
  */
 bool convergence_is_cut_off(const struct cluster *c, const struct process *p);
 

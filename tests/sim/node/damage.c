@@ -23,8 +23,10 @@
 
 /* ---- what may be damaged ------------------------------------------------- */
 
-/* A state is rebuilt from the log, if that is not compacted by the time the
- * damage is detected, when other members may be gone. */
+/*
+ * Might the member need other members to rebuild its state? It uses its own
+ * log, but that may be compacted by the time the damage is detected.
+ */
 static bool needs_others(const struct process *p)
 {
     const struct run_options *o = &p->cluster->options;
@@ -40,7 +42,7 @@ bool damage_is_unrepaired(const struct process *p)
            w->diverged || ((w->state || w->rebuilt) && needs_others(p));
 }
 
-/* It votes, holds all that is committed, and nothing was done to it. */
+/* True if p is an undamaged voter that has all committed entries. */
 static bool is_whole(const struct cluster *c, const struct process *p)
 {
     const struct history *h = &c->oracle.committed;
@@ -64,7 +66,10 @@ static unsigned n_whole_beside(const struct cluster *c, const struct process *p)
     return n;
 }
 
-/* One member at a time: what it loses must be somewhere else. */
+/*
+ * Only one member is damaged at a time, because another member must have what
+ * it loses.
+ */
 static bool others_can_help(const struct cluster *c, const struct process *p)
 {
     for (unsigned i = 0; i < c->n_places; i++) {
@@ -124,8 +129,10 @@ static uint32_t load_be32(const uint8_t *p)
            p[3];
 }
 
-/* Where the last transactions of a WAL begin, the last one first; 0: there are
- * not so many. Returns where it ends. */
+/*
+ * Find where the last three transactions of a WAL begin, the last one first (0
+ * if there are fewer). Returns where the WAL ends.
+ */
 static size_t find_last(const uint8_t *wal, size_t size, size_t frame_size,
                         size_t begins[3])
 {
@@ -161,7 +168,7 @@ static size_t end_of_promised(const uint8_t *wal, size_t size,
     return begins[2] > WAL_HEADER_SIZE ? begins[2] : 0;
 }
 
-/* How much of it, from its begin, may be damaged. */
+/* The number of bytes at the start of the file that may be damaged. */
 static size_t size_to_harm(const struct process *p, enum file f)
 {
     long size = disk_file_size(p->disk, names[f]);
@@ -178,7 +185,9 @@ static size_t size_to_harm(const struct process *p, enum file f)
     return (size_t)size;
 }
 
-/* The version in a file's head, which nothing vouches for. */
+/*
+ * The version in a file's header is not damaged, because no checksum covers it.
+ */
 static bool is_spared(enum file f, size_t at, size_t size)
 {
     return (f == RAFT || f == STATE) && at < 72 && at + size > 60;
@@ -191,7 +200,9 @@ static bool may_harm(const struct process *p, enum file f)
                       : may_harm_state(p->cluster, p));
 }
 
-/* A file of it that may be damaged; false: there is none. */
+/*
+ * Draw a file of p that may be damaged. Returns false if there is no such file.
+ */
 static bool draw_file(struct process *p, unsigned n, enum file *out)
 {
     unsigned first = (unsigned)cluster_between(p->cluster, 0, n - 1);
@@ -372,11 +383,14 @@ static bool is_member(const struct cluster *c, const struct process *p)
            p->durable.last > 0;
 }
 
-/* Up to where all logs are equal and committed; 0: one was damaged already. */
+/*
+ * The index up to which all logs are equal and committed, or 0 if a log is
+ * already damaged.
+ */
 static raft_index common_end(const struct cluster *c)
 {
     const struct history *h = &c->oracle.committed;
-    /* Else what an entry is repaired by may be nowhere. */
+    /* Otherwise no member might have an intact copy of a damaged entry. */
     bool may = machines_founders_had_data(c) && machines_voters_have_data(c);
     raft_index end = may ? h->last : 0;
     unsigned n = 0;
@@ -401,7 +415,10 @@ static raft_index common_end(const struct cluster *c)
     return n > 1 ? end : 0; /* a single member cannot be repaired */
 }
 
-/* In the database, not in the WAL, where it would be a damaged frame. */
+/*
+ * Damage an entry in the database file. In the WAL, it would be a damaged frame
+ * instead.
+ */
 static bool rot_entry(struct process *p, const struct raft_entry *e)
 {
     const uint8_t *bytes = disk_file_bytes(p->disk, names[RAFT]), *at;
@@ -423,8 +440,10 @@ static bool rot_entry(struct process *p, const struct raft_entry *e)
     return true;
 }
 
-/* Any bits, or in an entry of its log, if it is in the database: those can be
- * repaired exactly. */
+/*
+ * Flip random bits, or bits in an entry in the database file, which can be
+ * repaired exactly.
+ */
 static void rot(struct process *p)
 {
     struct cluster *c = p->cluster;
@@ -447,8 +466,11 @@ static void rot(struct process *p)
     rot_anywhere(p);
 }
 
-/* One of every n entries, from that one on downward: the first that is in the
- * database of the member, and was it when p, which has them all, looked. */
+/*
+ * Damage one entry of q. The candidates are every n-th entry from `from`
+ * downward, as read from the log of p; the first one that is in q's database
+ * file is taken.
+ */
 static bool disjoin_one(struct cluster *c, const struct process *p,
                         struct process *q, raft_index from, unsigned n)
 {
@@ -467,8 +489,10 @@ static bool disjoin_one(struct cluster *c, const struct process *p,
     return false;
 }
 
-/* As a start does: so that entries are where they can be damaged alone. Not on
- * a disk that was bad: the log thread has to get its errors. */
+/*
+ * Checkpoint the WAL, as a start does, so that single entries can be damaged. A
+ * disk that had faults is skipped, because the log thread must get its errors.
+ */
 static void move_wal(struct process *p)
 {
     if (process_is_up(p) && p->bad_disk_until_us == 0) {
@@ -493,9 +517,9 @@ static void find_out(struct cluster *c)
 }
 
 /*
- * F3: another entry of each member. In half of the cases all members stop and
- * have to repair each other; else some do, and a scrub detects the rest, or
- * nothing does.
+ * F3: damage a different entry on each member. In half of the cases all members
+ * stop and have to repair each other; else some do, and a scrub detects the
+ * rest, or nothing does.
  */
 static void disjoin(struct cluster *c, const struct process *p)
 {
@@ -526,7 +550,7 @@ static void disjoin(struct cluster *c, const struct process *p)
 
 /* ---- memory -------------------------------------------------------------- */
 
-/* Others that vote are a majority without it. */
+/* True if the other voters are a majority without p. */
 static bool is_one_of_three(const struct cluster *c, const struct process *p)
 {
     const struct history *h = &c->oracle.committed;
@@ -540,7 +564,7 @@ static bool is_one_of_three(const struct cluster *c, const struct process *p)
            seen_config_votes(now, p->id);
 }
 
-/* It would hand on what it becomes. */
+/* A member that sends a snapshot would pass its diverged state on. */
 static bool snapshots_are_at_rest(const struct process *p)
 {
     return p->daemon->snapshots->copy == NULL &&
@@ -548,7 +572,10 @@ static bool snapshots_are_at_rest(const struct process *p)
            LIST_EMPTY(&p->daemon->snapshots->transfers);
 }
 
-/* A key that no client wrote: from the next change on, all revisions differ. */
+/*
+ * Add a key that no client wrote. From the next change on, all revisions
+ * differ.
+ */
 static void diverge(struct process *p)
 {
     struct cluster *c = p->cluster;

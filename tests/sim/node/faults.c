@@ -125,7 +125,10 @@ static void transfer_and_isolate(struct cluster *c, struct process *p)
         cluster_between(c, o->net.delay_min_us, 2 * o->net.delay_max_us), 0, 0);
 }
 
-/* Any member, or more often the leader: there it hurts most. */
+/*
+ * Draw a member. The leader is preferred, because its faults are the most
+ * disruptive.
+ */
 static struct process *draw_process(struct cluster *c)
 {
     struct process *p = cluster_draw_place(c);
@@ -146,7 +149,9 @@ void cluster_elected(struct cluster *c, const struct process *p)
     }
 }
 
-/* Isolate, kill or pause it, while its last messages are in the network. */
+/*
+ * Isolate, kill or pause the member while its last messages are in the network.
+ */
 void faults_inject_targeted(struct cluster *c, struct process *p, uint64_t life)
 {
     if (c->faults_over || p->life != life || !process_is_up(p)) {

@@ -7,12 +7,12 @@
 
 #include "tests/sim/node/process.h"
 
-/* EVENT_FAULT: one, and the time of the next. */
+/* EVENT_FAULT: inject a random fault, and schedule the next one. */
 void faults_inject(struct cluster *c);
 /* EVENT_TARGETED_FAULT: a fault, if it is still the same process. */
 void faults_inject_targeted(struct cluster *c, struct process *p,
                             uint64_t life);
-/* EVENT_ISOLATE: so is that one, from all others. */
+/* EVENT_ISOLATE: cut the member off from all other members. */
 void faults_isolate(struct cluster *c, struct process *p);
 /* How fast a machine's clock may run, in ppm. */
 uint64_t faults_draw_rate(struct cluster *c);

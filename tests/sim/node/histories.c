@@ -67,8 +67,11 @@ static struct check_op check_op_of(const struct op *op)
     return x;
 }
 
-/* False: it did not take effect, or in another attempt. If the response was
- * lost, what it was is known all the same. */
+/*
+ * Convert a part of a transaction for the checker. Returns false if it took no
+ * effect in this attempt. If the response was lost, the effect is known all the
+ * same.
+ */
 static bool check_op_of_part(const struct cluster *c,
                              const struct txn_part *part, struct check_op *x)
 {

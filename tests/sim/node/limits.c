@@ -19,7 +19,7 @@
 #define HUGE_BYTES UINT32_MAX
 /* The mean life of a mortal read replica. */
 #define REPLICA_LIFE_US 3000000
-/* Between two tries of a request of the operator. */
+/* The pause between two attempts of an operator's request. */
 #define RETRY_US 200000
 
 /* ---- the limits of machines ---------------------------------------------- */
@@ -55,7 +55,7 @@ static const struct member *member_of(const struct process *p)
     return members_find(applier_member_set(p->cluster->reference), p->id);
 }
 
-/* Has no log ever had a configuration in which it votes? */
+/* True if the member was never a voter, in any log. */
 static bool is_learner(const struct process *p)
 {
     const struct configs *all = &p->cluster->oracle.configs;
@@ -113,7 +113,7 @@ bool limits_have_room(const struct process *p, const char *name)
 
 /* ---- running members ----------------------------------------------------- */
 
-/* The health check of a member fails while it takes any member for full. */
+/* The health check of a member fails while it considers any member full. */
 static void check_health(struct process *p)
 {
     struct cluster *c = p->cluster;
@@ -255,7 +255,9 @@ static bool has_no_leases(const struct cluster *c)
     return c->model.n_leases == 0;
 }
 
-/* Repeat a request until it succeeds. when: for the message. */
+/*
+ * Repeat a request until it succeeds. `when` is a part of the failure message.
+ */
 static void request(struct cluster *c, struct op op, uint64_t bound_us,
                     const char *when)
 {

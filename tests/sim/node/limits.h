@@ -12,7 +12,9 @@
 struct cluster;
 struct process;
 
-/* Of a machine, for any member that runs there. All zero: no limits. */
+/*
+ * The limits of a machine, for any member that runs there. Zero means no limit.
+ */
 struct limits {
     uint64_t memory_quota_bytes, backend_quota_bytes;
     bool lacks_room_to_send;    /* for a copy of its own state.db */
@@ -28,7 +30,10 @@ bool limits_keep_down(const struct process *p);
 /* May p write this file of a snapshot? name is relative to its directory. */
 bool limits_have_room(const struct process *p, const char *name);
 
-/* After each tick of a running member. False: its process has ended. */
+/*
+ * Call it after each tick of a running member. Returns false if its process has
+ * ended.
+ */
 bool limits_tick(struct process *p);
 /* The member has reported that it is too small, and is about to stop. */
 void limits_note_too_small(struct process *p);

@@ -27,7 +27,7 @@ static const char *const change_names[] = {
 
 /* A membership change that was requested from a member. */
 struct change_request {
-    struct ask ask;                /* first: done() gets this */
+    struct ask ask;                /* must be first: done() casts it back */
     struct node_proposal proposal; /* of REPLACE, which has no call */
     struct arena arena;
     struct change_request *next;
@@ -35,10 +35,10 @@ struct change_request {
     enum change_kind kind;
     int place; /* of the machine that is to join; -1: none */
     bool over;
-    raft_id removes;      /* 0: none */
-    raft_id moves;        /* likewise */
+    raft_id removes;      /* a member id, or 0 */
+    raft_id moves;        /* a member id, or 0 */
     unsigned moved_place; /* of its machine, which may be wiped meanwhile */
-    uint64_t until_us;    /* it may still be done, by then */
+    uint64_t until_us;    /* it may take effect until then */
 };
 
 /* ---- machines ------------------------------------------------------------ */
@@ -51,7 +51,9 @@ void machines_init(struct cluster *c)
         m->id = i + 1;
         m->name = mem_printf("m%u", i + 1);
         m->peer_urls = mem_alloc(2, sizeof *m->peer_urls);
-        /* Its place + 1, and how often it has moved. */
+        /*
+         * The port encodes the machine's place + 1, and how often it has moved.
+         */
         m->peer_urls[0] = mem_printf("http://127.0.0.1:%u", 100 + i + 1);
         m->n_peer_urls = 1;
         m->client_urls = mem_alloc(1, sizeof *m->client_urls);
@@ -112,8 +114,10 @@ static uint64_t bit(raft_id id)
     return UINT64_C(1) << id;
 }
 
-/* Members whose data is there and undamaged, except for p. A member that was
- * wiped once has none any more, whatever it wrote since (F6). */
+/*
+ * Members whose data is there and undamaged, except for p. A member that was
+ * wiped counts as without data, whatever it wrote since (F6).
+ */
 static uint64_t holders(const struct cluster *c, const struct process *p)
 {
     uint64_t ids = 0;
@@ -160,7 +164,7 @@ static bool has_quorum_without(const struct cluster *c,
            __builtin_popcountll(voters);
 }
 
-/* By any configuration that may come to count. */
+/* Is there a quorum with data in every configuration that may take effect? */
 static bool can_do_with(const struct cluster *c, uint64_t have,
                         uint64_t removed)
 {
@@ -303,8 +307,11 @@ static bool may_remove(const struct cluster *c, raft_id id)
             can_do_with(c, holders(c, NULL), leaving(c) | bit(id)));
 }
 
-/* Until any leader takes a member that is gone for silent: it may have heard it
- * an election timeout ago, by a slow clock, and have paused since. */
+/*
+ * The time after which any leader considers a lost member unreachable. The
+ * leader may have received a message from it an election timeout ago, by a slow
+ * clock, and have been paused since.
+ */
 static uint64_t knowing_us(const struct cluster *c)
 {
     const struct run_options *o = &c->options;
@@ -341,7 +348,7 @@ void machines_disowned(struct cluster *c, struct process *p)
     process_start_within(p, 2000000);
 }
 
-/* An unused machine; -1: none. */
+/* The place of an unused machine, or -1. */
 static int free_machine(struct cluster *c)
 {
     unsigned first = (unsigned)cluster_between(c, 0, c->n_places - 1);
@@ -370,7 +377,7 @@ static void start_machine(struct cluster *c, unsigned place)
     process_start_within(p, 2000000);
 }
 
-/* Where a machine is called once it has moved, in the same place. */
+/* Change url to the machine's next address. Its place stays the same. */
 static void next_url(char *url)
 {
     char *digit = url + strlen(url) - 3;
@@ -401,15 +408,16 @@ void machines_move(struct cluster *c, struct process *p, raft_id id)
     next_url(c->machines[p->place].peer_urls[0]);
     TRACE(c, "machine %u moves to %s", p->place + 1, url);
     for (unsigned i = 0; i < c->n_places; i++) {
-        if (boot_is_asking(&c->processes[i])) { /* its flags have the old one */
+        /* Its flags have the old address. */
+        if (boot_is_asking(&c->processes[i])) {
             process_kill(&c->processes[i], false);
         }
     }
 }
 
-/* ---- orders -------------------------------------------------------------- */
+/* ---- requests ------------------------------------------------------------ */
 
-/* Of that member's machine; 0 if it has none. */
+/* The place of this member's machine, or 0 if it has no machine. */
 static unsigned machine_at(struct cluster *c, raft_id id)
 {
     const struct process *p = cluster_member(c, id);
@@ -428,7 +436,7 @@ static void note(struct cluster *c, enum change_kind kind)
     ++*figures[kind];
 }
 
-/* sure: it is known what came of it. */
+/* End the request. sure is true if its outcome is known. */
 static void end(struct change_request *o, bool ok, bool sure, const char *text)
 {
     struct cluster *c = o->cluster;
@@ -573,7 +581,10 @@ static void promote(struct cluster *c, struct process *p)
                        &change_new(c, PROMOTE, -1)->ask);
 }
 
-/* It is called elsewhere from now on; then it is started there. */
+/*
+ * Request a new address for a member. Its machine is then restarted at that
+ * address.
+ */
 static void update(struct cluster *c, struct process *p)
 {
     Etcdserverpb__MemberUpdateRequest rq =
@@ -682,8 +693,10 @@ static raft_id draw_lost(const struct cluster *c)
     return 0;
 }
 
-/* It asks for its member id, and none of the founding members in its flags is
- * there any more: it needs other flags. */
+/*
+ * True if p asks for its member id, but all founding members in its flags are
+ * gone, so that it needs other flags.
+ */
 static bool asks_those_gone(const struct cluster *c, const struct process *p)
 {
     const struct seen_config *now = members_now(c);

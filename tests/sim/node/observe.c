@@ -1,6 +1,6 @@
 /*
- * observe.c - what a member does, compared with what it may do: the log that it
- * writes, the messages that it sends, the entries that it commits and applies.
+ * observe.c - checks what a member does: the log that it writes, the messages
+ * that it sends, and the entries that it commits and applies.
  */
 #include "tests/sim/node/observe.h"
 
@@ -14,7 +14,7 @@
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/system/threads.h"
 
-/* What a daemon calls its effects with is the daemon. */
+/* The context of a daemon's effects is the daemon. */
 static struct process *process_of(void *context)
 {
     return ((struct daemon *)context)->config.context;
@@ -23,7 +23,10 @@ static struct process *process_of(void *context)
 /* ---- the log on its way to the disk ---------------------------------------
  */
 
-/* Where a snapshot replaced the log, it is what was committed. */
+/*
+ * Record a write in the history. The part that a snapshot replaces counts as
+ * the committed log.
+ */
 static void note_write(struct process *p, struct history *h,
                        const struct store_batch *b)
 {
@@ -85,7 +88,7 @@ const struct store_observer *observe_log(struct process *p)
     return &p->log_observer;
 }
 
-/* The node has something for its disk. */
+/* Record a batch that the node hands to its log thread. */
 static void note_batch(struct process *p, const struct raft_ready *rd)
 {
     struct oracle *o = &p->cluster->oracle;
@@ -150,8 +153,11 @@ static void stepped(void *context, const struct raft_message *m,
                     "O3: the checksums of n%" PRIu64 " and n%" PRIu64 " differ",
                     p->id, m->from);
     }
-    /* Answers of strangers are none; and to what it said when its log was
-     * longer it may get answers. */
+    /*
+     * A rejected message is a bug, except if it comes from a non-member, or if
+     * this member's log lost its end: it may then get responses to messages
+     * from before the loss.
+     */
     if ((st == RAFT_BAD_MESSAGE || st == RAFT_TOO_FAR_AHEAD) &&
         p->damaged.lost.last == 0 &&
         is_named(raft_configuration_now(node_raft(p->node)), m->from)) {
@@ -160,7 +166,9 @@ static void stepped(void *context, const struct raft_message *m,
     }
 }
 
-/* A good time for a fault: its state is about to be replaced. */
+/*
+ * The member's state is about to be replaced, which is a good time for a fault.
+ */
 static void restoring(void *context, enum raft_status st)
 {
     struct process *p = process_of(context);
@@ -176,7 +184,7 @@ static void stable(void *context, uint64_t batch)
     struct process *p = process_of(context);
 
     (void)batch;
-    if (!p->dying) { /* else nothing learns of it */
+    if (!p->dying) { /* a dying process reports nothing */
         oracle_votes(&p->cluster->oracle, p->id, p->durable.hard_state.term,
                      p->durable.hard_state.voted_for);
     }
@@ -197,7 +205,10 @@ static void persisted(void *context, raft_index index)
     p->cluster->figures.saves++;
 }
 
-/* Of a client's operation; or of a waiter that leaves the queue of a lock. */
+/*
+ * The node has proposed a client's operation, or the removal of a waiter from a
+ * lock's queue.
+ */
 static void proposed(void *context, uint64_t request)
 {
     struct process *p = process_of(context);
@@ -207,7 +218,7 @@ static void proposed(void *context, uint64_t request)
                          p->attempt != 0 ? p->attempt : cluster_attempt(c, 0));
 }
 
-/* A snapshot took the place of its state. */
+/* Check the state that a snapshot has just replaced. */
 static void look_at_installed(struct process *p)
 {
     struct cluster *c = p->cluster;
@@ -246,7 +257,9 @@ void observe_snapshots(struct process *p)
     *seen = now;
 }
 
-/* ---- looking ------------------------------------------------------------- */
+/*
+ * ---- checks after each round ----------------------------------------------
+ */
 
 static void look_at_role(struct process *p)
 {
@@ -274,7 +287,7 @@ static void look_at_commit(struct process *p)
     if (commit < p->commit_index) {
         oracle_fail(&c->oracle, "O7: commit index of n%" PRIu64 " fell", p->id);
     }
-    /* A snapshot in place stands for the log before it. */
+    /* An installed snapshot counts as the synced log up to its index. */
     if (raft_stable_index(r) > p->durable.last &&
         raft_stable_index(r) > p->saved) {
         oracle_fail(&c->oracle, "O6: n%" PRIu64 " believes in unsynced entries",
@@ -293,7 +306,7 @@ static void look_at_commit(struct process *p)
     }
 }
 
-/* O5, O7. */
+/* Check the member's applied state (O5, O7). */
 void observe_state(struct process *p)
 {
     struct cluster *c = p->cluster;
@@ -455,7 +468,7 @@ static void env_snapshots(void *context, const raft_id *members, size_t n)
     }
     p->cluster->figures.snapshots_asked += n;
     if (p->damaged.diverged) {
-        p->owes_snapshot = true; /* it would spread: see README.md */
+        p->owes_snapshot = true; /* a diverged state would spread */
         return;
     }
     p->effects.snapshots(context, members, n);
@@ -470,8 +483,10 @@ static bool env_snapshot_requested(void *context, raft_id to, raft_index from)
            p->effects.snapshot_requested(context, to, from);
 }
 
-/* The oracles count by ids, so these are small; what makes real ones unique is
- * looked at by tests of its own. */
+/*
+ * The oracles index arrays by member id, so ids are small here. Other tests
+ * check that real ids are unique.
+ */
 static raft_id env_new_member_id(void *context, char *const *peer_urls,
                                  size_t n)
 {

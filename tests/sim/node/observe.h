@@ -1,9 +1,9 @@
 /*
- * observe.h - what a member does, compared with what it may do: the log that it
- * writes, the messages that it sends, the entries that it commits and applies.
+ * observe.h - checks what a member does: the log that it writes, the messages
+ * that it sends, and the entries that it commits and applies.
  *
- * The member does not know: its store, its node and its daemon each take an
- * observer (store.h, node.h, daemon.h).
+ * The member's code is unchanged: its store, its node and its daemon each
+ * accept an observer (store.h, node.h, daemon.h).
  */
 #ifndef TESTS_SIM_OBSERVE_H
 #define TESTS_SIM_OBSERVE_H
@@ -15,13 +15,13 @@ const struct store_observer *observe_log(struct process *p);
 /* For struct daemon_config, whose context is the process. */
 void observe_effects(void *context, struct node_env *env);
 
-/* Compare with what all others did: before anything leaves, */
+/* Compare the member with all others. Call it before any message is sent. */
 void observe_node(struct process *p);
-/* The same before a response is sent, at any time. */
+/* Check the member's commit index before it sends a response, at any time. */
 void observe_response(struct process *p);
-/* and after each turn of the loop. */
+/* Check the member's state after each round of its loop. */
 void observe_state(struct process *p);
-/* Snapshots that were sent or put in place since the last call. */
+/* Check the snapshots that were sent or installed since the last call. */
 void observe_snapshots(struct process *p);
 
 #endif

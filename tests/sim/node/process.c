@@ -1,6 +1,4 @@
-/*
- * process.c - one member as it ships.
- */
+/* process.c - the simulated process of one member, which runs the real code. */
 #include "tests/sim/node/process.h"
 
 #include <inttypes.h>
@@ -86,8 +84,10 @@ static void free_parts(struct process *p)
     p->n_workers = 0;
 }
 
-/* Close and free all that a process has; the disk stays. Unless it was stopped
- * before, nothing learns of it. */
+/*
+ * Close and free everything that a process has; the disk stays. Unless the
+ * process was stopped before, no client or member is notified.
+ */
 static void clear(struct process *p)
 {
     threads_enter(p);
@@ -114,7 +114,9 @@ bool process_has_log(const struct process *p)
            disk_file_size(p->disk, "raft.db.repaired") >= 0;
 }
 
-/* A first start that is interrupted before its log is in place leaves none. */
+/*
+ * A first start that is interrupted before its log is in place leaves no log.
+ */
 static void forget_unfinished_log(struct process *p)
 {
     if (!process_has_log(p) && disk_file_size(p->disk, FOUNDING_NOTE) >= 0) {
@@ -303,8 +305,10 @@ static void die_of_disk(struct process *p, const char *error, bool corrupt,
 
 /* ---- the start ----------------------------------------------------------- */
 
-/* The lease configuration of a member is a flag, and may change with each
- * start. */
+/*
+ * Draw the member's lease duration. It is a flag, and may change with each
+ * start.
+ */
 static unsigned draw_lease_ms(struct process *p)
 {
     const struct run_options *o = &p->cluster->options;
@@ -384,7 +388,7 @@ void process_begin(struct process *p)
     const struct datadir *dir = &p->start->dir;
     struct daemon_config config;
 
-    p->commit_index = 0; /* look at what it starts with, too */
+    p->commit_index = 0; /* so that the initial commit index is checked too */
     p->led_term = 0;
     p->cache_misses = 0;
     p->applied = applier_index(p->applier);
@@ -427,7 +431,7 @@ void process_stop(struct process *p)
     stop(p, false);
 }
 
-/* False: it has ended. */
+/* Act on a refusal by the peers. Returns false if the process has ended. */
 static bool goes_on(struct process *p, enum peers_refusal verdict)
 {
     struct cluster *c = p->cluster;

@@ -8,7 +8,7 @@
 
 #include "tests/sim/node/process.h"
 
-/* For the next start of p. */
+/* Draw the release for the next start of p. */
 const struct release *upgrades_draw_release(struct process *p);
 /* The reference has just applied the first entry of the next level. */
 void upgrades_check_first_use(struct cluster *c);

@@ -12,11 +12,11 @@
 #define MIB ((uint64_t)1 << 20)
 #define ENLARGED_BYTES (4096 * MIB)
 #define VALUE_BYTES_MAX 100000
-/* Clients put at most so many times the size of a volume. */
+/* Clients put at most this multiple of a volume's size. */
 #define FILLS_MAX 2
 /* A copy for a snapshot keeps its space for half a minute. */
 #define COPY_US 60000000
-/* By then a member has noticed that it has space again. */
+/* The time in which a member notices that it has space again. */
 #define RECOVERY_US 3000000
 
 /* ---- options ------------------------------------------------------------- */
@@ -284,8 +284,10 @@ static void insist(struct cluster *c, struct op op, uint64_t bound_us,
     }
 }
 
-/* Until puts are refused for good: a refusal may only be for writes in
- * progress. */
+/*
+ * Put keys until puts are refused for good. A single refusal may be caused by
+ * writes that are still in progress.
+ */
 static void fill(struct cluster *c, uint64_t bound_us)
 {
     uint64_t end_us = cluster_now(c) + bound_us;

@@ -19,13 +19,14 @@ struct cluster;
 struct process;
 struct run_options;
 
-/* Of one machine. */
+/* The state of one machine's volume. */
 struct volume {
-    uint64_t ballast_until_us; /* the other program; 0: it is not there */
-    bool must_start;           /* it had enough space when this start began */
+    /* The other program fills the disk until then; or 0. */
+    uint64_t ballast_until_us;
+    bool must_start; /* it had enough space when this start began */
 };
 
-/* Of the cluster. */
+/* The state of the bulk writes of a run. */
 struct volumes {
     uint64_t bulk_bytes; /* of all bulk puts so far */
     unsigned n_bulk;
@@ -35,7 +36,7 @@ struct volumes {
  * Call it when all other options are drawn. */
 void volumes_draw(struct run_options *o);
 
-/* True: the client has begun an operation on the bulk keys. */
+/* Returns true if the client has begun an operation on the bulk keys. */
 bool volumes_use(struct cluster *c, unsigned client);
 
 /* Before a start: set the flags of p. */
@@ -45,14 +46,14 @@ void volumes_inject(struct cluster *c, struct process *p);
 /* May p have ended, or failed to start, for lack of space? */
 bool volumes_excuse_end(const struct process *p);
 bool volumes_excuse_start(const struct process *p);
-/* The state thread of p waits for space. It gets some. */
+/* The state thread of p waits for space; give it some. */
 void volumes_wait(struct process *p);
 /* After each round: the WAL of state.db fits into the reserve. */
 void volumes_check(struct process *p);
 
 /*
  * After the faults: fill the volumes, delete keys and compact, with restarts in
- * between. Then puts must work again. bound_us: the time for one step. At the
+ * between. Then puts must work again. bound_us is the time for one step. At the
  * end the volumes are enlarged, for members that need a snapshot.
  */
 void volumes_check_remedy(struct cluster *c, uint64_t bound_us);

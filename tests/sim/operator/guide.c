@@ -214,8 +214,11 @@ void guide_begin_add(struct site *s, struct machine *m)
     guide_rejoin(s, m, s->members | set_of(m));
 }
 
-/* A founding member that a forced cluster has left out can be added again with
- * its old flags. It would exit at a member that does not know the add yet. */
+/*
+ * A founding member that a forced cluster has left out can be added again with
+ * its old flags. It would exit if it contacted a member that has not applied
+ * the addition yet.
+ */
 static void add_with_old_flags(struct site *s, struct machine *m)
 {
     s->figures.added_with_old_flags++;
@@ -241,7 +244,7 @@ void guide_add_member(struct site *s, struct machine *m)
 /* ---- backups and freezes ------------------------------------------------- */
 
 struct download {
-    struct query query;   /* first */
+    struct query query;   /* must be first */
     struct buffer chunk;  /* the last message, encoded */
     struct buffer *bytes; /* of all messages before it */
 };

@@ -15,12 +15,14 @@ void guide_expect_health(struct site *s);
 
 /* Create a cluster on these machines, which are empty. */
 void guide_found(struct site *s, unsigned set);
-/* 'pawlctl member add' for m, which is no member, and start it empty. */
+/* Run 'pawlctl member add' for m, which is not a member, and start it empty. */
 void guide_add_member(struct site *s, struct machine *m);
-/* The same, but it returns as soon as m is started. */
+/* Like guide_add_member(), but returns as soon as m is started. */
 void guide_begin_add(struct site *s, struct machine *m);
-/* Start m, a member that has lost its data, empty and with
- * --initial-cluster-state existing. set: all members, for --initial-cluster. */
+/*
+ * Start m, a member that has lost its data, empty and with
+ * --initial-cluster-state existing. set has all members, for --initial-cluster.
+ */
 void guide_rejoin(struct site *s, struct machine *m, unsigned set);
 
 /* 'pawlctl snapshot save', as the last of site.backups. */
@@ -32,9 +34,12 @@ void guide_set_frozen(struct site *s, bool is_frozen);
  * The recoveries. Each stops all machines first. Those outside of the new
  * cluster keep their disks, and stay down unless they are in site.old_members.
  */
-/* m has the data of a member. The flag stays on its command line. */
+/*
+ * Start m, which has the data of a member, with --force-new-cluster. The flag
+ * stays on its command line.
+ */
 void guide_force(struct site *s, struct machine *m);
-/* set: the founding members of the new cluster. */
+/* Restore a backup. set has the founding members of the new cluster. */
 void guide_restore_backup(struct site *s, unsigned backup, unsigned set);
 void guide_restore_state(struct site *s, struct machine *source, unsigned set);
 /* Freeze the cluster, save a backup, and restore it with --keep-revisions. */

@@ -59,7 +59,7 @@ static struct fact *find(const struct machine *m, struct fact_key key)
     return f;
 }
 
-/* Record a fact. False: it was recorded before, with another value. */
+/* Record a fact. Returns false if it was recorded before with another value. */
 static bool record(const struct machine *m, struct fact_key key, uint64_t value)
 {
     struct fact *f = find(m, key);

@@ -10,10 +10,15 @@
 
 #define INCIDENTS_MAX 3
 #define MEMBERS_MAX 5
-/* A machine is installed again in this time. The other members have noticed by
- * then that their connections to it are dead. */
+/*
+ * The time for reinstalling a machine. The other members have noticed by then
+ * that their connections to it are dead.
+ */
 #define INSTALLATION_US (7 * SECOND_US)
-/* Enough for machines to create a cluster, wait, and serve clients. */
+/*
+ * This time is enough for machines to create a cluster, wait, and serve
+ * clients.
+ */
 #define OBSERVATION_US (15 * SECOND_US)
 
 static void pass_time(struct site *s, uint64_t min_s, uint64_t max_s)
@@ -78,7 +83,10 @@ static void stop_other_machines(struct site *s)
     }
 }
 
-/* survivors: the members of the old cluster that have their data. */
+/*
+ * Force a new cluster on one of the survivors, the old members that still have
+ * their data.
+ */
 static void force(struct site *s, unsigned survivors)
 {
     struct machine *m = site_draw_machine(s, survivors);
@@ -95,7 +103,7 @@ static void force(struct site *s, unsigned survivors)
     pawld_enable(m);
 }
 
-/* survivors may be empty. */
+/* Restore a new cluster. survivors may be empty. */
 static void restore(struct site *s, unsigned survivors)
 {
     unsigned founders = draw_founders(s);
@@ -126,8 +134,10 @@ static void give_up_cluster(struct site *s)
     recover(s, s->members);
 }
 
-/* The same while a member is added. That one may be the chosen member, if it
- * has applied a write. */
+/*
+ * The operator gives up the cluster while a member is being added. The new
+ * member may be chosen for the recovery, if it has applied a write.
+ */
 static void give_up_during_change(struct site *s)
 {
     struct machine *m;
@@ -294,8 +304,10 @@ static void run_only(struct site *s, unsigned set)
     start_machines(s, set);
 }
 
-/* m, and in most cases just enough others for a quorum. Two such sets may have
- * only m in common. */
+/*
+ * Draw a set with m, and in most cases just enough other members for a quorum.
+ * Two such sets may have only m in common.
+ */
 static unsigned draw_quorum_with(struct site *s, const struct machine *m)
 {
     unsigned others = s->members & ~set_of(m);

@@ -340,7 +340,9 @@ static void run_round(void *context)
     lineage_check_state(m);
 }
 
-/* After each input. survived: it did not end with log_die(). */
+/*
+ * Call it after each input. survived is false if the input ended in log_die().
+ */
 static void leave(struct machine *m, bool survived, bool needs_round)
 {
     struct process *p = m->process;

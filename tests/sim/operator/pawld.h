@@ -8,32 +8,38 @@
 
 #include "tests/sim/operator/site.h"
 
-/* Start it now, and again whenever it has ended. */
+/* Start pawld now, and again whenever it has ended. */
 void pawld_enable(struct machine *m);
 /* kill -9 or a power failure, by chance. Nothing happens if it is down. */
 void pawld_kill(struct machine *m);
-/* End it, and keep it down. is_clean: with SIGTERM, if it has started. */
+/*
+ * End pawld, and keep it down. With is_clean, a pawld that has started gets
+ * SIGTERM.
+ */
 void pawld_disable(struct machine *m, bool is_clean);
-/* The same with a crash; then the machine gets an empty disk. */
+/* Crash pawld and keep it down. The machine then gets an empty disk. */
 void pawld_wipe(struct machine *m);
-/* pawld --restore-from, with the other flags of the machine. It is down. */
+/*
+ * Run pawld --restore-from with the other flags of the machine, which must be
+ * down.
+ */
 void pawld_restore(struct machine *m, const char *path, bool keeps_revisions);
 
-/* Copy its disk to m->image. It crashes for that, if it runs. */
+/* Copy the machine's disk to m->image. A running pawld crashes first. */
 void pawld_take_image(struct machine *m);
-/* Replace its disk by m->image. It is disabled then. */
+/* Replace the machine's disk by m->image, and leave pawld disabled. */
 void pawld_set_back(struct machine *m);
 
 /* Would it accept a connection of a client? */
 bool pawld_serves(const struct machine *m);
-/* Of the running member; 0: it has not started. */
+/* The cluster id of the running member, or 0 if it has not started. */
 uint64_t pawld_cluster_id(const struct machine *m);
 
 /* Run fn as a part of its process, which is running. */
 void pawld_run(struct machine *m, void (*fn)(void *context), void *context);
-/* An event of its process. */
+/* Handle an event of the machine's process. */
 void pawld_handle(struct machine *m, const struct event *e);
-/* At the end of a run. */
+/* Free the machine's process at the end of a run. */
 void pawld_release(struct machine *m);
 
 #endif

@@ -10,7 +10,7 @@
 
 /* Zero-initialised before its first use. */
 struct query {
-    struct ask ask; /* first; the caller may set its metadata */
+    struct ask ask; /* must be first; the caller may set its metadata */
     /* Called when the request ends, unless it is canceled; may be NULL. It runs
      * inside the member, so it must not send a request. */
     void (*done)(struct query *q);
@@ -24,10 +24,16 @@ struct query {
     struct arena arena;
 };
 
-/* A machine of the set that accepts clients; NULL: there is none. */
+/*
+ * Draw a machine of the set that accepts clients. Returns NULL if there is
+ * none.
+ */
 struct machine *query_draw_machine(struct site *s, unsigned set);
 
-/* m accepts clients, and q is not open. type: of the response. */
+/*
+ * Send a request to m, which must accept clients. q must not be open. type is
+ * the type of the response.
+ */
 void query_send(struct query *q, struct machine *m, const char *path,
                 const ProtobufCMessage *request,
                 const ProtobufCMessageDescriptor *type);

@@ -33,7 +33,7 @@ struct site_figures { /* uint64_t only: they are added up as an array */
     uint64_t rejections;      /* processes that ended for another cluster */
     uint64_t forks; /* entries with the index and term of another history */
     uint64_t writes, lost_writes, checked_writes, grants;
-    /* Grants that a client counted on during a recovery: */
+    /* The grants that a client relied on during a recovery. */
     uint64_t kept_grants, lost_grants, moved_grants;
     uint64_t old_tokens_refused;
 };
@@ -74,7 +74,8 @@ struct site {
     unsigned members;    /* machines whose pawld must not fail, and must join */
     unsigned founders;   /* the --initial-cluster of its founding or restore */
     bool is_changing;    /* one of the members may not be a voter yet */
-    unsigned old_members; /* start with their old data beside the next one */
+    /* Will start with their old data beside the next cluster. */
+    unsigned old_members;
 
     bool has_faults;
     /* The real cluster cannot reach the other machines, or is lost. */
@@ -97,7 +98,10 @@ void site_show(const struct site *s, char *text, size_t size);
 /* Print the sums of many runs. */
 void site_show_figures(const struct site_figures *f);
 
-/* False: an oracle failed, s->cluster->oracle.failure says how. */
+/*
+ * Run to the end. Returns false if an oracle failed; s->cluster->oracle.failure
+ * has the reason.
+ */
 bool site_run(struct site *s);
 
 /* ---- for the files of this directory ------------------------------------- */
@@ -117,11 +121,15 @@ struct machine *site_next(struct site *s, unsigned set, struct machine *m);
     for (struct machine *m = site_next(s, set, NULL); m != NULL;               \
          m = site_next(s, set, m))
 
-/* Let this much time pass, or less if done (may be NULL) becomes true. Returns
- * whether it has. */
+/*
+ * Let `us` microseconds pass, or fewer if done() returns true. done may be
+ * NULL. Returns whether it did.
+ */
 bool site_wait(struct site *s, uint64_t us, bool (*done)(struct site *s));
-/* Let this much time pass with crashes and partitions. The last partition stays
- * until net_heal(). */
+/*
+ * Let `us` microseconds pass with crashes and partitions. The last partition
+ * stays until net_heal().
+ */
 void site_disturb(struct site *s, uint64_t us);
 
 #endif

@@ -24,7 +24,7 @@ struct write {
 };
 
 struct writer {
-    struct query query; /* first */
+    struct query query; /* must be first */
     size_t number;      /* of its write */
     int64_t floor;      /* the highest revision when it was sent */
     bool must_fail;     /* it was sent to a frozen cluster */
@@ -39,7 +39,7 @@ struct writer {
 enum locker_state { IDLE, LEASED, HOLDING, LEAVING };
 
 struct locker {
-    struct query query; /* first */
+    struct query query; /* must be first */
     unsigned number, lock;
     enum locker_state state;
     int64_t lease, token;
@@ -50,7 +50,7 @@ struct locker {
     uint64_t leaves_us;  /* HOLDING: its work is done then */
     bool is_refused;     /* it has learned that the lock is lost */
     bool is_cut_off;     /* it reaches no member until expiry_us */
-    bool is_exempt;      /* data without its key has replaced the cluster's */
+    bool is_exempt;      /* the recovered data lacks its key */
 };
 
 struct users {
@@ -333,8 +333,10 @@ static void revoke(struct locker *l, struct machine *m)
                &etcdserverpb__lease_revoke_response__descriptor);
 }
 
-/* A holder goes on for a while after it has lost the lock, as a process does
- * that was paused. So its token is tried after a recovery. */
+/*
+ * A holder continues for a while after it has lost the lock, like a process
+ * that was paused. So its token is tried after a recovery.
+ */
 static void hold(struct locker *l, struct machine *m)
 {
     struct site *s = m->site;
@@ -462,8 +464,10 @@ void users_promise_revision(struct site *s, int64_t revision)
     }
 }
 
-/* A holder that reaches the new cluster learns at once that its lock is lost.
- * The others are the danger, so half of them are cut off. */
+/*
+ * A holder that reaches the new cluster learns at once that its lock is lost.
+ * Only holders that do not are a danger, so half of all holders are cut off.
+ */
 void users_note_recovery(struct site *s)
 {
     struct users *u = s->users;
@@ -560,8 +564,10 @@ bool users_have_progressed(struct site *s)
            s->users->granted_locks == (1u << LOCKS) - 1;
 }
 
-/* Of the first n writes, those up to the revision newest were acknowledged
- * before the read was sent. */
+/*
+ * Compare a read with the first n writes. Those up to the revision `newest`
+ * were acknowledged before the read was sent.
+ */
 static void compare_writes(struct machine *m,
                            const Etcdserverpb__RangeResponse *rs, size_t n,
                            int64_t newest)

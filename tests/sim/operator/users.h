@@ -31,13 +31,19 @@ void users_promise_revision(struct site *s, int64_t revision);
 
 /* The old cluster is stopped, and a recovery begins. */
 void users_note_recovery(struct site *s);
-/* Its data ends at this revision: later grants cannot be protected. */
+/*
+ * The recovered data ends at this revision, so later grants cannot be
+ * protected.
+ */
 void users_note_restored_data(struct site *s, int64_t revision);
-/* The same for a data directory that was just forced, and is loaded. */
+/*
+ * Like users_note_restored_data(), for a data directory that was just forced
+ * and is loaded.
+ */
 void users_note_forced_data(struct site *s, const struct datadir *d);
 /* The frozen cluster is stopped, and is restored with --keep-revisions. */
 void users_note_move(struct site *s);
-/* While it is true, no write that is sent may succeed. */
+/* While is_frozen is true, no write that is sent may succeed. */
 void users_note_frozen(struct site *s, bool is_frozen);
 
 /* ---- checks -------------------------------------------------------------- */
@@ -47,7 +53,7 @@ void users_note_frozen(struct site *s, bool is_frozen);
 void users_expect_progress(struct site *s);
 bool users_have_progressed(struct site *s);
 
-/* Read all keys at m, and compare them. False: the read has failed. */
+/* Read all keys at m, and compare them. Returns false if the read failed. */
 bool users_check_writes(struct site *s, struct machine *m);
 /* R2: put a key at m. If that succeeds, a member of the set must get it. */
 void users_check_replication(struct machine *m, unsigned set);

@@ -27,7 +27,9 @@ static struct rpc_call *call_new(struct process *p, const char *path,
     return c;
 }
 
-/* It is freed when no handler is inside of it. */
+/*
+ * Detach the call from its process. It is freed later, when no handler uses it.
+ */
 static void detach(struct rpc_call *c)
 {
     struct calls *s = &c->process->cluster->calls;
@@ -80,7 +82,7 @@ void calls_cancel(struct ask *a)
     }
 }
 
-/* As it is received: packed, and unpacked again. */
+/* Copy a message as the network would: pack it, and unpack it again. */
 static const ProtobufCMessage *
 receive(struct rpc_call *c, const ProtobufCMessage *m, struct arena *arena)
 {

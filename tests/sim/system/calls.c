@@ -17,7 +17,7 @@
 #define TIMEOUT UINT64_MAX /* in place of an item's number */
 #define RAFT_PATH "/pawl.peer.v1.Peer/Raft"
 #define SNAPSHOT_PATH "/pawl.peer.v1.Peer/Snapshot"
-/* Until pings detect that the other side is gone. */
+/* The time until pings detect that the other side is gone. */
 #define SILENCE_MIN_US 4000000
 #define SILENCE_MAX_US 6000000
 
@@ -31,7 +31,7 @@ enum item_kind {
 };
 
 struct item {
-    uint64_t number; /* of a message that travels by itself; 0: in order */
+    uint64_t number; /* of an unordered message; 0: in order */
     uint64_t at_us;
     enum item_kind kind;
     enum grpc_code code;
@@ -42,9 +42,9 @@ struct item {
 
 /* One direction of a call. */
 struct pipe {
-    struct item *items; /* those in order first come first */
+    struct item *items; /* ordered items come first */
     size_t n, room;
-    bool under_way; /* an event for the head of those in order exists */
+    bool under_way; /* an event for the first ordered item exists */
     bool closed;    /* nothing more is put in */
 };
 
@@ -163,7 +163,7 @@ static void free_gone(struct calls *s)
     }
 }
 
-/* Both sides are gone. */
+/* Free the pair if both sides are gone. */
 static void sweep(struct calls *s, struct pair *pair)
 {
     if (pair->ends[TO_CLIENT] == NULL && pair->ends[TO_SERVER] == NULL &&
@@ -190,7 +190,7 @@ static bool is_partitioned(const struct calls *s, const struct pair *pair,
         .blocked[pair->places[1 - direction]][pair->places[direction]];
 }
 
-/* ---- what is on its way -------------------------------------------------- */
+/* ---- items in the network ------------------------------------------------ */
 
 static void schedule(struct calls *s, const struct pair *pair, int direction,
                      uint64_t at_us, uint64_t number)
@@ -235,7 +235,7 @@ static uint64_t draw_delay(struct calls *s)
                                  : delay_us;
 }
 
-/* Of what is sent now. */
+/* Draw the arrival time of an item that is sent now. */
 static uint64_t draw_arrival(struct calls *s, const struct pair *pair)
 {
     uint64_t now_us = cluster_now(s->cluster);
@@ -243,7 +243,7 @@ static uint64_t draw_arrival(struct calls *s, const struct pair *pair)
     return (now_us > pair->opens_us ? now_us : pair->opens_us) + draw_delay(s);
 }
 
-/* After all that were put in before. */
+/* Queue an item after all ordered items. */
 static void put_in_order(struct calls *s, struct pair *pair, int direction,
                          struct item item)
 {
@@ -261,7 +261,7 @@ static void put_in_order(struct calls *s, struct pair *pair, int direction,
     }
 }
 
-/* By itself, so that it may overtake others, or get lost. */
+/* Queue an unordered item, which may overtake others or get lost. */
 static void put_alone(struct calls *s, struct pair *pair, struct item item)
 {
     const struct net_quality *q = &s->cluster->net.quality;
@@ -313,7 +313,7 @@ static void send_item(struct calls *s, struct pair *pair, int direction,
     send_end(s, pair, direction, kind, code, ST_OK, text);
 }
 
-/* All but what is no matter of the network. */
+/* Drop the items from a random point on, except for local timeouts. */
 static void cut_somewhere(struct calls *s, struct pipe *p)
 {
     size_t n = (size_t)rng_below(&s->rng, p->n + 1), kept = n;
@@ -336,8 +336,11 @@ static uint64_t draw_silence(struct calls *s, const struct pair *pair)
                                                 : SILENCE_MAX_US);
 }
 
-/* What is on its way gets there up to some point; then, or after a silence, so
- * does the news. */
+/*
+ * Break one direction of a call. Items in the network arrive up to a random
+ * point. The receiver then learns of the loss, at once or, if slow, when pings
+ * fail.
+ */
 static void lose(struct calls *s, struct pair *pair, int direction, bool slow)
 {
     struct pipe *p = &pair->pipes[direction];
@@ -349,7 +352,7 @@ static void lose(struct calls *s, struct pair *pair, int direction, bool slow)
     }
     cut_somewhere(s, p);
     if (head(p) == NULL) {
-        p->under_way = false; /* an event that comes finds nothing */
+        p->under_way = false; /* a scheduled event will find nothing */
         pair->dead =
             pair->dead || (direction == TO_SERVER && !pair->was_served);
     }
@@ -359,7 +362,7 @@ static void lose(struct calls *s, struct pair *pair, int direction, bool slow)
     put_in_order(s, pair, direction, item);
 }
 
-/* Do pings have to find out? */
+/* Is the loss of this connection detected only by pings? */
 static bool is_slow(struct calls *s, const struct pair *pair, int direction)
 {
     return is_partitioned(s, pair, direction) || rng_below(&s->rng, 8) == 0;
@@ -467,7 +470,10 @@ bool rpc_channel_peer_key(const struct rpc_channel *ch, uint8_t hash[32])
     return ch->has_peer_key;
 }
 
-/* NULL: there is no process that could. */
+/*
+ * Create the server's side of the call. Returns NULL if no process can serve
+ * it.
+ */
 static struct rpc_call *serve(struct calls *s, struct pair *pair)
 {
     struct process *p = &s->cluster->processes[pair->places[TO_SERVER]];
@@ -516,7 +522,8 @@ static void hand_message(struct rpc_call *c, const struct item *item)
     m = protobuf_c_message_unpack(type, &memory->allocator, item->size,
                                   item->data);
     if (m == NULL) {
-        break_pair(calls_of(c->process), c->pair); /* it was spoilt */
+        /* The message was corrupted. */
+        break_pair(calls_of(c->process), c->pair);
     } else if (c->is_server) {
         c->method->on_message(c, m);
     } else if (c->events->on_message != NULL) {
@@ -582,7 +589,10 @@ static void hand_over(struct calls *s, struct rpc_call *c,
     }
 }
 
-/* The one that number stands for; of 0 the head. False: there is none. */
+/*
+ * Take the item with this number; 0 takes the first ordered item. Returns false
+ * if there is no such item.
+ */
 static bool take(struct pipe *p, uint64_t number, struct item *item)
 {
     for (size_t i = 0; i < p->n; i++) {
@@ -609,7 +619,7 @@ static bool gets_stuck(struct calls *s, struct pair *pair, int direction,
     if (!is_partitioned(s, pair, direction) ||
         (e->attempt == 0 && first != NULL && first->kind == ITEM_LOST) ||
         (e->attempt != 0 && direction == TO_CLIENT)) {
-        return false; /* or it is no matter of the network */
+        return false; /* a partition does not delay local events */
     }
     if (e->attempt != 0) {
         if (take(p, e->attempt, &item)) {
@@ -629,7 +639,7 @@ static bool gets_stuck(struct calls *s, struct pair *pair, int direction,
     return true;
 }
 
-/* No process is there. */
+/* Refuse the connection, because no process runs at its address. */
 static void refuse_connection(struct calls *s, struct pair *pair)
 {
     pair->dead = true;
@@ -668,7 +678,7 @@ static void arrive(struct calls *s, struct pair *pair, int direction,
         if (first == NULL) {
             return;
         }
-        if (first->at_us > e->at_us) { /* the one meant was lost */
+        if (first->at_us > e->at_us) { /* this event's item was lost */
             schedule(s, pair, direction, first->at_us, 0);
             return;
         }
@@ -746,7 +756,7 @@ struct event_base *rpc_loop_base(struct rpc_loop *l)
     return threads_base(l->process);
 }
 
-/* Only loops that wait for it need that. */
+/* Only real event loops need a flush. */
 void rpc_loop_flush(struct rpc_loop *l)
 {
     (void)l;
@@ -1076,14 +1086,14 @@ void rpc_call_set_metadata(struct rpc_call *c, const char *name,
     (void)value;
 }
 
-/* None has a deadline. */
+/* Simulated calls have no deadline. */
 uint64_t rpc_call_deadline(const struct rpc_call *c)
 {
     (void)c;
     return 0;
 }
 
-/* Pings need nothing but the way. */
+/* Pings succeed whenever the link works. */
 bool rpc_call_is_alive(struct rpc_call *c)
 {
     const struct pair *pair = c->pair;
@@ -1096,7 +1106,10 @@ bool rpc_call_is_alive(struct rpc_call *c)
                 .blocked[pair->places[TO_CLIENT]][pair->places[TO_SERVER]];
 }
 
-/* A bit of what TCP's checksum did not see; chunks have one of their own. */
+/*
+ * Flip a bit, as if TCP's checksum had missed it. Snapshot chunks have their
+ * own checksum.
+ */
 static void spoil(struct calls *s, struct item *item)
 {
     if (happens(s, s->corrupt_chance)) {
@@ -1318,7 +1331,7 @@ const char *rpc_call_peer(const struct rpc_call *c)
     return c->peer;
 }
 
-/* Each has its own. */
+/* Each call between members has its own connection. */
 uint64_t rpc_call_connection(const struct rpc_call *c)
 {
     return c->pair != NULL ? c->pair->generation : 0; /* 0: all clients */

@@ -25,10 +25,9 @@ struct rpc_call;
 struct pair;
 
 /*
- * A call of a client to a member's client port. It is part of what its owner
- * has allocated. done: called once, unless the owner cancels the call; reply is
- * the response of a unary call and valid during done(). The other fields are
- * optional.
+ * A call of a client to a member's client port. Its owner allocates it. done()
+ * is called once, unless the owner cancels the call; reply is the response of a
+ * unary call, and is valid during done(). The other fields are optional.
  */
 struct ask {
     struct rpc_call *call; /* NULL: it has ended */
@@ -37,8 +36,11 @@ struct ask {
     const struct rpc_metadata *metadata; /* of the request; borrowed */
     size_t n_metadata;
     bool is_gone; /* the client does not respond any more */
-    /* Of a stream: memory for a message of the member, which writes it before
-     * the next event; and may it send more now? */
+    /*
+     * For a stream: take() returns memory for a message, which the member
+     * writes before the next event. has_room() returns whether the member may
+     * send more.
+     */
     uint8_t *(*take)(struct ask *a, size_t size);
     bool (*has_room)(struct ask *a);
     enum status status;       /* during done(), as rpc_call_status() */
@@ -53,7 +55,7 @@ struct calls {
     struct pair **pairs;     /* NULL: free */
     size_t n_pairs;
     uint64_t generation;
-    struct rpc_call *gone; /* freed when no handler is inside of them */
+    struct rpc_call *gone; /* freed when no handler uses them */
     uint64_t n_items, n_lost, n_duplicated, n_breaks, n_corrupted;
 };
 
@@ -61,12 +63,14 @@ void calls_init(struct calls *s, struct cluster *c, uint64_t seed,
                 uint32_t break_chance, uint32_t corrupt_chance);
 void calls_release(struct calls *s);
 
-/* What a process calls with, and is called at. */
+/* Create the loop for a process's outgoing and incoming calls. */
 struct rpc_loop *calls_loop(struct process *p);
 void calls_loop_free(struct rpc_loop *l);
 
-/* What clients do with a member, at once; p is the one that runs. A call that
- * the member ends at once is done when these return. */
+/*
+ * Calls of clients to the running process p. They take no time, so a call that
+ * the member ends at once is done when these functions return.
+ */
 void calls_send_request(struct process *p, const char *path,
                         const ProtobufCMessage *m, struct ask *a);
 void calls_open_stream(struct process *p, const char *path, struct ask *a);
@@ -75,14 +79,14 @@ void calls_send_on_stream(struct ask *a, const ProtobufCMessage *m);
 void calls_half_close(struct ask *a);
 /* All messages that the member has sent were read. */
 void calls_has_read_all(struct ask *a);
-/* done() is not called. */
+/* Cancel the call. done() is not called. */
 void calls_cancel(struct ask *a);
 
-/* EVENT_CALL. */
+/* Handle an EVENT_CALL. */
 void calls_arrive(struct calls *s, const struct event *e);
-/* That process is gone, without a word. */
+/* End the calls of a process that is gone without closing them. */
 void calls_end(struct calls *s, const struct process *p);
-/* One of all that are open, by chance. False: there is none. */
+/* Break a random open call. Returns false if no call is open. */
 bool calls_break_one(struct calls *s);
 
 #endif

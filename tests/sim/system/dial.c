@@ -100,7 +100,9 @@ static void look_up(struct cluster *c, struct dial_name *name)
     c->figures.failed_lookups += !name->succeeds;
 }
 
-/* As dial(), until there is an address. *end_us is the current time at first.
+/*
+ * The first part of dial(): wait for an address. *end_us is the current time at
+ * first.
  */
 static const char *resolve(struct cluster *c, struct dial_name *name,
                            uint64_t timeout_us, uint64_t *end_us)

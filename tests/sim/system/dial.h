@@ -23,16 +23,22 @@ struct dial_names {
 
 void dial_names_release(struct dial_names *names);
 
-/* Draws distance and host names for a share of the runs of whole nodes. Returns
- * the factor by which the timeouts must grow to fit the distance; 1: none. */
+/*
+ * Draws distance and host names for a share of the runs of whole nodes. Returns
+ * the factor by which the timeouts must grow to fit the distance, or 1.
+ */
 uint64_t dial_draw(struct run_options *o);
 bool dial_is_simulated(const struct run_options *o);
-/* The pause of a client before this try. A start takes long in such runs, and
- * they would consist of refused requests. */
+/*
+ * The pause of a client before this try. A start takes long in such runs, so
+ * without a pause they would consist of refused requests.
+ */
 uint64_t dial_retry_us(const struct run_options *o, uint64_t tries);
 
-/* One attempt of p that begins now. *end_us gets the simulated time at which it
- * ends. Returns why it fails; NULL: the connection is open then. */
+/*
+ * Make one connection attempt, starting now. *end_us gets the simulated time at
+ * which it ends. Returns why it fails, or NULL if the connection is open then.
+ */
 const char *dial(struct process *p, struct dial_names *names,
                  const char *address, uint64_t timeout_ms, uint64_t *end_us);
 

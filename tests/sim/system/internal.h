@@ -41,14 +41,14 @@ struct rpc_call {
     const ProtobufCMessage *request; /* of a unary call of a client */
 };
 
-/* NULL: the server has no such method. */
+/* Returns NULL if the server has no such method. */
 const struct rpc_method *calls_find_method(const struct rpc_server *server,
                                            const char *path, void **service);
 
 /* rpc.h for the calls of clients. */
 bool ask_metadata(const struct rpc_call *c, const char *name,
                   struct slice *value);
-/* NULL: the client is gone. */
+/* Returns NULL if the client is gone. */
 uint8_t *ask_reserve(struct rpc_call *c, size_t size);
 void ask_end(struct rpc_call *c, enum grpc_code code, const char *text);
 /* The server is freed: all calls of clients end. */

@@ -27,7 +27,7 @@ struct worker {
     struct job_list running;
     bool busy;
     bool ran;      /* the batch was run, and waits to be reported */
-    bool tidies;   /* there is more of that */
+    bool tidies;   /* more tidying is pending */
     bool in_batch; /* stays set if a job calls log_die() */
 };
 
@@ -222,21 +222,26 @@ static void report(void *arg)
     j->done(j);
 }
 
-/* False: the process died of it; then all others are reported all the same if
- * it is a crash, for the memory that they have. */
+/*
+ * Report the jobs of a batch. Returns false if the process died of a report. In
+ * a crash, the remaining jobs are reported all the same, to free their memory.
+ */
 static bool report_all(struct worker *w)
 {
     bool ok = true;
     struct job *j;
 
-    /* Busy all the while: what a report submits is the next batch. */
+    /*
+     * The worker stays busy meanwhile, so jobs that a report submits form the
+     * next batch.
+     */
     while ((j = STAILQ_FIRST(&w->running)) != NULL &&
            (ok || w->process->dying)) {
         STAILQ_REMOVE_HEAD(&w->running, link);
         if (!threads_try(w->process, report, j)) {
             ok = false;
             if (strcmp(w->config.name, "state") == 0) {
-                free(j); /* which statedb/thread.c did not come to */
+                free(j); /* statedb/thread.c did not get to free it */
             }
         }
     }
@@ -274,8 +279,10 @@ void threads_crash(struct process *p, uint64_t number)
     }
 }
 
-/* What an end that was to go well found out: now nothing counts any more, and
- * nothing else is written. */
+/*
+ * Finish the batch after a clean stop has failed. Its results no longer count,
+ * and nothing else is written.
+ */
 static void finish_batch(struct worker *w)
 {
     struct process *p = w->process;
@@ -288,7 +295,7 @@ static void finish_batch(struct worker *w)
     }
 }
 
-/* In a process that dies this is for the memory alone: its disk has stopped. */
+/* In a dying process this only frees memory, because its disk has stopped. */
 void worker_free(struct worker *w)
 {
     if (w == NULL) {
@@ -321,7 +328,10 @@ void threads_finish_log(struct process *p)
     }
 }
 
-/* A thread that waits for space on a full disk: there is some again. */
+/*
+ * A thread waits for space on a full disk. It cannot block here, so it gets
+ * space at once.
+ */
 int __real_pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
                                   const struct timespec *end);
 int __wrap_pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,

@@ -1,15 +1,15 @@
 /*
- * threads.h - what a member's process has of its system beside files, in
- * simulated time: worker threads and timers (other implementations of
- * server/base/worker.h and looptimer.h), clocks and random numbers (system
- * calls, as in files.h), its log, and the end by log_die() (struct log_sink).
+ * threads.h - the simulated system of a member's process, except for files:
+ * worker threads and timers (other implementations of server/base/worker.h and
+ * looptimer.h), clocks and random numbers (system calls, as in files.h), its
+ * log, and the end by log_die() (struct log_sink).
  *
  * A worker's batch is run at the time when it would be done, and its jobs are
  * reported at once. If the process is killed in between, the batch runs against
  * a disk that stops somewhere in the middle of it.
  *
- * One process runs at a time, and what it calls has no argument that says which
- * it is: so the one is global.
+ * Only one process runs at a time, and system calls have no argument for it, so
+ * the current process is a global variable.
  */
 #ifndef TESTS_SIM_THREADS_H
 #define TESTS_SIM_THREADS_H
@@ -23,22 +23,28 @@ struct event_base;
 /* The process whose code runs now; NULL: none. */
 void threads_enter(struct process *p);
 struct process *threads_current(void);
-/* For what asks for the base of an event loop. */
+/* The value to pass where an event_base is expected. */
 struct event_base *threads_base(struct process *p);
 
 /* Lines of the server's log go to the trace from now on. */
 void threads_take_log(void);
 
-/* Run fn. False: it ended with log_die(), what it said is in p->exit_message.
+/*
+ * Run fn. Returns false if it ended in log_die(); p->exit_message has the text.
  */
 bool threads_try(struct process *p, void (*fn)(void *), void *arg);
 
-/* EVENT_THREAD of p: a worker's batch is done. False: the process died of it.
+/*
+ * EVENT_THREAD of p: a worker's batch is done. Returns false if the process
+ * died of it.
  */
 bool threads_work_done(struct process *p, uint64_t number);
-/* The process is killed: what that worker was at gets done up to some point. */
+/*
+ * The process is killed: the worker's current batch is executed up to a random
+ * point.
+ */
 void threads_crash(struct process *p, uint64_t number);
-/* EVENT_TIMER of p. False: the process died of it. */
+/* EVENT_TIMER of p. Returns false if the process died of it. */
 bool threads_timer(struct process *p, uint64_t number);
 
 /* While another thread of p waits, its log thread does all that it has to do.
