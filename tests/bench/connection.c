@@ -30,7 +30,7 @@ struct connection {
     struct tls_session *tls; /* NULL: clear text */
     struct buffer out;
     bool is_up;        /* the server's settings have come */
-    const char *error; /* of the last loss */
+    const char *error; /* why the connection was last lost */
     struct request *requests;
     struct request *idle;
     size_t n_idle;
@@ -69,7 +69,7 @@ static void request_end(struct request *r, enum outcome how)
     c->config.on_done(c->config.context, r, how);
 }
 
-/* Those in flight since before that time; UINT64_MAX: all. */
+/* End the requests that were sent before before_ns. UINT64_MAX ends all. */
 static void end_all(struct connection *c, uint64_t before_ns, enum outcome how)
 {
     for (size_t i = 0; i < c->config.n_requests; i++) {
@@ -182,7 +182,10 @@ static ssize_t read_body(nghttp2_session *session, int32_t stream_id,
 
     (void)session;
     if (r->stream_id != stream_id) {
-        /* Given up, and maybe in use for another call by now. */
+        /*
+         * The request was given up, and its place may be in use by another
+         * call.
+         */
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     }
     if (c->config.on_data && left == 0) {
@@ -248,7 +251,7 @@ static void connection_lose(struct connection *c, const char *reason)
     end_all(c, UINT64_MAX, OUTCOME_LOST);
 }
 
-/* A socket on its way to "host:port", or -1. */
+/* Start to connect to "host:port". Returns the socket, or -1. */
 static int connect_to(const char *address, const char **reason)
 {
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found = NULL;
@@ -362,7 +365,7 @@ static nghttp2_nv header(const char *name, const char *value)
 
 void connection_submit(struct connection *c, struct request *r)
 {
-    /* Those of a common gRPC client. */
+    /* These are the headers of a common gRPC client. */
     nghttp2_nv headers[] = {
         header(":method", "POST"),
         header(":scheme", "http"),
@@ -392,7 +395,7 @@ static int socket_error(const struct connection *c)
     return error;
 }
 
-/* False: the connection is lost. */
+/* Returns false if the connection is lost. */
 static bool receive(struct connection *c, const uint8_t *data, size_t size)
 {
     static uint8_t plain[READ_SIZE + TLS_RECORD_BYTES];
@@ -440,7 +443,7 @@ void connection_read(struct connection *c)
     }
 }
 
-/* Everything that nghttp2 has to send, after what is still queued. */
+/* Append everything that nghttp2 has to send to the output queue. */
 static void gather(struct connection *c)
 {
     static struct buffer plain;

@@ -2,8 +2,8 @@
  * connection.h - one HTTP/2 connection that carries gRPC calls: unary ones, or
  * a stream of responses.
  *
- * Written on nghttp2 alone, and not on pawl's rpc layer, for two reasons: it
- * measures that layer, and it must cost little, since it shares the machine
+ * It is written on nghttp2 alone, and not on pawl's rpc layer, for two reasons:
+ * it measures that layer, and it must cost little, since it shares the machine
  * with the servers. Sockets do not block; one epoll (edge-triggered) watches
  * all of them. Output gathers in memory until connection_flush().
  */
@@ -46,9 +46,9 @@ struct request {
     int grpc_status;   /* -1: none so far */
 };
 
-/* r has ended and may be sent again, at once if the caller likes. */
+/* Called when r has ended. The callee may send r again at once. */
 typedef void request_done(void *context, struct request *r, enum outcome how);
-/* A part of r's responses. */
+/* Called with each part of r's responses. */
 typedef void request_data(void *context, struct request *r, const uint8_t *data,
                           size_t size);
 
@@ -61,8 +61,11 @@ struct connection_config {
     size_t body_size_max;
     uint64_t first_number;
     request_done *on_done;
-    request_data *on_data; /* NULL: unary calls; else the client's side of a
-                              call stays open after the body */
+    /*
+     * NULL for unary calls. Otherwise the client's side of a call stays open
+     * after the body.
+     */
+    request_data *on_data;
     void *context;
 };
 
@@ -70,13 +73,14 @@ struct connection *connection_new(const struct connection_config *config);
 void connection_free(struct connection *c);
 
 /*
- * Start to connect, and forget what was. False if the address cannot be used;
- * *reason then says why.
+ * Start a new connection. Returns false if the address cannot be used, with the
+ * cause in *reason.
  */
 bool connection_open(struct connection *c, const char **reason);
 bool connection_is_open(const struct connection *c); /* or being opened */
 bool connection_is_up(const struct connection *c);   /* the server answers */
-const char *connection_error(const struct connection *c); /* of the last loss */
+/* Why it was last lost. */
+const char *connection_error(const struct connection *c);
 
 /* An idle place, or NULL if all are in flight. */
 struct request *connection_take(struct connection *c);
@@ -85,11 +89,13 @@ size_t connection_in_flight(const struct connection *c);
 
 /* Queue r's body as a call. The connection must be up. */
 void connection_submit(struct connection *c, struct request *r);
-/* Read and handle what has come; write what is queued. What is in flight when
-   the connection breaks ends as OUTCOME_LOST. */
+/*
+ * Read and handle the input, or write the queued output. If the connection
+ * breaks, requests in flight end as OUTCOME_LOST.
+ */
 void connection_read(struct connection *c);
 void connection_flush(struct connection *c);
-/* End what has been in flight since before that time. */
+/* End the requests that have been in flight since before before_ns. */
 void connection_expire(struct connection *c, uint64_t before_ns);
 
 #endif

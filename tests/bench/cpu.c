@@ -9,7 +9,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-/* The number that stands n fields further on; 0 if there are not so many. */
+/* The number in the n-th field after `at`, or 0 if there is no such field. */
 static uint64_t field_after(const char *at, int n)
 {
     while (at && n-- > 0) {

@@ -17,7 +17,7 @@
 
 enum {
     EVENTS_MAX = 128,
-    TICK_MS = 20, /* how often timeouts, lost connections and ends are seen */
+    TICK_MS = 20, /* how often timeouts and connections are checked */
 };
 
 #define NS_PER_S UINT64_C(1000000000)
@@ -75,7 +75,10 @@ static void send_request(struct generator *g, struct request *r, enum op op,
     connection_submit(r->connection, r);
 }
 
-/* What a free place does in the closed loop; false: it stays idle. */
+/*
+ * Send the next request from a free place, in the closed loop. Returns false if
+ * the place stays idle.
+ */
 static bool send_next(struct generator *g, struct request *r)
 {
     struct workload *w = g->config.workload;
@@ -131,7 +134,7 @@ static void fill_all(struct generator *g)
     }
 }
 
-/* A place on the next connection that is up and has one, or NULL. */
+/* An idle place on the next connection that is up, or NULL. */
 static struct request *take_in_turn(struct generator *g)
 {
     for (size_t i = 0; i < g->config.connections; i++) {
@@ -209,7 +212,7 @@ static void on_done(void *context, struct request *r, enum outcome how)
 
 /* ---- the loop ------------------------------------------------------------ */
 
-/* Give up what has waited too long; open again what was lost. */
+/* Expire old requests, and reopen lost connections. */
 static void tend_connections(struct generator *g)
 {
     uint64_t timeout_ns = g->config.timeout_ms * NS_PER_MS;
@@ -227,7 +230,7 @@ static void tend_connections(struct generator *g)
     }
 }
 
-/* Wait for something, at most until then, and handle it. */
+/* Wait for events, at most until until_ns, and handle them. */
 static void run_round(struct generator *g, uint64_t until_ns)
 {
     struct epoll_event events[EVENTS_MAX];
@@ -252,7 +255,10 @@ static void run_round(struct generator *g, uint64_t until_ns)
     }
 }
 
-/* Run rounds until then, or until so many answers are counted (0: any). */
+/*
+ * Run rounds until end_ns, or until `requests` answers are counted (0: no
+ * limit).
+ */
 static void run_until(struct generator *g, uint64_t end_ns, uint64_t requests)
 {
     uint64_t tick_ns = g->now_ns + TICK_MS * NS_PER_MS;
@@ -266,7 +272,7 @@ static void run_until(struct generator *g, uint64_t end_ns, uint64_t requests)
     }
 }
 
-/* True once nothing is in flight. */
+/* Wait for the requests in flight. Returns false if some remain at end_ns. */
 static bool drain(struct generator *g, uint64_t end_ns)
 {
     for (;;) {
@@ -395,9 +401,12 @@ void generator_free(struct generator *g)
     free(g);
 }
 
-/* ---- what it is asked to do ---------------------------------------------- */
+/* ---- loading and measuring ----------------------------------------------- */
 
-/* Send op so many times, with each key in turn. False: some have no answer. */
+/*
+ * Send op `count` times, with each key in turn. Returns false if some requests
+ * got no answer.
+ */
 static bool load(struct generator *g, enum op op, uint64_t count,
                  uint64_t end_ns)
 {
@@ -433,8 +442,8 @@ bool generator_load(struct generator *g, enum op op, uint64_t timeout_ms,
 }
 
 /*
- * Put all keys in turn, count times in all, and wait for the events. False if
- * some are missing or too many: then another burst makes no sense.
+ * Put all keys in turn, count times in all, and wait for the events. Returns
+ * false if events are missing or duplicated; then another burst makes no sense.
  */
 static bool run_burst(struct generator *g, uint64_t count,
                       struct figures *figures)

@@ -4,10 +4,10 @@
  * Closed loop (the default): each place sends its next request as soon as the
  * answer to the last is there. Open loop (rate_per_s): requests are due at
  * fixed times, whether or not answers come, and latency counts from when a
- * request was due: a stall of the server is seen by all that fell into it.
- * Bursts: puts to a watched key, then a wait until all watches have all events;
- * what counts is events, and the time from the first put to the last event.
- * One thread.
+ * request was due: so a stall of the server counts for all requests that were
+ * due during it. Bursts: puts to a watched key, then a wait until all watches
+ * have all events; what counts is events, and the time from the first put to
+ * the last event. One thread.
  */
 #ifndef BENCH_GENERATOR_H
 #define BENCH_GENERATOR_H
@@ -59,16 +59,18 @@ struct figures {
 
 struct generator;
 
-/* Opens all connections. NULL if one cannot be; error, of error_size bytes,
-   then says why. */
+/*
+ * Open all connections. Returns NULL if one cannot be opened, with the cause in
+ * error.
+ */
 struct generator *generator_new(const struct generator_config *config,
                                 char *error, size_t error_size);
 void generator_free(struct generator *g);
 
 /*
- * Do op, OP_PUT or OP_GRANT, once with every key: gets need a value, clients
- * that lock a lease. False, with error set, if it does not work within
- * timeout_ms.
+ * Send op, which is OP_PUT or OP_GRANT, once for every key: gets need a value,
+ * and clients that lock need a lease. Returns false, with error set, if that
+ * does not succeed within timeout_ms.
  */
 bool generator_load(struct generator *g, enum op op, uint64_t timeout_ms,
                     char *error, size_t error_size);

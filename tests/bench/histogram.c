@@ -1,6 +1,4 @@
-/*
- * histogram.c - latencies by the million in little memory.
- */
+/* histogram.c - records millions of latencies in little memory. */
 #include "tests/bench/histogram.h"
 
 #include <math.h>

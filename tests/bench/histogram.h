@@ -1,8 +1,8 @@
 /*
- * histogram.h - latencies by the million in little memory.
+ * histogram.h - records millions of latencies in little memory.
  *
- * Log-linear buckets: 128 to every doubling, so a quantile is right within
- * 1 % from a nanosecond to centuries, and adding costs a few instructions.
+ * Log-linear buckets: 128 to every doubling, so a quantile is right within 1 %
+ * from a nanosecond to centuries, and adding costs a few instructions.
  */
 #ifndef BENCH_HISTOGRAM_H
 #define BENCH_HISTOGRAM_H
@@ -23,7 +23,10 @@ struct histogram {
 
 void histogram_reset(struct histogram *h);
 void histogram_add(struct histogram *h, uint64_t value);
-/* The value that a share of them (0 to 1) does not exceed; 0 if empty. */
+/*
+ * The value that this share (0 to 1) of all values does not exceed; 0 if the
+ * histogram is empty.
+ */
 uint64_t histogram_quantile(const struct histogram *h, double share);
 
 #endif

@@ -1,6 +1,4 @@
-/*
- * options.c - what the command line asks for.
- */
+/* options.c - the command line of pawl-bench. */
 #include "tests/bench/options.h"
 
 #include <errno.h>
@@ -263,7 +261,7 @@ static void options_defaults(struct options *o)
     };
 }
 
-/* What follows from the options together. */
+/* Derive the settings that depend on several options. */
 static void options_complete(struct options *o)
 {
     struct workload_config *w = &o->workload;

@@ -1,6 +1,4 @@
-/*
- * options.h - what the command line asks for.
- */
+/* options.h - the command line of pawl-bench. */
 #ifndef BENCH_OPTIONS_H
 #define BENCH_OPTIONS_H
 

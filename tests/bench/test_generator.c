@@ -20,7 +20,7 @@ enum { VALUE_SIZE = 64, WATCHES = 25 };
 
 /* ---- the server ---------------------------------------------------------- */
 
-/* What it does to gets and watches; puts are always answered. */
+/* How the server handles gets and watches. Puts are always answered. */
 enum behaviour { ANSWER, ANSWER_WITHOUT_VALUE, REFUSE, KEEP_SILENT };
 
 static enum behaviour behaviour;
@@ -374,7 +374,7 @@ TEST(lost_connections_are_counted_and_reopened)
     stop_server();
     generator_measure(generator, &run, &figures);
     ck_assert_uint_eq(figures.outcomes[OUTCOME_OK], 0);
-    /* Each place sends once, and not again before there is an answerer. */
+    /* Each place sends once, and not again until the server is back. */
     ck_assert_uint_eq(figures.outcomes[OUTCOME_LOST], 3 * 4);
     start_server_again(ANSWER);
     measure(100, 0);

@@ -25,7 +25,10 @@ struct watches_config {
     uint64_t count; /* at least 1 */
 };
 
-/* Starts to connect. NULL if an address cannot be used; *reason says why. */
+/*
+ * Start to connect. Returns NULL if an address cannot be used, with the cause
+ * in *reason.
+ */
 struct watches *watches_new(const struct watches_config *config,
                             const char **reason);
 void watches_free(struct watches *w); /* NULL is fine */

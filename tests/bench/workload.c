@@ -1,6 +1,4 @@
-/*
- * workload.c - what is asked: request bodies, ready to send.
- */
+/* workload.c - request bodies, ready to send. */
 #include "tests/bench/workload.h"
 
 #include <stdio.h>
@@ -152,7 +150,10 @@ static void encode_bodies(struct workload *w, uint8_t *marks, uint8_t *value)
     encode_watch(&w->bodies[OP_WATCH], key);
 }
 
-/* What a client sends for its lock. Rare, so it is encoded each time. */
+/*
+ * Encode a lock request of a client. These are rare, so they are encoded each
+ * time.
+ */
 static size_t fill_lock(const struct workload *w, enum op op, uint64_t client,
                         uint8_t *body)
 {

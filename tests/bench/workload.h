@@ -1,9 +1,9 @@
 /*
- * workload.h - what is asked: request bodies, ready to send.
+ * workload.h - request bodies, ready to send.
  *
- * A request is encoded once, with a key of marks; for each request the bytes
- * of a key are written over the marks. So a request costs the generator a copy
- * and nothing else.
+ * A request is encoded once, with a key of marks; for each request the bytes of
+ * a key are written over the marks. So a request costs the generator a copy and
+ * nothing else.
  */
 #ifndef BENCH_WORKLOAD_H
 #define BENCH_WORKLOAD_H
@@ -39,7 +39,7 @@ struct workload;
 struct workload *workload_new(const struct workload_config *config);
 void workload_free(struct workload *w);
 
-/* What is to be asked next, by the percentages. */
+/* Draw the next operation, by the configured percentages. */
 enum op workload_next_op(struct workload *w);
 uint64_t workload_next_key(struct workload *w);
 

@@ -35,7 +35,10 @@ static void note_sequence(struct fake *f, struct rpc_call *c)
     }
 }
 
-/* True: send the normal response. False: the call was handled. */
+/*
+ * Returns true if the normal response is to be sent, and false if the call was
+ * handled.
+ */
 static bool begin(struct rpc_call *c, enum fake_method m)
 {
     struct fake *f = rpc_call_service(c);
@@ -251,7 +254,10 @@ static void describe_ops(struct fake *f, Etcdserverpb__RequestOp *const *ops,
     }
 }
 
-/* Nothing is compared: it succeeds, with a pair for a get, and one deleted. */
+/*
+ * No comparison is evaluated. The transaction succeeds, a get returns one pair,
+ * and a delete counts one key.
+ */
 static void on_txn(struct rpc_call *c, const ProtobufCMessage *m)
 {
     struct fake *f = rpc_call_service(c);
@@ -708,7 +714,7 @@ static void *run(void *context)
     return NULL;
 }
 
-/* No signal is for this thread. */
+/* The thread starts with all signals blocked. */
 static void start_thread(struct fake *f)
 {
     sigset_t all, before;
@@ -809,7 +815,10 @@ static void replace_silently(int fd)
                                 SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0,
                                 pair),
                      0);
-    /* Not by dup3(): the thread sanitizer would take it for a race. */
+    /*
+     * The C library's dup3() is avoided: the thread sanitizer would report a
+     * race.
+     */
     ck_assert_int_eq(syscall(SYS_dup3, pair[0], fd, O_CLOEXEC), fd);
     close(pair[0]);
 }

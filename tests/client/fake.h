@@ -92,7 +92,7 @@ struct fake {
     int64_t leases[FAKE_STEPS];  /* of each Acquire */
     int64_t waits[FAKE_STEPS];   /* wait_ms of each */
     char candidate[FAKE_BYTES];  /* value of the last one; "-": no campaign */
-    int64_t revoked;             /* the last lease that was */
+    int64_t revoked;             /* the last revoked lease */
     bool held_by_other;          /* a try does not get the lock */
     _Atomic bool lists_itself;   /* its address is in the member list */
     const char *no_leader;       /* NULL, or why: an error of Status */
@@ -117,7 +117,7 @@ void fake_respond_with(struct fake *f, enum fake_method m,
                        enum fake_response how, enum grpc_code code,
                        const char *text);
 unsigned fake_calls(struct fake *f, enum fake_method m);
-/* Wait until there were so many. */
+/* Wait until the method has been called `count` times. */
 void fake_await_calls(struct fake *f, enum fake_method m, unsigned count);
 void fake_set_ttl(struct fake *f, int64_t ttl_s);
 

@@ -1,6 +1,6 @@
 /*
- * test_lock.c - leases, their keepalive, and locks, against a server that does
- * what it is told.
+ * test_lock.c - leases, their keepalive, and locks, against a server whose
+ * responses the test decides.
  */
 #include <poll.h>
 #include <stdio.h>
@@ -130,7 +130,10 @@ TEST(idempotent_write_without_a_response_is_maybe_applied,
 {
     enum fake_method m = repeated[_i].method;
 
-    /* "Nothing was changed" would be said of a lock that is free now. */
+    /*
+     * The call must not report "nothing was changed", because the lock may be
+     * free now.
+     */
     fake_respond_with(&one, m, FAKE_DROP, GRPC_OK, NULL);
     for (int i = 1; i < FAKE_STEPS; i++) {
         fake_respond_with(&one, m, FAKE_SILENT, GRPC_OK, NULL);
@@ -232,9 +235,9 @@ TEST(lease_is_lost_after_a_ttl_without_a_renewal)
 }
 
 /*
- * While a test has the gate a keepalive's thread gets no further than its first
- * look at CLOCK_BOOTTIME. For the test itself that clock can be put forward
- * before each look, as if it had been stopped.
+ * While a test holds the gate, a keepalive's thread blocks at its first read of
+ * CLOCK_BOOTTIME. For the test's own thread, that clock can jump forward before
+ * each read, as if the process had been stopped.
  */
 static pthread_mutex_t gate = PTHREAD_MUTEX_INITIALIZER;
 static pthread_t tester;
@@ -266,7 +269,10 @@ TEST(loss_is_reported_in_time_even_if_the_thread_does_not_run)
     ck_assert_int_eq(pawl_keepalive_status(k), PAWL_LOST);
     pawl_keepalive_error(k, text, sizeof(text));
     ck_assert_ptr_nonnull(strstr(text, "the TTL passed"));
-    /* The server renews it yet, but the program has been told. */
+    /*
+     * The server still renews the lease, but the loss has been reported to the
+     * program.
+     */
     pthread_mutex_unlock(&gate);
     fake_await_calls(&one, FAKE_RENEW, 1);
     for (int i = 0; i < 100;
@@ -278,7 +284,7 @@ TEST(loss_is_reported_in_time_even_if_the_thread_does_not_run)
     pawl_keepalive_stop(k);
 }
 
-/* Only CLOCK_BOOTTIME counts that time. */
+/* Only CLOCK_BOOTTIME counts the time in which the machine sleeps. */
 TEST(I5_lease_is_lost_when_the_machine_sleeps_for_its_ttl)
 {
     struct pawl_keepalive *k;
@@ -290,7 +296,7 @@ TEST(I5_lease_is_lost_when_the_machine_sleeps_for_its_ttl)
     pawl_keepalive_stop(k);
 }
 
-/* The server may have renewed it long before its response arrives. */
+/* The server may have renewed the lease long before its response arrives. */
 TEST(I5_ttl_counts_from_when_the_renewal_was_sent)
 {
     struct pawl_keepalive *k;
@@ -325,7 +331,7 @@ TEST(keepalive_survives_the_loss_of_a_server)
     pawl_keepalive_stop(k);
 }
 
-/* With one endpoint a new connection is all that helps. */
+/* With one endpoint, only a new connection can help. */
 static struct pawl *open_single(void)
 {
     struct pawl_options o = {.endpoints = one.address};
@@ -353,7 +359,7 @@ TEST(keepalive_survives_a_silently_lost_connection)
     pawl_close(single);
 }
 
-/* The server takes the call and answers pings, and that is all. */
+/* The server accepts the call and answers pings, but never responds. */
 TEST(renewal_without_a_response_is_repeated_over_a_new_connection)
 {
     struct pawl *single = open_single();
@@ -383,7 +389,8 @@ TEST(keepalive_stops_during_a_renewal)
     k = pawl_keepalive_start(p, 7, 1000);
     fake_await_calls(&one, FAKE_RENEW, 1);
     pawl_keepalive_stop(k);
-    ck_assert_uint_le(clock_ms() - start, PATIENCE_MS); /* it had 250 s */
+    /* Its timeout was 250 s. */
+    ck_assert_uint_le(clock_ms() - start, PATIENCE_MS);
 }
 
 /* ---- locks --------------------------------------------------------------- */
@@ -428,7 +435,10 @@ TEST(lock_acquired_by_an_earlier_attempt_has_its_whole_ttl)
                      PAWL_OK);
     ck_assert_uint_eq(fake_calls(&two, FAKE_RENEW), 1);
     pawl_free(lock);
-    /* If that comes too late the lock is another's: queue again. */
+    /*
+     * If the retry comes too late, another client has the lock, and the call
+     * queues again.
+     */
     fake_respond_with(&two, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, NULL);
     fake_set_ttl(&one, 0);
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), NULL, &lock),
@@ -537,7 +547,7 @@ TEST(cancelled_wait_revokes_its_lease)
                      PAWL_TIMEOUT);
     ck_assert_str_eq(pawl_error(p), "interrupted");
     ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 1);
-    o.lease = 7; /* not ours to end */
+    o.lease = 7; /* the library must not revoke it */
     fake_respond_with(&one, FAKE_ACQUIRE, FAKE_SILENT, GRPC_OK, NULL);
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL),
                      PAWL_MAYBE_APPLIED);
@@ -568,14 +578,16 @@ TEST(lease_that_ended_in_the_queue_is_replaced)
     ck_assert_int_ne(one.leases[0], one.leases[1]);
     ck_assert_int_eq(lock->lease, one.leases[1]);
     pawl_free(lock);
-    /* but the caller's own is the caller's affair */
+    /* With a lease of the caller, the loss is reported to the caller. */
     fake_respond_with(&one, FAKE_ACQUIRE, FAKE_FAIL, status_code(ST_LOCK_LOST),
                       status_text(ST_LOCK_LOST));
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL), PAWL_LOST);
     ck_assert_uint_eq(fake_calls(&one, FAKE_ACQUIRE), 3);
 }
 
-/* It took the waiter for gone, and its key out of the queue. The lease lives.
+/*
+ * The server considered the waiter gone, and removed its key from the queue.
+ * The lease still exists.
  */
 TEST(waiter_removed_with_its_connection_queues_again)
 {
@@ -591,7 +603,10 @@ TEST(waiter_removed_with_its_connection_queues_again)
     pawl_free(lock);
 }
 
-/* It may be had, or come, as long as the lease lives: nobody else ends that. */
+/*
+ * The lock may be held, or be granted later, as long as the lease exists. Only
+ * the caller can end that lease.
+ */
 TEST(lock_without_a_response_is_maybe_applied_with_a_lease_of_the_caller)
 {
     struct pawl_lock_options o = {.lease = 0x55, .wait_ms = 1};

@@ -32,8 +32,9 @@
 #define OWN_MIB 64
 #define LARGE_KEYS 40
 #define LARGE_BYTES 50000
-#define QUIET_ROUNDS 5 /* the test ends after this many rounds without a send  \
-                        */
+#define QUIET_ROUNDS                                                           \
+    5 /* the test ends after this many rounds without a send                   \
+       */
 
 static struct cluster *cluster;
 static struct client *good;

@@ -416,7 +416,7 @@ TEST(others_write_during_large_reads_watches_and_deletes)
     listers.name = "Range of 40 clients";
     listers.n_clients = LISTERS;
     range.limit = (int64_t)n_keys / 10;
-    /* All have one address, whose share of the memory is 512 MiB. */
+    /* All clients have one address, whose share of the memory is 512 MiB. */
     range.keys_only = LISTERS * (n_keys / 10) * (value_bytes + 50) > (size_t)400
                                                                          << 20;
     (void)work_run(&listers, &range.base);

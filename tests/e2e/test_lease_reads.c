@@ -30,7 +30,7 @@ static struct cluster *up(const char *const *first, const char *const *others,
     return c;
 }
 
-/* From now on, for some time, the leader has a lease. */
+/* Wait until the leader has a lease. */
 static void wait_for_lease(struct cluster *c, size_t leader)
 {
     uint64_t deadline_ms = clock_ms() + PATIENCE_MS;

@@ -1,7 +1,8 @@
 /*
- * Any bytes as a command entry (H4): nothing may break, and two machines that
- * are given the same bytes must stay the same. The first byte chooses the term
- * and whether the rest is one entry or several, each behind its size.
+ * fuzz_command.c - any bytes as a command entry (H4). Nothing may crash, and
+ * two state machines that get the same bytes must stay equal. The first byte
+ * chooses the term, and whether the rest is one entry or several, each after
+ * its size.
  */
 #include <stddef.h>
 #include <stdint.h>
@@ -33,8 +34,7 @@ static void put_entry(struct applier *a, raft_term term, const uint8_t *data,
     arena_release(&arena);
 }
 
-/* Something to act on: a lease, a lock that it holds, a key that hangs on it.
- */
+/* Create a lease with a lock and a key, for the commands to act on. */
 static void prepare(struct applier *a)
 {
     static const uint8_t grant[] = {0x52, 0x04, 0x08, 0x01, 0x10, 0x0a};

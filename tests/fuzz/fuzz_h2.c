@@ -202,7 +202,9 @@ static void start_calls(struct rpc_channel *ch)
     }
 }
 
-/* The peer says its text and listens; rounds until nothing moves. */
+/*
+ * Send the peer's bytes and discard the responses, until both sides are idle.
+ */
 static void converse(struct rpc_loop *loop, int fd, const struct buffer *b)
 {
     char drop[65536];

@@ -2,8 +2,8 @@
  * fuzz_json.c - JSON of clients, as any message. The first byte chooses the
  * type.
  *
- * What is read must be a message for protobuf-c, and its text must be read as
- * the same text again.
+ * An accepted input must be a valid message for protobuf-c, and must give the
+ * same text after it is written and read again.
  */
 #include <stdlib.h>
 #include <string.h>

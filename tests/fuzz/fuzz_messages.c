@@ -42,7 +42,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         uint8_t *out = mem_alloc(packed + 1, 1);
 
         ASSERT(protobuf_c_message_pack(m, out) == packed);
-        /* What we send can be read again. */
+        /* A message that is encoded again must decode. */
         ASSERT(call_decode(&call, &a, out, packed) != NULL);
         free(out);
     }

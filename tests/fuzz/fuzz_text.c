@@ -1,6 +1,7 @@
 /*
- * fuzz_text.c - texts that people and files give: URLs of members, endpoints of
- * a client, the one-line files beside raft.db. The first byte chooses.
+ * fuzz_text.c - texts from users and files: URLs of members, endpoints of a
+ * client, and the one-line files beside raft.db. The first byte chooses the
+ * kind.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,7 +16,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-/* An address that is taken out of a URL is one that connects nowhere else. */
+/* The address from a URL must not connect to any other host. */
 static void try_urls(const char *text)
 {
     size_t n;
@@ -56,7 +57,10 @@ static void try_endpoints(const char *text)
     endpoints_release(&e);
 }
 
-/* What is read as good has the bytes that would be written for it. */
+/*
+ * A file that is accepted must have exactly the bytes that would be written for
+ * its content.
+ */
 static void try_small_file(const uint8_t *data, size_t size)
 {
     uint64_t numbers[3];

@@ -7,8 +7,8 @@
  *     bit 1   TLS 1.2, not 1.3
  *     bit 2   the peer has no certificate
  *
- * Then come steps: enum step, a length, and so many bytes. After each step both
- * sides continue until nothing moves.
+ * Then come steps: enum step, a length, and that number of bytes. After each
+ * step both sides continue until nothing moves.
  */
 #define OPENSSL_SUPPRESS_DEPRECATED /* RAND_set_rand_method() */
 #include <openssl/rand.h>
@@ -135,7 +135,7 @@ static void set_up(void)
 static void peer_open(struct peer *p, int fd, uint8_t choice)
 {
     *p = (struct peer){.fd = fd};
-    /* A server cannot do without one. */
+    /* A server always needs a certificate. */
     p->ssl = SSL_new(setup.peer[(choice & 5) != 4]);
     p->in = BIO_new(BIO_s_mem());
     p->out = BIO_new(BIO_s_mem());
@@ -185,7 +185,7 @@ static bool peer_flush(struct peer *p)
     return peer_send(p, p->last.data, n);
 }
 
-/* False: nothing was received or sent. */
+/* Returns false if nothing was received or sent. */
 static bool peer_continue(struct peer *p)
 {
     static char data[65536];

@@ -7,7 +7,8 @@
  *     1   changes of a token that is valid: a position, and a byte to XOR
  *     2   header and claims in JSON, with a line feed between them; they are
  *         signed with the right key
- * Its bit 7: tokens signed with ES256, not the simple ones. 2 has only these.
+ * Bit 7 selects tokens signed with ES256 instead of simple tokens. Kind 2 has
+ * only signed tokens.
  */
 #include <openssl/evp.h>
 #include <openssl/hmac.h>

@@ -37,7 +37,10 @@ static void append_frame(struct buffer *b, uint8_t type, uint8_t flags,
     buffer_append(b, data, size);
 }
 
-/* With the largest windows: only the socket holds responses back. */
+/*
+ * The preface sets the largest windows, so that only the socket holds responses
+ * back.
+ */
 static void append_preface(struct buffer *b)
 {
     buffer_append(b, NGHTTP2_CLIENT_MAGIC, NGHTTP2_CLIENT_MAGIC_LEN);
@@ -58,7 +61,9 @@ static void append_string(struct buffer *b, const char *text)
     buffer_append(b, text, size);
 }
 
-/* It enters the table of HPACK, so that later calls are as small as possible.
+/*
+ * The header enters HPACK's table, so that later calls are as small as
+ * possible.
  */
 static void append_header(struct buffer *b, const char *name, const char *value)
 {

@@ -40,7 +40,7 @@ struct flood {
 
 /* Connect, from addresses other than 127.0.0.1. */
 void flood_start(struct flood *f, int port);
-/* Send and read. True: something was sent or read. */
+/* Send and read. Returns true if something was sent or read. */
 bool flood_round(struct flood *f);
 void flood_stop(struct flood *f);
 void flood_print(const struct flood *f);

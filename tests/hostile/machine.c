@@ -190,7 +190,10 @@ static bool has_work(const struct worker *w)
            w->has_background;
 }
 
-/* Return the batch, and run the next one. Its work is not the main thread's. */
+/*
+ * Report the finished batch, and run the next one. Its work does not count for
+ * the main thread.
+ */
 static void take_turn(struct worker *w)
 {
     struct job *j;

@@ -23,19 +23,26 @@ uint64_t draw(uint64_t *state, uint64_t n);
     ((const int64_t[]){__VA_ARGS__})[draw(                                     \
         state, ARRAY_LENGTH(((const int64_t[]){__VA_ARGS__})))]
 
-/* Units so far: of the main thread; of all threads and the disk. */
+/*
+ * The units of work so far: of the main thread, and of all threads and the
+ * disk.
+ */
 uint64_t machine_work(void);
 uint64_t machine_total_work(void);
-/* Call exceeded() from within the code that makes the main thread do more than
- * so many further units. 0: no limit. */
+/*
+ * Call exceeded() from within the code that makes the main thread do more than
+ * `units` further units. 0 means no limit.
+ */
 void machine_limit_work(uint64_t units, void (*exceeded)(void));
 void machine_sleep(uint64_t us);
 
 /* What malloc() has handed out, also to libraries. */
 size_t machine_held_bytes(void);
 
-/* Return the finished batches of the workers of this loop, and start the next
- * ones. True: a worker has something to do. */
+/*
+ * Return the finished batches of the workers of this loop, and start the next
+ * ones. Returns true if a worker has something to do.
+ */
 bool machine_run_workers(const struct event_base *base);
 
 #endif

@@ -24,7 +24,10 @@ struct pawld {
 /* Begin to found a cluster of n, with its data below this directory. The
  * members last as long as the process. */
 void members_found(struct pawld *members, size_t n, const char *directory);
-/* One round of the main loop. True: it or a worker has more to do. */
+/*
+ * Run one round of the main loop. Returns true if the loop or a worker has more
+ * to do.
+ */
 bool member_round(struct pawld *m);
 
 #endif

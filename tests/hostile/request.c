@@ -44,7 +44,7 @@ int64_t shape_lease(const struct shape *s, size_t i)
     return s->n_leases > 0 ? (int64_t)(1 + i % s->n_leases) : 0;
 }
 
-/* The name of the lock of key i; or the key, if it belongs to none. */
+/* The name of the lock of key i, or the key itself if it belongs to no lock. */
 static void shape_name(const struct shape *s, size_t i, struct buffer *name)
 {
     print(name, "k/");

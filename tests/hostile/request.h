@@ -17,7 +17,7 @@ struct shape {
     size_t value_bytes;
     size_t n_old_versions; /* of each key */
     size_t n_leases;     /* with ids from 1; the keys are divided among them */
-    size_t queue_length; /* keys of one lock; 0: they are no locks */
+    size_t queue_length; /* keys of one lock; 0: no locks */
     /* The padding consists of slashes, and the names of locks are its prefixes.
      * So each key is below all of them. */
     bool has_nested_names;
@@ -34,11 +34,14 @@ struct pattern {
     const struct shape *shape;
     int64_t revision; /* of the store */
     bool may_remove;  /* false: deletes, revokes and compactions are empty */
-    /* Not NULL: nothing is drawn. The request is this, n_parts times; it is a
-     * format for printf() with the number of the part, and has no zero byte. */
+    /*
+     * If part is not NULL, nothing is drawn: the request is part, repeated
+     * n_parts times. It is a printf() format that gets the number of the part,
+     * and has no zero byte.
+     */
     const char *part;
     size_t n_parts;
-    /* Not NULL: nothing is drawn, and this appends the request. */
+    /* If pack is not NULL, nothing is drawn, and it appends the request. */
     void (*pack)(size_t number, struct buffer *out);
 };
 

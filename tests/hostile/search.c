@@ -19,9 +19,9 @@
 #include "tests/hostile/refusal.h"
 
 /*
- * The oracles. A round has an allowance of 2,000 units, but one item or entry
- * is done whole. And it serves its input: 256 KiB, and the reads of the round
- * before. Five bytes can be a request.
+ * The limits of the oracles. A round has an allowance of 2,000 units, but
+ * always completes an item or entry. It also serves its input: 256 KiB, and the
+ * reads of the round before. A request can be as small as five bytes.
  */
 #define ROUND_WORK_MAX 40000
 #define INPUT_BYTES_MAX ((size_t)512 << 10)
@@ -30,8 +30,8 @@
 #define QUIET_WAIT_MS_MAX 1000
 #define BUSY_MS_MAX 5000
 
-#define NEW_LEASES_MAX 2000 /* the limit on leases leaves a wave so many */
-#define RUN_WORK 3000000    /* a run ends after so many units of attacks */
+#define NEW_LEASES_MAX 2000 /* that the limit on leases leaves for a wave */
+#define RUN_WORK 3000000    /* units of attacks after which a run ends */
 #define PROBES_WORK 300000  /* the single requests before a wave */
 #define WAVE_MS 150         /* most faults show at once */
 #define LONG_WAVE_MS 2500   /* longer than the quiet client's lease */
@@ -260,7 +260,10 @@ static void on_long_round(void)
     fail("a round has done more than %zu units of work", round_work_max());
 }
 
-/* One round of each member and of the quiet client. True: a member is busy. */
+/*
+ * Run one round of each member and of the quiet client. Returns true if a
+ * member is busy.
+ */
 static bool step(void)
 {
     bool is_busy = false;
@@ -288,8 +291,10 @@ static bool step(void)
     return is_busy;
 }
 
-/* Until the members and the floods are idle, but for min_ms to max_ms. False:
- * they are not idle. */
+/*
+ * Run rounds until the members and the floods are idle, for at least min_ms and
+ * at most max_ms. Returns false if they are not idle.
+ */
 static bool run_rounds(size_t n_floods, uint64_t min_ms, uint64_t max_ms)
 {
     uint64_t start_ms = clock_ms();
@@ -452,8 +457,7 @@ static void await_quorum(void)
 
 /* ---- users --------------------------------------------------------------- */
 
-/* name: "KV/Txn" */
-/* name: a whole path, or its end after etcd's package. */
+/* name is a whole path, or the part after etcd's package, such as "KV/Txn". */
 static const struct rpc_method *find_method(const char *name)
 {
     char path[100];
@@ -468,7 +472,7 @@ static const struct rpc_method *find_method(const char *name)
     return run.methods[i];
 }
 
-/* packed: the request, without zero bytes. */
+/* packed is the encoded request, which must have no zero byte. */
 static void call_auth(const char *name, const char *packed,
                       const ProtobufCMessageDescriptor *response)
 {
@@ -481,9 +485,11 @@ static void call_auth(const char *name, const char *packed,
     protobuf_c_message_free_unpacked(request, NULL);
 }
 
-/* The quiet client is root. The floods are of the user u, who may read and
- * write the keys from k to l; or, if n_ranges is not 0, so many single keys of
- * the shape. */
+/*
+ * The quiet client is root. The floods are of the user u, who may read and
+ * write the keys from k to l; or, if n_ranges is not 0, n_ranges single keys of
+ * the shape.
+ */
 static void enable_users(size_t n_ranges)
 {
     const ProtobufCMessageDescriptor *header =
@@ -520,7 +526,10 @@ static size_t weight_of(const struct rpc_method *m)
     return 1 + request_count_fields(m->request) + (m->client_streams ? 40 : 0);
 }
 
-/* A watch, an observer or a waiter: writes of others cause work for it. */
+/*
+ * True for a watch, an observer or a waiter, for which other clients' writes
+ * cause work.
+ */
 static bool stays_open(const struct rpc_method *m)
 {
     return m->on_close != service_closed;

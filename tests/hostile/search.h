@@ -6,8 +6,11 @@
 
 #include "tests/hostile/request.h"
 
-/* Once in a process. If an oracle fails, it prints the requests, and the
- * process ends with status 1. directory: empty, for the data of the members. */
+/*
+ * Run the search, at most once in a process. If an oracle fails, it prints the
+ * requests, and the process exits with status 1. directory must be empty, and
+ * gets the members' data.
+ */
 void search_run(uint64_t seed, const char *directory);
 
 /* As search_run(), with the oracle of refusal.h. Odd seeds have users. */
@@ -24,8 +27,8 @@ struct attack {
     void (*pack)(size_t number, struct buffer *out);
     bool does_not_read;
     size_t round_work_max; /* without that for input; 0: as in the search */
-    size_t n_ranges; /* not 0: its user has permissions for so many keys */
-    /* Not NULL: the flood of that attack is sent first, and stays connected. */
+    size_t n_ranges; /* not 0: the number of keys that its user may access */
+    /* If first is not NULL, its flood is sent first, and stays connected. */
     const struct attack *first;
 };
 

@@ -3,7 +3,7 @@
  *
  *     test_hostile                 known attacks and a few seeds: `make check`
  *     test_hostile SEED            the runs of one seed
- *     test_hostile SEED SECONDS    runs from this seed on, for so long
+ *     test_hostile SEED SECONDS    runs from this seed on, for that time
  *     test_hostile NAME            the known attack with this name, in which _
  *                                  stands for a space; or "refusals"
  */
@@ -26,7 +26,7 @@
 #define TXN_COMPARE "\n\14\10\3\32\1k\40\11\202\4\2lx" /* version != 9 */
 #define TXN_COPY "\22\16\22\14\n\10k/%06zu\50\1"       /* ignore_value */
 
-/* "k" and so many slashes. */
+/* The name "k", followed by n_slashes slashes. */
 static struct slice nested(size_t n_slashes)
 {
     static uint8_t name[32000] = "k";
@@ -75,7 +75,7 @@ static const struct attack observers = {
     .n_requests = 2, .n_connections = 300};
 /* clang-format on */
 
-/* Each has once failed an oracle. */
+/* Each of these attacks has failed an oracle before. */
 /* clang-format off */
 static const struct attack attacks[] = {
     {{"copies of large values", .n_keys = 40, .value_bytes = 1000000},
@@ -186,7 +186,7 @@ static bool passes(const char *program, const struct attack *attack,
     return status == 0;
 }
 
-/* wanted NULL: all names are. */
+/* If wanted is NULL, all names are wanted. */
 static bool is_wanted(const char *name, const char *wanted)
 {
     while (wanted != NULL && *name != '\0' &&

@@ -49,7 +49,7 @@ struct shape {
     const char *path; /* NULL: a watch through the JSON API */
     void (*pack)(struct buffer *request, size_t client);
     size_t n_clients;
-    size_t window;      /* of HTTP/2: so much is sent before they stop */
+    size_t window;      /* of HTTP/2: bytes sent before the clients stop */
     bool reads_window;  /* they read that much; else the socket fills up */
     bool has_long_key;  /* the key that is put; else its value is large */
     bool has_many_keys; /* each put has a key of its own */
@@ -288,7 +288,7 @@ static void shrink_send_buffers(void)
     }
 }
 
-/* True: something was read. */
+/* Returns true if something was read. */
 static bool read_all(size_t n_clients)
 {
     static uint8_t data[1 << 17];
@@ -339,7 +339,7 @@ static void check_memory(void)
     }
 }
 
-/* True: the member has more to do. */
+/* Returns true if the member has more to do. */
 static bool run_round(void)
 {
     static size_t n_rounds;
@@ -363,7 +363,10 @@ static struct rpc_figures figures(void)
     return f;
 }
 
-/* Until nothing has happened for so many rounds. n_readers clients read. */
+/*
+ * Run until nothing has happened for n_rounds rounds, while n_readers clients
+ * read.
+ */
 static void run_until_quiet(size_t n_rounds, size_t n_readers)
 {
     for (size_t quiet = 0; quiet < n_rounds; quiet++) {

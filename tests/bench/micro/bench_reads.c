@@ -36,7 +36,10 @@ static ProtobufCBinaryData bytes(const char *s)
 
 /* ---- clients that read ranges -------------------------------------------- */
 
-/* On plain HTTP/2: to decode the answers would take more than to make them. */
+/*
+ * A reader uses plain HTTP/2, because decoding the responses would cost more
+ * than the server needs to build them.
+ */
 struct reader {
     struct h2_stream stream;
     struct h2 *h2;

@@ -1,6 +1,6 @@
 /*
- * How fast the state machine is, and how large: bench_state [keys] [rounds].
- * Figures go to stdout, one a line. Keys of 16 bytes, values of 256.
+ * bench_state.c - the speed and size of the state machine: bench_state [keys]
+ * [rounds]. It prints one figure per line. Keys have 16 bytes, values 256.
  */
 #include <malloc.h>
 #include <stdio.h>
@@ -35,7 +35,7 @@ static double resident_mb(void)
     return strtod(second, NULL) * (double)sysconf(_SC_PAGESIZE) / 1e6;
 }
 
-/* CPU time: other work on the machine touches it least. */
+/* Processor time is used because other work on the machine affects it least. */
 static uint64_t cpu_us(void)
 {
     struct timespec t;
@@ -111,7 +111,9 @@ static void range(const char *what, unsigned n, unsigned span, bool count_only,
     tell(what, start, n);
 }
 
-/* In a process of its own, whose memory is that of a start. */
+/*
+ * Load the state in a new process, so that its memory use is that of a start.
+ */
 static void load(const char *path)
 {
     struct statedb *db;

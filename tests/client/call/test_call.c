@@ -202,7 +202,7 @@ TEST(fence_is_sent_as_metadata)
     ck_assert_str_eq(one.fence_key, "");
 }
 
-/* It would ignore the fence and write. */
+/* A server without fences would ignore the fence, and write. */
 TEST(guarded_write_never_reaches_a_server_without_fences)
 {
     struct pawl_fence fence = {{"n/1", 3}, 17};
@@ -278,7 +278,7 @@ TEST(wrong_transaction_is_refused_when_it_is_committed)
     ck_assert_uint_eq(fake_calls(&one, FAKE_TXN), 0);
 }
 
-/* In a put, in a delete; and both in a nested transaction. */
+/* The fence is in a put or in a delete, also of a nested transaction. */
 TEST(I8_fence_of_an_operation_makes_its_transaction_invalid, .runs = 2)
 {
     struct pawl_fence fence = {{"n/1", 3}, 17};
@@ -440,7 +440,7 @@ TEST(write_is_not_repeated_when_its_connection_is_lost)
     ck_assert_says("maybe applied: ");
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 0);
-    ck_assert_int_eq(put("k", "v"), PAWL_OK); /* the next one is another */
+    ck_assert_int_eq(put("k", "v"), PAWL_OK); /* the next write is a new call */
 }
 
 TEST(delete_is_not_repeated_when_its_connection_is_lost)
@@ -557,7 +557,7 @@ TEST(write_after_one_without_a_response_uses_a_new_connection)
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 2);
 }
 
-/* Its server answers pings all the time. */
+/* The server answers pings all the time, so the read is slow and not lost. */
 TEST(slow_read_is_not_repeated)
 {
     pawl_set_call_timeout(p, 1500);

@@ -33,18 +33,24 @@ static const struct {
     const char *text;
 } table[] = {
     {{{1, REFUSED}}, 1, "b:1: Connection refused"},
-    /* an answer tells more than silence, silence more than a refusal */
+    /*
+     * An error response is listed before a timeout, and a timeout before a
+     * refusal.
+     */
     {{{0, NO_LEADER}, {1, REFUSED}, {2, TIMEOUT}},
      3,
      "a:1: etcdserver: no leader; c:1: no response in time; "
      "b:1: Connection refused"},
-    /* of the same kind, the latest first */
+    /* Among failures of one kind, the latest comes first. */
     {{{0, REFUSED}, {1, REFUSED}},
      2,
      "b:1: Connection refused; a:1: Connection refused"},
-    /* each endpoint once, with its last failure */
+    /* Each endpoint appears once, with its last failure. */
     {{{0, REFUSED}, {0, NO_LEADER}}, 2, "a:1: etcdserver: no leader"},
-    /* but a timeout, often that of the whole call, hides nothing */
+    /*
+     * A timeout, often that of the whole call, does not hide the previous
+     * failure.
+     */
     {{{0, NO_LEADER}, {0, TIMEOUT}},
      2,
      "a:1: no response in time, previous attempt: etcdserver: no leader"},

@@ -63,7 +63,7 @@ TEST(a_server_that_refuses_every_token_gets_no_third_request)
     ck_assert_uint_eq(fake_calls(&f, FAKE_PUT), 2);
 }
 
-/* Each restart of a member ends the token. */
+/* Each restart of a member invalidates the token. */
 TEST(a_wait_for_a_lock_outlasts_several_restarts)
 {
     struct pawl_lock_result *lock;
@@ -125,7 +125,7 @@ TEST(while_authentication_is_off_requests_have_no_token)
                       "etcdserver: authentication is not enabled");
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_str_eq(f.token, "");
-    /* It was turned on. */
+    /* Authentication has been enabled meanwhile. */
     fake_respond_with(&f, FAKE_PUT, FAKE_FAIL, GRPC_INVALID_ARGUMENT,
                       "etcdserver: user name is empty");
     ck_assert_int_eq(put(), PAWL_OK);

@@ -380,7 +380,7 @@ static void reset(enum start start)
     }
 }
 
-/* What is wrong with the status; NULL: nothing. */
+/* Returns what is wrong with the status, or NULL. */
 static const char *judge(size_t call, enum pawl_status st)
 {
     bool has_effect = model.applied > 0 || model.queued != 0;

@@ -11,8 +11,8 @@
 #define NO false
 
 /*
- * Each outcome, with what it is to be for a call that may be repeated (status,
- * retry) and for a write (status, retry). The last column says why.
+ * Each outcome, with the expected status and retry for a call that may be
+ * repeated, and for a write. The last column has the reason.
  */
 static const struct {
     enum grpc_code code;
@@ -26,7 +26,7 @@ static const struct {
 } table[] = {
     {GRPC_OK, "", YES, PAWL_OK, NO, PAWL_OK, NO, "an answer"},
 
-    /* the connection */
+    /* errors of the connection */
     {GRPC_UNAVAILABLE, "Connection refused", NO, PAWL_UNAVAILABLE, YES,
      PAWL_UNAVAILABLE, YES, "nobody saw it"},
     {GRPC_UNAVAILABLE, "the connection was lost", YES, PAWL_UNAVAILABLE, YES,
@@ -49,7 +49,7 @@ static const struct {
     {GRPC_RESOURCE_EXHAUSTED, "the response is larger than max (9 vs. 8)", YES,
      PAWL_LIMIT, NO, PAWL_MAYBE_APPLIED, NO, "there is an answer, so it was"},
 
-    /* the server's words: not applied */
+    /* the server reports that the request was not applied */
     {GRPC_UNAVAILABLE,
      "pawl: not applied: the leader changed before the write was replicated; "
      "retry is safe",
@@ -65,7 +65,7 @@ static const struct {
     {GRPC_FAILED_PRECONDITION, "etcdserver: rpc not supported for learner", YES,
      PAWL_REFUSED, YES, PAWL_REFUSED, YES, "another member can"},
 
-    /* the server's words: it does not know */
+    /* the server reports that the outcome is unknown */
     {GRPC_UNAVAILABLE, "etcdserver: request timed out", YES, PAWL_UNAVAILABLE,
      YES, PAWL_MAYBE_APPLIED, NO, "it may commit yet"},
     {GRPC_UNAVAILABLE, "etcdserver: leader changed", YES, PAWL_UNAVAILABLE, YES,
@@ -81,7 +81,7 @@ static const struct {
      "16 wait for clients to read them",
      YES, PAWL_LIMIT, NO, PAWL_MAYBE_APPLIED, NO, "it was applied"},
 
-    /* decisions: final, and nothing happened */
+    /* final errors of requests that had no effect */
     {GRPC_INVALID_ARGUMENT, "etcdserver: key is not provided", YES,
      PAWL_INVALID, NO, PAWL_INVALID, NO, ""},
     {GRPC_INVALID_ARGUMENT, "etcdserver: key not found", YES, PAWL_NOT_FOUND,

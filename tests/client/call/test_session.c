@@ -115,7 +115,10 @@ TEST(session_whose_renewal_is_refused_is_replaced)
     ck_assert_sequences(&one, "s1/64 s2/128 ");
 }
 
-/* As etcd's gRPC proxy in front of pawld: it would drop the sequence. */
+/*
+ * The endpoint acts like etcd's gRPC proxy in front of pawld, which drops the
+ * sequence.
+ */
 TEST(J1_write_is_not_repeated_at_an_endpoint_without_sessions)
 {
     char list[80];

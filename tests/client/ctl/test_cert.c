@@ -106,7 +106,8 @@ TEST(one_command_creates_all_certificates)
     root = info_of("root.crt");
     ck_assert_str_eq(server.hosts, "n1.example.org, 127.0.0.1, localhost, "
                                    "::1");
-    ck_assert_ptr_null(strstr(server.subject, "CN")); /* is no user */
+    /* It does not name a user. */
+    ck_assert_ptr_null(strstr(server.subject, "CN"));
     ck_assert_str_eq(root.subject, "CN=root");
     ck_assert_uint_eq(root.uses, CERT_CLIENT);
     ck_assert_str_eq(root.issuer, server.issuer);
@@ -176,7 +177,7 @@ TEST(renewal_changes_only_the_certificate)
     free(after);
 }
 
-/* It would be lost. */
+/* A renewal would lose the rest of the file. */
 TEST(file_with_more_than_a_certificate_is_not_renewed)
 {
     char *key, *before, *after;

@@ -1,6 +1,6 @@
 /*
- * test_ctl.c - commands against a server that does what it is told: output,
- * exit codes, and a command that runs while a lock is held.
+ * test_ctl.c - commands against a server whose responses the test decides:
+ * output, exit codes, and a command that runs while a lock is held.
  */
 #include <fcntl.h>
 #include <poll.h>
@@ -72,7 +72,7 @@ TEST(put_get_del)
     ck_assert_str_eq(err, "");
 }
 
-/* The fake's snapshot has the right hash, but is no database. */
+/* The fake's snapshot has the right hash, but is not a database. */
 TEST(backup_that_cannot_be_read_replaces_no_old_one)
 {
     char directory[] = "/tmp/pawl-test-XXXXXX", old[64];
@@ -381,7 +381,9 @@ TEST(command_that_cannot_be_run_gives_127_or_126)
     ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 2);
 }
 
-/* As many a daemon has it, and leaves it to what it starts. */
+/*
+ * Many daemons ignore SIGCHLD, and the programs that they start inherit that.
+ */
 TEST(end_of_the_command_is_detected_with_sigchld_ignored)
 {
     signal(SIGCHLD, SIG_IGN);
@@ -400,8 +402,9 @@ TEST(command_gets_sigterm_when_the_lease_is_lost)
 }
 
 /*
- * pawlctl in a process of its own, to send signals to. It is this program
- * again: a process forked from one with threads may do little more than exec.
+ * Start pawlctl in its own process, so that the test can send it signals. It
+ * executes this program again, because a child of a process with threads may do
+ * little more than exec.
  */
 static pid_t start(char **argv, int *read_fd)
 {
@@ -440,7 +443,7 @@ static int exit_code(pid_t pid)
     return WEXITSTATUS(status);
 }
 
-/* Has the client not closed it? Drops what it has sent. */
+/* True if the client has not closed the connection. Discards its input. */
 static bool is_open(int connection)
 {
     char buffer[4096];
@@ -454,7 +457,7 @@ static bool is_open(int connection)
 
 static const char *const asked_together[] = {"status", "health", "hashkv"};
 
-/* Of two that accept connections and never answer. */
+/* Both endpoints accept connections and never respond. */
 TEST(all_endpoints_get_the_request_at_the_same_time,
      .runs = ARRAY_LENGTH(asked_together))
 {
@@ -764,8 +767,8 @@ TEST(daemon_that_keeps_the_lock_is_named)
 /* ---- a terminal ---------------------------------------------------------- */
 
 /*
- * What a shell does with a job: it starts pawlctl in the foreground; once it is
- * stopped, prints "stopped" and continues it; and ends with its exit code.
+ * Act like a shell with a job: start pawlctl in the foreground. When it is
+ * stopped, print "stopped" and continue it. Returns its exit code.
  */
 static int run_job(char **argv)
 {

@@ -58,7 +58,7 @@ static void teardown(void)
     ck_assert_int_eq(rmdir(directory), 0); /* nothing else was left */
 }
 
-/* Of what the fake sends. */
+/* Set the hash of the snapshot that the fake sends. */
 static void set_hash(struct fake *f)
 {
     ck_assert_int_eq(EVP_Digest(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA),
@@ -153,7 +153,7 @@ TEST(canceled_backup_leaves_no_file)
     close(o.cancel_fd);
 }
 
-/* Without it, the reader could take the damaged data for a backup. */
+/* Without the hash, the reader could take the damaged data for a backup. */
 TEST(pipe_gets_a_wrong_hash_too)
 {
     char bytes[256];

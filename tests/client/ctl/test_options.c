@@ -1,6 +1,5 @@
 /*
- * test_ctl_options.c - command lines, right and wrong, and what is said about
- * the wrong ones.
+ * test_options.c - valid and invalid command lines, and their error messages.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -185,7 +184,7 @@ TEST(endpoints_come_from_the_environment_unless_given)
     ck_assert_str_eq(parse("get k --endpoints f:1", &n).endpoints, "f:1");
 }
 
-/* ---- what is said about mistakes ----------------------------------------- */
+/* ---- error messages ------------------------------------------------------ */
 
 static const struct {
     const char *line;

@@ -1,6 +1,4 @@
-/*
- * test_ctl_print.c - the exact text of each result in each format.
- */
+/* test_print.c - the exact text of each result in each format. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -28,7 +26,7 @@ static void teardown(void)
     free(text);
 }
 
-/* What was printed since the last time. */
+/* Compare the output since the last call. */
 static void ck_assert_printed(const char *expected)
 {
     fclose(out);

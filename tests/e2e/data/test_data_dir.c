@@ -429,10 +429,7 @@ static void assert_all_there(struct cluster *c, unsigned n)
     client_free(client);
 }
 
-/*
- * F7: without a reserve the disk fills at once; with one it can fill in the
- * end.
- */
+/* F7: the test has no reserve, but a disk with one can fill in the end too. */
 TEST(F7_full_disk_without_a_reserve_stops_the_server_without_data_loss)
 {
     const char *flags[] = {"--disk-reserve", "0", NULL};

@@ -55,13 +55,12 @@ TEST(member_serves_while_its_state_file_is_locked)
 
     step_put(c, 0, "k", "before");
     run_sql(shell, "BEGIN IMMEDIATE");
-    step_put(c, 0, "k",
-             "meanwhile"); /* revision 3, which state.db cannot take */
+    step_put(c, 0, "k", "meanwhile"); /* state.db cannot store revision 3 yet */
     step_wait_for_log(c, 0, holder);
     step_put(c, 0, "k", "later");
     run_sql(shell, "COMMIT");
     step_wait_for_log(c, 0, "the lock was released after");
-    run_sql(shell, "BEGIN IMMEDIATE"); /* nor does it hold up the end */
+    run_sql(shell, "BEGIN IMMEDIATE"); /* the lock does not delay the stop */
     step_put(c, 0, "k", "last");
     cluster_stop(c, 0);
     ck_assert_int_eq(sqlite3_close(shell), SQLITE_OK);

@@ -312,7 +312,7 @@ TEST(A14_leader_with_a_one_way_partition_is_replaced, .runs = 2)
     cut_direction(leader, _i == 0);
     assert_written_since(start_ms, asked,
                          _i == 0 ? "deaf leader" : "mute leader");
-    /* It noticed by itself, or learns of the next term. */
+    /* The old leader steps down by itself, or learns of the next term. */
     while (step_status(cluster, leader).leader ==
            step_status(cluster, leader).member) {
         ck_assert_uint_lt(clock_ms() - start_ms, PATIENCE_MS);

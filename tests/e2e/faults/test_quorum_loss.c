@@ -29,7 +29,7 @@ static struct answer ok(struct answer a)
     return a;
 }
 
-/* The one that is left was the leader, or a follower. */
+/* Leave one member running: the leader, or a follower. */
 static void leave_one(struct minority *m, bool leader, bool kill)
 {
     size_t i;
@@ -106,7 +106,7 @@ static void assert_refuses(struct minority *m)
         assert_unavailable(&m->calls[i], asked[i]);
     }
     step_assert_answer(client_get(m->client, "k", 0, true),
-                       "old"); /* that one may be old */
+                       "old"); /* may be stale */
     a = ok(client_status(m->client));
     ck_assert_uint_eq(a.status->leader, 0);
     ck_assert_uint_eq(a.status->n_errors, 2);

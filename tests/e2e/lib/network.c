@@ -28,7 +28,7 @@ struct network {
     int own; /* the namespace that the test came from */
     int hub;
     int spaces[CLUSTER_MAX];
-    int sockets[CLUSTER_MAX]; /* netlink or ioctl access to each namespace */
+    int sockets[CLUSTER_MAX]; /* one in each namespace, for ioctl() */
     char hosts[CLUSTER_MAX][16];
     bool cut[CLUSTER_MAX][CLUSTER_MAX];
 };

@@ -50,7 +50,7 @@ static void put_one(struct client *client, const char *key, const char *value)
     answer_release(&a);
 }
 
-/* Every key once more: more than any log keeps here. */
+/* Put every key again, which takes more entries than any log keeps here. */
 static void put_many(struct cluster *c, size_t at)
 {
     struct client *client = step_connect(c, at);
@@ -80,7 +80,10 @@ static void assert_all_there(struct cluster *c, size_t at)
     client_free(client);
 }
 
-/* It has no log at all, and all others have compacted the first entries. */
+/*
+ * The new member has no log, and all other members have compacted the first
+ * entries.
+ */
 TEST(D8_member_that_joins_after_log_compaction_gets_a_snapshot_and_votes)
 {
     struct cluster *c = up(4, 3, election_ms);
@@ -100,7 +103,7 @@ TEST(D8_member_that_joins_after_log_compaction_gets_a_snapshot_and_votes)
     /* The new member counts for the quorum: three of four are a majority. */
     cluster_kill(c, 0);
     step_put_with_retries(c, 3, "k", "v");
-    /* And what it has is there after a restart. */
+    /* Its data survives a restart. */
     cluster_kill(c, 3);
     member_join_with(c, 3, 3, flags);
     member_found_with(c, 0, 3, flags);
@@ -268,7 +271,7 @@ TEST(F06_founding_member_wiped_after_its_first_start_rejoins, .runs = 6)
     cluster_kill(c, victim);
     known = s.member != 0 && is_known(c, victim, s.member);
     member_wipe(c, victim);
-    if (n > 0) { /* else the two that are left may wait for it to found */
+    if (n > 0) { /* otherwise the other two may still wait for it */
         step_put_with_retries(c, 0, "k", "1");
     }
     member_found(c, victim, 3);

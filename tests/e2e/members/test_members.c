@@ -526,7 +526,7 @@ TEST(F06_wiped_member_rejoins_as_a_learner_with_a_new_id)
     cluster_free(r.cluster);
 }
 
-/* Deployment tools rewrite them. The last list lacks this member. */
+/* Deployment tools rewrite these flags. The last list lacks this member. */
 TEST(initial_flags_count_only_at_the_first_start)
 {
     struct cluster *c = up(2, 2);

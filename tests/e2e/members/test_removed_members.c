@@ -17,7 +17,7 @@ static const char heartbeat_ms[] = "30", election_ms[] = "250";
 
 /* ---- a cluster ----------------------------------------------------------- */
 
-/* n places; the first n_founders run and lead. */
+/* Create n places, start the first n_founders, and wait for a leader. */
 static struct cluster *up(size_t n, size_t n_founders)
 {
     struct cluster *c = cluster_new(&(struct cluster_config){

@@ -11,7 +11,9 @@
 
 static struct budget whole, addresses[ADDRESSES_MAX + 1];
 
-/* Connections of that address take as much as they may, each in small steps. */
+/*
+ * Let the connections of this address take as much as they may, in small steps.
+ */
 static void take_all(size_t address, struct budget *connections, size_t n)
 {
     size_t taken;
@@ -29,8 +31,11 @@ static void take_all(size_t address, struct budget *connections, size_t n)
     } while (taken > 0);
 }
 
-/* So many addresses, with so many connections each, take all they can get, one
- * after the other. At least left_kib remain for a connection of another one. */
+/*
+ * In each row, all connections of some addresses take what they can get, one
+ * address after the other. At least left_kib must remain for a connection of
+ * another address.
+ */
 static const struct {
     size_t addresses, connections, left_kib;
 } greedy[] = {

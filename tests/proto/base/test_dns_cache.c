@@ -1,6 +1,4 @@
-/*
- * test_names.c - the last known addresses of host names.
- */
+/* test_dns_cache.c - the last known addresses of host names. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -79,7 +79,7 @@ static mode_t mode_of(const char *path)
     return st.st_mode;
 }
 
-/* So a process that is killed leaves nothing. */
+/* A process that is killed therefore leaves no file. */
 TEST(file_has_no_name_until_it_is_complete, .runs = 2)
 {
     struct outfile f;
@@ -159,7 +159,7 @@ TEST(pipe_is_written_and_not_replaced)
     ck_assert(S_ISFIFO(mode_of("file")));
 }
 
-/* As after >>. */
+/* The shell has opened standard output with >>. */
 TEST(standard_output_is_continued)
 {
     int out = dup(STDOUT_FILENO), fd;

@@ -57,7 +57,10 @@ TEST(every_failure_has_a_code_and_a_text_of_its_own)
         ck_assert_int_ne(status_code((enum status)i), GRPC_OK);
         ck_assert(strncmp(text, "etcdserver: ", 12) == 0 ||
                   strncmp(text, "pawl: ", 6) == 0 ||
-                  /* etcd's, bare; and those of its Lock and Election */
+                  /*
+                   * etcd's texts without a prefix, and those of Lock and
+                   * Election
+                   */
                   strcmp(text, "raft proposal dropped") == 0 ||
                   status_code((enum status)i) == GRPC_UNKNOWN);
         for (int j = ST_OK; j < i; j++) {
@@ -66,7 +69,7 @@ TEST(every_failure_has_a_code_and_a_text_of_its_own)
     }
 }
 
-/* A member of another version may send them. */
+/* A member of another version may send these numbers. */
 TEST(numbers_stay_as_they_were)
 {
     ck_assert_int_eq(ST_OK, 0);

@@ -26,9 +26,9 @@ static const struct {
     {"unix://h:1", NULL}, /* only for clients */
     {"http://unix:1", "unix:1"},
     {"http://unix:file:1", NULL}, /* its address would name a Unix socket */
-    {"http://a b:1", NULL}, /* what no host's name has: others would show it */
+    {"http://a b:1", NULL},       /* no host name has a space */
     {"http://a\nb:1", NULL},
-    {"http://a\xff:1", NULL}, /* ... or not, as it is no UTF-8 */
+    {"http://a\xff:1", NULL}, /* not valid UTF-8 */
     {"http://\xc3\xa4:1", NULL},
     {"http://a\x7f:1", NULL},
 };

@@ -53,7 +53,7 @@ static struct buffer write_file(struct shape s)
     return file;
 }
 
-/* context: the shape so far. */
+/* context is the shape that was read so far. */
 static bool count_pair(void *context, struct slice key, struct slice value)
 {
     struct shape *seen = context;

@@ -206,7 +206,7 @@ void raw_write(struct raw *raw, const void *data, size_t size)
             continue;
         }
         if (n < 0) {
-            raw->eof = true; /* the server has had enough */
+            raw->eof = true; /* the server has closed the connection */
             return;
         }
         at += n;

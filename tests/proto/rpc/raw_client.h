@@ -41,32 +41,37 @@ struct raw {
     struct buffer input; /* of a socket without session */
 };
 
-/* A socket, connected. */
+/* Connect a plain socket. */
 void raw_connect(struct raw *raw, struct world *w);
-/* The same from 127.0.0.host. */
+/* Connect from 127.0.0.host. */
 void raw_connect_from(struct raw *raw, struct world *w, int host);
-/* And HTTP/2 on it; windows are not opened by themselves. */
+/*
+ * Connect, and start HTTP/2. Flow control windows are not opened automatically.
+ */
 void raw_open(struct raw *raw, struct world *w);
 void raw_open_from(struct raw *raw, struct world *w, int host);
 void raw_close(struct raw *raw);
 
-/* Bytes as they are. */
+/* Write the bytes unchanged. */
 void raw_write(struct raw *raw, const void *data, size_t size);
-/* Write and read what there is to, and one round of the world. */
+/* Write and read what is pending, and run one round of the world. */
 void raw_round(struct raw *raw);
 #define raw_until(raw, x) wait_until(x, raw_round(raw))
 
-/* name, value, name, value, NULL. body may be NULL: END_STREAM on HEADERS. */
+/*
+ * headers has names and values in turn, and ends with NULL. If body is NULL,
+ * END_STREAM is set on the HEADERS frame.
+ */
 int32_t raw_request(struct raw *raw, const char *const *headers,
                     const void *body, size_t size, bool end);
-/* The usual headers for a path. */
+/* Send a request with the usual headers for this path. */
 int32_t raw_post(struct raw *raw, const char *path, const void *body,
                  size_t size, bool end);
-/* More of a body that has not ended. */
+/* Send more of a body that has not ended. */
 void raw_send_data(struct raw *raw, int32_t id, const void *body, size_t size,
                    bool end);
 struct raw_stream *raw_stream(struct raw *raw, int32_t id);
-/* A RangeRequest with prefix, appended. */
+/* Append a RangeRequest with its gRPC prefix. */
 void raw_message(struct buffer *b, const char *key, size_t key_size,
                  int64_t limit);
 

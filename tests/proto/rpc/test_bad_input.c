@@ -1,6 +1,6 @@
 /*
- * test_rpc_bad_input.c - whatever comes in, the server stays up, and serves
- * the next client.
+ * test_bad_input.c - whatever the input is, the server stays up and serves the
+ * next client.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -98,7 +98,7 @@ TEST(http1_request_gets_an_error_text, .runs = ARRAY_LENGTH(http1))
     raw_until(&raw, raw.eof);
     ck_assert(input_has("HTTP/1.1 400 Bad Request\r\n"));
     ck_assert(input_has("\r\n\r\nThis port speaks gRPC"));
-    /* We have not closed yet: the deadline does it for us. */
+    /* The client has not closed the connection; the server's deadline does. */
     world_until(&w, connections_now() == 0);
 }
 
@@ -136,7 +136,7 @@ TEST(preface_in_pieces_is_accepted)
     ck_assert(!raw.eof);
 }
 
-/* ---- after it ------------------------------------------------------------ */
+/* ---- after the preface --------------------------------------------------- */
 
 /* Frames that HTTP/2 forbids: the answer is GOAWAY (type 7) and an end. */
 static const struct {
@@ -197,7 +197,7 @@ TEST(close_inside_a_frame_frees_the_connection)
 
 #define PING "\0\0\x8\6\0\0\0\0\0pingping"
 #define RESET_OF_1 "\0\0\4\3\0\0\0\0\1\0\0\0\x8"
-/* Its stream stays open: the request has no end. */
+/* The stream of this request stays open, because the request has no end. */
 #define CHAT_ON_1                                                              \
     "\0\0\x2d\1\4\0\0\0\1\x83\x86\x41\x09localhost\x44\x0c/test.T/Chat"        \
     "\x5f\x10"                                                                 \
@@ -225,7 +225,9 @@ static void write_copies(const char *frame, size_t size, size_t n)
     buffer_release(&b);
 }
 
-/* gRPC's C library sends it if a deadline passes before the headers are sent.
+/*
+ * gRPC's C library sends such a reset if a deadline passes before the headers
+ * are sent.
  */
 TEST(reset_of_a_stream_that_was_never_opened_is_ignored, .first = 1, .runs = 14)
 {
@@ -372,7 +374,7 @@ TEST(server_survives_random_frames, .runs = 8)
         raw_write(&raw, frame, 9 + size);
         raw_round(&raw);
     }
-    ck_assert(raw.eof); /* none of these is a conversation */
+    ck_assert(raw.eof); /* none of these inputs is valid */
 }
 
 TEST(server_survives_random_bytes, .runs = 16)

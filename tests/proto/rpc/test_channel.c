@@ -1,6 +1,6 @@
 /*
- * test_rpc_channel.c - a channel and a server that misbehaves, or goes away:
- * what the caller is told, above all whether a retry is safe.
+ * test_channel.c - a channel whose server misbehaves or goes away: which result
+ * the caller gets, and above all whether a retry is safe.
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -111,7 +111,7 @@ static bool has_received(uint8_t type, uint8_t stream)
     return false;
 }
 
-/* The channel connects, says its requests up to that stream, and waits. */
+/* Let the channel connect and send its requests up to last_stream. */
 static void meet(uint8_t last_stream)
 {
     world_until(&w, try_accept());
@@ -212,7 +212,10 @@ static const struct {
     {0x2, GRPC_INTERNAL, true},
     {0x7, GRPC_UNAVAILABLE, false}, /* REFUSED_STREAM */
     {0x8, GRPC_CANCELLED, true},
-    /* not what gRPC makes of them: that reads as a decision of the server's */
+    /*
+     * These differ from gRPC's codes, which would look like a decision of the
+     * server.
+     */
     {0xb, GRPC_INTERNAL, true},
     {0xc, GRPC_INTERNAL, true},
 };
@@ -273,7 +276,7 @@ TEST(lost_connection_is_not_opened_again_by_itself)
     ck_assert_int_eq(w.n_down, 1);
 }
 
-/* ---- servers that are none ----------------------------------------------- */
+/* ---- servers that do not speak gRPC -------------------------------------- */
 
 static const struct {
     const char *text;
@@ -523,7 +526,10 @@ TEST(server_is_pinged_only_during_calls)
     w.channel = other;
 }
 
-/* It may have died during a rest, and a call waits no longer for that. */
+/*
+ * The connection may have died while it was idle, and the ping detects that
+ * early.
+ */
 TEST(first_call_after_an_idle_time_sends_a_ping)
 {
     struct rpc_channel_config config = {.address = w.address,

@@ -47,8 +47,9 @@ static const struct sockaddr *from(int host)
 }
 
 /*
- * Connections in the order in which they came: the digit is the host; a star
- * after it: it has an open call. Then who is chosen for a newcomer.
+ * Each row lists connections in the order of their arrival. The digit is the
+ * host, and a star marks an open call. Then follow the host of a new
+ * connection, and the connection that is closed for it.
  */
 static const struct {
     const char *connections;

@@ -37,7 +37,7 @@ TEST(call_in_flight_is_unavailable_and_maybe_processed)
     world_until(&w, w.held != NULL);
     rpc_server_free(w.server);
     w.server = NULL;
-    ck_assert_int_eq(w.n_closed, 1); /* the handler is told by free */
+    ck_assert_int_eq(w.n_closed, 1); /* freeing the server closes the call */
     world_wait(&w, &r.closed);
     ck_assert_int_eq(r.code, GRPC_UNAVAILABLE);
     ck_assert(r.maybe_processed);

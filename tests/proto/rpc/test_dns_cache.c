@@ -25,7 +25,10 @@ static _Atomic int host; /* member.test is 127.0.0.HOST */
 typedef int resolve(const char *node, const char *service,
                     const struct addrinfo *hints, struct addrinfo **result);
 
-/* It takes precedence over the C library's, also for proto/base/net.c. */
+/*
+ * This function takes precedence over the C library's, also for
+ * proto/base/net.c.
+ */
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
 int getaddrinfo(const char *node, const char *service,
                 const struct addrinfo *hints, struct addrinfo **result)

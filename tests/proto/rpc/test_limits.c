@@ -1,6 +1,6 @@
 /*
- * test_rpc_limits.c - what a client makes a server hold stays bounded, and what
- * it sends is answered however odd it is.
+ * test_limits.c - the memory that a client makes a server hold stays bounded,
+ * and every request gets a response, however odd it is.
  */
 #include <errno.h>
 #include <netinet/in.h>
@@ -48,7 +48,10 @@ static void teardown(void)
 
 /* ---- responses that are too large ---------------------------------------- */
 
-/* nghttp2 sends no header block beyond 64 KiB: such an answer never came. */
+/*
+ * nghttp2 sends no header block above 64 KiB, so a larger error would never
+ * arrive.
+ */
 TEST(path_with_unprintable_bytes_gets_a_response)
 {
     static char path[20001];
@@ -93,7 +96,7 @@ TEST(text_of_any_length_reaches_the_client)
     result_release(&r);
 }
 
-/* It was done all the same: libpawl looks at these words. */
+/* The request was executed all the same. libpawl recognises this text. */
 TEST(dropped_response_tells_that_the_request_was_processed)
 {
     char key[1000];
@@ -158,8 +161,10 @@ TEST(only_the_too_large_response_is_dropped, .runs = ARRAY_LENGTH(too_large))
     result_release(&r);
 }
 
-/* Ask for a response of so many bytes, and read nothing beyond the first
- * window. Returns the status; -1: the response is queued. */
+/*
+ * Request a response of this size, and read nothing beyond the first window.
+ * Returns the status, or -1 if the response is queued.
+ */
 static int ask_and_stop_reading(struct raw *r, size_t bytes)
 {
     static uint8_t value[350000];
@@ -234,7 +239,7 @@ TEST(clients_that_send_much_divide_the_input_of_a_round,
      .runs = ARRAY_LENGTH(senders))
 {
     const int n = senders[_i].n_clients, n_frames = n * senders[_i].n_frames;
-    /* Of 16,000 bytes and an unknown type: the server skips it. */
+    /* A frame of 16,000 bytes and an unknown type, which the server skips. */
     static const uint8_t frame[9 + 16000] = {0, 0x3e, 0x80, 0xee};
     static struct raw clients[64];
     struct rpc_limits limits = w.limits;
@@ -362,8 +367,11 @@ TEST(unread_response_times_out)
     ck_assert_uint_eq(f.connections_now, 1);
 }
 
-/* Its method may hold more than memory for it: a backup has a file. A stream of
- * requests, such as watches, holds only what is counted as memory. */
+/*
+ * The method of such a stream may hold more than memory for it: a backup has a
+ * file. A stream of requests, such as watches, holds only what is counted as
+ * memory.
+ */
 TEST(unread_stream_for_a_single_request_times_out)
 {
     static char key[100000];
@@ -564,7 +572,10 @@ TEST(unfinished_handshakes_leave_room_for_clients)
     raw_close(&other);
 }
 
-/* Its machine lost power, or a NAT in between its table: no FIN ever comes. */
+/*
+ * The client's machine lost power, or a NAT lost its table, so no FIN ever
+ * arrives.
+ */
 TEST(lost_idle_client_times_out)
 {
     struct rpc_limits limits = w.limits;
@@ -577,7 +588,7 @@ TEST(lost_idle_client_times_out)
     raw_message(&body, "k", 1, 0);
     ck_assert(is_served(&raw));
     if (setsockopt(raw.fd, IPPROTO_TCP, TCP_REPAIR, &on, sizeof(on)) == 0) {
-        close(raw.fd); /* without a word: it needs CAP_NET_ADMIN */
+        close(raw.fd); /* silently, which needs CAP_NET_ADMIN */
         raw.fd = -1;
         world_until(
             &w, (rpc_server_get_figures(w.server, &f), f.connections_now == 0));
@@ -678,7 +689,10 @@ TEST(client_that_does_not_read_is_not_read)
     close(fds[1]);
 }
 
-/* Its machine is gone, or it was stopped: no ping is due for hours. */
+/*
+ * The client's machine is gone, or the client was stopped, and no ping is due
+ * for hours.
+ */
 TEST(client_that_accepts_no_bytes_times_out)
 {
     static char key[500000];

@@ -267,7 +267,7 @@ TEST(peer_is_known)
 
 /* ---- sizes --------------------------------------------------------------- */
 
-/* Sizes around what frames, windows and buffers are cut at. */
+/* The sizes are near the boundaries of frames, windows and buffers. */
 TEST(large_messages_go_both_ways, .runs = 8)
 {
     static const size_t rows[] = {16379,   16384,    65535,    65536,
@@ -329,7 +329,7 @@ TEST(response_above_the_limit_is_rejected)
         world_unary(&w, &r, "/test.T/Echo", key, 0);
     }
     ck_assert_int_eq(r.code, GRPC_RESOURCE_EXHAUSTED);
-    /* in other words than a server that refuses a request has */
+    /* The text differs from that of a server that refuses a large request. */
     ck_assert_ptr_nonnull(strstr(r.text, "the response is larger than max"));
     rpc_channel_free(w.channel);
     w.channel = all;
@@ -492,7 +492,7 @@ TEST(call_may_cancel_itself_inside_on_message)
     rpc_call_half_close(c);
     world_wait(&w, &r.closed);
     ck_assert_int_eq(r.code, GRPC_CANCELLED);
-    ck_assert_int_eq(r.n_messages, 1); /* nothing after the last word */
+    ck_assert_int_eq(r.n_messages, 1); /* nothing arrives after the close */
 }
 
 static void cancel_other(struct result *result)
@@ -570,7 +570,7 @@ TEST(server_may_finish_a_held_call_later)
     ck_assert_str_eq(r.text, "etcdserver: no leader");
 }
 
-/* As who packs a large answer in parts does it. */
+/* The handler packs its response in parts, as for a large range. */
 TEST(response_packed_in_parts_arrives_as_one_message)
 {
     Etcdserverpb__RangeResponse part = ETCDSERVERPB__RANGE_RESPONSE__INIT;
@@ -619,7 +619,10 @@ TEST(queued_bytes_are_seen_and_go_down)
     free(big);
 }
 
-/* Who has a small answer, and all else that the thread does, comes between. */
+/*
+ * Small responses, and the thread's other work, get their turn between the
+ * parts.
+ */
 TEST(one_flush_writes_a_part_of_many_large_responses)
 {
     enum { N = 16, MEGABYTES = 2 };
@@ -695,7 +698,7 @@ TEST(connections_beyond_the_limit_are_closed)
     result_release(&got);
 }
 
-/* Its response comes before that of a later request. */
+/* The ping's response arrives before that of a later request. */
 TEST(round_trip_is_measured_by_a_ping)
 {
     world_unary(&w, &r, "/test.T/Echo", "a", 0);

@@ -31,7 +31,7 @@ static void teardown(void)
     buffer_release(&body);
 }
 
-/* The same again with other limits. */
+/* Restart the server with other limits. */
 static void restart(struct rpc_limits limits)
 {
     teardown();
@@ -106,7 +106,10 @@ static const struct {
      200,
      12,
      "malformed method name: \"/a\\\"b\\\\c\""},
-    /* HTTP/2's own rules for fields are not looked at (h2.c): gRPC's are. */
+    /*
+     * gRPC's rules for header fields are checked, but not those of HTTP/2
+     * (h2.c).
+     */
     {{":method", "POST", COMMON, ":path", "/a\x01", "content-type",
       "application/grpc"},
      200,
@@ -118,7 +121,9 @@ static const struct {
      "invalid gRPC request content-type \"\""},
 };
 
-/* Another call of the connection: an error of one must not touch it. */
+/*
+ * A second call on the connection, which an error of the first must not affect.
+ */
 static int32_t other;
 
 static void check_other(void)
@@ -467,7 +472,7 @@ TEST(stalled_connection_does_not_block_another)
     ck_assert(!stuck->closed);
 }
 
-/* One connection may have so many bytes. */
+/* Restart the server with this share of memory for one connection. */
 static void restart_with_share(size_t bytes)
 {
     struct rpc_limits limits = w.limits;

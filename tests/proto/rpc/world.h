@@ -24,7 +24,7 @@ struct world {
     struct rpc_server *server;
     struct rpc_channel *channel;
     struct rpc_limits limits; /* of server and channel, until world_start() */
-    struct tls *tls;          /* the same; NULL: clear text */
+    struct tls *tls;          /* of both too; NULL: clear text */
     int port;
     char address[32];
     /* what handlers saw */
@@ -37,19 +37,20 @@ struct world {
     char reason[128];
 };
 
-void world_init(struct world *w); /* then change limits, then start */
+/* Change limits between this and world_start(). */
+void world_init(struct world *w);
 void world_start(struct world *w);
 void world_release(struct world *w);
 struct rpc_channel *world_channel(struct world *w, const char *address);
 
 /* One round of input and output. */
 void world_round(struct world *w);
-/* Rounds until *done. */
+/* Run rounds until *done is true. */
 void world_wait(struct world *w, const bool *done);
-/* Rounds until x holds. */
+/* Run rounds until x is true. */
 #define world_until(w, x) wait_until(x, world_round(w))
 
-/* What came of a call. */
+/* The result of a call. */
 struct result {
     bool closed;
     enum grpc_code code;

@@ -223,7 +223,7 @@ static void carry(struct tls_session *from, struct tls_session *to)
     buffer_release(&records);
 }
 
-/* False, too, if a side cannot use its configuration. */
+/* Also returns false if a side cannot use its configuration. */
 static bool connects(const struct tls_config *server,
                      const struct tls_config *client, const char *host)
 {

@@ -86,7 +86,7 @@ static char *write_file(const char *text)
     return write_bytes(text, strlen(text));
 }
 
-/* As an editor or cert-manager does. */
+/* Replace the file by a rename, as an editor or cert-manager does. */
 static void replace_file(const char *name, const char *text)
 {
     char *new = write_file(text);
@@ -198,7 +198,8 @@ TEST(server_rejects_clients_without_a_trusted_certificate)
 
         shake_hands(&p, s, c, "::1");
         ck_assert_int_eq(is_up(p.server), i == 0);
-        ck_assert_int_eq(is_up(p.client), i == 0); /* it was told */
+        /* The client received an alert. */
+        ck_assert_int_eq(is_up(p.client), i == 0);
         pair_release(&p);
         tls_free(c);
     }
@@ -312,8 +313,10 @@ static void replace_by_half(const char *name, const struct cert *ca,
     buffer_release(&second);
 }
 
-/* NULL: the server accepts the client; else its reason. The client learns of
- * it. */
+/*
+ * Returns NULL if the server accepts the client, and otherwise the server's
+ * reason. The client must learn of a rejection.
+ */
 static char *try_client(struct tls *server, const struct cert *client)
 {
     struct tls *c = new_tls(
@@ -518,8 +521,8 @@ TEST(key_of_another_type_than_the_certificate_is_an_error)
 /* ---- data ---------------------------------------------------------------- */
 
 /*
- * A client of its own, since ours never asks for new keys (KeyUpdate). The
- * server must answer that between its data, of which much is under way.
+ * A separate TLS client, because pawl's never asks for new keys (KeyUpdate).
+ * The server must respond to that request while much of its data is in flight.
  */
 struct peer {
     SSL_CTX *ctx;
@@ -638,7 +641,7 @@ TEST(data_is_whole_with_new_keys_and_split_records)
     cert_release(&i);
 }
 
-/* Each attempt costs an answer, and those that ask do not need to read it. */
+/* Each attempt costs the server a response, which an attacker need not read. */
 TEST(renegotiation_ends_the_session)
 {
     struct cert i = new_identity("a");
@@ -706,7 +709,9 @@ TEST(other_side_learns_of_the_end)
     cert_release(&i);
 }
 
-/* Returns as tls_decrypt(). flip: a bit of the record's last byte. */
+/*
+ * Returns the result of tls_decrypt(). flip is XORed to the record's last byte.
+ */
 static ssize_t send_text(struct tls_session *from, struct tls_session *to,
                          uint8_t flip)
 {

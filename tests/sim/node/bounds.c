@@ -14,8 +14,9 @@
 /* As in server/node/state.c: the entries that the log keeps for a snapshot. */
 #define RETAIN_TAILS_MAX 10
 #define RETAIN_ENTRIES_MAX 10000
-#define STATE_WAL_PAGES (8 * (uint64_t)STATEDB_PAGES_PER_MIB) /* the default   \
-                                                               */
+#define STATE_WAL_PAGES                                                        \
+    (8 * (uint64_t)STATEDB_PAGES_PER_MIB) /* the default                       \
+                                           */
 
 #define LOG_PAGE_SIZE 4096
 #define FRAME_HEADER_SIZE 24

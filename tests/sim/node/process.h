@@ -71,9 +71,9 @@ struct process {
     bool owes_snapshot; /* its state diverged; another member must send one */
     struct damaged damaged;
     unsigned n_aside;     /* files of state.db that were set aside */
-    uint64_t boot_errors; /* of its disk, before it */
+    uint64_t boot_errors; /* disk errors before this start */
     uint64_t n_rounds;
-    uint64_t cache_misses; /* that the figures of the cluster have */
+    uint64_t cache_misses; /* already added to the cluster's figures */
     struct worker *workers[PROCESS_WORKERS_MAX]; /* see threads.h */
     size_t n_workers;
     struct looptimer *timers;
