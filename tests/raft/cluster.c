@@ -1,6 +1,4 @@
-/*
- * cluster.c - see cluster.h.
- */
+/* cluster.c - the cluster in memory, and its invariants. */
 #include "tests/raft/cluster.h"
 
 #include <stdio.h>
@@ -127,7 +125,9 @@ static struct known_index *known_at(struct cluster *c, raft_index i)
     return &c->known[i];
 }
 
-/* O3, by induction: an entry fixes the one before it. */
+/*
+ * Check O3 by induction: an entry determines the term of the entry before it.
+ */
 static void learn_entry(struct cluster *c, const struct raft_entry *e,
                         raft_term prev_term)
 {
@@ -147,8 +147,10 @@ static void learn_entry(struct cluster *c, const struct raft_entry *e,
     k->entries[k->n++] = (struct known_entry){e->term, prev_term, digest};
 }
 
-/* A leader counts by a configuration as soon as it is in its log, so it is
- * noted when it is handed out to be written. */
+/*
+ * A leader uses a configuration as soon as it is in its log, so the
+ * configuration is recorded when it is handed out to be written.
+ */
 static void learn_configuration(struct cluster *c, const struct raft_entry *e)
 {
     struct known_configuration *known;
@@ -187,7 +189,7 @@ static bool holds(const struct cluster *c, raft_id id,
            (e->index <= d->lost_last && e->term < d->abstain_term);
 }
 
-/* More than half of those that vote in the old (0) or the new (1) half. */
+/* Is there a majority among the voters of the old (0) or the new (1) half? */
 static bool is_majority(const struct cluster *c,
                         const struct raft_configuration *k,
                         const struct raft_entry *e, bool in_new)
@@ -208,8 +210,9 @@ static bool is_majority(const struct cluster *c,
 }
 
 /*
- * A leader counts by the newest configuration in its log. Which one that was we
- * do not know here, but it was not superseded by a committed one below e.
+ * Does a quorum hold e? The leader used the newest configuration in its log,
+ * which is unknown here. So any configuration counts that a committed one
+ * before e has not superseded.
  */
 static bool quorum_holds(const struct cluster *c, const struct raft_entry *e)
 {
@@ -288,7 +291,7 @@ static void check_new_leader(struct cluster *c, struct server *s)
     enum raft_server_role role;
 
     (void)cluster_role(raft_configuration_now(s->raft), s->id, &role);
-    if (role == RAFT_LEARNER) { /* no more, once that is committed: 4.2.2 */
+    if (role == RAFT_LEARNER) { /* only until that is committed: 4.2.2 */
         raft_index commit = raft_commit_index(s->raft);
 
         (void)cluster_role(raft_configuration_at(s->raft, commit), s->id,
@@ -307,7 +310,7 @@ static void check_new_leader(struct cluster *c, struct server *s)
     }
 }
 
-/* After each call into a server's core. */
+/* Check a server after each call into its core. */
 static void check_server(struct cluster *c, struct server *s)
 {
     raft_index commit = raft_commit_index(s->raft);
@@ -341,7 +344,7 @@ static void note_vote(struct cluster *c, raft_id voter, raft_term term,
     c->votes[voter][term] = candidate;
 }
 
-/* O6: what does this message claim, and is it on the sender's disk? */
+/* O6: whatever this message claims must be on the sender's disk. */
 static void check_sent(struct cluster *c, struct server *s,
                        const struct raft_message *m)
 {
@@ -456,7 +459,10 @@ static void disk_restore(struct disk *d, const struct raft_snapshot *s)
     d->configuration = copy.configuration;
 }
 
-/* Reads the entries now: they must still be good. */
+/*
+ * Complete the oldest write. Its entries are read only now, so they must still
+ * be valid.
+ */
 static void disk_finish(struct cluster *c, struct disk *d)
 {
     struct disk_write w = d->writes[0];
@@ -504,7 +510,7 @@ static void disk_compact(struct disk *d, raft_index index)
     memmove(d->entries, d->entries + n, d->n_entries * sizeof(*d->entries));
 }
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- start and end ------------------------------------------------------- */
 
 static void start(struct server *s, raft_index applied)
 {
@@ -674,8 +680,10 @@ static void begin_transfer(struct cluster *c, struct server *s, raft_id to)
     c->n_snapshots_requested++;
 }
 
-/* An entry that is applied is committed, so what the term of the last one is
- * is known: a snapshot says the same. */
+/*
+ * The last entry of a snapshot is committed, so its term is known, and the
+ * snapshot must have that term.
+ */
 static void check_snapshot(struct cluster *c, const struct raft_snapshot *s)
 {
     const struct known_index *k = known_at(c, s->index);
@@ -739,7 +747,10 @@ void cluster_lose(struct cluster *c, size_t i)
             (c->n_packets - i) * sizeof(*c->packets));
 }
 
-/* cluster_elect() elects another server. */
+/*
+ * Is this a vote request of another server than the one that cluster_elect() is
+ * electing?
+ */
 static bool is_rival(const struct cluster *c, const struct raft_message *m)
 {
     return c->elected != 0 && m->from != c->elected &&
@@ -817,7 +828,7 @@ void cluster_settle(struct cluster *c)
     }
 }
 
-/* The same time for timers and leases. */
+/* Advance the timers and the lease clock by the same time. */
 static void pass(struct raft *r, unsigned ticks)
 {
     for (unsigned i = 0; i < ticks; i++) {
@@ -929,7 +940,9 @@ void cluster_compact(struct cluster *c, raft_id id, raft_index index)
 {
     struct server *s = cluster_at(c, id);
 
-    /* A disk that is to begin anew does that first, and then has less. */
+    /*
+     * A pending restore is written first, and leaves fewer entries to compact.
+     */
     if (s->raft != NULL && index > s->disk.prev_index && index <= s->applied &&
         index >= raft_first_index(s->raft)) {
         raft_compact(s->raft, index);
@@ -972,7 +985,7 @@ void cluster_transfer_arrives(struct cluster *c, size_t i, bool at_once)
         }
         return;
     }
-    /* It has all that the snapshot has, or is busy with another. */
+    /* The receiver does not need the snapshot, or is installing another one. */
     tell_sender(c, t->from, t->to, t->snapshot.index,
                 st == RAFT_STALE_SNAPSHOT);
     drop_transfer(c, i);

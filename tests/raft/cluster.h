@@ -24,7 +24,7 @@ enum { SERVERS_MAX = 9, TYPES_MAX = RAFT_READ_INDEX_RESPONSE + 1 };
 struct cluster_options {
     size_t n_voters;
     size_t n_learners; /* get the next ids */
-    size_t n_spares;   /* run, but are no members yet; get the highest */
+    size_t n_spares;   /* run, but are not members yet; get the highest ids */
     bool no_pre_vote;
     bool no_check_quorum;
     uint64_t seed;
@@ -69,10 +69,13 @@ struct server {
     struct raft_config config;
     struct disk disk;
     raft_index applied; /* by the state machine */
-    /* Of its storage: durable, so that applied never falls below it again. */
+    /*
+     * The last snapshot that was installed. It is durable, so `applied` never
+     * falls below it.
+     */
     struct raft_snapshot installed; /* index 0: none */
     bool is_installing;             /* between begin and end of a restore */
-    struct raft_snapshot incoming;  /* that one */
+    struct raft_snapshot incoming;  /* the snapshot that is being installed */
     raft_id incoming_from;
     raft_index commit_seen; /* highest commit_index ever */
     enum raft_role role_seen;
@@ -131,7 +134,7 @@ struct cluster {
     raft_id held_from[TYPES_MAX]; /* 0: from all */
     size_t sent[TYPES_MAX];       /* how many ever */
     uint64_t next_context;
-    raft_id only;    /* the others are played by the test: single.h */
+    raft_id only;    /* the only real server; see single.h */
     raft_id elected; /* during cluster_elect(): others get no votes */
 
     struct known_index *known;
@@ -149,39 +152,53 @@ struct cluster *cluster_new(const struct cluster_options *o);
 void cluster_free(struct cluster *c);
 struct server *cluster_at(struct cluster *c, raft_id id);
 
-/* One server: hand its ready work to disk, network and state machine. */
+/*
+ * Hand the ready work of one server to its disk, the network and its state
+ * machine.
+ */
 void cluster_work(struct cluster *c, struct server *s);
-/* Complete its n oldest writes. */
+/* Complete the server's n oldest writes. */
 void cluster_sync(struct cluster *c, struct server *s, size_t n);
 /* Deliver packet i and remove it; it is lost if the connection is partitioned.
  */
 enum raft_status cluster_deliver(struct cluster *c, size_t i);
-/* The same, but the packet stays: it will arrive again. */
+/* Like cluster_deliver(), but the packet stays, and will arrive again. */
 enum raft_status cluster_deliver_copy(struct cluster *c, size_t i);
 void cluster_lose(struct cluster *c, size_t i);
 /* Deliver, sync and apply until nothing changes. */
 void cluster_settle(struct cluster *c);
-/* Tick all that are up, settling in between. */
+/* Tick all running servers n times, and settle after each tick. */
 void cluster_tick(struct cluster *c, unsigned n);
-/* Its clock is read: so much has passed. Nothing is settled. */
+/* Advance the server's clock by `ticks`, without settling. */
 void cluster_clock(struct cluster *c, raft_id id, unsigned ticks);
 void cluster_tick_one(struct cluster *c, raft_id id, unsigned n);
 
-/* Power off: what is not synced is lost, but for the n oldest writes. */
+/*
+ * Simulate a power failure: unsynced writes are lost, except for the oldest
+ * n_survive.
+ */
 void cluster_crash(struct cluster *c, raft_id id, size_t n_survive);
-/* The state machine starts from applied (<= what it had). */
+/*
+ * Restart the server. Its state machine starts at `applied`, which is at most
+ * what it had.
+ */
 void cluster_restart(struct cluster *c, raft_id id, raft_index applied);
 /* The log of a member that is down loses the entries after last, and is
  * repaired as server/recovery does it. */
 void cluster_lose_end(struct cluster *c, raft_id id, raft_index last);
 void cluster_compact(struct cluster *c, raft_id id, raft_index index);
 
-/* Snapshot transfer i arrives, or fails; the sender is informed. at_once: it is
- * installed now, otherwise by cluster_install(). */
+/*
+ * Snapshot transfer i arrives, or fails; the sender is informed. With at_once,
+ * the snapshot is installed now, otherwise by cluster_install().
+ */
 void cluster_transfer_arrives(struct cluster *c, size_t i, bool at_once);
 void cluster_transfer_fails(struct cluster *c, size_t i);
 void cluster_install(struct cluster *c, struct server *s, bool ok);
-/* The same, and the power fails between the state and the log. */
+/*
+ * Install the snapshot, and fail the power between the writes of the state and
+ * of the log.
+ */
 void cluster_install_and_crash(struct cluster *c, struct server *s);
 /* A snapshot of the state that `from` has now. Release its configuration. */
 struct raft_snapshot cluster_snapshot(struct cluster *c, raft_id from);
@@ -189,15 +206,18 @@ struct raft_snapshot cluster_snapshot(struct cluster *c, raft_id from);
 /* Propose members like "1 2 3l": a learner has an l. */
 enum raft_status cluster_members(struct cluster *c, raft_id id,
                                  const char *members, raft_index *index);
-/* As text, into a static buffer: v voter, l learner, and in joint ones + (will
- * vote), - (leaves), d (is demoted): "1 2 3-". */
+/*
+ * Format a configuration into a static buffer, such as "1 2 3-". The suffix
+ * "l" marks a learner. In a joint configuration, "+" marks a member that will
+ * vote, "-" one that leaves, and "d" one that is demoted.
+ */
 const char *cluster_members_text(const struct raft_configuration *k);
-/* False if it is no member. */
+/* Returns false if id is not a member. */
 bool cluster_role(const struct raft_configuration *k, raft_id id,
                   enum raft_server_role *role);
 void cluster_parse_members(struct raft_configuration *k, const char *members);
 
-/* raft_restore_begin() and, if that went well, _end(). */
+/* Call raft_restore_begin() and, if it succeeds, raft_restore_end(). */
 enum raft_status cluster_restore(struct raft *r, const struct raft_snapshot *s);
 
 void cluster_partition_link(struct cluster *c, raft_id from, raft_id to,
@@ -208,12 +228,15 @@ void cluster_hold_disk(struct cluster *c, raft_id id, bool held);
 
 /* Tick id until it leads; others' timers stand still. */
 void cluster_elect(struct cluster *c, raft_id id);
-/* The leader of the newest term; 0: there is none. */
+/* The leader of the newest term, or 0 if there is no leader. */
 raft_id cluster_leader(struct cluster *c);
 enum raft_status cluster_propose(struct cluster *c, raft_id id,
                                  const char *text, raft_index *index);
 enum raft_status cluster_read(struct cluster *c, raft_id id);
-/* Place of the first packet like that, or SIZE_MAX; 0 is any. */
+/*
+ * The position of the first matching packet, or SIZE_MAX. An id of 0 matches
+ * any server.
+ */
 size_t cluster_find(const struct cluster *c, enum raft_message_type type,
                     raft_id from, raft_id to);
 

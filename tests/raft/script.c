@@ -1,6 +1,4 @@
-/*
- * script.c - see script.h.
- */
+/* script.c - parses and runs the scripts of tests/raft/data. */
 #include "tests/raft/script.h"
 
 #include "tests/raft/cluster.h"
@@ -73,7 +71,10 @@ static struct server *server(const struct script *s, const struct command *c,
     return cluster_at(s->cluster, number(s, word(s, c, i)));
 }
 
-/* "1>2", "1-2": false if it is neither. */
+/*
+ * Parse two ids, as in "1>2" or "1-2". Returns false if the text has another
+ * form.
+ */
 static bool pair(const char *text, char between, raft_id *a, raft_id *b)
 {
     char *end;
@@ -96,7 +97,7 @@ static enum raft_message_type type_of(const struct script *s, const char *name)
     fail(s, "no such message type", name);
 }
 
-/* ---- what can be seen ---------------------------------------------------- */
+/* ---- commands that print ------------------------------------------------- */
 
 static void print_status(struct script *s, const struct server *v)
 {
@@ -181,7 +182,7 @@ static void print_progress(struct script *s, const struct server *v)
     }
 }
 
-/* Of one server, if a word names it, or of all. */
+/* Print the server that the command names, or all servers. */
 static void print_each(struct script *s, const struct command *c,
                        void (*one)(struct script *, const struct server *))
 {
@@ -224,7 +225,7 @@ static void do_reads(struct script *s, const struct command *c)
           (ull)v->last_read.index);
 }
 
-/* ---- what can be done ---------------------------------------------------- */
+/* ---- commands that act --------------------------------------------------- */
 
 static void set_option(struct script *s, struct cluster_options *o,
                        struct raft_config *config, const char *w)

@@ -1,6 +1,4 @@
-/*
- * single.c - see single.h.
- */
+/* single.c - one real server, whose peers the test plays. */
 #include "tests/raft/single.h"
 
 #include <check.h>
@@ -20,7 +18,10 @@ void single_begin(struct single *s, const struct cluster_options *o)
     *s = (struct single){.cluster = cluster_new(o)};
     s->server = cluster_at(s->cluster, 1);
     s->raft = s->server->raft;
-    /* Only one is real: what others "hold" can not be looked up on a disk. */
+    /*
+     * Only server 1 is real, so the logs of the others cannot be checked on a
+     * disk.
+     */
     s->cluster->only = 1;
     single_work(s);
 }

@@ -71,7 +71,7 @@ TEST(encoding_is_the_same_on_all_machines)
     raft_mem_free(data);
 }
 
-/* There is one form only: what decodes would be encoded like that. */
+/* The encoding is canonical: whatever decodes must encode to the same bytes. */
 static void check_is_canonical(const uint8_t *data, size_t size)
 {
     struct raft_configuration d;
@@ -87,7 +87,7 @@ static void check_is_canonical(const uint8_t *data, size_t size)
     raft_configuration_release(&d);
 }
 
-/* Every cut, and every byte set to every value. */
+/* Try every truncation, and every value of every byte. */
 TEST(malformed_encoding_is_rejected)
 {
     struct raft_configuration c = of(5), d;
@@ -149,7 +149,7 @@ TEST(A16_learners_are_not_counted)
     ck_assert(!config_is_sole_voter(&nobody, 1));
 }
 
-/* Of these ids: voters 1, 2 and 9, learners 3 and 4 in the former one. */
+/* In this joint configuration, 1 and 2 are the old voters, 2 and 4 the new. */
 TEST(quorum_of_ids_is_recognized)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER_LEAVING},

@@ -191,7 +191,10 @@ TEST(A5_vote_needs_an_up_to_date_log, .runs = sizeof(votes) / sizeof(votes[0]))
     ck_assert_uint_eq(raft_voted_for(s.raft), votes[_i].granted ? 3 : 0);
 }
 
-/* Else it would lead for ever in a term that is gone for us. */
+/*
+ * Otherwise the old leader would keep leading a term that has ended for this
+ * server.
+ */
 TEST(A7_leader_of_an_older_term_gets_a_response)
 {
     ck_assert_int_eq(heartbeat(2, 7), RAFT_OK);
@@ -297,7 +300,7 @@ TEST(rejections_of_a_quorum_end_the_candidacy, .setup = setup_plain)
     single_sync(&s);
     no.reject = true;
     (void)single_step(&s, no);
-    (void)single_step(&s, no); /* the same one twice is one */
+    (void)single_step(&s, no); /* a duplicate counts once */
     ck_assert_int_eq(raft_role(s.raft), RAFT_CANDIDATE);
     no.from = 3;
     (void)single_step(&s, no);
@@ -495,7 +498,7 @@ static void setup_stall(void)
     single_lead(&s);
 }
 
-/* Both others answer heartbeats. */
+/* Tick n times, while both followers respond to heartbeats. */
 static void tick_and_hear(unsigned n)
 {
     for (; n > 0 && raft_role(s.raft) == RAFT_LEADER; n--) {
@@ -555,7 +558,10 @@ TEST(F8_stalled_target_does_not_take_over, .setup = setup_stall)
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
 }
 
-/* A write begins before the one before it is done: the age is the oldest's. */
+/*
+ * Each write begins before the previous one is done. A stall is measured by the
+ * oldest write.
+ */
 TEST(F9_slow_disk_is_not_stalled, .setup = setup_stall)
 {
     raft_index index;

@@ -1,6 +1,6 @@
 /*
- * test_lease.c - reads from a lease: when they are served, when not, and what
- * a new leader owes to those who may still serve (E4).
+ * test_lease.c - reads from a lease: when they are served, when not, and how
+ * long a new leader waits for old leases (E4).
  */
 #include "tests/raft/single.h"
 
@@ -40,7 +40,9 @@ static void pass(unsigned ticks)
     single_work(&s);
 }
 
-/* Just elected; its no-op is on disk here, and on 2. */
+/*
+ * Elect the server. Its no-op is then on its own disk and on that of member 2.
+ */
 static void win(void)
 {
     while (raft_role(s.raft) == RAFT_FOLLOWER) {
@@ -59,7 +61,7 @@ static void win(void)
     single_acknowledge(&s, 2, raft_last_index(s.raft));
 }
 
-/* Settled, and its newest entry was appended and committed just now. */
+/* Elect the server, and let it append and commit an entry just now. */
 static void win_and_write(void)
 {
     raft_index index;
@@ -110,8 +112,10 @@ TEST(new_leader_accepts_writes_while_it_defers_commit)
     ck_assert_uint_eq(raft_commit_index(s.raft), index);
 }
 
-/* Votes are counted after a long stop, before the clock is read: that the
- * clock then jumps is no time that has passed since the election. */
+/*
+ * The votes are counted after a long pause, before the clock is read. The
+ * following jump of the clock must not count as time since the election.
+ */
 TEST(E4_pause_before_the_election_does_not_shorten_the_wait)
 {
     win();
@@ -221,18 +225,18 @@ TEST(E4_leader_without_lease_ticks_waits_for_older_leases)
     ck_assert(!read_is_served_after(0));
 }
 
-/* Others would not wait for it. */
+/* Without lease_ms in the log, other leaders would not wait for the lease. */
 TEST(E4_lease_ticks_without_lease_ms_give_no_lease)
 {
     single_end(&s);
     begin(0);
     restart_with(LEASE);
     win();
-    ck_assert(raft_has_committed_in_term(s.raft)); /* nor has it to wait */
+    ck_assert(raft_has_committed_in_term(s.raft)); /* and it need not wait */
     ck_assert(!read_is_served_after(0));
 }
 
-/* Nor does a wish for more than the others wait. */
+/* A member may ask for a longer lease than other leaders would wait for. */
 TEST(E4_lease_is_not_longer_than_lease_ms)
 {
     restart_with(10 * LEASE);
@@ -262,9 +266,12 @@ TEST(E4_lease_begins_when_its_configuration_is_committed)
     raft_configuration_release(&target);
 }
 
-/* Turned off, or shorter, and not known to be committed: whoever wrote that may
- * not know either, and serve by the one before. So may one that wrote the first
- * of several. */
+/*
+ * A configuration disables or shortens leases, but is not known to be
+ * committed. Its leader may not know that either, and may still use the
+ * previous lease. So may the leader that wrote the first of several such
+ * configurations.
+ */
 TEST(E4_new_leader_waits_for_the_longest_possible_lease, .runs = 4)
 {
     static const struct {
@@ -319,7 +326,10 @@ TEST(lease_ends_by_the_age_of_the_entry)
     win_and_write();
     pass(LEASE - 1);
     ck_assert(read_is_served_after(0));
-    /* That read had an entry written to go on; it is not committed. */
+    /*
+     * That read appended an entry to renew the lease, which is not committed
+     * yet.
+     */
     ck_assert(!read_is_served_after(1));
     ck_assert_uint_gt(single_count(&s, RAFT_HEARTBEAT), 0);
     single_sync(&s);
@@ -327,7 +337,10 @@ TEST(lease_ends_by_the_age_of_the_entry)
     ck_assert_uint_eq(s.server->reads_ok, 2); /* the lease is back */
 }
 
-/* Not when it is committed: it may have been on its way for long. */
+/*
+ * The lease must not begin at the commit, because the entry may have been in
+ * the network for long.
+ */
 TEST(lease_begins_when_the_entry_is_appended)
 {
     raft_index index;
@@ -359,7 +372,7 @@ TEST(lease_counts_from_the_newest_committed_entry)
     ck_assert_uint_eq(s.server->reads_ok, 1);
 }
 
-/* The process was stopped: what it believes is older than it thinks. */
+/* After a pause, the leader's knowledge is older than its ticks show. */
 TEST(E4_read_after_a_pause_is_not_served_from_the_lease)
 {
     win_and_write();
@@ -412,9 +425,10 @@ TEST(idle_lease_needs_no_entries_and_reads_extend_it)
 static unsigned n_served_by_old, committed_by_new_at;
 
 /*
- * 1 leads and has a fresh lease; it hands over to 2, and is cut off just then,
- * so that it leads on in its own eyes. Time passes at two rates; 1 is asked for
- * a read, and 2 for a write, all the time. cluster.c looks at what 1 answers.
+ * Member 1 leads with a fresh lease. It transfers its leadership to member 2
+ * and is isolated at that moment, so it still considers itself the leader. The
+ * two clocks run at the given rates. Member 1 gets reads and member 2 writes
+ * all the time, and cluster.c checks the reads.
  */
 static void contest(unsigned old_rate, unsigned new_rate)
 {
@@ -471,7 +485,10 @@ TEST(E4_clocks_at_the_bound_are_harmless, .no_fixture = true)
     ck_assert_uint_eq(committed_by_new_at, LEASE + 2);
 }
 
-/* That the checks would see it; and what the assumption is for. */
+/*
+ * This shows that the checks detect a stale read, and why leases need the bound
+ * on clock drift.
+ */
 TEST(E4_clocks_beyond_the_bound_serve_stale_reads, .signal = SIGABRT,
      .no_fixture = true)
 {

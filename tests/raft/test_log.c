@@ -1,6 +1,4 @@
-/*
- * test_log.c - the log in memory, and what of it the disk has.
- */
+/* test_log.c - the log in memory, and which part of it is on disk. */
 #include "raft/internal.h"
 
 #include <stdlib.h>
@@ -205,7 +203,7 @@ TEST(B10_truncated_and_appended_while_the_disk_writes)
     ck_assert_uint_eq(b.truncate_from, 2);
     ck_assert_uint_eq(b.n_entries, 1);
     ck_assert_uint_eq(b.entries[0].term, 2);
-    /* The old entry 2 is written now, but it is not our entry 2. */
+    /* The old entry 2 is on disk now, but it has been replaced in memory. */
     (void)log_stable(&l, a.batch);
     ck_assert_uint_eq(l.stable_index, 1);
     ck_assert_uint_eq(log_batch_of(&l, 2), b.batch);
@@ -222,7 +220,7 @@ TEST(lowest_of_several_truncations_is_submitted)
     log_truncate(&l, 3);
     append(3, 2, "x");
     append(4, 2, "x");
-    log_truncate(&l, 4); /* never handed out: the disk does not know it */
+    log_truncate(&l, 4); /* never handed out, so not on disk */
     append(4, 3, "y");
     rd = hand_out();
     ck_assert_uint_eq(rd.truncate_from, 3);
@@ -253,7 +251,7 @@ TEST(data_of_a_batch_is_valid_after_truncation)
     ck_assert_uint_eq(l.n_deferred, 0);
 }
 
-/* ---- beginning anew ------------------------------------------------------ */
+/* ---- restoring from a snapshot ------------------------------------------- */
 
 TEST(restore_keeps_entries_after_a_matching_entry)
 {

@@ -31,7 +31,7 @@ static const char *members(void)
     return cluster_members_text(raft_configuration_now(s.raft));
 }
 
-/* It is synced here and on those. */
+/* Sync the log here, and let the servers in ids acknowledge it. */
 static void commit(const char *ids)
 {
     raft_index last = raft_last_index(s.raft);
@@ -141,7 +141,10 @@ TEST(C1_next_change_waits_until_the_last_is_applied)
     ck_assert_int_eq(propose("1 2", NULL), RAFT_OK);
 }
 
-/* Ongaro, 2015: a leader that has committed nothing of its own. */
+/*
+ * Ongaro, 2015: a leader must not change the members before it has committed an
+ * entry of its term.
+ */
 TEST(C1_first_change_waits_for_a_commit_of_the_current_term)
 {
     while (raft_role(s.raft) == RAFT_FOLLOWER) {
@@ -176,7 +179,7 @@ TEST(C6_joint_configuration_commits_by_both_majorities_and_is_left_once)
     ck_assert_uint_eq(raft_commit_index(s.raft), joint);
     ck_assert_uint_eq(raft_last_index(s.raft), joint + 1);
     ck_assert_str_eq(members(), "1 4 5");
-    commit("23"); /* they are sent it, and count no more */
+    commit("23"); /* they still get the entry, but no longer count */
     ck_assert_uint_eq(raft_commit_index(s.raft), joint);
     commit("5");
     ck_assert_uint_eq(raft_commit_index(s.raft), joint + 1);
@@ -263,7 +266,10 @@ TEST(C5_removed_leader_steps_down_if_the_transfer_fails)
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
 }
 
-/* A transfer that fails leaves it in the lead until the next raft_ready(). */
+/*
+ * After a failed transfer, the removed server leads until the next
+ * raft_ready().
+ */
 TEST(C5_removed_leader_starts_no_other_change)
 {
     single_lead(&s);
@@ -300,7 +306,7 @@ TEST(C8_learner_is_promoted_when_it_has_caught_up)
     single_lead(&s);
     ck_assert(raft_may_promote(s.raft, 4));
     ck_assert(!raft_may_promote(s.raft, 2));  /* votes already */
-    ck_assert(!raft_may_promote(s.raft, 77)); /* no member */
+    ck_assert(!raft_may_promote(s.raft, 77)); /* not a member */
     for (int i = 0; i < 40; i++) {            /* writes go on, it lags */
         single_tick(&s, 1);
         (void)raft_propose(s.raft, "x", 1, &(raft_index){0});
@@ -435,7 +441,7 @@ TEST(C5_removal_counts_when_it_is_committed)
     ck_assert(raft_is_removed(s.raft));
 }
 
-/* 4.2.2: it may be the only one that can win. */
+/* 4.2.2: the removed voter may be the only one that can win. */
 TEST(C5_voter_campaigns_until_its_removal_is_committed)
 {
     append_members(2, "2 3", 1);
@@ -511,7 +517,10 @@ TEST(A15_removed_candidate_learns_of_its_removal)
         single_expect_sent(&s, RAFT_PRE_VOTE_RESPONSE, 2)->log_index, 0);
 }
 
-/* A new member replays a past in which it is not: that is no removal. */
+/*
+ * A new member replays configurations that do not include it. That is not a
+ * removal.
+ */
 TEST(new_member_is_not_removed)
 {
     struct cluster_options o = {.n_voters = 3, .n_spares = 1, .seed = 1};

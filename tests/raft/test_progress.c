@@ -114,7 +114,7 @@ TEST(probe_moves_back_with_each_rejection)
 {
     for (raft_index refused = 10; refused > 0; refused--) {
         progress_sent(&p, 1, 1);
-        /* A hint that is no help: one step at a time. */
+        /* With a useless hint, next_index goes back one step at a time. */
         ck_assert(progress_rejected(&p, refused, refused));
         ck_assert_uint_eq(p.next_index, refused);
     }

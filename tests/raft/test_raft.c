@@ -87,7 +87,7 @@ TEST(committed_entries_are_returned_once)
     ck_assert_uint_eq(rd.entries[0].index, 3);
     ck_assert_mem_eq(rd.entries[1].data, "b", 1);
     raft_advance(s.raft);
-    ck_assert(!raft_ready(s.raft, &rd)); /* while the disk is at it */
+    ck_assert(!raft_ready(s.raft, &rd)); /* while the disk is writing */
     propose("c");
     ck_assert(raft_ready(s.raft, &rd));
     ck_assert_uint_eq(rd.n_entries, 1);
@@ -124,7 +124,8 @@ TEST(batch_stays_readable_until_it_is_stable)
     ck_assert_int_eq(raft_step(s.raft, append_seal(s.raft, &m)), RAFT_OK);
     ck_assert(raft_ready(s.raft, &b));
     raft_advance(s.raft);
-    ck_assert_mem_eq(a.entries[0].data, "old", 3); /* asan watches */
+    /* The address sanitizer checks this. */
+    ck_assert_mem_eq(a.entries[0].data, "old", 3);
     ck_assert_uint_eq(b.truncate_from, 2);
     ck_assert_mem_eq(b.entries[0].data, "new", 3);
     raft_stable(s.raft, a.batch);
@@ -315,7 +316,7 @@ TEST(follower_has_no_progress)
     ck_assert(!p.recently_active);
 }
 
-/* One run, as text: who leads, how far, after each step. */
+/* Record one run as text: the leader and the progress after each step. */
 static void play(char *text, size_t size)
 {
     struct cluster_options o = {.n_voters = 5, .seed = 99};

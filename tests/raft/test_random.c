@@ -2,7 +2,7 @@
  * test_random.c - whole clusters under faults that a seed draws: loss,
  * duplication, reordering, partitions, crashes that lose what is not synced,
  * slow disks, compaction, snapshots that break or arrive late, servers that
- * become members, voters, learners and nobody. cluster.c checks safety all
+ * become members, voters, learners and non-members. cluster.c checks safety all
  * along; then the faults stop and a write must commit everywhere (O12).
  *
  *     PAWL_SEED=0x1234 build/.../test_random      repeats one run
@@ -28,7 +28,7 @@ struct world {
     bool leases;                /* clocks run together, some twice as fast */
     unsigned rates[SERVERS_MAX + 1], unread[SERVERS_MAX + 1];
     raft_id paused; /* this one's process does nothing */
-    bool cuts_deep; /* compaction does not wait for the slowest */
+    bool cuts_deep; /* compaction ignores the slowest member */
     unsigned n_proposed, n_changed, n_joint;
 };
 
@@ -193,8 +193,10 @@ static void compact_some(struct world *w)
     }
 }
 
-/* A stream ends, well or not; a state is installed, or not, or the power fails
- * on the way. */
+/*
+ * End a snapshot transfer, with or without success; or install a snapshot, fail
+ * to, or lose power meanwhile.
+ */
 static void move_snapshots(struct world *w)
 {
     struct cluster *c = w->c;
@@ -217,7 +219,7 @@ static void move_snapshots(struct world *w)
     }
 }
 
-/* Everybody may become anything; mostly few do. */
+/* Any server may get any role. Mostly only a few change. */
 static void change_members(struct world *w, struct server *s)
 {
     unsigned much = chance(w, 20) ? 50 : 15;
@@ -255,8 +257,10 @@ static void change_some_members(struct world *w)
     }
 }
 
-/* One by one in any order and at any pace; or, where clocks must agree, all at
- * once, each at its own rate, and now and then one notices late. */
+/*
+ * Tick one server at any pace. With leases, clocks must agree: then all advance
+ * together, each at its own rate, and sometimes a server reads its clock late.
+ */
 static void pass_time(struct world *w, struct server *s)
 {
     if (!w->leases) {
@@ -322,7 +326,7 @@ static void step(struct world *w)
     }
 }
 
-/* As who is furthest knows them. */
+/* The configuration of the most advanced server. */
 static const struct raft_configuration *newest_members(struct cluster *c)
 {
     struct server *best = cluster_at(c, 1);
@@ -353,7 +357,7 @@ static raft_id newest_leader(struct cluster *c)
     return leader;
 }
 
-/* O12: all faults are over; soon a write is applied by everybody. */
+/* O12: after the faults, all members soon apply a write. */
 static void make_progress(struct world *w)
 {
     struct cluster *c = w->c;
@@ -431,12 +435,12 @@ static void run(uint64_t seed)
     w.syncs = rng_below(&w.rng, 2) == 0 ? 100 : 3;
     w.ticks = 5 + (unsigned)rng_below(&w.rng, 96);
     w.cuts_deep = rng_below(&w.rng, 2) == 0;
-    /* In plain Raft a server that was removed disturbs for ever (4.2.3). */
+    /* In plain Raft, a removed server disrupts the cluster for ever (4.2.3). */
     w.changes = !o.no_check_quorum && rng_below(&w.rng, 2) == 0;
     o.n_spares = w.changes ? rng_below(&w.rng, 3) : 0;
     w.c = cluster_new(&o);
     for (raft_id id = 1; w.leases && id <= w.c->n; id++) {
-        /* From its first restart on each has a wish of its own. */
+        /* From its first restart on, each server has its own lease setting. */
         cluster_at(w.c, id)->config.lease_ticks =
             (unsigned)rng_below(&w.rng, 13);
     }
@@ -559,7 +563,10 @@ TEST(A13_leader_is_elected_if_a_member_can_win, .runs = 4)
 
 /* ---- random messages ----------------------------------------------------- */
 
-/* Small numbers, near to what the server has: so that much of it is taken. */
+/*
+ * Invent a message with small numbers near those of the server, so that it is
+ * often accepted.
+ */
 static struct raft_message invent(struct rng *g, const struct raft *r,
                                   struct raft_entry entries[8])
 {
@@ -598,7 +605,10 @@ static struct raft_message invent(struct rng *g, const struct raft *r,
     return m;
 }
 
-/* What a driver may pass on of others: snapshots from anywhere, wishes. */
+/*
+ * Make a random call of a driver: about a snapshot, a membership change or a
+ * leadership transfer.
+ */
 static void wish(struct rng *g, struct raft *r)
 {
     static const char *const members[] = {"1 2 3", "1 2", "2 3", "1 4l",

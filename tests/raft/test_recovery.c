@@ -69,7 +69,10 @@ static bool campaigns(void)
     return raft_role(r) != RAFT_FOLLOWER;
 }
 
-/* To a candidate of the next term with a longer log. */
+/*
+ * Does the member grant this kind of vote to a candidate of the next term with
+ * a longer log?
+ */
 static bool grants(enum raft_message_type type)
 {
     const struct raft_message m = {.type = type,
@@ -137,7 +140,10 @@ TEST(F2_member_abstains_until_an_entry_of_its_term_is_committed)
     ck_assert(campaigns());
 }
 
-/* Else a restart would take its vote away again, perhaps from a quorum. */
+/*
+ * Otherwise the member would abstain again after a restart, which may cost a
+ * quorum.
+ */
 TEST(F2_end_of_abstention_is_stored_without_further_entries)
 {
     struct raft_message heartbeat = {

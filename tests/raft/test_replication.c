@@ -199,13 +199,16 @@ TEST(B8_entries_that_may_not_match_do_not_commit)
     ck_assert_uint_eq(raft_commit_index(s.raft), 2);
 }
 
-/* Of two members, one waits for the other's state and is no help in electing a
- * leader; but its log begins behind this entry. */
+/*
+ * In a cluster of two, one member waits for the other's state, and cannot help
+ * to elect a leader. But its log begins after this entry, so the entry is
+ * committed.
+ */
 TEST(D9_reported_commit_index_is_applied_without_a_leader)
 {
     (void)single_append(&s, 2, 2, 1, 1, "222", 1);
     single_sync(&s);
-    raft_learn_committed(s.raft, 3, 1); /* another one was */
+    raft_learn_committed(s.raft, 3, 1); /* another entry was committed */
     raft_learn_committed(s.raft, 9, 2); /* beyond ours */
     ck_assert_uint_eq(raft_commit_index(s.raft), 1);
     raft_learn_committed(s.raft, 3, 2);
@@ -291,7 +294,10 @@ TEST(rejection_has_a_hint_where_logs_may_match,
                   "%s", refusals[_i].why);
 }
 
-/* F4: else a member that lost its last write got nothing from this leader. */
+/*
+ * F4: otherwise a member that lost its last write would get no entries from
+ * this leader.
+ */
 TEST(F4_reconnected_member_is_probed_again)
 {
     const struct raft_message *m;
@@ -489,7 +495,7 @@ TEST(B6_own_entry_counts_when_synced)
     single_lead(&s);
     i = propose("x");
     single_work(&s);
-    /* Entries go out at once, beside our own write. */
+    /* Entries are sent at once, in parallel with the leader's own write. */
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_APPEND_ENTRIES, 2)->n_entries,
                       1);
     single_acknowledge(&s, 2, i);
@@ -594,7 +600,7 @@ TEST(B5_outdated_responses_do_not_count)
     ck_assert_uint_eq(progress_of(1).match_index, 4);
     refuse(2, 3, 1, 1); /* late as well */
     ck_assert_uint_eq(progress_of(1).next_index, 5);
-    /* Of an older term: not even looked at. */
+    /* A response of an older term is ignored. */
     (void)single_step(
         &s, (struct raft_message){.type = RAFT_APPEND_ENTRIES_RESPONSE,
                                   .from = 3,
@@ -684,7 +690,7 @@ TEST(follower_that_needs_compacted_entries_gets_no_appends)
     }
     single_sync(&s);
     cluster_compact(s.cluster, 1, 6);
-    refuse(3, 2, 1, 1); /* not believed: it matched 2 */
+    refuse(3, 2, 1, 1); /* ignored: it has matched 2 */
     ck_assert_uint_eq(progress_of(2).next_index, 3 + 5);
     refuse(3, 7, 3, 2);
     single_tick(&s, 3);

@@ -1,6 +1,6 @@
 /*
- * test_snapshot.c - who needs a snapshot, and the log that begins anew behind
- * one, as one server sees them. Conversations are in data/D*.txt.
+ * test_snapshot.c - which members need a snapshot, and how the log restarts
+ * after one, as one server sees it. Conversations are in data/D*.txt.
  */
 #include "tests/raft/single.h"
 
@@ -71,7 +71,7 @@ TEST(D5_rejected_snapshot_changes_nothing,
     ck_assert(!raft_ready(s.raft, &rd));
     ck_assert_str_eq(single_terms(&s), "122222");
     ck_assert_uint_eq(raft_commit_index(s.raft), 3);
-    single_tick(&s, 20); /* nor is it thought to install */
+    single_tick(&s, 20); /* it does not count as installing */
     ck_assert_int_eq(raft_role(s.raft), RAFT_PRE_CANDIDATE);
 }
 
@@ -96,7 +96,9 @@ TEST(log_restarts_after_the_snapshot)
     raft_advance(s.raft);
 }
 
-/* 5: what follows an entry that we share is not known to be wrong. */
+/*
+ * Chapter 5: entries after a matching entry may be correct, so they are kept.
+ */
 TEST(matching_entries_are_kept_and_written_again)
 {
     struct raft_snapshot snapshot = at(4, 2);
@@ -114,7 +116,10 @@ TEST(matching_entries_are_kept_and_written_again)
     ck_assert_uint_eq(raft_stable_index(s.raft), 6);
 }
 
-/* A leader of term 3 has overwritten what we have behind 3 of term 2. */
+/*
+ * A leader of term 3 has overwritten this server's entries after entry 3 of
+ * term 2.
+ */
 TEST(entries_after_a_conflict_are_dropped)
 {
     struct raft_snapshot snapshot = at(4, 3);
@@ -145,7 +150,7 @@ TEST(D9_restore_is_acknowledged_when_it_is_stable)
     ck_assert_uint_eq(raft_last_index(s.raft), 10);
 }
 
-/* What was on its way to the disk belongs to a log that is about to go. */
+/* The write in progress belongs to a log that is about to be replaced. */
 TEST(D9_earlier_acknowledgement_waits_for_the_restore)
 {
     struct raft_snapshot snapshot = at(4, 2);
@@ -174,7 +179,8 @@ TEST(D6_no_entries_are_applied_during_a_restore)
     single_sync(&s);
     ck_assert_uint_eq(raft_commit_index(s.raft), 6);
     ck_assert_uint_eq(raft_last_applied(s.raft), 3);
-    raft_restore_end(s.raft, true); /* behind what is committed, and fine */
+    /* Older than the commit index, which is fine. */
+    raft_restore_end(s.raft, true);
     ck_assert_uint_eq(raft_last_applied(s.raft), 5);
     s.server->applied = 5;
     ck_assert(raft_ready(s.raft, &rd));
@@ -280,7 +286,7 @@ TEST(newer_term_of_a_snapshot_is_adopted)
     raft_advance(s.raft);
 }
 
-/* Entry 5 of the tail that stays is a change. */
+/* Entry 5, which survives the restore, is a membership change. */
 TEST(C4_configuration_after_the_snapshot_stays)
 {
     struct raft_snapshot snapshot = at(4, 2);
@@ -397,7 +403,7 @@ static struct raft_progress of_3(void)
     return p;
 }
 
-/* It has nothing: its log is empty. */
+/* Member 3 rejects the append, because its log is empty. */
 static void refuse_all(void)
 {
     (void)single_step(&s, (struct raft_message){
@@ -547,8 +553,10 @@ TEST(leader_rejects_a_snapshot)
     ck_assert_int_eq(cluster_restore(s.raft, &snapshot), RAFT_STALE_SNAPSHOT);
 }
 
-/* The waiter learns it from rd.committed, or from commit_index: never from the
- * entry, which may be gone. */
+/*
+ * A waiter learns of the commit from rd.committed or from commit_index, and
+ * never from the entry, which may be compacted.
+ */
 TEST(D10_commit_is_known_after_compaction_of_its_entry)
 {
     raft_index index = lead_with_a_cut_log();

@@ -79,7 +79,7 @@ static int64_t number(sqlite3 *db, const char *sql)
     return n;
 }
 
-/* All is in the file then, and nothing in a WAL. */
+/* Afterwards all data is in the file, and the WAL is empty. */
 static int64_t last_page_offset(const char *path, const char *table)
 {
     char *sql = mem_printf("SELECT pageno FROM dbstat WHERE name = '%s' AND "
@@ -147,7 +147,10 @@ void damaged_dir_make(void)
     struct datadir d;
 
     ck_assert_int_eq(damaged_dir_start(&d), DATADIR_OK);
-    /* One at a time: each gets a row of its own, to be spoilt alone. */
+    /*
+     * Entries are written one at a time, so that each has its own row and can
+     * be damaged alone.
+     */
     for (raft_index i = 2; i <= DAMAGED_DIR_ENTRIES; i++) {
         const struct raft_entry entry = damaged_dir_entry(i);
         const struct store_batch batch = {

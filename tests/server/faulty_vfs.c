@@ -17,7 +17,7 @@ struct file {
 
 static sqlite3_vfs *real_vfs;
 
-/* SQLITE_OK, or the code to fail with. */
+/* Returns SQLITE_OK, or the code to fail with. */
 static int turn(enum fault_kind kind)
 {
     long call;
@@ -40,7 +40,7 @@ static struct {
     pthread_mutex_t mutex;
     pthread_cond_t opened;
     bool closed;
-    char free[16]; /* the thread that passes all the same */
+    char free[16]; /* the thread that is not held */
     unsigned waiting;
 } gate = {.mutex = PTHREAD_MUTEX_INITIALIZER,
           .opened = PTHREAD_COND_INITIALIZER};
@@ -119,7 +119,7 @@ static int file_write(sqlite3_file *f, const void *from, int n,
     if (code == SQLITE_OK) {
         return real_of(f)->pMethods->xWrite(real_of(f), from, n, at);
     }
-    if (n > 1) { /* half of it gets there */
+    if (n > 1) { /* half of the data is written */
         (void)real_of(f)->pMethods->xWrite(real_of(f), from, n / 2, at);
     }
     return code;

@@ -1,6 +1,6 @@
 /*
- * faulty_vfs.h - an SQLite VFS over the default one, whose calls fail when a
- * test says so. It counts every call that touches a file.
+ * faulty_vfs.h - an SQLite VFS over the default one, whose calls fail on a
+ * test's request. It counts every call that touches a file.
  */
 #ifndef PAWL_TESTS_SERVER_FAULTY_VFS_H
 #define PAWL_TESTS_SERVER_FAULTY_VFS_H
@@ -22,7 +22,7 @@ enum fault_kind {
 
 struct fault {
     unsigned kinds;
-    long after;         /* so many calls of these kinds go well; -1: all do */
+    long after;         /* calls of these kinds that succeed first; -1: all */
     bool always;        /* every later call of these kinds fails too */
     int code;           /* what the call returns */
     long calls;         /* seen so far; set to 0 to begin */
@@ -31,13 +31,13 @@ struct fault {
 
 extern struct fault fault;
 
-/* Registers it, once; all goes well at first. */
+/* Register the VFS, once. No call fails at first. */
 void faulty_vfs_install(void);
 
 /*
- * A disk that does not answer: each read waits from now on, until
- * faulty_vfs_let_go(), but for those of the thread with that name.
- * is_held: one waits now.
+ * Simulate a hanging disk: all reads wait until faulty_vfs_let_go(), except for
+ * those of the named thread. faulty_vfs_is_held() returns true while a read
+ * waits.
  */
 void faulty_vfs_hold_all_but(const char *thread);
 bool faulty_vfs_is_held(void);

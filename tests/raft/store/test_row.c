@@ -1,6 +1,7 @@
 /*
- * test_store_row.c - entries that share a row of raft.db: what goes in comes
- * out, wherever the log is cut, and damage is seen and bounded.
+ * test_row.c - entries that share a row of raft.db: they are read back
+ * unchanged wherever the log is truncated or compacted, and damage is detected
+ * and stays local.
  */
 #include "raft/store/row.h"
 
@@ -83,7 +84,7 @@ static void append(raft_index first, size_t n, raft_term term)
     write_ok(&b, 1);
 }
 
-/* What a new process finds; n entries. */
+/* Reopen the store as a new process would, and expect n entries. */
 static void reopen_and_load(size_t n)
 {
     open_ok();
@@ -117,7 +118,7 @@ static int64_t sql(const char *text)
     return answer;
 }
 
-/* Turn over a bit in the data of the row that begins with that entry. */
+/* Flip a bit in the data of the row that begins with this entry. */
 static void flip(raft_index row, int byte, int bit)
 {
     sqlite3 *db = open_behind_its_back();
@@ -134,7 +135,7 @@ static void flip(raft_index row, int byte, int bit)
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }
 
-/* ---- what goes in comes out ---------------------------------------------- */
+/* ---- writing and reading back -------------------------------------------- */
 
 static const struct {
     size_t sizes[3]; /* by turns */
@@ -177,13 +178,13 @@ TEST(entries_of_a_transaction_share_rows_of_a_page,
     store_content_release(&content);
     ck_assert_int_eq(sql("SELECT count(*) FROM entry"),
                      (int64_t)mixtures[_i].n_rows);
-    /* A row of several needs no page but its own. */
+    /* A row with several entries needs no overflow page. */
     ck_assert_int_eq(sql("SELECT count(*) FROM entry WHERE type = 0"
                          " AND length(data) > 4000"),
                      0);
 }
 
-/* Wherever the log is truncated, in a row or between two. */
+/* The log is truncated at each index, inside a row or between two rows. */
 TEST(truncation_inside_a_row_shortens_the_row, .first = 1, .runs = 30)
 {
     raft_index from = (raft_index)_i;
@@ -208,7 +209,7 @@ TEST(truncation_inside_a_row_shortens_the_row, .first = 1, .runs = 30)
     store_content_release(&content);
 }
 
-/* What is truncated may wait to become a row. */
+/* The truncated entries may still be waiting to be written as a row. */
 TEST(truncation_removes_entries_of_the_same_write)
 {
     struct raft_entry entries[6] = {{0}};
@@ -231,7 +232,9 @@ TEST(truncation_removes_entries_of_the_same_write)
     store_content_release(&content);
 }
 
-/* A log that is cut and then truncated down to that, in the same row. */
+/*
+ * The log is compacted, and then truncated to its new start, in the same row.
+ */
 TEST(log_without_entries_after_compaction_is_empty)
 {
     struct raft_server servers[] = {{2, RAFT_VOTER}};
@@ -278,7 +281,7 @@ TEST(F2_changed_byte_of_a_shared_row_is_detected, .runs = 2 * ENTRY_BYTES)
 
 static const struct {
     const char *sql;
-    const char *error; /* must be said */
+    const char *error; /* part of the expected error */
 } damages[] = {
     {"UPDATE entry SET data = substr(data, 1, 60) WHERE \"index\" = 6",
      "entry 8 is missing"},
@@ -299,7 +302,7 @@ static const struct {
     {"INSERT INTO entry SELECT 8, term, type, data, checksum FROM entry"
      " WHERE \"index\" = 6",
      "entry 9 is missing"},
-    /* the last row goes on behind the end */
+    /* the last row continues after the log's end */
     {"UPDATE entry SET data = CAST(data || data AS BLOB) WHERE \"index\" = 9",
      "it should be entry 10"},
 };
@@ -341,7 +344,7 @@ TEST(F2_scrub_checks_shared_rows_in_steps)
     ck_assert_ptr_nonnull(strstr(store_error(store), "entry 91 "));
 }
 
-/* One entry is hurt: its neighbours in the row are not. */
+/* One entry is damaged, and its neighbours in the row are not. */
 TEST(F3_salvage_loses_one_entry_of_a_shared_row)
 {
     const struct store_options options = {

@@ -1,6 +1,6 @@
 /*
- * test_store.c - raft.db on real files: whose it is, who may open it, and what
- * other programs did to it. Crashes and bad disks: tests/sim/disk/test_store.c.
+ * test_store.c - raft.db on real files: its owner, its locks, and changes by
+ * other programs. Crashes and bad disks: tests/sim/disk/test_store.c.
  */
 #include "raft/store/salvage.h"
 #include "raft/store/store.h"
@@ -94,7 +94,7 @@ static void append(raft_index first, size_t n, raft_term term)
     ck_assert_msg(st == STORE_OK, "%s", store_error(store));
 }
 
-/* The same in transactions of `each`. */
+/* Append n entries, in transactions of `each` entries. */
 static void append_by(size_t each, raft_index first, size_t n, raft_term term)
 {
     for (size_t i = 0; i < n; i += each) {
@@ -122,7 +122,7 @@ static void tamper(const char *sql)
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }
 
-/* ---- what goes in comes out ---------------------------------------------- */
+/* ---- writing and reading back -------------------------------------------- */
 
 TEST(new_store_is_recognized)
 {
@@ -227,7 +227,7 @@ TEST(compaction_keeps_the_configuration_and_deletes_in_steps)
     ck_assert_uint_eq(left, 0); /* though 131 and 132 share 133's row */
     ck_assert_int_eq(store_compact(store, 200, &c, 100, &left), STORE_OK);
     ck_assert_uint_eq(left, 0);
-    append(201, 3, 2); /* the chain goes on behind an empty table */
+    append(201, 3, 2); /* the checksum chain continues after an empty table */
     close_store();
     open_ok();
     load_ok();
@@ -336,8 +336,10 @@ static void expect_log(raft_index prev_index, raft_term prev_term, size_t n)
     store_content_release(&content);
 }
 
-/* Shorter than the snapshot, longer, and with nothing of it: all is forgotten,
- * and what follows is chained anew. */
+/*
+ * The log is shorter than the snapshot, longer, or unrelated. All of it is
+ * deleted, and the checksum chain restarts.
+ */
 TEST(D2_restore_deletes_the_whole_log, .runs = 8)
 {
     static const raft_index at[] = {100, 20, 13, 1000};
@@ -354,7 +356,7 @@ TEST(D2_restore_deletes_the_whole_log, .runs = 8)
     close_store();
     open_ok();
     expect_log(index, 5, 3);
-    /* The old rows go in small steps, as after a cut. */
+    /* The old rows are deleted in small steps, as after a compaction. */
     do {
         ck_assert_int_eq(
             store_compact(store, index, &content.configuration, 7, &left),
@@ -376,7 +378,7 @@ static void expect_hard_state(raft_term term, raft_id voted_for)
     store_content_release(&content);
 }
 
-/* Neither says anything of term and vote. */
+/* None of these writes includes term and vote. */
 TEST(A3_term_and_vote_survive_truncation_compaction_and_restore)
 {
     struct raft_server servers[] = {{2, RAFT_VOTER}, {7, RAFT_VOTER}};
@@ -543,7 +545,7 @@ TEST(newer_version_is_rejected)
     ck_assert_ptr_nonnull(strstr(error, "version is 99"));
 }
 
-/* Created up to there, then the power went. */
+/* The power failed right after this step of the file's creation. */
 TEST(F5_interrupted_first_start_is_repeated)
 {
     tamper("PRAGMA journal_mode=WAL");
@@ -556,7 +558,7 @@ TEST(F5_interrupted_first_start_is_repeated)
 
 static const struct {
     const char *sql;
-    const char *error; /* must be said */
+    const char *error; /* part of the expected error */
 } damages[] = {
     {"UPDATE entry SET data = x'646174612d39' WHERE \"index\" = 7", "entry 7 "},
     {"UPDATE entry SET term = 2 WHERE \"index\" = 1", "entry 1 "},
@@ -567,7 +569,7 @@ static const struct {
     {"DELETE FROM entry WHERE \"index\" = 5", "entry 5 is missing"},
     {"DELETE FROM entry WHERE \"index\" = 20", "entry 20 is missing"},
     {"DELETE FROM entry", "entry 1 is missing"},
-    /* swap two rows, whole but for their place */
+    /* swap two rows, which stay valid except for their place */
     {"UPDATE entry SET \"index\" = 100 WHERE \"index\" = 8;"
      "UPDATE entry SET \"index\" = 8 WHERE \"index\" = 9;"
      "UPDATE entry SET \"index\" = 9 WHERE \"index\" = 100",
@@ -588,7 +590,9 @@ static const struct {
     {"UPDATE identity SET removed = 1", "identity is missing or damaged"},
 };
 
-/* F2, F4: it is refused, and the message names the place. */
+/*
+ * F2, F4: the file is refused, and the message names the place of the damage.
+ */
 TEST(F2_F4_changed_lost_or_misplaced_row_is_detected,
      .runs = (sizeof damages / sizeof damages[0]))
 {
@@ -611,7 +615,7 @@ TEST(F2_F4_changed_lost_or_misplaced_row_is_detected,
 
 /* ---- G1, G2 -------------------------------------------------------------- */
 
-/* The shell may have been used on it: settings that stay in the file. */
+/* The sqlite3 shell may have changed settings that persist in the file. */
 TEST(G2_settings_are_restored_at_each_open)
 {
     char name[160];
@@ -646,7 +650,7 @@ TEST(G1_log_has_no_shared_memory_file)
 
 /* ---- scrubbing ----------------------------------------------------------- */
 
-/* Turn over a bit where that text is, behind SQLite's back. */
+/* Flip a bit where the file has this text, without SQLite. */
 static void flip(const char *text)
 {
     FILE *f = fopen(path, "r+");
@@ -778,7 +782,10 @@ TEST(F3_salvage_accepts_exactly_the_lost_entries)
     expect_original();
 }
 
-/* The rows of an old page fit one another, and those before them. */
+/*
+ * The rows of an outdated page are consistent with each other, and with the
+ * rows before them.
+ */
 TEST(F4_salvage_detects_outdated_rows)
 {
     struct store_batch b = {.truncate_from = 11};
@@ -798,8 +805,10 @@ TEST(F4_salvage_detects_outdated_rows)
     expect_original();
 }
 
-/* The format of the schema, in the file's head: SQLite's word for a newer one
- * than it knows is not "corrupt". */
+/*
+ * The schema format in the file's header is damaged. For an unknown format,
+ * SQLite returns another error than "corrupt".
+ */
 TEST(F2_salvage_of_a_file_with_a_damaged_schema_finds_nothing)
 {
     FILE *f;

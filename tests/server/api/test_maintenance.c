@@ -15,7 +15,7 @@
 #define NO_SPACE "etcdserver: mvcc: database space exceeded"
 #define CORRUPT "etcdserver: corrupt cluster"
 
-/* error "": it succeeds. */
+/* An empty error means that the request must succeed. */
 static void expect(const char *method, const char *request, const char *error)
 {
     struct call x;

@@ -164,7 +164,7 @@ static void create(struct stream *s, Etcdserverpb__WatchCreateRequest rq)
     rpc_call_send(s->call, &m.base);
 }
 
-/* From that revision on; 0: from now on. */
+/* Watch from this revision on; 0 means from now on. */
 static void watch_from(struct stream *s, const char *key, const char *end,
                        int64_t revision)
 {
@@ -712,7 +712,7 @@ TEST(WAT24_idle_watch_with_progress_notify_gets_a_progress_response)
     close_stream(&s);
 }
 
-/* --watch-progress-notify-interval */
+/* The interval is that of --watch-progress-notify-interval. */
 TEST(WAT24_interval_of_progress_responses_can_be_set)
 {
     struct stream s;
@@ -790,7 +790,7 @@ TEST(report_stays_before_the_events_that_a_watch_has_missed)
     close_stream(&s);
 }
 
-/* Its client has seen revision 2 at another member. */
+/* The client has seen revision 2 at another member. */
 TEST(member_that_lacks_revisions_before_a_watch_reports_nothing)
 {
     struct stream s, other;

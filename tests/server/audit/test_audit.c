@@ -1,5 +1,6 @@
 /*
- * test_audit.c - what the audit log has of a request, and what never.
+ * test_audit.c - what the audit log records of a request, and what it must
+ * never record.
  */
 #include "server/audit/audit.h"
 
@@ -232,7 +233,7 @@ TEST(no_write_is_omitted)
         strstr(record_large_txn(false), "\"write\",\"key\":\"last\"}],"));
 }
 
-/* Anybody can send one, so it must not cause a long line. */
+/* Anybody can send such a request, so it must not cause a long line. */
 TEST(writes_of_a_refused_request_are_limited)
 {
     const char *line = record_large_txn(true);

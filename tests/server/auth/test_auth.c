@@ -36,7 +36,7 @@ static enum status apply_as(struct auth_subject who,
     bool was_enabled = auth_is_enabled(a);
     enum status st = auth_apply(a, who, change, &arena, &records, &n_records);
 
-    /* Nothing is half done. */
+    /* A failed change must write nothing. */
     if (st != ST_OK) {
         ck_assert_uint_eq(n_records, 0);
         ck_assert_uint_eq(auth_revision(a), revision);

@@ -1,6 +1,6 @@
 /*
  * test_export.c - a backup has the rows of its copy of state.db, and a damaged
- * copy gives none.
+ * copy gives no backup.
  */
 #include <sqlite3.h>
 #include <stdlib.h>
@@ -88,7 +88,9 @@ static enum statedb_status export_file(bool is_stale)
     return st;
 }
 
-/* context: a sum over the rows that a backup keeps as they are. */
+/*
+ * Add the row to the sum in context, without the fields that a backup changes.
+ */
 static void add_to_sum(void *context, const struct changeset_row *row)
 {
     struct changeset *c = changeset_new();

@@ -1,5 +1,5 @@
 /*
- * test_impossible_backups.c - a file with right checksums and random, wrong
+ * test_impossible_backups.c - a file with correct checksums and random, wrong
  * contents is either refused by a restore, or gives a state that works.
  *
  * Each run takes the rows of a real state, and changes a few of them. They are
@@ -185,7 +185,7 @@ static struct statedb *open_db(const char *name)
     return db;
 }
 
-/* False: SQLite refuses them, since two rows have the same key. */
+/* Returns false if SQLite refuses the rows, because two have the same key. */
 static bool write_wrong_rows(const char *name, uint64_t n_changes)
 {
     struct changeset *c = changeset_new();
@@ -210,7 +210,7 @@ static bool write_wrong_rows(const char *name, uint64_t n_changes)
     return ok;
 }
 
-/* False: a row has no form in a backup. */
+/* Returns false if a row cannot be represented in a backup. */
 static bool save_backup(const char *from, const char *to)
 {
     struct exporter *e = export_new(path_of(from), false);
@@ -253,7 +253,7 @@ static void skip_revisions(struct state_machine *m)
     apply(m, c);
 }
 
-/* The user root must be able to do that. */
+/* The user root must be able to disable authentication. */
 static void disable_auth(struct state_machine *m)
 {
     Pawl__Command__V1__AuthChange c = PAWL__COMMAND__V1__AUTH_CHANGE__INIT;
@@ -379,7 +379,7 @@ static enum outcome run(uint64_t seed, bool is_sound)
     return WORKS;
 }
 
-/* In a process of its own, since a restore that fails ends the process. */
+/* Each run has its own process, because a failed restore ends the process. */
 static enum outcome run_in_child(uint64_t seed, bool is_sound)
 {
     int status;

@@ -74,7 +74,7 @@ static void pack(struct buffer *to, const ProtobufCMessage *m)
     to->size = protobuf_c_message_pack(m, to->data);
 }
 
-/* created 0: a delete. */
+/* If created is 0, the change is a delete. */
 static void add_change(int64_t revision, int64_t sub, const char *key,
                        int64_t created, int64_t lease)
 {
@@ -201,7 +201,10 @@ TEST(key_whose_lease_is_missing_stays)
     ck_assert_uint_eq(leases_count(applier_leases(restored)), 1);
 }
 
-/* It has removed the put of a, but not its delete; and sub 0 of revision 3. */
+/*
+ * The compaction has removed the put of a but not its delete, and sub 0 of
+ * revision 3.
+ */
 TEST(compaction_that_has_begun_counts)
 {
     struct kv *kv;
@@ -259,7 +262,10 @@ TEST(oldest_key_holds_the_lock_whatever_its_past)
         lock_is_holder(applier_locks(restored), slice_of_text("job/2"), 2));
 }
 
-/* Else the leader would never let it expire, or an old session would match. */
+/*
+ * Otherwise the leader would never let the lease expire, or an old session
+ * would match it.
+ */
 TEST(J1_lease_counts_as_granted_by_the_first_entry)
 {
     add_lease(1);
@@ -294,7 +300,7 @@ TEST(delete_of_a_key_that_never_was_is_refused)
     assert_refused("cannot be loaded");
 }
 
-/* It is valid until the next call. */
+/* The key is valid until the next call. */
 static const char *long_key(size_t size, const char *end)
 {
     static char key[KV_KEY_BYTES_MAX + 10];

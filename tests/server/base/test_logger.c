@@ -27,8 +27,10 @@ static int take_over_stderr(void)
     return ends[0];
 }
 
-/* All lines that came: in order, whole, and with those that were lost they are
- * all that there were. */
+/*
+ * The lines must arrive whole and in order. Together with the lines reported as
+ * lost, they must add up to all lines.
+ */
 static void check_lines(int fd)
 {
     FILE *f = fdopen(fd, "r");
@@ -73,7 +75,7 @@ TEST(unread_log_lines_do_not_block)
     check_lines(fd);
 }
 
-/* What a process says before it ends is read to the end of it. */
+/* Run say() in a child, and read its standard error to the end. */
 static int run_and_read(void (*say)(void), char *text, size_t size)
 {
     int fd = take_over_stderr(), status;

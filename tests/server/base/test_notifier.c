@@ -10,7 +10,7 @@
 #include "server/base/notifier.h"
 #include "tests/suite.h"
 
-/* At an abstract address that the kernel chooses. */
+/* Listen at an abstract address that the kernel chooses. */
 static int listen_as_manager(void)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};

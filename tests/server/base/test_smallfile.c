@@ -30,7 +30,7 @@ TEST(D4_small_file_is_read_as_written_and_replaced_as_a_whole)
     ck_assert_int_eq(smallfile_write(path, "kind", first, 3), 0);
     ck_assert_int_eq(smallfile_read(path, "kind", got, 3), SMALLFILE_OK);
     ck_assert_mem_eq(got, first, sizeof(got));
-    fd = open(half, O_WRONLY | O_CREAT, 0600); /* cut off while writing */
+    fd = open(half, O_WRONLY | O_CREAT, 0600); /* interrupted while writing */
     ck_assert_int_ge(fd, 0);
     ck_assert_int_eq(write(fd, "kind 7", 6), 6);
     close(fd);

@@ -33,7 +33,7 @@ static char source_path[300], copy_path[300], incoming_path[300],
 static char error[600];
 static struct state_machine m; /* the sender's */
 
-/* ---- the book ------------------------------------------------------------ */
+/* ---- the record of unsynced files ---------------------------------------- */
 
 /* Files with data, and directories with names, that a power failure would
  * lose. */
@@ -53,7 +53,7 @@ static bool is_unsynced(const char *path)
 
 static void note_written(const char *path)
 {
-    /* Beside a database, the shared memory is no data. */
+    /* The shared memory file of a database needs no sync. */
     if (strncmp(path, suite_directory(), strlen(suite_directory())) != 0 ||
         strstr(path, "-shm") != NULL || is_unsynced(path)) {
         return;
@@ -223,7 +223,10 @@ static void receive(const struct snapshot_header *h)
                                          sizeof(error)));
         offset += (uint64_t)n;
     }
-    /* By the descriptor that wrote it: another one may miss a write error. */
+    /*
+     * The file must be synced through the descriptor that wrote it, because
+     * another one may miss a write error.
+     */
     ck_assert(!is_unsynced(incoming_path));
     close(from);
     close(fd);

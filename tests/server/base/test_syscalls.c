@@ -41,7 +41,7 @@ enum fault_kind { FINE, INTERRUPTED, SHORT, FULL };
 static struct {
     enum fault_kind kind;
     unsigned calls;   /* seen */
-    unsigned full_at; /* FULL: from that write on there is no space */
+    unsigned full_at; /* FULL: the first write that finds no space */
     unsigned refused;
     int full_error; /* 0: ENOSPC */
 } fault;
@@ -56,7 +56,7 @@ static bool is_interrupted(void)
     return false;
 }
 
-/* How many of size bytes; -1: none, as errno says. */
+/* How many of size bytes the call transfers, or -1 with errno set. */
 static ssize_t take(size_t size)
 {
     return is_interrupted() ? -1
@@ -255,7 +255,7 @@ static void make_copy(struct snapshot_header *h)
                   error);
 }
 
-/* What a receiver does with the copy's bytes; at most `most` of them. */
+/* Write at most `most` bytes of the copy, as a receiver does. */
 static bool receive(const struct snapshot_header *h, uint64_t most)
 {
     uint8_t bytes[30000];
@@ -296,7 +296,7 @@ static void assert_adopts(const struct snapshot_header *h)
     applier_free(into);
 }
 
-/* Is there a file whose name begins so? */
+/* Is there a file whose name has this prefix? */
 static bool is_there(const char *begin)
 {
     DIR *d = opendir(suite_directory());
@@ -430,7 +430,7 @@ static void assert_state_is(struct state_machine *wanted)
     statedb_close(db);
 }
 
-/* The old state stays open and whole, or the new one is there. */
+/* Either the old state stays open and intact, or the new one is installed. */
 TEST(F7_install_without_space_keeps_the_old_state)
 {
     struct snapshot_header h = {0};
@@ -474,7 +474,7 @@ TEST(F7_install_without_space_keeps_the_old_state)
 
 /* ---- G4 ------------------------------------------------------------------ */
 
-/* Where that was done last; it was done. */
+/* The last occurrence of `what` in the history, which must contain it. */
 static const char *last_of(const char *what)
 {
     const char *at = NULL;
@@ -487,9 +487,8 @@ static const char *last_of(const char *what)
 }
 
 /*
- * The log begins anew only when statedb_install() is done
- * (snapshot/receiver.c): by then the received copy is on the disk, and so is
- * its name.
+ * The log restarts only when statedb_install() is done (snapshot/receiver.c).
+ * By then the received copy and its name are synced.
  */
 TEST(G4_snapshot_and_its_name_are_synced_before_the_log_is_compacted)
 {
@@ -497,13 +496,13 @@ TEST(G4_snapshot_and_its_name_are_synced_before_the_log_is_compacted)
     struct statedb *db = open_db(state_path, RECEIVER);
 
     make_copy(&h);
-    /* What is sent is synced before it is described. */
+    /* The copy is synced before its header is built. */
     ck_assert(last_of("sync copy.db") < last_of("sync DIRECTORY"));
     history[0] = '\0';
     ck_assert_msg(receive(&h, UINT64_MAX), "%s", error);
     assert_adopts(&h);
     ck_assert_int_eq(statedb_install(db, incoming_path), STATEDB_OK);
-    /* After the last write to it, which made it ours. */
+    /* The sync follows the last write, which sets the file's owner. */
     ck_assert(last_of("sync incoming.db\n") < last_of("rename incoming.db\n"));
     ck_assert(last_of("sync incoming.db\n") >
               last_of("sync incoming.db-wal\n"));
@@ -542,8 +541,8 @@ static void exceed_quota_at(unsigned at)
 }
 
 /*
- * F7: EDQUOT is to SQLite what ENOSPC is, for either file: nothing is done, and
- * it can be done again.
+ * F7: for both files, EDQUOT is handled like ENOSPC: the write has no effect,
+ * and can be retried.
  */
 TEST(F7_quota_that_is_exceeded_is_a_full_disk)
 {

@@ -11,7 +11,7 @@
 static struct tasks tasks;
 
 struct counter {
-    struct task task; /* first */
+    struct task task; /* must be first */
     size_t left, steps;
 };
 

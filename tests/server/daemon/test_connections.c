@@ -1,5 +1,6 @@
 /*
- * test_connections.c - what the log says of clients that hold all connections.
+ * test_connections.c - what the log reports about clients that hold all
+ * connections.
  */
 #include "server/daemon/connections.h"
 

@@ -215,7 +215,7 @@ TEST(errors_have_the_fields_of_all_versions_of_etcd)
     close(c.fd);
 }
 
-/* They pause in the request line, in a header, and in the body. */
+/* The clients pause in the request line, in a header, and in the body. */
 TEST(thousand_slow_clients_do_not_block_another)
 {
     enum { N = 1000 };

@@ -22,7 +22,8 @@ struct other {
     uint8_t key;    /* each byte of its own; with data: of that of member */
     raft_id member; /* with data: it has the caller's URL */
     unsigned n_asked, n_rejoins;
-    void (*after)(struct other *o); /* each response; may be NULL */
+    /* Called after each response; may be NULL. */
+    void (*after)(struct other *o);
 };
 
 static struct event_base *base;
@@ -149,7 +150,10 @@ static void teardown(void)
     event_base_free(base);
 }
 
-/* JOIN_WAITING: it has judged three rounds, and asks again. */
+/*
+ * Returns JOIN_WAITING if the server has evaluated three rounds, and asks
+ * again.
+ */
 static enum join_outcome run(void)
 {
     unsigned until = others[0].n_asked + 4;
@@ -236,7 +240,7 @@ static void wipe(struct other *o)
     o->key++;
 }
 
-/* Between two responses it may have had data, and passed that on. */
+/* Between two responses, the member may have had data and passed it on. */
 TEST(F6_cluster_is_not_created_while_a_key_changes)
 {
     prepare(1);

@@ -1,6 +1,4 @@
-/*
- * test_removal.c - whom does a member believe that says that it was removed?
- */
+/* test_removal.c - when a member accepts a report that it was removed. */
 #include <stdlib.h>
 
 #include "raft/base.h"
@@ -13,7 +11,7 @@
 
 static struct raft *raft;
 static struct removal removal;
-static bool told; /* by one of the others, again and again */
+static bool told; /* another member keeps reporting the removal */
 static uint64_t now_ms;
 
 static void setup(void)
@@ -59,7 +57,10 @@ static bool look(void)
     return removal_is_due(&removal, raft, now_ms, ELECTION_MS);
 }
 
-/* So many elections, in each of which it is heard or not. */
+/*
+ * The member must keep running for n election timeouts, with or without a
+ * leader.
+ */
 static void assert_good_for(unsigned n, bool leader)
 {
     for (unsigned i = 0; i < n * ELECTION_TICKS; i++) {
@@ -80,8 +81,11 @@ TEST(C11_who_has_no_leader_believes_that_it_was_removed)
     ck_assert(look());
 }
 
-/* That leader would know. Then it is gone, and one of those who are left takes
- * the others for removed; the next leader comes in time. */
+/*
+ * The leader would know of a removal. When the leader is gone, a remaining
+ * member wrongly reports the others as removed, but the next leader is elected
+ * in time.
+ */
 TEST(C11_who_has_a_leader_was_not_removed)
 {
     told = true;
@@ -91,7 +95,7 @@ TEST(C11_who_has_a_leader_was_not_removed)
     assert_good_for(5, false);
 }
 
-/* What was said before a member had a leader, which is gone by now. */
+/* The report is from before the member had a leader, which is gone by now. */
 TEST(C11_old_word_of_a_removal_does_not_count)
 {
     removal.is_reported = true;

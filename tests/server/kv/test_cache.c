@@ -142,7 +142,7 @@ static void add_comparison(Etcdserverpb__TxnRequest *rq, const char *key,
     rq->compare[rq->n_compare++] = c;
 }
 
-/* value NULL: with ignore_value. */
+/* If value is NULL, the put has ignore_value. */
 static Etcdserverpb__RequestOp *put_op(const char *key, const char *value)
 {
     Etcdserverpb__RequestOp *op = arena_alloc(&all.arena, sizeof(*op));

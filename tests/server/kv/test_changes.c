@@ -48,7 +48,7 @@ static void copy_text(char *to, size_t size, struct slice from)
     to[from.size] = '\0';
 }
 
-/* The newest change of the key in the log; NULL: none. */
+/* The newest change of the key in the log, or NULL. */
 static const struct logged *last_of(const char *key)
 {
     for (size_t i = n_history; i-- > 0;) {
@@ -143,7 +143,10 @@ static void change_some(unsigned n)
     }
 }
 
-/* After each step, so that no step has to sort a whole large revision. */
+/*
+ * Changes must be sorted after each step, so that no step has to sort a whole
+ * large revision.
+ */
 static void check_sorted(const struct changes *c)
 {
     size_t i = 1;
@@ -157,7 +160,10 @@ static void check_sorted(const struct changes *c)
     ck_assert_uint_ge(i, c->n);
 }
 
-/* Walk from there on, with lists of max changes, and compare with the log. */
+/*
+ * Walk from the revision `from` on, with lists of max changes, and compare with
+ * the log.
+ */
 static void compare(const char *key, const char *end, bool open, int64_t from,
                     size_t max)
 {

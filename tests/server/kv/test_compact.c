@@ -43,7 +43,7 @@ static void teardown(void)
     statedb_close(db);
 }
 
-/* With all applied changes, and maybe without all removals. */
+/* Save all applied changes, but perhaps not all removals. */
 static void save(void)
 {
     struct changeset *c;
@@ -64,7 +64,7 @@ static void finish(void)
     }
 }
 
-/* With a sanitizer it does not change. */
+/* With a sanitizer, this number does not change. */
 static size_t heap_bytes(void)
 {
     struct mallinfo2 info = mallinfo2();
@@ -192,7 +192,7 @@ TEST(CMP2_later_revisions_read_as_before, .runs = 8)
             delete (key, NULL);
             break;
         case 3:
-            /* Both count it as an entry. */
+            /* Both state machines count the compaction as an entry. */
             (void)state_machine_compact(
                 &m, (int64_t)rng_below(
                         &g, (uint64_t)state_machine_revision(&m) + 1));
@@ -242,7 +242,7 @@ TEST(CMP2_all_changes_that_no_revision_needs_are_removed)
     ck_assert_int_eq(count_rows(), 1);
 }
 
-/* A watch that starts there must receive it. */
+/* A watch that starts at the compacted revision must receive the delete. */
 TEST(CMP3_delete_at_the_compacted_revision_is_kept)
 {
     put("a", "1");      /* 2 */
@@ -251,7 +251,7 @@ TEST(CMP3_delete_at_the_compacted_revision_is_kept)
     ck_assert_int_eq(state_machine_compact(&m, 4), ST_OK);
     finish();
     ck_assert_int_eq(count_rows(), 2);
-    restart(); /* a delete without its put is no damage */
+    restart(); /* a delete without its put is not damage */
     put("b", "2");
     ck_assert_int_eq(state_machine_compact(&m, 5), ST_OK);
     finish();

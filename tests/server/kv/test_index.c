@@ -89,7 +89,7 @@ static void change_one(struct rng *g)
     }
 }
 
-/* From i on, as the index walks and as the model does. */
+/* Walk the index and the model from item `from` on, and compare them. */
 static void compare_walk(unsigned from, bool live_only)
 {
     struct index_cursor c;
@@ -105,8 +105,10 @@ static void compare_walk(unsigned from, bool live_only)
     ck_assert_ptr_null(index_next(&c));
 }
 
-/* All items that changed since then are returned; returns the number of
- * others. */
+/*
+ * Check that the walk returns all items that changed since `since`. Returns the
+ * number of other items that it returned.
+ */
 static size_t compare_touched(unsigned from, int64_t since)
 {
     struct index_cursor c;
@@ -234,7 +236,7 @@ TEST(a_walk_over_changes_visits_only_their_leaves)
     index_free(ix, NULL);
 }
 
-/* Also after the older ones were deleted, one after the other. */
+/* This also holds after the older items were deleted, one after the other. */
 TEST(search_for_the_oldest_item_visits_few_leaves)
 {
     const struct slice end = {(const uint8_t *)"l", 1};

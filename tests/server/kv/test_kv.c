@@ -155,7 +155,7 @@ static enum status delete_rq(const char *key, const char *range_end)
     return st;
 }
 
-/* Returns how many. */
+/* Returns the number of deleted keys. */
 static int64_t erase(const char *key, const char *range_end)
 {
     ck_assert_int_eq(delete_rq(key, range_end), ST_OK);
@@ -432,7 +432,7 @@ TEST(RNG6_future_revision_is_refused)
     ck_assert_int_eq((int)range(&rq).n_kvs, 1);
 }
 
-/* Every revision of a busy store, both sides of the line to state.db. */
+/* Read every revision of a busy store, both from memory and from state.db. */
 static void check_history(void)
 {
     ck_assert_ptr_null(get_at("a", 1));
@@ -880,7 +880,7 @@ TEST(invalid_rows_are_refused_at_load)
                           .version = 1};
 
     ck_assert(kv_load(kv, &c));
-    ck_assert(!kv_load(kv, &c)); /* twice the same */
+    ck_assert(!kv_load(kv, &c)); /* a duplicate */
     c.sub = 0;
     ck_assert(!kv_load(kv, &c)); /* back in time */
     c.mod_revision = 6;
@@ -888,7 +888,7 @@ TEST(invalid_rows_are_refused_at_load)
     ck_assert(!kv_load(kv, &c));
     c.key = (struct slice){(uint8_t *)"b", 1};
     c.deleted = true;
-    ck_assert(!kv_load(kv, &c)); /* never was */
+    ck_assert(!kv_load(kv, &c)); /* the key never existed */
     c.key = (struct slice){(uint8_t *)"a", 1};
     c.create_revision = c.version = 0;
     ck_assert(kv_load(kv, &c));

@@ -10,7 +10,7 @@
 #include "server/kv/scan.h"
 #include "tests/suite.h"
 
-/* Several steps' worth. */
+/* These keys take several steps. */
 #define KEYS 2000
 #define ROUNDS 200
 #define STEP_WORK 256
@@ -123,7 +123,7 @@ static void fill(uint64_t n, size_t value_size)
     }
 }
 
-/* What may happen between two steps. */
+/* Make random changes, as may happen between two steps. */
 static void go_on(void)
 {
     uint64_t writes = below(30);
@@ -339,7 +339,7 @@ static void change_model(void)
     (void)kv_release(kv, below(40));
 }
 
-/* Also of a moment within a revision, and with writes between the steps. */
+/* This also holds within a revision, and with writes between the steps. */
 TEST(count_at_an_old_revision_is_that_of_the_model)
 {
     static struct {

@@ -258,7 +258,10 @@ static enum status apply(txn *t)
     return state_machine_command(&m, COMMAND(TXN, txn, t));
 }
 
-/* What the response says, with the revision of the outer header at its end. */
+/*
+ * Compare the response as text, which ends with the revision of the outer
+ * header.
+ */
 static void check_response(txn *t, const char *wanted)
 {
     char text[TEXT_BYTES] = "";
@@ -271,7 +274,7 @@ static void check_response(txn *t, const char *wanted)
     ck_assert_str_eq(text, wanted);
 }
 
-/* Nothing changes. */
+/* The transaction must be refused, and change nothing. */
 static void check_refused(txn *t, enum status wanted)
 {
     int64_t before = state_machine_revision(&m);
@@ -611,7 +614,7 @@ TEST(TXN13_the_chosen_puts_are_checked_before_anything_changes)
         "yes; put@3 a=1 @3");
 }
 
-/* etcd accepts it, and then its process ends. */
+/* etcd accepts such a transaction, and then its process ends. */
 TEST(TXN13_a_put_that_keeps_a_deleted_value_is_empty)
 {
     state_machine_put(&m, "a", "1", 0);

@@ -81,8 +81,10 @@ TEST(candidate_whose_lease_ends_gets_an_error)
     ck_assert(!b.acquired);
 }
 
-/* Its member slept: the log that it reads now has the grant before the end of
- * the lease. */
+/*
+ * The member was suspended. The log that it reads now has the grant before the
+ * end of the lease.
+ */
 TEST(grant_after_a_sleep_is_sent_only_if_the_lease_exists)
 {
     one_node_grant(5, 60);

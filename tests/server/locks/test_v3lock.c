@@ -41,7 +41,7 @@ TEST(LCK3_waiters_get_the_lock_in_the_order_of_arrival)
     ck_assert_int_gt(c.revision, b.revision); /* LCK10 */
 }
 
-/* Its lease has to be confirmed again. Time stands still meanwhile. */
+/* The waiter's lease has to be confirmed again. Time stands still meanwhile. */
 TEST(grant_after_a_long_wait_needs_no_tick)
 {
     start_lock(&a, "job", 0);

@@ -1,6 +1,6 @@
 /*
- * test_disk.c - what the log thread tells is on the disk; what the disk
- * refuses it does not tell, and the process ends.
+ * test_disk.c - a write that the log thread reports is on disk. A failed write
+ * is not reported, and ends the process.
  */
 #include <sched.h>
 #include <sqlite3.h>
@@ -101,7 +101,7 @@ static const struct {
     {FAULT_WRITE, SQLITE_FULL}, /* and there is no reserve */
 };
 
-/* The core has it in memory: with the process that is gone as well. */
+/* The core has the entry in memory, so the process must end to forget it. */
 TEST(B9_failed_append_is_not_reported_and_ends_the_process, .exit_status = 1,
      .runs = ARRAY_LENGTH(refusals))
 {
@@ -133,8 +133,10 @@ static unsigned n_frames(void)
     return n;
 }
 
-/* F2: so that damage can be distinguished from an interrupted write; once, when
- * idle. */
+/*
+ * F2: an idle log writes one empty transaction, so that damage can be
+ * distinguished from an interrupted write.
+ */
 TEST(F2_last_write_is_followed_by_an_empty_one)
 {
     unsigned before;
@@ -150,7 +152,7 @@ TEST(F2_last_write_is_followed_by_an_empty_one)
     expect_log(1);
 }
 
-/* F2: a regular end does not wait for that. */
+/* F2: a clean stop writes the empty transaction at once. */
 TEST(F2_last_write_is_followed_by_an_empty_one_at_shutdown)
 {
     unsigned before;
@@ -180,7 +182,7 @@ TEST(F2_append_that_finds_damage_reports_it, .exit_status = 7)
     append(2);
 }
 
-/* F1: a disk that refuses is none. */
+/* F1: a disk error is not damage. */
 TEST(F1_rejected_append_is_no_damage, .exit_status = 1)
 {
     logthread_set_on_damage(thread, on_damage, &store);

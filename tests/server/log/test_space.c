@@ -19,7 +19,7 @@
 
 /* ---- the disk ------------------------------------------------------------ */
 
-/* A file system as statvfs() tells it, and what is left of a quota on it. */
+/* A file system as statvfs() reports it, and what is left of a quota on it. */
 static struct {
     uint64_t all, free;
     uint64_t quota; /* of that, for the reserve; 0: there is none */
@@ -55,7 +55,7 @@ int posix_fallocate(int fd, off_t at, off_t size)
 
 /* ---- the reserve --------------------------------------------------------- */
 
-/* What the file takes on the disk; -1: there is none. */
+/* The space that the reserve file takes, or -1 if it does not exist. */
 static long reserve(void)
 {
     char *path = mem_printf("%s/reserve", suite_directory());
@@ -110,7 +110,7 @@ TEST(without_a_reserve_nothing_is_low)
     space_check(NULL);
 }
 
-/* F7: one that is larger than what is wished for by now is a reserve too. */
+/* F7: an old reserve that is larger than the wanted size is still a reserve. */
 TEST(F7_old_reserve_is_truncated_on_a_nearly_full_disk)
 {
     struct space *s;
@@ -124,7 +124,9 @@ TEST(F7_old_reserve_is_truncated_on_a_nearly_full_disk)
     space_free(s);
 }
 
-/* F7: one that is smaller and cannot grow is given back: the start needs room.
+/*
+ * F7: an old reserve that is too small and cannot grow is released, because the
+ * start needs room.
  */
 TEST(F7_old_reserve_that_cannot_grow_is_released)
 {
@@ -192,7 +194,7 @@ TEST(F7_unwritten_changes_do_not_count_as_free_space)
 
 /* ---- quotas -------------------------------------------------------------- */
 
-/* F7: what the file system calls free is not for us. */
+/* F7: with a quota, the free space of the file system is not available. */
 TEST(F7_quota_that_is_used_up_is_found_at_the_start)
 {
     struct space *s = space_new(suite_directory(), MIB);
@@ -222,7 +224,10 @@ TEST(F7_quota_leaves_room_when_as_much_as_the_reserve_is_free_beside_it)
     space_free(s);
 }
 
-/* F7: to try for the reserve takes, for a moment, what a write needs then. */
+/*
+ * F7: an attempt to create the reserve briefly takes space that a concurrent
+ * write needs.
+ */
 TEST(F7_write_that_fails_while_the_reserve_is_made_is_repeated)
 {
     struct space *s = space_new(suite_directory(), MIB);

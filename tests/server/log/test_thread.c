@@ -1,6 +1,6 @@
 /*
- * test_thread.c - a disk that refuses: what the core was given to store it
- * holds in memory already, so it must not be vouched for by anybody.
+ * test_thread.c - a failing disk. The core already has the new entry or vote in
+ * memory, but no message may confirm it.
  */
 #include <event2/event.h>
 #include <sqlite3.h>
@@ -90,7 +90,7 @@ static void on_stable(void *context, uint64_t batch)
     raft_stable(f->raft, batch);
 }
 
-/* What vouches for the new entry or the new vote. */
+/* Report the messages that confirm the new entry or the new vote. */
 static void look_at(const struct follower *f, const struct raft_message *m)
 {
     if (m->type == RAFT_APPEND_ENTRIES_RESPONSE && !m->reject &&
@@ -137,7 +137,10 @@ static struct raft *load_core(struct store *store,
     return raft_new(&config, &start);
 }
 
-/* Ends with status 0 if the disk took it, else as the log thread ends it. */
+/*
+ * Exit with status 0 if the write succeeds. Otherwise the log thread ends the
+ * process.
+ */
 static _Noreturn void follow(const struct raft_message *m,
                              const struct fault *planned, int pipe)
 {
@@ -162,7 +165,10 @@ static _Noreturn void follow(const struct raft_message *m,
     _exit(fault.failed > 0 ? 8 : 0);
 }
 
-/* The exit status; *said gets how often it vouched for what it was given. */
+/*
+ * Returns the follower's exit status. *said gets how often it confirmed the
+ * message.
+ */
 static int run_follower(const struct raft_message *m,
                         const struct fault *planned, size_t *said)
 {
@@ -176,7 +182,8 @@ static int run_follower(const struct raft_message *m,
     ck_assert_int_ge(pid, 0);
     if (pid == 0) {
         close(ends[0]);
-        if (freopen("/dev/null", "w", stderr) == NULL) { /* it tells why */
+        /* Hides the expected error. */
+        if (freopen("/dev/null", "w", stderr) == NULL) {
             _exit(7);
         }
         follow(m, planned, ends[1]);
@@ -193,9 +200,9 @@ static int run_follower(const struct raft_message *m,
 }
 
 /*
- * What the next start finds: what was there, or that and the new, whole. Or
- * that it cannot tell, if half of the WAL's header was written: as if it were
- * damaged, it gets its log from the others. False: so it was.
+ * The next start must find the old content, with or without the whole new
+ * write. If half of the WAL's header was written, it cannot decide, and treats
+ * the log as damaged; then this function returns false.
  */
 static bool check_disk(raft_term before, raft_term term, raft_index last)
 {
@@ -211,7 +218,10 @@ static bool check_disk(raft_term before, raft_term term, raft_index last)
     ck_assert(content.n_entries == 1 || content.n_entries == last);
     ck_assert(content.hard_state.term == before ||
               content.hard_state.term == term);
-    /* In one transaction: the one is not there without the other (A2). */
+    /*
+     * Term and entry are one transaction, so neither is there without the other
+     * (A2).
+     */
     if (before != term && last > 1) {
         ck_assert_int_eq(content.n_entries == last,
                          content.hard_state.term == term);
@@ -232,7 +242,7 @@ static const struct {
     {FAULT_SYNC, SQLITE_IOERR_FSYNC, 2},
 };
 
-/* Each call that the disk gets for a message fails once, and all after it. */
+/* Fail each disk call for this message in turn, and all calls after it. */
 static void refuse_each_call(const struct raft_message *m, raft_index last,
                              int i)
 {
@@ -262,7 +272,7 @@ static void refuse_each_call(const struct raft_message *m, raft_index last,
     }
     ck_assert_int_gt(after, (long)unknown);
     ck_assert_uint_le(unknown, 1);
-    ck_assert_uint_eq(said, 1); /* and so the test sees what is said */
+    ck_assert_uint_eq(said, 1); /* so the test does see confirmations */
     ck_assert(check_disk(before, m->term, last));
 }
 

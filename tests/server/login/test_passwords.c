@@ -69,7 +69,7 @@ TEST(a_hash_belongs_to_one_password)
     ck_assert_str_ne(hash, first);
 }
 
-/* Made by etcd 3.7.4. */
+/* This hash was made by etcd 3.7.4. */
 TEST(hashes_of_etcd_are_accepted)
 {
     static const char of_etcd[] =
@@ -97,7 +97,9 @@ TEST(what_is_no_bcrypt_hash_has_no_password)
 
 /* ---- many logins --------------------------------------------------------- */
 
-/* Where the login is in the order of completion; -1: it was refused. */
+/*
+ * Record the login's place in the order of completion, or -1 if it was refused.
+ */
 static void note_place(void *context, const char *result)
 {
     *(int *)context = result != NULL ? ++n_done : -1;

@@ -1,5 +1,6 @@
 /*
- * Tokens: who is it, for how long, and what ends them.
+ * test_tokens.c - which user a token names, how long it is valid, and what ends
+ * it.
  */
 #include <openssl/ec.h>
 #include <openssl/evp.h>
@@ -326,7 +327,9 @@ TEST(jwt_needs_the_keys_of_its_method)
     }
 }
 
-/* Who has the public key could otherwise sign with it, as a secret. */
+/*
+ * Otherwise anybody with the public key could use it as the secret of an HMAC.
+ */
 TEST(the_method_in_a_token_is_not_trusted)
 {
     EVP_PKEY *key = generate(0);

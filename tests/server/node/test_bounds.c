@@ -77,7 +77,10 @@ TEST(F8_follower_with_a_stalled_state_stops_acknowledging)
     check_catching_up(follower, PUTS);
 }
 
-/* The followers commit without it, and their clients do not wait for it. */
+/*
+ * The followers commit without the stalled leader, and their clients do not
+ * wait for the leader.
+ */
 TEST(F8_leader_with_a_stalled_file_refuses_forwarded_writes, .runs = 2)
 {
     int64_t n_applied;

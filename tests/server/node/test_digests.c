@@ -1,6 +1,4 @@
-/*
- * test_digest.c - who differs from whom, and who is told to stop.
- */
+/* test_digests.c - which members differ, and which of them must stop. */
 #include "server/node/reports/digests.h"
 
 #include <stdlib.h>
@@ -69,8 +67,10 @@ TEST(F11_what_others_have_applied_before_us_waits_for_us)
     ck_assert_uint_eq(where, 20);
 }
 
-/* One after the other diverged and ended, while we lagged behind: each was
- * alone with its state, and by now both have ours. */
+/*
+ * Two members diverged and exited in turn, while this member lagged. Each was
+ * alone with its state, and both have the correct state by now.
+ */
 TEST(F11_what_was_said_in_a_life_that_is_over_does_not_count)
 {
     apply_to(1, 10);
@@ -106,7 +106,7 @@ TEST(entries_that_are_not_known_here_are_not_compared)
     ck_assert_int_eq(digests_compare(d, &three, &where), DIGEST_DIVERGED);
 }
 
-/* Each life of a member on a disk that does not last has an id of its own. */
+/* A member whose disk does not persist gets a new id at each start. */
 TEST(F11_members_are_compared_however_many_there_were)
 {
     apply_to(1, 10);

@@ -111,7 +111,7 @@ TEST(reserve_is_given_in_mib)
     options_release(&o);
 }
 
-/* Each is refused, and nothing is started. */
+/* Each of these command lines is refused. */
 static const char *const bad[][6] = {
     {"--no-such-flag", "x", NULL},
     {"stray", NULL},
@@ -138,8 +138,8 @@ static const char *const bad[][6] = {
     {"--initial-cluster", "default=http://h:1,b=http://h:1,b=http://h:2", NULL},
     {"--initial-cluster", "default=http://h:1,default=http://h:1", NULL},
     {"--name", "a\xff", NULL},        /* clients could not read it */
-    {"--name", "\xed\xa0\x80", NULL}, /* half of a pair */
-    {"--name", "\xc0\xaf", NULL},     /* longer than need be */
+    {"--name", "\xed\xa0\x80", NULL}, /* half of a surrogate pair */
+    {"--name", "\xc0\xaf", NULL},     /* an overlong encoding */
     {"--name", "a\nb", NULL},
     {"--name", "a=b", NULL}, /* --initial-cluster could not name it */
     {"--name", "a,b", NULL},
@@ -241,7 +241,9 @@ TEST(flags_are_read_as_etcd_reads_them, .runs = ARRAY_LENGTH(forms))
     options_release(&o);
 }
 
-/* A start line of kubeadm, less its certificates; and others of etcd's flags.
+/*
+ * A start line of kubeadm, without its certificates, and some other flags of
+ * etcd.
  */
 TEST(flags_of_etcd_without_a_use_here_are_accepted)
 {

@@ -375,7 +375,7 @@ TEST(C11_unlisted_member_is_informed_of_its_removal)
     assert_rejected(&x, ST_REMOVED);
 }
 
-/* Ours may be older than its last move. */
+/* This member's list may be older than the other member's last move. */
 TEST(C11_member_not_at_its_listed_address_is_tried_at_its_hello_address)
 {
     char there[sizeof(other_url)];
@@ -391,7 +391,7 @@ TEST(C11_member_not_at_its_listed_address_is_tried_at_its_hello_address)
     rpc_channel_free(x.channel);
 }
 
-/* Its flags may be older than our list. */
+/* The other member's flags may be older than this member's list. */
 TEST(C11_member_not_at_its_hello_address_is_tried_at_its_listed_address)
 {
     struct caller x;
@@ -402,7 +402,10 @@ TEST(C11_member_not_at_its_hello_address_is_tried_at_its_listed_address)
     rpc_channel_free(x.channel);
 }
 
-/* It is where it was until it is started again; or our list is an old one. */
+/*
+ * The other member stays at its old address until it restarts, or this member's
+ * list is outdated.
+ */
 TEST(connected_member_stays_connected_when_its_listed_address_changes)
 {
     char name[] = "", url[] = "http://127.0.0.1:1", *urls = url;
@@ -417,7 +420,7 @@ TEST(connected_member_stays_connected_when_its_listed_address_changes)
     ck_assert_uint_eq(n_calls, 1);
 }
 
-/* That it took a second call to get there says nothing against the place. */
+/* An address is not wrong just because the first call to it failed. */
 TEST(connected_member_is_not_tried_at_another_address)
 {
     struct caller x;

@@ -1,6 +1,6 @@
 /*
- * test_datadir.c - what a start makes of a data directory, and what it leaves
- * there.
+ * test_datadir.c - how a start judges a data directory, and which files it
+ * leaves there.
  */
 #include "server/recovery/datadir.h"
 #include "server/state/changeset.h"
@@ -75,7 +75,7 @@ static enum datadir_status repair(void)
     return damaged_dir_repair(&dir, 1);
 }
 
-/* Would the core that starts from it? */
+/* Would a core that starts from this directory abstain from elections? */
 static bool abstains(void)
 {
     const struct raft_start start = datadir_start(&dir);
@@ -126,7 +126,7 @@ static void assert_force_fails(const char *text)
     free(error);
 }
 
-/* ---- whole ones ---------------------------------------------------------- */
+/* ---- undamaged directories ----------------------------------------------- */
 
 TEST(first_start_founds_and_the_next_finds_the_same)
 {
@@ -138,8 +138,10 @@ TEST(first_start_founds_and_the_next_finds_the_same)
     assert_log(1, 1);
 }
 
-/* A disk that fails, or a user who may not: else it would ask the cluster for
- * another member in its place. */
+/*
+ * The disk fails, or the user lacks permission. If the directory counted as
+ * empty, the server would ask the cluster to replace its member.
+ */
 TEST(F6_directory_that_cannot_be_looked_into_is_not_taken_for_empty)
 {
     char *path = damaged_dir_path("loop");
@@ -150,7 +152,10 @@ TEST(F6_directory_that_cannot_be_looked_into_is_not_taken_for_empty)
     free(path);
 }
 
-/* F2: the flags of one that joined give another id than its cluster did. */
+/*
+ * F2: the flags of a member that has joined give another id than its cluster
+ * assigned.
+ */
 static void start_as_another_and_repair(void)
 {
     struct datadir_config config = damaged_dir_config();
@@ -176,7 +181,7 @@ TEST(F2_ids_come_from_metadata_if_both_databases_are_damaged)
     start_as_another_and_repair();
 }
 
-/* A file of another user, or a disk that fails for a moment. */
+/* The file belongs to another user, or the disk fails for a moment. */
 TEST(metadata_that_cannot_be_read_is_not_called_damaged)
 {
     char *path = damaged_dir_path("metadata");
@@ -200,8 +205,10 @@ static void make_file(const char *name)
     free(path);
 }
 
-/* To found or to join there would give clients an empty store, and the member
- * votes that it had already given. */
+/*
+ * Founding or joining there would give clients an empty store, and let the
+ * member vote a second time.
+ */
 TEST(F6_directory_that_is_not_empty_gets_no_new_member)
 {
     static const char *const leftovers[] = {
@@ -262,7 +269,10 @@ TEST(F6_key_of_a_forced_member_gets_no_new_log)
 
 TEST(interrupted_first_start_is_repeated)
 {
-    /* The second row: while it wrote its first log. */
+    /*
+     * In the second row, the start was interrupted while it wrote its first
+     * log.
+     */
     static const char *const states[][4] = {
         {"reserve", "lost+found", ".snapshot"},
         {"peerkey", "raft.db.repairing", "raft.db.repairing-wal"}};
@@ -315,7 +325,7 @@ TEST(F2_state_without_its_row_for_the_log_is_set_aside)
     assert_log(DAMAGED_DIR_ENTRIES, 2);
 }
 
-/* ---- logs that are not of this time -------------------------------------- */
+/* ---- outdated logs ------------------------------------------------------- */
 
 TEST(F4_log_that_lost_a_vote_restarts_in_the_next_term)
 {
@@ -439,7 +449,9 @@ TEST(F2_member_without_others_does_not_start_damaged)
     ck_assert_ptr_nonnull(strstr(dir.error, "restore a backup"));
 }
 
-/* The disk refuses the n-th read: no start, but no repair either. */
+/*
+ * The disk fails the n-th read. The start fails, but must not begin a repair.
+ */
 TEST(F2_F10_read_that_fails_is_no_damage)
 {
     enum datadir_status st = DATADIR_FAILED;
@@ -462,8 +474,10 @@ TEST(F2_F10_read_that_fails_is_no_damage)
     }
 }
 
-/* Else its new log is that of the member that the flags name, and no later
- * start fits the two together. */
+/*
+ * Otherwise the new log would belong to the member that the flags name, and
+ * would never match the other files.
+ */
 TEST(F2_F10_read_that_fails_gives_a_lost_log_no_other_owner)
 {
     struct datadir_config config = damaged_dir_config();
@@ -506,9 +520,9 @@ static enum store_status append_next(raft_index i)
 }
 
 /*
- * F2: whatever is read of it is sound, so a start finds nothing, and the first
- * write ends the process; and so on, if nothing told the next start. A member
- * alone needs nobody for that either.
+ * F2: everything that a start reads is valid, but the first write ends the
+ * process. That would repeat for ever without a note for the next start. Even a
+ * single member repairs this without peers.
  */
 static void write_log_anew(size_t n_founders)
 {
@@ -546,7 +560,7 @@ TEST(F2_member_alone_needs_nobody_for_a_log_that_cannot_be_written)
     write_log_anew(1);
 }
 
-/* F4: and it is an old one: that it is sound says nothing of that. */
+/* F4: the log is also outdated, which its valid content does not reveal. */
 TEST(F4_log_that_cannot_be_written_may_be_an_old_one_as_well)
 {
     damaged_dir_make();
@@ -576,8 +590,9 @@ TEST(F2_log_that_cannot_be_written_is_no_obstacle_to_force)
 
 static struct state_machine machine;
 
-/* A put by the machine goes into that file, as if it were the entry of the log
- * with the same index. */
+/*
+ * Write a put into this file, as if it were the log entry with the same index.
+ */
 static enum statedb_status put_into(struct statedb *db)
 {
     struct changeset *c;
@@ -618,7 +633,7 @@ TEST(F4_state_of_another_history_than_the_log_is_refused)
     ck_assert_ptr_nonnull(strstr(dir.error, "different histories at entry 6"));
 }
 
-/* Five puts, and a page that no sixth one goes into. */
+/* Make a state with five puts, and a damaged page that fails the sixth. */
 static void make_unwritable_state(void)
 {
     make_state();
@@ -656,7 +671,7 @@ TEST(D4_new_file_of_the_state_takes_its_place_after_a_crash)
     state_machine_release(&machine);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     datadir_release(&dir);
-    /* Set aside, and nothing yet in its place. */
+    /* The old file is set aside, and the new one is not in place yet. */
     rename_here("state.db", "state.db.repaired");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 5);
@@ -708,7 +723,10 @@ static void repair_log(void)
 }
 
 #define SPOIL_7 "UPDATE entry SET data = x'00' WHERE \"index\" = 7"
-/* Of a repaired log that is all there is: it was written in one piece. */
+/*
+ * In a repaired log this row has all entries, because they were written at
+ * once.
+ */
 #define SPOIL_LAST                                                             \
     "UPDATE entry SET data = x'00'"                                            \
     " WHERE \"index\" = (SELECT max(\"index\") FROM entry)"
@@ -733,13 +751,13 @@ TEST(F2_damaged_log_is_kept_beside_the_repaired_one)
     }
 }
 
-/* After its own repair the log is taken back to each step of it. */
+/* After a repair, the files are set back to each of its steps. */
 TEST(D4_repair_that_was_cut_off_between_two_renames_is_finished)
 {
     damaged_dir_make();
     damaged_dir_sql(SPOIL_7);
     repair_log();
-    /* Set aside, and nothing yet in its place. */
+    /* The old file is set aside, and the new one is not in place yet. */
     rename_here("raft.db", "raft.db.repaired");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     assert_log(DAMAGED_DIR_ENTRIES, 2);
@@ -775,7 +793,10 @@ TEST(D4_repair_that_was_cut_off_before_the_renames_begins_again)
     }
 }
 
-/* It may not come to another repair: the file may be set aside, for one. */
+/*
+ * There may be no further repair to remove these files, for example if the file
+ * is set aside.
+ */
 TEST(D4_what_a_repair_left_is_gone_with_the_next_start)
 {
     static const char *const leftovers[] = {
@@ -807,7 +828,7 @@ TEST(force_ends_abstention_and_replaces_metadata)
     damaged_dir_make();
     restart_and_repair("DELETE FROM state", 1);
     datadir_release(&dir);
-    write_metadata(40, 2); /* it would call this log an old copy */
+    write_metadata(40, 2); /* it would make this log look outdated */
     config.force = true;
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
     force();
@@ -817,8 +838,10 @@ TEST(force_ends_abstention_and_replaces_metadata)
     ck_assert_uint_eq(dir.metadata.term, 41);
 }
 
-/* A leader that is gone sent this member its state as of entry index, and the
- * process ended before the log was told. */
+/*
+ * Install a state as of entry `index`, as if a leader had sent it and the
+ * process had ended before it restarted the log.
+ */
 static void install_state(raft_index index)
 {
     const struct raft_entry founding = damaged_dir_entry(1);
@@ -840,8 +863,10 @@ static void install_state(raft_index index)
     free(path);
 }
 
-/* Its log ends before that state, or holds other entries, which never counted:
- * the voters that the state came with must not come back with it. */
+/*
+ * The log ends before the state, or has other entries that were never
+ * committed. The voters in that state must not come back.
+ */
 TEST(J08_forced_member_is_alone_with_a_state_that_its_log_does_not_know)
 {
     static const raft_index states[] = {DAMAGED_DIR_ENTRIES + 5,
@@ -870,7 +895,10 @@ TEST(J08_forced_member_is_alone_with_a_state_that_its_log_does_not_know)
     }
 }
 
-/* The others were declared gone: a damaged log must not wait for them. */
+/*
+ * The operator has declared the other members gone, so a damaged log must not
+ * wait for them.
+ */
 TEST(F2_forced_member_asks_nobody_to_repair_its_log)
 {
     struct datadir_config config = damaged_dir_config();
@@ -883,8 +911,10 @@ TEST(F2_forced_member_asks_nobody_to_repair_its_log)
     ck_assert_ptr_nonnull(strstr(dir.error, "--restore-from"));
 }
 
-/* The state is lost, and the log begins behind its first entries: the operator
- * may still choose another member, and this one has to be one of three then. */
+/*
+ * The state is lost, and the log's first entries are compacted. The operator
+ * may still choose another member, so this one must stay one of three.
+ */
 TEST(J08_force_leaves_a_log_alone_that_it_cannot_go_on_with)
 {
     struct datadir_config config = damaged_dir_config();
@@ -904,8 +934,11 @@ TEST(J08_force_leaves_a_log_alone_that_it_cannot_go_on_with)
     ck_assert_uint_eq(dir.log.n_entries, DAMAGED_DIR_ENTRIES - 5);
 }
 
-/* Its process ended before it noted that. As the only voter it would still be
- * removed for whoever joins it, and end when that one says so. */
+/*
+ * The process ended before it recorded its removal. As the only voter it would
+ * still count as removed for any member that joins, and would exit when that
+ * member reports it.
+ */
 TEST(J08_member_whose_log_removes_it_is_not_forced)
 {
     struct raft_server others[] = {{2, RAFT_VOTER}, {3, RAFT_VOTER}};
@@ -954,7 +987,7 @@ static void remove_files_of_member(void)
     }
 }
 
-/* Of a new member, of which nothing else is left. */
+/* Make a backup of a new member, and remove its other files. */
 static void make_backup(void)
 {
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
@@ -982,7 +1015,10 @@ TEST(revision_of_the_clock_has_14_digits_in_2088)
     ck_assert_int_lt(founding_clock_revision(january_2088), 100000000000000);
 }
 
-/* Until its last step, whatever the one before has done. */
+/*
+ * A restore is incomplete until its last step, whatever the earlier steps have
+ * done.
+ */
 TEST(interrupted_restore_is_refused_until_it_is_repeated)
 {
     struct restored r = {0};
@@ -1000,7 +1036,10 @@ TEST(interrupted_restore_is_refused_until_it_is_repeated)
     restored_release(&r);
 }
 
-/* The next start may find nothing to note any more. */
+/*
+ * The next start may have nothing to note, so it would not overwrite these
+ * files.
+ */
 TEST(notes_that_were_cut_off_are_tidied_away)
 {
     static const char *const names[] = {"raft.db.rewrite.new",

@@ -1,6 +1,6 @@
 /*
  * test_releases.c - the log of each release in tests/releases/ gives the state
- * that it gave then. Else members of the two versions would diverge (J9).
+ * that it gave then. Otherwise members of the two versions would diverge (J9).
  */
 #include <glob.h>
 #include <stdlib.h>
@@ -10,7 +10,7 @@
 
 #define COMMAND_KINDS_MIN 15 /* those of pawl 1.0 */
 
-/* As a bit. */
+/* The kind of the entry's command, as a bit. */
 static uint64_t kind_of(const struct raft_entry *e, struct arena *arena)
 {
     const Pawl__Command__V1__Command *c;
@@ -59,7 +59,7 @@ static struct applier *load_final_state(const struct datadir *d)
     return a;
 }
 
-/* Frees the command. */
+/* Run the shell command, and free it. */
 static void run(char *command)
 {
     ck_assert_int_eq(system(command), 0);

@@ -62,7 +62,10 @@ static const struct row {
     {KV "Put", NULL, "{\"key\":<a/1>}", NOBODY},
     {KV "Put", "willy", "{\"key\":<a/1>}", NULL},
     {KV "Put", "willy", "{\"key\":<a/1>,\"prev_kv\":true}", DENIED},
-    /* Who attaches a key to a lease could make others renew or revoke it. */
+    /*
+     * A user who attaches a key to a lease could make others renew or revoke
+     * it.
+     */
     {KV "Put", "anna", "{\"key\":<a/1>,\"lease\":11}", NULL},
     {KV "Put", "anna", "{\"key\":<a/1>,\"lease\":12}", DENIED},
     {KV "Put", "anna", "{\"key\":<a/1>,\"lease\":13}", DENIED},

@@ -177,8 +177,10 @@ TEST(write_after_the_revocation_in_the_log_is_refused)
     ck_assert_int_eq(revision(), before);
 }
 
-/* Its outcome is that of the log: a client must not be told that a write was
- * refused if it is applied later. */
+/*
+ * The log decides the outcome: a client must not get a refusal for a write that
+ * is applied later.
+ */
 TEST(write_in_the_log_is_not_ended_by_a_revocation_before_it)
 {
     static struct call x;
@@ -223,7 +225,7 @@ TEST(decision_about_a_lease_follows_its_keys_and_the_permissions)
     ck_assert(!may_use_lease("anna", false));
 }
 
-/* What members propose themselves needs no user. */
+/* Commands that members propose by themselves need no user. */
 TEST(lease_expires_with_keys_of_any_user)
 {
     users_apply("{\"lease_grant\":{\"id\":99,\"ttl\":2}}");
@@ -268,7 +270,7 @@ static void setup_follower(void)
     one_node_receive_read_index(last_index);
 }
 
-/* The leader has told anna that she is root now. */
+/* The leader has confirmed to anna that she is root now. */
 TEST(request_is_refused_only_after_a_read_index, .setup = setup_follower)
 {
     static struct call permitted, refused;
@@ -291,7 +293,10 @@ TEST(request_is_refused_only_after_a_read_index, .setup = setup_follower)
     ck_assert_str_eq(permitted.text, "");
 }
 
-/* It waited for its read index with a permission that is gone. */
+/*
+ * The read waited for its read index with a permission that was revoked
+ * meanwhile.
+ */
 TEST(read_is_decided_on_the_state_that_it_reads, .setup = setup_follower)
 {
     static struct call x;

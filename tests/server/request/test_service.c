@@ -1,4 +1,4 @@
-/* test_service.c - limits of writes, and what their errors say. */
+/* test_service.c - limits of writes, and their error texts. */
 #include <string.h>
 
 #include "tests/server/fixture/one_node.h"

@@ -108,7 +108,7 @@ static const struct {
     {LEASE "LeaseGrant", "{\"TTL\":500}", ST_OK},
     {LEASE "LeaseGrant", "{\"ID\":5,\"TTL\":500}", ST_OK},
     {LEASE "LeaseRevoke", "{\"ID\":11}", ST_OK},
-    /* It would succeed at the retry. */
+    /* This put would succeed if the retry were executed. */
     {KV "Put", "{\"key\":<a/new>,\"ignore_value\":true}", ST_KEY_NOT_FOUND},
 };
 
@@ -606,7 +606,10 @@ TEST(J5_further_slots_count_as_leases)
     users_apply("{\"lease_revoke\":{\"id\":77}}");
     open_session();
 
-    /* Else 64 writes at once would each pass for the first of their session. */
+    /*
+     * Otherwise 64 concurrent writes would each count as the first of their
+     * session.
+     */
     one_node.service->config.leases_max = 3 + 1;
     ck_assert_int_eq(send_with("1", KV "Put", PUT_1).code,
                      GRPC_RESOURCE_EXHAUSTED);

@@ -40,7 +40,7 @@ static char data_dir[300], copy_path[340], error[512];
 static struct snapshot_header header;
 static uint8_t *bytes; /* of the copy */
 
-/* What the receiver said. */
+/* The receiver's responses. */
 static struct rpc_call *call;
 static bool answered, installed, closed;
 static uint64_t offset;
@@ -48,9 +48,9 @@ static enum grpc_code code;
 
 /* ---- the disk ------------------------------------------------------------ */
 
-/* Room that it has for what is received, beside what must stay free. */
+/* The disk's room for received data, beside the space that must stay free. */
 static uint64_t disk_bytes;
-/* The free space ends when the copy for other members is begun. */
+/* If true, the disk becomes full when the copy for other members begins. */
 static bool copies_meet_the_end;
 
 static uint64_t received_bytes(void)
@@ -63,7 +63,7 @@ static uint64_t received_bytes(void)
     return size;
 }
 
-/* What is copied for others cannot be opened again to be read. */
+/* If true, the copy for other members cannot be opened for reading. */
 static bool out_of_files;
 static atomic_uint n_not_opened;
 
@@ -341,14 +341,14 @@ static void send_bad(int kind)
     case 0: /* damaged on the way */
         send_chunk(0, CHUNK, good ^ 1);
         break;
-    case 1: /* a hole */
+    case 1: /* a gap */
         send_good(CHUNK);
         break;
-    case 2: /* twice the same */
+    case 2: /* a duplicate */
         send_good(0);
         send_good(0);
         break;
-    case 3: /* nothing */
+    case 3: /* an empty chunk */
         send_chunk(0, 0, snapshot_checksum(0, bytes, 0));
         break;
     default: /* another chunk's bytes under this offset */
@@ -366,7 +366,7 @@ TEST(D5_a_bad_chunk_ends_the_stream_and_leaves_the_state, .runs = 5)
     }
     ck_assert_int_eq(code, GRPC_DATA_LOSS);
     expect_old_state();
-    do { /* the next stream comes through once the last one is put away */
+    do { /* the next stream is accepted after the cleanup of the last one */
         send_header();
     } while (closed);
     send_rest();
@@ -417,9 +417,12 @@ TEST(D8_broken_stream_is_replaced_by_the_next)
     ck_assert_uint_eq(applier_digest(me.applier), applier_digest(m.applier));
 }
 
-/* ---- put in place at a bad moment ---------------------------------------- */
+/* ---- installation at a bad moment ---------------------------------------- */
 
-/* All is there and sound, and it is the state thread's turn. */
+/*
+ * Send a complete, valid snapshot, and wait until the state thread is to
+ * install it.
+ */
 static void wait_for_install(void)
 {
     send_header();
@@ -431,8 +434,10 @@ static void wait_for_install(void)
     }
 }
 
-/* The state thread waits with changes for a full disk; there is space again,
- * and the process is told to stop before it has tried. */
+/*
+ * The state thread holds changes that wait for a full disk. Space becomes free,
+ * and the process is stopped before the thread has retried.
+ */
 TEST(F7_D6_shutdown_is_clean_while_a_snapshot_waits_for_a_full_disk)
 {
     ck_assert(applier_has_changes(me.applier));
@@ -468,7 +473,10 @@ static void ignore(void *context)
     (void)context;
 }
 
-/* With a reason that an operator can read, not by touching what is closed. */
+/*
+ * The process must exit with a readable reason, and not crash on a closed
+ * database.
+ */
 TEST(D4_an_install_that_fails_half_way_ends_the_process_at_once,
      .exit_status = 1)
 {
@@ -488,8 +496,10 @@ TEST(D4_an_install_that_fails_half_way_ends_the_process_at_once,
 
 /* ---- a disk with room for one -------------------------------------------- */
 
-/* The same copy again, or another. Else one broken stream, and
- * this member never gets its state. */
+/*
+ * The next snapshot is the same copy or another one. If the partial one kept
+ * its space, one broken stream would leave the member without a state for good.
+ */
 TEST(D8_partly_received_snapshot_uses_no_space_of_the_next, .runs = 2)
 {
     disk_bytes = header.size + CHUNK;
@@ -504,7 +514,7 @@ TEST(D8_partly_received_snapshot_uses_no_space_of_the_next, .runs = 2)
     rpc_call_cancel(call);
     ck_assert(closed);
     header.hash[0] ^= (uint8_t)_i;
-    do { /* the next one is taken once the last one is put away */
+    do { /* the next one is accepted after the cleanup of the last one */
         send_header();
     } while (closed);
     ck_assert_uint_eq(offset, 0);
@@ -520,7 +530,7 @@ TEST(F7_snapshot_without_space_is_rejected)
     ck_assert_int_eq(code, GRPC_UNAVAILABLE);
 }
 
-/* The leader's log reaches back to ours: entries up to that of the snapshot. */
+/* Catch up from the leader's log instead, up to the snapshot's index. */
 static void come_by_the_log(void)
 {
     size_t n = (size_t)header.index - 1;
@@ -562,7 +572,7 @@ TEST(F7_partly_received_snapshot_is_removed_when_obsolete)
     }
 }
 
-/* A disconnected member may keep it for days. */
+/* A disconnected member may keep the partial snapshot for days. */
 TEST(partly_received_snapshot_is_checked_rarely)
 {
     send_header();
@@ -574,7 +584,7 @@ TEST(partly_received_snapshot_is_checked_rarely)
     while (snapshots->partial_index == 0) {
         turn();
     }
-    ck_assert(!snapshots->timer_runs); /* but for a look each second */
+    ck_assert(!snapshots->timer_runs); /* except for one check each second */
 }
 
 TEST(F7_snapshot_of_an_earlier_process_is_removed_when_obsolete)
@@ -598,7 +608,7 @@ TEST(F7_snapshot_of_an_earlier_process_is_removed_when_obsolete)
     snapshots_free(later);
 }
 
-/* The log needs it more, and what it has in reserve is soon used up. */
+/* The log needs the space more, and its reserve is soon used up. */
 TEST(F7_received_snapshot_leaves_free_space)
 {
     send_header();
@@ -620,7 +630,10 @@ TEST(F7_received_snapshot_leaves_free_space)
 /* ---- its own state for others ---------------------------------------------
  */
 
-/* Else a leader without a free descriptor sets a sound state.db aside. */
+/*
+ * Otherwise a leader without a free descriptor would set an intact state.db
+ * aside.
+ */
 TEST(F2_unreadable_copy_does_not_count_as_damage)
 {
     char outgoing[340];
@@ -733,7 +746,7 @@ TEST(F7_member_without_space_for_a_copy_reports_that_it_has_none)
     copies_meet_the_end = true;
     wait_until(snapshots_send_requested(snapshots, SENDER, 1), turn());
     wait_until(!snapshots_send_requested(snapshots, SENDER, 1), turn());
-    /* It may have room by now. */
+    /* The member may have room by now. */
     ck_assert(snapshots_send_requested(snapshots, SENDER, 1));
 }
 

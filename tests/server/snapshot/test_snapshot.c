@@ -1,6 +1,6 @@
 /*
- * test_snapshot.c - copies of state.db, what is accepted of those that arrive,
- * and what a crash leaves while one is put in place.
+ * test_snapshot.c - copies of state.db: how they are made, which received ones
+ * are accepted, and what a crash during an installation leaves.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -123,7 +123,7 @@ static void put_some(struct state_machine *machine, unsigned n)
     }
 }
 
-/* Steps until it is done; before each, some more is written. */
+/* Copy the database in steps, with some more writes before each step. */
 static unsigned copy_all(struct statedb *db, int pages, unsigned writes)
 {
     struct statedb_copy *c =
@@ -196,8 +196,10 @@ static off_t size_of(const char *path)
 
 /* ---- copies -------------------------------------------------------------- */
 
-/* What is written between two steps is in the copy, none begins again, and the
- * WAL starts over meanwhile as it does without one. */
+/*
+ * Writes between two steps are in the copy, and the copy never restarts. The
+ * WAL is reset meanwhile, as it would be without a copy.
+ */
 TEST(G3_D6_a_copy_needs_no_pause_of_the_writer_and_holds_no_wal)
 {
     struct statedb *db = open_db(source_path, SENDER);
@@ -212,7 +214,7 @@ TEST(G3_D6_a_copy_needs_no_pause_of_the_writer_and_holds_no_wal)
         put_some(&m, 1000);
         write_changes(db, &m);
     }
-    /* A write before each step: it never catches its breath. */
+    /* There is a write before each step, so the database is never idle. */
     steps = copy_all(db, 1, 100000);
     ck_assert_uint_gt(steps, 500);
     ck_assert_uint_le(steps,
@@ -229,7 +231,7 @@ TEST(G3_D6_a_copy_needs_no_pause_of_the_writer_and_holds_no_wal)
     snapshot_header_release(&h);
 }
 
-/* Else a leader whose own file is damaged sends it for ever. */
+/* Otherwise a leader whose own file is damaged would send it for ever. */
 TEST(F2_sender_finds_damage_that_a_receiver_would_reject)
 {
     static const char *const damage[] = {
@@ -388,7 +390,10 @@ static void claim_another_hash(struct snapshot_header *h)
     h->hash[SNAPSHOT_HASH_BYTES - 1] ^= 1;
 }
 
-/* Sender and file agree about these, so only a look inside finds them. */
+/*
+ * The header then matches the damaged file, so only a check of the content
+ * finds the damage.
+ */
 static void describe_anew(struct snapshot_header *h)
 {
     struct snapshot_header anew = {0};
@@ -486,7 +491,7 @@ TEST(D8_interrupted_transfer_is_resumed_with_the_same_copy_only)
     ck_assert(snapshot_receive_write(fd, 0, bytes, sizeof(bytes), true, error,
                                      sizeof(error)));
     close(fd);
-    /* D3: a header that is damaged is none. */
+    /* D3: a damaged header counts as missing. */
     ck_assert_int_eq(truncate(header_path, size_of(header_path) - 1), 0);
     fd = receive(&h, &offset);
     close(fd);
@@ -513,7 +518,10 @@ static struct statedb *old_state(struct state_machine *old)
     return db;
 }
 
-/* In a process of its own that dies at the given call; false: it lived. */
+/*
+ * Install the snapshot in a child that dies at the given call. Returns false if
+ * the child survived.
+ */
 static bool install_and_die(unsigned at)
 {
     pid_t pid = fork();
@@ -619,7 +627,7 @@ TEST(D6_the_old_state_can_be_read_until_the_new_one_is_in_use)
     ck_assert_msg(state_machine_fetch_statedb(db, newest, 0, &arena, &kv), "%s",
                   statedb_fetch_error(db, STATEDB_FOR_READS));
     ck_assert_uint_gt(kv.value.len, 3);
-    /* And the new one is written on. */
+    /* The new state accepts writes. */
     state_machine_put(&m, "next", "x", 0);
     write_changes(db, &m);
     statedb_close(db);

@@ -1,7 +1,7 @@
 /*
- * The applier: the same entries give the same state (H1, H3), a refused
- * command changes nothing (H2), no bytes bring it down (H4), and an expiry
- * counts only in the term that saw it (I1).
+ * test_applier.c - the same entries give the same state (H1, H3), a refused
+ * command changes nothing (H2), no input crashes the applier (H4), and an
+ * expiry counts only in the term that proposed it (I1).
  */
 #include <stdlib.h>
 #include <string.h>
@@ -306,9 +306,12 @@ TEST(another_order_gives_another_digest)
     state_machine_release(&other);
 }
 
-/* ---- bytes that are no command ------------------------------------------- */
+/* ---- invalid commands ---------------------------------------------------- */
 
-/* The same on both, and nothing changed. */
+/*
+ * Both state machines must refuse the bytes in the same way, and stay
+ * unchanged.
+ */
 static void refused(struct state_machine *other, const void *data, size_t size)
 {
     uint64_t digest = applier_digest(m.applier);
@@ -448,7 +451,7 @@ TEST(C7_who_votes_is_the_configurations_to_say)
     ck_assert_str_eq(list[1].name, "two");
     free(data);
 
-    servers[1].role = RAFT_VOTER; /* promoted: the list need not say so */
+    servers[1].role = RAFT_VOTER; /* promoted, which the list need not show */
     data = raft_configuration_encode(&c, &size);
     state_machine_entry(&m, RAFT_ENTRY_CONFIG, data, size);
     list = applier_members(m.applier, &n);

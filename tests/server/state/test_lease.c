@@ -1,6 +1,6 @@
 /*
- * Leases: the replicated half, and the leader's clock. LEA rules are etcd's,
- * I hazards those of leases elsewhere.
+ * test_lease.c - the replicated part of leases, and the leader's timer. LEA ids
+ * are etcd's rules, and I ids are hazards.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -28,7 +28,7 @@ static void grant(int64_t id, int64_t ttl_s)
     ck_assert_int_eq(lease_grant(ls, id, ttl_s, 1), ST_OK);
 }
 
-/* How many are past their end; the first's id in *first. */
+/* The number of expired leases. *first gets the id of the first one. */
 static size_t expired(uint64_t now_ms, int64_t *first)
 {
     int64_t ids[8] = {0};
@@ -203,7 +203,8 @@ TEST(LEA5_I3_renewal_never_revives)
 
     grant(1, 10);
     leases_start_clock(ls, 0, 0, 0);
-    ck_assert_int_eq(lease_renew(ls, 1, 10000), 0); /* not even told of yet */
+    /* Not even reported as expired yet. */
+    ck_assert_int_eq(lease_renew(ls, 1, 10000), 0);
     ck_assert_uint_eq(expired(10000, &id), 1);
     ck_assert_int_eq(lease_renew(ls, 1, 10001), 0);
     ck_assert_int_eq(lease_remaining_s(ls, 1, 10001), 0);
@@ -274,7 +275,10 @@ TEST(I2_what_expired_is_told_once_unless_asked_for_again)
 
 #define HOUR_MS 3600000
 
-/* What the leader wants to have in the log is applied. Returns how many. */
+/*
+ * Apply the checkpoint that the leader wants in the log. Returns its number of
+ * leases.
+ */
 static size_t apply_checkpoint(uint64_t now_ms)
 {
     int64_t id, ids[8];
@@ -350,7 +354,7 @@ TEST(I3_keepalive_of_a_recorded_lease_waits_for_the_log)
 }
 
 /*
- * Its client kept the lease alive until the first leader failed. Leaders change
+ * The client kept the lease alive until the first leader failed. Leaders change
  * ten times within a TTL, each with a grace of a second.
  */
 TEST(I2_elections_do_not_make_a_lease_immortal)

@@ -1,6 +1,6 @@
 /*
- * Locks: names and tokens, and the commands that take and give them. LCK rules
- * are etcd's, I hazards those of locks elsewhere.
+ * test_lock.c - names and tokens of locks, and the commands that acquire and
+ * release them. LCK ids are etcd's rules, and I ids are hazards.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -100,7 +100,7 @@ TEST(a_key_without_a_slash_is_no_lock)
     ck_assert(!is_holder("job", 2));
 }
 
-/* ---- taking -------------------------------------------------------------- */
+/* ---- acquiring ----------------------------------------------------------- */
 
 TEST(LCK3_the_lowest_create_revision_holds_first_come_first_served)
 {
@@ -290,7 +290,7 @@ TEST(locks_in_a_tree_of_names_are_independent)
     ck_assert(slice_is(inspect("db").holder, "db/2"));
 }
 
-/* Its holder would not notice, and the next waiter would get the lock. */
+/* The holder would not notice, and the next waiter would get the lock. */
 TEST(I9_a_put_cannot_take_the_lease_of_an_entry_away)
 {
     state_machine_grant(&m, 1, 10);
@@ -307,7 +307,7 @@ TEST(I9_a_put_cannot_take_the_lease_of_an_entry_away)
     ck_assert_int_eq(state_machine_revision(&m), 4);
 }
 
-/* It would get ahead of the holder, with a lower token. */
+/* The key would get ahead of the holder, with a lower token. */
 TEST(I9_a_put_cannot_make_an_entry_of_an_older_key)
 {
     state_machine_grant(&m, 1, 10);
@@ -326,7 +326,10 @@ TEST(I9_a_put_cannot_make_an_entry_of_an_older_key)
     ck_assert_uint_eq(inspect("job").queued, 2);
 }
 
-/* Both would hold the lock with one token, and etcd's mutexes at one time. */
+/*
+ * Both entries would hold the lock with one token, and two of etcd's mutexes
+ * would hold it at once.
+ */
 TEST(I9_a_transaction_cannot_put_two_entries_of_one_lock)
 {
     state_machine_grant(&m, 1, 10);
@@ -340,8 +343,10 @@ TEST(I9_a_transaction_cannot_put_two_entries_of_one_lock)
     ck_assert_uint_eq(locks_waiting(applier_locks(m.applier)), 0);
 }
 
-/* The first in the queue is the oldest, not the first in order of keys; and
- * those of one name are never those of another. */
+/*
+ * The first in the queue is the oldest entry, not the lowest key. Entries of
+ * one lock never count for another.
+ */
 TEST(held_locks_and_waiters_are_counted)
 {
     const struct locks *locks = applier_locks(m.applier);
@@ -382,7 +387,7 @@ TEST(long_queues_are_served_in_order)
     ck_assert(!inspect("l").held);
 }
 
-/* Were they looked at each time, this would take minutes. */
+/* If the other keys were visited each time, this test would take minutes. */
 TEST(many_other_keys_below_the_name_do_not_slow_the_lock_down)
 {
     char key[32];
@@ -537,7 +542,7 @@ TEST(lease_has_one_mode_and_one_permit)
     ck_assert_int_eq(ask(9, value_of('2'), false, false), ST_OK);
     ck_assert_int_eq(m.out.lock_acquire.token, 2);
     ck_assert_int_eq(ask(9, value_of('s'), false, false), ST_LOCK_MODE);
-    /* As etcd's Lock and Campaign ask. */
+    /* These are the requests of etcd's Lock and Campaign. */
     ck_assert_int_eq(ask(9, slice_of_text(""), false, false), ST_LOCK_MODE);
     ck_assert_int_eq(ask(9, ann, false, true), ST_LOCK_MODE);
     ck_assert_int_eq(ask(1, value_of('2'), false, true), ST_BAD_LOCK_MODE);
@@ -617,7 +622,7 @@ TEST(keys_of_etcds_rwmutex_are_no_entries)
     assert_queue(applier_locks(m.applier), "H");
 }
 
-/* ---- giving -------------------------------------------------------------- */
+/* ---- releasing ----------------------------------------------------------- */
 
 TEST(I12_an_old_token_frees_nobody)
 {

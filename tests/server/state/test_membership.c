@@ -1,6 +1,6 @@
 /*
- * test_membership.c - which changes of the members are allowed, what comes of
- * them, and what the applier and state.db keep of them.
+ * test_membership.c - which membership changes are allowed, their results, and
+ * what the applier and state.db keep of them.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -101,8 +101,10 @@ static enum status check_id(int kind, uint64_t id)
 
 /* ---- what is allowed ----------------------------------------------------- */
 
-/* Voters, of whom so many started and are active; the answers to adding a voter
- * and to removing one that is active, and one that is not (0: there is none).
+/*
+ * Each row has the numbers of voters, of started and of active ones. Then
+ * follow the results of adding a voter, of removing an active one, and of
+ * removing an inactive one (0 if there is none).
  */
 static const struct {
     size_t voters, started, active;
@@ -211,7 +213,7 @@ TEST(F06_only_a_silent_member_is_replaced_by_itself)
     (void)join(true, true);
     c.new_id = 9;
     c.only_if_silent = true;
-    c.peer_urls = &urls[1]; /* the same URL is fine: it goes */
+    c.peer_urls = &urls[1]; /* the same URL is fine: its owner is replaced */
     c.n_peer_urls = 1;
     ck_assert_int_eq(check(&c), ST_MEMBER_ALIVE);
     active[1] = false;
@@ -223,8 +225,10 @@ TEST(F06_only_a_silent_member_is_replaced_by_itself)
     ck_assert_int_eq(check(&c), ST_MEMBER_REPLACED);
 }
 
-/* It has the URLs of the member that it is to replace, and lost its disk in its
- * turn. */
+/*
+ * The replacement has the URLs of the member that it is to replace, and has
+ * lost its disk too.
+ */
 TEST(F06_one_that_replaces_another_is_replaced_by_itself)
 {
     member_change c = change_of(KIND(REPLACE), 3);
@@ -242,7 +246,7 @@ TEST(F06_one_that_replaces_another_is_replaced_by_itself)
     ck_assert_int_eq(check(&c), ST_PEER_URL_EXIST);
 }
 
-/* ---- what comes of it ---------------------------------------------------- */
+/* ---- results ------------------------------------------------------------- */
 
 static enum raft_server_role role_of(const struct raft_configuration *c,
                                      uint64_t id)
@@ -293,7 +297,10 @@ TEST(C06_replaced_member_goes_as_the_other_comes)
     membership_target_release(&target);
 }
 
-/* Whoever was asked to promote it may not have heard yet whom it replaces. */
+/*
+ * The member that got the request may not know yet which member the learner
+ * replaces.
+ */
 TEST(C06_replacement_that_is_promoted_by_name_still_replaces)
 {
     member_change c = change_of(KIND(PROMOTE), 3);
@@ -310,7 +317,7 @@ TEST(C06_replacement_that_is_promoted_by_name_still_replaces)
     membership_target_release(&target);
 }
 
-/* They share it until one of them goes. */
+/* Both share the address until one of them is removed. */
 TEST(C11_member_and_its_replacement_keep_a_shared_address)
 {
     member_change c = change_of(KIND(UPDATE), 2);

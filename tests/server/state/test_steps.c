@@ -125,7 +125,7 @@ static void compare_states(void)
     compare_reads(&reads);
 }
 
-/* quick has not got the entry yet. */
+/* `quick` has not applied the entry yet. */
 static void compare_between_steps(void)
 {
     n_steps++;

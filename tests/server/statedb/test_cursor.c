@@ -230,7 +230,7 @@ static void start(struct caller *c)
     cursor_continue(c->cursor);
 }
 
-/* The same, until it ends or waits for the thread. */
+/* Start such a read, and run until it ends or waits for the thread. */
 static void ask(struct caller *c, const char *from, const char *to,
                 int64_t revision)
 {
@@ -239,7 +239,10 @@ static void ask(struct caller *c, const char *from, const char *to,
     run_tasks();
 }
 
-/* MANY keys, twice: those at the revision returned are in state.db alone. */
+/*
+ * Put MANY keys twice. The values at the returned revision are only in
+ * state.db.
+ */
 static int64_t put_many(const char *old, const char *new)
 {
     int64_t revision;
@@ -293,7 +296,10 @@ TEST(what_state_db_has_alone_comes_from_there)
     ck_assert_str_eq(c.first, "a=1");
 }
 
-/* Persisted, replaced, deleted: nothing of it shows. */
+/*
+ * Keys are persisted, replaced and deleted meanwhile, which must not change the
+ * response.
+ */
 TEST(the_store_goes_on_while_the_disk_is_asked)
 {
     struct caller c;
@@ -320,7 +326,10 @@ TEST(the_store_goes_on_while_the_disk_is_asked)
     ck_assert_int_eq(c.revision, asked + 1); /* as it was when decided */
 }
 
-/* One value waits for state.db in memory, and has left when the other comes. */
+/*
+ * One value is still in memory, waiting for state.db. It has left memory when
+ * the other value arrives.
+ */
 TEST(values_that_leave_memory_meanwhile_are_there)
 {
     struct caller c;
@@ -467,11 +476,11 @@ TEST(a_sort_that_is_given_up_is_freed_in_steps)
     ck_assert(LIST_EMPTY(&cursors.freed));
 }
 
-/* ---- a snapshot is put in place ------------------------------------------ */
+/* ---- a snapshot is installed --------------------------------------------- */
 
 /*
- * Another state with the same keys at the same places, but other values, as no
- * snapshot has: so that it shows which file a value came from.
+ * Make another state with the same keys and revisions, but other values. No
+ * real snapshot has that, but it shows which file a value came from.
  */
 static struct applier *make_other(const char *old, const char *new)
 {
@@ -505,7 +514,7 @@ static void install(void)
                   statedb_error(db));
 }
 
-/* As main.c: both at once. */
+/* Exchange the file and the state at once, as pawld does. */
 static void exchange(struct applier *loaded)
 {
     statedb_installed(db);
@@ -541,7 +550,7 @@ TEST(CMP2_a_read_of_what_is_compacted_meanwhile_is_refused)
     ck_assert_int_eq(c.status, ST_COMPACTED);
 }
 
-/* Its request names no revision, so any new one will do. */
+/* The request names no revision, so any newer one will do. */
 TEST(CMP2_a_read_of_the_present_begins_again_after_a_compaction)
 {
     struct caller c;
@@ -560,7 +569,7 @@ TEST(CMP2_a_read_of_the_present_begins_again_after_a_compaction)
     ck_assert_str_eq(c.first, "k/000=new");
 }
 
-/* Where the exchange falls: i fetches of three were read before. */
+/* The state is exchanged after _i of three fetches. */
 TEST(D06_values_of_two_states_are_never_mixed, .runs = 3)
 {
     struct caller c;
@@ -658,7 +667,7 @@ TEST(F02_a_value_that_is_gone_ends_the_process, .exit_status = 1)
     run_one_job(); /* does not return */
 }
 
-/* Sound, but not what belongs there. */
+/* The row is valid, but belongs to another key. */
 TEST(F04_a_row_of_another_key_ends_the_process, .exit_status = 1)
 {
     struct caller c;

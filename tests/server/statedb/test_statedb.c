@@ -1,6 +1,7 @@
 /*
- * state.db: what is written is what is loaded; whatever fails, the file holds
- * a prefix of the changes together with the applied index of just that prefix.
+ * test_statedb.c - state.db loads what was written. Whatever fails, the file
+ * holds a prefix of the changes, together with the applied index of exactly
+ * that prefix.
  */
 #include <pthread.h>
 #include <sqlite3.h>
@@ -73,7 +74,7 @@ static void remove_files(void)
     }
 }
 
-/* Straight into the file, as anyone may. */
+/* Run SQL directly on the file, as any program could. */
 static void sql(const char *text)
 {
     sqlite3 *db;
@@ -294,7 +295,7 @@ TEST(what_was_written_is_loaded)
         same_pairs(&m, &loaded, r);
     }
     ck_assert_ptr_null(statedb_fetch_error(db, STATEDB_FOR_READS));
-    /* And goes on as if it had never stopped. */
+    /* The loaded state continues as if it had never stopped. */
     for (int i = 0; i < 50; i++) {
         struct rng fork = g;
 
@@ -359,7 +360,7 @@ TEST(several_changesets_go_in_one_write)
     statedb_close(db);
 }
 
-/* They are added some at a time. */
+/* Rows are inserted several at a time. */
 TEST(any_number_of_revisions_goes_in_one_write)
 {
     struct statedb *db = open_db();
@@ -442,7 +443,7 @@ TEST(G2_the_settings_are_what_durability_needs)
     ck_assert_str_eq((const char *)sqlite3_column_text(stmt, 0), "wal");
     sqlite3_finalize(stmt);
     sqlite3_close(other);
-    /* One sync of the WAL for a write at the least. */
+    /* Each write syncs the WAL at least once. */
     statedb_close(db);
     fault = (struct fault){.kinds = FAULT_SYNC, .after = -1};
     ck_assert_int_eq(open_with(FAULTY_VFS, &db), STATEDB_OK);
@@ -456,7 +457,7 @@ TEST(G2_the_settings_are_what_durability_needs)
     statedb_close(db);
 }
 
-/* What a shell would see. */
+/* Query the file as the sqlite3 shell would. */
 static int64_t ask(const char *text)
 {
     sqlite3 *db;
@@ -488,7 +489,7 @@ TEST(anyone_may_read_it_meanwhile)
     ck_assert_int_eq(ask("SELECT count(*) FROM revisions"), 3);
     ck_assert_int_eq(ask("SELECT lease FROM revisions WHERE mod_revision = 2"),
                      5);
-    /* The empty value is not no value. */
+    /* An empty value is stored as an empty blob, not as NULL. */
     ck_assert_int_eq(ask("SELECT value = x'' FROM revisions "
                          "WHERE mod_revision = 2"),
                      1);
@@ -707,8 +708,10 @@ TEST(F4_F11_a_row_changed_lost_or_added_is_seen)
     }
 }
 
-/* Damage that must not look like a file of somebody else, or of nobody: then
- * the start would be refused for good, where it is to be set aside. */
+/*
+ * This damage must not look like a foreign or an unowned file. The start would
+ * then be refused for good, instead of setting the file aside.
+ */
 TEST(F2_damage_is_not_taken_for_another_members_file)
 {
     static const char *const damage[] = {
@@ -773,8 +776,8 @@ static struct {
 } past[BATCHES + 1];
 
 /*
- * BATCHES writes through the faulty VFS. Returns how many were said to be
- * done; -1: not even opened.
+ * Make BATCHES writes through the faulty VFS. Returns how many were reported as
+ * done, or -1 if the file could not be opened.
  */
 static int write_batches(void)
 {
@@ -808,8 +811,8 @@ static int write_batches(void)
 }
 
 /*
- * What a start finds after that: whole batches only, none of which was said
- * to be done is missing, and the index is that of the data.
+ * A start must find whole batches only, including all that were reported as
+ * done, and an applied index that matches the data.
  */
 static void check_recovery(int done)
 {
@@ -827,7 +830,7 @@ static void check_recovery(int done)
     ck_assert_int_le(found, BATCHES);
     ck_assert_int_ge(found, done < 0 ? 0 : done);
     ck_assert_uint_eq(applier_digest(loaded.applier), past[found].digest);
-    /* The log refills it: the same batches again from there. */
+    /* Replay the missing batches, as the log would. */
     if (found == BATCHES) {
         same(&m, &loaded);
         same_pairs(&m, &loaded, state_machine_revision(&m) / 2);
@@ -885,8 +888,8 @@ TEST(G7_every_failing_call_is_seen_or_harmless)
 }
 
 /*
- * The n-th call of that kind finds no space. The file is as before, and the
- * same write, repeated, is done. False: there are not so many calls.
+ * The n-th call of that kind finds no space. The file is as before, and a retry
+ * succeeds. Returns false if there is no n-th call.
  */
 static bool try_full(unsigned kind, long n, int code, const char *value)
 {
@@ -951,7 +954,7 @@ TEST(F7_a_full_disk_refuses_a_write_that_can_be_repeated)
     free(value);
 }
 
-/* F7: of a process that ends then, the file is what it was. */
+/* F7: if the process ends after the refused write, the file is unchanged. */
 TEST(F7_what_a_full_disk_refused_is_not_in_the_file)
 {
     bool failed = true;
@@ -990,7 +993,7 @@ TEST(F7_what_a_full_disk_refused_is_not_in_the_file)
     }
 }
 
-/* F7: then the WAL waits, and the next write is tried all the same. */
+/* F7: the WAL keeps its frames, and the next write is tried all the same. */
 TEST(F7_a_checkpoint_that_finds_no_space_is_made_later)
 {
     char *value = mem_alloc(12000001, 1);
@@ -1100,7 +1103,7 @@ TEST(F2_an_old_value_that_rots_is_not_served)
     statedb_close(db);
 }
 
-/* Else a new member would wait until nobody writes any more. */
+/* Otherwise a new member would wait until all writes stop. */
 TEST(a_copy_ends_though_more_is_written_than_a_step_takes)
 {
     static char value[40000];
@@ -1129,7 +1132,9 @@ TEST(a_copy_ends_though_more_is_written_than_a_step_takes)
     statedb_close(db);
 }
 
-/* Others wait for a step: it ends behind a large value. */
+/*
+ * Other work waits for a step of the scrub, so a step ends after a large value.
+ */
 TEST(a_scrub_reads_little_at_a_time)
 {
     static char large[3 << 19];
@@ -1325,7 +1330,7 @@ TEST(F2_damaged_long_value_is_found_before_it_is_used)
 
 /* ---- failures ------------------------------------------------------------ */
 
-/* Alone, and the first of many. */
+/* The duplicate row is written alone, and as the first of many. */
 TEST(G7_a_row_that_is_there_already_is_refused)
 {
     struct statedb *db = open_db();

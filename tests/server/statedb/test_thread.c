@@ -1,8 +1,8 @@
 /*
- * test_thread.c - changesets and calls reach state.db in the order in
- * which they were handed over, however many go in one batch; and while the disk
- * is full, or another process holds a lock, the thread waits, and its changes
- * are neither lost nor taken for written.
+ * test_thread.c - changesets and calls reach state.db in the order in which
+ * they were handed over, however many go in one batch; and while the disk is
+ * full, or another process holds a lock, the thread waits, and its changes are
+ * neither lost nor reported as written.
  */
 #include <pthread.h>
 #include <sqlite3.h>
@@ -76,7 +76,7 @@ static void write_one(struct statethread *t)
     statethread_write(t, applier_take_changes(m.applier));
 }
 
-/* What the file stands for. */
+/* The applied index in the file. */
 static raft_index stored(void)
 {
     struct statedb *db = open_db();
@@ -103,7 +103,7 @@ static void pass_gate(void *context, struct statedb *of)
     pthread_mutex_unlock(&gate);
 }
 
-/* Where the file stands. */
+/* Record the applied index in the file. */
 static void look(void *context, struct statedb *of)
 {
     struct state_machine loaded;
@@ -115,8 +115,10 @@ static void look(void *context, struct statedb *of)
     state_machine_release(&loaded);
 }
 
-/* An install is such a call: what was gathered before it must not be written
- * behind it, into the new file. */
+/*
+ * An installation is such a call: earlier changes must not be written after it,
+ * into the new file.
+ */
 TEST(D7_a_call_comes_after_what_was_written_before_it)
 {
     struct statedb *db = open_db();
@@ -211,7 +213,8 @@ static void stop_while_refused(unsigned kinds, int code)
     statethread_free(t);
     fault = (struct fault){.after = -1};
     ck_assert_uint_eq(n_called, 1);
-    ck_assert_uint_eq(persisted, before); /* or the log would be cut there */
+    /* Or the log would be compacted too far. */
+    ck_assert_uint_eq(persisted, before);
     statedb_close(db);
     ck_assert_uint_eq(stored(), before);
 }
@@ -246,7 +249,7 @@ static void on_damage(void *context)
     exit(7);
 }
 
-/* F2: a write that meets damage tells of it before the process ends. */
+/* F2: a write that finds damage reports it before the process ends. */
 TEST(F2_state_thread_tells_of_damage, .exit_status = 7)
 {
     struct statethread *t =

@@ -169,7 +169,7 @@ TEST(F7_delete_of_all_keys_needs_no_more_than_was_reserved)
     }
 }
 
-/* The WAL is large enough for all of it, so its size tells what was written. */
+/* The WAL is large enough for all of it, so its size shows what was written. */
 TEST(compaction_does_not_write_the_pages_of_long_values_again)
 {
     static const size_t sizes[] = {10000, 16384, 18000, 65536};
@@ -224,8 +224,10 @@ static void restart(const struct changeset *a, const struct changeset *b)
     ck_assert_uint_eq(kv_count(state_machine_kv(&m)), a->compacted < 0 ? 5 : 3);
 }
 
-/* A write with puts, a delete and removals, each phase in several transactions.
- * The n-th write to the disk fails. False: there are not so many. */
+/*
+ * A write with puts, a delete and removals, each phase in several transactions.
+ * The n-th write to the disk fails. Returns false if there is no n-th write.
+ */
 static bool fail_large_write(long n, bool is_crash)
 {
     struct changeset before = {.compacted = -1}, *c;

@@ -111,7 +111,7 @@ static void on_refused(void *context, struct watcher *w, size_t bytes)
     c->n_refused++;
 }
 
-/* Other calls of the client hold all that it may have but so many bytes. */
+/* Let other calls of the client hold all of its memory except for `bytes`. */
 static void set_room(struct client *c, size_t bytes)
 {
     budget_count(&c->memory, &c->others, BUDGET_OWN_BYTES);
@@ -178,7 +178,10 @@ static void check_subject(const struct subject *s, int64_t to)
             !event_is_wanted(s->watcher.options, h->deleted)) {
             continue;
         }
-        /* Check writes to a file for each of its assertions that holds. */
+        /*
+         * The Check library writes to a file for each assertion, which is too
+         * slow here.
+         */
         if (at == s->n || got->mod_revision != h->mod_revision ||
             got->deleted != h->deleted || strcmp(got->key, h->key) != 0 ||
             strcmp(got->value, h->value) != 0 ||
@@ -321,7 +324,7 @@ static void settle(void)
     }
 }
 
-/* In place of the hub before. */
+/* Replace the hub by a new one. */
 static void new_hub(struct node *node,
                     void (*send)(void *context, struct watcher *w,
                                  const struct event_batch *batch),
@@ -516,7 +519,8 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows)
 
 #define COLD_KEYS 32
 
-/* Put so many keys at once, and wait until their values are cold. Returns the
+/*
+ * Put several keys at once, and wait until their values are cold. Returns the
  * number of fetches that the entries have waited for. No watcher falls behind.
  */
 static size_t put_cold_keys(struct kvhistory *history)
