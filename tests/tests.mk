@@ -270,7 +270,7 @@ $(ETCD_3_7): tests/bench/etcd/go.mod
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ go.etcd.io/etcd/server/v3
 $(ETCDUTL_3_7): tests/bench/etcd/go.mod
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ go.etcd.io/etcd/etcdutl/v3
-build/bench/kube: tests/bench/etcd/go.mod tests/bench/etcd/kube/main.go
+build/bench/kube: tests/bench/etcd/go.mod $(wildcard tests/bench/etcd/kube/*.go)
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ ./kube
 
 DIFFERENTIAL := $(B)/tests/e2e/differential
