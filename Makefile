@@ -56,7 +56,7 @@ SONAME := libpawl.so.$(firstword $(subst ., ,$(VERSION)))
 
 # ---- libraries --------------------------------------------------------------
 # Modules of pkg-config; scripts/libraries.txt has their lowest versions.
-PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c sqlite3 libssl libcrypto libxxhash yaml-0.1 json-c zlib
+PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c sqlite3 libssl libcrypto libxxhash yaml-0.1 json-c zlib libzstd
 LIBPAWL_PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c libssl libcrypto
 CTL_PKGS := smartcols
 

@@ -24,6 +24,7 @@
 #include <malloc.h>
 #include <stdlib.h>
 #include <unistd.h>
+#include <zstd.h>
 
 #include "server/base/files.h"
 #include "server/base/logger.h"
@@ -56,6 +57,7 @@ struct incoming {
     char *path;
     uint64_t received, stored; /* offsets: in memory, and in the file */
     uint64_t synced;           /* offset of the last sync; used by the thread */
+    uint8_t *uncompressed;     /* the bytes of the last compressed chunk */
     struct buffer gathered;    /* not written yet; ends at received */
     struct buffer writing;     /* starts at stored; used by the thread */
     struct applier *loaded; /* the new state; after the exchange, the old one */
@@ -95,6 +97,7 @@ static void incoming_free(struct incoming *in)
     }
     applier_free(in->loaded);
     snapshot_header_release(&in->header);
+    free(in->uncompressed);
     buffer_release(&in->gathered);
     buffer_release(&in->writing);
     free(in->path);
@@ -422,17 +425,35 @@ static const char *check_chunk(const struct incoming *in,
     return NULL;
 }
 
-static void take_chunk(struct incoming *in,
-                       const Pawl__Peer__V1__SnapshotChunk *m)
+/* Replace the data of the chunk by its uncompressed bytes, which are valid
+ * until the next call. Returns false if they are invalid, or larger than a
+ * chunk. */
+static bool decompress_chunk(struct incoming *in,
+                             Pawl__Peer__V1__SnapshotChunk *m)
 {
-    const char *wrong = check_chunk(in, m);
+    if (in->uncompressed == NULL) {
+        in->uncompressed = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
+    }
+    m->data.len = ZSTD_decompress(in->uncompressed, SNAPSHOT_CHUNK_BYTES,
+                                  m->data.data, m->data.len);
+    m->data.data = in->uncompressed;
+    return !ZSTD_isError(m->data.len);
+}
+
+static void take_chunk(struct incoming *in,
+                       const Pawl__Peer__V1__SnapshotChunk *received)
+{
+    Pawl__Peer__V1__SnapshotChunk m = *received;
+    const char *wrong = m.is_compressed && !decompress_chunk(in, &m)
+                            ? "pawl: the chunk cannot be decompressed"
+                            : check_chunk(in, &m);
 
     if (wrong != NULL) {
         end(in, GRPC_DATA_LOSS, wrong, false);
         return;
     }
-    buffer_append(&in->gathered, m->data.data, m->data.len);
-    in->received += m->data.len;
+    buffer_append(&in->gathered, m.data.data, m.data.len);
+    in->received += m.data.len;
     process_next(in);
 }
 

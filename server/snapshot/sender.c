@@ -18,6 +18,7 @@
  */
 #include <inttypes.h>
 #include <stdlib.h>
+#include <zstd.h>
 
 #include "server/base/deadline.h"
 #include "server/base/logger.h"
@@ -30,6 +31,10 @@
  * without a response. One is not enough, because it may arrive before the
  * state.db of that member has the entry. */
 #define UNANSWERED_MAX 2
+/* Chunks are compressed while a transfer is slower than this rate, which is
+ * about 1 Gbit/s. On a faster link, compression would be the slowest step. */
+#define SLOW_BYTES_PER_MS 100000
+#define COMPRESSION_LEVEL 1
 
 /*
  *     WAITING ──copy is ready──► OPENING ──first acknowledgement──► SENDING
@@ -73,10 +78,15 @@ struct transfer {
     /* From SENDING on. The offsets are bytes of the file. */
     uint64_t first_offset; /* above 0 if an earlier transfer is resumed */
     uint64_t sent_offset, acknowledged_offset;
+    uint64_t sending_since_ms;
     struct file_job job; /* reads one chunk */
     uint8_t *chunk;
     size_t chunk_size;
     ssize_t n_read;
+    bool is_slow; /* the job also compresses the chunk */
+    ZSTD_CCtx *compressor;
+    uint8_t *compressed;
+    size_t compressed_size; /* 0 if the chunk is sent as it is */
 
     /* While DELEGATED. */
     raft_id source;
@@ -164,8 +174,11 @@ static void end_call(struct transfer *t)
     t->channel = NULL;
     snapshot_copy_release(t->copy);
     t->copy = NULL;
+    ZSTD_freeCCtx(t->compressor);
+    t->compressor = NULL;
     free(t->chunk);
-    t->chunk = NULL;
+    free(t->compressed);
+    t->chunk = t->compressed = NULL;
 }
 
 static void transfer_free(struct transfer *t)
@@ -177,12 +190,23 @@ static void transfer_free(struct transfer *t)
 
 static void send_next_chunk(struct transfer *t);
 
+/* Returns the compressed size, or 0 if the chunk would not become smaller. */
+static size_t compress_chunk(struct transfer *t)
+{
+    size_t size =
+        ZSTD_compressCCtx(t->compressor, t->compressed, t->chunk_size - 1,
+                          t->chunk, t->chunk_size, COMPRESSION_LEVEL);
+
+    return ZSTD_isError(size) ? 0 : size;
+}
+
 static void read_chunk(struct file_job *j)
 {
     struct transfer *t = CONTAINER_OF(j, struct transfer, job);
 
     t->n_read =
         snapshot_read(t->copy->fd, t->sent_offset, t->chunk, t->chunk_size);
+    t->compressed_size = t->is_slow ? compress_chunk(t) : 0;
 }
 
 static void chunk_read(struct file_job *j)
@@ -198,8 +222,9 @@ static void chunk_read(struct file_job *j)
         return;
     }
     m.offset = t->sent_offset;
-    m.data.data = t->chunk;
-    m.data.len = t->chunk_size;
+    m.is_compressed = t->compressed_size != 0;
+    m.data.data = m.is_compressed ? t->compressed : t->chunk;
+    m.data.len = m.is_compressed ? t->compressed_size : t->chunk_size;
     m.checksum = snapshot_checksum(t->sent_offset, t->chunk, t->chunk_size);
     rpc_call_send(t->call, &m.base);
     t->sent_offset += t->chunk_size;
@@ -225,6 +250,8 @@ static void send_next_chunk(struct transfer *t)
         return;
     }
     s->tokens -= t->chunk_size;
+    t->is_slow = t->acknowledged_offset - t->first_offset <=
+                 (clock_ms() - t->sending_since_ms) * SLOW_BYTES_PER_MS;
     snapshots_submit(s, &t->job, read_chunk, chunk_read);
 }
 
@@ -261,6 +288,7 @@ static void on_ack(struct rpc_call *c, const ProtobufCMessage *m)
     if (t->state == OPENING) {
         set_state(t, SENDING);
         t->sent_offset = t->first_offset = ack->offset;
+        t->sending_since_ms = t->received_ms;
     }
     t->acknowledged_offset = ack->offset;
     send_next_chunk(t);
@@ -296,6 +324,9 @@ static void open_stream(struct transfer *t)
     }
     set_state(t, OPENING);
     t->chunk = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
+    t->compressed = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
+    t->compressor = ZSTD_createCCtx();
+    ASSERT(t->compressor != NULL);
     t->call = rpc_call_start(t->channel, "/pawl.peer.v1.Peer/Snapshot",
                              &pawl__peer__v1__snapshot_ack__descriptor, NULL, 0,
                              0, &events, t);

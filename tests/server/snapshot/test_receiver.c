@@ -15,6 +15,7 @@
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <unistd.h>
+#include <zstd.h>
 
 #include "server/node/internal.h"
 #include "server/snapshot/file.h"
@@ -310,6 +311,41 @@ static void expect_old_state(void)
 }
 
 /* ---- tests --------------------------------------------------------------- */
+
+/* Sends that many bytes of the file as a zstd frame without its last bytes. */
+static void send_compressed(uint64_t at, size_t size, size_t n_missing)
+{
+    Pawl__Peer__V1__SnapshotChunk c = PAWL__PEER__V1__SNAPSHOT_CHUNK__INIT;
+    static uint8_t frame[CHUNK];
+
+    c.data.len = ZSTD_compress(frame, sizeof(frame), bytes + at, size, 1);
+    ck_assert(!ZSTD_isError(c.data.len));
+    c.data.len -= n_missing;
+    c.data.data = frame;
+    c.is_compressed = true;
+    c.offset = at;
+    c.checksum = snapshot_checksum(at, bytes + at, size);
+    rpc_call_send(call, &c.base);
+}
+
+TEST(snapshot_may_have_compressed_and_plain_chunks)
+{
+    send_header();
+    send_compressed(0, SNAPSHOT_CHUNK_BYTES, 0);
+    offset = SNAPSHOT_CHUNK_BYTES;
+    send_rest();
+    ck_assert(installed);
+    ck_assert_uint_eq(applier_digest(me.applier), applier_digest(m.applier));
+}
+
+TEST(compressed_chunk_that_is_truncated_or_too_large_is_refused, .runs = 2)
+{
+    send_header();
+    send_compressed(0, SNAPSHOT_CHUNK_BYTES + (_i == 0), _i == 1);
+    wait_until(closed, turn());
+    ck_assert_int_eq(code, GRPC_DATA_LOSS);
+    expect_old_state();
+}
 
 TEST(D5_complete_snapshot_is_installed_and_a_second_one_is_stale)
 {
