@@ -40,7 +40,7 @@ static struct generator *start(const struct options *o, struct tls *tls,
 int main(int argc, char **argv)
 {
     static struct figures figures;
-    /* It accepts any certificate. */
+    /* The generator accepts any certificate. */
     const struct tls_config any = {.check = TLS_CHECK_NONE};
     struct tls *tls = NULL;
     char *no_tls = NULL;

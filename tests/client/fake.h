@@ -103,8 +103,7 @@ struct fake {
     size_t snapshot_zeros;       /* bytes that it sends before its data */
 };
 
-/* What a snapshot holds. */
-/* Its last piece has the size of a SHA-256. */
+/* The content of a snapshot. Its last piece has the size of a SHA-256. */
 #define FAKE_SNAPSHOT_DATA "the whole state of a cluster, sent in two pieces"
 
 void fake_start(struct fake *f);

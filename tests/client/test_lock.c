@@ -389,7 +389,7 @@ TEST(keepalive_stops_during_a_renewal)
     k = pawl_keepalive_start(p, 7, 1000);
     fake_await_calls(&one, FAKE_RENEW, 1);
     pawl_keepalive_stop(k);
-    /* Its timeout was 250 s. */
+    /* The call's timeout was 250 s. */
     ck_assert_uint_le(clock_ms() - start, PATIENCE_MS);
 }
 

@@ -97,7 +97,7 @@ check "the text for people" until_true is_healthy
 
 # ---- versions, clocks and backups ----------------------------------------------
 other=$(tr 0-9 9 <VERSION)
-# Not the version of a symbol, such as LIBPROTOBUF_C_1.0.0.
+# The pattern skips symbol versions, such as LIBPROTOBUF_C_1.0.0.
 perl -0pe "s/(?<!_)\Q$(cat VERSION)\E\0/$other\0/" "$build/pawld" >"$dir/n3.program"
 chmod +x "$dir/n3.program"
 restart n3

@@ -284,7 +284,7 @@ is_as_long() {
     [ "$(wc -l <"$dir/seen")" -ge "$(wc -l <<<"$1")" ]
 }
 
-# What etcd 3.4.23 prints for the same.
+# The expected output is that of etcd 3.4.23.
 check_watches() { # PREFIX
     local first
     ctl put "$1/a" 1 >/dev/null
@@ -540,7 +540,7 @@ key_is_gone_below() { # PREFIX
     ! key_exists "$1"
 }
 
-# All members hold the same.
+# All members have the same keys and values.
 check_agreement() {
     local client first=
     for client in ${all//,/ }; do

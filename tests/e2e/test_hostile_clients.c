@@ -106,7 +106,7 @@ static void unread_responses(struct buffer *b)
     }
 }
 
-/* The same over HTTP/1.1, one after the other (pipelining). */
+/* Pipelined reads of all large keys, over HTTP/1.1. */
 static void unread_json(struct buffer *b)
 {
     static const char request[] =

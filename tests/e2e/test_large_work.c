@@ -544,7 +544,7 @@ TEST(watcher_far_behind_receives_each_revision_in_order)
     ck_assert_uint_eq(watch.n, watch.n_wanted);
 }
 
-/* All on one stream. */
+/* These watches share one stream. */
 struct watches {
     size_t n_created, n_events, n_canceled;
 };

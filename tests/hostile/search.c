@@ -433,7 +433,7 @@ static void end_alarms(void)
     }
 }
 
-/* All members run, and the quiet client has its lease. */
+/* Run all members, and wait until the quiet client has its lease. */
 static void await_quorum(void)
 {
     uint64_t end_ms = clock_ms() + 30000;

@@ -17,7 +17,10 @@
 
 extern const struct member damaged_dir_members[3];
 
-/* In suite_directory(). config may be changed before a start. */
+/*
+ * The directory is suite_directory(). A test may change the config before a
+ * start.
+ */
 struct datadir_config damaged_dir_config(void);
 void damaged_dir_make(void);
 char *damaged_dir_path(const char *name); /* from malloc */

@@ -141,7 +141,7 @@ TEST(handle_gives_up_sessions_if_a_proxy_drops_their_metadata)
 {
     const struct pawl_fence wrong = {pawl_text("l/7"), 0};
 
-    /* The same error, but for the caller's mistake. */
+    /* The same error can also result from a mistake of the caller. */
     fail_with(&one, FAKE_PUT, FAKE_FAIL, ST_BAD_FENCE);
     ck_assert_int_eq(pawl_put(p, pawl_text("k"), pawl_text("v"),
                               &(struct pawl_put_options){.fence = &wrong},

@@ -106,7 +106,7 @@ TEST(one_command_creates_all_certificates)
     root = info_of("root.crt");
     ck_assert_str_eq(server.hosts, "n1.example.org, 127.0.0.1, localhost, "
                                    "::1");
-    /* It does not name a user. */
+    /* The server's certificate does not name a user. */
     ck_assert_ptr_null(strstr(server.subject, "CN"));
     ck_assert_str_eq(root.subject, "CN=root");
     ck_assert_uint_eq(root.uses, CERT_CLIENT);

@@ -473,7 +473,10 @@ TEST(F2_bits_flipped_in_state_are_detected)
 static const struct rot {
     const char *file, *wal, *logged, *repaired;
 } rots[] = {
-    /* Its WAL ends before the damage then, and the log has the rest. */
+    /*
+     * The WAL of state.db then ends before the damage, and the log has the
+     * rest.
+     */
     {"state.db", "state.db-wal", "checking state.db", "pawld"},
     {"raft.db", "raft.db-wal", "checking the Raft log", "; repairing it"},
 };

@@ -51,7 +51,7 @@ for release in tests/releases/*/; do
     cluster_stop "$dir"
 done
 
-# Its formats differ from those of 1.0.
+# The formats of this release differ from those of 1.0.
 rm -rf "$dir/kept.data" "$dir/kept.log"
 tar -C "$dir" -xf tests/releases/before-1.0.tar.gz
 check "a data directory from before 1.0 is refused, with the way to go on" \

@@ -48,7 +48,7 @@ static size_t take(const uint8_t *at, size_t left, struct logfile_entry *e)
     return HEAD_BYTES + e->size;
 }
 
-/* All entries of the row that the statement is at. */
+/* Call each() for all entries of the statement's current row. */
 static void read_row(sqlite3_stmt *st,
                      void (*each)(void *context, const struct logfile_entry *e),
                      void *context)

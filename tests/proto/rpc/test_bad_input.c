@@ -213,7 +213,7 @@ static bool answers_ping(void)
     return !raw.eof;
 }
 
-/* In one write, so that the server reads them together. */
+/* Send the copies in one write, so that the server reads them together. */
 static void write_copies(const char *frame, size_t size, size_t n)
 {
     struct buffer b = {0};

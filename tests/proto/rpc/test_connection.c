@@ -128,7 +128,7 @@ TEST(next_call_connects_again_even_from_on_close)
     rpc_call_half_close(c);
     world_until(&w, w.held != NULL);
     rpc_server_free(w.server);
-    /* The same port again: the old socket is in TIME_WAIT at most. */
+    /* Restart on the same port. The old socket is in TIME_WAIT at most. */
     snprintf(address, sizeof(address), "%s", w.address);
     rpc_channel_is_up(w.channel);
     {

@@ -241,7 +241,7 @@ TEST(client_that_disconnects_ends_its_request)
     world_until(&w, n_closed == 1);
 }
 
-/* As `printf ... | nc` does. */
+/* The client closes its sending side, as `printf ... | nc` does. */
 TEST(client_that_only_sends_no_more_gets_its_response)
 {
     write_text("GET /hold HTTP/1.1\r\n\r\n");

@@ -542,7 +542,7 @@ TEST(J5_new_connection_replaces_that_with_most_memory)
     raw_close(&other);
 }
 
-/* All have the same address, so no share of it helps. */
+/* All clients have the same address, so shares by address do not help. */
 TEST(unfinished_handshakes_leave_room_for_clients)
 {
     enum { N = 8 };

@@ -185,7 +185,7 @@ static Etcdserverpb__RequestOp *random_put(unsigned key)
     return put_op(key_of(key % KEYS), below(2) ? random_value() : NULL);
 }
 
-/* Its lists write the keys from first on. */
+/* Draw a transaction whose lists write the keys from `first` on. */
 static Etcdserverpb__TxnRequest *random_txn(unsigned first, unsigned depth)
 {
     Etcdserverpb__TxnRequest *rq = new_txn(3);

@@ -42,7 +42,7 @@ static void setup(void)
     for (unsigned i = 0; i < KEYS; i++) {
         struct thing *t = &things[i];
 
-        /* Of different lengths, so that some are prefixes of others. */
+        /* Keys have different lengths, so that some are prefixes of others. */
         *t = (struct thing){0};
         snprintf(t->key, sizeof(t->key), i % 3 == 0 ? "k%05u" : "k%05u/%u",
                  i - i % 3, i % 3);

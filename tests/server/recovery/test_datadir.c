@@ -100,7 +100,7 @@ static char *prepare_force(void)
     return force_prepare(&dir, self);
 }
 
-/* As the next start does after a crash. */
+/* Finish a --force-new-cluster, as the next start does after a crash. */
 static void finish_force(void)
 {
     datadir_release(&dir);

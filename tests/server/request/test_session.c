@@ -404,14 +404,14 @@ TEST(sequence_of_another_request_is_refused)
 
     ck_assert_status(send_with("1", KV "Put", "{\"key\":<b>}"), ST_OK);
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_REUSED_SEQUENCE);
-    /* The same bytes. */
+    /* Another method with the same bytes is another request. */
     ck_assert_status(send_with("1", KV "DeleteRange", "{\"key\":<b>}"),
                      ST_REUSED_SEQUENCE);
     ck_assert_status(send_with("2", LOCK "Acquire", ACQUIRE), ST_OK);
     ck_assert_status(
         send_with("2", LOCK "Acquire", "{\"name\":<a/other>,\"lease\":11}"),
         ST_REUSED_SEQUENCE);
-    /* The same bytes, and the same kind of command. */
+    /* This holds even if the command is of the same kind. */
     x = send_with("2", "/v3lockpb.Lock/Lock", ACQUIRE);
     ck_assert_str_eq(x.text, status_text(ST_REUSED_SEQUENCE));
 }
@@ -495,7 +495,7 @@ static struct applier *load_state(void)
     return a;
 }
 
-/* As a restart or a snapshot does. */
+/* Reload the state from state.db, as a restart or a snapshot does. */
 static void reload_state(void)
 {
     struct applier *loaded = load_state();

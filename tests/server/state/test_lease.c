@@ -203,7 +203,7 @@ TEST(LEA5_I3_renewal_never_revives)
 
     grant(1, 10);
     leases_start_clock(ls, 0, 0, 0);
-    /* Not even reported as expired yet. */
+    /* The lease has expired, although that was not reported yet. */
     ck_assert_int_eq(lease_renew(ls, 1, 10000), 0);
     ck_assert_uint_eq(expired(10000, &id), 1);
     ck_assert_int_eq(lease_renew(ls, 1, 10001), 0);

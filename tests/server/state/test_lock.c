@@ -613,7 +613,7 @@ TEST(each_permit_may_write_and_a_shared_token_may_only_read)
     ck_assert_int_eq(state_machine_command(&m, &cmd), ST_OK);
 }
 
-/* So the two kinds of read-write locks must not be mixed. */
+/* Therefore etcd's and pawl's read-write locks must not be mixed. */
 TEST(keys_of_etcds_rwmutex_are_no_entries)
 {
     state_machine_grant(&m, 1, 10);

@@ -81,7 +81,7 @@ static void one_round(void)
     tasks_run(&tasks);
 }
 
-/* Until all cursors have ended or wait for the thread. */
+/* Run rounds until all cursors have ended or wait for the thread. */
 static void run_tasks(void)
 {
     while (tasks_are_ready(&tasks)) {

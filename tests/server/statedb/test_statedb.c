@@ -943,7 +943,7 @@ TEST(F7_a_full_disk_refuses_a_write_that_can_be_repeated)
         n++;
     }
     ck_assert_int_gt(n, 2 * 100000 / STATEDB_PAGE_BYTES);
-    /* In the middle of a write that does not fit in memory. */
+    /* The disk fills in the middle of a write that does not fit in memory. */
     memset(value, 'x', 20000000);
     for (n = 10; n < 2000; n *= 3) {
         ck_assert(try_full(FAULT_WRITE, n, SQLITE_FULL, value));

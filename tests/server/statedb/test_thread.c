@@ -213,7 +213,7 @@ static void stop_while_refused(unsigned kinds, int code)
     statethread_free(t);
     fault = (struct fault){.after = -1};
     ck_assert_uint_eq(n_called, 1);
-    /* Or the log would be compacted too far. */
+    /* Otherwise the log would be compacted too far. */
     ck_assert_uint_eq(persisted, before);
     statedb_close(db);
     ck_assert_uint_eq(stored(), before);

@@ -167,8 +167,8 @@ static bool advance(struct search *s, struct moment *begin)
 }
 
 /*
- * Undo the last placement. Returns where the search continues, or NULL if no
- * placement is left to undo.
+ * Undo the last placement. Returns the start of that operation, after which the
+ * search continues, or NULL if nothing is placed.
  */
 static struct moment *back_up(struct search *s)
 {

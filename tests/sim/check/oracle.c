@@ -271,10 +271,10 @@ static uint64_t who_holds(const struct oracle *o, raft_index index,
 }
 
 /*
- * The entry must be on a quorum of the newest configuration in the log. The
- * configuration that the member was last seen to use is accepted too: the
- * newest one may have been appended as a result of this commit, or a new leader
- * may have truncated the one that was used.
+ * The entry must be on a quorum of the newest configuration in the log.
+ * Configurations back to the one that the member was last seen to use are
+ * accepted too: a newer one may have been appended as a result of this commit,
+ * or a new leader may have truncated the one that was used.
  */
 static bool quorum_holds(const struct oracle *o, raft_id id, raft_index index,
                          const struct history *log,

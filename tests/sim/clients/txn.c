@@ -247,7 +247,7 @@ static struct txn_part *part_new(struct cluster *c, uint64_t attempt,
     return part;
 }
 
-/* What the attempt has done with this key so far, if anything. */
+/* Find or create the record of what the attempt has done with this key. */
 static struct txn_part *part_of(struct cluster *c, uint64_t attempt,
                                 ProtobufCBinaryData key)
 {

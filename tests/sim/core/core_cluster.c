@@ -215,8 +215,8 @@ static bool is_postponed(struct core_cluster *cl, const struct replica *n,
 }
 
 /*
- * Does this event happen even if the process is paused? Events of the whole
- * machine do.
+ * Handle the events that apply even if the process is down or paused. Returns
+ * true if the event needs no further handling.
  */
 static bool happens_anyway(struct core_cluster *cl, struct replica *n,
                            const struct event *e)

@@ -222,10 +222,7 @@ static void die_of_disk(struct core_cluster *cl, struct replica *n,
     start_later(cl, n);
 }
 
-/*
- * Draw the member's lease setting: the longest lease of the run, a shorter one,
- * or none.
- */
+/* Draw the member's lease setting. In some runs it differs between members. */
 static unsigned draw_lease_flag(struct core_cluster *cl)
 {
     unsigned most = 2 * cl->options.raft.lease_ticks;

@@ -43,10 +43,7 @@ static void put(struct core_cluster *cl, const struct replica *n,
     events_put(&cl->events, e);
 }
 
-/*
- * Take a snapshot of the state in memory, or of the saved state. Both are
- * valid.
- */
+/* Take an image of the state that is in memory. */
 static struct image take_image(struct replica *n)
 {
     struct image i = {.state = n->state,

@@ -468,8 +468,8 @@ static void rot(struct process *p)
 
 /*
  * Damage one entry of q. The candidates are every n-th entry from `from`
- * downward, as read from the log of p; the first one that is in q's database
- * file is taken.
+ * downward, as read from the log of p. Starting at a random candidate, the
+ * first one that is in q's database file is damaged.
  */
 static bool disjoin_one(struct cluster *c, const struct process *p,
                         struct process *q, raft_index from, unsigned n)

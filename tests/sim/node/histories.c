@@ -93,7 +93,7 @@ static bool has_parts(const struct cluster *c, uint64_t attempt)
     return false;
 }
 
-/* What transactions of unknown outcome may have done. */
+/* Record what transactions with an unknown outcome may have done. */
 static void note_open_txns(struct cluster *c)
 {
     struct arena arena;

@@ -408,7 +408,10 @@ void machines_move(struct cluster *c, struct process *p, raft_id id)
     next_url(c->machines[p->place].peer_urls[0]);
     TRACE(c, "machine %u moves to %s", p->place + 1, url);
     for (unsigned i = 0; i < c->n_places; i++) {
-        /* Its flags have the old address. */
+        /*
+         * A machine that asks for its id still has the old address in its
+         * flags.
+         */
         if (boot_is_asking(&c->processes[i])) {
             process_kill(&c->processes[i], false);
         }

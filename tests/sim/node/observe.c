@@ -218,7 +218,7 @@ static void proposed(void *context, uint64_t request)
                          p->attempt != 0 ? p->attempt : cluster_attempt(c, 0));
 }
 
-/* Check the state that a snapshot has just replaced. */
+/* Check the new state after a snapshot was installed. */
 static void look_at_installed(struct process *p)
 {
     struct cluster *c = p->cluster;

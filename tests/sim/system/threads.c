@@ -280,8 +280,9 @@ void threads_crash(struct process *p, uint64_t number)
 }
 
 /*
- * Finish the batch after a clean stop has failed. Its results no longer count,
- * and nothing else is written.
+ * Run and report the worker's current batch. If that ends in log_die(), the
+ * process counts as failed: no further result counts, and nothing else is
+ * written.
  */
 static void finish_batch(struct worker *w)
 {
