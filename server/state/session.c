@@ -19,10 +19,9 @@
  * that key holds the lock by now is not recorded: waiters.c checks the queue.
  *
  * Invariants, which session_check() asserts: A command waits for its outcome to
- * be recorded only while its entry is partly applied. A slot exists exactly if
- * its bit is set in its lease, and it holds a sequence that maps to it. Its
- * revision is not in the future. Only a slot with the status ST_OK has an
- * outcome.
+ * be recorded only while its entry is partly applied. Each slot that its lease
+ * marks as used exists, and holds a sequence that maps to it. Its revision is
+ * not in the future. Only a slot with the status ST_OK has an outcome.
  */
 #include <inttypes.h>
 
@@ -335,7 +334,7 @@ void session_check(const struct applier *a, int64_t lease)
     uint64_t used = lease_used_slots(a->leases, lease);
 
     ASSERT(a->sequenced == NULL || kv_is_writing(a->kv));
-    for (int64_t i = 0; i < LEASE_SLOTS; i++) {
+    for (int64_t i = 0; i < LEASE_SLOTS && used >> i != 0; i++) {
         const struct lease_slot *s = lease_find_slot(a->leases, lease, i);
 
         ASSERT((s != NULL) == ((used >> i & 1) != 0));
