@@ -9,7 +9,7 @@ struct batch_pair {
     Mvccpb__KeyValue pair;
     uint32_t sub;
     bool is_absent;
-    bool is_fetched; /* by the last fetch */
+    bool is_fetched; /* the last batch_fetch() has read this pair */
 };
 
 void batch_init(struct batch *b)

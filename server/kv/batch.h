@@ -1,6 +1,7 @@
 /*
- * batch.h - the pairs that one step has read from the store, until they are
- * encoded. Ranges (scan.h) and watches that catch up read them this way.
+ * batch.h - the key-value pairs that one step of a long read has taken from the
+ * store, until they are encoded. Ranges (scan.h) and watches that catch up read
+ * them this way.
  *
  * A pair whose value is in memory is copied, because later writes change the
  * store. For any other pair, only the key and the position are known. Such a
@@ -27,7 +28,9 @@ struct batch {
     struct batch_pair *pairs[BATCH_PAIRS_MAX];
     size_t n, n_taken;
     bool has_fetched; /* set by batch_fetch(), cleared by the cache */
-    struct arena copied, fetched; /* by batch_add(), and by the last fetch */
+
+    /* Memory for batch_add(), and for the pairs of the last fetch. */
+    struct arena copied, fetched;
 };
 
 void batch_init(struct batch *b);
@@ -39,11 +42,13 @@ size_t batch_count(const struct batch *b);
 /* Free the pairs, before new ones are added. All of them must have been
  * taken. */
 void batch_reset(struct batch *b);
-/* Add a copy of pair. If it is absent, only its key and mod_revision are set,
- * and sub is the rest of its position. */
+/*
+ * Add a copy of pair. If it is absent, only its key and mod_revision are set.
+ * mod_revision and sub (the sub-revision) locate it in state.db.
+ */
 void batch_add(struct batch *b, const Mvccpb__KeyValue *pair, bool is_absent,
                uint32_t sub);
-/* True if the next n pairs are there, and none of them is absent. */
+/* Returns true if the batch has n more pairs, and none of them is absent. */
 bool batch_has(const struct batch *b, size_t n);
 /* The next pair, which must not be absent; valid until a reset or a fetch. */
 Mvccpb__KeyValue *batch_take(struct batch *b);

@@ -20,8 +20,10 @@
 #include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 
-/* Before a fetch is added, up to this many values are evicted. That makes room
- * even for the largest value. */
+/*
+ * Before a batch of values from state.db enters the cache, up to this many
+ * values are evicted. That is enough to make up for even the largest value.
+ */
 #define SHRINK_STEPS 4096
 
 /* A long value, with the header that the cache needs. */
@@ -37,8 +39,10 @@ struct cache {
     size_t bytes[STAYS], bytes_max;
     uint64_t hits, misses;
     bool (*stays)(struct slice key, int64_t lease); /* may be NULL */
-    /* The records whose values the next entry waits for. They are live, so
-     * compaction does not free them. */
+    /*
+     * The records whose values the next entry waits for. Their keys exist, so
+     * compaction does not free them.
+     */
     const struct record *wanted[BATCH_PAIRS_MAX];
     size_t n_wanted;
     int64_t n_previous_watchers;
@@ -273,9 +277,9 @@ void kv_add_cold(const struct kv *kv, struct slice key, struct batch *b)
 }
 
 /*
- * Add fetched values to the cache. A position always identifies the same value,
- * so a fetched value is still valid if the newest change of its key has that
- * position.
+ * Add fetched values to the cache. A position (revision and sub-revision)
+ * always identifies the same value, so a fetched value is still valid if the
+ * newest change of its key has that position.
  */
 static void take_fetched(struct kv *kv, struct batch *b)
 {
@@ -283,7 +287,10 @@ static void take_fetched(struct kv *kv, struct batch *b)
     size_t at = 0;
     uint32_t sub;
 
-    /* Eviction comes first, so the cache may exceed its limit by one fetch. */
+    /*
+     * Eviction comes first, so the cache may exceed its limit by one batch of
+     * values.
+     */
     (void)cache_shrink(kv, SHRINK_STEPS);
     b->has_fetched = false;
     while ((pair = batch_next_fetched(b, &at, &sub)) != NULL) {
@@ -295,7 +302,8 @@ static void take_fetched(struct kv *kv, struct batch *b)
         }
         kv->cache->misses++;
         if (kv->writing) {
-            continue; /* A write blocks eviction, so the cache must not grow. */
+            /* Do not cache the value: nothing can be evicted during a write. */
+            continue;
         }
         value_attach(kv, r, value_copy(slice_of(pair->value)), pair->value.len);
     }
@@ -337,8 +345,10 @@ void kv_want_previous(struct kv *kv, struct slice key)
     const struct record *r = find_cold(kv, key);
 
     if (r != NULL) {
-        /* If the fetch is full, the watcher falls behind and reads the value
-         * later. */
+        /*
+         * If the batch to fetch is full, the entry does not wait for this
+         * value. The watcher then falls behind, and reads the value later.
+         */
         (void)cache_want(kv, r);
     }
 }
@@ -353,7 +363,8 @@ void kv_add_wanted(const struct kv *kv, struct batch *b)
     for (size_t i = 0; i < kv->cache->n_wanted; i++) {
         const struct record *r = kv->cache->wanted[i];
 
-        if (r->is_cold) { /* else a range has fetched it meanwhile */
+        /* Skip a value that a range request has fetched meanwhile. */
+        if (r->is_cold) {
             add_absent(r, b);
         }
     }

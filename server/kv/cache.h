@@ -1,9 +1,9 @@
 /*
- * cache.h - long values are a cache of state.db.
+ * cache.h - memory holds long values only as a cache of state.db.
  *
- * The newest value of a key is cold if only state.db has it. A range fetches a
- * cold value as it fetches an old one (scan.h). An entry that needs one waits
- * before it changes anything:
+ * The newest value of a key is cold if only state.db has it. A range request
+ * fetches a cold value from state.db, as it does with an old value (scan.h). A
+ * Raft entry that needs a cold value waits before it changes anything:
  *
  *     txn_has_values() --true--> kv_begin() ... kv_end()
  *        ^        | false: kv_is_waiting()
@@ -51,8 +51,10 @@ void kv_cache_fetched(struct kv *kv, struct batch *b);
  * and -1 when it is removed. */
 void kv_count_previous_watcher(struct kv *kv, int change);
 bool kv_has_previous_watchers(const struct kv *kv);
-/* Make the next entry wait for the value of key, if that value is cold and the
- * fetch is not full. See state/previous.h. */
+/*
+ * Make the next Raft entry wait for the value of key, if that value is cold and
+ * the batch of values to fetch is not full. See state/previous.h.
+ */
 void kv_want_previous(struct kv *kv, struct slice key);
 
 /* True if the next entry cannot begin before kv_supply_wanted(). */
@@ -60,9 +62,9 @@ bool kv_is_waiting(const struct kv *kv);
 /* Add the pairs that the next entry waits for to an empty batch. */
 void kv_add_wanted(const struct kv *kv, struct batch *b);
 /*
- * Call this after batch_fetch() of that batch. The fetched values are not
- * evicted until the entry has used them. The entry can now be tried again, and
- * may need further values.
+ * Call this after batch_fetch() has read the pairs of kv_add_wanted(). The
+ * fetched values are not evicted until the entry has used them. The entry can
+ * now be tried again, and may need further values.
  */
 void kv_supply_wanted(struct kv *kv, struct batch *b);
 

@@ -137,7 +137,8 @@ static size_t add_changes(struct changes *c, const struct record *r)
 
     for (uint32_t i = first; i < n && record_change(r, i).mod_revision <= c->to;
          i++) {
-        if (i - first >= c->max) { /* this key alone fills the list */
+        /* Lower c->to, because the changes of this key alone fill the list. */
+        if (i - first >= c->max) {
             c->to = record_change(r, i).mod_revision - 1;
             break;
         }
@@ -230,7 +231,7 @@ bool kv_find_put(const struct kv *kv, struct slice key, int64_t mod_revision,
     uint32_t i;
     const struct record *r = find_change(kv, key, mod_revision, sub, &i);
 
-    /* The change may have been compacted meanwhile. */
+    /* r is NULL if the change was compacted meanwhile. */
     return r != NULL && record_find_put(kv, r, i, pair);
 }
 

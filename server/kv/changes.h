@@ -6,10 +6,10 @@
  *     changes_walk()    one step through the index; repeat it while it is true
  *     changes.list      the oldest of these changes, in whole revisions
  *
- * The walk visits only keys that changed since that revision. The list has a
- * limit: it ends with the revision changes.to, and the next walk starts after
- * that. Writes between two steps have higher revisions, so they do not affect
- * the list. Main thread.
+ * The walk visits only keys that changed since the first revision to list. The
+ * list has a limit: it ends with the revision changes.to, and the next walk
+ * starts after that revision. Writes between two steps have higher revisions,
+ * so they do not affect the list. Main thread.
  */
 #ifndef PAWL_CHANGES_H
 #define PAWL_CHANGES_H
@@ -25,19 +25,23 @@ struct change {
 };
 
 struct changes {
-    struct buffer key, end; /* of the interval; end is unused if open */
+    struct buffer key, end; /* the range of keys; end is unused if open */
     bool open;
     /* The revisions to list. The walk lowers `to` if there are too many
      * changes. */
     int64_t from, to;
-    /* The list has about this many changes, plus the rest of the last
-     * revision. */
+    /*
+     * The limit of the list: about this many changes, plus the remaining
+     * changes of the last listed revision.
+     */
     size_t max;
     struct buffer next; /* the key where the walk continues; empty: the first */
     struct change *list;
     size_t n, capacity;
-    /* Changes that were dropped from the list, but whose keys are still in the
-     * arena. */
+    /*
+     * The number of changes that were dropped from the list, but whose keys are
+     * still in the arena.
+     */
     size_t n_removed;
     struct arena arena;
 };
@@ -54,9 +58,9 @@ size_t changes_bytes(const struct changes *c);
 bool changes_walk(struct changes *c, const struct kv *kv, size_t *work);
 
 /*
- * Set *pair to the pair that the change at (mod_revision, sub) wrote. Its bytes
- * are in the store until the next write. Returns false if only state.db has the
- * value.
+ * Set *pair to the pair that the change at (mod_revision, sub) wrote. Its key
+ * and value point into the store, and are valid until the next write. Returns
+ * false if only state.db has the value.
  */
 bool kv_find_put(const struct kv *kv, struct slice key, int64_t mod_revision,
                  uint32_t sub, Mvccpb__KeyValue *pair);

@@ -28,7 +28,9 @@
 #include "server/kv/internal.h"
 
 #define WALK_REVISIONS 32768
-#define HISTORY_ROOM_KEPT 8 /* changes; a smaller array does not shrink */
+
+/* A history with room for at most this many changes is never shrunk. */
+#define HISTORY_ROOM_KEPT 8
 
 int64_t kv_compacted(const struct kv *kv)
 {
@@ -197,7 +199,7 @@ static bool trim(struct kv *kv, size_t i, size_t n_max)
     return true;
 }
 
-/* ---- all of them --------------------------------------------------------- */
+/* ---- all records --------------------------------------------------------- */
 
 /* Begin the next walk. Returns false if nothing is left to remove. */
 static bool start_walk(struct kv *kv)

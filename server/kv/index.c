@@ -33,7 +33,7 @@
 /* A node with fewer items after a removal is merged with a neighbour, or takes
  * items from it. The root is exempt. */
 #define SLOTS_MIN (SLOTS / 4)
-#define MALLOC_OVERHEAD 16 /* of a block, on average: header and alignment */
+#define MALLOC_OVERHEAD 16 /* average bytes that malloc adds to a block */
 #define CACHE_LINE_BYTES 64
 /*
  * In a large store an item is rarely in the processor's cache. A walk
@@ -111,7 +111,10 @@ static int compare_prefix(const struct index_node *n, struct slice key)
     return order == 0 && key.size < n->skip ? -1 : order;
 }
 
-/* Compare the item at slot with a key that has the prefix. */
+/*
+ * Compare the item at slot with key, which must start with the prefix that all
+ * keys of the node share.
+ */
 static int compare_slot(const struct index_node *n, unsigned slot,
                         struct slice key, uint32_t hint)
 {
@@ -374,7 +377,7 @@ static void slot_open(struct index_node *n, unsigned slot)
 {
     ASSERT(n->n < SLOTS && slot <= n->n);
     slots_move(n, slot + 1, n, slot, n->n - slot);
-    n->item[slot] = NULL; /* for its caller to set */
+    n->item[slot] = NULL; /* the caller sets the item */
     n->n++;
 }
 
@@ -402,8 +405,10 @@ static void bounds_add(struct bounds *b, struct bounds other)
     b->created = other.created < b->created ? other.created : b->created;
 }
 
-/* Items have moved between two neighbouring children, so give both the bounds
- * that cover both. */
+/*
+ * Items have moved between two neighbouring children, so give each child the
+ * union of their bounds.
+ */
 static void share_bounds(struct inner *in, unsigned left)
 {
     struct bounds *at = &in->bounds[left];
@@ -421,9 +426,9 @@ static void slot_refresh(struct inner *in, unsigned slot)
 }
 
 /*
- * Make room for one item at *slot. If n is full, half of it moves to a new
- * right sibling, which is returned; *at gets the node of the slot. If the item
- * is added at the very end, as with rising keys, the left node stays full.
+ * Make room for one item at *slot. If n is full, half of its items move to a
+ * new right sibling, which is returned; *at gets the node of the slot. If the
+ * item is added at the very end, as with rising keys, the left node stays full.
  */
 static struct index_node *make_room(struct index_node *n, unsigned *slot,
                                     struct index_node **at)
@@ -535,7 +540,11 @@ static void rebalance(struct inner *in, unsigned slot)
     unsigned total, keep;
 
     if (in->node.n < 2) {
-        return; /* only below a root that is removed next */
+        /*
+         * A child has no neighbour only if its parent is the root, which is
+         * removed next.
+         */
+        return;
     }
     left = in->child[l];
     right = in->child[l + 1];
@@ -608,7 +617,9 @@ void index_remove(struct index *ix, struct index_item *item)
     }
 }
 
-/* Nodes are two thirds full on average. */
+/*
+ * The estimate assumes that nodes are two thirds full, as they are on average.
+ */
 size_t index_memory_bytes(const struct index *ix, size_t item_bytes)
 {
     size_t share_of_nodes = sizeof(struct index_node) / (2 * SLOTS / 3);
@@ -621,7 +632,7 @@ void index_set_live(struct index *ix, struct index_item *item, uint32_t live)
 {
     struct slice key = item_key(item);
     struct index_node *n = ix->root;
-    uint32_t step = live - item->live; /* modulo 2^32 */
+    uint32_t step = live - item->live; /* -1 wraps around */
 
     if (item->live == live) {
         return;

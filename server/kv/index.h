@@ -37,14 +37,16 @@ void index_remove(struct index *ix, struct index_item *item);
 void index_set_live(struct index *ix, struct index_item *item, uint32_t live);
 
 /*
- * Record that the item changed at a time: any number that only rises. A node
- * keeps the newest time below each child, so a search for recently changed
- * items skips most of the tree.
+ * Record that the item changed at `time`, which may be any number that never
+ * decreases. A node keeps the newest time below each child, so a search for
+ * recently changed items skips most of the tree.
  */
 void index_touch(struct index *ix, const struct index_item *item, int64_t time);
 
 size_t index_count(const struct index *ix);                  /* live items */
-size_t index_rank(const struct index *ix, struct slice key); /* live, < key */
+
+/* Returns the number of live items whose key is less than key. */
+size_t index_rank(const struct index *ix, struct slice key);
 
 /*
  * An estimate of the memory of the index and its items, if each item is a block

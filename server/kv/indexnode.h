@@ -27,7 +27,7 @@ struct bounds {
 };
 
 struct inner {
-    struct index_node node; /* first: an inner node is a node */
+    struct index_node node; /* must be first, for casts */
     struct index_node *child[SLOTS];
     uint32_t live[SLOTS];
     struct bounds bounds[SLOTS];
@@ -36,7 +36,10 @@ struct inner {
 struct index {
     struct index_node *root;
     size_t live;
-    size_t n_items, key_bytes; /* of all items, live or not */
+
+    /* Number and total key size of all items, live or not. */
+    size_t n_items, key_bytes;
+
     struct bounds bounds;      /* of all items */
     int64_t (*created)(const struct index_item *item); /* NULL: unused */
 };
@@ -67,7 +70,7 @@ static inline uint32_t slot_live(const struct index_node *n, unsigned slot)
  * are equal. */
 unsigned index_node_lower_bound(const struct index_node *n, struct slice key,
                                 bool *equal);
-/* The child of an inner node whose range has key. */
+/* Returns the slot of the child of an inner node under which key belongs. */
 unsigned index_node_child(const struct index_node *n, struct slice key);
 /* Returns a lower bound on the creation time of the live items below n. */
 int64_t index_node_created(const struct index *ix, const struct index_node *n);

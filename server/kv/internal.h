@@ -117,10 +117,13 @@ static inline struct revision record_change(const struct record *r, uint32_t i)
 
 /* A pair that was replaced before state.db had it. */
 struct replaced {
-    struct index_item item;     /* first */
-    uint8_t place[PLACE_BYTES]; /* of the change that replaced it */
+    struct index_item item;     /* must be first, for casts */
+
+    /* The position of the change that replaced this pair. */
+    uint8_t place[PLACE_BYTES];
+
     uint32_t value_size;
-    int64_t by_mod_revision; /* of that change */
+    int64_t by_mod_revision; /* the revision of the replacing change */
     int64_t create_revision, version, lease;
     uint8_t *value;
 };
@@ -136,17 +139,20 @@ struct interval {
 struct kv {
     struct index *index;
     int64_t revision;
-    size_t owned_bytes;     /* of histories, and values that are not cached */
-    size_t deleted_bytes;   /* record_deleted_bytes() of all records */
-    size_t tombstone_bytes; /* record_tombstone_bytes() of all records */
-    int64_t persisted;      /* state.db holds all changes up to here */
+
+    /* Memory of histories, and of values outside the cache. */
+    size_t owned_bytes;
+
+    size_t deleted_bytes;   /* sum of record_deleted_bytes() */
+    size_t tombstone_bytes; /* sum of record_tombstone_bytes() */
+    int64_t persisted;      /* state.db has all changes up to this revision */
     bool writing;           /* between kv_begin() and kv_end() */
-    size_t work, work_max;  /* of this step */
+    size_t work, work_max;  /* work (task.h) done in this step, and its limit */
     /* The range of a delete that the next step continues; its keys are borrowed
      * from the request. */
     struct interval deleting;
     bool is_deleting;
-    struct kv_change *changes; /* of this step */
+    struct kv_change *changes; /* the changes of this step */
     size_t n_changes, changes_capacity;
     uint32_t n_subs; /* number of changes in the revision being written */
     /* Replaced values that only `changes` still points to. The next step frees
@@ -164,20 +170,22 @@ struct kv {
     bool releases; /* some replaced pairs may be ready to be freed */
 
     /* compact.c */
-    int64_t compacted; /* -1: never */
+    int64_t compacted; /* the compacted revision; -1: none yet */
     struct record *
         *compactable; /* the records with older changes, or deleted */
     size_t n_compactable, compactable_capacity;
     LIST_HEAD(, kv_pin) pins;
-    /* The current walk removes the changes that a compaction at this revision
-     * removes. */
+    /*
+     * The current walk over compactable[] removes the changes that a compaction
+     * at this revision makes obsolete.
+     */
     int64_t trimmed;
     /* The current walk has yet to visit this many records at the front of
      * compactable[]. */
     size_t n_untrimmed;
     /* A compaction below this revision would remove nothing more. */
     int64_t next_trim;
-    struct kv_place *removed; /* by the last step */
+    struct kv_place *removed; /* changes that the last kv_trim() removed */
     size_t n_removed, removed_capacity;
 };
 
@@ -252,7 +260,9 @@ bool range_needs_values(const Etcdserverpb__RangeRequest *rq);
  * the sort target is not the key (RNG11).
  */
 size_t range_take(const Etcdserverpb__RangeRequest *rq);
-/* True if the filters of revisions let the pair pass. */
+/*
+ * Returns true if the pair passes the min/max revision filters of the request.
+ */
 bool range_passes(const Etcdserverpb__RangeRequest *rq,
                   const Mvccpb__KeyValue *pair);
 /* Compares two pointers to pairs, for qsort_r(); context is the request. Equal
@@ -264,20 +274,20 @@ int range_compare(const void *a, const void *b, void *context);
 /*
  * Get the pair that change i of r has put (see record_change()). Its bytes stay
  * in the store. Returns false if only state.db has the value. Then only key and
- * mod_revision are set, or, for the newest pair, all numbers.
+ * mod_revision are set; for the newest pair, every field except the value.
  */
 bool record_find_put(const struct kv *kv, const struct record *r, uint32_t i,
                      Mvccpb__KeyValue *pair);
 
 /* ---- cache.c ------------------------------------------------------------- */
 
-struct cache *cache_new(void); /* from malloc */
+struct cache *cache_new(void); /* release it with free() */
 /* Copy the size limit and the counters from old. */
 void cache_take_over(struct cache *c, const struct cache *old);
 /* Returns a copy of a value for value_attach(), or NULL if the value is
  * empty. */
 uint8_t *value_copy(struct slice bytes);
-/* The pointer that free() needs for such a copy. */
+/* Returns the pointer to pass to free() for a result of value_copy(). */
 void *value_block(uint8_t *value, size_t size);
 /* Give the result of value_copy() to r. The record must have no value, and its
  * revisions and lease must be set. */
@@ -288,8 +298,10 @@ void value_detach(struct kv *kv, struct record *r);
 void value_use(const struct kv *kv, const struct record *r);
 /* Evict up to n_max values. Returns true if there may be more to do. */
 bool cache_shrink(struct kv *kv, size_t n_max);
-/* Make the next entry wait for the cold value of r. Returns false if the fetch
- * is now full. */
+/*
+ * Make the next Raft entry wait for the cold value of r. Returns false if the
+ * batch of values to fetch is now full.
+ */
 bool cache_want(struct kv *kv, const struct record *r);
 /* Allow eviction of the values that were fetched for an entry. */
 void cache_release_held(struct kv *kv);

@@ -175,11 +175,14 @@ static struct record *record_new(struct kv *kv, struct slice key, bool live,
     return r;
 }
 
-/* Free a replaced value that state.db has. During a write this waits for the
- * next step, because kv_changes() still points to the value. */
+/*
+ * Free a replaced value that state.db has. During a write the value is freed
+ * only in the next step, because kv_changes() still points to the value.
+ */
 static void free_later(struct kv *kv, void *value)
 {
-    if (!kv->writing || value == NULL) { /* loading */
+    /* No write: the store is being loaded. */
+    if (!kv->writing || value == NULL) {
         free(value);
         return;
     }
@@ -380,9 +383,11 @@ static void write_change(struct kv *kv, struct record *r,
     change->key = record_key(r);
     change->value = (struct slice){r->value, r->value_size};
     ARRAY_PUSH(kv->changes, kv->n_changes, kv->changes_capacity, *change);
-    /* A change of the lease counts twice, because it also updates the index of
-     * the leases. Freeing the replaced value costs less than copying the new
-     * one. */
+    /*
+     * A change that gives the key another lease counts as two units of work,
+     * because it also updates the keys of the leases. Freeing the replaced
+     * value costs less than copying the new one.
+     */
     kv->work += (change->lease != change->previous_lease ? 2u : 1u) +
                 (change->key.size + change->value.size +
                  change->replaced.value.size / 16) /

@@ -2,10 +2,10 @@
  * kv.h - the key-value store with revisions: etcd's data model.
  *
  * Memory has an index from each key to its newest pair and to the positions of
- * its older changes (index.h). Old values are in state.db, and long newest
- * ones may be only there (cache.h). The store is deterministic: it uses no
- * clock and no random number, so all members that apply the same commands have
- * the same store.
+ * its older changes (index.h). Old values are in state.db, and a long newest
+ * value may be only in state.db too (cache.h). The store is deterministic: it
+ * uses no clock and no random number, so all members that apply the same
+ * commands have the same store.
  *
  * All writes are between kv_begin() and kv_end(). Together they create one
  * revision, or no revision if nothing changed (REV2, REV4). A large revision is
@@ -38,7 +38,7 @@ struct kv;
 struct kv_replaced {
     int64_t mod_revision, create_revision, version, lease;
     struct slice value;
-    bool is_cold; /* as in struct kv_change */
+    bool is_cold; /* only state.db has the value */
 };
 
 /* One change of a key: for state.db, for watchers, and for the index of
@@ -52,8 +52,8 @@ struct kv_change {
     bool is_cold;
     struct slice key, value;
     int64_t create_revision, version, lease; /* 0 if deleted */
-    int64_t previous_lease;      /* of the pair that this change replaced */
-    struct kv_replaced replaced; /* only in kv_changes() */
+    int64_t previous_lease;      /* the lease of the replaced pair */
+    struct kv_replaced replaced; /* set only by kv_changes() */
 };
 
 /*
@@ -85,7 +85,8 @@ struct kv *kv_new(void);
 void kv_free(struct kv *kv);
 /*
  * Call this when kv replaces the store old. kv inherits the size limit and the
- * counters of the cache. The pins of old end, so that any thread may free old.
+ * counters of the cache. The pins (struct kv_pin) on old are released, so that
+ * any thread may free old.
  */
 void kv_take_over(struct kv *kv, struct kv *old);
 
@@ -113,7 +114,7 @@ struct record *kv_load(struct kv *kv, const struct kv_change *change);
 /* Get the newest loaded change of a key. The slices of out point into the
  * store. */
 void kv_get_loaded(const struct record *key, struct kv_change *out);
-/* Set the value of a live key that was loaded as cold. It is copied. */
+/* Set the value of a live key that was loaded as cold. The value is copied. */
 void kv_load_value(struct kv *kv, struct record *key, struct slice value);
 /* Set the compacted revision. Call it before the first kv_load(). */
 void kv_load_compacted(struct kv *kv, int64_t revision);
@@ -139,8 +140,8 @@ enum status kv_check_delete_range(const Etcdserverpb__DeleteRangeRequest *rq);
 
 /*
  * Read a small range of the newest revision at once. The caller initialises *rs
- * and sets its header. Its pairs are in the arena, or in the store until the
- * next write.
+ * and sets its header. The pairs of *rs are in the arena, but their keys and
+ * values point into the store, and are valid until the next write.
  *
  * The work (task.h) is added to *work. Returns false, with *rs unchanged, if
  * the work would exceed work_max, the request names another revision, a value
@@ -150,8 +151,10 @@ enum status kv_check_delete_range(const Etcdserverpb__DeleteRangeRequest *rq);
 bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
               struct arena *arena, Etcdserverpb__RangeResponse *rs,
               size_t *work, size_t work_max);
-/* The most work that one request may spend on reading without a scan. It takes
- * some tens of microseconds. */
+/*
+ * The most work that one request may spend on reading without a scan. This much
+ * work takes some tens of microseconds.
+ */
 #define KV_QUICK_WORK 256
 
 /*
@@ -185,11 +188,11 @@ bool kv_is_writing(const struct kv *kv);
  * kv_end(). Without this call, the revision is one step without a limit.
  *
  * kv_delete_range() stops when the step is full, and the next steps continue
- * it: its request is borrowed, and nothing else is written, until
+ * the delete: its request is borrowed, and nothing else is written, until
  * kv_is_deleting() is false. No other write is divided.
  */
 void kv_step(struct kv *kv, size_t work_max);
-size_t kv_step_work(const struct kv *kv); /* units so far */
+size_t kv_step_work(const struct kv *kv); /* work done in this step */
 bool kv_step_is_full(const struct kv *kv);
 bool kv_is_deleting(const struct kv *kv);
 
@@ -213,7 +216,7 @@ enum status kv_compact(struct kv *kv, int64_t revision);
  */
 struct kv_pin {
     LIST_ENTRY(kv_pin) link;
-    struct kv *kv; /* NULL after the pin has ended */
+    struct kv *kv; /* NULL once unpinned */
     int64_t compacted;
 };
 void kv_pin(struct kv *kv, struct kv_pin *pin);
@@ -234,12 +237,12 @@ bool kv_trim(struct kv *kv, size_t n_max);
 const struct kv_place *kv_removed(const struct kv *kv, size_t *n);
 bool kv_is_trimmed(const struct kv *kv); /* nothing is left to remove */
 /*
- * Returns how much of bytes counts for a quota. bytes is the size of the data
- * in memory or in state.db.
+ * Returns the part of `bytes` that counts against a quota. `bytes` is the size
+ * of the data in memory or in state.db.
  *
  * A compaction at the newest revision keeps the deletes of that revision
- * (CMP3). They do not count until there is a newer revision. Otherwise the
- * quota would reject the write that the next compaction needs.
+ * (CMP3). These deletes do not count until there is a newer revision. Otherwise
+ * the quota would reject the write that the next compaction needs.
  */
 uint64_t kv_quota_usage(const struct kv *kv, uint64_t bytes);
 /* The most that state.db would grow if all keys were deleted. */

@@ -9,8 +9,8 @@ struct search {
     const struct index *ix;
     struct slice from;
     const struct slice *to;    /* NULL: no end */
-    struct index_item *oldest; /* so far */
-    int64_t created;           /* when it was created */
+    struct index_item *oldest; /* the best item so far */
+    int64_t created;           /* creation time of `oldest` */
 };
 
 static void search_leaf(struct search *s, const struct index_node *n)
@@ -37,7 +37,7 @@ static void search_leaf(struct search *s, const struct index_node *n)
 /*
  * Returns true if child i may have a better item than the best one so far.
  * Among items of the same age, the lowest key wins. One transaction may create
- * thousands of them, so later children with an equal bound are skipped.
+ * thousands of such items, so later children with an equal bound are skipped.
  */
 static bool may_have_older(const struct search *s, const struct inner *in,
                            unsigned i)

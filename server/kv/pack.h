@@ -1,6 +1,7 @@
 /*
  * pack.h - encodes a large message in parts. In protobuf, a message is the
- * concatenation of its fields, and a repeated field that of its items.
+ * concatenation of its fields, and a repeated field is the concatenation of its
+ * items.
  */
 #ifndef PAWL_PACK_H
 #define PAWL_PACK_H

@@ -132,7 +132,7 @@ bool range_read(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
         (rq->revision > 0 && rq->revision != kv->revision)) {
         return false;
     }
-    if (interval.single) { /* most reads are of this kind */
+    if (interval.single) { /* most reads are of a single key */
         r = record_find_live(kv, interval.from);
         result.count = r != NULL;
     } else {

@@ -96,5 +96,5 @@ size_t interval_count(const struct kv *kv, const struct interval *i)
     }
     below = index_rank(kv->index, i->from);
     all = i->open ? index_count(kv->index) : index_rank(kv->index, i->to);
-    return all > below ? all - below : 0; /* RNG4: to <= from */
+    return all > below ? all - below : 0; /* RNG4: 0 if to <= from */
 }

@@ -19,8 +19,8 @@
 #define FREED_PER_UNIT 8
 
 /* Numbers of fields in etcd/rpc.proto. */
-#define FIELD_KVS 2      /* of RangeResponse; also prev_kv of PutResponse */
-#define FIELD_PREV_KVS 3 /* of DeleteRangeResponse */
+#define FIELD_KVS 2      /* RangeResponse.kvs, PutResponse.prev_kv */
+#define FIELD_PREV_KVS 3 /* DeleteRangeResponse.prev_kvs */
 
 struct scan {
     const Etcdserverpb__RangeRequest *rq;
@@ -29,7 +29,7 @@ struct scan {
     bool is_pinned;     /* see struct kv_pin */
     bool walked;        /* the walk has reached its end */
     bool counted;       /* count is final: the walk may end early */
-    size_t count;       /* RNG7 */
+    size_t count;       /* keys in the range (RNG7) */
     size_t take;        /* the most pairs that are still needed */
     struct buffer next; /* the key where the walk continues; empty: the start */
 
@@ -63,7 +63,10 @@ static struct moment moment_of(const struct kv_read *read, const struct kv *kv)
     }
     if (!kv->writing && read->revision == kv->revision &&
         read->sub == kv->n_subs) {
-        /* The last operation that changed anything is complete. */
+        /*
+         * The read is after the last change of the newest revision, so it shows
+         * that whole revision.
+         */
         return (struct moment){kv->revision, KV_WHOLE_REVISION};
     }
     return (struct moment){read->revision, read->sub};
@@ -104,7 +107,7 @@ struct scan *scan_new(const struct kv *kv, const struct kv_read *read,
     s->encoding = read->encoding;
     s->is_pinned = read->revision != 0;
     s->sorter.compare = range_compare;
-    s->sorter.context = (void *)rq; /* only read */
+    s->sorter.context = (void *)rq; /* range_compare() only reads it */
     s->take = rq->count_only ? 0 : range_take(rq);
     if (shows_the_present(s, kv)) {
         s->count = interval_count(kv, &interval);
@@ -210,13 +213,13 @@ static bool existed_at(const struct record *r, const struct moment *m)
 }
 
 /*
- * Count the keys that existed at s->shown in the next part of the interval,
+ * Count the keys that existed at s->shown in the next section of the interval,
  * from the record first on. That is the number of keys that exist now,
- * corrected by the changes since then. A part is counted within one step, so
+ * corrected by the changes since then. A section is counted within one step, so
  * writes between steps do no harm.
  *
- * The part ends when *work reaches work_max. Returns the first record of the
- * next part, or NULL after the last part.
+ * The section ends when *work reaches work_max. Returns the first record of the
+ * next section, or NULL after the last section.
  */
 static struct record *count_part(struct scan *s, const struct kv *kv,
                                  struct interval part,
@@ -225,7 +228,11 @@ static struct record *count_part(struct scan *s, const struct kv *kv,
 {
     const struct moment *m = &s->shown;
     int64_t since = m->revision + (m->sub == KV_WHOLE_REVISION);
-    size_t existed = 0, exist = 0; /* of the changed records */
+    /*
+     * Among the keys that changed after s->shown: how many existed at that
+     * moment, and how many exist now.
+     */
+    size_t existed = 0, exist = 0;
     struct index_cursor cursor;
     struct record *r;
 
@@ -247,7 +254,7 @@ static struct record *count_part(struct scan *s, const struct kv *kv,
     return r;
 }
 
-/* True if the response needs nothing more. */
+/* Returns true if the count is final and no further pair is needed. */
 static bool has_enough(const struct scan *s)
 {
     return s->counted && s->take == 0;
@@ -393,7 +400,11 @@ size_t scan_step(struct scan *s, const struct kv *kv, struct batch *b,
         walked = walk(s, kv, b, work_max);
     }
     work = take_pairs(s, b, out);
-    work = work > walked ? work : walked; /* a pair counts once in a step */
+    /*
+     * Take the maximum, not the sum: a pair that is both read and encoded in
+     * this step counts only once.
+     */
+    work = work > walked ? work : walked;
     if (batch_count(b) == 0) {
         batch_reset(b);
         if (s->walked) {

@@ -6,7 +6,7 @@
  * A step copies the next pairs in key order into a batch (batch.h), and filters
  * and encodes them; or it sorts. If pairs are left in the batch after a step,
  * their values are only in state.db, and the caller fetches them before the
- * next one. statedb/cursor.h is that caller. Main thread.
+ * next step. statedb/cursor.h is that caller. Main thread.
  */
 #ifndef PAWL_SCAN_H
 #define PAWL_SCAN_H
@@ -36,7 +36,10 @@ bool scan_free(struct scan *s, size_t work_max);
  */
 size_t scan_step(struct scan *s, const struct kv *kv, struct batch *b,
                  struct buffer *out, size_t work_max);
-/* True if no later step reads the store. */
+/*
+ * Returns true if the scan has passed its last key, so that no later step reads
+ * the store.
+ */
 bool scan_has_walked(const struct scan *s);
 bool scan_is_done(const struct scan *s);
 

@@ -16,7 +16,10 @@
 /* The caller sets compare and context, and leaves the rest zero. The items are
  * borrowed. */
 struct sorter {
-    /* It compares as for qsort_r() of an array of pointers to the items. */
+    /*
+     * Compares two items. As with qsort_r(), a and b point to elements of
+     * `items`.
+     */
     int (*compare)(const void *a, const void *b, void *context);
     void *context;
     /* items[0, n_heap) is a heap with the greatest item on top. The remaining

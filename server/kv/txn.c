@@ -37,23 +37,33 @@ struct operation {
 struct txn_execution {
     struct txn txn;
     struct kv *kv;
-    struct operation *left, **last; /* last: where check() adds the next one */
-    struct txn_deferred **deferred; /* where the next one goes */
+
+    /* left: the operations not yet executed. last: where check() appends. */
+    struct operation *left, **last;
+
+    /* Where the next deferred read is appended. */
+    struct txn_deferred **deferred;
+
     size_t n_compared, copied_bytes, read_work; /* see struct txn_result */
-    /* A trial evaluates the comparisons of the next entry only to find the cold
-     * values that it needs. It changes no key. */
+    /*
+     * True in a trial: a dry run that evaluates the comparisons of the next
+     * Raft entry, only to find the cold values that must be fetched from
+     * state.db. It changes no key.
+     */
     bool is_trial;
     /* A compared value was cold, so the results of the comparisons are
      * invalid. */
     bool lacks_value;
-    size_t n_values;        /* compared so far */
+    size_t n_values;        /* number of values compared so far */
     struct txn_result *out; /* NULL in a trial */
 };
 
 /* ---- comparisons --------------------------------------------------------- */
 
-/* Note that the cold value of r must be fetched. Returns false if the fetch is
- * now full. */
+/*
+ * Note that the cold value of r must be fetched. Returns false if the batch of
+ * values to fetch is now full.
+ */
 static bool want_compared(struct txn_execution *x, const struct record *r)
 {
     struct txn_result *out = x->out;
@@ -74,9 +84,10 @@ static bool want_compared(struct txn_execution *x, const struct record *r)
 /*
  * Compare the value of r with the given one. Returns -1, 0 or 1.
  *
- * A trial records each result in kv->orders, so that later trials and the entry
- * itself do not need that value again. The results stay valid, because nothing
- * is written before this entry.
+ * A trial (a dry run that finds the values to fetch from state.db) records each
+ * result in kv->orders, so that later trials and the real execution do not need
+ * the value again. The results stay valid, because no key changes before this
+ * Raft entry is applied.
  */
 static int compare_value(struct txn_execution *x, const struct record *r,
                          struct slice given)
@@ -92,7 +103,8 @@ static int compare_value(struct txn_execution *x, const struct record *r,
         ASSERT(!x->txn.writes);
         x->lacks_value = true;
         if (!want_compared(x, r)) {
-            x->txn.compared_max = 0; /* this ends the attempt */
+            /* The batch to fetch is full, so make may_compare() false. */
+            x->txn.compared_max = 0;
         }
         return 0;
     }
@@ -154,8 +166,10 @@ static bool holds_for(struct txn_execution *x, const Etcdserverpb__Compare *c,
     }
     order = compare_target(x, c, r);
     if (x->lacks_value) {
-        /* Continue, so that one fetch also gets the values of later
-         * comparisons. */
+        /*
+         * Pretend that the comparison holds, so that the cold values of later
+         * comparisons are found too, and fetched in the same batch.
+         */
         return true;
     }
     switch (c->result) {
@@ -316,22 +330,31 @@ static bool reads_values(const txn_request *rq)
     return false;
 }
 
-/* If the put keeps a cold value, request that value. Returns the size of the
- * kept value, or 0 if it is cold. */
+/*
+ * If the put has ignore_value and the old value is not in memory (cold),
+ * request it from state.db. Returns the size of the old value; 0 if it is cold
+ * or if the put keeps no value.
+ */
 static size_t want_kept_value(struct kv *kv, const Etcdserverpb__PutRequest *rq)
 {
     const struct record *r =
         rq->ignore_value ? record_find(kv, slice_of(rq->key)) : NULL;
 
     if (r != NULL && r->is_cold) {
-        /* If the fetch is full, the next trial requests the value again. */
+        /*
+         * If the batch to fetch is full, the next trial requests the value
+         * again.
+         */
         (void)cache_want(kv, r);
     }
     return r != NULL ? r->value_size : 0;
 }
 
-/* Request the cold values that the chosen puts keep. Their sizes are summed as
- * in check_put(), which needs no further value once the limit is exceeded. */
+/*
+ * Request the cold values that the puts with ignore_value in the chosen lists
+ * keep. Their sizes are summed as in check_put(), which needs no further value
+ * once the limit is exceeded.
+ */
 static void want_kept_values(struct txn_execution *x, const txn_request *rq,
                              const Etcdserverpb__TxnResponse *rs)
 {
@@ -365,8 +388,10 @@ bool txn_has_values(struct kv *kv, const txn_request *rq, size_t *work)
     arena_init(&arena);
     choose(&x, rq, &rs);
     if (x.lacks_value) {
-        /* The values of the last fetch are no longer needed: kv->orders has the
-         * results of their comparisons. */
+        /*
+         * Allow eviction of the values that were fetched last: kv->orders has
+         * the results of their comparisons.
+         */
         cache_release_held(kv);
     } else if (may_compare(&x)) {
         want_kept_values(&x, rq, &rs);
@@ -461,7 +486,10 @@ static enum status check(struct txn_execution *x, const txn_request *rq,
 
 /* ---- execution ----------------------------------------------------------- */
 
-/* In the parts of a response, only the revision of the header is set. */
+/*
+ * Returns the header for the response of one operation. Only its revision is
+ * set.
+ */
 static Etcdserverpb__ResponseHeader *header(const struct txn_execution *x)
 {
     Etcdserverpb__ResponseHeader *h = arena_alloc(x->txn.arena, sizeof(*h));
@@ -568,8 +596,10 @@ static void execute_put(struct txn_execution *x,
     part->response_put = rs;
     if ((rq->ignore_value || rq->ignore_lease) &&
         !kv_get(x->kv, slice_of(rq->key), &pair)) {
-        /* An earlier delete without an end, in the same list, has deleted the
-         * key: no lease or value is left to keep. */
+        /*
+         * An earlier delete of an open-ended range, in the same list, has
+         * deleted the key: no lease or value is left to keep.
+         */
         put.ignore_value = put.ignore_lease = false;
     }
     put.prev_kv = rq->prev_kv && may_copy_previous(x) &&
@@ -695,7 +725,10 @@ size_t txn_cost_of_delete(const struct kv *kv,
     return i.single ? 0 : interval_count(kv, &i) * TXN_DELETED_KEY_BYTES;
 }
 
-/* As holds() counts the keys. A value may be compared to its end. */
+/*
+ * Estimate the cost of a comparison, counting keys as holds() does. In the
+ * worst case, every byte of a value is compared.
+ */
 static size_t cost_of_comparison(const struct kv *kv,
                                  const Etcdserverpb__Compare *c)
 {

@@ -5,7 +5,8 @@
  * All comparisons are evaluated first, also those of nested transactions
  * (TXN6). Then all reasons to refuse are checked, and only then anything
  * changes. So nothing is ever rolled back. The operations are executed in
- * order, each sees the changes of those before it, and all have one revision.
+ * order, each sees the changes of those before it, and all changes get the same
+ * revision.
  *
  * A range that is large or of an old revision is not read here, nor are large
  * previous pairs (prev_kv). The result lists these reads, to be done in steps:
@@ -20,8 +21,11 @@
  * have TXN_OPS_TOTAL times ops_max operations. */
 #define TXN_OPS_MAX 128
 #define TXN_OPS_TOTAL 32
-/* The compared_max of a transaction in the log. It must be the same on all
- * members. The text of the status repeats this number. */
+/*
+ * The value of txn.compared_max for a transaction in the Raft log. It must be
+ * the same on all members. The text of ST_COMPARE_TOO_LARGE repeats this
+ * number.
+ */
 #define TXN_COMPARED_KEYS_MAX 50000
 /*
  * The limit on the total size of the values that puts with ignore_value write
@@ -72,11 +76,13 @@ size_t txn_cost_of_delete(const struct kv *kv,
 #define TXN_DELETED_KEY_BYTES 256
 #define TXN_COMPARED_KEY_BYTES 64
 
-/* Ranges that the response does not have yet, in the order of the
- * operations. */
+/*
+ * A list of the reads (ranges and previous pairs) that the response still
+ * lacks, in the order of the operations.
+ */
 struct txn_deferred {
     struct txn_deferred *next;
-    const void *response; /* of the operation */
+    const void *response; /* the operation's response that lacks the pairs */
     struct kv_read read;
 };
 
@@ -87,8 +93,14 @@ struct txn_result {
     /* The number of keys that comparisons of ranges have visited. It is set
      * with any status. */
     size_t n_compared;
-    size_t read_work;    /* of the pairs that were read at once (task.h) */
-    size_t copied_bytes; /* by ignore_value, until the limit is exceeded */
+    size_t read_work;    /* work (task.h) of the reads that were not deferred */
+
+    /*
+     * Total size of the values that ignore_value writes again. Counting stops
+     * once TXN_COPIED_BYTES_MAX is exceeded.
+     */
+    size_t copied_bytes;
+
     /* If a read-only transaction compares cold values, these are some of their
      * keys. They point into the store, and are valid until the next write. */
     struct slice *cold_keys;
@@ -110,9 +122,11 @@ struct txn {
     /* True if this member sends the response. If not, no range and no previous
      * pair is read. */
     bool is_awaited;
-    /* True for the transaction of a log entry, which runs after kv_begin().
-     * False for a read-only one. That may also run while another revision is
-     * partly written, if it has no comparisons. */
+    /*
+     * True for the transaction of a log entry, which runs after kv_begin().
+     * False for a read-only transaction, which may also run while another
+     * revision is partly written, if it has no comparisons.
+     */
     bool writes;
     /* Required if writes is set. It is called for each put of the chosen lists
      * before anything changes. A status other than ST_OK rejects the
@@ -133,7 +147,7 @@ bool txn_has_values(struct kv *kv, const Etcdserverpb__TxnRequest *rq,
 bool txn_put_has_value(struct kv *kv, const Etcdserverpb__PutRequest *rq);
 
 /*
- * Execute a transaction. The result is in the arena. That of a read-only
+ * Execute a transaction. The result is in the arena. The result of a read-only
  * transaction also points into the store, and is valid until the next write.
  * The caller sets the outer header. With a status other than ST_OK, nothing
  * changed (TXN12, TXN13).
@@ -169,8 +183,10 @@ size_t txn_summarize(const Etcdserverpb__TxnResponse *rs, int64_t *numbers,
 
 /* A transaction that was executed earlier. */
 struct txn_summary {
-    int64_t revision_before, revision_after; /* of the store */
-    const int64_t *numbers;                  /* of txn_summarize() */
+    /* The store's revision before and after the transaction. */
+    int64_t revision_before, revision_after;
+
+    const int64_t *numbers;                  /* the output of txn_summarize() */
     size_t n_numbers;
 };
 /*

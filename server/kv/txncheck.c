@@ -23,7 +23,7 @@ static size_t widest(const txn_request *rq)
 /* The limits on the number of operations, and how much of them the outer
  * transactions have used. */
 struct budget {
-    size_t left;  /* for this level and those below it (TXN1) */
+    size_t left;  /* operations allowed at this level and below (TXN1) */
     size_t total; /* operations seen, at all levels */
     size_t total_max;
     struct txn_excess *excess;
@@ -96,21 +96,26 @@ static enum status check_txn(const txn_request *rq, struct budget *b)
  * second is checked. This struct marks the hidden writes.
  */
 struct hidden {
-    const struct hidden *outer; /* starts earlier */
-    size_t keys, keys_end;      /* this part of the list */
+    /* The hidden writes of an enclosing transaction. */
+    const struct hidden *outer;
+
+    size_t keys, keys_end;      /* indexes into writes.keys: [keys, keys_end) */
     size_t ranges, ranges_end;
 };
 
 /* A key that is put, or that is deleted as a single key. */
 struct written {
     struct slice key;
-    struct written *next; /* of the same bucket, written earlier */
+    struct written *next; /* the previous key that was added to this bucket */
 };
 
 struct writes {
     struct written *keys;
-    struct written **buckets; /* of keys, by hash; a power of two */
-    struct interval *ranges;  /* that are deleted */
+
+    /* Hash table of keys; n_buckets is a power of two. */
+    struct written **buckets;
+
+    struct interval *ranges;  /* the deleted ranges */
     size_t n_keys, n_ranges, n_buckets;
 };
 

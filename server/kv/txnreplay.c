@@ -58,9 +58,12 @@ struct replay {
     const struct kv *kv;
     struct arena *arena;
     const struct txn_summary *summary;
-    size_t n_taken;                 /* of its numbers */
+    size_t n_taken;                 /* numbers of the summary that were used */
     uint32_t n_subs;                /* changes of the operations so far */
-    struct txn_deferred **deferred; /* where the next one goes */
+
+    /* Where the next deferred read is appended. */
+    struct txn_deferred **deferred;
+
     bool is_compacted;
 };
 
@@ -201,8 +204,10 @@ enum status txn_replay(const struct kv *kv, const Etcdserverpb__TxnRequest *rq,
 
     *out = (struct txn_result){0};
     replay_txn(&r, rq, &out->response);
-    /* The summary may not fit, because a client can send another request with
-     * the same hash. */
+    /*
+     * Check that the summary fits the request, because a client can send a
+     * different request with the same hash.
+     */
     if (r.n_taken != summary->n_numbers ||
         moment(&r).revision != summary->revision_after) {
         return ST_REUSED_SEQUENCE;

@@ -14,12 +14,12 @@
 struct walk {
     access_fn *fn;
     void *context;
-    enum status status; /* the first that was not ST_OK */
+    enum status status; /* the first status that was not ST_OK */
 };
 
 static const ProtobufCBinaryData none = {0, NULL};
 
-/* ---- steps --------------------------------------------------------------- */
+/* ---- reporting one access ------------------------------------------------ */
 
 static void visit(struct walk *w, const struct access *a)
 {
@@ -103,7 +103,7 @@ static void on_operations(struct walk *w, Etcdserverpb__RequestOp *const *ops,
         case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN:
             on_txn(w, op->request_txn);
             break;
-        default: /* an operation of a later version does nothing */
+        default: /* an unknown operation accesses no key */
             break;
         }
     }
@@ -133,9 +133,10 @@ static void on_watch(struct walk *w, const void *m)
 
     if (rq->request_union_case ==
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST) {
+        /* An empty key means the first possible key (WAT4). */
         touch(w, AUTH_READ,
               rq->create_request->key.len > 0 ? rq->create_request->key : first,
-              rq->create_request->range_end); /* WAT4 */
+              rq->create_request->range_end);
     }
 }
 
@@ -172,7 +173,7 @@ static void on_leases(struct walk *w, const void *m)
     uint8_t zero = 0;
     ProtobufCBinaryData all = {1, &zero};
 
-    (void)m; /* has no fields */
+    (void)m; /* the request has no fields */
     touch(w, AUTH_READ, all, all);
 }
 
@@ -311,7 +312,9 @@ static void on_alarm(struct walk *w, const void *m)
 struct row {
     const ProtobufCMessageDescriptor *type;
     enum access_rule rule;
-    void (*each)(struct walk *w, const void *m); /* ACCESS_KEYS */
+
+    /* Lists the accesses of a message. Set only for ACCESS_KEYS. */
+    void (*each)(struct walk *w, const void *m);
 };
 
 #define ETCD(name) &etcdserverpb__##name##__descriptor
@@ -544,12 +547,17 @@ enum status access_check_command(const struct access_state *s,
          * empty command, and auth_apply() checks a change of users. */
         return ST_OK;
     }
-    /* The user must be able to read the key of the token. Otherwise it could
-     * guess tokens. */
+    /*
+     * The user must be able to read the lock key that the fencing token names.
+     * Otherwise the user could guess tokens.
+     */
     if (c->fence != NULL) {
         st = auth_check(s->auth, who, slice_of(c->fence->key),
                         (struct slice){NULL, 0}, AUTH_READ);
     }
-    /* All members of the union are pointers to messages. */
+    /*
+     * c->put stands for any kind of command: all members of the union are
+     * pointers to messages.
+     */
     return st == ST_OK ? access_check(s, who, &c->put->base) : st;
 }

@@ -21,7 +21,7 @@ struct access {
     int64_t lease;
 };
 
-/* A status other than ST_OK ends the walk. */
+/* Called for each access. A status other than ST_OK ends access_each(). */
 typedef enum status access_fn(void *context, const struct access *a);
 
 /* The rule for which users may send a type of message. */
@@ -49,8 +49,11 @@ struct access_state {
  * auth_check() and auth_check_root(). */
 enum status access_check(const struct access_state *s, struct auth_subject who,
                          const ProtobufCMessage *m);
-/* The same for a command, with its fence. A command that a member proposed
- * itself is always permitted. session.c decides who may use a session. */
+/*
+ * As access_check(), for a command and its fencing token. A command that a
+ * member proposed itself is always permitted. session.c decides who may use a
+ * session.
+ */
 enum status access_check_command(const struct access_state *s,
                                  const Pawl__Command__V1__Command *c);
 

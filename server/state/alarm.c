@@ -78,7 +78,7 @@ void command_alarm(struct applier *a, const Etcdserverpb__AlarmRequest *rq,
     }
 }
 
-/* ---- what they refuse ---------------------------------------------------- */
+/* ---- commands that alarms reject ----------------------------------------- */
 
 bool command_adds_data(const Pawl__Command__V1__Command *c)
 {
@@ -110,10 +110,11 @@ static bool changes_data(const Pawl__Command__V1__Command *c)
 
 /*
  * Alarms do not reject the commands that members propose themselves, because
- * members rely on them. There are three exceptions, which would change the keys
- * or their history: CORRUPT rejects them, and the member proposes them again
- * later. Two are checked here: the removal of a waiter, and automatic
- * compaction. command_lease_revoke() checks the expiry of a lease.
+ * members rely on them. Three such commands are exceptions, because they would
+ * change the keys or their history: CORRUPT rejects them, and the member
+ * proposes them again later. Two of the three are checked here: the removal of
+ * a waiter, and automatic compaction. command_lease_revoke() checks the expiry
+ * of a lease.
  */
 enum status alarms_check(const struct applier *a,
                          const Pawl__Command__V1__Command *c)

@@ -4,10 +4,10 @@
  *
  * Invariants, which applier_check() asserts: An entry is partly applied exactly
  * while a delete, a transaction or the end of a lease has work left. At all
- * other times the digest includes every noted row. After each step, the keys of
- * the leases are exactly the keys of the store that name a lease, and each lock
- * entry is in its queue. Changes are taken only after they are applied, and
- * are persisted only after they are taken.
+ * other times the digest includes every row that was passed to applier_note().
+ * After each step, the keys of the leases are exactly the keys of the store
+ * that name a lease, and each lock entry is in its queue. Changes are taken
+ * only after they are applied, and are persisted only after they are taken.
  */
 #include "server/state/applier.h"
 
@@ -267,7 +267,7 @@ bool applier_is_settled(const struct applier *a)
     return !kv_is_writing(a->kv);
 }
 
-/* ---- what was left for later --------------------------------------------- */
+/* ---- background work ----------------------------------------------------- */
 
 static void note_removed_stamp(void *context, int64_t revision)
 {
@@ -332,7 +332,10 @@ void applier_swap(struct applier *a, struct applier *other)
 {
     struct applier was = *a;
 
-    /* Claims must not refer to the old state, which another thread may free. */
+    /*
+     * Cancel the lease claims (lease.h), because they refer to the old state,
+     * which another thread may free.
+     */
     leases_cancel_claims(a->leases);
     *a = *other;
     *other = was;
@@ -380,8 +383,11 @@ size_t applier_memory_bytes(const struct applier *a)
            locks_memory_bytes(a->locks) + stamps_memory_bytes(a->stamps);
 }
 
-/* The rows of leases change in one transaction, so the WAL may need space for
- * all of them. They are smaller than the leases in memory. */
+/*
+ * The rows of leases change in one transaction, so the WAL may need space for
+ * all of them. The memory of the leases is an upper bound on the size of these
+ * rows.
+ */
 size_t applier_delete_bytes(const struct applier *a)
 {
     return kv_tombstone_bytes(a->kv) + leases_memory_bytes(a->leases);
@@ -400,8 +406,10 @@ void applier_persisted(struct applier *a, raft_index index)
         done++;
     }
     if (done < a->n_marks && a->marks[done].index == index) {
-        /* Only one mark is done: after trim(), the next changeset may have the
-         * same index. */
+        /*
+         * Drop only the first mark with this index: after trim(), the next
+         * changeset may have the same index, and is not persisted yet.
+         */
         done++;
     }
     if (done == 0) {

@@ -25,15 +25,19 @@ struct applier;
 
 /* The result of a command, for the request that waits for it. */
 struct applied {
-    /* These identify the request, as in the command. request is 0 if no request
-     * waits. */
+    /*
+     * These fields are copied from the command, and identify the request.
+     * request is 0 if no request waits.
+     */
     uint64_t member, incarnation, request;
     enum status status;
     /* A more detailed error than status_text(), from the arena; or NULL. */
     const char *text;
-    int64_t revision; /* of the store after this entry, for the header */
-    /* The command has a sequence, and status is the outcome of every attempt
-     * with that sequence. */
+    int64_t revision; /* the store's revision after this entry */
+    /*
+     * True if the command has a sequence number (an exactly-once write), and
+     * status is the outcome of every attempt with that number.
+     */
     bool is_recorded;
     /* An earlier entry has executed the command. This entry has changed
      * nothing, and repeats the result and the revision of the earlier one. */
@@ -44,8 +48,8 @@ struct applied {
      * entries of a joint configuration change. */
     bool half_done;
     bool permissions_changed; /* may also be set if none have changed */
-    size_t work;              /* of the last step, in the units of task.h */
-    unsigned level;           /* as in the command */
+    size_t work;              /* work of the last step, in the units of task.h */
+    unsigned level;           /* the level (level.h) that the command needs */
     /* If prev_kvs.rq is not NULL, put or delete_range lacks its previous pairs,
      * because they are large, cold or old. The caller reads them in steps, with
      * a struct kv_pin. rq is from the arena. */
@@ -80,7 +84,7 @@ struct applied {
         } lock_release;
         bool guard_changed;
         bool has_alarm;          /* the alarm is active, or was until now */
-        uint64_t login_revision; /* as in the command */
+        uint64_t login_revision; /* the auth_revision of the Login command */
     };
 };
 
@@ -89,10 +93,10 @@ struct applied {
 /* A member, as in the replicated state. The applier owns the strings. */
 struct member {
     uint64_t id;
-    char *name; /* "" until published */
+    char *name; /* "" until the member has published its name */
     char **peer_urls;
     size_t n_peer_urls;
-    char **client_urls; /* none until published */
+    char **client_urls; /* empty until the member has published them */
     size_t n_client_urls;
     bool is_learner;
     bool auto_promote; /* a learner that becomes a voter once caught up */
@@ -112,8 +116,9 @@ struct applier *applier_new(void);
 void applier_free(struct applier *a);
 /*
  * Set the member that runs this applier. A transaction's ranges and previous
- * pairs are read only by the member that sends the response; no result depends
- * on that. Without this call, they are always read.
+ * pairs are read only by the member that sends the response; the replicated
+ * state does not depend on these reads. Without this call, they are always
+ * read.
  */
 void applier_set_self(struct applier *a, uint64_t member, uint64_t incarnation);
 /* Set the highest level that applier_step() applies. By default there is no
@@ -141,10 +146,19 @@ int64_t applier_uptime_s(const struct applier *a);
  * access_check(). */
 enum status applier_permits(const struct applier *a, struct auth_subject who,
                             const ProtobufCMessage *request);
-raft_index applier_index(const struct applier *a);  /* last applied */
-raft_term applier_term(const struct applier *a);    /* of that entry */
-uint64_t applier_checksum(const struct applier *a); /* likewise */
-unsigned applier_level(const struct applier *a); /* of the cluster: level.h */
+
+/* Returns the index of the last applied entry. */
+raft_index applier_index(const struct applier *a);
+
+/* Returns the term of the last applied entry. */
+raft_term applier_term(const struct applier *a);
+
+/* Returns the checksum of the last applied entry. */
+uint64_t applier_checksum(const struct applier *a);
+
+/* Returns the level of the cluster: see level.h. */
+unsigned applier_level(const struct applier *a);
+
 /* The members, sorted by id. */
 const struct member *applier_members(const struct applier *a, size_t *n);
 
@@ -232,9 +246,9 @@ void applier_apply(struct applier *a, const struct raft_entry *e,
 
 /*
  * Inspect a committed entry that is not applied yet, to find which lease it may
- * end. Keepalives of other leases then need not wait for it. This changes no
- * replicated state. Pass the entry after applier_foreseen(), which is at least
- * applier_index().
+ * end. Keepalives of other leases then need not wait for the entry. This
+ * changes no replicated state. Pass the entry after applier_foreseen(), which
+ * is at least applier_index().
  */
 void applier_foresee(struct applier *a, const struct raft_entry *e);
 raft_index applier_foreseen(const struct applier *a);
@@ -256,8 +270,13 @@ bool applier_work(struct applier *a, size_t n_max);
  * pass it to the state thread, or call changeset_free().
  */
 struct changeset *applier_take_changes(struct applier *a);
-bool applier_has_changes(const struct applier *a); /* there are some to take */
-size_t applier_changes_bytes(const struct applier *a); /* waiting to be taken */
+
+/* Returns true if applier_take_changes() would return a changeset. */
+bool applier_has_changes(const struct applier *a);
+
+/* Returns the size of the changes that wait to be taken. */
+size_t applier_changes_bytes(const struct applier *a);
+
 /* The memory for keys, leases, locks and stamps; it does not include the
  * changes that wait to be taken, or the cache of long values. */
 size_t applier_memory_bytes(const struct applier *a);
@@ -287,7 +306,7 @@ bool applier_load_lease(struct applier *a, int64_t id, int64_t ttl_s,
 /* Load the recorded end of a lease, or with id 0 the lease time (lease.h). Call
  * it after the leases are loaded. */
 bool applier_load_lease_time(struct applier *a, int64_t id, int64_t ms);
-/* Call it after the leases are loaded. */
+/* Load a slot of a session. Call it after the leases are loaded. */
 bool applier_load_slot(struct applier *a, const struct lease_slot *slot);
 /* Records must be loaded in the order that auth_load() requires. */
 bool applier_load_auth(struct applier *a, const struct auth_record *record);
@@ -314,8 +333,9 @@ bool applier_loaded(struct applier *a, raft_index index, raft_term term,
 /*
  * Swap the states of a and other: so an installed snapshot replaces the state,
  * and pointers to a stay valid. Pointers from applier_kv() and similar
- * functions belong to other afterwards. So does an entry in progress. The
- * settings of applier_set_self() and applier_limit_level() are not swapped.
+ * functions belong to other afterwards. An entry in progress also moves to
+ * other. The settings of applier_set_self() and applier_limit_level() are not
+ * swapped.
  */
 void applier_swap(struct applier *a, struct applier *other);
 

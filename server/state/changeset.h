@@ -19,10 +19,13 @@
 enum changeset_kind {
     CHANGESET_KV = 1,
     CHANGESET_LEASE_GRANTED,
-    CHANGESET_LEASE_REVOKED = 4, /* the numbers are part of the digest */
+    CHANGESET_LEASE_REVOKED = 4, /* fixed: kinds are part of the digest */
     CHANGESET_MEMBERS_CLEARED,   /* the rows of the new list follow */
-    CHANGESET_MEMBER,            /* new or changed */
-    CHANGESET_CONFIGURATION,     /* Raft's, encoded; not in the digest */
+    CHANGESET_MEMBER,            /* a new or changed member */
+
+    /* Raft's encoded configuration. It is not in the digest. */
+    CHANGESET_CONFIGURATION,
+
     /* Only member.id is set. The id may already be stored. */
     CHANGESET_MEMBER_REMOVED,
     /* A change that compaction has removed. It is not in the digest, because
@@ -30,10 +33,13 @@ enum changeset_kind {
     CHANGESET_KV_REMOVED,
     CHANGESET_LEASE_TIME, /* the end of a lease, or with id 0 the lease time */
     CHANGESET_AUTH,       /* a user or role, new, changed or deleted */
-    CHANGESET_ALARM,      /* activated or deactivated */
-    CHANGESET_GUARD,      /* added; or removed, if its lock is empty */
-    CHANGESET_STAMP,      /* a new one, or with revision 0 the uptime */
-    /* Only stamp.revision is set. It is not in the digest either. */
+    CHANGESET_ALARM,      /* an alarm was activated or deactivated */
+    CHANGESET_GUARD,      /* a guard was added, or removed if lock is empty */
+    CHANGESET_STAMP,      /* a new stamp, or with revision 0 the uptime */
+    /*
+     * A stamp that compaction has removed. Only stamp.revision is set. It is
+     * not in the digest.
+     */
     CHANGESET_STAMP_REMOVED,
     /* A slot of a session, as of the end of the changeset. It is not in the
      * digest, which includes each write to the slot instead. */
@@ -92,8 +98,8 @@ struct changeset_field {
 };
 
 struct changeset_value {
-    int64_t number;      /* of a text or bytes: the size */
-    struct slice string; /* of a number or id: empty */
+    int64_t number;      /* the number; for a text or bytes, the size */
+    struct slice string; /* the text or bytes; empty for a number or id */
 };
 
 const struct changeset_field *changeset_fields(enum changeset_kind kind);
@@ -105,15 +111,15 @@ void changeset_set_values(struct changeset_row *row, enum changeset_kind kind,
                           const struct changeset_value *values);
 
 struct changeset {
-    raft_index index;  /* applied up to here ... */
-    raft_term term;    /* ... the term of that entry */
-    uint64_t checksum; /* ... and its checksum */
-    int64_t revision;  /* kv_revision() after it */
-    int64_t compacted; /* kv_compacted() after it */
-    uint64_t digest;   /* applier_digest() after it */
+    raft_index index;  /* the last applied entry */
+    raft_term term;    /* the term of that entry */
+    uint64_t checksum; /* the checksum of that entry */
+    int64_t revision;  /* kv_revision() after that entry */
+    int64_t compacted; /* kv_compacted() after that entry */
+    uint64_t digest;   /* applier_digest() after that entry */
     STAILQ_HEAD(changeset_pages, changeset_page) pages;
     struct changeset_page *last;
-    size_t bytes; /* of all rows */
+    size_t bytes; /* total size of the rows */
 };
 
 /* A page holds only whole rows. A changeset grows by pages, so that nothing is
@@ -131,7 +137,8 @@ raft_index changeset_index(const struct changeset *c);
  * Append a row, and return the number that it adds to the digest. The digest is
  * a sum, so it does not depend on the order of rows. But it must depend on
  * which entry made a change, so the caller passes the index of that entry. For
- * a change of a key it passes 0, because the revision identifies the entry.
+ * a change of a key the caller passes 0, because the revision identifies the
+ * entry.
  */
 uint64_t changeset_append(struct changeset *c, const struct changeset_row *row,
                           raft_index entry);

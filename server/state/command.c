@@ -51,7 +51,11 @@ static enum status apply_put(struct applier *a,
         return st;
     }
     if (rq->prev_kv && kv_is_cold(a->kv, slice_of(rq->key))) {
-        out->prev_kvs.revision = kv_revision(a->kv); /* still the old one */
+        /*
+         * The revision before the put: the new one is not counted until
+         * kv_end().
+         */
+        out->prev_kvs.revision = kv_revision(a->kv);
         out->prev_kvs.sub = KV_WHOLE_REVISION;
         txn_read_replaced(rq, arena, &out->prev_kvs);
     }
@@ -69,7 +73,11 @@ apply_delete_range(struct applier *a,
     st = kv_delete_range(a->kv, rq, arena, &out->delete_range);
     if (rq->prev_kv && out->delete_range.deleted > 0 &&
         out->delete_range.n_prev_kvs == 0) {
-        out->prev_kvs.revision = kv_revision(a->kv); /* still the old one */
+        /*
+         * The revision before the delete: the new one is not counted until
+         * kv_end().
+         */
+        out->prev_kvs.revision = kv_revision(a->kv);
         out->prev_kvs.sub = KV_WHOLE_REVISION;
         txn_read_deleted(rq, arena, &out->prev_kvs);
     }
@@ -234,7 +242,7 @@ static const char *describe_holder(const struct applier *a, const command *c,
 struct guard_walk {
     const struct guards *guards;
     struct slice lock;           /* the lock of the command's token, or empty */
-    const struct guard *refuses; /* with ST_GUARDED */
+    const struct guard *refuses; /* the guard that caused ST_GUARDED */
 };
 
 /* Reject a write below a prefix that another lock guards. The keys of a lease
@@ -259,8 +267,11 @@ static enum status check_access(void *context, const struct access *access)
     return ST_OK;
 }
 
-/* Reject a command that writes below a guarded prefix without a token of its
- * lock. check_fence() has already verified the token, if there is one. */
+/*
+ * Reject a command that writes below a guarded prefix without a fencing token
+ * of the guard's lock. check_fence() has already verified the token, if there
+ * is one.
+ */
 static enum status check_guards(const struct applier *a, const command *c,
                                 struct arena *arena, struct applied *out)
 {
@@ -273,7 +284,10 @@ static enum status check_guards(const struct applier *a, const command *c,
     if (c->fence != NULL) {
         (void)lock_name_of_key(slice_of(c->fence->key), &w.lock);
     }
-    /* All members of the union are pointers to messages. */
+    /*
+     * c->put stands for any kind of command: all members of the union are
+     * pointers to messages.
+     */
     if (access_each(&c->put->base, check_access, &w) == ST_OK) {
         return ST_OK;
     }

@@ -24,15 +24,19 @@ struct guard {
 struct guards {
     struct guard *list; /* ascending by prefix */
     size_t n;
-    /* For each guard, the place of the next one with another lock, or n. So a
-     * check need not visit each guard of a range. */
+    /*
+     * For each guard, the index of the next guard that has a different lock, or
+     * n. So a check need not visit each guard of a range.
+     */
     uint16_t next_lock[GUARDS_MAX];
 };
 
 void guards_release(struct guards *gs);
 
-/* The place of the first guard that covers key or comes after it; gs->n if
- * there is none. */
+/*
+ * Returns the index of the first guard that covers key or comes after it, or
+ * gs->n if there is none.
+ */
 size_t guards_seek(const struct guards *gs, struct slice key);
 /* Returns true if g covers a key of the range, which is given as in a request
  * of etcd. g must not come before guards_seek(key). */
@@ -45,8 +49,10 @@ enum status guard_check(const struct guard *g);
 /* The first guard whose prefix overlaps this one, or NULL. */
 const struct guard *guards_find_overlap(const struct guards *gs,
                                         struct slice prefix);
-/* g is copied. The statuses are those of guard_check(), ST_GUARD_OVERLAP and
- * ST_TOO_MANY_GUARDS. */
+/*
+ * Add a copy of g. The statuses are those of guard_check(), ST_GUARD_OVERLAP
+ * and ST_TOO_MANY_GUARDS.
+ */
 enum status guards_add(struct guards *gs, const struct guard *g);
 /* Returns false if no guard has exactly this prefix. */
 bool guards_remove(struct guards *gs, struct slice prefix);

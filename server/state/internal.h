@@ -16,12 +16,15 @@
 struct mark {
     raft_index index;
     int64_t revision;
-    uint64_t n_removals; /* as in the applier, when it was taken */
+    uint64_t n_removals; /* applier.n_removals when the changeset was taken */
 };
 
 struct applier {
-    uint64_t self, incarnation; /* 0: not known */
-    unsigned level, level_max;  /* of the state; of applier_limit_level() */
+    uint64_t self, incarnation; /* see applier_set_self(); 0: not set */
+
+    /* The level of the cluster, and the limit of applier_limit_level(). */
+    unsigned level, level_max;
+
     struct kv *kv;
     raft_index previous_wanted; /* the last entry given to previous_want() */
     struct leases *leases;
@@ -36,14 +39,14 @@ struct applier {
     struct alarm *alarms; /* as applier_alarms() returns them */
     size_t n_alarms;
     raft_index index;
-    raft_term term;    /* of the entry at index, or of the one being applied */
-    uint64_t checksum; /* of the same entry */
-    uint64_t digest;   /* of the state at index */
+    raft_term term;    /* term of the entry at index, or of the one in progress */
+    uint64_t checksum; /* checksum of the same entry */
+    uint64_t digest;   /* digest of the state at index */
     /* The changes since applier_take_changes(). Their digest includes the entry
      * in progress. */
     struct changeset *changes;
     raft_index taken; /* the index of the last changeset that was taken */
-    size_t n_noted;   /* kv_changes() that were noted already */
+    size_t n_noted;   /* how many of kv_changes() are in the changeset */
     /* The work that the next step continues, in addition to an unfinished
      * delete in the store. At most one of these two is set. */
     struct txn_result *txn; /* a transaction with operations left */
@@ -54,7 +57,7 @@ struct applier {
     /* The rows that compaction has removed since the start: how many were added
      * to changesets, taken with them, and deleted from state.db. */
     uint64_t n_removals, n_removals_taken, n_removals_persisted;
-    struct mark *marks; /* taken and not yet persisted, in order */
+    struct mark *marks; /* changesets taken but not persisted, in order */
     size_t n_marks, marks_capacity;
     struct applier_figures figures;
 };
@@ -88,7 +91,7 @@ enum status alarms_check(const struct applier *a,
  * txn_has_values(). */
 bool command_has_values(struct applier *a, const Pawl__Command__V1__Command *c,
                         size_t *work);
-/* c is NULL if the entry could not be decoded. */
+/* Check and execute a command. c is NULL if the entry could not be decoded. */
 void command_apply(struct applier *a, const Pawl__Command__V1__Command *c,
                    struct arena *arena, struct applied *out);
 void configuration_apply(struct applier *a, const struct raft_entry *e,
@@ -117,7 +120,10 @@ enum status command_lock_release(struct applier *a,
 /* Delete keys of a->revoking until the step is full. The lease ends with its
  * last key. */
 void command_continue_revoke(struct applier *a);
-/* After a recovery: make every lease an orphaned one (lease.h). */
+/*
+ * After a recovery from the loss of a quorum or from a backup, mark every lease
+ * as orphaned (lease.h).
+ */
 void command_orphan_leases(struct applier *a);
 
 /* ---- level.c ------------------------------------------------------------- */
@@ -136,7 +142,10 @@ bool session_admit(struct applier *a, const Pawl__Command__V1__Command *c,
  * revision_before is the revision of the store before the entry. */
 void session_record(struct applier *a, int64_t revision_before,
                     struct arena *arena, struct applied *out);
-/* Note the removal of the slots of a lease that is about to end. */
+/*
+ * Add the removal of a lease's slots to the changeset. Call it just before the
+ * lease ends.
+ */
 void session_end(struct applier *a, int64_t lease);
 /* Add the changed slots to the changeset, just before it is taken. */
 void sessions_store(struct applier *a);

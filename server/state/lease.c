@@ -19,9 +19,9 @@ struct attachment {
 
 struct slot {
     struct lease_slot kept; /* it owns the bytes of its outcome */
-    struct budget *share;   /* as in struct lease; NULL for slot 0 */
+    struct budget *share;   /* the client's share; NULL for slot 0 */
     SLIST_ENTRY(slot) link;
-    bool is_unstored; /* it is in leases.unstored_slots */
+    bool is_unstored; /* the slot is in leases.unstored_slots */
     LIST_ENTRY(slot) unstored_link;
 };
 
@@ -29,7 +29,7 @@ struct lease_claim {
     LIST_ENTRY(lease_claim) link;
     struct leases *leases; /* NULL: the claim was canceled */
     struct budget *share;
-    size_t n; /* reserved in that share */
+    size_t n; /* leases and slots reserved in the share */
 };
 
 /* Encode an id big-endian with its sign bit inverted, so that the byte order of
@@ -118,7 +118,7 @@ struct lease_claim *leases_claim(struct leases *ls, size_t n, const char *user,
 {
     struct lease_claim *claim = mem_alloc(1, sizeof(*claim));
 
-    ASSERT(n > 0); /* otherwise the share could be freed */
+    ASSERT(n > 0); /* with n == 0, budget_close() could free the share */
     claim->leases = ls;
     claim->share = budget_open_client(&ls->shares, user, peer);
     claim->n = n;

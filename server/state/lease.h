@@ -6,8 +6,8 @@
  * changes only when commands are applied, and is the same on every member. The
  * timed part (renew, expired) is used only by the leader. The caller passes the
  * monotonic time. The timed part changes no replicated state. It only causes
- * proposals: a revoke when a lease expires, and a checkpoint to record
- * remaining TTLs for the next leader. Main thread.
+ * proposals: a revoke when a lease expires, and a checkpoint, which is a log
+ * entry that records remaining TTLs for the next leader. Main thread.
  */
 #ifndef PAWL_LEASE_H
 #define PAWL_LEASE_H
@@ -25,10 +25,11 @@ void leases_free(struct leases *ls);
 /* ---- shares -------------------------------------------------------------- */
 
 /*
- * Leases outlive connections, and every member holds all of them. Their number
- * is divided among the clients by the rule of proto/base/budget.h. A member can
- * attribute a lease to a client only if the grant came through this member,
- * after its start and its last installed snapshot.
+ * Leases outlive connections, and every member holds all of them. So their
+ * number is limited, and each client gets a share of the limit by the rule of
+ * proto/base/budget.h. A member can attribute a lease to a client only if the
+ * grant came through this member, after its start and its last installed
+ * snapshot.
  *
  * A claim reserves room in the share of a client for the leases and slots that
  * one proposed command may create. So requests that arrive together cannot all
@@ -95,17 +96,21 @@ uint64_t lease_granted_index(const struct leases *ls, int64_t id);
 /*
  * An orphaned lease was granted before a recovery, by the old cluster. Its
  * client may still rely on it, so it keeps its keys for its full TTL. But the
- * recovery may have lost its end, so the client can no longer renew or use it.
- * No entry of this cluster has granted it, so its index is LEASE_ORPHANED.
+ * recovery may have lost the revoke of the lease, so the client can no longer
+ * renew or use it. No entry of this cluster has granted it, so its index is
+ * LEASE_ORPHANED.
  */
 #define LEASE_ORPHANED 0
-void lease_orphan(struct leases *ls, int64_t id); /* it must exist */
+void lease_orphan(struct leases *ls, int64_t id); /* the lease must exist */
 bool lease_is_orphaned(const struct leases *ls, int64_t id);
 /* Remove a lease. The caller deletes its keys, and detaches them before the
  * same id is used again. */
 enum status lease_revoke(struct leases *ls, int64_t id);
 bool lease_exists(const struct leases *ls, int64_t id);
-int64_t lease_ttl_s(const struct leases *ls, int64_t id); /* granted; 0: none */
+
+/* Returns the granted TTL, or 0 if the lease does not exist. */
+int64_t lease_ttl_s(const struct leases *ls, int64_t id);
+
 /*
  * A key is attached to at most one lease. Call these for each kv_change. id 0
  * is ignored. lease_attach() needs a lease that exists, and is idempotent.
@@ -127,9 +132,15 @@ uint64_t leases_time(const struct leases *ls);
  * again. Returns false if there is no such lease.
  */
 bool lease_record_end(struct leases *ls, int64_t id, uint64_t end_ms);
-uint64_t lease_recorded_end(const struct leases *ls, int64_t id); /* 0: none */
+
+/* Returns the recorded end of a lease, or 0 if it has no record. */
+uint64_t lease_recorded_end(const struct leases *ls, int64_t id);
+
 size_t leases_count(const struct leases *ls);
-size_t leases_memory_bytes(const struct leases *ls); /* with attached keys */
+
+/* The result includes the index of attached keys. */
+size_t leases_memory_bytes(const struct leases *ls);
+
 /* Returns the ids of all *n leases in ascending order. The caller frees the
  * array. */
 int64_t *leases_ids(const struct leases *ls, size_t *n);
@@ -159,17 +170,17 @@ struct lease_slot {
     int64_t sequence;
     uint64_t request_hash;
     enum status status;
-    int64_t revision;     /* of the store after the write */
+    int64_t revision;     /* the store's revision after the write */
     struct slice outcome; /* a packed Outcome of command.proto */
 };
 
 /* Only the user that has granted a lease may use it as a session. */
 struct lease_owner {
     uint64_t user;       /* auth_user_id(); 0: none */
-    bool wanted_session; /* it was granted by Session/Open */
+    bool wanted_session; /* the lease was granted by Session/Open */
 };
 
-void lease_set_owner(struct leases *ls, int64_t id, /* it must exist */
+void lease_set_owner(struct leases *ls, int64_t id, /* the lease must exist */
                      struct lease_owner owner);
 /* All zero if there is no such lease. */
 struct lease_owner lease_owner(const struct leases *ls, int64_t id);
@@ -203,7 +214,7 @@ const struct lease_slot *leases_take_unstored_slot(struct leases *ls);
  * applied all entries of earlier terms. Each lease gets its recorded remaining
  * TTL, or else its full TTL, plus extra_ms (LEA9). Leases expire only between
  * start and stop. The TTL of a lease that is granted meanwhile starts with the
- * next timed call, because applying an entry reads no clock.
+ * next call that is given the time, because applying an entry reads no clock.
  *
  * previous_ms is how long the previous leader led. If leaders change often,
  * remaining TTLs are recorded early.
@@ -253,8 +264,8 @@ struct lease_expiry lease_expiry(const struct leases *ls, int64_t id,
  * Store the ids of up to max expired leases, and return how many. Each lease is
  * reported only once, because the caller proposes its revoke, and a second
  * revoke could end a new lease with the same id. The list ends early when its
- * leases have keys_max keys together, or when the call has found many overdue
- * leases for leases_to_log().
+ * leases have keys_max keys together, or when the call has found many leases
+ * whose keepalive is overdue, and queued them for leases_to_log().
  */
 size_t leases_expired(struct leases *ls, uint64_t now_ms, int64_t *ids,
                       size_t max, size_t keys_max);
@@ -278,8 +289,11 @@ void lease_mark_logged(struct leases *ls, int64_t id);
 bool leases_have_renewals(const struct leases *ls);
 /* The lease time as of now. */
 uint64_t leases_time_now(const struct leases *ls, uint64_t now_ms);
-/* True if recorded ends have become so inexact that a checkpoint is needed for
- * the lease time alone. */
+/*
+ * Returns true if the lease time in the log is so far behind that a checkpoint
+ * is needed only to advance it. Otherwise a new leader would give leases with a
+ * recorded end too much time.
+ */
 bool leases_time_is_old(const struct leases *ls, uint64_t now_ms);
 
 /* Assert the invariants of the timer, in O(n). For tests. */

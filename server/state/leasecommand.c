@@ -10,7 +10,7 @@
 /* The limit on the lease time and on a remaining TTL, so that their sum fits in
  * a column of state.db. */
 #define LEASE_TIME_MAX_MS ((uint64_t)INT64_MAX / 2)
-/* The end of a lease looks up this many of its keys at a time. */
+/* A revoke looks up this many keys of the lease at a time. */
 #define REVOKED_KEYS 16
 
 /* ---- leases -------------------------------------------------------------- */
@@ -190,7 +190,10 @@ void command_orphan_leases(struct applier *a)
     for (size_t i = 0; i < n; i++) {
         record_end(a, ids[i], 0);
         lease_orphan(a->leases, ids[i]);
-        note_lease(a, CHANGESET_LEASE_REVOKED, ids[i]); /* replaces its row */
+        /*
+         * Replace the lease's row in state.db: delete it, and insert it again.
+         */
+        note_lease(a, CHANGESET_LEASE_REVOKED, ids[i]);
         note_lease(a, CHANGESET_LEASE_GRANTED, ids[i]);
     }
     free(ids);
@@ -335,7 +338,10 @@ enum status command_lock_acquire(struct applier *a, uint64_t user,
         if (!lease_exists(a->leases, rq->lease)) {
             st = grant(a, rq->lease, rq->ttl,
                        (struct lease_owner){.user = user});
-            /* A retried call finds that the lease exists (I11). */
+            /*
+             * This grant cannot fail: a retried call finds that the lease
+             * exists, and skips it (I11).
+             */
             ASSERT(st == ST_OK);
             out->lock_acquire.granted = true;
         }
@@ -396,8 +402,10 @@ enum status command_lock_release(struct applier *a,
 
     if (!kv_get(a->kv, key, &pair) || pair.create_revision != rq->token ||
         !lock_is_entry(key, pair.lease, NULL)) {
-        /* An old token must not release the lock of another holder (I12), and a
-         * key that is not a lock entry must not be deleted. */
+        /*
+         * Release nothing: an old token must not release the lock of another
+         * holder (I12), and a key that is not a lock entry must not be deleted.
+         */
         return ST_OK;
     }
     if (rq->only_if_waiting && is_granted(a, rq, arena) &&
@@ -409,7 +417,7 @@ enum status command_lock_release(struct applier *a,
         write_reason(a, rq, arena);
     }
     if (rq->revoke_lease) {
-        revoke(a, pair.lease); /* the entry is one of its keys */
+        revoke(a, pair.lease); /* this deletes the entry too */
     } else {
         kv_delete(a->kv, key);
     }
@@ -417,15 +425,18 @@ enum status command_lock_release(struct applier *a,
     return ST_OK;
 }
 
-/* ---- entries that wait --------------------------------------------------- */
+/* ---- committed entries that are not applied yet -------------------------- */
 
 raft_index applier_foreseen(const struct applier *a)
 {
     return a->foreseen > a->index ? a->foreseen : a->index;
 }
 
-/* This function does not check whether the command will be rejected. If it is,
- * a keepalive has only waited longer than necessary. */
+/*
+ * Keepalives wait for a command that may end their lease, even if the command
+ * will be rejected. That only delays them, so this function does not check for
+ * it.
+ */
 void applier_foresee(struct applier *a, const struct raft_entry *e)
 {
     const Pawl__Command__V1__Command *c = NULL;

@@ -37,7 +37,9 @@
  * recorded. */
 #define TIME_STEP_MS 10000
 #define RECORDING_MS_MIN 500
-#define OVERDUE_MAX 2000 /* overdue leases in one leases_expired() */
+
+/* The most overdue leases that one call of leases_expired() handles. */
+#define OVERDUE_MAX 2000
 
 /* ---- the heap ------------------------------------------------------------ */
 
@@ -99,7 +101,7 @@ static void set_due(struct leases *ls, struct lease *l, uint64_t due_ms)
     heap_sift(ls, l->place, l);
 }
 
-/* ---- the list of leases that the log needs to know of -------------------- */
+/* ---- the list of leases for the next checkpoint -------------------------- */
 
 static void leave_to_log(struct leases *ls, struct lease *l)
 {
@@ -137,7 +139,11 @@ void leasetimer_recorded(struct leases *ls, struct lease *l)
         return;
     }
     l->in_log = l->recorded_ms != 0;
-    if (!l->in_log) { /* its full TTL starts with the next timed call */
+    /*
+     * The record was removed. The full TTL starts with the next call that is
+     * given the time.
+     */
+    if (!l->in_log) {
         leave_to_log(ls, l);
         l->renewing = false;
         l->fresh = true;
@@ -172,8 +178,8 @@ static uint64_t larger(uint64_t a, uint64_t b)
 
 /*
  * Returns how soon remaining TTLs must be recorded: within a quarter of the
- * time for which leaders currently last. Then each term shortens them, and
- * repeated elections cannot keep a lease alive (I2).
+ * time for which leaders currently last. Then each term reduces the remaining
+ * TTLs, and repeated elections cannot keep a lease alive (I2).
  */
 static uint64_t recording_ms(const struct leases *ls, uint64_t now_ms)
 {
@@ -182,9 +188,10 @@ static uint64_t recording_ms(const struct leases *ls, uint64_t now_ms)
 }
 
 /*
- * How long to wait for a keepalive before the end is recorded. Most clients
- * renew when a third of the TTL has passed, some at half of it. If the end was
- * recorded by then, their keepalives would have to wait for the log.
+ * Returns how long to wait for a keepalive before the end of the lease is
+ * recorded in the log. Most clients renew when a third of the TTL has passed,
+ * some at half of it. If the end were recorded by then, their keepalives would
+ * have to wait for the log.
  */
 static uint64_t keepalive_wait_ms(const struct leases *ls,
                                   const struct lease *l, uint64_t now_ms)
@@ -343,7 +350,7 @@ size_t leases_expired(struct leases *ls, uint64_t now_ms, int64_t *ids,
            ls->n_heap > 0 && ls->heap[0]->due_ms <= now_ms) {
         struct lease *l = ls->heap[0];
 
-        /* the keepalive is overdue: record the end */
+        /* The keepalive is overdue, so the next checkpoint records the end. */
         if (l->due_ms < l->end_ms) {
             enter_to_log(ls, l);
             set_due(ls, l, l->end_ms);
@@ -380,7 +387,8 @@ size_t leases_to_log(const struct leases *ls, uint64_t now_ms, int64_t *ids,
         if (n == n_max) {
             break;
         }
-        if (l->renewing || now_ms < l->end_ms) { /* else it expires now */
+        /* Skip a lease that has ended, because it is about to expire. */
+        if (l->renewing || now_ms < l->end_ms) {
             ids[n] = l->id;
             remaining_ms[n++] = l->renewing ? 0 : l->end_ms - now_ms;
         }

@@ -17,16 +17,19 @@ struct lease {
     struct index_item item;
     uint8_t id_bytes[LEASE_ID_BYTES]; /* the item's key */
     int64_t id, ttl_s;
-    uint64_t granted_index;   /* of the entry that granted it */
-    uint64_t recorded_ms;     /* its end, in lease time; 0: not recorded */
+    uint64_t granted_index;   /* index of the entry that granted the lease */
+    uint64_t recorded_ms;     /* recorded end, in lease time; 0: none */
     struct budget *share;     /* the client's share, or leases.shares itself */
-    uint64_t number;          /* of its grant or last renewal on this member */
+    uint64_t number;          /* see struct lease_expiry */
     uint64_t expected_revoke; /* see lease_expect_revoke() */
     uint64_t used_slots;      /* see lease_used_slots() */
     SLIST_HEAD(, slot) slots;
     struct lease_verdicts verdicts;
     struct lease_owner owner;
-    /* The following fields are valid only while the clock runs. */
+    /*
+     * The following fields are valid only while the clock runs. leasetimer.c
+     * explains the state `fresh`.
+     */
     bool fresh;
     /* The lease has had a keepalive, or was granted before this member became
      * leader. */
@@ -36,7 +39,7 @@ struct lease {
     bool to_log;   /* it is in the list leases.to_log */
     bool renewing; /* a keepalive waits for a checkpoint */
     uint64_t end_ms, due_ms;
-    size_t place; /* in the heap */
+    size_t place; /* index in leases.heap */
     TAILQ_ENTRY(lease) link;
 };
 
@@ -47,15 +50,18 @@ struct leases {
     struct index *attachments;
     LIST_HEAD(, slot) unstored_slots;
     size_t n_slots;
-    struct budget shares; /* in leases; not replicated */
+    struct budget shares; /* the clients' shares of the limit; not replicated */
     LIST_HEAD(, lease_claim) claims;
     uint64_t time_ms; /* the lease time */
     size_t n_recorded;
-    uint64_t last_number; /* of a lease */
+    uint64_t last_number; /* the last lease.number that was assigned */
     bool clock_runs;
     uint64_t started_ms, previous_ms; /* see leases_start_clock() */
-    uint64_t started_time_ms;         /* the lease time then */
-    struct lease_list to_log;         /* renewals first */
+    uint64_t started_time_ms;         /* the lease time at started_ms */
+
+    /* Leases for the next checkpoint, renewals first. */
+    struct lease_list to_log;
+
     struct lease **heap;              /* the smallest (due_ms, id) first */
     size_t n_heap, heap_capacity;
 };

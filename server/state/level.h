@@ -16,7 +16,7 @@
 #include "command.pb-c.h"
 
 #define LEVEL_FIRST 1
-#define LEVEL_MAX 1 /* of this release */
+#define LEVEL_MAX 1 /* the highest level of this release */
 
 /* A release of pawl. Tests define a second one in tests/next_release.h. */
 struct release {

@@ -10,23 +10,26 @@
 #include "proto/base/bytes.h"
 #include "server/kv/index.h"
 
-#define SUFFIX_BYTES 20 /* "/-" and 16 digits, with the end of the string */
+#define SUFFIX_BYTES 20 /* "/-", 16 digits and the terminating zero */
 
 #define PLACE_BYTES 24
 
 /* A lock with at least one entry. */
 struct lock {
-    struct index_item item; /* by name, with a zero byte at its end */
+    struct index_item item; /* key: the name and a zero byte */
     uint64_t number;        /* unique in this process */
-    uint32_t mode;          /* of the holders */
+    uint32_t mode;          /* the mode of the holders */
     size_t n_entries, n_holders;
-    const struct entry *first_waiter; /* NULL: all entries hold it */
+    const struct entry *first_waiter; /* NULL if no entry waits */
     uint8_t name[];
 };
 
 struct entry {
-    struct index_item item; /* by place */
-    /* The number of its lock, its token and its lease, each big-endian. */
+    struct index_item item; /* key: place */
+    /*
+     * The sort key of the entry: the number of its lock, its token and its
+     * lease, each big-endian.
+     */
     uint8_t place[PLACE_BYTES];
     const struct lock *lock;
     int64_t token, lease, since_s;
@@ -38,8 +41,8 @@ struct entry {
 struct locks {
     struct index *locks, *entries;
     uint64_t last_number;
-    size_t n_holders; /* of all locks */
-    size_t key_bytes; /* of all entries */
+    size_t n_holders; /* total over all locks */
+    size_t key_bytes; /* total size of the keys of all entries */
 };
 
 /* ---- names --------------------------------------------------------------- */
@@ -399,9 +402,9 @@ static void add(struct locks *l, const struct kv_change *c, struct slice name,
 }
 
 /*
- * Remove an entry, and grant the lock to the next waiters. Places are compared,
- * not tokens, because orphaned entries that were restored from a backup of etcd
- * may have the same token.
+ * Remove an entry, and grant the lock to the next waiters. Sort keys
+ * (entry.place) are compared, not tokens, because orphaned entries that were
+ * restored from a backup of etcd may have the same token.
  */
 static void drop(struct locks *l, const struct kv_change *c, struct slice name,
                  int64_t time_s)
@@ -472,9 +475,9 @@ void locks_loaded(struct locks *l)
     }
 }
 
-/* ---- questions ----------------------------------------------------------- */
+/* ---- queries ------------------------------------------------------------- */
 
-/* lock may be NULL. */
+/* Fill in *out. If lock is NULL, *out is zeroed and the result is false. */
 static bool describe(const struct locks *l, const struct lock *lock,
                      struct lock_state *out)
 {

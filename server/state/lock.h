@@ -28,7 +28,10 @@
 #include "server/kv/kv.h"
 #include "server/state/stamps.h"
 
-/* Also in the text of ST_LOCK_NAME_TOO_LONG. */
+/*
+ * The longest name of a lock. The text of ST_LOCK_NAME_TOO_LONG repeats this
+ * number.
+ */
 #define LOCK_NAME_BYTES_MAX 4096
 
 /* Returns ST_LOCK_NAME_TOO_LONG or ST_OK. */
@@ -65,7 +68,10 @@ bool lock_lost_entry(const struct kv_change *change, struct slice *name);
 #define LOCK_SHARED UINT32_MAX
 #define LOCK_PERMITS_MAX 1000000
 
-/* A value that begins with this has a mode, or the reason of a break. */
+/*
+ * A value with this prefix contains a mode, or the reason why the lock was
+ * broken.
+ */
 #define LOCK_VALUE_PREFIX "pawl-lock: "
 
 /*
@@ -121,12 +127,12 @@ struct lock_state {
     bool held;
     struct slice name;
     struct slice holder; /* key of the oldest entry */
-    int64_t token;       /* its create_revision */
-    int64_t lease;       /* its lease */
-    uint32_t mode;       /* of all holders */
+    int64_t token;       /* create_revision of the oldest entry */
+    int64_t lease;       /* lease of the oldest entry */
+    uint32_t mode;       /* the mode that all holders have */
     size_t holders;
     size_t queued;        /* entries, the holders included */
-    int64_t waiter_token; /* of the first waiter; INT64_MAX: there is none */
+    int64_t waiter_token; /* token of the first waiter; INT64_MAX: none */
 };
 
 struct lock_entry {
@@ -137,7 +143,8 @@ struct lock_entry {
     /*
      * When the entry began to hold the lock, or to wait, as time_s in struct
      * stamp. The time of a grant is not stored: for an entry that was loaded as
-     * a holder, this is when its key was last written. So members may differ.
+     * a holder, this is when its key was last written. So the value may differ
+     * between members.
      */
     int64_t since_s;
 };

@@ -246,7 +246,10 @@ struct cluster_identity members_identity(const struct raft_configuration *c)
     return identity;
 }
 
-/* Two encoded messages in a row are read as one with the fields of both. */
+/*
+ * The identity is appended, because protobuf reads two concatenated messages as
+ * one message with the fields of both.
+ */
 void members_add_identity(struct raft_configuration *c,
                           struct cluster_identity identity)
 {
@@ -325,7 +328,8 @@ uint8_t *members_encode(const struct member *members, size_t n,
         member_fill(&each[i], &members[i]);
         list.members[i] = &each[i];
     }
-    list.change = (Pawl__Command__V1__MemberChange *)change; /* only read */
+    /* The cast drops const, but packing only reads the change. */
+    list.change = (Pawl__Command__V1__MemberChange *)change;
     *size = pawl__command__v1__member_list__get_packed_size(&list);
     bytes = mem_alloc(*size, 1);
     pawl__command__v1__member_list__pack(&list, bytes);

@@ -1,6 +1,7 @@
 /*
- * members.h - the list of members in the state machine: from the Raft
- * configuration, and what members published. Main thread.
+ * members.h - the list of members in the state machine: their ids and roles
+ * from the Raft configuration, and the names, URLs and keys that they have
+ * published. Main thread.
  */
 #ifndef PAWL_MEMBERS_H
 #define PAWL_MEMBERS_H

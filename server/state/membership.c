@@ -31,7 +31,7 @@ static bool is_to_vote(const struct member *m)
 
 static bool is_started(const struct member *m)
 {
-    return m->name[0] != '\0'; /* CLU3 */
+    return m->name[0] != '\0'; /* a member publishes its name at start (CLU3) */
 }
 
 static size_t quorum(size_t n_voters)
@@ -87,12 +87,12 @@ static uint64_t replaced_by(const struct members *ms, const struct member *m)
                : 0;
 }
 
-/* ---- may it? ------------------------------------------------------------- */
+/* ---- checking a change --------------------------------------------------- */
 
 /*
- * A voter may be added only if the larger cluster has a quorum without it
- * (CLU8). A single voter is exempt, because it could otherwise never get a
- * second one.
+ * A voter may be added only if the larger cluster has a quorum without the new
+ * voter (CLU8). A single voter is exempt, because it could otherwise never get
+ * a second one.
  */
 static enum status check_room_for_voter(const struct membership_view *v)
 {
@@ -243,8 +243,9 @@ static enum status check_replace(const struct membership_view *v,
     if (replacement_of(v->members, m->id) != 0) {
         return ST_MEMBER_REPLACED;
     }
-    /* A member that is itself a replacement may share URLs with the replaced
-     * one.
+    /*
+     * A member that is itself a replacement may share URLs with the member that
+     * it replaces.
      */
     return url_is_taken(v->members, change, m->id, m->replaces)
                ? ST_PEER_URL_EXIST
@@ -271,14 +272,16 @@ enum status membership_check(const struct membership_view *v,
     }
 }
 
-/* ---- what comes of it ---------------------------------------------------- */
+/* ---- the result of a change ---------------------------------------------- */
 
 /* The member list after a change. Its strings are borrowed from the old list
  * and from the change. */
 struct draft {
     struct member *list;
-    /* For each member, whether it is removed. It stays in the list, but is not
-     * a server of the new configuration. */
+    /*
+     * For each member, whether it is removed. A removed member stays in the
+     * list, but is not a server of the new configuration.
+     */
     bool *leaves;
     size_t n;
 };
@@ -455,7 +458,7 @@ static uint64_t sha1_id(const void *data, size_t size)
     uint64_t id = 0;
 
     if (EVP_Digest(data, size, digest, NULL, EVP_sha1(), NULL) != 1) {
-        abort(); /* an OpenSSL without SHA-1 */
+        abort(); /* OpenSSL lacks SHA-1 */
     }
     for (size_t i = 0; i < sizeof(id); i++) {
         id = id << 8 | digest[i];

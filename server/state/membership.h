@@ -16,7 +16,10 @@
 /* The leader's view. The arrays have the order of members->list. */
 struct membership_view {
     raft_id leader;
-    const struct members *members; /* applied, and no change is under way */
+
+    /* The applied member list. No change of it is in progress. */
+    const struct members *members;
+
     const bool *active;    /* has responded within an election timeout */
     const bool *caught_up; /* a learner that may be promoted */
 };

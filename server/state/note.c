@@ -8,8 +8,10 @@
 
 void applier_note(struct applier *a, const struct changeset_row *row)
 {
-    /* The digest must depend on the entry of each row. For a change of a key,
-     * its revision already does that. */
+    /*
+     * The digest must depend on the entry of each row. A change of a key needs
+     * no index, because its revision identifies the entry.
+     */
     raft_index entry = row->kind == CHANGESET_KV ? 0 : a->index + 1;
 
     a->changes->digest += changeset_append(a->changes, row, entry);

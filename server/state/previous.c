@@ -22,7 +22,10 @@ static void want_deleted(struct kv *kv,
     }
 }
 
-/* The comparisons are not evaluated yet, so both lists count. */
+/*
+ * The comparisons are not evaluated yet, so this function requests the values
+ * for both lists of operations.
+ */
 static void want_of_txn(struct kv *kv, const Etcdserverpb__TxnRequest *rq)
 {
     for (size_t i = 0; i < rq->n_success + rq->n_failure; i++) {

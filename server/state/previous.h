@@ -3,17 +3,20 @@
  *
  * Catching up is slower than writing, so a watcher that fell behind for each
  * cold previous value would lag more and more. While a member has a watcher
- * with prev_kv, an entry therefore waits for one fetch of the cold values that
- * it may replace (kv/cache.h). No result depends on this: if a value is still
- * cold afterwards, the watcher catches up. Main thread.
+ * with prev_kv, a Raft entry therefore waits for one read from state.db of the
+ * cold values that it may replace (kv/cache.h). No result depends on this: if a
+ * value is still cold afterwards, the watcher falls behind and reads the value
+ * later. Main thread.
  */
 #ifndef PAWL_PREVIOUS_H
 #define PAWL_PREVIOUS_H
 
 #include "server/state/applier.h"
 
-/* Ask for the cold values of the keys that c may put, or delete one by one.
- * kv_is_waiting() is true if there are any. */
+/*
+ * Request the cold values of the keys that c may put, or may delete as single
+ * keys. kv_is_waiting() is then true if there are such values.
+ */
 void previous_want(struct kv *kv, const Pawl__Command__V1__Command *c);
 
 /*

@@ -129,7 +129,10 @@ void session_record(struct applier *a, int64_t revision_before,
     if (n > 0 && n <= NUMBERS_MAX) {
         s.outcome = pack_outcome(numbers, n, arena);
     }
-    /* The command may have revoked the lease of its own session. */
+    /*
+     * This fails if the command has revoked the lease of its own session. Then
+     * nothing is recorded.
+     */
     if (lease_set_slot(a->leases, &s, false)) {
         add_to_digest(a, &s);
     }

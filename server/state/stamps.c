@@ -18,28 +18,30 @@
 
 #define MOVES_PER_UNIT 16
 
-/* A stamp in memory. If users alternate, each revision has one. */
+/*
+ * A stamp in memory. If users write in turn, each revision has its own stamp.
+ */
 struct item {
     int64_t revision;
     uint32_t time_s, uptime_s;
     uint32_t n_changes; /* changes of its revisions that the store has */
-    uint32_t user;      /* in users[], plus 1; 0: none */
+    uint32_t user;      /* index in users[], plus 1; 0: no user */
 };
 
 /* A user name. Each name is stored once, and is not freed until the next
  * start. */
 struct user {
-    struct index_item item; /* first */
-    uint32_t number;        /* as in struct item */
+    struct index_item item; /* must be first, for casts */
+    uint32_t number;        /* index in users[], plus 1 */
     uint8_t name[];
 };
 
 struct stamps {
     struct item *items;
-    size_t n_items, capacity; /* with the gap */
-    size_t n_kept, n_gap;     /* of the pass; both 0 if there is none */
+    size_t n_items, capacity; /* n_items includes the gap */
+    size_t n_kept, n_gap;     /* see the drawing above; both 0 between passes */
     int64_t trimmed;          /* the compacted revision of the last pass */
-    struct index *names;      /* of struct user; it owns them */
+    struct index *names;      /* all struct user, by name; it owns them */
     struct user **users;
     size_t n_users, users_capacity;
 };
@@ -109,7 +111,10 @@ static struct item *item_of(const struct stamps *s, int64_t revision)
     size_t end = length(s);
 
     if (end > 0 && item_at(s, end - 1)->revision > revision) {
-        /* Only old revisions need this search; a write finds the last stamp. */
+        /*
+         * Search only for an old revision: a new write always has the last
+         * stamp.
+         */
         end = first_after(s, 0, BY_REVISION, revision);
     }
     return end > 0 ? item_at(s, end - 1) : NULL;

@@ -2,11 +2,11 @@
  * stamps.h - when and by which user each revision was written.
  *
  * Consecutive revisions of one user within one second share a stamp. A stamp
- * stays as long as the store has a change of one of its revisions. So it is
- * known for each revision that is not compacted, and for the mod_revision of
- * each key. For other revisions, the result is the stamp of an older one.
+ * stays as long as the store has a change of one of its revisions. So the stamp
+ * is known for each revision that is not compacted, and for the mod_revision of
+ * each key. For other revisions, the result is the stamp of an older revision.
  *
- * Both times come from the leader, in its commands. Main thread.
+ * Both times of a stamp come from the leader, in its commands. Main thread.
  */
 #ifndef PAWL_STAMPS_H
 #define PAWL_STAMPS_H
@@ -16,7 +16,7 @@
 struct stamps;
 
 struct stamp {
-    int64_t revision; /* the first one that has this stamp */
+    int64_t revision; /* the first revision with this stamp */
     /* The leader's wall clock, since 1970. For information only: it may be
      * wrong, and may go back. 0: unknown. */
     int64_t time_s;
@@ -32,8 +32,10 @@ void stamps_free(struct stamps *s);
 
 /* ---- reading ------------------------------------------------------------- */
 
-/* Returns the stamp of a revision, in O(log n). Its user is valid as long as
- * s. */
+/*
+ * Returns the stamp of a revision, in O(log n). Its user name is valid until s
+ * is freed.
+ */
 struct stamp stamps_find(const struct stamps *s, int64_t revision);
 /*
  * Returns the newest revision that was written at or before time_s, or
@@ -43,17 +45,21 @@ struct stamp stamps_find(const struct stamps *s, int64_t revision);
  */
 int64_t stamps_revision_at_time(const struct stamps *s, int64_t oldest,
                                 int64_t time_s);
-/* The same by the uptime. */
+/* As stamps_revision_at_time(), but by the uptime of the cluster. */
 int64_t stamps_revision_at_uptime(const struct stamps *s, int64_t uptime_s);
 
-size_t stamps_memory_bytes(const struct stamps *s); /* without names */
+/* The result does not include user names. */
+size_t stamps_memory_bytes(const struct stamps *s);
 
 /* ---- changing ------------------------------------------------------------ */
 
 /* Returns true if stamp differs from the newest stamp only in its revision.
  * Then the newest stamp covers that revision too. */
 bool stamps_newest_is(const struct stamps *s, const struct stamp *stamp);
-/* stamp is copied. Its revision is above that of all others. */
+/*
+ * Append a copy of stamp. Its revision must be higher than that of every other
+ * stamp.
+ */
 void stamps_append(struct stamps *s, const struct stamp *stamp);
 /* Count n more changes that the store has of this revision, or fewer if n is
  * negative. */
