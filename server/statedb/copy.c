@@ -41,7 +41,7 @@ struct statedb_copy {
     sqlite3 *to;
     sqlite3_backup *backup;
     int left;       /* pages still to copy after the last step */
-    int fd;         /* for write_early() */
+    int fd;         /* the copy, opened again for write_early() */
     off_t asked_to; /* writeback was started up to this offset */
 };
 
@@ -79,7 +79,7 @@ static void write_early(struct statedb_copy *c)
     struct stat st;
 
     if (fstat(c->fd, &st) == 0 && st.st_size > c->asked_to) {
-        /* The sync at the end reports errors. */
+        /* The result is ignored, because the final sync reports errors. */
         (void)sync_file_range(c->fd, c->asked_to, st.st_size - c->asked_to,
                               SYNC_FILE_RANGE_WRITE);
         c->asked_to = st.st_size;
@@ -91,12 +91,16 @@ bool statedb_copy_step(struct statedb_copy *c, int pages, bool *done,
 {
     int code, left;
 
-    do { /* also copy as many pages as the file has grown meanwhile */
+    /*
+     * Repeat until the number of pages left has fallen by `pages`, because the
+     * file may have grown since the last step.
+     */
+    do {
         code = sqlite3_backup_step(c->backup, pages);
         left = sqlite3_backup_remaining(c->backup);
     } while (code == SQLITE_OK && left > c->left - pages);
     if (lockwait_is_lock(code)) {
-        *done = false; /* it copied nothing; the next step tries again */
+        *done = false; /* state.db is locked; the next step tries again */
         return true;
     }
     c->left = left;
@@ -118,15 +122,16 @@ void statedb_copy_end(struct statedb_copy *c)
     if (c == NULL) {
         return;
     }
-    (void)sqlite3_backup_finish(c->backup); /* the step reported its code */
-    (void)sqlite3_close(c->to);             /* journal and sync are off */
+    /* statedb_copy_step() has already reported any error. */
+    (void)sqlite3_backup_finish(c->backup);
+    (void)sqlite3_close(c->to);             /* nothing to lose: journal and sync are off */
     if (c->fd >= 0) {
         close(c->fd);
     }
     free(c);
 }
 
-/* SQLite does not sync the file that VACUUM INTO creates, so this does. */
+/* Sync the file that VACUUM INTO has created, because SQLite does not. */
 static bool sync_file(const char *path, const char *vfs)
 {
     sqlite3 *db = NULL;
@@ -206,9 +211,12 @@ enum statedb_status statedb_install(struct statedb *db, const char *path)
     }
     db->gone = true;
     (void)sqlite3_db_config(db->writer, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1,
-                            &off); /* the WAL is empty already */
+                            &off); /* no checkpoint: the WAL is empty already */
     statedb_close_writer(db);
-    /* The readers keep the old files open, and can continue to use them. */
+    /*
+     * The files can be removed and replaced now, because the readers keep the
+     * old files open, and can continue to use them.
+     */
     if (!remove_beside(db->path) || files_sync_directory(db->path) != 0 ||
         rename(path, db->path) != 0 || files_sync_directory(path) != 0 ||
         files_sync_directory(db->path) != 0) {
@@ -234,8 +242,8 @@ void statedb_installed(struct statedb *db)
 
         ASSERT(f->next != NULL); /* the state thread has done the install */
         /*
-         * A reader that the fetching thread has not taken yet must be closed
-         * too.
+         * If the fetching thread has not taken the reader of an earlier install
+         * yet, link it here, so that it is closed too.
          */
         f->next->former = atomic_exchange(&f->arrived, NULL);
         atomic_store(&f->arrived, f->next);

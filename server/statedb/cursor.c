@@ -9,8 +9,10 @@
 #include "server/kv/pack.h"
 #include "server/kv/scan.h"
 
-/* The length of a field is written after its value, into five bytes: a varint
- * may be longer than necessary. */
+/*
+ * The length of a field is known only after its value is encoded, so five bytes
+ * are reserved for it. protobuf allows a varint to be longer than necessary.
+ */
 #define LENGTH_BYTES 5
 /* cursor_free() does at most this much work at once; a task does the rest. */
 #define FREE_WORK 16
@@ -21,7 +23,7 @@ struct cursor_part {
     struct slice bytes; /* BYTES */
     unsigned field;     /* BEGIN */
     size_t start;       /* BEGIN, RANGE: where its value starts in out */
-    struct cursor_part *beginning; /* END */
+    struct cursor_part *beginning; /* END: the matching BEGIN */
     struct kv_read read;           /* RANGE */
 };
 
@@ -31,17 +33,18 @@ struct cursor {
     LIST_ENTRY(cursor) link; /* in cursors->freed */
     struct arena *arena;
     struct buffer *out;
-    cursor_on_step *on_step; /* NULL: it was freed */
+    cursor_on_step *on_step; /* NULL after cursor_free() */
     void *context;
-    STAILQ_HEAD(, cursor_part) parts; /* those not completely encoded yet */
+    STAILQ_HEAD(, cursor_part) parts; /* the parts left to encode */
     struct cursor_list *list;         /* NULL: the cursor has no list */
     bool has_sent;
     int64_t revision;
     enum status status;
 
     /*
-     * These are set if the first part is a range that has begun. A scan without
-     * a batch was abandoned, and is being freed in steps.
+     * Both are set while the first element of `parts` is a RANGE that is being
+     * encoded. If only `scan` is set, the scan was abandoned and is being freed
+     * in steps.
      */
     struct scan *scan;
     struct history_batch *batch;
@@ -119,8 +122,11 @@ static void begin_range(struct cursor *c, struct cursor_part *p)
     if (c->scan != NULL) {
         c->batch = history_batch_new(c->cursors->history, on_fetched, c);
     } else if (c->status == ST_COMPACTED && p->read.revision != 0) {
-        /* The revision was pinned, so a snapshot has replaced the store. The
-         * transaction may have been applied: it must not seem refused. */
+        /*
+         * A pinned revision can only be gone because a snapshot has replaced
+         * the store. Report a timeout, not ST_COMPACTED: the transaction may
+         * have been applied, and must not seem rejected.
+         */
         c->status = ST_TIMEOUT;
     }
 }
@@ -141,7 +147,8 @@ static bool is_outdated(const struct cursor *c, bool is_compacted)
 {
     if (scan_has_walked(c->scan) &&
         batch_count(history_batch_pairs(c->batch)) == 0) {
-        return false; /* it only sorts what it has read */
+        /* The scan has read everything, and only sorts or encodes. */
+        return false;
     }
     return !history_batch_is_valid(c->batch, is_compacted) || is_compacted;
 }
@@ -212,7 +219,11 @@ static bool step_part(struct cursor *c, struct cursor_part *p, size_t *work,
         return step_range(c, p, work, work_max);
     case LIST:
         if (!applier_is_settled(c->cursors->applier)) {
-            *work += work_max; /* the list would show a part of an entry */
+            /*
+             * End this step and wait: a Raft entry is only partly applied, and
+             * the list would show that partial state.
+             */
+            *work += work_max;
             return false;
         }
         *work += c->list->step(c->list, c->out, work_max);

@@ -36,7 +36,9 @@ struct cursors {
     struct tasks *tasks;
     struct applier *applier;
     struct kvhistory *history;
-    LIST_HEAD(, cursor) freed; /* their memory is released in steps */
+
+    /* Cursors whose memory is still being released. */
+    LIST_HEAD(, cursor) freed;
 };
 /* Call this after cursor_free() of all cursors. */
 void cursors_release(struct cursors *cs);
@@ -65,7 +67,7 @@ void cursor_add_fields(struct cursor *c, const ProtobufCMessage *m);
 struct cursor_part *cursor_begin_field(struct cursor *c, unsigned field);
 void cursor_end_field(struct cursor *c, struct cursor_part *beginning);
 /*
- * Add a range. read is copied, with its request. If read names a position
+ * Add a range. *read and its request are copied. If read names a position
  * within a transaction, the owner must hold a struct kv_pin until the end.
  */
 void cursor_add_range(struct cursor *c, const struct kv_read *read);
@@ -75,8 +77,10 @@ void cursor_add_range(struct cursor *c, const struct kv_read *read);
  * next and sorter, and releases them.
  */
 struct cursor_list {
-    /* Encode the next items, as a task's step. Sets is_done and status. It is
-     * not called while an entry is only partly applied. */
+    /*
+     * Encode the next items, as a step of a task (task.h), and set is_done and
+     * status. It is not called while a Raft entry is only partly applied.
+     */
     size_t (*step)(struct cursor_list *l, struct buffer *out, size_t work_max);
     bool is_done;
     enum status status;
@@ -88,7 +92,10 @@ void cursor_add_list(struct cursor *c, struct cursor_list *l);
 
 /* Take the next step; on_step() follows, after this function has returned. */
 void cursor_continue(struct cursor *c);
-/* Empty the buffer, which the owner has sent. Not allowed within a field. */
+/*
+ * Empty the buffer, which the owner has sent. This is not allowed between the
+ * parts of cursor_begin_field() and cursor_end_field().
+ */
 void cursor_sent(struct cursor *c);
 
 /*

@@ -12,7 +12,7 @@
 struct statedb_dump {
     struct statedb *db; /* db->writer is the read-only connection */
     enum table_id table;
-    uint64_t sum; /* of the checksums of the rows so far */
+    uint64_t sum; /* sum of the checksums of the rows so far */
 };
 
 /* Only a URI can mark a file as immutable. SQLite interprets %, ? and # in a

@@ -49,7 +49,10 @@ void statedb_close_readers(struct reader *r)
     while (r != NULL) {
         struct reader *former = r->former;
 
-        /* These return errors that were handled when they occurred. */
+        /*
+         * The results are ignored, because these calls only repeat errors that
+         * were handled when they occurred.
+         */
         (void)sqlite3_finalize(r->fetch);
         (void)sqlite3_finalize(r->get_parts);
         (void)sqlite3_close(r->db);
@@ -100,7 +103,8 @@ static int step(const struct statedb *db, sqlite3_stmt *fetch)
     int code, n = 0;
 
     do {
-        code = sqlite3_step(fetch); /* restarts after a failure */
+        /* After a failure, this restarts the query. */
+        code = sqlite3_step(fetch);
     } while (lockwait_is_lock(code) && lockwait_retry(db->path, n++));
     return code;
 }

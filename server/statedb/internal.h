@@ -70,7 +70,7 @@ enum table_id {
 
 /*
  * A table with many rows. Its columns are the first fields of one kind of
- * changeset row, in their order, and then a checksum of these. The first of the
+ * changeset row, in their order, and then a checksum of these. The first n_key
  * columns are its primary key.
  */
 struct table {
@@ -136,7 +136,7 @@ enum {
 struct reader {
     sqlite3 *db;
     sqlite3_stmt *fetch, *get_parts;
-    struct reader *former; /* of a replaced file, still open; or NULL */
+    struct reader *former; /* an unclosed reader of a replaced file, or NULL */
 };
 
 /* The state of one enum statedb_fetcher. */
@@ -145,8 +145,8 @@ struct fetcher {
     struct reader *next;   /* opened by the state thread for a new file */
     /* The new reader, from statedb_installed() until the next fetch. */
     struct reader *_Atomic arrived;
-    char error[512];            /* empty: none */
-    enum statedb_status status; /* of its last fetch */
+    char error[512];            /* the last error; empty: none */
+    enum statedb_status status; /* the result of the last fetch */
 };
 
 /* The ids of the file's owner, and the snapshot that the file came from. */
@@ -162,9 +162,9 @@ struct statedb {
     sqlite3 *writer;
     sqlite3_stmt *q[Q_COUNT];
     struct fetcher fetchers[STATEDB_FETCHERS];
-    uint64_t generation;   /* the main thread's */
+    uint64_t generation;   /* see statedb_generation(); main thread only */
     bool gone;             /* closed, because an install failed half way */
-    int wal_frames;        /* written since the last complete checkpoint */
+    int wal_frames;        /* WAL frames since the last complete checkpoint */
     int wal_pages;         /* the WAL is checkpointed at this size */
     int transaction_pages; /* the approximate limit for one transaction */
     uint64_t page_bytes;
@@ -176,18 +176,20 @@ struct statedb {
     struct kv_place *removals; /* the revisions that write_all() will delete */
     size_t n_removals, removals_capacity;
     bool removes_stamps; /* write_all() will also delete stamps */
-    /* The file may have unfinished revisions; see write.c. */
+    /*
+     * The file may have revisions of a write that did not finish; see write.c.
+     */
     bool has_unfinished;
-    bool is_removing; /* the write has committed all but its removals */
+    bool is_removing; /* only phase 3 of the write is left; see write.c */
     struct {
         uint64_t rows_sum;
         int64_t origin_sum;
     } committed; /* the last committed sums, restored if a write fails */
-    struct buffer value;          /* of statedb_read_value() */
-    struct statedb_origin origin; /* as in the file */
+    struct buffer value;          /* holds the result of statedb_read_value() */
+    struct statedb_origin origin; /* the origin that is stored in the file */
     int64_t origin_sum; /* the checksum of origin and Raft's configuration */
     _Atomic uint64_t bytes, bytes_in_use;
-    char error[512]; /* the writer's */
+    char error[512]; /* the last error of the writer */
 };
 
 /* ---- errors: statedb.c --------------------------------------------------- */
@@ -250,7 +252,7 @@ struct parts statedb_parts_of(sqlite3_stmt *revision);
 /* What is needed to read a long value later, and to check it. */
 struct long_value {
     struct parts parts;
-    int64_t checksum; /* of the revision with its value */
+    int64_t checksum; /* checksum of the revision, including its value */
 };
 struct long_value statedb_long_value_of(sqlite3_stmt *revision);
 bool statedb_head_is_intact(sqlite3_stmt *revision,

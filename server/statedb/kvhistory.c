@@ -8,7 +8,7 @@
  * other batches wait on the main thread, so a batch that is freed releases its
  * memory at once, also if the disk hangs. A task starts the next job. That task
  * runs after the readers that the last job has woken, so fetched values do not
- * pile up before they count for a client.
+ * pile up before their memory is counted against a client's limit.
  */
 #include "server/statedb/kvhistory.h"
 
@@ -28,19 +28,31 @@ struct history_batch {
     struct batch pairs;
     struct kvhistory *history;
     enum { IDLE, WAITING, LENT } state;
-    TAILQ_ENTRY(history_batch) link;   /* WAITING */
-    void (*on_fetched)(void *context); /* NULL: it was freed while LENT */
+    TAILQ_ENTRY(history_batch) link;   /* in kvhistory.waiting, while WAITING */
+
+    /* NULL: the batch was freed while LENT. */
+    void (*on_fetched)(void *context);
+
     void *context;
-    uint64_t generation; /* of state.db, when it was created */
-    const char *error;   /* of a fetch, in the batch's memory; NULL: none */
+    uint64_t generation; /* statedb_generation() when the batch was created */
+
+    /* Why a fetch failed, in the batch's memory; NULL: none. */
+    const char *error;
+
     bool is_damaged;     /* the error is damage in the file */
 };
 
 struct kvhistory {
     struct statedb *db;
     enum statedb_fetcher who;
-    struct history_batch *for_entry, *for_key; /* cold values; or NULL */
-    int64_t key_revision; /* of the store, when for_key was filled */
+
+    /*
+     * The batches that fetch cold values for the next Raft entry, and for
+     * kvhistory_get_cold(). Each may be NULL.
+     */
+    struct history_batch *for_entry, *for_key;
+
+    int64_t key_revision; /* the store's revision when for_key was filled */
     bool is_key_used;     /* for_key was fetched, and a caller has used it */
     struct tasks *tasks;
     struct worker *worker;
@@ -50,7 +62,10 @@ struct kvhistory {
     TAILQ_HEAD(, history_batch) waiting;
     /* Closes a replaced file. closing.done is NULL while the job is idle. */
     struct job closing;
-    uint64_t generation; /* of state.db, when closing was last submitted */
+
+    /* statedb_generation() when closing was last submitted. */
+    uint64_t generation;
+
     /* While n_lent is above 0, these fields belong to the thread. */
     struct job job;
     struct history_batch *lent[JOB_BATCHES];
@@ -86,7 +101,8 @@ static void fetch_lent(struct kvhistory *h)
     while (h->n_fetched < h->n_lent && work < JOB_WORK) {
         struct history_batch *b = h->lent[h->n_fetched++];
 
-        (void)batch_fetch(&b->pairs, read_pair, b, &work); /* see b->error */
+        /* On failure, read_pair() sets b->error. */
+        (void)batch_fetch(&b->pairs, read_pair, b, &work);
     }
     lockwait_end();
 }
@@ -282,7 +298,10 @@ bool history_batch_is_valid(const struct history_batch *b, bool is_compacted)
 
 /* ---- cold values --------------------------------------------------------- */
 
-/* The owner of these batches looks at their state in each round or tick. */
+/*
+ * The batches for_entry and for_key need no callback, because their state is
+ * polled in each round or tick.
+ */
 static void ignore_fetched(void *context)
 {
     (void)context;

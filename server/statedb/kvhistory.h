@@ -4,10 +4,10 @@
  * member has one such thread for each enum statedb_fetcher, so an entry never
  * waits for a range.
  *
- * A reader fills a batch (kv/batch.h) from the store. If values are not in
- * memory, the reader lends the batch to the thread, and continues when the
- * batch is back. Batches are served in order, each with about 256 KiB, so a
- * large read delays a small one by one fetch.
+ * A reader (a range or a watch) fills a batch (kv/batch.h) from the store. If
+ * values are not in memory, the reader lends the batch to the thread, and
+ * continues when the batch is back. Batches are served in order, each with
+ * about 256 KiB, so a large read delays a small read by only one such batch.
  *
  * A value that is missing or damaged ends the process, so that no client gets
  * wrong data. Main thread.
@@ -31,11 +31,11 @@ struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
 void kvhistory_set_on_damage(struct kvhistory *h,
                              void (*on_damage)(void *context), void *context);
 /*
- * Call this in each round. If a snapshot has replaced state.db, the thread
- * closes the old file, which frees its disk space.
+ * Call this in each round of the event loop. If a snapshot has replaced
+ * state.db, the thread closes the old file, which frees its disk space.
  */
 void kvhistory_close_replaced(struct kvhistory *h);
-/* Free all of its batches first. NULL is fine. */
+/* All batches of h must have been freed before. h may be NULL. */
 void kvhistory_free(struct kvhistory *h);
 
 /* on_fetched() is called when the batch is back from the thread. It should only

@@ -30,8 +30,8 @@ struct long_row {
 struct load {
     struct statedb *db;
     struct applier *applier; /* NULL: the rows are only checked */
-    int64_t revision;        /* of the store; for reports */
-    uint64_t sum;            /* of the checksums of all rows so far */
+    int64_t revision;        /* the store's revision, shown in progress messages */
+    uint64_t sum;            /* sum of the checksums of all rows so far */
     struct long_row *longs;  /* in the order of the file */
     size_t n_longs, longs_capacity;
 };
@@ -68,7 +68,10 @@ static bool load_lease(struct applier *a, const struct changeset_row *row)
     return true;
 }
 
-/* Returns false if the row contradicts earlier rows. A revision sets *key. */
+/*
+ * Load one row into the applier. Returns false if the row contradicts earlier
+ * rows. For a row of the table revisions, *key gets the record of its key.
+ */
 static bool load_row(struct applier *a, enum table_id t,
                      const struct changeset_row *row, struct record **key)
 {

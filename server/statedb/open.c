@@ -253,7 +253,7 @@ enum statedb_status statedb_configure(struct statedb *db)
     if (!sql_execute(
             db->writer,
             "PRAGMA synchronous = FULL;"
-            "PRAGMA secure_delete = OFF;" /* else freed pages are written */
+            "PRAGMA secure_delete = OFF;" /* do not overwrite freed pages */
             "PRAGMA journal_size_limit = " WAL_BYTES_KEPT) ||
         !sql_get_text(db->writer, "PRAGMA journal_mode = WAL", journal,
                       sizeof(journal))) {
@@ -281,8 +281,9 @@ static enum statedb_status check_ids(struct statedb *db, uint64_t cluster_id,
         return STATEDB_OK;
     }
     /*
-     * An installed snapshot has another member's id if the disk has lost the
-     * write of statedb_adopt(). That is damage, not a wrong directory.
+     * With the right cluster id, report damage: an installed snapshot has
+     * another member's id if the disk has lost the write of statedb_adopt().
+     * That is damage, not a wrong directory.
      */
     if (o->cluster_id == cluster_id) {
         return statedb_fail_with(
@@ -366,7 +367,7 @@ static int note_wal_frames(void *context, sqlite3 *connection,
 {
     struct statedb *db = context;
 
-    (void)connection; /* the writer's */
+    (void)connection; /* always db->writer */
     (void)schema_name;
     db->wal_frames = frames;
     return SQLITE_OK;
@@ -374,8 +375,9 @@ static int note_wal_frames(void *context, sqlite3 *connection,
 
 /*
  * Closing the writer copies the WAL into the file. That is safe only after
- * statedb_recover_wal(): if a sync of the WAL fails, the page cache may forget
- * frames that SQLite has accepted, and it copies them without a check (F1).
+ * statedb_recover_wal(): if a sync of the WAL fails, the page cache may lose
+ * frames that SQLite has accepted, and SQLite would copy them without a check
+ * (F1).
  */
 static bool set_checkpoint_on_close(struct statedb *db, bool is_on)
 {
@@ -440,7 +442,10 @@ static enum statedb_status set_format(struct statedb *db)
     return ok ? STATEDB_OK : statedb_fail(db, "prepare it");
 }
 
-/* See is_transaction_full() in write.c. */
+/*
+ * Set the size limit of a transaction, and give SQLite's cache half of that
+ * size. is_transaction_full() in write.c says why.
+ */
 static enum statedb_status size_cache(struct statedb *db)
 {
     int half = db->wal_pages / 2;
@@ -483,7 +488,11 @@ enum statedb_status statedb_open_files(struct statedb *db)
     if (st == STATEDB_OK) {
         st = statedb_prepare_all(db);
     }
-    if (st == STATEDB_OK) { /* before the ids: a damaged row may have any id */
+    /*
+     * Verify the checksums before the ids, because a damaged row may have any
+     * id.
+     */
+    if (st == STATEDB_OK) {
         st = statedb_read_checks(db);
     }
     if (st == STATEDB_OK) {

@@ -9,8 +9,8 @@
  * to a row of a little more than half a page.
  *
  * The first part of a value that is larger than a page fills whole overflow
- * pages. Compaction frees those without writing them, whereas each page from
- * which it deletes a row is written to the WAL and to the file again.
+ * pages. Compaction frees overflow pages without writing them, whereas each
+ * page from which it deletes a row is written to the WAL and to the file again.
  *
  * The row of the revision has two checksums. The column checksum includes the
  * value, as in any other row, and is the same on all members. The column
@@ -54,7 +54,10 @@ static size_t next_part_bytes(size_t left)
         return left < PART_BYTES_MAX ? left : PART_BYTES_MAX;
     }
     rest = (left - LEAF_BYTES_MIN) % OVERFLOW_PAGE_BYTES;
-    /* If the rest nearly fills an overflow page, SQLite uses one for it. */
+    /*
+     * If the rest nearly fills an overflow page, SQLite gives it a page anyway,
+     * so it stays in this part.
+     */
     return LEAF_BYTES_MIN + rest > LEAF_BYTES_MAX ? left : left - rest;
 }
 
@@ -136,7 +139,7 @@ static int step_to_part(sqlite3_stmt *q, int64_t id)
         if (code != SQLITE_ROW || sqlite3_column_int64(q, 0) == id) {
             return code;
         }
-        (void)sqlite3_reset(q); /* the step has succeeded */
+        (void)sqlite3_reset(q); /* cannot fail after a successful step */
     }
     if (!sql_bind_int(q, 1, id)) {
         return SQLITE_MISUSE;
@@ -178,7 +181,8 @@ int statedb_read_parts(sqlite3_stmt *revision, sqlite3_stmt *get_parts,
     }
     code =
         read_long_value(get_parts, statedb_long_value_of(revision), value, row);
-    (void)sqlite3_reset(get_parts); /* the step has returned its code */
+    /* read_long_value() has returned any error. */
+    (void)sqlite3_reset(get_parts);
     return code;
 }
 

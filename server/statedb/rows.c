@@ -109,7 +109,10 @@ int64_t statedb_state_checksum(const struct changeset *c, uint64_t rows_sum,
 
 /* ---- statements ---------------------------------------------------------- */
 
-/* Unfinished revisions do not count; see write.c. */
+/*
+ * This condition omits the revisions of a write that did not finish; see
+ * write.c.
+ */
 #define WITHOUT_UNFINISHED "WHERE mod_revision <= (SELECT revision FROM state)"
 
 bool statedb_prepare_table(struct statedb *db, enum table_id id)

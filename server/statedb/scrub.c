@@ -58,7 +58,7 @@ enum statedb_status statedb_scrub(struct statedb *db, size_t n_max)
     db->scrub.revision = INT64_MAX;
     st = statedb_hash(db, &db->scrub, n_max);
     if (db->scrub.done) {
-        db->scrub = (struct statedb_hash){0}; /* the next pass */
+        db->scrub = (struct statedb_hash){0}; /* start the next pass */
     }
     return st;
 }

@@ -9,7 +9,8 @@
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
 
-#define PAGES_KEPT (4 * STATEDB_PAGES_PER_MIB) /* too few to return */
+/* This many free pages are not worth returning to the file system. */
+#define PAGES_KEPT (4 * STATEDB_PAGES_PER_MIB)
 
 /* Returns false if the query fails; the connection has the error code. */
 static bool read_number(sqlite3_stmt *q, int64_t *out)
@@ -41,11 +42,15 @@ enum statedb_status statedb_measure(struct statedb *db)
     int64_t all, free_ones;
     enum statedb_status st = count_pages(db, &all, &free_ones);
 
-    return st == STATEDB_LOCKED ? STATEDB_OK : st; /* the next write measures */
+    /* A lock is not an error here, because the next write measures again. */
+    return st == STATEDB_LOCKED ? STATEDB_OK : st;
 }
 
-/* SQLite moves the last pages of the file into free places before them. Each
- * move also changes the parent page and SQLite's map of pages. */
+/*
+ * Return up to n free pages to the file system. SQLite moves the last pages of
+ * the file into free places before them. Each move also changes the parent page
+ * and SQLite's map of pages, so n is limited to half a transaction.
+ */
 static enum statedb_status give_back(struct statedb *db, int64_t n)
 {
     char sql[64];
@@ -70,7 +75,11 @@ enum statedb_status statedb_shrink(struct statedb *db, int64_t n_max, bool all,
     keep = all ? 0 : keep;
     *more = false;
     if (st == STATEDB_OK && db->wal_frames >= db->wal_pages) {
-        st = statedb_checkpoint(db); /* a reader has prevented the last one */
+        /*
+         * The WAL is still full, because a reader has prevented the last
+         * checkpoint. Try again.
+         */
+        st = statedb_checkpoint(db);
     }
     if (st != STATEDB_OK || before <= keep) {
         return st == STATEDB_LOCKED ? STATEDB_OK : st;

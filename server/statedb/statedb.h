@@ -32,7 +32,10 @@ enum statedb_status {
     STATEDB_IO,
     STATEDB_FULL, /* no space left; the call may be repeated */
     STATEDB_CORRUPT,
-    STATEDB_LOCKED, /* by another process (lockwait.h); may be repeated too */
+
+    /* Another process holds a lock (lockwait.h). The call may be repeated. */
+    STATEDB_LOCKED,
+
     STATEDB_MISMATCH,
     STATEDB_VERSION,
 };
@@ -55,8 +58,9 @@ enum statedb_status statedb_set_wal_pages(struct statedb *db, unsigned pages);
 
 /*
  * Fill a fresh applier from the file, and check all data that is loaded. Long
- * values are not read, except those of live lock entries: a fetch and the scrub
- * check them. Main thread, before the state thread starts.
+ * values are not read, except those of live lock entries: statedb_fetch() and
+ * statedb_scrub() check them later. Main thread, before the state thread
+ * starts.
  */
 enum statedb_status statedb_load(struct statedb *db, struct applier *a);
 
@@ -71,8 +75,9 @@ enum statedb_status statedb_write(struct statedb *db,
                                   struct changeset *const *changes, size_t n);
 
 /*
- * Read and check the next n_max revisions, or a megabyte of them. After the
- * last revision, the scrub starts again with the first. State thread.
+ * One step of the scrub, which looks for damage in the background: read and
+ * check the next n_max revisions, or a megabyte of them. After the last
+ * revision, the scrub starts again with the first. State thread.
  */
 enum statedb_status statedb_scrub(struct statedb *db, size_t n_max);
 
@@ -101,9 +106,10 @@ enum statedb_status statedb_shrink(struct statedb *db, int64_t n_max, bool all,
                                    bool *more);
 
 /*
- * Make a closed copy of another member's file the file of member_id. The file
- * records the index of the snapshot, and the configuration there. Damage to the
- * changed rows is detected before they are changed.
+ * Change the owner of a closed snapshot, which is a copy of another member's
+ * file, to member_id. The file also records the index of the snapshot, and the
+ * configuration at that index. Damage to the changed rows is detected before
+ * they are changed.
  */
 enum statedb_status statedb_adopt(const char *path, uint64_t member_id,
                                   raft_index index, struct slice configuration,
@@ -136,9 +142,11 @@ struct statedb_log_start {
      * Raft's configuration, encoded; empty if unknown. The caller releases it.
      */
     struct buffer configuration;
-    raft_index installed_index; /* of the snapshot that the file began as */
+
+    /* The index of the snapshot that this file was installed from, or 0. */
+    raft_index installed_index;
 };
-/* Main thread, before the state thread starts. */
+/* Read *out from the file. Main thread, before the state thread starts. */
 enum statedb_status statedb_get_log_start(struct statedb *db,
                                           struct statedb_log_start *out);
 
@@ -213,7 +221,10 @@ void statedb_close_replaced(struct statedb *db, enum statedb_fetcher who);
 
 /* The last error of a load or write. Only for the thread that called it. */
 const char *statedb_error(const struct statedb *db);
-/* The same for statedb_fetch(), in its thread; NULL if it never failed. */
+/*
+ * The last error of statedb_fetch(), or NULL if it has never failed. Only for
+ * the thread that fetches.
+ */
 const char *statedb_fetch_error(const struct statedb *db,
                                 enum statedb_fetcher who);
 enum statedb_status statedb_fetch_status(const struct statedb *db,

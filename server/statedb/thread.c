@@ -20,8 +20,8 @@ struct statethread {
     struct statedb *db;
     void (*on_persisted)(void *context, raft_index index);
     void *context;
-    raft_index given_index;     /* of the newest changeset; 0: none yet */
-    raft_index persisted_index; /* the newest that on_persisted() got */
+    raft_index given_index;     /* index of the newest changeset; 0: none yet */
+    raft_index persisted_index; /* the last index passed to on_persisted() */
     struct space *space;
     struct histogram write_times;
     struct slowlog slow_writes;
@@ -103,7 +103,11 @@ static bool write_patiently(struct statethread *t, size_t n,
     do {
         st = statedb_write(t->db, t->changes, n);
         check(t, st);
-        if (st == STATEDB_FULL) { /* the reserve may have been made again */
+        /*
+         * Release the reserved disk space again, because it may have been
+         * reserved anew.
+         */
+        if (st == STATEDB_FULL) {
             (void)space_release_reserve(t->space, "writing state.db");
         }
         space_check(t->space);
@@ -130,7 +134,11 @@ static void write_gathered(struct statethread *t, size_t n)
         t->gave_up = true;
     }
     lockwait_end();
-    space_measure(t->space); /* before the changes stop counting as unwritten */
+    /*
+     * Measure the free space now, before these changes stop counting as
+     * unwritten.
+     */
+    space_measure(t->space);
 }
 
 static void run(void *context, const struct job_list *jobs)
@@ -156,7 +164,10 @@ static void run(void *context, const struct job_list *jobs)
     {
         struct state_job *sj = (struct state_job *)j;
 
-        /* An abandoned write may be partly done; the process is stopping. */
+        /*
+         * Do not report an abandoned write as persisted: it may be only partly
+         * done, and the process is stopping.
+         */
         sj->written = !t->gave_up;
         changeset_free(sj->changes);
         sj->changes = NULL;
@@ -197,7 +208,8 @@ struct statethread *statethread_new(struct event_base *base, struct statedb *db,
     t->on_persisted = on_persisted;
     t->context = context;
     pthread_mutex_init(&t->mutex, NULL);
-    pthread_condattr_init(&attributes); /* the wall clock may be set back */
+    /* Use the monotonic clock, because the wall clock may be set back. */
+    pthread_condattr_init(&attributes);
     pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
     pthread_cond_init(&t->stop, &attributes);
     pthread_condattr_destroy(&attributes);

@@ -32,7 +32,7 @@ void statethread_set_space(struct statethread *t, struct space *s);
 /* As logthread_set_on_damage(); state thread. */
 void statethread_set_on_damage(struct statethread *t,
                                void (*on_damage)(void *context), void *context);
-/* c is given: freed after it is written. */
+/* Queue c for writing. The thread takes ownership, and frees c afterwards. */
 void statethread_write(struct statethread *t, struct changeset *c);
 /*
  * Run call() on the state thread, after everything that was queued before, then

@@ -8,10 +8,10 @@
  *     3. remove what was compacted, the oldest first
  *
  * Each changed page needs space in the WAL until the next checkpoint. So phases
- * 1 and 3 commit whenever they have changed db->transaction_pages. The file is
- * the state at one index after each of these commits too: revisions above the
- * revision in the table state are "unfinished" and do not count, and no request
- * can read a compacted one.
+ * 1 and 3 commit whenever they have changed db->transaction_pages. After each
+ * of these commits, the file still shows the state at one index: revisions
+ * above the revision in the table state are "unfinished" and do not count, and
+ * no request can read a compacted revision.
  */
 #include "server/statedb/statedb.h"
 
@@ -76,7 +76,8 @@ static bool bind_revision(struct statedb *db, sqlite3_stmt *q, int place,
 /* Insert all waiting revisions; each run of q inserts n_a_run of them. */
 static bool add_revisions(struct statedb *db, sqlite3_stmt *q, size_t n_a_run)
 {
-    ASSERT(db->n_waiting % n_a_run == 0); /* or rows would be left over */
+    /* Else some rows would not be inserted. */
+    ASSERT(db->n_waiting % n_a_run == 0);
     for (size_t i = 0; i < db->n_waiting; i++) {
         int place = 1 + (REVISION_COLUMNS + PART_COLUMNS) * (int)(i % n_a_run);
 
@@ -96,7 +97,8 @@ static bool add_revisions(struct statedb *db, sqlite3_stmt *q, size_t n_a_run)
 static bool write_kv(struct statedb *db, const struct changeset_row *row)
 {
     ASSERT(db->n_waiting < REVISIONS_AT_ONCE);
-    db->waiting[db->n_waiting++] = *row; /* the changeset owns its strings */
+    /* A shallow copy: the changeset owns the strings. */
+    db->waiting[db->n_waiting++] = *row;
     if (row->kv.key.size + row->kv.value.size > STATEDB_PAGE_BYTES / 4) {
         return add_revisions(db, db->q[Q_ADD + T_REVISIONS], 1);
     }
@@ -173,7 +175,7 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
     case CHANGESET_KV:
     case CHANGESET_KV_REMOVED:
     case CHANGESET_STAMP_REMOVED:
-        return true; /* these belong to other phases */
+        return true; /* phases 1 and 3 handle these rows */
     case CHANGESET_LEASE_GRANTED:
         return add_row(db, T_LEASES, row);
     case CHANGESET_LEASE_REVOKED:
@@ -228,7 +230,10 @@ bool statedb_write_state(struct statedb *db, const struct changeset *c)
 
 /* ---- transactions -------------------------------------------------------- */
 
-/* Returns a code of SQLite. A lock is not an error. */
+/*
+ * Checkpoint the WAL. Returns a code of SQLite, which is SQLITE_OK if another
+ * connection holds a lock.
+ */
 static int checkpoint(struct statedb *db)
 {
     int frames = 0, moved = 0;
@@ -316,8 +321,10 @@ static bool split_removal_if_full(struct statedb *db, const struct changeset *c)
 
 /* ---- the phases ---------------------------------------------------------- */
 
-/* Remove the revisions of a write that has failed or was interrupted. They are
- * not in the sum of the rows. */
+/*
+ * Remove the revisions of a write that has failed or was interrupted. Their
+ * checksums were never added to the committed sum, so that sum stays as it is.
+ */
 static bool remove_unfinished(struct statedb *db)
 {
     sqlite3_stmt *q = db->q[Q_UNFINISHED];

@@ -24,13 +24,17 @@ struct catchup {
      * has the pairs of the changes from `at` up to `gathered`. */
     size_t at, gathered;
     struct history_batch *batch;
-    /* The size of the batch before its last fetch. It cannot be measured while
-     * the history thread uses it. */
+    /*
+     * The memory of `batch` before its last fetch. It cannot be measured while
+     * the history thread uses the batch.
+     */
     size_t batch_bytes;
 
     struct buffer packed; /* the events for the caller */
-    /* If the events were returned and are large, this owns them in place of
-     * `packed`. */
+    /*
+     * If the events were returned to the caller and are large, `shared` owns
+     * them instead of `packed`.
+     */
     struct shared *shared;
     size_t n_packed;
     bool returned; /* the caller has received the events */

@@ -28,11 +28,17 @@ struct catchup_config {
     struct kvhistory *history; /* borrowed */
     struct applier *applier;   /* borrowed */
     struct slice from, to;     /* keys, as in struct interval_node; borrowed */
-    int64_t first, last;       /* revisions */
+    int64_t first, last;       /* the revisions to read, inclusive */
     struct event_options options;
     /* A struct kv_pin keeps all revisions from first - 1 on readable. */
     bool is_pinned;
-    void (*on_fetched)(void *context); /* the next step can be taken */
+
+    /*
+     * Called when values have arrived from state.db, so that the next step can
+     * be taken.
+     */
+    void (*on_fetched)(void *context);
+
     void *context;
 };
 

@@ -110,8 +110,8 @@ static uint64_t find_field(const uint8_t **at, unsigned number)
 
 static int64_t revision_of(const uint8_t *event)
 {
-    (void)take_varint(&event); /* its tag */
-    (void)take_varint(&event); /* its size */
+    (void)take_varint(&event); /* skip the tag */
+    (void)take_varint(&event); /* skip the size */
     (void)find_field(&event, EVENT_KV);
     return (int64_t)find_field(&event, KV_MOD_REVISION);
 }

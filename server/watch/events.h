@@ -12,7 +12,7 @@
 struct event_options {
     bool prev_kv, no_put, no_delete;
 };
-#define EVENT_OPTIONS 8 /* combinations */
+#define EVENT_OPTIONS 8 /* the number of combinations */
 /* Returns a number below EVENT_OPTIONS that identifies the combination. */
 unsigned event_options_number(struct event_options o);
 /* Returns false if a filter (no_put, no_delete) removes the event. */

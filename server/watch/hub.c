@@ -7,7 +7,7 @@
  * CURRENT watchers: the node calls on_changes() for each applied entry. That
  * finds the ranges that contain the changed keys (struct match), encodes the
  * events once for each range and set of options, and sends them at once. A
- * watcher that cannot get them at once falls behind. If the revision was
+ * watcher that cannot get the events at once falls behind. If the revision was
  * written in several steps, or a snapshot was installed, the changes only mark
  * their ranges, whose watchers fall behind when the revision is complete.
  *
@@ -21,8 +21,8 @@
  * store lacks, and at most one revision is in progress. Every range has a
  * watcher, and no range has changed after the newest revision. Only a watcher
  * that is behind is pinned. The task of a stream is ready only while one of its
- * watchers is behind, and its reading is for the first of these. Only the payer
- * of a reading counts memory for it.
+ * watchers is behind, and its reading is for the first of these. The memory of
+ * a reading counts for only one of its streams, the payer.
  */
 #include "server/watch/hub.h"
 
@@ -54,9 +54,9 @@
 
 /* All watchers of one range of keys. */
 struct watch_range {
-    struct interval_node node; /* first; its keys are in bytes */
+    struct interval_node node; /* must be first; its keys are in bytes[] */
     TAILQ_HEAD(, watcher) watchers;
-    int64_t changed;     /* no key of it has changed after this revision */
+    int64_t changed;     /* no key of the range has changed after this revision */
     struct match *match; /* set only within find_matches() */
     /* The reading that was started last for this range, which other streams may
      * join; or NULL. */
@@ -69,9 +69,9 @@ struct watch_range {
  * Thousands of watchers of one key may fall behind together, so watchers that
  * miss the same events share a reading, within a stream and among streams.
  * Whichever of these streams has its turn takes the next step. The memory of
- * the reading counts for only one stream, the payer: the one that took the last
- * step, or another if that one has left. The last stream to leave frees the
- * reading.
+ * the reading counts for only one stream, the payer: the stream that took the
+ * last step, or another stream if that one has left. The last stream to leave
+ * frees the reading.
  *
  *     FETCHING <----> BUILDING ----> COMPLETE
  *                        ^--------------' the next batch, if it is not shared
@@ -81,12 +81,12 @@ struct reading {
     struct watch_range *range;
     struct event_options options;
     int64_t first;  /* the first revision of the batch */
-    bool is_pinned; /* as its watchers are */
+    bool is_pinned; /* equal to is_pinned of its watchers */
     LIST_HEAD(, hub_stream) streams;
     struct hub_stream *payer; /* one of streams; NULL until memory is counted */
-    bool is_shared;           /* more than one watcher has used it */
-    struct catchup *catchup;  /* NULL: the next step starts it */
-    struct event_batch batch; /* if COMPLETE */
+    bool is_shared;           /* more than one watcher has used this reading */
+    struct catchup *catchup;  /* NULL: the next step creates it */
+    struct event_batch batch; /* valid in the state COMPLETE */
 };
 
 /* The changes of one revision in one range. */
@@ -115,7 +115,7 @@ struct hub {
     struct arena arena;
     struct match *matches;
     size_t n_matched;    /* matches so far: see MATCHED_MAX */
-    size_t packed_bytes; /* of the events that were encoded so far */
+    size_t packed_bytes; /* size of the events that were encoded so far */
     const struct kv_change *change;
     struct buffer buffer;
 };
@@ -176,8 +176,8 @@ void hub_resume(struct hub_stream *s)
 
 /*
  * Pin or unpin a watcher. A watcher that falls behind only because a previous
- * value is cold is not at fault, so a compaction must not cancel it. It keeps a
- * pin until it is current again, or turns out to be slow.
+ * value is cold is not slow, so a compaction must not cancel it. It keeps a pin
+ * until it is current again, or turns out to be slow.
  */
 static void set_pinned(struct watcher *w, bool is_pinned)
 {
@@ -221,9 +221,9 @@ static void update_pin(struct watcher *w)
 
 /*
  * Change the state of a watcher. A watcher that is set to BEHIND goes to the
- * end of its stream's queue, so setting that state again ends its turn. The
- * stream leaves a reading that does not fit its new first watcher, and its task
- * stops if no watcher is behind.
+ * end of its stream's queue, so setting BEHIND again lets the next watcher take
+ * a turn. The stream leaves a reading that does not fit its new first watcher,
+ * and its task stops if no watcher is behind.
  */
 static void set_state(struct watcher *w, enum watcher_state state)
 {
@@ -678,8 +678,11 @@ static size_t catch_up(struct task *t, size_t work_max)
     } else if (s->reading == NULL) {
         join_reading(s, w);
     } else if (!hold_reading(s) || s->reading->state == FETCHING) {
-        /* The memory was counted again, because other streams may have advanced
-         * the reading since the last step. */
+        /*
+         * Wait: the client has no memory left, or values are being fetched.
+         * hold_reading() is called here too, because other streams may have
+         * enlarged the reading since the last step.
+         */
         return work;
     } else if (s->reading->state == BUILDING) {
         work = build_batch(h, s->reading);
@@ -748,7 +751,10 @@ void hub_remove(struct watcher *w)
     struct watch_range *range = w->range;
 
     set_state(w, WATCHER_CURRENT);
-    /* The next watcher may be able to continue, even if w had to wait. */
+    /*
+     * Resume the stream: its next watcher may be able to continue, even if w
+     * had to wait.
+     */
     hub_resume(w->stream);
     if (w->options.prev_kv) {
         kv_count_previous_watcher(the_kv(w->stream->hub), -1);

@@ -45,11 +45,19 @@ struct hub_stream {
     struct hub *hub;
     struct task task;
     TAILQ_HEAD(, watcher) behind;
-    struct reading *reading; /* for the first watcher in behind, or NULL */
+
+    /*
+     * The next batch of missed events for the first watcher in `behind`, or
+     * NULL. See struct reading in hub.c.
+     */
+    struct reading *reading;
+
     LIST_ENTRY(hub_stream) reading_link;
-    struct budget *memory; /* of the client's connection */
-    /* The bytes of the reading that count in `memory`; 0 unless this stream is
-     * its payer. */
+    struct budget *memory; /* the memory budget of the client's connection */
+    /*
+     * The bytes of `reading` that count in `memory`. Several streams may share
+     * a reading; this is 0 in all except one, the payer.
+     */
     size_t counted;
     size_t n_pinned; /* watchers with is_pinned */
 };
@@ -67,8 +75,10 @@ struct watcher {
 
     /* Only the hub changes these. */
     enum watcher_state { WATCHER_CURRENT, WATCHER_BEHIND } state;
-    /* The watcher is behind only because a previous value was cold, so `pin`
-     * protects it from compaction. */
+    /*
+     * True if the watcher is behind only because a previous value was not in
+     * memory (cold). Then `pin` protects its revisions from compaction.
+     */
     bool is_pinned;
     struct kv_pin pin;
     struct hub_stream *stream;
@@ -88,7 +98,7 @@ struct hub_config {
      * memory. After false, the owner must call hub_resume() when there is
      * room. */
     bool (*has_room)(void *context, struct hub_stream *s, size_t size);
-    /* batch is borrowed for the call. */
+    /* Send events to the watcher. batch is borrowed for the call. */
     void (*send)(void *context, struct watcher *w,
                  const struct event_batch *batch);
 
