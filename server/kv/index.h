@@ -43,7 +43,7 @@ void index_set_live(struct index *ix, struct index_item *item, uint32_t live);
  */
 void index_touch(struct index *ix, const struct index_item *item, int64_t time);
 
-size_t index_count(const struct index *ix);                  /* live items */
+size_t index_count(const struct index *ix); /* live items */
 
 /* Returns the number of live items whose key is less than key. */
 size_t index_rank(const struct index *ix, struct slice key);

@@ -40,7 +40,7 @@ struct index {
     /* Number and total key size of all items, live or not. */
     size_t n_items, key_bytes;
 
-    struct bounds bounds;      /* of all items */
+    struct bounds bounds;                              /* of all items */
     int64_t (*created)(const struct index_item *item); /* NULL: unused */
 };
 

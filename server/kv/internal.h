@@ -117,7 +117,7 @@ static inline struct revision record_change(const struct record *r, uint32_t i)
 
 /* A pair that was replaced before state.db had it. */
 struct replaced {
-    struct index_item item;     /* must be first, for casts */
+    struct index_item item; /* must be first, for casts */
 
     /* The position of the change that replaced this pair. */
     uint8_t place[PLACE_BYTES];

@@ -93,7 +93,7 @@ struct txn_result {
     /* The number of keys that comparisons of ranges have visited. It is set
      * with any status. */
     size_t n_compared;
-    size_t read_work;    /* work (task.h) of the reads that were not deferred */
+    size_t read_work; /* work (task.h) of the reads that were not deferred */
 
     /*
      * Total size of the values that ignore_value writes again. Counting stops
@@ -186,7 +186,7 @@ struct txn_summary {
     /* The store's revision before and after the transaction. */
     int64_t revision_before, revision_after;
 
-    const int64_t *numbers;                  /* the output of txn_summarize() */
+    const int64_t *numbers; /* the output of txn_summarize() */
     size_t n_numbers;
 };
 /*

@@ -99,7 +99,7 @@ struct hidden {
     /* The hidden writes of an enclosing transaction. */
     const struct hidden *outer;
 
-    size_t keys, keys_end;      /* indexes into writes.keys: [keys, keys_end) */
+    size_t keys, keys_end; /* indexes into writes.keys: [keys, keys_end) */
     size_t ranges, ranges_end;
 };
 
@@ -115,7 +115,7 @@ struct writes {
     /* Hash table of keys; n_buckets is a power of two. */
     struct written **buckets;
 
-    struct interval *ranges;  /* the deleted ranges */
+    struct interval *ranges; /* the deleted ranges */
     size_t n_keys, n_ranges, n_buckets;
 };
 

@@ -58,8 +58,8 @@ struct replay {
     const struct kv *kv;
     struct arena *arena;
     const struct txn_summary *summary;
-    size_t n_taken;                 /* numbers of the summary that were used */
-    uint32_t n_subs;                /* changes of the operations so far */
+    size_t n_taken;  /* numbers of the summary that were used */
+    uint32_t n_subs; /* changes of the operations so far */
 
     /* Where the next deferred read is appended. */
     struct txn_deferred **deferred;

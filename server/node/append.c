@@ -129,8 +129,11 @@ bool node_command_is_by_member(const uint8_t *command, size_t size)
     return is_by_member;
 }
 
-/* If all committed entries are applied, this limit is not needed, because the
- * core limits the uncommitted entries. */
+/*
+ * Returns true if the unapplied entries have reached
+ * config.unapplied_bytes_max. If all committed entries are applied, it returns
+ * false, because the Raft core limits the uncommitted entries itself.
+ */
 static bool has_too_many_unapplied(const struct node *n)
 {
     size_t bytes = n->config.unapplied_bytes_max;

@@ -7,8 +7,10 @@
 
 #include "server/node/base.h"
 
-/* An entry is longer than its command by at most this size: the times that the
- * leader adds. */
+/*
+ * An entry is longer than its command by at most this size: the wall-clock time
+ * and the uptime, which the leader adds.
+ */
 #define NODE_TIMES_BYTES_MAX 14
 
 struct node_appender *node_appender_new(void);
@@ -34,8 +36,10 @@ bool node_command_is_by_member(const uint8_t *command, size_t size);
 /* Check whether the unapplied entries have reached config.unapplied_bytes_max.
  * If so, returns true, and all commands are refused until the next call. */
 bool node_limit_appends(struct node *n);
-/* Returns the uptime of this leader that its log does not have yet. The first
- * call in a term starts the count. */
+/*
+ * Returns the time for which this member has led, but which no entry of its log
+ * records yet. The first call in a term starts the count.
+ */
 uint64_t node_unrecorded_uptime_ms(struct node *n);
 
 #endif

@@ -2,7 +2,7 @@
  * apply.c - applies committed entries. An entry that needs more work than one
  * round allows is applied in steps, so that heartbeats and other requests do
  * not wait for it. In this folder only this file and read.c, which holds reads
- * back between the steps, depend on that.
+ * back between the steps, depend on these steps.
  */
 #include "server/node/apply.h"
 
@@ -24,10 +24,13 @@ struct listener {
 
 struct node_apply {
     struct node *node;
-    struct arena arena;     /* for the entry that is being applied */
-    struct applied result;  /* of that entry */
-    uint64_t started_ms;    /* when its first step began */
-    raft_term applied_term; /* of the newest entry that this process applied */
+    struct arena arena;    /* memory for the entry that is being applied */
+    struct applied result; /* the result of that entry */
+    uint64_t started_ms;   /* when the first step of that entry began */
+
+    /* Term of the newest entry applied by this process. */
+    raft_term applied_term;
+
     struct task upkeep;
 
     struct listener listeners[NODE_LISTENERS_MAX];
@@ -140,10 +143,10 @@ static void complete_entry(struct node *n, const struct node_apply *a)
 
 /*
  * Apply one step of e, and return true if it was the last step. A step may use
- * a whole allowance, so an entry that fits in one allowance is never divided.
- * After any step of a divided entry, even the last, the round applies nothing
- * more. So the reads that waited for that entry are served before the next
- * divided entry begins.
+ * the whole work allowance of a round, so an entry that fits in one allowance
+ * is never divided. After any step of a divided entry, even the last, the round
+ * applies nothing more. So the reads that waited for that entry are served
+ * before the next divided entry begins.
  */
 static bool apply_step(struct node *n, const struct raft_entry *e)
 {

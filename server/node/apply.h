@@ -1,6 +1,7 @@
 /*
- * apply.h - applies committed entries within the allowance of a round,
- * completes their proposals, and calls the listeners. Main thread.
+ * apply.h - applies committed entries within the work allowance (task.h) of a
+ * round of the main loop, completes their proposals, and calls the listeners.
+ * Main thread.
  */
 #ifndef PAWL_NODE_APPLY_H
 #define PAWL_NODE_APPLY_H
@@ -30,8 +31,10 @@ void node_on_permissions(struct node *n, void (*fn)(void *context),
 
 struct node_apply *node_apply_new(struct node *n);
 void node_apply_free(struct node_apply *a);
-/* Returns true if applying waits for something else than the next round: for
- * state.db, for cold values, or for an upgrade. */
+/*
+ * Returns true if applying waits for something other than the next round: for
+ * state.db, for cold values, or for an upgrade.
+ */
 bool node_apply_is_blocked(const struct node *n);
 /* Can this round apply more entries? */
 bool node_may_apply(const struct node *n);
@@ -39,7 +42,7 @@ bool node_may_apply(const struct node *n);
 void node_apply_committed(struct node *n, const struct raft_ready *rd);
 /* Give the tasks their turns, after the entries of a round. */
 void node_run_tasks(struct node *n);
-/* The applier has got the state of a snapshot. */
+/* Call this after the applier has received the state of a snapshot. */
 void node_apply_restored(struct node *n);
 /* Returns the result of the entry that has begun but needs more steps, or NULL.
  * Only the fields that identify the request are complete. */

@@ -1,5 +1,6 @@
 /*
- * base.c - small functions on the base of struct node. They call no part.
+ * base.c - small functions on the base of struct node. They call no other file
+ * of the node.
  */
 #include "server/node/base.h"
 

@@ -48,9 +48,10 @@ struct node_env {
                         const struct raft_configuration *configuration);
     void (*send)(void *context, const struct raft_message *messages, size_t n);
     /*
-     * Send a request or a report to another member; item is borrowed. If the
-     * item certainly was not sent, node_on_forward_unsent() follows, maybe from
-     * inside this call. If the item is lost on the way, nothing follows.
+     * Send a request, or a report of this member's state (reports/), to another
+     * member; item is borrowed. If the item certainly was not sent,
+     * node_on_forward_unsent() follows, maybe from inside this call. If the
+     * item is lost on the way, nothing follows.
      */
     void (*forward)(void *context, raft_id to,
                     const Pawl__Peer__V1__Forward *item);
@@ -106,8 +107,10 @@ struct node_config {
      * for each read index. */
     unsigned lease_ms;
     size_t round_work_max; /* the allowance of a round: see task.h */
-    /* Further bulk proposals stay QUEUED while the bulk proposals in progress
-     * have this size. */
+    /*
+     * Further bulk proposals (see struct node_proposal) stay QUEUED while the
+     * bulk proposals in progress have this size.
+     */
     size_t bulk_bytes_max;
     /* The memory budget for the requests of clients; borrowed. A member that
      * forwards lease requests gets a share of it, as a client's address does.
@@ -117,10 +120,15 @@ struct node_config {
      * revisions. If both are 0, there is no automatic compaction. */
     uint64_t compact_keep_ms;
     int64_t compact_keep_revisions;
-    /* Log compaction keeps a tail for slow followers. The tail ends at
-     * whichever of these limits is reached first. */
+    /*
+     * Log compaction keeps the newest entries, the tail, for slow followers.
+     * The tail ends at whichever of these limits is reached first.
+     */
     size_t log_keep_entries, log_keep_bytes;
-    size_t log_retained_bytes; /* kept in addition while a snapshot is sent */
+
+    /* Log bytes kept in addition while a snapshot is sent. */
+    size_t log_retained_bytes;
+
     size_t inflight_bytes_max; /* see struct raft_config */
     /* No entry is applied while changes of this size wait for state.db. */
     size_t unwritten_bytes_max;
@@ -136,10 +144,16 @@ struct node_config {
 /* Counters for the metrics, since the start of the process. */
 struct node_figures {
     uint64_t leader_changes;
-    uint64_t failed_proposals; /* for lack of a leader, a quorum or time */
-    uint64_t fenced_writes;    /* refused because the lock had another holder */
-    uint64_t slow_applies;     /* see node_check_apply_time() */
-    uint64_t late_heartbeats;  /* sent after more than two intervals */
+
+    /* Proposals that lacked a leader, a quorum or time. */
+    uint64_t failed_proposals;
+
+    uint64_t fenced_writes; /* refused because the lock had another holder */
+    uint64_t slow_applies;  /* see node_check_apply_time() */
+
+    /* Heartbeats sent after more than two intervals. */
+    uint64_t late_heartbeats;
+
     /* A read index is slow if it had to be requested again, or if its reads
      * timed out before it could be requested. It has failed if the leader
      * changed before the response came. */
@@ -149,8 +163,10 @@ struct node_figures node_figures(const struct node *n);
 
 struct raft *node_raft(struct node *n);
 struct applier *node_applier(struct node *n);
-/* The allowance of each round, and the tasks that node_round() runs. All tasks
- * must be stopped before node_free(). */
+/*
+ * The work allowance of each round, and the tasks that node_round() runs. All
+ * tasks must be stopped before node_free().
+ */
 struct tasks *node_tasks(struct node *n);
 uint64_t node_now_ms(const struct node *n);
 uint64_t node_boot_ms(const struct node *n); /* see struct node_env */

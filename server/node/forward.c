@@ -7,8 +7,10 @@
 #include "server/node/node.h"
 #include "server/node/reports/digests.h"
 
-/* A forwarded write is valid only in the term in which it was sent. The sender
- * relies on that when it proposes a lost write again. */
+/*
+ * A forwarded write is valid only in the term in which it was sent. The sender
+ * relies on that when it proposes a lost write again in a later term.
+ */
 static enum status append_forwarded(struct node *n, raft_id from,
                                     const Pawl__Peer__V1__Forward *item)
 {
@@ -79,7 +81,7 @@ void node_on_forward(struct node *n, raft_id from,
         node_on_lease_query(n, from, item);
         break;
     default:
-        break; /* a newer version has sent the item; its request times out */
+        break; /* Ignore an item of a newer version; its request times out. */
     }
 }
 

@@ -1,14 +1,14 @@
 /*
  * lease.c - the leader renews leases and reports their remaining TTLs, and
  * other members forward such queries to it. The leader also revokes expired
- * leases, and appends checkpoints, from which a later leader learns when leases
- * end.
+ * leases, and appends checkpoints: entries from which a later leader learns
+ * when leases end.
  *
  * A renewal counts only after a read index has confirmed that this member still
  * leads. Otherwise a deposed leader could extend a lease that its successor
  * lets expire. Applying the entries up to that index may take longer than a
- * TTL. So a renewal waits for them only if one of them may grant or end its
- * lease.
+ * TTL. So a renewal waits for these entries only if one of them may grant or
+ * end its lease.
  */
 #include "server/node/lease.h"
 
@@ -28,7 +28,10 @@
 #define EXPIRED_MAX 500
 #define EXPIRED_KEYS_MAX 500
 #define EXPIRED_RETRY_MS 2000
-/* No lease is revoked while more committed entries wait to be applied. */
+/*
+ * No lease is revoked while more than this number of committed entries wait to
+ * be applied.
+ */
 #define BACKLOG_MAX 10000
 #define CHECKPOINT_IDS_MAX 2000
 
@@ -38,7 +41,7 @@ LIST_HEAD(query_list, node_lease_query);
 struct remote_query {
     struct node_lease_query query;
     uint64_t remote_request;
-    struct budget *memory; /* that member's share, which counts this struct */
+    struct budget *memory; /* the sender's share, which counts this struct */
 };
 
 /* An entry that this member has appended as the leader. */
@@ -53,14 +56,17 @@ struct node_leases {
     struct query_list queries;
     struct node_lease_query *by_request;
     uint64_t last_request;
-    size_t foresee_work; /* what keeps_lease() has spent in this round */
+    size_t foresee_work; /* work that keeps_lease() has done in this round */
 
-    struct own_entry expiry;     /* the newest revoke of an expired lease */
-    struct own_entry checkpoint; /* the newest checkpoint */
+    struct own_entry expiry; /* the newest revoke of an expired lease */
+
+    /* The newest entry that records when leases end. */
+    struct own_entry checkpoint;
+
     bool renewals_wait; /* renewals may be waiting for that checkpoint */
 
     bool is_frozen; /* the alarm CORRUPT was active at the last tick */
-    uint64_t frozen_since_ms; /* if is_frozen */
+    uint64_t frozen_since_ms; /* when the alarm began, if is_frozen */
     uint64_t frozen_ms;       /* the total length of all earlier alarms */
 };
 
@@ -75,9 +81,10 @@ struct node_leases *node_leases_new(uint64_t seed)
 /* ---- the lease clock ----------------------------------------------------- */
 
 /*
- * The lease clock runs from notice_settled() in node.c on. That function gives
- * all leases extra time, because no client could renew during the election. It
- * is not enough that the core has committed an entry of this term.
+ * Returns true if this member leads and its lease clock runs. notice_settled()
+ * in node.c starts the clock. That function gives all leases extra time,
+ * because no client could renew during the election. It is not enough that the
+ * core has committed an entry of this term.
  */
 static bool has_lease_clock(const struct node *n)
 {
@@ -136,9 +143,11 @@ static void end_query(struct node_lease_query *q, enum status st, int64_t ttl_s,
     q->done(q, st, ttl_s, granted_ttl_s);
 }
 
-/* Returns true if the lease certainly still exists after the committed entry at
- * index. To find out, this looks at unapplied entries, for at most one
- * allowance of work in each round. */
+/*
+ * Returns true if the lease certainly still exists after the committed entry at
+ * index. To find out, this looks at unapplied entries, for at most the work
+ * allowance of one round.
+ */
 static bool keeps_lease(struct node *n, int64_t id, raft_index index)
 {
     while (applier_foreseen(n->applier) < index &&
@@ -183,7 +192,11 @@ static void renew(struct node *n, struct node_lease_query *q)
                (is_renewed && keeps_lease(n, q->id, q->index))) {
         end_query(q, ST_OK, is_renewed ? ttl_s : 0, ttl_s);
     } else {
-        q->sent_ms = 0; /* retry on each tick, which keeps the lease alive */
+        /*
+         * Unapplied entries may end the lease, so do not respond yet. Retry on
+         * each tick, which keeps the lease alive meanwhile.
+         */
+        q->sent_ms = 0;
     }
 }
 
@@ -271,7 +284,8 @@ static void respond_to_remote(struct node_lease_query *q, enum status st,
     struct remote_query *rq = (struct remote_query *)q;
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
 
-    if (st == ST_OK) { /* otherwise the sender repeats its query */
+    /* After an error no response is sent; the sender repeats its query. */
+    if (st == ST_OK) {
         result.request = rq->remote_request;
         result.ttl = ttl_s;
         result.granted_ttl = granted_ttl_s;
@@ -298,7 +312,7 @@ void node_on_lease_query(struct node *n, raft_id from,
     memory = budget_open(n->config.memory, name);
     if (!budget_allows(memory, sizeof(*rq))) {
         budget_close(memory);
-        return; /* the sender repeats its query */
+        return; /* Drop the query; the sender repeats it. */
     }
     budget_add(memory, sizeof(*rq));
     budget_close(memory);
@@ -369,7 +383,8 @@ static void propose_expiries(struct node *n)
     size_t count;
 
     if (n->leases->is_frozen) {
-        return; /* no key changes during the alarm CORRUPT (MNT4) */
+        /* Revoke nothing: no key may change during the alarm CORRUPT (MNT4). */
+        return;
     }
     if (!has_lease_clock(n) ||
         is_after(n, n->leases->expiry, applier_index(n->applier)) ||
@@ -399,8 +414,11 @@ static void propose_checkpoint(struct node *n)
         leases_to_log(ls, now_ms, ids, remaining_ms, CHECKPOINT_IDS_MAX);
     raft_index index;
 
-    /* A checkpoint without leases only updates the lease time. One is enough,
-     * although the time stays old until that checkpoint is applied. */
+    /*
+     * A checkpoint without leases only updates the lease time. Skip it if an
+     * earlier checkpoint is not applied yet, because the time looks old until
+     * then.
+     */
     if (count == 0 &&
         (!leases_time_is_old(ls, now_ms) ||
          is_after(n, n->leases->checkpoint, applier_index(n->applier)))) {

@@ -22,18 +22,21 @@ struct node_lease_query {
     void (*done)(struct node_lease_query *q, enum status st, int64_t ttl_s,
                  int64_t granted_ttl_s);
 
-    /* With ST_OK, this is the entry that granted the lease that the leader has.
-     * A member that lags may still have an earlier lease with the same id. */
+    /*
+     * With ST_OK, this is the index of the entry that granted the lease, as the
+     * leader knows it. A member that lags may still have an earlier lease with
+     * the same id.
+     */
     raft_index granted_index;
 
     /* The other fields belong to the node. */
     LIST_ENTRY(node_lease_query) link;
-    UT_hash_handle hh; /* by request number */
+    UT_hash_handle hh; /* in a hash table, by request number */
     struct node *node;
     struct node_read read; /* confirms that this member leads */
     bool reading;          /* that read is in progress */
-    bool awaits_log;       /* see LEASE_RENEWS_LATER */
-    raft_index index;      /* the first read index of a renewal, or 0 */
+    bool awaits_log; /* the renewal waits for the log: see LEASE_RENEWS_LATER */
+    raft_index index; /* the first read index of a renewal, or 0 */
     uint64_t request;
     uint64_t deadline_ms, sent_ms;
     raft_id origin; /* the member that forwarded the query, or 0 */
@@ -49,7 +52,7 @@ uint64_t node_lease_now_ms(const struct node *n);
 
 /* ---- for the other parts of the node ------------------------------------- */
 
-/* The request numbers are derived from seed. Use free(). */
+/* The request numbers are derived from seed. Release the result with free(). */
 struct node_leases *node_leases_new(uint64_t seed);
 /* End all queries with ST_STOPPED. */
 void node_leases_stop(struct node *n);
@@ -62,9 +65,12 @@ void node_on_lease_result(struct node *n,
 /* The leader or the term has changed: send all queries again. */
 void node_leases_resend(struct node *n);
 void node_leases_tick(struct node *n, uint64_t now_ms);
-/* Give renewals a new allowance for looking at unapplied entries. */
+/*
+ * Reset the work that renewals may spend in this round on inspecting unapplied
+ * entries.
+ */
 void node_leases_begin_round(struct node *n);
-/* Continue the renewals that need a checkpoint in the log. */
+/* Continue the renewals that must wait for a checkpoint entry (see lease.c). */
 void node_leases_continue(struct node *n);
 
 #endif

@@ -91,7 +91,8 @@ unsigned node_set_command_level(const struct node *n,
 {
     unsigned level = n->config.release->level_of(c);
 
-    c->level = level > LEVEL_FIRST ? level : 0; /* 0 is not encoded */
+    /* The first level is sent as 0, which takes no bytes. */
+    c->level = level > LEVEL_FIRST ? level : 0;
     return level;
 }
 

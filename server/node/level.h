@@ -10,15 +10,23 @@
 /* Returns true if the cluster has used this level, or if all voters are
  * connected and support it. Every proposal is checked with this function. */
 bool node_may_use_level(const struct node *n, unsigned level);
-/* The cluster has used this level. Returns false if node_is_too_old() now. */
+/*
+ * Note that the cluster has used this level. Returns false if node_is_too_old()
+ * is true now.
+ */
 bool node_on_cluster_level(struct node *n, unsigned level);
 /* Returns true if the cluster has used a level that this member does not
  * support. The member applies no more entries, and its process has to end. */
 bool node_is_too_old(const struct node *n);
 
 struct node_levels {
-    unsigned supported; /* by this member */
-    unsigned cluster; /* the highest known; its entry may not be applied yet */
+    unsigned supported; /* the highest level that this member supports */
+
+    /*
+     * The highest level that the cluster is known to have used. The entry that
+     * raised it may not be applied yet.
+     */
+    unsigned cluster;
 };
 struct node_levels node_levels(const struct node *n);
 

@@ -28,9 +28,12 @@ bool node_leads_and_has_applied(const struct node *n)
 
 /* ---- the leader's checks ------------------------------------------------- */
 
-/* A learner needs a published peer key to become a voter. Without the key it
+/*
+ * A learner needs a published peer key to become a voter. Without the key it
  * could lose its data, and return unnoticed with the same id (F6). It must also
- * be large enough for the data, or its limits would refuse all puts. */
+ * have enough memory and disk space for the data, or its limits would make the
+ * cluster refuse all puts.
+ */
 static bool may_promote(const struct node *n, const struct member *m)
 {
     return member_key(m).size > 0 && raft_may_promote(n->raft, m->id) &&
@@ -76,7 +79,7 @@ static bool is_ready_for_change(const struct node *n)
 static enum status propose(struct node *n, const member_change *change)
 {
     struct raft_configuration target;
-    raft_index index; /* not needed: the entry identifies its request */
+    raft_index index; /* unused: the entry itself names its request */
     enum raft_status st;
 
     membership_target(applier_member_set(n->applier), change, &target);
@@ -233,8 +236,10 @@ static void log_members(const struct members *ms)
     arena_release(&arena);
 }
 
-/* Only the newest committed configuration counts. A member that replays old
- * entries must not connect to former members, or log them. */
+/*
+ * Only the newest committed configuration is announced and logged, because a
+ * member that replays old entries must not connect to former members.
+ */
 void node_members_applied(struct node *n, const struct raft_entry *e)
 {
     if (raft_configuration_at(n->raft, e->index) ==

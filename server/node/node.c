@@ -42,14 +42,19 @@ struct node_round {
 
     raft_term leader_term; /* the last term that had a known leader */
     uint64_t leader_ms;    /* when that leader became known */
-    uint64_t led_ms;       /* how long the leader before that one led */
+    uint64_t led_ms;       /* how long the previous leader led */
 
-    uint64_t clock_ticks;       /* the time of the last raft_clock() */
+    uint64_t clock_ticks; /* the time of the last raft_clock(), in ticks */
     uint64_t compaction_due_ms; /* see node_compaction_tick() */
 
     /* See limit_log(). */
     bool delays_batches;
-    uint64_t unconfirmed_batch; /* synced, but not passed to the core; or 0 */
+
+    /*
+     * The newest batch of log writes that is synced but not yet reported to the
+     * core; or 0.
+     */
+    uint64_t unconfirmed_batch;
 };
 
 void node_config_defaults(struct node_config *c)
@@ -276,7 +281,7 @@ static void handle_ready(struct node *n, const struct raft_ready *rd)
     }
 }
 
-/* Pass the newest synced batch to the core. */
+/* Report the newest synced batch of log writes to the core. */
 static void confirm_batch(struct node *n)
 {
     uint64_t batch = n->round->unconfirmed_batch;
@@ -291,10 +296,11 @@ static void confirm_batch(struct node *n)
 /*
  * A member that applies entries more slowly than they arrive must not collect
  * them without a limit. A leader refuses proposals. A follower acts as if its
- * disk were slow: it passes synced batches to the core later, so the core sends
- * no acknowledgement, and the leader stops when its window is full. The delay
- * lasts only while there are entries that can be applied without those batches.
- * Returns true if a batch was confirmed.
+ * disk were slow: it reports synced batches of log writes to the core later, so
+ * the core sends no acknowledgement, and the leader stops when its limit of
+ * entries in flight is reached. The delay lasts only while there are entries
+ * that can be applied without those batches. Returns true if a batch was
+ * confirmed.
  */
 static bool limit_log(struct node *n, bool has_entries_to_apply)
 {
@@ -316,7 +322,8 @@ bool node_round(struct node *n)
     start_work(n);
     while (!more && raft_ready(n->raft, &rd)) {
         more = is_left_for_next_round(n, &rd);
-        n->in_ready = true; /* requests that callbacks start have to wait */
+        /* Requests that callbacks start must not change the core now. */
+        n->in_ready = true;
         handle_ready(n, &rd);
         n->in_ready = false;
         raft_advance(n->raft);
@@ -342,7 +349,10 @@ void node_tick(struct node *n)
     uint64_t now_ms = node_now_ms(n);
 
     raft_tick(n->raft);
-    node_proposals_start(n); /* a proposal gets its chance before it expires */
+    /*
+     * Try to send the proposals first, so that none expires without an attempt.
+     */
+    node_proposals_start(n);
     node_proposals_tick(n, now_ms, node_entry_in_progress(n));
     node_reads_tick(n, now_ms);
     node_leases_tick(n, now_ms);
@@ -382,7 +392,11 @@ void node_stable(struct node *n, uint64_t batch)
 void node_link_lost(struct node *n, raft_id id)
 {
     digests_forget(n->digests, id);
-    if (!n->in_ready) { /* otherwise this member has closed the connection */
+    /*
+     * Within a round, this member has closed the connection itself, so there is
+     * nothing to report.
+     */
+    if (!n->in_ready) {
         raft_report_unreachable(n->raft, id);
     }
 }
@@ -416,7 +430,8 @@ void node_restore_end(struct node *n, bool ok, struct applier *loaded)
     if (ok) {
         applier_swap(n->applier, loaded);
         node_state_restored(n);
-        n->in_ready = true; /* requests that callbacks start have to wait */
+        /* Requests that callbacks start must not change the core now. */
+        n->in_ready = true;
         node_apply_restored(n);
         node_reads_serve(n);
         n->in_ready = false;

@@ -42,7 +42,10 @@
  * bounds in bytes are those of a machine with plenty of memory.
  */
 void node_config_defaults(struct node_config *c);
-/* Set all fields that are bounds in bytes, except memory_quota_bytes. */
+/*
+ * Set all fields of c that are limits in bytes from the plan, except
+ * memory_quota_bytes.
+ */
 void node_config_set_bounds(struct node_config *c, const struct ram_plan *p);
 
 /* applier is borrowed, and has the state of state.db. For start, see

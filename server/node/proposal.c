@@ -19,8 +19,10 @@
  * finds its proposal without a search. The high bits make the number unique. */
 #define SLOT_BITS 24
 #define SLOT_OF(request) ((request) & (((uint64_t)1 << SLOT_BITS) - 1))
-/* A bulk proposal counts this size in addition to its data, because even an
- * empty entry takes time. */
+/*
+ * A bulk proposal counts as this many bytes in addition to its data, because
+ * even an empty entry takes time.
+ */
 #define ENTRY_COST_BYTES 512
 
 TAILQ_HEAD(proposal_list, node_proposal);
@@ -286,7 +288,8 @@ static void forward_proposal(struct node *n, struct node_proposal *p,
                              raft_id leader)
 {
     Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
-    ProtobufCBinaryData data = {p->size, (uint8_t *)p->data}; /* only read */
+    /* The cast is safe: the data is only read. */
+    ProtobufCBinaryData data = {p->size, (uint8_t *)p->data};
 
     item.request = p->request;
     if (p->is_change) {
@@ -312,10 +315,17 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
         return ST_PROPOSAL_DROPPED;
     }
     if (p->size > RAFT_ENTRY_BYTES_MAX - NODE_TIMES_BYTES_MAX) {
-        return ST_REQUEST_TOO_LARGE; /* the leader could not even receive it */
+        /*
+         * Reject it here, because the leader might not even be able to receive
+         * it.
+         */
+        return ST_REQUEST_TOO_LARGE;
     }
-    /* A member's own command is proposed for its effect, so it does not matter
-     * when this member applies it. */
+    /*
+     * Reject the proposal if this member cannot apply it in time. A member's
+     * own command is exempt: it is proposed for its effect, so it does not
+     * matter when this member applies it.
+     */
     if (node_cannot_apply(n) && !p->is_change &&
         !node_command_is_by_member(p->data, p->size)) {
         return ST_NOT_CAUGHT_UP;
@@ -524,7 +534,7 @@ static enum status overdue_status(const struct node *n,
         return ST_UNHEALTHY; /* the change has waited for an earlier change */
     }
     if (p->no_deadline) {
-        return ST_TIMEOUT; /* whether or not there is a leader */
+        return ST_TIMEOUT; /* with or without a leader */
     }
     return node_timeout_status(n, node_proposal_is_sent(p));
 }

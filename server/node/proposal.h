@@ -60,9 +60,15 @@ struct node_proposal {
     /* The caller sets these fields. */
     void (*done)(struct node_proposal *p, enum status st,
                  const struct applied *result);
-    /* If not 0, a proposal that is not sent at this time ends early. */
+    /* If not 0, a proposal that has not been sent by this time ends early. */
     uint64_t give_up_ms;
-    bool is_bulk;       /* other proposals may overtake this one */
+
+    /*
+     * True for a bulk proposal: a costly write, or one of many from its
+     * client. Other proposals may overtake it.
+     */
+    bool is_bulk;
+
     size_t cost;        /* if is_bulk: see command_cost() */
     const void *writer; /* if is_bulk: any address that identifies the client */
 
@@ -71,14 +77,17 @@ struct node_proposal {
     TAILQ_ENTRY(node_proposal) writer_link; /* while it is QUEUED */
     uint64_t request;
     enum proposal_state state;
-    raft_term term;       /* in which it was sent */
-    bool no_deadline;     /* it may be WAITING forever */
-    uint64_t deadline_ms; /* without no_deadline, it ends then in any state */
-    uint64_t lost_ms;     /* with no_deadline, it ends then if it was sent */
-    size_t bulk_bytes;    /* what it counts for config.bulk_bytes_max */
+    raft_term term;       /* the term in which it was last sent */
+    bool no_deadline;     /* the proposal may stay WAITING forever */
+    uint64_t deadline_ms; /* without no_deadline: when it ends, in any state */
+    uint64_t lost_ms;     /* with no_deadline: when it ends, once it is sent */
+    size_t bulk_bytes;    /* its size as counted for config.bulk_bytes_max */
     bool is_change;       /* data is a MemberChange, not a Command */
-    unsigned level;       /* that the command needs; 0 for a MemberChange */
-    const uint8_t *data;  /* encoded; NULL after node_detach_proposal() */
+    unsigned level; /* the level that the command needs; 0 for a MemberChange */
+
+    /* The encoded message; NULL after node_detach_proposal(). */
+    const uint8_t *data;
+
     size_t size;
 };
 
@@ -128,8 +137,11 @@ struct node_proposals *node_proposals_new(uint64_t seed);
 /* End all proposals. Call it before node_proposals_free(). */
 void node_proposals_stop(struct node *n);
 void node_proposals_free(struct node_proposals *ps);
-/* Admit bulk proposals. Then propose or forward the WAITING proposals, unless
- * nothing has changed since the last attempt. */
+/*
+ * Move bulk proposals from QUEUED to WAITING, as far as the limits allow. Then
+ * propose or forward the WAITING proposals, unless nothing has changed since
+ * the last attempt.
+ */
 void node_proposals_start(struct node *n);
 /* Make the next node_proposals_start() try the WAITING proposals again. Call it
  * after each tick, and with is_new_leader when the leader or the term changes.
@@ -137,15 +149,20 @@ void node_proposals_start(struct node *n);
 void node_proposals_retry(struct node *n, bool is_new_leader);
 /* Would node_proposals_start() take a bulk proposal from its queue? */
 bool node_can_admit_bulk(const struct node *n);
-/* End the overdue proposals, except for the proposal of in_progress, an entry
- * whose outcome is certain already. in_progress may be NULL. */
+/*
+ * End the overdue proposals, except for the proposal of in_progress: that entry
+ * is being applied, so its outcome is certain already. in_progress may be NULL.
+ */
 void node_proposals_tick(struct node *n, uint64_t now_ms,
                          const struct applied *in_progress);
 /* Complete the proposal of an applied entry, if it came from this process. */
 void node_proposal_applied(struct node *n, const struct applied *result);
 /* An entry of a newer term was applied: propose the lost proposals again. */
 void node_proposals_requeue(struct node *n, raft_term applied_term);
-/* A snapshot was installed. */
+/*
+ * Call this after a snapshot was installed. The proposals that were sent become
+ * UNKNOWN.
+ */
 void node_proposals_restored(struct node *n);
 /* Handle the leader's rejection of a forwarded proposal. Returns false if no
  * proposal has the request number of item. */

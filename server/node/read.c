@@ -25,7 +25,7 @@ struct read_batch {
     TAILQ_ENTRY(read_batch) link;
     uint64_t context;  /* the number of its first read index request */
     uint64_t asked_ms; /* the time of its last request */
-    raft_id leader;    /* at the time of the first request */
+    raft_id leader;    /* the leader at the time of the first request */
     bool is_slow;      /* there was more than one request */
     bool confirmed;    /* the read index is known */
     raft_index index;
@@ -35,8 +35,8 @@ struct read_batch {
 struct node_reads {
     struct read_list unbatched;       /* reads that wait for the next batch */
     TAILQ_HEAD(, read_batch) batches; /* the oldest is first */
-    size_t n_unconfirmed;             /* among the batches */
-    uint64_t context; /* the number of the last read index request */
+    size_t n_unconfirmed; /* batches that still wait for their read index */
+    uint64_t context;     /* the number of the last read index request */
     struct read_list by_revision; /* see node_read_revision() */
     bool has_caught_up;           /* see node_has_caught_up() */
 };
@@ -96,7 +96,10 @@ bool node_has_reads(const struct node *n)
            !LIST_EMPTY(&n->reads->by_revision);
 }
 
-/* Any reads that the batch still has will join the next batch. */
+/*
+ * Remove and free a batch. Any reads that it still has will join the next
+ * batch.
+ */
 static void remove_batch(struct node_reads *rs, struct read_batch *b)
 {
     while (!LIST_EMPTY(&b->reads)) {
@@ -257,8 +260,11 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
             n->figures.slow_read_indexes += !b->is_slow;
             b->is_slow = true;
             b->asked_ms = now_ms;
-            (void)ask(
-                n); /* without a leader, the core fails the first request */
+            /*
+             * The result is ignored: without a leader, the core reports the
+             * failure of the first request.
+             */
+            (void)ask(n);
         }
     }
     n->figures.slow_read_indexes += expire_reads(

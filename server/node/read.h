@@ -33,9 +33,9 @@ struct node_read {
 void node_read(struct node *n, struct node_read *r);
 /*
  * Start a read that needs no leader. done(ST_OK) is called when the store has
- * reached the revision, and no entry is in progress. Call this only if that is
- * not true yet. After a second the read ends with ST_NOT_CAUGHT_UP, so that the
- * client can try another member.
+ * reached the revision, and no entry is in progress. Call this only if the read
+ * cannot be served at once. After a second the read ends with ST_NOT_CAUGHT_UP,
+ * so that the client can try another member.
  */
 void node_read_revision(struct node *n, struct node_read *r, int64_t revision);
 void node_read_cancel(struct node_read *r);
@@ -46,7 +46,10 @@ bool node_has_reads(const struct node *n);
 
 /* ---- for the other parts of the node ------------------------------------- */
 
-/* The numbers of read index requests are derived from seed. Use free(). */
+/*
+ * The numbers of read index requests are derived from seed. Release the result
+ * with free().
+ */
 struct node_reads *node_reads_new(uint64_t seed);
 /* End all reads with ST_STOPPED. */
 void node_reads_stop(struct node *n);

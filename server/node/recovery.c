@@ -27,7 +27,7 @@
 struct node_recovery {
     raft_index incoming_index; /* see node_expect_snapshot() */
     raft_id source;            /* the member that is asked for a snapshot */
-    bool source_responded;     /* to the last request */
+    bool source_responded;     /* source has responded to the last request */
     uint64_t request_due_ms;   /* the time of the next request */
     uint64_t quiet_since_ms;   /* the time of the last progress or warning */
     bool abstained;            /* raft_abstains() at the last tick */
@@ -90,7 +90,10 @@ static raft_id next_member(const struct node *n, raft_id after)
     return first;
 }
 
-/* The snapshot must be new enough for this member's log to continue it. */
+/*
+ * The request names the oldest usable snapshot, because this member's log must
+ * be able to continue after it.
+ */
 void node_delegate_snapshot(struct node *n, raft_id source, raft_id to)
 {
     Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;

@@ -23,7 +23,9 @@ void node_delegate_snapshot(struct node *n, raft_id source, raft_id to);
 
 /* ---- for the other parts of the node ------------------------------------- */
 
-struct node_recovery *node_recovery_new(uint64_t now_ms); /* use free() */
+/* Release it with free(). */
+struct node_recovery *node_recovery_new(uint64_t now_ms);
+
 /* Would a request have to wait for a snapshot, or for a disk that hangs? */
 bool node_cannot_apply(const struct node *n);
 void node_recovery_tick(struct node *n, uint64_t now_ms);

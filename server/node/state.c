@@ -27,10 +27,10 @@
 #define RETAIN_ENTRIES_MAX 10000
 
 struct node_state {
-    size_t n_writes;           /* that the state thread has not completed */
-    size_t writing_bytes;      /* the size of their changes */
-    uint64_t taken_ms;         /* when the last write began */
-    raft_index index;          /* see node_state_index() */
+    size_t n_writes;      /* writes that the state thread has not completed */
+    size_t writing_bytes; /* the size of the changes of these writes */
+    uint64_t taken_ms;    /* when the last write began */
+    raft_index index;     /* see node_state_index() */
     raft_index retained_after; /* see node_retain_log() */
     size_t inherited_bytes;    /* see node_count_inherited() */
     bool disk_is_low;          /* see node_set_disk_low() */
@@ -52,7 +52,7 @@ void node_flush_state(struct node *n)
     struct changeset *c;
 
     if (n->restoring) {
-        return; /* the snapshot is newer than these changes */
+        return; /* Write nothing: the snapshot is newer than these changes. */
     }
     if ((c = applier_take_changes(n->applier)) != NULL) {
         n->state->taken_ms = node_now_ms(n);
@@ -73,7 +73,11 @@ void node_state_round(struct node *n)
     uint64_t delay_ms = is_few ? FEW_CHANGES_DELAY_MS : STATE_DELAY_MS;
 
     if (!applier_has_changes(n->applier) || s->n_writes > 0) {
-        return; /* during one write, changes are collected for the next */
+        /*
+         * While a write is in progress, changes are collected for the next
+         * write.
+         */
+        return;
     }
     if (bytes >= n->config.state_bytes_max ||
         kv_cache_needs_write(applier_kv(n->applier)) ||
@@ -90,9 +94,10 @@ void node_state_restored(struct node *n)
 
 /*
  * A member that catches up may get more entries at once than its disk can take.
- * So with a low disk it applies them in smaller portions. Between the portions,
- * compactions free space in state.db and in the log, as they did on the leader.
- * Waiting helps only if there are changes that the state thread can take.
+ * So with low disk space it applies them in smaller portions. Between the
+ * portions, compactions free space in state.db and in the log, as they did on
+ * the leader. Waiting helps only if there are changes that the state thread can
+ * take.
  */
 bool node_state_is_behind(const struct node *n)
 {
@@ -103,8 +108,10 @@ bool node_state_is_behind(const struct node *n)
            applier_has_changes(n->applier);
 }
 
-/* Bulk proposals do not wait for less than state_bytes_max, because fewer
- * changes are not written without a delay. */
+/*
+ * Bulk proposals never wait while fewer than state_bytes_max are unwritten,
+ * because so few changes are written only after a delay.
+ */
 bool node_state_delays_bulk(const struct node *n)
 {
     size_t bytes = node_unwritten_bytes(n);
@@ -166,22 +173,28 @@ static void maybe_compact(struct node *n, raft_index persisted)
     size_t keep = n->config.log_keep_entries, bytes = n->config.log_keep_bytes;
     raft_index to = index_before(n, persisted, keep, bytes);
 
-    /* The founding entries, of term 1, may be on no other member until a leader
-     * has committed an entry. The other founding members copy them from this
-     * log, and could elect no leader without them (F6). */
+    /*
+     * Do not compact before an entry of a later term than 1 is applied. The
+     * founding entries, of term 1, may be on no other member until a leader has
+     * committed an entry. The other founding members copy them from this log,
+     * and could elect no leader without them (F6).
+     */
     if (applier_term(n->applier) <= 1) {
         return;
     }
     if (n->env.snapshots == NULL && raft_min_match_index(n->raft) < to) {
-        to = raft_min_match_index(n->raft); /* members catch up by the log */
+        /* Without snapshots, keep all entries that any member still needs. */
+        to = raft_min_match_index(n->raft);
     }
     if (n->state->retained_after != 0 && n->state->retained_after < to) {
         to = index_before(n, to, keep * RETAIN_TAILS_MAX + RETAIN_ENTRIES_MAX,
                           n->config.log_retained_bytes);
         to = to > n->state->retained_after ? to : n->state->retained_after;
     }
-    /* Unless the disk is low, compact only if that removes at least the size of
-     * a tail. So compactions are rare. */
+    /*
+     * Unless disk space is low, compact only if that removes at least the size
+     * of a tail. So compactions are rare.
+     */
     if ((n->state->disk_is_low ? to : index_before(n, to, keep, bytes)) >=
         raft_first_index(n->raft)) {
         log_line(LOG_DEBUG, "compacting the Raft log up to entry %" PRIu64, to);

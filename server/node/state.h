@@ -13,12 +13,18 @@ void node_flush_state(struct node *n);
 void node_persisted(struct node *n, raft_index index);
 /* The newest entry whose changes state.db certainly has. */
 raft_index node_state_index(const struct node *n);
-/* The size of the changes that state_write() has not got yet. */
+/*
+ * The size of the applied changes that were not passed to env.state_write()
+ * yet.
+ */
 size_t node_unwritten_bytes(const struct node *n);
 /* An estimate of how much the files will still grow for the present entries. */
 uint64_t node_expected_disk_bytes(const struct node *n);
-/* While the disk is low, the node keeps few changes unwritten, and compacts its
- * log at each chance. A low disk also implies node_set_out_of_space(). */
+/*
+ * Set whether disk space is low. While it is, the node keeps few changes
+ * unwritten, and compacts its log at each chance. Low disk space also implies
+ * node_set_out_of_space().
+ */
 void node_set_disk_low(struct node *n, bool is_low);
 /* Returns true if entries or bulk proposals wait for a write to state.db that
  * has taken longer than the request timeout. */
@@ -27,17 +33,22 @@ bool node_state_is_stuck(const struct node *n);
 /* Keep the log entries after index, up to a limit, because a member that is
  * receiving a snapshot will need them. Pass 0 to release the entries. */
 void node_retain_log(struct node *n, raft_index index);
-raft_index node_retained_index(const struct node *n); /* that index */
+
+/* Returns the index of the last node_retain_log(). */
+raft_index node_retained_index(const struct node *n);
+
 /* Returns true if a member with this match index lacks at most half of the tail
  * that log compaction keeps. */
 bool node_is_nearly_caught_up(const struct node *n, raft_index match);
 
 /* ---- for the other parts of the node ------------------------------------- */
 
-struct node_state *node_state_new(const struct node *n); /* use free() */
+/* Release it with free(). */
+struct node_state *node_state_new(const struct node *n);
+
 /* Write the applied changes to state.db if it is time. */
 void node_state_round(struct node *n);
-/* state.db was replaced by a snapshot. */
+/* Call this after a snapshot has replaced state.db. */
 void node_state_restored(struct node *n);
 /*
  * Returns true if too many changes wait for state.db. Then no entry may begin
@@ -46,7 +57,10 @@ void node_state_restored(struct node *n);
  * many bytes.
  */
 bool node_state_is_behind(const struct node *n);
-/* Must bulk proposals wait for state.db? They wait long before entries do. */
+/*
+ * Returns true if bulk proposals must wait for state.db. Their limit of
+ * unwritten changes is lower than the limit at which applying stops.
+ */
 bool node_state_delays_bulk(const struct node *n);
 /* A new leader inherits unapplied entries, which node_expected_disk_bytes()
  * counts. Pass true when this member becomes the leader, and false when it has

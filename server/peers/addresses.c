@@ -27,8 +27,10 @@ struct addressfile *addressfile_new(const char *data_dir,
     struct addressfile *f = mem_alloc(1, sizeof(*f));
     char *text = mem_alloc(1, FILE_BYTES_MAX + 1);
     size_t size;
-    /* A first start has resolved names before it gets here, and the file lacks
-     * them. */
+    /*
+     * If names were resolved before this call, as at a first start, the file
+     * lacks them and must be written.
+     */
     bool has_new_names = dns_cache_version(names) > 0;
     int error;
 

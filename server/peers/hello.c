@@ -1,13 +1,16 @@
 /*
- * hello.c - makes the Hello of this member, and checks that of another one: its
- * cluster, member ids and key, and whether its sender was removed or runs
- * twice.
+ * hello.c - makes the Hello of this member, which is the first message of each
+ * stream, and checks the Hello of another member: its cluster, member ids and
+ * key, and whether its sender was removed, or another process has the same id.
  */
 #include "proto/base/bytes.h"
 #include "server/base/deadline.h"
 #include "server/peers/internal.h"
 
-/* A process that is connected has this long to answer a ping. */
+/*
+ * The time within which a connected process must answer a ping to count as
+ * alive.
+ */
 #define PROBE_MS 2000
 #define ATTEMPT_ROUND_TRIPS 4
 #define ATTEMPT_MS_MIN 2000
@@ -25,10 +28,13 @@ void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
     const struct raft_configuration *c = raft_configuration_now(r);
 
     pawl__peer__v1__hello__init(h);
-    /* The identity is sent only to members of the current configuration. After
-     * --force-new-cluster, a member still calls the members that it has left.
-     * They may be a healthy cluster, which the identity would stop
-     * (server/join/splitbrain.h). */
+    /*
+     * The identity of the cluster (flags_hash and cookie) is sent only to
+     * members of the current configuration. After --force-new-cluster, a member
+     * still calls the members that it has left. They may be a healthy cluster,
+     * and would stop if they saw the identity in another cluster
+     * (server/join/splitbrain.h).
+     */
     if (members_is_configured(c, to)) {
         struct cluster_identity own = members_identity(c);
 
@@ -44,7 +50,8 @@ void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
     h->cluster_level = node_levels(p->node).cluster;
     h->key = bytes_of(trust_own_key(p->config.trust));
     h->incarnation = p->config.incarnation;
-    h->peer_urls = (char **)p->config.peer_urls; /* only read */
+    /* The cast drops const, but encoding only reads the URLs. */
+    h->peer_urls = (char **)p->config.peer_urls;
     h->n_peer_urls = p->config.n_peer_urls;
 }
 
@@ -58,7 +65,7 @@ void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to)
     rpc_call_send(c, &hello.base);
 }
 
-/* ---- faults -------------------------------------------------------------- */
+/* ---- reasons to reject a Hello ------------------------------------------- */
 
 /* Returns NULL if the member is not in the list. */
 static const char *listed_address(const struct peers *p, raft_id id)

@@ -10,9 +10,10 @@
 #include "server/peers/peers.h"
 #include "server/state/members.h"
 
-#define ROUND_TRIP_MS 4000 /* the time between two measurements */
+#define ROUND_TRIP_MS 4000 /* time between measurements of the round trip */
 #define RECONNECT_MS 100
-#define REFUSED_LOG_MS 60000 /* between two log lines about rejections */
+/* The least time between two log lines about rejections. */
+#define REFUSED_LOG_MS 60000
 
 /* Messages that are collected until peers_flush(). */
 struct batch_buffer {
@@ -21,17 +22,19 @@ struct batch_buffer {
     size_t n, capacity;
 };
 
-/* One of the streams that this member opens to another one, each on a
- * connection of its own. */
+/*
+ * One of the streams that this member opens to another member, each on a
+ * connection of its own.
+ */
 struct peer_stream {
     struct link *link;
     const char *path;
     const ProtobufCMessageDescriptor *answer;
     struct rpc_channel *channel;
     struct rpc_call *call; /* NULL while the stream is closed */
-    uint64_t opened_ms;    /* the last attempt to open it */
+    uint64_t opened_ms;    /* when the last attempt to open it began */
     uint64_t refused_ms;   /* when a refusal was logged last */
-    unsigned n_unknown;    /* refusals because of an unknown key, in a row */
+    unsigned n_unknown;    /* consecutive refusals because of an unknown key */
     bool hello_sent;       /* this member's Hello was sent */
     bool up;               /* the other member's Hello was received */
     bool no_answer; /* the last stream was closed before a Hello was received */
@@ -46,34 +49,59 @@ struct link {
     struct peers *peers;
     raft_id id;
     enum link_kind kind;
-    uint64_t until_ms;    /* when a LINK_REMOVED is freed */
-    bool listed;          /* in the list that peers_set_members() is reading */
-    char *address;        /* in use: listed_address or hello_address */
-    char *listed_address; /* from the member list */
-    char *hello_address;  /* from its last Hello; NULL: none was received */
+    uint64_t until_ms; /* when a LINK_REMOVED is freed */
+    bool listed;       /* in the list that peers_set_members() is reading */
+    char *address;     /* the address in use: listed_address or hello_address */
+    char *listed_address; /* the address in the member list */
+
+    /* The address in the member's last Hello; NULL: none yet. */
+    char *hello_address;
+
     LIST_HEAD(, inbound) inbounds;
     uint64_t received_ms; /* when the last byte was received on the Raft
                              connection */
-    char failure[192]; /* why the last Raft stream was closed; empty: it is up,
-                          or new */
-    uint64_t incarnation; /* of the process that has opened the inbounds */
-    unsigned level;       /* its highest level, while raft.up */
-    uint64_t timed_ms;    /* when round_trips was updated last */
+
+    /*
+     * Why the last Raft stream was closed. It is empty if the stream is up, or
+     * has never been closed.
+     */
+    char failure[192];
+
+    /* The incarnation of the process that has opened the inbounds. */
+    uint64_t incarnation;
+
+    /* The highest level that the member supports, while raft.up. */
+    unsigned level;
+
+    uint64_t timed_ms; /* when round_trips was updated last */
     struct histogram round_trips;
-    uint64_t n_unsent;   /* see struct peers_state */
-    uint64_t probed_ms;  /* when the inbounds were last pinged, because another
-                            process connected as this member */
+    uint64_t n_unsent; /* see struct peers_state */
+
+    /*
+     * When the inbounds were last pinged. They are pinged if another process
+     * connects with the id of this link.
+     */
+    uint64_t probed_ms;
+
     uint64_t dropped_ms; /* when an impossible message was last logged, or 0 */
-    bool is_alive;       /* one of the inbounds has answered that ping */
-    /* Since when the other member rejects this process because another one is
-     * connected with the same id; 0 if it does not. */
+    bool is_alive;       /* an inbound has answered the ping at probed_ms */
+    /*
+     * Since when the other member rejects this process because another process
+     * is connected with the same member id; 0 if it does not.
+     */
     uint64_t twice_since_ms;
     uint64_t twice_last_ms; /* the last rejection for that reason */
-    bool other_key_logged;  /* is reset when the Raft stream is up */
+
+    /* log_other_key() has warned; reset when the Raft stream is up. */
+    bool other_key_logged;
+
     struct peer_stream raft, forward, lease;
-    struct batch_buffer forwards;       /* Pawl__Peer__V1__Forward */
-    struct batch_buffer lease_forwards; /* requests that overtake writes */
-    struct batch_buffer replies;        /* Pawl__Peer__V1__ForwardResult */
+    struct batch_buffer forwards; /* Pawl__Peer__V1__Forward */
+
+    /* Lease requests, which may overtake writes. */
+    struct batch_buffer lease_forwards;
+
+    struct batch_buffer replies; /* Pawl__Peer__V1__ForwardResult */
     /* The stream on which the other member sent its last request, or NULL. */
     struct rpc_call *forward_inbound;
 };
@@ -86,7 +114,10 @@ struct peers {
     size_t n_links;
     struct members expected; /* keys that the state machine may not have yet */
     uint64_t introduced_ms;  /* when sum_of_keys() was last computed */
-    uint64_t introduced;     /* that sum for the list that was last sent */
+
+    /* The sum_of_keys() of the member list that was last sent. */
+    uint64_t introduced;
+
     /* When a rejection for each reason was last logged, or 0. */
     uint64_t refused_ms[STATUS_COUNT];
     uint64_t hurry_until_ms; /* until then, connect every RECONNECT_MS */
@@ -101,8 +132,10 @@ struct inbound {
     bool is_raft;      /* Peer.Raft */
 };
 
-/* Each file calls only those that are listed before it. peers.c and serve.c
- * come last. */
+/*
+ * Each of the following files calls only the files that are listed before it.
+ * peers.c and serve.c come last.
+ */
 
 /* ---- roster.c ------------------------------------------------------------ */
 
@@ -112,18 +145,23 @@ struct link *peers_find_link(const struct peers *p, raft_id id);
 const struct members *peers_known_members(const struct peers *p);
 /* The id and name of the member at the other end, for log lines. */
 struct member_label link_label(const struct link *k);
-/* With certificates of a CA, only the Hello shows the key of its sender. Does
- * that key differ from the known one? */
+/*
+ * Returns true if the Hello names another key than the known key of its sender.
+ * This applies only with certificates of a CA, where the connection itself does
+ * not show the key.
+ */
 bool peers_names_other_key(const struct peers *p,
                            const Pawl__Peer__V1__Hello *h);
 /* Keep the key of a member until the state machine has one. Only the first key
  * for an id is kept. */
 void peers_expect_key(struct peers *p, raft_id id, struct slice key);
-/* Do so for the sender of an accepted Hello. key is that of the connection, or
- * NULL if the connection has no key. */
+/*
+ * Call peers_expect_key() for the sender of an accepted Hello. key is the key
+ * of the connection, or NULL if the connection has no key.
+ */
 void peers_remember(struct peers *p, const Pawl__Peer__V1__Hello *h,
                     const uint8_t *key);
-/* Do so for all members of a list. */
+/* Call peers_expect_key() for all members of a list. */
 void peers_meet_members(struct peers *p, Pawl__Command__V1__Member *const *list,
                         size_t n);
 
@@ -140,8 +178,10 @@ bool peers_runs_twice(struct link *k, uint64_t incarnation);
  * ST_RUNS_TWICE it names the connected process; otherwise k may be NULL. */
 const char *peers_refusal_text(const struct link *k, enum status fault,
                                struct arena *arena);
-/* The member of k has ended this member's Raft stream with the status why. If
- * that has been ST_RUNS_TWICE for PEERS_TWICE_MS, call on_refused. */
+/*
+ * The member of k has ended this member's Raft stream with the status why. If
+ * the status has been ST_RUNS_TWICE for PEERS_TWICE_MS, call on_refused.
+ */
 void peers_check_runs_twice(struct link *k, enum status why);
 
 /* ---- link.c -------------------------------------------------------------- */
@@ -161,10 +201,12 @@ void link_send_batch(struct link *k, Pawl__Peer__V1__Message **messages,
 void link_flush_forwards(struct link *k);
 void link_flush_replies(struct link *k);
 
-/* The next three free channels, so they must not be called from a callback of
- * the loop. */
+/*
+ * The next three functions free channels, so they must not be called from a
+ * callback of the loop.
+ */
 
-/* This also ends the inbound streams, with that status. */
+/* Free a link, and end its inbound streams with the status why. */
 void link_free(struct link *k, enum status why);
 /* Connect to another address. All other fields keep their values. */
 void link_set_address(struct link *k, const char *address);

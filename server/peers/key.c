@@ -78,7 +78,8 @@ int peer_key_load(struct peer_key *k, const char *data_dir)
     }
     k->is_saved = n_intact == ARRAY_LENGTH(names);
     if (n_intact == 0 && error != 0) {
-        return error; /* the unreadable file may have the key */
+        /* Do not make a new key: the unreadable file may have the old one. */
+        return error;
     }
     for (size_t i = 0; n_intact == 0 && i < N_NUMBERS; i++) {
         numbers[i] = random_u64();

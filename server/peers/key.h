@@ -3,8 +3,8 @@
  * to the others (README.md, "Authentication"). Ed25519.
  *
  * The private key is in two files, DATA-DIR/peerkey and peerkey.copy, because
- * without it the member has to be replaced. One of them is enough, and the
- * other one is then written again.
+ * without it the member has to be replaced. One intact file is enough; the
+ * other file is then written again.
  */
 #ifndef PAWL_PEERKEY_H
 #define PAWL_PEERKEY_H
@@ -20,7 +20,7 @@ struct peer_key {
     uint8_t secret[32];
     uint8_t hash[PEER_KEY_BYTES]; /* SHA-256 of the public key, as
                                      tls_peer_key() has it */
-    bool is_saved;                /* in both files */
+    bool is_saved;                /* both files have the key */
 };
 
 /* Read the key, or make a new one if neither file is intact. Nothing is

@@ -1,7 +1,7 @@
 /*
- * link.c - the three streams that this member opens to another one: for Raft,
- * for forwarded requests, and for leases. A stream is opened when there is
- * something to send, and again after it is lost.
+ * link.c - the three streams that this member opens to another member: for
+ * Raft, for forwarded requests, and for leases. A stream is opened when there
+ * is something to send, and again after it is lost.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,11 +15,16 @@
 
 #define PING_INTERVAL_MS 2000
 #define PING_TIMEOUT_MS 4000
-/* A rejection for an unknown key is logged only after this many attempts in a
- * row. At first, the other member may not know yet that this one has
- * started. */
+/*
+ * A rejection for an unknown key is logged only after this many attempts in a
+ * row. At first, the other member may not know yet that this member has
+ * started.
+ */
 #define UNKNOWN_MAX 20
-/* The default of peers_config.queued_bytes_max: more than Raft's window. */
+/*
+ * The default of peers_config.queued_bytes_max. It is more than the bytes that
+ * Raft may have in flight to one member.
+ */
 #define QUEUED_BYTES_MAX ((size_t)64 << 20)
 /* A batch of Raft messages or of forwarded requests ends once it has this many
  * bytes. */
@@ -113,7 +118,8 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
      * member has ended the stream. */
     bool lost = s->up && s == &s->link->raft && code != GRPC_CANCELLED;
 
-    if (code == GRPC_UNIMPLEMENTED) { /* they are added after the start */
+    /* The peer services are added only after the start. */
+    if (code == GRPC_UNIMPLEMENTED) {
         text = "the member is starting, or repairing its data";
     }
     if (s == &s->link->raft && code != GRPC_CANCELLED) {
@@ -164,11 +170,11 @@ static void return_unsent(struct peer_stream *s)
 }
 
 /*
- * Returns the rejection if it can be trusted, or else ST_OK. A rejection may
- * end this process, so it must come from a server with the key of the member.
- * ST_REMOVED is accepted from any server at the address, because all members
- * whose keys are known here may be gone. It takes effect only while there is no
- * leader (server/join/removal.h).
+ * Returns the status `why` of a rejection if it can be trusted, or else ST_OK.
+ * A rejection may end this process, so it must come from a server with the key
+ * of the member. ST_REMOVED is accepted from any server at the address, because
+ * all members whose keys are known here may be gone. ST_REMOVED takes effect
+ * only while there is no leader (server/join/removal.h).
  */
 static enum status believed_refusal(const struct peer_stream *s,
                                     enum status why)
@@ -200,10 +206,12 @@ static void on_stream_close(struct rpc_call *c, enum grpc_code code,
     struct peer_stream *s = rpc_call_context(c);
     bool was_up = s->up;
 
-    ASSERT(c == s->call);  /* one call at a time */
-    (void)maybe_processed; /* it was not, unless the stream was up */
+    ASSERT(c == s->call); /* one call at a time */
+    /* Not needed: no request was sent unless the stream was up. */
+    (void)maybe_processed;
     note_server(s);
-    if (code != GRPC_CANCELLED) { /* a canceled link may be half freed */
+    /* Skip a canceled stream, because its link may be partly freed. */
+    if (code != GRPC_CANCELLED) {
         log_other_key(s->link);
     }
     stream_closed(s, code, text, believed_refusal(s, rpc_call_status(c)));
@@ -478,9 +486,12 @@ static size_t entry_bytes(const Pawl__Peer__V1__Message *m)
     return size;
 }
 
-/* The messages are split into batches, because the receiver handles a batch
- * only when its last byte has arrived. If one batch held all of Raft's window,
- * a slow link would deliver no heartbeat until all of it was sent (B13). */
+/*
+ * The messages are split into batches, because the receiver handles a batch
+ * only when its last byte has arrived. If one batch held all entries that Raft
+ * has in flight, a slow link would deliver no heartbeat until all of it was
+ * sent (B13).
+ */
 static void send_in_parts(struct link *k, Pawl__Peer__V1__Message **messages,
                           size_t n)
 {
@@ -496,9 +507,11 @@ static void send_in_parts(struct link *k, Pawl__Peer__V1__Message **messages,
     }
 }
 
-/* Does any member report that another process has this member's id? That
- * process may have voted and acknowledged entries, so this one must send no
- * Raft messages. */
+/*
+ * Does any member report that another process has this member's id? That
+ * process may have voted and acknowledged entries, so this process must send no
+ * Raft messages.
+ */
 static bool runs_twice(const struct peers *p)
 {
     for (size_t i = 0; i < p->n_links; i++) {

@@ -26,7 +26,11 @@ void peers_set_node(struct peers *p, struct node *node)
 
     ASSERT(p->node == NULL);
     p->node = node;
-    if (newest != NULL) { /* it has the key of each voter, applied or not */
+    /*
+     * The newest configuration has the key of each voter, even if its entry is
+     * not applied yet.
+     */
+    if (newest != NULL) {
         peers_meet_members(p, newest->members, newest->n_members);
     }
 }
@@ -96,9 +100,11 @@ static void list_member(struct peers *p, raft_id id, const char *address)
     k->listed = true;
 }
 
-/* A member that is not in the list was either removed or is unknown here. Even
- * a LINK_UNLISTED may turn out to be removed: one installed snapshot may cover
- * both its addition and its removal. */
+/*
+ * A member that is not in the list was either removed or is unknown to this
+ * member. Even a LINK_UNLISTED may turn out to be removed: one installed
+ * snapshot may cover both its addition and its removal.
+ */
 static void update_kind(struct peers *p, struct link *k)
 {
     if (k->listed || k->kind == LINK_REMOVED) {
@@ -148,11 +154,11 @@ static bool is_obsolete(const struct link *k, uint64_t now_ms)
 }
 
 /*
- * If the member does not answer, switch between its listed address and that of
- * its last Hello. Either may be the right one. If the leader has moved, this
- * member cannot receive the new list without first using the address in the
- * leader's Hello. And a member whose flags have an old address may still be at
- * the listed one.
+ * If the member does not answer, switch between its listed address and the
+ * address in its last Hello. Either may be the right one. If the leader has
+ * moved, this member cannot receive the new list without first using the
+ * address in the leader's Hello. And a member whose flags have an old address
+ * may still be at the listed one.
  */
 static void try_other_address(struct link *k)
 {
@@ -182,7 +188,11 @@ static void sweep(struct peers *p)
             try_other_address(k);
             link_reconnect(k);
             if (k->twice_since_ms != 0 && k->raft.call == NULL) {
-                link_send_batch(k, NULL, 0); /* still rejected? */
+                /*
+                 * Connect again, to find out whether this process is still
+                 * rejected.
+                 */
+                link_send_batch(k, NULL, 0);
             }
             p->links[n++] = k;
         }
@@ -202,7 +212,7 @@ void peers_free(struct peers *p)
     if (p == NULL) {
         return;
     }
-    p->node = NULL; /* already freed */
+    p->node = NULL; /* the node is already freed */
     for (size_t i = 0; i < p->n_links; i++) {
         link_free(p->links[i], ST_STOPPED);
     }
@@ -267,8 +277,11 @@ static uint64_t sum_of_keys(const struct peers *p)
     return sum;
 }
 
-/* Send the list of members to the others whenever it changes. They may not have
- * applied the entries that added the newest members, and would reject them. */
+/*
+ * Send the list of members to the other members whenever it changes. They may
+ * not have applied the entries that added the newest members, and would reject
+ * these members.
+ */
 static void introduce_new_members(struct peers *p)
 {
     uint64_t now_ms = clock_ms(), sum;
@@ -294,7 +307,7 @@ static void introduce_new_members(struct peers *p)
 /* ---- idle connections ---------------------------------------------------- */
 
 /*
- * Each member keeps a Raft connection to each other one, also between
+ * Each member keeps a Raft connection to every other member, also between
  * followers. So an election needs no new connection, whatever DNS or a firewall
  * does by then. And a member that was removed while it was down, and that no
  * leader connects to, learns of its removal from any member that it can connect

@@ -27,7 +27,7 @@
  *       |                        |                    v
  *       +-- not in the list --> UNLISTED --no stream--> freed
  *
- * An UNLISTED member has connected to this one, but is not in this member's
+ * An UNLISTED member has connected to this member, but is not in this member's
  * list, which may be old (§4.1). The link to a REMOVED member is kept for a
  * while, so that the member learns of its removal.
  *
@@ -56,7 +56,7 @@ struct peers;
  * the others. */
 enum peers_refusal {
     PEERS_REMOVED = 1, /* this member was removed from the cluster */
-    PEERS_LOST_DATA,   /* its id belongs to another data directory */
+    PEERS_LOST_DATA,   /* this member's id belongs to another data directory */
     PEERS_RUNS_TWICE,  /* another process has been connected with this member id
                           for PEERS_TWICE_MS */
     PEERS_TOO_OLD,     /* see node_is_too_old() */
@@ -67,8 +67,8 @@ enum peers_refusal {
 /*
  * How long rejections must go on before PEERS_RUNS_TWICE is reported; see
  * deadline.h. After a power failure the other members may still have open
- * connections of the process that ran before this one; they notice within
- * seconds that those are dead.
+ * connections of this member's previous process; they notice within seconds
+ * that these connections are dead.
  */
 #define PEERS_TWICE_MS 10000
 
@@ -89,17 +89,25 @@ struct rpc_channel *peers_channel_new(struct rpc_loop *loop,
 struct peers_config {
     uint64_t cluster_id;
     raft_id self;
-    uint64_t incarnation;   /* of this process; see peer.proto */
+    uint64_t incarnation;   /* identifies this process; see peer.proto */
     struct trust *trust;    /* borrowed; see trust.h */
-    char *const *peer_urls; /* of this member; borrowed */
+    char *const *peer_urls; /* this member's peer URLs; borrowed */
     size_t n_peer_urls;
     unsigned election_ms;        /* scales all deadlines */
     uint64_t removed_contact_ms; /* how long the connection to a removed member
                                     is kept */
-    uint64_t reconnect_ms;   /* between two attempts to connect while there is
-                                nothing to send */
-    size_t queued_bytes_max; /* if a stream has more, its connection is stuck,
-                                and messages are dropped; 0: 64 MiB */
+
+    /*
+     * The time between two attempts to connect while there is nothing to send.
+     */
+    uint64_t reconnect_ms;
+
+    /*
+     * If more bytes are queued on a stream, its connection counts as stuck, and
+     * messages are dropped. 0 means 64 MiB.
+     */
+    size_t queued_bytes_max;
+
     void (*on_refused)(void *context, enum peers_refusal why); /* may be NULL */
     /* This is called with the Hello of each caller, even if it is rejected. h
      * is borrowed. May be NULL. */
@@ -116,8 +124,10 @@ void peers_free(struct peers *p);
  * for a lost connection. rpc_loop_flush() sends the messages. */
 void peers_stop(struct peers *p);
 
-/* Set the node that receives the messages, once, before the loop runs. It is
- * borrowed. */
+/*
+ * Set the node that receives the messages, once, before the loop runs. The node
+ * is borrowed.
+ */
 void peers_set_node(struct peers *p, struct node *node);
 /* Add the Peer service to the server of the peer port. */
 void peers_serve(struct peers *p, struct rpc_server *server);
@@ -140,8 +150,10 @@ void peers_set_members(struct peers *p, const struct member *members, size_t n);
  * its state machine or its log, also connect to them. */
 void peers_bootstrap(struct peers *p, const struct member *members, size_t n);
 
-/* Connect to all members again without the usual pause, to learn the key of one
- * that has just started. */
+/*
+ * Connect to all members again without the usual pause, to learn the key of a
+ * member that has just started.
+ */
 void peers_connect_soon(struct peers *p);
 /* Should this member ask other servers for their list of members? It should if
  * it lacks a leader or any connection, and it either has no list or has just
@@ -164,12 +176,16 @@ struct peers_state {
     /* Valid until the next peers_set_members() or peers_flush(). */
     const char *address;
     bool up;
-    uint64_t silent_ms;  /* since the last byte was received, or since the link
-                            was made */
-    const char *failure; /* why it was lost or could not be opened; or "" */
+
+    /* Time since the last byte was received, or since the link was made. */
+    uint64_t silent_ms;
+
+    /* Why the connection was lost or could not be opened; or "". */
+    const char *failure;
+
     /* The round trips of a ping that is sent every few seconds. */
     const struct histogram *round_trips;
-    uint64_t n_unsent; /* Raft messages that were dropped: it was not up */
+    uint64_t n_unsent; /* Raft messages dropped while the connection was down */
 };
 /* Describe the link with index i. Returns false if there is no such link. */
 bool peers_state_at(const struct peers *p, size_t i, struct peers_state *s);
@@ -199,7 +215,10 @@ enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,
  * not, no data may be sent on it. */
 bool peers_is_server(const struct peers *p, raft_id id,
                      const struct rpc_channel *ch);
-struct tls *peers_tls(const struct peers *p); /* of this member */
+
+/* Returns the TLS context of this member. */
+struct tls *peers_tls(const struct peers *p);
+
 /* Returns a new channel to the address of that member, which the caller frees,
  * or NULL if there is no link to the member. */
 struct rpc_channel *peers_open_channel(const struct peers *p, raft_id id);

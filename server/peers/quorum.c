@@ -12,9 +12,11 @@
 #include "server/state/members.h"
 
 #define LOG_MS 60000
-/* A member counts as unreachable after this time without a byte from it. An
- * idle connection is pinged after 2 s (link.c), so its process hangs, or the
- * network is down. */
+/*
+ * A member counts as unreachable after this time without a byte from it. An
+ * idle connection is pinged after 2 s (link.c), so a longer silence means that
+ * the member's process hangs, or the network is down.
+ */
 #define SILENT_MS 3000
 
 struct quorum {
@@ -22,8 +24,8 @@ struct quorum {
     const struct peers *peers;
     raft_id self;
     unsigned election_ms;
-    uint64_t since_ms;  /* since when there is no leader; or 0 */
-    uint64_t logged_ms; /* the last log line; 0: none yet */
+    uint64_t since_ms;  /* since when there has been no leader; or 0 */
+    uint64_t logged_ms; /* when the last line was logged; 0: none yet */
     char *text;         /* the last result of quorum_problem() */
 };
 

@@ -16,7 +16,7 @@
 
 struct quorum;
 
-/* Both are borrowed. */
+/* node and peers are borrowed. */
 struct quorum *quorum_new(struct node *node, const struct peers *peers,
                           raft_id self, unsigned election_ms);
 void quorum_free(struct quorum *q); /* NULL is fine */

@@ -27,8 +27,10 @@ struct member_label link_label(const struct link *k)
 
 /* ---- keys ---------------------------------------------------------------- */
 
-/* Returns the record that has the key of this member, or NULL if the key is
- * unknown. */
+/*
+ * Returns the record with the public key of member `id`, or NULL if that key is
+ * unknown.
+ */
 static const struct member *find_key(const struct peers *p, raft_id id)
 {
     const struct member *m = members_find(peers_known_members(p), id);

@@ -82,7 +82,11 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
         p->config.on_hello(p->config.context, h);
     }
     if (fault == ST_UNKNOWN_KEY) {
-        peers_connect_soon(p); /* to learn the key at the caller's address */
+        /*
+         * Connect to the caller's address, to learn the key of the server
+         * there.
+         */
+        peers_connect_soon(p);
     }
     if (fault == ST_OK && k == NULL) {
         k = add_unlisted_link(p, h);
@@ -247,10 +251,12 @@ static void on_close(struct rpc_call *c)
         return;
     }
     inbound_leave(in);
-    /* The node has learned of the lost leader when the outgoing stream ended.
-     * But this stream may have delivered old messages of that leader
+    /*
+     * The loss of the leader was reported to the node when the outgoing stream
+     * ended. But this stream may have delivered old messages of that leader
      * afterwards, which restart the election timer. So the loss is reported
-     * again. */
+     * again.
+     */
     if (in->is_raft && !k->raft.up &&
         raft_leader(node_raft(k->peers->node)) == k->id) {
         node_link_lost(k->peers->node, k->id);

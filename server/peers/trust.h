@@ -22,8 +22,10 @@ struct trust *trust_new(struct tls *tls, const struct peer_key *key,
                         bool has_ca);
 void trust_free(struct trust *t); /* NULL is fine */
 
-/* In all functions below, t may be NULL, which means no TLS and no key. Only
- * tests do that. */
+/*
+ * In all functions below, t may be NULL, which means no TLS and no key. Only
+ * tests pass NULL.
+ */
 struct tls *trust_tls(const struct trust *t);
 bool trust_compares_keys(const struct trust *t);
 /* Returns this member's key, which is empty if t is NULL. */

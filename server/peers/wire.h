@@ -1,5 +1,6 @@
 /*
- * wire.h - Raft messages to and from protobuf (peer.proto). Pure.
+ * wire.h - converts Raft messages to and from protobuf (peer.proto). It has no
+ * state and does no I/O.
  */
 #ifndef PAWL_WIRE_H
 #define PAWL_WIRE_H

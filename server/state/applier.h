@@ -48,8 +48,8 @@ struct applied {
      * entries of a joint configuration change. */
     bool half_done;
     bool permissions_changed; /* may also be set if none have changed */
-    size_t work;              /* work of the last step, in the units of task.h */
-    unsigned level;           /* the level (level.h) that the command needs */
+    size_t work;    /* work of the last step, in the units of task.h */
+    unsigned level; /* the level (level.h) that the command needs */
     /* If prev_kvs.rq is not NULL, put or delete_range lacks its previous pairs,
      * because they are large, cold or old. The caller reads them in steps, with
      * a struct kv_pin. rq is from the arena. */

@@ -39,7 +39,7 @@ struct applier {
     struct alarm *alarms; /* as applier_alarms() returns them */
     size_t n_alarms;
     raft_index index;
-    raft_term term;    /* term of the entry at index, or of the one in progress */
+    raft_term term; /* term of the entry at index, or of the one in progress */
     uint64_t checksum; /* checksum of the same entry */
     uint64_t digest;   /* digest of the state at index */
     /* The changes since applier_take_changes(). Their digest includes the entry

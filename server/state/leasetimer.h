@@ -62,7 +62,7 @@ struct leases {
     /* Leases for the next checkpoint, renewals first. */
     struct lease_list to_log;
 
-    struct lease **heap;              /* the smallest (due_ms, id) first */
+    struct lease **heap; /* the smallest (due_ms, id) first */
     size_t n_heap, heap_capacity;
 };
 

@@ -124,7 +124,7 @@ void statedb_copy_end(struct statedb_copy *c)
     }
     /* statedb_copy_step() has already reported any error. */
     (void)sqlite3_backup_finish(c->backup);
-    (void)sqlite3_close(c->to);             /* nothing to lose: journal and sync are off */
+    (void)sqlite3_close(c->to); /* nothing to lose: journal and sync are off */
     if (c->fd >= 0) {
         close(c->fd);
     }

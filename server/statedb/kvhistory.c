@@ -28,7 +28,7 @@ struct history_batch {
     struct batch pairs;
     struct kvhistory *history;
     enum { IDLE, WAITING, LENT } state;
-    TAILQ_ENTRY(history_batch) link;   /* in kvhistory.waiting, while WAITING */
+    TAILQ_ENTRY(history_batch) link; /* in kvhistory.waiting, while WAITING */
 
     /* NULL: the batch was freed while LENT. */
     void (*on_fetched)(void *context);
@@ -39,7 +39,7 @@ struct history_batch {
     /* Why a fetch failed, in the batch's memory; NULL: none. */
     const char *error;
 
-    bool is_damaged;     /* the error is damage in the file */
+    bool is_damaged; /* the error is damage in the file */
 };
 
 struct kvhistory {

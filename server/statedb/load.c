@@ -30,9 +30,9 @@ struct long_row {
 struct load {
     struct statedb *db;
     struct applier *applier; /* NULL: the rows are only checked */
-    int64_t revision;        /* the store's revision, shown in progress messages */
-    uint64_t sum;            /* sum of the checksums of all rows so far */
-    struct long_row *longs;  /* in the order of the file */
+    int64_t revision; /* the store's revision, shown in progress messages */
+    uint64_t sum;     /* sum of the checksums of all rows so far */
+    struct long_row *longs; /* in the order of the file */
     size_t n_longs, longs_capacity;
 };
 

@@ -56,7 +56,7 @@
 struct watch_range {
     struct interval_node node; /* must be first; its keys are in bytes[] */
     TAILQ_HEAD(, watcher) watchers;
-    int64_t changed;     /* no key of the range has changed after this revision */
+    int64_t changed; /* no key of the range has changed after this revision */
     struct match *match; /* set only within find_matches() */
     /* The reading that was started last for this range, which other streams may
      * join; or NULL. */

@@ -17,10 +17,10 @@
 /* What this member has received from another member. */
 struct other {
     raft_id id;
-    raft_index index; /* of the digest that waits for its comparison, or 0 */
+    raft_index index; /* index of the digest that waits to be compared, or 0 */
     uint64_t digest;
-    bool differs;          /* the result of the last comparison, */
-    raft_index differs_at; /* and its index */
+    bool differs;          /* the last comparison found a difference */
+    raft_index differs_at; /* the index of the last comparison */
 };
 
 struct digests {
@@ -29,8 +29,8 @@ struct digests {
     struct other others[OTHERS_MAX];
     size_t n_others;
     size_t next_to_go;    /* the place to reuse next when others is full */
-    raft_index reported;  /* the index of the last digest that was sent, */
-    uint64_t reported_ms; /* and when it was sent */
+    raft_index reported;  /* the index of the last digest that was sent */
+    uint64_t reported_ms; /* when that digest was sent */
     bool doubted;         /* DIGEST_DOUBTFUL was returned */
 };
 
@@ -74,9 +74,11 @@ void digests_applied(struct digests *d, raft_index index, uint64_t digest)
     }
 }
 
-/* A digest that waits until this member has applied its entry is not replaced
+/*
+ * A digest that waits until this member has applied its entry is not replaced
  * by a newer digest. Otherwise a member that always lags would never compare
- * any. */
+ * any digest.
+ */
 void digests_received(struct digests *d, raft_id from, raft_index index,
                       uint64_t digest)
 {
@@ -88,13 +90,19 @@ void digests_received(struct digests *d, raft_id from, raft_index index,
     if (o == d->others + d->n_others) {
         if (d->n_others < OTHERS_MAX) {
             d->n_others++;
-        } else { /* if the evicted member still exists, it sends a digest again
-                  */
+            /*
+             * Reuse a place. If its member still exists, that member sends a
+             * digest again.
+             */
+        } else {
             o = &d->others[d->next_to_go++ % OTHERS_MAX];
         }
         *o = (struct other){.id = from};
     }
-    settle(d, o); /* a snapshot may have skipped the awaited entry */
+    /*
+     * Finish the waiting digest first: a snapshot may have skipped its entry.
+     */
+    settle(d, o);
     if (index != 0 && o->index == 0) {
         o->index = index;
         o->digest = digest;

@@ -16,7 +16,7 @@
 #define DIGEST_EVERY_ENTRIES 1000
 #define DIGEST_EVERY_MS 1000
 
-struct digests *digests_new(void); /* use free() */
+struct digests *digests_new(void); /* release it with free() */
 
 /* Store this member's digest after it has applied the entry at index. Indexes
  * rise; they have a gap where a snapshot was installed. */
@@ -33,7 +33,7 @@ bool digests_due(struct digests *d, uint64_t now_ms, raft_index *index,
                  uint64_t *digest);
 
 enum digest_verdict {
-    DIGEST_AGREES,   /* or there is nothing to compare */
+    DIGEST_AGREES,   /* no difference, or nothing to compare */
     DIGEST_DOUBTFUL, /* a voter differs, but not a majority, so it is unknown
                         which state is wrong */
     DIGEST_DIVERGED, /* a majority of the voters differs from this member */
@@ -46,8 +46,11 @@ enum digest_verdict digests_compare(struct digests *d,
                                     const struct raft_configuration *c,
                                     raft_index *index);
 
-/* Once per round: act on the verdict, and send this member's digest if it is
- * due. This is the only function here that has effects. */
+/*
+ * Call this once per round: act on the result of digests_compare(), and send
+ * this member's digest if it is due. This is the only function here that has
+ * effects.
+ */
 void node_digests_round(struct node *n);
 
 #endif

@@ -1,5 +1,5 @@
 /*
- * learner.c - learners that are too small for the data.
+ * learner.c - learners that have too little memory or disk space for the data.
  *
  * The cluster does not need a learner, so the limits of a learner never refuse
  * a write, and raise no alarm at other members (memory.c, space.c). If the data

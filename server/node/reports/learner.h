@@ -1,5 +1,6 @@
 /*
- * learner.h - learners that are too small for the data. Main thread.
+ * learner.h - learners that have too little memory or disk space for the data.
+ * Main thread.
  */
 #ifndef PAWL_NODE_LEARNER_H
 #define PAWL_NODE_LEARNER_H

@@ -27,10 +27,10 @@ struct memory_quota {
 };
 
 struct node_quotas {
-    struct memory_quota *list; /* as reported by other members */
+    struct memory_quota *list; /* the quotas that other members have reported */
     size_t n;
     uint64_t reported_ms; /* when this member last reported its own quota */
-    bool was_full;        /* at the last tick */
+    bool was_full;        /* the memory was full at the last tick */
 };
 
 struct node_quotas *node_quotas_new(void)

@@ -10,10 +10,16 @@
  * memory is full, a leader rejects commands that add data (ST_NO_SPACE). */
 struct node_memory {
     uint64_t used_bytes;
-    uint64_t quota_bytes;     /* 0 if no voter has a quota */
-    raft_id member;           /* the voter with that quota */
-    uint64_t own_quota_bytes; /* or 0; may be lower if this is a learner */
-    bool is_full; /* from reaching the quota until 5 % of it are free again */
+    uint64_t quota_bytes; /* 0 if no voter has a quota */
+    raft_id member;       /* the voter with that quota */
+
+    /*
+     * This member's quota, or 0. On a learner it may be lower than quota_bytes.
+     */
+    uint64_t own_quota_bytes;
+
+    /* True from reaching the quota until 5 % of it are free again. */
+    bool is_full;
 };
 struct node_memory node_memory(const struct node *n);
 /* If the memory is full, returns a text in the arena with the figures and the

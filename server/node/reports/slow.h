@@ -16,11 +16,14 @@ void node_check_apply_time(struct node *n, uint64_t start_ms, const char *what,
 
 /* ---- for the other parts of the node ------------------------------------- */
 
-struct node_slow *node_slow_new(void); /* use free() */
+struct node_slow *node_slow_new(void); /* release it with free() */
 /* The messages of rd were sent: check whether heartbeats among them are late.
  */
 void node_check_heartbeats(struct node *n, const struct raft_ready *rd);
-/* is_leader is the role of this member as of the last round. */
+/*
+ * Call this on each tick. is_leader is true if this member led in the last
+ * round.
+ */
 void node_heartbeats_tick(struct node *n, bool is_leader);
 
 #endif

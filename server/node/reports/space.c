@@ -9,7 +9,10 @@
 #include "server/node/reports/memory.h"
 
 #define REPORT_MS 1000
-/* A report expires after this time: the member has space again, or is down. */
+/*
+ * Another member's report of a full disk expires after this time, because that
+ * member has space again, or is down.
+ */
 #define REPORT_TIMEOUT_MS (3 * REPORT_MS)
 /* A leader with a full disk waits for this time before it transfers leadership,
  * so that it learns which other disks are full too. */
@@ -17,14 +20,14 @@
 
 struct full_member {
     raft_id id;
-    uint64_t received_ms; /* of its last report */
+    uint64_t received_ms; /* when its last report was received */
 };
 
 struct node_space {
-    bool is_full;             /* this member's disk */
+    bool is_full;             /* this member's disk is full */
     bool reported_full;       /* the content of this member's last report */
     uint64_t reported_ms;     /* the time of that report */
-    uint64_t transfer_due_ms; /* if is_full */
+    uint64_t transfer_due_ms; /* if is_full: when to transfer leadership */
     struct full_member *full; /* the other members with a full disk */
     size_t n_full;
 };
