@@ -184,6 +184,9 @@ void inspect_close_state(struct datadir *d)
 
 static struct finding state_failure(enum statedb_status st, const char *why)
 {
+    if (st == STATEDB_VERSION) {
+        return finding_make(FOUND_NEWER_DATA, "%s", why);
+    }
     return finding_make(
         st == STATEDB_CORRUPT ? FOUND_STATE_DAMAGED : FOUND_ERROR, "%s", why);
 }

@@ -62,7 +62,9 @@ void damaged_dir_sql_in(const char *name, const char *text)
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
     ck_assert_msg(sqlite3_exec(db, text, NULL, NULL, NULL) == SQLITE_OK, "%s",
                   sqlite3_errmsg(db));
-    ck_assert_int_eq(sqlite3_changes(db), 1);
+    if (strncmp(text, "PRAGMA", 6) != 0) {
+        ck_assert_int_eq(sqlite3_changes(db), 1);
+    }
     sqlite3_close(db);
     free(path);
 }

@@ -633,6 +633,15 @@ TEST(F4_state_of_another_history_than_the_log_is_refused)
     ck_assert_ptr_nonnull(strstr(dir.error, "different histories at entry 6"));
 }
 
+TEST(database_of_another_format_needs_another_version, .runs = 2)
+{
+    make_state();
+    state_machine_release(&machine);
+    damaged_dir_sql_in(_i == 0 ? "raft.db" : "state.db",
+                       "PRAGMA user_version = 1000");
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_TOO_NEW);
+}
+
 /* Make a state with five puts, and a damaged page that fails the sixth. */
 static void make_unwritable_state(void)
 {
