@@ -450,7 +450,7 @@ static void on_members(struct rpc_call *c, const ProtobufCMessage *m)
         member.peerurls = urls;
         member.n_peerurls = 2;
         member.clienturls = urls + 1;
-        member.n_clienturls = 1;
+        member.n_clienturls = f->is_unpublished ? 0 : 1;
         to.header = &h;
         to.members = members;
         to.n_members = 1;

@@ -94,6 +94,7 @@ struct fake {
     char candidate[FAKE_BYTES];  /* value of the last one; "-": no campaign */
     int64_t revoked;             /* the last revoked lease */
     bool held_by_other;          /* a try does not get the lock */
+    _Atomic bool is_unpublished; /* the member list has no client URL */
     _Atomic bool lists_itself;   /* its address is in the member list */
     const char *no_leader;       /* NULL, or why: an error of Status */
     uint8_t snapshot_hash[32];   /* that ends the stream */

@@ -96,7 +96,7 @@ int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r)
     char *text;
     size_t size;
     FILE *list = ctl_memstream(&text, &size);
-    int code;
+    int code = CTL_UNAVAILABLE;
 
     for (size_t i = 0; i < r->n_members; i++) {
         if (r->members[i]->n_clienturls > 0) {
@@ -105,7 +105,11 @@ int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r)
         }
     }
     fclose(list);
-    code = open_endpoints(ctl, text);
+    if (size > 0) {
+        code = open_endpoints(ctl, text);
+    } else {
+        ctl_error(ctl, "no member has published a client URL yet; try again");
+    }
     free(text);
     return code;
 }

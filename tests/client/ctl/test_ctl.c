@@ -846,6 +846,13 @@ TEST(ctrl_c_ends_the_command_and_releases_the_lock)
     close(terminal);
 }
 
+TEST(cluster_without_client_urls_is_unavailable)
+{
+    fake.is_unpublished = true;
+    ck_assert_int_eq(RUN(W("top"), W("--once")), CTL_UNAVAILABLE);
+    ck_assert_ptr_nonnull(strstr(err, "no member has published a client URL"));
+}
+
 TEST(top_shows_the_members_until_q_is_pressed)
 {
     int terminal;
