@@ -198,6 +198,7 @@ coverage: ## lines and branches that the unit tests reach, by folder: five minut
 PROGRAM_OBJ := $(call objects,$(PROTO_SRC) $(SERVER_SRC) $(CLIENT_SRC) $(CTL_SRC))
 check-layers: $(call objects,$(CORE_SRC)) $(PROGRAM_OBJ) ## includes between folders, circles of calls, what pure code links to
 	@scripts/check-layers --core $(call objects,$(CORE_SRC)) --state $(call objects,$(STATE_SRC))
+	@scripts/check-structure $(B) $(PROGRAM_OBJ)
 
 check-reference: $(PROGRAMS) ## docs/reference/ and the man pages are current
 	@B=$(B) scripts/reference --check
