@@ -48,14 +48,16 @@ struct api *api_new(struct rpc_loop *loop, struct node *node,
         .loop = loop,
         .node = node,
         .applier = node_applier(node),
-        .leader_seen_ms = node_now_ms(node), /* a leader is expected soon */
+        /* Start as if there were a leader, because one is expected soon. */
+        .leader_seen_ms = node_now_ms(node),
         .writes = &api->writes,
         .responses = &api->responses,
     };
     set_defaults(&s->config);
     s->tokens = tokens_new(s->config.auth_token, s->config.auth_token_ttl_s,
                            config->cluster_id, error, sizeof(error));
-    if (s->tokens == NULL) { /* a file has changed since options.c checked it */
+    /* A key file of --auth-token has changed since options.c checked it. */
+    if (s->tokens == NULL) {
         log_die("--auth-token: %s", error);
     }
     responses_init(&api->responses, s);
@@ -170,12 +172,19 @@ static void fail_stalled_calls(struct api *api)
         waiters_fail_all(api->waiters);
         watch_streams_fail_without_leader(api->watches);
     } else if (now_ms - api->caught_up_ms >= stalled_ms) {
-        waiters_fail_all(api->waiters); /* no grant would be applied here */
+        /*
+         * Fail the waiters, because this member applies no entries and so
+         * cannot grant a lock.
+         */
+        waiters_fail_all(api->waiters);
     }
 }
 
-/* Proxies close a connection on which nothing was sent for 60 s. Waiters,
- * observers and watches may have nothing to send for hours. */
+/*
+ * Sends pings on the connections of idle calls. Proxies close a connection on
+ * which nothing was sent for 60 s. Waiters, observers and watches may have
+ * nothing to send for hours.
+ */
 static void touch_idle_calls(struct api *api)
 {
     uint64_t now_ms = node_now_ms(api->service.node);

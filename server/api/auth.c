@@ -50,9 +50,11 @@ static void add_mark(struct node_read *r, enum status st)
     }
 }
 
-/* A mark relates a log index to a time, from which the age of tokens follows.
- * It needs a read index, because a member that lags would take old entries for
- * new ones. */
+/*
+ * A mark relates a log index to a time, from which the age of tokens follows.
+ * It needs a read index, because a member that lags would mistake old entries
+ * for new ones.
+ */
 bool logins_round(struct logins *l)
 {
     const struct service *s = l->service;
@@ -136,7 +138,7 @@ static void on_enable(struct rpc_call *c, const void *m)
 
 /* ---- passwords ----------------------------------------------------------- */
 
-/* A call that waits for a hash. In the call's arena. */
+/* A call that waits for a password hash. In the call's arena. */
 struct password_call {
     struct call_context context;
     struct password_task *task;
@@ -148,8 +150,9 @@ struct password_call {
     /* For a login: */
     struct auth_subject who;
     const char *expected; /* the stored hash of the user's password */
-    /* The login fails with this error whatever the password is, unless it is
-     * ST_OK. */
+    /*
+     * If this is not ST_OK, the login fails with it, whatever the password is.
+     */
     enum status refusal;
 };
 
@@ -296,7 +299,10 @@ static void check_password(void *context, const char *hash)
     if (st == ST_OK && (hash[0] == '\0' || strcmp(hash, p->expected) != 0)) {
         st = ST_AUTH_FAILED;
     }
-    /* The password may have changed meanwhile. */
+    /*
+     * Check the user again, because the password may have changed during the
+     * hashing.
+     */
     if (st == ST_OK && auth_is_enabled(a) &&
         auth_check_user(a, p->who) != ST_OK) {
         st = ST_AUTH_FAILED;

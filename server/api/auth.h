@@ -9,7 +9,8 @@
 
 /* Only auth.c uses the fields. */
 struct logins {
-    struct node_read read; /* first; for the next tokens_mark() */
+    /* The read index for the next tokens_mark(). It must be the first field. */
+    struct node_read read;
     bool is_reading;
     uint64_t read_started_ms;
     struct service *service;

@@ -9,7 +9,7 @@
 #include "server/request/response.h"
 #include "server/request/write.h"
 
-#define FIELD_GUARDS 2 /* of a ListGuardsResponse */
+#define FIELD_GUARDS 2 /* a field number in ListGuardsResponse */
 
 static void reply(struct rpc_call *c, const struct applied *result)
 {

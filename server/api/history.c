@@ -11,15 +11,17 @@
 #include "server/kv/changes.h"
 #include "server/request/response.h"
 
-/* The changes of a page are listed at once; only their values are read in
- * steps. So a page has fewer changes if little of the round's allowance is
- * left. */
+/*
+ * The most changes in one response (a page). The changes of a page are listed
+ * at once; only their values are read in steps. So a page has fewer changes if
+ * little of the round's allowance is left.
+ */
 #define PAGE_CHANGES_MAX 100
 /* The units of work (task.h) for one change, without the copies of its key and
  * of its user's name. */
 #define CHANGE_WORK 2
 
-#define FIELD_CHANGES 2 /* of ChangesResponse */
+#define FIELD_CHANGES 2 /* a field number in ChangesResponse */
 
 /* ---- Changes ------------------------------------------------------------- */
 

@@ -79,15 +79,18 @@ static void on_revoke(struct rpc_call *c, const void *m)
 
 /* ---- LeaseKeepAlive: a stream; responses are in the order of requests ---- */
 
-/* This many waiting keepalives need less memory than their stream does. They
- * are not counted in the client's share, so they are served even when memory is
- * short. */
+/*
+ * The first keepalives of a stream, up to this number, need less memory than
+ * the stream itself. They are not counted in the client's share, so they are
+ * served even when memory is short.
+ */
 #define OWN_KEEP_ALIVES 16
 /*
  * The node serves keepalives in the order of their arrival, and many in one
  * round. To keep rounds short and fair, it gets only about this many at a time.
- * A stream may always have one keepalive at the node, and more as long as it
- * leaves as many for other streams. The other keepalives wait in their stream.
+ * A stream may always have one keepalive at the node, and more as long as the
+ * room left for other streams exceeds its own number. The other keepalives wait
+ * in their stream.
  */
 #define STARTED_KEEP_ALIVES_MAX 16384
 
@@ -97,19 +100,21 @@ struct keep_alive {
     struct keep_alive_stream *stream;
     enum { KEEP_ALIVE_WAITING, KEEP_ALIVE_STARTED, KEEP_ALIVE_DONE } state;
     int64_t ttl_s;
-    int64_t revision; /* of the store, before the renewal */
+    int64_t revision; /* the store's revision before the renewal */
 };
 
 TAILQ_HEAD(keep_alive_list, keep_alive);
 
 struct keep_alive_stream {
-    LIST_ENTRY(keep_alive_stream) link; /* if requires_leader */
+    /* In leader_streams, if requires_leader. */
+    LIST_ENTRY(keep_alive_stream) link;
     bool requires_leader;
     struct service *service;
     struct keep_alives *all;
     struct rpc_call *call;
     struct keep_alive_list list;
-    size_t n, n_started; /* keepalives in the list */
+    /* The keepalives in the list: all, and those that the node is serving. */
+    size_t n, n_started;
     /* The first keepalive that is not started, or NULL. No later one is started
      * either. */
     struct keep_alive *first_waiting;
@@ -154,8 +159,10 @@ static size_t start_waiting(struct task *t, size_t work_max)
         start_keep_alive(ks);
     }
     if (work > 0) {
-        /* The task is woken even if none waits any more, because the node needs
-         * another round to serve the started ones. */
+        /*
+         * The task is woken even if no keepalive waits any more, because the
+         * node needs another round to serve the started ones.
+         */
         task_wake(node_tasks(ks->service->node), t);
     }
     return work;
@@ -267,7 +274,11 @@ static void on_keep_alive(struct rpc_call *c, const ProtobufCMessage *m)
     if (ks->n >= OWN_KEEP_ALIVES && !rpc_call_hold(c, sizeof(*k))) {
         rpc_call_set_detail(c, rpc_call_over_share(c));
         rpc_call_drop(c, sizeof(*k));
-        fail_stream(ks, ST_OVERLOADED); /* another member may have a leader */
+        /*
+         * Use an error that makes the client retry: another member may have a
+         * leader.
+         */
+        fail_stream(ks, ST_OVERLOADED);
         return;
     }
     ks->n++;
@@ -314,7 +325,7 @@ void keep_alives_fail_without_leader(struct keep_alives *all)
  * lists them in steps. A lease that is granted or ends meanwhile may or may not
  * be listed. */
 #define STEP_ITEMS 128
-#define FIELD_LEASES 2 /* of a LeaseLeasesResponse: etcd/rpc.proto */
+#define FIELD_LEASES 2 /* a field number in LeaseLeasesResponse */
 
 /* A call of LeaseTimeToLive. The remaining TTL comes from the leader. The keys
  * are read from the state of this member, after a read index. In the call's

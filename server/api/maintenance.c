@@ -109,7 +109,9 @@ static void on_alarm(struct rpc_call *c, const void *m)
 
 /* ---- status -------------------------------------------------------------- */
 
-/* text may be NULL, and is only read. */
+/*
+ * Adds text to the errors of the status, unless it is NULL. text is only read.
+ */
 static void add_error(Etcdserverpb__StatusResponse *rs, const char *text)
 {
     if (text != NULL) {
@@ -134,7 +136,7 @@ static void on_status(struct rpc_call *c, const void *m)
     rs.storageversion = (char *)SERVICE_STORAGE_VERSION;
     rs.dbsize = (int64_t)statedb_bytes(s->config.statedb);
     rs.dbsizeinuse = (int64_t)statedb_bytes_in_use(s->config.statedb);
-    /* Without a quota the disk is the limit. */
+    /* Without a quota, report the size at which the disk is full. */
     rs.dbsizequota =
         s->config.quota_bytes > 0
             ? (int64_t)s->config.quota_bytes
@@ -241,9 +243,11 @@ static void cancel_move(struct call_context *context)
     LIST_REMOVE((struct move_call *)context, link);
 }
 
-/* This handler runs after a read index, so all earlier changes of permissions
- * are applied. It leaves the transfer to the next tick, because the Raft core
- * accepts no input while reads are served. */
+/*
+ * This handler runs after a read index, so all earlier changes of permissions
+ * are applied. It leaves the leadership transfer to the next tick, because the
+ * Raft core accepts no input while reads are served.
+ */
 static void queue_move(struct rpc_call *c, const void *m)
 {
     struct leader_moves *moves = service_state(c);

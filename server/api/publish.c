@@ -16,11 +16,14 @@ static bool is_published(const struct service *s)
     const struct member *m = members_find(ms, self->id);
 
     if (m == NULL) {
-        return true; /* this process is not a member (yet) */
+        /* Nothing can be published: this process is not a member (yet). */
+        return true;
     }
     if (member_key(self).size > 0 && !member_has_key(m, member_key(self))) {
-        /* If the member has another key already, a second one would be refused.
-         * server/peers reports that (F6). */
+        /*
+         * If the member is listed with another key, do not propose the new key,
+         * because it would be refused. server/peers reports that case (F6).
+         */
         return ms->n > 1 && member_key(m).size > 0;
     }
     if (strcmp(m->name, self->name) != 0 ||
@@ -35,8 +38,11 @@ static bool is_published(const struct service *s)
     return true;
 }
 
-/* A learner with too little disk or memory does not publish its key. Otherwise
- * the leader might promote it before the report of its limits arrives. */
+/*
+ * A learner with too little disk or memory does not publish its key. Otherwise
+ * the leader might promote it before the learner's report of its limits
+ * arrives.
+ */
 static bool may_publish(const struct service *s)
 {
     return raft_leader(node_raft(s->node)) != 0 &&

@@ -7,7 +7,7 @@
  *
  * First it waits until state.db has all entries that were applied when the call
  * arrived, and until compacted changes are removed. The applied changes are
- * written early for it, without the usual delay. A physical compaction is
+ * written early for the call, without the usual delay. A physical compaction is
  * complete after this phase.
  *
  * Then it takes steps on the state thread, between that thread's writes, until
@@ -41,17 +41,17 @@ struct storage_call {
     /* Continues the call when state.db is ready, and again after each step. */
     void (*resume)(struct storage_call *t);
     raft_index index;   /* state.db must have this entry */
-    enum status result; /* of a physical compaction */
+    enum status result; /* the result of a physical compaction */
 
     struct statedb_hash hash;
     int64_t compacted; /* the compacted revision at the hash's start */
     uint64_t generation;
     bool of_all; /* the call is Hash, not HashKV */
 
-    uint64_t end_ms; /* of a defragmentation */
+    uint64_t end_ms; /* the deadline at which a defragmentation stops */
     bool has_free_pages;
 
-    enum statedb_status status; /* of the last step */
+    enum statedb_status status; /* the result of the last step */
 };
 
 static void call_free(struct storage_call *t)
@@ -242,7 +242,10 @@ static void respond_hash(struct storage_call *t)
 
     kv.compact_revision = t->compacted;
     kv.hash_revision = t->hash.revision;
-    /* An empty store has the sum 0, which clients take for a missing hash. */
+    /*
+     * Never send the hash 0: an empty store has that sum, but clients take it
+     * for a missing hash.
+     */
     kv.hash = all.hash = hash != 0 ? hash : 1;
     c = call_end(t);
     kv.header = all.header = service_header_now(c);
@@ -276,7 +279,9 @@ static void resume_hash(struct storage_call *t)
         return;
     }
     if (t->status != STATEDB_OK && t->status != STATEDB_LOCKED) {
-        /* The next scrub will end the process. */
+        /*
+         * Only fail the call: the next scrub of state.db will end the process.
+         */
         rpc_call_fail(call_end(t), ST_CORRUPT);
     } else if (t->hash.done) {
         respond_hash(t);

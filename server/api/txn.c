@@ -19,14 +19,17 @@
  * log. The reason is that a round serves all waiting reads, but spends only a
  * limited amount of work on entries. */
 #define READ_COMPARED_KEYS_MAX 1000
-#define LATE_COMPARED_KEYS_MAX 64 /* if the round has little work left */
+/* The lower limit that applies if the round has little work left. */
+#define LATE_COMPARED_KEYS_MAX 64
 
-/* A read-only transaction also goes through the log if the cache still lacks
- * some of its values after this many fetches. An entry does not need all its
- * values in the cache at the same time. */
+/*
+ * A read-only transaction also goes through the log if the cache still lacks
+ * some of its values after this many fetches from disk. An entry does not need
+ * all its values in the cache at the same time.
+ */
 #define FETCHES_MAX 64
 
-#define FIELD_RESPONSES 3 /* of a TxnResponse: etcd/rpc.proto */
+#define FIELD_RESPONSES 3 /* a field number in TxnResponse */
 
 static const ProtobufCMessage *message_of(const Etcdserverpb__ResponseOp *op)
 {
@@ -42,8 +45,11 @@ static const ProtobufCMessage *message_of(const Etcdserverpb__ResponseOp *op)
     }
 }
 
-/* Adds the responses of the operations to the cursor, in their order. *deferred
- * is the next range whose pairs are still missing in one of these responses. */
+/*
+ * Adds the responses of the operations to the cursor, in their order. *deferred
+ * is the next range whose key-value pairs are not read yet, and belong into one
+ * of these responses.
+ */
 static void add_responses(struct cursor *cursor,
                           const Etcdserverpb__TxnResponse *rs,
                           const struct txn_deferred **deferred)
@@ -58,7 +64,8 @@ static void add_responses(struct cursor *cursor,
 
         if (*deferred == NULL ||
             (!is_nested && (*deferred)->response != (const void *)m)) {
-            one.responses = &rs->responses[i]; /* op lacks no pairs */
+            /* The response op is complete, so it is added as it is. */
+            one.responses = &rs->responses[i];
             one.n_responses = 1;
             cursor_add_fields(cursor, &one.base);
             continue;
@@ -124,7 +131,7 @@ struct cold_txn {
     struct call_context context; /* first */
     struct read_turn turn;
     struct history_batch *batch;
-    int64_t revision; /* of the store, when the batch was filled */
+    int64_t revision; /* the store's revision when the batch was filled */
     unsigned n_fetches;
 };
 
@@ -210,7 +217,7 @@ static void execute(struct rpc_call *c, unsigned n_fetches)
 
 static void serve(struct rpc_call *c, const void *m)
 {
-    (void)m; /* the request of the call */
+    (void)m; /* execute() takes the request from the call */
     execute(c, 0);
 }
 

@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Out of memory ends the process, as everywhere. */
+/* If uthash runs out of memory, the process ends, as everywhere else. */
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
@@ -54,8 +54,8 @@ struct watch {
     struct watch_stream *stream;
     int64_t id;
     int64_t start; /* the request's start_revision; 0: now */
-    size_t bytes;  /* counted as the client's memory */
-    /* It was canceled by a compaction, and is no longer in the hub. */
+    size_t bytes;  /* bytes counted as the client's memory */
+    /* The watch was canceled by a compaction, and is no longer in the hub. */
     bool is_compacted;
     bool fragment, progress_notify;
     /* The time of its next progress notification. It is 0 if events were sent
@@ -71,7 +71,7 @@ struct watch_stream {
     struct watch *watches; /* by id */
     int64_t next_id;
     size_t n_progress_requests; /* answered at the end of the round */
-    struct looptimer *reports;  /* for PROGRESS_METADATA; or NULL */
+    struct looptimer *reports;  /* the timer of PROGRESS_METADATA; or NULL */
     bool requires_leader;
 };
 
@@ -87,13 +87,14 @@ struct packed_header {
 struct watch_streams {
     struct service *service;
     struct hub *hub;
-    struct packed_header header; /* of the last events */
+    /* The header of the last events that were sent. */
+    struct packed_header header;
     LIST_HEAD(, watch_stream) streams;
     uint64_t checked_ms;
     /* A random seed for the hash of ids, so that clients cannot choose ids that
      * collide. */
     uint64_t seed;
-    struct looptimer *progress; /* for n_progress_requests */
+    struct looptimer *progress; /* the timer that answers n_progress_requests */
 };
 
 /* ---- responses ----------------------------------------------------------- */
@@ -225,7 +226,8 @@ static void send_events(void *context, struct watcher *watcher,
     Etcdserverpb__WatchResponse rs = ETCDSERVERPB__WATCH_RESPONSE__INIT;
 
     rs.watch_id = w->id;
-    w->progress_ms = 0; /* skips a notification: report_progress() */
+    /* report_progress() then skips the next notification. */
+    w->progress_ms = 0;
     while (w->fragment && rest.packed.size >= bytes_max) {
         struct slice part = take_fragment(&rest.packed, bytes_max);
 
@@ -597,8 +599,10 @@ static void report_stream(void *context)
     send_progress(st, -1, revision);
 }
 
-/* Starts the reports if the stream has PROGRESS_METADATA. A value that is not a
- * number is ignored. */
+/*
+ * Starts the periodic progress reports if the stream has PROGRESS_METADATA. A
+ * value that is not a number is ignored.
+ */
 static void start_reports(struct watch_stream *st)
 {
     struct slice text;
@@ -724,7 +728,8 @@ void watch_streams_tick(struct watch_streams *ws)
     ws->checked_ms = now_ms;
     LIST_FOREACH(st, &ws->streams, link)
     {
-        hub_resume(&st->hub_stream); /* other calls may have freed memory */
+        /* Retry the stream, because other calls may have freed memory. */
+        hub_resume(&st->hub_stream);
         for (struct watch *w = st->watches; w != NULL; w = w->hh.next) {
             if (w->progress_notify) {
                 report_progress(w, now_ms);

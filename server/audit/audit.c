@@ -1,7 +1,7 @@
 /*
  * audit.c - formats a line for each request; a thread writes them.
  *
- * While a batch is written, the next one is collected.
+ * While one batch of lines is written, the next batch is collected.
  */
 #include "server/audit/audit.h"
 
@@ -30,7 +30,7 @@
 
 /* The size of a line is limited, because any client can cause one, and the main
  * thread formats it. */
-#define STRING_BYTES_MAX 512 /* of a string, before escaping */
+#define STRING_BYTES_MAX 512 /* the limit for a string, before escaping */
 #define LIST_BYTES_MAX                                                         \
     ((size_t)32 << 10) /* a longer list gets no more items                     \
                         */
@@ -40,7 +40,7 @@ struct batch {
     struct audit *audit;
     struct buffer text;
     uint64_t n_lines;
-    uint64_t missing; /* lost lines that are reported in text */
+    uint64_t missing; /* lost lines that text reports */
     bool reopen;
     int error, reopen_error; /* values of errno, or 0 */
 };
@@ -56,12 +56,13 @@ struct audit {
     int fd;     /* only the worker thread uses it */
     struct buffer text;
     struct budget waiting; /* the bytes of text, by client */
-    struct line *lines;    /* contained in text */
+    struct line *lines;    /* one element for each line in text */
     size_t n_lines, lines_capacity;
     bool is_writing, is_stopping, reopen;
-    uint64_t missing;       /* lost lines that are not reported yet */
-    uint64_t reported;      /* contained in text */
-    uint64_t complained_ms; /* of clock_ms(); 0 before the first complaint */
+    uint64_t missing;  /* lost lines that are not reported yet */
+    uint64_t reported; /* lost lines that text reports */
+    /* clock_ms() when lost lines were last logged as an error; 0: never. */
+    uint64_t complained_ms;
     struct audit_figures figures;
 };
 
@@ -223,7 +224,8 @@ void audit_free(struct audit *a)
         return;
     }
     a->is_stopping = true;
-    a->is_writing = false; /* the worker queues the last batch */
+    /* Submit the last batch even during a write: the worker queues it. */
+    a->is_writing = false;
     submit(a);
     worker_free(a->worker);
     if (a->path != NULL) {
@@ -299,7 +301,8 @@ static void begin_line(struct audit *a)
  * reads cannot hide a write. */
 struct list {
     struct buffer *text;
-    size_t read_bytes, write_bytes; /* contained in text */
+    /* The bytes in text for read keys, and for written keys. */
+    size_t read_bytes, write_bytes;
     size_t write_bytes_max;
     size_t n, n_omitted;
 };

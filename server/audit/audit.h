@@ -41,12 +41,12 @@ struct audit_entry {
     int64_t session, sequence;
     bool is_refused; /* it is certain that nothing was written */
     enum grpc_code code;
-    const char *text; /* of the error; or "" */
+    const char *text; /* the error text; or "" */
 };
 void audit_record(struct audit *a, const struct audit_entry *e);
 
 struct audit_figures {
-    uint64_t written, lost; /* lines */
+    uint64_t written, lost; /* numbers of lines */
 };
 struct audit_figures audit_figures(const struct audit *a);
 

@@ -19,14 +19,14 @@ struct exporter {
     bool is_stale;
     struct statedb_dump *dump; /* NULL: not open yet */
     struct changeset state;
-    struct bolt_header header;  /* zero until it is measured */
+    struct bolt_header header;  /* zero until the first pass has ended */
     struct bolt_writer *writer; /* NULL: no pass is under way */
-    struct buffer key, value;   /* of the next pair */
-    struct arena arena;         /* of one row */
-    size_t work_bytes;          /* of this step of export_measure() */
-    struct buffer out;          /* pages for export_read() */
-    size_t out_offset;          /* the first byte of out that is not read */
-    const char *error;          /* NULL: see statedb_dump_error() */
+    struct buffer key, value;   /* the next key-value pair */
+    struct arena arena;         /* the memory for one row */
+    size_t work_bytes; /* the work done in this step of export_measure() */
+    struct buffer out; /* pages for export_read() */
+    size_t out_offset; /* the first byte of out that is not read */
+    const char *error; /* NULL: see statedb_dump_error() */
 };
 
 /* ---- pairs --------------------------------------------------------------- */

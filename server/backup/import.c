@@ -10,8 +10,12 @@
 struct importer {
     import_visit *visit;
     void *context;
-    bool is_of_pawl;    /* as in struct etcdfile */
-    struct arena arena; /* of one pair */
+    /*
+     * Pawl wrote the file, and etcd has not opened it since: see struct
+     * etcdfile.
+     */
+    bool is_of_pawl;
+    struct arena arena; /* the memory for one pair */
     Pawl__Command__V1__AuthState auth;
 };
 
@@ -100,7 +104,11 @@ static bool read_auth_state(void *context, struct slice key, struct slice value)
     }
     if (!slice_is(key, ETCDFILE_AUTH_REVISION) ||
         !etcdfile_take_number(&value, &revision) || revision < 0) {
-        return false; /* a damaged key must not turn authentication off */
+        /*
+         * Reject an unknown key, because a damaged key must not turn
+         * authentication off.
+         */
+        return false;
     }
     im->auth.revision = revision > 0 ? (uint64_t)revision : 1;
     return true;
@@ -136,7 +144,11 @@ static bool read_user(void *context, struct slice key, struct slice value)
     m.no_password = from->options != NULL && from->options->no_password;
     m.roles = from->roles;
     m.n_roles = from->n_roles;
-    m.since = im->auth.revision; /* the password may have changed last */
+    /*
+     * Use the newest auth revision, because the last change may have been to
+     * this password.
+     */
+    m.since = im->auth.revision;
     visit_auth(im, AUTH_RECORD_USER, key, &m.base);
     return true;
 }

@@ -42,16 +42,16 @@ struct leased_key {
 
 struct rebuild {
     const struct options *options;
-    const char *source; /* for messages */
+    const char *source; /* the name of the source in messages */
     const char *file;   /* the source, or its unpacked copy */
     const char *target;
     struct statedb *db;
-    struct changeset *rows; /* not written yet */
+    struct changeset *rows; /* rows that are not written yet */
     int64_t revision, compacted;
     uint64_t digest;
     struct leases *leases; /* the leases that were copied */
     struct leased_key *leased_keys;
-    uint64_t bytes, source_bytes, reported_ms; /* for the progress */
+    uint64_t bytes, source_bytes, reported_ms; /* for progress messages */
 };
 
 static void check_number(const struct rebuild *r, const char *name, int64_t n)
@@ -119,7 +119,10 @@ static void check_space(const struct rebuild *r)
 {
     char error[512];
 
-    /* The rows are written twice: to the WAL, and to the file. */
+    /*
+     * Twice the size is needed, because the rows are written to the WAL and to
+     * the file.
+     */
     if (!files_have_room(r->target, 2 * r->rows->bytes, error, sizeof(error))) {
         log_die("restore: the disk of %s is nearly full, after %" PRIu64
                 " MiB of a file of %" PRIu64
@@ -255,7 +258,8 @@ static void take_row(void *context, const struct changeset_row *row)
         add_row(r, row);
         break;
     case CHANGESET_GUARD:
-        if (row->guard.lock.size == 0) { /* the row would remove a guard */
+        /* Reject a guard without a lock, because such a row means a removal. */
+        if (row->guard.lock.size == 0) {
             log_die("restore: %s: it is damaged: a guard has no lock",
                     r->source);
         }
@@ -355,7 +359,7 @@ static void read_file(struct rebuild *r, bool is_copy)
 
     if (stat(r->file, &st) == 0 && S_ISREG(st.st_mode)) {
         r->source_bytes = (uint64_t)st.st_size;
-        /* If it fails, read_backup() reports why. */
+        /* If this read fails, read_backup() reports why. */
         (void)files_read(r->file, start, sizeof(start), &size);
         log_line(LOG_INFO, "restore: reading %s, %" PRIu64 " MiB", r->source,
                  r->source_bytes >> 20);
@@ -445,7 +449,8 @@ static void check_state(struct rebuild *r)
     }
     check_users(r, applier_auth(a));
     if (r->options->keeps_revisions) {
-        (void)kv_each(applier_kv(a), check_token, a); /* it ends the process */
+        /* check_token() ends the process if it finds a fault. */
+        (void)kv_each(applier_kv(a), check_token, a);
     }
     log_line(LOG_INFO,
              "restored %s: revision %" PRId64 ", %zu keys, %zu leases",

@@ -17,8 +17,9 @@ void restore_backup(const struct options *o);
 /* What restore_backup() has left for the first start. */
 struct restored {
     uint64_t member_id;
-    struct members founders;  /* without keys */
-    struct store_content log; /* has no entries; starts after the state */
+    struct members founders; /* without keys */
+    /* The first log: it has no entries, and starts after the restored state. */
+    struct store_content log;
 };
 
 /* r must be zero-initialised. Returns NULL, or an error from malloc. */

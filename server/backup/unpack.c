@@ -42,7 +42,11 @@ static char *read_error(gzFile in)
 {
     int error = errno, code;
 
-    (void)gzerror(in, &code); /* its text would name a descriptor */
+    /*
+     * zlib's error text is not used, because it names a descriptor and not the
+     * file.
+     */
+    (void)gzerror(in, &code);
     switch (code) {
     case Z_OK:
         return NULL;

@@ -17,11 +17,15 @@ struct capacity {
     struct space *space;
     uint64_t quota_bytes; /* --quota-backend-bytes; 0: no limit */
     bool is_over_quota;
-    uint64_t too_small_ticks; /* ticks in a row in which it lacked room */
+    /* Ticks in a row in which this learner lacked room. */
+    uint64_t too_small_ticks;
 };
 
-/* Call both on each tick. has_refused_write means that the quota has refused
- * the last write that adds data. */
+/*
+ * Returns true if this member has no room for more data. Call this function and
+ * the next one on each tick. has_refused_write means that the quota has refused
+ * the last write that adds data.
+ */
 bool capacity_is_exhausted(struct capacity *c, bool has_refused_write);
 /* Returns true, and logs the reason, if this member is a learner that must
  * exit. */

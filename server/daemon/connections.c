@@ -11,7 +11,8 @@
 
 #include "server/base/logger.h"
 
-#define MEMBER_CONNECTIONS_MAX 1000 /* a member opens only a few */
+/* This is ample, because a member opens only a few connections. */
+#define MEMBER_CONNECTIONS_MAX 1000
 #define REPORT_MS 60000
 
 /* Lower connections_max to this many eighths of the files that the process may
@@ -139,8 +140,10 @@ bool connections_report_streams(struct connections_report *r,
     return true;
 }
 
-/* Returns the element for that reason. If there is none, it takes over one that
- * is unused or old. Returns NULL if all are in use. */
+/*
+ * Returns the element for that reason. If there is none, an unused or old
+ * element is reused. Returns NULL if all are in use.
+ */
 static struct rejection *find_rejection(struct rejections *r,
                                         const char *reason, uint64_t now_ms)
 {

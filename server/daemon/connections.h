@@ -47,7 +47,8 @@ bool connections_report_streams(struct connections_report *r,
 struct rejections {
     struct rejection {
         char reason[160];
-        uint64_t reported_ms; /* 0: this element is unused */
+        /* When the line was last logged; 0: this element is unused. */
+        uint64_t reported_ms;
         uint64_t unreported;
     } lines[REJECTIONS_MAX];
 };

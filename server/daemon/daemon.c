@@ -86,9 +86,9 @@ static void on_statedb_damage(void *context)
 
 /*
  * The process must end if it cannot make a valid copy of state.db: as a leader
- * it would block each member that needs a snapshot. The note asks for a
- * rewrite, not for a new file, because the file may still be readable, and may
- * be the only copy of the state.
+ * it would block each member that needs a snapshot. The note for the next start
+ * (notes.h) asks for a rewrite, not for a new file, because the file may still
+ * be readable, and may be the only copy of the state.
  */
 static void on_state_damaged(void *context, const char *why)
 {
@@ -204,9 +204,11 @@ static unsigned env_member_level(void *context, raft_id id)
     return peers_level_of(((struct daemon *)context)->peers, id);
 }
 
-/* This function makes the main thread wait for the disk, but only once for each
- * level. A failure is harmless, because an older version also finds the level
- * in state.db. */
+/*
+ * This function makes the main thread wait for the disk, but only once for each
+ * feature level (level.h). A failure is harmless, because an older version also
+ * finds the level in state.db.
+ */
 static void env_level_reached(void *context, unsigned level)
 {
     const struct daemon *d = context;
@@ -271,7 +273,8 @@ static void on_persisted(void *context, raft_index index)
 
 static void on_refused(void *context, enum peers_refusal why)
 {
-    struct daemon *d = context; /* daemon_tick() acts on it */
+    /* Only record the refusal here; daemon_tick() acts on it. */
+    struct daemon *d = context;
 
     if (why == PEERS_REMOVED) {
         d->removal.is_reported = true;
@@ -289,7 +292,8 @@ static void on_figures(void *context, raft_id from, struct slice encoded)
 {
     const struct daemon *d = context;
 
-    if (d->service != NULL) { /* else it is stopping */
+    /* The service is NULL while the member is stopping. */
+    if (d->service != NULL) {
         figures_receive(d->api->figures, from, encoded);
     }
 }
@@ -447,7 +451,10 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
                           .space = s->space,
                           .quota_bytes = s->config.options->quota_bytes};
     repair_serve_node(s->repair, node_raft(d->node), d->peers);
-    /* A simulated member listens on no address. */
+    /*
+     * Skip the check of the peer URLs for a simulated member, which listens on
+     * no address.
+     */
     d->advertise.is_done = s->config.options->listen_peer_urls == NULL;
     datadir_loaded(&s->dir);
     return d;
@@ -496,8 +503,10 @@ enum peers_refusal daemon_tick(struct daemon *d)
     api_tick(d->api);
     splitbrain_tick(&d->splitbrain);
     if (d->splitbrain.is_found) {
-        /* The note stops later starts too. By then the real cluster may be
-         * down, and unable to stop this member. */
+        /*
+         * Write a note, so that later starts stop too. By then the real cluster
+         * may be down, and unable to stop this member.
+         */
         write_note(d, NOTE_REJECTED);
         d->refusal = PEERS_SPLIT_BRAIN;
     }
@@ -530,7 +539,11 @@ void daemon_stop(struct daemon *d, bool write)
         node_flush_state(d->node);
     }
     snapshots_stop(d->snapshots);
-    statethread_free(d->statethread); /* may still request a log compaction */
+    /*
+     * Free the state thread before the log thread, because it may still request
+     * a log compaction.
+     */
+    statethread_free(d->statethread);
     d->statethread = NULL;
     logthread_free(d->logthread);
     d->logthread = NULL;

@@ -60,7 +60,7 @@ struct daemon {
     struct daemon_config config;
     struct start *start;         /* borrowed */
     struct rpc_server *clients;  /* the client port; borrowed */
-    struct member self;          /* as this member publishes it */
+    struct member self;          /* this member, as it publishes itself */
     struct logthread *logthread; /* both are NULL after daemon_stop() */
     struct statethread *statethread;
     struct peers *peers;
@@ -72,7 +72,8 @@ struct daemon {
     struct api *api;
     struct service *service; /* a part of api */
     struct removal removal;
-    enum peers_refusal refusal; /* why the process must end; 0: it need not */
+    /* Why the process must end; 0 if it may continue. */
+    enum peers_refusal refusal;
     struct splitbrain splitbrain;
     struct scrub scrub;
     struct capacity capacity;

@@ -74,7 +74,8 @@ struct pawld {
     struct rpc_loop *loop;
     struct rpc_server *clients, *members; /* the two ports */
     struct rpc_server *metrics;           /* serves only health and metrics */
-    struct gateway *gateway, *metrics_gateway; /* HTTP of clients, metrics */
+    /* The HTTP pages of the client port, and of the metrics port. */
+    struct gateway *gateway, *metrics_gateway;
     struct peertls peertls;
     struct start *start;
     struct waiting *waiting; /* serves the clients until the start ends */
@@ -83,18 +84,21 @@ struct pawld {
     struct event *hangup;    /* SIGHUP reopens the audit log */
     struct addressfile *addresses;
     struct notifier *notifier;    /* NULL: no service manager */
-    struct tls *tls;              /* of https:// URLs; or NULL */
+    struct tls *tls;              /* for https:// URLs; or NULL */
     uint64_t expiry_warned_ms[2]; /* for tlsoptions_warn(): clients, members */
-    struct connections_report reported; /* of client connections */
+    /* The last log line about client connections. */
+    struct connections_report reported;
     struct connections_report reported_streams, reported_members;
-    struct rejections rejected; /* of TLS handshakes */
-    struct budget memory;       /* for clients: --memory-limit */
+    /* The recent log lines about failed TLS handshakes. */
+    struct rejections rejected;
+    struct budget memory; /* for clients: --memory-limit */
     struct rejections memory_reports;
     struct slowlog slow_requests;
     struct ram_plan bounds;
-    mode_t socket_mode; /* of Unix sockets: what the inherited umask allows */
+    /* The mode of Unix sockets: what the inherited umask allows. */
+    mode_t socket_mode;
     struct event *interrupt, *terminate;
-    bool holds_clients; /* see splitbrain_is_waiting() */
+    bool holds_clients; /* clients must wait: see splitbrain_is_waiting() */
     bool stopping;
     uint64_t stop_requested_ms; /* when the first signal came; 0: not yet */
     bool transfers_leadership;  /* the signal has started a transfer */
@@ -149,7 +153,7 @@ static void on_signal(evutil_socket_t number, short what, void *arg)
     (void)what;
     log_line(LOG_INFO, "stopping: signal %d", (int)number);
     if (p->stop_requested_ms != 0) {
-        p->stopping = true; /* a second signal */
+        p->stopping = true; /* A second signal stops the process at once. */
     } else {
         begin_shutdown(p);
     }
@@ -287,7 +291,11 @@ static void serve_ports(struct pawld *p, const struct rpc_limits *limits)
     };
     struct waiting_port ports[] = {{p->clients, config}, {p->metrics, config}};
 
-    ports[1].gateway.hosts = NULL; /* as in etcd: probes may use any address */
+    /*
+     * As in etcd, the metrics port accepts any Host, because probes may use any
+     * address.
+     */
+    ports[1].gateway.hosts = NULL;
     p->gateway = gateway_new(&ports[0].gateway);
     gateway_serve(p->gateway, p->clients);
     p->metrics_gateway = gateway_new(&ports[1].gateway);
@@ -321,7 +329,8 @@ static void listen_to_clients(struct pawld *p)
     rpc_server_on_rejected(p->metrics, on_rejected, p);
     listen_on(p, p->metrics, p->options.listen_metrics_urls,
               "listen-metrics-urls");
-    check_certificates(p); /* warn now: the start may wait for ever */
+    /* Warn of certificates now, because the start may wait for ever. */
+    check_certificates(p);
     serve_ports(p, &limits);
 }
 
@@ -401,7 +410,8 @@ static enum start_status wait_for_members(struct pawld *p)
 
 static void exit_unstarted(struct pawld *p, enum start_status status)
 {
-    waiting_free(p->waiting); /* exit() frees what its thread uses */
+    /* End the waiting thread first, because exit() frees what it uses. */
+    waiting_free(p->waiting);
     if (status == START_REMOVED) {
         exit_removed();
     }
@@ -531,9 +541,9 @@ static int report_refusal(const struct pawld *p, enum peers_refusal why)
 {
     switch (why) {
     case PEERS_REMOVED:
-        return EXIT_REMOVED; /* main() logs it, as the last line */
+        return EXIT_REMOVED; /* main() logs the removal, as the last line. */
     case PEERS_TOO_SMALL:
-        return EXIT_TOO_SMALL; /* capacity.c has logged it */
+        return EXIT_TOO_SMALL; /* capacity.c has logged the reason */
     case PEERS_TOO_OLD:
         log_line(LOG_ERROR,
                  "the cluster has used a feature of level %u, and pawld %s "
@@ -700,7 +710,8 @@ static void raise_file_limit(void)
 
     if (getrlimit(RLIMIT_NOFILE, &limit) == 0) {
         limit.rlim_cur = limit.rlim_max;
-        (void)setrlimit(RLIMIT_NOFILE, &limit); /* else the limit stays */
+        /* If this call fails, the old limit stays. */
+        (void)setrlimit(RLIMIT_NOFILE, &limit);
     }
 }
 
@@ -711,7 +722,10 @@ static void drop_privileges(struct pawld *p)
     /* Except for sockets, only this user may access the files of pawld. */
     p->socket_mode = 0777 & ~umask(077);
     (void)prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
-    /* A limit on the size of core dumps would not stop every handler. */
+    /*
+     * PR_SET_DUMPABLE is used, because a limit on the size of core dumps would
+     * not stop every handler of core dumps.
+     */
     if (!p->options.dumpable) {
         (void)prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
     }
@@ -751,7 +765,8 @@ static void on_libevent_message(int severity, const char *text)
     log_line(severity == EVENT_LOG_ERR ? LOG_ERROR : LOG_WARN, "libevent: %s",
              text);
     if (severity == EVENT_LOG_ERR) {
-        logger_flush(); /* it may abort the process */
+        /* Flush the log, because libevent may abort the process next. */
+        logger_flush();
     }
 }
 
@@ -783,7 +798,7 @@ static void configure_sqlite(void)
 
 static int restore(struct options *o)
 {
-    int lock; /* is held until the process ends */
+    int lock; /* the lock is held until the process ends */
     char *error = claim_lock(o->data_dir, true, &lock);
 
     if (error != NULL) {
@@ -801,7 +816,10 @@ int main(int argc, char **argv)
     struct pawld p = {.start_time = time(NULL)};
     enum options_result parsed;
 
-    signal(SIGHUP, SIG_IGN); /* later it reopens the audit log, if any */
+    /*
+     * Ignore SIGHUP for now; later it reopens the audit log, if there is one.
+     */
+    signal(SIGHUP, SIG_IGN);
     parsed = options_parse(&p.options, argc, argv);
     if (parsed != OPTIONS_RUN) {
         options_release(&p.options);

@@ -79,7 +79,8 @@ static bool use_own_key(struct peertls *p, const struct options *o,
     if (ca != NULL) {
         config.check = TLS_CHECK_CA;
         config.ca = ca;
-        config.any_host = true; /* the key identifies the member */
+        /* Accept any host name, because the key identifies the member. */
+        config.any_host = true;
     }
     p->tls = tls_new(&config, error);
     free(certificate);

@@ -20,7 +20,7 @@
 struct peertls {
     struct tls *tls;
     struct peer_key
-        key; /* of the data directory; not saved yet, if it is new */
+        key; /* The key of the data directory. A new key is not saved yet. */
     struct trust *trust;
     /* The handshake requires the secret, or a certificate of the CA. */
     bool rejects_strangers;

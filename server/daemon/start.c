@@ -196,7 +196,8 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
                           "it, then use 'pawlctl member add'",
                           o->n_founders, o->data_dir);
     }
-    if (founders->n > 1 && o->force) { /* it would leave them at once */
+    /* Refuse the flag: this member would leave the other founders at once. */
+    if (founders->n > 1 && o->force) {
         return mem_printf("--force-new-cluster: %s was restored as one of %zu "
                           "members, and this member would form a second "
                           "cluster. Start it without the flag",
@@ -207,7 +208,8 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
     c->self = *members_find(founders, s->restored.member_id);
     member_set_key(&c->self, trust_own_key(s->config.trust));
     c->is_founder = true;
-    if (founders->n > 1) { /* advertise_check() covers a single one */
+    /* For a single founder, advertise_check() logs this warning. */
+    if (founders->n > 1) {
         advertise_warn_unless_listening(o, &c->self);
     }
     return NULL;
@@ -265,7 +267,10 @@ static enum start_status inspect_directory(struct start *s)
     if (s->dir_fd < 0 && files_exist(o->data_dir) && !lock_dir(s, false)) {
         return START_FAILED;
     }
-    /* The notes are checked before any step that may change a file. */
+    /*
+     * The notes of earlier processes (notes.h) are checked before any step that
+     * may change a file.
+     */
     if (notes_have_level(o->data_dir, s->config.release->level + 1)) {
         (void)fail(s, DATADIR_TOO_NEW_FORMAT, o->data_dir,
                    s->config.release->level);
@@ -299,7 +304,11 @@ static bool create_log(struct start *s)
                                     .observer = s->config.log_observer};
     bool had_state = s->dir.has_state;
 
-    if (!look(s)) { /* the wait for the others may have taken hours */
+    /*
+     * Look at the files again, because the wait for the other members may have
+     * taken hours.
+     */
+    if (!look(s)) {
         return false;
     }
     if (s->dir.has_log || s->dir.has_state != had_state) {
@@ -308,7 +317,7 @@ static bool create_log(struct start *s)
                                       "now: start it again",
                                       data_dir));
     }
-    if (had_state && /* it was restored */
+    if (had_state && /* a restore wrote state.db */
         !succeeds(s, founding_set_cluster(data_dir, options.cluster_id))) {
         return false;
     }
@@ -460,7 +469,8 @@ static enum start_status open_directory(struct start *s)
 {
     struct options *o = s->config.options;
 
-    ASSERT(s->identify.founder == NULL); /* it no longer reports "no data" */
+    /* The Identify service must no longer report "no data". */
+    ASSERT(s->identify.founder == NULL);
     if (s->joined.member_id != 0 && !create_log(s)) {
         return START_FAILED;
     }

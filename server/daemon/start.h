@@ -50,10 +50,10 @@ struct start_config {
     struct options *options;       /* borrowed; gets cluster_id and member_id */
     struct rpc_loop *loop;         /* borrowed */
     struct rpc_server *members;    /* the peer port; borrowed */
-    uint64_t incarnation;          /* of this process; never 0 */
-    struct peer_key *key; /* of this data directory; see peer_key_load().
-                             Borrowed */
-    struct trust *trust;  /* borrowed */
+    uint64_t incarnation;          /* identifies this process; never 0 */
+    /* The key of this data directory: see peer_key_load(). Borrowed. */
+    struct peer_key *key;
+    struct trust *trust; /* borrowed */
     /* For a simulator: see struct datadir_config. */
     unsigned log_wal_pages, state_wal_pages;
     const struct store_observer *log_observer;
@@ -76,7 +76,7 @@ struct start {
     int dir_fd; /* holds the lock on the data directory; -1: not locked */
     struct space *space; /* NULL: not opened */
     struct datadir dir;
-    char **peer_urls; /* of this member; borrowed by dir */
+    char **peer_urls; /* this member's URLs; dir borrows them */
     size_t n_peer_urls;
 
     /* These services of the peer port run during the start too, because the
@@ -84,7 +84,8 @@ struct start {
     struct identify identify;
     struct repair *repair;
 
-    struct founding_note note; /* as the start has found or written it */
+    /* The file "founding", as the start has found or written it. */
+    struct founding_note note;
     /* These fields are used only in the first start of a member. */
     struct restored restored;
     struct joiner *joiner;       /* while ASKING */

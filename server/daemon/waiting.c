@@ -26,7 +26,8 @@
 struct waiting {
     struct job job; /* must be first; runs for the whole start */
     struct worker *worker;
-    struct rpc_server *successors[WAITING_PORTS]; /* of the main loop */
+    /* The servers of the main loop. */
+    struct rpc_server *successors[WAITING_PORTS];
     atomic_bool has_started;
 
     /* While the thread runs, only it may use the fields below. */
@@ -120,12 +121,16 @@ static void on_tick(void *context)
     struct waiting *w = context;
 
     exit_if_signaled();
-    ram_warn_if_low(w->ram_bytes); /* state.db may be too large to load */
+    /* Watch the memory, because state.db may be too large to load. */
+    ram_warn_if_low(w->ram_bytes);
     if (clock_ms() - w->logged_ms >= LOG_MS) {
         log_progress(w);
     }
-    /* The service manager gets a report even if the start makes no progress. If
-     * it restarted the process, the same work would only begin again. */
+    /*
+     * The service manager gets a status message even if the start makes no
+     * progress. If it restarted the process, the same work would only begin
+     * again.
+     */
     if (notifier_is_due(w->notifier)) {
         notifier_report(w->notifier, "%s", startup_text().text);
     }
@@ -248,7 +253,11 @@ void waiting_free(struct waiting *w)
 {
     atomic_store(&w->has_started, true);
     worker_free(w->worker);
-    exit_if_signaled(); /* a signal may follow the thread's last tick */
+    /*
+     * Check once more, because a signal may arrive after the thread's last
+     * tick.
+     */
+    exit_if_signaled();
     rpc_loop_free(w->loop);
     event_base_free(w->base);
     free(w);

@@ -22,8 +22,10 @@
 #include "proto/rpc/http.h"
 #include "server/base/startup.h"
 
-/* A response is translated ahead of the socket by about this size. It is well
- * below BUDGET_OWN_BYTES. */
+/*
+ * About this many bytes of a response are translated to JSON before the socket
+ * takes them. The size is well below BUDGET_OWN_BYTES.
+ */
 #define TEXT_BYTES ((size_t)8 << 10)
 /* measure_more() counts about this many bytes of a message before it lets other
  * calls run. */
@@ -40,7 +42,7 @@
 #define VALUES_MAX 100000
 
 static const struct path {
-    const char *path; /* below "/v3" */
+    const char *path; /* the path after "/v3" */
     const ProtobufCServiceDescriptor *service;
     const char *method;
 } paths[] = {
@@ -137,11 +139,13 @@ struct json_call {
     enum grpc_code error_code;
     const char *error_text; /* the error that ends the stream, or NULL */
     bool is_writing;        /* a message is being written */
-    size_t measured_bytes;  /* of the next message: see measure_more() */
+    /* The JSON bytes of the next message that measure_more() has counted. */
+    size_t measured_bytes;
     struct json_writer writer;
-    struct buffer text; /* to be sent */
+    struct buffer text; /* JSON that is not sent yet */
     size_t text_start;
-    size_t held_bytes; /* of value, counted as the client's memory */
+    /* The bytes of value that are counted as the client's memory. */
+    size_t held_bytes;
 };
 
 /* Returns NULL if the request is for a page. */
@@ -322,7 +326,8 @@ static void pass_message(struct json_call *j)
         rpc_http_abort(j->call, GRPC_INVALID_ARGUMENT, error);
     }
     buffer_release(&message);
-    buffer_release(&j->value); /* a stream may be idle for long */
+    /* Free the buffer, because a stream may be idle for a long time. */
+    buffer_release(&j->value);
     j->scan = (struct json_scan){0};
 }
 
@@ -407,8 +412,9 @@ void json_call_start(struct rpc_call *c)
 }
 
 /*
- * etcd3gw 2.1 tries to parse a chunk of white space as JSON, and then its watch
- * ends without an error. Its user agent is only the name of its HTTP library.
+ * Returns true if the client may be etcd3gw. Its version 2.1 tries to parse a
+ * chunk of white space as JSON, and then its watch ends without an error. Its
+ * user agent is only the name of its HTTP library.
  */
 static bool may_reject_space(const struct json_call *j)
 {
@@ -554,7 +560,8 @@ size_t json_call_translate(struct rpc_call *c, uint8_t *text, size_t size,
         n += part;
     }
     if (!has_more) {
-        buffer_release(&j->text); /* a stream may be idle for long */
+        /* Free the buffer, because a stream may be idle for a long time. */
+        buffer_release(&j->text);
     }
     *more = has_more || !j->is_finished;
     return n;

@@ -33,7 +33,10 @@ static void page_metrics(struct page_request *r)
     buffer_release(&out);
 }
 
-/* A path that ends with '/' also serves all paths below it, except "/". */
+/*
+ * A path that ends with '/' also serves all paths below it. The path "/" is an
+ * exception.
+ */
 static const struct page {
     const char *path;
     void (*serve)(struct page_request *r);

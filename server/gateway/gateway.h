@@ -16,13 +16,13 @@ struct tls;
 
 /* Pointers are borrowed until gateway_free(), and may be NULL. */
 struct gateway_config {
-    const struct tls *tls; /* of the client port, for the metrics */
+    const struct tls *tls; /* the client port's TLS, for the metrics */
     const char *origins;   /* --cors; NULL allows none */
     const char *hosts;     /* --host-whitelist; NULL allows all */
     /* The JSON API is served, and the page for operators, which needs it. */
     bool serves_json;
-    bool page_writes;   /* that page may change keys */
-    int64_t start_time; /* of the process, in seconds since 1970 */
+    bool page_writes;   /* the page for operators may change keys */
+    int64_t start_time; /* when the process started, in seconds since 1970 */
 };
 
 /* config is copied. */

@@ -189,7 +189,7 @@ static const char *check_voter(const struct service *s)
 static const struct check {
     const char *name;
     bool of_livez;
-    /* If NULL, probe_quorum() decides. */
+    /* The function of the check. If it is NULL, probe_quorum() decides. */
     const char *(*run)(const struct service *s);
 } checks[] = {
     {"data_corruption", false, check_data},
@@ -231,7 +231,11 @@ static void respond_checks(struct page_request *r, const char *quorum)
         }
         why = checks[i].run != NULL ? checks[i].run(r->service) : quorum;
         if (r->path[1] == 'l') {
-            why = NULL; /* a member that catches up is alive */
+            /*
+             * /livez never fails, because a member that is catching up is
+             * alive.
+             */
+            why = NULL;
         }
         lines = arena_printf(
             rpc_call_arena(r->call), "%s[%c]%s %s%s\n", lines,

@@ -124,7 +124,10 @@ static bool is_of_member(const struct page_request *r, const char *origin)
         for (size_t j = 0; j < ms->list[i].n_client_urls; j++) {
             const char *url = ms->list[i].client_urls[j];
 
-            /* The "port" in the name of a Unix socket is not the member's. */
+            /*
+             * Skip Unix sockets: the "port" in their names is not a port of the
+             * member.
+             */
             if (url_socket_path(url) == NULL &&
                 (has(url, origin) || is_on_loopback(r, origin, url))) {
                 return true;

@@ -19,14 +19,14 @@ struct page_request {
     const struct gateway_config *config;
     /* The origin that may read the response, or "*", or NULL. */
     const char *origin;
-    const char *path;  /* "/livez/serializable_read" */
-    const char *query; /* "verbose&exclude=x"; may be "" */
+    const char *path;  /* such as "/livez/serializable_read" */
+    const char *query; /* such as "verbose&exclude=x"; may be "" */
     /* A page that responds later sets this function. It is called if the client
      * disconnects before the response. */
     void (*cancel)(struct page_request *r);
     void *context;          /* for the page's own use */
     struct json_call *json; /* NULL unless it is for the JSON API */
-    /* For the page's own use. */
+    /* The headers that page_add_header() has added. */
     struct rpc_http_header headers[PAGE_HEADERS_MAX];
     size_t n_headers;
 };

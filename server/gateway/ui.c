@@ -47,7 +47,10 @@ static const struct file {
  * 8 KiB. */
 #define ADDRESS_BYTES_MAX 4096
 
-/* Content-Security-Policy has no syntax for addresses like [::1]. */
+/*
+ * Returns true if the URL can be listed in the policy. Content-Security-Policy
+ * has no syntax for addresses like [::1].
+ */
 static bool is_source(const char *url)
 {
     return url[strspn(url, "abcdefghijklmnopqrstuvwxyz"
@@ -65,7 +68,10 @@ static void append_addresses(const struct members *ms, struct buffer *out)
             const char *url = ms->list[i].client_urls[j];
 
             if (url_socket_path(url) != NULL) {
-                continue; /* a browser cannot connect to it */
+                /*
+                 * Skip a Unix socket, because a browser cannot connect to it.
+                 */
+                continue;
             }
             if (!is_source(url) ||
                 out->size - begin + strlen(url) > ADDRESS_BYTES_MAX) {
@@ -120,7 +126,8 @@ static void respond(struct page_request *r, const struct file *f)
 
     page_add_header(r, "Content-Security-Policy", policy);
     page_add_header(r, "ETag", tag);
-    page_add_header(r, "Cache-Control", "no-cache"); /* ask with the ETag */
+    /* The browser must revalidate its copy, with the ETag. */
+    page_add_header(r, "Cache-Control", "no-cache");
     if (rpc_call_metadata(r->call, "if-none-match", &known) &&
         memmem(known.data, known.size, tag, strlen(tag)) != NULL) {
         page_respond(r, 304, f->type, NULL, 0);

@@ -138,7 +138,8 @@ void advertise_check(struct advertise *a, struct node *n,
                  "reject it; before you add one, save a backup and restore it");
     }
     if (!has_moved(o, listed, self)) {
-        if (ms->n == 1) { /* otherwise the other members report it */
+        /* In a larger cluster, the other members report an unreachable URL. */
+        if (ms->n == 1) {
             advertise_warn_unless_listening(o, listed);
         }
     } else if (ms->n == 1) {

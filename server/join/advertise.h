@@ -14,7 +14,7 @@
 /* Zero-initialise it. */
 struct advertise {
     struct node_proposal update; /* must be first: see on_updated() */
-    struct arena arena;          /* of update */
+    struct arena arena;          /* the memory of update */
     uint64_t since_ms;           /* when advertise_check() was first called */
     bool is_done;
 };

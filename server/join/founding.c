@@ -89,7 +89,8 @@ uint64_t founding_make(struct founding *f, const struct member *voters,
 {
     ASSERT(f->n == 0 && n > 0);
     for (size_t i = 0; i < n; i++) {
-        ASSERT(member_key(&voters[i]).size > 0); /* F6: before any vote */
+        /* F6: the key of each member is listed before any vote. */
+        ASSERT(member_key(&voters[i]).size > 0);
     }
     identity.cookie = random_u64();
     founding_encode(voters, n, identity, &f->entries[f->n++]);

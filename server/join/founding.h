@@ -23,18 +23,20 @@
 
 /*
  * The data of the founding entries. The first is a configuration with the key
- * of each member. After a recovery, a command that raises the revision follows;
- * after a restore, also one with the key that signs tokens. A zero-initialised
- * struct has no entries.
+ * of each member. After a recovery, a command that raises the revision follows.
+ * After a restore, another command has the key that signs tokens. A
+ * zero-initialised struct has no entries.
  */
 struct founding {
     struct buffer entries[FOUNDING_ENTRIES_MAX];
     size_t n;
 };
 
-/* Make the entries of a new cluster, with a random cookie in its identity.
- * Unless revision is 0, the cluster skips ahead from that revision. Returns the
- * id of the new cluster, which is random. */
+/*
+ * Make the entries of a new cluster, with a random cookie (a number that only
+ * members know) in its identity. Unless revision is 0, the cluster skips ahead
+ * from that revision. Returns the id of the new cluster, which is random.
+ */
 uint64_t founding_make(struct founding *f, const struct member *voters,
                        size_t n, struct cluster_identity identity,
                        int64_t revision);

@@ -108,7 +108,8 @@ static void end_wait(struct waiting *w, enum status st)
 static void on_changed(struct node_proposal *p, enum status st,
                        const struct applied *result)
 {
-    (void)result; /* the response has the new members */
+    /* The result is not needed, because the response lists the new members. */
+    (void)result;
     end_wait((struct waiting *)p, st);
 }
 
@@ -157,7 +158,8 @@ static void serve_with_data(struct identify *s, struct rpc_call *c,
     enum status fault = peers_check_address(s->peers, id, c);
 
     if (fault != ST_OK) {
-        peers_connect_soon(s->peers); /* the caller has just started */
+        /* Connect to the caller soon, because it has just started. */
+        peers_connect_soon(s->peers);
     }
     if (rq->rejoin && fault != ST_OK) {
         peers_log_refusal(s->peers, c, NULL, fault, status_text(fault));
@@ -230,7 +232,11 @@ static void on_closed(struct rpc_call *c, enum grpc_code code, const char *text,
     struct identify_call *call = rpc_call_context(c);
     bool has_text = text != NULL && text[0] != '\0';
 
-    (void)maybe_processed; /* the next round shows the effect */
+    /*
+     * This does not matter: the next round shows whether the request had an
+     * effect.
+     */
+    (void)maybe_processed;
     ASSERT(call->round->n_open > 0);
     call->round->n_open--;
     call->error = arena_printf(&call->round->arena, "%s",

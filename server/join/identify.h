@@ -24,7 +24,8 @@ struct identify {
     uint64_t n_creates; /* responses to requests that had `creates` set */
     struct node *node;  /* both are set once the member runs */
     struct peers *peers;
-    struct identify_round *round; /* of identify_tick(); NULL: none */
+    /* The requests of identify_tick(); NULL: none. */
+    struct identify_round *round;
     uint64_t next_ms;
 };
 
@@ -32,7 +33,8 @@ struct identify {
 void identify_serve(struct identify *s, struct rpc_server *server);
 /*
  * Call this on each tick of a running member. Its list of members may be empty,
- * or so old that it rejects a caller as unknown. Then it asks the servers of
+ * or so old that it rejects a caller as unknown. Then the member asks the
+ * servers of
  * --initial-cluster for their lists, once a second, until it is connected and
  * has a leader. The caller frees s->round at the end.
  */

@@ -15,21 +15,23 @@
 
 #define PAUSE_MS 100
 #define UNLISTED_MS 15000 /* how long a server waits for 'member add' */
-#define LOG_MS_MIN 1000   /* between two log lines that differ */
-#define LOG_MS 10000      /* between two equal ones */
+#define LOG_MS_MIN 1000   /* the pause between two log lines that differ */
+#define LOG_MS 10000      /* the pause between two equal log lines */
 
 typedef Pawl__Peer__V1__IdentifyResponse response;
 
 struct joiner {
     struct join_config config;
-    uint64_t flags_hash;     /* of config.servers */
-    struct members founders; /* with the keys of their last responses */
+    uint64_t flags_hash; /* the hash of config.servers */
+    /* The founders, with the keys from their last responses. */
+    struct members founders;
     Pawl__Peer__V1__IdentifyRequest request;
-    struct identify_round *round; /* NULL: the next one begins at next_ms */
+    struct identify_round *round; /* NULL: the next round begins at next_ms */
     uint64_t next_ms;
-    uint64_t n_creates;   /* of config.identify, when the round began */
-    size_t n_rejoins;     /* requests to rejoin; they rotate over the servers */
-    uint64_t unlisted_ms; /* since when its URLs are unlisted; or 0 */
+    uint64_t n_creates; /* config.identify->n_creates when the round began */
+    size_t n_rejoins;   /* requests to rejoin; they rotate over the servers */
+    /* Since when no member has this server's URLs; or 0. */
+    uint64_t unlisted_ms;
     uint64_t logged_ms;
     char logged[512];
 };
@@ -131,7 +133,8 @@ static enum join_outcome rejoin(struct joiner *j, raft_id id)
 {
     const struct join_config *c = &j->config;
 
-    ASSERT(c->restored.revision == 0); /* it would keep its state.db */
+    /* A restored member never rejoins, because it would keep its state.db. */
+    ASSERT(c->restored.revision == 0);
     if (j->n_rejoins == 0) {
         log_line(LOG_WARN,
                  "member %" PRIx64
@@ -286,7 +289,11 @@ static enum join_outcome collect_keys(struct joiner *j,
             member_set_key(m, slice_of(call->response->key));
             n_ready++;
         } else if (call != NULL && (missing == NULL || call->response)) {
-            missing = call; /* prefer a wrong response: it needs the operator */
+            /*
+             * Prefer to report a wrong response over a missing one, because it
+             * needs the operator.
+             */
+            missing = call;
         }
     }
     if (missing != NULL) {
@@ -392,7 +399,10 @@ struct joiner *joiner_new(const struct join_config *config)
     ASSERT(config->is_founder || config->n_servers > 1);
     for (size_t i = 0; i < config->n_servers; i++) {
         members_put(&j->founders, &config->servers[i]);
-        /* Each id is a hash of the peer URLs and the token. */
+        /*
+         * The hash of the ids covers the flags, because each id is a hash of
+         * the peer URLs and the token.
+         */
         j->flags_hash = 31 * j->flags_hash + config->servers[i].id;
     }
     member_set_key(members_find(&j->founders, self->id), member_key(self));
@@ -425,7 +435,8 @@ static enum join_outcome judge(struct joiner *j, const struct identify_round *r,
     const Pawl__Peer__V1__IdentifyRequest asked = j->request;
 
     j->request.rejoin = j->request.creates = false;
-    if (asked.rejoin) { /* the next round shows the new member */
+    /* After a request to rejoin, only the next round shows the new member. */
+    if (asked.rejoin) {
         return r->n > 0 && r->calls[0].response == NULL
                    ? report(out, JOIN_WAITING, "waiting to join again: %s: %s",
                             r->calls[0].address, r->calls[0].error)

@@ -21,7 +21,8 @@
 
 /* All pointers are borrowed until joiner_free(). */
 struct join_config {
-    struct identify *identify; /* this server's; it will report "no data" */
+    /* This server's Identify service, which will report "no data". */
+    struct identify *identify;
     /* The founding members, ascending by id. For a joining member, the members
      * to ask. */
     const struct member *servers;
@@ -41,8 +42,8 @@ enum join_outcome {
 struct join_result {
     /* These fields are set for JOIN_DONE. */
     uint64_t cluster_id, member_id;
-    struct members members;   /* with their keys */
-    struct founding founding; /* its first entries; may be empty */
+    struct members members;   /* the members, with their keys */
+    struct founding founding; /* the cluster's first entries; may be empty */
     /* One line: what the server waits for (JOIN_WAITING), or why it has failed
      * (JOIN_FAILED). */
     char text[512];

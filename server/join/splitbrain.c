@@ -51,7 +51,8 @@ static void on_read(struct node_read *r, enum status st)
     if (st == ST_OK) {
         s->is_found |= !is_known(s, s->unknown);
         s->unknown = 0;
-    } else if (st != ST_STOPPED) { /* try again: no new Hello will come */
+    } else if (st != ST_STOPPED) {
+        /* Repeat the read, because the caller will not send another Hello. */
         node_read(s->node, r);
     }
 }
@@ -95,12 +96,19 @@ void splitbrain_on_hello(struct splitbrain *s, const Pawl__Peer__V1__Hello *h)
     if (own.flags_hash == 0 || h->flags_hash != own.flags_hash) {
         return;
     }
-    if (h->cluster != s->cluster_id) { /* the founders have lost their data */
+    /*
+     * Two clusters with the same flags mean that founders have lost their data.
+     */
+    if (h->cluster != s->cluster_id) {
         s->is_found |= s->is_founder && !own.is_recovered &&
                        (s->ticks_left > 0 || !has_data(r) ||
                         (s->config.authenticates && h->has_leader));
     } else if (h->cookie == own.cookie && !is_known(s, h->from) &&
-               s->unknown == 0) { /* this member lags, or was set back */
+               s->unknown == 0) {
+        /*
+         * The caller is unknown, so this member either lags or was set back to
+         * old data. A read index shows which.
+         */
         s->unknown = h->from;
         node_read(s->node, &s->read);
     }

@@ -1,7 +1,7 @@
 /*
- * splitbrain.h - decides from the Hello of a caller that this member belongs to
- * a second cluster, and must stop for good. README.md has the rule. Main
- * thread.
+ * splitbrain.h - decides from the Hello message of a connecting member that
+ * this member belongs to a second cluster, and must stop for good. README.md
+ * has the rule. Main thread.
  */
 #ifndef PAWL_SPLITBRAIN_H
 #define PAWL_SPLITBRAIN_H
@@ -20,10 +20,10 @@ struct splitbrain {
     struct splitbrain_config config;
     struct node *node;
     uint64_t cluster_id;
-    bool is_founder;     /* its id follows from its flags */
-    uint64_t ticks_left; /* until the wait for callers ends */
-    raft_id unknown;     /* the caller that read is checking; or 0 */
-    bool is_found;       /* the result: this member must stop */
+    bool is_founder;     /* this member's id follows from its flags */
+    uint64_t ticks_left; /* ticks until the wait for callers ends */
+    raft_id unknown; /* the unknown caller that the read index is for; or 0 */
+    bool is_found;   /* the result: this member must stop */
 };
 
 /* Call this at each start. The node is borrowed, and must be freed before s. */

@@ -182,10 +182,10 @@ static enum status check_name(struct rpc_call *c, const void *m)
 }
 
 /*
- * Sends a leader whose value is not in memory. That never happens to a
- * candidate, but by etcd's rule any key below the name can be the leader. The
- * cursor can encode LeaderResponse.kv, because it has the same field number as
- * PutResponse.prev_kv.
+ * Sends a leader whose value is not in memory. The value of a candidate is
+ * always in memory, but by etcd's rule any key below the name can be the
+ * leader. The cursor can encode LeaderResponse.kv, because it has the same
+ * field number as PutResponse.prev_kv.
  */
 static void send_cold_leader(struct rpc_call *c, struct slice key)
 {
@@ -229,10 +229,10 @@ static void serve_leader(struct rpc_call *c, const void *m)
 }
 
 /*
- * A call of Observe: a stream that sends the leader's pair whenever it has
- * changed. It may skip pairs, so nothing accumulates for a slow client. Leaders
- * are sent in the order of create_revision, and the pairs of one leader in the
- * order of mod_revision.
+ * A call of Observe: a stream that sends the leader's key-value pair whenever
+ * it has changed. It may skip pairs, so nothing accumulates for a slow client.
+ * Leaders are sent in the order of create_revision, and the pairs of one leader
+ * in the order of mod_revision.
  *
  * With the metadata "pawl-report-vacancy: true", a response without a pair
  * means that there is no leader. etcd's clients do not expect such a response.
@@ -360,7 +360,11 @@ static size_t send_leader(struct lock_observer *changes,
     size_t work = 2 + o->name.size / LOCK_SEARCH_UNIT_BYTES;
     bool has_leader;
 
-    (void)ls; /* all keys below the name count, not only those of the lock */
+    /*
+     * The lock's state is not used, because any key below the name can be the
+     * leader.
+     */
+    (void)ls;
     o->is_paused = !rpc_call_has_room(o->call, WINDOW_BYTES, 0);
     if (o->is_paused) {
         return 1;

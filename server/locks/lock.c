@@ -11,8 +11,8 @@
 #include "server/request/write.h"
 
 #define REASON_BYTES_MAX 1024 /* also in the text of ST_BAD_REASON */
-#define FIELD_ITEMS 2         /* of an InspectResponse and of a ListResponse */
-#define ITEM_WORK 4           /* units of work for an item's searches */
+#define FIELD_ITEMS 2 /* a field number in InspectResponse and ListResponse */
+#define ITEM_WORK 4   /* units of work for an item's searches */
 
 /* ---- Acquire ------------------------------------------------------------- */
 
@@ -207,15 +207,17 @@ struct list_call {
     /* Adds the next item to out, or sets list.is_done. Returns the units of
      * work. */
     size_t (*add_item)(struct list_call *lc, struct buffer *out);
-    struct slice name; /* of the lock; or the prefix of the names */
+    struct slice name; /* the name of the lock, or the prefix of the names */
     int64_t left;      /* items that the limit still allows */
     int64_t next_token;
-    /* An InspectResponse has the same encoding, except for the type of its
-     * items. */
+    /*
+     * The first fields of the response. An InspectResponse has the same
+     * encoding, except for the type of its items.
+     */
     Pawl__V1__ListResponse head;
 };
 
-/* The result points into the store. */
+/* Describes an entry of a lock queue. The result points into the store. */
 static Pawl__V1__LockEntry describe(const struct service *s,
                                     const struct lock_entry *e)
 {
@@ -307,7 +309,7 @@ static size_t add_lock(struct list_call *lc, struct buffer *out)
     if (!may_read_queue(lc->call, ls.name)) {
         return ls.name.size / WORK_UNIT_BYTES;
     }
-    /* A listed lock has a holder. */
+    /* The search cannot fail, because a listed lock has a holder. */
     (void)lock_seek_entry(locks, ls.name, 0, &e);
     holder = describe(s, &e);
     item.name = bytes_of(ls.name);

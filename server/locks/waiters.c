@@ -45,7 +45,7 @@
 #include <string.h>
 #include <sys/queue.h>
 
-/* Out of memory ends the process, as everywhere. */
+/* If uthash runs out of memory, the process ends, as everywhere else. */
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
@@ -60,18 +60,20 @@
 
 #define ETCD_TTL_S 60
 /*
- * If the client renews the lease, a grant may be sent for this time after the
- * leader was asked and has confirmed the lease. That query takes two round
- * trips on a follower, so the time is extended to at least two election
- * timeouts.
+ * If the client renews the lease itself, the leader's confirmation of the lease
+ * allows a grant for this time, counted from when the query was sent. That
+ * query takes two round trips on a follower, so the time is extended to at
+ * least two election timeouts.
  */
 #define FRESH_MS 1000
 /* The time after wait_ms that is left for removing the key, or for a late
  * grant. */
 #define OVERTIME_MS 1000
 
-/* A queue stores at most this many bytes of its blocker's key, in addition to
- * the length of the name. */
+/*
+ * A queue stores at most this many bytes of the key that blocks it
+ * (lock_queue.blocker), in addition to the length of the name.
+ */
 #define BLOCKER_BYTES_MAX ((size_t)256)
 
 /* The memory that a new waiter needs is estimated as WAITER_BYTES for the
@@ -87,8 +89,11 @@
 /* Searching this many bytes of a changed key for the names of queues costs one
  * unit of work. */
 #define SEARCHED_UNIT_BYTES 64
-/* If the search costs more than this many allowances for one batch of changes,
- * it is given up, and all queues are checked instead. */
+/*
+ * If that search costs more than this many allowances of work (task.h) for one
+ * batch of changed keys, the search is given up, and all queues are checked
+ * instead.
+ */
 #define SEARCH_ALLOWANCES_MAX 4
 
 enum waiter_state { PROPOSED, WAITING, CONFIRMING, LEAVING };
@@ -100,17 +105,21 @@ struct waiter {
     struct rpc_call *call;         /* NULL when the call has ended */
     struct waiter_options options; /* name and value are in the arena */
     struct arena arena;            /* name, key, commands */
-    /* The memory of its connection. The waiter may outlive the connection. */
+    /*
+     * The memory budget of the call's connection. The waiter may outlive the
+     * connection.
+     */
     struct budget *memory;
-    size_t bytes; /* counted in memory, in addition to the arena */
+    size_t bytes; /* bytes counted in that budget, in addition to the arena */
     uint64_t started_ms;
     struct looptimer *timer; /* for wait_ms, then OVERTIME_MS; or NULL */
     bool is_overtime;        /* wait_ms has passed */
 
     /* These fields are used in the states PROPOSED and LEAVING. */
     struct node_proposal proposal;
-    struct admission admission;             /* of LockAcquire */
-    Pawl__Command__V1__LockRelease release; /* the last one proposed */
+    /* What LockAcquire reserves of the client's shares. */
+    struct admission admission;
+    Pawl__Command__V1__LockRelease release; /* the last proposed LockRelease */
     /* The alarm CORRUPT has refused the release. It is proposed again when the
      * alarm ends. */
     bool is_deferred;
@@ -129,9 +138,10 @@ struct waiter {
     struct lock_observer changes;
     struct node_lease_query query;
     bool is_querying;
-    uint64_t query_sent_ms;  /* of the last request for the lease */
-    uint64_t fresh_until_ms; /* until then, its response allows a grant */
-    uint64_t renew_ms;       /* the next renewal, with options.renew */
+    uint64_t query_sent_ms; /* when the last lease query was sent */
+    /* Until when the response to that query allows a grant. */
+    uint64_t fresh_until_ms;
+    uint64_t renew_ms; /* when to renew the lease next, with options.renew */
 };
 
 /*
@@ -145,8 +155,8 @@ struct lock_queue {
     uint8_t *name;
     size_t name_size;
     TAILQ_HEAD(, lock_observer) observers;
-    size_t n_others;    /* observers that are not waiters */
-    uint64_t n_changes; /* changes that may affect the observers */
+    size_t n_others;    /* the number of observers that are not waiters */
+    uint64_t n_changes; /* counts the changes that may affect the observers */
     /* With etcd's rule, an older key below the name that is not in the lock
      * queue blocks the first waiter. This is that key, or its beginning if it
      * is long. It is empty if none was found. */
@@ -162,8 +172,10 @@ struct waiters {
     struct service *service;
     struct lock_queue *queues; /* by name */
     LIST_HEAD(, waiter) all;
-    TAILQ_HEAD(, lock_queue) changed; /* their observers wait for turns */
-    struct lock_queue *checking; /* check_queue() uses it; do not free it */
+    /* Queues whose observers wait for turns. */
+    TAILQ_HEAD(, lock_queue) changed;
+    /* The queue that check_queue() is using, which must not be freed. */
+    struct lock_queue *checking;
 };
 
 static struct kv *the_kv(const struct waiters *ws)
@@ -305,7 +317,7 @@ static void set_state(struct waiter *w, enum waiter_state state)
     ASSERT(w->call != NULL || state == LEAVING);
     w->state = state;
     if (w->call != NULL) {
-        /* check_waiter() may set it again */
+        /* check_waiter() marks the call as blocked again if it still waits. */
         rpc_call_set_blocked(w->call, false);
     }
 }
@@ -659,9 +671,11 @@ static size_t check_queue(struct waiters *ws, struct lock_queue *q)
     return work;
 }
 
-/* The checks are not a task, because a grant must not wait for the turns of
- * bulk work. They get one allowance per round, the same as the entries that
- * cause them. */
+/*
+ * The checks are not a task, because a grant must not wait for the turns of
+ * bulk work. They get one allowance of work per round, as do the Raft entries
+ * that cause them.
+ */
 bool waiters_round(struct waiters *ws)
 {
     struct tasks *tasks = node_tasks(ws->service->node);
@@ -769,7 +783,10 @@ static void acquire_applied(struct node_proposal *p, enum status st,
         waiter_free(w);
         return;
     }
-    /* A replay has that of the first attempt. */
+    /*
+     * If the command is a replay, the result has the lease of the first
+     * attempt.
+     */
     w->lease = result->lock_acquire.lease;
     w->ttl_s = result->lock_acquire.ttl;
     w->token = result->lock_acquire.token;
@@ -785,8 +802,10 @@ static void acquire_applied(struct node_proposal *p, enum status st,
     if (w->options.try &&
         (!result->lock_acquire.acquired ||
          (w->options.after_all_keys && has_older_key(w, &older)))) {
-        /* No key needs to be removed: if the command has found one, another
-         * call with the same lease created it. */
+        /*
+         * No key needs to be removed: if the command has found an existing key,
+         * another call with the same lease created it.
+         */
         if (w->call != NULL) {
             respond_held(w);
         }
@@ -832,9 +851,11 @@ void waiters_tick(struct waiters *ws)
     }
 }
 
-/* The client may find a leader at another member. If the client chose the lease
- * itself, or sent a sequence, its key stays in the queue. So it keeps its
- * position when it continues at the other member. */
+/*
+ * The calls fail because their clients may find a leader at another member. If
+ * the client chose the lease itself, or sent a sequence, its key stays in the
+ * queue. So it keeps its position when it continues at the other member.
+ */
 void waiters_fail_all(struct waiters *ws)
 {
     struct waiter *w, *next;
@@ -842,7 +863,7 @@ void waiters_fail_all(struct waiters *ws)
     for (w = LIST_FIRST(&ws->all); w != NULL; w = next) {
         next = LIST_NEXT(w, all);
         if (w->state == PROPOSED) {
-            continue; /* the proposal has a deadline */
+            continue; /* Skip it: its proposal has a deadline of its own. */
         }
         fail(w, ST_TIMEOUT, NULL);
         if (w->state == LEAVING) {
@@ -951,7 +972,8 @@ void waiter_start(struct waiters *ws, struct rpc_call *c,
     w->proposal.done = acquire_applied;
     w->proposal.give_up_ms = service_give_up_ms(c);
     rpc_call_set_context(c, w);
-    rpc_call_set_outcome(c, RPC_OUTCOME_UNKNOWN); /* also while it waits */
+    /* The outcome stays unknown while the call waits for the lock. */
+    rpc_call_set_outcome(c, RPC_OUTCOME_UNKNOWN);
     node_propose(s->node, &w->proposal, cmd, &w->arena, false);
 }
 

@@ -31,15 +31,18 @@ struct waiter_outcome {
     struct slice key; /* key, token and ttl_s are set only if acquired */
     int64_t token;    /* the fencing token: the key's create_revision */
     int64_t lease, ttl_s;
-    int64_t queued_revision;  /* of the store after the acquire was applied */
-    struct lock_state holder; /* set only with ST_OK */
+    /* The store's revision after LockAcquire was applied. */
+    int64_t queued_revision;
+    struct lock_state holder; /* the state of the lock; set only with ST_OK */
 };
 
 struct waiter_options {
     struct slice name; /* name and value are copied */
     int64_t lease;     /* 0 chooses a new id */
-    /* If the lease does not exist, it is granted with this TTL. With 0, it must
-     * exist. */
+    /*
+     * If the lease does not exist, it is granted with this TTL. If the TTL is
+     * 0, the lease must exist.
+     */
     int64_t ttl_s;
     uint64_t wait_ms;    /* 0 waits until the call ends */
     bool try;            /* do not wait */
@@ -48,7 +51,8 @@ struct waiter_options {
     bool after_all_keys; /* etcd's rule: wait for all older keys below NAME/,
                             not only for those of the lock */
     bool campaign;       /* write value to the key, even if the key exists */
-    struct slice value;  /* of the key: it has the mode (lock.h) */
+    /* The key's value, which encodes the lock mode (lock.h). */
+    struct slice value;
     /* This function must end the call. */
     void (*respond)(struct rpc_call *c, const struct waiter_outcome *o);
 };
@@ -68,19 +72,19 @@ void waiters_each_waiting(const struct waiters *ws, waiter_visit *visit,
 void waiter_start(struct waiters *ws, struct rpc_call *c,
                   const struct waiter_options *options);
 /*
- * The same for etcd's services: it checks the request and sets after_all_keys.
- * With lease 0, the server grants a lease of 60 s and does not renew it while
- * the call waits (LCK6, ELE8).
+ * As waiter_start(), for etcd's services: it checks the request and sets
+ * after_all_keys. With lease 0, the server grants a lease of 60 s and does not
+ * renew it while the call waits (LCK6, ELE8).
  */
 void waiter_start_as_etcd(struct waiters *ws, struct rpc_call *c,
                           const struct waiter_options *options);
 void waiter_closed(struct rpc_call *c);
 
 /*
- * An observer of a lock gets a turn soon after a key below NAME/ has changed.
- * One turn may cover several changes. check() is called only while the state is
- * settled (server/request/read.h), and returns its units of work (task.h). It
- * may end its own observer.
+ * An observer of a lock gets a turn (a call of check()) soon after a key below
+ * NAME/ has changed. One turn may cover several changes. check() is called only
+ * while the state is settled (server/request/read.h), and returns its units of
+ * work (task.h). It may end its own observer.
  */
 struct lock_observer {
     size_t (*check)(struct lock_observer *o, const struct lock_state *ls);
@@ -88,7 +92,7 @@ struct lock_observer {
     TAILQ_ENTRY(lock_observer) link;
     struct waiters *waiters;
     struct lock_queue *queue; /* NULL while it does not observe */
-    uint64_t n_changes;       /* of the queue, at its last turn */
+    uint64_t n_changes; /* the queue's n_changes at this observer's last turn */
     bool is_waiter;
 };
 
@@ -98,9 +102,11 @@ void waiters_unobserve(struct lock_observer *o); /* may be called twice */
 /* Gives o a turn soon, even if nothing has changed. */
 void waiters_check_soon(struct lock_observer *o);
 
-/* Sets *pair to the pair with the lowest create_revision of all keys below
- * NAME/. By etcd's rule, that is the holder or leader. Returns false if there
- * is no such key. */
+/*
+ * Sets *pair to the key-value pair with the lowest create_revision of all keys
+ * below NAME/. By etcd's rule, that is the holder or leader. Returns false if
+ * there is no such key.
+ */
 bool waiters_oldest_key(const struct service *s, struct slice name,
                         struct kv_change *pair);
 

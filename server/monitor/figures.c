@@ -27,9 +27,12 @@
 #define REPORT_MS 1000
 /* A member counts as not responding if its last report is older than this. */
 #define SILENT_MS 3500
-/* A link is reported only after it has been working, or broken, for this time.
- * The members notice the start or stop of another member at different moments,
- * and that must not look like a broken link. */
+/*
+ * A link (the connection to another member) is reported only after it has been
+ * working, or broken, for this time. The members notice the start or stop of
+ * another member at different moments, and that must not look like a broken
+ * link.
+ */
 #define LINK_SETTLED_MS 3000
 /* The duration of the last writes is reported for this time. Otherwise an idle
  * member would report one slow write for ever. */
@@ -54,14 +57,17 @@ struct link_state {
 struct member_figures {
     const struct service *service;
     const struct waiters *waiters;
-    struct member_report *reports; /* of the other members */
+    /* One for each other member that has reported. */
+    struct member_report *reports;
     size_t n_reports;
     struct link_state *links; /* to the other members */
     size_t n_links;
     uint64_t reported_ms; /* when this member sent its last report */
-    /* The last report that had new writes of the Raft log: the number and total
-     * duration of all writes until then, the time of the report, and the
-     * average duration of the new writes. */
+    /*
+     * These fields describe the last report before which the Raft log was
+     * written: the number and total duration of all writes until then, the time
+     * of the report, and the average duration of the new writes.
+     */
     uint64_t log_writes, log_writes_us, log_written_ms, log_write_ms;
     struct backup_times times;
 };
@@ -195,7 +201,8 @@ static void add_lags(const struct member_figures *mf, struct arena *arena,
     struct raft_progress p;
     size_t n = 0;
 
-    while (raft_progress_at(raft, n, &p)) { /* only a leader has any */
+    /* Only a leader has progress entries. */
+    while (raft_progress_at(raft, n, &p)) {
         n++;
     }
     f->lags = arena_alloc(arena, n * sizeof(f->lags[0]));
@@ -263,8 +270,10 @@ static void keep_first_expiry(void *context, const char *file, int64_t expires)
     }
 }
 
-/* Adds the first expiry of the certificates, and a URL that they do not cover.
- * tls may be NULL. With always, TLS is used also for URLs with http://. */
+/*
+ * Adds the first expiry of the certificates, and a URL that they do not cover.
+ * tls may be NULL. If always is true, TLS is used also for URLs with http://.
+ */
 static void add_certificates(const struct tls *tls, bool always,
                              char *const *urls, size_t n,
                              Pawl__V1__FiguresResponse *f)
@@ -526,8 +535,10 @@ static void on_cluster_figures(struct rpc_call *c, const void *m)
     rpc_call_reply(c, &rs.base);
 }
 
-/* Permissions depend on the type of the request, so these methods need the same
- * as Status. */
+/*
+ * Permissions depend on the type of the request, so these methods need the same
+ * permissions as Status.
+ */
 static const struct method methods[] = {
     METHOD("/pawl.v1.Maintenance/Figures", etcdserverpb__status_request,
            METHOD_ANY_MEMBER, NULL, on_figures),

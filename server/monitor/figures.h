@@ -1,7 +1,7 @@
 /*
- * figures.h - the figures of all members: those of this one, and the last
- * report of each other one. It is the state of pawl.v1.Maintenance. Main
- * thread.
+ * figures.h - the figures (statistics and condition) of all members: those of
+ * this member, and the last report of each other member. It is the state of
+ * pawl.v1.Maintenance. Main thread.
  */
 #ifndef PAWL_MONITOR_FIGURES_H
 #define PAWL_MONITOR_FIGURES_H

@@ -220,7 +220,10 @@ static double size_limit(const struct service *s, double size)
                              (double)statedb_bytes_in_use(s->config.statedb));
     }
     if (m.own_quota_bytes > 0 && m.own_quota_bytes < m.quota_bytes) {
-        /* A learner stops at its own quota. */
+        /*
+         * Use the member's own quota if it is lower, because a learner stops
+         * there.
+         */
         m.quota_bytes = m.own_quota_bytes;
     }
     if (m.quota_bytes > 0 && used > 0) {
@@ -602,7 +605,8 @@ static size_t count_open_files(void)
     if (dir != NULL) {
         closedir(dir);
     }
-    return n > 3 ? n - 3 : 0; /* ".", "..", and dir itself */
+    /* Do not count ".", ".." and the descriptor of dir itself. */
+    return n > 3 ? n - 3 : 0;
 }
 
 static void print_process(struct buffer *out, int64_t start_time)

@@ -11,7 +11,7 @@ struct watch_figures {
     size_t behind; /* watches that have not received all events */
 };
 
-/* The responses of /health. */
+/* The numbers of responses to /health. */
 struct health_counts {
     uint64_t successes, failures;
 };
@@ -24,7 +24,7 @@ struct metrics_sources {
     struct watch_figures watches;
     struct health_counts health;
     const struct tls *client_tls; /* NULL without TLS */
-    int64_t start_time;           /* of the process, in seconds since 1970 */
+    int64_t start_time; /* when the process started, in seconds since 1970 */
 };
 
 /* Appends all metrics to out. */

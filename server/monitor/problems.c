@@ -22,7 +22,8 @@
 #define QUOTA_PERCENT_MAX 90
 #define CERTIFICATE_DAYS_MIN 30
 #define CLOCK_MS_MAX 1000
-#define BACKUP_AGE_S_MAX (26 * HOUR_S) /* a daily backup may be late */
+/* Two hours more than a day, because a daily backup may be late. */
+#define BACKUP_AGE_S_MAX (26 * HOUR_S)
 
 #define SEVERITY(x) PAWL__V1__PROBLEM__SEVERITY__##x
 

@@ -11,10 +11,11 @@
 #include "pawl.pb-c.h"
 #include "server/request/service.h"
 
-/* In seconds since 1970. */
+/* Both times are in seconds since 1970. */
 struct backup_times {
-    int64_t start_s;  /* of this process */
-    int64_t backup_s; /* of the newest backup of any member; 0 if unknown */
+    int64_t start_s; /* when this process started */
+    /* When the newest backup of any member was made; 0 if unknown. */
+    int64_t backup_s;
 };
 
 /*

@@ -38,7 +38,8 @@ static struct finding start_with_empty_state(struct datadir *d)
     if (f.kind == FOUND_NOTHING) {
         f = inspect_open_state(d);
     }
-    if (f.kind == FOUND_STATE_DAMAGED) { /* the disk damages new files too */
+    /* A new file is damaged too, so the disk is at fault: give up. */
+    if (f.kind == FOUND_STATE_DAMAGED) {
         f.kind = FOUND_ERROR;
     }
     return f;
@@ -82,7 +83,10 @@ static const struct rule {
      * that term it might vote twice in one term. */
     bool needs_metadata;
     const char *warning; /* is logged after the text of the finding */
-    step *remedy;        /* its finding is decided in place of this one */
+    /*
+     * A repair step. Its finding is decided in place of the original finding.
+     */
+    step *remedy;
 } rules[] = {
     [FOUND_NOTHING] = {.status = DATADIR_OK},
     [FOUND_ERROR] = {.status = DATADIR_FAILED},
@@ -265,7 +269,11 @@ static struct finding update_metadata(struct datadir *d)
                    d->metadata.voted_for == m.voted_for;
     int error;
 
-    if (d->config.force) { /* the new term must exceed that of "metadata" */
+    /*
+     * Leave "metadata" as it is, because the term of the new cluster must
+     * exceed the term in that file.
+     */
+    if (d->config.force) {
         return NO_FINDING;
     }
     error = is_same ? files_sync_directory(d->raft_path)
@@ -310,7 +318,8 @@ enum datadir_status datadir_load(struct datadir *d,
     }
     /* The state is loaded even if the log is damaged: the repair needs its
      * members and its last applied entry. */
-    ASSERT(d->store != NULL || has_metadata(d)); /* so the ids are known */
+    /* Either file provides the cluster id and the member id. */
+    ASSERT(d->store != NULL || has_metadata(d));
     of_state = run(d, load_state);
     if (of_state != DATADIR_OK) {
         return of_state;
@@ -349,7 +358,10 @@ enum datadir_status datadir_begin_next_term(struct datadir *d,
         log->first_prev_checksum = state.checksum;
         log->configuration = state.configuration;
     }
-    /* An entry or a snapshot may reach the disk before its term does. */
+    /*
+     * The term of the last entry counts too, because an entry or a snapshot may
+     * reach the disk before its term does.
+     */
     term = higher_of(term, log->n_entries > 0
                                ? log->entries[log->n_entries - 1].term
                                : log->first_prev_term);
@@ -400,8 +412,11 @@ enum datadir_status datadir_repair_end(struct datadir *d)
         if (datadir_begin_next_term(d, &s->log) != DATADIR_OK) {
             return DATADIR_FAILED;
         }
-        /* The abstention is stored in the new file, so no crash or damage can
-         * keep the shortened log and lose the abstention. */
+        /*
+         * The abstention (the member does not vote for now) is stored in the
+         * new file, so no crash or damage can keep the shortened log and lose
+         * the abstention.
+         */
         s->log.abstain_term = s->log.hard_state.term;
     }
     status = run(d, steps);
@@ -409,7 +424,8 @@ enum datadir_status datadir_repair_end(struct datadir *d)
     if (status == DATADIR_OK) {
         status = load_log(d);
     }
-    if (status == DATADIR_DAMAGED) { /* the disk damages new files too */
+    /* The new file is damaged too, so the disk is at fault: give up. */
+    if (status == DATADIR_DAMAGED) {
         return decide(d, finding_make(FOUND_ERROR, "%s", d->damage.text));
     }
     return status;

@@ -32,14 +32,16 @@
     "the data directory %s has data of a newer version of pawl, and this one " \
     "supports only level %u: start the member with the newer version"
 
-/* After the last three, the member cannot start, and error has the message for
- * the operator. */
+/*
+ * With one of the last three statuses, the member cannot start, and error has
+ * the message for the operator.
+ */
 enum datadir_status {
     DATADIR_OK,
     DATADIR_DAMAGED, /* raft.db must be repaired; damage has the reason */
     DATADIR_REMOVED, /* the member was removed from its cluster, for good */
     DATADIR_FAILED,
-    DATADIR_BEYOND_REPAIR, /* it needs a backup, or must be replaced */
+    DATADIR_BEYOND_REPAIR, /* the member needs a backup, or must be replaced */
     DATADIR_TOO_NEW,       /* only a newer version of pawl can use the data */
 };
 
@@ -54,13 +56,16 @@ enum finding_kind {
     FOUND_STATE_DAMAGED,
     FOUND_STATE_UNWRITABLE, /* see NOTE_REWRITE_STATE */
     FOUND_STATE_DIVERGED,   /* see NOTE_DIVERGED */
-    FOUND_STATE_BEHIND_LOG, /* the entries that it lacks are compacted */
+    FOUND_STATE_BEHIND_LOG, /* the entries that state.db lacks are compacted */
 
     FOUND_LOG_MISSING,
     FOUND_LOG_UNREADABLE, /* raft.db does not open */
-    FOUND_LOG_DAMAGED,    /* it opens, but is damaged, unwritable or outdated */
+    /* raft.db opens, but is damaged, unwritable or outdated. */
+    FOUND_LOG_DAMAGED,
 
-    /* What is left of such a log: */
+    /*
+     * These kinds describe the salvage: what can still be read of such a log.
+     */
     FOUND_SALVAGE_COMPLETE,
     FOUND_SALVAGE_WITH_GAPS,   /* some entries must be fetched */
     FOUND_SALVAGE_WITHOUT_END, /* the last entries or a vote may be lost */
@@ -73,7 +78,7 @@ struct finding {
 
 /* The pointers are borrowed until datadir_loaded(). */
 struct datadir_config {
-    unsigned level; /* the highest level that this program supports */
+    unsigned level; /* the highest feature level that this program supports */
     /* The members of --initial-cluster, and the id of this member among them.
      * A repair asks these members if state.db does not list any. */
     const struct member *founders;
@@ -82,9 +87,9 @@ struct datadir_config {
     /* --force-new-cluster is set: other members cannot help with a repair, and
      * a lost vote does not matter. */
     bool force;
-    unsigned wal_pages;                    /* of raft.db; 0: the default */
-    unsigned state_wal_pages;              /* of state.db; 0: the default */
-    const struct store_observer *observer; /* of raft.db; may be NULL */
+    unsigned wal_pages;       /* WAL size of raft.db; 0: the default */
+    unsigned state_wal_pages; /* WAL size of state.db; 0: the default */
+    const struct store_observer *observer; /* observes raft.db; may be NULL */
 };
 
 struct datadir {

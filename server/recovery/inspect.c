@@ -110,7 +110,8 @@ struct finding inspect_metadata(struct datadir *d)
     }
     if (st == SMALLFILE_DAMAGED) {
         log_line(LOG_WARN, "%s/" METADATA_FILE " is damaged", d->path);
-    } else if (st == SMALLFILE_OK) { /* the ids in raft.db take precedence */
+    } else if (st == SMALLFILE_OK) {
+        /* Use these ids for now; those in raft.db take precedence. */
         d->cluster_id = d->metadata.cluster_id;
         d->member_id = d->metadata.member_id;
     }
@@ -154,7 +155,8 @@ struct finding inspect_log_file(struct datadir *d)
     d->member_id = store_member_id(d->store);
     if (d->metadata.cluster_id != d->cluster_id ||
         d->metadata.member_id != d->member_id) {
-        d->metadata = (struct metadata){0}; /* it is of another member */
+        /* Ignore the file, because it belongs to another member. */
+        d->metadata = (struct metadata){0};
     }
     return store_is_removed(d->store) ? (struct finding){.kind = FOUND_REMOVAL}
                                       : NO_FINDING;
@@ -208,8 +210,11 @@ struct finding inspect_open_state(struct datadir *d)
         (st = statedb_load(d->statedb, d->applier)) == STATEDB_OK) {
         st = statedb_get_log_start(d->statedb, &d->log_start);
     }
-    /* The level is checked first, because rows of a newer level may look like
-     * damage. Usually its note has stopped the start before this point. */
+    /*
+     * The level is checked first, because rows of a newer level may look like
+     * damage. Usually the note of that level has stopped the start before this
+     * point.
+     */
     if (applier_level(d->applier) > d->config.level) {
         f = finding_make(FOUND_NEWER_DATA, DATADIR_TOO_NEW_FORMAT, d->path,
                          d->config.level);
@@ -363,7 +368,10 @@ struct finding inspect_entries(struct datadir *d)
 {
     enum store_status st = store_load(d->store, &d->log);
 
-    if (st != STORE_OK) { /* an I/O error does not prove damage */
+    /*
+     * Only STORE_CORRUPT starts a repair: an I/O error does not prove damage.
+     */
+    if (st != STORE_OK) {
         return finding_make(st == STORE_CORRUPT ? FOUND_LOG_DAMAGED
                                                 : FOUND_ERROR,
                             "%s", store_error(d->store));

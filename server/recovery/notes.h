@@ -21,8 +21,10 @@ enum note {
     NOTE_REJECTED,      /* do not start: see server/join/splitbrain.h */
 };
 
-/* Write the note, or log why that failed. If the disk is full, the reserve of
- * space is released for it. space may be NULL. */
+/*
+ * Write the note, or log why that failed. If the disk is full, the disk reserve
+ * (space.h) is released for the note. space may be NULL.
+ */
 void notes_write(const char *data_dir, enum note note, struct space *space);
 bool notes_have(const char *data_dir, enum note note);
 /* Returns NULL, also if the note does not exist, or an error from malloc. */
@@ -44,15 +46,15 @@ enum founding_step {
     FOUNDING_NONE,        /* the file does not exist */
     FOUNDING_FIRST_START, /* the member has never run */
     FOUNDING_FORCING,     /* --force-new-cluster has written the new log */
-    FOUNDING_FORCED,      /* it has also put the new log in place */
+    FOUNDING_FORCED,      /* the new log is also in place */
 };
 
 struct founding_note {
     enum founding_step step;
-    uint64_t cluster_id; /* of --force-new-cluster */
+    uint64_t cluster_id; /* the new id from --force-new-cluster */
     /* The other fields are zero, unless a restore has written the note. */
     int64_t revision;     /* the newest revision in the restored state.db */
-    uint64_t backup_hash; /* of the restored rows */
+    uint64_t backup_hash; /* the hash of the restored rows */
     bool keeps_revisions;
 };
 

@@ -48,7 +48,7 @@ struct source {
     struct rpc_call *call; /* NULL: no request is open */
     bool has_helped;       /* its last reply had a wanted entry */
     bool is_damaged;       /* it is being repaired too */
-    char state[200];       /* for the log: why it does not help */
+    char state[200];       /* why this member does not help, for log lines */
 };
 
 struct repair {
@@ -252,7 +252,8 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     struct source *s = rpc_call_context(c);
     struct repair *r = s->repair;
 
-    (void)maybe_processed; /* a request changes nothing */
+    /* This does not matter, because a request changes nothing. */
+    (void)maybe_processed;
     s->call = NULL;
     trust_note_server(r->config.trust, s->address, s->channel);
     if (code != GRPC_OK) {
@@ -389,7 +390,8 @@ void repair_end(struct repair *r)
 {
     looptimer_free(r->timer);
     for (size_t i = 0; i < r->n_sources; i++) {
-        r->sources[i].has_helped = false; /* no further request */
+        /* Keep on_close() from sending another request. */
+        r->sources[i].has_helped = false;
         rpc_channel_free(r->sources[i].channel);
         free(r->sources[i].address);
     }

@@ -25,7 +25,7 @@ struct repair;
 struct repair_config {
     struct store_salvage *salvage;
     const struct members *others;
-    Pawl__Peer__V1__Hello hello; /* of this member; `to` is ignored */
+    Pawl__Peer__V1__Hello hello; /* this member's Hello; `to` is ignored */
     struct trust *trust;         /* NULL: clear text */
     unsigned election_ms;
 };
@@ -41,7 +41,8 @@ void repair_free(struct repair *r); /* NULL is fine */
 
 void repair_begin(struct repair *r, const struct repair_config *config);
 enum repair_result repair_result(const struct repair *r);
-void repair_end(struct repair *r); /* not from a callback of the loop */
+/* Do not call this from a callback of the loop. */
+void repair_end(struct repair *r);
 
 /* Both are borrowed. */
 void repair_serve_node(struct repair *r, const struct raft *raft,

@@ -62,7 +62,8 @@ char *replace_write_log(struct store_options options,
 
     options.path = draft;
     options.create = true;
-    options.wal_pages = 1; /* the draft is written only once */
+    /* A minimal WAL is enough, because the draft is written only once. */
+    options.wal_pages = 1;
     if (store_open(&options, &store, why, sizeof(why)) != STORE_OK) {
         error = mem_strdup(why);
     } else if (store_fill(store, log) != STORE_OK ||
@@ -121,7 +122,11 @@ char *replace_recover(const char *path)
 {
     char *complete = mem_printf("%s" COMPLETE, path), *error = NULL;
 
-    drop_files(path, DRAFT); /* it may be large, and not be tried again */
+    /*
+     * Remove a leftover draft, which may be large: the repair may not be tried
+     * again.
+     */
+    drop_files(path, DRAFT);
     if (files_exist(path)) {
         drop_files(path, COMPLETE);
     } else if (files_exist(complete)) {

@@ -6,9 +6,9 @@
  *     PATH.repaired    is complete and synced; it is renamed to PATH as soon as
  *                      the old file is set aside
  *
- * A crash leaves the old file under its name, or the new one under one of its
- * last two names. All files must be closed. Unless noted, functions return
- * NULL, or the text of an error, from malloc.
+ * A crash leaves the old file under its name, or the new one as PATH.repaired
+ * or PATH. All files must be closed. Unless noted, functions return NULL, or
+ * the text of an error, from malloc.
  */
 #ifndef PAWL_REPLACE_H
 #define PAWL_REPLACE_H

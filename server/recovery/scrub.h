@@ -15,7 +15,7 @@ struct scrub {
     const char *data_dir;
     struct space *space;
     bool is_running; /* the state thread is working on a step */
-    bool wants_room; /* the argument of that step */
+    bool wants_room; /* the argument of scrub_step() for that step */
 };
 
 /* Begin a step on both threads, unless the last one is still running. If

@@ -14,8 +14,10 @@
 #include "pawl.pb-c.h"
 #include "server/request/caller.h"
 
-/* This size is added to that of each write, so that the number of tiny writes
- * is limited too. */
+/*
+ * This overhead is added to the size of each write, so that the number of tiny
+ * writes is limited too.
+ */
 #define WRITE_OVERHEAD 256
 
 static bool refuse(struct rpc_call *c, enum status st, const char *detail)
@@ -86,14 +88,16 @@ static uint64_t hash_request(const ProtobufCMessage *m)
     struct hasher h = {.buffer = {hash_piece}};
     Pawl__V1__AcquireRequest acquire;
 
-    /* Like a deadline, wait_ms belongs to one attempt. */
+    /* The hash leaves out wait_ms, which may differ between attempts. */
     if (m->descriptor == &pawl__v1__acquire_request__descriptor) {
         acquire = *(const Pawl__V1__AcquireRequest *)m;
         acquire.wait_ms = 0;
         m = &acquire.base;
     }
-    /* The type is the seed, because a Proclaim and a Resign may have the same
-     * encoding. */
+    /*
+     * The name of the type is the seed of the hash, because a Proclaim and a
+     * Resign may have the same encoding.
+     */
     (void)XXH64_reset(&h.state, XXH64(type, strlen(type), 0));
     protobuf_c_message_pack_to_buffer(m, &h.buffer);
     return XXH64_digest(&h.state);
@@ -129,7 +133,10 @@ static bool add_metadata(struct rpc_call *c, Pawl__Command__V1__Command *cmd)
 
 /* ---- the shares of the client -------------------------------------------- */
 
-/* Returns the id of the lease that cmd grants unless it exists, or 0. */
+/*
+ * Returns the id of the lease that cmd grants if that lease does not exist yet.
+ * Returns 0 for a command that never grants a lease.
+ */
 static int64_t lease_to_grant(const Pawl__Command__V1__Command *cmd)
 {
     switch (cmd->change_case) {

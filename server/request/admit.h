@@ -12,23 +12,28 @@
 
 #include "server/request/service.h"
 
-/* What an admitted command reserves of its client's shares, until its outcome
- * is known. It is all zero before. */
+/*
+ * What an admitted command reserves of its client's shares, until its outcome
+ * is known. The struct is all zero until the command is admitted.
+ */
 struct admission {
     /* Room in the share of leases: for a lease that the command may grant, and
      * for a new slot of its session. NULL if it needs neither. */
     struct lease_claim *room;
-    int64_t lease;         /* the id to grant, or 0 */
+    int64_t lease;         /* the id of the lease to grant, or 0 */
     bool is_acquire;       /* the lease is granted only if it does not exist */
     int64_t session, slot; /* the slot is 0 if no new one is needed */
     struct budget *writer; /* the pending writes of the connection, or NULL */
-    size_t bytes;          /* counted in writer */
+    size_t bytes;          /* bytes counted in writer */
 };
 
 bool admit_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                  struct admission *a);
-/* For a LockAcquire. Its waiter needs bytes of the connection's memory. The
- * waiter counts them itself, because it outlives the proposal. */
+/*
+ * The checks for a LockAcquire. The argument bytes is how much of the
+ * connection's memory its waiter needs. The waiter counts them itself, because
+ * it outlives the proposal.
+ */
 bool admit_lock_acquire(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                         size_t bytes, struct admission *a);
 bool admit_member_change(struct rpc_call *c, struct admission *a);

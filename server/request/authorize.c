@@ -131,7 +131,10 @@ static void log_if_invalid_token(struct authorizer *a, const struct rpc_call *c,
 
 struct denial {
     struct rpc_call *call;
-    const char *what; /* such as "read the key ..."; in the call's arena */
+    /*
+     * The denied action, such as "read the key ..."; it is in the call's arena.
+     */
+    const char *what;
 };
 
 /* The text does not name the keys of a lease, because the user may lack the
@@ -213,7 +216,8 @@ static void read_index_reached(struct node_read *r, enum status st)
 
     g->held = NULL;
     if (st == ST_OK) {
-        g->is_identified = false; /* the token may be valid by now */
+        /* Find the user again, because the token may be valid by now. */
+        g->is_identified = false;
         g->refusal = caller_permits(h->call);
     } else if (g->refusal == ST_OK) {
         g->refusal = st;
@@ -226,9 +230,9 @@ static void read_index_reached(struct node_read *r, enum status st)
 }
 
 /*
- * Decides about the request again after a read index. If that cannot be had,
- * the call fails with refusal, and does so at once if there is no leader. With
- * ST_OK as refusal, the call waits for a leader.
+ * Decides about the request again after a read index. If the read index fails,
+ * the call fails with the status in the argument refusal; it fails at once if
+ * there is no leader. If refusal is ST_OK, the call waits for a leader instead.
  */
 static enum rpc_verdict hold(struct authorizer *a, struct rpc_call *c,
                              enum status refusal)
@@ -415,7 +419,11 @@ static void check_again(void *context, struct rpc_call *c)
 
     tasks_spend(node_tasks(a->service->node), 1);
     if (rpc_call_method(c)->client_streams || is_decided_by_the_log(c)) {
-        return; /* each message of a stream is checked when it arrives */
+        /*
+         * Streams are checked for each message, and writes when they are
+         * applied.
+         */
+        return;
     }
     st = caller_permits(c);
     if (st != ST_OK) {

@@ -18,8 +18,10 @@
 /* All zero at first. Only authorize.c uses the fields. */
 struct authorizer {
     struct service *service;
-    /* The last change of permissions that was in the log at the start, and was
-     * not applied yet. The index is 0 if there was none. */
+    /*
+     * The log entry of the last change of permissions that was not applied yet
+     * when this process started. The index is 0 if there was no such entry.
+     */
     raft_index change_index;
     raft_term change_term;
     bool has_permissions; /* see has_permissions(); once true, it stays true */

@@ -8,11 +8,13 @@
 #include "server/login/tokens.h"
 #include "server/request/metadata.h"
 
-/* Each call has one, in its arena. */
+/* The sender of a request. Each call has one, in its arena. */
 struct caller {
     struct call_metadata metadata;
-    /* The next two fields are set. That happens only while authentication is
-     * on; otherwise credentials are ignored. */
+    /*
+     * True if the next two fields are set. They are set only while
+     * authentication is on; otherwise credentials are ignored.
+     */
     bool is_identified;
     struct auth_subject who;
     enum status identity; /* why the token is invalid; or ST_OK */
@@ -21,9 +23,9 @@ struct caller {
     enum status refusal;    /* why the request is held or refused; or ST_OK */
 };
 
-/* The first use for a call parses its metadata. */
+/* Returns the caller. The first use for a call parses its metadata. */
 struct caller *caller_of(struct rpc_call *c);
-/* The same, and finds the user if authentication is on. */
+/* As caller_of(), and also finds the user if authentication is on. */
 struct caller *caller_identify(struct rpc_call *c);
 /* Returns the user of the call. The result is all zero while authentication is
  * off, or if the call has no credentials. */
@@ -46,7 +48,7 @@ struct tokens_time caller_token_time(const struct service *s);
 /* Counts the requests with one kind of wrong credentials. */
 struct refusals {
     uint64_t n;
-    uint64_t logged_ms; /* 0 until the first log line */
+    uint64_t logged_ms; /* the time of the last log line; 0: none yet */
 };
 /* Counts the call in r, and logs at most one line a minute for each r. */
 void caller_log_refusal(struct refusals *r, const struct rpc_call *c,

@@ -14,10 +14,11 @@
  * value. The pointers are valid as long as the call.
  */
 struct call_metadata {
-    bool is_for_other_cluster; /* pawl-cluster-id is not this cluster's */
+    bool is_for_other_cluster; /* pawl-cluster-id names another cluster */
     bool requires_leader;      /* hasleader: fail if there is no leader */
     bool has_token, has_fence, has_sequence, has_min_revision;
-    struct slice token;   /* token or authorization, without "Bearer " */
+    /* The metadata "token" or "authorization", without "Bearer ". */
+    struct slice token;
     int64_t min_revision; /* pawl-min-revision; negative if malformed */
     /* pawl-fence-key-bin and pawl-fence-token; NULL if absent or malformed. */
     Pawl__Command__V1__Fence *fence;

@@ -59,12 +59,15 @@ void method_dispatch(struct rpc_call *c, const ProtobufCMessage *request)
     bool serializable = request != NULL && method_is_serializable(request);
     enum status st = check_kind(m, c, serializable);
 
-    if (is_write(m)) { /* the outcome changes when the command is proposed */
+    /* A write counts as not applied until its command is proposed. */
+    if (is_write(m)) {
         rpc_call_set_outcome(c, RPC_OUTCOME_NOT_APPLIED);
     }
     if (st != ST_OK) {
-        /* As in etcd, these errors keep their codes in all services, so this
-         * is not service_fail(). */
+        /*
+         * service_fail() is not used here because, as in etcd, these errors
+         * keep their gRPC codes in all services.
+         */
         rpc_call_fail(c, st);
         return;
     }

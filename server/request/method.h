@@ -23,9 +23,11 @@ enum method_kind {
     METHOD_VOTER,
     /* The handler runs after a read index; for a range, see read_keys(). */
     METHOD_READ,
-    /* The handler proposes a command, with the fence and the sequence of the
-     * request. The kinds above refuse a request that has one of these, because
-     * they would ignore it. */
+    /*
+     * The handler proposes a command, with the fence and the sequence of the
+     * request. The kinds above refuse a request that has a fence or a sequence,
+     * because they would ignore it.
+     */
     METHOD_WRITE,
     /* As METHOD_WRITE, and the request must have a fence or a sequence. */
     METHOD_GUARDED,

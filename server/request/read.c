@@ -5,7 +5,7 @@
 
 #include "server/request/caller.h"
 
-/* In the call's arena. */
+/* A call that waits until it may read. In the call's arena. */
 struct read_call {
     struct call_context context; /* first */
     struct node_read read;

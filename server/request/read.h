@@ -4,9 +4,10 @@
  * read_linearizable() and read_keys() call serve() when that time has come,
  * which may be at once. If it does not come, they end the call with an error.
  *
- * A large entry is applied in several steps, and between them the newest pairs
- * show only a part of it. The state is "settled" when no entry is in that
- * condition. This module waits for a settled state, so handlers need not.
+ * A large entry is applied in several steps, and between them the newest
+ * key-value pairs show only a part of it. The state is "settled" when no entry
+ * is in that condition. This module waits for a settled state, so handlers need
+ * not.
  */
 #ifndef PAWL_REQUEST_READ_H
 #define PAWL_REQUEST_READ_H
@@ -21,13 +22,19 @@ enum read_mode {
     READ_LINEARIZABLE,
     /* The state of this member is read as it is. */
     READ_SERIALIZABLE,
-    /* The same for a read of the newest pairs, such as a comparison. If the
-       state is not settled, the read waits as a linearizable one does. */
+    /*
+     * As READ_SERIALIZABLE, for a read of the newest key-value pairs, such as a
+     * comparison. If the state is not settled, the read waits as a linearizable
+     * one does.
+     */
     READ_SERIALIZABLE_NEWEST,
 };
 
-/* For ranges and transactions. With the metadata pawl-min-revision, the call
- * waits for that revision instead of a read index, in any mode. */
+/*
+ * Calls serve() when a range or a transaction may be read in this mode. With
+ * the metadata pawl-min-revision, the call waits for that revision instead of a
+ * read index, in any mode.
+ */
 void read_keys(struct rpc_call *c, enum read_mode mode, method_handler *serve);
 
 /* A read that continues later, as a task (task.h). task_stop() cancels it. */
@@ -36,10 +43,15 @@ struct read_turn {
     struct rpc_call *call;
     size_t (*read)(struct read_turn *t); /* returns its units of work */
 };
-/* Calls t->read() once, in the next turn in which the state is settled. */
+/*
+ * Calls t->read() once, in the task's next turn in which the state is settled.
+ */
 void read_in_turn(struct read_turn *t);
 
-/* For the calls that wait for locks, which cannot wait for a turn. */
+/*
+ * Returns true if no entry is partly applied. The calls that wait for locks use
+ * this function, because they cannot wait for a turn.
+ */
 bool read_is_settled(const struct service *s);
 
 #endif

@@ -18,7 +18,7 @@
  * its request, and is not counted. */
 #define SMALL_WORK 8
 
-/* In the call's arena. */
+/* A response that is being built. In the call's arena. */
 struct response {
     struct call_context context; /* first */
     struct rpc_call *call;
@@ -29,11 +29,13 @@ struct response {
     /* The encoded parts. For a unary call, they follow RPC_HEAD_BYTES_MAX bytes
      * that are reserved for head. */
     struct buffer packed;
-    uint64_t started_ms; /* of node_now_ms() */
+    uint64_t started_ms; /* when it was started, by node_now_ms() */
     size_t held;         /* bytes counted with rpc_call_hold() */
     /* Keeps the revision readable, if it was fixed at the start. */
     struct kv_pin pin;
-    /* It waits for an earlier response, or until a stream's client reads. */
+    /*
+     * The response waits for an earlier one, or until a stream's client reads.
+     */
     bool is_waiting;
     bool is_large; /* it is in responses.large */
     TAILQ_ENTRY(response) link;
@@ -102,7 +104,8 @@ static void fail(struct response *r, enum status st, const char *text)
     struct rpc_call *c = r->call;
 
     cancel(&r->context);
-    if (r->context.is_decided) { /* the client must not retry the write */
+    /* The write was applied, so use a code that clients do not retry. */
+    if (r->context.is_decided) {
         rpc_call_finish(
             c, GRPC_RESOURCE_EXHAUSTED,
             arena_printf(rpc_call_arena(c),
@@ -129,8 +132,10 @@ static bool hold_memory(struct response *r)
     text = fits ? NULL : rpc_call_over_share(c);
     limit = limit < RESPONSE_BYTES_MAX ? limit : RESPONSE_BYTES_MAX;
     if (r->held > limit / 2) {
-        /* A smaller response is not to blame: then the client's other calls
-         * use the memory. */
+        /*
+         * Blame this response only if it needs more than half of the limit.
+         * Otherwise the client's other calls use most of the memory.
+         */
         text = arena_printf(
             rpc_call_arena(c),
             "pawl: the response needs more than %zu bytes of memory after %zu "
@@ -159,7 +164,8 @@ static void send_piece(struct rpc_call *c, const struct buffer *packed)
 static void finish(struct response *r)
 {
     struct rpc_call *c = r->call;
-    struct buffer packed = r->packed; /* r is freed with the call */
+    /* Take the buffer out of r, because r is freed with the call. */
+    struct buffer packed = r->packed;
 
     if (r->header->revision == 0) {
         r->header->revision = cursor_revision(r->cursor);
@@ -321,7 +327,8 @@ void response_send_range(struct rpc_call *c, const void *request)
     size_t work = 0, work_max = response_work_at_once(s);
 
     if (rq->range_end.len > 0 && work_max > KV_QUICK_WORK) {
-        work_max = KV_QUICK_WORK; /* a single key cannot be read in steps */
+        /* Limit only a range of keys: a single key cannot be read in steps. */
+        work_max = KV_QUICK_WORK;
     }
     if (kv_range(kv, rq, rpc_call_arena(c), &rs, &work, work_max)) {
         response_count_work(s, work);
@@ -330,7 +337,7 @@ void response_send_range(struct rpc_call *c, const void *request)
         rpc_call_reply(c, is_stream(c) ? &piece.base : &rs.base);
         return;
     }
-    /* The attempt above was work too. */
+    /* Count the work of the failed kv_range() too. */
     response_count_work(s, work < work_max ? work : work_max);
     head = arena_copy(rpc_call_arena(c), &rs, sizeof(rs));
     cursor_add_range(response_start(c, &head->base, &head->header, 0, false),

@@ -7,7 +7,7 @@
  * connection. The call fails if that memory exceeds the connection's share, or
  * 256 MiB. The large responses of one connection are built one after the other,
  * so together they need little more memory than the largest. A stream sends the
- * part of each step, and pauses while its client does not read. Main thread.
+ * output of each step, and pauses while its client does not read. Main thread.
  */
 #ifndef PAWL_RESPONSE_H
 #define PAWL_RESPONSE_H

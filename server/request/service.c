@@ -100,7 +100,7 @@ enum status service_check_size(struct rpc_call *c, size_t request_bytes)
 
 enum status service_check_request_size(struct rpc_call *c, const void *request)
 {
-    (void)request; /* its encoded size counts */
+    (void)request; /* only the encoded size of the request matters */
     return service_check_size(c, rpc_call_request_bytes(c));
 }
 

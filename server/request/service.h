@@ -49,12 +49,14 @@ struct service_config {
      * 0: request_bytes_max plus 512 KiB. */
     size_t fragment_bytes;
     size_t event_bytes_max; /* see hub_config.packed_bytes_max */
-    /* If the pending writes of a connection are larger than this, its writes of
-     * keys are bulk proposals. 0: 4 KiB. */
+    /*
+     * If the pending writes of a connection are larger than this, its writes of
+     * keys are bulk proposals, which other proposals may overtake. 0: 4 KiB.
+     */
     size_t bulk_bytes;
     uint64_t quota_bytes; /* 0: only the disk limits the data */
-    size_t leases_max;    /* of all clients together; 0: no limit */
-    bool is_read_replica; /* this learner serves the same as a follower */
+    size_t leases_max;    /* the limit for all clients together; 0: no limit */
+    bool is_read_replica; /* this learner serves clients as a follower does */
     unsigned election_ms; /* the election timeout */
     /* The name, client URLs and key that this member publishes. */
     const struct member *self;
@@ -64,7 +66,7 @@ struct service_config {
     const struct rpc_server *clients, *members; /* both ports, for metrics */
     const struct space *space;                  /* the free bytes on disk */
     struct kvhistory *history;
-    struct kvhistory *entry_history; /* NULL if no value is cold */
+    struct kvhistory *entry_history; /* NULL if all values stay in memory */
     struct quorum *quorum;           /* if NULL, errors have no details */
     struct peers *peers;             /* for metrics and figures */
     struct snapshots *snapshots;     /* if NULL, backups are refused */
@@ -90,7 +92,10 @@ struct service {
     struct responses *responses; /* response.h */
 };
 
-/* A method is registered with one of these: see method_add_table(). */
+/*
+ * A service and the private state of one gRPC service. A method is registered
+ * with such a binding: see method_add_table().
+ */
 struct service_binding {
     struct service *service;
     void *state;
@@ -101,8 +106,10 @@ static inline struct service *service_of(const struct rpc_call *c)
     return ((struct service_binding *)rpc_call_service(c))->service;
 }
 
-/* Returns the private state of the gRPC service that the call belongs to. The
- * list in api_serve() shows which that is. */
+/*
+ * Returns the private state of the gRPC service that the call belongs to. The
+ * list in api_serve() shows the state of each service.
+ */
 static inline void *service_state(const struct rpc_call *c)
 {
     return ((struct service_binding *)rpc_call_service(c))->state;
@@ -151,8 +158,10 @@ Etcdserverpb__ResponseHeader *service_header(struct rpc_call *c,
                                              int64_t revision);
 /* The same with the current revision of the store. */
 Etcdserverpb__ResponseHeader *service_header_now(struct rpc_call *c);
-/* Fills a header of the caller. Streams use this, because their arena would
- * grow with each message. */
+/*
+ * Fills a header that the caller provides. Streams use this, because their
+ * arena would grow with each message.
+ */
 void service_fill_header(const struct service *s,
                          Etcdserverpb__ResponseHeader *h, int64_t revision);
 

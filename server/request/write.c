@@ -19,7 +19,7 @@ struct write_call {
     const Pawl__Command__V1__Sequence *sequence; /* or NULL */
     write_reply *reply;
     bool takes_any_result; /* see write_with_any_result() */
-    /* A change of the members has these two instead of reply. */
+    /* A change of the members uses these two fields instead of reply. */
     void (*reply_members)(struct rpc_call *c, raft_id member);
     raft_id member;
 };
@@ -32,9 +32,10 @@ struct canceled_write {
     struct admission admission;
     /* The rest is for the audit log. */
     const struct rpc_method *method;
-    char *peer, *user;         /* user may be NULL */
-    struct buffer request;     /* encoded; empty without an audit log */
-    int64_t session, sequence; /* session is 0 without a sequence */
+    char *peer, *user;     /* user may be NULL */
+    struct buffer request; /* encoded; empty without an audit log */
+    /* These identify an exactly-once write; session is 0 for other writes. */
+    int64_t session, sequence;
 };
 
 /* ---- writes that outlive their calls ------------------------------------- */
@@ -193,7 +194,10 @@ void write_reply_header(struct rpc_call *c, const struct applied *result)
 
 /* ---- proposals ----------------------------------------------------------- */
 
-/* The caller proposes the write next, so its outcome is unknown from now on. */
+/*
+ * Sets the outcome of the call to unknown, because the caller proposes the
+ * write next.
+ */
 static struct write_call *write_call_new(struct rpc_call *c,
                                          const struct admission *a)
 {

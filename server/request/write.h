@@ -12,7 +12,7 @@
 struct writes {
     LIST_HEAD(, canceled_write) canceled;
 };
-/* Gives up these writes, as if they had timed out. */
+/* Gives up the canceled writes, as if they had timed out. */
 void writes_stop(struct writes *ws);
 
 /*
@@ -36,8 +36,11 @@ typedef void write_reply(struct rpc_call *c, const struct applied *result);
  */
 void write_command(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                    write_reply *reply);
-/* The same for writes of keys. They become bulk proposals if their connection
- * has many bytes of pending writes. */
+/*
+ * As write_command(), for writes of keys. They become bulk proposals, which
+ * other proposals may overtake, if their connection has many bytes of pending
+ * writes.
+ */
 void write_keys(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                 write_reply *reply);
 /* As write_command(), but reply() is called whatever result->status is. */
@@ -49,7 +52,7 @@ void write_reply_header(struct rpc_call *c, const struct applied *result);
 
 /*
  * Proposes a change of the members. change is borrowed. reply() gets the id of
- * the member that was added, or else changed.
+ * the member that was added; for other changes, of the changed member.
  *
  * A configuration takes effect when it is in the log, before it is applied. So
  * neither a fence nor permissions can be checked at apply time. The method must
@@ -58,9 +61,11 @@ void write_reply_header(struct rpc_call *c, const struct applied *result);
 void write_members(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
                    void (*reply)(struct rpc_call *c, raft_id member));
 
-/* Returns true if the call waits for a write that may be in the log. If such a
- * call ends, the write keeps its shares until its outcome is known, and is
- * recorded in the audit log only then. */
+/*
+ * Returns true if the call waits for a write that may be in the log. If such a
+ * call ends, the write keeps its admission (admit.h) until its outcome is
+ * known, and is recorded in the audit log only then.
+ */
 bool write_is_sent(const struct rpc_call *c);
 
 /* ---- also for calls that wait for a lock --------------------------------- */
@@ -72,8 +77,11 @@ bool write_is_sent(const struct rpc_call *c);
  */
 void write_set_outcome(struct rpc_call *c, enum status st,
                        const struct applied *result);
-/* Sets the outcome of a call whose command was executed, but did not reach the
- * goal of the request. A retry with the same sequence would not either. */
+/*
+ * Sets the outcome of a call whose command was executed, but did not reach the
+ * goal of the request. A retry with the same sequence would not reach it
+ * either.
+ */
 void write_set_failed(struct rpc_call *c);
 
 /* Returns ttl_s, or 1.5 election timeouts if that is longer (LEA2). */

@@ -22,22 +22,26 @@
 #include "server/base/logger.h"
 #include "server/snapshot/internal.h"
 
-/* Other transfers wait for the snapshot thread during one step. */
+/*
+ * The bytes that one step of MEASURING reads. Other transfers wait for the
+ * snapshot thread during a step.
+ */
 #define MEASURE_STEP_BYTES ((size_t)4 << 20)
 
 struct backup {
     LIST_ENTRY(backup) link;
     struct snapshots *owner;
     struct rpc_call *call; /* NULL after the call has ended */
-    struct budget *share;  /* of its client; a backup counts as 1 */
+    /* Its client's share of the concurrent backups; a backup counts as 1. */
+    struct budget *share;
     const char *version;
     bool is_stale;
     struct node_read read;
     bool is_reading_index;
-    raft_index wanted;         /* 0: not known yet */
-    struct copy *copy;         /* NULL until a copy is ready */
-    struct exporter *exporter; /* of that copy */
-    uint64_t size; /* of the file without its hash; 0: not known yet */
+    raft_index wanted; /* the entry that the copy must have; 0: not known yet */
+    struct copy *copy; /* NULL until a copy is ready */
+    struct exporter *exporter; /* converts `copy` to etcd's file format */
+    uint64_t size; /* the size of the file without its hash; 0: not known yet */
     uint64_t sent, started_ms;
     /* The job is one step of measuring, or reads and hashes one chunk. */
     struct file_job job;
@@ -112,10 +116,17 @@ static void finish(struct backup *b)
              b->copy->header.index, b->sent, clock_ms() - b->started_ms);
     b->owner->figures.backups++;
     b->owner->n_damaged = 0;
-    if (!b->is_stale) { /* a stale backup must not silence the alert */
+    /*
+     * Record the time only of a current backup: a stale one must not silence
+     * the alert for old backups.
+     */
+    if (!b->is_stale) {
         struct timespec now;
 
-        clock_gettime(CLOCK_REALTIME, &now); /* time() is not simulated */
+        /*
+         * Use clock_gettime(), because the simulator does not replace time().
+         */
+        clock_gettime(CLOCK_REALTIME, &now);
         b->owner->figures.backup_time = now.tv_sec;
     }
     detach_call(b);
@@ -152,7 +163,7 @@ static void step_done(struct file_job *j)
         snapshot_copy_report_damage(b->copy, export_error(b->exporter));
     }
     if (b->call == NULL) {
-        return; /* the tick frees it */
+        return; /* the tick frees the backup */
     }
     if (b->status != STATEDB_OK) {
         fail(b, GRPC_UNAVAILABLE, export_error(b->exporter));
@@ -205,7 +216,10 @@ static void find_copy(struct backup *b)
         b->chunk = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
         take_next_step(b);
     } else if (failed) {
-        /* Another member may be able to serve the backup. */
+        /*
+         * Fail with UNAVAILABLE, because another member may be able to serve
+         * the backup.
+         */
         fail(
             b, GRPC_UNAVAILABLE,
             b->owner->copy->error[0] != '\0'
@@ -225,7 +239,8 @@ static void index_applied(struct node_read *r, enum status st)
         return;
     }
     b->wanted = applier_index(node_applier(n));
-    node_flush_state(n); /* the copy needs that entry in state.db */
+    /* Write state.db now, because the copy must have that entry. */
+    node_flush_state(n);
     snapshots_wake(b->owner);
 }
 

@@ -14,9 +14,9 @@
  * READY       it is sent to each user at the receiver's pace
  * REMOVING    the snapshot thread removes the file; then there is no copy
  *
- * A READY copy that is too old for a new user may still have others, which can
- * be slow. Then only its name is removed (UNLINKING), so that a new copy can
- * begin. It is REPLACED until its last user ends, and then REMOVING.
+ * A READY copy that is too old for a new user may still have other users, which
+ * can be slow. Then only its name is removed (UNLINKING), so that a new copy
+ * can begin. It is REPLACED until its last user ends, and then REMOVING.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -41,7 +41,8 @@ static void copy_remove(struct file_job *j)
         close(c->fd);
     }
     if (c->path != NULL) {
-        (void)unlink(c->path); /* else the next start removes it */
+        /* If this call fails, the next start removes the file. */
+        (void)unlink(c->path);
     }
 }
 
@@ -139,8 +140,10 @@ static bool describe(struct copy *c)
     bool is_described =
         snapshot_describe(c->path, &c->header, c->error, sizeof(c->error));
     char why[SNAPSHOT_ERROR_BYTES];
-    /* The copy is verified even if that has failed, because damage may be the
-     * cause. */
+    /*
+     * The copy is verified even if snapshot_describe() has failed, because
+     * damage may be the cause.
+     */
     enum statedb_status st = statedb_verify_file(c->path, why, sizeof(why));
 
     c->is_damaged = st == STATEDB_CORRUPT;
@@ -197,7 +200,8 @@ static void copy_stepped(void *context)
     struct copy *c = context;
     struct snapshots *s = c->owner;
 
-    if (c->steps != NULL && s->stopping) { /* the state thread has ended */
+    /* End the copy here, because the state thread has ended. */
+    if (c->steps != NULL && s->stopping) {
         statedb_copy_end(c->steps);
         c->steps = NULL;
     }
@@ -211,7 +215,7 @@ static void copy_stepped(void *context)
     }
     c->state = COPY_DESCRIBING;
     if (c->failed || c->unwanted || s->stopping) {
-        c->failed = true; /* snapshot_copy_tick() removes it */
+        c->failed = true; /* snapshot_copy_tick() removes the copy */
         return;
     }
     c->log_begin = raft_first_index(node_raft(s->parts.node));

@@ -333,7 +333,8 @@ int snapshot_receive_open(const char *path, const struct snapshot_header *h,
         (void)FAIL("%s: cannot create the file for a snapshot: %s", path,
                    strerror(errno));
     } else if (!files_have_room(path, h->size - *offset, error, error_size)) {
-        snapshot_receive_drop(path); /* the file would only use up space */
+        /* Remove the partly received file, which would only use up space. */
+        snapshot_receive_drop(path);
         ok = false;
     }
     if (!ok && fd >= 0) {
@@ -349,7 +350,7 @@ bool snapshot_receive_write(int fd, uint64_t offset, const void *data,
     if (!write_all(fd, offset, data, size) || (sync && fdatasync(fd) != 0)) {
         return FAIL("cannot write a snapshot: %s", strerror(errno));
     }
-    if (!sync) { /* the next sync reports errors */
+    if (!sync) { /* Only start the write; the next sync reports any errors. */
         (void)sync_file_range(fd, (off_t)offset, (off_t)size,
                               SYNC_FILE_RANGE_WRITE);
     }
@@ -383,7 +384,8 @@ static bool check_content(const char *path, const struct snapshot_header *h,
     uint64_t found_id = 0;
     bool ok = read_header(path, &found, &found_id, error, error_size);
 
-    memcpy(found.hash, h->hash, sizeof(found.hash)); /* see check_bytes() */
+    /* check_bytes() checks the hash, so it is not compared here. */
+    memcpy(found.hash, h->hash, sizeof(found.hash));
     if (ok && found_id != cluster_id) {
         ok = FAIL("%s: it belongs to cluster %" PRIx64 ", not to %" PRIx64,
                   path, found_id, cluster_id);

@@ -21,7 +21,7 @@
 struct snapshot_header {
     raft_index index;
     raft_term term;
-    uint64_t checksum;           /* of the entry at index */
+    uint64_t checksum;           /* the checksum of the entry at index */
     struct buffer configuration; /* encoded */
     uint64_t size;
     uint8_t hash[SNAPSHOT_HASH_BYTES];
@@ -65,8 +65,10 @@ int snapshot_receive_open(const char *path, const struct snapshot_header *h,
 bool snapshot_receive_write(int fd, uint64_t offset, const void *data,
                             size_t size, bool sync, char *error,
                             size_t error_size);
-/* Returns the entry of the partly received snapshot at path, or 0 if there is
- * no such file. */
+/*
+ * Returns the log index of the partly received snapshot at path, or 0 if there
+ * is no such file.
+ */
 raft_index snapshot_receive_index(const char *path);
 /* Remove the file and its header. */
 void snapshot_receive_drop(const char *path);

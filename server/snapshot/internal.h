@@ -52,10 +52,12 @@ struct snapshots {
 
     /* receiver.c */
     struct incoming *incoming; /* NULL: none */
-    /* The entry of a partly received snapshot on the disk, or 0. */
+    /* The log index of a partly received snapshot on the disk, or 0. */
     raft_index partial_index;
-    /* The entry of the last snapshot that was offered, if the disk had no room
-     * for it; otherwise 0. */
+    /*
+     * The log index of the last snapshot that was offered, if the disk had no
+     * room for it; otherwise 0.
+     */
     raft_index oversized_index;
     uint64_t copy_failed_ms; /* when a copy last failed; or 0 */
     struct snapshots_figures figures;
@@ -111,15 +113,15 @@ struct copy {
     enum copy_state state;
     enum copy_use use;    /* a backup may use either kind */
     atomic_bool unwanted; /* it accepts no new users */
-    bool is_asked_for;    /* requested since the last tick */
+    bool is_asked_for;    /* a user has requested it since the last tick */
     raft_index log_begin; /* the log's first index when copying ended */
     bool failed;
     bool is_damaged;  /* the copy is damaged, so state.db may be, too */
     size_t n_users;   /* see snapshot_copy_acquire() */
     uint64_t used_ms; /* last time with n_users > 0 */
     char *path;       /* NULL: the file has no name any more */
-    int fd;           /* READY: for reading, on any thread */
-    struct snapshot_header header; /* READY */
+    int fd;           /* when READY: for reading, on any thread */
+    struct snapshot_header header; /* valid when READY */
     struct file_job job;           /* describing, removing */
     char error[SNAPSHOT_ERROR_BYTES];
     /* Used by the state thread while COPYING. */

@@ -30,8 +30,10 @@
 #include "server/base/logger.h"
 #include "server/snapshot/internal.h"
 
-/* The longest time between two acknowledgements. It is well below SILENCE_MS in
- * sender.c. */
+/*
+ * The longest time between two acknowledgements to the sender. It is well below
+ * SILENCE_MS in sender.c.
+ */
 #define ALIVE_MS 1000
 /* The file is synced after this many windows of data. With a sync for each
  * write, the disk would be idle while the next chunks are copied to the page
@@ -49,17 +51,26 @@ struct incoming {
     struct snapshot_header header;
     struct file_job job;
     bool busy;       /* a thread is working on this transfer */
-    bool has_ended;  /* the tick frees it once it is not busy */
+    bool has_ended;  /* the tick frees the transfer once it is not busy */
     bool is_useless; /* the received file must be removed */
     bool ok;         /* the result of the last job */
     bool lacks_room; /* the disk has no room for the file */
     int fd;
     char *path;
-    uint64_t received, stored; /* offsets: in memory, and in the file */
-    uint64_t synced;           /* offset of the last sync; used by the thread */
-    uint8_t *uncompressed;     /* the bytes of the last compressed chunk */
-    struct buffer gathered;    /* not written yet; ends at received */
-    struct buffer writing;     /* starts at stored; used by the thread */
+    /*
+     * The offsets up to which the data is received, and is written to the file.
+     */
+    uint64_t received, stored;
+    /* The offset of the last sync; the snapshot thread uses it. */
+    uint64_t synced;
+    uint8_t *uncompressed; /* the bytes of the last compressed chunk */
+    /* The bytes that are not written yet; they end at the offset `received`. */
+    struct buffer gathered;
+    /*
+     * The bytes that the snapshot thread is writing; they start at the offset
+     * `stored`.
+     */
+    struct buffer writing;
     struct applier *loaded; /* the new state; after the exchange, the old one */
     uint64_t acked_ms;
     char error[SNAPSHOT_ERROR_BYTES];
@@ -127,7 +138,7 @@ static void clean_up(struct file_job *j)
 
 static void cleaned_up(struct file_job *j)
 {
-    incoming_of(j)->busy = false; /* the tick frees it */
+    incoming_of(j)->busy = false; /* the tick frees the transfer */
 }
 
 static void end_call(struct incoming *in, enum grpc_code code, const char *text)
@@ -207,7 +218,11 @@ static void installed(void *context)
 
     in->busy = false;
     if (s->stopping) {
-        return; /* writes before this one may have been skipped */
+        /*
+         * Do not complete the installation during a shutdown: the state thread
+         * may have abandoned earlier writes to state.db.
+         */
+        return;
     }
     if (!in->ok) {
         node_restore_end(s->parts.node, false, NULL);
@@ -243,7 +258,11 @@ static void begin_install(struct incoming *in)
         !raft_configuration_decode(&rs.configuration,
                                    in->header.configuration.data,
                                    in->header.configuration.size)) {
-        return; /* a copy must end first; the header is valid */
+        /*
+         * Wait until the copy of state.db has ended. The decoding cannot fail,
+         * because the header was checked.
+         */
+        return;
     }
     st = node_restore_begin(s->parts.node, &rs);
     raft_configuration_release(&rs.configuration);
@@ -251,7 +270,7 @@ static void begin_install(struct incoming *in)
     case RAFT_OK:
         in->state = INSTALLING;
         in->busy = true;
-        in->ok = false; /* until it is done */
+        in->ok = false; /* until install() succeeds */
         statethread_call(s->parts.statethread, install, installed, in);
         break;
     case RAFT_BUSY:
@@ -335,7 +354,8 @@ static void written(struct file_job *j)
         return;
     }
     if (!in->ok) {
-        end(in, GRPC_UNAVAILABLE, in->error, true); /* the disk may be full */
+        /* Remove the received file too, because the disk may be full. */
+        end(in, GRPC_UNAVAILABLE, in->error, true);
         return;
     }
     in->stored += in->writing.size;
@@ -414,7 +434,10 @@ static const char *check_chunk(const struct incoming *in,
         m->data.len > in->header.size - in->received) {
         return "pawl: chunk of a snapshot out of order";
     }
-    /* The sender may have more memory than this member, and a larger window. */
+    /*
+     * The limit does not depend on this member's own window, because the sender
+     * may have more memory than this member, and a larger window.
+     */
     if (in->received + m->data.len - in->stored > 2 * SNAPSHOT_WINDOW_BYTES) {
         return "pawl: too many chunks without an acknowledgement";
     }
@@ -466,7 +489,7 @@ static void incoming_begin(struct snapshots *s, struct rpc_call *c,
 
     in->call = c;
     in->from = from;
-    in->header = *header; /* moved */
+    in->header = *header; /* in takes over the header's buffer */
     node_expect_snapshot(s->parts.node, header->index);
     rpc_call_set_context(c, in);
     snapshots_wake(s);
@@ -513,7 +536,7 @@ static void on_first(struct snapshots *s, struct rpc_call *c,
     struct snapshot_header header;
 
     if (from == 0) {
-        return; /* rejected */
+        return; /* peers_accept_hello() has rejected the call. */
     }
     if (m->header == NULL || !snapshot_header_decode(m->header, &header)) {
         refuse(s, c, from, GRPC_INVALID_ARGUMENT,

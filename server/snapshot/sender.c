@@ -63,19 +63,23 @@ struct transfer {
     /* A member has requested a snapshot of this entry or of a later one. 0: the
      * Raft core of this leader has requested the snapshot. */
     raft_index wanted;
-    raft_term term; /* in which the transfer began */
-    /* The entry of the snapshot; 0 while WAITING. While DELEGATED, the oldest
-     * entry that would be useful. */
+    raft_term term; /* the term in which the transfer began */
+    /*
+     * The log index of the snapshot; 0 while WAITING. While DELEGATED, the
+     * oldest entry that would be useful.
+     */
     raft_index index;
     uint64_t started_ms;
     uint64_t received_ms; /* when the receiver last sent a message */
 
-    /* From OPENING on. */
+    /* These fields are used from OPENING on. */
     struct copy *copy;
     struct rpc_channel *channel;
     struct rpc_call *call; /* NULL after the stream is closed */
 
-    /* From SENDING on. The offsets are bytes of the file. */
+    /*
+     * These fields are used from SENDING on. The offsets are bytes of the file.
+     */
     uint64_t first_offset; /* above 0 if an earlier transfer is resumed */
     uint64_t sent_offset, acknowledged_offset;
     uint64_t sending_since_ms;
@@ -88,7 +92,7 @@ struct transfer {
     uint8_t *compressed;
     size_t compressed_size; /* 0 if the chunk is sent as it is */
 
-    /* While DELEGATED. */
+    /* These fields are used while DELEGATED. */
     raft_id source;
     unsigned n_unanswered;
     uint64_t request_due_ms;
@@ -300,7 +304,8 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     struct transfer *t = rpc_call_context(c);
 
     (void)code;
-    (void)maybe_processed; /* the receiver knows where to resume */
+    /* This does not matter, because the receiver knows where to resume. */
+    (void)maybe_processed;
     t->call = NULL;
     fail_transfer(t, text != NULL ? text : "the connection was lost");
 }
@@ -449,7 +454,7 @@ static void find_copy(struct transfer *t)
     } else if (failed && t->wanted == 0 && !s->copy->is_damaged) {
         delegate_to_next(t);
     } else if (failed) {
-        end(t, FAILED); /* already logged */
+        end(t, FAILED); /* copy.c has logged the failure */
     }
 }
 
@@ -506,11 +511,14 @@ bool snapshots_send_requested(void *context, raft_id to, raft_index from)
     LIST_FOREACH(t, &s->transfers, link)
     {
         if (t->to == to && !has_ended(t)) {
-            return true; /* in progress */
+            return true; /* a transfer to that member is in progress */
         }
     }
     if (s->request_failed) {
-        s->request_failed = false; /* a later request is tried again */
+        /*
+         * Report the failure only once, so that a later request is tried again.
+         */
+        s->request_failed = false;
         return false;
     }
     if (s->stopping || node_state_index(s->parts.node) < from) {

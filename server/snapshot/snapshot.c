@@ -62,7 +62,8 @@ struct snapshots *snapshots_new(const struct snapshots_config *config,
     s->config = *config;
     s->parts = *parts;
     s->directory = mem_printf("%s/snapshot", config->data_dir);
-    s->config.data_dir = NULL; /* borrowed for this call */
+    /* Forget data_dir, because it is borrowed only for this call. */
+    s->config.data_dir = NULL;
     if (config->window_bytes == 0) {
         s->config.window_bytes = SNAPSHOT_WINDOW_BYTES;
     }

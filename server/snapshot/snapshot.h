@@ -35,8 +35,13 @@ struct snapshots_config {
      * which shows that state.db itself is damaged. May be NULL. */
     void (*on_state_damaged)(void *context, const char *error);
     void *context;
-    size_t window_bytes; /* sent and not acknowledged, per receiver; 0: 4 MiB */
-    int copy_step_pages; /* for a simulator, whose state.db is small; or 0 */
+    /* The limit for bytes sent and not acknowledged, per receiver; 0: 4 MiB. */
+    size_t window_bytes;
+    /*
+     * The pages in one step of a copy, for a simulator, whose state.db is
+     * small; 0: the default.
+     */
+    int copy_step_pages;
 };
 
 /* All are borrowed. */
@@ -98,11 +103,11 @@ const char *snapshots_progress(const struct snapshots *s, struct arena *arena);
 
 struct snapshots_figures {
     uint64_t copies, sent, installed, refused;
-    uint64_t resumed;        /* received from an offset above 0 */
-    uint64_t backups;        /* sent to clients, complete */
-    time_t backup_time;      /* when the newest backup was completed */
-    uint64_t install_us_max; /* longest time that installing one blocked the
-                                main thread */
+    uint64_t resumed;   /* snapshots received from an offset above 0 */
+    uint64_t backups;   /* complete backups sent to clients */
+    time_t backup_time; /* when the newest backup was completed */
+    /* The longest time that an installation has blocked the main thread. */
+    uint64_t install_us_max;
 };
 void snapshots_get_figures(const struct snapshots *s,
                            struct snapshots_figures *f);
