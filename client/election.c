@@ -63,7 +63,8 @@ enum pawl_status pawl_election_leader(struct pawl *p, struct pawl_bytes name,
 struct observer {
     bool (*on_leader)(void *context, const struct pawl_leader_result *leader);
     void *context;
-    int64_t create_revision, mod_revision; /* of the newest pair */
+    /* The revisions of the newest reported pair. */
+    int64_t create_revision, mod_revision;
     bool is_vacant; /* the last call of on_leader() reported no leader */
     bool is_over;
 };

@@ -104,10 +104,11 @@ enum pawl_status pawl_revision_at(struct pawl *p, int64_t time_s,
 /* ---- the keys of one revision, in pages ---------------------------------- */
 
 struct pages {
-    struct pawl_get_options options; /* revision 0: that of the first page */
-    struct buffer from;              /* the first key of the next page */
-    struct pawl_get_result *page;    /* NULL before the first page */
-    size_t at;                       /* the index of the next pair in page */
+    /* With revision 0, all pages are read at the revision of the first page. */
+    struct pawl_get_options options;
+    struct buffer from;           /* the first key of the next page */
+    struct pawl_get_result *page; /* NULL before the first page */
+    size_t at;                    /* the index of the next pair in page */
 };
 
 static void pages_init(struct pages *s, const struct range *range,
@@ -146,7 +147,10 @@ static enum pawl_status read_page(struct pawl *p, struct pages *s)
     if (s->page->n_kvs > 0) {
         last = s->page->kvs[s->page->n_kvs - 1].key;
         s->from.size = 0;
-        /* The next possible key. */
+        /*
+         * The last key with the zero byte that follows it is the next possible
+         * key.
+         */
         buffer_append(&s->from, last.data, last.size + 1);
     }
     return PAWL_OK;
@@ -258,13 +262,17 @@ static bool add_revert(void *context, const struct pawl_kv *now,
 {
     struct revert *r = context;
 
-    /* Reverting the key of a lock would take the lock from its holder, or give
-     * it to a client that is gone. */
+    /*
+     * Skip the key of a lock. Reverting it would take the lock from its holder,
+     * or give it to a client that is gone.
+     */
     if (is_in_lock_queue(now) || is_in_lock_queue(then)) {
         return true;
     }
-    /* Reverting a key with a lease could delete the registration of a running
-     * service, which would not notice that. */
+    /*
+     * Skip a key with a lease. Reverting it could delete the registration of a
+     * running service, which would not notice that.
+     */
     if (r->leaves_leased && (has_lease(now) || has_lease(then))) {
         r->result->leased++;
         return true;

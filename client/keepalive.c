@@ -43,7 +43,8 @@ struct pawl_keepalive {
     /* The TTL of the last grant or renewal, less delay_s. Only the thread uses
      * it. */
     uint64_t ttl_ms;
-    int64_t delay_s; /* the lock-delay; the holder must not rely on it */
+    /* The lock-delay: a part of the TTL that the holder must not rely on. */
+    int64_t delay_s;
     pthread_t thread;
     int stop_fd; /* from pawl_interrupt_fd() */
     int lost_fd; /* a timerfd, due at valid_until_ms */
@@ -51,10 +52,10 @@ struct pawl_keepalive {
      * fields. */
     struct buffer key;
     int64_t token;
-    struct pawl_watch *watch; /* of key; NULL: none */
+    struct pawl_watch *watch; /* watches key; NULL: none */
     struct event *watch_event;
     pthread_mutex_t mutex;
-    /* protected by the mutex: */
+    /* The mutex protects these fields. */
     uint64_t valid_until_ms; /* on clock_boot_ms() */
     bool lost;
     char error[PAWL_ERROR_BYTES];
@@ -127,7 +128,8 @@ static void watch_key(struct pawl_keepalive *k)
 {
     const struct pawl_watch_options o = {
         .revision = k->token + 1,
-        .current_keys = true, /* in case that revision is compacted */
+        /* Read the key instead if that revision is compacted. */
+        .current_keys = true,
     };
     struct pawl_bytes key = pawl_bytes_of(k->key.data, k->key.size);
 
@@ -162,7 +164,8 @@ static void explain_delete(struct pawl_keepalive *k, const struct pawl_kv *put,
     }
     snprintf(text, sizeof(text), "it was %s", reason);
     for (char *c = text; *c != '\0'; c++) {
-        *c = iscntrl((unsigned char)*c) ? ' ' : *c; /* an error is one line */
+        /* Replace control characters, because an error is one line. */
+        *c = iscntrl((unsigned char)*c) ? ' ' : *c;
     }
     set_error(k, text);
 }
@@ -233,8 +236,11 @@ static bool renew(struct pawl_keepalive *k, uint64_t time_ms)
     st = pawl_lease_keepalive(k->p, k->lease, &renewed);
     if (st != PAWL_OK) {
         set_error(k, pawl_error(k->p));
-        /* A server of another cluster, as after a recovery, may not have the
-         * lease, and may give its locks to other clients. */
+        /*
+         * The lease also counts as lost if another cluster responds. A server
+         * of another cluster, as after a recovery, may not have the lease, and
+         * may give its locks to other clients.
+         */
         return st != PAWL_NOT_FOUND && k->p->cause != CAUSE_OTHER_CLUSTER;
     }
     k->ttl_ms = (uint64_t)(renewed->ttl_s - k->delay_s) * 1000;
@@ -308,7 +314,11 @@ pawl_keepalive_start_lock(const struct pawl *p,
 
     buffer_append(&k->key, lock->key.data, lock->key.size);
     k->token = lock->token;
-    identity_set(k->p, lock->header.cluster_id); /* also with one endpoint */
+    /*
+     * Bind the handle to the cluster of the lock, even if it has only one
+     * endpoint.
+     */
+    identity_set(k->p, lock->header.cluster_id);
     k->delay_s = lock->delay_s;
     watch_key(k);
     pawl_start_thread(&k->thread, run, k);
@@ -343,7 +353,8 @@ void pawl_keepalive_stop(struct pawl_keepalive *k)
     if (k == NULL) {
         return;
     }
-    (void)eventfd_write(k->stop_fd, 1); /* its counter is not full */
+    /* This cannot fail, because the counter is not full. */
+    (void)eventfd_write(k->stop_fd, 1);
     pthread_join(k->thread, NULL);
     unwatch_key(k);
     buffer_release(&k->key);

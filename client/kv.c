@@ -80,7 +80,7 @@ struct stream {
     struct request request;
     bool (*on_piece)(void *context, const struct pawl_get_result *piece);
     void *context;
-    bool is_stopped; /* by on_piece() */
+    bool is_stopped; /* on_piece() has returned false */
 };
 
 static bool take_piece(void *context, const ProtobufCMessage *m)
@@ -92,8 +92,10 @@ static bool take_piece(void *context, const ProtobufCMessage *m)
     if (from != NULL) {
         struct pawl_get_result *piece = get_convert(&from->base);
 
-        /* Only the last piece has the revision, so another server could not
-         * continue the range. */
+        /*
+         * Do not retry from now on. Only the last piece has the revision, so
+         * another server could not continue the range.
+         */
         s->request.no_retry = true;
         newest_note(s->p->newest, piece->header);
         s->is_stopped = !s->on_piece(s->context, piece);

@@ -27,10 +27,10 @@
 
 struct acquire {
     Pawl__V1__AcquireRequest message;
-    uint64_t wait_until_ms; /* of clock_ms(), or NO_DEADLINE */
+    uint64_t wait_until_ms; /* a time of clock_ms(), or NO_DEADLINE */
     int cancel_fd;
-    int64_t delay_s;    /* a part of message.ttl */
-    struct reply reply; /* of the last request */
+    int64_t delay_s;    /* the lock-delay, which is a part of message.ttl */
+    struct reply reply; /* the outcome of the last request */
     bool may_stay;      /* a key of message.lease may be in the queue */
     bool may_come_late; /* an attempt had no response, and no sequence */
 };
@@ -220,7 +220,10 @@ static void acquire(struct pawl *p, struct acquire *a)
     } else if (reply->status == PAWL_OK && a->message.ttl > 0 &&
                lease_may_be_old(a, start_ms)) {
         reply->status = renew_lease(p, a);
-        /* The lease holds the lock. */
+        /*
+         * Unless the lease has ended, it holds the lock, so a failed renewal
+         * counts as maybe applied.
+         */
         reply->maybe_applied = reply->status != PAWL_LOST;
     }
     a->may_stay = a->may_stay || may_have_left_key(reply);
@@ -294,7 +297,10 @@ enum pawl_status lock_acquire(struct pawl *p, struct pawl_bytes name,
         return PAWL_OK;
     }
     if (o.lease == 0) {
-        /* A late attempt without a sequence would grant the lease again. */
+        /*
+         * The key may stay even after the revoke, because a late attempt
+         * without a sequence would grant the lease again.
+         */
         a.may_stay =
             (!end_lease(p, a.message.lease) && a.may_stay) || a.may_come_late;
         if (!a.may_stay) {
@@ -442,7 +448,8 @@ enum pawl_status pawl_hold_release(struct pawl *p, struct pawl_hold *hold)
             (void)end_lease(p, hold->lock->lease);
         }
     }
-    pawl_free((void *)(uintptr_t)hold->lock); /* hold is in its arena */
+    /* This frees hold too, which is in the arena of that result. */
+    pawl_free((void *)(uintptr_t)hold->lock);
     return st;
 }
 

@@ -218,7 +218,8 @@ struct pawl *pawl_clone(const struct pawl *p)
 {
     struct endpoints endpoints = p->endpoints;
     struct pawl_options o = {
-        .in_order = true, /* current is set below */
+        /* No random choice is needed, because current is set below. */
+        .in_order = true,
         .connect_timeout_ms = p->connect_timeout_ms,
         .call_timeout_ms = p->call_timeout_ms,
         .ca_file = p->tls_config.ca_file,

@@ -153,7 +153,8 @@ struct pawl_options {
      * 0: 2,000. A larger value also lengthens the library's own deadlines, such
      * as that of a ping, in proportion. */
     uint32_t connect_timeout_ms;
-    uint32_t call_timeout_ms; /* of a call with all its retries; 0: 5,000 */
+    /* The limit for a call with all its retries; 0: 5,000. */
+    uint32_t call_timeout_ms;
     /*
      * Try the first endpoint first. By default the handle begins at a random
      * endpoint, so that clients spread over the servers.
@@ -167,8 +168,9 @@ struct pawl_options {
      */
     const char *ca_file; /* CAs that sign certificates of servers; NULL: those
                             of the system */
-    const char *cert_file, *key_file; /* of this client; NULL: none */
-    bool tls;                         /* for endpoints without a scheme */
+    /* This client's certificate and key; NULL: none. */
+    const char *cert_file, *key_file;
+    bool tls;             /* use TLS for endpoints without a scheme */
     bool tls_skip_verify; /* accept any server: anybody can read the data */
     /*
      * The user for servers with authentication, or NULL. Both texts are copied.
@@ -239,8 +241,8 @@ PAWL_API enum pawl_status pawl_refresh_endpoints(struct pawl *p);
 
 struct pawl_header {
     uint64_t cluster_id;
-    uint64_t member_id; /* of the server that responded */
-    int64_t revision;   /* of the store */
+    uint64_t member_id; /* the server that responded */
+    int64_t revision;   /* the revision of the store */
     uint64_t raft_term;
 };
 
@@ -466,7 +468,8 @@ PAWL_API void pawl_txn_else(struct pawl_txn *t);
 /* The response to one operation. The field for its kind is set, and the other
  * fields are NULL. */
 struct pawl_txn_response {
-    const struct pawl_get_result *get; /* not to be freed */
+    /* A part of the result; do not free it. */
+    const struct pawl_get_result *get;
     const struct pawl_put_result *put;
     const struct pawl_delete_result *deleted;
     const struct pawl_txn_result *nested;
@@ -501,7 +504,8 @@ PAWL_API enum pawl_status pawl_txn_commit(struct pawl *p,
 struct pawl_change {
     int64_t revision;
     int64_t time_s;
-    const char *user;         /* "": none, as for the expiry of a lease */
+    /* Who made the change; "": no user, as for the expiry of a lease. */
+    const char *user;
     const struct pawl_kv *kv; /* the new pair; NULL: the key was deleted */
     /* "broken by USER: REASON" if pawl_lock_break() has deleted the key, and ""
      * otherwise. */
@@ -517,8 +521,12 @@ struct pawl_history_result {
     struct pawl_header header;
     const struct pawl_change *changes; /* n_changes; the newest first */
     size_t n_changes;
-    bool more; /* for the rest, set before to the last revision */
-    /* Older changes may be missing; 0: no compaction. */
+    /*
+     * There are older changes. To get them, set before to the last revision in
+     * changes.
+     */
+    bool more;
+    /* Changes before this revision may be missing; 0: no compaction. */
     int64_t compact_revision;
 };
 
@@ -531,7 +539,7 @@ pawl_history(struct pawl *p, struct pawl_bytes key,
 struct pawl_revision_result {
     struct pawl_header header;
     int64_t revision; /* for pawl_get_options, a diff or a revert */
-    int64_t time_s;   /* when it was written; 0: the store was empty */
+    int64_t time_s; /* When the revision was written; 0: the store was empty. */
 };
 
 /* Find the revision that the store had at the end of the second time_s. If that
@@ -718,7 +726,7 @@ struct pawl_watch_options {
 
 struct pawl_event {
     bool deleted;                  /* kv has its key and mod_revision only */
-    struct pawl_kv kv;             /* mod_revision: of this change */
+    struct pawl_kv kv;             /* its mod_revision is that of this change */
     const struct pawl_kv *prev_kv; /* NULL: none, or not asked for */
 };
 
@@ -833,7 +841,8 @@ struct pawl_lock_result {
     struct pawl_bytes key; /* NAME/<lease in hex> */
     int64_t token;         /* the fencing token */
     int64_t lease;
-    int64_t ttl_s;   /* of the lease, as granted, less delay_s; 0: unknown */
+    /* The TTL of the lease, as granted, less delay_s; 0: unknown. */
+    int64_t ttl_s;
     int64_t delay_s; /* as in the options */
     /*
      * The token of the oldest holder. For an exclusive lock it equals token. A
@@ -970,11 +979,11 @@ PAWL_API enum pawl_status pawl_waiter_finish(struct pawl *p,
 
 struct pawl_check_result {
     struct pawl_header header;
-    bool held;                /* the token of the call is a holder's */
+    bool held; /* the token that was passed belongs to a holder */
     struct pawl_bytes holder; /* key of the oldest holder; empty: none */
     int64_t holder_token;     /* 0: none */
     int64_t waiters;          /* number of waiters */
-    struct pawl_bytes owner;  /* of the oldest holder */
+    struct pawl_bytes owner;  /* the owner text of the oldest holder */
     /* The oldest key below NAME/ if it is not a key of the queue, and otherwise
      * empty. Such a key does not hold the lock, but it leads the election NAME.
      * So a candidate still waits, even if it holds the lock. */
@@ -996,7 +1005,7 @@ struct pawl_lock_entry {
     bool shared;
     int64_t permits; /* 0: exclusive or shared */
     bool campaign;   /* a candidate of an election, unless its value is empty */
-    struct pawl_bytes owner; /* or the value of the candidate */
+    struct pawl_bytes owner; /* the owner text, or the value of a candidate */
     /* When the entry began to hold the lock, or to wait: seconds since 1970, by
      * the leader's clock. After a restart, a server has only the time at which
      * the key was last written. */
@@ -1010,7 +1019,7 @@ struct pawl_queue_result {
     struct pawl_header header;
     const struct pawl_lock_entry *entries; /* the holders, then the waiters */
     size_t n_entries;
-    bool more; /* there are more than limit */
+    bool more; /* there are more entries than limit */
 };
 
 /*
@@ -1026,15 +1035,15 @@ PAWL_API enum pawl_status pawl_lock_inspect(struct pawl *p,
 
 struct pawl_lock_summary {
     struct pawl_bytes name;
-    struct pawl_lock_entry holder; /* the oldest one */
+    struct pawl_lock_entry holder; /* the oldest holder */
     int64_t holders, waiters;
 };
 
 struct pawl_lock_list_result {
     struct pawl_header header;
-    const struct pawl_lock_summary *locks; /* by name */
+    const struct pawl_lock_summary *locks; /* sorted by name */
     size_t n_locks;
-    bool more; /* there are more than limit */
+    bool more; /* there are more locks than limit */
 };
 
 /* List the locks and elections that have a holder, whose names begin with
@@ -1068,12 +1077,12 @@ PAWL_API enum pawl_status pawl_election_campaign(
     struct pawl *p, struct pawl_bytes name, struct pawl_bytes value,
     const struct pawl_lock_options *options, struct pawl_lock_result **result);
 
-/* The same with a lease and a keepalive, as pawl_lock_hold(). */
+/* Campaign with a lease and a keepalive, as pawl_lock_hold() does. */
 PAWL_API enum pawl_status pawl_election_hold(
     struct pawl *p, struct pawl_bytes name, struct pawl_bytes value,
     const struct pawl_lock_options *options, struct pawl_hold **hold);
 
-/* The same without blocking, as pawl_lock_hold_start(). */
+/* As pawl_election_hold(), but without blocking: see pawl_lock_hold_start(). */
 PAWL_API enum pawl_status pawl_election_hold_start(
     struct pawl *p, struct pawl_bytes name, struct pawl_bytes value,
     const struct pawl_lock_options *options, struct pawl_waiter **waiter);

@@ -9,7 +9,8 @@
 /* A key, and the end of its range. end is empty for a single key. */
 struct range {
     struct pawl_bytes key, end;
-    unsigned char *own; /* the memory of a computed end, or NULL; to be freed */
+    /* The memory of a computed end, or NULL. The caller frees it. */
+    unsigned char *own;
 };
 
 /* Returns false if more than one of end, prefix and from_key is given. *r

@@ -20,7 +20,7 @@ struct pawl_txn {
     Etcdserverpb__Compare **compares;
     size_t n_compares;
     struct list success, failure;
-    bool is_else;      /* operations are added to failure */
+    bool is_else;      /* New operations are added to the list failure. */
     bool writes;       /* there is a put or a delete */
     const char *error; /* a mistake in building it, or NULL */
 };
@@ -82,7 +82,10 @@ void pawl_txn_if(struct pawl_txn *t, enum pawl_target target,
     }
     c->target = (Etcdserverpb__Compare__CompareTarget)target;
     c->target_union_case = cases[target];
-    c->version = number; /* these four members of the union have one type */
+    /*
+     * This sets any of the four numbers of the union, which have the same type.
+     */
+    c->version = number;
 }
 
 void pawl_txn_if_value(struct pawl_txn *t, struct pawl_bytes key,
@@ -113,7 +116,8 @@ static void add_op(struct pawl_txn *t, int request_case, void *request)
 
     etcdserverpb__request_op__init(op);
     op->request_case = (Etcdserverpb__RequestOp__RequestCase)request_case;
-    op->request_range = request; /* all members of the union are pointers */
+    /* This sets any member of the union, because all are pointers. */
+    op->request_range = request;
     ARRAY_APPEND(list->ops, list->n, op);
 }
 

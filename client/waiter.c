@@ -15,12 +15,13 @@
 
 struct pawl_waiter {
     pthread_t thread;
-    int ready_fd; /* an eventfd: the call has returned */
+    int ready_fd; /* an eventfd that is readable once the call has returned */
     /* The following fields belong to the thread until it is joined. */
     struct pawl *p;
     struct pawl_bytes name, value;
     bool is_campaign;
-    struct pawl_lock_options options; /* its cancel_fd is an eventfd of ours */
+    /* Its cancel_fd is an eventfd that the waiter owns. */
+    struct pawl_lock_options options;
     enum pawl_status status;
     struct pawl_hold *hold;
 };
@@ -31,7 +32,8 @@ static void *run(void *context)
 
     w->status = lock_hold(w->p, w->name, w->is_campaign ? &w->value : NULL,
                           &w->options, &w->hold);
-    (void)eventfd_write(w->ready_fd, 1); /* its counter is not full */
+    /* This cannot fail, because the counter is not full. */
+    (void)eventfd_write(w->ready_fd, 1);
     return NULL;
 }
 
@@ -91,7 +93,8 @@ enum pawl_status pawl_waiter_finish(struct pawl *p, struct pawl_waiter *w,
 {
     enum pawl_status st;
 
-    (void)eventfd_write(w->options.cancel_fd, 1); /* its counter is not full */
+    /* This cannot fail, because the counter is not full. */
+    (void)eventfd_write(w->options.cancel_fd, 1);
     pthread_join(w->thread, NULL);
     st = pawl_fail(p, w->status, "%s", pawl_error(w->p));
     *hold = w->hold;

@@ -59,7 +59,7 @@ struct pawl_watch {
     char outcome_text[PAWL_ERROR_BYTES];
     bool created_once;       /* a server has accepted the watch at least once */
     unsigned token_refusals; /* for login_again() */
-    unsigned attempts;       /* since the last response */
+    unsigned attempts;       /* retries since the last response */
     struct failures failures; /* since the start, by endpoint */
     int stop_fd;              /* from pawl_interrupt_fd() */
     struct event *progress_event, *progress_timer;
@@ -70,11 +70,11 @@ struct pawl_watch {
     pthread_mutex_t mutex;
     pthread_cond_t changed; /* the queue or ended has changed */
     struct batch_list batches;
-    size_t bytes; /* of all batches */
+    size_t bytes; /* the size of all batches */
     int ready_fd; /* readable while pawl_watch_next() would not wait */
     bool stopping;
     bool ended;
-    enum pawl_status status; /* why it has ended */
+    enum pawl_status status; /* why the watch has ended */
     enum cause cause;
     char error[PAWL_ERROR_BYTES];
 };
@@ -83,12 +83,14 @@ struct pawl_watch {
 
 static void set_readable(int fd)
 {
-    (void)eventfd_write(fd, 1); /* its counter is not full */
+    /* This cannot fail, because the counter is not full. */
+    (void)eventfd_write(fd, 1);
 }
 
 static void set_unreadable(int fd)
 {
-    (void)eventfd_read(fd, &(eventfd_t){0}); /* it does not block */
+    /* The eventfd is nonblocking, so this does not wait. */
+    (void)eventfd_read(fd, &(eventfd_t){0});
 }
 
 static void set_error(struct pawl_watch *w, const char *text)
@@ -192,7 +194,11 @@ static void end_as_canceled(struct pawl_watch *w,
                  (long long)w->next, (long long)m->compact_revision);
         end(w, PAWL_OUT_OF_RANGE, CAUSE_COMPACTED, text);
     } else if (cause == CAUSE_PERMISSION) {
-        struct arena arena; /* a watch response has no field for details */
+        /*
+         * The details go into the error text here, because a watch response has
+         * no field for them.
+         */
+        struct arena arena;
 
         arena_init(&arena);
         end(w, PAWL_DENIED, cause,
@@ -237,7 +243,8 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *message)
     w->p->breakers[w->p->current] = (struct breaker){0};
     identity_learn(w->p, message);
     if (cause == CAUSE_TOKEN && login_again(w->p, &w->token_refusals)) {
-        rpc_call_cancel(rpc); /* the next stream has another token */
+        /* End this stream; the next one uses a new token. */
+        rpc_call_cancel(rpc);
     } else if (m->compact_revision != 0 && w->options.current_keys) {
         w->next = 0; /* the next stream begins with read_keys() */
         rpc_call_cancel(rpc);
@@ -315,7 +322,11 @@ static void send_create(struct pawl_watch *w)
     rq.range_end = bytes_to(w->range.end);
     rq.start_revision = w->next;
     rq.prev_kv = w->options.prev_kv;
-    rq.progress_notify = true; /* w->next rises even without events */
+    /*
+     * Always ask for progress notifications, so that w->next rises even without
+     * events.
+     */
+    rq.progress_notify = true;
     m.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
     m.create_request = &rq;
@@ -413,7 +424,10 @@ static bool prepare_next(struct pawl_watch *w, uint64_t give_up_ms)
     if (v.cause == CAUSE_TOKEN && login_again(w->p, &w->token_refusals)) {
         return true;
     }
-    /* on_message() has not cancelled it. */
+    /*
+     * Reset the count of refused tokens, unless on_message() has cancelled the
+     * stream.
+     */
     if (w->outcome.code != GRPC_CANCELLED) {
         w->token_refusals = 0;
     }

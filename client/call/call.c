@@ -23,14 +23,18 @@ enum step { STEP_LOGIN, STEP_SESSION, STEP_REQUEST };
 struct call {
     struct pawl *p;
     const struct request *request;
-    uint64_t start_ms, deadline_ms; /* of clock_ms(); NO_DEADLINE */
-    size_t endpoint;                /* for a step that may use any */
-    unsigned n_attempts;            /* failed attempts of all steps */
-    unsigned n_requests;            /* retried attempts of the request itself */
+    /* By clock_ms(); the deadline may be NO_DEADLINE. */
+    uint64_t start_ms, deadline_ms;
+    size_t endpoint; /* for a step that may use any endpoint */
+    /* Failed attempts of login, session and request together. */
+    unsigned n_attempts;
+    unsigned n_requests; /* retried attempts of the request itself */
     unsigned token_refusals, session_refusals; /* for retry_may_replace() */
-    bool needs_session;   /* check the session before the request */
-    char sequence[24];    /* of the request in the handle's session; "": none */
-    bool changed_session; /* after an attempt that may have been applied */
+    bool needs_session; /* check the session before the request */
+    /* The sequence of the request in the handle's session; "": none. */
+    char sequence[24];
+    /* The session was replaced after an attempt that may have been applied. */
+    bool changed_session;
     struct failures failures;
     struct reply reply;
 };
@@ -109,9 +113,17 @@ static void set_timeouts(const struct call *c, enum step step,
     uint64_t ms = remaining_ms(c);
 
     if (step != STEP_REQUEST && ms > c->p->call_timeout_ms) {
-        ms = c->p->call_timeout_ms; /* only the request may wait longer */
+        /*
+         * Limit a login or a session step to the call timeout; only the request
+         * may wait longer.
+         */
+        ms = c->p->call_timeout_ms;
     }
-    if (ms <= attempt_min_ms(c)) { /* earlier steps have used up the time */
+    /*
+     * Give the attempt its minimum time, even if earlier steps have used up the
+     * time of the call.
+     */
+    if (ms <= attempt_min_ms(c)) {
         ms = attempt_min_ms(c) + 1;
     }
     a->timeout_ms = retry_attempt_timeout_ms(
@@ -176,7 +188,11 @@ static void record(struct call *c, enum step step, const struct attempt *a,
     reply->cause = step == STEP_REQUEST ? v->cause : CAUSE_NONE;
     reply->is_refusal = !v->maybe_applied && !retry_has_no_response(v->status);
     reply->has_sequence = step == STEP_REQUEST && c->sequence[0] != '\0';
-    /* A new session has no record of the attempts in an earlier session. */
+    /*
+     * The recorded outcome does not cover all attempts if the session was
+     * replaced, because a new session has no record of the attempts in an
+     * earlier session.
+     */
     reply->is_recorded = v->is_final && !c->changed_session;
     reply->maybe_applied |= step == STEP_REQUEST && v->maybe_applied;
     c->p->cause = v->cause;
@@ -257,7 +273,8 @@ static bool replace_session(struct call *c, const struct retry_decision *v)
 
     if (c->request->sequenced_path != NULL &&
         (v->status == PAWL_UNSUPPORTED || v->cause == CAUSE_NO_METADATA)) {
-        s->is_unsupported = true; /* an etcd, or a proxy that drops metadata */
+        /* The endpoint is an etcd, or a proxy that drops metadata. */
+        s->is_unsupported = true;
     } else if (v->cause != CAUSE_SESSION) {
         return false;
     }
@@ -359,8 +376,10 @@ struct reply call_try(struct pawl *p, const struct request *r)
     return c.reply;
 }
 
-/* If an attempt may have been applied, the refusal of a later attempt does not
- * show that it was not. */
+/*
+ * If an attempt may have been applied, the refusal of a later attempt does not
+ * prove that the write was not applied.
+ */
 enum pawl_status call_conclude(struct pawl *p, const struct reply *reply)
 {
     if (reply->status != PAWL_OK && reply->maybe_applied &&
@@ -411,7 +430,8 @@ void call_close_session(struct pawl *p)
 
     m.id = p->session.lease;
     if (m.id != 0 && rpc_channel_is_up(pawl_channel(p, p->current))) {
-        (void)call_run(p, &r); /* if it fails, the lease expires */
+        /* If the revoke fails, the lease expires by itself. */
+        (void)call_run(p, &r);
     }
     session_forget(&p->session);
 }

@@ -10,20 +10,25 @@
 #include "client/call/result.h"
 
 /*
- * Whether a request gets a sequence. With a sequence, even a write that is not
- * idempotent can be repeated, and no attempt of it is applied after the next
- * request that has a sequence.
+ * Whether a request gets a sequence, which is its number within the handle's
+ * session (session.c). With a sequence, even a write that is not idempotent can
+ * be repeated, and no attempt of it is applied after the next request that has
+ * a sequence.
  */
 enum sequence_use {
     SEQUENCE_NONE,
-    SEQUENCE_IF_OPEN, /* if the handle has a session already */
-    SEQUENCE_OPEN,    /* unless the server refuses to open a session */
+    SEQUENCE_IF_OPEN, /* only if the handle has a session already */
+    /* Open a session if needed; no sequence if the server refuses that. */
+    SEQUENCE_OPEN,
 };
 
 struct request {
     const char *path; /* NULL: the call only logs in */
-    /* The method to use with a sequence, or NULL for path. It does the same as
-     * path, but fails where a proxy or an etcd would ignore the sequence. */
+    /*
+     * The method to use with a sequence; NULL means that path is used. This
+     * method does the same as path, but fails where a proxy or an etcd would
+     * ignore the sequence.
+     */
     const char *sequenced_path;
     const ProtobufCMessage *message;
     const ProtobufCMessageDescriptor *response;
@@ -45,12 +50,15 @@ struct request {
      * get responses. */
     bool is_fast;
     const size_t *endpoint; /* the only endpoint to use; NULL: any */
-    uint64_t timeout_ms;    /* 0: the handle's; or NO_DEADLINE */
-    unsigned attempts_max;  /* 0: only the timeout limits them */
+    uint64_t timeout_ms;    /* 0: the handle's call timeout; or NO_DEADLINE */
+    unsigned attempts_max;  /* 0: only the timeout limits the attempts */
     int cancel_fd;          /* the call ends once it is readable; 0: none */
     const struct rpc_metadata *metadata;
     size_t n_metadata;
-    /* Is called before each attempt, to update the message. May be NULL. */
+    /*
+     * This function is called before each attempt, to update the message. May
+     * be NULL.
+     */
     void (*prepare)(void *context);
     /* Converts the response to a result, see result.c. NULL: no result. */
     void *(*convert)(const void *response);
@@ -75,10 +83,11 @@ struct reply {
     bool maybe_applied; /* one of the attempts may have taken effect */
     bool is_recorded;   /* the error is the outcome of all attempts: the
                            session of the request has recorded it */
-    /* Of the last attempt: */
+    /* These fields describe the last attempt. */
     enum cause cause;
-    bool is_refusal;   /* a server has decided on the request */
-    bool has_sequence; /* if so, all earlier attempts had it too */
+    bool is_refusal; /* a server has decided on the request */
+    /* It had a sequence. If so, all earlier attempts had one too. */
+    bool has_sequence;
 };
 
 /* Makes all attempts of a call. The status and pawl_error() describe only the
@@ -101,13 +110,15 @@ void call_close_session(struct pawl *p);
 
 /* ---- monotonic.c --------------------------------------------------------- */
 
-/* The metadata of a read, and the text that they point to. */
+/* The metadata items of a read, and the texts that they point to. */
 struct monotonic_metadata {
     struct rpc_metadata items[2];
     char revision[24], cluster_id[17];
 };
-/* If the options ask for a minimum revision, adds metadata to r. They are
- * stored in m. */
+/*
+ * If the options ask for a minimum revision, adds metadata to r. The metadata
+ * is stored in m.
+ */
 void monotonic_prepare(const struct pawl *p, const struct pawl_get_options *o,
                        struct monotonic_metadata *m, struct request *r);
 

@@ -60,7 +60,9 @@ static const struct known_error known_errors[] = {
     {"etcdserver: root user does not have root role", PAWL_OK,
      CAUSE_NO_ROOT_ROLE},
 
-    /* With details, the deadline has passed during a DNS lookup. */
+    /*
+     * If details follow this text, the deadline has passed during a DNS lookup.
+     */
     {"context deadline exceeded: ", PAWL_OK, CAUSE_NONE},
     {DEADLINE_TEXT, PAWL_OK, CAUSE_DEADLINE},
 };

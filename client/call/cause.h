@@ -26,7 +26,7 @@ enum cause {
     CAUSE_COMPACTED,
     CAUSE_NOT_LEADER,
     CAUSE_NO_ROOT_ROLE,
-    CAUSE_DEADLINE, /* of the attempt; its connection may be dead */
+    CAUSE_DEADLINE, /* The attempt has timed out; its connection may be dead. */
 };
 
 #define DEADLINE_TEXT "context deadline exceeded" /* as proto/rpc has it */

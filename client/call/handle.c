@@ -150,7 +150,7 @@ void pawl_start_thread(pthread_t *thread, void *(*run)(void *), void *context)
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
     if (pthread_create(thread, NULL, run, context) != 0) {
-        abort(); /* as when memory runs out */
+        abort(); /* Treat this like running out of memory. */
     }
     pthread_sigmask(SIG_SETMASK, &before, NULL);
 }

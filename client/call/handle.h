@@ -19,7 +19,7 @@
 struct session {
     int64_t lease;           /* 0: the handle has no session */
     char *text;              /* the value of pawl-session */
-    uint64_t ttl_ms;         /* of the lease */
+    uint64_t ttl_ms;         /* the TTL of the lease */
     uint64_t valid_until_ms; /* the earliest expiry, by clock_boot_ms() */
     uint64_t requested_ms;   /* when the last Open or renewal was sent */
     bool is_opening;         /* the last request was an Open */
@@ -31,8 +31,8 @@ struct pawl {
     struct event_base *base;
     struct rpc_loop *loop;
     struct endpoints endpoints;
-    struct tls_config tls_config;  /* its strings are owned */
-    struct tls *tls;               /* NULL: no endpoint uses it */
+    struct tls_config tls_config;  /* the handle owns its strings */
+    struct tls *tls;               /* NULL: no endpoint uses TLS */
     struct rpc_channel **channels; /* for each endpoint; NULL until needed */
     struct breaker *breakers;      /* for each endpoint */
     size_t current;                /* endpoint of the last attempt */
@@ -40,14 +40,15 @@ struct pawl {
     uint32_t call_timeout_ms;
     bool interrupted;      /* all calls fail at once: pawl_interrupt_fd() */
     char *user, *password; /* NULL: none */
-    char *token; /* of the user; "": authentication is off; NULL: log in */
+    /* The user's token. "": authentication is off; NULL: a login is needed. */
+    char *token;
     uint64_t login_ms; /* when the last login was sent; clock_boot_ms() */
-    /* Why the last call has failed: */
+    /* These fields describe why the last call has failed. */
     char *error;       /* for people: pawl_error() */
-    enum cause cause;  /* of its last attempt */
-    unsigned symptoms; /* of the errors in that text */
+    enum cause cause;  /* the cause of its last attempt */
+    unsigned symptoms; /* the symptoms (cause.h) of the errors in that text */
     struct session session;
-    struct newest *newest; /* shared with its clones */
+    struct newest *newest; /* shared with the handle's clones */
     bool endpoints_agree;  /* pawl_compare_endpoints() has succeeded */
     char cluster_id[17];   /* in hex; "": unknown, or there is one endpoint */
 };
@@ -67,8 +68,10 @@ struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint);
 /* Closes the connection to an endpoint, so that the next attempt opens a new
  * connection. A callback of rpc.h must not call this. */
 void pawl_reconnect(struct pawl *p, size_t endpoint);
-/* Closes all connections, and takes ownership of the new endpoints. They may
- * use TLS only if the handle has it. */
+/*
+ * Closes all connections, and takes ownership of the new endpoints. They may
+ * use TLS only if the handle has TLS.
+ */
 void pawl_set_endpoints(struct pawl *p, struct endpoints endpoints);
 /*
  * Runs the event loop until a callback sets *done, for at most ms, which may be

@@ -19,7 +19,7 @@
 #define TIMEOUT_PART 8
 
 struct probe {
-    struct rpc_call *rpc; /* NULL: it has ended */
+    struct rpc_call *rpc; /* NULL: the RPC has ended */
     uint64_t cluster_id;  /* 0: unknown */
 };
 

@@ -17,7 +17,7 @@ struct attempt {
     size_t n_metadata;
     uint64_t timeout_ms, idle_timeout_ms; /* 0: none */
     int cancel_fd;
-    /* How it has ended: */
+    /* These fields describe how the attempt has ended. */
     bool has_ended, has_response;
     bool is_cancelled; /* by cancel_fd, an interrupt, or take() */
     struct outcome outcome;

@@ -78,6 +78,9 @@ void monotonic_prepare(const struct pawl *p, const struct pawl_get_options *o,
     m->items[1] =
         (struct rpc_metadata){"pawl-cluster-id", slice_of_text(m->cluster_id)};
     r->metadata = m->items;
-    /* identity_metadata() sends the id of a handle with several endpoints. */
+    /*
+     * Leave out the cluster id for a handle with several endpoints, because
+     * identity_metadata() sends it.
+     */
     r->n_metadata = cluster_id != 0 && p->cluster_id[0] == '\0' ? 2 : 1;
 }

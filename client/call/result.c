@@ -64,7 +64,8 @@ void result_give(void *result, void *to)
         pawl_free(result);
         return;
     }
-    memcpy(to, &result, sizeof(result)); /* to is a pointer to any pointer */
+    /* memcpy() is used because `to` may point to a pointer of any type. */
+    memcpy(to, &result, sizeof(result));
 }
 
 /* Returns the offset of the field "header" in a response, or 0 if its type has

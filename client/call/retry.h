@@ -27,7 +27,8 @@ struct outcome {
 };
 
 struct retry_decision {
-    enum pawl_status status; /* of this attempt; never PAWL_MAYBE_APPLIED */
+    /* The status of this attempt; never PAWL_MAYBE_APPLIED. */
+    enum pawl_status status;
     enum cause cause;
     bool maybe_applied; /* the attempt may have taken effect, or may yet */
     bool is_final;      /* the session has recorded this error */
@@ -51,7 +52,7 @@ bool retry_may_replace(unsigned *refusals, uint64_t age_ms);
  * Returns the backoff before a retry; attempt is 1 for the first retry. The
  * backoff is 0 until each endpoint was tried once. Then it is a random time
  * below a bound that doubles with each round over the endpoints, up to 2 s.
- * With wait, the first round has a backoff too.
+ * If wait is true, the first round has a backoff too.
  */
 uint64_t retry_delay_ms(unsigned attempt, size_t n_endpoints, bool wait,
                         uint64_t random);
@@ -78,7 +79,7 @@ uint64_t retry_attempt_timeout_ms(enum retry_class class, uint64_t remaining_ms,
 /* The circuit breaker of an endpoint. It is all zero if the endpoint has served
  * its last request. */
 struct breaker {
-    uint32_t pause_ms; /* after its last failure */
+    uint32_t pause_ms; /* how long it stays open after the last failure */
     uint64_t open_until_ms;
 };
 

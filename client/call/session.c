@@ -16,7 +16,10 @@
 
 #include "pawl.pb-c.h"
 
-/* A handle has one call at a time, so all its sequences are in one slot. */
+/*
+ * The distance between two sequences. A handle has one call at a time, so it
+ * keeps all its sequences in one of the slots of its session.
+ */
 #define SEQUENCE_STEP 64
 /* The TTL of a session is twice the call timeout, plus TTL_EXTRA_S. */
 #define TTL_EXTRA_S 10
@@ -65,7 +68,9 @@ bool session_step(struct pawl *p, union step_message *m, struct request *r)
         m->open.ttl = 2 * (int64_t)p->call_timeout_ms / 1000 + TTL_EXTRA_S;
         *r = (struct request){
             REQUEST("/pawl.v1.Session/Open", &m->open, pawl__v1, open),
-            /* A second lease is harmless: it expires. */
+            /*
+             * A retry may grant a second lease, which is harmless: it expires.
+             */
             .retry = RETRY_IDEMPOTENT,
             .take = take_session,
             .context = s,

@@ -14,10 +14,10 @@ enum { OFFER_WORDS = 0, OFFER_FILES = 1 };
  * selected. */
 struct line {
     const struct ctl_verb *const *verbs;
-    const char *name;            /* of the verb; NULL: not given yet */
+    const char *name; /* the verb's first word; NULL: not given yet */
     const struct ctl_verb *verb; /* NULL until all its words are given */
-    const struct ctl_flag *flag; /* the last one that was given */
-    bool needs_value;            /* for that flag */
+    const struct ctl_flag *flag; /* the last flag that was given */
+    bool needs_value;            /* that flag still lacks its value */
 };
 
 static bool begins_with(const char *text, const char *prefix)

@@ -39,7 +39,9 @@ static int has_backup_name(const struct dirent *e)
 
 static bool remove_backup(struct ctl *ctl, const char *path)
 {
-    /* Another run may have removed it. */
+    /*
+     * A missing file is not an error, because another run may have removed it.
+     */
     if (unlink(path) != 0 && errno != ENOENT) {
         ctl_error(ctl, "cannot remove the old backup %s: %s", path,
                   strerror(errno));
@@ -90,7 +92,7 @@ int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
 {
     struct dirent **entries;
     int n_entries = scandir(directory, &entries, has_backup_name, alphasort);
-    char **paths = NULL; /* up to the newest, in order */
+    char **paths = NULL; /* the backups up to the newest, in order */
     size_t n = 0;
     bool may_remove, ok;
 

@@ -48,8 +48,10 @@ struct child {
     int ending_signal;  /* the last ending signal that was forwarded, or 0 */
 };
 
-/* A signal that is ignored at the start, as under nohup, must stay ignored. So
- * it is left out of the set: a signalfd would receive it. */
+/*
+ * A signal that is ignored at the start, as under nohup, must stay ignored. So
+ * it is left out of the set: a signalfd would receive it otherwise.
+ */
 static void add_unless_ignored(sigset_t *set, int signal)
 {
     struct sigaction now;
@@ -90,7 +92,8 @@ static int open_signals(const sigset_t *set)
 {
     int fd = signalfd(-1, set, SFD_CLOEXEC | SFD_NONBLOCK);
 
-    ASSERT(fd >= 0); /* else descriptors or memory have run out */
+    /* This fails only if descriptors or memory have run out. */
+    ASSERT(fd >= 0);
     return fd;
 }
 
@@ -123,7 +126,8 @@ static void give_terminal(struct child *c)
 static void take_terminal(struct child *c)
 {
     if (c->has_terminal) {
-        (void)tcsetpgrp(c->terminal, getpgrp()); /* the terminal may be gone */
+        /* The result is ignored, because the terminal may be gone. */
+        (void)tcsetpgrp(c->terminal, getpgrp());
         c->has_terminal = false;
     }
 }
@@ -154,20 +158,25 @@ static void ask_to_end(struct child *c, int signal)
 {
     c->ending_signal = signal;
     ctl_supervisor_signal(&c->supervisor, signal);
-    /* A stopped process would not handle the signal until it is continued. */
+    /*
+     * Continue the processes too, because a stopped process would not handle
+     * the signal.
+     */
     ctl_supervisor_signal(&c->supervisor, SIGCONT);
 }
 
 static void take_signal(struct child *c, int signal)
 {
     switch (signal) {
-    case SIGCHLD: /* a subreaper may inherit unrelated orphans */
+    case SIGCHLD:
+        /* Reap all children, because a subreaper may inherit orphans. */
         while (waitpid(-1, NULL, WNOHANG) > 0) {
         }
         break;
     case SIGTSTP:
         ctl_supervisor_signal(&c->supervisor, signal);
-        if (c->ended) { /* else take_status() stops pawlctl */
+        /* While the command runs, take_status() stops pawlctl instead. */
+        if (c->ended) {
             stop_with_it(c, signal);
         }
         break;
@@ -214,7 +223,7 @@ static int watch_lease(struct child *c)
 static void take_status(struct child *c, int status)
 {
     if (WIFSTOPPED(status)) {
-        /* The terminal never sends SIGSTOP. */
+        /* Follow only stops by the terminal, which never sends SIGSTOP. */
         if (WSTOPSIG(status) != SIGSTOP) {
             stop_with_it(c, WSTOPSIG(status));
         }
@@ -223,7 +232,10 @@ static void take_status(struct child *c, int status)
     c->ended = true;
     c->code = ctl_exit_code_of(status);
     c->notice_ms = c->ctl->options.quiet ? 0 : clock_ms() + NOTICE_MS;
-    take_terminal(c); /* Ctrl-C must now reach pawlctl, which forwards it */
+    /*
+     * Take the terminal back: Ctrl-C must now reach pawlctl, which forwards it.
+     */
+    take_terminal(c);
 }
 
 /* If the command has left processes running, this prints once why pawlctl still
@@ -249,8 +261,11 @@ static int print_notice(struct child *c, int wait_ms)
     return wait_ms;
 }
 
-/* Handles signals and reports until all processes have ended. Returns false if
- * the supervisor has ended without sending CTL_SUPERVISOR_DONE. */
+/*
+ * Handles signals and the supervisor's messages until all processes have ended.
+ * Returns false if the supervisor has ended without sending
+ * CTL_SUPERVISOR_DONE.
+ */
 static bool run_until_end(struct child *c)
 {
     for (;;) {
@@ -294,7 +309,8 @@ static void explain_end(struct child *c)
 {
     if (c->keepalive != NULL &&
         pawl_keepalive_status(c->keepalive) == PAWL_LOST) {
-        if (!c->terminating) { /* the supervisor noticed it first */
+        /* The supervisor noticed the loss before watch_lease() did. */
+        if (!c->terminating) {
             report_loss(c, "the command was killed: the lock is lost");
         }
         return;
@@ -321,10 +337,14 @@ static void receive_signals(struct child *c, sigset_t *before)
     sigorset(&set, &set, &user);
     sigaddset(&set, SIGWINCH);
     sigaddset(&set, SIGCHLD);
-    /* By default SIGTSTP would stop pawlctl, but not the command. */
+    /*
+     * Handle SIGTSTP, because by default it would stop pawlctl but not the
+     * command.
+     */
     add_unless_ignored(&set, SIGTSTP);
     c->signals = open_signals(&set);
-    sigaddset(&set, SIGTTOU); /* else tcsetpgrp() would stop pawlctl */
+    /* Block SIGTTOU, or tcsetpgrp() would stop pawlctl. */
+    sigaddset(&set, SIGTTOU);
     sigprocmask(SIG_BLOCK, &set, before);
 }
 

@@ -245,7 +245,8 @@ static void *run_asker(void *context)
 
     o.call_timeout_ms = (uint32_t)asker->timeout_ms;
     p = pawl_open(&o, NULL);
-    ASSERT(p != NULL); /* ctl->pawl has the same options */
+    /* pawl_open() cannot fail, because ctl->pawl has the same options. */
+    ASSERT(p != NULL);
     a->code = asker->ask(asker->ctl, p, a);
     a->end_ms = clock_ms();
     if (a->code != PAWL_OK && a->error == NULL) {
@@ -385,7 +386,8 @@ enum pawl_status ctl_ask_health(const struct ctl *ctl, struct pawl *p,
     a->error = mem_strdup(ctl_without_endpoint(pawl_error(p), a->endpoint));
     pawl_set_call_timeout(p, ctl_scaled_ms(ctl, EXPLAIN_TIMEOUT_MS));
     (void)ctl_ask_status(ctl, p, a); /* a->status is NULL if it fails */
-    (void)ctl_note_leaderless(a);    /* else the error of the read stays */
+    /* If the endpoint has a leader, the error of the read stays. */
+    (void)ctl_note_leaderless(a);
     return st;
 }
 
@@ -477,7 +479,7 @@ static void describe_exchange(struct ctl_printer *p, const void *result)
     ctl_message_fields(request, e->request, NULL);
     for (struct ctl_field *f = request; f->type != CTL_TYPE_END; f++) {
         f->json = CTL_NEVER;
-        /* Arguments are repeated as they were given, also with --hex. */
+        /* Arguments are printed as they were given, also with --hex. */
         f->type = f->type == CTL_TYPE_BYTES ? CTL_TYPE_TEXT : f->type;
     }
     ctl_message(p, e->response, request, e->text);

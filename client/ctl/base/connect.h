@@ -48,7 +48,7 @@ uint32_t ctl_scaled_ms(const struct ctl *ctl, uint32_t ms);
 /* One of the errors in a StatusResponse, which etcd's API has only as texts. */
 struct ctl_status_error {
     enum { CTL_OTHER_ERROR, CTL_NO_LEADER, CTL_NO_SPACE, CTL_OTHER_ALARM } kind;
-    uint64_t member; /* that has the alarm */
+    uint64_t member; /* the member that has the alarm */
     char alarm[16];
 };
 struct ctl_status_error ctl_parse_status_error(const char *text);
@@ -63,14 +63,18 @@ const char *ctl_without_endpoint(const char *error, const char *endpoint);
 void ctl_explain_failure(const struct ctl *ctl, const struct pawl *p);
 /* Prints why the last call failed. */
 int ctl_fail(struct ctl *ctl, enum pawl_status status);
-/* ctl_fail() unless status is PAWL_OK. Then the result is CTL_OK, or CTL_FAILED
- * if the output could not be written. */
+/*
+ * Calls ctl_fail() unless status is PAWL_OK. With PAWL_OK the result is CTL_OK,
+ * or CTL_FAILED if the output could not be written.
+ */
 int ctl_finish(struct ctl *ctl, enum pawl_status status);
 /* Prints the result of the last call and frees it, or prints why it failed. */
 int ctl_report(struct ctl *ctl, enum pawl_status status, ctl_describe *describe,
                void *result);
-/* The same, but after a success it first prints format, if the output is for
- * people. */
+/*
+ * As ctl_report(), but after a success it first prints format, if the output is
+ * for people.
+ */
 int ctl_report_with(struct ctl *ctl, enum pawl_status status,
                     ctl_describe *describe, void *result, const char *format,
                     ...) __attribute__((format(printf, 5, 6)));

@@ -101,7 +101,7 @@ int ctl_error(const struct ctl *ctl, const char *format, ...)
     size = vasprintf(&text, format, ap);
     va_end(ap);
     ASSERT(size >= 0);
-    fprintf(ctl->err, "Error: %s\n", text); /* in one write */
+    fprintf(ctl->err, "Error: %s\n", text); /* Print the line in one write. */
     free(text);
     return CTL_FAILED;
 }
@@ -174,7 +174,7 @@ char *ctl_read_password(const struct ctl *ctl, const char *prompt)
         silent.c_lflag &= ~(tcflag_t)ECHO;
         fprintf(ctl->err, "%s", prompt);
         fflush(ctl->err);
-        /* Or the echo stays on. */
+        /* If this call fails, the input is still read, but with echo. */
         (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent);
     }
     size = getline(&line, &capacity, stdin);

@@ -18,8 +18,8 @@ enum ctl_exit {
     CTL_FAILED = 1,
     CTL_USAGE = 2,
     CTL_NOT_FOUND = 3,
-    CTL_DIFFERENT = 4,      /* compare */
-    CTL_WARNINGS_FOUND = 4, /* doctor */
+    CTL_DIFFERENT = 4,      /* from the verb compare */
+    CTL_WARNINGS_FOUND = 4, /* from the verb doctor */
     CTL_UNAVAILABLE = 5,
     CTL_MAYBE_APPLIED = 6,
     CTL_FENCED = 7,
@@ -45,7 +45,7 @@ struct ctl {
     size_t input_size;
     struct pawl_txn *txn;
     struct pawl_fence fence; /* its token is 0 for an unguarded write */
-    /* From ctl_open(). */
+    /* ctl_open() sets these fields. */
     char *user, *password; /* NULL: none */
     struct pawl *pawl;
     struct ctl_deferred *deferred; /* see ctl_defer() */
@@ -79,12 +79,15 @@ struct ctl_verb {
     const char *subname;   /* "grant", or NULL */
     const char *arguments; /* for the usage: "KEY [END]" */
     const char *summary;
-    const char *help;     /* paragraphs below the usage; may be NULL */
-    int min, max;         /* of arguments; max may be CTL_ANY */
-    const char *expected; /* for "expected ..."; NULL: arguments */
-    bool takes_command;   /* the words after "--" are not arguments */
-    bool is_local;        /* needs no connection */
-    bool names_member;    /* the first argument is a member: ctl->number */
+    const char *help; /* paragraphs below the usage; may be NULL */
+    int min, max;     /* the number of arguments; max may be CTL_ANY */
+    /*
+     * The text for the error "expected ..."; NULL: the field arguments is used.
+     */
+    const char *expected;
+    bool takes_command; /* the words after "--" are not arguments */
+    bool is_local;      /* needs no connection */
+    bool names_member;  /* the first argument is a member: ctl->number */
     size_t flags[CTL_FLAGS_MAX + 1]; /* the verb's own flags: CTL_FLAG() */
     int (*prepare)(struct ctl *ctl); /* checks, reads input; may be NULL */
     int (*run)(struct ctl *ctl);     /* NULL: ctl_run_method() */

@@ -32,7 +32,7 @@ struct save {
     struct pawl *p;
     const struct ctl_download_options *options;
     struct outfile file;
-    EVP_MD_CTX *hash; /* of all bytes so far */
+    EVP_MD_CTX *hash; /* the SHA-256 of all bytes so far */
     uint64_t bytes;
     uint64_t next_check; /* the value of bytes at the next check of space */
     bool has_database;   /* the database is complete; its hash is next */

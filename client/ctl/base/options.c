@@ -24,7 +24,7 @@ bool ctl_parse_int(const char *text, int64_t min, int64_t max, int64_t *out)
     long long value;
 
     if (!isdigit((unsigned char)text[0]) && text[0] != '-') {
-        return false; /* strtoll() would skip blanks */
+        return false; /* Reject leading blanks, which strtoll() would skip. */
     }
     errno = 0;
     value = strtoll(text, &end, 10);
@@ -48,7 +48,8 @@ bool ctl_parse_id(const char *text, int64_t *out)
     if (errno != 0 || *end != '\0' || value == 0) {
         return false;
     }
-    *out = (int64_t)value; /* ids may be negative: they are just bits */
+    /* An id may become negative here; only its bits matter. */
+    *out = (int64_t)value;
     return true;
 }
 
@@ -92,10 +93,12 @@ static time_t parse_date(const char *text)
     }
     normal = tm;
     utc = timegm(&normal);
-    if (rest == NULL || normal.tm_mon != tm.tm_mon) { /* such as February 30 */
+    /* Reject a day that does not exist, such as February 30. */
+    if (rest == NULL || normal.tm_mon != tm.tm_mon) {
         return -1;
     }
-    if (*rest == '.') { /* revisions have whole seconds */
+    /* Skip the fraction, because the times of revisions are whole seconds. */
+    if (*rest == '.') {
         rest += 1 + strspn(rest + 1, "0123456789");
     }
     if (*rest == '\0') {
@@ -136,7 +139,7 @@ struct ctl_kind {
     } words[7]; /* ends with NULL */
 };
 
-/* The field is an int or an enum. */
+/* Stores the value of the word in text. The field is an int or an enum. */
 static bool parse_word(const struct ctl_kind *k, const char *text, void *field)
 {
     for (size_t i = 0; k->words[i].name != NULL; i++) {
@@ -148,7 +151,7 @@ static bool parse_word(const struct ctl_kind *k, const char *text, void *field)
     return false;
 }
 
-/* text is NULL if a switch stands alone. */
+/* Parses text into the field. text is NULL if a switch has no value. */
 static bool parse_value(const struct ctl_kind *k, const char *text, void *field)
 {
     switch (k->type) {
@@ -521,8 +524,8 @@ void ctl_export_options(const struct ctl_options *o)
 const char *ctl_nearest(const char *word, const char *const *words, size_t n)
 {
     const char *nearest = NULL;
-    size_t best =
-        strlen(word) > 3 ? 3 : strlen(word); /* a match must be nearer */
+    /* A similar word must have a smaller edit distance than this. */
+    size_t best = strlen(word) > 3 ? 3 : strlen(word);
 
     for (size_t i = 0; i < n; i++) {
         size_t d = distance_between(word, words[i]);
@@ -583,14 +586,18 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
             end = stpcpy(end, f->argument != NULL ? ":" : "");
         }
     }
-    optind = 0; /* glibc: start afresh */
-    opterr = 0; /* the messages are ours */
+    optind = 0; /* 0 makes glibc restart its parser */
+    opterr = 0; /* pawlctl prints its own errors */
     while ((got = getopt_long(argc, argv, letters, options, NULL)) != -1) {
         const char letter[] = {'-', (char)optopt, '\0'};
         const struct ctl_flag *f;
         size_t i = 0;
 
-        if (got == '?') { /* optind is at the word of a letter, or after it */
+        /*
+         * An unknown letter is taken from optopt, because optind may be at its
+         * word or after it.
+         */
+        if (got == '?') {
             return unknown_flag(optopt != 0 ? letter : argv[optind - 1],
                                 options, list == NULL);
         }

@@ -17,7 +17,7 @@ enum ctl_format { CTL_SIMPLE, CTL_JSON, CTL_TABLE, CTL_FIELD_LINES };
  * point was given. */
 struct ctl_moment {
     int64_t revision;
-    int64_t time_s; /* since 1970 */
+    int64_t time_s; /* seconds since 1970 */
 };
 
 /* The values of all flags. Texts are borrowed from argv or the environment. */
@@ -56,11 +56,11 @@ struct ctl_options {
     int64_t ttl_s;   /* 0: not given */
     int64_t wait_ms; /* -1: not given */
     bool try_only, quiet;
-    const char *owner; /* of lock; NULL: user, host and process id */
-    int64_t token;     /* of lock-check; 0: none */
+    const char *owner; /* for lock; NULL: user, host and process id */
+    int64_t token;     /* for lock-check; 0: none */
     bool shared;
     int64_t permits, delay_s; /* 0: not given */
-    const char *reason;       /* of lock-break; NULL: not given */
+    const char *reason;       /* for lock-break; NULL: not given */
     bool listen;
     bool once, keys;
     bool interactive; /* txn */
@@ -69,7 +69,7 @@ struct ctl_options {
     bool learner, auto_promote;
     bool cluster; /* all members instead of the endpoints */
     /* user */
-    bool ask; /* for a password, on the terminal */
+    bool ask; /* ask for a password on the terminal */
     bool no_password, detail;
     const char *new_password; /* NULL: not given */
     /* snapshot save */
@@ -82,8 +82,10 @@ struct ctl_options {
     const char *out; /* NULL: not given */
 };
 
-/* A flag is named by the offset of its field. A list of flags ends with 0. That
- * is the offset of --endpoints, which is global and so is in no list. */
+/*
+ * A flag is named by the offset of its field. A list of flags ends with 0,
+ * which is the offset of --endpoints, which is global and so is in no list.
+ */
 #define CTL_FLAG(field) offsetof(struct ctl_options, field)
 
 /* The flags of a guarded write. */

@@ -24,7 +24,7 @@ FILE *ctl_memstream(char **text, size_t *size)
 {
     FILE *f = open_memstream(text, size);
 
-    ASSERT(f != NULL); /* no memory */
+    ASSERT(f != NULL); /* fails only without memory */
     return f;
 }
 
@@ -64,7 +64,10 @@ void ctl_print_escaped(FILE *out, struct pawl_bytes b)
         size_t n = printable_size(data + i, b.size - i);
 
         if (n == 0 || (data[i] == '\\' && i + 1 < b.size &&
-                       /* A literal \x would look like an escape. */
+                       /*
+                        * Escape the backslash of a literal \x, which would look
+                        * like an escape.
+                        */
                        data[i + 1] == 'x')) {
             fprintf(out, "\\x%02x", (unsigned char)data[i]);
             i++;
@@ -250,7 +253,7 @@ void ctl_json_text(FILE *out, struct pawl_bytes b)
 {
     struct json_object *s = json_object_new_string_len(b.data, (int)b.size);
 
-    ASSERT(s != NULL); /* no memory */
+    ASSERT(s != NULL); /* fails only without memory */
     fputs(json_object_to_json_string_ext(s, JSON_C_TO_STRING_NOSLASHESCAPE),
           out);
     json_object_put(s);
@@ -448,8 +451,8 @@ static struct libscols_table *table_new(const struct columns *columns)
 {
     struct libscols_table *t = scols_new_table();
 
-    ASSERT(t != NULL);                   /* no memory */
-    scols_table_enable_noencoding(t, 1); /* cell_text() does it */
+    ASSERT(t != NULL);                   /* fails only without memory */
+    scols_table_enable_noencoding(t, 1); /* cell_text() escapes the text */
     for (size_t i = 0; i < columns->n; i++) {
         const struct ctl_field *f = columns->list[i];
         bool is_amount =

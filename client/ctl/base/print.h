@@ -44,20 +44,20 @@ struct ctl_printer {
 typedef void ctl_describe(struct ctl_printer *p, const void *result);
 
 enum ctl_type {
-    CTL_TYPE_END, /* of an array of fields */
+    CTL_TYPE_END, /* ends an array of fields */
     CTL_TYPE_NUMBER,
     CTL_TYPE_UNSIGNED,
     CTL_TYPE_SIZE,     /* "25 kB"; a number in JSON */
-    CTL_TYPE_DURATION, /* of microseconds: "1.293ms", also in JSON */
+    CTL_TYPE_DURATION, /* microseconds, as "1.293ms", also in JSON */
     CTL_TYPE_TIME,     /* seconds since 1970, as a date, also in JSON */
     CTL_TYPE_LEASE,    /* 16 hex digits, none for 0; decimal in JSON */
-    CTL_TYPE_MEMBER,   /* or a cluster: hex; decimal in JSON */
+    CTL_TYPE_MEMBER,   /* a member or cluster id: hex; decimal in JSON */
     CTL_TYPE_BOOL,
     CTL_TYPE_TEXT,
     CTL_TYPE_BYTES,
     CTL_TYPE_FIELDS, /* an object in JSON; their columns are the record's */
     CTL_TYPE_RECORD,
-    CTL_TYPE_LIST, /* of records */
+    CTL_TYPE_LIST, /* a list of records */
     CTL_TYPE_TEXTS,
     CTL_TYPE_KEYS, /* struct pawl_bytes; null in JSON if there are none */
 };
@@ -65,7 +65,7 @@ enum ctl_type {
 /* All pointers are borrowed. The macros below set the type and its value. */
 struct ctl_field {
     const char *name;   /* NULL: it is only a column */
-    const char *column; /* NULL: tables do not have it */
+    const char *column; /* NULL: tables do not have this field */
     enum ctl_type type;
     enum { CTL_UNLESS_EMPTY, CTL_ALWAYS, CTL_NEVER } json;
     bool is_escaped; /* escaped in text too, not only in tables */
@@ -74,9 +74,9 @@ struct ctl_field {
     const struct ctl_field *fields;
     const void *items;
     size_t n, item_size;    /* item_size 0: the items are pointers to records */
-    ctl_describe *describe; /* of an item */
+    ctl_describe *describe; /* describes one item */
     const char *separator;  /* between items, except in JSON; NULL: none */
-    const char *suffix;     /* likewise, after each item */
+    const char *suffix;     /* after each item, except in JSON; NULL: none */
 };
 
 #define CTL_NUMBER(x) CTL_TYPE_NUMBER, .number = (uint64_t)(x)

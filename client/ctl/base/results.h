@@ -14,7 +14,7 @@ struct ctl_answer {
     const char *endpoint;
     enum pawl_status code;
     char *error;       /* NULL if code is PAWL_OK */
-    unsigned symptoms; /* of that error: see call/cause.h */
+    unsigned symptoms; /* the symptoms of that error: see call/cause.h */
     /* Each is NULL if it was not requested, or if that failed. */
     Etcdserverpb__StatusResponse *status;
     Etcdserverpb__HashKVResponse *hash;
@@ -33,7 +33,7 @@ struct ctl_answers {
 /* The members, and the answers to a request for their status. */
 struct ctl_members {
     const void *response;              /* any message with a field "members" */
-    const struct ctl_answers *answers; /* NULL: they were not asked */
+    const struct ctl_answers *answers; /* NULL: the members were not asked */
 };
 
 #define SHA256_BYTES 32

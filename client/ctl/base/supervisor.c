@@ -67,7 +67,7 @@ static void add_children_of_thread(struct ctl_tree *t, int threads,
                                    const char *thread,
                                    const struct ctl_tree *except)
 {
-    char text[4096]; /* "12 345 " */
+    char text[4096]; /* a list of pids, such as "12 345 " */
     pid_t pid = 0;
     ssize_t size;
     int fd;
@@ -75,7 +75,7 @@ static void add_children_of_thread(struct ctl_tree *t, int threads,
     snprintf(text, sizeof(text), "%s/children", thread);
     fd = openat(threads, text, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        return; /* it has ended */
+        return; /* the thread has ended */
     }
     while ((size = read(fd, text, sizeof(text))) > 0) {
         for (ssize_t i = 0; i < size; i++) {
@@ -104,7 +104,7 @@ static void add_children(struct ctl_tree *t, pid_t parent,
     snprintf(path, sizeof(path), "/proc/%d/task", (int)parent);
     fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
-        return; /* it has ended */
+        return; /* the process has ended */
     }
     while ((size = syscall(SYS_getdents64, fd, entries, sizeof(entries))) > 0) {
         for (long at = 0; at < size;) {
@@ -181,7 +181,9 @@ static void exec_command(const struct ctl_command *c, pid_t parent,
 
     setpgid(0, 0);
     if (foreground) {
-        /* The command may read the terminal. */
+        /*
+         * Put the command in the foreground, so that it may read the terminal.
+         */
         tcsetpgrp(STDIN_FILENO, getpid());
     }
     prctl(PR_SET_PDEATHSIG, SIGKILL);
@@ -302,7 +304,7 @@ static void supervise(struct supervision *s)
             (fds[0].revents != 0 && !ctl_supervisor_read(s->socket, &signal))) {
             signal_all(s, SIGKILL);
             kill_tree(NULL);
-            /* Children that /proc does not show. */
+            /* Also wait for the children that /proc does not show. */
             while (waitpid(-1, NULL, 0) > 0) {
             }
             return;
@@ -321,9 +323,11 @@ static void run(const struct ctl_command *c, int socket, bool foreground)
     sigset_t all;
     pid_t pid;
 
-    prctl(PR_SET_NAME, "lock-supervisor"); /* pkill pawlctl must not match it */
+    /* Rename the process, so that `pkill pawlctl` does not kill it. */
+    prctl(PR_SET_NAME, "lock-supervisor");
     prctl(PR_SET_CHILD_SUBREAPER, 1);
-    signal(SIGCHLD, SIG_DFL); /* if it is ignored, waitpid() reports nothing */
+    /* Reset SIGCHLD: if it is ignored, waitpid() reports nothing. */
+    signal(SIGCHLD, SIG_DFL);
     sigfillset(&all);
     sigprocmask(SIG_SETMASK, &all, NULL);
     setpgid(0, 0);
@@ -332,7 +336,11 @@ static void run(const struct ctl_command *c, int socket, bool foreground)
         exec_command(c, self, foreground);
     }
     if (pid > 0) {
-        setpgid(pid, pid); /* in both processes, to avoid a race */
+        /*
+         * The child does this too, so the group exists whichever process runs
+         * first.
+         */
+        setpgid(pid, pid);
         send_number(socket, pid);
         supervise(&(struct supervision){
             .socket = socket,
@@ -365,13 +373,16 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
         s->earlier = mem_alloc(1, sizeof(*s->earlier));
         find_tree(s->earlier, getpid(), NULL);
     }
-    fflush(NULL); /* else the child would write the buffers too */
+    fflush(NULL); /* Flush the buffers, or the child would write them too. */
     s->pid = fork();
     if (s->pid == 0) {
         close(fds[0]);
         run(command, fds[1], s->foreground);
     }
-    /* EAGAIN: the supervisor could not fork. */
+    /*
+     * If the supervisor has started but sends no pid, it could not fork: report
+     * EAGAIN.
+     */
     why = s->pid < 0 ? errno : EAGAIN;
     close(fds[1]);
     if (s->pid < 0 || !ctl_supervisor_read(s->socket, &s->command)) {
@@ -434,7 +445,8 @@ static void reap_as_init(pid_t child)
 
     while ((pid = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0) {
         if (pid == child && WIFSTOPPED(status)) {
-            kill(child, SIGCONT); /* no shell would continue it */
+            /* Continue the child, because no shell would do that. */
+            kill(child, SIGCONT);
         } else if (pid == child) {
             _exit(ctl_exit_code_of(status));
         }

@@ -18,9 +18,10 @@ struct ctl_command {
 
 struct ctl_supervisor {
     pid_t pid;
-    pid_t command;   /* its pid, which is also its process group */
-    int socket;      /* for ctl_supervisor_read(); ends with the supervisor */
-    bool foreground; /* the command's group is the foreground group */
+    pid_t command; /* its pid, which is also its process group */
+    /* For ctl_supervisor_read(); it closes when the supervisor ends. */
+    int socket;
+    bool foreground;          /* the command's group is the foreground group */
     struct ctl_tree *earlier; /* the children that pawlctl had before */
 };
 

@@ -20,7 +20,9 @@ static int run_enable(struct ctl *ctl)
     enum pawl_status st = ctl_call(ctl->pawl, "Auth/AuthEnable", NULL, &r);
 
     if (st == PAWL_REFUSED && ctl_last_cause(ctl->pawl) == CAUSE_NO_ROOT_ROLE) {
-        /* This fails if the role exists already. */
+        /*
+         * The result is ignored, because this fails if the role exists already.
+         */
         (void)ctl_call_words(ctl->pawl, "Auth/RoleAdd", (char *[]){root, NULL},
                              NULL);
         st = ctl_call_words(ctl->pawl, "Auth/UserGrantRole",

@@ -326,7 +326,7 @@ static int create_server(struct ctl *ctl, const char *name)
                              .hosts = hosts};
 
     for (size_t i = 0; i < n_all; i++) {
-        size_t first = 0; /* the first place of this host in the list */
+        size_t first = 0; /* the first index of this host in the list */
 
         hosts[r.n_hosts] =
             i < n_given ? ctl->arguments[i] : local_hosts[i - n_given];
@@ -569,7 +569,10 @@ static int save_new_ca(struct ctl *ctl, const struct cert *new, const char *old)
                ? replace_file(ctl, "ca.crt", both)
                : fail_file(ctl, "ca.key");
     if (code != CTL_OK) {
-        (void)rename("old-ca.key", "ca.key"); /* the first error is reported */
+        /*
+         * Undo the rename. If that fails too, only the first error is reported.
+         */
+        (void)rename("old-ca.key", "ca.key");
     }
     return code;
 }
@@ -613,7 +616,7 @@ static bool is_unused(struct ctl *ctl, const char *old_ca)
     glob_t files = {0};
     bool is_unused = ca != NULL;
 
-    (void)glob("*.crt", 0, NULL, &files); /* a failure leaves it empty */
+    (void)glob("*.crt", 0, NULL, &files); /* a failure leaves files empty */
     for (size_t i = 0; ca != NULL && i < files.gl_pathc; i++) {
         const char *text = ctl_keep(ctl, read_file(files.gl_pathv[i]));
         const struct cert_info *info =

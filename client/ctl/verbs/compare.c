@@ -15,9 +15,11 @@
 #include "proto/base/arena.h"
 #include "proto/base/base.h"
 
-#define SHOWN_MAX 10       /* differences of each kind */
-#define DESCRIBED_MAX 200  /* characters that are shown of a description */
-#define PAGE_KEYS_FIRST 16 /* then it follows the size of the values */
+/* The number of differences that are shown of each kind. */
+#define SHOWN_MAX 10
+#define DESCRIBED_MAX 200 /* characters that are shown of a description */
+/* The keys in the first page. Later pages depend on the size of the values. */
+#define PAGE_KEYS_FIRST 16
 #define PAGE_KEYS_MAX 4096
 #define PAGE_BYTES ((size_t)4 << 20)
 #define PROGRESS_MS 2000
@@ -25,7 +27,7 @@
 enum kind { LEASES, USERS, ROLES, KINDS };
 
 struct summary {
-    struct pawl_get_result *keys; /* their count, and the revision */
+    struct pawl_get_result *keys; /* the number of keys, and the revision */
     /* NULL for etcd 3.4, which lacks this method. */
     Etcdserverpb__AuthStatusResponse *auth;
     struct names {
@@ -35,7 +37,7 @@ struct summary {
 };
 
 struct store {
-    const char *label; /* "first" */
+    const char *label; /* "first" or "second" */
     struct pawl *pawl;
     struct summary before;
 };
@@ -44,9 +46,9 @@ struct comparison {
     struct ctl *ctl;
     struct arena arena; /* for the names in summaries */
     struct store stores[2];
-    enum pawl_status status; /* of the first request that failed */
+    enum pawl_status status; /* the status of the first request that failed */
     int64_t n_differences;
-    int64_t n_of_kind; /* since the present kind began */
+    int64_t n_of_kind; /* the differences in the kind that is being compared */
     uint64_t progress_ms;
 };
 
@@ -363,7 +365,10 @@ static struct pawl_get_result *read_page(struct comparison *c,
     *limit = o.limit;
     if (succeeded(c, s, st) && page->more && page->n_kvs > 0) {
         *end = page->kvs[page->n_kvs - 1].key;
-        end->size++; /* a key and a zero byte is the next possible key */
+        /*
+         * The key with the zero byte that follows it is the next possible key.
+         */
+        end->size++;
     }
     return page;
 }
@@ -429,12 +434,13 @@ static enum pawl_status describe_lease(struct pawl *p, char *name, FILE *out)
     int64_t id = 0;
     enum pawl_status st;
 
-    (void)ctl_parse_id(name, &id); /* list_leases() has printed it */
+    /* This cannot fail, because list_leases() has printed the id. */
+    (void)ctl_parse_id(name, &id);
     st = pawl_lease_time_to_live(p, id, true, &r);
     if (st != PAWL_OK) {
         return st;
     }
-    /* The result is ours, so its keys may be sorted in place. */
+    /* This function owns the result, so its keys may be sorted in place. */
     qsort((void *)(uintptr_t)r->keys, r->n_keys, sizeof(*r->keys), by_bytes);
     fprintf(out, "TTL %" PRId64 " s, %zu keys", r->granted_ttl_s, r->n_keys);
     for (size_t i = 0; i < r->n_keys; i++) {
@@ -526,7 +532,7 @@ static void compare_item(struct comparison *c, enum kind k, char *name)
         const struct store *s = &c->stores[i];
         FILE *f = ctl_memstream(&texts[i], &sizes[i]);
 
-        /* C->status is checked below. */
+        /* A failure is stored in c->status, which is checked below. */
         (void)succeeded(c, s, kinds[k].describe(s->pawl, name, f));
         fclose(f);
     }

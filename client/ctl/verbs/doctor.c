@@ -23,8 +23,9 @@ struct doctor {
     struct arena arena;          /* for texts */
     struct ctl_answer **answers; /* the answers of --endpoints come first */
     size_t n_answers, n_given;
-    bool is_served;                  /* a linearizable read has succeeded */
-    const struct ctl_answer *source; /* of the cluster's problems; or NULL */
+    bool is_served; /* a linearizable read has succeeded */
+    /* The answer from which the cluster's problems are taken; or NULL. */
+    const struct ctl_answer *source;
     Pawl__V1__Problem *problems;
     size_t n_problems;
     size_t counts[SEVERITY(ERROR) + 1];
@@ -124,7 +125,8 @@ static void add(struct doctor *d, Pawl__V1__Problem p)
 {
     size_t place = 0;
 
-    if ((unsigned)p.severity > SEVERITY(ERROR)) { /* of a later version */
+    /* A later version of pawld may have more severities. */
+    if ((unsigned)p.severity > SEVERITY(ERROR)) {
         p.severity = SEVERITY(ERROR);
     }
     for (size_t i = 0; i < d->n_problems; i++) {
@@ -311,8 +313,10 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
                           : is_down && s == N_SYMPTOMS) {
         return;
     }
-    /* The cluster reports this member as running. It was not among --endpoints,
-     * so this machine may not be meant to reach it. */
+    /*
+     * Make this only a note if the cluster reports this member as running. It
+     * was not among --endpoints, so this machine may not be meant to reach it.
+     */
     if (!is_given && a->status == NULL && d->source != NULL && !is_down) {
         p.severity = SEVERITY(NOTE);
     }
@@ -342,7 +346,7 @@ static void add_status_errors(struct doctor *d, const struct ctl_answer *a)
 
 static void add_endpoint_problems(struct doctor *d)
 {
-    const struct ctl_answer *first = NULL; /* with a status */
+    const struct ctl_answer *first = NULL; /* the first answer with a status */
 
     for (size_t i = 0; i < d->n_answers; i++) {
         const struct ctl_answer *a = d->answers[i];
@@ -442,7 +446,7 @@ static int run_doctor(struct ctl *ctl)
 {
     struct doctor d = {.ctl = ctl};
     struct ctl_answers given = ask_all(&d), others;
-    /* Owns the endpoint names in given. */
+    /* Keep this handle, because it owns the endpoint names in given. */
     struct pawl *first_handle = ctl->pawl;
 
     arena_init(&d.arena);

@@ -81,7 +81,8 @@ static enum pawl_status read_page(struct ctl *ctl, struct history *h)
         ARRAY_PUSH(h->changes, h->n_changes, h->capacity, r->changes[i]);
     }
     ctl_defer(ctl, pawl_free, r);
-    h->header = o.before == 0 ? r->header : h->header; /* of the first page */
+    /* Keep the header of the first page. */
+    h->header = o.before == 0 ? r->header : h->header;
     h->more = r->more;
     h->compact_revision = r->compact_revision;
     return PAWL_OK;

@@ -32,7 +32,7 @@
 
 struct notice {
     const struct ctl *ctl;
-    const char *name; /* of the lock */
+    const char *name; /* the name of the lock */
     struct pawl *pawl;
     bool is_election;
     pthread_t thread;
@@ -118,7 +118,8 @@ static void notice_start(struct notice *n)
     o.connect_timeout_ms = o.call_timeout_ms =
         ctl_scaled_ms(ctl, NOTICE_CHECK_MS);
     o.in_order = false;
-    n->pawl = pawl_open(&o, NULL); /* ctl->pawl has the same options */
+    /* This cannot fail, because ctl->pawl has the same options. */
+    n->pawl = pawl_open(&o, NULL);
     n->stop = eventfd(0, EFD_CLOEXEC);
     ASSERT(n->pawl != NULL && n->stop >= 0);
     pawl_start_thread(&n->thread, run_notice, n);
@@ -383,9 +384,11 @@ static int prepare_break(struct ctl *ctl)
     return parse_token(ctl);
 }
 
-/* Each holder is broken by its token, so a client that gets the lock meanwhile
- * keeps it. Orphaned waiters are broken too, because they may have become
- * holders in the cluster from before the recovery. */
+/*
+ * Each holder's lock is broken by its token, so a client that gets the lock
+ * meanwhile keeps it. Orphaned waiters are broken too, because they may have
+ * become holders in the cluster from before the recovery.
+ */
 static int run_break(struct ctl *ctl)
 {
     const struct ctl_options *o = &ctl->options;

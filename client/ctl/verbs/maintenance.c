@@ -26,7 +26,8 @@ static int report_all(struct ctl *ctl, ctl_ask *ask, ctl_describe *describe)
             continue;
         }
         code = ctl_exit_of(all.list[i].code);
-        if (describe != ctl_health_answer) { /* that prints errors itself */
+        /* ctl_health_answer prints the errors itself. */
+        if (describe != ctl_health_answer) {
             ctl_error(ctl, "%s", all.list[i].error);
         }
     }
@@ -196,7 +197,9 @@ static int run_freeze(struct ctl *ctl)
     enum pawl_status st;
 
     m.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
-    /* The id in the request stays 0, which is not the id of any member. */
+    /*
+     * The member id in the request stays 0, which is not the id of any member.
+     */
     m.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT;
     st = ctl_call(ctl->pawl, "Maintenance/Alarm", &m, NULL);
     if (st != PAWL_OK) {

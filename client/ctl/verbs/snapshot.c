@@ -86,7 +86,7 @@ static int print_status(struct ctl *ctl, const char *path)
 
 struct progress {
     FILE *terminal;
-    int percent; /* printed last */
+    int percent; /* the percentage that was printed last */
 };
 
 static void print_progress(void *context, uint64_t received, uint64_t remaining)
@@ -137,7 +137,10 @@ static int save(struct ctl *ctl, const char *path)
     if (outfile_is_stream(path)) {
         st = ctl_download(ctl->pawl, path, &o);
     } else {
-        /* A signal may end pawlctl only after the temporary file is removed. */
+        /*
+         * Block the signals, so that one ends pawlctl only after the temporary
+         * file is removed.
+         */
         o.cancel_fd = ctl_child_block();
         st = ctl_download(ctl->pawl, path, &o);
         close(o.cancel_fd);
@@ -167,7 +170,8 @@ static int save_to_directory(struct ctl *ctl, const char *directory)
     }
     if (report_saved(ctl, path) != CTL_OK) {
         fprintf(ctl->err, "%s is removed, older backups stay\n", path);
-        (void)unlink(path); /* the next run would count it as a backup */
+        /* Remove the file, or the next run would count it as a backup. */
+        (void)unlink(path);
         return CTL_FAILED;
     }
     return ctl_backups_remove_old(ctl, directory, name, ctl->options.keep);
@@ -204,7 +208,7 @@ static int run_save(struct ctl *ctl)
         return save_to_directory(ctl, path);
     }
     code = save(ctl, path);
-    /* A stream gets only the backup. */
+    /* If the backup goes to a stream, print no summary after it. */
     if (code == CTL_OK && !outfile_is_stream(path)) {
         code = report_saved(ctl, path);
     }

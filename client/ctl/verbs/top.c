@@ -25,9 +25,13 @@
 
 struct top {
     struct ctl *ctl;
-    int columns; /* of the output */
+    int columns; /* the width of the output */
     Etcdserverpb__MemberListResponse *members;
-    struct ctl_answers now, before; /* of those members that have an address */
+    /*
+     * The answers of this round and of the previous one, from the members that
+     * have an address.
+     */
+    struct ctl_answers now, before;
 };
 
 static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
@@ -92,7 +96,7 @@ static bool take_members(struct top *t, const struct ctl_answers *r)
 /* ---- the screen ---------------------------------------------------------- */
 
 #define CELL_BYTES 32
-#define COLUMNS 80 /* unless a terminal has more */
+#define COLUMNS 80 /* the width, unless a terminal is wider */
 #define NAME_COLUMNS_MAX 16
 #define ROW "%-*.*s  %-11s %7s %7s %7s %6s  %-7s "
 
@@ -159,7 +163,10 @@ static void print_member(FILE *out, const struct top *t, int name_width,
 {
     char lag[CELL_BYTES] = "-", size[CELL_BYTES] = "-", space[CELL_BYTES] = "-";
     char rate[CELL_BYTES] = "-";
-    /* Several members may advertise the same Unix socket or address. */
+    /*
+     * Check who has responded, because several members may advertise the same
+     * Unix socket or address.
+     */
     bool is_own =
         a != NULL && a->status != NULL && a->status->header->member_id == m->id;
     bool is_other = a != NULL && a->status != NULL && !is_own;
@@ -367,7 +374,8 @@ static void draw(struct top *t, bool in_place)
     size_t size;
     FILE *f = ctl_memstream(&long_lines, &size);
 
-    (void)ioctl(fileno(out), TIOCGWINSZ, &window); /* 0: unknown */
+    /* On failure the size stays 0, which means unknown. */
+    (void)ioctl(fileno(out), TIOCGWINSZ, &window);
     t->columns = window.ws_col > COLUMNS ? window.ws_col : COLUMNS;
     print_text(f, t);
     fclose(f);
@@ -443,7 +451,10 @@ static int check_quorum(struct top *t)
     return CTL_UNAVAILABLE;
 }
 
-/* The rates need two rounds. */
+/*
+ * Prints the overview once. That takes two rounds, because the rates are
+ * differences.
+ */
 static int print_once(struct top *t)
 {
     int code = next_round(t);

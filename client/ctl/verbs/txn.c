@@ -192,7 +192,11 @@ static bool add_operation(struct ctl *line, struct pawl_txn *t)
 {
     const struct ctl_verb *v = line->verb;
 
-    if (strcmp(v->name, "put") == 0) { /* its value is never read from input */
+    /*
+     * Within a transaction, the value of a put is never read from standard
+     * input.
+     */
+    if (strcmp(v->name, "put") == 0) {
         struct pawl_put_options put = ctl_put_options(line);
 
         if (line->n != (put.ignore_value ? 1 : 2)) {
@@ -264,7 +268,8 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
 
 enum part { COMPARISONS, SUCCESS, FAILURE, N_PARTS };
 
-#define DEPTH_MAX 16 /* of nested transactions: they are read by recursion */
+/* The limit for nested transactions, which are read by recursion. */
+#define DEPTH_MAX 16
 
 static bool read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t, int depth);
 

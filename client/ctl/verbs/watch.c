@@ -26,7 +26,8 @@
  * each value in memory until pawlctl ends. */
 struct environment {
     struct arena arena;
-    char **variables; /* n of them; the texts are in environ or in the arena */
+    /* N variables; the texts are in environ or in the arena. */
+    char **variables;
     size_t n;
     FILE *err;
 };
