@@ -156,7 +156,7 @@ static struct past past_of(const struct raft *r)
 }
 
 #ifdef PAWL_SLOW_ASSERTS
-/* Returns true if nothing that the scan depends on has changed. */
+/* Returns true if nothing that check_log_scan() depends on has changed. */
 static bool is_as_before(const struct raft *r)
 {
     const struct past *p = &r->past;
@@ -172,7 +172,8 @@ static bool is_as_before(const struct raft *r)
 static void check_log_scan(const struct raft *r)
 {
     raft_index last = log_last_index(&r->log);
-    size_t uncommitted = 0, n_configs = 1; /* 1: the one at the log's start */
+    /* n_configs starts at 1, for the configuration at the log's start. */
+    size_t uncommitted = 0, n_configs = 1;
 
     for (raft_index i = log_first_index(&r->log); i <= last; i++) {
         const struct raft_entry *e = log_at(&r->log, i);

@@ -3,7 +3,7 @@
  */
 #include "raft/raft.h"
 
-/* Inline, so that the core links no library. */
+/* xxHash is compiled inline, so that the core links no library. */
 #define XXH_INLINE_ALL
 #define XXH_NO_STDLIB
 #include <xxhash.h>

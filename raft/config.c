@@ -119,7 +119,8 @@ bool raft_configuration_decode(struct raft_configuration *c,
     size -= n * SERVER_BYTES;
     if (version == VERSION_LEASE) {
         c->lease_ms = (uint32_t)take(&at, &size, LEASE_BYTES, &ok);
-        ok = ok && c->lease_ms > 0; /* only one encoding is valid */
+        /* A lease of 0 must be encoded as version 1. */
+        ok = ok && c->lease_ms > 0;
     }
     extra = (size_t)take(&at, &size, TAIL_BYTES, &ok);
     c->n_servers = n;
@@ -484,7 +485,7 @@ bool config_history_truncate(struct config_history *h, raft_index from)
 {
     size_t old = h->n;
 
-    ASSERT(from > h->items[0].index); /* the first is always committed */
+    ASSERT(from > h->items[0].index); /* the first item is committed */
     while (h->items[h->n - 1].index >= from) {
         raft_configuration_release(&h->items[--h->n].configuration);
     }
@@ -493,7 +494,8 @@ bool config_history_truncate(struct config_history *h, raft_index from)
 
 void config_history_compact(struct config_history *h, raft_index index)
 {
-    size_t n = 0; /* items that a later one replaces by index */
+    /* The number of items that are superseded at or before index. */
+    size_t n = 0;
 
     while (n + 1 < h->n && h->items[n + 1].index <= index) {
         raft_configuration_release(&h->items[n++].configuration);

@@ -44,7 +44,6 @@ static void set_role(struct raft *r, enum raft_role to)
 static void set_leader(struct raft *r, raft_id leader)
 {
     if (r->leader_id != leader) {
-        /* Fail the reads first, while leader_id is still the old leader. */
         read_fail_all(r);
         r->leader_id = leader;
     }
@@ -92,7 +91,11 @@ void election_become_follower(struct raft *r, raft_term term, raft_id leader)
     ASSERT(term >= r->current_term);
     if (term > r->current_term) {
         set_term(r, term, 0);
-        set_leader(r, 0); /* fails reads, even if the same member leads again */
+        /*
+         * Clear the leader to fail the waiting reads, even if the same member
+         * leads again.
+         */
+        set_leader(r, 0);
     }
     set_leader(r, leader);
     if (r->role == RAFT_LEADER) {
@@ -149,7 +152,10 @@ void election_committed(struct raft *r)
     }
 }
 
-/* May the sender get our vote, as far as the logs are concerned (3.6.1)? */
+/*
+ * Returns true if the sender's log is up-to-date enough to get our vote
+ * (3.6.1), and this member does not abstain.
+ */
 static bool log_allows_vote(const struct raft *r, const struct raft_message *m)
 {
     return !raft_abstains(r) &&
@@ -347,7 +353,11 @@ void election_stable(struct raft *r)
     if ((r->role == RAFT_PRE_CANDIDATE || r->role == RAFT_CANDIDATE) &&
         !e->own_vote_counted && e->own_vote_batch <= r->log.stable_batch) {
         e->own_vote_counted = true;
-        election_reset_timer(r); /* the requests are sent only now */
+        /*
+         * Restart the timeout: the vote requests are sent only now that our own
+         * vote is on disk.
+         */
+        election_reset_timer(r);
         record_vote(r, r->config.id, true);
     }
 }
@@ -371,8 +381,11 @@ void election_pre_vote(struct raft *r, const struct raft_message *m)
         .log_index = grant ? 0 : raft_removal_index(r, m->from),
     };
 
-    if (response.term >
-        0) { /* a new member has term 0, which no message may carry */
+    /*
+     * A new member does not respond, because its term is 0, which no message
+     * may carry.
+     */
+    if (response.term > 0) {
         raft_send(r, response, 0);
     }
 }
@@ -432,9 +445,11 @@ static void leader_tick(struct raft *r)
         !config_is_sole_voter(raft_members(r), r->config.id)) {
         election_step_down(r);
     }
-    /* Check quorum (6.2): a leader that is partitioned from a quorum steps
-     * down. Checked at every tick, so that is n ticks after the last response
-     * (A14). */
+    /*
+     * Check quorum (6.2): a leader that is partitioned from a quorum steps
+     * down. The check runs at every tick, so the leader steps down n ticks
+     * after the last response (A14).
+     */
     if (!r->config.no_check_quorum && !replication_quorum_is_active(r)) {
         election_become_follower(r, r->current_term, 0);
         return;
@@ -476,8 +491,8 @@ void election_tick(struct raft *r)
         campaign(r, false);
     } else if (!is_voter(r)) {
         /*
-         * A voter clears leader_id when it campaigns. A learner never
-         * campaigns, but its clients must learn of a partition too.
+         * Forget the leader. A voter does that when it campaigns. A learner
+         * never campaigns, but its clients must learn of a partition too.
          */
         set_leader(r, 0);
     }
@@ -498,7 +513,8 @@ void raft_report_unreachable(struct raft *r, raft_id id)
     }
     r->election.lost_leader = id;
     r->election.lost_at = r->now;
-    r->election.elapsed = n; /* as if the leader had been inactive */
+    /* Act as if the leader had been inactive for an election timeout. */
+    r->election.elapsed = n;
     campaign_soon(r);
     check_all(r);
 }

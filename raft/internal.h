@@ -26,7 +26,9 @@
 
 /* ---- log.c --------------------------------------------------------------- */
 
-/* Disk work that raft_ready() has returned and raft_stable() not yet confirmed.
+/*
+ * A batch is the disk work of one raft_ready(). It is kept here until
+ * raft_stable() confirms that it is stable, that is, written and synced.
  */
 struct log_batch {
     uint64_t number;
@@ -35,7 +37,7 @@ struct log_batch {
      * when the log is truncated.
      */
     raft_index last_index;
-    uint64_t submitted_at;      /* tick */
+    uint64_t submitted_at;      /* tick at which raft_ready() returned it */
     struct raft_entry *entries; /* the batch's own copy of the entry structs */
     size_t capacity;
 };
@@ -55,7 +57,8 @@ struct deferred_free {
  *                 |                | written      | submitted   |
  */
 struct log {
-    struct raft_entry *slots; /* a window that slides to the right */
+    /* An array; its used part moves right with each compaction. */
+    struct raft_entry *slots;
     size_t capacity;
     size_t start; /* slots[start] is the entry at prev_index + 1 */
     size_t n;
@@ -66,16 +69,22 @@ struct log {
 
     raft_index submitted_index;
     raft_index stable_index;
-    raft_index
-        truncate_from; /* the next batch truncates the stored log; 0: no */
+    /*
+     * The next batch truncates the stored log from this index; 0: no
+     * truncation.
+     */
+    raft_index truncate_from;
 
     struct log_batch *batches; /* ring of unconfirmed batches, oldest first */
     size_t batches_capacity;
     size_t batches_head;
     size_t n_batches;
-    uint64_t last_batch;    /* the last submitted */
-    uint64_t stable_batch;  /* the last confirmed */
-    uint64_t restore_batch; /* the last that restarts the log; 0: none */
+    uint64_t last_batch;   /* number of the last submitted batch */
+    uint64_t stable_batch; /* number of the last confirmed batch */
+    /*
+     * Number of the last batch that restarts the log after a snapshot; 0: none.
+     */
+    uint64_t restore_batch;
 
     struct deferred_free *deferred; /* ascending by batch */
     size_t deferred_capacity;
@@ -89,10 +98,10 @@ void log_release(struct log *l);
 raft_index log_first_index(const struct log *l); /* may be last + 1: empty */
 raft_index log_last_index(const struct log *l);
 raft_term log_last_term(const struct log *l);
-/* prev_index <= i <= last */
+/* The term or checksum of entry i, for prev_index <= i <= the last index. */
 raft_term log_term(const struct log *l, raft_index i);
 uint64_t log_checksum(const struct log *l, raft_index i);
-/* first <= i <= last */
+/* Entry i, which must be in the log. */
 const struct raft_entry *log_at(const struct log *l, raft_index i);
 /* Is a log that ends with (index, term) at least as up-to-date as l (3.6.1)? */
 bool log_is_up_to_date(const struct log *l, raft_index index, raft_term term);
@@ -101,8 +110,10 @@ bool log_is_up_to_date(const struct log *l, raft_index index, raft_term term);
  * term. If there is none, returns min(from, prev_index).
  */
 raft_index log_find_term(const struct log *l, raft_index from, raft_term term);
-/* How many entries in [from, to] fit in bytes_max and n_max; at least one if
- * there is any. *bytes gets their size. */
+/*
+ * Returns how many entries of [from, to] fit in bytes_max and n_max; at least
+ * one, unless the range is empty. *bytes gets the size of their data.
+ */
 size_t log_fit(const struct log *l, raft_index from, raft_index to,
                size_t n_max, size_t bytes_max, size_t *bytes);
 
@@ -125,16 +136,21 @@ bool log_restore(struct log *l, raft_index index, raft_term term,
 bool log_is_restoring(const struct log *l);
 
 bool log_has_work(const struct log *l);
-/* Submit a batch with all that was not submitted yet, which may be nothing.
- * Fills batch, truncate_from, entries, n_entries of rd. */
+/*
+ * Submit a batch with all changes that were not submitted yet; it may be empty.
+ * Fills batch, truncate_from, entries and n_entries of rd.
+ */
 void log_next_batch(struct log *l, uint64_t now, struct raft_ready *rd);
 /*
  * Get the tick at which the oldest unconfirmed batch was submitted. Returns
  * false if there is no such batch.
  */
 bool log_oldest_batch(const struct log *l, uint64_t *submitted_at);
-/* The batch after which entry i is stable: 0 if it is now, last_batch + 1 if it
- * was not submitted yet. While the log is restoring, at least restore_batch. */
+/*
+ * The batch after which entry i is stable: 0 if it is stable already,
+ * last_batch + 1 if it was not submitted yet. While the log is restoring, at
+ * least restore_batch.
+ */
 uint64_t log_batch_of(const struct log *l, raft_index i);
 /* Record that a batch is synced. Returns false if that was known already. */
 bool log_stable(struct log *l, uint64_t batch);
@@ -181,7 +197,11 @@ uint64_t config_quorum_value(const struct raft_configuration *c,
 
 /* One configuration in the log. The history is truncated with the log. */
 struct config_at {
-    raft_index index; /* of the entry; the first one may be compacted */
+    /*
+     * Index of the configuration's entry, which may be compacted for the first
+     * item.
+     */
+    raft_index index;
     struct raft_configuration configuration;
 };
 
@@ -208,7 +228,10 @@ const struct raft_configuration *
 config_history_at(const struct config_history *h, raft_index index);
 raft_index config_history_index_at(const struct config_history *h,
                                    raft_index index);
-/* Restart with c at index. Configurations after it stay if keep_tail. */
+/*
+ * Restart the history with c at index. Later configurations stay if keep_tail
+ * is set.
+ */
 void config_history_restore(struct config_history *h, raft_index index,
                             const struct raft_configuration *c, bool keep_tail);
 /* Is there a configuration with after < index <= to? */
@@ -232,23 +255,30 @@ bool config_history_within(const struct config_history *h, raft_index after,
  *        next_index was compacted
  */
 struct inflight {
-    raft_index last_index; /* of the message's entries */
+    raft_index last_index; /* index of the append's last entry */
     size_t bytes;
 };
 
 struct progress {
     raft_id id;
     enum raft_progress_state state;
-    raft_index match_index; /* known to be synced on that member */
+    /* The last entry known to be synced on that member. */
+    raft_index match_index;
     raft_index next_index;  /* > match_index */
     bool probe_sent;        /* PROBE: an append has no response yet */
     bool nudge;             /* send an empty append, to detect a lost one */
     raft_index commit_sent; /* highest leader_commit sent in an append */
-    uint64_t retry_at;    /* SNAPSHOT: tick of the next request to the driver */
-    bool has_responded;   /* it has sent a message in this leader's term */
-    uint64_t active_at;   /* tick of its last message, or of progress_init() */
-    uint64_t moved_at;    /* tick of its last response to an append, or nudge */
-    uint64_t round_acked; /* newest read round that it confirmed */
+    /* SNAPSHOT: tick at which the driver is next asked to send a snapshot. */
+    uint64_t retry_at;
+    bool has_responded; /* it has sent a message in this leader's term */
+    uint64_t active_at; /* tick of its last message, or of progress_init() */
+    /*
+     * Tick of the last activity of appends: a response, a nudge, or an append
+     * sent into an empty window.
+     */
+    uint64_t moved_at;
+    /* Newest round of heartbeats that it has confirmed (read.c). */
+    uint64_t round_acked;
 
     struct inflight
         *window; /* ring of appends without response, oldest first */
@@ -290,11 +320,15 @@ bool progress_rejected(struct progress *p, raft_index rejected,
 
 /* ---- struct raft --------------------------------------------------------- */
 
-/* A message that waits for a batch, or only for the next raft_ready(). */
+/*
+ * A queued message. It waits until a batch is stable, or only for the next
+ * raft_ready().
+ */
 struct outgoing {
     struct raft_message message;
     uint64_t batch; /* send it when this batch is stable */
-    raft_term term; /* the term when it was queued; dropped in a later one */
+    /* The term when the message was queued; it is dropped in a later term. */
+    raft_term term;
 };
 
 struct outbox {
@@ -305,29 +339,34 @@ struct outbox {
 
 struct election {
     unsigned elapsed; /* ticks since the timer was reset */
-    /* In [election_ticks, 2 * election_ticks), unless the leader was lost. */
+    /*
+     * The election timeout in ticks: in [election_ticks, 2 * election_ticks),
+     * unless the leader was reported as unreachable.
+     */
     unsigned timeout;
     /*
      * The leader that was reported as unreachable; 0 if there is none, or if
      * there has been a leader since.
      */
     raft_id lost_leader;
-    uint64_t lost_at;      /* tick of that report */
-    uint8_t *granted;      /* one mark per server of the configuration */
-    uint8_t *not_rejected; /* likewise; 0 if that server rejected the request */
+    uint64_t lost_at; /* tick of that report */
+    /* For each server of the configuration: 1 if it granted its vote. */
+    uint8_t *granted;
+    /* For each server: 0 if it rejected the vote request. */
+    uint8_t *not_rejected;
     bool own_vote_counted;
-    uint64_t own_vote_batch;  /* our own vote counts once this is stable */
-    raft_id transferee;       /* leader: 0 if no transfer is under way */
-    uint64_t transfer_at;     /* tick of its start */
-    bool steps_down;          /* leader: step down if the transfer fails */
-    uint64_t step_down_since; /* tick of that decision */
+    uint64_t own_vote_batch; /* our own vote counts once this batch is stable */
+    raft_id transferee;      /* leader: 0 if no transfer is under way */
+    uint64_t transfer_at;    /* tick at which the transfer started */
+    bool steps_down;         /* leader: step down if the transfer fails */
+    uint64_t step_down_since; /* tick at which steps_down was set */
 };
 
 struct read_request {
     uint64_t context;
     raft_id from;          /* the member that waits for the response */
-    uint64_t requested_at; /* tick */
-    raft_index index;      /* the read index; set with round */
+    uint64_t requested_at; /* tick of its arrival */
+    raft_index index;      /* the read index; set together with round */
     uint64_t round;        /* the heartbeat round that confirms it */
 };
 
@@ -339,12 +378,14 @@ struct read_queue {
 };
 
 struct reads {
-    uint64_t round;              /* the newest round; rises over all terms */
-    struct read_queue requested; /* leader: [0, n_in_round) have a round */
+    /* The newest round of heartbeats; never reset, even in a new term. */
+    uint64_t round;
+    /* Leader: the waiting requests; the first n_in_round have a round. */
+    struct read_queue requested;
     size_t n_in_round;
     /* The first n_before_clock requests arrived before the clock was read. */
     size_t n_before_clock;
-    struct read_queue forwarded; /* follower: sent to leader_id */
+    struct read_queue forwarded; /* follower: requests sent to leader_id */
     struct raft_read_result *results;
     size_t n_results;
     size_t results_capacity;
@@ -362,15 +403,15 @@ struct lease {
      * can have a lease.
      */
     uint64_t deferral_ticks;
-    bool defers;          /* the clock was read since the election */
+    bool defers; /* the wait has begun: the clock was read since the election */
     uint64_t defers_from; /* the tick of that first reading */
     /* Ring of lease_ticks marks, for uncommitted entries. */
     struct lease_mark *marks;
     size_t head;
     size_t n;
-    uint64_t appended_at; /* tick of the newest entry */
+    uint64_t appended_at; /* tick at which the newest entry was appended */
     bool is_held;         /* an entry of this leader is committed */
-    /* The tick in which the newest such entry was appended. */
+    /* The tick at which this leader's newest committed entry was appended. */
     uint64_t held_since;
 };
 
@@ -378,8 +419,12 @@ struct lease {
  * replicating to it for a while, so that it receives that configuration. */
 struct removed {
     struct progress progress;
-    raft_index index; /* of the configuration that removes it */
-    uint64_t until;   /* tick; 0: that configuration is not yet committed */
+    raft_index index; /* index of the configuration that removes it */
+    /*
+     * Tick at which replication to it stops; 0 until that configuration is
+     * committed.
+     */
+    uint64_t until;
 };
 
 /* The state after the last call, for check.c. */
@@ -398,32 +443,38 @@ struct past {
 struct raft {
     struct raft_config config;
     struct rng rng;
-    uint64_t now;   /* ticks since the start: raft_tick() */
-    uint64_t clock; /* the same for leases: raft_clock() */
+    uint64_t now; /* ticks since the start: raft_tick() */
+    /* Ticks since the start for leases, counted by raft_clock(). */
+    uint64_t clock;
 
     raft_term current_term;
     raft_id voted_for;
     bool hard_state_dirty;     /* term or vote differ from the last batch */
-    uint64_t hard_state_batch; /* the batch that stores them */
+    uint64_t hard_state_batch; /* the batch that stores term and vote */
     raft_term term_stored;     /* the last term submitted to the disk */
     uint64_t term_batch;       /* the first batch that has term_stored */
     raft_index commit_stored;  /* the last submitted hard_state.commit */
 
     struct log log;
     struct config_history configs;
-    raft_index
-        config_checked; /* the last that membership_committed() handled */
-    bool was_member;    /* this member was in a committed configuration */
-    bool is_removed;    /* and is missing from a later committed one */
+    /* Index of the last configuration that membership_committed() handled. */
+    raft_index config_checked;
+    bool was_member; /* this member was in a committed configuration */
+    /* This member is missing from a later committed configuration. */
+    bool is_removed;
     raft_index commit_index;
     raft_index last_applied;
 
-    struct raft_snapshot *restore; /* being installed, or not yet stable */
-    bool is_installing;            /* between raft_restore_begin() and _end() */
+    /*
+     * The snapshot that is being installed, or whose new log is not yet stable.
+     */
+    struct raft_snapshot *restore;
+    bool is_installing; /* between raft_restore_begin() and _end() */
 
     enum raft_role role;
     raft_id leader_id;
-    raft_term abstain_term; /* see raft_abstains(); 0: it does not */
+    /* See raft_abstains(); 0: this member does not abstain. */
+    raft_term abstain_term;
     struct election election;
 
     /* Leader: progress[i] belongs to servers[i] of the configuration. */
@@ -432,7 +483,7 @@ struct raft {
     struct removed *removed;
     size_t n_removed;
     uint64_t *scratch;           /* 2 * n_progress values, for quorums */
-    raft_index term_first_index; /* the no-op of this term */
+    raft_index term_first_index; /* index of this term's no-op entry */
     size_t uncommitted_bytes;
     unsigned heartbeat_elapsed;
     bool heartbeat_due;       /* send heartbeats to all members */
@@ -441,7 +492,10 @@ struct raft {
     raft_index commit_sample; /* commit_index at tick sampled_at */
     uint64_t sampled_at;
 
-    raft_index leader_min_match; /* follower: from the last heartbeat */
+    /*
+     * Follower: the lowest match index of all members, from the last heartbeat.
+     */
+    raft_index leader_min_match;
     /* Follower: the log matches that of this term's leader up to this index. */
     raft_index leader_match;
     struct reads reads;
@@ -464,7 +518,7 @@ struct raft {
 enum {
     APPEND_ENTRIES_MAX = 16384,    /* entries in one message */
     COMMITTED_ENTRIES_MAX = 16384, /* committed entries of one raft_ready() */
-    COMMITTED_BYTES_MAX = 4 << 20, /* and their data */
+    COMMITTED_BYTES_MAX = 4 << 20, /* bytes of data in those entries */
     OUTBOX_MAX = 4096,             /* queued messages; more are dropped */
 };
 
@@ -498,7 +552,10 @@ void raft_append(struct raft *r, const struct raft_entry *e);
 void election_reset_timer(struct raft *r);
 /* leader is 0 if it is not known. */
 void election_become_follower(struct raft *r, raft_term term, raft_id leader);
-/* Handle a message whose term is too far ahead: step towards that term. */
+/*
+ * Handle a message whose term is too far ahead: a member without an active
+ * leader raises its own term part of the way.
+ */
 void election_approach(struct raft *r, raft_term term);
 void election_tick(struct raft *r);
 /* A sole voter campaigns without waiting for the election timer. */
@@ -560,7 +617,10 @@ bool replication_is_recent(const struct raft *r, const struct progress *p);
  * that are being removed. Returns NULL if there is none.
  */
 const struct progress *replication_choose_transferee(const struct raft *r);
-/* Leader: raise commit_index to what a quorum has, if that is allowed. */
+/*
+ * Leader: raise commit_index to the last entry that a quorum has synced, if
+ * that entry may be committed.
+ */
 void replication_commit(struct raft *r);
 /* The only function that changes commit_index. Lower values have no effect. */
 void replication_commit_to(struct raft *r, raft_index index);
@@ -573,7 +633,7 @@ void membership_committed(struct raft *r); /* commit_index has risen */
 void membership_continue_change(struct raft *r);
 /* Keep replicating for a while to a member that was removed. Takes over p. */
 void membership_add_removed(struct raft *r, struct progress *p);
-void membership_release_removed(struct raft *r); /* all of them */
+void membership_release_removed(struct raft *r);
 struct progress *membership_find_removed(const struct raft *r, raft_id id);
 /*
  * Another member reports that its committed configuration, at index, lacks this

@@ -111,8 +111,8 @@ static void drop_oldest(struct raft *r)
 }
 
 /*
- * r->clock may be outdated. Then the lease of this entry ends too early, which
- * is safe.
+ * The entry is recorded with r->clock, which may be outdated. Then the entry's
+ * lease ends too early, which is safe.
  */
 void lease_appended(struct raft *r, raft_index index)
 {
@@ -126,8 +126,10 @@ void lease_appended(struct raft *r, raft_index index)
         mark_at(r, l->n - 1)->last_index = index;
         return;
     }
-    /* Entries that are older than a lease are dropped: so there is at most one
-     * mark for each of lease_ticks. */
+    /*
+     * Drop the marks that are older than a lease, so that the ring needs at
+     * most lease_ticks marks.
+     */
     while (l->n > 0 &&
            r->clock - mark_at(r, 0)->tick >= r->config.lease_ticks) {
         drop_oldest(r);
@@ -145,7 +147,10 @@ void lease_committed(struct raft *r)
         l->is_held = true;
         l->held_since = mark_at(r, 0)->tick;
         if (mark_at(r, 0)->last_index > r->commit_index) {
-            break; /* other entries of that tick are not committed yet */
+            /*
+             * Keep the mark: other entries of that tick are not committed yet.
+             */
+            break;
         }
         drop_oldest(r);
     }

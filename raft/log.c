@@ -17,7 +17,8 @@
 enum {
     SLOTS_MIN = 64,
     BATCHES_MIN = 8,
-    BATCH_KEPT_MAX = 4096, /* entries; larger buffers are not kept for reuse */
+    /* A batch's buffer for more entries than this is not kept for reuse. */
+    BATCH_KEPT_MAX = 4096,
 };
 
 static const uint8_t *copy_data(const uint8_t *data, size_t size)
@@ -212,7 +213,8 @@ void log_truncate(struct log *l, raft_index from)
     }
     l->n -= (size_t)(last - from + 1);
 
-    if (from <= l->submitted_index) { /* it is on disk, or being written */
+    /* Entry `from` is on disk, or being written. */
+    if (from <= l->submitted_index) {
         if (l->truncate_from == 0 || from < l->truncate_from) {
             l->truncate_from = from;
         }
@@ -252,7 +254,8 @@ bool log_restore(struct log *l, raft_index index, raft_term term,
     size_t n = keeps_tail ? (size_t)(index - l->prev_index) : l->n;
 
     ASSERT(index > l->prev_index);
-    ASSERT(l->restore_batch <= l->stable_batch); /* one at a time */
+    /* Only one restore at a time. */
+    ASSERT(l->restore_batch <= l->stable_batch);
     for (size_t i = 0; i < n; i++) {
         free_later(l, l->slots[l->start + i].data);
     }

@@ -105,7 +105,8 @@ static void expire_removed(struct raft *r)
             d->until = r->now + 2 * (uint64_t)r->config.election_ticks;
         }
         /*
-         * With id 0 it is a member again, and replication.c has its progress.
+         * The id is 0 if the server was added again; replication.c has then
+         * taken its progress back.
          */
         if (d->progress.id == 0 || (d->until != 0 && r->now >= d->until)) {
             progress_release(&d->progress);
@@ -141,7 +142,11 @@ void membership_continue_change(struct raft *r)
 void membership_add_removed(struct raft *r, struct progress *p)
 {
     if (p->id == 0 || p->id == r->config.id) {
-        progress_release(p); /* id 0: still a member; or this member itself */
+        /*
+         * Nothing to keep: the server is still a member (id 0), or it is this
+         * member itself.
+         */
+        progress_release(p);
         return;
     }
     r->removed =

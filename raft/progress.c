@@ -106,7 +106,7 @@ bool progress_may_send(const struct progress *p, size_t window_bytes_max)
 void progress_sent(struct progress *p, size_t n, size_t bytes)
 {
     if (p->state == RAFT_PROGRESS_PROBE) {
-        p->probe_sent = true; /* the response sets next_index */
+        p->probe_sent = true; /* next_index stays until the response arrives */
         return;
     }
     ASSERT(p->state == RAFT_PROGRESS_REPLICATE);
@@ -121,7 +121,7 @@ bool progress_matched(struct progress *p, raft_index match)
     bool news = match > p->match_index;
 
     if (match < p->match_index) {
-        return false; /* outdated */
+        return false; /* an outdated response */
     }
     p->match_index = match;
     if (p->next_index <= match) {

@@ -109,7 +109,10 @@ struct raft *raft_new(const struct raft_config *config,
     ASSERT(config->inflight_bytes_max > 0);
     ASSERT(config->clock_tick_ms > 0);
     r->config = *config;
-    /* Members with equal seeds would time out at the same time: A18. */
+    /*
+     * Mix the id into the seed, because members with equal seeds would time out
+     * at the same time (A18).
+     */
     rng_init(&r->rng, config->seed ^ (config->id * 0x9e3779b97f4a7c15U));
     load_log(r, start);
     load_state(r, start);
@@ -159,7 +162,7 @@ void raft_append(struct raft *r, const struct raft_entry *e)
     /* A member uses the latest configuration at once, committed or not (4.1).
      */
     ok = raft_configuration_decode(&c, e->data, e->size);
-    ASSERT(ok); /* replication_append_is_sane() has checked it */
+    ASSERT(ok); /* replication_append_is_sane() has checked the entry */
     config_history_push(&r->configs, e->index, &c);
     replication_configure(r);
 }
@@ -490,7 +493,11 @@ void raft_clock(struct raft *r, uint64_t ticks)
     read_clock(r);
     lease_clock(r);
     if (r->role == RAFT_LEADER && !raft_has_committed_in_term(r)) {
-        replication_commit(r); /* leases of older leaders may have expired */
+        /*
+         * Try to commit, because the leases of older leaders may have expired
+         * by now.
+         */
+        replication_commit(r);
     }
     check_all(r);
 }
@@ -591,7 +598,11 @@ static bool is_consistent(const struct raft *r, const struct raft_message *m)
         }
     }
     if (m->term >= r->current_term && m->type == RAFT_HEARTBEAT) {
-        return m->commit <= log_last_index(&r->log); /* <= our match index */
+        /*
+         * A heartbeat's commit is at most our match index, so our log must have
+         * that entry.
+         */
+        return m->commit <= log_last_index(&r->log);
     }
     if (m->term >= r->current_term && m->type == RAFT_APPEND_ENTRIES) {
         return replication_append_is_sane(m);
@@ -599,7 +610,10 @@ static bool is_consistent(const struct raft *r, const struct raft_message *m)
     return true;
 }
 
-/* The sender has an older term: respond with ours, if it needs to know. */
+/*
+ * The sender has an older term. If the message is a request, reject it, so that
+ * the sender learns our term.
+ */
 static void respond_to_old_term(struct raft *r, const struct raft_message *m)
 {
     struct raft_message response = {.to = m->from, .reject = true};
@@ -647,7 +661,11 @@ static bool update_term(struct raft *r, const struct raft_message *m)
     if (m->term > r->current_term) {
         if (m->type == RAFT_REQUEST_VOTE && !m->force &&
             !r->config.no_check_quorum && election_leader_is_active(r)) {
-            return false; /* 4.2.3: do not update the term either */
+            /*
+             * Ignore the request and its term while there is an active leader
+             * (4.2.3).
+             */
+            return false;
         }
         election_become_follower(r, m->term, is_from_leader(m) ? m->from : 0);
     }

@@ -7,9 +7,9 @@
  *     raft_ready()      what to persist, what to send, what to apply
  *     raft_advance()    the driver has started all of it
  *
- * The core does no I/O, reads no clock, starts no thread and keeps no globals:
- * the same calls in the same order give the same result. Time is the number
- * of raft_tick() calls.
+ * The driver is the code that calls the core and does its I/O. The core does no
+ * I/O, reads no clock, starts no thread and keeps no globals: the same calls in
+ * the same order give the same result. Time is the number of raft_tick() calls.
  *
  * The core enforces Raft's rule on persistent state (dissertation, 3.8): a
  * vote, an acknowledgement, or any message of a new term stays in the core
@@ -30,9 +30,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-typedef uint64_t raft_id;    /* of a member; 0: none */
+typedef uint64_t raft_id;    /* identifies a member; 0: none */
 typedef uint64_t raft_term;  /* the first term is 1 */
-typedef uint64_t raft_index; /* of a log entry; the first is 1. 0: none */
+typedef uint64_t raft_index; /* position in the log, from 1; 0: none */
 
 enum raft_status {
     RAFT_OK = 0,
@@ -203,10 +203,10 @@ bool raft_configuration_is_quorum(const struct raft_configuration *c,
  * it does not go through the core. */
 struct raft_snapshot {
     raft_index index; /* the last entry that it includes */
-    raft_term term;   /* of that entry */
-    /* As of index: see raft_configuration_at(). */
+    raft_term term;   /* the term of that entry */
+    /* The configuration as of index: see raft_configuration_at(). */
     struct raft_configuration configuration;
-    uint64_t checksum; /* of the entry at index */
+    uint64_t checksum; /* the checksum of the entry at index */
 };
 
 /* ---- messages ------------------------------------------------------------ */
@@ -277,15 +277,21 @@ struct raft; /* opaque */
 
 struct raft_config {
     raft_id id;
-    /* For random election timeouts. Must differ for each member and start. */
+    /*
+     * The seed for random election timeouts. It must differ for each member and
+     * each start.
+     */
     uint64_t seed;
     unsigned election_ticks;  /* timeouts are random in [n, 2n) */
     unsigned heartbeat_ticks; /* < election_ticks */
-    size_t append_bytes_max;  /* entry data in one APPEND_ENTRIES */
+    /* The most bytes of entry data in one APPEND_ENTRIES. */
+    size_t append_bytes_max;
     /* The most appends without a response, for each follower. */
     size_t inflight_messages_max;
-    size_t inflight_bytes_max;    /* and their entry data */
-    size_t uncommitted_bytes_max; /* proposals beyond it get RAFT_BUSY */
+    /* The most bytes of entry data in those appends. */
+    size_t inflight_bytes_max;
+    /* Above this many uncommitted bytes, proposals get RAFT_BUSY. */
+    size_t uncommitted_bytes_max;
     /*
      * A leader whose disk has confirmed no write for this many ticks transfers
      * leadership, or steps down one election timeout later. It does not
@@ -304,8 +310,8 @@ struct raft_config {
      */
     unsigned clock_tick_ms;
     /*
-     * No member's clock runs faster than another's by more than this. Must be
-     * the same on every member.
+     * No member's clock runs faster than another's by more than this many
+     * thousandths. The value must be the same on every member.
      */
     unsigned lease_drift_permille;
     bool no_pre_vote;     /* tests of plain Raft only */
@@ -332,13 +338,13 @@ struct raft_start {
     raft_index first_prev_index; /* the last compacted entry; 0: none */
     raft_term first_prev_term;
     uint64_t first_prev_checksum;
-    /* As of first_prev_index; NULL if that is 0. */
+    /* The configuration as of first_prev_index; NULL if that index is 0. */
     const struct raft_configuration *configuration;
     const struct raft_entry *entries;
     size_t n_entries;
     /*
-     * The state machine's index. If it is below first_prev_index, see
-     * raft_needs_snapshot().
+     * The last entry that the state machine has applied. If this index is below
+     * first_prev_index, see raft_needs_snapshot().
      */
     raft_index last_applied;
     /*
@@ -365,8 +371,10 @@ void raft_free(struct raft *r); /* NULL is fine */
 
 /* ---- in ------------------------------------------------------------------ */
 
-/* One unit of time has passed, for timers. It may come late, and a process that
- * was stopped need not catch up on missed ticks. */
+/*
+ * One unit of time has passed, for timers. The call may come late, and a
+ * process that was stopped need not catch up on missed ticks.
+ */
 void raft_tick(struct raft *r);
 
 /*
@@ -542,7 +550,11 @@ struct raft_read_result {
  */
 struct raft_ready {
     /* Disk: write all of it in one transaction, in this order. */
-    uint64_t batch; /* for raft_stable(); each is one higher. 0: no disk work */
+    /*
+     * The number for raft_stable(); it rises by one with each batch. 0: no disk
+     * work.
+     */
+    uint64_t batch;
     /*
      * If not NULL, delete the stored log. It restarts after restore->index,
      * with that term and configuration.
@@ -558,7 +570,10 @@ struct raft_ready {
     const struct raft_message *messages;
     size_t n_messages;
 
-    /* State machine: apply in order. All are synced here and by a quorum. */
+    /*
+     * State machine: apply in order. All these entries are synced here and by a
+     * quorum.
+     */
     const struct raft_entry *committed;
     size_t n_committed;
 
@@ -594,7 +609,8 @@ raft_term raft_current_term(const struct raft *r);
 raft_id raft_voted_for(const struct raft *r);
 raft_index raft_commit_index(const struct raft *r);
 raft_index raft_last_applied(const struct raft *r);
-raft_index raft_first_index(const struct raft *r); /* after log compaction */
+/* The oldest entry that is not compacted. */
+raft_index raft_first_index(const struct raft *r);
 raft_index raft_last_index(const struct raft *r);
 raft_index raft_stable_index(const struct raft *r); /* the last synced entry */
 /*
@@ -602,9 +618,12 @@ raft_index raft_stable_index(const struct raft *r); /* the last synced entry */
  * call that changes r.
  */
 const struct raft_entry *raft_entry_at(const struct raft *r, raft_index i);
-/* Works for the last compacted entry too. Returns 0 if the entry is unknown. */
+/*
+ * The term or the checksum of entry i, which may be the last compacted entry.
+ * Returns 0 if the entry is unknown.
+ */
 raft_term raft_term_at(const struct raft *r, raft_index i);
-uint64_t raft_checksum_at(const struct raft *r, raft_index i); /* likewise */
+uint64_t raft_checksum_at(const struct raft *r, raft_index i);
 /* The newest configuration in the log, committed or not (4.1). */
 const struct raft_configuration *raft_configuration_now(const struct raft *r);
 /*
@@ -616,15 +635,15 @@ const struct raft_configuration *raft_configuration_at(const struct raft *r,
                                                        raft_index index);
 /*
  * Returns the index of the committed configuration if id is not in it, or 0 if
- * id is a member. A removed member that does not know it yet has a lower commit
- * index.
+ * id is a member. A member that has not yet learned of its removal has a commit
+ * index below the result.
  */
 raft_index raft_removal_index(const struct raft *r, raft_id id);
 /*
  * Returns true if this member was removed: it is not in a committed
  * configuration, but was in an earlier one. This is final, as ids are not
- * reused. The driver must store it: after a restart the core only knows it if
- * the log has the earlier configuration.
+ * reused. The driver must store this fact: after a restart the core can detect
+ * the removal only if the log has the earlier configuration.
  */
 bool raft_is_removed(const struct raft *r);
 /* Leader: can that learner become a voter without risk for the quorum? It must
@@ -646,7 +665,10 @@ bool raft_abstains(const struct raft *r);
  * snapshot of entry raft_first_index() - 1 or a later one, from any member.
  */
 bool raft_needs_snapshot(const struct raft *r);
-/* Returns true if a snapshot at index is useful: the log cannot provide it. */
+/*
+ * Returns true if a snapshot at index is useful, because this member cannot
+ * reach that state by applying committed entries of its own log.
+ */
 bool raft_wants_snapshot(const struct raft *r, raft_index index);
 /* True if this member's disk has confirmed no write for disk_stall_ticks. */
 bool raft_disk_is_stalled(const struct raft *r);
@@ -678,11 +700,14 @@ struct raft_progress {
     enum raft_progress_state state;
     raft_index match_index, next_index;
     size_t inflight_messages;
-    /* It has sent a message to this leader within the last election timeout. */
+    /*
+     * The member has sent a message to this leader within the last election
+     * timeout.
+     */
     bool recently_active;
     /*
-     * As recently_active; or it has sent no message yet, but this leader was
-     * elected within the last election timeout.
+     * True if recently_active is, and also if the member has sent no message
+     * yet, but this leader was elected within the last election timeout.
      */
     bool may_be_active;
 };

@@ -57,8 +57,8 @@ static struct read_request queue_pop(struct read_queue *q)
 }
 
 /*
- * Remove the request with that context. Responses mostly arrive in the order of
- * the requests, so the search is short.
+ * Remove the request with that context; returns false if there is none.
+ * Responses mostly arrive in the order of the requests, so the search is short.
  */
 static bool queue_take(struct read_queue *q, uint64_t context)
 {
@@ -165,7 +165,10 @@ void read_begin_round(struct raft *r)
         return;
     }
     if (lease_is_half_over(r) && !election_is_transferring(r)) {
-        raft_append_noop(r); /* reads alone do not extend the lease */
+        /*
+         * Renew the lease with a no-op, because reads alone do not extend it.
+         */
+        raft_append_noop(r);
     }
     serve_from_lease(r);
     if (reads->n_in_round == reads->requested.n) {
@@ -179,7 +182,10 @@ void read_begin_round(struct raft *r)
         q->index = r->commit_index;
     }
     r->round_due = true;
-    read_confirm(r); /* a sole voter is a quorum */
+    /*
+     * A sole voter confirms the round at once, since it is a quorum by itself.
+     */
+    read_confirm(r);
 }
 
 void read_confirm(struct raft *r)

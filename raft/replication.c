@@ -83,7 +83,8 @@ void replication_begin(struct raft *r)
 
 void replication_end(struct raft *r)
 {
-    r->leader_min_match = 0; /* until a heartbeat of the next leader */
+    /* Unknown until the next leader's first heartbeat. */
+    r->leader_min_match = 0;
     release_progress(r->progress, r->n_progress);
     r->progress = NULL;
     r->n_progress = 0;
@@ -181,7 +182,10 @@ void replication_commit(struct raft *r)
 
     ASSERT(r->role == RAFT_LEADER);
     if (!lease_may_commit(r)) {
-        return; /* an older leader may still serve reads from its lease */
+        /*
+         * Wait, because an older leader may still serve reads from its lease.
+         */
+        return;
     }
     for (size_t i = 0; i < r->n_progress; i++) {
         values[i] = r->progress[i].match_index;
@@ -346,7 +350,8 @@ static void handle_rejection(struct raft *r, struct progress *p,
      */
     raft_index hint = log_find_term(&r->log, m->reject_hint, m->log_term);
 
-    (void)progress_rejected(p, m->log_index, hint); /* may be outdated */
+    /* An outdated rejection is ignored. */
+    (void)progress_rejected(p, m->log_index, hint);
 }
 
 void replication_append_response(struct raft *r, const struct raft_message *m)
@@ -597,7 +602,10 @@ void replication_heartbeat(struct raft *r, const struct raft_message *m)
 {
     recognize_leader(r, m);
     r->leader_min_match = lower_of(m->log_index, r->log.stable_index);
-    /* The heartbeat's commit is at most our match index, so it is safe. */
+    /*
+     * The heartbeat's commit can be used without a check of the log, because it
+     * is at most our match index.
+     */
     replication_commit_to(r, m->commit);
     raft_send(r,
               (struct raft_message){

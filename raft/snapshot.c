@@ -51,7 +51,11 @@ void raft_snapshot_sent(struct raft *r, raft_id to, raft_index index, bool ok)
     ASSERT(!r->ready_pending);
     if (r->role != RAFT_LEADER || p == NULL ||
         p->state != RAFT_PROGRESS_SNAPSHOT) {
-        return; /* from an earlier term, or not needed any more */
+        /*
+         * Ignore the result: it is from an earlier term, or the snapshot is not
+         * needed any more.
+         */
+        return;
     }
     if (ok && index <= log_last_index(&r->log)) {
         index = index > p->match_index ? index : p->match_index;
@@ -199,7 +203,8 @@ void raft_restore_end(struct raft *r, bool ok)
         ASSERT(fits_our_log(r, s));
         if (raft_needs_snapshot(r) && log_holds(r, s) &&
             s->index <= r->log.stable_index) {
-            replication_commit_to(r, s->index); /* only the state was missing */
+            /* Keep the log: only the state machine was missing. */
+            replication_commit_to(r, s->index);
         } else {
             restore_log(r, s);
         }

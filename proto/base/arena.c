@@ -17,7 +17,7 @@
 
 struct arena_block {
     struct arena_block *older;
-    size_t size; /* of data */
+    size_t size; /* capacity of data, in bytes */
     alignas(max_align_t) unsigned char data[];
 };
 

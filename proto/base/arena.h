@@ -22,9 +22,10 @@ struct arena {
     unsigned char *next, *end;  /* free space in the newest block */
     /* For protobuf_c_message_unpack(); its free function does nothing. */
     ProtobufCAllocator allocator;
-    size_t bytes;          /* of all blocks */
+    size_t bytes;          /* total size of all blocks */
     struct budget *memory; /* see arena_count_in() */
-    size_t allocator_left; /* bytes until allocator returns NULL */
+    /* Bytes that allocator may still return; beyond them it returns NULL. */
+    size_t allocator_left;
     bool was_refused; /* allocator has returned NULL since the last reset */
 };
 
@@ -34,7 +35,10 @@ void arena_init(struct arena *a);
  * NULL they are no longer counted.
  */
 void arena_count_in(struct arena *a, struct budget *memory);
-/* Zeroed, aligned for any type, never NULL. Valid until reset or release. */
+/*
+ * Returns zeroed memory, aligned for any type, never NULL. It is valid until
+ * the arena is reset or released.
+ */
 void *arena_alloc(struct arena *a, size_t size);
 void *arena_copy(struct arena *a, const void *data, size_t size);
 char *arena_printf(struct arena *a, const char *format, ...)

@@ -54,10 +54,11 @@ struct buffer {
  * counted buffer belongs to the thread of its budget.
  */
 void buffer_count_in(struct buffer *b, struct budget *memory);
-void buffer_reserve(struct buffer *b, size_t more); /* capacity after size */
+/* Make room for `more` bytes after the content. */
+void buffer_reserve(struct buffer *b, size_t more);
 void buffer_append(struct buffer *b, const void *data, size_t size);
 void buffer_consume(struct buffer *b, size_t size); /* drop from the front */
-void buffer_shrink(struct buffer *b); /* free the capacity after size */
+void buffer_shrink(struct buffer *b); /* free the unused capacity */
 void buffer_release(struct buffer *b);
 
 /* Encode a number as a protobuf varint. Returns the number of bytes. */

@@ -4,11 +4,12 @@
  *
  *     server --- [user] --- address of a client --- connection
  *
- * Each level counts its own memory and that of all levels below it. There is
- * one rule: a client may hold as much as is left for others. So one address
- * gets at most half of the memory, and the next one at most half of the rest.
- * No number has to be chosen for each kind of thing: connections, streams,
- * watches, requests and responses are all memory.
+ * Each node of this tree is a level, a struct budget. It counts its own memory
+ * and that of all levels below it. There is one rule: a client may hold as much
+ * as is left for others. So one address gets at most half of the memory, and
+ * the next one at most half of the rest. No number has to be chosen for each
+ * kind of thing: connections, streams, watches, requests and responses are all
+ * memory.
  *
  * The same rule divides the share of an address among its connections, which
  * may belong to many clients behind a proxy. BUDGET_OWN_BYTES are always
@@ -40,13 +41,14 @@ struct budget_name;
  */
 struct budget {
     struct budget *parent; /* borrowed; NULL: this is the root */
-    size_t used;           /* bytes, also those of the levels below */
-    size_t peak;           /* the most that was used; the owner may lower it */
-    size_t max;            /* the limit; only the root has one */
+    size_t used;           /* bytes in use, including the levels below */
+    size_t peak; /* the highest value of used; the owner may lower it */
+    size_t max;  /* the limit; only the root has one */
     /* Private: */
     struct budget_name *parts; /* the levels below it that have names */
-    struct budget_name *name;  /* in the parts of its parent; NULL: none */
-    bool is_allocated;         /* by budget_open() */
+    /* This level's item in parent->parts; NULL: it has no name. */
+    struct budget_name *name;
+    bool is_allocated; /* budget_open() has allocated this struct */
     size_t n_open;
 };
 
@@ -60,8 +62,10 @@ struct budget *budget_open(struct budget *parent, const char *name);
 /* Open a client's level. peer is "10.0.0.7:51234"; user may be NULL. */
 struct budget *budget_open_client(struct budget *whole, const char *user,
                                   const char *peer);
-/* b stays valid for each caller that has counted something in it, until that is
- * subtracted. */
+/*
+ * Close the level. b stays valid for each caller that has counted bytes in it,
+ * until those bytes are subtracted.
+ */
 void budget_close(struct budget *b);
 
 /*
@@ -81,7 +85,7 @@ void budget_move(struct budget *b, struct budget *parent);
 size_t budget_room(const struct budget *b);
 /* How much this level could hold if no other level held anything. */
 size_t budget_share_max(const struct budget *b);
-/* Returns true if the level of a connection may hold more additional bytes. */
+/* Returns true if b, the level of a connection, has room for `more` bytes. */
 bool budget_allows(const struct budget *b, size_t more);
 
 #endif

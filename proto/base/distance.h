@@ -6,7 +6,10 @@
 
 #include <stddef.h>
 
-/* The number of characters to insert, delete or replace. */
+/*
+ * The edit distance: the number of characters to insert, delete or replace to
+ * turn a into b.
+ */
 size_t distance_between(const char *a, const char *b);
 
 #endif

@@ -11,8 +11,9 @@
 #define HOUR_MS 3.6e6
 
 /*
- * A number without a unit is multiplied by unit_ms. *ms is not negative, and
- * has no upper bound. Returns false if text is invalid.
+ * Parse a duration into *ms. A number without a unit is multiplied by unit_ms.
+ * *ms is not negative, and has no upper bound. Returns false if text is
+ * invalid.
  */
 bool duration_parse(const char *text, double unit_ms, double *ms);
 

@@ -6,8 +6,10 @@
 
 #include <stddef.h>
 
-/* fd must block. Returns 0, or an errno, which is then also in errno; a part of
- * the data may have been written. */
+/*
+ * Write all of data; fd must be in blocking mode. Returns 0, or an errno, which
+ * is then also in errno; a part of the data may have been written.
+ */
 int fdwrite_all(int fd, const void *data, size_t size);
 
 #endif

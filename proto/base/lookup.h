@@ -14,8 +14,8 @@
 struct lookup;
 
 /*
- * error is 0 or an errno. The callee frees result with net_free(). The lookup
- * is freed before done is called.
+ * The callback at the end of a lookup. error is 0 or an errno. The callee frees
+ * result with net_free(). The lookup is freed before done is called.
  */
 typedef void lookup_done(void *context, int error, struct addrinfo *result);
 
@@ -25,7 +25,7 @@ typedef void lookup_done(void *context, int error, struct addrinfo *result);
  */
 struct lookup *lookup_start(struct event_base *base, const char *address,
                             lookup_done *done, void *context);
-/* done will not be called. Frees l. */
+/* Free l; its done callback will not be called. */
 void lookup_cancel(struct lookup *l);
 
 #endif

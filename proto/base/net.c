@@ -199,7 +199,8 @@ static int remove_stale_socket(const struct addrinfo *ai)
     if (error == 0) {
         evutil_closesocket(fd);
     } else if (error == ECONNREFUSED) {
-        (void)unlink(path); /* bind() fails if the file is still there */
+        /* Ignore an error: bind() fails if the file is still there. */
+        (void)unlink(path);
     }
     return 0;
 }
@@ -278,7 +279,10 @@ void net_format(char *out, const struct sockaddr *address)
         break;
     case AF_INET6:
         in6 = (const struct sockaddr_in6 *)(const void *)address;
-        /* An IPv4 client of a port that is open for IPv6 too. */
+        /*
+         * Print a mapped address as IPv4. It belongs to an IPv4 client of a
+         * port that is open for IPv6 too.
+         */
         mapped = IN6_IS_ADDR_V4MAPPED(&in6->sin6_addr);
         inet_ntop(mapped ? AF_INET : AF_INET6,
                   &in6->sin6_addr.s6_addr[mapped ? 12 : 0], host, sizeof(host));

@@ -14,7 +14,7 @@
 /* Clients of Unix sockets have no address. They all have this name. */
 #define NET_UNIX_NAME "unix"
 
-/* Bytes on sockets. */
+/* The bytes that were received and sent on sockets. */
 struct net_traffic {
     uint64_t received, sent;
 };
@@ -62,7 +62,10 @@ void net_set_timeout(evutil_socket_t fd, uint64_t ms);
 
 /* Format as "127.0.0.1:51234"; out has NET_NAME_BYTES. */
 void net_format(char *out, const struct sockaddr *address);
-/* All addresses of the list, separated by spaces. The caller frees it. */
+/*
+ * Format all addresses of the list, separated by spaces. The caller frees the
+ * text.
+ */
 char *net_format_all(const struct addrinfo *ai);
 
 #endif

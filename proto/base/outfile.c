@@ -45,7 +45,8 @@ static int open_directory_of(const char *path, int flags, mode_t mode)
 
 static bool open_temporary(struct outfile *f, mode_t mode)
 {
-    if (access("/proc/self/fd", F_OK) == 0) { /* give_name() needs it */
+    /* give_name() needs /proc to link a file of O_TMPFILE. */
+    if (access("/proc/self/fd", F_OK) == 0) {
         f->fd = open_directory_of(f->path, O_TMPFILE | O_WRONLY, mode);
     }
     if (f->fd < 0) {
@@ -84,7 +85,8 @@ bool outfile_open(struct outfile *f, const char *path, mode_t mode)
      */
     if (stat(f->path, &old) == 0 &&
         fchown(f->fd, old.st_uid, old.st_gid) == 0) {
-        (void)fchmod(f->fd, old.st_mode & 0777); /* may be unsupported */
+        /* Ignore an error: the file system may not support permissions. */
+        (void)fchmod(f->fd, old.st_mode & 0777);
     }
     return true;
 }
@@ -112,7 +114,10 @@ static bool give_name(struct outfile *f)
     return f->has_name;
 }
 
-/* A directory that this user may write but not read cannot be synced. */
+/*
+ * Sync the directory that contains path. A directory that this user may write
+ * but not read cannot be synced; that counts as success.
+ */
 static bool sync_directory_of(const char *path)
 {
     int fd = open_directory_of(path, O_RDONLY | O_DIRECTORY, 0);
@@ -127,7 +132,8 @@ static bool sync_directory_of(const char *path)
 bool outfile_commit(struct outfile *f)
 {
     if (f->path == NULL) {
-        return fsync(f->fd) == 0 || errno == EINVAL; /* a pipe has no sync */
+        /* EINVAL is not a failure: a pipe cannot be synced. */
+        return fsync(f->fd) == 0 || errno == EINVAL;
     }
     if (fsync(f->fd) != 0 || !give_name(f) ||
         rename(f->temporary, f->path) != 0) {
@@ -145,7 +151,8 @@ void outfile_close(struct outfile *f)
         close(f->fd);
     }
     if (f->has_name) {
-        (void)unlink(f->temporary); /* the caller reports the first error */
+        /* Ignore an error, so that the caller reports the first one. */
+        (void)unlink(f->temporary);
     }
     free(f->path);
     free(f->temporary);

@@ -22,7 +22,7 @@
 struct outfile {
     int fd;
     char *path;      /* NULL: a stream, see outfile_is_stream() */
-    char *temporary; /* its name until the commit */
+    char *temporary; /* the file's name until the commit */
     bool has_name;   /* a file named temporary exists */
 };
 
@@ -35,12 +35,15 @@ bool outfile_is_stdout(const char *path);
 bool outfile_is_stream(const char *path);
 
 /*
- * Symbolic links are followed. An existing file is replaced by one with its
- * owner and permissions, if this user may set them. Otherwise the file gets
- * mode, less the umask.
+ * Open path for writing. Symbolic links are followed. An existing file is
+ * replaced by one with its owner and permissions, if this user may set them.
+ * Otherwise the file gets mode, less the umask.
  */
 bool outfile_open(struct outfile *f, const char *path, mode_t mode);
-/* Create a new file. If path exists, this or the commit fails with EEXIST. */
+/*
+ * Create a new file. If path exists, this function or the commit fails with
+ * EEXIST.
+ */
 bool outfile_create(struct outfile *f, const char *path, mode_t mode);
 bool outfile_write(struct outfile *f, const void *data, size_t size);
 bool outfile_commit(struct outfile *f);

@@ -8,7 +8,7 @@
 
 #include "proto/base/base.h"
 
-#define STEP ((size_t)32) /* between size classes */
+#define STEP ((size_t)32) /* bytes between two size classes */
 #define LARGEST (STEP * (POOL_CLASSES - 1))
 /* The most free blocks kept in each class: about 100 KiB to 4 MiB. */
 #define KEPT_MAX (4096 * POOL_KEEPS)

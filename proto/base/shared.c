@@ -8,7 +8,7 @@
 #include "proto/base/budget.h"
 
 struct shared {
-    struct buffer bytes; /* its budget is that of the first reference */
+    struct buffer bytes; /* counted in the budget of the oldest reference */
     TAILQ_HEAD(, shared_reference) references;
     bool has_creator;
 };

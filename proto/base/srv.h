@@ -15,7 +15,7 @@ struct srv_query {
     const char *service; /* "etcd-server" or "etcd-client" */
     const char *suffix;  /* NULL or "": none */
     const char *domain;
-    bool tls_only; /* only the first of the two names */
+    bool tls_only; /* look up only the name with -ssl */
 };
 
 /*

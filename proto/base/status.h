@@ -12,7 +12,7 @@
 #ifndef PAWL_STATUS_H
 #define PAWL_STATUS_H
 
-/* gRPC's codes, from its protocol description. */
+/* gRPC's status codes, from its protocol description. */
 enum grpc_code {
     GRPC_OK = 0,
     GRPC_CANCELLED = 1,

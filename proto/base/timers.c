@@ -8,8 +8,8 @@
 #include "proto/base/base.h"
 
 /*
- * libevent may fire a timer early, because it counts from the start of its
- * round or uses a coarse clock. Then the timer is set again.
+ * libevent may fire a timer early, because it counts from the start of its loop
+ * iteration or uses a coarse clock. Then the timer is set again.
  */
 static void on_event(evutil_socket_t fd, short what, void *context)
 {

@@ -15,7 +15,8 @@ struct timer {
     struct event event;
     uint64_t due_ms;
     bool is_set;
-    void (*fire)(struct timer *t); /* called once; t is not set any more */
+    /* Called once for each timer_set(), when is_set is false again. */
+    void (*fire)(struct timer *t);
 };
 
 /* Set or change a timer. It never fires before due_ms. t->fire must be set; t

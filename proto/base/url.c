@@ -11,8 +11,8 @@
 #include "proto/base/base.h"
 
 /*
- * DNS allows no longer host name. The limit matters because the URLs of all
- * members are in each configuration entry, and in the first message of a
+ * The longest host name that DNS allows. The limit matters because the URLs of
+ * all members are in each configuration entry, and in the first message of a
  * snapshot, which must be small.
  */
 #define HOST_BYTES_MAX 255
@@ -72,7 +72,8 @@ char *url_address(const char *text)
         return NULL;
     }
     address = mem_printf("%.*s", (int)size, host);
-    if (url_socket_path(address) != NULL) { /* "http://unix:file:1" */
+    /* Reject "http://unix:file:1", whose address would name a Unix socket. */
+    if (url_socket_path(address) != NULL) {
         free(address);
         return NULL;
     }
@@ -86,7 +87,10 @@ char *url_client_address(const char *text)
     if (path == NULL) {
         return url_address(text);
     }
-    /* etcd would decode '%', and end the path at '?' or '#'. */
+    /*
+     * Reject '%', '?' and '#', because etcd would decode '%', and end the path
+     * at the other two.
+     */
     return is_host(path, strlen(path)) && strlen(path) <= URL_PATH_BYTES_MAX &&
                    strpbrk(path, "%?#") == NULL
                ? mem_strdup(text)

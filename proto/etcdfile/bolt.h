@@ -35,7 +35,7 @@ typedef bool bolt_visit(void *context, struct slice key, struct slice value);
 
 enum bolt_status {
     BOLT_OK,
-    BOLT_STOPPED, /* by visit */
+    BOLT_STOPPED, /* visit has returned false */
     BOLT_NO_BUCKET,
     BOLT_DAMAGED, /* see error; some pairs may have been visited */
 };

@@ -22,8 +22,8 @@ struct walk {
     void *context;
     struct slice last_key;
     /*
-     * A valid tree has each page only once. This limit ends the walk even if
-     * the page ids form a cycle.
+     * How many bytes of pages the walk may still visit. A valid tree has each
+     * page only once, so this limit ends a walk whose page ids form a cycle.
      */
     size_t bytes_left;
 };
@@ -108,7 +108,10 @@ bool bolt_open(struct bolt *b, struct slice file)
 
 static bool walk_page(struct walk *w, uint64_t id, int depth);
 
-/* node starts at the element, and ends with the page and its overflow. */
+/*
+ * Visit the pair of one leaf element. node starts at that element, and extends
+ * to the end of the page and its overflow pages.
+ */
 static bool walk_leaf_element(struct walk *w, struct slice node)
 {
     struct leaf_element e;

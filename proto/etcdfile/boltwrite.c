@@ -23,7 +23,8 @@
 
 /* A key of a node, with its value (in a leaf) or its child (in a branch). */
 struct element {
-    size_t offset; /* of the key in the bytes of the list; the value follows */
+    /* Where the key is in the list's bytes; the value follows it. */
+    size_t offset;
     size_t key_size, value_size;
     uint64_t child;
 };
@@ -244,7 +245,7 @@ bool bolt_put(struct bolt_writer *w, size_t bucket, struct slice key,
 
     ASSERT(bucket < w->n_trees);
     t = &w->trees[bucket];
-    n = t->leaf.n; /* 0 only before the first pair */
+    n = t->leaf.n; /* n is 0 only before the first pair */
     if (key.size == 0 ||
         (n > 0 && slice_compare(key, list_key(&t->leaf, n - 1)) <= 0)) {
         return false;

@@ -21,7 +21,10 @@
 
 /* The newest minor version of etcd 3 whose files were tested. */
 #define MINOR_VERSION_MAX 7
-/* Page sizes are multiples of this, so any remainder of a file is its hash. */
+/*
+ * Page sizes are multiples of this number, so any bytes of a file beyond such a
+ * multiple are its hash.
+ */
 #define SECTOR_BYTES 512
 /*
  * Higher revisions are rejected, so that the revision cannot overflow after a
@@ -170,10 +173,14 @@ static bool read_meta(void *context, struct slice key, struct slice value)
     if (slice_is(key, "storageVersion")) {
         return check_version(f, value);
     }
-    if (slice_is(key, "consistent_index")) { /* etcd's restore writes it */
+    /* Pawl never writes this key, but etcd's restore does. */
+    if (slice_is(key, "consistent_index")) {
         f->is_of_pawl = false;
     }
-    /* A compaction that has begun counts: some of its rows are gone. */
+    /*
+     * A compaction that has only begun counts as finished, because some of its
+     * rows are gone.
+     */
     if (slice_is(key, ETCDFILE_COMPACTED) ||
         slice_is(key, ETCDFILE_COMPACTING)) {
         if (!parse_revision(value, &c)) {
@@ -226,7 +233,8 @@ static bool check(struct etcdfile *f)
     if (!bolt_open(&f->bolt, database)) {
         return fail(f, "it is damaged: %s", f->bolt.error);
     }
-    f->is_of_pawl = true; /* until meta shows a trace of etcd */
+    /* read_meta() clears this if etcd has opened the file. */
+    f->is_of_pawl = true;
     return (rest == 0 || check_hash(f, database)) &&
            etcdfile_each(f, BUCKET_META, read_meta, f) &&
            etcdfile_each(f, BUCKET_CLUSTER, read_cluster, f) &&
@@ -241,7 +249,7 @@ static void on_failed_read(int signal_number)
     ssize_t n = write(STDERR_FILENO, text, sizeof(text) - 1);
 
     (void)signal_number;
-    (void)n; /* the exit status reports it too */
+    (void)n; /* ignore a failed write: the exit status reports the error too */
     _exit(1);
 }
 
@@ -270,7 +278,7 @@ static bool map_descriptor(struct etcdfile *f, int fd)
     f->bytes = (struct slice){data, (size_t)st.st_size};
     f->is_mapped = true;
     (void)sigaction(SIGBUS, &(struct sigaction){.sa_handler = on_failed_read},
-                    &f->previous_action); /* fails for an invalid signal */
+                    &f->previous_action); /* fails only for an invalid signal */
     return true;
 }
 
@@ -302,7 +310,7 @@ bool etcdfile_open_bytes(struct etcdfile *f, struct slice bytes)
 void etcdfile_close(struct etcdfile *f)
 {
     if (f->is_mapped) {
-        /* Nothing was written. */
+        /* An error does not matter, because nothing was written. */
         (void)munmap((void *)f->bytes.data, f->bytes.size);
         (void)sigaction(SIGBUS, &f->previous_action, NULL); /* cannot fail */
         f->is_mapped = false;
@@ -340,7 +348,7 @@ struct changes {
     struct etcdfile *file;
     etcdfile_visit *visit;
     void *context;
-    struct arena arena; /* of one row */
+    struct arena arena; /* memory for decoding one row */
 };
 
 static bool is_valid_put(const struct etcdfile_change *c)

@@ -18,7 +18,7 @@
 
 /* ---- the format ---------------------------------------------------------- */
 
-/* Ascending by name. */
+/* The buckets of a file, ascending by name. */
 enum etcdfile_bucket {
     BUCKET_ALARM,
     BUCKET_AUTH,
@@ -57,7 +57,7 @@ extern const char *const etcdfile_buckets[BUCKET_COUNT];
 struct etcdfile_change {
     int64_t revision, sub;
     bool deleted;
-    const Mvccpb__KeyValue *pair; /* of a delete: only its key */
+    const Mvccpb__KeyValue *pair; /* for a delete, only the key is set */
 };
 
 /* Append a number as etcd does: 8 bytes, big-endian. */
@@ -91,15 +91,17 @@ struct etcdfile {
     bool is_of_pawl;
     bool is_stale; /* see BACKUP_NOTE */
     /*
-     * These are final after etcdfile_each_change(). compacted is -1 if the
-     * store was never compacted.
+     * The revision of the store and its compacted revision. Both are final
+     * after etcdfile_each_change(). compacted is -1 if the store was never
+     * compacted.
      */
     int64_t revision, compacted;
     char error[256]; /* after a failure: a sentence about "it", the file */
 
     struct bolt bolt;
     bool is_mapped;
-    struct sigaction previous_action; /* of SIGBUS, while it is mapped */
+    /* The action for SIGBUS that is restored when the file is unmapped. */
+    struct sigaction previous_action;
 };
 
 /*

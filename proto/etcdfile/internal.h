@@ -19,7 +19,7 @@ enum { PAGE_BRANCH = 1, PAGE_LEAF = 2, PAGE_META = 4 };
 struct page_header {
     uint64_t id;
     uint16_t kind;
-    uint16_t n_elements; /* they follow this header */
+    uint16_t n_elements; /* the elements follow this header */
     uint32_t overflow;   /* further pages of this node; they have no header */
 };
 
@@ -50,7 +50,8 @@ struct leaf_element {
 
 /* The value of a bucket in the tree of buckets. */
 struct bucket_header {
-    uint64_t root; /* 0: its only leaf follows this header */
+    /* A page id; 0: the bucket's only leaf follows this header. */
+    uint64_t root;
     uint64_t sequence;
 };
 

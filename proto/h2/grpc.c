@@ -62,7 +62,10 @@ bool grpc_parse_timeout(struct slice text, uint64_t *ms)
     if (ns == 0) {
         return false;
     }
-    /* Eight digits of hours overflow a count of nanoseconds. */
+    /*
+     * Convert large units directly to milliseconds, because eight digits of
+     * hours would overflow a count of nanoseconds.
+     */
     *ms = ns >= 1000000 ? n * (ns / 1000000) : (n * ns + 999999) / 1000000;
     return true;
 }

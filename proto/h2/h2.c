@@ -32,11 +32,15 @@
 
 /* The limits are checked after each slice of input of this size. */
 #define SLICE_BYTES ((size_t)16 << 10)
-#define TLS_BYTES ((size_t)24 << 10) /* roughly, for one session */
-/* A connection is not read while it holds more bytes of pipelined requests. */
+/* The approximate memory of one TLS session. */
+#define TLS_BYTES ((size_t)24 << 10)
+/*
+ * A connection is not read while it holds more than this many bytes of
+ * pipelined requests.
+ */
 #define HELD_BYTES_MAX ((size_t)64 << 10)
 
-#define TLS_FIRST_BYTE 0x16 /* of a handshake */
+#define TLS_FIRST_BYTE 0x16 /* the first byte of a TLS handshake */
 
 static const uint8_t preface[] = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 #define PREFACE_BYTES (sizeof(preface) - 1)
@@ -92,7 +96,11 @@ static void release(struct h2 *c)
 void h2_fail(struct h2 *c, const char *reason)
 {
     if (c->tls != NULL && tls_error(c->tls) != NULL) {
-        reason = tls_error(c->tls); /* the cause of the other errors */
+        /*
+         * Report the TLS error, because the caller's reason is only its
+         * consequence.
+         */
+        reason = tls_error(c->tls);
     }
     release(c);
     c->config.events->on_lost(c, reason);
@@ -151,7 +159,10 @@ static void keep_input(struct h2 *c, const uint8_t *data, size_t size)
 {
     buffer_append(&c->held, data, size);
     h2_count_memory(c);
-    /* Only few connections can be congested, and each keeps little input. */
+    /*
+     * A congested connection is not closed for its input: only few connections
+     * can be congested, and each keeps little input.
+     */
     if (size > 0 && !h2_is_congested(c) &&
         !budget_allows(c->config.memory, 1)) {
         c->close_reason = "too many requests wait on this connection";
@@ -212,14 +223,14 @@ static void feed_http1(struct h2 *c, const uint8_t *data, size_t size)
     c->loop->busy = false;
     keep_input(c, data + n, size - n);
     if (c->held.size > HELD_BYTES_MAX) {
-        event_del(c->readable); /* until the response was sent */
+        event_del(c->readable); /* stop reading until the response was sent */
     }
     h2_mark_dirty(c);
 }
 
 /*
- * Switch to HTTP/1. The first seen bytes of the request arrived earlier, and
- * were equal to the start of the HTTP/2 preface.
+ * Switch to HTTP/1. `seen` bytes of the request arrived before data, and were
+ * equal to the start of the HTTP/2 preface.
  */
 static void receive_http1(struct h2 *c, size_t seen, const uint8_t *data,
                           size_t size)
@@ -253,7 +264,8 @@ static void receive_first(struct h2 *c, const uint8_t *data, size_t size)
             receive_http1(c, seen, data, size);
         } else if (data[0] == TLS_FIRST_BYTE) {
             /*
-             * With this response, the client reports that the port lacks TLS.
+             * Respond in clear text, so that the client reports that the port
+             * lacks TLS.
              */
             (void)h2_write(c, (const uint8_t *)http1_answer,
                            sizeof(http1_answer) - 1);
@@ -296,7 +308,10 @@ static bool continue_handshake(struct h2 *c, bool ok)
     if (!ok && errno == EPROTO && c->server) {
         h2_linger(c);
     } else if (!ok) {
-        /* A health probe that only connects and closes is not rejected. */
+        /*
+         * A health probe that only connects and closes does not count as
+         * rejected.
+         */
         c->rejected = tls_has_begun(c->tls);
         h2_fail(c, errno != 0 ? strerror(errno)
                               : "closed by the peer during the TLS handshake");
@@ -373,7 +388,8 @@ static void finish_connect(struct h2 *c)
     event_add(c->readable, NULL);
     if (c->tls != NULL) {
         c->state = H2_HANDSHAKE;
-        h2_mark_dirty(c); /* the client begins */
+        /* The client sends the first message of the handshake. */
+        h2_mark_dirty(c);
     } else {
         h2_open_session(c);
     }
@@ -430,8 +446,8 @@ static void on_timer(struct timer *t)
     }
     if (!c->server && c->n_streams == 0) {
         /*
-         * gRPC servers treat pings without a call as an attack. h2_request()
-         * starts the pings again.
+         * Send no ping without a call, because gRPC servers treat that as an
+         * attack. h2_request() starts the pings again.
          */
         return;
     }

@@ -4,7 +4,8 @@
  *
  * It handles frames, headers and flow control, but not gRPC. Received data is
  * passed to the owner's struct h2_events at once. Output is queued until
- * h2_loop_flush(), which writes once to each connection. Large responses are
+ * h2_loop_flush(), which writes once to each connection. A round is one
+ * iteration of the event loop, followed by one flush. Large responses are
  * written in parts, the connections taking turns. Only this folder uses
  * nghttp2.
  *
@@ -36,13 +37,14 @@ TAILQ_HEAD(h2_list, h2);
 struct h2_loop {
     struct event_base *base;
     struct h2_list all;
-    struct h2_list dirty;  /* have output, or must be closed */
-    struct h2_list late;   /* the same, for the next flush */
-    struct event *again;   /* wakes the base for that flush */
+    struct h2_list dirty;  /* connections that have output, or must be closed */
+    struct h2_list late;   /* dirty connections that wait for the next flush */
+    struct event *again;   /* wakes the event base for that flush */
     uint8_t *read_buffer;  /* shared: used while one socket is read */
-    uint8_t *write_buffer; /* shared: used while one is written */
-    uint8_t *tls_buffer;   /* shared: encrypted input, while one is read */
-    bool busy;             /* inside nghttp2: no flush now */
+    uint8_t *write_buffer; /* shared: used while one socket is written */
+    uint8_t *tls_buffer; /* shared: encrypted input, while one socket is read */
+    /* Input is being handled or a flush is running, so no flush may start. */
+    bool busy;
     /*
      * The number of connections with shares_input that had much input: since
      * the last flush, and in the round before.
@@ -54,8 +56,8 @@ struct h2_loop {
      * clients.
      */
     uint64_t handshakes_us[2];
-    struct pool pool;         /* memory of nghttp2 */
-    void *callbacks, *option; /* of nghttp2 */
+    struct pool pool;         /* nghttp2 allocates from this pool */
+    void *callbacks, *option; /* nghttp2's callbacks and options */
 };
 
 void h2_loop_init(struct h2_loop *l, struct event_base *base);
@@ -87,8 +89,10 @@ struct h2_header {
  */
 struct h2_part {
     struct h2_part *next;
-    size_t before;      /* unsent bytes of out since the previous part */
-    struct slice bytes; /* unsent; never empty */
+    /* Unsent bytes of out between the previous part and this one. */
+    size_t before;
+    /* The shared bytes that are still unsent; never empty. */
+    struct slice bytes;
     struct shared_reference reference;
 };
 
@@ -104,23 +108,30 @@ struct h2_stream {
     TAILQ_ENTRY(h2_stream) link;
     int32_t id;
     bool headers_submitted; /* our headers are queued in the session */
-    bool headers_sent;      /* and have been taken for the socket */
-    bool deferred;          /* the session waits for h2_stream_send() */
-    bool ended;             /* nothing follows what is in out */
-    bool remote_ended;      /* nothing follows from the peer */
-    bool reset;             /* RST_STREAM is queued */
-    bool is_finite;         /* set by the owner: the response to one request */
-    bool stalled;           /* none of out was taken since h2_reset_stalled() */
+    /* Our headers were taken from the session for the socket. */
+    bool headers_sent;
+    bool deferred;     /* the session waits until more output is queued */
+    bool ended;        /* nothing follows what is in out */
+    bool remote_ended; /* nothing follows from the peer */
+    bool reset;        /* RST_STREAM is queued */
+    bool is_finite; /* set by the owner: the stream answers a single request */
+    bool stalled;   /* no output was taken since the last h2_reset_stalled() */
     /*
      * The size of the received headers, if it exceeds header_bytes_max; some of
      * them were dropped then. Otherwise 0.
      */
     size_t headers_too_large;
-    size_t n_trailers; /* to send after out; 0: END_STREAM on DATA */
+    /*
+     * Trailers to send after out; 0: END_STREAM is set on the last DATA frame.
+     */
+    size_t n_trailers;
     struct h2_header trailers[H2_TRAILERS_MAX]; /* borrowed until closed */
-    struct buffer
-        out; /* to send; counted while it is on a server's connection */
-    size_t out_start; /* of out: sent already */
+    /*
+     * The output; it is counted in the budget while the stream is on a server's
+     * connection.
+     */
+    struct buffer out;
+    size_t out_start; /* how many bytes of out were sent already */
     struct h2_part *parts, *last_part;
     /* The sums of before and bytes.size over all parts. */
     size_t before_parts, part_bytes;
@@ -134,8 +145,9 @@ struct h2_stream {
     size_t (*translate)(struct h2_stream *s, uint8_t *text, size_t size,
                         bool *more);
     /*
-     * translate may set this before the first byte of a message, to send this
-     * many bytes as one chunk. Otherwise each part that it returns is a chunk.
+     * translate may set this field before the first byte of a message, to send
+     * this many bytes as one chunk. Otherwise each part that it returns is a
+     * chunk.
      */
     size_t chunk_bytes;
 };
@@ -165,7 +177,10 @@ struct h2_events {
     void (*on_sent)(struct h2_stream *s);
     /* The last callback of a stream. error is an enum h2_error or H2_LOST. */
     void (*on_closed)(struct h2_stream *s, uint32_t error);
-    /* Client: SETTINGS arrived; the first time the connection is ready. */
+    /*
+     * Client: the server's SETTINGS have arrived. After the first call the
+     * connection is ready.
+     */
     void (*on_up)(struct h2 *c);
     /* Client: the server accepts no new streams. */
     void (*on_goaway)(struct h2 *c);
@@ -241,8 +256,9 @@ extern const struct h2_http1 h2_http1;
 struct h2_config {
     const struct h2_events *events;
     struct net_traffic *traffic; /* borrowed */
-    struct budget *memory;       /* of this connection; borrowed */
-    struct budget *tls_memory;   /* server: for its TLS session; borrowed */
+    struct budget *memory;       /* the budget of this connection; borrowed */
+    /* Server: the budget for the TLS session; borrowed. */
+    struct budget *tls_memory;
     void *owner;
     struct tls *tls; /* borrowed; NULL: clear text */
     /*
@@ -251,7 +267,7 @@ struct h2_config {
      */
     const char *tls_host;
     const struct h2_http1 *http1; /* server; NULL: HTTP/1 requests get 400 */
-    size_t streams_max;           /* that the peer may open */
+    size_t streams_max;           /* the most streams that the peer may open */
     size_t header_bytes_max;
     bool shares_input, has_large_window; /* see struct rpc_limits */
     uint64_t ping_interval_ms, ping_timeout_ms;

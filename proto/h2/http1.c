@@ -21,7 +21,8 @@
 #include "proto/h2/internal.h"
 #include "proto/h2/parser.h"
 
-#define FIELD_BYTES 32 /* counted for each header, as in HTTP/2 */
+/* Bytes that are added to the size of each header, as in HTTP/2. */
+#define FIELD_BYTES 32
 /* Room for a header such as Content-Length, or for the framing of a chunk. */
 #define FRAMING_BYTES 96
 #define DATE_BYTES 32
@@ -32,16 +33,18 @@
 
 struct http1 {
     parser_state parser;
-    struct h2_stream *stream; /* of the request in progress; or NULL */
-    struct buffer target;     /* the path, with its query */
+    /* The stream of the request in progress, or NULL. */
+    struct h2_stream *stream;
+    struct buffer target; /* the path, with its query */
     struct buffer name, value;
-    struct buffer head; /* of the response: status and headers, to be sent */
-    bool in_value;      /* of a header */
-    bool has_headers;   /* all headers were received */
-    bool continues;     /* the client waits for "100 Continue" */
-    bool last;          /* close after this response */
+    /* Status line and headers of the response, still to be sent. */
+    struct buffer head;
+    bool in_value;    /* the parser is in the value of a header */
+    bool has_headers; /* all headers were received */
+    bool continues;   /* the client waits for "100 Continue" */
+    bool last;        /* close after this response */
     bool is_chunked;
-    size_t chunk_left;  /* bytes of the chunk that has begun */
+    size_t chunk_left;  /* bytes left in the chunk that has begun */
     bool has_started;   /* the head was sent */
     bool is_unmodified; /* status 304, which must not get Content-Length: 0 */
     bool is_half_closed;
@@ -122,7 +125,7 @@ static int on_field(parser_state *parser, const char *data, size_t size)
     struct http1 *h = c->http1;
 
     if (h->has_headers) {
-        return 0; /* trailers have no meaning */
+        return 0; /* trailers are ignored */
     }
     if (h->in_value) {
         pass_header(c);
@@ -269,7 +272,8 @@ static void send_headers(struct h2 *c, const struct h2_header *headers,
 {
     struct http1 *h = c->http1;
 
-    h->continues = false; /* the final status comes instead */
+    /* Send no "100 Continue", because the final status is sent now. */
+    h->continues = false;
     for (size_t i = 0; i < n; i++) {
         struct slice value = headers[i].value;
 
@@ -392,7 +396,7 @@ static size_t put_body(struct h2 *c, uint8_t *out)
     if (!more) {
         finish_response(c);
     } else if (size > 0) {
-        h2_mark_dirty(c); /* there may be more now */
+        h2_mark_dirty(c); /* flush again, because more output may be ready */
     }
     return n;
 }
@@ -430,7 +434,7 @@ static size_t receive(struct h2 *c, const uint8_t *data, size_t size)
         return size;
     }
     if (h->stream != NULL && h->stream->remote_ended) {
-        return 0; /* the next request waits */
+        return 0; /* the next request waits until this response is written */
     }
     result = parser_run(&h->parser, &settings, (const char *)data, size, &n);
     if (result == HPE_PAUSED) {

@@ -31,7 +31,7 @@ enum h2_state {
     H2_LINGER,
 };
 
-/* The frame that is being received: h2_feed_session(). */
+/* The frame that is being received; see h2_feed_session(). */
 struct h2_input {
     uint8_t head[FRAME_HEAD_BYTES];
     size_t head_size;
@@ -64,46 +64,57 @@ struct h2 {
     struct h2_config config;
     enum h2_state state;
     bool server;
-    bool up;             /* client: the server's SETTINGS came */
-    bool draining;       /* no new streams: this side or the peer sent GOAWAY */
-    bool drain_ping;     /* a drain waits for the response to its ping */
-    bool last_named;     /* the final GOAWAY, with the last stream, was sent */
-    bool paused;         /* not reading, because the socket accepts no output */
-    bool window_blocked; /* congested: the peer does not open its windows */
-    bool pinged;         /* a keepalive ping is unanswered */
-    bool probed;         /* a ping of h2_probe() is unanswered */
-    bool write_armed;    /* waiting for the socket */
+    bool up;         /* client: the server's SETTINGS came */
+    bool draining;   /* no new streams: this side or the peer sent GOAWAY */
+    bool drain_ping; /* a drain waits for the response to its ping */
+    bool last_named; /* the final GOAWAY, with the last stream, was sent */
+    bool paused;     /* not reading, because the socket accepts no output */
+    /*
+     * The connection is congested because the peer does not open its flow
+     * control windows.
+     */
+    bool window_blocked;
+    bool pinged;      /* a keepalive ping is unanswered */
+    bool probed;      /* a ping of h2_probe() is unanswered */
+    bool write_armed; /* waiting for the socket */
     evutil_socket_t fd;
     struct tls_session *tls; /* NULL: clear text */
-    bool rejected;           /* only one side uses TLS, or did not complete the
-                                handshake */
+    /* Only one side uses TLS, or the TLS handshake was not completed. */
+    bool rejected;
     struct event *readable, *writable;
     nghttp2_session *session; /* NULL: not yet, or HTTP/1 */
     struct http1 *http1;      /* NULL: HTTP/2 */
     bool closing;             /* HTTP/1: close after the output is written */
     size_t preface_seen;
     size_t session_bytes; /* allocated by nghttp2 */
-    size_t counted;       /* h2_count_memory() */
+    size_t counted;       /* bytes that h2_count_memory() has counted */
     size_t tls_counted;
     TAILQ_HEAD(h2_streams, h2_stream) streams;
     size_t n_streams;
-    size_t queued;      /* bytes that the streams have queued */
-    size_t unread;      /* the same after the last flush */
-    size_t kept;        /* server: sent bytes that their buffers still hold */
+    size_t queued; /* bytes that the streams have queued */
+    size_t unread; /* the value of queued after the last flush */
+    /* Server: bytes that were sent, but are still in the streams' buffers. */
+    size_t kept;
     struct buffer rest; /* output that the socket did not accept; with TLS it is
                            encrypted */
     size_t rest_start;
-    struct timer timer;     /* handshake, then keepalive */
-    uint64_t active_ms;     /* the last input */
-    uint64_t timed_us;      /* when the ping of h2_round_trip_us() was sent */
-    uint64_t round_trip_us; /* how long it took; 0: not measured yet */
-    struct buffer held;     /* input that was not yet passed to the session */
+    /* For the handshake's timeout, then for keepalive pings. */
+    struct timer timer;
+    uint64_t active_ms; /* when the peer was last active, on clock_ms() */
+    uint64_t timed_us;  /* when the ping of h2_round_trip_us() was sent */
+    /* The round trip of that ping; 0: not measured yet. */
+    uint64_t round_trip_us;
+    struct buffer held; /* input that was not yet passed to the session */
     struct h2_input input;
-    unsigned n_costly_frames; /* received: GOAWAY, and SETTINGS whose
-                                 acknowledgement is not sent yet */
-    size_t header_bytes;      /* of the header block that is being received */
+    /*
+     * The number of received GOAWAY frames, and of SETTINGS whose
+     * acknowledgement is not sent yet.
+     */
+    unsigned n_costly_frames;
+    size_t header_bytes; /* size of the header block that is being received */
     const char *close_reason; /* not NULL: close it at the next flush */
-    struct h2_list *queue;    /* loop->dirty, loop->late; NULL: in none */
+    /* The list that c is in: loop->dirty, loop->late, or NULL. */
+    struct h2_list *queue;
     TAILQ_ENTRY(h2) queue_link;
     TAILQ_ENTRY(h2) loop_link; /* in loop->all */
 };
@@ -118,7 +129,10 @@ void h2_fail(struct h2 *c, const char *reason);
 /* Create the callbacks and options of the loop. */
 void h2_sessions_init(struct h2_loop *l);
 void h2_open_session(struct h2 *c);
-/* A negative result is an error of nghttp2; close the connection then. */
+/*
+ * Pass received bytes to nghttp2. A negative result is an error of nghttp2;
+ * close the connection then.
+ */
 ssize_t h2_feed_session(struct h2 *c, const uint8_t *data, size_t size);
 /*
  * Take frames from the session until they have size_max bytes, which is at most
@@ -137,7 +151,7 @@ size_t h2_take_output(struct h2_stream *s, uint8_t *out, size_t size,
 /* How much output one write should have: at most WRITE_BYTES. */
 size_t h2_write_bytes_max(const struct h2 *c);
 bool h2_is_congested(const struct h2 *c);
-/* Is so much output queued that no more input should be handled? */
+/* Returns true if the queued output is too large to handle more input. */
 bool h2_is_backed_up(const struct h2 *c);
 
 /* ---- ping.c -------------------------------------------------------------- */
@@ -145,7 +159,10 @@ bool h2_is_backed_up(const struct h2 *c);
 void h2_start_keepalive(struct h2 *c);
 /* Send a ping, unless nothing has arrived since the previous ping. */
 void h2_probe(struct h2 *c);
-/* The 8 bytes of a ping come back with its response. */
+/*
+ * Handle the response to a ping. data has the 8 bytes that the ping was sent
+ * with.
+ */
 void h2_on_ping_response(struct h2 *c, const uint8_t *data);
 /*
  * Send the final GOAWAY of a drain, with the id of the last stream. The peer
@@ -183,8 +200,10 @@ bool h2_write_rest(struct h2 *c);
 void h2_release_rest(struct h2 *c);
 /* Send the last bytes of TLS, if the socket accepts them at once. */
 void h2_shut_down_tls(struct h2 *c);
-/* Close our side. The rest of the input is discarded, because a close now could
- * discard what was sent. */
+/*
+ * Close our side. The rest of the input is discarded, because closing a socket
+ * with unread input could discard our last output.
+ */
 void h2_linger(struct h2 *c);
 
 #endif

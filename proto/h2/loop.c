@@ -8,7 +8,10 @@
 
 #include "proto/h2/internal.h"
 
-/* One flush writes this much large output, which takes about a millisecond. */
+/*
+ * One flush writes this many bytes for connections with much output. That takes
+ * about a millisecond.
+ */
 #define FLUSH_BYTES ((size_t)1 << 20)
 /* After FLUSH_BYTES_MAX, a flush writes only output of up to SMALL_BYTES. */
 #define FLUSH_BYTES_MAX (4 * FLUSH_BYTES)
@@ -19,12 +22,15 @@
  * not read the connection: more requests would only queue more responses. If
  * the socket is not full, the flow control windows are closed. WINDOW_UPDATE
  * frames open them, so we must go on reading; requests are refused when the
- * share is used (window_blocked). A client always reads: if both sides stopped
- * reading, they would wait for ever.
+ * client's share of memory is used up (window_blocked). A client always reads:
+ * if both sides stopped reading, they would wait for ever.
  */
 static void update_pause(struct h2 *c)
 {
-    /* A connection that is still queued has more to write next round. */
+    /*
+     * A connection that still waits for a flush has more to write, so its
+     * socket counts as full.
+     */
     bool socket_is_full = c->write_armed || c->queue != NULL;
     bool pause = c->server && socket_is_full && h2_is_backed_up(c);
 
@@ -108,7 +114,11 @@ void h2_loop_flush(struct h2_loop *l)
     struct h2 *c;
 
     if (l->busy) {
-        return; /* from within a handler */
+        /*
+         * A handler has called this function while the loop is busy; do not
+         * re-enter.
+         */
+        return;
     }
     l->busy = true;
     l->n_bulk_readers_before = l->n_bulk_readers;

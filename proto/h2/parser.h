@@ -33,7 +33,7 @@ static inline int parser_run(parser_state *p, const parser_settings *settings,
 {
     llhttp_errno_t result = llhttp_execute(p, data, size);
 
-    (void)settings; /* llhttp_init() has stored them */
+    (void)settings; /* llhttp_init() has stored the settings */
     *n_parsed =
         result == HPE_PAUSED ? (size_t)(llhttp_get_error_pos(p) - data) : size;
     return (int)result;
@@ -68,7 +68,7 @@ typedef http_parser_settings parser_settings;
 
 static inline void parser_init(parser_state *p, const parser_settings *settings)
 {
-    (void)settings; /* http_parser gets them with each run */
+    (void)settings; /* parser_run() passes the settings each time */
     http_parser_init(p, HTTP_REQUEST);
 }
 

@@ -32,7 +32,11 @@ void h2_probe(struct h2 *c)
 bool h2_is_active_since(struct h2 *c, uint64_t ms)
 {
     if (c->http1 != NULL) {
-        return true; /* HTTP/1 has no pings; see net_set_timeout() */
+        /*
+         * Assume that the peer is active: HTTP/1 has no pings; see
+         * net_set_timeout().
+         */
+        return true;
     }
     h2_probe(c);
     return c->active_ms >= ms;

@@ -17,9 +17,13 @@
 
 /* A peer that exceeds one of these limits loses its connection. */
 #define HEADER_BLOCK_BYTES ((size_t)256 << 10)
-#define CONTINUATIONS_MAX (HEADER_BLOCK_BYTES / 16384) /* of full frames */
-/* Clients reset a stream when a deadline passes or a call is cancelled. In an
- * outage that is every call, so nghttp2's 33 a second are too few. */
+/* Enough full frames for a header block of that size. */
+#define CONTINUATIONS_MAX (HEADER_BLOCK_BYTES / 16384)
+/*
+ * The rate limit for stream resets. Clients reset a stream when a deadline
+ * passes or a call is cancelled. In an outage that is every call, so nghttp2's
+ * 33 a second are too few.
+ */
 #define RESETS_AT_ONCE 200000
 #define RESETS_PER_S 20000
 /*
@@ -153,7 +157,7 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame,
         }
         break;
     case NGHTTP2_GOAWAY:
-        ASSERT(!c->server); /* is_ignored() */
+        ASSERT(!c->server); /* on a server, is_ignored() drops these frames */
         c->draining = true;
         c->config.events->on_goaway(c);
         count_costly_frame(c);
@@ -207,7 +211,9 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame,
         return 0;
     }
     s->headers_sent = true;
-    /* The response ended before the request: the client need not send the rest.
+    /*
+     * The response ended before the request did. Reset the stream, so that the
+     * client need not send the rest.
      */
     if (c->server && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0 &&
         !s->remote_ended) {
@@ -236,7 +242,10 @@ static nghttp2_session_callbacks *new_callbacks(void)
 
 /* ---- memory -------------------------------------------------------------- */
 
-/* nghttp2 allocates through these, so that its memory counts for the client. */
+/*
+ * nghttp2 allocates through the following functions, so that its memory is
+ * counted for the client.
+ */
 
 static void *realloc_cb(void *block, size_t size, void *connection)
 {
@@ -277,20 +286,29 @@ void h2_sessions_init(struct h2_loop *l)
     if (nghttp2_option_new(&option) != 0) {
         abort();
     }
-    /* Priorities of closed streams are not used. */
+    /*
+     * nghttp2 need not keep closed streams, because their priorities are not
+     * used.
+     */
     nghttp2_option_set_no_closed_streams(option, 1);
-    /* rpc/request.c and rpc/channel.c check gRPC's rules. nghttp2's checks of
-     * other fields would cost a tenth of all CPU time. */
+    /*
+     * Turn off nghttp2's checks of header fields, which would cost a tenth of
+     * all CPU time. rpc/request.c and rpc/channel.c check gRPC's rules.
+     */
     nghttp2_option_set_no_http_messaging(option, 1);
     /* Against rapid reset (CVE-2023-44487). */
     nghttp2_option_set_stream_reset_rate_limit(option, RESETS_AT_ONCE,
                                                RESETS_PER_S);
     /* Against floods of CONTINUATION frames (CVE-2024-28182). */
     nghttp2_option_set_max_continuations(option, CONTINUATIONS_MAX);
-    /* The server refuses large request headers with an error text. nghttp2
-     * would fail them without one, as if a retry could help. */
+    /*
+     * Allow sending large header blocks, so that the server can refuse them
+     * with an error text. nghttp2 would fail the request without one, as if a
+     * retry could help.
+     */
     nghttp2_option_set_max_send_header_block_length(option, HEADER_BLOCK_BYTES);
-    nghttp2_option_set_no_recv_client_magic(option, 1); /* h2.c reads it */
+    /* h2.c reads the client's preface itself. */
+    nghttp2_option_set_no_recv_client_magic(option, 1);
     l->option = option;
 }
 
@@ -307,7 +325,7 @@ void h2_open_session(struct h2 *c)
         {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS,
          c->config.streams_max < UINT32_MAX ? (uint32_t)c->config.streams_max
                                             : UINT32_MAX},
-        {NGHTTP2_SETTINGS_ENABLE_PUSH, 0}, /* of a client only */
+        {NGHTTP2_SETTINGS_ENABLE_PUSH, 0}, /* a server replaces this item */
     };
     nghttp2_mem memory = {.mem_user_data = c,
                           .malloc = alloc_cb,
@@ -318,7 +336,10 @@ void h2_open_session(struct h2 *c)
     int rv;
 
     if (c->server) {
-        /* With priorities, one small frame could move all streams in a tree. */
+        /*
+         * Turn priorities off, because with them one small frame could move all
+         * streams in the priority tree.
+         */
         settings[n - 1] =
             (nghttp2_settings_entry){NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1};
         rv = nghttp2_session_server_new3(&c->session, c->loop->callbacks, c,
@@ -373,9 +394,9 @@ static void begin_frame(struct h2_input *in)
 }
 
 /*
- * nghttp2 sends WINDOW_UPDATE after half a window. With a large window on a
- * slow link that is too late: the sender's ping waits behind its data, and
- * these frames are its only sign that the connection works.
+ * Send WINDOW_UPDATE early. nghttp2 sends it only after half a window. With a
+ * large window on a slow link that is too late: the sender's ping waits behind
+ * its data, and these frames are its only sign that the connection works.
  */
 static void acknowledge_data(struct h2 *c)
 {

@@ -104,9 +104,10 @@ static ssize_t tls_socket_read(struct h2 *c)
 }
 
 /*
- * A handshake costs a server up to several milliseconds, but costs nothing for
- * a client that replays its first message. So a round has a limited time for
- * handshakes. The input of further handshakes stays in their sockets.
+ * Read during a server's TLS handshake. A handshake costs a server up to
+ * several milliseconds, but costs nothing for a client that replays its first
+ * message. So a round has a limited time for handshakes. The input of further
+ * handshakes stays in their sockets.
  */
 static ssize_t handshake_read(struct h2 *c)
 {
@@ -213,14 +214,14 @@ bool h2_write_rest(struct h2 *c)
         return false;
     }
     if (n > 0) {
-        c->active_ms = clock_ms(); /* a peer that reads is active too */
+        c->active_ms = clock_ms(); /* a peer that reads counts as active too */
     }
     c->rest_start += (size_t)n;
     if (c->rest_start < c->rest.size) {
         h2_arm_write(c);
         return true;
     }
-    /* A full socket is rare, so the buffer is not kept. */
+    /* Free the buffer, because a full socket is rare. */
     h2_release_rest(c);
     h2_mark_dirty(c);
     return true;

@@ -174,9 +174,9 @@ void h2_stream_consume(struct h2_stream *s, size_t size)
 }
 
 /*
- * The next size bytes of a complete response were sent. Free the pages of each
- * MiB as soon as it is sent, because freeing 80 MB at the end would stop the
- * loop for 10 ms.
+ * The next size bytes of a response were sent. If the response is complete,
+ * free the pages of each MiB as soon as it is sent, because freeing 80 MB at
+ * the end would stop the loop for 10 ms.
  */
 static void return_sent_memory(const struct h2_stream *s, size_t size)
 {
@@ -184,7 +184,9 @@ static void return_sent_memory(const struct h2_stream *s, size_t size)
     size_t rest = (uintptr_t)sent_end % RETURN_BYTES;
 
     if (s->ended && rest < size && s->out_start + size >= rest + RETURN_BYTES) {
-        /* If it fails, the memory is freed at the end. */
+        /*
+         * If madvise() fails, the memory is freed at the end of the response.
+         */
         (void)madvise(sent_end - rest - RETURN_BYTES, RETURN_BYTES,
                       MADV_DONTNEED);
     }
@@ -330,7 +332,7 @@ void h2_stream_share(struct h2_stream *s, struct shared *shared,
     struct h2_part *p;
 
     ASSERT(!s->ended && bytes.size > 0);
-    ASSERT(s->out.size > 0); /* at least the length of the message */
+    ASSERT(s->out.size > 0); /* out has at least the prefix of the message */
     if (s->h2 == NULL) {
         return;
     }
@@ -442,7 +444,8 @@ bool h2_request(struct h2 *c, struct h2_stream *s,
     s->headers_submitted = true;
     h2_add_stream(c, s, id);
     if (!c->timer.is_set) {
-        h2_start_keepalive(c); /* pings stop while there is no call */
+        /* Restart the pings, which stop while there is no call. */
+        h2_start_keepalive(c);
     }
     c->queued += h2_stream_queued(s);
     h2_mark_dirty(c);
@@ -557,7 +560,11 @@ void h2_reset_stalled(struct h2 *c)
         return;
     }
     if (c->queued == 0 || c->rest.size > 0) {
-        return; /* if the socket accepts nothing, TCP has its own timeout */
+        /*
+         * Reset nothing; if the socket accepts no output, TCP has its own
+         * timeout.
+         */
+        return;
     }
     TAILQ_FOREACH(s, &c->streams, link)
     {

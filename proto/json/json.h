@@ -25,7 +25,7 @@ struct json_scan {
     size_t depth;    /* open brackets */
     size_t n_values; /* values so far; each needs memory when it is parsed */
     bool in_string, is_escaped;
-    bool has_begun; /* a character other than white space came */
+    bool has_begun; /* a character other than white space was read */
     bool is_complete;
 };
 
@@ -46,7 +46,7 @@ bool json_read(const ProtobufCMessageDescriptor *type, struct slice text,
 
 /* ---- writing ------------------------------------------------------------- */
 
-#define JSON_DEPTH_MAX 100 /* of nested messages */
+#define JSON_DEPTH_MAX 100 /* the deepest nesting of messages */
 
 /* The position in a message that is being written. */
 struct json_writer {
@@ -61,7 +61,8 @@ struct json_writer {
     size_t bytes_end; /* the end of the bytes field being written; or 0 */
     /*
      * Further fields of the message, which are stored separately. The caller
-     * may set it after json_writer_init(). Borrowed until the text is complete.
+     * may set tail after json_writer_init(). Borrowed until the text is
+     * complete.
      */
     struct slice tail;
     bool is_in_tail;

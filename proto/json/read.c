@@ -10,9 +10,13 @@
 #include "proto/h2/grpc.h"
 #include "proto/json/json.h"
 
-/* A message takes up to three levels of JSON: object, array, object. */
+/*
+ * The deepest nesting of JSON. One message takes up to three levels: object,
+ * array, object.
+ */
 #define DEPTH_MAX (3 * JSON_DEPTH_MAX)
-#define LENGTH_BYTES 5 /* of a length that is filled in later */
+/* The bytes reserved for a length that is filled in later. */
+#define LENGTH_BYTES 5
 
 /* ---- values in a stream of text ------------------------------------------ */
 
@@ -56,10 +60,10 @@ static bool is_space(uint8_t byte)
 }
 
 /*
- * A value outside of brackets ends with its line. It is not a message, but this
- * way it gets its own error. A single quote ends a value too: it is not JSON,
- * but json-c accepts it around a name, and would then disagree with this
- * scanner about where strings are.
+ * A value outside of brackets ends with its line. Such a value is not a
+ * message, but this way it gets an error of its own. A single quote ends a
+ * value too: it is not JSON, but json-c accepts it around a name, and would
+ * then disagree with this scanner about where strings are.
  */
 size_t json_scan(struct json_scan *s, const uint8_t *data, size_t size)
 {
@@ -181,7 +185,8 @@ static bool read_enum(struct reader *r, const ProtobufCFieldDescriptor *f,
         named = protobuf_c_enum_descriptor_get_value_by_name(
             f->descriptor, json_object_get_string(value));
         if (named == NULL) {
-            return true; /* as if it were not given */
+            /* An unknown name is ignored, as if the field were not given. */
+            return true;
         }
         number = (uint64_t)named->value;
     } else if (!json_object_is_type(value, json_type_int) ||
@@ -340,11 +345,13 @@ static bool read_fields(struct reader *r,
     {
         const ProtobufCFieldDescriptor *f = find_field(type, key);
 
-        if (f == NULL || value == NULL) { /* null: the default */
+        /* Skip an unknown field, or null, which means the default. */
+        if (f == NULL || value == NULL) {
             continue;
         }
         if ((f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0) {
-            if (variant != NULL) { /* no message of etcd has two oneofs */
+            /* One variable is enough: no message of etcd has two oneofs. */
+            if (variant != NULL) {
                 snprintf(r->error, JSON_ERROR_BYTES,
                          "proto: %s and %s exclude each other", variant->name,
                          f->name);

@@ -114,8 +114,8 @@ static bool take_varint(const uint8_t *message, size_t *at, size_t end,
 struct field {
     const ProtobufCFieldDescriptor *type; /* NULL: unknown */
     unsigned wire_type;
-    uint64_t value;     /* of a varint */
-    struct slice bytes; /* of a length-delimited field */
+    uint64_t value;     /* the value of a varint field */
+    struct slice bytes; /* the content of a length-delimited field */
 };
 
 static bool take_field(struct json_writer *w, const uint8_t *message,
@@ -230,7 +230,8 @@ static void write_field(struct json_writer *w, const struct field *f,
     write_name(level, f->type, text);
     switch (f->type->type) {
     case PROTOBUF_C_TYPE_MESSAGE:
-        w->at -= f->bytes.size; /* its fields are next */
+        /* Go back, so that the nested message's fields are read next. */
+        w->at -= f->bytes.size;
         open_message(w,
                      (struct json_level){.type = f->type->descriptor,
                                          .end = w->at + f->bytes.size},
@@ -254,7 +255,7 @@ void json_writer_init(struct json_writer *w,
                       const ProtobufCMessageDescriptor *type, size_t size)
 {
     w->levels[0] = (struct json_level){.type = type, .end = size};
-    w->depth = 0; /* nothing was written */
+    w->depth = 0; /* depth 0 means that nothing was written yet */
     w->at = 0;
     w->bytes_end = 0;
     w->tail = (struct slice){0};

@@ -106,8 +106,8 @@ const struct tls_session *rpc_call_tls(const struct rpc_call *c)
 }
 
 /*
- * A browser also presents its certificate with requests that a page of another
- * site makes. The browser marks the requests of this server's own page, with a
+ * A browser presents its certificate with requests that a page of another site
+ * makes. The browser marks the requests of this server's own page, with a
  * header that no script can set. A program marks its requests with Pawl-Client.
  * A page can add that header only to a request to which the browser adds
  * Origin.
@@ -270,7 +270,8 @@ ProtobufCMessage *call_decode(const struct rpc_call *c, struct arena *a,
         arena_limit_allocator(a, DECODE_BYTES + DECODE_FACTOR * size);
     }
     message = protobuf_c_message_unpack(c->receives, &a->allocator, size, data);
-    arena_limit_allocator(a, SIZE_MAX); /* no limit for the owner */
+    /* The call's owner may allocate without a limit. */
+    arena_limit_allocator(a, SIZE_MAX);
     return message;
 }
 
@@ -377,7 +378,7 @@ void call_receive(struct rpc_call *c, const uint8_t *data, size_t size)
 
 /* ---- checks before decoding ---------------------------------------------- */
 
-#define DEPTH_MAX 100 /* of nested messages */
+#define DEPTH_MAX 100 /* the deepest nesting of messages */
 
 /* Returns false if the varint is malformed. */
 static bool take_varint(const uint8_t **at, const uint8_t *end, uint64_t *value)

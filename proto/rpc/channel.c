@@ -37,7 +37,10 @@ struct channel_connection {
 
 struct rpc_channel {
     struct rpc_loop *loop;
-    /* Unlimited: callers limit their output with rpc_call_queued(). */
+    /*
+     * The channel's budget has no limit, because callers limit their output
+     * with rpc_call_queued().
+     */
     struct budget memory;
     struct rpc_channel_config config;            /* config.address is a copy */
     struct channel_connection *current;          /* opening or up; NULL: none */
@@ -46,9 +49,9 @@ struct rpc_channel {
     bool unresolved; /* DNS has failed, so addresses are from the cache */
     bool resolving;  /* this attempt has no addresses yet */
     char *addresses; /* numeric, see dns_cache.h */
-    char *next;      /* the next of them to try; NULL: none */
+    char *next;      /* the next address to try; NULL: none */
     struct call_list waiting;
-    uint64_t attempt; /* counts connections */
+    uint64_t attempt; /* the number of the current attempt to connect */
     bool up;          /* current can take calls */
     bool has_unknown_ca;
     bool has_peer_key;
@@ -189,7 +192,10 @@ static void on_headers(struct h2_stream *stream, bool trailers)
     if (c->over) {
         return;
     }
-    /* The dropped headers may include a status. */
+    /*
+     * Fail the call if headers were dropped, because they may have included a
+     * status.
+     */
     if (stream->headers_too_large > 0) {
         snprintf(text, sizeof(text),
                  "the headers of the response are larger than max (%zu vs. %zu "
@@ -252,8 +258,8 @@ static void on_end(struct h2_stream *stream)
         return;
     }
     if (!stream->ended) {
-        h2_stream_reset(stream,
-                        H2_CANCEL); /* the rest of the request is unused */
+        /* Stop sending the request, whose rest is not needed. */
+        h2_stream_reset(stream, H2_CANCEL);
     }
     if (c->grpc_status < 0) {
         end_call(c, GRPC_INTERNAL, "the stream ended without a status", true);
@@ -317,7 +323,8 @@ static void on_closed(struct h2_stream *stream, uint32_t error)
 
 /* ---- requests ------------------------------------------------------------ */
 
-#define REQUEST_HEADERS 7 /* without the caller's metadata */
+/* The number of headers, without the caller's metadata. */
+#define REQUEST_HEADERS 7
 
 static struct h2_header header(const char *name, const char *value)
 {
@@ -416,7 +423,7 @@ static void on_fail(struct timer *t)
     struct rpc_channel *ch = CONTAINER_OF(t, struct rpc_channel, fail);
     const char *known = dns_cache_find(ch->loop->dns_cache, ch->config.address);
 
-    resolve_cancel(&ch->lookup); /* the lookup goes on */
+    resolve_cancel(&ch->lookup); /* stop waiting; the lookup itself goes on */
     if (ch->resolving && known != NULL) {
         ch->unresolved = true;
         use_addresses(ch, known);
@@ -474,7 +481,8 @@ static void on_goaway(struct h2 *h2)
     }
     retire(ch, "the server is going away");
     if (!TAILQ_EMPTY(&ch->waiting)) {
-        connect_if_needed(ch); /* waiting calls were not sent */
+        /* The waiting calls were not sent, so they can use a new connection. */
+        connect_if_needed(ch);
     }
 }
 
@@ -519,7 +527,7 @@ void channel_adopt(struct rpc_channel *ch, evutil_socket_t fd)
         .owner = connection,
         .tls = ch->config.tls,
         .tls_host = host,
-        .streams_max = 0, /* the server may not open any */
+        .streams_max = 0, /* the server may not open streams */
         .header_bytes_max = limits->header_bytes_max,
         .has_large_window = limits->has_large_window,
         .ping_interval_ms = limits->ping_interval_ms,

@@ -22,11 +22,11 @@ TAILQ_HEAD(link_list, client_link);
 struct client {
     UT_hash_handle hh;
     struct in6_addr address; /* an IPv4 address is mapped: ::ffff:127.0.0.1 */
-    char name[INET6_ADDRSTRLEN]; /* the same as text */
+    char name[INET6_ADDRSTRLEN]; /* the address as text */
     size_t n;
     struct budget *memory;
-    struct link_list idle; /* the one that has been idle for longest is first */
-    struct link_list busy; /* with open calls; the newest is last */
+    struct link_list idle; /* idle connections, the longest idle first */
+    struct link_list busy; /* connections with open calls; the newest is last */
 };
 
 struct user {
@@ -39,11 +39,11 @@ struct user {
 
 struct user_address {
     UT_hash_handle hh;
-    const struct client *client; /* the key */
+    const struct client *client; /* the key in the hash table */
     struct user *user;
     size_t n;
     struct budget *memory;
-    struct link_list links; /* the newest is last */
+    struct link_list links; /* the connections; the newest is last */
 };
 
 /* ---- users --------------------------------------------------------------- */

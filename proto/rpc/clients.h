@@ -38,7 +38,7 @@ struct user_address; /* the connections of a user from one address */
 /* Embedded in a connection. */
 struct client_link {
     struct client *client;
-    struct budget *memory;  /* that the connection uses */
+    struct budget *memory;  /* the budget of this connection */
     bool idle;              /* it has no open call; pings do not count */
     uint64_t idle_since_ms; /* on clock_ms(), if it is idle */
     TAILQ_ENTRY(client_link) link;
@@ -50,8 +50,8 @@ struct client_link {
 struct clients {
     struct client *by_address;
     struct user *by_user;
-    size_t n;              /* connections */
-    struct budget *memory; /* of all; borrowed */
+    size_t n;              /* the number of connections */
+    struct budget *memory; /* the budget of all clients; borrowed */
 };
 
 /* Add a new connection, which starts as idle. */
@@ -64,7 +64,7 @@ void clients_remove(struct clients *cs, struct client_link *l);
 /* The connection counts for this user from now on. name is copied. */
 void clients_set_user(struct clients *cs, struct client_link *l,
                       const char *name);
-/* The memory of the connection's address. */
+/* The budget of the connection's address. */
 struct budget *clients_address_memory(const struct client_link *l);
 /* The first call of a connection has started, or the last one has ended. */
 void clients_set_idle(struct client_link *l, bool idle);
@@ -85,8 +85,10 @@ struct client_link *clients_choose_to_evict(const struct clients *cs,
  * Returns NULL if no connection is idle.
  */
 struct client_link *clients_longest_idle(const struct clients *cs);
-/* Does the user or address of a use more memory than that of b? If both use the
- * same, the connections decide. */
+/*
+ * Does the user or address of a use more memory than that of b? If both use the
+ * same, the memory of the two connections decides.
+ */
 bool clients_uses_more(const struct client_link *a,
                        const struct client_link *b);
 bool clients_is_from(const struct client_link *l,

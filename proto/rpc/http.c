@@ -61,7 +61,8 @@ static void send_headers(struct rpc_call *c, int status,
         all[i + 1] = (struct h2_header){keep_text(c, headers[i].name),
                                         keep_text(c, headers[i].value)};
     }
-    if (c->reply_name != NULL) { /* with the prefix that etcd's JSON API has */
+    /* Metadata gets the prefix that etcd's JSON API uses. */
+    if (c->reply_name != NULL) {
         all[++n] = (struct h2_header){
             slice_of_text(
                 arena_printf(&c->arena, "grpc-metadata-%s", c->reply_name)),

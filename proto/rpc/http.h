@@ -89,7 +89,7 @@ void rpc_http_respond(struct rpc_call *c, int status,
 /* Start a response whose body is translated from the method's messages. */
 void rpc_http_start(struct rpc_call *c, const struct rpc_http_header *headers,
                     size_t n);
-void rpc_http_end(struct rpc_call *c); /* of such a response */
+void rpc_http_end(struct rpc_call *c); /* end a response of rpc_http_start() */
 
 /*
  * Call a method, such as "/etcdserverpb.KV/Put". Returns false if it is
@@ -117,14 +117,14 @@ void rpc_http_abort(struct rpc_call *c, enum grpc_code code, const char *text);
  */
 bool rpc_http_peek(const struct rpc_call *c, struct slice *head,
                    struct slice *tail);
-void rpc_http_skip(struct rpc_call *c); /* drop it */
+void rpc_http_skip(struct rpc_call *c); /* drop that message */
 /*
  * For translate(), before it has written anything: send the next size bytes as
  * one chunk. translate() may write them in several calls, but the last of these
  * calls must write nothing after them.
  */
 void rpc_http_begin_chunk(struct rpc_call *c, size_t size);
-/* For translate(): call it again in the next round. */
+/* For translate(): have translate() called again in the next round. */
 void rpc_http_yield(struct rpc_call *c);
 
 #endif

@@ -23,8 +23,9 @@ TAILQ_HEAD(call_list, rpc_call);
 struct rpc_loop {
     struct h2_loop h2;
     struct net_traffic channels; /* the traffic of all channels */
-    struct arena scratch;        /* a stream's message, during its handler */
-    struct dns_cache *dns_cache; /* last known addresses */
+    /* Memory for a stream's message while its handler runs. */
+    struct arena scratch;
+    struct dns_cache *dns_cache;         /* last known addresses */
     LIST_HEAD(, resolution) resolutions; /* running lookups: resolve.c */
     /* Ended calls, to be used again with their arena and output buffer. */
     struct call_list spare_calls;
@@ -59,10 +60,12 @@ struct rpc_call {
     struct arena arena;
     const struct call_side *side;
     struct rpc_loop *loop;
-    TAILQ_ENTRY(rpc_call) link; /* the channel's waiting calls */
-    bool over;                  /* ended, by the owner or by on_close */
+    /* In the channel's waiting calls, or in the loop's spare calls. */
+    TAILQ_ENTRY(rpc_call) link;
+    bool over; /* ended, by the owner or by on_close */
     const ProtobufCMessageDescriptor *receives;
-    size_t message_bytes_max; /* to receive */
+    /* The largest message that the call may receive. */
+    size_t message_bytes_max;
     struct timer deadline;
     uint64_t deadline_ms;
     /*
@@ -70,30 +73,39 @@ struct rpc_call {
      * call was blocked; or 0.
      */
     uint64_t started_us;
-    uint64_t blocked_us; /* since when it is blocked; 0: it is not */
-    bool was_blocked;    /* at any time: rpc_call_set_blocked() */
+    /* When the call became blocked; 0: it is not blocked. */
+    uint64_t blocked_us;
+    /* The call was blocked at some time; see rpc_call_set_blocked(). */
+    bool was_blocked;
     void *context;
-    enum status status;        /* rpc_call_fail()'s; ST_OK: none */
-    uint64_t checked_ms;       /* rpc_call_is_alive() */
-    struct metadata *metadata; /* received */
+    enum status status;  /* the status given to rpc_call_fail(); ST_OK: none */
+    uint64_t checked_ms; /* when rpc_call_is_alive() was last called */
+    struct metadata *metadata; /* the received metadata */
 
     /* Only for a server's call: */
     struct server_connection *connection; /* NULL: a client's call */
-    struct method_entry *entry;           /* NULL: not yet, or unknown */
-    size_t counted;    /* bytes, in the connection's memory */
-    size_t held_bytes; /* rpc_call_hold() */
-    unsigned n_sweeps; /* sweeps that found the current message incomplete */
-    bool started;      /* a handler was called */
+    /* The called method; NULL: not known yet, or there is no such method. */
+    struct method_entry *entry;
+    /* Bytes of this call that are counted in the connection's budget. */
+    size_t counted;
+    size_t held_bytes; /* bytes counted by rpc_call_hold() */
+    /*
+     * How many periodic checks (on_sweep() in server.c) found the current
+     * message incomplete.
+     */
+    unsigned n_sweeps;
+    bool started; /* a handler was called */
     bool is_post;
-    enum rpc_outcome outcome;    /* rpc_call_set_outcome() */
-    struct slice path;           /* if it is not a known method */
-    struct slice content_type;   /* for the response; empty: not acceptable */
-    int bad_status;              /* HTTP's, if a header is wrong; or 0 */
-    const char *bad_text;        /* what is wrong */
-    struct slice encoding;       /* unless identity */
-    ProtobufCMessage *request;   /* of a unary request */
-    size_t request_bytes;        /* its size as it was received */
-    void *caller;                /* the interceptor's */
+    enum rpc_outcome outcome; /* see rpc_call_set_outcome() */
+    struct slice path; /* the requested path, if it names no known method */
+    struct slice content_type; /* for the response; empty: not acceptable */
+    int bad_status; /* the HTTP status to send if a header is wrong; or 0 */
+    const char *bad_text;  /* the error text for bad_status */
+    struct slice encoding; /* the request's grpc-encoding; empty for identity */
+    /* The decoded request of a call that has only one. */
+    ProtobufCMessage *request;
+    size_t request_bytes; /* the size of that request as it was received */
+    void *caller;         /* the interceptor's data about the caller */
     const struct rpc_http *http; /* NULL: gRPC */
     bool http_passed;            /* on_request() was called */
     void *http_state;
@@ -110,8 +122,8 @@ struct rpc_call {
     struct h2_header *request_metadata;
     size_t n_request_metadata;
     int http_status;
-    int grpc_status;    /* -1: not seen */
-    const char *text;   /* NULL: not seen */
+    int grpc_status;    /* -1: none was received */
+    const char *text;   /* the received grpc-message; NULL: none */
     const char *detail; /* pawl-detail, received or to be sent; or NULL */
 };
 

@@ -35,7 +35,8 @@ void rpc_server_add(struct rpc_server *s, const struct rpc_method *methods,
         struct slice path = slice_of_text(methods[i].path);
         struct method_entry *e = mem_alloc(1, sizeof(*e));
 
-        ASSERT(server_find_method(s, path) == NULL); /* each path once */
+        /* Each path may be added only once. */
+        ASSERT(server_find_method(s, path) == NULL);
         e->method = &methods[i];
         e->service = service;
         HASH_ADD_KEYPTR(hh, s->methods, path.data, (unsigned)path.size, e);

@@ -11,7 +11,8 @@
 
 #include "proto/rpc/server.h"
 
-#define SUBTYPE_BYTES_MAX 64 /* of a content type that is sent back */
+/* The longest content type that is echoed in the response. */
+#define SUBTYPE_BYTES_MAX 64
 
 /* ---- the interceptor ----------------------------------------------------- */
 
@@ -206,7 +207,7 @@ static void on_header(struct h2_stream *stream, struct slice name,
         return;
     }
     if (c->receives != NULL || c->over) {
-        return; /* trailers of a request have no meaning */
+        return; /* trailers of a request are ignored */
     }
     if (SLICE_IS(name, ":path")) {
         set_path(c, value);
@@ -450,8 +451,9 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
         return;
     }
     /*
-     * Without this check, a client that does not read could make the server
-     * queue unlimited responses.
+     * End a stream that has unread responses if its client exceeds its share.
+     * Otherwise a client that does not read could make the server queue
+     * unlimited responses.
      */
     if (rpc_call_queued(c) > H2_STREAM_OWN_BYTES &&
         h2_is_unread(c->stream.h2) && server_call_exceeds_share(c)) {

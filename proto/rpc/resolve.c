@@ -49,7 +49,10 @@ static void on_lookup(void *context, int error, struct addrinfo *result)
     resolution_free(r);
 }
 
-/* NULL: no thread could be created. */
+/*
+ * Returns the running lookup of name, or starts one. Returns NULL if no thread
+ * could be created.
+ */
 static struct resolution *find_or_start(struct rpc_loop *l, const char *name)
 {
     struct resolution *r;

@@ -10,7 +10,10 @@
  * block above 64 KiB.
  */
 #define TEXT_BYTES_MAX 4096
-/* Status, content type and metadata. */
+/*
+ * A response has at most three headers: status, content type, and one item of
+ * metadata.
+ */
 #define HEADERS_MAX 3
 
 static struct slice status_digits(enum grpc_code code)
@@ -219,9 +222,13 @@ void rpc_call_finish(struct rpc_call *c, enum grpc_code code,
 {
     ASSERT(c->connection != NULL);
     if (c->over) {
-        return; /* called from on_close */
+        /* The call has ended already, as when on_close calls this function. */
+        return;
     }
-    c->over = true; /* the deadline stays set: the client may not read */
+    /*
+     * The deadline stays set, because the client may never read the response.
+     */
+    c->over = true;
     send_end(c, code, message);
 }
 
@@ -319,7 +326,7 @@ void rpc_call_withdraw(struct rpc_call *c)
 {
     ASSERT(!c->over);
     server_call_report_closed(c);
-    c->over = false; /* it has no response yet */
+    c->over = false; /* the call is not over, because it has no response yet */
 }
 
 void server_call_abort(struct rpc_call *c, enum grpc_code code,

@@ -15,8 +15,8 @@
  *         rpc_loop_flush(loop);                  write once to each connection
  *     }
  *
- * A handler may do anything to its own call and to others, but not free the
- * server, channel or loop.
+ * One iteration of this loop is called a round. A handler may do anything to
+ * its own call and to others, but not free the server, channel or loop.
  */
 #ifndef PAWL_RPC_H
 #define PAWL_RPC_H
@@ -45,7 +45,8 @@ void rpc_loop_flush(struct rpc_loop *l);
 /* Close the connections, of servers and of channels, that fail
  * tls_check_again(). */
 void rpc_loop_check_certificates(struct rpc_loop *l);
-void rpc_loop_free(struct rpc_loop *l); /* after its servers and channels */
+/* Free its servers and channels first. */
+void rpc_loop_free(struct rpc_loop *l);
 /* The last known addresses of the host names of all channels. The loop owns it.
  * The caller may save it for the next start, or copy it to another loop. */
 struct dns_cache *rpc_loop_dns_cache(struct rpc_loop *l);
@@ -73,14 +74,19 @@ bool rpc_call_metadata(const struct rpc_call *c, const char *name,
 void rpc_call_set_metadata(struct rpc_call *c, const char *name,
                            const char *value);
 
-/* What became of a request whose call has failed. It is sent as the trailer
- * pawl-outcome: see docs/exactly-once.md. */
+/*
+ * The outcome of a request whose call has failed. It is sent as the trailer
+ * pawl-outcome: see docs/exactly-once.md.
+ */
 enum rpc_outcome {
-    RPC_OUTCOME_NONE,        /* the server has not sent the trailer */
-    RPC_OUTCOME_UNKNOWN,     /* it may have been applied, or may still be */
-    RPC_OUTCOME_NOT_APPLIED, /* this attempt has no effect; others may have */
-    RPC_OUTCOME_FAILED,      /* no attempt with its sequence has an effect */
-    RPC_OUTCOME_APPLIED,     /* only its response is lost */
+    RPC_OUTCOME_NONE, /* the server has not sent the trailer */
+    /* The request may have been applied, or may still be. */
+    RPC_OUTCOME_UNKNOWN,
+    /* This attempt has no effect; other attempts may have one. */
+    RPC_OUTCOME_NOT_APPLIED,
+    RPC_OUTCOME_FAILED, /* no attempt with this sequence number has an effect */
+    /* The request was applied; only its response is lost. */
+    RPC_OUTCOME_APPLIED,
     /* Like RPC_OUTCOME_APPLIED, for a transaction whose comparison failed. */
     RPC_OUTCOME_COMPARISON_FAILED,
 };
@@ -95,8 +101,8 @@ enum rpc_outcome rpc_call_outcome(const struct rpc_call *c);
 struct rpc_limits {
     /* Larger received messages get RESOURCE_EXHAUSTED. */
     size_t message_bytes_max;
-    size_t header_bytes_max; /* of one header block */
-    size_t streams_max;      /* concurrent, on one connection */
+    size_t header_bytes_max; /* the size of one header block */
+    size_t streams_max;      /* concurrent streams on one connection */
     /* Beyond this number a connection is closed; clients.h chooses which. */
     size_t connections_max;
     /*
@@ -111,7 +117,11 @@ struct rpc_limits {
      * over a long distance.
      */
     bool has_large_window;
-    bool limits_strangers;  /* server: see rpc_call_admit() */
+    /*
+     * Server: limit unauthenticated connections (strangers); see
+     * rpc_call_admit().
+     */
+    bool limits_strangers;
     size_t strangers_bytes; /* the memory that all strangers share */
     /*
      * Ping a peer after this time without input; 0: never. A channel pings only
@@ -126,7 +136,8 @@ struct rpc_limits {
      * incomplete.
      */
     uint64_t client_timeout_ms;
-    uint64_t handshake_ms; /* from accept to the HTTP/2 preface */
+    /* The time limit from accept to the HTTP/2 preface. */
+    uint64_t handshake_ms;
     /*
      * Server: a new connection replaces one of its own address only if the old
      * one has had no call for this time. Some clients reconnect at once, and
@@ -178,7 +189,7 @@ struct rpc_method {
  * and each message of it.
  */
 enum rpc_verdict {
-    RPC_PASS, /* the method gets it */
+    RPC_PASS, /* the method gets the message */
     /*
      * For a single request: wait until rpc_call_pass(), or the end of the call.
      */
@@ -261,15 +272,20 @@ struct rpc_figures {
     uint64_t connections, connections_now, calls, calls_now;
     uint64_t refused; /* new connections that were closed for lack of room */
     uint64_t evicted; /* connections that were closed for a new one */
-    /* Those of refused and evicted that were for lack of memory. */
+    /*
+     * How many of the refused and evicted connections were closed for lack of
+     * memory.
+     */
     uint64_t out_of_memory;
-    uint64_t over_share; /* requests that were refused because the client used
-                            its share */
-    char last_over_share[CLIENT_NAME_BYTES]; /* its address or user */
-    size_t queued_bytes;                     /* of responses */
-    size_t memory_bytes;     /* of all that clients make the server hold */
-    uint64_t at_streams_max; /* how often a connection reached that limit */
-    char last_at_streams_max[NET_NAME_BYTES]; /* its address and port */
+    /* Requests that were refused because the client had used up its share. */
+    uint64_t over_share;
+    /* The address or user of the last such client. */
+    char last_over_share[CLIENT_NAME_BYTES];
+    size_t queued_bytes;     /* bytes of responses that are not yet written */
+    size_t memory_bytes;     /* all memory that clients make the server hold */
+    uint64_t at_streams_max; /* how often a connection reached streams_max */
+    /* The address and port of the last such connection. */
+    char last_at_streams_max[NET_NAME_BYTES];
     struct net_traffic traffic;
 };
 void rpc_server_get_figures(const struct rpc_server *s, struct rpc_figures *f);
@@ -323,7 +339,10 @@ void rpc_server_on_slow(struct rpc_server *s, uint64_t limit_ms,
                         void (*on_slow)(void *context, const struct rpc_call *c,
                                         enum grpc_code code, uint64_t took_ms),
                         void *context);
-/* The memory of a server's clients, to count more in it. */
+/*
+ * The budget of all clients of the server, for callers that count further
+ * memory in it.
+ */
 struct budget *rpc_server_memory(struct rpc_server *s);
 
 /* The interceptor's data about the caller; NULL until it is set. */
@@ -347,16 +366,20 @@ void rpc_call_set_user(struct rpc_call *c, const char *name);
 #define RPC_STRANGER_MESSAGE_BYTES ((size_t)256 << 10)
 #define RPC_STRANGERS_BYTES ((size_t)8 << 20) /* the default */
 void rpc_call_admit(struct rpc_call *c);
-void rpc_call_pass(struct rpc_call *c); /* after RPC_HOLD */
-/* Take the call from its method, which gets on_close as if the client had
- * disconnected. The caller of this must end the call. */
+/* Pass a request to its method after RPC_HOLD. */
+void rpc_call_pass(struct rpc_call *c);
+/*
+ * Take the call from its method, which gets on_close as if the client had
+ * disconnected. The caller of this function must end the call.
+ */
 void rpc_call_withdraw(struct rpc_call *c);
 /* The request of a call that has a single one; NULL until it is complete. */
 const ProtobufCMessage *rpc_call_request(const struct rpc_call *c);
 const struct rpc_method *rpc_call_method(const struct rpc_call *c);
 
 void *rpc_call_service(const struct rpc_call *c);
-const char *rpc_call_path(const struct rpc_call *c); /* of its method */
+/* The path of the call's method. */
+const char *rpc_call_path(const struct rpc_call *c);
 /* The client's address, such as "127.0.0.1:51234". */
 const char *rpc_call_peer(const struct rpc_call *c);
 /* The number of the call's connection; the first one that was accepted is 1. */
@@ -442,7 +465,9 @@ struct rpc_channel *rpc_channel_new(struct rpc_loop *l,
 /* Calls in flight get on_close(CANCELLED). NULL is fine. */
 void rpc_channel_free(struct rpc_channel *ch);
 bool rpc_channel_is_up(const struct rpc_channel *ch);
-/* Was tls_has_unknown_ca() the reason for its last failure? */
+/*
+ * Returns true if the channel's last failure was one of tls_has_unknown_ca().
+ */
 bool rpc_channel_has_unknown_ca(const struct rpc_channel *ch);
 /*
  * Get tls_peer_key() of the server to which the channel was last connected.
@@ -504,14 +529,17 @@ uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
 void rpc_call_touch(struct rpc_call *c);
 /* Bytes that are queued and not yet written: for back-pressure. */
 size_t rpc_call_queued(const struct rpc_call *c);
-/* Server: the most that its connection could queue if there were no others. */
+/*
+ * Server: the most bytes that the call's connection could queue if there were
+ * no other connections.
+ */
 size_t rpc_call_queue_max(const struct rpc_call *c);
 /*
  * For a server's stream that sends at any time: returns true if it may now send
  * a message that needs size bytes of memory. It may not if bytes_max or more
  * are queued on it; then on_sent follows when its queue is empty. It also may
  * not if the client's share has no room for the message. No callback reports
- * the end of that, so check again from time to time.
+ * when there is room again, so check again from time to time.
  */
 bool rpc_call_has_room(const struct rpc_call *c, size_t bytes_max, size_t size);
 /*

@@ -15,8 +15,9 @@
 #include "proto/rpc/server.h"
 
 #define BACKLOG 1024
-#define ACCEPT_PAUSE_MS 100 /* after running out of file descriptors */
-#define MEMORY_BYTES ((size_t)1 << 30) /* for clients, unless it is given */
+/* How long a listener pauses after running out of file descriptors. */
+#define ACCEPT_PAUSE_MS 100
+#define MEMORY_BYTES ((size_t)1 << 30) /* the default budget of all clients */
 /* Return free memory to the system once the use has fallen by this much. */
 #define TRIM_BYTES ((size_t)16 << 20)
 #define SWEEPS_PER_TIMEOUT 2
@@ -228,7 +229,11 @@ static void end_if_incomplete(void *context, struct h2_stream *stream)
     }
 }
 
-/* Runs twice in client_timeout_ms, while there are connections. */
+/*
+ * The sweep is a periodic check that ends stalled calls and old strangers, and
+ * returns free memory. It runs twice in client_timeout_ms, while there are
+ * connections.
+ */
 static void on_sweep(struct timer *t)
 {
     struct rpc_server *s = CONTAINER_OF(t, struct rpc_server, sweep);
@@ -247,7 +252,10 @@ static void on_sweep(struct timer *t)
     }
     if (memory->peak - memory->used >= TRIM_BYTES) {
         memory->peak = memory->used;
-        /* Cached blocks are scattered, and would keep many pages in use. */
+        /*
+         * Free the cached blocks too: they are scattered, and would keep many
+         * pages in use.
+         */
         call_free_spares(s->loop);
         pool_trim(&s->loop->h2.pool);
         (void)malloc_trim(0);
@@ -289,7 +297,8 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     clients_add(&s->clients, &connection->client, address);
     config.owner = connection;
     config.memory = connection->client.memory;
-    config.tls_memory = config.memory->parent; /* that of the address */
+    /* The budget of the client's address. */
+    config.tls_memory = config.memory->parent;
     if (s->limits.limits_strangers) {
         connection->is_stranger = true;
         budget_move(config.memory, &s->strangers);
@@ -398,7 +407,7 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
     return s;
 }
 
-/* fd is given. path is copied, and may be NULL. */
+/* The listener takes over fd. path is copied, and may be NULL. */
 static void add_listener(struct rpc_server *s, evutil_socket_t fd,
                          struct tls *tls, const char *path)
 {
@@ -497,7 +506,8 @@ static void stop_listening(struct rpc_server *s)
         /* The file is removed first: once the socket is closed, another
          * process may replace it. */
         if (l->path != NULL) {
-            (void)unlink(l->path); /* else the next start replaces it */
+            /* If this fails, the next start replaces the file. */
+            (void)unlink(l->path);
         }
         evconnlistener_free(l->ev);
         free(l->path);

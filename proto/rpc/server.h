@@ -34,8 +34,9 @@ struct server_connection {
     TAILQ_ENTRY(server_connection) link;
     TAILQ_ENTRY(server_connection) newcomer_link;
     bool is_newcomer;
-    bool is_stranger;  /* until rpc_call_admit() */
-    unsigned n_sweeps; /* sweeps that found it a stranger */
+    bool is_stranger; /* until rpc_call_admit() */
+    /* How many periodic checks (on_sweep()) found it a stranger. */
+    unsigned n_sweeps;
     struct rpc_server *server;
     struct h2 *h2;
     uint64_t number;
@@ -46,19 +47,23 @@ struct server_connection {
 struct rpc_server {
     struct rpc_loop *loop;
     struct rpc_limits limits;
-    struct h2_events events; /* of its connections */
+    struct h2_events events; /* the callbacks for its connections */
     struct method_entry *methods;
     LIST_HEAD(, listener) listeners;
     TAILQ_HEAD(, server_connection) connections;
     /*
-     * The connections accepted since the oldest one with an incomplete
-     * handshake.
+     * The connections in the order of their arrival, from the oldest one whose
+     * handshake may be incomplete. See limit_handshakes().
      */
     TAILQ_HEAD(, server_connection) newcomers;
     size_t n_newcomers;
-    struct clients clients;  /* the connections by address, and their memory */
-    struct budget *memory;   /* used if limits.memory is NULL */
-    struct budget strangers; /* not a part of the clients' memory */
+    struct clients clients; /* the connections by address, and their memory */
+    struct budget *memory;  /* used if limits.memory is NULL */
+    /*
+     * The budget of unauthenticated connections; not a part of the clients'
+     * budget.
+     */
+    struct budget strangers;
     struct timer sweep;
     struct rpc_figures figures;
     struct timer accept_pause;
@@ -104,7 +109,10 @@ extern const struct h2_events request_events;
  * count themselves. */
 void server_call_count(struct rpc_call *c);
 bool server_call_exceeds_share(const struct rpc_call *c);
-/* Returns true, and reports it, if a new call must get only REFUSED_STREAM. */
+/*
+ * Returns true if a new call must get only REFUSED_STREAM, and records that
+ * refusal.
+ */
 bool server_refuses_at_once(const struct server_connection *connection);
 
 /* ---- response.c ---------------------------------------------------------- */

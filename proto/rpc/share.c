@@ -105,7 +105,8 @@ size_t rpc_call_queue_max(const struct rpc_call *c)
 {
     size_t share = budget_share_max(c->connection->client.memory);
 
-    return share < INT32_MAX ? share : INT32_MAX; /* protobuf's limit */
+    /* A protobuf message cannot be larger than INT32_MAX. */
+    return share < INT32_MAX ? share : INT32_MAX;
 }
 
 struct budget *rpc_call_memory(struct rpc_call *c)

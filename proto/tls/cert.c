@@ -17,11 +17,14 @@
 
 #include "proto/base/base.h"
 
-#define NAME_BYTES_MAX 64 /* of a common name; RFC 5280, appendix A */
+#define NAME_BYTES_MAX 64 /* the longest common name; RFC 5280, appendix A */
 #define HOST_BYTES_MAX 253
-#define SERIAL_BITS 127 /* so that it is positive in 16 bytes */
-/* A certificate is valid an hour before it was created, for clients whose
- * clocks are late. */
+/* A serial number of this length is positive in 16 bytes. */
+#define SERIAL_BITS 127
+/*
+ * A certificate is valid from an hour before it was created, for clients whose
+ * clocks are late.
+ */
 #define EARLIER_S 3600
 
 void cert_release(struct cert *c)
@@ -403,7 +406,8 @@ static bool change_issuer(X509 *x, X509 *issuer)
     int at = X509_get_ext_by_NID(x, NID_authority_key_identifier, -1);
     X509V3_CTX context;
 
-    X509_EXTENSION_free(X509_delete_ext(x, at)); /* NULL if it has none */
+    /* Does nothing if x lacks the extension. */
+    X509_EXTENSION_free(X509_delete_ext(x, at));
     X509V3_set_ctx(&context, issuer, x, NULL, NULL, 0);
     return X509_set_issuer_name(x, X509_get_subject_name(issuer)) == 1 &&
            add_extension(&context, x, NID_authority_key_identifier,
@@ -459,7 +463,8 @@ char *cert_add_hosts(const char *certificate, const struct cert *issuer,
     }
     has_old_issuer = X509_verify(x, by.key) != 1;
     is_own_issuer = X509_check_private_key(x, by.key) == 1;
-    ERR_clear_error(); /* the two checks above may fail */
+    /* Drop the errors that the two checks above leave when they fail. */
+    ERR_clear_error();
     if (!is_own_issuer && !issuer_is_valid_ca(&by, error)) {
         goto out;
     }
@@ -667,7 +672,8 @@ static char *hosts_text(const X509 *x)
         X509_get_ext_d2i(x, NID_subject_alt_name, NULL, NULL);
     BIO *bio = bio_new();
 
-    for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) { /* -1 for NULL */
+    /* The count is -1 if names is NULL. */
+    for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
         BIO_puts(bio, i > 0 ? ", " : "");
         print_host(bio, sk_GENERAL_NAME_value(names, i));
     }
@@ -704,8 +710,8 @@ static int64_t seconds_of(const ASN1_TIME *time)
 
 static unsigned uses_of(X509 *x)
 {
-    uint32_t purposes =
-        X509_get_extended_key_usage(x); /* all, if it has none */
+    /* A certificate without this extension allows all purposes. */
+    uint32_t purposes = X509_get_extended_key_usage(x);
 
     if (X509_check_ca(x) == 1) {
         return CERT_CA;

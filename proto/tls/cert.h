@@ -27,21 +27,26 @@ char *cert_pem_of_key(const EVP_PKEY *key);
 
 /* What a certificate may be used for. */
 enum cert_use {
-    CERT_CA = 1, /* sign others; not to be combined */
+    /* Signs other certificates; not to be combined with the other uses. */
+    CERT_CA = 1,
     CERT_SERVER = 2,
     CERT_CLIENT = 4,
 };
 
 struct cert_request {
-    unsigned uses; /* of enum cert_use */
+    unsigned uses; /* a bit set of enum cert_use */
     /*
-     * Each has at most 64 bytes. With auth, the common name of a client is its
-     * user. Either may be NULL, but not both.
+     * Each name has at most 64 bytes. With auth, the common name of a client is
+     * its user. Either may be NULL, but not both.
      */
     const char *common_name, *organization;
     const char *const *hosts; /* names and IP addresses of a server */
     size_t n_hosts;
-    int64_t valid_s; /* from now on; below 0, for tests: it has expired */
+    /*
+     * Seconds of validity from now on; tests pass a negative value for an
+     * expired certificate.
+     */
+    int64_t valid_s;
 };
 
 /*
@@ -66,7 +71,7 @@ bool cert_create(const struct cert_request *request, const struct cert *issuer,
  */
 char *cert_renew(const char *certificate, const struct cert *issuer,
                  int64_t valid_s, char **error);
-/* The same, with n more hosts, each a cert_is_host(). */
+/* Like cert_renew(), but adds n hosts. Each must pass cert_is_host(). */
 char *cert_add_hosts(const char *certificate, const struct cert *issuer,
                      int64_t valid_s, const char *const *hosts, size_t n,
                      char **error);
@@ -90,7 +95,7 @@ struct cert_info {
     char *hosts;             /* "n1.example.org, 10.0.0.1"; may be empty */
     char *serial;            /* hex */
     char *key_hash;          /* SHA-256 of the public key, in hex */
-    unsigned uses;           /* of enum cert_use */
+    unsigned uses;           /* a bit set of enum cert_use */
     int64_t begins, ends;    /* seconds since 1970 */
     uint8_t fingerprint[32]; /* SHA-256 of the certificate */
 };

@@ -81,7 +81,10 @@ static bool use_key(SSL_CTX *ctx, BIO *pem, int64_t *expires)
 {
     EVP_PKEY *key = PEM_read_bio_PrivateKey(pem, NULL, no_passphrase, NULL);
     const X509 *cert = SSL_CTX_get0_certificate(ctx);
-    /* OpenSSL compares the key only with a certificate of the same type. */
+    /*
+     * Check the key here, because OpenSSL compares it only with a certificate
+     * of the same type.
+     */
     bool ok = key != NULL &&
               (cert == NULL || X509_check_private_key(cert, key) == 1) &&
               SSL_CTX_use_PrivateKey(ctx, key) == 1;
@@ -115,7 +118,7 @@ static bool use_revocations(SSL_CTX *ctx, BIO *in, int64_t *expires)
     (void)expires;
     while ((list = PEM_read_bio_X509_CRL(in, NULL, no_passphrase, NULL)) !=
                NULL ||
-           /* etcd reads only DER. */
+           /* Try DER too, the only format that etcd reads. */
            (n == 0 && BIO_reset(in) == 0 &&
             (list = d2i_X509_CRL_bio(in, NULL)) != NULL)) {
         n += X509_STORE_add_crl(store, list) == 1;
@@ -190,7 +193,7 @@ static void set_options(SSL_CTX *ctx)
     SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION |
                                  SSL_OP_NO_COMPRESSION |
                                  SSL_OP_CIPHER_SERVER_PREFERENCE);
-    /* The order of etcd, for TLS 1.3: the fastest is first. */
+    /* Prefer the suites of TLS 1.3 in etcd's order, the fastest first. */
     SSL_CTX_set_ciphersuites(ctx,
                              "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"
                              "TLS_CHACHA20_POLY1305_SHA256");
@@ -210,7 +213,7 @@ static void set_check(SSL_CTX *ctx, const struct tls *t)
                        NULL);
     SSL_CTX_set_cert_verify_callback(
         ctx, t->check == TLS_CHECK_KEY ? accept_any : tls_verify,
-        (void *)(uintptr_t)t); /* only read */
+        (void *)(uintptr_t)t); /* the cast is safe: the callback only reads t */
 }
 
 bool tls_is_ip_address(const char *host)
@@ -355,7 +358,8 @@ static struct stamp stamp_of(const char *file)
     struct stamp s;
     struct stat st;
 
-    memset(&s, 0, sizeof(s)); /* the padding is compared, too */
+    /* Zero the padding too, because stamps are compared with memcmp(). */
+    memset(&s, 0, sizeof(s));
     if (file != NULL && stat(file, &st) == 0) {
         s.device = st.st_dev;
         s.inode = st.st_ino;

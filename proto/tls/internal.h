@@ -37,16 +37,20 @@ struct tls {
     bool any_host, only_servers;
     char *names, *hosts;
     char *unknown_ca_error;
-    int min_version, max_version; /* OpenSSL's; 0: any */
+    int min_version, max_version; /* OpenSSL's constants; 0: no limit */
     char *cipher_suites;          /* with OpenSSL's names; NULL: all */
     void (*on_reload)(void *context, const char *error);
     void *context;
-    SSL_CTX *ctx;        /* sessions keep the one that they began with */
-    SSL_CTX *client_ctx; /* the same, with CLIENT_CERT_FILE; or NULL */
+    /* The current context; a session keeps the context that it began with. */
+    SSL_CTX *ctx;
+    SSL_CTX *client_ctx; /* like ctx, but with CLIENT_CERT_FILE; or NULL */
     BIO_METHOD *bio;
-    struct stamp stamps[N_FILES]; /* of the files when ctx was loaded */
-    int64_t expires[N_FILES]; /* of each file's certificates; 0: it has none */
-    char *error; /* the last reported; set while the files cannot be used */
+    /* The stamps of the files when ctx was loaded. */
+    struct stamp stamps[N_FILES];
+    /* The earliest expiry of each file's certificates; 0: no certificate. */
+    int64_t expires[N_FILES];
+    /* The last reported error; set while the files cannot be used. */
+    char *error;
     bool is_new; /* ctx was replaced since the last tls_refresh() */
 };
 

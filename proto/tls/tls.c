@@ -20,8 +20,12 @@
 struct tls_session {
     SSL *ssl;
     const struct tls *owner;
-    struct slice in;   /* of the socket, for OpenSSL; during tls_decrypt() */
-    struct buffer out; /* for the socket */
+    /*
+     * Bytes from the socket that OpenSSL has yet to read; set during
+     * tls_decrypt().
+     */
+    struct slice in;
+    struct buffer out; /* bytes to be written to the socket */
     bool has_begun;    /* something was received */
     bool is_open;
     bool is_ended;
@@ -119,7 +123,7 @@ struct tls_session *tls_accept(struct tls *t)
     return s;
 }
 
-/* A clear text for the most frequent errors, or NULL. */
+/* A plain explanation of the most frequent errors, or NULL. */
 static const char *explain(int reason, bool is_server)
 {
     switch (reason) {
@@ -276,7 +280,7 @@ struct tls_session *tls_connect(struct tls *t, const char *host)
     if (!t->any_host) {
         tls_expect_host(s->ssl, host);
     }
-    (void)continue_handshake(s); /* the client begins */
+    (void)continue_handshake(s); /* the client sends the first message */
     return s;
 }
 
@@ -357,9 +361,13 @@ void tls_encrypt(struct tls_session *s, const void *data, size_t size,
     if (size > 0 && s->error == NULL) {
         int n;
 
-        buffer_reserve(&s->out, size + size / 256 + 64); /* with headers */
+        /* Leave room for the headers of the records. */
+        buffer_reserve(&s->out, size + size / 256 + 64);
         n = SSL_write(s->ssl, data, (int)size);
-        if (n != (int)size) { /* writing to a buffer never blocks */
+        /*
+         * A short write is an error, because writing to a buffer never blocks.
+         */
+        if (n != (int)size) {
             s->error = describe_error(s);
         }
     }

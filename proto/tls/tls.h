@@ -47,13 +47,16 @@ enum tls_version { TLS_VERSION_DEFAULT, TLS_VERSION_1_2, TLS_VERSION_1_3 };
  */
 struct tls_config {
     enum tls_check check;
-    const char *cert_file; /* a certificate, then those of its CAs, if any */
-    const char *key_file;  /* its private key */
-    const char
-        *ca_file; /* CAs to trust, roots or not; NULL: those of the system */
+    /* A certificate, followed by the certificates of its CAs, if any. */
+    const char *cert_file;
+    const char *key_file; /* its private key */
+    /* The CAs to trust, which need not be roots; NULL: the system's CAs. */
+    const char *ca_file;
     const char *cert, *key; /* texts, instead of cert_file and key_file */
-    const char *ca;         /* the same, instead of ca_file */
-    /* For tls_connect(); NULL: cert_file and key_file. */
+    const char *ca;         /* a text, instead of ca_file */
+    /*
+     * The certificate and key for tls_connect(); NULL: cert_file and key_file.
+     */
     const char *client_cert_file, *client_key_file;
     /* For connections among servers, with TLS_CHECK_CA: the certificate of a
      * client must be valid for a server, too. */
@@ -85,7 +88,7 @@ struct tls_config {
 
 /* Returns NULL if a file cannot be used; the caller then frees *error. */
 struct tls *tls_new(const struct tls_config *config, char **error);
-void tls_free(struct tls *t); /* after its sessions; NULL is fine */
+void tls_free(struct tls *t); /* free its sessions first; NULL is fine */
 /*
  * Reads the files if they have changed, as each new connection does. Returns
  * true if the contents in use have changed since the last call, or if this is
@@ -125,7 +128,10 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
  */
 void tls_encrypt(struct tls_session *s, const void *data, size_t size,
                  struct buffer *out);
-/* Is there output without data, such as that of the handshake? */
+/*
+ * Returns true if TLS has output of its own to send, such as handshake
+ * messages.
+ */
 bool tls_has_output(const struct tls_session *s);
 /*
  * Queue the alert that nothing follows. Without it the other side cannot detect

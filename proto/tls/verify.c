@@ -59,7 +59,8 @@ static int find_issuer(X509 **issuer, X509_STORE_CTX *store, X509 *cert)
         X509_STORE_CTX_get1_certs(store, X509_get_issuer_name(cert));
 
     *issuer = NULL;
-    ERR_set_mark(); /* a failed signature check is expected here */
+    /* Drop the errors from here on: a failed signature check is expected. */
+    ERR_set_mark();
     for (int i = 0; i < sk_X509_num(named); i++) {
         X509 *ca = sk_X509_value(named, i);
 
@@ -85,11 +86,15 @@ void tls_set_chain_rules(SSL_CTX *ctx)
     X509_STORE_set_get_issuer(SSL_CTX_get_cert_store(ctx), find_issuer);
     /* Each certificate of the CA file is trusted, not only a root. */
     X509_VERIFY_PARAM_set_flags(rules, X509_V_FLAG_PARTIAL_CHAIN);
-    X509_VERIFY_PARAM_set_purpose(rules, X509_PURPOSE_ANY); /* allows_use() */
+    /* allows_use() checks the purpose instead. */
+    X509_VERIFY_PARAM_set_purpose(rules, X509_PURPOSE_ANY);
     X509_VERIFY_PARAM_set_hostflags(rules, HOST_FLAGS);
 }
 
-/* Only the extended key usage counts, if there is one. use: XKU_SSL_... */
+/*
+ * Returns true if cert allows use, one of XKU_SSL_... Only the extended key
+ * usage counts; a certificate without one allows every use.
+ */
 static bool allows_use(X509 *cert, uint32_t use)
 {
     return (X509_get_extended_key_usage(cert) & (use | XKU_ANYEKU)) != 0;
@@ -238,7 +243,10 @@ void tls_expect_host(SSL *ssl, const char *host)
     free(wildcard);
 }
 
-/* list is separated by commas. A NULL list matches every certificate. */
+/*
+ * Returns true if cert matches a name of list, which is separated by commas. A
+ * NULL list matches every certificate.
+ */
 static bool matches_one(X509 *cert, const char *list,
                         bool (*matches)(X509 *cert, const char *name))
 {

@@ -35,7 +35,11 @@ bool store_file_format_is_damaged(sqlite3 *db)
            format > 2;
 }
 
-/* Rewrite the header and all frames that have its salts, valid or not; sync. */
+/*
+ * Rewrite the WAL's header and all frames with the header's salts, valid or
+ * not, and sync. (Salts are numbers that change whenever SQLite restarts the
+ * WAL.)
+ */
 static int write_frames(sqlite3_file *file, sqlite3_int64 size)
 {
     uint8_t header[HEADER_SIZE];
@@ -54,7 +58,7 @@ static int write_frames(sqlite3_file *file, sqlite3_int64 size)
         rc = file->pMethods->xRead(file, frame, frame_size, at);
         if (rc == SQLITE_OK &&
             memcmp(frame + FRAME_SALT, header + HEADER_SALT, SALT_SIZE) != 0) {
-            break; /* of an earlier generation */
+            break; /* this frame is from before the WAL's last restart */
         }
         if (rc == SQLITE_OK) {
             rc = file->pMethods->xWrite(file, frame, frame_size, at);

@@ -10,8 +10,9 @@
 #include <sqlite3.h>
 
 /*
- * Has the file's header a format version that makes SQLite open it read-only?
- * pawl never writes one, so the file is damaged; its permissions are fine.
+ * Returns true if the file's header has a format version that makes SQLite open
+ * it read-only. pawl never writes such a version, so the file is damaged; its
+ * permissions are fine.
  */
 bool store_file_format_is_damaged(sqlite3 *db);
 

@@ -12,7 +12,8 @@
 /* The checksum of n <= 8 numbers; the same on every machine. */
 uint64_t store_format_numbers(const uint64_t *numbers, size_t n, uint64_t seed);
 /*
- * The origin is part of each checksum, so a row of another member is detected.
+ * The origin is a hash of both ids. It is part of each checksum, so that a row
+ * from another member's file is detected.
  */
 uint64_t store_format_origin(uint64_t cluster_id, uint64_t member_id);
 /* The checksum of the row with term and vote. */

@@ -29,7 +29,10 @@
 #define STORE_WAL_SALTS_SIZE 8
 #define STORE_ERROR_SIZE 512
 
-/* Prepared statements. The table cut has the log's start: struct compacted. */
+/*
+ * Prepared statements. The table `cut` stores the log's start; see struct
+ * compacted.
+ */
 #define STATEMENTS(X)                                                          \
     X(BEGIN, "BEGIN IMMEDIATE")                                                \
     X(COMMIT, "COMMIT")                                                        \
@@ -64,8 +67,9 @@ enum statement {
 struct compacted {
     raft_index index;
     raft_term term;
-    uint64_t checksum;      /* of that entry; the next one depends on it */
-    uint8_t *configuration; /* encoded */
+    /* That entry's checksum, on which the next entry's depends. */
+    uint64_t checksum;
+    uint8_t *configuration; /* the encoded configuration as of that entry */
     size_t configuration_size;
 };
 
@@ -87,7 +91,7 @@ struct store {
     bool removed;
     const struct store_observer *observer;
     unsigned wal_pages;  /* a checkpoint is due at this many frames */
-    unsigned wal_frames; /* in the WAL since the last checkpoint */
+    unsigned wal_frames; /* frames written since the last checkpoint */
     struct raft_hard_state hard_state;
     raft_term abstain_term; /* only store_fill() sets it */
     struct compacted compacted;
@@ -95,15 +99,19 @@ struct store {
     uint64_t last_checksum;
     /* Index of the oldest row, maybe compacted; 0: none. */
     raft_index first_row;
-    struct store_run run;    /* appended in this transaction, not yet a row */
-    struct savepoint before; /* before the open transaction */
+    /* Entries appended in this transaction, and not yet written as a row. */
+    struct store_run run;
+    struct savepoint before; /* the state before the open transaction */
     bool tail_is_left;       /* store_clear_wal_tail() is still to do */
-    /* The salts of the WAL at the last checkpoint. */
+    /*
+     * The salts in the WAL's header at the last checkpoint. SQLite changes them
+     * whenever it restarts the WAL.
+     */
     uint8_t moved_salts[STORE_WAL_SALTS_SIZE];
     bool has_marker; /* the last transaction is store_write_marker()'s */
     /*
-     * Once this is set, every call returns it, since a failed fsync must not be
-     * repeated.
+     * The first fatal error. Once it is set, every call returns it, since a
+     * failed fsync must not be repeated.
      */
     enum store_status failed;
     raft_index scrubbed; /* the last entry that store_scrub() has checked */

@@ -101,7 +101,7 @@ static enum store_status configure_connection(struct store *s)
         "PRAGMA synchronous=FULL; PRAGMA journal_size_limit=-1;"
         "PRAGMA cell_size_check=ON; PRAGMA secure_delete=OFF;"
         "PRAGMA temp_store=MEMORY; PRAGMA mmap_size=0;"
-        "PRAGMA cache_spill=OFF;", /* see look_at_frame() in wal.c */
+        "PRAGMA cache_spill=OFF;", /* look_at_frame() in wal.c relies on this */
         "set up SQLite");
 }
 
@@ -322,13 +322,14 @@ void store_close(struct store *s)
         return;
     }
     for (int i = 0; i < N_STATEMENTS; i++) {
-        (void)sqlite3_finalize(s->statements[i]); /* returns an old error */
+        /* Ignore the result, which only repeats an earlier error. */
+        (void)sqlite3_finalize(s->statements[i]);
     }
     /* Nothing is written here, so an error does not matter. */
     (void)sqlite3_close(s->db);
     if (s->before.compacted.configuration != s->compacted.configuration) {
         raft_mem_free(
-            s->before.compacted.configuration); /* the open has failed */
+            s->before.compacted.configuration); /* opening has failed */
     }
     raft_mem_free(s->compacted.configuration);
     raft_mem_free(s->path);

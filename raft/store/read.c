@@ -99,7 +99,10 @@ enum store_status store_get_entry(struct store *s, raft_index index,
 
 /* ---- load ---------------------------------------------------------------- */
 
-/* Read the next entry, which must have that index and follow *checksum. */
+/*
+ * Read the next entry, which must have the index `wanted`. *checksum is the
+ * checksum of the previous entry, and gets that of this entry.
+ */
 static enum store_status load_entry(struct store *s, struct store_place *place,
                                     raft_index wanted, struct raft_entry *e,
                                     uint64_t *checksum)
@@ -146,7 +149,8 @@ static enum store_status load_entries(struct store *s,
     size_t n_room = 0;
 
     for (size_t i = 0; st == STORE_OK && i < n; i++) {
-        if (i == n_room) { /* grow in steps: n may be damaged */
+        /* Grow the array in steps, because n may come from a damaged row. */
+        if (i == n_room) {
             n_room = n_room == 0 ? 64 : 2 * n_room;
             out->entries =
                 raft_mem_realloc(out->entries, n_room, sizeof *out->entries);
@@ -212,7 +216,10 @@ void store_content_release(struct store_content *c)
 
 /* ---- scrubbing ----------------------------------------------------------- */
 
-/* The most bytes that one call reads, since writes wait for it. */
+/*
+ * The most bytes that one store_scrub() reads. The limit is low because writes
+ * wait for the scrub.
+ */
 #define SCRUB_BYTES ((size_t)1 << 20)
 
 /* Check up to n entries after `at`, which has that checksum. */
@@ -251,7 +258,7 @@ enum store_status store_scrub(struct store *s, size_t n_max)
     /* Empty the page cache, so that the disk is read. */
     (void)sqlite3_db_release_memory(s->db);
     if (s->scrubbed < s->compacted.index || s->scrubbed >= s->last_index) {
-        s->scrubbed = s->compacted.index; /* restart, also after compaction */
+        s->scrubbed = s->compacted.index; /* start again at the first entry */
     }
     st = store_get_entry(s, s->scrubbed, &term, &checksum);
     return st == STORE_OK ? scrub_rows(s, s->scrubbed, checksum, n_max) : st;

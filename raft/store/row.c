@@ -146,7 +146,7 @@ bool store_row_next(struct store_row *row, struct raft_entry *e,
     if (row->at != NULL) {
         return next_of_run(row, e, checksum);
     }
-    if (row->one.index == 0) { /* it was read already */
+    if (row->one.index == 0) { /* the only entry was read already */
         return false;
     }
     *e = row->one;

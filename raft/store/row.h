@@ -32,14 +32,18 @@
  * Appended entries that are not yet written as a row. A zeroed struct is empty.
  */
 struct store_run {
-    struct raft_entry first; /* its data is borrowed */
+    struct raft_entry first; /* the first entry; its data is borrowed */
     uint64_t first_checksum;
     size_t n_entries;
-    size_t size; /* used in bytes; exceeds it for a single large entry */
+    /*
+     * How much of `bytes` is used; more than its capacity for a single large
+     * entry.
+     */
+    size_t size;
     uint8_t bytes[STORE_RUN_BYTES_MAX];
 };
 
-/* Always true for the first entry. */
+/* Returns true if e fits in the run. The first entry always fits. */
 bool store_run_has_room(const struct store_run *run,
                         const struct raft_entry *e);
 void store_run_add(struct store_run *run, const struct raft_entry *e,
@@ -56,12 +60,16 @@ bool store_run_bind(const struct store_run *run, sqlite3_stmt *insert);
 
 /* A row of STORE_ROW_COLUMNS; valid until its statement is stepped or reset. */
 struct store_row {
-    raft_index first;      /* of the first entry: the row's own */
-    raft_index index;      /* of the next entry */
-    const uint8_t *at;     /* the next entry of a run; NULL: not a run */
-    size_t left;           /* bytes from at to the end */
-    size_t taken;          /* bytes before at */
-    struct raft_entry one; /* not a run: the entry; index 0 after it was read */
+    raft_index first;  /* index of the row's first entry */
+    raft_index index;  /* index of the next entry to read */
+    const uint8_t *at; /* the next entry of a run; NULL: not a run */
+    size_t left;       /* bytes from at to the end */
+    size_t taken;      /* bytes before at */
+    /*
+     * The only entry of a row that is not a run; its index is 0 once it was
+     * read.
+     */
+    struct raft_entry one;
     uint64_t one_checksum;
 };
 

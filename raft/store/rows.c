@@ -177,7 +177,7 @@ enum store_status store_get_identity(struct store *s)
     int64_t removed, checksum;
     enum store_status st;
 
-    /* max() gives a row also if the table has none. */
+    /* With max(), the query returns a row even if the table is empty. */
     if ((st = store_query_number(s, "SELECT max(removed) FROM identity",
                                  &removed)) ||
         (st = store_query_number(s, "SELECT max(checksum) FROM identity",

@@ -11,7 +11,8 @@
 /* ---- verifying ----------------------------------------------------------- */
 
 /*
- * Returns true if e, following the checksum before, gives the checksum after.
+ * Returns true if e has the checksum `after`, given that the previous entry has
+ * the checksum `before`.
  */
 static bool links(uint64_t before, const struct raft_entry *e, uint64_t after)
 {
@@ -115,7 +116,8 @@ static bool is_intact(struct store *file, enum store_status st)
     if (st == STORE_CORRUPT) {
         file->failed = STORE_OK;
         for (int i = 0; i < N_STATEMENTS; i++) {
-            (void)sqlite3_reset(file->statements[i]); /* returns that error */
+            /* Ignore the result, which only repeats the error. */
+            (void)sqlite3_reset(file->statements[i]);
         }
     }
     return st == STORE_OK;
@@ -159,7 +161,8 @@ static struct raft_entry read_entry(struct store *file, raft_index index)
     } else {
         e = missing;
     }
-    (void)sqlite3_reset(file->statements[SQL_SCAN]); /* as is_intact() */
+    /* Ignore the result, which only repeats an earlier error. */
+    (void)sqlite3_reset(file->statements[SQL_SCAN]);
     return e;
 }
 

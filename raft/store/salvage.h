@@ -24,7 +24,10 @@
 #include "raft/store/store.h"
 
 struct store_salvage {
-    /* An entry that is not verified may be wrong. A missing one has type 0. */
+    /*
+     * The log as far as it was read. An entry that is not verified may be
+     * wrong; a missing entry has type 0.
+     */
     struct store_content log;
     /*
      * If true, log ends where the old log ended, and has its term and vote. If
@@ -56,8 +59,10 @@ bool store_salvage_read(const struct store_options *options, bool is_current,
 bool store_salvage_offer(struct store_salvage *s,
                          const struct raft_entry *offered, size_t n);
 
-/* Drop the first entry that does not fit the one before it, and all after it.
- * Then has_end is false, and nothing is wanted. */
+/*
+ * Drop the first entry that does not fit the one before it, and all after it.
+ * Afterwards has_end is false, and wanted is 0.
+ */
 void store_salvage_give_up(struct store_salvage *s);
 
 #endif

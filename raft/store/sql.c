@@ -28,7 +28,9 @@ bool sql_bind_u64(sqlite3_stmt *stmt, int place, uint64_t number)
 bool sql_bind_bytes(sqlite3_stmt *stmt, int place, const void *data,
                     size_t size)
 {
-    /* A NULL pointer would store NULL, which is not the empty value. */
+    /*
+     * Bind "" for an empty value, because a NULL pointer would store SQL NULL.
+     */
     return sqlite3_bind_blob64(stmt, place, size > 0 ? data : "", size,
                                SQLITE_STATIC) == SQLITE_OK;
 }

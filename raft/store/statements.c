@@ -34,7 +34,8 @@ enum store_status store_fetch_row(struct store *s, enum statement which,
 
     *found = rc == SQLITE_ROW;
     if (rc != SQLITE_ROW && rc != SQLITE_DONE) {
-        (void)sqlite3_reset(s->statements[which]); /* returns the same error */
+        /* Ignore the result, which only repeats the error. */
+        (void)sqlite3_reset(s->statements[which]);
         return store_fail_sqlite(s, rc, what);
     }
     return STORE_OK;

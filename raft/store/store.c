@@ -200,7 +200,8 @@ static uint64_t file_bytes(sqlite3 *db, int which)
     if (sqlite3_file_control(db, "main", which, &file) != SQLITE_OK ||
         file == NULL || file->pMethods == NULL ||
         file->pMethods->xFileSize(file, &size) != SQLITE_OK) {
-        return 0; /* only a figure for a status page */
+        /* An error is harmless: the size is only shown on a status page. */
+        return 0;
     }
     return (uint64_t)size;
 }

@@ -44,7 +44,7 @@ const char *store_status_text(enum store_status st);
 
 struct store_batch;
 
-/* For a simulator: sees each store_write(), before and after. */
+/* Hooks for the simulator, called before and after each store_write(). */
 struct store_observer {
     void *context;
     void (*writing)(void *context, const struct store_batch *batches, size_t n);
@@ -54,9 +54,13 @@ struct store_observer {
 #define STORE_PAGE_SIZE 4096
 
 struct store_options {
-    const char *path;    /* copied */
-    const char *vfs;     /* name of an SQLite VFS; NULL: the default */
-    uint64_t cluster_id; /* written to a new file, compared with an old one */
+    const char *path; /* copied */
+    const char *vfs;  /* name of an SQLite VFS; NULL: the default */
+    /*
+     * Both ids are written to a new file, and compared with those of an
+     * existing file.
+     */
+    uint64_t cluster_id;
     uint64_t member_id;
     /* Accept any ids of an existing file; see store_member_id(). */
     bool ids_from_file;
@@ -98,7 +102,8 @@ struct store_content {
     raft_index first_prev_index; /* the last compacted entry; 0: none */
     raft_term first_prev_term;
     uint64_t first_prev_checksum;
-    struct raft_configuration configuration; /* as of first_prev_index */
+    /* The configuration as of first_prev_index. */
+    struct raft_configuration configuration;
     struct raft_entry *entries; /* contiguous from first_prev_index + 1 */
     size_t n_entries;
 };

@@ -28,7 +28,7 @@ static int count_frames(void *context, sqlite3 *db, const char *name, int n)
 
 void store_watch_wal(struct store *s)
 {
-    /* Returns the old context. */
+    /* The result is the previous hook's context, which is not needed. */
     (void)sqlite3_wal_hook(s->db, count_frames, s);
 }
 
@@ -72,7 +72,8 @@ enum store_status store_move_wal(struct store *s, int mode, int *n_frames)
     if (rc != SQLITE_OK) {
         return store_fail_sqlite(s, rc, "checkpoint");
     }
-    if (*n_frames != n_moved) { /* with one connection nothing can block it */
+    /* Unexpected: with one connection, nothing can block a checkpoint. */
+    if (*n_frames != n_moved) {
         return store_fail(s, STORE_IO,
                           "the checkpoint copied only %d of %d pages", n_moved,
                           *n_frames);
@@ -123,9 +124,9 @@ static bool is_all_zero(const uint8_t *p, size_t size)
 /* The frames in the WAL after those that SQLite accepted. */
 struct wal_tail {
     unsigned n_frames;  /* frames with the salts of the header */
-    unsigned n_commits; /* those that end a transaction */
+    unsigned n_commits; /* how many of them end a transaction */
     bool ends_in_commit;
-    bool is_several; /* they belong to more than one transaction */
+    bool is_several; /* the frames belong to more than one transaction */
     /* The lowest page that the next frame can have in the same transaction. */
     uint32_t page;
     bool has_newer; /* there are frames with newer salts */
@@ -152,9 +153,10 @@ static void look_at_frame(struct wal_tail *tail, const uint8_t *frame,
 }
 
 /*
- * A frame header starts with 8 bytes for page and commit mark, then 8 bytes of
- * salts. If a sector ends between them, an incomplete write may leave the page
- * of an older frame before the salts of this one.
+ * Returns true if the header of the frame at this offset is split by a sector
+ * boundary. A frame header starts with 8 bytes for page and commit mark, then 8
+ * bytes of salts. If a sector ends between them, an incomplete write may leave
+ * the page of an older frame before the salts of this one.
  */
 static bool is_split(sqlite3_int64 at)
 {
@@ -179,9 +181,13 @@ static int scan_wal_tail(sqlite3_file *file, sqlite3_int64 size,
         if (memcmp(frame + 8, wal_header + 16, 8) == 0) {
             look_at_frame(tail, frame, is_split(at));
         } else if (load_be32(frame + 8) == load_be32(wal_header + 16) + 1) {
-            tail->has_newer = true; /* the first salt is a counter */
+            /* SQLite increments the first salt when it restarts the WAL. */
+            tail->has_newer = true;
         }
-        /* Other frames are of an earlier generation, or were never written. */
+        /*
+         * Other frames are from before the WAL's last restart, or were never
+         * written.
+         */
     }
     return SQLITE_OK;
 }

@@ -80,7 +80,8 @@ static void free_configuration(struct store *s, struct compacted *c)
 
 static void set_compacted(struct store *s, const struct compacted *c)
 {
-    free_configuration(s, &s->compacted); /* if this transaction has set it */
+    /* Free the old configuration if this transaction has set it. */
+    free_configuration(s, &s->compacted);
     s->compacted = *c;
 }
 
@@ -188,8 +189,8 @@ static enum store_status append_entry(struct store *s,
     enum store_status st = STORE_OK;
 
     ASSERT(e->index == s->last_index + 1); /* a gap could never be filled */
-    ASSERT(e->checksum == checksum ||
-           e->checksum == 0); /* 0: not from a core */
+    /* The checksum is 0 if the entry does not come from the Raft core. */
+    ASSERT(e->checksum == checksum || e->checksum == 0);
     if (!store_run_has_room(&s->run, e)) {
         st = flush_run(s);
     }

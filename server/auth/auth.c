@@ -11,7 +11,10 @@
 #include "proto/base/array.h"
 #include "server/auth/internal.h"
 
-/* Every key is at or after this one. */
+/*
+ * The lowest possible key, "\0". As a range_end it means that there is no upper
+ * bound.
+ */
 static const struct slice first_key = {(const uint8_t *)"", 1};
 
 /* ---- ranges -------------------------------------------------------------- */
@@ -133,7 +136,10 @@ static bool covers(const struct auth_ranges *rs, struct slice key,
 
 /* ---- decisions ----------------------------------------------------------- */
 
-/* Find the user of a request, into *u. Returns unknown if there is none. */
+/*
+ * Set *u to the user of a request. If there is no such user, returns the status
+ * `unknown`.
+ */
 static enum status identify(const struct auth *a, struct auth_subject who,
                             enum status unknown, const struct auth_user **u)
 {
@@ -187,7 +193,7 @@ enum status auth_check_root(const struct auth *a, struct auth_subject who)
     return st == ST_OK && !u->is_root ? ST_PERMISSION_DENIED : st;
 }
 
-/* Only root chooses names, so the hash need not resist an attack. */
+/* Only root chooses user names, so this hash need not resist an attack. */
 uint64_t auth_user_id(const struct auth *a, const char *name)
 {
     const struct auth_user *u = auth_find_user(a, name);

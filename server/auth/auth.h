@@ -93,22 +93,27 @@ struct auth_ranges {
 
 struct auth_user {
     char *name;
-    char *password;   /* hash of crypt(3); "": nobody can log in as this user */
+    char *password; /* a hash of crypt(3); "": nobody can log in as this user */
     bool no_password; /* created for client certificates only */
     uint64_t since;   /* subjects with an older revision are invalid */
     uint64_t created; /* the auth revision at creation; 0: from a backup */
     char **roles;     /* ascending */
     size_t n_roles;
     /* The combined permissions of all roles: */
-    bool is_root; /* everything */
+    bool is_root; /* the user may do everything */
     struct auth_ranges may_read, may_write;
 };
 
 bool auth_is_enabled(const struct auth *a);
-/* Starts at 1, and rises with each change except AuthEnable. */
+/*
+ * The auth revision. It starts at 1, and rises with each change except
+ * AuthEnable.
+ */
 uint64_t auth_revision(const struct auth *a);
-/* The key that signs tokens: the same on all members, new with each AuthEnable.
- * Empty before the first. Valid until the next change. */
+/*
+ * The key that signs tokens: the same on all members, new with each AuthEnable.
+ * It is empty before the first AuthEnable. Valid until the next change.
+ */
 struct slice auth_token_key(const struct auth *a);
 /*
  * The lists are ascending by name; a search returns NULL for an unknown name.
@@ -136,9 +141,10 @@ void auth_free(struct auth *a);
 
 /* These numbers are stored in state.db: never change one. */
 enum auth_record_kind {
-    AUTH_RECORD_STATE = 1, /* the only one, without a name: AuthState */
-    AUTH_RECORD_ROLE = 2,  /* AuthRole */
-    AUTH_RECORD_USER = 3,  /* AuthUser */
+    /* An AuthState; there is only one, and it has no name. */
+    AUTH_RECORD_STATE = 1,
+    AUTH_RECORD_ROLE = 2, /* AuthRole */
+    AUTH_RECORD_USER = 3, /* AuthUser */
 };
 
 /* One row of the table auth in state.db; see command.proto. */

@@ -246,7 +246,10 @@ revoke_permission(struct changed *c,
     if (p == NULL) {
         return ST_PERMISSION_NOT_GRANTED;
     }
-    /* A role that was restored from etcd may have a range several times. */
+    /*
+     * Remove the range in a loop, because a role that was restored from etcd
+     * may have it several times.
+     */
     while (p != NULL) {
         auth_role_remove_permission(c->auth, r, p);
         p = auth_permission(r, slice_of(rq->key), slice_of(rq->range_end));
@@ -307,7 +310,8 @@ static enum status change_one(struct changed *c,
         auth_set_token_key(c->auth, slice_of(change->token_key));
         return ST_OK;
     default:
-        return ST_NOT_APPLIED; /* a change of a later version */
+        /* A kind of change that only a later version knows. */
+        return ST_NOT_APPLIED;
     }
 }
 

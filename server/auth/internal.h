@@ -11,7 +11,7 @@ struct auth {
     bool enabled;
     uint64_t revision;
     struct slice token_key;  /* owned */
-    struct auth_user *users; /* ascending by name; so are roles */
+    struct auth_user *users; /* users and roles are both ascending by name */
     size_t n_users;
     struct auth_role *roles;
     size_t n_roles;

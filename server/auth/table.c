@@ -7,7 +7,7 @@
 #include "proto/base/array.h"
 #include "server/auth/internal.h"
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- creating and freeing ------------------------------------------------ */
 
 struct auth *auth_new(void)
 {

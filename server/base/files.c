@@ -157,7 +157,7 @@ int files_remove(const char *path)
 
 void files_remove_unsynced(const char *path)
 {
-    (void)unlink(path); /* it may not exist */
+    (void)unlink(path); /* ignore errors: the file may not exist */
 }
 
 bool files_have_room(const char *path, uint64_t bytes, char *error,

@@ -13,7 +13,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Also returns false if the check fails. */
+/* Returns true if path exists; false if it does not, or if the check fails. */
 bool files_exist(const char *path);
 /* As files_exist(), but returns an errno if the check fails. */
 int files_check_exists(const char *path, bool *exists);
@@ -34,7 +34,10 @@ int files_sync_directory(const char *path);
 
 /* The next three functions have synced their change when they return. */
 int files_rename(const char *from, const char *to);
-/* After a crash the file is the old or the new one, never a mixture. */
+/*
+ * Write a whole file. After a crash the file is the old or the new one, never a
+ * mixture.
+ */
 int files_replace(const char *path, const char *bytes, size_t size);
 int files_remove(const char *path); /* returns 0 if it does not exist */
 
@@ -44,8 +47,9 @@ void files_remove_unsynced(const char *path);
 
 /*
  * Does the disk of path have room for a snapshot of this many bytes, or for
- * that much more of one? 64 MiB, or a quarter of a smaller disk, must stay free
- * for the log. If the result is false, error gets the reason.
+ * that many further bytes of a snapshot? 64 MiB, or a quarter of a smaller
+ * disk, must stay free for the log. If the result is false, error gets the
+ * reason.
  */
 bool files_have_room(const char *path, uint64_t bytes, char *error,
                      size_t error_size);

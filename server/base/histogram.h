@@ -12,11 +12,13 @@
 
 #include "proto/base/base.h"
 
-#define HISTOGRAM_BUCKETS 15 /* the last one: longer than all limits */
+/* The last bucket counts times above all limits. */
+#define HISTOGRAM_BUCKETS 15
 
 /* A zeroed struct is empty. */
 struct histogram {
-    bool is_fine; /* begins with 0.1 ms; set it before the first use */
+    /* The buckets begin at 0.1 ms; set this before the first use. */
+    bool is_fine;
     _Atomic uint64_t buckets[HISTOGRAM_BUCKETS];
     _Atomic uint64_t sum_us;
 };

@@ -34,7 +34,7 @@ static atomic_bool is_installed, is_stopping;
 /* The current wait of this thread. */
 static _Thread_local struct {
     uint64_t since_ms;
-    char *path; /* NULL: not logged yet */
+    char *path; /* the locked file; NULL until the wait is logged */
 } current;
 
 /* ---- the process that holds the lock ------------------------------------- */
@@ -64,7 +64,7 @@ static int find_holder(const char *path, unsigned long long first,
             holder = pid;
         }
     }
-    (void)fclose(locks); /* only read */
+    (void)fclose(locks); /* ignore errors: the file was only read */
     return holder;
 }
 
@@ -83,7 +83,7 @@ static void describe_holder(const char *path, char *text, size_t size)
         if (fgets(name, sizeof(name), file) != NULL) {
             name[strcspn(name, "\n")] = '\0';
         }
-        (void)fclose(file); /* only read */
+        (void)fclose(file); /* ignore errors: the file was only read */
     }
     if (pid != 0) {
         (void)snprintf(text, size, "process %d (%s)", pid, name);
@@ -113,7 +113,8 @@ static void sleep_ms(int ms)
 {
     const struct timespec t = {.tv_nsec = (long)ms * 1000000};
 
-    (void)nanosleep(&t, NULL); /* a signal may end it early */
+    /* A signal may end the sleep early, which is harmless. */
+    (void)nanosleep(&t, NULL);
 }
 
 bool lockwait_retry(const char *path, int n)
@@ -176,7 +177,10 @@ static int on_open(sqlite3 *db, char **error, const void *api)
 
 void lockwait_install(void)
 {
-    /* SQLite takes a generic function pointer, but passes three arguments. */
+    /*
+     * The cast is needed because SQLite takes a generic function pointer,
+     * although it passes three arguments.
+     */
     if (sqlite3_auto_extension((void (*)(void))on_open) != SQLITE_OK) {
         log_die("out of memory");
     }

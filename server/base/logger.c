@@ -88,7 +88,8 @@ static size_t format_line(char line[LINE_BYTES_MAX], const char *level,
     struct tm utc;
     size_t n;
 
-    clock_gettime(CLOCK_REALTIME, &now); /* for readers of the log only */
+    /* wall-clock time is used only for readers of the log. */
+    clock_gettime(CLOCK_REALTIME, &now);
     gmtime_r(&now.tv_sec, &utc);
     n = strftime(time, sizeof(time), "%Y-%m-%dT%H:%M:%S", &utc);
     (void)snprintf(time + n, sizeof(time) - n, ".%03ldZ",
@@ -111,8 +112,9 @@ static size_t format_line(char line[LINE_BYTES_MAX], const char *level,
 
 static struct {
     pthread_mutex_t mutex; /* never held while something is written */
-    pthread_cond_t wake;   /* there are lines */
-    pthread_cond_t idle;   /* none is waiting or being written */
+    pthread_cond_t wake;   /* signalled when lines are waiting */
+    /* Signalled when no line is waiting or being written. */
+    pthread_cond_t idle;
     bool running, writing;
     size_t n; /* bytes used in waiting */
     unsigned long lost;
@@ -169,14 +171,16 @@ void logger_start(void)
     pthread_cond_init(&out.idle, &monotonic);
     pthread_condattr_destroy(&monotonic);
     if (pthread_create(&thread, NULL, write_on, NULL) != 0) {
-        return; /* then each thread writes its own lines */
+        return; /* without this thread, each thread writes its own lines */
     }
-    (void)pthread_setname_np(thread, "logger"); /* cosmetic */
+    /* Ignore errors: the name is only cosmetic. */
+    (void)pthread_setname_np(thread, "logger");
     pthread_detach(thread); /* runs until the process ends */
     pthread_mutex_lock(&out.mutex);
     out.running = true;
     pthread_mutex_unlock(&out.mutex);
-    (void)atexit(logger_flush); /* else the last lines are lost */
+    /* If this fails, the last lines may be lost at exit. */
+    (void)atexit(logger_flush);
 }
 
 /*

@@ -12,7 +12,7 @@
 
 struct looptimer;
 
-/* The timer is not started yet. base is borrowed. */
+/* Create a timer that is not started yet. base is borrowed. */
 struct looptimer *looptimer_new(struct event_base *base,
                                 void (*fn)(void *context), void *context);
 void looptimer_free(struct looptimer *t); /* NULL is fine */

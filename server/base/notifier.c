@@ -22,10 +22,15 @@
 #define INTERVAL_MS_MAX 1000
 #define REPORTS_PER_WATCHDOG 4
 #define STATUS_BYTES 512
-#define EXTEND_TIMEOUT "EXTEND_TIMEOUT_USEC=90000000" /* systemd's default */
+/* 90 s is systemd's default time limit for a start. */
+#define EXTEND_TIMEOUT "EXTEND_TIMEOUT_USEC=90000000"
 
 struct notifier {
-    int fd; /* not connected: a manager that restarts creates a new socket */
+    /*
+     * An unconnected socket, because a manager that restarts creates a new
+     * socket of its own.
+     */
+    int fd;
     struct sockaddr_un address;
     socklen_t address_size;
     uint64_t interval_ms;
@@ -81,7 +86,7 @@ struct notifier *notifier_new(void)
 
 static void send_text(const struct notifier *n, const char *text)
 {
-    /* After an error, the next report repeats everything. */
+    /* Ignore errors, because the next report repeats everything. */
     (void)sendto(n->fd, text, strlen(text), MSG_NOSIGNAL,
                  (const struct sockaddr *)&n->address, n->address_size);
 }
@@ -119,7 +124,10 @@ void notifier_report(struct notifier *n, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(status, sizeof(status), format, args); /* may truncate */
     va_end(args);
-    /* Clients choose the names of members; a newline would begin a command. */
+    /*
+     * Replace unprintable characters: clients choose the names of members, and
+     * a newline would begin a command to the service manager.
+     */
     for (char *c = status; *c != '\0'; c++) {
         if (*c < ' ' || *c > '~') {
             *c = '?';

@@ -27,7 +27,10 @@ void notifier_free(struct notifier *n);
  */
 void notifier_set_ready(struct notifier *n);
 
-/* True once a second, or more often if the watchdog needs that. */
+/*
+ * Returns true if a report is due: once a second, or more often if the watchdog
+ * needs that.
+ */
 bool notifier_is_due(const struct notifier *n);
 
 /* Feeds the watchdog, and sets the line that `systemctl status` shows. */

@@ -43,7 +43,10 @@ static ssize_t checked_pwrite64(int fd, const void *bytes, size_t size,
 
 void quota_wrap_sqlite(void)
 {
-    /* SQLite uses one of the three, depending on how it was built. */
+    /*
+     * Wrap all three calls: SQLite uses one of them, depending on how it was
+     * built.
+     */
     static const struct {
         const char *name;
         sqlite3_syscall_ptr call;

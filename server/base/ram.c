@@ -35,13 +35,13 @@ static void apply_limit(const char *path, uint64_t *bytes)
     if (fscanf(file, "%" SCNu64, &limit) == 1 && limit < *bytes) {
         *bytes = limit;
     }
-    (void)fclose(file); /* only read */
+    (void)fclose(file); /* ignore errors: the file was only read */
 }
 
 /*
- * Apply the limit in the file name of a group and of all its parents. In a
- * container the own group may be mounted as the top one; then only the top has
- * the file.
+ * Apply the limit in the file `name` of a cgroup and of all its parents. In a
+ * container the process's cgroup may be mounted as the root; then only the root
+ * has the file.
  */
 static void apply_group(const char *root, const char *mount, const char *group,
                         const char *name, uint64_t *bytes)
@@ -65,7 +65,7 @@ static void apply_line(const char *root, char *line, uint64_t *bytes)
 {
     const char *controllers, *group;
 
-    (void)strsep(&line, ":"); /* the number of the hierarchy */
+    (void)strsep(&line, ":"); /* skip the number of the hierarchy */
     controllers = strsep(&line, ":");
     group = strsep(&line, "\n");
     if (group == NULL) {
@@ -100,13 +100,13 @@ uint64_t ram_bytes(const char *root)
     while (fgets(line, sizeof(line), file) != NULL) {
         apply_line(root, line, &bytes);
     }
-    (void)fclose(file); /* only read */
+    (void)fclose(file); /* ignore errors: the file was only read */
     return bytes;
 }
 
 /*
  * Returns the bound ram / divisor, but at most max_mib. The member may hold
- * that amount copies times, which is added to the total of the plan.
+ * that amount `copies` times; the product is added to the total of the plan.
  */
 static size_t take(struct ram_plan *p, uint64_t ram, unsigned divisor,
                    unsigned max_mib, unsigned copies)
@@ -125,25 +125,40 @@ struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data,
     uint64_t half_of_rest;
 
     ram = ram > 0 ? ram : PLENTY_BYTES;
-    /* One write is in progress and the next one is collected. Each has its
-     * changes, their entries, and the values that they have replaced. */
+    /*
+     * Count 6 copies: one write of state.db is in progress and the next one is
+     * collected, and each has its changes, their entries, and the values that
+     * they have replaced.
+     */
     p.unwritten = take(&p, ram, 64, 256, 6);
-    /* The log thread has a copy of the entries that it has not written. */
+    /*
+     * Count 2 copies, because the log thread has a copy of the entries that it
+     * has not written.
+     */
     p.unapplied = take(&p, ram, 16, 64, 2);
-    /* The log is compacted when it has twice the tail. */
+    /*
+     * Count 2 tails, because the log is compacted only when it is twice as long
+     * as the tail.
+     */
     p.log_tail = take(&p, ram, 64, 24, 2);
     /*
-     * Two of five members may stop reading. Entries in flight are a part of
-     * this queue, so they add nothing to the total.
+     * Count 2 queues, because two of five members may stop reading. Entries in
+     * flight are a part of these queues, so they add nothing to the total.
      */
     p.peer_queue = take(&p, ram, 32, 64, 2);
     p.inflight = take(&p, ram, 128, 16, 0);
-    /* A sender may have several receivers. */
+    /*
+     * Count 4 windows, because a member may send snapshots to several members
+     * at once.
+     */
     p.snapshot_window = take(&p, ram, 256, 4, 4);
     p.events = take(&p, ram, 64, 4, 1);
     p.audit = take(&p, ram, 128, 32, 1);
     p.strangers = take(&p, ram, 128, 8, 1);
-    /* The kernel caches state.db too, in memory that it can take back. */
+    /*
+     * The value cache can be small, because the kernel caches state.db too, in
+     * memory that it can take back.
+     */
     p.cache = cache > 0 ? cache : take(&p, ram, 16, 192, 1);
     p.total += cache + clients;
     p.clients = clients > 0 ? clients : take(&p, ram, 4, 1024, 1);

@@ -16,20 +16,23 @@ uint64_t ram_bytes(const char *root);
 
 /* The bounds of a member, in bytes. docs/limits.md has them as a table. */
 struct ram_plan {
-    size_t unwritten;       /* changes that wait for a write of state.db */
-    size_t unapplied;       /* log entries that are not applied yet */
-    size_t log_tail;        /* applied entries, kept for slow followers */
-    size_t log_retained;    /* more of them, while a snapshot is sent */
-    size_t inflight;        /* entries that one follower has not acknowledged */
-    size_t peer_queue;      /* all unsent messages of one stream to a peer */
-    size_t snapshot_window; /* sent to one receiver and not acknowledged */
-    size_t events;          /* of one revision, encoded at once */
-    size_t audit;           /* lines that wait for the audit log */
-    size_t strangers;       /* unauthenticated connections on the peer port */
-    size_t cache;           /* --value-cache-bytes */
-    size_t clients;         /* --memory-limit */
-    uint64_t data;          /* --quota-memory-bytes */
-    uint64_t total;         /* the memory that all of them need when full */
+    size_t unwritten; /* changes that wait for a write of state.db */
+    size_t unapplied; /* log entries that are not applied yet */
+    size_t log_tail;  /* applied entries, kept for slow followers */
+    /* Further applied entries, kept while a snapshot is sent. */
+    size_t log_retained;
+    size_t inflight;   /* entries that one follower has not acknowledged */
+    size_t peer_queue; /* all unsent messages of one stream to a peer */
+    /* Snapshot data that one receiver has not acknowledged. */
+    size_t snapshot_window;
+    /* The watch events of one revision that are encoded at once. */
+    size_t events;
+    size_t audit;     /* lines that wait for the audit log */
+    size_t strangers; /* unauthenticated connections on the peer port */
+    size_t cache;     /* --value-cache-bytes */
+    size_t clients;   /* --memory-limit */
+    uint64_t data;    /* --quota-memory-bytes */
+    uint64_t total; /* the memory that is needed when all bounds are reached */
 };
 
 /*

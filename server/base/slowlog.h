@@ -17,8 +17,9 @@
 /* Initialise it with zeros. */
 struct slowlog {
     uint64_t quiet_until_ms; /* no line is written before this time */
-    uint64_t n_skipped;      /* operations without a line since the last one */
-    uint64_t longest_ms;     /* of the skipped operations */
+    /* Slow operations that were not logged since the last line. */
+    uint64_t n_skipped;
+    uint64_t longest_ms; /* the longest duration of those skipped operations */
 };
 
 /*

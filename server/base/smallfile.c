@@ -73,7 +73,8 @@ void smallfile_remove_temporary(const char *path)
     char *fresh = mem_printf("%s.new", path);
 
     if (files_exist(fresh)) {
-        (void)files_remove(fresh); /* else it stays, and does no harm */
+        /* If this fails, the file stays, which does no harm. */
+        (void)files_remove(fresh);
     }
     free(fresh);
 }

@@ -59,7 +59,8 @@ void tasks_run(struct tasks *ts)
 
         task_stop(t);
         work = t->step(t, end - ts->spent);
-        tasks_spend(ts, work > 0 ? work : 1); /* so that the loop ends */
+        /* Count at least one unit, so that this loop ends. */
+        tasks_spend(ts, work > 0 ? work : 1);
     }
 }
 

@@ -42,9 +42,10 @@ struct task {
 };
 
 struct tasks {
-    size_t allowance; /* units in a round */
-    size_t spent;     /* in this round */
-    size_t spent_max; /* in any round so far; the owner may lower it */
+    size_t allowance; /* units of work that one round may do */
+    size_t spent;     /* units spent in this round */
+    /* The most units spent in any round so far; the owner may lower it. */
+    size_t spent_max;
     TAILQ_HEAD(, task) ready;
 };
 

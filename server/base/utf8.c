@@ -39,7 +39,7 @@ static bool is_plain(uint32_t c, size_t length)
     static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
 
     return c >= least[length] && c <= 0x10ffff &&
-           (c < 0xd800 || c > 0xdfff) && /* surrogates of UTF-16 */
+           (c < 0xd800 || c > 0xdfff) && /* exclude UTF-16 surrogates */
            c >= 0x20 && (c < 0x7f || c > 0x9f);
 }
 

@@ -141,7 +141,8 @@ struct worker *worker_new(struct event_base *base,
     if (pthread_create(&w->thread, NULL, worker_main, w) != 0) {
         log_die("cannot start thread %s", config->name);
     }
-    (void)pthread_setname_np(w->thread, config->name); /* cosmetic */
+    /* Ignore errors: the name is only cosmetic. */
+    (void)pthread_setname_np(w->thread, config->name);
     return w;
 }
 
@@ -151,7 +152,7 @@ void worker_submit(struct worker *w, struct job *j)
 
     ASSERT(is_owner(w));
     ASSERT(j->done != NULL);
-    ASSERT(!w->stopping); /* else the job would never run */
+    ASSERT(!w->stopping); /* a job submitted during the stop would never run */
     pthread_mutex_lock(&w->mutex);
     was_empty = STAILQ_EMPTY(&w->todo);
     STAILQ_INSERT_TAIL(&w->todo, j, link);

@@ -21,13 +21,13 @@
 
 struct job {
     STAILQ_ENTRY(job) link;
-    void (*done)(struct job *j); /* on the main thread; frees the job */
+    void (*done)(struct job *j); /* called on the main thread; frees the job */
 };
 
 STAILQ_HEAD(job_list, job);
 
 struct worker_config {
-    const char *name; /* of the thread, at most 15 characters */
+    const char *name; /* the thread's name, at most 15 characters */
     /* Worker thread: do all jobs of the list, as one batch. */
     void (*run)(void *context, const struct job_list *jobs);
     /*
@@ -43,7 +43,10 @@ struct worker;
 
 struct worker *worker_new(struct event_base *base,
                           const struct worker_config *config);
-/* Main thread. j is given away until done(). */
+/*
+ * Queue a job; main thread only. The caller must not use j until its done() is
+ * called.
+ */
 void worker_submit(struct worker *w, struct job *j);
 /* Wait for the queued jobs, run their done callbacks, end the thread. NULL is
  * fine. */

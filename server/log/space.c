@@ -26,14 +26,17 @@
 
 struct space {
     char *directory;
-    char *path;           /* of the reserve */
-    int fd;               /* -1: not open */
-    uint64_t bytes;       /* its basic size; 0: no reserve is wanted */
-    uint64_t total_bytes; /* of the file system; 0: unknown */
+    char *path;     /* the path of the reserve file */
+    int fd;         /* -1: not open */
+    uint64_t bytes; /* the reserve's basic size; 0: no reserve is wanted */
+    uint64_t total_bytes; /* the size of the file system; 0: unknown */
     pthread_mutex_t mutex;
-    /* Guarded by mutex. */
-    uint64_t held_bytes; /* the size of the complete file; 0: it is released */
-    /* A write failed although the file system reports free space: a quota. */
+    /* The next three fields are guarded by mutex. */
+    uint64_t held_bytes; /* the reserve's size; 0: it is released */
+    /*
+     * A quota is suspected: a write failed although the file system reports
+     * free space.
+     */
     bool is_limited;
     bool was_full; /* the last attempt to make the file failed */
     atomic_bool low;
@@ -121,8 +124,8 @@ static void set_low(struct space *s, const char *why)
 }
 
 /*
- * The size that the reserve should have. It changes in steps, and the basic
- * size covers what is rounded off.
+ * The size that the reserve should have. delete_bytes is rounded down to a
+ * multiple of step; the basic size covers the remainder.
  */
 static uint64_t wanted_bytes(const struct space *s)
 {
@@ -279,7 +282,7 @@ uint64_t space_wal_bytes(const struct space *s)
     return s != NULL && s->bytes < USUAL_BYTES ? s->bytes / 4 : 0;
 }
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- creating and freeing ------------------------------------------------ */
 
 /*
  * The size of the reserve that an earlier start has left, or 0 if incomplete.
@@ -311,13 +314,14 @@ static void begin(struct space *s)
     }
     if (s->bytes == 0) {
         if (access(s->path, F_OK) == 0 && open_file(s)) {
-            empty_file(s); /* left by an earlier start */
+            empty_file(s); /* release the reserve of an earlier start */
         }
         return;
     }
     s->held_bytes = find_file(s);
     update(s);
-    if (s->held_bytes > 0 && !space_is_low(s)) { /* tests for a quota */
+    /* Test for a quota by making the reserve larger for a moment. */
+    if (s->held_bytes > 0 && !space_is_low(s)) {
         (void)fill_file(s, s->bytes, s->bytes / 2);
     }
     if (s->held_bytes == 0 || space_is_low(s)) {

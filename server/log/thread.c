@@ -20,7 +20,7 @@
  * own sync, and writes wait for it.
  */
 #define COMPACT_STEP 5000
-/* One step of scrubbing reads this many entries. */
+/* One step of scrubbing reads and verifies this many entries of raft.db. */
 #define SCRUB_STEP 500
 #define MEASURE_BYTES ((size_t)128 << 10)
 
@@ -33,15 +33,16 @@ struct logthread {
     void *damage_context;
     void (*on_stable)(void *context, uint64_t batch);
     void *context;
-    uint64_t given_batch;  /* the newest appended; 0: none yet */
-    uint64_t stable_batch; /* the newest passed to on_stable() */
+    uint64_t given_batch;  /* the newest appended batch; 0: none yet */
+    uint64_t stable_batch; /* the newest batch passed to on_stable() */
 
-    /* Used by the worker thread. */
+    /* The remaining fields are used by the worker thread. */
     struct metadata metadata;
     struct store_batch *batches;
     size_t batches_capacity;
     bool scrub_is_due;
-    size_t unmeasured_bytes; /* of entries since space_measure() */
+    /* Bytes of entries written since space_measure(). */
+    size_t unmeasured_bytes;
     struct histogram write_times;
     struct slowlog slow_writes;
     raft_index compact_to; /* 0: nothing to compact */
@@ -82,7 +83,8 @@ static bool is_postponed(struct logthread *t, enum store_status st,
                          const char *what)
 {
     if (st == STORE_FULL) {
-        (void)space_release_reserve(t->space, what); /* repeated later */
+        /* The work is repeated later in any case. */
+        (void)space_release_reserve(t->space, what);
         return true;
     }
     check(t, st, what);
@@ -162,7 +164,10 @@ static void write_batches(struct logthread *t, size_t n)
     uint64_t start_us = clock_us();
     enum store_status st = store_write(t->store, t->batches, n);
 
-    /* The state thread may have released the reserve a moment earlier. */
+    /*
+     * Repeat the write also if there was no reserve to release, because the
+     * state thread may have released it a moment earlier.
+     */
     if (st == STORE_FULL &&
         (space_release_reserve(t->space, "writing the Raft log") ||
          space_is_low(t->space))) {
@@ -243,8 +248,9 @@ static bool background_step(struct logthread *t)
 {
     size_t left = 0;
 
+    /* Without space, the checkpoint waits for the next batch. */
     (void)is_postponed(t, store_checkpoint(t->store, false),
-                       "checkpointing the Raft log"); /* until the next batch */
+                       "checkpointing the Raft log");
     if (t->scrub_is_due) {
         t->scrub_is_due = false;
         write_marker(t);
@@ -258,7 +264,7 @@ static bool background_step(struct logthread *t)
                                    &t->compact_configuration, COMPACT_STEP,
                                    &left),
                      "compacting the Raft log")) {
-        return false; /* until the next batch */
+        return false; /* no space: try again after the next batch */
     }
     if (left == 0) {
         t->compact_to = 0;
@@ -321,7 +327,11 @@ static struct log_job *new_job(struct logthread *t)
 void logthread_set_metadata(struct logthread *t, const char *data_dir,
                             const struct metadata *m)
 {
-    ASSERT(t->given_batch == 0); /* the thread reads it without a lock */
+    /*
+     * Must precede the first append, because the log thread reads these fields
+     * without a lock.
+     */
+    ASSERT(t->given_batch == 0);
     t->data_dir = data_dir;
     t->metadata = *m;
 }
@@ -363,7 +373,7 @@ void logthread_compact(struct logthread *t, raft_index index,
 {
     struct log_job *lj = new_job(t);
 
-    ASSERT(index > 0); /* 0 stands for a scrub */
+    ASSERT(index > 0); /* a job with index 0 would be a scrub */
     copy_configuration(&lj->configuration, configuration);
     lj->compact_to = index;
     worker_submit(t->worker, &lj->job);
@@ -385,7 +395,7 @@ void logthread_free(struct logthread *t)
         return;
     }
     worker_free(t->worker);
-    /* If this write fails, no acknowledged entry is affected. */
+    /* Ignore a failure of this write: no acknowledged entry is affected. */
     (void)store_write_marker(t->store);
     raft_configuration_release(&t->compact_configuration);
     free(t->batches);

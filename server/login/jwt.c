@@ -22,7 +22,7 @@ struct method {
     enum family family;
     const EVP_MD *(*digest)(void);
     int key_type;
-    size_t number_bytes; /* ECDSA: of each half of the signature */
+    size_t number_bytes; /* ECDSA: the size of each half of the signature */
 };
 
 static const struct method methods[] = {
@@ -90,7 +90,7 @@ static struct slice decode_base64(struct slice text, struct arena *arena)
             return (struct slice){0};
         }
         word = word << 6 | (uint32_t)(digit - digits);
-        if (i % 4 > 0) { /* 6 new bits and 2, 4 or 6 old ones */
+        if (i % 4 > 0) { /* this digit completes a byte */
             bytes[n++] = (uint8_t)(word >> (6 - 2 * (i % 4)));
         }
     }
@@ -124,7 +124,8 @@ static EVP_PKEY *read_public_key(struct slice pem)
 
     X509_free(certificate);
     BIO_free(in);
-    ERR_clear_error(); /* a later TLS call would report it as its own */
+    /* Otherwise a later TLS call would report this error as its own. */
+    ERR_clear_error();
     return key;
 }
 

@@ -17,8 +17,9 @@ struct jwt_key;
 struct jwt_claims {
     const char *user;
     uint64_t revision;
-    uint64_t index;    /* of the login in the Raft log; 0: the token has none */
-    int64_t expires_s; /* Unix time; 0: the token has none */
+    /* The login's index in the Raft log; 0: the token has no index. */
+    uint64_t index;
+    int64_t expires_s; /* Unix time; 0: the token has no expiry */
 };
 
 /*

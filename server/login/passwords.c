@@ -35,10 +35,10 @@ struct password_task {
 struct passwords {
     struct worker *worker;
     unsigned cost;
-    struct password_task *running; /* on the worker thread; or NULL */
+    struct password_task *running; /* the task on the worker thread, or NULL */
     TAILQ_HEAD(task_queue, password_task) queue; /* the oldest is first */
     size_t n_logins;                             /* the logins in the queue */
-    struct crypt_data scratch;                   /* the worker's */
+    struct crypt_data scratch; /* used only by the worker thread */
     char decoy[CRYPT_OUTPUT_SIZE];
 };
 
@@ -58,7 +58,8 @@ static void run(void *context, const struct job_list *jobs)
             strncmp(t->setting, "$2", 2) == 0) {
             hash = crypt_r(t->password, t->setting, &p->scratch);
         }
-        if (hash != NULL && hash[0] == '$') { /* else it is an error */
+        /* Any other result means that crypt_r() has failed. */
+        if (hash != NULL && hash[0] == '$') {
             memcpy(t->hash, hash, strlen(hash) + 1);
         }
     }

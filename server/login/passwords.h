@@ -17,9 +17,9 @@
 #define PASSWORD_COST_MAX 31
 
 struct passwords;
-struct password_task; /* in progress */
+struct password_task; /* a hash that is queued or being computed */
 
-/* cost is the bcrypt cost of new hashes. Each step doubles the time. */
+/* cost is the bcrypt cost of new hashes. Each increment doubles the time. */
 struct passwords *passwords_new(struct event_base *base, unsigned cost);
 /* All tasks must have ended, or be cancelled. NULL is fine. */
 void passwords_free(struct passwords *p);
@@ -55,8 +55,10 @@ void passwords_cancel(struct password_task *t);
  */
 char *password_decode_hash(const char *text, struct arena *arena);
 
-/* A hash that no password has. A login of an unknown user is compared with it,
- * so that it takes as long as others. */
+/*
+ * A hash that matches no password. The password of an unknown user is compared
+ * with it, so that such a login takes as long as any other.
+ */
 const char *passwords_decoy(const struct passwords *p);
 
 #endif

@@ -21,7 +21,7 @@
  */
 #define SETS 4096
 #define WAYS 4
-#define TOKEN_BYTES_MAX 4096 /* longer ones are not kept */
+#define TOKEN_BYTES_MAX 4096 /* longer tokens are not kept in the table */
 
 /*
  * The number of marks in one TTL. A token that is never used may expire early
@@ -34,7 +34,7 @@
 
 struct known {
     uint64_t hash;
-    char *text; /* NULL: free */
+    char *text; /* the token; NULL: this slot is free */
     size_t size;
     char *user;
     struct jwt_claims claims; /* claims.user points to user */
@@ -48,13 +48,17 @@ struct mark {
 struct tokens {
     bool is_simple;
     uint64_t ttl_s, cluster_id;
-    struct jwt_key *key; /* simple: NULL until there is a state_key */
-    /* The auth token key that key was made from; owned. */
+    /* For simple tokens, NULL until there is a state_key. */
+    struct jwt_key *key;
+    /*
+     * The token key of the replicated state from which `key` was made; owned.
+     */
     struct slice state_key;
     struct mark marks[MARKS]; /* the newest first */
     size_t n_marks;
-    uint64_t seed; /* of the hashes, so that no client can choose the set */
-    struct known *table; /* SETS * WAYS */
+    /* A random seed of the hashes, so that no client can choose the set. */
+    uint64_t seed;
+    struct known *table; /* SETS * WAYS slots */
 };
 
 /* ---- the option ---------------------------------------------------------- */
@@ -316,8 +320,9 @@ static bool has_expired(const struct tokens *t, const struct jwt_claims *claims,
 }
 
 /*
- * A token is not refused just because this member has not yet applied its user
- * or revision. The request is decided later, when they are applied.
+ * Returns false if the token's user was deleted or has a new password. A token
+ * is not refused just because this member has not yet applied its user or
+ * revision. The request is decided later, when they are applied.
  */
 static bool is_current(const struct auth *a, const struct jwt_claims *claims)
 {

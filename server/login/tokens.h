@@ -37,7 +37,7 @@ struct tokens_time {
  * Record a mark: all entries after index were committed after the time ms
  * (monotonic). A simple token that this member receives for the first time is
  * valid only if its login is after a mark that is younger than the TTL. So the
- * caller adds one whenever tokens_need_mark() is true.
+ * caller adds a mark whenever tokens_need_mark() is true.
  */
 void tokens_mark(struct tokens *t, uint64_t index, uint64_t ms);
 bool tokens_need_mark(const struct tokens *t, uint64_t now_ms);

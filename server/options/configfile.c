@@ -195,6 +195,6 @@ bool configfile_read(const char *path, configfile_set set, void *context)
         yaml_document_delete(&r.document);
     }
     yaml_parser_delete(&parser);
-    (void)fclose(file); /* only read */
+    (void)fclose(file); /* ignore errors: the file was only read */
     return ok;
 }

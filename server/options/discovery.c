@@ -15,7 +15,7 @@
 #include "proto/base/url.h"
 #include "server/options/report.h"
 
-#define PAUSE_S 1 /* between two lookups */
+#define PAUSE_S 1 /* seconds between two lookups */
 #define ATTEMPTS_PER_LOG_LINE 10
 
 /* The values of the flags. */
@@ -25,16 +25,22 @@ struct query {
 
 struct answer {
     char *error;   /* NULL: the other fields are valid */
-    char *cluster; /* as --initial-cluster */
+    char *cluster; /* the members, in the form of --initial-cluster */
     char *own_url;
     size_t n_own; /* records that have this member's address */
 };
 
 struct discovery {
-    atomic_int references; /* the caller and the thread; the last frees it */
+    /*
+     * One each for the caller and the thread; the last to finish frees this
+     * struct.
+     */
+    atomic_int references;
     struct query query;
-    char *cluster;          /* of the last valid answer; the thread's */
-    _Atomic(char *) change; /* a copy of it that the caller has not taken yet */
+    /* The members of the last valid answer; used only by the thread. */
+    char *cluster;
+    /* A copy of `cluster` that the caller has not taken yet. */
+    _Atomic(char *) change;
 };
 
 static bool have_same_address(const struct addrinfo *one,
@@ -51,7 +57,10 @@ static bool have_same_address(const struct addrinfo *one,
     return false;
 }
 
-/* Both are "host:port". */
+/*
+ * Returns true if two "host:port" texts are equal, or resolve to a common
+ * address.
+ */
 static bool is_same_server(const char *one, const char *other)
 {
     struct addrinfo *a = NULL, *b = NULL;

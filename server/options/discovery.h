@@ -22,10 +22,12 @@ bool discovery_set_cluster(struct options *o);
  * is copied. Returns NULL if no thread could be created.
  */
 struct discovery *discovery_new(const struct options *o);
-/* It does not wait for the thread. NULL is fine. */
+/* This function does not wait for the thread. NULL is fine. */
 void discovery_free(struct discovery *d);
-/* A new value for initial_cluster, if the records have changed since the last
- * one; the caller frees it. Otherwise NULL, also if d is NULL. */
+/*
+ * Returns a new value for initial_cluster if the records have changed since the
+ * last value; the caller frees it. Returns NULL otherwise, and if d is NULL.
+ */
 char *discovery_take_change(struct discovery *d);
 
 #endif

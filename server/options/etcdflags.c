@@ -87,7 +87,10 @@ static const struct etcd_flag flags[] = {
     IGNORED_SWITCH("stop-grpc-service-on-defrag", NULL,
                    "pawld serves requests while it defragments"),
 
-    /* Discovery: without it each member would found a cluster of its own. */
+    /*
+     * Discovery. The first flags are refused, because without the service each
+     * member would found a cluster of its own.
+     */
     REFUSED("discovery", "", NO_DISCOVERY),
     REFUSED("discovery-token", "", NO_DISCOVERY),
     REFUSED("discovery-endpoints", "", NO_DISCOVERY),
@@ -106,12 +109,15 @@ static const struct etcd_flag flags[] = {
     IGNORED("discovery-proxy", "", NO_DISCOVERY),
 
     /* Security. */
-    /* These are for the client that etcd's own JSON API uses. */
+    /* These two flags are for the client that etcd's own JSON API uses. */
     IGNORED("client-cert-file", "",
             "pawld needs no certificate for its JSON API"),
     IGNORED("client-key-file", "",
             "pawld needs no certificate for its JSON API"),
-    /* These only change how TLS works, so ignoring them turns nothing off. */
+    /*
+     * The next two flags only change how TLS works, so ignoring them turns
+     * nothing off.
+     */
     IGNORED_SWITCH("peer-skip-client-san-verification", "false",
                    "names of clients are not compared with their addresses"),
     IGNORED_SWITCH("skip-client-san-verification", "false", /* in a file */
@@ -130,7 +136,10 @@ static const struct etcd_flag flags[] = {
     IGNORED("distributed-tracing-instance-id", NULL, NO_TRACING),
     IGNORED("distributed-tracing-sampling-rate", NULL, NO_TRACING),
 
-    /* A proxy holds no data, so starting a member instead would be wrong. */
+    /*
+     * The proxy mode is refused: a proxy holds no data, so starting a member
+     * instead would be wrong.
+     */
     REFUSED("proxy", "off", "the proxy mode is not supported"),
     IGNORED("proxy-failure-wait", NULL, "the proxy mode is not supported"),
     IGNORED("proxy-refresh-interval", NULL, "the proxy mode is not supported"),

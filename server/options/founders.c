@@ -170,8 +170,8 @@ static bool complete_list(struct options *o, bool is_first_start)
     }
     if (uses_dns) {
         /*
-         * The member list has the URL of the DNS record. If the flag differs
-         * from it, that does not mean that the member has moved.
+         * Treat the flag as not given. The member list has the URL of the DNS
+         * record; if the flag differs from that URL, the member has not moved.
          */
         o->peer_urls_given = false;
     }

@@ -12,8 +12,10 @@
  * member_id is 0.
  */
 bool founders_parse(struct options *o);
-/* The same for another list at a first start. initial_cluster is from malloc,
- * and is taken over. */
+/*
+ * Like founders_parse(), for another list at a first start. initial_cluster is
+ * from malloc, and is taken over.
+ */
 bool founders_replace(struct options *o, char *initial_cluster);
 void founders_release(struct options *o);
 /* Does --initial-cluster list this member with the URLs that it advertises? */

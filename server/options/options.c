@@ -23,8 +23,9 @@
 
 struct flag {
     const char *name;
-    size_t offset;        /* of the char * in struct options */
-    const char *value;    /* its name in the help text */
+    size_t offset; /* the offset of the flag's char * in struct options */
+    /* The name of the value in the help text; NULL: a switch. */
+    const char *value;
     const char *standard; /* the default; NULL: derived from other flags */
     const char *help;
 };
@@ -337,7 +338,10 @@ static void print_help(void)
 
 /* ---- where values come from ---------------------------------------------- */
 
-/* Some flags of etcd began with experimental- before 3.6. */
+/*
+ * Find a flag of pawld. The prefix experimental- is ignored, because some flags
+ * of etcd had it before 3.6.
+ */
 static const struct flag *find(const char *name)
 {
     static const char experimental[] = "experimental-";
@@ -483,8 +487,11 @@ static bool report_variable(const char *variable, const char *prefix,
     return ok;
 }
 
-/* As in etcd, an empty variable is ignored. An unknown one may be meant for
- * another program. */
+/*
+ * As in etcd, an empty variable is ignored. An unknown variable may be meant
+ * for another program, so it is an error only if it looks like a misspelled
+ * security flag.
+ */
 static bool read_environment(struct options *o, const char *prefix)
 {
     bool ok = true;
@@ -549,7 +556,10 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
         }
         if (strcmp(name, "version") == 0) {
             free(name);
-            /* Installers look for the second line, as etcd prints it. */
+            /*
+             * Installers look for the second line, so it has the form that etcd
+             * prints.
+             */
             printf("pawld %s\netcd Version: %s\n", PAWL_VERSION, ETCD_VERSION);
             return OPTIONS_DONE;
         }
@@ -588,7 +598,10 @@ static void fill_defaults(struct options *o)
     set_default(&o->advertise_client_urls, mem_strdup(o->listen_client_urls));
     set_default(&o->initial_advertise_peer_urls,
                 mem_strdup(o->listen_peer_urls));
-    /* The default of one hour makes no sense as a number of revisions. */
+    /*
+     * In the mode revision the default is 0, because one hour makes no sense as
+     * a number of revisions.
+     */
     set_default(&o->auto_compaction_retention,
                 mem_strdup(strcmp(o->auto_compaction_mode, "revision") == 0
                                ? "0"
@@ -638,7 +651,7 @@ static char *as_flag_value(const char *name, const char *value)
     }
     if (strcmp(name, "self-signed-cert-validity") == 0 &&
         strcmp(value, "0") == 0) {
-        return mem_strdup(""); /* the default */
+        return mem_strdup(""); /* 0 means the default */
     }
     return mem_strdup(value);
 }
@@ -704,7 +717,8 @@ static bool read_config_file(struct options *o)
             ok = ignore_flag(f, value);
         }
     }
-    if (!ok && given.log_format != NULL) { /* for the message */
+    /* Keep --log-format for the error message. */
+    if (!ok && given.log_format != NULL) {
         set_default(&o->log_format, mem_strdup(given.log_format));
     }
     options_release(&given);

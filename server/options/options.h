@@ -13,7 +13,9 @@
 #include "server/state/applier.h"
 
 struct options {
-    /* As set by the user, or the default; from malloc. */
+    /*
+     * The text of each flag, as set by the user, or the default; from malloc.
+     */
     char *name;
     char *data_dir;
     char *listen_client_urls, *advertise_client_urls;
@@ -39,8 +41,9 @@ struct options {
     char *client_crl_file, *client_cert_allowed_cn;
     char *auto_tls, *self_signed_cert_validity;
     char *tls_min_version, *tls_max_version, *cipher_suites;
-    char *audit_log;           /* NULL: none */
-    char *cluster_secret_file; /* these are for server/daemon/peertls.h */
+    char *audit_log; /* NULL: none */
+    /* This and the peer_ fields are for server/daemon/peertls.h. */
+    char *cluster_secret_file;
     char *peer_cert_file, *peer_key_file, *peer_trusted_ca_file, *peer_crl_file;
     char *peer_client_cert_file, *peer_client_key_file;
     char *peer_cert_allowed_cn, *peer_cert_allowed_hostname;
@@ -53,8 +56,9 @@ struct options {
     /* Parsed and checked. */
     unsigned heartbeat_ms, election_ms;
     size_t request_bytes_max, txn_ops_max;
-    size_t streams_max;      /* of one connection */
-    uint64_t ram_bytes;      /* main.c sets it: see ram_plan() */
+    size_t streams_max; /* concurrent streams on one connection */
+    /* The memory that the process can use; main.c sets it, see ram_plan(). */
+    uint64_t ram_bytes;
     size_t memory_bytes_max; /* for all clients; 0: not chosen yet */
     uint64_t progress_interval_ms;
     uint64_t slow_apply_ms, slow_request_ms; /* --warning-...-duration */
@@ -73,8 +77,9 @@ struct options {
     uint64_t auth_token_ttl_s;
     unsigned bcrypt_cost;
     enum log_level level;
-    bool cluster_given;    /* --initial-cluster was set by the user */
-    bool peer_urls_given;  /* and --initial-advertise-peer-urls */
+    bool cluster_given; /* --initial-cluster was set by the user */
+    /* --initial-advertise-peer-urls was set by the user. */
+    bool peer_urls_given;
     bool join_existing;    /* --initial-cluster-state existing */
     bool force;            /* --force-new-cluster */
     bool is_read_replica;  /* --read-replica */
@@ -92,7 +97,7 @@ struct options {
     size_t n_founders;
     bool cluster_is_from_dns; /* founders are those of --discovery-srv */
     uint64_t cluster_id;      /* 0 until the start has found it */
-    uint64_t member_id;       /* of this member, found by --name */
+    uint64_t member_id;       /* the id of this member, found by --name */
 };
 
 enum options_result { OPTIONS_RUN, OPTIONS_DONE, OPTIONS_BAD };

@@ -41,7 +41,10 @@ void report_line(enum log_level level, const char *format, ...)
     va_list args;
 
     if (held.n > 0 && held.lines[held.n - 1].level == LOG_ERROR) {
-        return; /* later messages may be mere consequences of that error */
+        /*
+         * Drop the message: it may be a mere consequence of the earlier error.
+         */
+        return;
     }
     va_start(args, format);
     if (vasprintf(&line.text, format, args) < 0) {

@@ -56,13 +56,20 @@ static bool parse_etcd_number(const char *flag, const char *text,
     return true;
 }
 
-/* Leaves 1 MiB of RAFT_ENTRY_BYTES_MAX for the rest of the command. */
+/*
+ * The largest request. It leaves 1 MiB of RAFT_ENTRY_BYTES_MAX for the rest of
+ * the command.
+ */
 #define REQUEST_BYTES_MAX (32ul << 20)
 
-#define SNAPSHOT_RATE_MAX (1ul << 40) /* no network reaches it */
+/* Bytes per second; no network is that fast. */
+#define SNAPSHOT_RATE_MAX (1ul << 40)
 #define MEMORY_BYTES_MIN (32ul << 20)
 
-/* More operations would delay other requests while the transaction executes. */
+/*
+ * The highest --max-txn-ops. More operations would delay other requests while
+ * the transaction executes.
+ */
 #define TXN_OPS_LIMIT 10000
 
 static bool parse_numbers(struct options *o)
@@ -109,7 +116,8 @@ static bool parse_numbers(struct options *o)
     o->request_bytes_max = bytes;
     o->log_keep_entries = entries;
     o->txn_ops_max = ops;
-    o->streams_max = streams > 0 ? streams : UINT32_MAX; /* as in etcd */
+    /* 0 means no limit, as in etcd. */
+    o->streams_max = streams > 0 ? streams : UINT32_MAX;
     o->memory_bytes_max = memory;
     o->memory_quota_bytes = quota;
     o->cache_bytes_max = cache;
@@ -166,7 +174,7 @@ static bool parse_progress_interval(struct options *o)
         return report_bad(name, text, "expected a time such as 30s or 10m");
     }
     if (ms == 0) {
-        ms = PROGRESS_MS_DEFAULT; /* as in etcd */
+        ms = PROGRESS_MS_DEFAULT; /* 0 means the default, as in etcd */
     } else if (ms < PROGRESS_MS_MIN) {
         ms = PROGRESS_MS_MIN;
         warn_of_limit(name, text, "100ms");
@@ -199,9 +207,7 @@ static bool parse_warning_times(struct options *o)
                               &o->slow_request_ms);
 }
 
-/*
- * etcd has a quota unless the flag is negative; pawld only if it is positive.
- */
+/* In etcd, only a negative flag turns the quota off. In pawld, 0 does too. */
 static bool parse_quota(struct options *o)
 {
     unsigned long bytes = 0;
@@ -215,7 +221,7 @@ static bool parse_quota(struct options *o)
     return true;
 }
 
-/* etcd replaces a cost out of range by its default, too. */
+/* A cost out of range is replaced by the default, as in etcd. */
 static bool parse_bcrypt_cost(struct options *o)
 {
     const char *name = "bcrypt-cost", *text = o->bcrypt_cost_text;
@@ -337,7 +343,10 @@ static bool includes(const char *wildcard, const char *address)
     return strncmp(wildcard, any, strlen(any)) == 0;
 }
 
-/* Host names are not resolved, so bind() may still find a conflict. */
+/*
+ * Returns true if two addresses conflict. Host names are not resolved, so
+ * bind() may still find a conflict.
+ */
 static bool is_same_port(const char *a, const char *b)
 {
     const char *path_a = url_socket_path(a), *path_b = url_socket_path(b);
@@ -362,8 +371,10 @@ static bool report_same_port(const struct port *p, const struct port *other)
     return false;
 }
 
-/* Without this check, the error would be "Address already in use", as if
- * another process had the port. */
+/*
+ * Reject two URLs with the same port. Without this check, the error would be
+ * "Address already in use", as if another process had the port.
+ */
 static bool check_ports_differ(const struct options *o)
 {
     struct port *ports = NULL;
@@ -389,7 +400,10 @@ static bool check_ports_differ(const struct options *o)
     return ok;
 }
 
-/* The name is used in responses to clients and in --initial-cluster. */
+/*
+ * The name is restricted because it is used in responses to clients and in
+ * --initial-cluster.
+ */
 static bool check_name(const char *name)
 {
     return (name[0] != '\0' && utf8_is_plain_text(name) &&
