@@ -186,7 +186,7 @@ TEST(lease_is_valid_for_a_ttl_after_the_first_renewal)
     ck_assert_int_eq(one.revoked, 0); /* the lease is the caller's */
 }
 
-TEST(keepalive_renews_again_after_a_third)
+TEST(keepalive_renews_again_after_a_third_of_the_ttl)
 {
     struct pawl_keepalive *k;
 

@@ -288,7 +288,7 @@ static bool is_done(const struct kind *k)
            cluster_log_has(cluster, 0, "refusing requests from 127.99.99.");
 }
 
-TEST(J5_memory_stays_within_the_limit_and_others_are_served,
+TEST(J5_memory_stays_within_the_limit_and_other_clients_are_served,
      .runs = ARRAY_LENGTH(kinds))
 {
     const struct kind *k = &kinds[_i];

@@ -379,7 +379,7 @@ static void teardown(void)
     cluster_free(cluster);
 }
 
-TEST(others_write_during_large_reads_watches_and_deletes)
+TEST(other_clients_write_during_large_reads_watches_and_deletes)
 {
     Etcdserverpb__RangeRequest range = all_keys();
     Etcdserverpb__DeleteRangeRequest delete =

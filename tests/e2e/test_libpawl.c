@@ -367,7 +367,7 @@ TEST(lock_with_a_delay_stays_taken_after_its_holder_has_lost_it)
 }
 
 /* Until the first renewal, the holder relies on only half of the TTL. */
-TEST(holder_does_not_count_on_the_delay)
+TEST(lock_delay_does_not_extend_the_time_left_for_the_holder)
 {
     struct pawl_hold *h =
         hold("l", (struct pawl_lock_options){.ttl_s = 1000, .delay_s = 1000});

@@ -248,7 +248,7 @@ TEST(C6_joint_configuration_is_encoded_and_left)
     raft_mem_free(data);
 }
 
-TEST(C6_joint_roles_tell_present_and_future_voters)
+TEST(C6_joint_roles_distinguish_present_and_future_voters)
 {
     ck_assert(config_is_voter(&joint, 2));
     ck_assert(!config_stays_voter(&joint, 2));
@@ -318,7 +318,7 @@ TEST(compaction_keeps_the_configuration_as_of_its_index)
     config_history_release(&h);
 }
 
-TEST(C4_configuration_as_of_an_index_is_the_last_before_it)
+TEST(C4_configuration_at_an_index_is_the_last_one_up_to_that_index)
 {
     struct config_history h;
 

@@ -89,7 +89,7 @@ TEST(A1_lost_vote_was_never_sent)
     ck_assert(!single_expect_sent(&s, RAFT_REQUEST_VOTE_RESPONSE, 3)->reject);
 }
 
-TEST(O2_one_vote_a_term_also_after_a_restart)
+TEST(O2_member_votes_once_per_term_even_after_a_restart)
 {
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 2, 5, 1, 1));
     single_sync(&s);
@@ -147,7 +147,8 @@ static const struct {
     {3, 9, 1, false, "older log"},
 };
 
-TEST(pre_vote_is_granted_to, .runs = sizeof(pre_votes) / sizeof(pre_votes[0]))
+TEST(pre_vote_is_granted_or_rejected_by_term_and_log,
+     .runs = sizeof(pre_votes) / sizeof(pre_votes[0]))
 {
     const struct raft_message *answer;
 

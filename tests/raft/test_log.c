@@ -100,7 +100,7 @@ static const struct {
     {0, 0, false, "empty"},
 };
 
-TEST(up_to_date_is_by_term_then_index,
+TEST(logs_are_compared_by_last_term_and_then_by_last_index,
      .runs = sizeof(candidates) / sizeof(candidates[0]))
 {
     fill("1223");
@@ -127,7 +127,7 @@ TEST(find_term_skips_whole_terms,
                       searches[_i].found);
 }
 
-TEST(find_term_stops_at_what_was_compacted)
+TEST(find_term_stops_at_the_compacted_index)
 {
     fill("11233555");
     (void)log_stable(&l, hand_out().batch);
@@ -191,7 +191,7 @@ TEST(confirmation_includes_all_older_batches)
     ck_assert_uint_eq(l.n_batches, 1);
 }
 
-TEST(B10_truncated_and_appended_while_the_disk_writes)
+TEST(B10_log_can_be_truncated_and_appended_to_during_a_disk_write)
 {
     struct raft_ready a, b;
 
@@ -287,7 +287,7 @@ TEST(restore_drops_entries_that_may_not_match,
     ck_assert_uint_eq(hand_out().entries[0].index, drops[_i].index + 1);
 }
 
-TEST(D9_nothing_is_stable_before_the_restore_is)
+TEST(D9_no_entry_is_stable_until_the_restore_is_stable)
 {
     uint64_t old, anew;
 
@@ -331,7 +331,7 @@ TEST(restore_replaces_a_pending_truncation)
     ck_assert_uint_eq(hand_out().truncate_from, 0);
 }
 
-TEST(F8_age_is_that_of_the_oldest_batch)
+TEST(F8_age_of_unstable_entries_is_the_age_of_the_oldest_batch)
 {
     struct raft_ready rd = {0};
     uint64_t submitted_at = 0;

@@ -379,7 +379,7 @@ TEST(C11_only_members_and_just_removed_members_are_contacted)
         RAFT_BAD_MESSAGE);
 }
 
-TEST(C11_message_from_oneself_is_rejected)
+TEST(C11_message_with_the_receivers_own_id_is_rejected)
 {
     for (int type = RAFT_PRE_VOTE; type <= RAFT_READ_INDEX_RESPONSE; type++) {
         ck_assert_int_eq(

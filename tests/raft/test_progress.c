@@ -75,7 +75,7 @@ TEST(empty_appends_do_not_use_the_window)
     ck_assert_uint_eq(p.next_index, 11);
 }
 
-TEST(B5_match_never_falls_and_next_is_above)
+TEST(B5_match_index_never_falls_and_next_index_stays_above_it)
 {
     replicate_from(20);
     ck_assert(!progress_matched(&p, 15));

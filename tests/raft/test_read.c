@@ -141,7 +141,7 @@ TEST(E2_rounds_rise_over_terms)
     ck_assert_uint_gt(newest_round(), first);
 }
 
-TEST(response_to_an_unknown_round_is_bad)
+TEST(response_to_an_unknown_round_is_rejected)
 {
     ck_assert_int_eq(
         single_step(&s, (struct raft_message){.type = RAFT_HEARTBEAT_RESPONSE,

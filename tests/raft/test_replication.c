@@ -179,7 +179,7 @@ TEST(B3_compacted_entries_match)
     ck_assert_uint_eq(raft_last_index(s.raft), 6);
 }
 
-TEST(B8_commit_and_conflict_in_one_message)
+TEST(B8_append_with_a_conflict_commits_only_the_new_entries)
 {
     (void)single_append(&s, 2, 2, 1, 1, "222", 1);
     single_sync(&s);
@@ -455,7 +455,7 @@ TEST(valid_message_is_accepted)
     ck_assert_uint_eq(raft_last_index(s.raft), 3);
 }
 
-TEST(second_leader_of_a_term_is_bad)
+TEST(message_from_a_second_leader_of_a_term_is_rejected)
 {
     ck_assert_int_eq(single_append(&s, 2, 2, 1, 1, "", 1), RAFT_OK);
     ck_assert_int_eq(single_append(&s, 3, 2, 1, 1, "", 1), RAFT_BAD_MESSAGE);
@@ -467,7 +467,7 @@ TEST(second_leader_of_a_term_is_bad)
         RAFT_BAD_MESSAGE);
 }
 
-TEST(acknowledgement_beyond_our_log_is_bad)
+TEST(acknowledgement_beyond_the_leaders_log_is_rejected)
 {
     single_lead(&s);
     ck_assert_int_eq(
@@ -519,7 +519,7 @@ TEST(B6_two_followers_commit_and_the_leader_applies_when_synced)
     ck_assert_uint_eq(s.server->applied, i);
 }
 
-TEST(B7_commit_is_the_highest_majority, .setup = setup_five)
+TEST(B7_commit_index_is_the_highest_index_on_a_majority, .setup = setup_five)
 {
     single_sync(&s);
     for (raft_index i = 0; i < 10; i++) {

@@ -254,7 +254,7 @@ TEST(A11_timeout_now_is_ignored_during_a_restore)
     raft_restore_end(s.raft, false);
 }
 
-TEST(D5_one_restore_at_a_time)
+TEST(D5_only_one_restore_runs_at_a_time)
 {
     struct raft_snapshot one = at(9, 2), two = at(12, 2);
     struct raft_ready rd;

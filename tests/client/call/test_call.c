@@ -133,7 +133,7 @@ TEST(monotonic_read_asks_for_the_highest_revision_of_its_cluster)
     ck_assert_min_revision((struct pawl_get_options){0}, "");
 }
 
-TEST(absent_key_is_no_error)
+TEST(absent_key_is_not_an_error)
 {
     struct pawl_get_result *got;
 
@@ -453,7 +453,7 @@ TEST(delete_is_not_repeated_when_its_connection_is_lost)
     ck_assert_uint_eq(fake_calls(&two, FAKE_DELETE), 0);
 }
 
-TEST(write_is_repeated_when_the_server_says_not_applied)
+TEST(write_is_repeated_when_the_server_reports_not_applied)
 {
     reopen(one.address, two.address, 5000);
     fake_respond_with(&one, FAKE_PUT, FAKE_FAIL, status_code(ST_NOT_APPLIED),
@@ -546,7 +546,7 @@ TEST(refreshed_endpoints_are_the_client_urls_of_the_members)
     ck_assert_str_eq(p->cluster_id, "fedcba9876543210");
 }
 
-TEST(write_after_one_without_a_response_uses_a_new_connection)
+TEST(write_after_an_unanswered_write_uses_a_new_connection)
 {
     ck_assert_int_eq(put("k", "first"), PAWL_OK);
     ck_assert_uint_eq(fake_lose_silently(&one), 1);
@@ -600,7 +600,7 @@ TEST(endpoint_status_uses_only_that_endpoint)
     ck_assert_ptr_null(pawl_endpoint(p, 2));
 }
 
-TEST(forbidden_key_is_healthy_and_no_leader_is_not)
+TEST(health_check_passes_on_permission_denied_and_fails_without_a_leader)
 {
     fake_respond_with(&one, FAKE_RANGE, FAKE_FAIL, GRPC_PERMISSION_DENIED,
                       "etcdserver: permission denied");
@@ -642,7 +642,7 @@ TEST(endpoints_of_different_clusters_get_no_request)
 
 /* A waiter has a handle of its own. If the program's handle did not learn the
  * cluster from it, the next waiter could get the same lock in another one. */
-TEST(handle_keeps_to_the_cluster_that_its_waiter_has_used)
+TEST(handle_requires_the_cluster_id_that_its_waiter_received)
 {
     struct pollfd ready = {.events = POLLIN};
     struct pawl_waiter *w;

@@ -436,7 +436,7 @@ static bool next_script(void)
     return n > 0;
 }
 
-TEST(J2_status_of_a_call_is_true_after_any_attempts,
+TEST(J2_status_of_a_call_is_correct_after_any_sequence_of_attempts,
      .runs = ARRAY_LENGTH(calls))
 {
     const struct pawl_options o = {.user = "u", .call_timeout_ms = TIMEOUT_MS};

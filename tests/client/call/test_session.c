@@ -83,7 +83,7 @@ static const struct {
     {FAKE_RECORDED, ST_RESPONSE_LOST, PAWL_RESULT_LOST},
 };
 
-TEST(J2_only_a_recorded_error_decides_on_an_earlier_attempt,
+TEST(J2_only_a_recorded_error_settles_the_outcome_of_an_earlier_attempt,
      .runs = ARRAY_LENGTH(retries))
 {
     fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
@@ -175,7 +175,7 @@ TEST(J1_write_without_a_session_is_not_repeated)
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 0);
 }
 
-TEST(acquire_with_a_lease_of_the_caller_and_release_share_a_slot)
+TEST(acquire_and_release_with_the_callers_lease_share_a_slot)
 {
     const struct pawl_lock_options o = {.lease = 7};
 
@@ -186,7 +186,7 @@ TEST(acquire_with_a_lease_of_the_caller_and_release_share_a_slot)
     ck_assert_uint_eq(fake_calls(&one, FAKE_RELEASE), 2);
 }
 
-TEST(wait_that_outlasts_its_session_goes_on_in_another)
+TEST(wait_that_outlasts_its_session_continues_in_a_new_session)
 {
     const struct pawl_lock_options o = {.lease = 7, .wait_ms = -1};
 

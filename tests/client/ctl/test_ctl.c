@@ -73,7 +73,7 @@ TEST(put_get_del)
 }
 
 /* The fake's snapshot has the right hash, but is not a database. */
-TEST(backup_that_cannot_be_read_replaces_no_old_one)
+TEST(unreadable_backup_does_not_replace_the_old_file)
 {
     char directory[] = "/tmp/pawl-test-XXXXXX", old[64];
 

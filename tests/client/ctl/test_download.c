@@ -154,7 +154,7 @@ TEST(canceled_backup_leaves_no_file)
 }
 
 /* Without the hash, the reader could take the damaged data for a backup. */
-TEST(pipe_gets_a_wrong_hash_too)
+TEST(backup_with_a_wrong_hash_is_still_written_to_a_pipe)
 {
     char bytes[256];
     int reader;

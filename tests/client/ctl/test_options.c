@@ -52,7 +52,7 @@ TEST(durations_are_parsed_or_rejected, .runs = ARRAY_LENGTH(durations))
     }
 }
 
-TEST(number_is_whole_and_in_range)
+TEST(number_must_be_an_integer_in_range)
 {
     int64_t n;
 

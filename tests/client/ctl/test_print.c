@@ -67,7 +67,7 @@ TEST(get_prints_key_and_value_lines)
     ck_assert_printed("7\n");
 }
 
-TEST(get_of_nothing_prints_nothing)
+TEST(get_without_a_result_prints_nothing)
 {
     struct pawl_get_result r = {.header = header};
 
@@ -77,7 +77,7 @@ TEST(get_of_nothing_prints_nothing)
     ck_assert_printed("{\"header\":{" HEADER "}}\n");
 }
 
-TEST(get_in_json_is_base64_and_leaves_out_what_is_zero)
+TEST(get_in_json_uses_base64_and_omits_zero_fields)
 {
     struct pawl_get_result r = {header, kvs, 2, 7, true};
 
@@ -308,7 +308,7 @@ TEST(members_and_endpoints_are_printed_as_etcdctl_does)
                       "\"took\":\"1.293ms\"}]\n");
 }
 
-TEST(alarms_hashes_and_backups_have_each_format)
+TEST(alarms_hashes_and_backups_are_printed_in_each_format)
 {
     Etcdserverpb__AlarmMember alarm = {MESSAGE(alarm_member), 26,
                                        ETCDSERVERPB__ALARM_TYPE__NOSPACE};
@@ -356,7 +356,7 @@ TEST(fields_are_lines_as_etcdctl_prints_them)
                       "\"PrevLease\" : 0\n");
 }
 
-TEST(hex_is_for_bytes_in_text_and_for_ids_in_json)
+TEST(hex_applies_to_bytes_in_text_output_and_to_ids_in_json)
 {
     struct pawl_get_result r = {.kvs = &kvs[1], .n_kvs = 1};
 

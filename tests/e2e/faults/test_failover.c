@@ -256,7 +256,7 @@ TEST(leader_without_a_transfer_target_stops_in_time)
 }
 
 /* Only a member that crashed, or cannot be reached, deserves a warning. */
-TEST(orderly_stop_is_no_lost_connection_for_the_other_members)
+TEST(orderly_stop_does_not_count_as_a_lost_connection)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 3});
 

@@ -118,7 +118,7 @@ TEST(C11_learner_removed_while_suspended_stops)
  * All former peers of the removed member are gone, and new members have their
  * addresses.
  */
-TEST(C11_removed_member_learns_of_it_from_an_unknown_member)
+TEST(C11_removed_member_is_notified_by_a_member_that_it_does_not_list)
 {
     struct cluster *c = up(4, 4);
     uint64_t id = member_id(c, 3);

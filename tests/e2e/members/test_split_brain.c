@@ -146,7 +146,7 @@ static void copy_directory(const char *from, const char *to)
 }
 
 /* _i: with a secret. */
-TEST(F06_founding_member_that_was_set_back_stops, .runs = 2)
+TEST(F06_founding_member_that_was_rolled_back_stops, .runs = 2)
 {
     char *image;
 

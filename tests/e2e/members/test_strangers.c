@@ -273,7 +273,7 @@ TEST(place_of_a_member_that_is_down_cannot_be_taken)
     cluster_free(c);
 }
 
-TEST(key_at_the_address_of_a_member_counts_for_no_other_member)
+TEST(key_at_the_address_of_a_member_is_not_valid_for_another_member)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 3});
     struct ids ids = find_ids(c, 2, 0);

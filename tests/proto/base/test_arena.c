@@ -77,7 +77,7 @@ TEST(small_blocks_continue_after_a_large_one)
     ck_assert_uint_eq(next[0], 0);
 }
 
-TEST(copy_and_printf)
+TEST(strings_are_copied_and_formatted_into_the_arena)
 {
     char *s;
 

@@ -29,7 +29,7 @@ TEST(slices_have_the_order_of_keys)
     }
 }
 
-TEST(zero_bytes_count)
+TEST(slice_comparison_includes_zero_bytes)
 {
     struct slice a = {(const uint8_t *)"a\0b", 3};
     struct slice b = {(const uint8_t *)"a\0c", 3};
@@ -102,7 +102,7 @@ TEST(strings_are_copied)
     free(s);
 }
 
-TEST(clock_does_not_run_back)
+TEST(clock_does_not_run_backwards)
 {
     uint64_t last = clock_us();
 

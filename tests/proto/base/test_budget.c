@@ -43,7 +43,7 @@ static const struct {
     {3, 10, 40000}, {10, 1, 14000}, {ADDRESSES_MAX, 10, 0},
 };
 
-TEST(J5_greedy_clients_leave_memory_for_another_one,
+TEST(J5_greedy_clients_leave_memory_for_another_client,
      .runs = ARRAY_LENGTH(greedy))
 {
     static struct budget connections[ADDRESSES_MAX][100];
@@ -62,7 +62,7 @@ TEST(J5_greedy_clients_leave_memory_for_another_one,
     ck_assert_uint_ge(budget_room(&other), greedy[_i].left_kib << 10);
 }
 
-TEST(little_memory_is_always_allowed)
+TEST(small_allocation_is_allowed_even_if_the_budget_is_used_up)
 {
     struct budget connection = {.parent = &addresses[0]};
 
@@ -73,7 +73,7 @@ TEST(little_memory_is_always_allowed)
     ck_assert(!budget_allows(&connection, BUDGET_OWN_BYTES + 1));
 }
 
-TEST(each_level_counts_those_below_it)
+TEST(budget_includes_the_usage_of_its_children)
 {
     struct budget connections[2] = {{.parent = &addresses[0]},
                                     {.parent = &addresses[0]}};

@@ -12,8 +12,7 @@ static const char *const rows[][2] = {
     {"::ffff:10.0.0.7", "10.0.0.7:2379"}, /* a client with IPv4 */
 };
 
-TEST(address_of_a_client_is_printed_as_its_user_knows_it,
-     .runs = ARRAY_LENGTH(rows))
+TEST(client_address_is_printed_in_its_usual_form, .runs = ARRAY_LENGTH(rows))
 {
     struct sockaddr_in6 address = {
         .sin6_family = AF_INET6,

@@ -112,7 +112,7 @@ TEST(replaced_file_keeps_its_permissions_and_symbolic_links, .runs = 2)
     assert_reads(open("file", O_RDONLY), "new");
 }
 
-TEST(created_file_replaces_none, .runs = 2)
+TEST(creating_a_file_does_not_replace_an_existing_file, .runs = 2)
 {
     struct outfile f;
 

@@ -38,7 +38,7 @@ TEST(etcd_texts_and_codes_are_exact, .runs = ARRAY_LENGTH(rows))
 }
 
 /* Clients retry no other code. */
-TEST(passing_conditions_are_unavailable)
+TEST(transient_errors_have_the_code_unavailable)
 {
     static const enum status passing[] = {ST_TOO_MANY_REQUESTS, ST_OVERLOADED,
                                           ST_NOT_CAUGHT_UP, ST_PROPOSAL_DROPPED,
@@ -70,7 +70,7 @@ TEST(every_failure_has_a_code_and_a_text_of_its_own)
 }
 
 /* A member of another version may send these numbers. */
-TEST(numbers_stay_as_they_were)
+TEST(status_numbers_do_not_change)
 {
     ck_assert_int_eq(ST_OK, 0);
     ck_assert_int_eq(ST_NO_SPACE, 15);

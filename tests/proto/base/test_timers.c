@@ -63,7 +63,7 @@ TEST(timers_fire_once_and_not_early)
     ck_assert_uint_eq(n_fired, N - N / 5);
 }
 
-TEST(earlier_timer_set_later_comes_first)
+TEST(timer_with_an_earlier_deadline_fires_first_even_if_set_later)
 {
     uint64_t now = clock_ms();
 
@@ -76,7 +76,7 @@ TEST(earlier_timer_set_later_comes_first)
     ck_assert_uint_lt(clock_ms(), now + 30000);
 }
 
-TEST(cancelled_earliest_does_not_stop_the_next)
+TEST(cancelling_the_earliest_timer_does_not_stop_the_next_timer)
 {
     uint64_t now = clock_ms();
 

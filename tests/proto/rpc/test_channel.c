@@ -128,7 +128,7 @@ static void wait_all(int n)
 
 /* ---- whether a retry is safe --------------------------------------------- */
 
-TEST(goaway_tells_which_calls_were_not_processed)
+TEST(goaway_identifies_the_calls_that_were_not_processed)
 {
     for (int i = 0; i < 3; i++) {
         start(i, 0);

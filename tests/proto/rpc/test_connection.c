@@ -148,7 +148,7 @@ TEST(next_call_connects_again_even_from_on_close)
     result_release(&next);
 }
 
-TEST(call_started_as_another_fails_makes_an_attempt_of_its_own)
+TEST(call_started_while_another_fails_makes_its_own_connection_attempt)
 {
     struct result next = {0};
 

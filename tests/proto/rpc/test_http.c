@@ -189,7 +189,7 @@ TEST(request_in_pieces_gets_the_same_response, .runs = ARRAY_LENGTH(rows))
     check_response(rows[_i].response);
 }
 
-TEST(client_that_expects_it_gets_100_continue)
+TEST(request_with_an_expect_header_gets_100_continue)
 {
     write_text("POST / HTTP/1.1\r\nExpect: 100-continue\r\n"
                "Content-Length: 3\r\n\r\n");
@@ -242,7 +242,7 @@ TEST(client_that_disconnects_ends_its_request)
 }
 
 /* The client closes its sending side, as `printf ... | nc` does. */
-TEST(client_that_only_sends_no_more_gets_its_response)
+TEST(client_that_half_closes_its_connection_gets_its_response)
 {
     write_text("GET /hold HTTP/1.1\r\n\r\n");
     raw_until(&raw, held != NULL);

@@ -97,7 +97,7 @@ TEST(text_of_any_length_reaches_the_client)
 }
 
 /* The request was executed all the same. libpawl recognises this text. */
-TEST(dropped_response_tells_that_the_request_was_processed)
+TEST(dropped_response_reports_that_the_request_was_processed)
 {
     char key[1000];
     static uint8_t value[100000];
@@ -235,7 +235,7 @@ static const struct {
     uint64_t round_bytes_max;
 } senders[] = {{64, 3, 1000000}, {1, 4, 32 << 10}};
 
-TEST(clients_that_send_much_divide_the_input_of_a_round,
+TEST(busy_clients_share_the_input_limit_of_a_round,
      .runs = ARRAY_LENGTH(senders))
 {
     const int n = senders[_i].n_clients, n_frames = n * senders[_i].n_frames;
@@ -506,7 +506,7 @@ TEST(new_connection_replaces_an_idle_one_of_its_own_address)
 }
 
 /* Each address has one connection, and that is not idle. */
-TEST(J5_new_connection_replaces_that_with_most_memory)
+TEST(J5_new_connection_replaces_the_connection_with_most_memory)
 {
     enum { N = 3 };
     static char key[200000];
@@ -643,7 +643,7 @@ static void put_request(struct buffer *b, uint32_t id)
  * Answers without a message are only frames in the session: with a client that
  * does not read them they must not gather without bound.
  */
-TEST(client_that_does_not_read_is_not_read)
+TEST(server_stops_reading_from_a_client_that_does_not_read)
 {
     enum { N = 50000 };
     static const char hello[] = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -716,7 +716,7 @@ TEST(client_that_accepts_no_bytes_times_out)
 }
 
 /* A message of two bytes a field takes some twenty times as much decoded. */
-TEST(J5_requests_count_as_large_as_they_are_decoded)
+TEST(J5_requests_are_counted_at_their_decoded_size)
 {
     enum { N = 60, FIELDS = 40000 };
     struct raw_stream *s[N];
@@ -749,7 +749,7 @@ TEST(J5_requests_count_as_large_as_they_are_decoded)
     }));
 }
 
-TEST(decoding_stops_at_the_share)
+TEST(decoding_stops_at_the_memory_share_of_the_client)
 {
     enum { FIELDS = 100000 };
     struct rpc_limits limits = w.limits;

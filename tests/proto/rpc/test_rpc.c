@@ -41,7 +41,7 @@ TEST(unary_call_gets_its_response)
     ck_assert_int_eq(w.n_closed, 0); /* finish() is the last word */
 }
 
-TEST(empty_message_is_a_message)
+TEST(empty_message_is_delivered)
 {
     world_unary(&w, &r, "/test.T/Echo", "", 0);
     ck_assert_int_eq(r.code, GRPC_OK);
@@ -257,7 +257,7 @@ TEST(request_with_large_metadata_ends_only_its_call)
     result_release(&other);
 }
 
-TEST(peer_is_known)
+TEST(handler_gets_the_address_of_the_client)
 {
     w.in_message = note_peer;
     world_unary(&w, &r, "/test.T/Echo", "x", 0);
@@ -336,7 +336,7 @@ TEST(response_above_the_limit_is_rejected)
     w.limits = small;
 }
 
-TEST(many_streams_at_once)
+TEST(many_concurrent_streams_are_served)
 {
     enum { N = 2000 };
     struct result *results = mem_alloc(N, sizeof(*results));
@@ -430,7 +430,7 @@ TEST(handler_sees_the_deadline)
     ck_assert_uint_le(seen_deadline, clock_ms() + 60000);
 }
 
-TEST(call_without_deadline_has_none)
+TEST(handler_sees_no_deadline_if_the_client_set_none)
 {
     seen_deadline = 1;
     w.in_message = note_deadline;
@@ -603,7 +603,7 @@ TEST(response_packed_in_parts_arrives_as_one_message)
 
 /* ---- pressure ------------------------------------------------------------ */
 
-TEST(queued_bytes_are_seen_and_go_down)
+TEST(count_of_queued_bytes_is_visible_and_decreases)
 {
     char *big = mem_alloc(1, 1 << 20);
     struct rpc_call *c = world_call(&w, &r, "/test.T/Sum", 0);
@@ -709,7 +709,7 @@ TEST(round_trip_is_measured_by_a_ping)
     ck_assert_uint_gt(rpc_channel_round_trip_us(w.channel), 0);
 }
 
-TEST(figures_add_up)
+TEST(server_counts_connections_and_calls)
 {
     struct rpc_figures f;
 

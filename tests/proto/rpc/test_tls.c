@@ -60,7 +60,7 @@ static void look_at_peer(struct world *x, struct rpc_call *c)
         rpc_call_tls(c) != NULL && tls_peer_key(rpc_call_tls(c), key);
 }
 
-TEST(server_knows_the_key_of_its_client)
+TEST(server_gets_the_key_of_its_client)
 {
     struct result r = {0};
 

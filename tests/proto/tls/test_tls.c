@@ -157,7 +157,8 @@ static const struct {
     {"nobody knows its certificate", "a.test", false, false},
 };
 
-TEST(client_checks_who_signed_and_for_which_name, .runs = ARRAY_LENGTH(servers))
+TEST(client_checks_the_issuer_and_the_name_of_the_certificate,
+     .runs = ARRAY_LENGTH(servers))
 {
     struct cert server = new_identity("a.test"), other = new_identity("a.test");
     char *ca = write_file(servers[_i].trusted ? server.certificate
@@ -210,7 +211,7 @@ TEST(server_rejects_clients_without_a_trusted_certificate)
     cert_release(&other);
 }
 
-TEST(each_side_knows_the_key_of_the_other)
+TEST(each_side_gets_the_key_of_the_other_side)
 {
     struct cert one = new_identity("one"), two = new_identity("two");
     struct tls *s = new_tls(&(struct tls_config){
@@ -445,7 +446,7 @@ static void get_key(struct tls *server, struct tls *client, uint8_t *hash)
     pair_release(&p);
 }
 
-TEST(new_connections_use_changed_files_once_they_are_whole)
+TEST(new_connections_use_changed_files_once_they_are_complete)
 {
     struct cert old = new_identity("old"), new = new_identity("new");
     char *cert = write_file(old.certificate), *key = write_file(old.key);
@@ -608,7 +609,7 @@ static void peer_release(struct peer *p)
     tls_session_free(p->server);
 }
 
-TEST(data_is_whole_with_new_keys_and_split_records)
+TEST(data_stays_intact_with_key_updates_and_split_records)
 {
     struct cert i = new_identity("a");
     struct tls *t =
@@ -665,7 +666,7 @@ TEST(renegotiation_ends_the_session)
 }
 
 /* A client that asks for new keys again and again, and reads nothing. */
-TEST(answers_to_new_keys_do_not_pile_up)
+TEST(responses_to_key_updates_do_not_pile_up)
 {
     struct cert i = new_identity("a");
     struct tls *t =
@@ -692,7 +693,7 @@ TEST(answers_to_new_keys_do_not_pile_up)
     cert_release(&i);
 }
 
-TEST(other_side_learns_of_the_end)
+TEST(peer_detects_the_end_of_the_session)
 {
     struct cert i = new_identity("a");
     struct tls *t =

@@ -37,7 +37,7 @@ TEST(empty_value_is_not_null)
     ck_assert_int_eq(n, 1);
 }
 
-TEST(no_row_is_zero_and_no_failure)
+TEST(query_without_a_row_returns_zero_and_does_not_fail)
 {
     char text[8] = "before";
     int64_t n = 7;

@@ -93,7 +93,7 @@ TEST(changes_have_time_user_and_value, .runs = 2)
 }
 
 /* A pin delays the removal: the response must not depend on it. */
-TEST(compaction_leaves_the_change_that_its_revision_shows, .runs = 2)
+TEST(compaction_keeps_the_change_visible_at_its_revision, .runs = 2)
 {
     struct kv_pin pin = {0};
 
@@ -120,7 +120,7 @@ TEST(a_page_of_changes_is_bounded)
                                  ", 15 400 root , more"));
 }
 
-TEST(a_time_has_the_last_revision_that_was_written_until_then)
+TEST(time_maps_to_the_last_revision_written_until_then)
 {
     ck_assert_str_eq(AT(100), "11 100");
     ck_assert_str_eq(AT(299), "12 200");

@@ -289,7 +289,7 @@ TEST(WAT3_an_id_in_use_is_refused_and_is_free_after_cancel)
     close_stream(&s);
 }
 
-TEST(WAT4_WAT5_odd_ranges)
+TEST(WAT4_WAT5_empty_range_is_refused_and_empty_key_and_open_end_are_accepted)
 {
     struct stream s;
 
@@ -501,7 +501,7 @@ static void put_and_delete(const char *key, const char *value,
 }
 
 /* A watch that catches up sends the same events. */
-TEST(WAT20_prev_kv_is_none_of_the_same_transaction)
+TEST(WAT20_prev_kv_never_comes_from_the_same_transaction)
 {
     struct stream s;
     Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
@@ -658,7 +658,7 @@ TEST(WAT25_H7_progress_response_needs_all_watches_to_be_current)
 }
 
 /* All events up to R come before a progress response with R. */
-TEST(WAT26_H7_progress_is_true_among_events)
+TEST(WAT26_H7_progress_revision_matches_the_events_sent_before_it)
 {
     struct stream s;
     char *line, *rest;
@@ -769,7 +769,7 @@ static bool ends_with(const struct stream *s, const char *text)
            memcmp(s->text.data + s->text.size - size, text, size) == 0;
 }
 
-TEST(report_stays_before_the_events_that_a_watch_has_missed)
+TEST(reported_progress_stays_below_the_unsent_events_of_a_watch)
 {
     struct stream s;
     int n;

@@ -114,7 +114,7 @@ static const struct row {
      "\"method\":\"/etcdserverpb.Maintenance/Status\",\"result\":\"OK\"}"},
 };
 
-TEST(line_says_who_did_what_with_which_result, .runs = ARRAY_LENGTH(rows))
+TEST(line_has_the_user_the_operation_and_the_result, .runs = ARRAY_LENGTH(rows))
 {
     struct call x;
 

@@ -237,7 +237,7 @@ static enum status check(const char *name, const char *key, const char *end,
 
 /* ---- decisions ----------------------------------------------------------- */
 
-TEST(everything_is_allowed_while_it_is_off)
+TEST(everything_is_allowed_while_authentication_is_off)
 {
     OK(auth_check(a, nobody, slice_of("a"), slice_of(""), AUTH_WRITE));
     OK(auth_check_user(a, nobody));
@@ -245,7 +245,7 @@ TEST(everything_is_allowed_while_it_is_off)
     OK(auth_check_root(a, user("unknown")));
 }
 
-TEST(root_may_do_everything_and_others_nothing_at_first)
+TEST(root_has_all_permissions_and_other_users_start_with_none)
 {
     enable_with_root();
     OK(add_user("u", ""));
@@ -295,7 +295,7 @@ static const struct {
     {"0", "0", AUTH_READ, false, "all keys"},
 };
 
-TEST(a_request_needs_all_of_its_keys)
+TEST(request_needs_permission_for_all_of_its_keys)
 {
     enable_with_root();
     OK(add_user("u", ""));
@@ -376,7 +376,7 @@ TEST(new_credentials_end_earlier_subjects)
 
 /* ---- changes ------------------------------------------------------------- */
 
-TEST(it_is_enabled_only_with_a_root_user_that_has_the_role)
+TEST(enabling_authentication_needs_a_root_user_with_the_root_role)
 {
     FAILS(enable("k"), ST_ROOT_USER_NOT_EXIST);
     OK(add_user(AUTH_ROOT, "hash"));
@@ -393,7 +393,7 @@ TEST(it_is_enabled_only_with_a_root_user_that_has_the_role)
     ck_assert(slice_equal(auth_token_key(a), slice_of("new")));
 }
 
-TEST(root_is_protected_while_it_is_on)
+TEST(root_is_protected_while_authentication_is_on)
 {
     enable_with_root();
     OK(add_role(AUTH_ROOT));
@@ -441,7 +441,7 @@ TEST(invalid_changes_are_refused_with_etcds_errors)
     FAILS(revoke("r", "k", "l"), ST_PERMISSION_NOT_GRANTED);
 }
 
-TEST(the_revision_rises_as_etcds_does)
+TEST(auth_revision_rises_as_in_etcd)
 {
     ck_assert_uint_eq(auth_revision(a), 1); /* AUT6 */
     OK(add_user(AUTH_ROOT, "hash"));
@@ -524,7 +524,7 @@ TEST(records_restore_the_same_state)
     auth_free(was);
 }
 
-TEST(a_deleted_role_writes_its_users_too)
+TEST(deleting_a_role_also_writes_the_records_of_its_users)
 {
     OK(add_role("r"));
     OK(add_user("u", ""));

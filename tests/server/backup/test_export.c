@@ -142,7 +142,7 @@ TEST(import_gives_the_rows_that_were_exported)
     }
 }
 
-TEST(file_that_shrinks_while_it_is_read_is_an_error_and_no_crash)
+TEST(file_that_shrinks_while_it_is_read_gives_an_error_without_a_crash)
 {
     struct etcdfile f;
     uint64_t sum = 0;

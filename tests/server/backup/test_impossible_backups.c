@@ -398,14 +398,14 @@ static enum outcome run_in_child(uint64_t seed, bool is_sound)
     return (enum outcome)WEXITSTATUS(status);
 }
 
-TEST(sound_rows_are_restored)
+TEST(valid_rows_are_restored)
 {
     for (uint64_t seed = 0; seed < 8; seed++) {
         ck_assert_int_eq(run_in_child(seed, true), WORKS);
     }
 }
 
-TEST(J7_whatever_a_restore_accepts_works)
+TEST(J7_every_backup_that_a_restore_accepts_gives_a_working_state)
 {
     const char *seed = getenv("PAWL_SEED"), *runs = getenv("PAWL_RUNS");
     uint64_t n = runs != NULL ? strtoull(runs, NULL, 0) : RUNS;

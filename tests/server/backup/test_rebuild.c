@@ -205,7 +205,7 @@ TEST(key_whose_lease_is_missing_stays)
  * The compaction has removed the put of a but not its delete, and sub 0 of
  * revision 3.
  */
-TEST(compaction_that_has_begun_counts)
+TEST(unfinished_compaction_sets_the_compacted_revision)
 {
     struct kv *kv;
 
@@ -218,7 +218,7 @@ TEST(compaction_that_has_begun_counts)
     ck_assert_uint_eq(kv_count(kv), 1);
 }
 
-TEST(J7_bumped_revision_counts_and_is_no_key)
+TEST(J7_bumped_revision_is_restored_and_creates_no_key)
 {
     struct kv *kv;
 
@@ -250,7 +250,7 @@ TEST(I9_two_entries_with_one_token_are_refused_unless_they_are_orphaned)
 }
 
 /* job/2 became an entry after its creation. etcd's clients compare the same. */
-TEST(oldest_key_holds_the_lock_whatever_its_past)
+TEST(oldest_key_holds_the_lock_regardless_of_its_history)
 {
     add_lease(1);
     add_lease(2);
@@ -294,7 +294,7 @@ TEST(file_without_a_hash_that_lacks_a_revision_is_refused)
     assert_refused("revision 3 is missing");
 }
 
-TEST(delete_of_a_key_that_never_was_is_refused)
+TEST(delete_of_a_key_that_never_existed_is_refused)
 {
     add_change(2, 0, "a", 0, 0);
     assert_refused("cannot be loaded");

@@ -137,7 +137,7 @@ static void sink_die(const char *text)
     longjmp(after_die, 1);
 }
 
-TEST(sink_gets_each_line_and_the_last_one)
+TEST(sink_gets_every_line_including_the_last)
 {
     static const struct log_sink sink = {sink_line, sink_die};
 

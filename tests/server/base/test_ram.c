@@ -43,7 +43,7 @@ static const struct {
      "memory.max", "1\n"},
 };
 
-TEST(lowest_limit_of_a_group_and_its_parents_counts,
+TEST(lowest_limit_of_a_cgroup_and_its_parents_applies,
      .runs = ARRAY_LENGTH(groups))
 {
     char *lowest = mem_printf("sys/fs/cgroup/%s", groups[_i].lowest);

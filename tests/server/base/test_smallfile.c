@@ -64,7 +64,7 @@ TEST(D4_small_file_that_cannot_be_written_stays_as_it_was)
     free(path);
 }
 
-TEST(F2_small_file_with_any_bit_flipped_or_cut_is_damaged)
+TEST(F2_small_file_that_is_truncated_or_has_a_flipped_bit_is_damaged)
 {
     const uint64_t numbers[] = {0x1234, 42};
     uint64_t got[2];

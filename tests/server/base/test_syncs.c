@@ -234,7 +234,7 @@ static void receive(const struct snapshot_header *h)
 
 /* ---- tests --------------------------------------------------------------- */
 
-TEST(G4_what_is_written_to_the_state_is_synced)
+TEST(G4_writes_to_the_state_are_synced)
 {
     struct statedb *db = open_db(state_path, RECEIVER);
     char wal[320];

@@ -588,7 +588,7 @@ TEST(F7_quota_that_is_exceeded_is_a_full_disk)
     free(path);
 }
 
-TEST(F1_other_write_errors_are_no_full_disk)
+TEST(F1_other_write_errors_do_not_count_as_a_full_disk)
 {
     struct statedb *db;
     struct changeset *c;

@@ -56,7 +56,7 @@ TEST(small_task_waits_for_one_step_of_a_large_one)
     ck_assert(tasks_are_ready(&tasks));
 }
 
-TEST(tasks_get_as_much_more_as_entries_cost_up_to_the_allowance)
+TEST(task_budget_grows_by_the_cost_of_entries_up_to_the_allowance)
 {
     struct counter c;
 
@@ -69,7 +69,7 @@ TEST(tasks_get_as_much_more_as_entries_cost_up_to_the_allowance)
     ck_assert_uint_eq(c.left, 1000000 - SHARE - ALLOWANCE);
 }
 
-TEST(task_has_one_step_for_all_wakes_and_none_after_a_stop)
+TEST(task_runs_one_step_for_several_wakes_and_no_step_after_a_stop)
 {
     struct counter woken, stopped;
 

@@ -76,7 +76,7 @@ static struct worker *start(struct world *w)
     return worker_new(w->base, &config);
 }
 
-TEST(order_is_kept_both_ways)
+TEST(jobs_and_their_completions_keep_their_order)
 {
     struct world w = {0};
     struct worker *worker = start(&w);

@@ -30,7 +30,7 @@ static int come(struct event_base *base, struct rpc_server *s)
     return fds[1];
 }
 
-TEST(who_holds_the_connections_is_reported_once_a_minute)
+TEST(address_with_most_connections_is_reported_once_a_minute)
 {
     struct event_base *base = event_base_new();
     struct rpc_loop *loop = rpc_loop_new(base);
@@ -66,7 +66,7 @@ TEST(who_holds_the_connections_is_reported_once_a_minute)
     libevent_global_shutdown();
 }
 
-TEST(lack_of_memory_is_reported_as_such)
+TEST(lack_of_memory_is_reported_with_the_memory_limit_flag)
 {
     struct event_base *base = event_base_new();
     struct rpc_loop *loop = rpc_loop_new(base);

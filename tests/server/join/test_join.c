@@ -182,7 +182,7 @@ static void assert_text(const char *part)
 
 /* ---- founding ------------------------------------------------------------ */
 
-TEST(F6_cluster_is_created_when_all_have_responded_and_has_their_keys)
+TEST(F6_cluster_is_created_with_the_keys_of_all_founders_once_they_respond)
 {
     const struct buffer *entry = &result.founding.entries[0];
     const uint8_t keys[] = {OWN_KEY, 2, 3};
@@ -222,7 +222,7 @@ TEST(F6_same_flags_create_clusters_with_different_ids)
     ck_assert_uint_ne(result.cluster_id, first);
 }
 
-TEST(F6_only_the_lowest_id_creates_and_the_others_copy_its_entry)
+TEST(F6_only_the_lowest_id_creates_the_founding_entry_and_others_copy_it)
 {
     prepare(2);
     ck_assert_int_eq(run(), JOIN_WAITING);
@@ -256,7 +256,7 @@ static void create_again(struct other *o)
     identify.n_creates++;
 }
 
-TEST(F6_entry_that_was_under_way_when_the_creator_asked_is_not_used)
+TEST(F6_entry_that_was_being_created_during_the_creators_query_is_not_used)
 {
     prepare(2);
     give_data(&others[0], 2, OWN_KEY);
@@ -264,7 +264,7 @@ TEST(F6_entry_that_was_under_way_when_the_creator_asked_is_not_used)
     ck_assert_int_eq(run(), JOIN_WAITING);
 }
 
-TEST(J7_members_restored_from_different_backups_found_no_cluster)
+TEST(J7_members_restored_from_different_backups_do_not_form_a_cluster)
 {
     prepare(1);
     config.restored.revision = 5;

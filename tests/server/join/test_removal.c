@@ -74,7 +74,7 @@ static void assert_good_for(unsigned n, bool leader)
     }
 }
 
-TEST(C11_who_has_no_leader_believes_that_it_was_removed)
+TEST(C11_member_without_a_leader_accepts_a_report_of_its_removal)
 {
     removal.is_reported = true;
     assert_good_for(6, false);
@@ -86,7 +86,7 @@ TEST(C11_who_has_no_leader_believes_that_it_was_removed)
  * member wrongly reports the others as removed, but the next leader is elected
  * in time.
  */
-TEST(C11_who_has_a_leader_was_not_removed)
+TEST(C11_member_with_a_leader_ignores_a_report_of_its_removal)
 {
     told = true;
     assert_good_for(10, true);
@@ -96,7 +96,7 @@ TEST(C11_who_has_a_leader_was_not_removed)
 }
 
 /* The report is from before the member had a leader, which is gone by now. */
-TEST(C11_old_word_of_a_removal_does_not_count)
+TEST(C11_removal_report_is_discarded_once_the_member_has_a_leader)
 {
     removal.is_reported = true;
     assert_good_for(1, true);

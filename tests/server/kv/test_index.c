@@ -174,7 +174,7 @@ TEST(random_changes_agree_with_the_model)
     index_free(ix, NULL);
 }
 
-TEST(grows_and_shrinks_in_key_order_both_ways)
+TEST(index_grows_and_shrinks_in_ascending_and_descending_key_order)
 {
     struct rng g;
 

@@ -312,7 +312,7 @@ TEST(REV7_a_refused_put_changes_nothing)
 
 /* ---- KEY ----------------------------------------------------------------- */
 
-TEST(KEY1_create_mod_and_version)
+TEST(KEY1_put_sets_create_revision_mod_revision_and_version)
 {
     Mvccpb__KeyValue *pair;
 
@@ -369,7 +369,7 @@ TEST(KEY5_keys_are_unsigned_bytes)
 
 /* ---- RNG ----------------------------------------------------------------- */
 
-TEST(RNG1_half_open_interval_or_one_key)
+TEST(RNG1_range_is_a_half_open_interval_or_one_key)
 {
     put_letters();
     ck_assert_str_eq(keys_in("b", ""), "b");
@@ -452,7 +452,7 @@ static void check_history(void)
     ck_assert_str_eq(value_of(get_at("b", 6)), "");
 }
 
-TEST(RNG6_old_revisions_from_memory_and_from_state_db)
+TEST(RNG6_old_revisions_are_read_from_memory_and_from_state_db)
 {
     put("a", "one");
     put_lease("a", "two", 9);
@@ -470,7 +470,7 @@ TEST(RNG6_old_revisions_from_memory_and_from_state_db)
     ck_assert_uint_gt(disk.fetched, 0);
 }
 
-TEST(RNG6_no_revision_shows_half_of_a_revision)
+TEST(RNG6_read_never_sees_part_of_a_revision)
 {
     Etcdserverpb__PutRequest one = put_request("a", "1"),
                              two = put_request("a", "2");
@@ -520,7 +520,7 @@ TEST(RNG7_count_ignores_limit_and_filters)
     ck_assert_uint_eq(rs.n_kvs, 0);
 }
 
-TEST(RNG7_count_at_an_old_revision)
+TEST(RNG7_count_at_an_old_revision_is_correct)
 {
     range_request rq = request("a", "z");
     range_response rs;
@@ -660,7 +660,7 @@ TEST(RNG10_sorting_comes_before_the_limit)
     ck_assert_str_eq(sorted(SORT(KEY), ORDER(ASCEND), 2), "a b");
 }
 
-TEST(RNG11_no_order_sorts_by_target_after_the_limit)
+TEST(RNG11_sort_target_without_an_order_sorts_after_the_limit)
 {
     put_letters();
     ck_assert_str_eq(sorted(SORT(KEY), ORDER(NONE), 0), "a b c d");
@@ -669,7 +669,7 @@ TEST(RNG11_no_order_sorts_by_target_after_the_limit)
     ck_assert_str_eq(sorted(SORT(CREATE), ORDER(NONE), 2), "c b");
 }
 
-TEST(RNG12_sort_targets)
+TEST(RNG12_range_is_sorted_by_each_sort_target)
 {
     put_letters();
     ck_assert_str_eq(sorted(SORT(VALUE), ORDER(ASCEND), 0), "c b a d");
@@ -733,7 +733,7 @@ TEST(RNG14_keys_only_drops_the_value_and_keeps_the_lease)
 
 /* ---- PUT ----------------------------------------------------------------- */
 
-TEST(PUT1_checks_come_in_order)
+TEST(PUT1_put_errors_are_checked_in_a_fixed_order)
 {
     Etcdserverpb__PutRequest rq = put_request("", "v");
 
@@ -763,7 +763,7 @@ TEST(PUT3_every_put_sets_the_lease)
     }
 }
 
-TEST(PUT4_ignore_value_and_ignore_lease_keep_them)
+TEST(PUT4_ignore_value_and_ignore_lease_keep_the_old_value_and_lease)
 {
     Etcdserverpb__PutRequest rq = put_request("a", "");
 
@@ -788,7 +788,7 @@ TEST(PUT4_ignore_value_and_ignore_lease_keep_them)
     ck_assert_int_eq(put_rq(&rq), ST_KEY_NOT_FOUND);
 }
 
-TEST(PUT4_ignore_value_after_state_db_has_it)
+TEST(PUT4_ignore_value_keeps_a_value_that_is_already_persisted)
 {
     Etcdserverpb__PutRequest rq = put_request("a", "");
 
@@ -800,7 +800,7 @@ TEST(PUT4_ignore_value_after_state_db_has_it)
     ck_assert_str_eq(value_of(get_at("a", 2)), "1");
 }
 
-TEST(PUT5_prev_kv_is_the_pair_before)
+TEST(PUT5_prev_kv_is_the_pair_before_the_put)
 {
     Etcdserverpb__PutRequest rq = put_request("a", "1");
 
@@ -819,7 +819,7 @@ TEST(PUT5_prev_kv_is_the_pair_before)
     ck_assert_ptr_null(put_response.prev_kv);
 }
 
-TEST(PUT6_an_empty_value_is_a_value)
+TEST(PUT6_empty_value_is_stored)
 {
     put("a", "");
     ck_assert_ptr_nonnull(get_at("a", 0));
@@ -829,7 +829,7 @@ TEST(PUT6_an_empty_value_is_a_value)
 
 /* ---- DEL ----------------------------------------------------------------- */
 
-TEST(DEL1_deletes_in_key_order_at_one_revision)
+TEST(DEL1_range_is_deleted_in_key_order_at_one_revision)
 {
     const struct kv_change *c;
     size_t n;
@@ -848,7 +848,7 @@ TEST(DEL1_deletes_in_key_order_at_one_revision)
     ck_assert_int_eq(delete_rq("", "z"), ST_EMPTY_KEY);
 }
 
-TEST(DEL2_prev_kvs_in_key_order)
+TEST(DEL2_prev_kvs_are_in_key_order)
 {
     put_letters();
     erase("c", "z");

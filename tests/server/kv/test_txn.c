@@ -391,7 +391,7 @@ static op *in(op *first, op *second)
                           second != NULL ? DO(second) : DO()));
 }
 
-TEST(TXN4_nested_writes_collide_with_the_parent_s_and_earlier_ones)
+TEST(TXN4_nested_writes_collide_with_writes_of_the_parent_and_earlier_writes)
 {
     op *a = put("a", "1"), *d = del("a", NULL);
     const struct {
@@ -432,7 +432,7 @@ TEST(TXN5_all_comparisons_choose_the_list)
     check_response(new_txn(WHEN(), DO(get("a")), DO()), "yes; get@2 a=1 @2");
 }
 
-TEST(TXN6_nested_comparisons_see_the_state_before)
+TEST(TXN6_nested_comparisons_see_the_state_before_the_transaction)
 {
     txn *is_there =
         new_txn(WHEN(number(VERSION, "a", GREATER, 0)), DO(get("a")), DO());
@@ -443,7 +443,7 @@ TEST(TXN6_nested_comparisons_see_the_state_before)
                    "yes; del@3 a=1; [yes; get@3] @3");
 }
 
-TEST(TXN7_operations_see_those_before_them)
+TEST(TXN7_operation_sees_the_effects_of_earlier_operations)
 {
     state_machine_put(&m, "a", "0", 0);
     check_response(new_txn(WHEN(),
@@ -547,7 +547,7 @@ TEST(cost_counts_compared_and_deleted_keys_and_copied_values)
         2 * (TXN_COMPARED_KEY_BYTES + 3) + 2 * TXN_DELETED_KEY_BYTES + 5);
 }
 
-TEST(TXN11_operators_read_stored_then_given)
+TEST(TXN11_comparison_has_the_stored_value_as_its_left_operand)
 {
     compare *c;
 
@@ -570,7 +570,7 @@ TEST(TXN11_operators_read_stored_then_given)
 
 /* ---- reasons to refuse --------------------------------------------------- */
 
-TEST(TXN12_a_future_revision_refuses_all)
+TEST(TXN12_future_revision_fails_the_whole_transaction)
 {
     state_machine_put(&m, "a", "1", 0);
     check_refused(
@@ -585,7 +585,7 @@ TEST(TXN12_a_future_revision_refuses_all)
         "yes; put@3 a=1 @3");
 }
 
-TEST(TXN12_a_compacted_revision_refuses_all)
+TEST(TXN12_compacted_revision_fails_the_whole_transaction)
 {
     struct kv *kv = applier_kv(m.applier);
 
@@ -623,7 +623,7 @@ TEST(TXN13_a_put_that_keeps_a_deleted_value_is_empty)
         "yes; del@3 a=1; put@3; get@3 a= @3");
 }
 
-TEST(TXN14_only_ranges_are_read_only)
+TEST(TXN14_transaction_is_read_only_if_it_has_only_ranges)
 {
     txn *empty = new_txn(WHEN(), DO(), DO());
 
@@ -637,7 +637,7 @@ TEST(TXN14_only_ranges_are_read_only)
     ck_assert(txn_has_put(new_txn(WHEN(), DO(), DO(in(NULL, put("a", ""))))));
 }
 
-TEST(TXN15_serializable_if_all_ranges_are)
+TEST(TXN15_transaction_is_serializable_if_all_its_ranges_are)
 {
     op *local = get("a");
 
@@ -647,7 +647,7 @@ TEST(TXN15_serializable_if_all_ranges_are)
     ck_assert(!txn_is_serializable(new_txn(WHEN(), DO(), DO())));
 }
 
-TEST(TXN16_an_empty_one_succeeds)
+TEST(TXN16_empty_transaction_succeeds)
 {
     check_response(new_txn(WHEN(), DO(), DO()), "yes @1");
 }
@@ -656,7 +656,7 @@ TEST(TXN16_an_empty_one_succeeds)
 
 /* The key of etcd's mutex is put on its lease and read back in one step; and a
  * later operation may take it away again. */
-TEST(LCK2_a_lock_follows_each_operation)
+TEST(LCK2_lock_state_is_updated_by_each_operation_of_a_transaction)
 {
     struct lock_state lock;
     op *entry = put_on_lease("l/7", 7);

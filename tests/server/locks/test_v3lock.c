@@ -55,7 +55,7 @@ TEST(grant_after_a_long_wait_needs_no_tick)
 }
 
 /* etcd waits for every older key below the name, not only for entries. */
-TEST(LCK4_waiter_waits_for_older_keys_that_are_no_entries)
+TEST(LCK4_waiter_waits_for_older_keys_that_are_not_lock_entries)
 {
     one_node_put("job/config", "", 0);
     one_node_put("job/a/b", "", 0);
@@ -93,7 +93,7 @@ TEST(LCK5_lock_with_the_same_lease_returns_the_same_key)
     ck_assert_uint_eq(queued("job"), 1);
 }
 
-TEST(LCK6_lease_0_is_one_of_60_s_that_only_the_client_renews)
+TEST(LCK6_lease_0_gets_a_60_s_lease_that_only_the_client_renews)
 {
     start_lock(&a, "job", 0);
     call_wait(&a);

@@ -137,7 +137,7 @@ static unsigned n_frames(void)
  * F2: an idle log writes one empty transaction, so that damage can be
  * distinguished from an interrupted write.
  */
-TEST(F2_last_write_is_followed_by_an_empty_one)
+TEST(F2_last_write_is_followed_by_an_empty_write)
 {
     unsigned before;
 
@@ -153,7 +153,7 @@ TEST(F2_last_write_is_followed_by_an_empty_one)
 }
 
 /* F2: a clean stop writes the empty transaction at once. */
-TEST(F2_last_write_is_followed_by_an_empty_one_at_shutdown)
+TEST(F2_last_write_is_followed_by_an_empty_write_at_shutdown)
 {
     unsigned before;
 
@@ -183,7 +183,7 @@ TEST(F2_append_that_finds_damage_reports_it, .exit_status = 7)
 }
 
 /* F1: a disk error is not damage. */
-TEST(F1_rejected_append_is_no_damage, .exit_status = 1)
+TEST(F1_rejected_append_does_not_count_as_damage, .exit_status = 1)
 {
     logthread_set_on_damage(thread, on_damage, &store);
     append(1);

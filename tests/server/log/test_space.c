@@ -96,7 +96,7 @@ TEST(reserve_outlives_the_process_and_follows_the_option)
     ck_assert_int_eq(reserve(), 0);
 }
 
-TEST(without_a_reserve_nothing_is_low)
+TEST(space_is_never_low_without_a_reserve)
 {
     struct space *s = space_new(suite_directory(), 0);
 
@@ -208,7 +208,7 @@ TEST(F7_quota_that_is_used_up_is_found_at_the_start)
     space_free(s);
 }
 
-TEST(F7_quota_leaves_room_when_as_much_as_the_reserve_is_free_beside_it)
+TEST(F7_space_is_low_until_the_quota_has_room_for_twice_the_reserve)
 {
     struct space *s = space_new(suite_directory(), MIB);
 

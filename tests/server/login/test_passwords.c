@@ -80,7 +80,7 @@ TEST(hashes_of_etcd_are_accepted)
     ck_assert_str_eq(hash, of_etcd);
 }
 
-TEST(what_is_no_bcrypt_hash_has_no_password)
+TEST(hash_that_is_not_bcrypt_matches_no_password)
 {
     static const char *const others[] = {"",           "*",    "$6$salt$x",
                                          "$y$j9T$x$y", "$2b$", "plain"};
@@ -148,7 +148,7 @@ static void try_passwords(size_t flood, int *places)
     }
 }
 
-TEST(a_login_does_not_wait_for_those_who_try_passwords)
+TEST(login_does_not_wait_behind_a_flood_of_password_guesses)
 {
     for (size_t flood = 0; flood < ARRAY_LENGTH(floods); flood++) {
         int places[N_TRIES], place, n_refused = 0;
@@ -166,7 +166,7 @@ TEST(a_login_does_not_wait_for_those_who_try_passwords)
     }
 }
 
-TEST(a_permitted_request_comes_first)
+TEST(hashing_for_a_permitted_request_runs_before_queued_logins)
 {
     int places[3];
 

@@ -128,7 +128,7 @@ TEST(a_changed_token_is_invalid)
     free(token);
 }
 
-TEST(every_member_of_the_cluster_accepts_it)
+TEST(every_member_of_the_cluster_accepts_a_token)
 {
     struct auth_subject who;
     struct tokens *other = open_tokens("simple");
@@ -163,7 +163,7 @@ TEST(an_expired_token_stays_expired_after_a_restart)
     free(token);
 }
 
-TEST(a_login_during_a_long_partition_is_not_taken_for_a_new_one)
+TEST(token_issued_during_a_long_partition_still_expires)
 {
     char *token = log_in("u");
 
@@ -244,7 +244,7 @@ TEST(new_credentials_end_a_token)
     free(other);
 }
 
-TEST(a_member_that_lags_accepts_a_user_that_it_does_not_know_yet)
+TEST(lagging_member_accepts_the_token_of_a_user_it_has_not_applied_yet)
 {
     char *token = tokens_issue(
         tokens, auth(), (struct auth_subject){"new", auth_revision(auth()) + 1},

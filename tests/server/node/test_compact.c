@@ -33,7 +33,7 @@ static void write_for(struct three_nodes *w, int64_t seconds)
     }
 }
 
-TEST(history_is_kept_for_the_time_that_was_asked_for)
+TEST(history_is_kept_for_the_configured_time)
 {
     struct three_nodes *w = start(KEEP_MS, 0);
 
@@ -67,7 +67,7 @@ TEST(compaction_waits_during_a_freeze)
     three_nodes_free(w);
 }
 
-TEST(a_new_leader_goes_on_where_the_last_one_was)
+TEST(new_leader_continues_the_compaction_schedule_of_the_old_leader)
 {
     struct three_nodes *w = start(KEEP_MS, 0);
     raft_id leader;
@@ -83,7 +83,7 @@ TEST(a_new_leader_goes_on_where_the_last_one_was)
     three_nodes_free(w);
 }
 
-TEST(I05_wall_clocks_do_not_change_what_is_kept)
+TEST(I05_wall_clocks_do_not_change_which_revisions_are_kept)
 {
     struct three_nodes *w = start(KEEP_MS, 0);
 
@@ -99,7 +99,7 @@ TEST(I05_wall_clocks_do_not_change_what_is_kept)
 }
 
 /* No process runs for even half of KEEP_MS, and no key is written. */
-TEST(revisions_age_across_restarts_but_not_while_all_are_down)
+TEST(revisions_age_across_restarts_but_not_while_all_members_are_down)
 {
     struct three_nodes *w = start(KEEP_MS, 0);
 

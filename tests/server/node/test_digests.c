@@ -31,7 +31,7 @@ static void apply_to(raft_index first, raft_index last)
     }
 }
 
-TEST(F11_who_differs_from_a_majority_has_diverged)
+TEST(F11_member_whose_digest_differs_from_a_majority_has_diverged)
 {
     apply_to(1, 10);
     digests_received(d, 2, 5, 105);
@@ -45,7 +45,7 @@ TEST(F11_who_differs_from_a_majority_has_diverged)
     ck_assert_int_eq(digests_compare(d, &three, &where), DIGEST_DIVERGED);
 }
 
-TEST(F11_a_learner_does_not_count)
+TEST(F11_digest_of_a_learner_does_not_count)
 {
     apply_to(1, 10);
     digests_received(d, 9, 5, 1);
@@ -53,7 +53,7 @@ TEST(F11_a_learner_does_not_count)
     ck_assert_int_eq(digests_compare(d, &three, &where), DIGEST_DOUBTFUL);
 }
 
-TEST(F11_what_others_have_applied_before_us_waits_for_us)
+TEST(F11_digest_for_a_later_index_is_compared_once_that_index_is_applied)
 {
     apply_to(1, 10);
     digests_received(d, 2, 20, 1);
@@ -71,7 +71,7 @@ TEST(F11_what_others_have_applied_before_us_waits_for_us)
  * Two members diverged and exited in turn, while this member lagged. Each was
  * alone with its state, and both have the correct state by now.
  */
-TEST(F11_what_was_said_in_a_life_that_is_over_does_not_count)
+TEST(F11_digest_of_a_disconnected_member_does_not_count)
 {
     apply_to(1, 10);
     digests_received(d, 2, 15, 1);
@@ -81,7 +81,7 @@ TEST(F11_what_was_said_in_a_life_that_is_over_does_not_count)
     ck_assert_int_eq(digests_compare(d, &three, &where), DIGEST_DOUBTFUL);
 }
 
-TEST(who_came_back_with_the_right_state_is_believed_again)
+TEST(matching_digest_of_a_member_replaces_its_earlier_mismatch)
 {
     apply_to(1, 10);
     digests_received(d, 2, 5, 1);
@@ -90,7 +90,7 @@ TEST(who_came_back_with_the_right_state_is_believed_again)
     ck_assert_int_eq(digests_compare(d, &three, &where), DIGEST_DOUBTFUL);
 }
 
-TEST(entries_that_are_not_known_here_are_not_compared)
+TEST(digest_for_an_index_without_a_local_digest_is_not_compared)
 {
     apply_to(1, 10);
     digests_applied(d, 50, 150); /* a snapshot */
@@ -107,7 +107,7 @@ TEST(entries_that_are_not_known_here_are_not_compared)
 }
 
 /* A member whose disk does not persist gets a new id at each start. */
-TEST(F11_members_are_compared_however_many_there_were)
+TEST(F11_digests_are_compared_after_any_number_of_member_changes)
 {
     apply_to(1, 10);
     for (raft_id gone = 100; gone < 1100; gone++) {
@@ -118,7 +118,7 @@ TEST(F11_members_are_compared_however_many_there_were)
     ck_assert_int_eq(digests_compare(d, &three, &where), DIGEST_DIVERGED);
 }
 
-TEST(F11_ours_is_told_each_second_and_each_thousand_entries)
+TEST(F11_own_digest_is_sent_every_second_and_every_thousand_entries)
 {
     raft_index index = 0;
     uint64_t digest = 0;

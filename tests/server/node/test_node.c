@@ -198,7 +198,7 @@ TEST(B15_late_rejection_does_not_repeat_a_write, .runs = 2)
 
 /* The leader may send a response for an earlier process of this member on a new
  * stream. */
-TEST(request_numbers_are_not_those_of_an_earlier_start)
+TEST(request_numbers_differ_from_those_of_an_earlier_start)
 {
     struct three_nodes *a = three_nodes_new(), *b;
     struct fake_write first, second;
@@ -466,7 +466,7 @@ static uint64_t lag_ms(const struct three_nodes *w, raft_id leader, raft_id id)
     }
 }
 
-TEST(leader_knows_for_how_long_a_member_has_lacked_entries)
+TEST(leader_measures_how_long_a_member_has_lacked_entries)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader, behind;

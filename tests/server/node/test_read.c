@@ -7,7 +7,7 @@
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
-TEST(E5_follower_reads_wait_for_the_leader_s_index)
+TEST(E5_follower_reads_wait_for_the_leaders_index)
 {
     struct three_nodes *w = three_nodes_new();
     struct fake_write put;

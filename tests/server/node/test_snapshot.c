@@ -300,7 +300,7 @@ TEST(D6_nothing_is_applied_while_a_snapshot_is_installed)
 
 /* The log keeps all entries that state.db does not have yet, and a tail before
  * them. */
-TEST(D1_log_is_compacted_only_up_to_what_state_db_has_synced)
+TEST(D1_log_is_compacted_only_up_to_the_index_that_state_db_has_synced)
 {
     struct three_nodes *w;
 

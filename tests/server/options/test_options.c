@@ -35,7 +35,7 @@ static enum options_result parse(struct options *o, const char *const *args)
 
 #define PARSE(o, ...) parse(o, (const char *const[]){__VA_ARGS__ NULL})
 
-TEST(no_flag_is_a_cluster_of_one)
+TEST(no_flags_give_a_cluster_of_one_member)
 {
     struct options o;
 
@@ -82,7 +82,7 @@ TEST(another_token_gives_other_member_ids)
     options_release(&b);
 }
 
-TEST(flags_win_over_pawl_and_this_over_etcd)
+TEST(flags_override_pawl_variables_which_override_etcd_variables)
 {
     struct options o;
 
@@ -188,7 +188,7 @@ static const struct {
      false},
 };
 
-TEST(history_is_kept_as_long_as_the_flags_say)
+TEST(flags_set_how_long_history_is_kept)
 {
     static const struct {
         const char *mode, *retention;
@@ -317,7 +317,7 @@ TEST(a_number_out_of_range_becomes_the_nearest_possible_one)
     options_release(&o);
 }
 
-TEST(zero_means_what_it_means_in_etcd)
+TEST(zero_has_the_same_meaning_as_in_etcd)
 {
     struct options o;
 
@@ -339,7 +339,7 @@ TEST(a_time_without_a_unit_is_refused)
 }
 
 /* Manifests from templates have such flags. */
-TEST(an_empty_value_is_as_good_as_none)
+TEST(empty_value_counts_as_not_set)
 {
     struct options o;
 
@@ -450,7 +450,8 @@ static const char *const protecting[][2] = {
     {"--discovery-token=abc", NULL},
 };
 
-TEST(a_flag_that_protects_is_refused, .runs = ARRAY_LENGTH(protecting))
+TEST(incomplete_or_unsupported_security_flag_is_refused,
+     .runs = ARRAY_LENGTH(protecting))
 {
     struct options o;
 
@@ -529,7 +530,7 @@ static enum options_result parse_file(struct options *o, const char *text)
     return result;
 }
 
-TEST(a_configuration_file_counts_alone)
+TEST(configuration_file_sets_the_options)
 {
     struct options o;
 
@@ -593,7 +594,7 @@ static const struct {
     {"PAWL_FORCE_NEW_CLUSTER", "true", OPTIONS_BAD},
 };
 
-TEST(a_flag_beside_a_configuration_file_is_not_ignored_in_silence,
+TEST(flag_beside_a_configuration_file_is_not_silently_ignored,
      .runs = ARRAY_LENGTH(beside_file))
 {
     struct options o;
@@ -649,7 +650,7 @@ TEST(the_default_data_directory_is_not_created_beside_that_of_etcd)
     suite_cleanup();
 }
 
-TEST(a_name_may_be_in_any_script)
+TEST(member_name_may_have_non_ascii_characters)
 {
     struct options o;
 
@@ -658,7 +659,7 @@ TEST(a_name_may_be_in_any_script)
     options_release(&o);
 }
 
-TEST(help_and_version_end_well)
+TEST(help_and_version_flags_end_parsing_without_an_error)
 {
     struct options o;
 

@@ -219,7 +219,7 @@ TEST(member_asks_for_an_unknown_key_until_it_has_a_leader)
  */
 
 /* Member 2 is the only voter. */
-TEST(text_without_a_quorum_lists_the_unreachable_members)
+TEST(error_text_without_a_quorum_lists_the_unreachable_members)
 {
     struct quorum *q;
     char text[160];
@@ -239,7 +239,7 @@ TEST(text_without_a_quorum_lists_the_unreachable_members)
     quorum_free(q);
 }
 
-TEST(text_with_a_quorum_says_no_leader)
+TEST(error_text_with_a_quorum_reports_no_leader)
 {
     struct quorum *q;
 

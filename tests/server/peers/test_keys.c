@@ -174,7 +174,7 @@ TEST(caller_needs_the_published_key)
 }
 
 /* Here the server is at the address of a member, so its own key counts. */
-TEST(without_a_published_key_that_of_a_members_address_counts)
+TEST(key_seen_at_a_members_address_is_accepted_if_none_is_published)
 {
     char url[64], *urls = url, name[] = "";
     const struct member other = {

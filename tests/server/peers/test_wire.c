@@ -46,7 +46,7 @@ static bool travel(const struct raft_message *m, struct arena *arena,
     return wire_decode(p, arena, out);
 }
 
-TEST(every_field_survives)
+TEST(every_field_survives_encoding_and_decoding)
 {
     struct arena arena;
     struct raft_message m;

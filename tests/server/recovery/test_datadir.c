@@ -128,7 +128,7 @@ static void assert_force_fails(const char *text)
 
 /* ---- undamaged directories ----------------------------------------------- */
 
-TEST(first_start_founds_and_the_next_finds_the_same)
+TEST(first_start_creates_the_log_and_the_next_start_loads_it)
 {
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     assert_log(1, 1);
@@ -142,7 +142,7 @@ TEST(first_start_founds_and_the_next_finds_the_same)
  * The disk fails, or the user lacks permission. If the directory counted as
  * empty, the server would ask the cluster to replace its member.
  */
-TEST(F6_directory_that_cannot_be_looked_into_is_not_taken_for_empty)
+TEST(F6_unreadable_directory_is_not_treated_as_empty)
 {
     char *path = damaged_dir_path("loop");
 
@@ -182,7 +182,7 @@ TEST(F2_ids_come_from_metadata_if_both_databases_are_damaged)
 }
 
 /* The file belongs to another user, or the disk fails for a moment. */
-TEST(metadata_that_cannot_be_read_is_not_called_damaged)
+TEST(unreadable_metadata_is_not_reported_as_damaged)
 {
     char *path = damaged_dir_path("metadata");
 
@@ -246,7 +246,7 @@ TEST(data_of_etcd_is_refused_and_named)
 }
 
 /* k3s writes these two before the first start. */
-TEST(files_of_other_programs_are_no_obstacle)
+TEST(files_of_other_programs_do_not_prevent_a_start)
 {
     make_file("config");
     make_file("name");
@@ -303,7 +303,7 @@ TEST(F11_state_that_was_noted_as_diverged_is_set_aside)
     ck_assert(!damaged_dir_exists("state.db.damaged-2"));
 }
 
-TEST(F2_state_that_is_no_database_is_set_aside)
+TEST(F2_state_that_is_not_a_database_is_set_aside)
 {
     char *path;
 
@@ -407,7 +407,7 @@ TEST(F4_missing_or_damaged_metadata_is_written_again)
     ck_assert_uint_eq(m.voted_for, 3);
 }
 
-TEST(F2_state_without_its_log_is_no_first_start)
+TEST(F2_state_without_its_log_is_not_treated_as_a_first_start)
 {
     char *path;
 
@@ -435,7 +435,7 @@ TEST(F4_lost_log_stays_lost_if_its_repair_is_interrupted)
     ck_assert_ptr_nonnull(strstr(dir.error, "does not know its votes"));
 }
 
-TEST(F2_member_without_others_does_not_start_damaged)
+TEST(F2_damaged_sole_member_does_not_start)
 {
     struct datadir_config config = damaged_dir_config();
 
@@ -452,7 +452,7 @@ TEST(F2_member_without_others_does_not_start_damaged)
 /*
  * The disk fails the n-th read. The start fails, but must not begin a repair.
  */
-TEST(F2_F10_read_that_fails_is_no_damage)
+TEST(F2_F10_failed_read_does_not_count_as_damage)
 {
     enum datadir_status st = DATADIR_FAILED;
 
@@ -478,7 +478,7 @@ TEST(F2_F10_read_that_fails_is_no_damage)
  * Otherwise the new log would belong to the member that the flags name, and
  * would never match the other files.
  */
-TEST(F2_F10_read_that_fails_gives_a_lost_log_no_other_owner)
+TEST(F2_F10_failed_read_does_not_change_the_member_id_of_a_lost_log)
 {
     struct datadir_config config = damaged_dir_config();
     enum datadir_status st = DATADIR_FAILED;
@@ -554,14 +554,14 @@ TEST(F2_log_that_cannot_be_written_goes_into_a_new_file)
     write_log_anew(3);
 }
 
-TEST(F2_member_alone_needs_nobody_for_a_log_that_cannot_be_written)
+TEST(F2_sole_member_rewrites_an_unwritable_log_without_peers)
 {
     damaged_dir_make();
     write_log_anew(1);
 }
 
 /* F4: the log is also outdated, which its valid content does not reveal. */
-TEST(F4_log_that_cannot_be_written_may_be_an_old_one_as_well)
+TEST(F4_unwritable_log_that_is_also_outdated_is_repaired)
 {
     damaged_dir_make();
     write_metadata(7, 2);
@@ -573,7 +573,7 @@ TEST(F4_log_that_cannot_be_written_may_be_an_old_one_as_well)
     ck_assert(abstains());
 }
 
-TEST(F2_log_that_cannot_be_written_is_no_obstacle_to_force)
+TEST(F2_unwritable_log_does_not_prevent_force_new_cluster)
 {
     struct datadir_config config = damaged_dir_config();
 
@@ -761,7 +761,7 @@ TEST(F2_damaged_log_is_kept_beside_the_repaired_one)
 }
 
 /* After a repair, the files are set back to each of its steps. */
-TEST(D4_repair_that_was_cut_off_between_two_renames_is_finished)
+TEST(D4_repair_interrupted_between_two_renames_is_finished)
 {
     damaged_dir_make();
     damaged_dir_sql(SPOIL_7);
@@ -781,7 +781,7 @@ TEST(D4_repair_that_was_cut_off_between_two_renames_is_finished)
     ck_assert(damaged_dir_exists("raft.db.damaged-1-wal"));
 }
 
-TEST(D4_repair_that_was_cut_off_before_the_renames_begins_again)
+TEST(D4_repair_interrupted_before_the_renames_begins_again)
 {
     static const char *const leftovers[] = {"raft.db.repairing",
                                             "raft.db.repaired"};
@@ -806,7 +806,7 @@ TEST(D4_repair_that_was_cut_off_before_the_renames_begins_again)
  * There may be no further repair to remove these files, for example if the file
  * is set aside.
  */
-TEST(D4_what_a_repair_left_is_gone_with_the_next_start)
+TEST(D4_leftover_files_of_a_repair_are_removed_at_the_next_start)
 {
     static const char *const leftovers[] = {
         "raft.db.repairing",          "raft.db.repaired",
@@ -876,7 +876,7 @@ static void install_state(raft_index index)
  * The log ends before the state, or has other entries that were never
  * committed. The voters in that state must not come back.
  */
-TEST(J08_forced_member_is_alone_with_a_state_that_its_log_does_not_know)
+TEST(J08_forced_member_is_sole_voter_even_if_its_state_does_not_match_its_log)
 {
     static const raft_index states[] = {DAMAGED_DIR_ENTRIES + 5,
                                         DAMAGED_DIR_ENTRIES + 1, 15};
@@ -908,7 +908,7 @@ TEST(J08_forced_member_is_alone_with_a_state_that_its_log_does_not_know)
  * The operator has declared the other members gone, so a damaged log must not
  * wait for them.
  */
-TEST(F2_forced_member_asks_nobody_to_repair_its_log)
+TEST(F2_damaged_log_of_a_forced_member_is_beyond_repair)
 {
     struct datadir_config config = damaged_dir_config();
 
@@ -924,7 +924,7 @@ TEST(F2_forced_member_asks_nobody_to_repair_its_log)
  * The state is lost, and the log's first entries are compacted. The operator
  * may still choose another member, so this one must stay one of three.
  */
-TEST(J08_force_leaves_a_log_alone_that_it_cannot_go_on_with)
+TEST(J08_force_does_not_change_a_log_that_it_cannot_continue)
 {
     struct datadir_config config = damaged_dir_config();
     size_t left;
@@ -1049,7 +1049,7 @@ TEST(interrupted_restore_is_refused_until_it_is_repeated)
  * The next start may have nothing to note, so it would not overwrite these
  * files.
  */
-TEST(notes_that_were_cut_off_are_tidied_away)
+TEST(partly_written_notes_are_removed_at_the_start)
 {
     static const char *const names[] = {"raft.db.rewrite.new",
                                         "state.db.rewrite.new", "diverged.new"};

@@ -89,7 +89,7 @@ static void check_release(const char *archive)
     run(mem_printf("rm -r '%s'/*", suite_directory()));
 }
 
-TEST(J9_log_of_a_release_gives_the_same_digest_as_then)
+TEST(J9_log_of_a_release_gives_the_same_digest_as_in_that_release)
 {
     const char *top = getenv("PAWL_TOP");
     char *pattern =

@@ -266,7 +266,8 @@ static void expect(const struct row *row, const struct call *x)
     }
 }
 
-TEST(J4_request_is_decided_in_every_form, .runs = ARRAY_LENGTH(rows))
+TEST(J4_each_form_of_a_request_is_permitted_or_denied_as_expected,
+     .runs = ARRAY_LENGTH(rows))
 {
     const struct row *row = &rows[_i];
     int64_t revision = kv_revision(applier_kv(one_node.applier));
@@ -359,7 +360,7 @@ static bool is_write_row(int i)
 }
 
 /* Permissions may have changed since the request was authorized. */
-TEST(J4_write_is_decided_when_it_is_applied, .runs = ARRAY_LENGTH(rows),
+TEST(J4_write_is_authorized_when_it_is_applied, .runs = ARRAY_LENGTH(rows),
      .only_if = is_write_row)
 {
     static const struct rpc_interceptor open = {pass, ignore_end};
@@ -385,7 +386,7 @@ static void check_has_row(void *context, const struct rpc_method *m,
     ck_assert_msg(has_row, "%s: no row of this test is refused", m->path);
 }
 
-TEST(every_method_has_a_refused_row)
+TEST(every_method_has_a_test_row_that_is_denied)
 {
     rpc_server_each_method(one_node.server, check_has_row, NULL);
 }

@@ -62,7 +62,7 @@ TEST(watch_counts_for_the_share_of_its_user)
     ck_assert_str_eq(name, "user anna at 127.0.0.1");
 }
 
-TEST(other_watches_go_on)
+TEST(watch_of_another_user_continues_after_a_revocation)
 {
     static struct call x;
 
@@ -212,7 +212,7 @@ static bool may_use_lease(const char *user, bool reads_keys)
 }
 
 /* Each decision differs from the one before in one of its inputs. */
-TEST(decision_about_a_lease_follows_its_keys_and_the_permissions)
+TEST(access_to_a_lease_depends_on_its_keys_and_the_permissions)
 {
     ck_assert(may_use_lease("rita", true));
     ck_assert(!may_use_lease("rita", false));
@@ -297,7 +297,8 @@ TEST(request_is_refused_only_after_a_read_index, .setup = setup_follower)
  * The read waited for its read index with a permission that was revoked
  * meanwhile.
  */
-TEST(read_is_decided_on_the_state_that_it_reads, .setup = setup_follower)
+TEST(read_is_authorized_against_the_state_that_it_reads,
+     .setup = setup_follower)
 {
     static struct call x;
 
@@ -357,7 +358,7 @@ TEST(J4_lagging_member_forwards_no_member_change, .runs = ARRAY_LENGTH(changes),
     expect_refused_after(&changes[_i], ENABLE);
 }
 
-TEST(J4_new_member_decides_after_a_read_index,
+TEST(J4_new_member_authorizes_after_a_read_index,
      .runs = ARRAY_LENGTH(local_requests), .setup = setup_follower_without_auth)
 {
     static char *urls[] = {"http://127.0.0.1:1"};
@@ -375,7 +376,7 @@ TEST(J4_restarted_member_waits_for_the_change_in_its_log,
     expect_refused_after(&local_requests[_i], PUT);
 }
 
-TEST(member_that_lost_entries_decides_after_a_read_index,
+TEST(member_that_lost_entries_authorizes_after_a_read_index,
      .runs = ARRAY_LENGTH(local_requests), .setup = setup_follower_without_auth)
 {
     one_node.node->abstain_term = 99;

@@ -55,7 +55,7 @@ static struct call send_with_size(const char *method, const char *before,
     return x;
 }
 
-TEST(longest_size_is_accepted_and_the_next_one_is_not_stored,
+TEST(largest_size_is_accepted_and_a_larger_one_is_not_stored,
      .runs = ARRAY_LENGTH(rows))
 {
     const struct kv *kv;

@@ -777,7 +777,7 @@ TEST(F2_damage_that_backups_find_in_two_copies_is_reported)
 
 /* Otherwise the requesting member would wait forever, although other members
  * have a state. */
-TEST(F7_member_without_space_for_a_copy_reports_that_it_has_none)
+TEST(F7_member_without_space_for_a_copy_refuses_a_snapshot_request)
 {
     copies_meet_the_end = true;
     wait_until(snapshots_send_requested(snapshots, SENDER, 1), turn());

@@ -557,7 +557,7 @@ static void remove_state(void)
     }
 }
 
-TEST(D2_D4_D7_a_crash_while_installing_leaves_the_old_or_the_new)
+TEST(D2_D4_D7_crash_during_an_install_leaves_the_old_or_the_new_state)
 {
     unsigned n_old = 0, n_new = 0;
     struct snapshot_header h = {0};

@@ -27,7 +27,7 @@ static void teardown(void)
 
 /* ---- outcomes ------------------------------------------------------------ */
 
-TEST(an_outcome_names_who_waits_for_it)
+TEST(outcome_identifies_the_member_and_the_request)
 {
     state_machine_put(&m, "a", "1", 0);
     ck_assert_uint_eq(m.out.member, 7);
@@ -41,7 +41,7 @@ TEST(an_outcome_names_who_waits_for_it)
     ck_assert_uint_eq(applier_index(m.applier), 2);
 }
 
-TEST(changes_are_those_of_the_last_entry)
+TEST(reported_changes_belong_to_the_last_entry)
 {
     size_t n;
 
@@ -53,7 +53,7 @@ TEST(changes_are_those_of_the_last_entry)
     ck_assert_uint_eq(n, 0); /* not those of the put again */
 }
 
-TEST(put_and_delete_answer)
+TEST(put_and_delete_return_their_results)
 {
     state_machine_put(&m, "a", "1", 0);
     state_machine_put(&m, "b", "1", 0);
@@ -67,7 +67,7 @@ TEST(put_and_delete_answer)
 
 /* ---- leases -------------------------------------------------------------- */
 
-TEST(LEA1_LEA2_grants_answer_and_refuse)
+TEST(LEA1_LEA2_valid_grant_returns_id_and_ttl_and_invalid_grant_is_refused)
 {
     ck_assert_int_eq(state_machine_grant(&m, -5, 30), ST_OK);
     ck_assert_int_eq(m.out.lease_grant.id, -5);
@@ -79,7 +79,7 @@ TEST(LEA1_LEA2_grants_answer_and_refuse)
     ck_assert_int_eq(state_machine_grant(&m, 0, 30), ST_LEASE_NOT_FOUND);
 }
 
-TEST(PUT1_an_unknown_lease_comes_before_a_missing_key)
+TEST(PUT1_unknown_lease_is_reported_before_a_missing_key)
 {
     command c = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -150,7 +150,7 @@ TEST(REV5_LEA8_a_revoke_deletes_its_keys_in_byte_order_at_one_revision)
     ck_assert_int_eq(m.out.revision, 6); /* REV4 */
 }
 
-TEST(I1_an_expiry_counts_only_in_the_term_that_saw_it)
+TEST(I1_expiry_is_applied_only_in_the_term_in_which_it_was_detected)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_put(&m, "a", "", 1);
@@ -326,7 +326,7 @@ static void refused(struct state_machine *other, const void *data, size_t size)
     ck_assert_uint_eq(applier_index(m.applier), index + 1);
 }
 
-TEST(H4_what_does_not_parse_changes_nothing)
+TEST(H4_malformed_command_changes_nothing)
 {
     static const uint8_t unknown[] = {0xc2, 0x3e, 0x00}; /* field 1000 */
     static const uint8_t broken[] = {0x42, 0x7f, 0x01};  /* put, cut off */
@@ -356,7 +356,7 @@ static size_t pack_put(uint8_t *to)
     return pawl__command__v1__command__pack(&c, to);
 }
 
-TEST(H4_cut_and_flipped_commands_do_the_same_on_all)
+TEST(H4_corrupted_commands_have_the_same_result_on_all_members)
 {
     uint8_t good[64], bad[64];
     size_t size = pack_put(good);
@@ -430,7 +430,7 @@ TEST(members_come_from_the_configuration_and_publish_themselves)
     ck_assert_uint_eq(n, 2);
 }
 
-TEST(C7_who_votes_is_the_configurations_to_say)
+TEST(C7_raft_configuration_decides_which_members_vote)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER}, {2, RAFT_LEARNER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 2};
@@ -505,7 +505,7 @@ TEST(an_entry_without_changes_still_moves_the_applied_index)
     changeset_free(c);
 }
 
-TEST(old_values_stay_until_all_before_them_is_persisted)
+TEST(old_values_stay_in_memory_until_earlier_changes_are_persisted)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;

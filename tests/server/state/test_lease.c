@@ -53,7 +53,7 @@ static void check_keys(int64_t id, size_t n, const char *const *expected)
 
 /* ---- replicated ---------------------------------------------------------- */
 
-TEST(keys_and_ids_are_had_in_parts)
+TEST(keys_and_ids_are_listed_in_parts)
 {
     struct slice keys[2];
     int64_t ids[2];
@@ -88,7 +88,7 @@ TEST(LEA1_an_id_in_use_is_refused)
     ck_assert_int_eq(lease_ttl_s(ls, 5), 20);
 }
 
-TEST(I6_ids_and_ttls_at_the_edges)
+TEST(I6_extreme_ids_and_ttls_are_accepted_clamped_or_refused)
 {
     ck_assert_int_eq(lease_grant(ls, 0, 10, 1), ST_LEASE_NOT_FOUND);
     ck_assert_int_eq(lease_grant(ls, 1, LEASE_TTL_MAX_S + 1, 1),
@@ -123,7 +123,7 @@ TEST(ids_come_in_order_of_value)
     free(listed);
 }
 
-TEST(LEA13_keys_in_byte_order_each_lease_its_own)
+TEST(LEA13_each_lease_lists_its_own_keys_in_byte_order)
 {
     static const char *const one[] = {"a", "b", "b\x01", "c"};
     static const char *const other[] = {"b"};
@@ -155,7 +155,7 @@ TEST(LEA13_keys_in_byte_order_each_lease_its_own)
 
 /* ---- timed --------------------------------------------------------------- */
 
-TEST(LEA7_expires_at_its_ttl_and_not_before)
+TEST(LEA7_lease_expires_at_its_ttl_and_not_before)
 {
     int64_t id;
 
@@ -197,7 +197,7 @@ TEST(LEA3_renewal_gives_the_full_ttl)
     ck_assert_int_eq(lease_renew(ls, 99, 0), 0);
 }
 
-TEST(LEA5_I3_renewal_never_revives)
+TEST(LEA5_I3_renewal_never_revives_an_expired_lease)
 {
     int64_t id;
 
@@ -213,7 +213,7 @@ TEST(LEA5_I3_renewal_never_revives)
     ck_assert_int_eq(lease_remaining_s(ls, 1, 10002), -1);
 }
 
-TEST(I3_a_lease_granted_again_runs_anew)
+TEST(I3_lease_that_is_granted_again_gets_a_new_ttl)
 {
     int64_t id;
 
@@ -227,7 +227,7 @@ TEST(I3_a_lease_granted_again_runs_anew)
     ck_assert_uint_eq(expired(22000, &id), 1);
 }
 
-TEST(a_grant_begins_to_run_with_the_next_timed_call)
+TEST(ttl_of_a_new_lease_starts_at_the_next_call_that_passes_the_time)
 {
     int64_t id;
 
@@ -239,7 +239,7 @@ TEST(a_grant_begins_to_run_with_the_next_timed_call)
     ck_assert_uint_eq(expired(133456, &id), 1);
 }
 
-TEST(LEA11_remaining_is_rounded_down)
+TEST(LEA11_remaining_ttl_is_rounded_down)
 {
     grant(1, 10);
     ck_assert_int_eq(lease_remaining_s(ls, 1, 0), -1); /* no clock here */
@@ -251,7 +251,7 @@ TEST(LEA11_remaining_is_rounded_down)
     ck_assert_int_eq(lease_remaining_s(ls, 2, 0), -1);
 }
 
-TEST(I2_what_expired_is_told_once_unless_asked_for_again)
+TEST(I2_expired_lease_is_reported_once_unless_it_is_rescheduled)
 {
     int64_t id;
 
@@ -383,7 +383,7 @@ TEST(I2_elections_do_not_make_a_lease_immortal)
     ck_assert_int_le(terms, 15);
 }
 
-TEST(at_most_max_are_told_nearest_end_first)
+TEST(expired_leases_are_reported_earliest_first_up_to_the_limit)
 {
     int64_t ids[3];
 
@@ -403,7 +403,7 @@ TEST(at_most_max_are_told_nearest_end_first)
 
 #define MODEL 200
 
-TEST(random_ends_agree_with_the_model)
+TEST(random_expiry_times_agree_with_the_model)
 {
     uint64_t end[MODEL + 1] = {0}; /* 0: no such lease */
     uint64_t now = 1;

@@ -90,7 +90,7 @@ TEST(LCK1_the_key_is_name_and_lease_in_hex)
     }
 }
 
-TEST(a_key_without_a_slash_is_no_lock)
+TEST(key_without_a_slash_is_not_a_lock)
 {
     struct slice name;
 
@@ -102,7 +102,7 @@ TEST(a_key_without_a_slash_is_no_lock)
 
 /* ---- acquiring ----------------------------------------------------------- */
 
-TEST(LCK3_the_lowest_create_revision_holds_first_come_first_served)
+TEST(LCK3_entry_with_the_lowest_create_revision_holds_the_lock)
 {
     state_machine_grant(&m, 3, 10);
     state_machine_grant(&m, 1, 10);
@@ -157,7 +157,7 @@ TEST(I11_a_retried_call_with_a_ttl_finds_its_lease)
     ck_assert_uint_eq(leases_count(state_machine_leases(&m)), 1);
 }
 
-TEST(LCK6_I7_no_lock_without_a_live_lease)
+TEST(LCK6_I7_lock_is_not_granted_without_a_live_lease)
 {
     ck_assert_int_eq(state_machine_acquire(&m, "job", 5, 0, false),
                      ST_LEASE_NOT_FOUND);
@@ -218,7 +218,7 @@ TEST(try_takes_a_free_lock_and_leaves_a_held_one)
     ck_assert(m.out.lock_acquire.acquired);
 }
 
-TEST(I10_a_key_of_another_lease_or_none_is_not_taken_for_the_lock)
+TEST(I10_acquire_is_refused_if_its_key_has_another_lease_or_no_lease)
 {
     static const int64_t leases[] = {0, 2};
 
@@ -240,7 +240,7 @@ TEST(I10_a_key_of_another_lease_or_none_is_not_taken_for_the_lock)
 
 /* ---- other keys below the name ------------------------------------------- */
 
-TEST(keys_below_the_name_that_are_no_entries_do_not_hold_the_lock)
+TEST(keys_below_the_name_that_are_not_entries_do_not_hold_the_lock)
 {
     static const struct {
         const char *key;
@@ -614,7 +614,7 @@ TEST(each_permit_may_write_and_a_shared_token_may_only_read)
 }
 
 /* Therefore etcd's and pawl's read-write locks must not be mixed. */
-TEST(keys_of_etcds_rwmutex_are_no_entries)
+TEST(keys_of_etcds_rwmutex_are_not_lock_entries)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_put(&m, "job/write/1700000000", "", 1);
@@ -624,7 +624,7 @@ TEST(keys_of_etcds_rwmutex_are_no_entries)
 
 /* ---- releasing ----------------------------------------------------------- */
 
-TEST(I12_an_old_token_frees_nobody)
+TEST(I12_release_with_an_old_token_removes_no_entry)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -821,7 +821,7 @@ TEST(I8_I9_an_old_token_of_the_same_key_is_refused)
     ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_OK);
 }
 
-TEST(I8_a_waiters_token_guards_nothing)
+TEST(I8_token_of_a_waiter_does_not_permit_a_guarded_write)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);

@@ -124,7 +124,7 @@ static const struct {
     {5, 5, 4, ST_OK, ST_OK, ST_OK},
 };
 
-TEST(C09_change_of_voters_needs_a_quorum_that_is_there)
+TEST(C09_change_of_voters_needs_an_active_quorum)
 {
     for (size_t q = 0; q < ARRAY_LENGTH(quorums); q++) {
         size_t voters = quorums[q].voters;
@@ -142,7 +142,7 @@ TEST(C09_change_of_voters_needs_a_quorum_that_is_there)
     }
 }
 
-TEST(C10_learner_is_welcome_while_a_member_is_down)
+TEST(C10_learner_is_accepted_while_a_member_is_down)
 {
     (void)join(true, true);
     (void)join(true, true);
@@ -156,7 +156,7 @@ TEST(C10_learner_is_welcome_while_a_member_is_down)
     ck_assert_int_eq(check_add(true), ST_TOO_MANY_LEARNERS);
 }
 
-TEST(C09_one_that_is_to_vote_counts_for_the_next_add)
+TEST(C09_future_voter_counts_in_the_quorum_check_of_the_next_add)
 {
     (void)join(true, true);
     join_learner(true)->name[0] = '\0'; /* it never started */
@@ -176,7 +176,7 @@ TEST(C08_learner_that_lags_is_not_promoted)
     ck_assert_int_eq(check_id(KIND(PROMOTE), 3), ST_MEMBER_NOT_FOUND);
 }
 
-TEST(C08_promotion_that_needs_a_silent_voter_waits)
+TEST(C08_promotion_is_refused_if_the_quorum_needs_an_inactive_voter)
 {
     (void)join(true, true);
     (void)join(true, false);
@@ -188,7 +188,7 @@ TEST(C08_promotion_that_needs_a_silent_voter_waits)
     ck_assert_int_eq(check_id(KIND(PROMOTE), 4), ST_OK);
 }
 
-TEST(A15_removed_ids_never_return)
+TEST(A15_removed_ids_are_never_reused)
 {
     member_change c = change_of(KIND(ADD), 7);
 
@@ -205,7 +205,7 @@ TEST(A15_removed_ids_never_return)
     ck_assert_int_eq(check(&c), ST_PEER_URL_EXIST);
 }
 
-TEST(F06_only_a_silent_member_is_replaced_by_itself)
+TEST(F06_member_can_replace_itself_only_while_it_is_inactive)
 {
     member_change c = change_of(KIND(REPLACE), 2);
 
@@ -229,7 +229,7 @@ TEST(F06_only_a_silent_member_is_replaced_by_itself)
  * The replacement has the URLs of the member that it is to replace, and has
  * lost its disk too.
  */
-TEST(F06_one_that_replaces_another_is_replaced_by_itself)
+TEST(F06_learner_that_replaces_a_member_can_replace_itself)
 {
     member_change c = change_of(KIND(REPLACE), 3);
 
@@ -260,7 +260,7 @@ static enum raft_server_role role_of(const struct raft_configuration *c,
     return RAFT_VOTER_LEAVING; /* here: it is not there */
 }
 
-TEST(C09_new_voter_comes_as_a_learner)
+TEST(C09_new_voter_is_added_as_a_learner)
 {
     member_change c = change_of(KIND(ADD), 2);
     struct raft_configuration target;
@@ -278,7 +278,7 @@ TEST(C09_new_voter_comes_as_a_learner)
     membership_target_release(&target);
 }
 
-TEST(C06_replaced_member_goes_as_the_other_comes)
+TEST(C06_replaced_member_is_removed_when_its_replacement_is_promoted)
 {
     member_change c;
     struct raft_configuration target;
@@ -341,7 +341,7 @@ TEST(C11_member_and_its_replacement_keep_a_shared_address)
     ck_assert_int_eq(check(&c), ST_PEER_URL_EXIST);
 }
 
-TEST(C07_learner_that_replaces_nobody_any_more_is_just_promoted)
+TEST(C07_learner_is_only_promoted_if_the_member_it_replaces_is_gone)
 {
     member_change c;
 
@@ -365,7 +365,7 @@ TEST(ids_differ_by_time_and_urls_and_not_by_their_order)
                       membership_new_id(urls, 2, "u", 5));
 }
 
-TEST(urls_that_nobody_could_call_are_bad)
+TEST(empty_invalid_or_duplicate_peer_urls_are_refused)
 {
     char *bad[] = {urls[0], (char *)(uintptr_t) "ftp://a:1"};
     char *twice[] = {urls[0], urls[0]};
@@ -425,7 +425,7 @@ static void apply_change(struct state_machine *m, member_change *c)
     membership_target_release(&target);
 }
 
-TEST(A15_who_left_is_remembered_and_the_asker_is_told)
+TEST(A15_removal_is_recorded_and_its_outcome_names_the_request)
 {
     struct state_machine m;
     member_change c = change_of(KIND(REMOVE), 2);
@@ -446,7 +446,7 @@ TEST(A15_who_left_is_remembered_and_the_asker_is_told)
     state_machine_release(&m);
 }
 
-TEST(C07_state_db_keeps_what_members_are)
+TEST(C07_state_db_stores_the_attributes_of_members)
 {
     struct statedb *db;
     struct state_machine m;

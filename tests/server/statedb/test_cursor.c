@@ -281,7 +281,7 @@ TEST(values_in_memory_need_no_thread)
     ck_assert_uint_eq(thread.n_jobs, 0);
 }
 
-TEST(what_state_db_has_alone_comes_from_there)
+TEST(value_that_is_only_in_state_db_is_fetched)
 {
     struct caller c;
 
@@ -300,7 +300,7 @@ TEST(what_state_db_has_alone_comes_from_there)
  * Keys are persisted, replaced and deleted meanwhile, which must not change the
  * response.
  */
-TEST(the_store_goes_on_while_the_disk_is_asked)
+TEST(writes_continue_while_a_read_fetches_from_disk)
 {
     struct caller c;
     int64_t asked;
@@ -330,7 +330,7 @@ TEST(the_store_goes_on_while_the_disk_is_asked)
  * One value is still in memory, waiting for state.db. It has left memory when
  * the other value arrives.
  */
-TEST(values_that_leave_memory_meanwhile_are_there)
+TEST(values_evicted_during_a_read_are_still_returned)
 {
     struct caller c;
     int64_t asked;
@@ -353,7 +353,7 @@ TEST(values_that_leave_memory_meanwhile_are_there)
     ck_assert_str_eq(c.last, "b=memory");
 }
 
-TEST(sorting_and_cutting_know_what_was_fetched)
+TEST(sort_and_limit_use_the_fetched_values)
 {
     struct caller c;
 
@@ -377,7 +377,7 @@ TEST(sorting_and_cutting_know_what_was_fetched)
 
 /* ---- taking turns -------------------------------------------------------- */
 
-TEST(a_long_read_lets_short_ones_through)
+TEST(long_read_does_not_block_short_reads)
 {
     struct caller all, one, two;
     int64_t revision = put_many("old", "new");
@@ -459,7 +459,7 @@ TEST(large_old_values_are_fetched_a_few_at_a_time)
     ck_assert_uint_lt(tasks.spent_max, 1000);
 }
 
-TEST(a_sort_that_is_given_up_is_freed_in_steps)
+TEST(abandoned_sort_is_freed_in_steps)
 {
     struct caller c;
 
@@ -538,7 +538,7 @@ static void compact_and_remove(void)
     }
 }
 
-TEST(CMP2_a_read_of_what_is_compacted_meanwhile_is_refused)
+TEST(CMP2_read_is_refused_if_its_revision_is_compacted_meanwhile)
 {
     struct caller c;
     int64_t revision = put_many("old", "new");
@@ -551,7 +551,7 @@ TEST(CMP2_a_read_of_what_is_compacted_meanwhile_is_refused)
 }
 
 /* The request names no revision, so any newer one will do. */
-TEST(CMP2_a_read_of_the_present_begins_again_after_a_compaction)
+TEST(CMP2_read_of_the_current_revision_restarts_after_a_compaction)
 {
     struct caller c;
 
@@ -614,7 +614,7 @@ TEST(D06_an_old_file_that_fails_does_not_end_the_process)
     ck_assert_str_eq(c.first, "k/000=other");
 }
 
-TEST(D06_two_snapshots_with_no_read_between)
+TEST(D06_read_after_two_snapshots_uses_the_newest_state)
 {
     struct caller c;
     int64_t revision = put_many("mine", "new");
@@ -655,7 +655,7 @@ TEST(F02_a_damaged_value_ends_the_process, .exit_status = 1)
     run_one_job(); /* does not return */
 }
 
-TEST(F02_a_value_that_is_gone_ends_the_process, .exit_status = 1)
+TEST(F02_missing_value_ends_the_process, .exit_status = 1)
 {
     struct caller c;
 

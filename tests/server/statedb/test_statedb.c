@@ -269,7 +269,7 @@ TEST(active_alarms_are_loaded)
     statedb_close(db);
 }
 
-TEST(what_was_written_is_loaded)
+TEST(written_state_is_loaded)
 {
     struct statedb *db = open_db();
     struct state_machine loaded;
@@ -388,7 +388,7 @@ TEST(any_number_of_revisions_goes_in_one_write)
     statedb_close(db);
 }
 
-TEST(fetching_what_is_not_there_says_so)
+TEST(fetch_of_a_missing_value_reports_an_error)
 {
     struct statedb *db = open_db();
     Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
@@ -431,7 +431,7 @@ TEST(G3_the_wal_is_checkpointed_and_stays_bounded)
     statedb_close(db);
 }
 
-TEST(G2_the_settings_are_what_durability_needs)
+TEST(G2_database_has_the_settings_that_durability_needs)
 {
     struct statedb *db = open_db();
     sqlite3 *other;
@@ -473,7 +473,7 @@ static int64_t ask(const char *text)
     return answer;
 }
 
-TEST(anyone_may_read_it_meanwhile)
+TEST(another_connection_can_read_the_open_database)
 {
     struct statedb *db = open_db();
 
@@ -612,7 +612,7 @@ TEST(a_newer_schema_is_refused)
     statedb_close(db);
 }
 
-TEST(a_file_of_something_else_is_left_alone)
+TEST(foreign_file_is_left_unchanged)
 {
     struct statedb *db;
     FILE *f;
@@ -636,7 +636,7 @@ TEST(a_file_of_something_else_is_left_alone)
     ck_assert_ptr_nonnull(strstr(error, "no/such"));
 }
 
-TEST(F4_F11_a_row_changed_lost_or_added_is_seen)
+TEST(F4_F11_changed_lost_or_added_row_is_detected)
 {
     static const char *const damage[] = {
         "DELETE FROM leases",
@@ -730,7 +730,7 @@ TEST(F2_damage_is_not_taken_for_another_members_file)
     }
 }
 
-TEST(F2_head_that_names_a_later_format_is_damage)
+TEST(F2_file_header_with_a_later_sqlite_format_counts_as_damage)
 {
     struct statedb *db;
     FILE *f;
@@ -858,7 +858,7 @@ static void try_fault(struct fault f)
     ck_assert_int_gt(f.after, 0); /* there was something to fail */
 }
 
-TEST(G5_killed_at_any_write_leaves_data_and_index_together)
+TEST(G5_kill_at_any_write_leaves_data_and_index_consistent)
 {
     /* From the n-th write on, none gets to the disk: the process is gone. */
     try_fault((struct fault){.kinds = FAULT_WRITE | FAULT_SYNC,
@@ -866,7 +866,7 @@ TEST(G5_killed_at_any_write_leaves_data_and_index_together)
                              .code = SQLITE_IOERR_WRITE});
 }
 
-TEST(G7_every_failing_call_is_seen_or_harmless)
+TEST(G7_every_failing_call_is_reported_or_harmless)
 {
     static const struct fault faults[] = {
         {.kinds = FAULT_WRITE, .code = SQLITE_FULL},
@@ -955,7 +955,7 @@ TEST(F7_a_full_disk_refuses_a_write_that_can_be_repeated)
 }
 
 /* F7: if the process ends after the refused write, the file is unchanged. */
-TEST(F7_what_a_full_disk_refused_is_not_in_the_file)
+TEST(F7_write_refused_by_a_full_disk_is_not_in_the_file)
 {
     bool failed = true;
 
@@ -1061,7 +1061,7 @@ TEST(G7_a_failed_checkpoint_is_a_failed_write)
 }
 
 /* The sum follows rows that go. */
-TEST(rows_that_are_deleted_leave_the_sum_right)
+TEST(checksum_stays_correct_when_rows_are_deleted)
 {
     struct statedb *db = open_db();
     struct state_machine loaded;
@@ -1084,7 +1084,7 @@ TEST(rows_that_are_deleted_leave_the_sum_right)
 }
 
 /* F2: a value of the past is read when it is asked for, long after the load. */
-TEST(F2_an_old_value_that_rots_is_not_served)
+TEST(F2_damaged_old_value_is_not_served)
 {
     struct statedb *db = open_db();
     struct arena arena;
@@ -1104,7 +1104,7 @@ TEST(F2_an_old_value_that_rots_is_not_served)
 }
 
 /* Otherwise a new member would wait until all writes stop. */
-TEST(a_copy_ends_though_more_is_written_than_a_step_takes)
+TEST(copy_finishes_even_if_writes_outpace_its_steps)
 {
     static char value[40000];
     struct statedb *db = open_db();
@@ -1150,7 +1150,7 @@ TEST(a_scrub_reads_little_at_a_time)
     statedb_close(db);
 }
 
-TEST(F2_a_scrub_finds_a_row_that_rots)
+TEST(F2_scrub_finds_a_damaged_row)
 {
     struct statedb *db = open_db();
     enum statedb_status st = STATEDB_OK;
@@ -1331,7 +1331,7 @@ TEST(F2_damaged_long_value_is_found_before_it_is_used)
 /* ---- failures ------------------------------------------------------------ */
 
 /* The duplicate row is written alone, and as the first of many. */
-TEST(G7_a_row_that_is_there_already_is_refused)
+TEST(G7_duplicate_row_is_refused)
 {
     struct statedb *db = open_db();
     struct state_machine loaded;
@@ -1354,7 +1354,7 @@ TEST(G7_a_row_that_is_there_already_is_refused)
     statedb_close(db);
 }
 
-TEST(G7_a_failed_read_is_no_empty_table)
+TEST(G7_failed_read_is_not_treated_as_an_empty_table)
 {
     struct statedb *db = open_db();
     bool failed = true;
@@ -1393,7 +1393,7 @@ TEST(G7_a_failed_read_is_no_empty_table)
     }
 }
 
-TEST(G7_a_failed_fetch_says_so)
+TEST(G7_failed_fetch_reports_its_error)
 {
     Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
     struct statedb *db;
@@ -1412,7 +1412,7 @@ TEST(G7_a_failed_fetch_says_so)
     statedb_close(db);
 }
 
-TEST(G7_a_failed_write_has_the_right_name)
+TEST(G7_failed_write_returns_the_matching_status)
 {
     static const struct {
         unsigned kinds;

@@ -119,7 +119,7 @@ static void look(void *context, struct statedb *of)
  * An installation is such a call: earlier changes must not be written after it,
  * into the new file.
  */
-TEST(D7_a_call_comes_after_what_was_written_before_it)
+TEST(D7_call_runs_after_the_writes_queued_before_it)
 {
     struct statedb *db = open_db();
     struct statethread *t = statethread_new(base, db, on_persisted, NULL);
@@ -250,7 +250,7 @@ static void on_damage(void *context)
 }
 
 /* F2: a write that finds damage reports it before the process ends. */
-TEST(F2_state_thread_tells_of_damage, .exit_status = 7)
+TEST(F2_state_thread_reports_damage, .exit_status = 7)
 {
     struct statethread *t =
         statethread_new(base, open_db(), on_persisted, NULL);

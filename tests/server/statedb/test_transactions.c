@@ -161,7 +161,7 @@ static void check_delete(const struct history *h)
     ck_assert_uint_eq(applier_delete_bytes(m.applier), 0);
 }
 
-TEST(F7_delete_of_all_keys_needs_no_more_than_was_reserved)
+TEST(F7_delete_of_all_keys_fits_into_the_reserved_space)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(histories); i++) {
         check_delete(&histories[i]);

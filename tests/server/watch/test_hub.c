@@ -616,21 +616,21 @@ static void expect_events_for_the_second_only(void)
     ck_assert_uint_eq(clients[0].memory.used, clients[0].others);
 }
 
-TEST(H5_watcher_catches_up_if_the_first_of_its_reading_is_removed)
+TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reading_is_removed)
 {
     share_a_reading();
     hub_remove(&subjects[0].watcher);
     expect_events_for_the_second_only();
 }
 
-TEST(H5_watcher_catches_up_if_the_first_of_its_reading_has_no_room)
+TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reading_has_no_room)
 {
     share_a_reading();
     clients[0].is_full = true;
     expect_events_for_the_second_only();
 }
 
-TEST(H5_watcher_catches_up_if_the_first_of_its_reading_has_no_memory)
+TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reading_has_no_memory)
 {
     share_a_reading();
     set_room(&clients[0], 0);
