@@ -530,7 +530,7 @@ static enum options_result parse_file(struct options *o, const char *text)
     return result;
 }
 
-TEST(configuration_file_sets_the_options)
+TEST(flags_are_not_used_with_a_configuration_file)
 {
     struct options o;
 
