@@ -397,8 +397,9 @@ static void gather_messages(struct raft *r, struct raft_ready *rd)
 
 /*
  * A committed entry is synced by a quorum, but perhaps not yet here. It is
- * applied only after it is synced here. Otherwise the state machine could have
- * its effect after a crash, while the log lacks the entry: B8.
+ * applied only after it is synced here. Otherwise, after a crash, the state
+ * machine could have the entry's effect while the log lacks the entry (B8 in
+ * tests/hazards.txt).
  */
 static void gather_committed(struct raft *r, struct raft_ready *rd)
 {

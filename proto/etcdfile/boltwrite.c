@@ -42,7 +42,7 @@ struct tree {
 
 struct bolt_writer {
     const char *const *names;
-    struct tree *trees; /* one for each name */
+    struct tree *trees; /* one tree for each bucket in names[] */
     size_t n_trees;
     struct buffer *out; /* NULL: pages are only counted */
     uint64_t n_pages;

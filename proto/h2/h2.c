@@ -151,9 +151,9 @@ static bool looks_like_http1(const uint8_t *data, size_t size)
 /* ---- input --------------------------------------------------------------- */
 
 /*
- * Keep input for later. If the input exceeds the client's share, close the
- * connection. Only a faulty client sends that much without reading responses,
- * so it gets no error text.
+ * Keep input for later. If the input exceeds the connection's memory budget,
+ * close the connection. Only a faulty client sends that much without reading
+ * responses, so the client gets no error text.
  */
 static void keep_input(struct h2 *c, const uint8_t *data, size_t size)
 {

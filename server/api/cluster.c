@@ -46,13 +46,15 @@ static Etcdserverpb__Member **all_members(struct rpc_call *c, size_t *n)
     return list;
 }
 
-/* The headers of these responses have the revision 0. */
+/* Responds with the list of members. The header of the response has the
+ * revision 0. */
 static void serve_list(struct rpc_call *c, const void *m)
 {
     Etcdserverpb__MemberListResponse rs =
         ETCDSERVERPB__MEMBER_LIST_RESPONSE__INIT;
 
-    (void)m; /* the list is always complete */
+    /* The request is ignored, because the response lists all members. */
+    (void)m;
     rs.header = service_header(c, 0);
     rs.members = all_members(c, &rs.n_members);
     rpc_call_reply(c, &rs.base);

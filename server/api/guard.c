@@ -56,7 +56,7 @@ static void on_remove(struct rpc_call *c, const void *m)
 /* A call of List. list.next is the last prefix that was listed. In the call's
  * arena. */
 struct list_call {
-    struct cursor_list list; /* first */
+    struct cursor_list list; /* must be first, for casts */
     const struct applier *applier;
     Pawl__V1__ListGuardsResponse head;
 };

@@ -421,7 +421,7 @@ static void on_time_to_live(struct rpc_call *c, const void *m)
  * field "serializable"; etcd reads the local state instead (LEA12). In the
  * call's arena. */
 struct leases_call {
-    struct cursor_list leases; /* first */
+    struct cursor_list leases; /* must be first, for casts */
     struct rpc_call *call;
     Etcdserverpb__LeaseLeasesResponse head;
     uint64_t start_ms;

@@ -9,7 +9,7 @@
 
 /* All zero at first. Only publish.c uses the fields. */
 struct publisher {
-    struct node_proposal proposal; /* first */
+    struct node_proposal proposal; /* must be first, for casts */
     struct arena arena;
     bool is_proposed; /* the two fields above are in use */
 };

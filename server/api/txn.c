@@ -128,7 +128,7 @@ static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
 /* A read-only transaction that waits until the values that it compares are
  * fetched from disk, and is then executed again. In the call's arena. */
 struct cold_txn {
-    struct call_context context; /* first */
+    struct call_context context; /* must be first, for casts */
     struct read_turn turn;
     struct history_batch *batch;
     int64_t revision; /* the store's revision when the batch was filled */

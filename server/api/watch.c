@@ -30,9 +30,10 @@
 /* The interval at which watches are checked for due progress notifications. It
  * is shorter if they are due every few seconds. */
 #define CHECK_MS 1000
-/* A stream queues at most 1/STREAM_PARTS of its connection's share. That should
- * hold a burst of events for many watches, because queuing is much faster than
- * reading the events again. The rest is left for the client's other calls. */
+/* A stream queues at most 1/STREAM_PARTS of the memory that its connection may
+ * queue. That should hold a burst of events for many watches, because queuing
+ * is much faster than reading the events again. The rest is left for the
+ * client's other calls. */
 #define STREAM_PARTS 16
 /* If a stream has more watches than this, all its progress requests of one
  * round share one pass over the watches. */
@@ -49,7 +50,7 @@
 #define FILTER(x) ETCDSERVERPB__WATCH_CREATE_REQUEST__FILTER_TYPE__##x
 
 struct watch {
-    struct watcher watcher; /* first */
+    struct watcher watcher; /* must be first, for casts */
     UT_hash_handle hh;
     struct watch_stream *stream;
     int64_t id;
@@ -58,13 +59,13 @@ struct watch {
     /* The watch was canceled by a compaction, and is no longer in the hub. */
     bool is_compacted;
     bool fragment, progress_notify;
-    /* The time of its next progress notification. It is 0 if events were sent
-     * in this interval. */
+    /* The time of the watch's next progress notification. It is 0 if events
+     * were sent in this interval. */
     uint64_t progress_ms;
 };
 
 struct watch_stream {
-    struct hub_stream hub_stream; /* first */
+    struct hub_stream hub_stream; /* must be first, for casts */
     LIST_ENTRY(watch_stream) link;
     struct watch_streams *owner;
     struct rpc_call *call;
@@ -422,9 +423,9 @@ static void cancel(struct watch_stream *st, int64_t id)
 
 /*
  * The hub calls this function if the events of one revision do not fit into the
- * stream. They must be queued together, even as fragments. If they need more
- * than half of the connection's share, and the stream has nothing queued,
- * waiting for memory is useless: the watch is canceled.
+ * stream. These events must be queued together, even as fragments. If they need
+ * more than half of the memory that the connection may queue, and the stream
+ * has nothing queued, waiting for memory is useless: the watch is canceled.
  */
 static void on_refused(void *context, struct watcher *watcher, size_t bytes)
 {
@@ -510,7 +511,8 @@ static char *refusal_text(enum status why)
     return mem_printf("rpc error: code = %s desc = %s", code, status_text(why));
 }
 
-/* A watch that its user may not create does not end the stream (WAT6). */
+/* Rejects a watch for which the user has no permission. The stream stays open
+ * (WAT6 in docs/etcd-behaviour.md). */
 static void refuse_watch(struct rpc_call *c, enum status why)
 {
     char *reason = refusal_text(why);

@@ -36,7 +36,7 @@
                         */
 
 struct batch {
-    struct job job; /* first */
+    struct job job; /* must be first, for casts */
     struct audit *audit;
     struct buffer text;
     uint64_t n_lines;

@@ -10,8 +10,9 @@
 #include "server/recovery/replace.h"
 
 /* Returns false if this member is removed once all configurations in its log
- * are applied. It cannot continue then, because the id of a removed member is
- * never used again. *identity gets the identity of the newest configuration. */
+ * are applied. The member cannot continue then, because the id of a removed
+ * member is never used again. *identity gets the values that the cluster got at
+ * its creation, as the newest configuration records them. */
 static bool stays_member(const struct datadir *d,
                          struct cluster_identity *identity)
 {

@@ -48,9 +48,9 @@
 
 /*
  * After the start has waited this long for other members, the service manager
- * is told that it is complete. A script may start those members only after
- * `systemctl start` has returned. Members that are running respond sooner, so
- * most errors of a join still make that command fail.
+ * is told that the start is complete. A script may start those members only
+ * after `systemctl start` has returned. Members that are running respond
+ * sooner, so most errors of a join still make that command fail.
  */
 #define READY_WHILE_WAITING_MS 3000
 
@@ -410,7 +410,8 @@ static enum start_status wait_for_members(struct pawld *p)
 
 static void exit_unstarted(struct pawld *p, enum start_status status)
 {
-    /* End the waiting thread first, because exit() frees what it uses. */
+    /* First end the thread that serves clients during the start (waiting.h),
+     * because exit() frees data that this thread uses. */
     waiting_free(p->waiting);
     if (status == START_REMOVED) {
         exit_removed();

@@ -158,7 +158,8 @@ static void serve_with_data(struct identify *s, struct rpc_call *c,
     enum status fault = peers_check_address(s->peers, id, c);
 
     if (fault != ST_OK) {
-        /* Connect to the caller soon, because it has just started. */
+        /* The caller's key is unknown, perhaps because the caller has just
+         * started. Connect to the members soon, to get that key. */
         peers_connect_soon(s->peers);
     }
     if (rq->rejoin && fault != ST_OK) {

@@ -10,7 +10,7 @@ struct search {
     struct slice from;
     const struct slice *to;    /* NULL: no end */
     struct index_item *oldest; /* the best item so far */
-    int64_t created;           /* creation time of `oldest` */
+    int64_t created;           /* the create revision of `oldest` */
 };
 
 static void search_leaf(struct search *s, const struct index_node *n)

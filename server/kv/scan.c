@@ -24,7 +24,7 @@
 
 struct scan {
     const Etcdserverpb__RangeRequest *rq;
-    struct moment shown;
+    struct moment shown; /* the point in history that the scan reads */
     enum kv_encoding encoding;
     bool is_pinned;     /* see struct kv_pin */
     bool walked;        /* the walk has reached its end */
@@ -170,8 +170,8 @@ static uint32_t older_at(const struct record *r, const struct moment *m)
     return n_before > 0 ? n_before - 1 : record_n_older(r);
 }
 
-/* Add the pair of r at s->shown to the batch, if it existed then. Returns the
- * work. */
+/* Add the key-value pair that record r had at the moment s->shown to the batch,
+ * if the key existed then. Returns the units of work done. */
 static size_t select_record(struct scan *s, const struct kv *kv,
                             const struct record *r, struct batch *b)
 {
@@ -260,7 +260,8 @@ static bool has_enough(const struct scan *s)
     return s->counted && s->take == 0;
 }
 
-/* Fill the batch with the next pairs in key order. Returns the work. */
+/* Fill the batch with the next pairs in key order. Returns the units of work
+ * done. */
 static size_t walk(struct scan *s, const struct kv *kv, struct batch *b,
                    size_t work_max)
 {
@@ -341,7 +342,8 @@ static void add_to_sorter(struct scan *s, const Mvccpb__KeyValue *pair)
     }
 }
 
-/* Take the pairs of the batch up to the first absent one. Returns the work. */
+/* Take the pairs of the batch up to the first pair that is not in memory.
+ * Returns the units of work done. */
 static size_t take_pairs(struct scan *s, struct batch *b, struct buffer *out)
 {
     bool in_order = range_is_in_order(s->rq);

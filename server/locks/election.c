@@ -238,7 +238,7 @@ static void serve_leader(struct rpc_call *c, const void *m)
  * means that there is no leader. etcd's clients do not expect such a response.
  */
 struct observer {
-    struct lock_observer changes; /* first */
+    struct lock_observer changes; /* must be first, for casts */
     /* The observer starts after this read index, so it never sends an older
      * leader than another member has sent before. */
     struct node_read read;

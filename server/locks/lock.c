@@ -202,7 +202,7 @@ static enum status check_check(struct rpc_call *c, const void *m)
 /* A call of Inspect or List. The number of items has no limit, so a cursor
  * lists them in steps. In the call's arena. */
 struct list_call {
-    struct cursor_list list; /* first */
+    struct cursor_list list; /* must be first, for casts */
     struct rpc_call *call;
     /* Adds the next item to out, or sets list.is_done. Returns the units of
      * work. */

@@ -155,8 +155,10 @@ struct lock_queue {
     uint8_t *name;
     size_t name_size;
     TAILQ_HEAD(, lock_observer) observers;
-    size_t n_others;    /* the number of observers that are not waiters */
-    uint64_t n_changes; /* counts the changes that may affect the observers */
+    size_t n_others; /* the number of observers that are not waiters */
+    /* The number of changes so far that may affect the lock. An observer whose
+     * own n_changes differs still needs a turn. */
+    uint64_t n_changes;
     /* With etcd's rule, an older key below the name that is not in the lock
      * queue blocks the first waiter. This is that key, or its beginning if it
      * is long. It is empty if none was found. */

@@ -147,8 +147,9 @@ static void dequeue(struct passwords *p, struct password_task *t)
 }
 
 /*
- * The task with the fewest rivals; in a tie, the oldest. Tasks that are not
- * logins have no rivals.
+ * Returns the queued task that shares its address or user with the fewest other
+ * logins (n_rivals). In a tie, returns the oldest task. For a task that is not
+ * a login, n_rivals is 0.
  */
 static struct password_task *fewest_rivals(const struct passwords *p)
 {
@@ -163,7 +164,8 @@ static struct password_task *fewest_rivals(const struct passwords *p)
     return best;
 }
 
-/* The login with the most rivals; in a tie, the newest. */
+/* Returns the queued login that shares its address or user with the most other
+ * logins (n_rivals). In a tie, returns the newest login. */
 static struct password_task *most_rivals(const struct passwords *p)
 {
     struct password_task *worst = NULL, *t;

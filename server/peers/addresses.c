@@ -17,8 +17,10 @@
 struct addressfile {
     char *path;
     struct dns_cache *names;
-    uint64_t version; /* the version of names that was last written */
-    char *text;       /* being written by the state thread; NULL: idle */
+    /* The version of the DNS cache that was last written to the file. */
+    uint64_t version;
+    /* The text that the state thread is writing to the file, or NULL. */
+    char *text;
 };
 
 struct addressfile *addressfile_new(const char *data_dir,

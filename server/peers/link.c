@@ -489,8 +489,8 @@ static size_t entry_bytes(const Pawl__Peer__V1__Message *m)
 /*
  * The messages are split into batches, because the receiver handles a batch
  * only when its last byte has arrived. If one batch held all entries that Raft
- * has in flight, a slow link would deliver no heartbeat until all of it was
- * sent (B13).
+ * has in flight, a slow link would deliver no heartbeat until the whole batch
+ * was sent (B13 in tests/hazards.txt).
  */
 static void send_in_parts(struct link *k, Pawl__Peer__V1__Message **messages,
                           size_t n)

@@ -68,7 +68,7 @@ static bool check_disk_quota(struct rpc_call *c)
  * divides the encoding into pieces. The pieces differ between two members if
  * only one of them has a field of the request in its .proto. */
 struct hasher {
-    ProtobufCBuffer buffer; /* first */
+    ProtobufCBuffer buffer; /* must be first, for casts */
     XXH64_state_t state;
 };
 

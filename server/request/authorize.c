@@ -17,7 +17,7 @@
 
 /* A request that waits for a read index. In the call's arena. */
 struct held_request {
-    struct node_read read; /* first */
+    struct node_read read; /* must be first, for casts */
     struct authorizer *authorizer;
     struct rpc_call *call;
 };

@@ -34,7 +34,7 @@ enum method_kind {
 };
 
 struct method {
-    struct rpc_method rpc; /* first */
+    struct rpc_method rpc; /* must be first, for casts */
     enum method_kind kind;
     enum status (*check)(struct rpc_call *c, const void *request); /* or NULL */
     method_handler *handler;

@@ -7,7 +7,7 @@
 
 /* A call that waits until it may read. In the call's arena. */
 struct read_call {
-    struct call_context context; /* first */
+    struct call_context context; /* must be first, for casts */
     struct node_read read;
     struct rpc_call *call;
     const void *request;

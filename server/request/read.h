@@ -39,7 +39,7 @@ void read_keys(struct rpc_call *c, enum read_mode mode, method_handler *serve);
 
 /* A read that continues later, as a task (task.h). task_stop() cancels it. */
 struct read_turn {
-    struct task task; /* first */
+    struct task task; /* must be first, for casts */
     struct rpc_call *call;
     size_t (*read)(struct read_turn *t); /* returns its units of work */
 };

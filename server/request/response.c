@@ -20,7 +20,7 @@
 
 /* A response that is being built. In the call's arena. */
 struct response {
-    struct call_context context; /* first */
+    struct call_context context; /* must be first, for casts */
     struct rpc_call *call;
     uint64_t connection; /* see rpc_call_connection() */
     struct cursor *cursor;
@@ -279,7 +279,7 @@ void response_count_work(const struct service *s, size_t work)
 
 /* A read that waits in response_take_turn(). In the call's arena. */
 struct turn {
-    struct call_context context; /* first */
+    struct call_context context; /* must be first, for casts */
     struct read_turn turn;
     method_handler *serve;
 };

@@ -11,7 +11,7 @@
 
 /* A call that waits until its command is applied. In the call's arena. */
 struct write_call {
-    struct call_context context; /* first */
+    struct call_context context; /* must be first, for casts */
     struct node_proposal proposal;
     struct rpc_call *call;
     struct admission admission;
@@ -26,7 +26,7 @@ struct write_call {
 
 /* A write that was sent to the leader, and whose call has ended. */
 struct canceled_write {
-    struct node_proposal proposal; /* first */
+    struct node_proposal proposal; /* must be first, for casts */
     LIST_ENTRY(canceled_write) link;
     struct service *service;
     struct admission admission;
@@ -138,7 +138,9 @@ bool write_is_sent(const struct rpc_call *c)
 
 static enum rpc_outcome outcome_of(enum status st, const struct applied *result)
 {
-    if (result == NULL) { /* see struct node_proposal */
+    /* Without a result, this member has not applied the write. Only after a
+     * timeout may the write still take effect (see struct node_proposal). */
+    if (result == NULL) {
         return st == ST_TIMEOUT || st == ST_TIMEOUT_LEADER_FAILED
                    ? RPC_OUTCOME_UNKNOWN
                    : RPC_OUTCOME_NOT_APPLIED;

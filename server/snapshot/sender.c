@@ -47,7 +47,8 @@
  * ended is freed by the tick, when the snapshot thread no longer reads for it.
  */
 enum transfer_state {
-    WAITING,   /* for a copy of state.db */
+    /* The transfer waits for a copy of state.db. */
+    WAITING,
     DELEGATED, /* another member, the source, is asked to send its snapshot */
     OPENING,   /* the header is sent; the receiver replies where to begin */
     SENDING,   /* chunks are sent; after the last one, the receiver installs */
@@ -304,7 +305,8 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     struct transfer *t = rpc_call_context(c);
 
     (void)code;
-    /* This does not matter, because the receiver knows where to resume. */
+    /* It does not matter whether the receiver has processed the call, because
+     * the receiver reports where to resume. */
     (void)maybe_processed;
     t->call = NULL;
     fail_transfer(t, text != NULL ? text : "the connection was lost");
@@ -399,7 +401,9 @@ static void delegated_tick(struct transfer *t)
     }
 }
 
-/* Returns the delegated transfer of this term to that member, or NULL. */
+/* Returns the transfer to the member `to` that began in the current term, and
+ * that this leader has asked another member to perform. Returns NULL if there
+ * is no such transfer. */
 static struct transfer *find_delegated(const struct snapshots *s, raft_id to)
 {
     struct transfer *t;

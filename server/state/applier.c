@@ -28,8 +28,9 @@
 
 /* ---- new, free ----------------------------------------------------------- */
 
-/* The values of lock entries never become cold, because locks and elections
- * read them and must not wait for the disk. */
+/* A lock entry is the key of a holder of a lock, or of a waiter. Its value is
+ * never evicted from memory, because locks and elections read the value and
+ * must not wait for the disk. */
 static bool is_lock_entry(struct slice key, int64_t lease)
 {
     return lock_is_entry(key, lease, NULL);
@@ -157,7 +158,7 @@ const struct members *applier_member_set(const struct applier *a)
 /* ---- applying ------------------------------------------------------------ */
 
 /* Begin an entry. Returns false if it cannot begin, because it needs a higher
- * level than this applier supports, or cold values. */
+ * level than this applier supports, or values that are only on disk. */
 static bool first_step(struct applier *a, const struct raft_entry *e,
                        size_t work_max, struct arena *arena,
                        struct applied *out)

@@ -1,7 +1,8 @@
 /*
- * stamps.c - an array of stamps, ascending by revision.
+ * stamps.c - an array of stamps, ascending by revision. A stamp records when
+ * and by which user a run of revisions was written.
  *
- * After a compaction, one pass removes the unused ones, in steps. Between two
+ * After a compaction, one pass removes the unused stamps, in steps. Between two
  * steps the array has a gap, which moves towards its end:
  *
  *     | kept ... | gap | not visited yet ... |

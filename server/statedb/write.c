@@ -76,7 +76,7 @@ static bool bind_revision(struct statedb *db, sqlite3_stmt *q, int place,
 /* Insert all waiting revisions; each run of q inserts n_a_run of them. */
 static bool add_revisions(struct statedb *db, sqlite3_stmt *q, size_t n_a_run)
 {
-    /* Else some rows would not be inserted. */
+    /* With a remainder, the last rows would not be inserted. */
     ASSERT(db->n_waiting % n_a_run == 0);
     for (size_t i = 0; i < db->n_waiting; i++) {
         int place = 1 + (REVISION_COLUMNS + PART_COLUMNS) * (int)(i % n_a_run);
@@ -256,7 +256,8 @@ enum statedb_status statedb_checkpoint(struct statedb *db)
 {
     int code = checkpoint(db);
 
-    /* A full disk is harmless here: the data is safe in the WAL. */
+    /* A checkpoint that finds the disk full counts as a success, because the
+     * data stays safe in SQLite's WAL. */
     return code == SQLITE_OK || code == SQLITE_FULL
                ? STATEDB_OK
                : statedb_fail(db, "checkpoint");

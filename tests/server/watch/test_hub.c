@@ -30,7 +30,7 @@ struct seen {
 };
 
 struct client {
-    struct hub_stream stream; /* first */
+    struct hub_stream stream; /* must be first, for casts */
     bool is_full;
     struct budget memory;
     size_t others; /* bytes in it that are not the hub's */
@@ -38,7 +38,7 @@ struct client {
 };
 
 struct subject {
-    struct watcher watcher; /* first */
+    struct watcher watcher; /* must be first, for casts */
     bool is_in;
     int64_t start, covered; /* revisions; it received all up to covered */
     int64_t compacted;
