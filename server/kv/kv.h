@@ -249,7 +249,8 @@ uint64_t kv_quota_usage(const struct kv *kv, uint64_t bytes);
 size_t kv_tombstone_bytes(const struct kv *kv);
 
 /* Get the newest pair of a key. Returns false if the key does not exist. The
- * slices of out point into the store. */
+ * slices of out point into the store. If out->is_cold, the value is empty. That
+ * differs between members, so a command must wait for the value (cache.h). */
 bool kv_get(const struct kv *kv, struct slice key, struct kv_change *out);
 /* The number of live keys in [key, range_end), in O(log n). */
 size_t kv_count_range(const struct kv *kv, struct slice key,

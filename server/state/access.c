@@ -1,6 +1,7 @@
 /*
  * access.c - the table of messages, and a function for each kind that touches
- * keys. A request or command that is not in the table needs the role root.
+ * keys. A command that is not in the table needs the role root, and is not
+ * checked against guarded prefixes. The request of a method must be in it.
  */
 #include "server/state/access.h"
 

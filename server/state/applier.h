@@ -55,7 +55,7 @@ struct applied {
      * a struct kv_pin. rq is from the arena. */
     struct kv_read prev_kvs;
     /* The response, by the kind of the command. Its memory is from the arena.
-     * The caller sets the headers. */
+     * The caller sets the headers. session.c must be able to replay it. */
     union {
         Etcdserverpb__PutResponse put;
         Etcdserverpb__DeleteRangeResponse delete_range;
