@@ -11,6 +11,7 @@
 
 #include "client/call/endpoints.h"
 #include "client/pawl.h"
+#include "proto/base/base.h"
 #include "proto/base/url.h"
 #include "server/base/smallfile.h"
 
