@@ -10,6 +10,7 @@
 
 #include "proto/base/dns_cache.h"
 #include "proto/base/srv.h"
+#include "proto/base/text.h"
 #include "proto/base/url.h"
 
 #define ENDPOINTS_DEFAULT "127.0.0.1:2379"
@@ -56,21 +57,16 @@ void options_copy(void *to, size_t size, const void *from)
     }
 }
 
-static bool is_set(const char *text)
-{
-    return text != NULL && *text != '\0';
-}
-
 static char *copy(const char *text)
 {
-    return is_set(text) ? mem_strdup(text) : NULL;
+    return text_is_set(text) ? mem_strdup(text) : NULL;
 }
 
 /* Do endpoints without a scheme use TLS? */
 static bool wants_tls(const struct pawl_options *o)
 {
-    return o->tls || o->tls_skip_verify || is_set(o->ca_file) ||
-           is_set(o->cert_file) || is_set(o->key_file);
+    return o->tls || o->tls_skip_verify || text_is_set(o->ca_file) ||
+           text_is_set(o->cert_file) || text_is_set(o->key_file);
 }
 
 /* Loads the files for TLS, if an endpoint needs them. Returns false on failure,
@@ -149,7 +145,7 @@ static bool discover(const struct pawl_options *o, struct endpoints *out,
 {
     const struct srv_query q = {"etcd-client", o->discovery_srv_name,
                                 o->discovery_srv, .tls_only = wants_tls(o)};
-    bool trusts_any_ca = !is_set(o->ca_file) && !o->tls_skip_verify;
+    bool trusts_any_ca = !text_is_set(o->ca_file) && !o->tls_skip_verify;
     char *why, *urls = srv_lookup(&q, &why);
     bool ok = urls != NULL && endpoints_parse(urls, false, out, error);
 
@@ -175,7 +171,7 @@ static bool discover(const struct pawl_options *o, struct endpoints *out,
 static bool find_endpoints(const struct pawl_options *o, struct endpoints *out,
                            char *error)
 {
-    if (!is_set(o->discovery_srv)) {
+    if (!text_is_set(o->discovery_srv)) {
         return endpoints_parse(o->endpoints != NULL ? o->endpoints
                                                     : ENDPOINTS_DEFAULT,
                                wants_tls(o), out, error);
@@ -199,7 +195,7 @@ struct pawl *pawl_open(const struct pawl_options *options, char *error)
     }
     error[0] = '\0';
     options_copy(&o, sizeof(o), options);
-    if (is_set(o.password) && o.user == NULL) {
+    if (text_is_set(o.password) && o.user == NULL) {
         snprintf(error, PAWL_ERROR_BYTES, "a password needs a user");
         return NULL;
     }

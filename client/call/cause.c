@@ -3,12 +3,7 @@
  */
 #include "client/call/cause.h"
 
-#include "proto/base/bytes.h"
-
-static bool begins_with(const char *text, const char *start)
-{
-    return slice_begins_with(slice_of_text(text), slice_of_text(start));
-}
+#include "proto/base/text.h"
 
 /* These errors mean more than their gRPC code. The first matching row counts.
  */
@@ -70,7 +65,7 @@ static const struct known_error known_errors[] = {
 struct known_error cause_find(const char *text)
 {
     for (size_t i = 0; text != NULL && i < ARRAY_LENGTH(known_errors); i++) {
-        if (begins_with(text, known_errors[i].text)) {
+        if (text_begins_with(text, known_errors[i].text)) {
             return known_errors[i];
         }
     }
@@ -88,7 +83,8 @@ enum cause cause_of_cancel_reason(const char *reason)
 
 bool cause_is_from_server(const char *text)
 {
-    return begins_with(text, "etcdserver: ") || begins_with(text, "pawl: ");
+    return text_begins_with(text, "etcdserver: ") ||
+           text_begins_with(text, "pawl: ");
 }
 
 /* A phrase may be anywhere in an error: pawld and proto/tls add their details

@@ -11,6 +11,7 @@
 
 #include "client/pawl.h"
 #include "proto/base/base.h"
+#include "proto/base/text.h"
 #include "proto/base/url.h"
 
 #define DEFAULT_PORT "2379"
@@ -21,11 +22,6 @@ static bool fail(char *error, const char *what, const char *item)
 {
     snprintf(error, PAWL_ERROR_BYTES, "endpoint '%.100s': %s", item, what);
     return false;
-}
-
-static bool begins_with(const char *s, const char *prefix)
-{
-    return strncmp(s, prefix, strlen(prefix)) == 0;
 }
 
 /* A port has only digits, and is in the range from 1 to 65535. */
@@ -82,8 +78,8 @@ static bool parse_item(char *s, bool tls, char **out, char *error)
         return *out != NULL ||
                fail(error, "a Unix socket needs " URL_PATH_RULE, s);
     }
-    if (begins_with(s, HTTPS) || begins_with(s, "http://")) {
-        tls = begins_with(s, HTTPS);
+    if (text_begins_with(s, HTTPS) || text_begins_with(s, "http://")) {
+        tls = text_begins_with(s, HTTPS);
         s += strlen(tls ? HTTPS : "http://");
     }
     if (strstr(s, "://") != NULL) {
@@ -124,7 +120,7 @@ bool endpoints_parse(const char *list, bool tls, struct endpoints *out,
 
 const char *endpoint_address(const char *endpoint)
 {
-    return endpoint + (begins_with(endpoint, HTTPS) ? strlen(HTTPS) : 0);
+    return endpoint + (text_begins_with(endpoint, HTTPS) ? strlen(HTTPS) : 0);
 }
 
 void endpoints_release(struct endpoints *e)

@@ -9,6 +9,7 @@
 #include <sys/queue.h>
 
 #include "proto/base/base.h"
+#include "proto/base/text.h"
 
 struct entry {
     TAILQ_ENTRY(entry) link;
@@ -92,21 +93,15 @@ uint64_t dns_cache_version(const struct dns_cache *c)
 
 char *dns_cache_format(const struct dns_cache *c)
 {
-    size_t size = 1, at = 0;
+    struct buffer text = {0};
     const struct entry *e;
-    char *text;
 
-    TAILQ_FOREACH(e, &c->entries, link)
-    {
-        size += strlen(e->name) + strlen(e->addresses) + 2;
-    }
-    text = mem_alloc(1, size);
     TAILQ_FOREACH_REVERSE(e, &c->entries, entry_list, link)
     {
-        at += (size_t)snprintf(text + at, size - at, "%s %s\n", e->name,
-                               e->addresses);
+        text_printf(&text, "%s %s\n", e->name, e->addresses);
     }
-    return text;
+    buffer_append(&text, "", 1);
+    return (char *)text.data;
 }
 
 void dns_cache_parse(struct dns_cache *c, const char *text)

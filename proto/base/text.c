@@ -43,3 +43,18 @@ bool text_to_number(struct slice text, unsigned base, uint64_t *number)
     *number = n;
     return text.size > 0;
 }
+
+bool text_is_set(const char *text)
+{
+    return text != NULL && text[0] != '\0';
+}
+
+bool text_begins_with(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+int text_compare(const void *a, const void *b)
+{
+    return strcmp(*(char *const *)a, *(char *const *)b);
+}

@@ -1,6 +1,6 @@
 /*
- * text.h - builds a text in a buffer, and reads a number from one. The size of
- * the buffer includes no terminating zero. Thread-safe.
+ * text.h - builds a text in a buffer, reads a number from one, and compares
+ * strings. The size of the buffer includes no terminating zero. Thread-safe.
  */
 #ifndef PAWL_TEXT_H
 #define PAWL_TEXT_H
@@ -16,5 +16,11 @@ void text_printf(struct buffer *b, const char *format, ...)
  * has other characters, or overflows.
  */
 bool text_to_number(struct slice text, unsigned base, uint64_t *number);
+
+/* Returns false for NULL and for the empty string. */
+bool text_is_set(const char *text);
+bool text_begins_with(const char *text, const char *prefix);
+/* The comparison function with which qsort() sorts an array of strings. */
+int text_compare(const void *a, const void *b);
 
 #endif

@@ -9,6 +9,7 @@
 
 #include "proto/base/array.h"
 #include "proto/base/base.h"
+#include "proto/base/text.h"
 
 /*
  * The longest host name that DNS allows. The limit matters because the URLs of
@@ -19,18 +20,12 @@
 
 static bool is_port(const char *text, size_t size)
 {
-    long port = 0;
+    uint64_t port;
 
-    if (size == 0 || size > 5) {
-        return false;
-    }
-    for (size_t i = 0; i < size; i++) {
-        if (!isdigit((unsigned char)text[i])) {
-            return false;
-        }
-        port = port * 10 + (text[i] - '0');
-    }
-    return port <= 65535;
+    return size <= 5 &&
+           text_to_number((struct slice){(const uint8_t *)text, size}, 10,
+                          &port) &&
+           port <= 65535;
 }
 
 /*

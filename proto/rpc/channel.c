@@ -20,6 +20,7 @@
 #include "proto/base/bytes.h"
 #include "proto/base/dns_cache.h"
 #include "proto/base/net.h"
+#include "proto/base/text.h"
 #include "proto/base/url.h"
 #include "proto/rpc/internal.h"
 
@@ -117,23 +118,11 @@ void rpc_call_cancel(struct rpc_call *c)
 
 /* ---- responses ----------------------------------------------------------- */
 
-static int parse_number(struct slice s, int max)
+static int parse_number(struct slice s, unsigned max)
 {
-    int n = 0;
+    uint64_t n;
 
-    if (s.size == 0) {
-        return -1;
-    }
-    for (size_t i = 0; i < s.size; i++) {
-        if (s.data[i] < '0' || s.data[i] > '9') {
-            return -1;
-        }
-        n = 10 * n + (s.data[i] - '0');
-        if (n > max) {
-            return -1;
-        }
-    }
-    return n;
+    return text_to_number(s, 10, &n) && n <= max ? (int)n : -1;
 }
 
 static const char *decode_text(struct rpc_call *c, struct slice value)

@@ -90,11 +90,6 @@ static bool is_advertised(const struct query *q, const char *address)
     return is_own;
 }
 
-static int compare_strings(const void *a, const void *b)
-{
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
 /*
  * records has URLs, separated by commas. They are sorted, since DNS varies
  * their order.
@@ -106,7 +101,7 @@ static void read_records(const struct query *q, const char *records,
     size_t n;
     char **urls = url_list(records, &n);
 
-    qsort(urls, n, sizeof(*urls), compare_strings);
+    qsort(urls, n, sizeof(*urls), text_compare);
     for (size_t i = 0; i < n; i++) {
         const char *name = strstr(urls[i], "://") + 3;
 

@@ -7,16 +7,12 @@
 #include <string.h>
 
 #include "proto/base/array.h"
+#include "proto/base/text.h"
 #include "proto/base/url.h"
 #include "server/base/files.h"
 #include "server/options/discovery.h"
 #include "server/options/report.h"
 #include "server/state/membership.h"
-
-static int compare_strings(const void *a, const void *b)
-{
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
 
 static int compare_members(const void *a, const void *b)
 {
@@ -28,7 +24,7 @@ static int compare_members(const void *a, const void *b)
 /* The URLs are sorted, so that all founding members derive the same id. */
 static uint64_t make_member_id(struct member *m, const char *token)
 {
-    qsort(m->peer_urls, m->n_peer_urls, sizeof(*m->peer_urls), compare_strings);
+    qsort(m->peer_urls, m->n_peer_urls, sizeof(*m->peer_urls), text_compare);
     return membership_new_id(m->peer_urls, m->n_peer_urls, token, 0);
 }
 

@@ -8,6 +8,7 @@
 #include <time.h>
 
 #include "proto/base/net.h"
+#include "proto/base/text.h"
 #include "proto/base/url.h"
 #include "proto/tls/cert.h"
 #include "server/base/logger.h"
@@ -18,11 +19,6 @@
 #define DAY_S 86400
 #define WARN_DAYS 30
 #define WARN_INTERVAL_MS (UINT64_C(24) * 3600 * 1000)
-
-static bool is_set(const char *value)
-{
-    return value != NULL && *value != '\0';
-}
 
 static bool is_on(const char *value)
 {
@@ -65,7 +61,7 @@ static bool parse_version(const char *flag, const char *text,
                           enum tls_version *out)
 {
     *out = TLS_VERSION_DEFAULT;
-    if (!is_set(text)) {
+    if (!text_is_set(text)) {
         return true;
     }
     if (strcmp(text, "TLS1.2") == 0) {
@@ -90,7 +86,7 @@ static bool check_versions(const struct options *o)
         return report_bad("tls-max-version", o->tls_max_version,
                           "is below --tls-min-version");
     }
-    if (is_set(o->cipher_suites) && min == TLS_VERSION_1_3) {
+    if (text_is_set(o->cipher_suites) && min == TLS_VERSION_1_3) {
         return report_bad("cipher-suites", o->cipher_suites,
                           "has no effect on TLS 1.3, and --tls-min-version "
                           "excludes others");
@@ -145,13 +141,13 @@ static bool check_clear_text(const struct options *o, const char *flag,
 static bool check_needs_ca(const struct options *o, const char *flag,
                            const char *value)
 {
-    return !is_set(value) || is_set(o->trusted_ca_file) ||
+    return !text_is_set(value) || text_is_set(o->trusted_ca_file) ||
            report_bad(flag, value, "needs --trusted-ca-file");
 }
 
 static bool check_client_auth(const struct options *o, bool required)
 {
-    if (required && !is_set(o->trusted_ca_file)) {
+    if (required && !text_is_set(o->trusted_ca_file)) {
         return report_bad("client-cert-auth", o->client_cert_auth,
                           "needs --trusted-ca-file, with the CA that signs "
                           "the certificates of clients");
@@ -163,7 +159,7 @@ static bool check_client_auth(const struct options *o, bool required)
         !check_needs_ca(o, "client-crl-file", o->client_crl_file)) {
         return false;
     }
-    return !is_set(o->trusted_ca_file) ||
+    return !text_is_set(o->trusted_ca_file) ||
            (check_clear_text(o, "listen-client-urls", o->listen_client_urls) &&
             check_clear_text(o, "listen-client-http-urls",
                              o->listen_client_http_urls));
@@ -181,12 +177,12 @@ bool options_check_tls(const struct options *o)
         !check_client_auth(o, client_auth)) {
         return false;
     }
-    if (is_set(o->cert_file) != is_set(o->key_file)) {
-        return is_set(o->cert_file)
+    if (text_is_set(o->cert_file) != text_is_set(o->key_file)) {
+        return text_is_set(o->cert_file)
                    ? report_bad("cert-file", o->cert_file, "needs --key-file")
                    : report_bad("key-file", o->key_file, "needs --cert-file");
     }
-    return is_set(o->cert_file) || automatic ||
+    return text_is_set(o->cert_file) || automatic ||
            (check_no_tls("listen-client-urls", o->listen_client_urls) &&
             check_no_tls("listen-client-http-urls",
                          o->listen_client_http_urls) &&
@@ -205,8 +201,9 @@ static bool create_certificate(const struct options *o, struct cert *out,
 {
     char *all = mem_printf(
         "%s,%s,%s,%s", o->listen_client_urls, o->advertise_client_urls,
-        is_set(o->listen_client_http_urls) ? o->listen_client_http_urls : "",
-        is_set(o->listen_metrics_urls) ? o->listen_metrics_urls : "");
+        text_is_set(o->listen_client_http_urls) ? o->listen_client_http_urls
+                                                : "",
+        text_is_set(o->listen_metrics_urls) ? o->listen_metrics_urls : "");
     struct cert_request request = {.uses = CERT_SERVER, .organization = "pawl"};
     unsigned long years = 1;
     size_t n;
@@ -255,24 +252,24 @@ struct tls *tlsoptions_load(const struct options *o)
     struct tls *tls;
 
     if (!uses_https(o)) {
-        if (is_set(o->cert_file) || is_on(o->auto_tls)) {
+        if (text_is_set(o->cert_file) || is_on(o->auto_tls)) {
             log_line(LOG_WARN,
                      "--%s has no effect: no client URL begins with https://",
-                     is_set(o->cert_file) ? "cert-file" : "auto-tls");
+                     text_is_set(o->cert_file) ? "cert-file" : "auto-tls");
         }
         return NULL;
     }
     (void)parse_version("", o->tls_min_version, &config.min_version);
     (void)parse_version("", o->tls_max_version, &config.max_version);
     config.cipher_suites = o->cipher_suites;
-    if (is_set(o->trusted_ca_file)) {
+    if (text_is_set(o->trusted_ca_file)) {
         config.check = TLS_CHECK_CA;
         config.ca_file = o->trusted_ca_file;
         config.crl_file = o->client_crl_file;
         config.names = o->client_cert_allowed_cn;
         config.hosts = o->client_cert_allowed_hostname;
     }
-    if (is_set(o->cert_file)) {
+    if (text_is_set(o->cert_file)) {
         config.cert_file = o->cert_file;
         config.key_file = o->key_file;
     } else if (is_on(o->auto_tls) && create_certificate(o, &own, &error)) {

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/text.h"
 #include "proto/base/url.h"
 
 /* The most learners without auto_promote, such as read replicas. They are
@@ -446,11 +447,6 @@ bool membership_urls_are_good(char *const *urls, size_t n)
     return n > 0;
 }
 
-static int compare_urls(const void *a, const void *b)
-{
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
 /* Returns the first bytes of SHA-1 as a number, which is never 0. */
 static uint64_t sha1_id(const void *data, size_t size)
 {
@@ -474,7 +470,7 @@ uint64_t membership_new_id(char *const *urls, size_t n, const char *token,
     uint64_t id;
 
     memcpy(sorted, urls, n * sizeof(*sorted));
-    qsort(sorted, n, sizeof(*sorted), compare_urls);
+    qsort(sorted, n, sizeof(*sorted), text_compare);
     for (size_t i = 0; i < n; i++) {
         buffer_append(&b, sorted[i], strlen(sorted[i]));
     }

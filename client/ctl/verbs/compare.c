@@ -14,6 +14,7 @@
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/arena.h"
 #include "proto/base/base.h"
+#include "proto/base/text.h"
 
 /* The number of differences that are shown of each kind. */
 #define SHOWN_MAX 10
@@ -114,11 +115,6 @@ static int compare_bytes(struct pawl_bytes a, struct pawl_bytes b)
 
 /* ---- summaries ----------------------------------------------------------- */
 
-static int by_text(const void *a, const void *b)
-{
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
 static enum pawl_status list_leases(struct arena *arena, struct pawl *p,
                                     struct names *to)
 {
@@ -131,7 +127,7 @@ static enum pawl_status list_leases(struct arena *arena, struct pawl *p,
         to->sorted[i] =
             arena_printf(arena, "%016" PRIx64, (uint64_t)r->leases[i]);
     }
-    qsort(to->sorted, to->n, sizeof(char *), by_text);
+    qsort(to->sorted, to->n, sizeof(char *), text_compare);
     pawl_free(r);
     return st;
 }
@@ -153,7 +149,7 @@ static enum pawl_status list_names(struct arena *arena, struct pawl *p,
         to->sorted[i] =
             arena_printf(arena, "%s", ((char *const *)list.items)[i]);
     }
-    qsort(to->sorted, to->n, sizeof(char *), by_text);
+    qsort(to->sorted, to->n, sizeof(char *), text_compare);
     pawl_free(r);
     return st;
 }
