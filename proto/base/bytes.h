@@ -44,4 +44,17 @@ static inline bool slice_begins_with(struct slice s, struct slice prefix)
            slice_equal((struct slice){s.data, prefix.size}, prefix);
 }
 
+/* Remove prefix from the front of *s. Returns false, and leaves *s unchanged,
+ * if *s does not begin with it. */
+static inline bool slice_take_prefix(struct slice *s, const char *prefix)
+{
+    size_t size = strlen(prefix);
+
+    if (!slice_begins_with(*s, slice_of_text(prefix))) {
+        return false;
+    }
+    *s = (struct slice){s->data + size, s->size - size};
+    return true;
+}
+
 #endif

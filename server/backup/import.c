@@ -29,18 +29,6 @@ static const void *unpack(struct importer *im,
                                      value.size, value.data);
 }
 
-/* If *s begins with prefix, remove the prefix and return true. */
-static bool take_prefix(struct slice *s, const char *prefix)
-{
-    size_t size = strlen(prefix);
-
-    if (!slice_begins_with(*s, slice_of_text(prefix))) {
-        return false;
-    }
-    *s = (struct slice){s->data + size, s->size - size};
-    return true;
-}
-
 /* ---- leases and keys ----------------------------------------------------- */
 
 static bool read_lease(void *context, struct slice key, struct slice value)
@@ -201,15 +189,16 @@ static bool read_own(void *context, struct slice key, struct slice value)
 {
     struct importer *im = context;
 
-    if (take_prefix(&key, ETCDFILE_LEVEL)) {
+    if (slice_take_prefix(&key, ETCDFILE_LEVEL)) {
         return read_level(im, key);
     }
-    if (take_prefix(&key, ETCDFILE_GUARD)) {
+    if (slice_take_prefix(&key, ETCDFILE_GUARD)) {
         im->visit(im->context, &(struct changeset_row){.kind = CHANGESET_GUARD,
                                                        .guard = {key, value}});
         return true;
     }
-    return !take_prefix(&key, ETCDFILE_STAMP) || read_stamp(im, key, value);
+    return !slice_take_prefix(&key, ETCDFILE_STAMP) ||
+           read_stamp(im, key, value);
 }
 
 bool import_rows(struct etcdfile *f, import_visit *visit, void *context)

@@ -304,9 +304,7 @@ static bool warn_of_guard(void *context, struct slice key, struct slice lock)
     const struct rebuild *r = context;
     struct arena arena;
 
-    if (slice_begins_with(key, slice_of_text(ETCDFILE_GUARD))) {
-        key.data += strlen(ETCDFILE_GUARD);
-        key.size -= strlen(ETCDFILE_GUARD);
+    if (slice_take_prefix(&key, ETCDFILE_GUARD)) {
         arena_init(&arena);
         log_line(LOG_WARN,
                  "restore: %s: before etcd had this data, the lock \"%s\" "

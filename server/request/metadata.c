@@ -27,13 +27,10 @@ static bool is_for_other_cluster(const struct rpc_call *c)
 
 static void parse_token(struct call_metadata *m, const struct rpc_call *c)
 {
-    const struct slice bearer = slice_of_text("Bearer ");
-
     m->has_token = rpc_call_metadata(c, "token", &m->token) ||
                    rpc_call_metadata(c, "authorization", &m->token);
-    if (m->has_token && slice_begins_with(m->token, bearer)) {
-        m->token.data += bearer.size;
-        m->token.size -= bearer.size;
+    if (m->has_token) {
+        (void)slice_take_prefix(&m->token, "Bearer "); /* It is optional. */
     }
 }
 

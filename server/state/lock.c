@@ -149,31 +149,19 @@ bool lock_lost_entry(const struct kv_change *change, struct slice *name)
 
 /* ---- modes --------------------------------------------------------------- */
 
-/* If *s begins with text, remove that prefix and return true. */
-static bool skip(struct slice *s, const char *text)
-{
-    size_t size = strlen(text);
-
-    if (!slice_begins_with(*s, slice_of_text(text))) {
-        return false;
-    }
-    *s = (struct slice){s->data + size, s->size - size};
-    return true;
-}
-
 /* Remove the mode from the beginning of *s. Returns the mode, or 0 if there is
  * no valid one. */
 static uint32_t parse_mode(struct slice *s)
 {
     uint32_t n = 0;
 
-    if (skip(s, "exclusive")) {
+    if (slice_take_prefix(s, "exclusive")) {
         return LOCK_EXCLUSIVE;
     }
-    if (skip(s, "shared")) {
+    if (slice_take_prefix(s, "shared")) {
         return LOCK_SHARED;
     }
-    if (!skip(s, "permits=")) {
+    if (!slice_take_prefix(s, "permits=")) {
         return 0;
     }
     for (; s->size > 0 && s->data[0] >= '0' && s->data[0] <= '9'; s->size--) {
@@ -188,9 +176,10 @@ static uint32_t parse_mode(struct slice *s)
 struct lock_value lock_parse_value(struct slice value)
 {
     struct slice rest = value;
-    uint32_t mode = skip(&rest, LOCK_VALUE_PREFIX) ? parse_mode(&rest) : 0;
+    uint32_t mode =
+        slice_take_prefix(&rest, LOCK_VALUE_PREFIX) ? parse_mode(&rest) : 0;
 
-    if (mode != 0 && (rest.size == 0 || skip(&rest, "\n"))) {
+    if (mode != 0 && (rest.size == 0 || slice_take_prefix(&rest, "\n"))) {
         return (struct lock_value){.mode = mode, .owner = rest};
     }
     return (struct lock_value){
