@@ -125,9 +125,6 @@ const char *endpoint_address(const char *endpoint)
 
 void endpoints_release(struct endpoints *e)
 {
-    for (size_t i = 0; i < e->n; i++) {
-        free(e->addresses[i]);
-    }
-    free(e->addresses);
+    url_list_free(e->addresses, e->n);
     *e = (struct endpoints){0};
 }

@@ -3,6 +3,7 @@
  */
 #include "proto/base/url.h"
 
+#include <arpa/inet.h>
 #include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
@@ -152,4 +153,12 @@ void url_list_free(char **list, size_t n)
         free(list[i]);
     }
     free(list);
+}
+
+bool url_is_ip_address(const char *host)
+{
+    struct in6_addr address;
+
+    return inet_pton(AF_INET, host, &address) == 1 ||
+           inet_pton(AF_INET6, host, &address) == 1;
 }

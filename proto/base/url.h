@@ -47,4 +47,7 @@ char *url_host(const char *address);
 char **url_list(const char *text, size_t *n);
 void url_list_free(char **list, size_t n);
 
+/* Whether host is an IPv4 or IPv6 address without brackets, and not a name. */
+bool url_is_ip_address(const char *host);
+
 #endif

@@ -16,6 +16,7 @@
 #include <openssl/x509v3.h>
 
 #include "proto/base/base.h"
+#include "proto/base/url.h"
 
 #define NAME_BYTES_MAX 64 /* the longest common name; RFC 5280, appendix A */
 #define HOST_BYTES_MAX 253
@@ -200,23 +201,15 @@ bool cert_is_host(const char *text)
     return *name != '\0' && strlen(text) <= HOST_BYTES_MAX;
 }
 
-static bool is_address(const char *host)
-{
-    struct in6_addr address;
-
-    return inet_pton(AF_INET, host, &address) == 1 ||
-           inet_pton(AF_INET6, host, &address) == 1;
-}
-
 /* The hosts in the syntax of OpenSSL's configuration: "DNS:n1,IP:10.0.0.1". */
 static char *alternative_names(const struct cert_request *r)
 {
     char *text = mem_strdup("");
 
     for (size_t i = 0; i < r->n_hosts; i++) {
-        char *longer =
-            mem_printf("%s%s%s:%s", text, i > 0 ? "," : "",
-                       is_address(r->hosts[i]) ? "IP" : "DNS", r->hosts[i]);
+        char *longer = mem_printf("%s%s%s:%s", text, i > 0 ? "," : "",
+                                  url_is_ip_address(r->hosts[i]) ? "IP" : "DNS",
+                                  r->hosts[i]);
 
         free(text);
         text = longer;
@@ -420,7 +413,8 @@ static bool add_host(X509 *x, const char *host)
     GENERAL_NAMES *names =
         X509_get_ext_d2i(x, NID_subject_alt_name, NULL, NULL);
     GENERAL_NAME *name = a2i_GENERAL_NAME(
-        NULL, NULL, NULL, is_address(host) ? GEN_IPADD : GEN_DNS, host, 0);
+        NULL, NULL, NULL, url_is_ip_address(host) ? GEN_IPADD : GEN_DNS, host,
+        0);
     bool ok = name != NULL, is_new = ok;
 
     names = names != NULL ? names : GENERAL_NAMES_new();

@@ -216,14 +216,6 @@ static void set_check(SSL_CTX *ctx, const struct tls *t)
         (void *)(uintptr_t)t); /* the cast is safe: the callback only reads t */
 }
 
-bool tls_is_ip_address(const char *host)
-{
-    struct in6_addr a;
-
-    return inet_pton(AF_INET, host, &a) == 1 ||
-           inet_pton(AF_INET6, host, &a) == 1;
-}
-
 /* OpenSSL's name of a suite that etcd accepts; NULL: there is no such suite. */
 static const char *translate_suite(const char *name)
 {

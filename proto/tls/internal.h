@@ -60,7 +60,6 @@ struct tls {
 void tls_reload_changed_files(struct tls *t);
 /* The text of OpenSSL's last error, such as "no start line". */
 const char *tls_last_error(void);
-bool tls_is_ip_address(const char *host);
 
 /* ---- verify.c ------------------------------------------------------------ */
 

@@ -205,7 +205,7 @@ static bool is_for_host(X509 *cert, const char *host)
 {
     char *name = without_final_dot(host), *wildcard = wildcard_of(name);
     bool found =
-        tls_is_ip_address(host)
+        url_is_ip_address(host)
             ? X509_check_ip_asc(cert, host, 0) == 1
             : X509_check_host(cert, name, 0, HOST_FLAGS, NULL) == 1 ||
                   X509_check_host(cert, wildcard, 0, HOST_FLAGS, NULL) == 1;
@@ -232,7 +232,7 @@ void tls_expect_host(SSL *ssl, const char *host)
     X509_VERIFY_PARAM *rules = SSL_get0_param(ssl);
     char *name = without_final_dot(host), *wildcard = wildcard_of(name);
 
-    if (tls_is_ip_address(host)) {
+    if (url_is_ip_address(host)) {
         (void)X509_VERIFY_PARAM_set1_ip_asc(rules, host);
     } else {
         (void)X509_VERIFY_PARAM_set1_host(rules, name, 0);

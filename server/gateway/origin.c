@@ -81,12 +81,9 @@ static bool is_host_allowed(const struct page_request *r)
 static bool is_host_trusted(const struct page_request *r)
 {
     const char *host = without_port(r, header(r, "host"));
-    struct in6_addr address;
 
     return rpc_call_tls(r->call) != NULL || has(LOOPBACK_HOSTS, host) ||
-           has(r->config->hosts, host) ||
-           inet_pton(AF_INET, host, &address) == 1 ||
-           inet_pton(AF_INET6, host, &address) == 1;
+           has(r->config->hosts, host) || url_is_ip_address(host);
 }
 
 /* A request in clear text may come from a proxy that serves https://. */

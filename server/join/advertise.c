@@ -17,14 +17,6 @@
  * check, so that it has received the changes of the list that it missed. */
 #define CATCH_UP_ELECTIONS 3
 
-static bool is_name(const char *host)
-{
-    struct in6_addr number;
-
-    return inet_pton(AF_INET, host, &number) != 1 &&
-           inet_pton(AF_INET6, host, &number) != 1;
-}
-
 /* Does a server that listens on listen_url receive the connections to url? Host
  * names are not resolved, so for them only the port is compared. */
 static bool serves(const char *listen_url, const char *url)
@@ -34,7 +26,8 @@ static bool serves(const char *listen_url, const char *url)
     bool is_served =
         strcmp(strrchr(own, ':'), strrchr(wanted, ':')) == 0 &&
         (strcmp(own_host, host) == 0 || strcmp(own_host, "0.0.0.0") == 0 ||
-         strcmp(own_host, "::") == 0 || is_name(own_host) || is_name(host));
+         strcmp(own_host, "::") == 0 || !url_is_ip_address(own_host) ||
+         !url_is_ip_address(host));
 
     free(own);
     free(wanted);

@@ -10,20 +10,13 @@
 
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
-
-static void free_urls(char **urls, size_t n)
-{
-    for (size_t i = 0; i < n; i++) {
-        free(urls[i]);
-    }
-    free(urls);
-}
+#include "proto/base/url.h"
 
 static void member_release(struct member *m)
 {
     free(m->name);
-    free_urls(m->peer_urls, m->n_peer_urls);
-    free_urls(m->client_urls, m->n_client_urls);
+    url_list_free(m->peer_urls, m->n_peer_urls);
+    url_list_free(m->client_urls, m->n_client_urls);
 }
 
 struct slice member_key(const struct member *m)
