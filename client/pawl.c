@@ -276,10 +276,7 @@ void pawl_close(struct pawl *p)
     free(p->channels);
     free(p->breakers);
     free(p->user);
-    if (p->password != NULL) {
-        explicit_bzero(p->password, strlen(p->password));
-    }
-    free(p->password);
+    mem_free_secret(p->password);
     free(p->token);
     free(p->error);
     free(p);

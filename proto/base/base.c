@@ -54,6 +54,14 @@ char *mem_printf(const char *format, ...)
     return s;
 }
 
+void mem_free_secret(char *text)
+{
+    if (text != NULL) {
+        explicit_bzero(text, strlen(text));
+    }
+    free(text);
+}
+
 int slice_compare(struct slice a, struct slice b)
 {
     size_t n = a.size < b.size ? a.size : b.size;

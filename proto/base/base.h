@@ -28,6 +28,8 @@ void *mem_alloc(size_t n, size_t size);
 void *mem_realloc(void *old, size_t n, size_t size);
 char *mem_strdup(const char *s);
 char *mem_printf(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* Overwrite a password or key with zeros, and free it. text may be NULL. */
+void mem_free_secret(char *text);
 
 /* Borrowed bytes. */
 struct slice {

@@ -30,10 +30,7 @@
 
 void cert_release(struct cert *c)
 {
-    if (c->key != NULL) {
-        OPENSSL_cleanse(c->key, strlen(c->key));
-    }
-    free(c->key);
+    mem_free_secret(c->key);
     free(c->certificate);
     *c = (struct cert){0};
 }

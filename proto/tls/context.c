@@ -471,10 +471,7 @@ void tls_free(struct tls *t)
     free(t->names);
     free(t->hosts);
     free(t->unknown_ca_error);
-    if (t->key != NULL) {
-        OPENSSL_cleanse(t->key, strlen(t->key));
-    }
-    free(t->key);
+    mem_free_secret(t->key);
     free(t->error);
     free(t->cipher_suites);
     free(t);

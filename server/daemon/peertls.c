@@ -46,14 +46,6 @@ static char *read_secret(const char *path, char **error)
     return secret;
 }
 
-static void free_secret(char *text)
-{
-    if (text != NULL) {
-        explicit_bzero(text, strlen(text));
-    }
-    free(text);
-}
-
 /* The cluster secret works as a CA. The operator has never seen that CA, so the
  * errors speak of the secret. */
 static bool use_own_key(struct peertls *p, const struct options *o,
@@ -84,9 +76,9 @@ static bool use_own_key(struct peertls *p, const struct options *o,
     }
     p->tls = tls_new(&config, error);
     free(certificate);
-    free_secret(key);
+    mem_free_secret(key);
     free(ca);
-    free_secret(secret);
+    mem_free_secret(secret);
     return p->tls != NULL;
 }
 

@@ -100,8 +100,7 @@ const char *passwords_decoy(const struct passwords *p)
 
 static void task_free(struct password_task *t)
 {
-    explicit_bzero(t->password, strlen(t->password));
-    free(t->password);
+    mem_free_secret(t->password);
     free(t->setting);
     free(t->address);
     free(t->user);
