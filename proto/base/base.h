@@ -73,6 +73,8 @@ uint64_t clock_ms(void);
 uint64_t clock_us(void);
 /* CLOCK_BOOTTIME: also counts while the machine sleeps. */
 uint64_t clock_boot_ms(void);
+/* CLOCK_REALTIME, since 1970. It may jump in both directions. */
+int64_t clock_wall_ms(void);
 
 /* From the system's random number generator, for ids. */
 uint64_t random_u64(void);

@@ -279,16 +279,9 @@ static void add_text(struct buffer *b, const char *name, const char *text)
  * log lines in JSON, it also gets their fields level, ts and msg. */
 static void begin_line(struct audit *a)
 {
-    struct timespec now;
-    struct tm utc;
-    char time[40];
-    size_t n;
+    char time[LOGGER_TIME_BYTES];
 
-    clock_gettime(CLOCK_REALTIME, &now); /* for readers of the log only */
-    gmtime_r(&now.tv_sec, &utc);
-    n = strftime(time, sizeof(time), "%Y-%m-%dT%H:%M:%S", &utc);
-    (void)snprintf(time + n, sizeof(time) - n, ".%03ldZ",
-                   now.tv_nsec / 1000000);
+    logger_format_time(time);
     text_printf(&a->text, "{\"time\":\"%s\"", time);
     if (a->path == NULL && logger_is_json()) {
         text_printf(&a->text,

@@ -14,6 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "proto/base/base.h"
 #include "proto/base/fdwrite.h"
 #include "server/base/utf8.h"
 
@@ -53,6 +54,17 @@ bool logger_is_json(void)
     return atomic_load(&writes_json);
 }
 
+void logger_format_time(char time[LOGGER_TIME_BYTES])
+{
+    int64_t ms = clock_wall_ms();
+    time_t seconds = (time_t)(ms / 1000);
+    struct tm utc;
+    size_t n = strftime(time, LOGGER_TIME_BYTES, "%Y-%m-%dT%H:%M:%S",
+                        gmtime_r(&seconds, &utc));
+
+    (void)snprintf(time + n, LOGGER_TIME_BYTES - n, ".%03dZ", (int)(ms % 1000));
+}
+
 /* ---- formats ------------------------------------------------------------- */
 
 /*
@@ -83,17 +95,9 @@ static char *escape(char *to, const char *text)
 static size_t format_line(char line[LINE_BYTES_MAX], const char *level,
                           const char *text)
 {
-    char time[32], *end;
-    struct timespec now;
-    struct tm utc;
-    size_t n;
+    char time[LOGGER_TIME_BYTES], *end;
 
-    /* wall-clock time is used only for readers of the log. */
-    clock_gettime(CLOCK_REALTIME, &now);
-    gmtime_r(&now.tv_sec, &utc);
-    n = strftime(time, sizeof(time), "%Y-%m-%dT%H:%M:%S", &utc);
-    (void)snprintf(time + n, sizeof(time) - n, ".%03ldZ",
-                   now.tv_nsec / 1000000);
+    logger_format_time(time);
     if (!logger_is_json()) {
         return (size_t)snprintf(line, LINE_BYTES_MAX, "%s %-5s %s\n", time,
                                 level, text);

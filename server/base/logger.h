@@ -18,6 +18,10 @@ bool logger_parse_level(const char *text, enum log_level *level);
 void logger_set_json(bool is_json);
 bool logger_is_json(void);
 
+/* Write the current time as log lines have it: 2026-01-31T14:05:09.123Z. */
+#define LOGGER_TIME_BYTES 32
+void logger_format_time(char time[LOGGER_TIME_BYTES]);
+
 /*
  * Start the thread that writes the lines, so that logging never blocks on
  * standard error, be it a pipe or a file on a slow disk. If 64 KiB of lines

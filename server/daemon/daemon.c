@@ -114,11 +114,8 @@ static uint64_t env_boot_ms(void *context)
 
 static uint32_t env_wall_s(void *context)
 {
-    struct timespec now;
-
     (void)context;
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (uint32_t)now.tv_sec;
+    return (uint32_t)(clock_wall_ms() / 1000);
 }
 
 static void env_log_append(void *context, const struct raft_ready *rd)

@@ -72,16 +72,6 @@ struct member_figures {
     struct backup_times times;
 };
 
-/* Returns the milliseconds since 1970. The wall clock affects only the texts
- * for operators. */
-static int64_t wall_ms(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 static struct member_report *find_report(const struct member_figures *mf,
                                          raft_id id)
 {
@@ -248,7 +238,7 @@ static void add_log_writes(const struct service *s,
 static void add_clocks(const struct member_figures *mf,
                        Pawl__V1__FiguresResponse *f)
 {
-    f->time_ms = wall_ms();
+    f->time_ms = clock_wall_ms();
     for (size_t i = 0; i < mf->n_reports; i++) {
         const struct member_report *r = &mf->reports[i];
 
@@ -383,7 +373,7 @@ static void measure_log_writes(struct member_figures *mf)
  */
 static void note_backup(struct member_figures *mf, int64_t time_s)
 {
-    int64_t now_s = wall_ms() / 1000;
+    int64_t now_s = clock_wall_ms() / 1000;
 
     if (mf->times.backup_s > now_s) {
         mf->times.backup_s = 0;
@@ -446,7 +436,7 @@ void figures_receive(struct member_figures *mf, raft_id from,
     if (old != NULL) {
         forget(mf, (size_t)(old - mf->reports));
     }
-    ahead_ms = f->time_ms > 0 ? f->time_ms - wall_ms() : 0;
+    ahead_ms = f->time_ms > 0 ? f->time_ms - clock_wall_ms() : 0;
     ARRAY_APPEND(mf->reports, mf->n_reports,
                  (struct member_report){from, node_now_ms(mf->service->node),
                                         ahead_ms, f});
@@ -460,7 +450,7 @@ struct member_figures *figures_new(const struct service *s,
 
     mf->service = s;
     mf->waiters = waiters;
-    mf->times.start_s = wall_ms() / 1000;
+    mf->times.start_s = clock_wall_ms() / 1000;
     return mf;
 }
 
@@ -531,7 +521,7 @@ static void on_cluster_figures(struct rpc_call *c, const void *m)
     for (size_t i = 0; i < rs.n_members; i++) {
         rs.members[i] = describe(mf, members[i].id, arena);
     }
-    problems_find(s, mf->times, wall_ms() / 1000, arena, &rs);
+    problems_find(s, mf->times, clock_wall_ms() / 1000, arena, &rs);
     rpc_call_reply(c, &rs.base);
 }
 

@@ -121,13 +121,7 @@ static void finish(struct backup *b)
      * the alert for old backups.
      */
     if (!b->is_stale) {
-        struct timespec now;
-
-        /*
-         * Use clock_gettime(), because the simulator does not replace time().
-         */
-        clock_gettime(CLOCK_REALTIME, &now);
-        b->owner->figures.backup_time = now.tv_sec;
+        b->owner->figures.backup_time = clock_wall_ms() / 1000;
     }
     detach_call(b);
     rpc_call_finish(c, GRPC_OK, NULL);
