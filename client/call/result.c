@@ -128,14 +128,12 @@ void *message_convert(const void *response)
     const ProtobufCMessage *from = response, *copy;
     const ProtobufCMessageDescriptor *d = from->descriptor;
     char *to = result_new(d->sizeof_message);
-    size_t size = protobuf_c_message_get_packed_size(from);
-    uint8_t *packed = result_alloc(to, size + 1, 1);
+    struct slice packed = arena_pack(&result_of(to)->arena, from);
     const void **header = (const void **)(void *)(to + header_offset(from));
 
     ASSERT(header_offset(from) > 0);
-    protobuf_c_message_pack(from, packed);
-    copy = protobuf_c_message_unpack(d, &result_of(to)->arena.allocator, size,
-                                     packed);
+    copy = protobuf_c_message_unpack(d, &result_of(to)->arena.allocator,
+                                     packed.size, packed.data);
     ASSERT(copy != NULL);
     memcpy(to, copy, d->sizeof_message);
     *header = *header != NULL ? *header : &empty;

@@ -151,6 +151,18 @@ void *arena_copy(struct arena *a, const void *data, size_t size)
     return size > 0 ? memcpy(p, data, size) : p;
 }
 
+struct slice arena_copy_slice(struct arena *a, struct slice s)
+{
+    return (struct slice){arena_copy(a, s.data, s.size), s.size};
+}
+
+struct slice arena_pack(struct arena *a, const ProtobufCMessage *m)
+{
+    uint8_t *data = arena_alloc(a, protobuf_c_message_get_packed_size(m));
+
+    return (struct slice){data, protobuf_c_message_pack(m, data)};
+}
+
 char *arena_printf(struct arena *a, const char *format, ...)
 {
     va_list ap;

@@ -41,6 +41,9 @@ void arena_count_in(struct arena *a, struct budget *memory);
  */
 void *arena_alloc(struct arena *a, size_t size);
 void *arena_copy(struct arena *a, const void *data, size_t size);
+struct slice arena_copy_slice(struct arena *a, struct slice s);
+/* Encode the message. */
+struct slice arena_pack(struct arena *a, const ProtobufCMessage *m);
 char *arena_printf(struct arena *a, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Format at most 64 bytes for a message, with \xNN for non-ASCII bytes. */

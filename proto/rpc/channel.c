@@ -138,9 +138,8 @@ static void keep_metadata(struct rpc_call *c, struct slice name,
 {
     struct metadata *m = arena_alloc(&c->arena, sizeof(*m));
 
-    name.data = arena_copy(&c->arena, name.data, name.size);
-    value.data = arena_copy(&c->arena, value.data, value.size);
-    *m = (struct metadata){c->metadata, name, value};
+    *m = (struct metadata){c->metadata, arena_copy_slice(&c->arena, name),
+                           arena_copy_slice(&c->arena, value)};
     c->metadata = m;
 }
 
@@ -713,8 +712,7 @@ static void copy_metadata(struct rpc_call *c, const struct rpc_metadata *from,
         struct slice name = slice_of_text(from[i].name), value = from[i].value;
         struct h2_header *h = &c->request_metadata[i];
 
-        h->name.data = arena_copy(a, name.data, name.size);
-        h->name.size = name.size;
+        h->name = arena_copy_slice(a, name);
         if (name.size > 4 &&
             memcmp(name.data + name.size - 4, "-bin", 4) == 0) {
             char *text = arena_alloc(a, GRPC_BASE64_BYTES(value.size));
@@ -722,8 +720,7 @@ static void copy_metadata(struct rpc_call *c, const struct rpc_metadata *from,
             h->value.size = grpc_base64_encode(text, value.data, value.size);
             h->value.data = (const uint8_t *)text;
         } else {
-            h->value.data = arena_copy(a, value.data, value.size);
-            h->value.size = value.size;
+            h->value = arena_copy_slice(a, value);
         }
     }
 }

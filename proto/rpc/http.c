@@ -39,9 +39,7 @@ void rpc_http_set_state(struct rpc_call *c, void *state)
 
 static struct slice keep_text(struct rpc_call *c, const char *text)
 {
-    size_t size = strlen(text);
-
-    return (struct slice){arena_copy(&c->arena, text, size), size};
+    return arena_copy_slice(&c->arena, slice_of_text(text));
 }
 
 static void send_headers(struct rpc_call *c, int status,

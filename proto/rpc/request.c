@@ -49,11 +49,6 @@ static void set_bad(struct rpc_call *c, int http_status, const char *text)
     }
 }
 
-static struct slice keep(struct rpc_call *c, struct slice s)
-{
-    return (struct slice){arena_copy(&c->arena, s.data, s.size), s.size};
-}
-
 static char *keep_text(struct rpc_call *c, struct slice s)
 {
     char *text = arena_alloc(&c->arena, s.size + 1);
@@ -73,9 +68,9 @@ static void add_metadata(struct rpc_call *c, struct slice name,
 {
     struct metadata *m = arena_alloc(&c->arena, sizeof(*m));
 
-    m->name = keep(c, name);
+    m->name = arena_copy_slice(&c->arena, name);
     if (!ends_in_bin(name)) {
-        m->value = keep(c, value);
+        m->value = arena_copy_slice(&c->arena, value);
     } else {
         const uint8_t *comma =
             value.size > 0 ? memchr(value.data, ',', value.size) : NULL;
@@ -100,7 +95,7 @@ static void set_path(struct rpc_call *c, struct slice path)
 {
     c->entry = server_find_method(c->connection->server, path);
     if (c->entry == NULL) {
-        c->path = keep(c, path);
+        c->path = arena_copy_slice(&c->arena, path);
     }
 }
 
@@ -122,7 +117,7 @@ static void set_content_type(struct rpc_call *c, struct slice value)
     c->content_type =
         SLICE_IS(value, "application/grpc") || value.size > SUBTYPE_BYTES_MAX
             ? SLICE_LITERAL("application/grpc")
-            : keep(c, value);
+            : arena_copy_slice(&c->arena, value);
 }
 
 static void set_timeout(struct rpc_call *c, struct slice value)
@@ -219,7 +214,7 @@ static void on_header(struct h2_stream *stream, struct slice name,
         set_timeout(c, value);
     } else if (SLICE_IS(name, "grpc-encoding") &&
                !SLICE_IS(value, "identity")) {
-        c->encoding = keep(c, value);
+        c->encoding = arena_copy_slice(&c->arena, value);
     } else if (name.size > 0 && is_metadata(c, name)) {
         add_metadata(c, name, value);
     }

@@ -8,13 +8,6 @@
 #include "proto/base/bytes.h"
 #include "server/auth/internal.h"
 
-static struct slice encode(const ProtobufCMessage *m, struct arena *arena)
-{
-    uint8_t *data = arena_alloc(arena, protobuf_c_message_get_packed_size(m));
-
-    return (struct slice){data, protobuf_c_message_pack(m, data)};
-}
-
 bool auth_access_from_type(int type, enum auth_access *access)
 {
     switch (type) {
@@ -54,7 +47,7 @@ struct slice auth_encode_state(const struct auth *a, struct arena *arena)
     m.enabled = a->enabled;
     m.revision = a->revision;
     m.token_key = bytes_of(a->token_key);
-    return encode(&m.base, arena);
+    return arena_pack(arena, &m.base);
 }
 
 struct slice auth_encode_user(const struct auth_user *u, struct arena *arena)
@@ -67,7 +60,7 @@ struct slice auth_encode_user(const struct auth_user *u, struct arena *arena)
     m.created = u->created;
     m.roles = u->roles;
     m.n_roles = u->n_roles;
-    return encode(&m.base, arena);
+    return arena_pack(arena, &m.base);
 }
 
 struct slice auth_encode_role(const struct auth_role *r, struct arena *arena)
@@ -80,7 +73,7 @@ struct slice auth_encode_role(const struct auth_role *r, struct arena *arena)
     for (size_t i = 0; i < r->n_permissions; i++) {
         m.permissions[i] = auth_encode_permission(&r->permissions[i], arena);
     }
-    return encode(&m.base, arena);
+    return arena_pack(arena, &m.base);
 }
 
 /* ---- loading ------------------------------------------------------------- */

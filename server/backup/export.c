@@ -10,6 +10,7 @@
 #include "etcd/storage.pb-c.h"
 #include "proto/base/bytes.h"
 #include "proto/etcdfile/etcdfile.h"
+#include "server/kv/pack.h"
 #include "server/statedb/dump.h"
 
 #define ROW_BYTES 64 /* the work for a row, besides its key and value */
@@ -34,12 +35,6 @@ struct exporter {
 static void append(struct buffer *to, struct slice s)
 {
     buffer_append(to, s.data, s.size);
-}
-
-static void append_message(struct buffer *to, const ProtobufCMessage *m)
-{
-    buffer_reserve(to, protobuf_c_message_get_packed_size(m));
-    to->size += protobuf_c_message_pack(m, to->data + to->size);
 }
 
 /* Write the pair in e->key and e->value. Returns false if its key is out of
@@ -74,7 +69,7 @@ static bool put_change(struct exporter *e, const struct kv_change *c)
         m.lease = c->lease;
     }
     etcdfile_put_revision(&e->key, c->mod_revision, c->sub, c->deleted);
-    append_message(&e->value, &m.base);
+    pack_fields(&e->value, &m.base);
     return put(e, BUCKET_KEY);
 }
 
@@ -86,7 +81,7 @@ static bool put_lease(struct exporter *e, const struct changeset_row *row)
     m.ttl = row->lease.ttl_s;
     m.pawl_orphaned = row->lease.granted_index == LEASE_ORPHANED;
     etcdfile_put_number(&e->key, m.id);
-    append_message(&e->value, &m.base);
+    pack_fields(&e->value, &m.base);
     return put(e, BUCKET_LEASE);
 }
 
@@ -147,7 +142,7 @@ static bool put_role(struct exporter *e, char *name, struct slice data)
     m.name = name;
     m.permissions = from->permissions;
     m.n_permissions = from->n_permissions;
-    append_message(&e->value, &m.base);
+    pack_fields(&e->value, &m.base);
     return put_named(e, BUCKET_ROLES, name);
 }
 
@@ -168,7 +163,7 @@ static bool put_user(struct exporter *e, char *name, struct slice data)
     m.roles = from->roles;
     m.n_roles = from->n_roles;
     m.options = &options;
-    append_message(&e->value, &m.base);
+    pack_fields(&e->value, &m.base);
     return put_named(e, BUCKET_USERS, name);
 }
 

@@ -72,12 +72,10 @@ static void visit_auth(struct importer *im, enum auth_record_kind kind,
                        struct slice name, const ProtobufCMessage *m)
 {
     struct changeset_row row = {.kind = CHANGESET_AUTH};
-    uint8_t *data =
-        arena_alloc(&im->arena, protobuf_c_message_get_packed_size(m));
 
     row.auth.kind = kind;
     row.auth.name = name;
-    row.auth.data = (struct slice){data, protobuf_c_message_pack(m, data)};
+    row.auth.data = arena_pack(&im->arena, m);
     im->visit(im->context, &row);
 }
 

@@ -219,12 +219,10 @@ static void on_response(struct rpc_call *c, const ProtobufCMessage *m)
 {
     struct identify_call *call = rpc_call_context(c);
     struct arena *arena = &call->round->arena;
-    size_t size = protobuf_c_message_get_packed_size(m);
-    uint8_t *copy = arena_alloc(arena, size);
+    struct slice copy = arena_pack(arena, m);
 
-    (void)protobuf_c_message_pack(m, copy); /* returns size */
     call->response = pawl__peer__v1__identify_response__unpack(
-        &arena->allocator, size, copy);
+        &arena->allocator, copy.size, copy.data);
 }
 
 static void on_closed(struct rpc_call *c, enum grpc_code code, const char *text,

@@ -792,9 +792,7 @@ static void acquire_applied(struct node_proposal *p, enum status st,
     w->lease = result->lock_acquire.lease;
     w->ttl_s = result->lock_acquire.ttl;
     w->token = result->lock_acquire.token;
-    w->key.data = arena_copy(&w->arena, result->lock_acquire.key.data,
-                             result->lock_acquire.key.size);
-    w->key.size = result->lock_acquire.key.size;
+    w->key = arena_copy_slice(&w->arena, result->lock_acquire.key);
     w->queued_revision = result->revision;
     w->created_lease = result->lock_acquire.granted;
     w->owns_key = result->lock_acquire.created && !w->has_sequence;

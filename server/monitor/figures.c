@@ -14,6 +14,7 @@
 
 #include "pawl.pb-c.h"
 #include "proto/base/array.h"
+#include "proto/base/bytes.h"
 #include "proto/base/url.h"
 #include "proto/tls/tls.h"
 #include "server/locks/waiters.h"
@@ -404,9 +405,7 @@ static void send_report(struct member_figures *mf)
     watch_links(mf, &arena);
     f = own_figures(mf, &arena);
     item.what_case = PAWL__PEER__V1__FORWARD__WHAT_FIGURES;
-    item.figures.data =
-        arena_alloc(&arena, protobuf_c_message_get_packed_size(&f->base));
-    item.figures.len = protobuf_c_message_pack(&f->base, item.figures.data);
+    item.figures = bytes_of(arena_pack(&arena, &f->base));
     for (size_t i = 0; peers_state_at(mf->service->config.peers, i, &peer);
          i++) {
         if (peer.up) {

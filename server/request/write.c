@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "server/audit/audit.h"
+#include "server/kv/pack.h"
 #include "server/request/admit.h"
 #include "server/request/caller.h"
 
@@ -93,10 +94,7 @@ static void detach_write(struct write_call *w)
         x->sequence = w->sequence->number;
     }
     if (s->config.audit != NULL) {
-        const ProtobufCMessage *m = rpc_call_request(w->call);
-
-        buffer_reserve(&x->request, protobuf_c_message_get_packed_size(m));
-        x->request.size = protobuf_c_message_pack(m, x->request.data);
+        pack_fields(&x->request, rpc_call_request(w->call));
     }
     x->proposal.done = canceled_write_done;
     node_detach_proposal(s->node, &w->proposal, &x->proposal);

@@ -64,11 +64,7 @@ static struct cursor_part *add_part(struct cursor *c, enum part_kind kind)
 
 void cursor_add_fields(struct cursor *c, const ProtobufCMessage *m)
 {
-    size_t size = protobuf_c_message_get_packed_size(m);
-    uint8_t *data = arena_alloc(c->arena, size);
-
-    protobuf_c_message_pack(m, data);
-    add_part(c, BYTES)->bytes = (struct slice){data, size};
+    add_part(c, BYTES)->bytes = arena_pack(c->arena, m);
 }
 
 struct cursor_part *cursor_begin_field(struct cursor *c, unsigned field)

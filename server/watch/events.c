@@ -4,6 +4,7 @@
 #include "server/watch/events.h"
 
 #include "proto/base/bytes.h"
+#include "server/kv/pack.h"
 
 #define PACK_AT_ONCE 128
 
@@ -64,8 +65,7 @@ void events_pack(struct buffer *b, struct event_parts *parts, size_t n)
             events[part.n_events] = finish(&parts[at + part.n_events]);
             part.n_events++;
         }
-        buffer_reserve(b, protobuf_c_message_get_packed_size(&part.base));
-        b->size += protobuf_c_message_pack(&part.base, b->data + b->size);
+        pack_fields(b, &part.base);
     }
 }
 
