@@ -430,12 +430,6 @@ static bool add_host(X509 *x, const char *host)
     return ok;
 }
 
-char *cert_renew(const char *certificate, const struct cert *issuer,
-                 int64_t valid_s, char **error)
-{
-    return cert_add_hosts(certificate, issuer, valid_s, NULL, 0, error);
-}
-
 char *cert_add_hosts(const char *certificate, const struct cert *issuer,
                      int64_t valid_s, const char *const *hosts, size_t n,
                      char **error)

@@ -68,10 +68,9 @@ bool cert_create(const struct cert_request *request, const struct cert *issuer,
  * free, or NULL with *error set. issuer must have signed the old one; a
  * self-signed certificate is its own issuer. If the issuer's certificate is
  * followed by those of CAs that it replaces, one of these may have signed it.
+ * The n hosts, which may be none, are added to the names. Each must pass
+ * cert_is_host().
  */
-char *cert_renew(const char *certificate, const struct cert *issuer,
-                 int64_t valid_s, char **error);
-/* Like cert_renew(), but adds n hosts. Each must pass cert_is_host(). */
 char *cert_add_hosts(const char *certificate, const struct cert *issuer,
                      int64_t valid_s, const char *const *hosts, size_t n,
                      char **error);

@@ -169,7 +169,8 @@ TEST(renewed_certificate_has_the_same_key_and_names)
     struct cert_info before, after;
     char *error = NULL;
 
-    new.certificate = cert_renew(old.certificate, &ca, 20 * DAY_S, &error);
+    new.certificate =
+        cert_add_hosts(old.certificate, &ca, 20 * DAY_S, NULL, 0, &error);
     ck_assert_msg(new.certificate != NULL, "%s", error);
     ck_assert_int_eq(
         verify(new.certificate, ca.certificate, X509_PURPOSE_SSL_SERVER),
@@ -191,7 +192,8 @@ TEST(certificates_outlive_the_renewal_of_their_ca)
 {
     struct cert ca = create_ca(), client = create_client(&ca, DAY_S);
     char *error = NULL;
-    char *renewed = cert_renew(ca.certificate, &ca, 200 * DAY_S, &error);
+    char *renewed =
+        cert_add_hosts(ca.certificate, &ca, 200 * DAY_S, NULL, 0, &error);
 
     ck_assert_msg(renewed != NULL, "%s", error);
     ck_assert_int_eq(
@@ -208,7 +210,8 @@ TEST(certificate_of_another_ca_is_not_renewed)
     struct cert client = create_client(&ca, DAY_S);
     char *error = NULL;
 
-    ck_assert_ptr_null(cert_renew(client.certificate, &other, DAY_S, &error));
+    ck_assert_ptr_null(
+        cert_add_hosts(client.certificate, &other, DAY_S, NULL, 0, &error));
     ck_assert_str_eq(error, "the certificate was signed by another issuer");
     free(error);
     cert_release(&client);
