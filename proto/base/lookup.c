@@ -43,11 +43,10 @@ static void let_go(struct lookup *l)
 static void *run(void *context)
 {
     struct lookup *l = context;
-    uint64_t one = 1;
 
     l->error = net_resolve(l->address, NET_CONNECT, &l->result);
     atomic_store(&l->ready, true);
-    if (write(l->event_fd, &one, sizeof(one)) < 0) {
+    if (eventfd_write(l->event_fd, 1) != 0) {
         abort(); /* adding 1 to an eventfd cannot fail */
     }
     let_go(l);
@@ -75,21 +74,15 @@ static void on_rung(evutil_socket_t fd, short what, void *context)
 /* Returns false if the system cannot create another thread. */
 static bool start_thread(struct lookup *l)
 {
-    pthread_attr_t attributes;
     pthread_t thread;
-    bool good;
 
-    if (pthread_attr_init(&attributes) != 0) {
+    atomic_store(&l->references, 2);
+    if (pthread_create(&thread, NULL, run, l) != 0) {
+        atomic_store(&l->references, 1);
         return false;
     }
-    (void)pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);
-    atomic_store(&l->references, 2);
-    good = pthread_create(&thread, &attributes, run, l) == 0;
-    pthread_attr_destroy(&attributes);
-    if (!good) {
-        atomic_store(&l->references, 1);
-    }
-    return good;
+    (void)pthread_detach(thread);
+    return true;
 }
 
 struct lookup *lookup_start(struct event_base *base, const char *address,
