@@ -214,7 +214,6 @@ static void installed(void *context)
 {
     struct incoming *in = context;
     struct snapshots *s = in->owner;
-    uint64_t start_us = clock_us(), held_us;
 
     in->busy = false;
     if (s->stopping) {
@@ -231,10 +230,6 @@ static void installed(void *context)
     }
     statedb_installed(s->parts.statedb);
     node_restore_end(s->parts.node, true, in->loaded);
-    held_us = clock_us() - start_us;
-    if (held_us > s->figures.install_us_max) {
-        s->figures.install_us_max = held_us;
-    }
     s->figures.installed++;
     log_line(LOG_INFO,
              "installed a snapshot from member %" PRIx64 ": entry %" PRIu64

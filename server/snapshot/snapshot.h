@@ -106,8 +106,6 @@ struct snapshots_figures {
     uint64_t resumed;   /* snapshots received from an offset above 0 */
     uint64_t backups;   /* complete backups sent to clients */
     time_t backup_time; /* when the newest backup was completed */
-    /* The longest time that an installation has blocked the main thread. */
-    uint64_t install_us_max;
 };
 void snapshots_get_figures(const struct snapshots *s,
                            struct snapshots_figures *f);
