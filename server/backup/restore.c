@@ -136,8 +136,7 @@ char *restored_read(struct restored *r, const char *data_dir)
     struct statedb *db = NULL;
     uint64_t cluster_id;
 
-    if (statedb_read_ids(path, NULL, &cluster_id, &r->member_id) !=
-            STATEDB_OK ||
+    if (statedb_read_ids(path, &cluster_id, &r->member_id) != STATEDB_OK ||
         statedb_open(path, NULL, cluster_id, r->member_id, &db, why,
                      sizeof(why)) != STATEDB_OK ||
         statedb_get_log_start(db, &start) != STATEDB_OK ||

@@ -317,11 +317,7 @@ enum statedb_status statedb_verify(sqlite3 *connection, char *error,
         st = statedb_check_all(db);
     }
     snprintf(error, error_size, "%s", db->error);
-    for (int i = 0; i < Q_COUNT; i++) {
-        (void)sqlite3_finalize(db->q[i]); /* only repeats old errors */
-    }
-    buffer_release(&db->value);
-    free(db->path);
-    free(db);
+    db->writer = NULL; /* The caller closes its connection. */
+    statedb_close(db);
     return st;
 }

@@ -8,13 +8,11 @@
 #include <stdlib.h>
 
 /* Open only the writer of an existing file, and verify the table state. */
-static enum statedb_status open_writer(struct statedb *db, const char *path,
-                                       const char *vfs)
+static enum statedb_status open_writer(struct statedb *db, const char *path)
 {
     enum statedb_status st;
 
     db->path = mem_strdup(path);
-    db->vfs = vfs;
     st = statedb_open_writer(db, false);
     if (st == STATEDB_OK) {
         st = statedb_configure(db);
@@ -53,7 +51,7 @@ enum statedb_status statedb_adopt(const char *path, uint64_t member_id,
                                   char *error, size_t error_size)
 {
     struct statedb *db = mem_alloc(1, sizeof(*db));
-    enum statedb_status st = open_writer(db, path, NULL);
+    enum statedb_status st = open_writer(db, path);
 
     if (st == STATEDB_OK &&
         !change_owner(db, member_id, index, configuration)) {
@@ -68,7 +66,7 @@ enum statedb_status statedb_set_cluster(const char *path, uint64_t cluster_id,
                                         char *error, size_t error_size)
 {
     struct statedb *db = mem_alloc(1, sizeof(*db));
-    enum statedb_status st = open_writer(db, path, NULL);
+    enum statedb_status st = open_writer(db, path);
     char *sql = mem_printf("UPDATE state SET cluster_id = '%016llx'",
                            (unsigned long long)cluster_id);
 
@@ -82,11 +80,11 @@ enum statedb_status statedb_set_cluster(const char *path, uint64_t cluster_id,
     return st;
 }
 
-enum statedb_status statedb_read_ids(const char *path, const char *vfs,
-                                     uint64_t *cluster_id, uint64_t *member_id)
+enum statedb_status statedb_read_ids(const char *path, uint64_t *cluster_id,
+                                     uint64_t *member_id)
 {
     struct statedb *db = mem_alloc(1, sizeof(*db));
-    enum statedb_status st = open_writer(db, path, vfs);
+    enum statedb_status st = open_writer(db, path);
 
     if (st == STATEDB_OK) {
         *cluster_id = db->origin.cluster_id;

@@ -123,8 +123,8 @@ enum statedb_status statedb_set_cluster(const char *path, uint64_t cluster_id,
  * Read the cluster id and member id of a closed file. Returns STATEDB_CORRUPT
  * if they are missing or damaged.
  */
-enum statedb_status statedb_read_ids(const char *path, const char *vfs,
-                                     uint64_t *cluster_id, uint64_t *member_id);
+enum statedb_status statedb_read_ids(const char *path, uint64_t *cluster_id,
+                                     uint64_t *member_id);
 
 /*
  * Check all rows of a file against their checksums. The file may belong to any
