@@ -203,3 +203,14 @@ bool connections_report_memory(struct rejections *r, const char *address,
     line->reported_ms = now_ms;
     return true;
 }
+
+void connections_log_rejected(void *rejections, const char *client,
+                              const char *reason)
+{
+    char text[512];
+
+    if (connections_report_rejected(rejections, client, reason, clock_ms(),
+                                    text, sizeof(text))) {
+        log_line(LOG_WARN, "%s", text);
+    }
+}

@@ -66,4 +66,9 @@ bool connections_report_rejected(struct rejections *r, const char *client,
 bool connections_report_memory(struct rejections *r, const char *address,
                                uint64_t now_ms);
 
+/* The callback for rpc_server_on_rejected(): logs what
+ * connections_report_rejected() reports. The context is a struct rejections. */
+void connections_log_rejected(void *rejections, const char *client,
+                              const char *reason);
+
 #endif

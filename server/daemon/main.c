@@ -222,17 +222,6 @@ static bool is_exposed_to_clients(const struct options *o, bool only_http)
            is_exposed(o->listen_client_http_urls, only_http);
 }
 
-static void on_rejected(void *context, const char *client, const char *reason)
-{
-    struct pawld *p = context;
-    char text[512];
-
-    if (connections_report_rejected(&p->rejected, client, reason, clock_ms(),
-                                    text, sizeof(text))) {
-        log_line(LOG_WARN, "%s", text);
-    }
-}
-
 static void on_refused(void *context, const char *client, const char *text)
 {
     struct pawld *p = context;
@@ -319,14 +308,14 @@ static void listen_to_clients(struct pawld *p)
     rpc_server_set_refused(p->clients, on_refused, p);
     rpc_server_on_slow(p->clients, p->options.slow_request_ms, on_slow, p);
     p->tls = tlsoptions_load(&p->options);
-    rpc_server_on_rejected(p->clients, on_rejected, p);
+    rpc_server_on_rejected(p->clients, connections_log_rejected, &p->rejected);
     listen_on(p, p->clients, p->options.listen_client_urls,
               "listen-client-urls");
     listen_on(p, p->clients, p->options.listen_client_http_urls,
               "listen-client-http-urls");
     /* The metrics port gets no gRPC methods, so it serves only HTTP pages. */
     p->metrics = rpc_server_new(p->loop, &limits);
-    rpc_server_on_rejected(p->metrics, on_rejected, p);
+    rpc_server_on_rejected(p->metrics, connections_log_rejected, &p->rejected);
     listen_on(p, p->metrics, p->options.listen_metrics_urls,
               "listen-metrics-urls");
     /* Warn of certificates now, because the start may wait for ever. */
@@ -354,7 +343,7 @@ static void listen_to_members(struct pawld *p)
         deadline_scaled_ms(limits.handshake_ms, p->options.election_ms);
     p->members = rpc_server_new(p->loop, &limits);
     rpc_server_set_refused(p->members, on_refused, p);
-    rpc_server_on_rejected(p->members, on_rejected, p);
+    rpc_server_on_rejected(p->members, connections_log_rejected, &p->rejected);
     listen_on(p, p->members, p->options.listen_peer_urls, "listen-peer-urls");
 }
 

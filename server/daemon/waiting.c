@@ -92,17 +92,6 @@ static const char *refusal_text(struct rpc_call *c, const char *path)
                         startup_text().text);
 }
 
-static void on_rejected(void *context, const char *client, const char *reason)
-{
-    struct waiting *w = context;
-    char text[512];
-
-    if (connections_report_rejected(&w->rejected, client, reason, clock_ms(),
-                                    text, sizeof(text))) {
-        log_line(LOG_WARN, "%s", text);
-    }
-}
-
 /* ---- the thread ---------------------------------------------------------- */
 
 static void log_progress(struct waiting *w)
@@ -209,7 +198,7 @@ static void take_over(struct waiting *w, size_t i,
     struct rpc_server *s = rpc_server_new(w->loop, limits);
 
     rpc_server_set_starting(s, refusal_text);
-    rpc_server_on_rejected(s, on_rejected, w);
+    rpc_server_on_rejected(s, connections_log_rejected, &w->rejected);
     rpc_server_share_ports(s, port->server);
     rpc_server_set_accepting(s, false);
     rpc_server_set_accepting(port->server, false);
