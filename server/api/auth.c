@@ -18,11 +18,6 @@
  * limit. */
 #define NAME_BYTES_MAX 32768
 
-static const struct auth *auth_of(const struct rpc_call *c)
-{
-    return applier_auth(service_of(c)->applier);
-}
-
 /* ---- marks for the age of tokens ----------------------------------------- */
 
 void logins_init(struct logins *l, struct service *s)
@@ -279,7 +274,7 @@ static void log_wrong_password(const struct password_call *p)
     struct logins *l = service_state(p->call);
     const char *reason = "it logs in as an unknown user";
 
-    if (auth_find_user(auth_of(p->call), p->who.user) != NULL) {
+    if (auth_find_user(service_auth(p->call), p->who.user) != NULL) {
         reason = arena_printf(rpc_call_arena(p->call),
                               "wrong password for user %.64s", p->who.user);
     }
@@ -289,7 +284,7 @@ static void log_wrong_password(const struct password_call *p)
 static void check_password(void *context, const char *hash)
 {
     const struct password_call *p = context;
-    const struct auth *a = auth_of(p->call);
+    const struct auth *a = service_auth(p->call);
     enum status st = p->refusal;
 
     rpc_call_set_context(p->call, NULL);
@@ -323,7 +318,7 @@ static void serve_authenticate(struct rpc_call *c, const void *m)
 {
     const struct logins *l = service_state(c);
     const Etcdserverpb__AuthenticateRequest *rq = m;
-    const struct auth *a = auth_of(c);
+    const struct auth *a = service_auth(c);
     const struct auth_user *u = auth_find_user(a, rq->name);
     const struct password_login login = {rpc_call_peer(c), rq->name};
     struct password_call *p = arena_alloc(rpc_call_arena(c), sizeof(*p));
@@ -349,7 +344,7 @@ static void serve_authenticate(struct rpc_call *c, const void *m)
 
 static void serve_status(struct rpc_call *c, const void *m)
 {
-    const struct auth *a = auth_of(c);
+    const struct auth *a = service_auth(c);
     Etcdserverpb__AuthStatusResponse rs =
         ETCDSERVERPB__AUTH_STATUS_RESPONSE__INIT;
 
@@ -364,7 +359,7 @@ static void serve_status(struct rpc_call *c, const void *m)
  * their own roles. Returns false if it has ended the call with an error. */
 static bool may_see(struct rpc_call *c, const char *user, const char *role)
 {
-    const struct auth *a = auth_of(c);
+    const struct auth *a = service_auth(c);
     const struct auth_user *u;
     struct auth_subject who = caller_subject(c);
     enum status st = auth_check_root(a, who);
@@ -385,7 +380,7 @@ static bool may_see(struct rpc_call *c, const char *user, const char *role)
 static void serve_user_get(struct rpc_call *c, const void *m)
 {
     const char *name = ((const Etcdserverpb__AuthUserGetRequest *)m)->name;
-    const struct auth_user *u = auth_find_user(auth_of(c), name);
+    const struct auth_user *u = auth_find_user(service_auth(c), name);
     Etcdserverpb__AuthUserGetResponse rs =
         ETCDSERVERPB__AUTH_USER_GET_RESPONSE__INIT;
 
@@ -406,7 +401,7 @@ static void serve_user_list(struct rpc_call *c, const void *m)
 {
     Etcdserverpb__AuthUserListResponse rs =
         ETCDSERVERPB__AUTH_USER_LIST_RESPONSE__INIT;
-    const struct auth_user *users = auth_users(auth_of(c), &rs.n_users);
+    const struct auth_user *users = auth_users(service_auth(c), &rs.n_users);
 
     (void)m; /* has no fields */
     if (!may_see(c, NULL, NULL)) {
@@ -425,7 +420,7 @@ static void serve_role_get(struct rpc_call *c, const void *m)
     static const struct auth_permission everything = {
         {NULL, 0}, {(const uint8_t *)"", 1}, AUTH_READ | AUTH_WRITE};
     const char *name = ((const Etcdserverpb__AuthRoleGetRequest *)m)->role;
-    const struct auth_role *r = auth_find_role(auth_of(c), name);
+    const struct auth_role *r = auth_find_role(service_auth(c), name);
     Etcdserverpb__AuthRoleGetResponse rs =
         ETCDSERVERPB__AUTH_ROLE_GET_RESPONSE__INIT;
     const struct auth_permission *list;
@@ -451,7 +446,7 @@ static void serve_role_list(struct rpc_call *c, const void *m)
 {
     Etcdserverpb__AuthRoleListResponse rs =
         ETCDSERVERPB__AUTH_ROLE_LIST_RESPONSE__INIT;
-    const struct auth_role *roles = auth_roles(auth_of(c), &rs.n_roles);
+    const struct auth_role *roles = auth_roles(service_auth(c), &rs.n_roles);
 
     (void)m; /* has no fields */
     if (!may_see(c, NULL, NULL)) {

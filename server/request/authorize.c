@@ -179,7 +179,7 @@ static void explain_denial(struct rpc_call *c, const ProtobufCMessage *m)
     struct denial d = {c, "do this: it needs the role root"};
     const char *name = arena_printable(arena, slice_of_text(user));
 
-    if (auth_find_user(applier_auth(service_of(c)->applier), user) == NULL) {
+    if (auth_find_user(service_auth(c), user) == NULL) {
         rpc_call_set_detail(
             c, arena_printf(arena, "there is no user \"%s\"", name));
         return;

@@ -12,18 +12,14 @@
 
 #define REFUSED_LOG_MS 60000
 
-static const struct auth *auth_of(const struct rpc_call *c)
-{
-    return applier_auth(service_of(c)->applier);
-}
-
 static enum status find_user_of_token(struct rpc_call *c, struct arena *arena,
                                       struct auth_subject *who)
 {
     const struct service *s = service_of(c);
 
-    return tokens_identify(s->tokens, auth_of(c), caller_of(c)->metadata.token,
-                           caller_token_time(s), arena, who);
+    return tokens_identify(s->tokens, service_auth(c),
+                           caller_of(c)->metadata.token, caller_token_time(s),
+                           arena, who);
 }
 
 struct caller *caller_of(struct rpc_call *c)
@@ -45,7 +41,7 @@ struct caller *caller_identify(struct rpc_call *c)
     struct caller *g = caller_of(c);
     const char *name;
 
-    if (g->is_identified || !auth_is_enabled(auth_of(c))) {
+    if (g->is_identified || !auth_is_enabled(service_auth(c))) {
         return g;
     }
     name = rpc_call_tls_name(c);
@@ -56,7 +52,7 @@ struct caller *caller_identify(struct rpc_call *c)
         g->identity = find_user_of_token(c, rpc_call_arena(c), &g->who);
     } else if (name != NULL && name[0] != '\0') {
         g->who.user = arena_copy(rpc_call_arena(c), name, strlen(name) + 1);
-        g->who.revision = auth_revision(auth_of(c));
+        g->who.revision = auth_revision(service_auth(c));
     }
     if (g->identity == ST_OK && g->who.user != NULL) {
         rpc_call_set_user(c, g->who.user);
@@ -66,8 +62,8 @@ struct caller *caller_identify(struct rpc_call *c)
 
 struct auth_subject caller_subject(struct rpc_call *c)
 {
-    return auth_is_enabled(auth_of(c)) ? caller_identify(c)->who
-                                       : (struct auth_subject){0};
+    return auth_is_enabled(service_auth(c)) ? caller_identify(c)->who
+                                            : (struct auth_subject){0};
 }
 
 enum status caller_check(struct rpc_call *c, const ProtobufCMessage *m)
@@ -82,8 +78,9 @@ enum status caller_check(struct rpc_call *c, const ProtobufCMessage *m)
 
 enum status caller_permits(struct rpc_call *c)
 {
-    return auth_is_enabled(auth_of(c)) ? caller_check(c, rpc_call_request(c))
-                                       : ST_OK;
+    return auth_is_enabled(service_auth(c))
+               ? caller_check(c, rpc_call_request(c))
+               : ST_OK;
 }
 
 enum status caller_may_read(struct rpc_call *c, struct slice key,
@@ -91,12 +88,12 @@ enum status caller_may_read(struct rpc_call *c, struct slice key,
 {
     const struct caller *g = caller_identify(c);
 
-    if (!auth_is_enabled(auth_of(c))) {
+    if (!auth_is_enabled(service_auth(c))) {
         return ST_OK;
     }
     return g->identity != ST_OK
                ? g->identity
-               : auth_check(auth_of(c), g->who, key, range_end, AUTH_READ);
+               : auth_check(service_auth(c), g->who, key, range_end, AUTH_READ);
 }
 
 enum status caller_check_token(struct rpc_call *c)
@@ -106,7 +103,7 @@ enum status caller_check_token(struct rpc_call *c)
     enum status st = ST_OK;
 
     arena_init(&arena);
-    if (auth_is_enabled(auth_of(c)) && caller_of(c)->metadata.has_token) {
+    if (auth_is_enabled(service_auth(c)) && caller_of(c)->metadata.has_token) {
         st = find_user_of_token(c, &arena, &who);
     }
     arena_release(&arena);

@@ -115,6 +115,12 @@ static inline void *service_state(const struct rpc_call *c)
     return ((struct service_binding *)rpc_call_service(c))->state;
 }
 
+/* The users and roles of the member that serves the call. */
+static inline const struct auth *service_auth(const struct rpc_call *c)
+{
+    return applier_auth(service_of(c)->applier);
+}
+
 /* ---- the condition of this member ---------------------------------------- */
 
 /* Returns NULL if this member is not in the configuration (yet). */
