@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "proto/base/text.h"
+
 void grpc_put_prefix(uint8_t *out, size_t message_bytes)
 {
     ASSERT(message_bytes <= UINT32_MAX);
@@ -47,16 +49,11 @@ static uint64_t unit_ns(uint8_t unit)
 
 bool grpc_parse_timeout(struct slice text, uint64_t *ms)
 {
-    uint64_t n = 0, ns;
+    uint64_t n, ns;
 
-    if (text.size < 2 || text.size > 9) {
+    if (text.size < 2 || text.size > 9 ||
+        !text_to_number((struct slice){text.data, text.size - 1}, 10, &n)) {
         return false;
-    }
-    for (size_t i = 0; i < text.size - 1; i++) {
-        if (text.data[i] < '0' || text.data[i] > '9') {
-            return false;
-        }
-        n = 10 * n + (uint64_t)(text.data[i] - '0');
     }
     ns = unit_ns(text.data[text.size - 1]);
     if (ns == 0) {

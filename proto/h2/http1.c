@@ -210,19 +210,17 @@ static const parser_settings settings = {
 static void refuse(struct h2 *c, const char *status)
 {
     struct http1 *h = c->http1;
-    char text[192];
 
     if (h->stream != NULL) {
         h2_close_stream(h->stream, H2_LOST);
         h->stream = NULL;
     }
     if (!h->has_started) {
-        snprintf(text, sizeof(text),
-                 "HTTP/1.1 %s\r\nContent-Type: text/plain; charset=utf-8\r\n"
-                 "Content-Length: %zu\r\nConnection: close\r\n\r\n%s\n",
-                 status, strlen(status) + 1, status);
         h->head.size = 0;
-        text_add(&h->head, text);
+        text_printf(&h->head,
+                    "HTTP/1.1 %s\r\nContent-Type: text/plain; charset=utf-8\r\n"
+                    "Content-Length: %zu\r\nConnection: close\r\n\r\n%s\n",
+                    status, strlen(status) + 1, status);
     }
     c->closing = true;
     h2_mark_dirty(c);
