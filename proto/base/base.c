@@ -155,6 +155,20 @@ size_t pack_varint(uint8_t *to, uint64_t value)
     return n;
 }
 
+bool unpack_varint(const uint8_t *data, size_t *at, size_t end, uint64_t *value)
+{
+    *value = 0;
+    for (unsigned shift = 0; shift < 64 && *at < end; shift += 7) {
+        uint8_t byte = data[(*at)++];
+
+        *value |= (uint64_t)(byte & 0x7f) << shift;
+        if (byte < 0x80) {
+            return true;
+        }
+    }
+    return false;
+}
+
 uint64_t clock_us(void)
 {
     struct timespec ts;

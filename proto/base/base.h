@@ -66,6 +66,10 @@ void buffer_release(struct buffer *b);
 /* Encode a number as a protobuf varint. Returns the number of bytes. */
 #define VARINT_BYTES_MAX 10
 size_t pack_varint(uint8_t *to, uint64_t value);
+/* Decode the varint at data[*at], and advance *at. Returns false if the varint
+ * is too long, or does not end before data[end]. */
+bool unpack_varint(const uint8_t *data, size_t *at, size_t end,
+                   uint64_t *value);
 
 /* CLOCK_MONOTONIC. Only the expiry of tokens (server/login/) depends on the
  * wall clock. */

@@ -92,25 +92,6 @@ static void write_number(struct buffer *text, const ProtobufCFieldDescriptor *f,
 
 /* ---- the packed form ----------------------------------------------------- */
 
-/*
- * Returns false if the varint is malformed. pawl packs these messages itself,
- * but this code does not rely on that.
- */
-static bool take_varint(const uint8_t *message, size_t *at, size_t end,
-                        uint64_t *value)
-{
-    *value = 0;
-    for (unsigned shift = 0; shift < 64 && *at < end; shift += 7) {
-        uint8_t byte = message[(*at)++];
-
-        *value |= (uint64_t)(byte & 0x7f) << shift;
-        if (byte < 0x80) {
-            return true;
-        }
-    }
-    return false;
-}
-
 struct field {
     const ProtobufCFieldDescriptor *type; /* NULL: unknown */
     unsigned wire_type;
@@ -123,7 +104,7 @@ static bool take_field(struct json_writer *w, const uint8_t *message,
 {
     uint64_t tag, size;
 
-    if (!take_varint(message, &w->at, level->end, &tag)) {
+    if (!unpack_varint(message, &w->at, level->end, &tag)) {
         return false;
     }
     f->wire_type = (unsigned)(tag & 7);
@@ -131,9 +112,9 @@ static bool take_field(struct json_writer *w, const uint8_t *message,
                                                       (unsigned)(tag >> 3));
     switch (f->wire_type) {
     case 0:
-        return take_varint(message, &w->at, level->end, &f->value);
+        return unpack_varint(message, &w->at, level->end, &f->value);
     case 2:
-        if (!take_varint(message, &w->at, level->end, &size) ||
+        if (!unpack_varint(message, &w->at, level->end, &size) ||
             size > level->end - w->at) {
             return false;
         }
@@ -206,7 +187,7 @@ static void write_packed(struct json_level *level, const struct field *f,
     uint64_t value;
 
     while (at < f->bytes.size &&
-           take_varint(f->bytes.data, &at, f->bytes.size, &value)) {
+           unpack_varint(f->bytes.data, &at, f->bytes.size, &value)) {
         write_name(level, f->type, text);
         write_number(text, f->type, value);
     }

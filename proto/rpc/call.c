@@ -380,33 +380,19 @@ void call_receive(struct rpc_call *c, const uint8_t *data, size_t size)
 
 #define DEPTH_MAX 100 /* the deepest nesting of messages */
 
-/* Returns false if the varint is malformed. */
-static bool take_varint(const uint8_t **at, const uint8_t *end, uint64_t *value)
-{
-    *value = 0;
-    for (unsigned shift = 0; shift < 64 && *at < end; shift += 7) {
-        uint8_t byte = *(*at)++;
-
-        *value |= (uint64_t)(byte & 0x7f) << shift;
-        if (byte < 0x80) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /*
  * Skip a field that is not length-delimited. Returns false if it is malformed.
  */
-static bool skip_scalar(const uint8_t **at, const uint8_t *end, unsigned wire)
+static bool skip_scalar(const uint8_t *data, size_t *at, size_t end,
+                        unsigned wire)
 {
     uint64_t value;
     size_t size = wire == 1 ? 8 : 4;
 
     if (wire == 0) {
-        return take_varint(at, end, &value);
+        return unpack_varint(data, at, end, &value);
     }
-    if ((wire != 1 && wire != 5) || (size_t)(end - *at) < size) {
+    if ((wire != 1 && wire != 5) || end - *at < size) {
         return false;
     }
     *at += size;
@@ -423,14 +409,13 @@ bool message_is_sane(const ProtobufCMessageDescriptor *type,
 {
     struct {
         const ProtobufCMessageDescriptor *type;
-        const uint8_t *end;
+        size_t end;
     } stack[DEPTH_MAX];
-    size_t depth = 0;
-    const uint8_t *at = data;
+    size_t depth = 0, at = 0;
     uint64_t tag, length;
 
     stack[0].type = type;
-    stack[0].end = data + size;
+    stack[0].end = size;
     for (;;) {
         const ProtobufCFieldDescriptor *f;
 
@@ -439,20 +424,21 @@ bool message_is_sane(const ProtobufCMessageDescriptor *type,
                 return true;
             }
         }
-        if (!take_varint(&at, stack[depth].end, &tag)) {
+        if (!unpack_varint(data, &at, stack[depth].end, &tag)) {
             return true;
         }
         if (tag >> 3 == 0) {
             return false;
         }
         if ((tag & 7) != 2) {
-            if (!skip_scalar(&at, stack[depth].end, (unsigned)(tag & 7))) {
+            if (!skip_scalar(data, &at, stack[depth].end,
+                             (unsigned)(tag & 7))) {
                 return true;
             }
             continue;
         }
-        if (!take_varint(&at, stack[depth].end, &length) ||
-            length > (uint64_t)(stack[depth].end - at)) {
+        if (!unpack_varint(data, &at, stack[depth].end, &length) ||
+            length > stack[depth].end - at) {
             return true;
         }
         f = protobuf_c_message_descriptor_get_field(stack[depth].type,
