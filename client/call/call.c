@@ -248,12 +248,8 @@ static bool back_off(struct call *c, enum step step, bool wait)
     if (remaining < least || !has_attempts_left(c, step)) {
         return false;
     }
-    if (least < remaining / 2) {
-        least = remaining / 2;
-    }
-    if (delay > remaining - least) {
-        delay = remaining - least;
-    }
+    least = MAX(least, remaining / 2);
+    delay = MIN(delay, remaining - least);
     if (n > 1) {
         c->endpoint =
             breaker_choose(c->p->breakers, n, c->endpoint, clock_ms());

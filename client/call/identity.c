@@ -63,9 +63,7 @@ static void run_probes(struct pawl *p, struct probe *probes)
 {
     static const struct rpc_call_events events = {on_message, on_close};
     Etcdserverpb__AuthStatusRequest m = ETCDSERVERPB__AUTH_STATUS_REQUEST__INIT;
-    uint64_t timeout_ms = p->connect_timeout_ms < p->call_timeout_ms
-                              ? p->connect_timeout_ms
-                              : p->call_timeout_ms;
+    uint64_t timeout_ms = MIN(p->connect_timeout_ms, p->call_timeout_ms);
 
     for (size_t i = 0; i < p->endpoints.n; i++) {
         struct rpc_call *rpc = rpc_call_start(

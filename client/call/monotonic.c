@@ -71,7 +71,7 @@ void monotonic_prepare(const struct pawl *p, const struct pawl_get_options *o,
         return;
     }
     snprintf(m->revision, sizeof(m->revision), "%" PRId64,
-             revision > o->min_revision ? revision : o->min_revision);
+             MAX(revision, o->min_revision));
     snprintf(m->cluster_id, sizeof(m->cluster_id), "%" PRIx64, cluster_id);
     m->items[0] =
         (struct rpc_metadata){"pawl-min-revision", slice_of_text(m->revision)};

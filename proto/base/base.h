@@ -17,6 +17,12 @@
 /* An invariant of the code. Never for input from a peer or client. */
 #define ASSERT(claim) assert(claim)
 
+/* These may evaluate an argument twice. <sys/param.h> has the same two. */
+#ifndef MIN
+#define MIN(a, b) (((a) < (b)) ? (a) : (b))
+#define MAX(a, b) (((a) > (b)) ? (a) : (b))
+#endif
+
 #define ARRAY_LENGTH(a) (sizeof(a) / sizeof((a)[0]))
 /* The struct of this type that has *pointer as its member. */
 #define CONTAINER_OF(pointer, type, member)                                    \

@@ -8,11 +8,6 @@
 
 #include "proto/base/base.h"
 
-static size_t smaller(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
-
 /*
  * Levenshtein distance: row[k] is the distance between the part of a that was
  * read so far and the first k characters of b.
@@ -32,7 +27,7 @@ size_t distance_between(const char *a, const char *b)
             size_t replaced = diagonal + (*a != b[k - 1]);
 
             diagonal = row[k];
-            row[k] = smaller(replaced, smaller(row[k], row[k - 1]) + 1);
+            row[k] = MIN(replaced, MIN(row[k], row[k - 1]) + 1);
         }
     }
     distance = row[size];

@@ -81,9 +81,7 @@ size_t grpc_format_timeout(char *out, uint64_t ms)
         i++;
     }
     n = ms / units[i].ms + (ms % units[i].ms != 0);
-    if (n > 99999999) {
-        n = 99999999;
-    }
+    n = MIN(n, 99999999);
     size =
         snprintf(out, GRPC_TIMEOUT_BYTES, "%u%c", (unsigned)n, units[i].unit);
     return (size_t)size;

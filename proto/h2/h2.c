@@ -256,9 +256,7 @@ static void receive_first(struct h2 *c, const uint8_t *data, size_t size)
     size_t seen = c->preface_seen;
     size_t n = PREFACE_BYTES - seen;
 
-    if (n > size) {
-        n = size;
-    }
+    n = MIN(n, size);
     if (memcmp(data, &preface[seen], n) != 0) {
         if (seen > 0 || looks_like_http1(data, size)) {
             receive_http1(c, seen, data, size);

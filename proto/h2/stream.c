@@ -39,11 +39,6 @@ void h2_add_stream(struct h2 *c, struct h2_stream *s, int32_t id)
     }
 }
 
-static size_t min_size(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
-
 size_t h2_stream_queued(const struct h2_stream *s)
 {
     return s->out.size - s->out_start + s->part_bytes;
@@ -88,8 +83,8 @@ static void keep_idle_buffer(struct h2_stream *s)
 static size_t consume_part(struct h2_stream *s, size_t size)
 {
     struct h2_part *p = s->parts;
-    size_t own = min_size(p->before, size);
-    size_t n = min_size(p->bytes.size, size - own);
+    size_t own = MIN(p->before, size);
+    size_t n = MIN(p->bytes.size, size - own);
 
     p->before -= own;
     s->before_parts -= own;
@@ -199,8 +194,8 @@ static void copy_with_parts(const struct h2_stream *s, uint8_t *to, size_t size)
 
     for (const struct h2_part *p = s->parts; p != NULL && size > 0;
          p = p->next) {
-        size_t before = min_size(p->before, size);
-        size_t n = min_size(p->bytes.size, size - before);
+        size_t before = MIN(p->before, size);
+        size_t n = MIN(p->bytes.size, size - before);
 
         memcpy(to, own, before);
         memcpy(to + before, p->bytes.data, n);
@@ -214,7 +209,7 @@ static void copy_with_parts(const struct h2_stream *s, uint8_t *to, size_t size)
 size_t h2_take_output(struct h2_stream *s, uint8_t *out, size_t size,
                       bool *more)
 {
-    size_t n = min_size(h2_stream_queued(s), size);
+    size_t n = MIN(h2_stream_queued(s), size);
 
     if (s->translate != NULL) {
         return s->translate(s, out, size, more);

@@ -614,8 +614,7 @@ static void start_reports(struct watch_stream *st)
         text_to_number(text, 10, &ms) && ms <= UINT32_MAX) {
         st->reports = looptimer_new(rpc_loop_base(st->owner->service->loop),
                                     report_stream, st);
-        looptimer_repeat(st->reports,
-                         ms > PROGRESS_MIN_MS ? ms : PROGRESS_MIN_MS);
+        looptimer_repeat(st->reports, MAX(ms, PROGRESS_MIN_MS));
     }
 }
 

@@ -38,9 +38,7 @@ void tasks_begin_round(struct tasks *ts)
 void tasks_spend(struct tasks *ts, size_t work)
 {
     ts->spent += work;
-    if (ts->spent > ts->spent_max) {
-        ts->spent_max = ts->spent;
-    }
+    ts->spent_max = MAX(ts->spent_max, ts->spent);
 }
 
 size_t tasks_work_left(const struct tasks *ts)

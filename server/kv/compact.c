@@ -89,9 +89,7 @@ void kv_load_compacted(struct kv *kv, int64_t revision)
 
 static void note_next_trim(struct kv *kv, int64_t revision)
 {
-    if (revision < kv->next_trim) {
-        kv->next_trim = revision;
-    }
+    kv->next_trim = MIN(kv->next_trim, revision);
 }
 
 void record_add_history(struct kv *kv, struct record *r)

@@ -685,8 +685,7 @@ static unsigned node_check(const struct index *ix, const struct index_node *n,
         if (!n->leaf) {
             const struct inner *in = inner_of_const(n);
             int64_t bound = in->bounds[i].created;
-            unsigned h = node_check(ix, in->child[i],
-                                    bound > created_min ? bound : created_min);
+            unsigned h = node_check(ix, in->child[i], MAX(bound, created_min));
 
             ASSERT(i == 0 || h == height);
             ASSERT(in->child[i]->item[0] == n->item[i]);

@@ -378,8 +378,7 @@ static bool is_blocked(struct waiter *w)
     if (!has_older_key(w, &pair)) {
         return false;
     }
-    buffer_append(blocker, pair.key.data,
-                  pair.key.size < size_max ? pair.key.size : size_max);
+    buffer_append(blocker, pair.key.data, MIN(pair.key.size, size_max));
     return true;
 }
 

@@ -309,9 +309,7 @@ static void begin(struct space *s)
         s->bytes = 0;
     }
     s->total_bytes = all_bytes;
-    if (s->bytes > all_bytes / RESERVE_DIVISOR) {
-        s->bytes = all_bytes / RESERVE_DIVISOR;
-    }
+    s->bytes = MIN(s->bytes, all_bytes / RESERVE_DIVISOR);
     if (s->bytes == 0) {
         if (access(s->path, F_OK) == 0 && open_file(s)) {
             empty_file(s); /* release the reserve of an earlier start */

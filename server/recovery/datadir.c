@@ -337,15 +337,10 @@ enum datadir_status datadir_repair_begin(struct datadir *d)
     return decide(d, inspect_salvage(d));
 }
 
-static raft_term higher_of(raft_term a, raft_term b)
-{
-    return a > b ? a : b;
-}
-
 enum datadir_status datadir_begin_next_term(struct datadir *d,
                                             struct store_content *log)
 {
-    raft_term term = higher_of(d->metadata.term, log->hard_state.term);
+    raft_term term = MAX(d->metadata.term, log->hard_state.term);
     struct raft_snapshot state;
 
     if (!inspect_log_has_applied(d, log)) {
@@ -362,9 +357,8 @@ enum datadir_status datadir_begin_next_term(struct datadir *d,
      * The term of the last entry counts too, because an entry or a snapshot may
      * reach the disk before its term does.
      */
-    term = higher_of(term, log->n_entries > 0
-                               ? log->entries[log->n_entries - 1].term
-                               : log->first_prev_term);
+    term = MAX(term, log->n_entries > 0 ? log->entries[log->n_entries - 1].term
+                                        : log->first_prev_term);
     log->abstain_term = 0;
     log->hard_state = (struct raft_hard_state){
         .term = term + 1,

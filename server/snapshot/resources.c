@@ -70,9 +70,7 @@ void snapshots_refill(struct snapshots *s)
 size_t snapshots_chunk_bytes(const struct snapshots *s, uint64_t left)
 {
     uint64_t burst = s->config.bytes_per_second / BURST_DIVISOR;
-    size_t most = s->config.window_bytes < SNAPSHOT_CHUNK_BYTES
-                      ? s->config.window_bytes
-                      : SNAPSHOT_CHUNK_BYTES;
+    size_t most = MIN(s->config.window_bytes, SNAPSHOT_CHUNK_BYTES);
 
     most = burst < most ? (size_t)burst + 1 : most;
     return left < most ? (size_t)left : most;

@@ -169,9 +169,7 @@ command_lease_checkpoint(struct applier *a,
         note_lease_time(a, 0, time_ms);
     }
     for (size_t i = 0; i < rq->n_ids; i++) {
-        uint64_t left_ms = rq->remaining[i] < LEASE_TIME_MAX_MS
-                               ? rq->remaining[i]
-                               : LEASE_TIME_MAX_MS;
+        uint64_t left_ms = MIN(rq->remaining[i], LEASE_TIME_MAX_MS);
 
         if (lease_granted_index(a->leases, rq->ids[i]) <= rq->applied_index) {
             record_end(a, rq->ids[i], left_ms != 0 ? time_ms + left_ms : 0);

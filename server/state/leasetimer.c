@@ -166,16 +166,6 @@ static uint64_t ttl_ms(const struct lease *l)
     return (uint64_t)l->ttl_s * 1000;
 }
 
-static uint64_t smaller(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
-static uint64_t larger(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 /*
  * Returns how soon remaining TTLs must be recorded: within a quarter of the
  * time for which leaders currently last. Then each term reduces the remaining
@@ -183,8 +173,8 @@ static uint64_t larger(uint64_t a, uint64_t b)
  */
 static uint64_t recording_ms(const struct leases *ls, uint64_t now_ms)
 {
-    return larger(larger(now_ms - ls->started_ms, ls->previous_ms) / 4,
-                  RECORDING_MS_MIN);
+    return MAX(MAX(now_ms - ls->started_ms, ls->previous_ms) / 4,
+               RECORDING_MS_MIN);
 }
 
 /*
@@ -196,9 +186,9 @@ static uint64_t recording_ms(const struct leases *ls, uint64_t now_ms)
 static uint64_t keepalive_wait_ms(const struct leases *ls,
                                   const struct lease *l, uint64_t now_ms)
 {
-    uint64_t ms = smaller(ttl_ms(l) / 3 * 2, recording_ms(ls, now_ms));
+    uint64_t ms = MIN(ttl_ms(l) / 3 * 2, recording_ms(ls, now_ms));
 
-    return l->was_renewed ? ms : smaller(ms, FIRST_KEEPALIVE_MS);
+    return l->was_renewed ? ms : MIN(ms, FIRST_KEEPALIVE_MS);
 }
 
 static void run_from(struct leases *ls, struct lease *l, uint64_t now_ms)
@@ -230,9 +220,9 @@ static void start_lease(struct leases *ls, struct lease *l, uint64_t now_ms,
             l->recorded_ms > ls->time_ms ? l->recorded_ms - ls->time_ms : 0;
     }
     l->end_ms = now_ms + left_ms + extra_ms;
-    l->due_ms = l->in_log ? l->end_ms
-                          : smaller(l->end_ms,
-                                    now_ms + keepalive_wait_ms(ls, l, now_ms));
+    l->due_ms = l->in_log
+                    ? l->end_ms
+                    : MIN(l->end_ms, now_ms + keepalive_wait_ms(ls, l, now_ms));
     heap_add(ls, l);
 }
 
@@ -304,7 +294,7 @@ void lease_expect_revoke(struct leases *ls, int64_t id, uint64_t index)
     struct lease *l = lease_find(ls, id);
 
     if (l != NULL) {
-        l->expected_revoke = larger(l->expected_revoke, index);
+        l->expected_revoke = MAX(l->expected_revoke, index);
     }
 }
 
@@ -370,7 +360,7 @@ void lease_expire_again(struct leases *ls, int64_t id, uint64_t due_ms)
     struct lease *l = lease_find(ls, id);
 
     if (l != NULL && ls->clock_runs && l->due_ms == NEVER) {
-        set_due(ls, l, larger(due_ms, l->end_ms));
+        set_due(ls, l, MAX(due_ms, l->end_ms));
     }
 }
 
@@ -419,7 +409,7 @@ bool leases_time_is_old(const struct leases *ls, uint64_t now_ms)
 {
     return ls->n_recorded > 0 &&
            leases_time_now(ls, now_ms) - ls->time_ms >=
-               smaller(TIME_STEP_MS, recording_ms(ls, now_ms));
+               MIN(TIME_STEP_MS, recording_ms(ls, now_ms));
 }
 
 /* ---- invariants ---------------------------------------------------------- */

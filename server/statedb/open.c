@@ -451,8 +451,7 @@ static enum statedb_status size_cache(struct statedb *db)
     int half = db->wal_pages / 2;
     char sql[64];
 
-    db->transaction_pages =
-        half > TRANSACTION_PAGES_MIN ? half : TRANSACTION_PAGES_MIN;
+    db->transaction_pages = MAX(half, TRANSACTION_PAGES_MIN);
     snprintf(sql, sizeof(sql), "PRAGMA cache_size = %d",
              db->transaction_pages / 2);
     return sql_execute(db->writer, sql) ? STATEDB_OK

@@ -191,7 +191,7 @@ static int ask_and_stop_reading(struct raw *r, size_t bytes)
  * address gets a share, and there is always some memory for the next one. */
 TEST(J5_client_that_does_not_read_leaves_memory_for_others)
 {
-    enum { N = 90, ADDRESSES = 3, MAX = 16000000 };
+    enum { N = 90, ADDRESSES = 3, LIMIT = 16000000 };
     static struct raw clients[N], other;
     struct rpc_limits limits = w.limits;
     struct rpc_figures f;
@@ -199,7 +199,7 @@ TEST(J5_client_that_does_not_read_leaves_memory_for_others)
     char name[CLIENT_NAME_BYTES];
 
     teardown();
-    memory.max = MAX;
+    memory.max = LIMIT;
     limits.memory = &memory;
     start(limits);
     raw_message(&body, "k", 1, 0);
@@ -211,14 +211,14 @@ TEST(J5_client_that_does_not_read_leaves_memory_for_others)
         queued[which] += status == -1;
         ck_assert(status == -1 || status == GRPC_RESOURCE_EXHAUSTED);
         rpc_server_get_figures(w.server, &f);
-        ck_assert_uint_le(f.memory_bytes, MAX);
+        ck_assert_uint_le(f.memory_bytes, LIMIT);
     }
     ck_assert_uint_ge(queued[0], 10); /* of the 30 that it asked for */
     ck_assert_uint_lt(queued[0], 30);
     ck_assert_uint_ge(queued[1], 5);
     ck_assert_uint_ge(queued[2], 2);
     ck_assert_uint_ge(f.over_share, N - queued[0] - queued[1] - queued[2]);
-    ck_assert_uint_gt(rpc_server_largest_memory(w.server, name), MAX / 4);
+    ck_assert_uint_gt(rpc_server_largest_memory(w.server, name), LIMIT / 4);
     ck_assert_str_eq(name, "127.0.0.2");
     raw_open_from(&other, &w, 2); /* a small response is always possible */
     ck_assert_int_eq(ask_and_stop_reading(&other, 1), GRPC_OK);

@@ -7,7 +7,7 @@
 
 #include "tests/suite.h"
 
-#define MAX 100
+#define LIMIT 100
 #define GREEDY "10.0.0.7:1000"
 
 static struct leases *leases;
@@ -28,7 +28,7 @@ static size_t grant_all(const char *user, const char *peer)
 {
     size_t n = 0;
 
-    while (leases_room(leases, MAX, user, peer) > 0) {
+    while (leases_room(leases, LIMIT, user, peer) > 0) {
         struct lease_claim *claim = leases_claim(leases, 1, user, peer);
 
         ck_assert_int_eq(lease_grant(leases, next_id, 60, 1), ST_OK);
@@ -41,23 +41,23 @@ static size_t grant_all(const char *user, const char *peer)
 
 TEST(J5_address_with_many_leases_leaves_some_for_others)
 {
-    ck_assert_uint_eq(grant_all(NULL, GREEDY), MAX / 2);
+    ck_assert_uint_eq(grant_all(NULL, GREEDY), LIMIT / 2);
     ck_assert_uint_eq(grant_all(NULL, "10.0.0.7:2000"), 0);
-    ck_assert_uint_eq(grant_all(NULL, "10.0.0.8:1000"), MAX / 4);
-    ck_assert_uint_ge(grant_all(NULL, "[2001:db8::1]:1000"), MAX / 8);
+    ck_assert_uint_eq(grant_all(NULL, "10.0.0.8:1000"), LIMIT / 4);
+    ck_assert_uint_ge(grant_all(NULL, "[2001:db8::1]:1000"), LIMIT / 8);
 }
 
 TEST(user_gets_one_share_for_all_its_addresses)
 {
-    ck_assert_uint_eq(grant_all("anna", "10.0.0.1:1"), MAX / 4);
+    ck_assert_uint_eq(grant_all("anna", "10.0.0.1:1"), LIMIT / 4);
     for (int i = 2; i < 20; i++) {
         char peer[32];
 
         snprintf(peer, sizeof(peer), "10.0.0.%d:1", i);
         (void)grant_all("anna", peer);
     }
-    ck_assert_uint_le(leases_count(leases), MAX / 2);
-    ck_assert_uint_ge(grant_all("rita", "10.0.0.1:1"), MAX / 8);
+    ck_assert_uint_le(leases_count(leases), LIMIT / 2);
+    ck_assert_uint_ge(grant_all("rita", "10.0.0.1:1"), LIMIT / 8);
 }
 
 TEST(ended_leases_do_not_count)
@@ -71,22 +71,22 @@ TEST(ended_leases_do_not_count)
 
 TEST(leases_of_other_members_leave_less_for_all)
 {
-    while (next_id <= MAX / 2) {
+    while (next_id <= LIMIT / 2) {
         ck_assert_int_eq(lease_grant(leases, next_id++, 60, 1), ST_OK);
     }
-    ck_assert_uint_eq(grant_all(NULL, GREEDY), MAX / 4);
+    ck_assert_uint_eq(grant_all(NULL, GREEDY), LIMIT / 4);
 }
 
 TEST(claim_counts_until_it_is_freed_or_canceled)
 {
     struct lease_claim *claim = leases_claim(leases, 10, NULL, GREEDY);
 
-    ck_assert_uint_eq(grant_all(NULL, GREEDY), MAX / 2 - 10);
+    ck_assert_uint_eq(grant_all(NULL, GREEDY), LIMIT / 2 - 10);
     lease_claim_free(claim);
-    ck_assert_uint_eq(leases_room(leases, MAX, NULL, GREEDY), 10);
+    ck_assert_uint_eq(leases_room(leases, LIMIT, NULL, GREEDY), 10);
     claim = leases_claim(leases, 10, NULL, GREEDY);
     leases_cancel_claims(leases);
-    ck_assert_uint_eq(leases_room(leases, MAX, NULL, GREEDY), 10);
+    ck_assert_uint_eq(leases_room(leases, LIMIT, NULL, GREEDY), 10);
     lease_claim_assign(claim, 1, 0);
     lease_claim_free(claim);
 }
@@ -104,7 +104,7 @@ TEST(lease_keeps_its_client_when_another_one_uses_it)
     lease_claim_assign(claim, 1, 0);
     lease_claim_assign(claim, 1, 5);
     lease_claim_free(claim);
-    ck_assert_uint_eq(leases_used_by(leases, NULL, GREEDY), MAX / 2);
+    ck_assert_uint_eq(leases_used_by(leases, NULL, GREEDY), LIMIT / 2);
     ck_assert_uint_eq(leases_used_by(leases, NULL, other), 1);
     ck_assert_int_eq(lease_revoke(leases, 1), ST_OK);
     ck_assert_uint_eq(leases_used_by(leases, NULL, other), 0);
