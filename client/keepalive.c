@@ -30,7 +30,6 @@
 #include <unistd.h>
 
 #include "client/call/thread.h"
-#include "proto/base/bytes.h"
 
 #define RENEWALS_PER_TTL 3
 /* The longest pause after a failed renewal, which has already tried all

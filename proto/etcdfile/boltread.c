@@ -2,9 +2,6 @@
  * boltread.c - walks the trees of a bbolt file. Only the meta pages have
  * checksums, so nothing else in the file is trusted.
  */
-#include "proto/etcdfile/bolt.h"
-
-#include <string.h>
 
 #include "proto/base/bytes.h"
 #include "proto/etcdfile/internal.h"

@@ -7,10 +7,8 @@
  * leaf that was written: for the revisions of a store, a thousandth of the
  * file.
  */
-#include "proto/etcdfile/bolt.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"

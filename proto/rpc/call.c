@@ -3,9 +3,7 @@
  */
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
-#include "proto/base/bytes.h"
 #include "proto/rpc/internal.h"
 
 /* The most freed calls kept for reuse: about as many as are open under load. */

@@ -15,9 +15,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
-#include "proto/base/bytes.h"
 #include "proto/base/dns_cache.h"
 #include "proto/base/net.h"
 #include "proto/base/text.h"

@@ -7,7 +7,6 @@
  * succeeds, however slow DNS is and however short its own deadline.
  */
 #include <stdlib.h>
-#include <string.h>
 
 #include "proto/base/dns_cache.h"
 #include "proto/base/lookup.h"

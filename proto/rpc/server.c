@@ -1,7 +1,6 @@
 /*
  * server.c - listeners and connections.
  */
-#include <errno.h>
 #include <event2/listener.h>
 #include <fcntl.h>
 #include <malloc.h>

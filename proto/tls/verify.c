@@ -5,7 +5,6 @@
  * with etcd work here.
  */
 #include <openssl/err.h>
-#include <openssl/x509v3.h>
 #include <stdlib.h>
 #include <string.h>
 

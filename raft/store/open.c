@@ -1,7 +1,6 @@
 /*
  * open.c - raft.db: its tables and settings, open and close.
  */
-#include "raft/store/store.h"
 
 #include <inttypes.h>
 #include <stdio.h>

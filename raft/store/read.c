@@ -1,7 +1,6 @@
 /*
  * read.c - entries out of raft.db: load at the start, scrub later.
  */
-#include "raft/store/store.h"
 
 #include <inttypes.h>
 #include <string.h>

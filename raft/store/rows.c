@@ -1,7 +1,6 @@
 /*
  * rows.c - the tables of raft.db that have one row, with a checksum.
  */
-#include "raft/store/store.h"
 
 #include <inttypes.h>
 #include <stdio.h>

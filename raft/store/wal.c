@@ -2,7 +2,6 @@
  * wal.c - the WAL of raft.db: checkpoints, its size, and recovery after a
  * crash.
  */
-#include "raft/store/store.h"
 
 #include <string.h>
 

@@ -1,7 +1,6 @@
 /*
  * write.c - writes to raft.db: batches, repaired logs, log compaction.
  */
-#include "raft/store/store.h"
 
 #include <inttypes.h>
 #include <stdio.h>

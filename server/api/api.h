@@ -16,7 +16,6 @@
 #include "server/api/storage.h"
 #include "server/api/watch.h"
 #include "server/locks/services.h"
-#include "server/monitor/figures.h"
 #include "server/request/authorize.h"
 #include "server/request/response.h"
 #include "server/request/write.h"

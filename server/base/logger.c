@@ -4,7 +4,6 @@
  */
 #include "server/base/logger.h"
 
-#include <errno.h>
 #include <pthread.h>
 #include <stdarg.h>
 #include <stdatomic.h>

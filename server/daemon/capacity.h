@@ -6,7 +6,6 @@
 #ifndef PAWL_CAPACITY_H
 #define PAWL_CAPACITY_H
 
-#include "server/log/space.h"
 #include "server/snapshot/snapshot.h"
 
 /* The caller sets the fields up to quota_bytes. The pointers are borrowed. */

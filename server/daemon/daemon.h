@@ -22,14 +22,10 @@
 #include "server/join/advertise.h"
 #include "server/join/removal.h"
 #include "server/join/splitbrain.h"
-#include "server/log/thread.h"
-#include "server/node/node.h"
 #include "server/peers/peers.h"
 #include "server/peers/quorum.h"
 #include "server/recovery/scrub.h"
 #include "server/snapshot/snapshot.h"
-#include "server/statedb/kvhistory.h"
-#include "server/statedb/thread.h"
 
 #define DAEMON_SCRUB_MS 1000
 

@@ -21,13 +21,10 @@
 #ifndef PAWL_START_H
 #define PAWL_START_H
 
-#include "proto/rpc/rpc.h"
 #include "server/backup/restore.h"
 #include "server/join/identify.h"
 #include "server/join/join.h"
-#include "server/log/space.h"
 #include "server/options/options.h"
-#include "server/peers/trust.h"
 #include "server/recovery/datadir.h"
 #include "server/recovery/repair.h"
 

@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 #include "proto/base/distance.h"
-#include "proto/base/url.h"
 #include "server/base/files.h"
 #include "server/base/version.h"
 #include "server/options/configfile.h"

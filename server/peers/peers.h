@@ -36,7 +36,6 @@
 #ifndef PAWL_PEERS_H
 #define PAWL_PEERS_H
 
-#include "proto/rpc/rpc.h"
 #include "server/base/histogram.h"
 
 #include "server/node/node.h"

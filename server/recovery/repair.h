@@ -14,7 +14,6 @@
 #ifndef PAWL_REPAIR_H
 #define PAWL_REPAIR_H
 
-#include "proto/rpc/rpc.h"
 #include "raft/store/salvage.h"
 #include "server/peers/peers.h"
 #include "server/state/members.h"

@@ -18,7 +18,6 @@
 
 #include <time.h>
 
-#include "server/node/node.h"
 #include "server/peers/peers.h"
 #include "server/statedb/thread.h"
 

@@ -10,7 +10,6 @@
  */
 #include <string.h>
 
-#include "proto/base/bytes.h"
 #include "server/kv/cache.h"
 #include "server/kv/index.h"
 #include "server/state/access.h"

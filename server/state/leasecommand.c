@@ -4,7 +4,6 @@
  */
 #include <stdlib.h>
 
-#include "proto/base/bytes.h"
 #include "server/state/internal.h"
 
 /* The limit on the lease time and on a remaining TTL, so that their sum fits in

@@ -3,7 +3,6 @@
  * digest and the stamps, and in the indexes of leases and locks. All commands
  * use it, and it calls none of them.
  */
-#include "proto/base/bytes.h"
 #include "server/state/internal.h"
 
 void applier_note(struct applier *a, const struct changeset_row *row)

@@ -1,7 +1,6 @@
 /*
  * copy.c - copies state.db for a snapshot, and installs a snapshot.
  */
-#include "server/statedb/statedb.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,9 +1,7 @@
 /*
  * fetch.c - reads single rows of state.db for the history threads.
  */
-#include "server/statedb/statedb.h"
 
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 

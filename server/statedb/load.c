@@ -6,7 +6,6 @@
  * When the file is only checked, without an applier, each value is read with
  * its row.
  */
-#include "server/statedb/statedb.h"
 
 #include <inttypes.h>
 #include <stdio.h>

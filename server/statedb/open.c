@@ -1,7 +1,6 @@
 /*
  * open.c - state.db: its tables and settings, open and close.
  */
-#include "server/statedb/statedb.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -2,7 +2,6 @@
  * scrub.c - reads the revisions of state.db again in steps, and checks each
  * row. This finds damage, and gives a hash that members compare.
  */
-#include "server/statedb/statedb.h"
 
 #include "server/statedb/internal.h"
 

@@ -1,7 +1,6 @@
 /*
  * shrink.c - measures state.db, and returns free pages to the file system.
  */
-#include "server/statedb/statedb.h"
 
 #include <inttypes.h>
 #include <stdio.h>

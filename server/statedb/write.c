@@ -13,7 +13,6 @@
  * above the revision in the table state are "unfinished" and do not count, and
  * no request can read a compacted revision.
  */
-#include "server/statedb/statedb.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -7,7 +7,6 @@
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"
-#include "proto/base/base.h"
 
 #define RESPONSE_TIMEOUT_MS 1000 /* for the status of each member */
 

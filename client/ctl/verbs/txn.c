@@ -2,7 +2,6 @@
  * txn.c - txn: comparisons and commands as etcdctl reads them, from lines of
  * standard input.
  */
-#include <errno.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>

@@ -14,7 +14,6 @@
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/arena.h"
 #include "proto/base/array.h"
-#include "proto/base/base.h"
 
 /* Linux refuses to run a program if one "NAME=value", with its zero byte, is
  * longer than this. */
