@@ -3,8 +3,6 @@
  */
 #include "client/internal.h"
 
-#include <stdlib.h>
-
 #include "proto/base/text.h"
 #include "proto/base/url.h"
 

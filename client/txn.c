@@ -3,8 +3,6 @@
  */
 #include "client/internal.h"
 
-#include <stdlib.h>
-
 #include "proto/base/array.h"
 
 #define FENCE_ERROR                                                            \

@@ -7,7 +7,6 @@
  */
 #include "client/internal.h"
 
-#include <stdlib.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 

@@ -12,8 +12,6 @@
  */
 #include "client/call/internal.h"
 
-#include <stdlib.h>
-
 #include "pawl.pb-c.h"
 
 /*

@@ -3,9 +3,6 @@
  */
 #include "proto/base/distance.h"
 
-#include <stdlib.h>
-#include <string.h>
-
 #include "proto/base/base.h"
 
 /*

@@ -8,12 +8,9 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdint.h>
-#include <stdlib.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#include "proto/base/base.h"
 #include "proto/base/net.h"
 
 struct lookup {

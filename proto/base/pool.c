@@ -3,9 +3,6 @@
  */
 #include "proto/base/pool.h"
 
-#include <stdlib.h>
-#include <string.h>
-
 #include "proto/base/base.h"
 
 #define STEP ((size_t)32) /* bytes between two size classes */

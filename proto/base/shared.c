@@ -3,8 +3,6 @@
  */
 #include "proto/base/shared.h"
 
-#include <stdlib.h>
-
 #include "proto/base/budget.h"
 
 struct shared {

@@ -3,8 +3,6 @@
  */
 #include "proto/base/timers.h"
 
-#include <stdlib.h>
-
 #include "proto/base/base.h"
 
 /*

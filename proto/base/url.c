@@ -5,11 +5,8 @@
 
 #include <arpa/inet.h>
 #include <ctype.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "proto/base/array.h"
-#include "proto/base/base.h"
 #include "proto/base/text.h"
 
 /*

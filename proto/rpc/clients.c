@@ -5,11 +5,6 @@
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-
-#include "proto/base/base.h"
 
 #define uthash_fatal(text) abort()
 #include <uthash.h>

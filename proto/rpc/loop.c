@@ -1,7 +1,6 @@
 /*
  * loop.c - shared by the connections of one event base.
  */
-#include <stdlib.h>
 
 #include "proto/base/dns_cache.h"
 #include "proto/rpc/internal.h"

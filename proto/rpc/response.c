@@ -1,7 +1,6 @@
 /*
  * response.c - the server's side of a call: messages, status and trailers.
  */
-#include <string.h>
 
 #include "proto/rpc/server.h"
 

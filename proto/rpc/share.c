@@ -1,7 +1,6 @@
 /*
  * share.c - the memory of a server's calls, as a part of their client's share.
  */
-#include <stdio.h>
 
 #include "proto/rpc/server.h"
 

@@ -6,8 +6,6 @@
 
 #include <limits.h>
 #include <openssl/err.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "proto/tls/internal.h"
 

@@ -5,8 +5,6 @@
  * with etcd work here.
  */
 #include <openssl/err.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "proto/base/url.h"
 #include "proto/tls/internal.h"

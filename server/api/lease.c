@@ -3,7 +3,6 @@
  */
 #include "server/api/lease.h"
 
-#include <stdlib.h>
 #include <sys/queue.h>
 
 #include "pawl.pb-c.h"

@@ -16,8 +16,6 @@
  */
 #include "server/api/storage.h"
 
-#include <stdlib.h>
-
 #include "server/request/write.h"
 #include "server/statedb/statedb.h"
 #include "server/statedb/thread.h"

@@ -5,8 +5,6 @@
  */
 #include "server/backup/export.h"
 
-#include <stdlib.h>
-
 #include "etcd/storage.pb-c.h"
 #include "proto/base/bytes.h"
 #include "proto/etcdfile/etcdfile.h"

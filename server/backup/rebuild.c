@@ -10,8 +10,6 @@
  */
 #include "server/backup/rebuild.h"
 
-#include <inttypes.h>
-#include <stdlib.h>
 #include <sys/stat.h>
 #include <uthash.h>
 

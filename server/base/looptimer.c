@@ -3,8 +3,6 @@
  */
 #include "server/base/looptimer.h"
 
-#include <stdlib.h>
-
 struct looptimer {
     struct event *event;
     bool repeats;

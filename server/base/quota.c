@@ -6,7 +6,6 @@
 
 #include <errno.h>
 #include <sqlite3.h>
-#include <stddef.h>
 #include <sys/types.h>
 #include <unistd.h>
 

@@ -3,10 +3,6 @@
  */
 #include "server/join/identify.h"
 
-#include <inttypes.h>
-#include <stdlib.h>
-#include <string.h>
-
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
 #include "proto/base/url.h"

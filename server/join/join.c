@@ -4,10 +4,7 @@
  */
 #include "server/join/join.h"
 
-#include <inttypes.h>
 #include <stdarg.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"

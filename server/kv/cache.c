@@ -14,9 +14,6 @@
  */
 #include "server/kv/cache.h"
 
-#include <stdlib.h>
-#include <string.h>
-
 #include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 

@@ -5,8 +5,6 @@
  * the pair.
  */
 #include <endian.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "server/kv/internal.h"
 

@@ -3,8 +3,6 @@
  */
 #include "server/kv/sorter.h"
 
-#include <stdlib.h>
-
 #include "proto/base/array.h"
 
 void sorter_release(struct sorter *s)

@@ -1,6 +1,4 @@
 /* txncheck.c - checks of a transaction that need no store. */
-#include <stdlib.h>
-#include <string.h>
 
 #include "proto/base/bytes.h"
 #include "server/kv/internal.h"

@@ -4,7 +4,6 @@
 #include "server/log/metadata.h"
 
 #include <errno.h>
-#include <stdlib.h>
 
 #include "proto/base/base.h"
 

@@ -4,7 +4,6 @@
  */
 #include "server/node/proposal.h"
 
-#include <stdlib.h>
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 

@@ -5,8 +5,6 @@
  */
 #include "server/node/read.h"
 
-#include <stdlib.h>
-
 #include "server/node/internal.h"
 #include "server/node/recovery.h"
 

@@ -12,8 +12,6 @@
  */
 #include "server/node/recovery.h"
 
-#include <inttypes.h>
-
 #include "server/base/logger.h"
 #include "server/node/internal.h"
 

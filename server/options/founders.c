@@ -3,9 +3,6 @@
  */
 #include "server/options/founders.h"
 
-#include <stdlib.h>
-#include <string.h>
-
 #include "proto/base/array.h"
 #include "proto/base/text.h"
 #include "proto/base/url.h"

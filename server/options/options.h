@@ -5,10 +5,6 @@
 #ifndef PAWL_OPTIONS_H
 #define PAWL_OPTIONS_H
 
-#include <stdbool.h>
-#include <stdint.h>
-#include <stdio.h>
-
 #include "server/base/logger.h"
 #include "server/state/applier.h"
 

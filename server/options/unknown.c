@@ -4,7 +4,6 @@
 #include "server/options/unknown.h"
 
 #include <fnmatch.h>
-#include <string.h>
 
 #include "proto/base/base.h"
 #include "proto/base/distance.h"

@@ -9,8 +9,6 @@
 #include <openssl/hmac.h>
 #include <openssl/sha.h>
 #include <openssl/x509v3.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "proto/tls/cert.h"
 #include "server/base/logger.h"

@@ -3,10 +3,6 @@
  */
 #include "server/peers/quorum.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-#include <stdlib.h>
-
 #include "server/base/deadline.h"
 #include "server/base/logger.h"
 #include "server/state/members.h"

@@ -11,8 +11,6 @@
  * SENDING    it makes chunks of the file, at the client's pace; the last
  *            message is the SHA-256 of all of them
  */
-#include <inttypes.h>
-#include <stdlib.h>
 
 #include <openssl/evp.h>
 

@@ -3,8 +3,6 @@
  */
 #include "server/state/guard.h"
 
-#include <stdlib.h>
-
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
 

@@ -24,8 +24,6 @@
  */
 #include "server/state/leasetimer.h"
 
-#include <stdlib.h>
-
 #include "proto/base/array.h"
 
 #define NEVER UINT64_MAX

@@ -3,10 +3,6 @@
  */
 #include "server/state/lock.h"
 
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-
 #include "proto/base/bytes.h"
 #include "server/kv/index.h"
 

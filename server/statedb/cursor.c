@@ -3,8 +3,6 @@
  */
 #include "server/statedb/cursor.h"
 
-#include <stdlib.h>
-
 #include "server/kv/cache.h"
 #include "server/kv/pack.h"
 #include "server/kv/scan.h"

@@ -3,10 +3,6 @@
  */
 #include "server/statedb/dump.h"
 
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-
 #include "server/statedb/internal.h"
 
 struct statedb_dump {

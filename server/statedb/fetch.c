@@ -2,9 +2,6 @@
  * fetch.c - reads single rows of state.db for the history threads.
  */
 
-#include <stdio.h>
-#include <stdlib.h>
-
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
 

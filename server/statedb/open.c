@@ -2,10 +2,6 @@
  * open.c - state.db: its tables and settings, open and close.
  */
 
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-
 #include "raft/store/file.h"
 #include "server/statedb/internal.h"
 

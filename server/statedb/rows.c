@@ -5,8 +5,6 @@
 #include "server/statedb/internal.h"
 
 #include <endian.h>
-#include <stdlib.h>
-#include <string.h>
 #include <xxhash.h>
 
 const struct table statedb_tables[T_COUNT] = {

@@ -2,9 +2,6 @@
  * shrink.c - measures state.db, and returns free pages to the file system.
  */
 
-#include <inttypes.h>
-#include <stdio.h>
-
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
 

@@ -10,7 +10,6 @@
 #include "server/statedb/statedb.h"
 
 #include <stdarg.h>
-#include <stdio.h>
 
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"

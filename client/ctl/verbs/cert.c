@@ -13,9 +13,6 @@
  */
 #include <errno.h>
 #include <glob.h>
-#include <inttypes.h>
-#include <stdlib.h>
-#include <string.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -23,7 +20,6 @@
 #include "client/ctl/base/print.h"
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/array.h"
-#include "proto/base/base.h"
 #include "proto/base/outfile.h"
 #include "proto/tls/cert.h"
 

@@ -2,8 +2,6 @@
  * kv.c - put, get, del.
  */
 #include <errno.h>
-#include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
 #include "client/ctl/base/connect.h"

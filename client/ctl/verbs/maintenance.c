@@ -3,7 +3,6 @@
  * endpoint status, health and hashkv, version; compaction, defrag, move-leader,
  * alarm list and disarm, freeze.
  */
-#include <inttypes.h>
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"

@@ -1,8 +1,6 @@
 /*
  * snapshot.c - snapshot save, snapshot status.
  */
-#include <stdlib.h>
-#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <uthash.h>
