@@ -68,7 +68,8 @@ until_true good put k start >"$dir/client.log" 2>&1 || exit
 export PAWLCTL_USER=root PAWLCTL_PASSWORD=rpw
 
 # ---- a client that must notice nothing ---------------------------------------------
-good watch k >"$dir/watched" 2>"$dir/watch.err" &
+# The subshell becomes pawlctl, so that a signal to $watcher ends it.
+(pawlctl() { exec pawlctl "$@"; } && good watch k) >"$dir/watched" 2>"$dir/watch.err" &
 watcher=$!
 is_watched() { good put k begin >>"$dir/client.log" && grep -q begin "$dir/watched"; }
 check "a watch begins" until_true is_watched
