@@ -297,6 +297,9 @@ bench-sdk: $(PROGRAMS) $(PAWL_SO) ## increments and the passing on of a lock, fo
 check-ui: $(PROGRAMS) ## the page for operators in a browser (needs chromium and npm): a minute
 	@B=$(B) tests/ui/run
 
+picture: $(PROGRAMS) ## take docs/page.png, the README's picture of the page, again (needs chromium and npm)
+	@B=$(B) tests/ui/run --picture docs/page.png
+
 check-kubernetes: $(PROGRAMS) ## the manifests, kubeadm and several clusters, with a real API server (needs root and micromamba): three minutes
 	@scripts/deps --e2e openssl
 	@for t in $(KUBERNETES_TESTS); do B=$(B) scripts/run-test $(B)/$$t.log $$t; done
@@ -350,4 +353,4 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much
 	check-kubernetes check-large check-layers check-mutants check-platforms \
 	check-reference check-release check-rules check-sdk check-sdk-quick check-sim \
 	check-syntax check-tsan check-ui check-units coverage e2e-programs fuzz \
-	fuzz-hostile fuzz-parsers hazards replay-fuzz test-programs unit-programs
+	fuzz-hostile fuzz-parsers hazards picture replay-fuzz test-programs unit-programs

@@ -19,8 +19,8 @@
 /* The files NAME.js of the page. */
 /* clang-format off */
 #define SCRIPTS(X) \
-    X(main) X(api) X(text) X(dom) X(cluster) X(problems) \
-    X(keys) X(history) X(edit) X(locks)
+    X(main) X(api) X(text) X(dom) X(table) X(cluster) X(health) X(links) \
+    X(keys) X(history) X(diff) X(edit) X(locks) X(access)
 /* clang-format on */
 #define EMBED_SCRIPT(name) EMBED(ui_##name, #name ".js");
 #define SCRIPT_ROW(name)                                                       \

@@ -40,10 +40,32 @@ async function test(name, run) {
   }
 }
 
+// These functions send requests to a cluster without TLS.
+const encode = text => Buffer.from(text).toString('base64');
+const headers = {};
+
+async function call(method, request, address = addresses[0]) {
+  const response = await fetch(`http://${address}/v3/${method}`,
+    {method: 'POST', body: JSON.stringify(request), headers});
+  const message = await response.json();
+  if (!response.ok) {
+    throw new Error(`${method}: ${message.message}`);
+  }
+  return message;
+}
+
+async function logIn(name, password) {
+  headers.Authorization = (await call('auth/authenticate', {name, password})).token;
+}
+
+const put = (key, value, lease) => call('kv/put', {key: encode(key), value: encode(value), lease});
+
+const killMember = name => process.kill(Number(fs.readFileSync(`${directory}/${name}.pid`, 'utf8')), 'SIGKILL');
+
 const texts = locator => locator.allInnerTexts();
 const goTo = (page, hash) => page.evaluate(to => { location.hash = to; }, hash);
 
-// run(browser, openPage): the tests. openPage(options) has those of a browser's context.
+// run(openPage) runs the tests. openPage(options) has those of a browser's context.
 // At the end, no page may have failed, or may have asked anybody but members.
 async function runTests(run) {
   const browser = await chromium.launch({executablePath: '/usr/bin/chromium', args: [
@@ -51,7 +73,7 @@ async function runTests(run) {
     '--disable-background-networking', '--disable-component-update', '--disable-sync']});
   const errors = [], strangers = new Set();
 
-  await run(browser, async options => {
+  await run(async options => {
     const page = await browser.newPage(options);
     page.setDefaultTimeout(PATIENCE_MS);
     page.on('pageerror', error => errors.push(error.message));
@@ -74,4 +96,5 @@ async function runTests(run) {
   process.exit(failed > 0 ? 1 : 0);
 }
 
-module.exports = {addresses, check, directory, equal, goTo, runTests, sleep, test, texts, untilTrue};
+module.exports = {
+  addresses, call, check, directory, encode, equal, goTo, killMember, logIn, put, runTests, sleep, test, texts, untilTrue};

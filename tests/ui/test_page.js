@@ -1,29 +1,45 @@
-// test_page.js [--screenshots DIR] - what the page shows, while the cluster changes.
+// test_page.js - what the page shows, while the cluster changes.
 //
 // CLUSTER is a directory of scripts/cluster.bash with n1, n2 and n3.
 'use strict';
-const {spawn} = require('child_process');
-const fs = require('fs');
-const path = require('path');
-const {addresses, check, directory, equal, goTo, runTests, sleep, test, texts, untilTrue} = require('./suite.js');
+const {execFileSync, spawn} = require('child_process');
+const {addresses, call, check, directory, encode, equal, goTo, killMember, put, runTests, test, texts, untilTrue} =
+  require('./suite.js');
 
 const TRIES = 7, SLOW_TRIES_MAX = 2;
 const STEP_MS = 50; // an idle machine needs less: see stepMs()
-const shots = process.argv[2] === '--screenshots' ? process.argv[3] : undefined;
 
-const encode = text => Buffer.from(text).toString('base64');
-
-async function call(method, request, address = addresses[0]) {
-  const response = await fetch(`http://${address}/v3/${method}`,
-    {method: 'POST', body: JSON.stringify(request)});
-  const message = await response.json();
-  if (!response.ok) {
-    throw new Error(`${method}: ${message.message}`);
-  }
-  return message;
+// While run() runs, the page gets the figures of the cluster as change() has changed them.
+async function withFigures(page, change, run) {
+  await page.route('**/clusterfigures', async route => {
+    const json = await call('pawl/maintenance/clusterfigures', {});
+    change(json);
+    await route.fulfill({json}).catch(() => {}); // the route may have been removed meanwhile
+  });
+  await run().finally(() => page.unrouteAll({behavior: 'wait'}));
 }
 
-const put = (key, value) => call('kv/put', {key: encode(key), value: encode(value)});
+const countIs = (page, selector, n) =>
+  untilTrue(`${n} of ${selector}`, async () => await page.locator(selector).count() === n);
+
+// The page is checked for a red text or background, and for the distance to all other buttons.
+async function checkDangerous(page) {
+  const buttons = await page.locator('button:visible').evaluateAll(all => all
+    .filter(button => !document.querySelector('dialog') || button.closest('dialog'))
+    .map(button => {
+      const {color, backgroundColor} = getComputedStyle(button);
+      return {name: button.textContent, colours: [color, backgroundColor], ...button.getBoundingClientRect().toJSON()};
+    }));
+  const dangerous = buttons.filter(({name}) => name === 'Break' || name === 'Delete');
+  check(dangerous.length, dangerous.length > 0, 'a dangerous button');
+  for (const a of dangerous) {
+    check(a.colours, a.colours.map(colour => colour.match(/\d+/g)).some(([r, g, b]) => r > 1.5 * Math.max(g, b)), 'red');
+    for (const b of buttons.filter(other => other !== a)) {
+      const gap = Math.max(a.left - b.right, b.left - a.right, a.top - b.bottom, b.top - a.bottom);
+      check([a.name, b.name, gap], gap >= 12, 'a gap of 12 pixels');
+    }
+  }
+}
 
 // The time of a request and a frame in the browser: what the load of the machine
 // adds to each step, without any code of the page.
@@ -82,10 +98,45 @@ async function testCluster(page) {
     await page.waitForSelector('.leader');
     await untilTrue('three members respond', async () =>
       await page.locator('.leader, .follower').count() === 3);
-    equal(await texts(page.locator('.members h3')).then(all => all.map(t => t.slice(0, 2))),
-          ['n1', 'n2', 'n3']);
+    equal(await texts(page.locator('.members tbody th')), ['n1', 'n2', 'n3']);
     equal(await page.locator('.leader').count(), 1);
     equal(await page.locator('.problem').count(), 0);
+  });
+  await test('the first screen says that the cluster is healthy, and shows its links', async () => {
+    await page.waitForSelector('.verdict:has-text("is healthy"):has-text("survives the failure of 1 voter")');
+    await countIs(page, '.link.working', 3);
+    const {y, height} = await page.locator('.links').boundingBox();
+    check(y + height, y + height < 600, 'the links without scrolling');
+  });
+  await test('a link is broken if only one of its ends reports a failure', async () => {
+    const {members} = await call('cluster/member/list', {});
+    const [n2, n3] = ['n2', 'n3'].map(name => members.find(m => m.name === name).ID);
+    await withFigures(page, figures => {
+      figures.members.find(({id}) => id === n3).figures.links = [{member: n2, failure: 'no route'}];
+    }, async () => {
+      await page.waitForSelector('.links figcaption:text-is("1 of 3 links is broken.")');
+      equal(await page.textContent('.link.broken[data-link="n2 n3"] title'), 'n3 cannot reach n2: no route');
+    });
+  });
+  await test('a cluster with a warning, or without a leader, is not called healthy', async () => {
+    await withFigures(page, figures => {
+      figures.problems = [{severity: 'WARNING', check: 'disk', title: 'Slow', advice: 'Wait.'}];
+    }, () => page.waitForSelector('.verdict.warn:has-text("with 1 warning")'));
+    await withFigures(page, figures => figures.members.forEach(m => delete m.figures.leader),
+      () => page.waitForSelector('.verdict.warn:has-text("has no leader")'));
+  });
+  await test('the last backup is shown with its age, by the clock of the member', async () => {
+    await page.waitForSelector('[data-tile="Last backup"]:has-text("None")');
+    execFileSync(process.env.PAWLCTL, ['--endpoints', addresses[1], 'snapshot', 'save', `${directory}/backup.db`],
+                 {stdio: 'pipe'});
+    await page.waitForSelector('[data-tile="Last backup"] time');
+    await withFigures(page, figures => figures.members.forEach(({figures: f}) => {
+      f.time_ms = 1000 * f.backup_time + 200000;
+    }), () => page.waitForSelector('[data-tile="Last backup"] time:text-is("3 min ago")'));
+  });
+  await test('ages are rounded down to one unit', async () => {
+    equal(await page.evaluate(async () => [-5, 9, 59.9, 60, 3599, 3600, 172799, 172800].map((await import('./text.js')).ago)),
+          ['just now', 'just now', '59 s ago', '1 min ago', '59 min ago', '1 h ago', '47 h ago', '2 days ago']);
   });
   await test('all files of the page have less than 150 kB', async () => {
     const bytes = await page.evaluate(() => performance.getEntries()
@@ -131,7 +182,7 @@ async function testKeys(page) {
     await untilTrue('four changes', async () => await changes.count() === 4);
     equal(await texts(page.locator('.history .change')), ['created', 'deleted', 'changed', 'created']);
     await changes.nth(2).locator('summary').click();
-    await page.waitForSelector('.difference ins');
+    await changes.nth(2).locator('ins').waitFor();
     equal(await texts(changes.nth(2).locator('del, ins')), ['-   "workers": 4,', '+   "workers": 8,']);
     await page.selectOption('#base', 'now');
     await untilTrue('the difference from now', async () =>
@@ -145,6 +196,17 @@ async function testKeys(page) {
     await goTo(page, '#/keys/old');
     await untilTrue('two changes', async () => await page.locator('.history li').count() === 2);
     await page.waitForSelector('text=were compacted');
+  });
+  await test('the last change is open, with numbered lines and without distant ones', async () => {
+    const lines = Array.from({length: 20}, (_, i) => `line ${i + 1}`);
+    await put('app/a/1', lines.join('\n'));
+    await put('app/a/1', lines.with(9, 'ten\nmore').join('\n'));
+    await goTo(page, '#/keys/app/a/1');
+    await page.waitForSelector('.difference ins:has-text("more")');
+    equal(await page.locator('.difference > *').evaluateAll(rows =>
+      rows.map(({dataset, textContent}) => `${dataset.old ?? ''}|${dataset.new ?? ''}|${textContent}`)),
+    ['||6 unchanged lines', '7|7|  line 7', '8|8|  line 8', '9|9|  line 9', '10||- line 10', '|10|+ ten', '|11|+ more',
+     '11|12|  line 11', '12|13|  line 12', '13|14|  line 13', '||7 unchanged lines']);
   });
   await test('a long history is shown in parts', async () => {
     for (let i = 0; i < 51; i++) { // in a transaction, a key may be changed once
@@ -235,7 +297,7 @@ async function testWriting(page) {
   await test('a value that is not text cannot be edited', async () => {
     await put('édit', [0xff, 0]);
     await page.waitForSelector('text=Only plain text');
-    equal(await texts(page.locator('.detail .actions button')), ['Delete']);
+    equal(await texts(page.locator('.value ~ .actions button')), ['Delete']);
   });
   await test('a key is deleted only after a confirmation', async () => {
     await open('Delete');
@@ -246,6 +308,52 @@ async function testWriting(page) {
     await press('Delete');
     await closed();
     equal(await stored(), undefined);
+  });
+  const revert = async (revision, button = 'Revert this change') => {
+    const version = page.locator(`.history li:has(strong:text-is("Revision ${revision}"))`);
+    await version.locator('details').evaluate(details => { details.open = true; });
+    await version.locator(`button:text-is("${button}")`).click();
+  };
+  const write = async (value, lease) => (await put('édit', value, lease)).header.revision;
+  await test('a revert of a deletion restores the exact bytes', async () => {
+    await revert((await call('pawl/history/changes', {key})).changes[0].revision);
+    await press('Revert');
+    await closed();
+    equal((await stored()).value, encode([0xff, 0]));
+  });
+  await test('a revert to an older revision shows the difference first, and keeps the lease', async () => {
+    const {ID} = await call('lease/grant', {TTL: '600'});
+    const good = await write('a\ngood');
+    await write('a\nbad');
+    await write('a\nworse', ID);
+    await page.waitForSelector('.value:has-text("worse")');
+    await revert(good, 'Revert to this revision');
+    equal(await texts(page.locator('dialog del, dialog ins')), ['- worse', '+ good']);
+    await press('Revert');
+    await closed();
+    const {value, lease} = await stored();
+    await call('lease/revoke', {ID});
+    equal([value, lease], [encode('a\ngood'), ID]);
+  });
+  await test('a key whose lease has ended is not restored without it', async () => {
+    await revert((await call('pawl/history/changes', {key})).changes[0].revision);
+    await press('Revert');
+    await isRefused('lease not found');
+    equal(await stored(), undefined);
+  });
+  await test('a key that has changed meanwhile is not reverted', async () => {
+    await write('one');
+    await revert(await write('two'));
+    await write('three');
+    await shows('three');
+    await press('Revert');
+    await isRefused('changed meanwhile');
+    equal((await stored()).value, encode('three'));
+  });
+  await test('Delete is red, and far from other buttons', async () => {
+    await checkDangerous(page);
+    await open('Delete');
+    await checkDangerous(page).finally(() => press('Cancel'));
   });
 }
 
@@ -265,10 +373,12 @@ async function testLocks(page) {
     const {kvs} = await call('kv/range', {key: encode(`backup/${leases[0]}`)});
     await goTo(page, '#/locks');
     const lock = page.locator('[data-lock=backup]');
-    await untilTrue('two waiters', async () => await lock.locator('.queue li').count() === 2);
+    await lock.locator('.waiters:text-is("2")').waitFor();
+    await lock.locator('.opener').click();
+    await countIs(page, '.queue .waits', 2);
     equal(await lock.locator('.holder a').innerText(), `lease ${leases[0]}`);
     equal(await lock.locator('.token').innerText(), kvs[0].create_revision);
-    equal(await texts(lock.locator('.queue a')), leases.slice(1).map(id => `lease ${id}`));
+    equal(await texts(page.locator('.queue .waits a')), leases.slice(1).map(id => `lease ${id}`));
     await call('lease/revoke', {ID: BigInt(`0x${leases[0]}`).toString()});
     await untilTrue('the next holder', async () =>
       await lock.locator('.holder a').innerText() === `lease ${leases[1]}`);
@@ -285,7 +395,7 @@ async function testLocks(page) {
     holder.stderr.on('data', text => { told += text; });
     try {
       await page.waitForSelector('[data-lock=db] .kind:has-text("election")');
-      await page.waitForSelector('[data-lock=pool] .kind:has-text("semaphore with 3 permits")');
+      await page.waitForSelector('[data-lock=pool] .kind:has-text("semaphore of 3")');
       await page.click('[data-lock=pool] button:has-text("Break")');
       await page.fill('dialog input', 'it hangs');
       await page.click('dialog button:has-text("Break")');
@@ -304,6 +414,77 @@ async function testLocks(page) {
   waiting.abort();
 }
 
+async function testManyLocks(page) {
+  const {ID} = await call('lease/grant', {TTL: '3600'});
+  const add = async (first, end) => {
+    for (let from = first; from < end; from += 100) {
+      await call('kv/txn', {success: Array.from({length: 100}, (_, i) => ({request_put: {
+        key: encode(`shard-${String(from + i).padStart(4, '0')}/${BigInt(ID).toString(16)}`),
+        value: encode(`host-${from + i}.`), lease: ID}}))});
+    }
+  };
+  const names = () => texts(page.locator('[data-lock] .opener'));
+  await test('a thousand locks are shown in pages, without a request for each', async () => {
+    await add(0, 1000);
+    await goTo(page, '#/locks/shard');
+    await page.waitForSelector('.pages:has-text("1–50 of 1,000 locks")');
+    const requests = [], note = request => requests.push(request.url().split('/v3/')[1]);
+    page.on('request', note);
+    await page.click('button:text-is("Next")');
+    equal((await names()).slice(0, 2), ['shard-0050', 'shard-0051']);
+    await untilTrue('two reads', () => requests.filter(path => path === 'pawl/lock/list').length >= 2);
+    page.off('request', note);
+    equal(requests.filter(path => /inspect|timetolive/.test(path)), []);
+  });
+  await test('Break is red, and far from other buttons', () => checkDangerous(page));
+  await test('the filter finds a part of a name or of a holder, and keeps the focus', async () => {
+    await page.fill('#filter', '');
+    await page.keyboard.type('RD-0999');
+    equal(await names(), ['shard-0999']);
+    await page.fill('#filter', 'host-77.');
+    equal(await names(), ['shard-0077']);
+    await page.fill('#filter', 'nothing');
+    await page.waitForSelector('.empty:has-text("No lock matches")');
+  });
+  await test('locks are sorted by their waiters', async () => {
+    const {ID: lease} = await call('lease/grant', {TTL: '600'});
+    await put(`shard-0700/${BigInt(lease).toString(16)}`, '', lease);
+    await page.fill('#filter', 'shard');
+    await page.click('thead button:text-is("Waiting")');
+    await untilTrue('the lock with a waiter is first', async () => (await names())[0] === 'shard-0700');
+  });
+  await test('a lock beyond those that are read is found by the start of its name', async () => {
+    await add(1000, 2100);
+    await page.waitForSelector('.note:has-text("first 2,000 locks")');
+    await page.fill('#filter', 'shard-2099');
+    await page.waitForSelector('[data-lock="shard-2099"]');
+  });
+  await call('lease/revoke', {ID});
+}
+
+async function testAccess(page) {
+  await test('a guard is shown with a link to its lock', async () => {
+    await goTo(page, '#/guards');
+    await page.waitForSelector('.empty:has-text("No prefix is guarded")');
+    await call('pawl/guard/add', {prefix: encode('archive/'), lock: encode('backup')});
+    await page.click('tr:has-text("archive/") a');
+    await page.waitForSelector('[data-lock=backup]');
+    equal(await page.inputValue('#filter'), 'backup');
+  });
+  await test('users are shown with each kind of permission, and that authentication is off', async () => {
+    await call('auth/role/add', {name: 'ops'});
+    for (const [permType, key, end] of [['READ', '\0', '\0'], ['WRITE', 'a', ''], ['READWRITE', 'b', 'f'], ['READ', 'x', '\0']]) {
+      await call('auth/role/grant', {name: 'ops', perm: {permType, key: encode(key), range_end: encode(end)}});
+    }
+    await call('auth/user/add', {name: 'ann', options: {no_password: true}});
+    await call('auth/user/grant', {user: 'ann', role: 'ops'});
+    await goTo(page, '#/users');
+    await page.waitForSelector('.note:has-text("Authentication is off")');
+    equal(await texts(page.locator('[data-label=Permissions] p')), ['read all keys', 'write the key a',
+      'read and write from b up to, but not including, f', 'read all keys from x']);
+  });
+}
+
 async function testAlarm(page) {
   await test('an alarm is shown with what to do, as long as it is active', async () => {
     const {members: [{ID, name}]} = await call('cluster/member/list', {});
@@ -318,9 +499,10 @@ async function testAlarm(page) {
 async function testNarrow(page) {
   await test('nothing is wider than a phone', async () => {
     await page.setViewportSize({width: 360, height: 740});
-    for (const view of ['cluster', 'keys', 'keys/app/config', 'locks', 'leases']) {
+    for (const view of ['cluster', 'keys', 'keys/app/config', 'locks', 'leases', 'guards', 'users']) {
       await goTo(page, `#/${view}`);
-      await page.waitForSelector('main h2:visible, main .tree li:visible');
+      await page.waitForSelector(`nav [aria-current][href="#/${view.split('/')[0]}"]`);
+      await page.waitForSelector('main :is(tbody tr, .tree li, .value):visible');
       check(view, await page.evaluate(() =>
         document.documentElement.scrollWidth <= document.documentElement.clientWidth), 'no overflow');
     }
@@ -331,42 +513,35 @@ async function testNarrow(page) {
 async function testFailure(page) {
   await test('the page works on when the member that served it is killed', async () => {
     await goTo(page, '#/cluster');
-    process.kill(Number(fs.readFileSync(`${directory}/n1.pid`, 'utf8')), 'SIGKILL');
+    killMember('n1');
     await page.waitForSelector('.problem:has-text("n1 does not respond")');
     await page.waitForSelector('.problem:has-text("does not survive another failure")');
     await page.waitForSelector('.leader:not([data-member=n1])');
+    await page.waitForSelector('.verdict.bad:has-text("needs attention")');
+    await countIs(page, '.link.broken[data-link^=n1]', 2);
+    await countIs(page, '.link.working', 1);
     await goTo(page, '#/keys/app/config');
     await page.waitForSelector('.value:has-text("new")');
   });
+  await test('the verdict says when the quorum is lost, and when no member responds', async () => {
+    await goTo(page, '#/cluster');
+    killMember('n2');
+    await page.waitForSelector('.verdict.bad:has-text("No quorum")');
+    killMember('n3');
+    await page.waitForSelector('.verdict.bad:has-text("unreachable")');
+  });
 }
 
-async function takeScreenshots(browser) {
-  for (const [name, colorScheme, width] of [['light', 'light', 1200], ['dark', 'dark', 1200], ['narrow', 'light', 390]]) {
-    const page = await browser.newPage({colorScheme, viewport: {width, height: 800}});
-    for (const view of ['cluster', 'keys/app/config', 'locks', 'leases']) {
-      await page.goto(`http://${addresses[0]}/ui/#/${view}`);
-      await page.waitForSelector('main h2');
-      await sleep(3000); // for some figures
-      await page.screenshot({path: path.join(shots, `${name}-${view.split('/')[0]}.png`)});
-    }
-    await goTo(page, '#/keys/app/config');
-    await page.click('button:text-is("Edit")');
-    await page.screenshot({path: path.join(shots, `${name}-edit.png`)});
-    await page.close();
-  }
-}
-
-runTests(async (browser, openPage) => {
+runTests(async openPage => {
   await untilTrue('the cluster works', () => findLeader().catch(() => false));
   const page = await openPage();
   await testCluster(page);
   await testKeys(page);
   await testWriting(page);
   await testLocks(page);
+  await testManyLocks(page);
+  await testAccess(page);
   await testAlarm(page);
   await testNarrow(page);
-  if (shots) {
-    await takeScreenshots(browser);
-  }
   await testFailure(page);
 });

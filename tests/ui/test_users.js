@@ -1,12 +1,10 @@
-// test_users.js [--screenshots DIR] - the page with TLS, client certificates and users.
+// test_users.js - the page with TLS, client certificates and users.
 //
 // CLUSTER and PAWL_CERTS are directories of scripts/cluster.bash; pawlctl is root.
 'use strict';
 const {execFileSync} = require('child_process');
-const path = require('path');
 const {addresses, check, equal, goTo, runTests, test, texts, untilTrue} = require('./suite.js');
 
-const shots = process.argv[2] === '--screenshots' ? process.argv[3] : undefined;
 const certificates = process.env.PAWL_CERTS;
 
 const ctl = (words, input) =>
@@ -22,11 +20,7 @@ const withCertificateOf = name => ({
   })),
 });
 
-async function takeScreenshot(page, name) {
-  if (shots) {
-    await page.screenshot({path: path.join(shots, `${name}.png`)});
-  }
-}
+const cells = async page => (await texts(page.locator('tbody th, tbody td'))).map(text => text.trim());
 
 async function signIn(page, name, password) {
   await page.fill('[name=name]', name);
@@ -40,7 +34,6 @@ async function testLogin(page) {
     await page.waitForSelector('#sign-in:visible');
     equal(await page.locator('main:visible, .problem').count(), 0);
     equal(await page.evaluate(() => document.activeElement.name), 'name');
-    await takeScreenshot(page, 'sign-in');
   });
   await test('a wrong password is refused', async () => {
     await signIn(page, 'app', 'wrong');
@@ -57,10 +50,19 @@ async function testLogin(page) {
     await page.waitForSelector('.tree >> text="other"');
     await page.waitForSelector('.tree summary:has-text("/ 3 keys")');
   });
+  await test('root sees the users with their roles and permissions', async () => {
+    await goTo(page, '#/users');
+    await page.waitForSelector('tbody tr:has-text("everything")');
+    equal(await cells(page), ['app', 'app', 'read and write the prefix /app/', 'root you', 'root', 'everything']);
+    equal(await page.locator('.note').count(), 0);
+  });
   await test('without --ui-write, not even root gets buttons that write', async () => {
     await goTo(page, '#/keys/other');
-    await page.waitForSelector('.value');
+    await page.waitForSelector('.difference ins');
     equal(await texts(page.locator('main button')), []);
+    await goTo(page, '#/locks');
+    await page.waitForSelector('[data-lock]');
+    equal(await page.locator('main button.danger').count(), 0);
     await goTo(page, '#/keys');
   });
   await test('the login is only in memory', async () => {
@@ -88,7 +90,13 @@ async function testUser(page) {
     await goTo(page, '#/locks');
     await page.waitForSelector('[data-lock="/app/lock"] .holder:has-text("host1")');
     equal(await page.locator('[data-lock]').count(), 1);
-    await takeScreenshot(page, 'locks-of-user');
+  });
+  await test('a user sees only itself, and why it sees no guards', async () => {
+    await goTo(page, '#/users');
+    await page.waitForSelector('.note:has-text("may list the other users")');
+    equal(await cells(page), ['app you', 'app', 'read and write the prefix /app/']);
+    await goTo(page, '#/guards');
+    await page.waitForSelector('.empty:has-text("role root may list the guards")');
   });
 }
 
@@ -126,16 +134,14 @@ async function testCertificate(page) {
   });
   await test('the history has the time and the user of each change', async () => {
     const [text] = await texts(page.locator('.history summary'));
-    check(text, text.includes(`${new Date().getFullYear()}`) && text.endsWith(' by root'));
-    await takeScreenshot(page, 'history-with-users');
+    check(text, /(just now|\d+ (s|min) ago) by root$/.test(text));
   });
   await test('all members have their figures, though the browser reaches one', async () => {
     await goTo(page, '#/cluster');
     await untilTrue('three members with figures', async () =>
-      await page.locator('.members .card:has-text("Free disk"):has-text("/s")').count() === 3);
+      await page.locator('.members [data-label=Requests]:has-text("/s")').count() === 3);
     equal(await texts(page.locator('.problem')), []);
-    await takeScreenshot(page, 'mutual-tls');
-    check(await page.innerText('#summary'), /^3 of 3 members · leader n/.test(await page.innerText('#summary')));
+    await page.waitForSelector('#summary:text-is("Healthy")');
   });
   await test('the user of a certificate can sign in as another one', async () => {
     await page.click('#sign-out');
@@ -146,7 +152,8 @@ async function testCertificate(page) {
   });
 }
 
-runTests(async (browser, openPage) => {
+runTests(async openPage => {
+  ctl('put other 0');
   ctl('put other 1');
   ctl('put /app/config blue');
   for (const lock of ['/app/lock', '/locks/other']) { // as an election has it

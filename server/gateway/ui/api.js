@@ -177,7 +177,7 @@ export async function changes(key, before) {
     compacted: Number(response.compact_revision ?? 0),
     more: response.more ?? false,
     list: (response.changes ?? []).map(({revision, kv, deleted, time, user: by}) =>
-      ({...kv && pairOf(kv), revision: Number(revision), deleted, time: new Date(1000 * time), user: by})),
+      ({...kv && pairOf(kv), revision: Number(revision), deleted, time: Number(time ?? 0), user: by})),
   };
 }
 
@@ -211,17 +211,29 @@ export async function* watch(key, end, revision, signal) {
   }
 }
 
+const PARALLEL = 4;
+
+// Calls read(item) for all items, a few at a time.
+export function readEach(items, read) {
+  const queue = [...items];
+  return Promise.all(Array.from({length: PARALLEL}, async () => {
+    while (queue.length > 0) {
+      await read(queue.pop());
+    }
+  }));
+}
+
 // With this polling period, a change is shown within a second.
 const PERIOD_MS = 700;
 
 // Repeats work() until the signal aborts it, but not while the page is hidden. Slow work is
 // done less often, so that a page does not keep a member busy.
-export async function repeat(signal, work) {
+export async function repeat(signal, work, periodMs = PERIOD_MS) {
   while (!signal.aborted) {
     const start = performance.now();
     await work();
     const took = performance.now() - start;
-    await sleep(Math.min(Math.max(PERIOD_MS - took, 2 * took), 5000));
+    await sleep(Math.min(Math.max(periodMs - took, 2 * took), 5000));
     while (document.hidden && !signal.aborted) {
       await new Promise(resolve =>
         document.addEventListener('visibilitychange', resolve, {once: true}));

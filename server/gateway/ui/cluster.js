@@ -1,16 +1,17 @@
 // cluster.js - polls the members, and shows them.
 
 import {call, loadPageAgain, loginTime, member as server, repeat, useMember} from './api.js';
-import {h} from './dom.js';
+import {h, setClock, timeAgo} from './dom.js';
+import {drawLinks} from './links.js';
+import {drawRow, drawTable} from './table.js';
 import {count, idOf, milliseconds, number, size} from './text.js';
 
-const HISTORY_MS = 5 * 60 * 1000;
+const READS_KEPT = 60;
 
 export const cluster = {
   members: [], // as the API has them, and what readFigures() adds
   problems: [], // as the API has them
-  reads: [], // {time, ms}: linearizable reads; ms is NaN if one failed
-  writes: [], // {time, ms}: writes to the Raft log of the leader
+  readsMs: [], // the durations of the last linearizable reads
   failure: undefined, // of the last linearizable read
 };
 
@@ -26,13 +27,6 @@ export function readCluster(changed) {
   }
 }
 
-function keepRecent(list, entry) {
-  list.push(entry);
-  while (list[0].time < entry.time - HISTORY_MS) {
-    list.shift();
-  }
-}
-
 // The list comes from a linearizable read, so it also measures the quorum.
 async function readMembers() {
   const start = performance.now();
@@ -41,11 +35,10 @@ async function readMembers() {
     list = await call('cluster/member/list', {linearizable: true});
     cluster.failure = undefined;
     if (cluster.members.length > 0 && loginTime < start) { // leave out reads that had to connect or log in
-      keepRecent(cluster.reads, {time: Date.now(), ms: performance.now() - start});
+      cluster.readsMs = [...cluster.readsMs, performance.now() - start].slice(-READS_KEPT);
     }
   } catch (failure) {
     cluster.failure = failure;
-    keepRecent(cluster.reads, {time: Date.now(), ms: NaN});
     list = await call('cluster/member/list').catch(() => undefined);
   }
   if (list) {
@@ -76,6 +69,7 @@ async function readFigures() {
       const response = await call('pawl/maintenance/clusterfigures', {}, url);
       reports = response.members ?? [];
       cluster.problems = response.problems ?? [];
+      setClock(Number(reports.find(({id}) => id === response.header.member_id)?.figures?.time_ms ?? Date.now()));
       useMember(url);
       break;
     } catch (failure) {
@@ -113,9 +107,6 @@ function findRates(member) {
   member.requestRate = 1000 * added('requests') / added('clock_ms');
   member.entryRate = 1000 * Math.max(added('applied_index'), 0) / added('clock_ms');
   member.writeMs = added('log_writes') > 0 ? added('log_writes_us') / added('log_writes') / 1000 : undefined;
-  if (member === leader() && member.writeMs !== undefined) {
-    keepRecent(cluster.writes, {time: Date.now(), ms: member.writeMs});
-  }
 }
 
 // Returns a responding member with the newest term, preferably one that has a leader.
@@ -141,95 +132,57 @@ function lagText(member) {
 // ---- the view --------------------------------------------------------------
 
 export function clusterView() {
-  const first = leader()?.figures ? leader() : newest();
-  const figure = name => number(first ? Number(first.figures[name] ?? 0) : NaN);
-  const facts = [
-    ['Keys', figure('keys')],
-    ['Revision', first?.figures.header.revision ?? '?'],
-    ['Changes', `${number(first?.entryRate ?? NaN)}/s`],
-    ['Locks held', figure('locks_held')],
-    ['Waiting for locks', figure('locks_waiting')],
-    ['Leases', figure('leases')],
-  ].map(([name, value]) => [name, /NaN/.test(value) ? '–' : value]);
-  return [
-    h('h2', {}, 'Members'),
-    h('ul', {class: 'cards members'}, cluster.members.map(memberCard)),
-    h('h2', {}, 'Data'),
-    h('dl', {class: 'card facts'}, facts.map(fact)),
-    h('h2', {}, 'Latency'),
-    chart([
-      ['read', 'Linearizable read, from this browser', cluster.reads],
-      ['write', 'Write to the leader\u2019s disk, average', cluster.writes],
-    ]),
+  const {members} = cluster;
+  return members.length > 0 && [
+    h('div', {class: members.length > 7 ? 'overview large' : 'overview'},
+      drawLinks(members.map(m =>
+        ({id: m.ID, name: nameOf(m), role: roleOf(m), isLearner: m.isLearner, links: m.figures?.links}))),
+      h('dl', {class: 'tiles'}, tiles().map(([name, value, note]) =>
+        h('div', {class: 'card', 'data-tile': name}, h('dt', {}, name), h('dd', {}, value), h('dd', {class: 'hint'}, note))))),
+    h('div', {class: 'card list members'}, drawTable(COLUMNS, members.map(member =>
+      drawRow(COLUMNS, member, {key: member.ID, class: roleOf(member).replace(' ', '-'), 'data-member': member.name})))),
   ];
 }
 
-const fact = ([name, value]) => h('div', {}, h('dt', {}, name), h('dd', {}, value));
+// Returns [[name, value, note]...].
+function tiles() {
+  const first = leader()?.figures ? leader() : newest();
+  const figure = name => first ? number(first.figures[name] ?? 0) : '–';
+  const reads = cluster.failure ? [] : [...cluster.readsMs].sort((a, b) => a - b);
+  const backupTime = Math.max(...cluster.members.map(m => Number(m.figures?.backup_time ?? 0)));
+  const isBackupLate = cluster.problems.some(({check, severity}) => check === 'backup' && severity === 'WARNING');
+  return [
+    ['Keys', figure('keys'), first && `at revision ${first.figures.header.revision}`],
+    ['Changes', rateText(first?.entryRate), 'in the Raft log'],
+    ['Read latency', reads.length > 0 ? milliseconds(reads[reads.length >> 1]) : '–', 'from this browser'],
+    ['Locks held', figure('locks_held'), first && `${figure('locks_waiting')} waiting`],
+    ['Leases', figure('leases'), 'not yet expired'],
+    ['Last backup', h('span', {class: isBackupLate && 'late'}, backupTime > 0 ? timeAgo(backupTime) : first ? 'None' : '–'),
+     backupTime > 0 ? new Date(1000 * backupTime).toLocaleString([], {dateStyle: 'medium', timeStyle: 'short'})
+       : first && 'since the members started'],
+  ];
+}
+
+const nameOf = member => member.name || idOf(member.ID);
+
+const rateText = rate => rate === undefined ? '–' : `${number(rate)}/s`;
 
 function roleOf(member) {
   return !isUp(member) ? (member.failure ? 'no response' : 'connecting')
     : member === leader() ? 'leader' : member.isLearner ? 'learner' : 'follower';
 }
 
-function memberCard(member) {
-  const {figures} = member;
-  const facts = [['Lag', lagText(member)]];
-  if (figures) {
-    facts.push(
-      ['Requests', member.requestRate === undefined ? '–' : `${number(member.requestRate)}/s`],
-      ['Disk write', member.writeMs === undefined ? '–' : milliseconds(member.writeMs)],
-      ['Data', size(Number(figures.db_bytes_in_use ?? 0))],
-      ['Free disk', size(Number(figures.disk_free_bytes ?? 0))],
-      ['Version', figures.pawl_version]);
-  }
-  const role = roleOf(member);
-  return h('li', {key: member.ID, class: `card ${role.replace(' ', '-')}`, 'data-member': member.name},
-    h('h3', {}, member.name || idOf(member.ID), h('span', {class: 'role'}, role)),
-    h('p', {class: 'address'}, (member.clientURLs ?? ['not started yet']).join(' ')),
-    h('dl', {class: 'facts'}, facts.map(fact)));
-}
+const figureColumn = (name, text) => ({name, isNumber: true, cell: member => member.figures ? text(member) : '–'});
 
-// ---- the chart -------------------------------------------------------------
-
-const HEIGHT = 180, LEFT = 60, BOTTOM = 24;
-
-function describe(name, points) {
-  const times = points.map(p => p.ms).filter(ms => ms >= 0).sort((a, b) => a - b);
-  const failed = points.length - times.length;
-  return times.length === 0 ? `${name}: no figures yet`
-    : `${name}: median ${milliseconds(times[times.length >> 1])}, ` +
-      `longest ${milliseconds(times.at(-1))}${failed > 0 ? `, ${failed} failed` : ''}`;
-}
-
-// lines is [[class, name, points]...]. Failed reads are drawn as marks at the bottom. The
-// scale is logarithmic, because the latencies of disks and networks differ by powers of ten.
-function chart(lines) {
-  const now = Date.now();
-  const width = Math.min(document.body.clientWidth - 64, 1100); // text keeps its size
-  const start = Math.min(...lines.flatMap(([, , points]) => points[0]?.time ?? now));
-  const minutes = Math.min(Math.max(Math.ceil((now - start) / 60000), 1), HISTORY_MS / 60000);
-  const logs = lines.flatMap(([, , points]) => points.filter(p => p.ms > 0).map(p => Math.log10(p.ms)));
-  const low = Math.floor(Math.min(0, ...logs)), high = Math.ceil(Math.max(1, ...logs));
-  const x = time => width - (width - LEFT) * (now - time) / (minutes * 60000);
-  const y = ms => HEIGHT - BOTTOM - (HEIGHT - BOTTOM - 10) * (Math.log10(ms) - low) / (high - low);
-  const curve = points => points.map((p, i) => Number.isNaN(p.ms) ? ''
-    : `${i === 0 || Number.isNaN(points[i - 1].ms) ? 'M' : 'L'}${x(p.time).toFixed(1)} ${y(p.ms).toFixed(1)}`).join('');
-  const powers = Array.from({length: high - low + 1}, (_, i) => 10 ** (low + i));
-  const grid = powers.map(ms => [
-    h('line', {x1: LEFT, x2: width, y1: y(ms), y2: y(ms)}),
-    h('text', {x: LEFT - 8, y: y(ms) + 4, 'text-anchor': 'end'}, ms < 1000 ? `${ms} ms` : `${ms / 1000} s`),
-  ]);
-  const times = Array.from({length: minutes + 1}, (_, ago) =>
-    h('text', {x: x(now - ago * 60000), y: HEIGHT - 4,
-               'text-anchor': ago === 0 ? 'end' : ago === minutes ? 'start' : 'middle'},
-      ago === 0 ? 'now' : `\u2212${ago} min`));
-  return h('figure', {},
-    h('svg', {viewBox: `0 0 ${width} ${HEIGHT}`, 'aria-hidden': 'true'}, grid, times,
-      lines.map(([kind, , points]) => [
-        h('path', {class: kind, d: curve(points)}),
-        points.filter(p => Number.isNaN(p.ms)).map(p =>
-          h('circle', {class: 'failed', cx: x(p.time), cy: y(powers[0]), r: 3})),
-      ])),
-    h('figcaption', {}, lines.map(([kind, name, points]) =>
-      h('span', {class: `legend ${kind}`}, describe(name, points)))));
-}
+const COLUMNS = [
+  {name: 'Member', cell: nameOf},
+  {name: 'Role', cell: member => h('span', {class: 'badge role'}, roleOf(member))},
+  {name: 'Client address', cell: member =>
+    (member.clientURLs ?? ['not started yet']).map(url => h('p', {class: 'address'}, url))},
+  {name: 'Lag', isNumber: true, cell: lagText},
+  figureColumn('Requests', ({requestRate}) => rateText(requestRate)),
+  figureColumn('Disk write', ({writeMs}) => writeMs === undefined ? '–' : milliseconds(writeMs)),
+  figureColumn('Data', ({figures}) => size(figures.db_bytes_in_use ?? 0)),
+  figureColumn('Free disk', ({figures}) => size(figures.disk_free_bytes ?? 0)),
+  figureColumn('Version', ({figures}) => figures.pawl_version),
+];

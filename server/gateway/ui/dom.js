@@ -1,6 +1,8 @@
 // dom.js - builds elements, and updates a part of the page to a new description.
 
-const SVG = new Set(['svg', 'path', 'line', 'text', 'circle']);
+import {ago} from './text.js';
+
+const SVG = new Set(['svg', 'g', 'title', 'path', 'line', 'rect', 'text', 'circle']);
 const HANDLERS = ['onclick', 'oninput', 'onchange', 'ontoggle'];
 
 // Returns an element, as in h('a', {href: '#'}, 'text', child). A property that is false or
@@ -22,6 +24,25 @@ export function h(name, properties = {}, ...children) {
 
 const flatten = children =>
   children.flat(Infinity).filter(child => child !== undefined && child !== null && child !== false);
+
+// The age of an event is measured by the clock of a member, because the clock of the browser
+// may be wrong.
+let clockAheadMs = 0;
+export const setClock = memberMs => { clockAheadMs = memberMs - Date.now(); };
+const ageOf = date => ago((Date.now() + clockAheadMs - date) / 1000);
+
+// Returns an element that shows a time, given in seconds since 1970, as in "3 min ago". Its
+// tooltip has the date.
+export function timeAgo(s) {
+  const date = new Date(1000 * s);
+  return h('time', {datetime: date.toISOString(), title: date.toLocaleString()}, ageOf(date));
+}
+
+export function updateTimes() {
+  for (const time of document.querySelectorAll('time')) {
+    update(time, ageOf(new Date(time.dateTime)));
+  }
+}
 
 // Returns a function that schedules draw(). However often it is called, draw() runs at most
 // once per frame.

@@ -1,6 +1,7 @@
-// edit.js - with --ui-write: dialogs that create, edit and delete a key, or break a lock.
+// edit.js - with --ui-write: dialogs that create, edit, revert and delete a key, or break a lock.
 
 import {call} from './api.js';
+import {drawDifference, exists} from './diff.js';
 import {h} from './dom.js';
 import {mayWrite} from './flags.js';
 import {bytesOf, pathOf, textOf} from './text.js';
@@ -9,16 +10,20 @@ import {bytesOf, pathOf, textOf} from './text.js';
 // carriage return.
 const isText = bytes => bytesOf(textOf(bytes)) === bytes;
 
-export const createButton = () => mayWrite &&
-  h('p', {class: 'actions'}, h('button', {onclick: create}, 'New key'));
+export const createButton = () => mayWrite && h('button', {class: 'primary', onclick: create}, 'New key');
 
 export const changeButtons = pair => mayWrite && h('p', {class: 'actions'},
   isText(pair.value) ? h('button', {onclick: () => edit(pair)}, 'Edit')
     : h('span', {class: 'hint'}, 'Only plain text can be edited here.'),
-  h('button', {onclick: () => remove(pair)}, 'Delete'));
+  h('button', {class: 'danger', onclick: () => remove(pair)}, 'Delete'));
+
+// `now` is the newest version of the key, and `target` is the version to go back to.
+export const revertButton = (name, now, target) =>
+  mayWrite && exists(target) && !(exists(now) && now.value === target.value) &&
+  h('p', {class: 'actions'}, h('button', {onclick: () => revert(now, target)}, name));
 
 export const breakButton = (name, entry) => mayWrite &&
-  h('button', {onclick: () => breakLock(name, entry)}, 'Break');
+  h('button', {class: 'danger small', onclick: () => breakLock(name, entry)}, 'Break');
 
 // The write is applied only if the key still has the revision that the user saw. The revision
 // 0 means that the key did not exist.
@@ -36,9 +41,12 @@ async function write({key, revision}, operation, fields) {
   }
 }
 
+const DANGEROUS = ['Delete', 'Break'];
+
 // After an error the dialog stays open, with what was typed.
 function ask(title, content, action, submit) {
-  const error = h('p', {class: 'failure', role: 'alert'}), button = h('button', {}, action);
+  const error = h('p', {class: 'failure', role: 'alert'});
+  const button = h('button', {class: DANGEROUS.includes(action) ? 'primary danger' : 'primary'}, action);
   const onsubmit = async event => {
     event.preventDefault();
     button.disabled = true;
@@ -75,9 +83,21 @@ function edit(pair) {
     write(pair, 'request_put', {value: btoa(bytesOf(value.value)), ignore_lease: true}));
 }
 
+// As with `pawlctl revert`, a key keeps its lease, and a deleted key gets its old lease, which must
+// still exist.
+function revert(now, target) {
+  const {key, value, lease, revision} = target;
+  ask(`Revert ${textOf(key)}?`, [
+    h('p', {}, `The key gets its value of revision ${revision} again. That is a new change, which can be reverted too.`),
+    drawDifference(now, target),
+  ], 'Revert', () => write({key, revision: exists(now) ? now.revision : 0}, 'request_put',
+                           {value: btoa(value), ...exists(now) ? {ignore_lease: true} : {lease}}));
+}
+
 function remove(pair) {
   ask(`Delete ${textOf(pair.key)}?`,
-      pair.lease !== '0' && h('p', {}, 'This key has a lease. If it holds a lock, the lock is released.'),
+      h('p', {}, pair.lease !== '0' ? 'This key has a lease. If it holds a lock, the lock is released.'
+        : 'You can revert this in the history of the key, until the history is compacted.'),
       'Delete', () => write(pair, 'request_delete_range'));
 }
 

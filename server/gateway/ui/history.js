@@ -2,11 +2,12 @@
 // open.
 
 import {changes, sleep, watch} from './api.js';
-import {h, perFrame, update} from './dom.js';
-import {changeButtons} from './edit.js';
-import {count, difference, idOf, lines, size, textOf} from './text.js';
+import {drawDifference, drawValue, exists} from './diff.js';
+import {h, perFrame, timeAgo, update} from './dom.js';
+import {changeButtons, revertButton} from './edit.js';
+import {count, idOf, size, textOf} from './text.js';
 
-const PAGE_VERSIONS = 500, TEXT_MAX = 100000;
+const PAGE_VERSIONS = 500;
 
 // Shows at most the last `max` changes.
 export function showHistory(element, key, viewSignal, max = PAGE_VERSIONS) {
@@ -31,6 +32,9 @@ async function readNewChanges(key, state, max) {
   while (page.more && list.at(-1).revision > known && list.length < max) {
     page = await changes(key, list.at(-1).revision);
     list.push(...page.list);
+  }
+  if (known === 0 && list.length > 0 && list[0].version !== 1) {
+    state.open.add(list[0].revision); // the last change is shown at once
   }
   versions.unshift(...list.filter(version => version.revision > known));
   if (versions.length > max || page.more && list.at(-1).revision > known) {
@@ -64,48 +68,37 @@ async function follow(key, signal, state, max, draw) {
   }
 }
 
-const shown = version => version === undefined || version.deleted ? undefined
-  : lines(textOf(version.value.slice(0, TEXT_MAX)));
-
-const cut = version => version.value.length > TEXT_MAX &&
-  h('p', {class: 'hint'}, `The first ${size(TEXT_MAX)} of ${size(version.value.length)}.`);
-
 // ---- the view --------------------------------------------------------------
 
 function describe(key, state, draw) {
   const {versions, failure, first} = state, current = versions[0];
-  const exists = current && !current.deleted;
-  const facts = exists && [
-    size(current.value.length),
-    `created at revision ${current.created}`,
-    current.version > 1 && `changed ${count(current.version - 1, 'time')} since then`,
-  ].filter(Boolean).join(' · ');
   return [
-    h('a', {href: '#/keys', class: 'back'}, '← All keys'),
-    h('h2', {tabindex: -1}, textOf(key)),
-    failure && h('p', {class: 'failure'}, failure.message),
-    exists ? [
-      h('p', {class: 'hint'}, facts, current.lease !== '0' && [' · deleted with lease ',
-        h('a', {href: '#/leases'}, idOf(current.lease))]),
-      h('pre', {class: 'value', tabindex: 0, 'aria-label': 'Value'}, shown(current) || '(empty)'),
-      cut(current),
-      changeButtons(current),
-    ] : state.known && h('p', {}, current ? `Deleted at revision ${current.revision}.` : 'There is no such key.'),
-    h('h3', {}, 'History'),
-    h('p', {class: 'choice'},
-      h('label', {for: 'base'}, 'Show '),
-      h('select', {id: 'base', onchange: event => { state.base = event.target.value; draw(); }},
-        h('option', {value: 'before'}, 'what changed'),
-        h('option', {value: 'now'}, 'the difference from now'),
-        h('option', {value: 'none'}, 'the whole value'))),
-    h('ol', {class: 'history'}, versions.map((version, i) => drawVersion(state, version, i, draw))),
-    !state.isComplete ? h('button', {onclick: state.showMore}, 'Show older changes')
-      : first > 0 && h('p', {class: 'hint'}, `Revisions before ${first} were compacted.`),
+    h('a', {key: 'back', href: '#/keys', class: 'back'}, '← All keys'),
+    h('div', {key: 'value', class: 'card'},
+      h('h2', {tabindex: -1}, textOf(key)),
+      failure && h('p', {class: 'failure'}, failure.message),
+      exists(current) ? [drawFacts(current), drawValue(current), changeButtons(current)]
+        : state.known && h('p', {class: 'hint'}, current ? `Deleted at revision ${current.revision}.` : 'There is no such key.')),
+    versions.length > 0 && h('div', {key: 'history', class: 'card'},
+      h('div', {class: 'choice'},
+        h('h3', {}, 'History'),
+        h('select', {id: 'base', 'aria-label': 'What a change shows', onchange: event => { state.base = event.target.value; draw(); }},
+          h('option', {value: 'before'}, 'What changed'),
+          h('option', {value: 'now'}, 'Changes since then'),
+          h('option', {value: 'none'}, 'Whole value'))),
+      h('ol', {class: 'history'}, versions.map((version, i) => drawVersion(state, version, i, draw))),
+      !state.isComplete ? h('button', {onclick: state.showMore}, 'Show older changes')
+        : first > 0 && h('p', {class: 'hint'}, `Revisions before ${first} were compacted.`)),
   ];
 }
 
+const drawFacts = ({value, created, version, lease}) => h('p', {class: 'hint'},
+  `${size(value.length)} · created at revision ${created}`,
+  version > 1 && ` · changed ${count(version - 1, 'time')} since then`,
+  lease !== '0' && [' · deleted with lease ', h('a', {href: `#/leases/${idOf(lease)}`}, idOf(lease))]);
+
 function drawVersion(state, version, i, draw) {
-  const {open, versions} = state;
+  const {open, versions} = state, [now] = versions;
   const isOpen = open.has(version.revision);
   const toggle = event => {
     if (event.target.open !== open.has(version.revision)) {
@@ -114,17 +107,24 @@ function drawVersion(state, version, i, draw) {
     }
   };
   const what = version.deleted ? 'deleted' : version.version === 1 ? 'created' : 'changed';
-  return h('li', {key: version.revision}, h('details', {ontoggle: toggle},
-    h('summary', {}, `Revision ${version.revision}`, ' ', h('span', {class: `change ${what}`}, what),
-      h('span', {class: 'count'}, ` ${version.time.toLocaleString()}${version.user ? ` by ${version.user}` : ''}`)),
-    isOpen && drawDifference(state.base, version, versions[i + 1], versions[0])));
+  return h('li', {key: version.revision}, h('details', {open: isOpen, ontoggle: toggle},
+    h('summary', {}, h('strong', {}, `Revision ${version.revision}`), h('span', {class: `badge change ${what}`}, what),
+      h('span', {class: 'hint'}, version.time > 0 && timeAgo(version.time), version.user && ` by ${version.user}`)),
+    isOpen && [
+      drawChange(state.base, version, versions[i + 1], now),
+      i === 0 ? revertButton('Revert this change', now, versions[1]) : revertButton('Revert to this revision', now, version),
+    ]));
 }
 
-function drawDifference(base, version, before, now) {
-  const edits = base === 'none' ? difference(shown(version), shown(version))
-    : base === 'now' ? difference(shown(version), shown(now))
-      : difference(shown(before), shown(version));
-  const tags = {' ': 'span', '-': 'del', '+': 'ins'};
-  return h('pre', {class: 'difference'}, edits.map(([sign, line]) =>
-    h(tags[sign], {}, `${sign} ${line}`)));
+function drawChange(base, version, before, now) {
+  if (base === 'now') {
+    return drawDifference(version, now);
+  }
+  if (base === 'before' && (before !== undefined || version.version === 1)) {
+    return drawDifference(before, version);
+  }
+  return [
+    base === 'before' && h('p', {class: 'hint'}, 'The previous value is not in this list.'),
+    exists(version) ? drawValue(version) : h('p', {class: 'hint'}, 'The key has no value at this revision.'),
+  ];
 }

@@ -4,7 +4,7 @@ import {intersect, keysOf, range, readableRanges, sleep, watch} from './api.js';
 import {h, update} from './dom.js';
 import {createButton} from './edit.js';
 import {showHistory} from './history.js';
-import {bytesOf, count, endOf, keyOf, number, pathOf, textOf} from './text.js';
+import {count, endOf, keyOf, number, pathOf, textOf} from './text.js';
 
 const PAGE_KEYS = 500, CHILDREN = 200, MATCHES_MAX = 100, SEARCH_PAGE_KEYS = 5000;
 
@@ -15,7 +15,8 @@ let searched = '';
 export function showKeys(view, path, signal) {
   const selected = path === '' ? undefined : keyOf(path);
   const tree = h('div', {class: 'tree'}), results = h('div');
-  const search = h('input', {type: 'search', id: 'search', autocomplete: 'off', spellcheck: 'false'});
+  const search = h('input', {type: 'search', id: 'search', autocomplete: 'off', spellcheck: 'false',
+                             placeholder: 'Search keys', 'aria-label': 'Search keys'});
   const detail = h('section', {class: 'detail', 'aria-label': 'Key'});
   let searching = new AbortController();
 
@@ -29,12 +30,12 @@ export function showKeys(view, path, signal) {
   };
   search.oninput();
   view.replaceChildren(h('div', {class: selected === undefined ? 'keys' : 'keys selected'},
-    h('section', {class: 'browse', 'aria-label': 'All keys'},
-      h('label', {for: 'search'}, 'Search keys'), search, createButton(), results, tree),
+    h('section', {class: 'card browse', 'aria-label': 'All keys'},
+      h('div', {class: 'tools'}, search, createButton()), results, tree),
     detail));
   showTree(tree, selected, signal);
   if (selected === undefined) {
-    detail.append(h('p', {class: 'hint'}, 'Select a key to see its value and its history.'));
+    detail.append(h('p', {class: 'card empty'}, 'Select a key to see its value and its history.'));
   } else {
     showHistory(detail, selected, signal);
   }

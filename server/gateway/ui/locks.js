@@ -1,41 +1,105 @@
 // locks.js - locks and elections with their queues, and leases.
 
-import {ALL_KEYS, call, keysOf, readableRanges, repeat} from './api.js';
-import {h, update} from './dom.js';
+import {ALL_KEYS, call, keysOf, readableRanges, readEach} from './api.js';
+import {h, timeAgo} from './dom.js';
 import {breakButton} from './edit.js';
-import {count, idOf, number, pathOf, seconds, textOf} from './text.js';
+import {drawRow, showList} from './table.js';
+import {bytesOf, count, idOf, number, pathOf, seconds, textOf} from './text.js';
 
-const LOCKS_MAX = 200, ENTRIES_MAX = 20;
-const LEASES_MAX = 1000, PARALLEL = 4, KEYS_SHOWN = 5;
+const LOCKS_MAX = 2000, ENTRIES_MAX = 20;
+const LEASES_MAX = 1000, KEYS_SHOWN = 5;
 const SEARCH_PAGE_KEYS = 5000, SEARCHED_MAX = 50000;
 
-export const showLocks = (view, _, signal) => show(view, signal, async () =>
-  drawLocks(await readLocks()));
+const keyLink = (key, name = textOf(key)) => h('a', {href: `#/keys/${pathOf(key)}`}, name);
 
-export const showLeases = (view, _, signal) => show(view, signal, async () =>
-  drawLeases(await readLeases()));
+const remaining = ({left, granted}) => h('span', {class: 'remaining'},
+  h('svg', {'aria-hidden': 'true'}, h('rect', {width: `${100 * left / (granted || 1)}%`, height: '100%'})),
+  `${seconds(left)} of ${seconds(granted)}`);
 
-function show(view, signal, read) {
-  update(view, h('p', {class: 'hint'}, 'Reading…'));
-  repeat(signal, async () => {
-    const content = await read().catch(failure => h('p', {class: 'failure'}, failure.message));
-    if (!signal.aborted) {
-      update(view, content);
-    }
+// ---- locks -----------------------------------------------------------------
+
+// One request returns all rows of the table. The queue and the lease of a lock are read only
+// while its details are open.
+async function readLocks({filter, open}) {
+  let {locks = [], more} = await call('pawl/lock/list', {limit: LOCKS_MAX});
+  if (more && filter.trim() !== '') {
+    const response = await call('pawl/lock/list', {prefix: btoa(bytesOf(filter.trim())), limit: LOCKS_MAX});
+    locks = [...new Map([...locks, ...response.locks ?? []].map(lock => [lock.name, lock])).values()];
+  }
+  const items = locks.map(({name: id = '', holder, holders, waiters = 0}, place) => {
+    const name = textOf(atob(id));
+    return {id, place, name, holder, holders: Number(holders), waiters: Number(waiters),
+            text: [name, kindOf(holder), clientOf(holder)].join('\n')};
   });
+  await readEach(items.filter(({id}) => open.has(id)), async lock => {
+    lock.entries = (await call('pawl/lock/inspect', {name: lock.id, limit: ENTRIES_MAX})).entries ?? [];
+    const {TTL = '0', grantedTTL = '0'} = await call('lease/timetolive', {ID: lock.holder.lease});
+    lock.lease = {left: Math.max(0, TTL), granted: Number(grantedTTL)};
+  });
+  return {
+    items,
+    note: more && `Only the first ${number(LOCKS_MAX)} locks are read. To find another one, type the start of its name.`,
+    empty: 'Nobody holds a lock or leads an election that you may read.',
+  };
 }
 
-// ---- reading ---------------------------------------------------------------
+const kindOf = ({campaign, shared, permits}) => campaign ? 'election'
+  : shared ? 'shared lock' : permits ? `semaphore of ${number(permits)}` : 'lock';
 
-// Calls read(item) for all items, a few at a time.
-function readEach(items, read) {
-  const queue = [...items];
-  return Promise.all(Array.from({length: PARALLEL}, async () => {
-    while (queue.length > 0) {
-      await read(queue.pop());
-    }
-  }));
+// A client is shown by the value that it stored with its campaign or lock. Many clients store
+// no value; then the lease is shown.
+const clientOf = ({owner, lease}) => owner ? textOf(atob(owner)) : `lease ${idOf(lease)}`;
+
+const clientLink = entry => keyLink(atob(entry.key), clientOf(entry));
+
+const sinceOf = ({since}) => since ? timeAgo(since) : '–';
+
+// The cells get a lock together with the state of the list.
+const LOCK_COLUMNS = [
+  {name: 'Name', order: (a, b) => a.place - b.place, cell: ({id, name, state}) =>
+    h('button', {class: 'opener', 'aria-expanded': String(state.open.has(id)), onclick: () => state.toggle(id)}, name)},
+  {name: 'Kind', cell: ({holder}) => h('span', {class: 'badge kind'}, kindOf(holder))},
+  {name: 'Holder', cell: ({holder, holders}) => h('span', {class: 'holder'}, clientLink(holder),
+    holders > 1 && h('span', {class: 'hint'}, ` and ${number(holders - 1)} more`),
+    holder.orphaned && [' ', h('span', {class: 'badge warn'}, 'orphaned')])},
+  {name: 'Token', isNumber: true, cell: ({holder}) => h('span', {class: 'token'}, holder.token)},
+  {name: 'Acquired', isNumber: true, order: (a, b) => (a.holder.since ?? 0) - (b.holder.since ?? 0),
+   cell: ({holder}) => sinceOf(holder)},
+  {name: 'Waiting', isNumber: true, order: (a, b) => b.waiters - a.waiters,
+   cell: ({waiters}) => h('span', {class: waiters > 0 ? 'badge warn waiters' : 'hint waiters'}, number(waiters))},
+  // With several holders, each has its button in the details.
+  {name: '', isNumber: true, cell: ({name, holder, holders}) => holders === 1 && breakButton(name, holder)},
+];
+
+function drawQueue({name, holder, holders, waiters, entries, lease}) {
+  const unread = holders + waiters - entries.length;
+  return [
+    h('ol', {class: 'queue'}, entries.map(entry => h('li', {key: entry.token, class: entry.holds ? 'holds' : 'waits'},
+      h('span', {class: entry.holds ? 'badge good' : 'badge'}, !entry.holds ? 'waits' : entry.campaign ? 'leads' : 'holds'),
+      clientLink(entry),
+      h('span', {class: 'hint'}, kindOf(entry) !== kindOf(holder) && `${kindOf(entry)} · `,
+        `token ${entry.token} · `, sinceOf(entry)),
+      entry.holds && holders > 1 && breakButton(name, entry)))),
+    entries.length === ENTRIES_MAX && unread > 0 &&
+      h('p', {class: 'hint'}, `${number(unread)} more: see `, h('code', {}, 'pawlctl lock-check'), '.'),
+    h('p', {class: 'hint'}, `The lease of the ${holders > 1 ? 'first ' : ''}holder expires in ${seconds(lease.left)}, ` +
+      `unless it is renewed. Its TTL is ${seconds(lease.granted)}.`),
+    holder.orphaned && h('p', {class: 'hint'},
+      'The holder is from before the recovery of the cluster. Its token is refused, and its lease cannot be renewed.'),
+  ];
 }
+
+export const showLocks = (view, path, signal) => showList(view, path, signal, {
+  title: 'Locks and elections', noun: 'lock', columns: LOCK_COLUMNS, read: readLocks,
+  about: 'Select a name to see the queue and the lease.',
+  rows: (lock, state) => [
+    drawRow(LOCK_COLUMNS, {...lock, state}, {key: lock.id, 'data-lock': lock.name}),
+    state.open.has(lock.id) && h('tr', {key: `${lock.id} details`, class: 'details'},
+      h('td', {colspan: LOCK_COLUMNS.length}, lock.entries ? drawQueue(lock) : h('p', {class: 'hint'}, 'Reading…'))),
+  ],
+});
+
+// ---- leases ----------------------------------------------------------------
 
 // Returns a Map from the ID of each lease to its keys. It searches the keys that the user may
 // read.
@@ -64,90 +128,29 @@ async function readLeases() {
     const {TTL = '0', grantedTTL = '0', keys = []} =
       await call('lease/timetolive', {ID: id, keys: isAll});
     if (Number(TTL) >= 0) { // -1: it expired meanwhile
-      leases.push({id: idOf(id), left: Number(TTL), granted: Number(grantedTTL), keys: known ?? keys.map(atob)});
+      const names = known ?? keys.map(atob);
+      leases.push({id: idOf(id), left: Number(TTL), granted: Number(grantedTTL), keys: names,
+                   text: [idOf(id), ...names.map(textOf)].join('\n')});
     }
   });
-  return {leases: leases.sort((a, b) => a.id < b.id ? -1 : 1), total: found.size, isAll};
+  return {
+    items: leases.sort((a, b) => a.id < b.id ? -1 : 1),
+    note: [
+      found.size > LEASES_MAX && `Only ${number(LEASES_MAX)} of ${count(found.size, 'lease')} are read.`,
+      !isAll && 'You see only the leases of keys that your user may read.',
+    ].filter(Boolean).join(' '),
+    empty: 'There are no leases.',
+  };
 }
 
-// Reads the locks, each with the front of its queue and the lease of its oldest holder.
-async function readLocks() {
-  const {locks = [], more} = await call('pawl/lock/list', {limit: LOCKS_MAX});
-  await readEach(locks, async lock => {
-    const isAlone = lock.holders === '1' && !lock.waiters;
-    lock.entries = isAlone ? [lock.holder]
-      : (await call('pawl/lock/inspect', {name: lock.name, limit: ENTRIES_MAX})).entries ?? [];
-    const {TTL = '0', grantedTTL = '0'} =
-      await call('lease/timetolive', {ID: (lock.entries[0] ?? lock.holder).lease});
-    lock.lease = {left: Math.max(0, TTL), granted: Number(grantedTTL)};
-  });
-  return {locks: locks.filter(lock => lock.entries.length > 0), more};
-}
-
-// ---- the views -------------------------------------------------------------
-
-const limit = ({leases, total, isAll}) => [
-  total > LEASES_MAX && h('p', {class: 'hint'}, `Only ${number(leases.length)} of ${number(total)} leases are read.`),
-  !isAll && h('p', {class: 'hint'}, 'Only those of keys that your user may read.'),
-];
-
-const keyLink = (key, name = textOf(key)) => h('a', {href: `#/keys/${pathOf(key)}`}, name);
-
-const remaining = ({left, granted}) => h('span', {class: 'remaining'},
-  h('meter', {min: 0, max: granted, value: left, 'aria-hidden': 'true'}), ` ${seconds(left)} of ${seconds(granted)}`);
-
-const kindOf = ({campaign, shared, permits}) => campaign ? 'election'
-  : shared ? 'shared lock' : permits ? `semaphore with ${number(permits)} permits` : 'lock';
-
-// A client is shown by the value that it stored with its campaign or lock. Many clients store
-// no value; then the lease is shown.
-const client = ({key, owner, lease}) =>
-  keyLink(atob(key), owner ? textOf(atob(owner)) : `lease ${idOf(lease)}`);
-
-function drawLock({name: encoded = '', entries, holders: nHolders, waiters: nWaiters = '0', lease}) {
-  const name = textOf(atob(encoded)), [first] = entries;
-  const holders = entries.filter(entry => entry.holds), waiting = entries.filter(entry => !entry.holds);
-  const unread = Number(nHolders) + Number(nWaiters) - entries.length;
-  const title = first.campaign ? 'Leader' : nHolders === '1' ? 'Holder' : count(nHolders, 'holder');
-  return h('li', {key: encoded, class: 'card', 'data-lock': name},
-    h('h3', {}, name, h('span', {class: 'count kind'}, ` ${kindOf(first)}`)),
-    h('dl', {class: 'facts'},
-      h('div', {class: 'wide'}, h('dt', {}, title), holders.map(entry =>
-        h('dd', {key: entry.token, class: 'holder'}, client(entry), ' ', breakButton(name, entry)))),
-      h('div', {}, h('dt', {}, 'Fencing token'), h('dd', {class: 'token'}, holders.map(entry => entry.token).join(', '))),
-      h('div', {}, h('dt', {}, 'Held since'), h('dd', {class: 'since'}, new Date(1000 * first.since).toLocaleString())),
-      h('div', {class: 'wide'}, h('dt', {}, holders.length > 1 ? 'First lease expires in' : 'Lease expires in'),
-        h('dd', {}, remaining(lease)))),
-    first.orphaned && h('p', {class: 'hint'},
-      'The holder is from before the recovery of the cluster. Its token is refused, and its lease cannot be renewed.'),
-    h('h4', {}, nWaiters === '0' ? 'Nobody waits' : `${number(nWaiters)} waiting`),
-    h('ol', {class: 'queue'}, waiting.map(entry =>
-      h('li', {key: entry.token}, client(entry),
-        kindOf(entry) !== kindOf(first) && h('span', {class: 'count'}, ` ${kindOf(entry)}`)))),
-    entries.length === ENTRIES_MAX && unread > 0 &&
-      h('p', {class: 'hint'}, `${number(unread)} more: see pawlctl lock-check.`));
-}
-
-function drawLocks({locks, more}) {
-  return [
-    h('h2', {}, 'Locks and elections'),
-    more && h('p', {class: 'hint'}, `Only the first ${LOCKS_MAX} are shown: see pawlctl locks.`),
-    locks.length === 0 && h('p', {class: 'hint'}, 'Nobody holds a lock or leads an election that you may read.'),
-    h('ul', {class: 'cards'}, locks.map(drawLock)),
-  ];
-}
-
-function drawLeases(found) {
-  const {leases, total} = found;
-  return [
-    h('h2', {}, count(total, 'lease')),
-    limit(found),
-    leases.length > 0 && h('table', {},
-      h('thead', {}, h('tr', {}, ['Lease', 'Remaining time', 'Keys'].map(name => h('th', {scope: 'col'}, name)))),
-      h('tbody', {}, leases.map(lease => h('tr', {key: lease.id},
-        h('th', {scope: 'row'}, h('code', {}, lease.id)),
-        h('td', {}, remaining(lease)),
-        h('td', {}, lease.keys.length === 0 ? 'none' : lease.keys.slice(0, KEYS_SHOWN).map((key, i) =>
-          [i > 0 && ', ', keyLink(key)]), lease.keys.length > KEYS_SHOWN && ` and ${number(lease.keys.length - KEYS_SHOWN)} more`))))),
-  ];
-}
+export const showLeases = (view, path, signal) => showList(view, path, signal, {
+  title: 'Leases', noun: 'lease', read: readLeases,
+  about: 'When a lease expires, its keys are deleted.',
+  columns: [
+    {name: 'Lease', cell: ({id}) => h('code', {}, id)},
+    {name: 'Remaining time', cell: remaining},
+    {name: 'Keys', cell: ({keys}) => keys.length === 0 ? h('span', {class: 'hint'}, 'none') : [
+      keys.slice(0, KEYS_SHOWN).map(key => h('p', {}, keyLink(key))),
+      keys.length > KEYS_SHOWN && h('p', {class: 'hint'}, `and ${number(keys.length - KEYS_SHOWN)} more`)]},
+  ],
+});

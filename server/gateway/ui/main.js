@@ -1,14 +1,16 @@
-// main.js - chooses the view by the address, and shows problems above it.
+// main.js - chooses the view by the address, and shows the health of the cluster above it.
 
+import {showGuards, showUsers} from './access.js';
 import {hasPassword, onUserNeeded, signIn, user} from './api.js';
-import {cluster, clusterView, isUp, leader, readCluster} from './cluster.js';
-import {h, perFrame, update} from './dom.js';
+import {clusterView, readCluster} from './cluster.js';
+import {perFrame, update, updateTimes} from './dom.js';
+import {drawHealth, findHealth} from './health.js';
 import {showKeys} from './keys.js';
 import {showLeases, showLocks} from './locks.js';
-import {findProblems} from './problems.js';
-import {count} from './text.js';
 
 const view = document.getElementById('view');
+const health = document.getElementById('health');
+const summary = document.getElementById('summary');
 const form = document.getElementById('sign-in');
 const error = document.getElementById('sign-in-error');
 const signOut = document.getElementById('sign-out');
@@ -21,13 +23,15 @@ const views = {
   keys: showKeys,
   locks: showLocks,
   leases: showLeases,
+  guards: showGuards,
+  users: showUsers,
 };
 
 function route() {
   const [, name = 'cluster', path = ''] = location.hash.match(/^#\/(\w+)\/?(.*)$/s) ?? [];
   const isFirst = current.name === '';
   current.stop.abort();
-  current = {name: name in views ? name : 'cluster', stop: new AbortController()};
+  current = {name: Object.hasOwn(views, name) ? name : 'cluster', stop: new AbortController()};
   for (const link of document.querySelectorAll('nav a')) {
     if (link.hash === `#/${current.name}`) {
       link.setAttribute('aria-current', 'page');
@@ -38,6 +42,7 @@ function route() {
   }
   view.replaceChildren();
   views[current.name](view, path, current.stop.signal);
+  drawCluster();
   if (!isFirst) {
     moveFocus();
   }
@@ -56,12 +61,11 @@ function moveFocus() {
 }
 
 function drawCluster() {
-  const first = leader();
-  update(document.getElementById('summary'), cluster.members.length === 0 ? 'connecting…'
-    : `${cluster.members.filter(isUp).length} of ${count(cluster.members.length, 'member')} · ` +
-      (first ? `leader ${first.name}` : 'no leader'));
-  update(document.getElementById('problems'), findProblems().map(({title, advice, serious}) =>
-    h('div', {key: title, class: serious ? 'problem serious' : 'problem'}, h('strong', {}, title), ' ', advice)));
+  const found = findHealth();
+  summary.className = `badge ${found.level}`;
+  update(summary, found.word);
+  update(health, drawHealth(found, current.name === 'cluster'));
+  updateTimes();
   if (current.name === 'cluster') {
     views.cluster(view);
   }
@@ -69,7 +73,7 @@ function drawCluster() {
 
 function showForm(isShown) {
   form.hidden = !isShown;
-  view.hidden = isShown;
+  view.hidden = health.hidden = summary.hidden = isShown;
   signOut.hidden = isShown || user === undefined;
   signOut.textContent = hasPassword() ? `Sign out ${user}` : `${user} · Change user`;
   error.textContent = '';

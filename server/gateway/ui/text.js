@@ -62,6 +62,13 @@ export function seconds(s) {
     : s < 172800 ? `${Math.round(s / 3600)} h` : `${Math.round(s / 86400)} days`;
 }
 
+// Returns an age in seconds as text. It is rounded down, so "1 h ago" is at least an hour.
+export function ago(s) {
+  const whole = unit => Math.floor(s / unit);
+  return s < 10 ? 'just now' : s < 60 ? `${whole(1)} s ago` : s < 3600 ? `${whole(60)} min ago`
+    : s < 172800 ? `${whole(3600)} h ago` : `${whole(86400)} days ago`;
+}
+
 // Formats JSON with one member per line. Its tokens stay as they are, because JSON.parse()
 // would change large numbers. Other text is returned unchanged.
 export function lines(text) {
@@ -85,52 +92,4 @@ export function lines(text) {
     }
   }
   return out;
-}
-
-// difference() compares the lines of two texts by their longest common subsequence, and
-// returns [[' ' | '-' | '+', line]...]. Large texts with many changes are shown as replaced.
-// An undefined text has no lines.
-const CELLS_MAX = 4e6;
-export function difference(from, to) {
-  const a = from?.split('\n') ?? [], b = to?.split('\n') ?? [];
-  let start = 0, end = 0;
-  while (start < a.length && start < b.length && a[start] === b[start]) {
-    start++;
-  }
-  while (end < a.length - start && end < b.length - start &&
-         a[a.length - 1 - end] === b[b.length - 1 - end]) {
-    end++;
-  }
-  return [
-    ...a.slice(0, start).map(line => [' ', line]),
-    ...changes(a.slice(start, a.length - end), b.slice(start, b.length - end)),
-    ...a.slice(a.length - end).map(line => [' ', line]),
-  ];
-}
-
-function changes(a, b) {
-  const width = b.length + 1;
-  const out = [];
-  let i = 0, j = 0;
-  if (a.length * b.length > 0 && a.length * b.length <= CELLS_MAX) {
-    // common[i * width + j]: how many lines a[i...] and b[j...] have in common.
-    const common = new Uint32Array((a.length + 1) * width);
-    for (let y = a.length - 1; y >= 0; y--) {
-      for (let x = b.length - 1; x >= 0; x--) {
-        common[y * width + x] = a[y] === b[x] ? common[(y + 1) * width + x + 1] + 1
-          : Math.max(common[(y + 1) * width + x], common[y * width + x + 1]);
-      }
-    }
-    while (i < a.length && j < b.length) {
-      if (a[i] === b[j]) {
-        out.push([' ', a[i++]]);
-        j++;
-      } else if (common[(i + 1) * width + j] >= common[i * width + j + 1]) {
-        out.push(['-', a[i++]]);
-      } else {
-        out.push(['+', b[j++]]);
-      }
-    }
-  }
-  return [...out, ...a.slice(i).map(line => ['-', line]), ...b.slice(j).map(line => ['+', line])];
 }

@@ -1,0 +1,98 @@
+// access.js - who may write what: guarded prefixes, and users with their permissions.
+
+import {call, readEach, user} from './api.js';
+import {h} from './dom.js';
+import {showList} from './table.js';
+import {endOf, pathOf, textOf} from './text.js';
+
+const PERIOD_MS = 3000; // guards and users rarely change
+
+// Returns undefined for a request that only root may send, if the user is not root.
+const callAsRoot = path => call(path).catch(failure => {
+  if (failure.code !== 7) {
+    throw failure;
+  }
+});
+
+// ---- guards ----------------------------------------------------------------
+
+async function readGuards() {
+  const response = await callAsRoot('pawl/guard/list');
+  return {
+    items: (response?.guards ?? []).map(guard => {
+      const prefix = atob(guard.prefix ?? ''), lock = atob(guard.lock ?? '');
+      return {id: prefix, text: `${textOf(prefix)}\n${textOf(lock)}`, prefix, lock};
+    }),
+    empty: !response ? 'Only a user with the role root may list the guards.'
+      : ['No prefix is guarded. ', h('code', {}, 'pawlctl guard add PREFIX LOCK'), ' adds a guard.'],
+  };
+}
+
+export const showGuards = (view, path, signal) => showList(view, path, signal, {
+  title: 'Guards', noun: 'guard', read: readGuards, periodMs: PERIOD_MS,
+  about: 'A write below a guarded prefix needs the fencing token of a holder of its lock.',
+  columns: [
+    {name: 'Prefix', cell: ({prefix}) => h('code', {}, textOf(prefix))},
+    {name: 'Lock', cell: ({lock}) => h('a', {href: `#/locks/${pathOf(lock)}`}, h('code', {}, textOf(lock)))},
+  ],
+});
+
+// ---- users -----------------------------------------------------------------
+
+const VERBS = {READ: 'read', WRITE: 'write', READWRITE: 'read and write'};
+
+// Returns the words for a permission, and between them its keys: [words, key, words, key].
+function describePermission({permType = 'READ', key = '', range_end: rangeEnd = ''}) {
+  const verb = VERBS[permType], from = atob(key), end = atob(rangeEnd);
+  return end === '' ? [`${verb} the key `, textOf(from)]
+    : end === '\0' && from <= '\0' ? [`${verb} all keys`]
+      : end === endOf(from) ? [`${verb} the prefix `, textOf(from)]
+        : end === '\0' ? [`${verb} all keys from `, textOf(from)]
+          : [`${verb} from `, textOf(from), ' up to, but not including, ', textOf(end)];
+}
+
+// A user or role that was deleted after the list was read has no roles or permissions.
+const callIfExists = (path, request) => call(path, request).catch(failure => {
+  if (!/not found/.test(failure.message)) {
+    throw failure;
+  }
+  return {};
+});
+
+async function readUsers() {
+  const {enabled} = await call('auth/status');
+  const all = await callAsRoot('auth/user/list');
+  const users = (all ? all.users ?? [] : [user]).map(name => ({id: name}));
+  const permissions = new Map([['root', [['everything']]]]);
+  await readEach(users, async item => {
+    item.roles = (await callIfExists('auth/user/get', {name: item.id})).roles ?? [];
+  });
+  await readEach(new Set(users.flatMap(({roles}) => roles).filter(role => role !== 'root')), async role => {
+    permissions.set(role, ((await callIfExists('auth/role/get', {role})).perm ?? []).map(describePermission));
+  });
+  for (const item of users) {
+    item.permissions = item.roles.flatMap(role => permissions.get(role));
+    item.text = [item.id, ...item.roles, ...item.permissions.map(parts => parts.join(''))].join('\n');
+  }
+  return {
+    items: users,
+    note: !enabled ? ['Authentication is off: every client may read and write all keys. ',
+                      h('code', {}, 'pawlctl auth enable'), ' turns it on.']
+      : !all && 'Only a user with the role root may list the other users.',
+    empty: ['There are no users. ', h('code', {}, 'pawlctl user add NAME'), ' adds one.'],
+  };
+}
+
+const none = text => h('span', {class: 'hint'}, text);
+
+export const showUsers = (view, path, signal) => showList(view, path, signal, {
+  title: 'Users', noun: 'user', read: readUsers, periodMs: PERIOD_MS,
+  about: 'A user has the permissions of all its roles.',
+  columns: [
+    {name: 'User', cell: ({id}) => [id, id === user && [' ', h('span', {class: 'badge good'}, 'you')]]},
+    {name: 'Roles', cell: ({roles}) =>
+      roles.length === 0 ? none('none') : roles.map(role => [h('span', {class: 'badge'}, role), ' '])},
+    {name: 'Permissions', cell: ({permissions}) => permissions.length === 0 ? none('none')
+      : permissions.map(parts => h('p', {}, parts.map((part, i) => i % 2 ? h('code', {}, part) : part)))},
+  ],
+});

@@ -1,0 +1,83 @@
+// health.js - whether the cluster is healthy, what is wrong, and what to do about it. The member
+// checks the cluster (server/monitor/problems.c). This file adds the problems that only the
+// browser can detect.
+
+import {cluster, isUp, leader} from './cluster.js';
+import {h} from './dom.js';
+import {count} from './text.js';
+
+// Returns [{title, advice, serious}...], with the most important problem first.
+function findProblems() {
+  const {members, problems, failure} = cluster;
+  const found = problems.filter(({severity}) => severity === 'ERROR' || severity === 'WARNING')
+    .map(({title, advice, severity}) => ({title, advice, serious: severity === 'ERROR'}));
+
+  if (failure?.code === 12) {
+    return [{serious: true, title: 'This address serves only health checks and metrics',
+             advice: 'Open the client address of a member instead.'}];
+  }
+  if (failure && !members.some(isUp)) {
+    return [{serious: true, title: 'No member responds to this browser',
+             advice: 'Check the network. If the members are down, start them; their data is on their disks. ' +
+        'If they run, add the address of this page to their --cors.'}];
+  }
+  if (failure && !lacksQuorum()) {
+    found.unshift({serious: true, title: `A read of this page has failed: ${failure.message}`,
+                   advice: 'If that lasts, run \'pawlctl doctor\'.'});
+  }
+  return found;
+}
+
+const lacksQuorum = () => cluster.problems.some(({check}) => check === 'quorum');
+
+// Returns {level, word, title, problems}. `level` is a class of style.css, and `word` is the
+// short form of `title`.
+export function findHealth() {
+  const {members, failure} = cluster, problems = findProblems();
+  const warnings = count(problems.length, 'warning');
+  const [level, word, title] =
+    failure && !members.some(isUp) ? ['bad', 'Unreachable', 'The cluster is unreachable']
+      : lacksQuorum() ? ['bad', 'No quorum', 'No quorum is reachable']
+        : problems.some(({serious}) => serious) ? ['bad', 'Needs attention', 'The cluster needs attention']
+          : !members.some(isUp) ? ['unknown', 'Connecting…', 'Connecting…']
+            : !leader() ? ['warn', 'No leader', 'The cluster has no leader']
+              : problems.length > 0 ? ['warn', warnings, `The cluster works, with ${warnings}`]
+                : ['good', 'Healthy', 'The cluster is healthy'];
+  return {level, word, title, problems};
+}
+
+// With a problem, such as a broken link, the number of members does not tell what the cluster survives.
+function describeMembers(isHealthy) {
+  const {members} = cluster, voters = members.filter(m => !m.isLearner);
+  const spare = voters.filter(isUp).length - (Math.floor(voters.length / 2) + 1);
+  return [
+    members.length === 1 ? 'It has one member.' : `${members.filter(isUp).length} of ${members.length} members respond.`,
+    leader() && `${leader().name} is the leader.`,
+    isHealthy && spare > 0 && `The cluster survives the failure of ${count(spare, 'voter')}.`,
+  ].filter(Boolean).join(' ');
+}
+
+const MARKS = {
+  good: 'M7 12.5l3.5 3.5 6.5-7.5',
+  warn: 'M12 7v6M12 17v.01',
+  bad: 'M8.5 8.5l7 7M15.5 8.5l-7 7',
+  unknown: 'M7.5 12h.01M12 12h.01M16.5 12h.01',
+};
+
+// The advice has commands in single quotes.
+const drawAdvice = advice => advice.split(/'(pawlctl [^']*)'/).map((part, i) => i % 2 ? h('code', {}, part) : part);
+
+const drawProblem = ({title, advice, serious}) =>
+  h('div', {key: title, class: `problem ${serious ? 'bad' : 'warn'}`},
+    h('strong', {}, title), h('p', {}, drawAdvice(advice)));
+
+// The view of the cluster begins with the verdict and all problems. The other views begin with
+// the serious problems only.
+export function drawHealth({level, title, problems}, isInFull) {
+  return !isInFull ? problems.filter(({serious}) => serious).map(drawProblem) : [
+    h('div', {key: 'verdict', class: `verdict ${level}`},
+      h('svg', {viewBox: '0 0 24 24', 'aria-hidden': 'true'}, h('path', {d: MARKS[level]})),
+      h('div', {}, h('h2', {}, title), cluster.members.some(isUp) && h('p', {class: 'hint'}, describeMembers(level === 'good')))),
+    problems.map(drawProblem),
+  ];
+}
