@@ -34,7 +34,8 @@
  * A failed call has changed nothing, and will change nothing later, unless its
  * status is PAWL_MAYBE_APPLIED, PAWL_RESULT_LOST or PAWL_COMPARE_FAILED. The
  * status is PAWL_MAYBE_APPLIED if an attempt had no response, and no later
- * attempt has shown whether it was applied.
+ * attempt has shown whether it was applied. A large pawl_revert() or
+ * pawl_sync() may stop between two transactions with any status.
  *
  * With etcd, through a proxy that drops metadata, and in a cluster that grants
  * no more leases, a write is repeated
@@ -570,28 +571,60 @@ struct pawl_revert_options {
     const struct pawl_fence *fence;
 };
 
-struct pawl_revert_result {
+/* The result of pawl_revert() and of pawl_sync(). */
+struct pawl_sync_result {
     struct pawl_header header;
+    int64_t from;         /* the revision at which the keys were read */
     int64_t put, deleted; /* numbers of keys */
-    int64_t leased;       /* with prefix: leased keys that were not reverted */
+    int64_t leased;       /* keys that differ, but were skipped for a lease */
+    int64_t transactions; /* how many were needed; 0: nothing was written */
 };
 
 /*
  * Give keys the values that they had at revision to, and delete those that did
- * not exist then. The function reads the keys, and writes the keys that differ
- * in one transaction. It never changes the keys of locks and elections. With
- * prefix, it also skips each key that has a lease or had one then, because that
- * key belongs to the client that renews the lease. Without prefix, an existing
- * key keeps its lease, and a deleted key gets its old lease back.
+ * not exist then. The function never changes the keys of locks and elections.
+ * With prefix, it also skips each key that has a lease or had one then, because
+ * that key belongs to the client that renews the lease. Without prefix, an
+ * existing key keeps its lease, and a deleted key gets its old lease back.
+ *
+ * The keys that differ are collected in memory, and written in one transaction.
+ * If the server refuses that as too large (by default, above 127 keys or
+ * 1.5 MiB), they are written in several. Unlike other calls, this one may then
+ * fail after it has changed some keys; pawl_error() has their number. It is
+ * safe to repeat the call. call_timeout_ms applies to each request.
  *
  * PAWL_REFUSED    a key was changed between the read and the write
  * PAWL_NOT_FOUND  the old lease of a deleted key has ended
- * PAWL_INVALID    the transaction is too large: by default, above 127 keys
  */
 PAWL_API enum pawl_status pawl_revert(struct pawl *p, struct pawl_bytes key,
                                       int64_t to,
                                       const struct pawl_revert_options *options,
-                                      struct pawl_revert_result **result);
+                                      struct pawl_sync_result **result);
+
+struct pawl_sync_options {
+    struct pawl_bytes prefix; /* each given key must begin with it */
+    bool delete_others;       /* delete all other keys with that prefix */
+    bool dry_run;             /* find the differences, but write nothing */
+    /* If not NULL, this function gets each difference before the first write.
+     * It must not use the handle. Its return value is ignored. */
+    pawl_on_difference *on_difference;
+    void *context;
+    const struct pawl_fence *fence;
+};
+
+/*
+ * Store the keys and values of n pairs, which may be in any order. Only keys
+ * that differ are written, as by pawl_revert() with a prefix: a key is skipped
+ * if it has a lease in the store or in kvs. The function reads all keys from
+ * the lowest to the highest given key, or the whole prefix with delete_others.
+ *
+ * PAWL_INVALID  a key is empty, occurs twice, or lacks the prefix
+ * PAWL_REFUSED  a key was changed between the read and the write
+ */
+PAWL_API enum pawl_status pawl_sync(struct pawl *p, const struct pawl_kv *kvs,
+                                    size_t n,
+                                    const struct pawl_sync_options *options,
+                                    struct pawl_sync_result **result);
 
 /*
  * Remove all revisions before the given one, so that they cannot be read any

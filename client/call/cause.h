@@ -24,6 +24,8 @@ enum cause {
     CAUSE_OTHER_CLUSTER,
     CAUSE_NO_LEASE,
     CAUSE_COMPACTED,
+    CAUSE_TOO_LARGE,    /* the request has too many bytes */
+    CAUSE_TOO_MANY_OPS, /* the transaction has too many operations */
     CAUSE_NOT_LEADER,
     CAUSE_NO_ROOT_ROLE,
     CAUSE_DEADLINE, /* The attempt has timed out; its connection may be dead. */

@@ -12,7 +12,7 @@ bool duration_parse(const char *text, double unit_ms, double *ms)
         double ms;
     } units[] = {{"ns", 1e-6},        {"us", 1e-3}, {"\xc2\xb5s", 1e-3},
                  {"\xce\xbcs", 1e-3}, {"ms", 1},    {"s", 1e3},
-                 {"m", 6e4},          {"h", 3.6e6}};
+                 {"m", 6e4},          {"h", 3.6e6}, {"d", 8.64e7}};
     const char *at;
 
     *ms = 0;

@@ -281,6 +281,30 @@ check "compaction.md: by hand" run job 'compaction.md: By hand' "$at"
 
 check "history.md: look back" run job 'history.md: Look back, and undo' "s/--at 10m/--at 0s/"
 check "history.md: the change is undone" value_is app/workers 4
+check "history.md: export and import" run job 'history.md: Export and import'
+
+export GIT_CONFIG_GLOBAL=$dir/gitconfig
+git config --global user.name Ann
+git config --global user.email ann@pawl.test
+git config --global init.defaultBranch main
+git init -q --bare "$dir/shop.git" && git clone -q "$dir/shop.git" "$dir/author" 2>/dev/null
+commit_pool_size() {
+    mkdir -p "$dir/author/shop/db"
+    printf 'size: %s' "$1" >"$dir/author/shop/db/pool.yaml"
+    (cd "$dir/author" && git add . && git commit -qm "size $1" && git push -q origin main)
+}
+in_step='history.md: Keep a configuration in step with git'
+commit_pool_size 20
+check "history.md: a checkout is imported" run deploy "$in_step" "s,REPOSITORY,$dir/shop.git,"
+commit_pool_size 2000
+check "history.md: the job" run deploy "$in_step 2" "s/ -- / --ttl 1h -- /"
+good=$(sed -n 's/^imported after revision \([0-9]*\).*/\1/p' "$dir/deploy/output")
+check "history.md: the job has imported the commit" value_is shop/db/pool.yaml 'size: 2000'
+check "history.md: the bad change is found" run deploy 'history.md: Revert a bad change'
+check "history.md: it is reverted" run deploy 'history.md: Revert a bad change 2' "s/GOOD/$good/"
+check "history.md: the good value is back" value_is shop/db/pool.yaml 'size: 20'
+check "history.md: the commit is reverted" run deploy 'history.md: Revert a bad change 3'
+check "history.md: git and pawl agree" grep -qx 'nothing differs' "$dir/deploy/output"
 
 check "exactly-once.md: a put, twice" until_true run job 'exactly-once.md: How to use it' \
     "s/127.0.0.1:2379/$(pawlctl endpoint health 2>/dev/null | awk '/is healthy/ { print $1; exit }')/; /v3.kv.put/,\$H; \$G"

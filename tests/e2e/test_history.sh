@@ -30,7 +30,7 @@ fails_with() {
 }
 
 put() { ctl put "$@" -w json | jq .header.revision; }
-changes() { ctl history "$1" -w json | jq -r ".changes[] | $2" | xargs; }
+changes() { ctl history "$1" "${@:3}" -w json | jq -r ".changes[] | $2" | xargs; }
 # is_after TIME SECONDS: more than SECONDS whole seconds have begun since TIME
 is_after() { [ "$(date +%s)" -gt $(($(date -d "$1" +%s) + $2)) ]; }
 
@@ -53,11 +53,34 @@ check "get --at a time" prints blue ctl get app/colour --at "$blue_time" --print
 check "get --at a local time" prints blue env TZ=XYZ-5:30 pawlctl get app/colour \
     --print-value-only --at "$(TZ=XYZ-5:30 date -d "$blue_time" '+%F %T')"
 check "get --at 0s ago" prints red ctl get app/colour --at 0s --print-value-only
-check "get --at a time before the first write" prints "" ctl get app/colour --at 48h
+check "get --at a time before the first write" prints "" ctl get app/colour --at 2d
 check "history is a table" prints "REVISION TIME USER CHANGE VALUE
 $((first + 2)) - deleted
 $((first - 1)) - created 0" \
     sh -c "pawlctl history app/gone | sed -E 's/[0-9-]+T[0-9:]+Z//; s/ +/ /g; s/^ | $//g'"
+
+put app0 'after the prefix' >/dev/null
+prefix_changes() { changes app/ '"\(.revision - '"$first"') \(.key | @base64d)"' --prefix "$@"; }
+check "history --prefix has all keys, also deleted ones, the newest change first" \
+    prints "3 app/new 2 app/gone 1 app/colour 0 app/colour -1 app/gone -2 app/same" prefix_changes
+check "history --prefix --limit" prints "3 app/new 2 app/gone" prefix_changes --limit 2
+check "history --prefix of all keys" prints "app0" changes '' '.key | @base64d' --prefix --limit 1
+
+old=$(put text $'a\nb\n')
+put text $'a\nc\n' >/dev/null
+check "history shows the changed lines, also of the last change within --limit" \
+    prints "REVISION TIME USER CHANGE VALUE
+$((old + 1)) - changed (text, 4 bytes)
+@@ -1,2 +1,2 @@
+a
+-b
++c" sh -c "pawlctl history text --limit 1 | sed -E 's/[0-9-]+T[0-9:]+Z//; s/ +/ /g; s/^ | $//g'"
+check "diff shows the changed lines" prints "--- text
++++ text
+@@ -1,2 +1,2 @@
+ a
+-b
++c" ctl diff text "$old"
 
 # ---- diff and revert ----------------------------------------------------------
 check "diff" prints "- app/colour = blue
@@ -107,19 +130,18 @@ ctl del x/ --prefix >/dev/null
 check "an incomplete file imports nothing" \
     fails_with "incomplete" ctl import <(head -n 3 "$dir/export")
 check "nor does one with a wrong item" \
-    fails_with "item 2" ctl import <(sed 's/AP8=/AP8/' "$dir/export")
+    fails_with "item 2" ctl import <(sed 's/AP8=/AP8!/' "$dir/export")
 check "nor does one with a key twice" \
-    fails_with "key x/text occurs twice" ctl import <(sed 2p "$dir/export")
+    fails_with 'key "x/text" occurs twice' ctl import <(sed 2p "$dir/export")
 check "no key was written" prints "[]" ctl export x/
-check "import" prints "imported 2 keys" ctl import "$dir/export"
+check "import" prints "imported after revision $(put start 2): 2 put, 0 deleted" \
+    ctl import "$dir/export"
 check "the next export is the same" cmp <(ctl export x/) "$dir/export"
 
 before=$(put start 2)
 jq -n '[range(2100) | {key: "many/\(.)", value: "v"}]' >"$dir/many"
-check "a large import" prints "imported 2100 keys" ctl import <"$dir/many"
+ctl import <"$dir/many" >/dev/null
 check "a diff of several pages" test "$(ctl diff many/ "$before" | sort -u | wc -l)" -eq 2100
-check "a revert that is too large changes nothing" \
-    fails_with "change 2100 keys" ctl revert many/ --prefix --to "$before"
 for _ in {1..110}; do
     echo '{"key":"bG9uZw=="}'
 done | xargs -d '\n' -I{} echo --next -s -d "'{}'" "http://$PAWLCTL_ENDPOINTS/v3/kv/put" |
@@ -147,6 +169,9 @@ check "a compacted time names the oldest one" \
     fails_with "the oldest available time is ${times% *} (revision $last)" \
     ctl get app/colour --at "$blue_time"
 check "an old key keeps its time" test "$(changes app/same .time)" '<' "${times% *}"
+ctl del app/same >/dev/null
+check "history --prefix has the keys that a compaction has left" \
+    prints "app/same app/gone app/colour app/same" changes app/ '.key | @base64d' --prefix
 
 # ---- a restore ----------------------------------------------------------------
 put /app/k lost >/dev/null

@@ -44,7 +44,8 @@ struct ctl {
     char *input;    /* a value or a password */
     size_t input_size;
     struct pawl_txn *txn;
-    struct pawl_fence fence; /* its token is 0 for an unguarded write */
+    struct ctl_import *import; /* the keys that the verb import has read */
+    struct pawl_fence fence;   /* its token is 0 for an unguarded write */
     /* ctl_open() sets these fields. */
     char *user, *password; /* NULL: none */
     struct pawl *pawl;

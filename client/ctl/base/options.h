@@ -46,6 +46,8 @@ struct ctl_options {
     enum pawl_order order;
     enum pawl_sort_by sort_by;
     int64_t lease;
+    /* import */
+    bool delete_others, dry_run;
     /* watch */
     bool no_puts, no_deletes, progress_notify;
     /* guarded writes */
@@ -145,7 +147,8 @@ bool ctl_parse_duration(const char *text, uint64_t *ms);
 /* A revision; a time ago with its unit: "10m"; or a date, maybe with a time of
  * day and a zone: "2026-01-31", "2026-01-31 14:05", "2026-01-31T14:05:09Z". */
 bool ctl_parse_moment(const char *text, struct ctl_moment *moment);
-#define CTL_A_MOMENT "a revision, a time ago such as 10m, or '2026-01-31 14:05'"
+#define CTL_A_MOMENT                                                           \
+    "a revision, a time ago such as 10m or 3d, or '2026-01-31 14:05'"
 /* Parses a duration above 0, and rounds it up to whole seconds. */
 bool ctl_parse_seconds(const char *text, int64_t *seconds);
 

@@ -470,10 +470,14 @@ static char *cell_text(const struct ctl_field *f)
     char *plain, *escaped;
     size_t plain_size, size;
     struct ctl_printer cell = {.out = ctl_memstream(&plain, &plain_size)};
-    FILE *out = ctl_memstream(&escaped, &size);
+    FILE *out;
 
     print_value(&cell, f);
     fclose(cell.out);
+    if (f->is_verbatim) {
+        return plain;
+    }
+    out = ctl_memstream(&escaped, &size);
     ctl_print_escaped(out, pawl_bytes_of(plain, plain_size));
     fclose(out);
     free(plain);

@@ -68,7 +68,8 @@ struct ctl_field {
     const char *column; /* NULL: tables do not have this field */
     enum ctl_type type;
     enum { CTL_UNLESS_EMPTY, CTL_ALWAYS, CTL_NEVER } json;
-    bool is_escaped; /* escaped in text too, not only in tables */
+    bool is_escaped;  /* escaped in text too, not only in tables */
+    bool is_verbatim; /* not escaped in tables; only for the last column */
     uint64_t number;
     struct pawl_bytes bytes;
     const struct ctl_field *fields;

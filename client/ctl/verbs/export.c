@@ -7,24 +7,24 @@
  *       {"key": "app/logo", "value_base64": "iVBORw=="}
  *     ]
  *
- * It has no revisions and no times, so the same keys give the same file.
+ * It has no revisions and no times, so the same keys give the same file. An
+ * import also reads the exports of Consul and etcdctl, and directories.
  */
+#include <ctype.h>
 #include <errno.h>
+#include <fts.h>
 #include <json-c/json.h>
-#include <openssl/evp.h>
-#include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
+#include <sys/stat.h>
 
 #include "client/ctl/base/connect.h"
+#include "client/ctl/base/diff.h"
 #include "client/ctl/verbs/kv.h"
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/arena.h"
+#include "proto/base/array.h"
+#include "proto/h2/grpc.h"
 
 #define FILE_BYTES_MAX ((size_t)1 << 30)
-/* The limits of one transaction. Servers accept this much by default. */
-#define BATCH_KEYS 128
-#define BATCH_BYTES ((size_t)1 << 20)
 
 /* ---- export -------------------------------------------------------------- */
 
@@ -86,217 +86,289 @@ static int run_export(struct ctl *ctl)
     return CTL_OK;
 }
 
-/* ---- reading a file ------------------------------------------------------ */
+/* ---- what an import reads ------------------------------------------------ */
 
-struct pair {
-    struct pawl_bytes key, value;
+struct ctl_import {
+    struct arena arena; /* has the bytes of all keys and values */
+    struct pawl_kv *kvs;
+    size_t n, capacity;
 };
 
-/* OpenSSL accepts some texts that are not valid base64, so the result is
- * encoded again and compared. */
-static bool decode_base64(struct pawl_bytes *b, struct arena *arena)
+static void import_free(void *object)
 {
-    const unsigned char *text = b->data;
-    unsigned char *bytes = arena_alloc(arena, b->size + 1);
-    unsigned char *again = mem_alloc(b->size + 5, 1);
-    int size = EVP_DecodeBlock(bytes, text, (int)b->size);
-    bool ok;
+    struct ctl_import *im = object;
 
-    for (size_t i = b->size; size > 0 && i > 0 && text[i - 1] == '='; i--) {
-        size--;
-    }
-    ok = size >= 0 && EVP_EncodeBlock(again, bytes, size) == (int)b->size &&
-         memcmp(again, text, b->size) == 0;
-    *b = pawl_bytes_of(bytes, ok ? (size_t)size : 0);
-    free(again);
-    return ok;
+    arena_release(&im->arena);
+    free(im->kvs);
+    free(im);
 }
 
-/* Reads the string called name or name_base64 from item. *b points into item or
- * arena. */
-static bool read_bytes(struct json_object *item, const char *name,
-                       struct arena *arena, struct pawl_bytes *b)
+/* Reads a file into ctl->input, in place of the previous file. */
+static int read_file(struct ctl *ctl, const char *name)
 {
-    struct json_object *s;
-    bool is_text = json_object_object_get_ex(item, name, &s);
+    FILE *in = fopen(name, "re");
+    int code;
 
-    if (!is_text) {
-        s = json_object_object_get(item,
-                                   arena_printf(arena, "%s_base64", name));
+    if (in == NULL) {
+        return ctl_error(ctl, "%s: %s", name, strerror(errno));
     }
+    free(ctl->input);
+    code = ctl_read_input(ctl, in, name, FILE_BYTES_MAX);
+    fclose(in);
+    return code;
+}
+
+/* ---- reading a directory ------------------------------------------------- */
+
+/* Adds a file as a key. Symbolic links are refused, because a link in a
+ * repository could copy any file of this machine into the store. */
+static int add_file(struct ctl *ctl, const FTSENT *f, const char *relative)
+{
+    struct ctl_import *im = ctl->import;
+    struct pawl_kv kv = {0};
+
+    if (f->fts_info != FTS_F) {
+        return ctl_error(ctl, "%s: %s", f->fts_path,
+                         f->fts_errno != 0
+                             ? strerror(f->fts_errno)
+                             : "only regular files are imported, not links");
+    }
+    if (read_file(ctl, f->fts_path) != CTL_OK) {
+        return CTL_FAILED;
+    }
+    kv.key = pawl_text(
+        arena_printf(&im->arena, "%s%s", ctl->arguments[1], relative));
+    kv.value = pawl_bytes_of(
+        arena_copy(&im->arena, ctl->input, ctl->input_size), ctl->input_size);
+    ARRAY_PUSH(im->kvs, im->n, im->capacity, kv);
+    return CTL_OK;
+}
+
+/* Any error fails the import, because --delete would remove the keys of the
+ * files that were not read. */
+static int read_directory(struct ctl *ctl)
+{
+    char *roots[] = {ctl->arguments[0], NULL};
+    FTS *walk =
+        fts_open(roots, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR, NULL);
+    int code = CTL_OK;
+    FTSENT *f;
+
+    ASSERT(walk != NULL); /* fails only without memory */
+    for (errno = 0; code == CTL_OK && (f = fts_read(walk)) != NULL; errno = 0) {
+        const char *relative = f->fts_path + strlen(roots[0]);
+
+        if (f->fts_level > 0 && strncmp(f->fts_name, ".git", 4) == 0) {
+            (void)fts_set(walk, f, FTS_SKIP); /* cannot fail with FTS_SKIP */
+        } else if (f->fts_info != FTS_D && f->fts_info != FTS_DP) {
+            code = add_file(ctl, f, relative + (relative[0] == '/'));
+        }
+    }
+    if (errno != 0) {
+        code = ctl_error(ctl, "%s: %s", roots[0], strerror(errno));
+    }
+    fts_close(walk);
+    return code;
+}
+
+/* ---- reading an export --------------------------------------------------- */
+
+/* Reads the string called name from item into *b. Returns false if the string
+ * is missing, or is not the base64 that it should be. */
+static bool read_string(struct json_object *item, const char *name,
+                        bool is_base64, struct arena *arena,
+                        struct pawl_bytes *b)
+{
+    struct json_object *s = json_object_object_get(item, name);
+    struct slice text = {(const uint8_t *)json_object_get_string(s),
+                         (size_t)json_object_get_string_len(s)};
+    uint8_t *bytes;
+
     if (!json_object_is_type(s, json_type_string)) {
         return false;
     }
-    *b = pawl_bytes_of(json_object_get_string(s),
-                       (size_t)json_object_get_string_len(s));
-    return is_text || decode_base64(b, arena);
+    bytes = is_base64 ? arena_alloc(arena, text.size + 3)
+                      : arena_copy(arena, text.data, text.size);
+    *b = pawl_bytes_of(bytes, text.size);
+    return !is_base64 || grpc_base64_decode(bytes, &b->size, text);
 }
 
-static bool read_pair(struct json_object *item, struct arena *arena,
-                      struct pair *pair)
+static bool has(struct json_object *object, const char *name)
 {
-    return json_object_is_type(item, json_type_object) &&
-           json_object_object_length(item) == 2 &&
-           read_bytes(item, "key", arena, &pair->key) && pair->key.size > 0 &&
-           read_bytes(item, "value", arena, &pair->value);
+    return json_object_object_get_ex(object, name, NULL);
 }
 
-static int compare_keys(const void *a, const void *b)
+/* Returns 0 if the object lacks the field. */
+static int64_t number_of(struct json_object *object, const char *name)
 {
-    const struct pair *x = a, *y = b;
-
-    return slice_compare((struct slice){x->key.data, x->key.size},
-                         (struct slice){y->key.data, y->key.size});
+    return json_object_get_int64(json_object_object_get(object, name));
 }
 
-/* Sorts the pairs. Prints an error and returns false if a key occurs twice. */
-static bool sort_unique(struct ctl *ctl, struct pair *pairs, size_t n)
+/* Reads one item of an export. Returns NULL, or what the item must have. */
+static const char *read_item(struct json_object *item, bool is_etcdctl,
+                             struct arena *a, struct pawl_kv *kv)
 {
-    qsort(pairs, n, sizeof(*pairs), compare_keys);
-    for (size_t i = 1; i < n; i++) {
-        if (compare_keys(&pairs[i - 1], &pairs[i]) == 0) {
-            fputs("Error: nothing was imported: the key ", ctl->err);
-            ctl_print_escaped(ctl->err, pairs[i].key);
-            fputs(" occurs twice\n", ctl->err);
-            return false;
-        }
+    bool ok;
+
+    if (is_etcdctl) { /* etcdctl leaves out an empty value */
+        kv->lease = number_of(item, "lease");
+        ok = read_string(item, "key", true, a, &kv->key) &&
+             (!has(item, "value") ||
+              read_string(item, "value", true, a, &kv->value));
+        return ok ? NULL : "its key and its value in base64";
     }
-    return true;
+    if (has(item, "flags")) { /* only the items of Consul have this field */
+        ok = read_string(item, "key", false, a, &kv->key) &&
+             read_string(item, "value", true, a, &kv->value);
+        return ok ? NULL : "a key, and a value in base64";
+    }
+    ok = (read_string(item, "key", false, a, &kv->key) ||
+          read_string(item, "key_base64", true, a, &kv->key)) &&
+         (read_string(item, "value", false, a, &kv->value) ||
+          read_string(item, "value_base64", true, a, &kv->value)) &&
+         json_object_object_length(item) == 2;
+    return ok ? NULL
+              : "two strings: key or key_base64, and value or value_base64";
 }
 
-/* Parses ctl->input. Prints an error and returns NULL if it is not a JSON
- * array. */
-static struct json_object *parse_array(struct ctl *ctl)
+/* An export is an array, or the output of 'etcdctl get -w json'. */
+static int read_items(struct ctl *ctl, struct json_object *root)
+{
+    struct ctl_import *im = ctl->import;
+    bool is_etcdctl = has(root, "header");
+    struct json_object *items =
+        is_etcdctl ? json_object_object_get(root, "kvs") : root;
+    bool is_array = json_object_is_type(items, json_type_array);
+    size_t n = is_array ? json_object_array_length(items) : 0;
+
+    if (!is_array && !is_etcdctl) {
+        return ctl_error(ctl, "nothing was changed: the input is not an export "
+                              "of pawlctl, etcdctl or Consul");
+    }
+    if (is_etcdctl && number_of(root, "count") > (int64_t)n) {
+        return ctl_error(ctl, "nothing was changed: the export lacks keys; "
+                              "make it without --limit");
+    }
+    for (size_t i = 0; i < n; i++) {
+        struct pawl_kv kv = {0};
+        const char *expected = read_item(json_object_array_get_idx(items, i),
+                                         is_etcdctl, &im->arena, &kv);
+
+        if (expected != NULL) {
+            return ctl_error(ctl, "nothing was changed: item %zu must have %s",
+                             i + 1, expected);
+        }
+        ARRAY_PUSH(im->kvs, im->n, im->capacity, kv);
+    }
+    return CTL_OK;
+}
+
+/* Parses ctl->input. */
+static int read_export(struct ctl *ctl)
 {
     struct json_tokener *t = json_tokener_new();
-    struct json_object *array;
+    struct json_object *root;
     enum json_tokener_error error;
     size_t line = 1;
+    int code;
 
     json_tokener_set_flags(t, JSON_TOKENER_STRICT | JSON_TOKENER_VALIDATE_UTF8);
-    array = json_tokener_parse_ex(t, ctl->input, (int)ctl->input_size);
+    root = json_tokener_parse_ex(t, ctl->input, (int)ctl->input_size);
     error = json_tokener_get_error(t);
-    if (error != json_tokener_success ||
-        !json_object_is_type(array, json_type_array)) {
-        for (size_t i = 0; i < json_tokener_get_parse_end(t); i++) {
-            line += ctl->input[i] == '\n';
-        }
-        ctl_error(ctl, "nothing was imported: line %zu: %s", line,
-                  error == json_tokener_success ? "expected an array"
-                  : error == json_tokener_continue
-                      ? "the input is incomplete"
-                      : json_tokener_error_desc(error));
-        json_object_put(array);
-        array = NULL;
+    for (size_t i = 0; i < json_tokener_get_parse_end(t); i++) {
+        line += ctl->input[i] == '\n';
     }
+    code = error == json_tokener_success
+               ? read_items(ctl, root)
+               : ctl_error(ctl,
+                           "nothing was changed: line %zu: %s; expected an "
+                           "export in JSON, or a directory",
+                           line,
+                           error == json_tokener_continue
+                               ? "the input is incomplete"
+                               : json_tokener_error_desc(error));
+    json_object_put(root);
     json_tokener_free(t);
-    return array;
+    return code;
 }
 
 /* ---- import -------------------------------------------------------------- */
 
-/* Puts as many pairs as fit into one transaction, and adds their number to
- * *n_done. */
-static enum pawl_status put_batch(struct ctl *ctl, const struct pair *pairs,
-                                  size_t n, size_t *n_done)
+static int read_source(struct ctl *ctl, const char *name, const char *prefix)
 {
-    struct pawl_txn *t = pawl_txn_new();
-    size_t i = 0, bytes = 0;
-    enum pawl_status st;
+    struct stat s;
+    int code;
 
-    for (; i < n && i < BATCH_KEYS; i++) {
-        bytes += pairs[i].key.size + pairs[i].value.size;
-        if (i > 0 && bytes > BATCH_BYTES) {
-            break;
-        }
-        pawl_txn_put(t, pairs[i].key, pairs[i].value, NULL);
+    if (strcmp(name, "-") == 0) {
+        code = ctl_read_input(ctl, stdin, "standard input", FILE_BYTES_MAX);
+    } else if (stat(name, &s) != 0 || !S_ISDIR(s.st_mode)) {
+        code = read_file(ctl, name);
+    } else if (prefix == NULL) {
+        return ctl_usage(ctl, ctl->verb,
+                         "a directory needs a PREFIX for its keys");
+    } else if (prefix[0] != '\0' &&
+               isalnum((unsigned char)prefix[strlen(prefix) - 1])) {
+        return ctl_usage(ctl, ctl->verb,
+                         "PREFIX must end with a separator; did you mean "
+                         "'%s/'?",
+                         prefix);
+    } else {
+        return read_directory(ctl);
     }
-    st = pawl_txn_commit(ctl->pawl, t, ctl_fence(ctl), NULL);
-    *n_done += st == PAWL_OK ? i : 0;
-    pawl_txn_free(t);
-    return st;
+    return code == CTL_OK ? read_export(ctl) : code;
+}
+
+/* The whole input is read and parsed before a server is asked. */
+static int prepare_import(struct ctl *ctl)
+{
+    const char *prefix = ctl->n == 2 ? ctl->arguments[1] : NULL;
+    int code;
+
+    if (ctl->options.delete_others && prefix == NULL) {
+        return ctl_usage(ctl, ctl->verb, "--delete needs a PREFIX");
+    }
+    if (ctl_prepare_fence(ctl) != CTL_OK) {
+        return CTL_USAGE;
+    }
+    ctl->import = mem_alloc(1, sizeof(*ctl->import));
+    arena_init(&ctl->import->arena);
+    ctl_defer(ctl, import_free, ctl->import);
+    code = read_source(ctl, ctl->n > 0 ? ctl->arguments[0] : "-", prefix);
+    /* An empty source is more likely a failed checkout than an intention. */
+    if (code == CTL_OK && ctl->options.delete_others && ctl->import->n == 0) {
+        return ctl_error(ctl, "nothing was changed: the input has no keys; to "
+                              "delete all keys, use 'pawlctl del --prefix'");
+    }
+    return code;
 }
 
 static void describe_import(struct ctl_printer *p, const void *result)
 {
-    const size_t *n = result;
-    const struct ctl_field fields[] = {
-        {"imported", NULL, CTL_NUMBER(*n), .json = CTL_ALWAYS}, {0}};
+    const struct pawl_sync_result *r = result;
 
-    ctl_record(p, fields,
-               *n == 1 ? "imported 1 key\n" : "imported {imported} keys\n");
+    ctl_sync_record(
+        p, r,
+        r->put + r->deleted + r->leased == 0 ? "nothing differs"
+        : p->options->dry_run
+            ? "dry run: {put} to put, {deleted} to delete"
+            : "imported after revision {from}: {put} put, {deleted} deleted");
 }
 
-static int put_all(struct ctl *ctl, const struct pair *pairs, size_t n)
-{
-    bool shows_progress = n > BATCH_KEYS && isatty(fileno(ctl->err));
-    enum pawl_status st = PAWL_OK;
-    size_t n_done = 0;
-
-    while (st == PAWL_OK && n_done < n) {
-        st = put_batch(ctl, pairs + n_done, n - n_done, &n_done);
-        if (shows_progress) {
-            fprintf(ctl->err, "\r%zu of %zu keys", n_done, n);
-        }
-    }
-    fputs(shows_progress ? "\n" : "", ctl->err);
-    if (st != PAWL_OK) {
-        fprintf(ctl->err,
-                "The first %zu of %zu keys were imported. The import can be "
-                "repeated.\n",
-                n_done, n);
-        return ctl_fail(ctl, st);
-    }
-    ctl_print(ctl->out, &ctl->options, describe_import, &n);
-    return CTL_OK;
-}
-
-static int prepare_import(struct ctl *ctl)
-{
-    bool is_file = ctl->n > 0 && strcmp(ctl->arguments[0], "-") != 0;
-    const char *name = is_file ? ctl->arguments[0] : "standard input";
-    FILE *in;
-    int code;
-
-    if (ctl_prepare_fence(ctl) != CTL_OK) {
-        return CTL_USAGE;
-    }
-    in = is_file ? fopen(name, "re") : stdin;
-    if (in == NULL) {
-        return ctl_error(ctl, "%s: %s", name, strerror(errno));
-    }
-    code = ctl_read_input(ctl, in, name, FILE_BYTES_MAX);
-    if (is_file) {
-        fclose(in);
-    }
-    return code;
-}
-
-/* All of the file is checked before the first write. */
 static int run_import(struct ctl *ctl)
 {
-    struct json_object *array = parse_array(ctl);
-    size_t n = array != NULL ? json_object_array_length(array) : 0, i = 0;
-    struct pair *pairs = ctl_keep(ctl, mem_alloc(n + 1, sizeof(*pairs)));
-    int code = CTL_FAILED;
-    struct arena arena;
+    const struct pawl_sync_options o = {
+        .prefix = pawl_text(ctl->n == 2 ? ctl->arguments[1] : ""),
+        .delete_others = ctl->options.delete_others,
+        .dry_run = ctl->options.dry_run,
+        .on_difference = ctl->options.dry_run ? ctl_print_difference : NULL,
+        .context = ctl,
+        .fence = ctl_fence(ctl),
+    };
+    struct pawl_sync_result *r;
+    enum pawl_status st =
+        pawl_sync(ctl->pawl, ctl->import->kvs, ctl->import->n, &o, &r);
 
-    arena_init(&arena);
-    while (i < n &&
-           read_pair(json_object_array_get_idx(array, i), &arena, &pairs[i])) {
-        i++;
-    }
-    if (i < n) {
-        ctl_error(ctl,
-                  "nothing was imported: item %zu must have two strings: key "
-                  "or key_base64, and value or value_base64",
-                  i + 1);
-    } else if (array != NULL && sort_unique(ctl, pairs, n)) {
-        code = put_all(ctl, pairs, n);
-    }
-    arena_release(&arena);
-    json_object_put(array);
-    return code;
+    return ctl_report(ctl, st, describe_import, r);
 }
 
 const struct ctl_verb ctl_export_verbs[] = {
@@ -305,11 +377,18 @@ const struct ctl_verb ctl_export_verbs[] = {
      "is in base64. Keys with a lease, such as locks, are left out.\n",
      .min = 1, .max = 1, .expected = "a prefix; '' for all keys",
      .flags = {CTL_FLAG(at)}, .run = run_export},
-    {"import", NULL, "[FILE]", "store the keys of an export",
-     "Without FILE, it reads standard input. Other keys are not changed. Up "
-     "to\n"
-     "128 keys and 1 MiB are one transaction; more are written in several.\n",
-     .max = 1, .expected = "at most one file", .prepare = prepare_import,
-     .flags = {CTL_FENCE_FLAGS}, .run = run_import},
+    {"import", NULL, "[FILE|DIR] [PREFIX]",
+     "make keys equal to a file or directory",
+     "FILE is the output of 'pawlctl export', 'consul kv export' or\n"
+     "'etcdctl get --prefix -w json'; all its keys must begin with PREFIX.\n"
+     "Without FILE, or if it is -, standard input is read.\n\n"
+     "Each file below DIR becomes a key: PREFIX, followed by the file's path\n"
+     "within DIR. Names that begin with .git are ignored.\n\n"
+     "Only keys that differ are written: in one transaction, or in several if\n"
+     "the server's limits require that. Keys with a lease are not changed.\n",
+     .max = 2, .expected = "a file or a directory, and a prefix",
+     .prepare = prepare_import,
+     .flags = {CTL_FLAG(delete_others), CTL_FLAG(dry_run), CTL_FENCE_FLAGS},
+     .run = run_import},
     {0},
 };

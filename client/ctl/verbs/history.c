@@ -2,29 +2,269 @@
  * history.c - history, diff, revert.
  */
 #include <inttypes.h>
-#include <stdlib.h>
-#include <time.h>
 
 #include "client/ctl/base/connect.h"
+#include "client/ctl/base/diff.h"
 #include "client/ctl/verbs/kv.h"
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/array.h"
 
-/* ---- history ------------------------------------------------------------- */
+/* ---- reading the history ------------------------------------------------- */
 
-/* The changes of all pages. They point into the pages, which last until the
- * verb ends. */
+/* A change. Its pointers are into responses, which last until the verb ends. */
+struct entry {
+    struct pawl_bytes key;
+    struct pawl_change change;
+    /* The value that was replaced; empty if it is missing or compacted. */
+    struct pawl_bytes previous;
+};
+
 struct history {
-    struct pawl_header header;
-    struct pawl_change *changes;
-    size_t n_changes, capacity;
+    struct pawl_header header; /* has the newest revision that is shown */
+    struct entry *entries;
+    size_t n, capacity;
     bool more;
     int64_t compact_revision;
 };
 
+static int compare_keys(const void *a, const void *b)
+{
+    const struct entry *x = a, *y = b;
+
+    return slice_compare((struct slice){x->key.data, x->key.size},
+                         (struct slice){y->key.data, y->key.size});
+}
+
+static int compare_revisions(const struct entry *x, const struct entry *y)
+{
+    return (x->change.revision < y->change.revision) -
+           (x->change.revision > y->change.revision);
+}
+
+static int newest_first(const void *a, const void *b)
+{
+    int order = compare_revisions(a, b);
+
+    return order != 0 ? order : compare_keys(a, b);
+}
+
+static int by_key(const void *a, const void *b)
+{
+    int order = compare_keys(a, b);
+
+    return order != 0 ? order : compare_revisions(a, b);
+}
+
+/* Sorts the entries, and keeps as many as --limit allows. */
+static void keep_newest(const struct ctl *ctl, struct history *h)
+{
+    size_t limit = (size_t)ctl->options.limit;
+
+    if (h->n > 0) {
+        qsort(h->entries, h->n, sizeof(*h->entries), newest_first);
+    }
+    if (limit > 0 && h->n > limit) {
+        h->n = limit;
+        h->more = true;
+    }
+}
+
+/* Adds the changes of one key. It reads one change more than --limit, because
+ * each change is shown with the value that it has replaced. */
+static enum pawl_status read_changes(struct ctl *ctl, struct history *h,
+                                     struct pawl_bytes key)
+{
+    struct pawl_history_options o = {
+        .before = h->header.revision > 0 ? h->header.revision + 1 : 0};
+    const size_t first = h->n, limit = (size_t)ctl->options.limit;
+    struct pawl_history_result *r;
+
+    do {
+        enum pawl_status st;
+
+        o.limit = limit > 0 ? (int64_t)(limit + 1 - (h->n - first)) : 0;
+        st = pawl_history(ctl->pawl, key, &o, &r);
+        if (st != PAWL_OK) {
+            return st;
+        }
+        ctl_defer(ctl, pawl_free, r);
+        h->header = h->header.revision > 0 ? h->header : r->header;
+        h->compact_revision = r->compact_revision;
+        for (size_t i = 0; i < r->n_changes; i++) {
+            if (h->n > first && r->changes[i].kv != NULL) {
+                h->entries[h->n - 1].previous = r->changes[i].kv->value;
+            }
+            ARRAY_PUSH(h->entries, h->n, h->capacity,
+                       (struct entry){.key = key, .change = r->changes[i]});
+            o.before = r->changes[i].revision;
+        }
+    } while (r->more && (limit == 0 || h->n - first <= limit));
+    return PAWL_OK;
+}
+
+/* ---- the keys of a prefix ------------------------------------------------ */
+
+/* The keys that exist or have existed. An entry has only its key, and the
+ * revision of the key's last put or of one of its deletes. */
+struct search {
+    struct ctl *ctl;
+    struct history keys;
+};
+
+static void add_key(struct search *s, const struct pawl_kv *kv)
+{
+    void *key = ctl_keep(s->ctl, mem_alloc(kv->key.size, 1));
+
+    memcpy(key, kv->key.data, kv->key.size);
+    ARRAY_PUSH(s->keys.entries, s->keys.n, s->keys.capacity,
+               (struct entry){.key = pawl_bytes_of(key, kv->key.size),
+                              .change.revision = kv->mod_revision});
+}
+
+static bool add_existing_keys(void *context,
+                              const struct pawl_get_result *piece)
+{
+    for (size_t i = 0; i < piece->n_kvs; i++) {
+        add_key(context, &piece->kvs[i]);
+    }
+    return true;
+}
+
+/* Finds the deletes between two revisions, by a watch that starts in the past.
+ * A progress notification shows that the watch has sent them all. */
+static int add_deleted_keys(struct search *s, int64_t first, int64_t last)
+{
+    struct ctl *ctl = s->ctl;
+    const struct pawl_watch_options o = {
+        .prefix = true, .revision = first, .no_puts = true};
+    char error[PAWL_ERROR_BYTES] = "";
+    struct pawl_watch *w;
+    enum pawl_status st =
+        pawl_watch_start(ctl->pawl, pawl_text(ctl->arguments[0]), &o, &w);
+    bool is_done = false;
+
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    while (!is_done && error[0] == '\0') {
+        struct pawl_watch_result *r;
+
+        pawl_watch_request_progress(w);
+        st = pawl_watch_next(w, (int64_t)ctl->options.command_timeout_ms, &r);
+        if (st != PAWL_OK) {
+            /* The error stays empty if the server is still searching. */
+            pawl_watch_error(w, error, sizeof(error));
+            continue;
+        }
+        for (size_t i = 0; i < r->n_events; i++) {
+            if (r->events[i].kv.mod_revision <= last) {
+                add_key(s, &r->events[i].kv);
+            }
+        }
+        is_done = r->n_events == 0 && r->header.revision >= last;
+        pawl_free(r);
+    }
+    pawl_watch_stop(w);
+    if (!is_done) {
+        ctl_error(ctl, "%s", error);
+    }
+    return ctl_exit_of(st);
+}
+
+/* Keeps only the newest entry of each key. */
+static void remove_duplicates(struct history *keys)
+{
+    size_t n = 0;
+
+    if (keys->n > 0) {
+        qsort(keys->entries, keys->n, sizeof(*keys->entries), by_key);
+    }
+    for (size_t i = 0; i < keys->n; i++) {
+        if (n == 0 ||
+            compare_keys(&keys->entries[n - 1], &keys->entries[i]) != 0) {
+            keys->entries[n++] = keys->entries[i];
+        }
+    }
+    keys->n = n;
+}
+
+/* Lists the keys of the prefix, and sets the header of the list. */
+static int find_keys(struct search *s)
+{
+    struct ctl *ctl = s->ctl;
+    struct pawl_bytes prefix = pawl_text(ctl->arguments[0]);
+    struct pawl_get_options o = {.prefix = true, .keys_only = true};
+    struct pawl_history_result *r;
+    /* Any key of the prefix yields the oldest and the newest revision. */
+    enum pawl_status st =
+        pawl_history(ctl->pawl, prefix.size > 0 ? prefix : pawl_text("/"),
+                     &(struct pawl_history_options){.limit = 1}, &r);
+
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    ctl_defer(ctl, pawl_free, r);
+    s->keys.header = r->header;
+    s->keys.compact_revision = r->compact_revision;
+    o.revision = r->header.revision;
+    st = pawl_get_stream(ctl->pawl, prefix, &o, add_existing_keys, s);
+    if (st != PAWL_OK || r->compact_revision >= o.revision) {
+        return ctl_finish(ctl, st);
+    }
+    return add_deleted_keys(s, r->compact_revision + 1, o.revision);
+}
+
+/* The server lists changes by key. The newest N changes of a prefix belong to
+ * the N keys that were changed last, so --limit also limits the requests. */
+static int read_prefix(struct ctl *ctl, struct history *h)
+{
+    struct search s = {.ctl = ctl};
+    int code = find_keys(&s);
+
+    remove_duplicates(&s.keys);
+    keep_newest(ctl, &s.keys);
+    h->header = s.keys.header;
+    h->more = s.keys.more;
+    h->compact_revision = s.keys.compact_revision;
+    for (size_t i = 0; code == CTL_OK && i < s.keys.n; i++) {
+        code = ctl_finish(ctl, read_changes(ctl, h, s.keys.entries[i].key));
+    }
+    free(s.keys.entries);
+    return code;
+}
+
+/* ---- history ------------------------------------------------------------- */
+
+/* Returns the text of the column VALUE, which the caller frees. For a text with
+ * line ends, the lines that have changed follow below the row. */
+static char *value_cell(const struct entry *e)
+{
+    const struct pawl_kv *kv = e->change.kv;
+    char *text;
+    size_t size;
+    FILE *out = ctl_memstream(&text, &size);
+
+    if (kv == NULL) {
+        ctl_print_escaped(out, pawl_text(e->change.reason));
+    } else if (ctl_has_lines(e->previous, kv->value)) {
+        fprintf(out, "(text, %zu bytes)\n", kv->value.size);
+        ctl_print_lines(out, "    ", e->previous, kv->value);
+    } else {
+        ctl_print_short(out, kv->value);
+    }
+    fclose(out);
+    /* Remove the last line end, because the table ends the row itself. */
+    if (size > 0 && text[size - 1] == '\n') {
+        text[size - 1] = '\0';
+    }
+    return text;
+}
+
 static void describe_change(struct ctl_printer *p, const void *result)
 {
-    const struct pawl_change *c = result;
+    const struct entry *e = result;
+    const struct pawl_change *c = &e->change;
+    char *cell = p->format == CTL_TABLE ? value_cell(e) : NULL;
     const struct ctl_field fields[] = {
         {"revision", "REVISION", CTL_NUMBER(c->revision)},
         {"time", "TIME", CTL_TIME(c->time_s)},
@@ -35,14 +275,19 @@ static void describe_change(struct ctl_printer *p, const void *result)
          CTL_TEXT(c->kv == NULL         ? "deleted"
                   : c->kv->version == 1 ? "created"
                                         : "changed")},
+        {"key", p->options->prefix ? "KEY" : NULL, CTL_BYTES(e->key)},
         {NULL, "VALUE",
-         CTL_BYTES(c->kv != NULL ? c->kv->value : pawl_text(c->reason))},
+         CTL_BYTES(cell != NULL    ? pawl_text(cell)
+                   : c->kv != NULL ? c->kv->value
+                                   : pawl_text(c->reason)),
+         .is_verbatim = true},
         {"reason", NULL, CTL_TEXT(c->reason)},
         {"kv", NULL, CTL_RECORD(c->kv, ctl_kv)},
         {0},
     };
 
     ctl_record(p, fields, NULL);
+    free(cell);
 }
 
 static void describe_history(struct ctl_printer *p, const void *result)
@@ -50,7 +295,7 @@ static void describe_history(struct ctl_printer *p, const void *result)
     const struct history *h = result;
     const struct ctl_field fields[] = {
         {CTL_HEADER(h)},
-        {"changes", NULL, CTL_LIST(h->changes, h->n_changes, describe_change),
+        {"changes", NULL, CTL_LIST(h->entries, h->n, describe_change),
          .json = CTL_ALWAYS},
         {"more", NULL, CTL_BOOL(h->more)},
         {"compact_revision", NULL, CTL_NUMBER(h->compact_revision)},
@@ -63,44 +308,19 @@ static void describe_history(struct ctl_printer *p, const void *result)
     ctl_record(p, fields, "{changes}");
 }
 
-static enum pawl_status read_page(struct ctl *ctl, struct history *h)
-{
-    const int64_t limit = ctl->options.limit;
-    const struct pawl_history_options o = {
-        .before = h->n_changes > 0 ? h->changes[h->n_changes - 1].revision : 0,
-        .limit = limit > 0 ? limit - (int64_t)h->n_changes : 0,
-    };
-    struct pawl_history_result *r;
-    enum pawl_status st =
-        pawl_history(ctl->pawl, pawl_text(ctl->arguments[0]), &o, &r);
-
-    if (st != PAWL_OK) {
-        return st;
-    }
-    for (size_t i = 0; i < r->n_changes; i++) {
-        ARRAY_PUSH(h->changes, h->n_changes, h->capacity, r->changes[i]);
-    }
-    ctl_defer(ctl, pawl_free, r);
-    /* Keep the header of the first page. */
-    h->header = o.before == 0 ? r->header : h->header;
-    h->more = r->more;
-    h->compact_revision = r->compact_revision;
-    return PAWL_OK;
-}
-
 static int run_history(struct ctl *ctl)
 {
+    struct pawl_bytes key = pawl_text(ctl->arguments[0]);
     struct history h = {0};
-    enum pawl_status st;
+    int code = ctl->options.prefix
+                   ? read_prefix(ctl, &h)
+                   : ctl_finish(ctl, read_changes(ctl, &h, key));
 
-    do {
-        st = read_page(ctl, &h);
-    } while (st == PAWL_OK && h.more &&
-             (int64_t)h.n_changes != ctl->options.limit);
-    ctl_keep(ctl, h.changes);
-    if (st != PAWL_OK) {
-        return ctl_fail(ctl, st);
+    ctl_keep(ctl, h.entries);
+    if (code != CTL_OK) {
+        return code;
     }
+    keep_newest(ctl, &h);
     ctl_print(ctl->out, &ctl->options, describe_history, &h);
     if (!h.more && h.compact_revision > 0 && ctl_is_for_people(&ctl->options)) {
         fflush(ctl->out);
@@ -111,45 +331,6 @@ static int run_history(struct ctl *ctl)
 }
 
 /* ---- diff ---------------------------------------------------------------- */
-
-struct difference {
-    const struct pawl_kv *before, *after;
-};
-
-static void describe_difference(struct ctl_printer *p, const void *result)
-{
-    const struct difference *d = result;
-    const struct pawl_kv *before = d->before, *after = d->after;
-    const struct pawl_kv none = {0};
-    const struct pawl_kv *old = before != NULL ? before : &none;
-    const struct pawl_kv *new = after != NULL ? after : &none;
-    const struct ctl_field fields[] = {
-        {"prev_kv", NULL, CTL_RECORD(before, ctl_kv)},
-        {"kv", NULL, CTL_RECORD(after, ctl_kv)},
-        {"key", NULL, CTL_BYTES(before != NULL ? old->key : new->key),
-         .json = CTL_NEVER, .is_escaped = true},
-        {"old", NULL, CTL_BYTES(old->value), .json = CTL_NEVER,
-         .is_escaped = true},
-        {"new", NULL, CTL_BYTES(new->value), .json = CTL_NEVER,
-         .is_escaped = true},
-        {0},
-    };
-
-    ctl_record(p, fields,
-               after == NULL    ? "- {key} = {old}\n"
-               : before == NULL ? "+ {key} = {new}\n"
-                                : "- {key} = {old}\n+ {key} = {new}\n");
-}
-
-static bool print_difference(void *context, const struct pawl_kv *before,
-                             const struct pawl_kv *after)
-{
-    struct ctl *ctl = context;
-
-    ctl_print(ctl->out, &ctl->options, describe_difference,
-              &(struct difference){before, after});
-    return !ferror(ctl->out);
-}
 
 static int prepare_diff(struct ctl *ctl)
 {
@@ -173,32 +354,22 @@ static int run_diff(struct ctl *ctl)
     }
     if (st == PAWL_OK) {
         st = pawl_diff(ctl->pawl, pawl_text(ctl->arguments[0]), o->at.revision,
-                       o->to.revision, print_difference, ctl);
+                       o->to.revision, ctl_print_difference, ctl);
     }
     return ctl_finish(ctl, st);
 }
 
 /* ---- revert -------------------------------------------------------------- */
 
-#define REVERTED "reverted to revision {to}: {put} put, {deleted} deleted"
-
 static void describe_revert(struct ctl_printer *p, const void *result)
 {
-    const struct pawl_revert_result *r = result;
-    const struct ctl_field fields[] = {
-        {CTL_HEADER(r)},
-        {"to", NULL, CTL_NUMBER(p->options->to.revision)},
-        {"put", NULL, CTL_NUMBER(r->put), .json = CTL_ALWAYS},
-        {"deleted", NULL, CTL_NUMBER(r->deleted), .json = CTL_ALWAYS},
-        {"leased", NULL, CTL_NUMBER(r->leased)},
-        {0},
-    };
+    const struct pawl_sync_result *r = result;
 
-    ctl_record(
-        p, fields,
-        r->leased > 0 ? REVERTED ", {leased} with a lease left unchanged\n"
-        : r->put + r->deleted > 0 ? REVERTED "\n"
-                                  : "nothing differs from revision {to}\n");
+    ctl_sync_record(
+        p, r,
+        r->put + r->deleted + r->leased > 0
+            ? "reverted to revision {to}: {put} put, {deleted} deleted"
+            : "nothing differs from revision {to}");
 }
 
 static int prepare_revert(struct ctl *ctl)
@@ -213,7 +384,7 @@ static int run_revert(struct ctl *ctl)
 {
     const struct pawl_revert_options o = {.prefix = ctl->options.prefix,
                                           .fence = ctl_fence(ctl)};
-    struct pawl_revert_result *r = NULL;
+    struct pawl_sync_result *r = NULL;
     enum pawl_status st = ctl_find_revision(ctl, &ctl->options.to);
 
     if (st == PAWL_OK) {
@@ -225,24 +396,22 @@ static int run_revert(struct ctl *ctl)
 
 const struct ctl_verb ctl_history_verbs[] = {
     {"history", NULL, "KEY", "print the changes of a key",
+     "Of a text with line ends, it prints the lines that have changed.\n"
      "The newest change is first. Times are those of the leader's clock, in\n"
      "UTC. Changes are kept until they are compacted, by default for an "
      "hour.\n",
-     .min = 1, .max = 1, .expected = "a key", .flags = {CTL_FLAG(limit)},
-     .run = run_history},
+     .min = 1, .max = 1, .expected = "a key",
+     .flags = {CTL_FLAG(prefix), CTL_FLAG(limit)}, .run = run_history},
     {"diff", NULL, "PREFIX FROM [TO]", "compare the keys of two revisions",
-     "FROM and TO are revisions, or times as for 'get --at'. Without TO, it "
-     "is\n"
-     "the newest revision. A line with - has a value at FROM, one with + at "
-     "TO.\n",
+     "FROM and TO are revisions, or times such as 10m, 3d or 2026-01-31.\n"
+     "Without TO, it is the newest revision. A line with - has a value at\n"
+     "FROM, one with + at TO. Text is compared by lines, as by 'diff -u'.\n",
      .min = 2, .max = 3, .expected = "a prefix, and one or two revisions",
      .prepare = prepare_diff, .run = run_diff},
     {"revert", NULL, "KEY", "give keys the values of an old revision",
-     "A key that did not exist then is deleted. It is one transaction: it "
-     "fails\n"
-     "if a key is changed meanwhile, or if more keys differ than a "
-     "transaction\n"
-     "may have. 'pawlctl diff KEY REVISION' shows what would be undone.\n"
+     "A key that did not exist then is deleted. It is one transaction, or\n"
+     "several if the server's limits require that. It stops if a key is\n"
+     "changed meanwhile. 'pawlctl diff KEY WHEN' shows what would be undone.\n"
      "With --prefix, keys that have a lease or had one then are not changed.\n",
      .min = 1, .max = 1, .expected = "a key", .prepare = prepare_revert,
      .flags = {CTL_FLAG(to), CTL_FLAG(prefix), CTL_FENCE_FLAGS},

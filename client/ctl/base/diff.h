@@ -1,0 +1,28 @@
+/*
+ * diff.h - prints how values differ. Text is compared by lines, and shown in
+ * the unified format of diff(1).
+ */
+#ifndef PAWL_CTL_DIFF_H
+#define PAWL_CTL_DIFF_H
+
+#include "client/ctl/base/ctl.h"
+
+/* Returns true if both values are text, and at least one has a line end. */
+bool ctl_has_lines(struct pawl_bytes before, struct pawl_bytes after);
+/* Prints the lines that differ between two texts, with three lines of context.
+ * Each printed line begins with indent. */
+void ctl_print_lines(FILE *out, const char *indent, struct pawl_bytes before,
+                     struct pawl_bytes after);
+/* Prints a value, escaped, on one line. Of a long binary value, it prints only
+ * the size. */
+void ctl_print_short(FILE *out, struct pawl_bytes value);
+
+/* Prints the difference of one key. The context is a struct ctl. */
+pawl_on_difference ctl_print_difference;
+
+/* Calls ctl_record() for the result of a revert or an import. The line begins
+ * with text, which may use {put}, {deleted}, {from} and {to}. */
+void ctl_sync_record(struct ctl_printer *p, const struct pawl_sync_result *r,
+                     const char *text);
+
+#endif
