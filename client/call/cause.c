@@ -51,6 +51,8 @@ static const struct known_error known_errors[] = {
     {"etcdserver: request is too large", PAWL_LIMIT, CAUSE_TOO_LARGE},
     {"grpc: received message larger than max", PAWL_OK, CAUSE_TOO_LARGE},
     {"etcdserver: too many operations", PAWL_OK, CAUSE_TOO_MANY_OPS},
+    {"etcdserver: user name already exists", PAWL_EXISTS, CAUSE_NONE},
+    {"etcdserver: role name already exists", PAWL_EXISTS, CAUSE_NONE},
     {"etcdserver: mvcc: required revision has been compacted", PAWL_OK,
      CAUSE_COMPACTED},
     {"etcdserver: not leader", PAWL_OK, CAUSE_NOT_LEADER},

@@ -253,6 +253,35 @@ is_voter() {
 check "a member starts with what 'member add' prints, and votes" \
     until_true is_voter
 
+# ---- numbered members ---------------------------------------------------------
+scale() { # N FLAG...
+    pawlctl member scale --peer-urls 'http://127.0.0.1{}:1' "$@" >>"$dir/scale.log" 2>&1
+}
+has_numbers() { # the numbers of the members of scale()
+    [ "$(pawlctl member list | sed -n 's|.*//127.0.0.1\([0-9]\):1,.*|\1|p' | sort | xargs)" = "$*" ]
+}
+scale 2
+check "member scale adds members" has_numbers 0 1
+check "it may be repeated" scale 2
+scale 3
+check "it adds only the missing member" has_numbers 0 1 2
+scale 0
+check "it refuses to remove all voters" test $? = 2
+scale 1 --peer-urls http://127.0.0.10:1
+check "it refuses a URL without a place for the number" test $? = 2
+scale 1
+check "it removes the higher numbers" has_numbers 0
+scale 0 --learner
+check "it leaves the other members alone" test "$(pawlctl member list | wc -l)" = 4
+
+for words in "user add twice --no-password" "role add twice"; do
+    read -ra words <<<"$words"
+    check "${words[*]} --if-not-exists adds it" \
+        grep -q created <(pawlctl "${words[@]}" --if-not-exists)
+    check "the command may be repeated" pawlctl "${words[@]}" --if-not-exists
+    check "without the flag, it is an error" grep -q 'already exists' <(ctl "${words[@]}" 2>&1)
+done
+
 # ---- limits -------------------------------------------------------------------
 figures() { # FILTER: of the figures of all members, at n2
     curl -s "http://$(cut -d, -f2 <<<"$PAWLCTL_ENDPOINTS")/v3/pawl/maintenance/clusterfigures" -d '' |

@@ -486,6 +486,9 @@ int ctl_send(struct ctl *ctl, const void *request, const char *text)
     ProtobufCMessage *r;
     enum pawl_status st = ctl_call(ctl->pawl, ctl->verb->method, request, &r);
 
+    if (st == PAWL_EXISTS && ctl->options.if_not_exists) {
+        return CTL_OK;
+    }
     if (st != PAWL_OK || ctl->verb->describe != NULL) {
         return ctl_report(ctl, st, ctl->verb->describe, r);
     }

@@ -72,7 +72,7 @@ struct ctl_options {
     bool cluster; /* all members instead of the endpoints */
     /* user */
     bool ask; /* ask for a password on the terminal */
-    bool no_password, detail;
+    bool no_password, if_not_exists, detail;
     const char *new_password; /* NULL: not given */
     /* snapshot save */
     bool stale;

@@ -1,5 +1,5 @@
 /*
- * member.c - member add, remove, update, promote, replace, list.
+ * member.c - member add, remove, update, promote, replace, scale, list.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -7,8 +7,10 @@
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"
+#include "proto/base/base.h"
 
 #define RESPONSE_TIMEOUT_MS 1000 /* for the status of each member */
+#define SCALE_MAX 64             /* 'member scale' has numbers below this one */
 
 static int check_urls(struct ctl *ctl)
 {
@@ -64,8 +66,8 @@ static void print_environment(FILE *out, const char *name,
 /* ---- the verbs ----------------------------------------------------------- */
 
 /* Sends a membership change, and prints it; as JSON, it prints the new member
- * list. what is the verb of the message, and name is the name of a new
- * member. */
+ * list. what is the verb of the message. If name is not NULL, the variables
+ * that start the new member with this name are printed too. */
 static int change(struct ctl *ctl, const char *method, const void *request,
                   const char *what, const char *name)
 {
@@ -86,7 +88,7 @@ static int change(struct ctl *ctl, const char *method, const void *request,
         fprintf(ctl->out, "Member %16" PRIx64 " %s cluster %16" PRIx64 "\n",
                 added != NULL ? added->id : (uint64_t)ctl->number, what,
                 header->cluster_id);
-        if (added != NULL) {
+        if (name != NULL && added != NULL) {
             print_environment(ctl->out, name, added,
                               ctl_field_of(r, "members"));
         }
@@ -119,7 +121,7 @@ static int run_remove(struct ctl *ctl)
         ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
 
     m.id = (uint64_t)ctl->number;
-    return change(ctl, "Cluster/MemberRemove", &m, "removed from", "");
+    return change(ctl, "Cluster/MemberRemove", &m, "removed from", NULL);
 }
 
 static int run_promote(struct ctl *ctl)
@@ -128,7 +130,7 @@ static int run_promote(struct ctl *ctl)
         ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
 
     m.id = (uint64_t)ctl->number;
-    return change(ctl, "Cluster/MemberPromote", &m, "promoted in", "");
+    return change(ctl, "Cluster/MemberPromote", &m, "promoted in", NULL);
 }
 
 static int run_update(struct ctl *ctl)
@@ -138,7 +140,7 @@ static int run_update(struct ctl *ctl)
 
     m.id = (uint64_t)ctl->number;
     m.peerurls = ctl_split(ctl, ctl->options.peer_urls, ",", &m.n_peerurls);
-    return change(ctl, "Cluster/MemberUpdate", &m, "updated in", "");
+    return change(ctl, "Cluster/MemberUpdate", &m, "updated in", NULL);
 }
 
 static int run_replace(struct ctl *ctl)
@@ -149,6 +151,66 @@ static int run_replace(struct ctl *ctl)
     m.peer_urls = ctl_split(ctl, ctl->options.peer_urls, ",", &m.n_peer_urls);
     return change(ctl, "Cluster/Replace", &m, "added to",
                   ctl->n > 1 ? ctl->arguments[1] : "new");
+}
+
+static int check_scale(struct ctl *ctl)
+{
+    const char *url = ctl->options.peer_urls;
+    int min = ctl->options.learner ? 0 : 1;
+
+    if (!ctl_parse_int(ctl->arguments[0], min, SCALE_MAX, &ctl->number)) {
+        return ctl_usage(ctl, ctl->verb, "N must be a number from %d to %d",
+                         min, SCALE_MAX);
+    }
+    if (url != NULL && strstr(url, "{}") == NULL) {
+        return ctl_usage(ctl, ctl->verb, "--peer-urls needs {} for the number");
+    }
+    return check_urls(ctl);
+}
+
+/* Adds or removes the member at url, unless the list shows that this is done.
+ * A member and its replacement have the same URL, and both are removed. */
+static int scale_one(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r,
+                     char *url, bool is_wanted)
+{
+    Pawl__V1__AddRequest add = PAWL__V1__ADD_REQUEST__INIT;
+    int code = CTL_OK;
+
+    for (size_t i = 0; i < r->n_members && code == CTL_OK; i++) {
+        const Etcdserverpb__Member *m = r->members[i];
+
+        if (m->n_peerurls == 1 && strcmp(m->peerurls[0], url) == 0) {
+            if (is_wanted) {
+                return CTL_OK;
+            }
+            ctl->number = (int64_t)m->id;
+            code = run_remove(ctl);
+        }
+    }
+    add.peer_urls = &url;
+    add.n_peer_urls = 1;
+    /* Unlike voters, any number of learners may be added before they run. */
+    add.is_learner = true;
+    add.auto_promote = !ctl->options.learner;
+    return is_wanted ? change(ctl, "Cluster/Add", &add, "added to", NULL)
+                     : code;
+}
+
+static int run_scale(struct ctl *ctl)
+{
+    const char *form = ctl->options.peer_urls, *mark = strstr(form, "{}");
+    const int64_t n = ctl->number;
+    Etcdserverpb__MemberListResponse *r;
+    int code = ctl_finish(ctl, ctl_list_members(ctl->pawl, &r));
+
+    for (int i = SCALE_MAX - 1; i >= 0 && code == CTL_OK; i--) {
+        char *url =
+            mem_printf("%.*s%d%s", (int)(mark - form), form, i, mark + 2);
+
+        code = scale_one(ctl, r, ctl_keep(ctl, url), i < n);
+    }
+    pawl_free(r);
+    return code;
 }
 
 static void print_members(struct ctl *ctl,
@@ -222,6 +284,16 @@ const struct ctl_verb ctl_member_verbs[] = {
      .expected = "the old member, and optionally a name for the new one",
      .names_member = true, .prepare = check_urls,
      .flags = {CTL_FLAG(peer_urls)}, .run = run_replace},
+    {"member", "scale", "N", "add or remove numbered members",
+     "For members whose peer URLs differ only in a number, such as the pods "
+     "of\n"
+     "a StatefulSet. --peer-urls is one URL, with {} in place of the number.\n"
+     "Adds the members 0 to N-1 that are missing, and removes those with "
+     "higher\n"
+     "numbers. Members with other URLs stay. If it fails, run it again.\n",
+     .min = 1, .max = 1, .expected = "the number of members",
+     .prepare = check_scale, .flags = {CTL_FLAG(peer_urls), CTL_FLAG(learner)},
+     .run = run_scale},
     {"member", "list", "", "print the members, and which respond",
      "The status is 'unreachable' if a member does not respond at its client\n"
      "URL within a second. Without a quorum, it prints the list of one "
