@@ -82,6 +82,9 @@ done
 for name in "${services[@]}"; do
     check "$name becomes healthy" until_true is_healthy "$name"
 done
+for program in etcd /usr/local/bin/etcd; do
+    check "$program is pawld" grep -q '^pawld' <(contained n1 $program --version)
+done
 check "a put" run n1 pawlctl --command-timeout 1m put colour blue
 check "a get by host name" run n1 pawlctl --endpoints n3:2379 get colour
 check "it has the value" grep -qx blue "$dir/client.log"
