@@ -30,10 +30,15 @@ uninstall-packaging:
 deb: ## Debian packages, in build/deb/
 	@packaging/make-deb
 
+kubernetes-manifest: ## write packaging/kubernetes/pawl.yaml from the Helm chart (needs helm)
+	@manifest=$$(PATH=$$PATH:$(CURDIR)/build/kubernetes/bin packaging/kubernetes/make-manifest) && \
+		printf '%s\n' "$$manifest" >packaging/kubernetes/pawl.yaml
+
 check-deb: deb ## docs/install.md with the packages, under systemd in a bare Debian (needs root)
 	@tests/packaging/test_deb.sh
 
 check-image: $(PROGRAMS) ## the content of the container image, with the compose file (needs root)
 	@B=$(B) tests/packaging/test_image.sh
 
-.PHONY: check-deb check-image deb install-completion install-units uninstall-packaging
+.PHONY: check-deb check-image deb install-completion install-units kubernetes-manifest \
+	uninstall-packaging

@@ -300,7 +300,7 @@ check-ui: $(PROGRAMS) ## the page for operators in a browser (needs chromium and
 picture: $(PROGRAMS) ## take docs/page.png, the README's picture of the page, again (needs chromium and npm)
 	@B=$(B) tests/ui/run --picture docs/page.png
 
-check-kubernetes: $(PROGRAMS) ## the manifests, kubeadm and several clusters, with a real API server (needs root and micromamba): three minutes
+check-kubernetes: $(PROGRAMS) ## the chart, the manifest, kubeadm and several clusters, with a real API server (needs root and micromamba): six minutes
 	@scripts/deps --e2e openssl
 	@for t in $(KUBERNETES_TESTS); do B=$(B) scripts/run-test $(B)/$$t.log $$t; done
 	@scripts/count-tests $(KUBERNETES_TESTS:%=$(B)/%.log)

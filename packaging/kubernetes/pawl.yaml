@@ -1,15 +1,54 @@
 # A pawl cluster of three members. docs/kubernetes.md has the two Secrets that it needs.
-
-# Clients use this Service. It has the members that are ready.
+# "make kubernetes-manifest" writes this file from the chart.
+---
+# The drain of a node waits until the other voters are ready.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: pawl
+  namespace: "pawl"
+  labels:
+    app.kubernetes.io/name: pawl
+    app.kubernetes.io/instance: "pawl"
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: pawl
+      app.kubernetes.io/instance: "pawl"
+      app.kubernetes.io/component: voter
+---
+# A member needs these settings only when it starts without data. They are not in the
+# template of the pods, so that a change of the members restarts no pod.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: pawl-members
+  namespace: "pawl"
+  labels:
+    app.kubernetes.io/name: pawl
+    app.kubernetes.io/instance: "pawl"
+data:
+  members: pawl-0=http://pawl-0.pawl-members.pawl.svc:2380,pawl-1=http://pawl-1.pawl-members.pawl.svc:2380,pawl-2=http://pawl-2.pawl-members.pawl.svc:2380
+  state: new
+  # The next `helm upgrade` compares its values with these numbers.
+  replicas: "3"
+  readReplicas: "0"
+---
+# Clients use this Service. It has the voters that are ready.
 apiVersion: v1
 kind: Service
 metadata:
   name: pawl
+  namespace: "pawl"
   labels:
     app.kubernetes.io/name: pawl
+    app.kubernetes.io/instance: "pawl"
 spec:
   selector:
     app.kubernetes.io/name: pawl
+    app.kubernetes.io/instance: "pawl"
+    app.kubernetes.io/component: voter
   ports:
     - name: client
       port: 2379
@@ -19,14 +58,18 @@ apiVersion: v1
 kind: Service
 metadata:
   name: pawl-members
+  namespace: "pawl"
   labels:
     app.kubernetes.io/name: pawl
+    app.kubernetes.io/instance: "pawl"
 spec:
   clusterIP: None
   # A member is ready only after it has found the others.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: pawl
+    app.kubernetes.io/instance: "pawl"
+    pawl/member: "true"
   ports:
     - name: client
       port: 2379
@@ -35,51 +78,44 @@ spec:
     - name: metrics
       port: 2381
 ---
-# The drain of a node waits until the other members are ready.
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: pawl
-  labels:
-    app.kubernetes.io/name: pawl
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels:
-      app.kubernetes.io/name: pawl
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: pawl
+  namespace: "pawl"
   labels:
     app.kubernetes.io/name: pawl
+    app.kubernetes.io/instance: "pawl"
 spec:
-  replicas: 3 # the number of members in --initial-cluster
+  replicas: 3
   serviceName: pawl-members
   # No member is ready alone, so all must start together. Updates still go one by one.
   podManagementPolicy: Parallel
-  # A pod is ready when the leader has found its new address. The other members may
-  # get the old one from DNS for 30 s, and the next pod must not stop before that.
+  # The next pod of an update stops when DNS no longer has the old address of this one.
   minReadySeconds: 40
   selector:
     matchLabels:
       app.kubernetes.io/name: pawl
+      app.kubernetes.io/instance: "pawl"
+      app.kubernetes.io/component: voter
   template:
     metadata:
       labels:
         app.kubernetes.io/name: pawl
+        app.kubernetes.io/instance: "pawl"
+        app.kubernetes.io/component: voter
+        pawl/member: "true"
     spec:
       automountServiceAccountToken: false
       # Otherwise the Service `pawl` adds variables such as PAWL_PORT, and pawld
       # reads all variables that begin with PAWL_ as settings.
       enableServiceLinks: false
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:
@@ -90,41 +126,51 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: pawl
+              app.kubernetes.io/instance: "pawl"
+              app.kubernetes.io/component: voter
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: pawl
+              app.kubernetes.io/instance: "pawl"
+              app.kubernetes.io/component: voter
       containers:
         - name: pawld
           image: pawl:1.0.0
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
           env:
-            - name: POD
+            - name: PAWL_NAME
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            - name: NAMESPACE
+            - name: PAWL_INITIAL_ADVERTISE_PEER_URLS
+              value: http://$(PAWL_NAME).pawl-members.pawl.svc:2380
+            - name: MEMBERS
               valueFrom:
-                fieldRef:
-                  fieldPath: metadata.namespace
-            - name: DOMAIN
-              value: pawl-members.$(NAMESPACE).svc
+                configMapKeyRef: {name: pawl-members, key: members}
+            - name: PAWL_INITIAL_CLUSTER_STATE
+              valueFrom:
+                configMapKeyRef: {name: pawl-members, key: state}
           args:
-            - --name=$(POD)
             - --data-dir=/var/lib/pawl
             - --listen-client-urls=https://0.0.0.0:2379
-            - --advertise-client-urls=https://$(POD).$(DOMAIN):2379
+            - --advertise-client-urls=https://$(PAWL_NAME).pawl-members.pawl.svc:2379
             - --listen-peer-urls=http://0.0.0.0:2380 # pawld encrypts this traffic itself
-            - --initial-advertise-peer-urls=http://$(POD).$(DOMAIN):2380
-            - --initial-cluster=pawl-0=http://pawl-0.$(DOMAIN):2380,pawl-1=http://pawl-1.$(DOMAIN):2380,pawl-2=http://pawl-2.$(DOMAIN):2380
-            - --initial-cluster-state=new
+            - --listen-metrics-urls=http://0.0.0.0:2381 # probes have no certificate
             - --cluster-secret-file=/etc/pawl/cluster/secret
+            - --initial-cluster=$(MEMBERS)
             - --cert-file=/etc/pawl/tls/tls.crt
             - --key-file=/etc/pawl/tls/tls.key
             - --trusted-ca-file=/etc/pawl/tls/ca.crt
             - --client-cert-auth
-            - --listen-metrics-urls=http://0.0.0.0:2381 # probes have no certificate
           ports:
             - name: client
               containerPort: 2379
@@ -140,43 +186,37 @@ spec:
               port: metrics
             timeoutSeconds: 5
             failureThreshold: 6
-          # This probe succeeds if the member is a voter and completes a linearizable read.
+          # This probe succeeds if the member serves clients and completes a linearizable read.
           readinessProbe:
             httpGet:
               path: /readyz
               port: metrics
             periodSeconds: 2
             timeoutSeconds: 2
-          # pawld derives its quota from the limit: 2Gi are enough for 512 MiB of data.
-          # A limit for the processor would delay heartbeats.
+          # pawld derives its quota from the memory limit.
           resources:
+            limits:
+              memory: 2Gi
             requests:
               cpu: 500m
               memory: 2Gi
-            limits:
-              memory: 2Gi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           volumeMounts:
             - name: data
               mountPath: /var/lib/pawl
-            - name: tls
-              mountPath: /etc/pawl/tls
-              readOnly: true
             - name: cluster
               mountPath: /etc/pawl/cluster
               readOnly: true
+            - name: tls
+              mountPath: /etc/pawl/tls
+              readOnly: true
       volumes:
-        - name: tls
-          secret:
-            secretName: pawl-tls
-            defaultMode: 0440
         - name: cluster
           secret:
             secretName: pawl-cluster
+            defaultMode: 0440
+        - name: tls
+          secret:
+            secretName: pawl-tls
             defaultMode: 0440
   volumeClaimTemplates:
     - metadata:

@@ -1,23 +1,26 @@
 # shellcheck shell=bash
 # kubernetes.bash - a real API server, for tests to source after scripts/cluster.bash.
 #
-#     kubernetes_fetch             puts kube-apiserver, kubectl and kubeadm into PATH. They
+#     kubernetes_fetch             puts Kubernetes' programs and helm into PATH. They
 #                                  are in $KUBERNETES/bin (build/kubernetes/bin); if not,
 #                                  micromamba installs them from conda-forge
 #     apiserver_start DIR FLAG...  starts one with these flags for its storage, and waits
 #                                  until it is ready; kubectl uses it from now on. It is the
 #                                  server `apiserver` of DIR for cluster.bash
+#     api PATH [FLAG...]           runs curl for a path in the namespace pawl, such as pods. It
+#                                  needs much less processor time than kubectl
 
 kubernetes_fetch() {
     local prefix
     prefix=$(realpath -m "${KUBERNETES:-build/kubernetes}")
-    if [ ! -x "$prefix/bin/kube-apiserver" ]; then
+    if [ ! -x "$prefix/bin/kube-apiserver" ] || [ ! -x "$prefix/bin/helm" ]; then
         if ! command -v micromamba >/dev/null; then
             echo "install micromamba, or set KUBERNETES to a directory whose bin/ has" \
-                "kube-apiserver, kubectl and kubeadm" >&2
+                "kube-apiserver, kube-controller-manager, kubectl, kubeadm and helm" >&2
             return 1
         fi
-        micromamba create -q -y -p "$prefix" -c conda-forge kubernetes-server=1.34 >&2 || return
+        micromamba create -q -y -p "$prefix" -c conda-forge kubernetes-server=1.34 \
+            kubernetes-client=1.34 kubernetes-helm >&2 || return
     fi
     PATH=$prefix/bin:$PATH
 }
@@ -28,7 +31,7 @@ apiserver_start() {
     mkdir -p "$files"
     openssl ecparam -name prime256v1 -genkey -noout -out "$files/accounts.key"
     echo 'test-token,admin,1,system:masters' >"$files/tokens.csv"
-    # No controller runs, so there are no service accounts for the admission to find.
+    # No controller creates service accounts, so the admission must not look for them.
     printf '%s\n' kube-apiserver --bind-address=127.0.0.1 --secure-port="$port" \
         --advertise-address=127.0.0.1 --endpoint-reconciler-type=none \
         --cert-dir="$files" --token-auth-file="$files/tokens.csv" \
@@ -38,6 +41,7 @@ apiserver_start() {
         --disable-admission-plugins=ServiceAccount "${@:2}" >"$1/apiserver.command"
     member_restart "$1" apiserver
 
+    api_url=https://127.0.0.1:$port/api/v1/namespaces/pawl
     export KUBECONFIG=$files/config KUBECACHEDIR=$files/cache
     cat >"$KUBECONFIG" <<END
 apiVersion: v1
@@ -56,4 +60,8 @@ END
 apiserver_is_ready() { # PORT
     sleep 0.3 # it needs seconds, and each attempt costs a handshake
     curl -fsk -o /dev/null -H 'Authorization: Bearer test-token' "https://127.0.0.1:$1/readyz"
+}
+
+api() {
+    curl -fsk -H 'Authorization: Bearer test-token' "$api_url/$1" "${@:2}"
 }

@@ -25,13 +25,7 @@ clean_up() {
 
 # ---- what Kubernetes would do --------------------------------------------------------
 
-: >"$dir/zone"
-printf '%s\n' 'nameserver 10.244.0.1' 'options ndots:5' \
-    'search pawl.svc.cluster.local svc.cluster.local cluster.local' >"$dir/root/etc/resolv.conf"
-chmod a+r "$dir/root/etc/resolv.conf"
-mount --bind "$dir/root/etc/resolv.conf" /etc/resolv.conf || exit
-setpriv --pdeathsig KILL perl tests/e2e/members/dns_server.pl "$dir/zone" 10.244.0.1 &
-dns=$!
+dns_begin || exit
 
 # The next pods are created from what the API server has now.
 read_objects() {
@@ -42,29 +36,18 @@ read_objects() {
             .metadata.name')
 }
 
-# As the kubelet does it: the files are links, and one rename changes all of them.
-write_secret() { # VOLUME
-    local volume=$dir/secret-$1 version secret mode group key data
-    read -r secret mode group < <(jq -r --arg name "$1" '.spec.template.spec | [(.volumes[]
+update_secret() { # VOLUME
+    local words
+    read -ra words < <(jq -r --arg name "$1" '.spec.template.spec | [(.volumes[]
         | select(.name == $name).secret | .secretName, .defaultMode), .securityContext.fsGroup]
         | @tsv' "$dir/statefulset.json")
-    install -d "$volume"
-    version=$(mktemp -d "$volume/..XXXXXX")
-    chmod 755 "$version"
-    while read -r key data; do
-        base64 -d <<<"$data" |
-            install -m "$(printf %o "$mode")" -g "$group" /dev/stdin "$version/$key"
-        [ -L "$volume/$key" ] || ln -s "..data/$key" "$volume/$key"
-    done < <(kubectl -n pawl get secret "$secret" -o json | jq -r '.data | to_entries[]
-        | "\(.key) \(.value)"')
-    ln -s "${version##*/}" "$volume/..new"
-    mv -T "$volume/..new" "$volume/..data"
+    write_secret "$dir/secret-$1" "${words[@]}"
 }
 
 create_pod() { # NAME ADDRESS
     local volumes=$dir/$1.volumes
     jq --arg name "$1" '{metadata: {$name, namespace: .metadata.namespace},
-        spec: .spec.template.spec}' "$dir/statefulset.json" >"$dir/$1.json"
+        spec: .spec.template.spec}' "$dir/statefulset.json" | add_configmaps >"$dir/$1.json"
     if [ ! -d "$volumes" ]; then
         install -d -m 2775 -g "$(pod_query "$1" security.fsGroup)" "$volumes/data"
         install -d -m 700 "$volumes/data/lost+found"
@@ -72,8 +55,7 @@ create_pod() { # NAME ADDRESS
         ln -s "$dir/secret-cluster" "$volumes/cluster"
     fi
     pod_start "$1" "$2"
-    sed -i "/^$1\./d" "$dir/zone"
-    echo "$1.$service.pawl.svc.cluster.local A $2" >>"$dir/zone"
+    dns_set "$1.$service" "$2"
 }
 
 # ---- what a user would see -----------------------------------------------------------
@@ -111,30 +93,22 @@ serves_the_certificate() { # POD FILE
     [[ $session == *"$(openssl x509 -in "$2")"* ]]
 }
 
-follow_the_document() { # HEADING
-    local commands
-    commands=$(document_block "$1")
-    [ -n "$commands" ] && (cd "$dir/user" && bash -eo pipefail -c "$commands")
-}
-
-fails() {
-    ! "$@"
-}
-
 # ---- the test ------------------------------------------------------------------------
 
+check "pawl.yaml is what the chart makes now: make kubernetes-manifest" \
+    diff packaging/kubernetes/pawl.yaml <(packaging/kubernetes/make-manifest)
 cluster_start "$dir" "$build/pawld" storage
 apiserver_start "$dir" --etcd-servers="http://$(cat "$dir/endpoints")" || exit
 mkdir "$dir/user"
 cp packaging/kubernetes/pawl.yaml "$dir/user"
-check "the API server accepts the manifests" follow_the_document Install
+check "the API server accepts the manifests" follow_the_document "Without Helm"
 kubectl label namespace pawl pod-security.kubernetes.io/warn=restricted
 check "they have no unknown fields, and meet the restricted pod security standard" \
     kubectl -n pawl replace --save-config --validate=strict --warnings-as-errors \
     -f "$dir/user/pawl.yaml"
 read_objects
-write_secret tls
-write_secret cluster
+update_secret tls
+update_secret cluster
 
 create_pod pawl-0 10.244.0.10
 check "a pod that waits for the others is alive" until_true pod_probe pawl-0 livenessProbe
@@ -175,15 +149,14 @@ check "a pod that has lost its volume gets the data again" has_the_key pawl-2
 check "it has replaced its old member" until_true has_voters 3
 check "it has a new id" [ "$(id_of pawl-2)" != "$old_id" ]
 
-check "a certificate is renewed" follow_the_document "New certificates"
+check "a certificate is renewed" follow_the_document "Without Helm" 2
 check "the pods have the old one" fails serves_the_certificate pawl-0 "$dir/user/server.crt"
-write_secret tls
+update_secret tls
 check "they use the new one without a restart" serves_the_certificate pawl-0 "$dir/user/server.crt"
 
-ctl pawl-0 member add pawl-3 --peer-urls http://pawl-3.pawl-members.pawl.svc:2380 >/dev/null
-# shellcheck disable=SC2016 # for Kubernetes
-sed -i -e 's/replicas: 3/replicas: 4/; s/cluster-state=new/cluster-state=existing/' \
-    -e '/--initial-cluster=/s|$|,pawl-3=http://pawl-3.$(DOMAIN):2380|' "$dir/user/pawl.yaml"
+ctl pawl-0 member scale 4 --peer-urls 'http://pawl-{}.pawl-members.pawl.svc:2380' >/dev/null
+sed -i -e 's/replicas: 3/replicas: 4/; s/state: new/state: existing/' \
+    -e '/^  members:/s|$|,pawl-3=http://pawl-3.pawl-members.pawl.svc:2380|' "$dir/user/pawl.yaml"
 kubectl -n pawl apply -f "$dir/user/pawl.yaml"
 read_objects
 create_pod pawl-3 10.244.0.63

@@ -1,10 +1,6 @@
 /*
  * member.c - member add, remove, update, promote, replace, scale, list.
  */
-#include <inttypes.h>
-#include <stdlib.h>
-#include <string.h>
-
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/base.h"

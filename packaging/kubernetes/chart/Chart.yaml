@@ -1,0 +1,7 @@
+apiVersion: v2
+name: pawl
+description: A coordination service for locks, elections and configuration, with the etcd v3 API
+type: application
+version: 1.0.0
+appVersion: 1.0.0
+keywords: [etcd, raft, locks, configuration]

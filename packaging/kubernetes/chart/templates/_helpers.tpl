@@ -1,0 +1,153 @@
+{{/* The name with which the names of all objects begin. */}}
+{{- define "pawl.name" -}}
+{{ .Release.Name }}{{ if not (contains "pawl" .Release.Name) }}-pawl{{ end }}
+{{- end }}
+
+{{/* The domain in which each member has the name of its pod. */}}
+{{- define "pawl.domain" -}}
+{{ include "pawl.name" . }}-members.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{- define "pawl.scheme" -}}
+{{ ternary "https" "http" .Values.tls.enabled }}
+{{- end }}
+
+{{- define "pawl.labels" -}}
+app.kubernetes.io/name: pawl
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/* The labels of the pods of one component. The argument is (list $ COMPONENT). */}}
+{{- define "pawl.selector" -}}
+{{ include "pawl.labels" (first .) }}
+app.kubernetes.io/component: {{ last . }}
+{{- end }}
+
+{{/* The metadata of an object. The argument is (list $ END-OF-ITS-NAME). */}}
+{{- define "pawl.metadata" -}}
+name: {{ include "pawl.name" (first .) }}{{ last . }}
+namespace: {{ (first .).Release.Namespace | quote }}
+labels:
+  {{- include "pawl.labels" (first .) | nindent 2 }}
+{{- end }}
+
+{{/* The settings of the last install or upgrade (members.yaml), as JSON. They are empty at an
+     install, and without an API server. */}}
+{{- define "pawl.before" -}}
+{{- $map := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-members" (include "pawl.name" .)) }}
+{{- $map.data | default dict | toJson }}
+{{- end }}
+
+{{/* This is not empty if an upgrade changes the number of members, or may change it. */}}
+{{- define "pawl.isScaled" -}}
+{{- $before := include "pawl.before" . | fromJson }}
+{{- $now := printf "%v %v" .Values.replicas .Values.readReplicas }}
+{{- if and .Release.IsUpgrade (ne $now (printf "%v %v" $before.replicas $before.readReplicas)) }}true{{ end }}
+{{- end }}
+
+{{/* The value of --initial-cluster-state. It stays "new" until an upgrade finds that the cluster
+     works, so that an upgrade can mend an install whose pods have never started. */}}
+{{- define "pawl.state" -}}
+{{- $before := include "pawl.before" . | fromJson }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "pawl.name" .) }}
+{{- $works := or (eq (toString $before.state) "existing") (dig "status" "readyReplicas" 0 $set) }}
+{{- if or (include "pawl.isScaled" .) (and .Release.IsUpgrade $works) }}existing{{ else }}new{{ end }}
+{{- end }}
+
+{{/* The beginning of a pod's template. The argument is (list $ COMPONENT). */}}
+{{- define "pawl.pod" -}}
+{{- $values := (first .).Values -}}
+metadata:
+  labels:
+    {{- include "pawl.selector" . | nindent 4 }}
+    {{- if has (last .) (list "voter" "replica") }}
+    pawl/member: "true"
+    {{- end }}
+    {{- with $values.podLabels }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- with $values.podAnnotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  automountServiceAccountToken: false
+  # Otherwise the Service `pawl` adds variables such as PAWL_PORT, and pawld
+  # reads all variables that begin with PAWL_ as settings.
+  enableServiceLinks: false
+  securityContext: {{- toYaml $values.podSecurityContext | nindent 4 }}
+  {{- range $key := list "nodeSelector" "tolerations" "priorityClassName" }}
+  {{- with get $values $key }}
+  {{ $key }}: {{ toJson . }}
+  {{- end }}
+  {{- end }}
+  {{- with $values.image.pullSecrets }}
+  imagePullSecrets:
+    {{- range . }}
+    - name: {{ quote . }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{/* The fields that all containers have. */}}
+{{- define "pawl.container" -}}
+image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+{{- end }}
+
+{{/* The template of a job's pod that runs commands of pawlctl as root, one after the other. The
+     image has no shell, so each command is a container, and all but the last are init
+     containers. The argument is (list $ COMPONENT COMMANDS); a command is a list of words. */}}
+{{- define "pawl.commands" -}}
+{{- $top := first . }}
+{{- $name := include "pawl.name" $top }}
+{{- $isBackup := eq (index . 1) "backup" }}
+{{- $commands := last . }}
+{{- $endpoints := list }}
+{{- range until (int $top.Values.replicas) }}
+{{- $endpoints = append $endpoints (printf "%s://%s-%d.%s:2379" (include "pawl.scheme" $top) $name . (include "pawl.domain" $top)) }}
+{{- end }}
+{{- include "pawl.pod" (initial .) }}
+  restartPolicy: Never
+  {{- range $i, $words := $commands }}
+  {{- if eq (add1 $i) (len $commands) }}
+  containers:
+  {{- else if eq $i 0 }}
+  initContainers:
+  {{- end }}
+    - name: step-{{ add1 $i }}
+      {{- include "pawl.container" $top | nindent 6 }}
+      command: [/usr/bin/pawlctl]
+      args: {{ toJson $words }}
+      env:
+        - {name: PAWLCTL_ENDPOINTS, value: {{ join "," $endpoints | quote }}}
+        - {name: PAWLCTL_COMMAND_TIMEOUT, value: 1m}
+        {{- if $top.Values.tls.enabled }}
+        - {name: PAWLCTL_CACERT, value: /etc/pawl/user/ca.crt}
+        - {name: PAWLCTL_CERT, value: /etc/pawl/user/tls.crt}
+        - {name: PAWLCTL_KEY, value: /etc/pawl/user/tls.key}
+        {{- end }}
+      resources:
+        requests: {cpu: 50m, memory: 64Mi}
+        limits: {memory: 512Mi}
+      volumeMounts:
+        {{- if $top.Values.tls.enabled }}
+        - {name: user, mountPath: /etc/pawl/user, readOnly: true}
+        {{- end }}
+        {{- if $isBackup }}
+        - {name: backups, mountPath: /backups}
+        {{- end }}
+  {{- end }}
+  volumes:
+    {{- if $top.Values.tls.enabled }}
+    - name: user
+      secret: {secretName: {{ $name }}-user-root, defaultMode: 0440}
+    {{- end }}
+    {{- if $isBackup }}
+    - name: backups
+      persistentVolumeClaim: {claimName: {{ quote $top.Values.backup.claim }}}
+    {{- end }}
+{{- end }}

@@ -1,0 +1,72 @@
+#!/usr/bin/env bash
+# test_values.sh - the parts of the Helm chart that are only rendered: errors in the values,
+# and the objects for cert-manager, Prometheus and Grafana.
+set -uo pipefail
+cd "$(dirname "$0")/../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+# shellcheck source=tests/kubernetes/kubernetes.bash
+. tests/kubernetes/kubernetes.bash
+# shellcheck source=tests/kubernetes/pods.bash
+. tests/kubernetes/pods.bash
+kubernetes_fetch || exit
+test_begin
+chart=packaging/kubernetes/chart
+
+is_refused() { # VALUES TEXT
+    local output
+    ! output=$(helm template pawl $chart --set "$1" 2>&1) && [[ $output == *"$2"* ]]
+}
+
+render() { # FLAG...: writes all objects to objects.json
+    helm template pawl $chart -n shop "$@" 2>"$dir/helm.log" |
+        kubectl patch --local -f - --type merge -p '{}' -o json >"$dir/objects.json"
+}
+
+objects() { # KIND FILTER
+    jq -rse "map(select(.kind == \"$1\")) | $2" "$dir/objects.json"
+}
+
+check "helm finds no fault in the chart" helm lint --strict --quiet $chart
+while read -r values text; do
+    check "$values is refused" is_refused "$values" "$text"
+done <<'END'
+replicaCount=5                              replicaCount
+replicas=0                                  replicas
+users.app.raed={/a}                         raed
+users.root.read={/a}                        must not list root
+users.app.read={/a},tls.enabled=false       needs tls.enabled
+metrics.rules=true                          needs metrics.podMonitor
+restore.file=a.db,backup.claim=b            needs replicas=1
+restore.file=a.db,replicas=1                needs restore.claim
+END
+
+render --set 'tls.issuerRef.name=ca,users.app.read={/a}'
+check "cert-manager fills the Secrets of members and users" \
+    objects Certificate 'map(.spec.secretName) | sort == ["pawl-tls", "pawl-user-app", "pawl-user-root"]'
+check "the chart then creates no certificates" objects Secret 'map(.metadata.name) == ["pawl-cluster"]'
+
+render -f <(document_block Metrics)
+check "the dashboard is that of examples/" diff -B examples/grafana.json \
+    <(objects ConfigMap '.[] | select(.metadata.labels.grafana_dashboard).data[]')
+job=$(objects PodMonitor '.[].spec.podMetricsEndpoints[].relabelings[]
+    | select(.targetLabel == "job").replacement')
+objects PrometheusRule '.[].spec' >"$dir/rules.yml"
+# Two of three voters run. The two replicas must not hide that the quorum is at risk.
+cat >"$dir/rules_test.yml" <<END
+rule_files: [rules.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="$job",instance="0",component="voter"}', values: 1+0x9}
+      - {series: 'up{job="$job",instance="1",component="voter"}', values: 1+0x9}
+      - {series: 'up{job="$job",instance="2",component="voter"}', values: 0+0x9}
+      - {series: 'up{job="$job",instance="3",component="replica"}', values: 1+0x9}
+      - {series: 'up{job="$job",instance="4",component="replica"}', values: 1+0x9}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname=~"PawlQuorumAtRisk|PawlMemberDown",alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{value: 2}]
+END
+check "the rules select the job of the PodMonitor, and count only voters" \
+    promtool test rules "$dir/rules_test.yml"
