@@ -156,6 +156,7 @@ save_empty() { empty snapshot save "$dir/went-back" --keep 1 >"$dir/went-back.lo
 good=$dir/went-back/pawl-20050101T000000Z.db
 ctl snapshot save "$good" >/dev/null
 revision=$(ctl snapshot status "$good" -w json | jq -r .revision)
+empty get key # waits for the server; a backup makes only one attempt
 save_empty
 check "--keep fails if the revision went back" test $? = 1
 check "it names the last good backup" grep -q "went back: $good has revision $revision," "$dir/went-back.log"
