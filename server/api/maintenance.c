@@ -268,7 +268,7 @@ static enum status start_move(struct service *s, struct move_call *mc)
 {
     mc->deadline_ms =
         node_now_ms(s->node) + 2 * (uint64_t)s->config.election_ms;
-    switch (raft_transfer(node_raft(s->node), mc->target)) {
+    switch (node_move_leader(s->node, mc->target)) {
     case RAFT_OK:
         return ST_OK;
     case RAFT_NOT_LEADER:

@@ -103,6 +103,8 @@ struct node_config {
     /* A leader gives up its leadership if its disk syncs nothing for this
      * number of election timeouts (F8). With 0, it never does. */
     unsigned disk_stall_elections;
+    /* A leader hands over to a healthy voter with a higher priority. */
+    unsigned leader_priority;
     /* The length of the leader's read lease. With 0, the leader asks a quorum
      * for each read index. */
     unsigned lease_ms;

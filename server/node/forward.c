@@ -76,6 +76,12 @@ void node_on_forward(struct node *n, raft_id from,
     case PAWL__PEER__V1__FORWARD__WHAT_MEMORY_QUOTA:
         node_on_memory_quota(n, from, item->memory_quota);
         break;
+    case PAWL__PEER__V1__FORWARD__WHAT_LEADER_PRIORITY:
+        node_on_priority(n, from, item->leader_priority, item->is_willing);
+        break;
+    case PAWL__PEER__V1__FORWARD__WHAT_CHOSEN_TERM:
+        node_on_chosen(n, item->chosen_term);
+        break;
     case PAWL__PEER__V1__FORWARD__WHAT_LEASE_KEEP_ALIVE:
     case PAWL__PEER__V1__FORWARD__WHAT_LEASE_TIME_TO_LIVE:
         node_on_lease_query(n, from, item);

@@ -39,6 +39,7 @@ struct node {
     struct node_appender *appender;   /* append.c */
     struct node_state *state;         /* state.c */
     struct node_recovery *recovery;   /* recovery.c */
+    struct node_transfers *transfers; /* transfer.c */
     struct digests *digests;          /* reports/digests.c */
     struct node_space *space;         /* reports/space.c */
     struct node_quotas *quotas;       /* reports/memory.c */

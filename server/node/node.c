@@ -68,6 +68,7 @@ void node_config_defaults(struct node_config *c)
         .election_ms = 1000,
         .request_timeout_ms = 7000,
         .disk_stall_elections = DISK_STALL_ELECTIONS,
+        .leader_priority = NODE_PRIORITY_DEFAULT,
         .round_work_max = 2000,
         .log_keep_entries = 5000,
     };
@@ -119,6 +120,7 @@ static void create_parts(struct node *n)
     n->appender = node_appender_new();
     n->state = node_state_new(n);
     n->recovery = node_recovery_new(node_now_ms(n));
+    n->transfers = node_transfers_new(n);
     n->digests = digests_new();
     n->space = node_space_new();
     n->quotas = node_quotas_new();
@@ -166,6 +168,7 @@ void node_free(struct node *n)
     node_apply_free(n->apply);
     node_proposals_free(n->proposals);
     node_appender_free(n->appender);
+    node_transfers_free(n->transfers);
     node_space_free(n->space);
     node_quotas_free(n->quotas);
     node_lags_free(n->lags);

@@ -160,6 +160,9 @@ static const struct flag flags[] = {
         lease_reads, "lease-reads",
         "the leader serves linearizable reads without asking a quorum; relies "
         "on clocks that run at nearly the same rate, see docs/lease-reads.md"),
+    FLAG(leader_priority, "leader-priority", "N", "1",
+         "a leader hands over to a healthy voter with a higher priority, from "
+         "0 to 1000; elections are not affected"),
     SWITCH(read_replica, "read-replica",
            "as a learner, serve all requests as a follower does; add the "
            "member with --learner"),

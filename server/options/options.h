@@ -29,7 +29,7 @@ struct options {
     char *disk_reserve; /* MiB */
     char *auto_compaction_mode, *auto_compaction_retention;
     char *quota_backend_bytes, *quota_memory_bytes, *value_cache_bytes;
-    char *lease_reads, *read_replica;
+    char *lease_reads, *read_replica, *leader_priority;
     char *force_new_cluster, *restore_from, *bump_revision, *keep_revisions;
     char *core_dumps;
     char *cert_file, *key_file; /* NULL: none */
@@ -51,6 +51,7 @@ struct options {
 
     /* Parsed and checked. */
     unsigned heartbeat_ms, election_ms;
+    unsigned priority; /* --leader-priority */
     size_t request_bytes_max, txn_ops_max;
     size_t streams_max; /* concurrent streams on one connection */
     /* The memory that the process can use; main.c sets it, see ram_plan(). */

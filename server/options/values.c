@@ -72,7 +72,7 @@ static bool parse_etcd_number(const char *flag, const char *text,
 static bool parse_numbers(struct options *o)
 {
     unsigned long heartbeat, election, bytes, entries, rate, reserve, bump;
-    unsigned long ops, streams, memory, quota, cache;
+    unsigned long ops, streams, memory, quota, cache, priority;
 
     if (!parse_etcd_number("heartbeat-interval", o->heartbeat_interval, 10,
                            60000, &heartbeat) ||
@@ -84,6 +84,8 @@ static bool parse_numbers(struct options *o)
                            &ops) ||
         !parse_number("max-concurrent-streams", o->max_concurrent_streams, 0,
                       UINT32_MAX, &streams) ||
+        !parse_number("leader-priority", o->leader_priority, 0, 1000,
+                      &priority) ||
         !parse_number("memory-limit", o->memory_limit, 0, 1ul << 40, &memory) ||
         !parse_number("quota-memory-bytes", o->quota_memory_bytes, 0, 1ul << 60,
                       &quota) ||
@@ -110,6 +112,7 @@ static bool parse_numbers(struct options *o)
     }
     o->heartbeat_ms = (unsigned)heartbeat;
     o->election_ms = (unsigned)election;
+    o->priority = (unsigned)priority;
     o->request_bytes_max = bytes;
     o->log_keep_entries = entries;
     o->txn_ops_max = ops;

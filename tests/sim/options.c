@@ -539,6 +539,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     o->upgrade_percent = rng_below(&g, 3) ? 0 : (unsigned)between(&g, 50, 95);
     draw_limits(o);
     draw_cache(o);
+    o->has_priorities = seed % 4 == 1;
     volumes_draw(o);
 }
 
@@ -615,7 +616,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
             "keep=%zu places=%u change-every=%" PRIu64 "ms slowdown=%" PRIu64
             " lookup=%" PRIu64 "ms lookup-failure=%u%%"
             " request=%ums lease=%u%s isolate=%u "
-            "stalls=%u volume=%" PRIu64 " upgrade=%u%%",
+            "stalls=%u volume=%" PRIu64 " upgrade=%u%%%s",
             o->stops, o->suspends, o->breaks, o->rots, o->misplaced,
             o->lost_writes, o->disjoint, o->divergences, o->wipes,
             o->drift_percent, o->has_limits ? "limits " : "",
@@ -624,6 +625,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
             o->lookup_us / 1000, o->lookup_failure / 10000,
             o->request_timeout_ms, o->raft.lease_ticks,
             o->lease_flags_differ ? " or less" : "", o->isolating_transfers,
-            o->disk_stall_elections, o->volume_bytes, o->upgrade_percent);
+            o->disk_stall_elections, o->volume_bytes, o->upgrade_percent,
+            o->has_priorities ? " priorities" : "");
     }
 }

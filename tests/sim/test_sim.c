@@ -241,6 +241,7 @@ TEST(sample_of_whole_nodes_has_every_kind_of_fault, .tags = "slow")
         {&sum.disk_errors, 3},
         {&sum.disk_deaths, 1},
         {&sum.transfers, 3},
+        {&sum.settled_by_priority, 2},
         {&sum.failed_starts, 1},
         {&sum.writes, 50},
         {&sum.reads, 50},

@@ -233,7 +233,8 @@ const struct ctl_verb ctl_maintenance_verbs[] = {
      .flags = {CTL_FLAG(cluster)}, .run = run_defrag},
     {"move-leader", NULL, "MEMBER", "make another member the leader",
      "MEMBER is the name or id of a voter. One of --endpoints must be the\n"
-     "present leader; --cluster finds it.\n",
+     "present leader; --cluster finds it. The choice overrides pawld's\n"
+     "--leader-priority for ten minutes, or until the next election.\n",
      .min = 1, .max = 1, .expected = "the name or id of a member",
      .names_member = true, .flags = {CTL_FLAG(cluster)},
      .run = run_move_leader},

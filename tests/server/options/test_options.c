@@ -230,6 +230,20 @@ TEST(flags_set_how_long_history_is_kept)
     }
 }
 
+TEST(leader_priority_is_1_by_default_and_at_most_1000)
+{
+    struct options o;
+
+    ck_assert_int_eq(PARSE(&o, "--name=a", ), OPTIONS_RUN);
+    ck_assert_uint_eq(o.priority, 1);
+    options_release(&o);
+    ck_assert_int_eq(PARSE(&o, "--leader-priority=0", ), OPTIONS_RUN);
+    ck_assert_uint_eq(o.priority, 0);
+    options_release(&o);
+    ck_assert_int_eq(PARSE(&o, "--leader-priority=1001", ), OPTIONS_BAD);
+    options_release(&o);
+}
+
 TEST(flags_are_read_as_etcd_reads_them, .runs = ARRAY_LENGTH(forms))
 {
     struct options o;

@@ -522,6 +522,9 @@ static void set_flags(struct process *p)
         .initial_cluster_token = token,
         .request_bytes_max = (size_t)1 << 20,
         .txn_ops_max = 128,
+        .priority = c->options.has_priorities
+                        ? (unsigned)cluster_between(c, 0, 3)
+                        : NODE_PRIORITY_DEFAULT,
         .memory_quota_bytes = p->limits.memory_quota_bytes,
         .cache_bytes_max = c->options.cache_bytes,
         .quota_bytes = p->limits.backend_quota_bytes,

@@ -707,6 +707,55 @@ static void let_leases_end(struct cluster *c, uint64_t bound_us)
     }
 }
 
+/* Returns the number of running voters whose priority is higher than the
+ * leader's (sign 1) or lower (sign -1). Returns -1 if there is no leader. */
+static int count_by_priority(const struct cluster *c, int sign)
+{
+    const struct process *leader = NULL;
+    int n = 0;
+
+    for (unsigned i = 0; i < c->n_places; i++) {
+        leader = process_leads(&c->processes[i]) ? &c->processes[i] : leader;
+    }
+    for (unsigned i = 0; leader != NULL && i < c->n_places; i++) {
+        const struct process *p = &c->processes[i];
+
+        n += process_is_up(p) && node_is_voter(leader->node, p->id) &&
+             sign * ((int)p->flags.priority - (int)leader->flags.priority) > 0;
+    }
+    return leader != NULL ? n : -1;
+}
+
+static bool best_voter_leads(const struct cluster *c)
+{
+    return have_caught_up(c) && count_by_priority(c, 1) == 0;
+}
+
+/*
+ * A21: a voter with the highest priority gets the leadership, and keeps it. The
+ * longest pause between two handovers is 160 times timeout_us. One more
+ * election is tolerated, because a membership change may complete late.
+ */
+static void let_leadership_settle(struct cluster *c, uint64_t bound_us,
+                                  uint64_t timeout_us)
+{
+    for (int i = 0; i < 2 && !c->oracle.failed; i++) {
+        uint64_t elections;
+
+        expect(c, bound_us + 160 * timeout_us, best_voter_leads,
+               "A21: a voter with the highest priority leads");
+        elections = c->figures.elections;
+        run_until(c, cluster_now(c) + 20 * timeout_us, NULL);
+        if (c->figures.elections == elections) {
+            c->figures.settled_by_priority = count_by_priority(c, -1) > 0;
+            return;
+        }
+    }
+    if (!c->oracle.failed) {
+        fail_to(c, "A21: the leadership settles");
+    }
+}
+
 static void check_liveness(struct cluster *c)
 {
     const struct run_options *o = &c->options;
@@ -741,6 +790,9 @@ static void check_liveness(struct cluster *c)
      * (I2, I10).
      */
     let_leases_end(c, ttl_us + timeout_us + 2 * lease_us + 5000000);
+    if (o->has_priorities) {
+        let_leadership_settle(c, bound_us, timeout_us);
+    }
     expect(c, bound_us, have_caught_up, "all members catch up");
     expect(c, bound_us, watchers_are_complete, "O9: watches get all events");
     watchers_end(c);

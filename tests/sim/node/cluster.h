@@ -68,6 +68,8 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     /* See limits.h. */
     uint64_t quotas_freed, too_small_exits, dead_replicas, delegated_snapshots;
     uint64_t full_volumes, full_starts, ballasts;
+    /* Runs that ended with voters of different priorities. */
+    uint64_t settled_by_priority;
     uint64_t rollbacks, levels_used, too_old_exits, too_old_starts;
     /* The number of runs in which each of these happened. */
     uint64_t damaged_runs, disjoint_runs, changed_too, snapshots_too;
