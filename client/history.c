@@ -44,6 +44,7 @@ static void *history_convert(const void *m)
     to->n_changes = from->n_changes;
     to->more = from->more;
     to->compact_revision = from->compact_revision;
+    to->compact_time_s = from->compact_time;
     return to;
 }
 

@@ -529,6 +529,8 @@ struct pawl_history_result {
     bool more;
     /* Changes before this revision may be missing; 0: no compaction. */
     int64_t compact_revision;
+    /* When that revision was written, in seconds since 1970; 0: unknown. */
+    int64_t compact_time_s;
 };
 
 /* List the changes of one key. */

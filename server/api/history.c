@@ -99,6 +99,8 @@ static void on_changes(struct rpc_call *c, const void *m)
 
     pawl__v1__changes_response__init(head);
     head->compact_revision = kv_compacted(kv) > 0 ? kv_compacted(kv) : 0;
+    head->compact_time =
+        stamps_find(applier_stamps(s->applier), head->compact_revision).time_s;
     cursor = response_start(c, &head->base, &head->header, newest, false);
     for (; find_change(s, slice_of(rq->key), before, &change, &sub); n++) {
         if (n == limit || work >= work_max) {

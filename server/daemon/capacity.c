@@ -10,6 +10,10 @@
  * By then it has the reports of the voters, which may be full too. */
 #define TOO_SMALL_MS 3000
 
+/* Old revisions are never cheap in a state.db above this size, because each
+ * backup and each snapshot has to copy them. */
+#define CHEAP_BYTES_MAX ((uint64_t)1 << 30)
+
 /*
  * A write is refused before it would reach the quota, so state.db may never
  * reach it. Therefore a voter that has refused a write counts as over the quota
@@ -45,6 +49,18 @@ bool capacity_is_exhausted(struct capacity *c, bool has_refused_write)
 {
     return is_over_quota(c, has_refused_write) || space_is_low(c->space) ||
            node_state_is_stuck(c->node);
+}
+
+double capacity_disk_load(uint64_t data_bytes, uint64_t free_bytes,
+                          uint64_t quota_bytes)
+{
+    uint64_t cheap = (data_bytes + free_bytes) / 8;
+
+    if (quota_bytes > 0 && quota_bytes / 4 < cheap) {
+        cheap = quota_bytes / 4;
+    }
+    cheap = cheap < CHEAP_BYTES_MAX ? cheap : CHEAP_BYTES_MAX;
+    return (double)data_bytes / (double)(cheap + 1);
 }
 
 /* Returns what this learner lacks, or NULL. The node also reports a lack of

@@ -29,5 +29,9 @@ bool capacity_is_exhausted(struct capacity *c, bool has_refused_write);
 /* Returns true, and logs the reason, if this member is a learner that must
  * exit. */
 bool capacity_is_too_small(struct capacity *c, const struct snapshots *s);
+/* Returns the value for node_set_disk_load(), from the data in state.db, the
+ * free space of its disk, and --quota-backend-bytes (0: none). */
+double capacity_disk_load(uint64_t data_bytes, uint64_t free_bytes,
+                          uint64_t quota_bytes);
 
 #endif

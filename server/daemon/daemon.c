@@ -492,6 +492,10 @@ enum peers_refusal daemon_tick(struct daemon *d)
 {
     node_set_out_of_space(
         d->node, capacity_is_exhausted(&d->capacity, d->service->is_at_quota));
+    node_set_disk_load(
+        d->node, capacity_disk_load(statedb_data_bytes(d->capacity.statedb),
+                                    space_free_bytes(d->capacity.space),
+                                    d->capacity.quota_bytes));
     node_tick(d->node);
     quorum_tick(d->quorum);
     identify_tick(&d->start->identify);

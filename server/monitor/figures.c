@@ -510,6 +510,7 @@ static void on_cluster_figures(struct rpc_call *c, const void *m)
     Pawl__V1__ClusterFiguresResponse rs =
         PAWL__V1__CLUSTER_FIGURES_RESPONSE__INIT;
     const struct member *members = applier_members(s->applier, &rs.n_members);
+    int64_t compacted = kv_compacted(applier_kv(s->applier));
 
     (void)m; /* has no fields */
     rs.header = service_header_now(c);
@@ -517,6 +518,11 @@ static void on_cluster_figures(struct rpc_call *c, const void *m)
     for (size_t i = 0; i < rs.n_members; i++) {
         rs.members[i] = describe(mf, members[i].id, arena);
     }
+    rs.oldest_revision = MAX(compacted, 1);
+    /* Revision 1, the empty store, has no time. It lasted until revision 2. */
+    rs.oldest_time =
+        stamps_find(applier_stamps(s->applier), MAX(compacted, 2))
+            .time_s;
     problems_find(s, mf->times, clock_wall_ms() / 1000, arena, &rs);
     rpc_call_reply(c, &rs.base);
 }

@@ -119,7 +119,9 @@ struct node_config {
      * If NULL, there is no limit. */
     struct budget *memory;
     /* Automatic compaction keeps the history of this time, or this number of
-     * revisions. If both are 0, there is no automatic compaction. */
+     * revisions. If both are 0, there is no automatic compaction. If both are
+     * set, it keeps the time in any case, and the number while all members have
+     * room. */
     uint64_t compact_keep_ms;
     int64_t compact_keep_revisions;
     /*

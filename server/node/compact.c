@@ -5,6 +5,10 @@
  * the wall clock. So the age continues to grow after elections and restarts,
  * and a wrong clock cannot make a revision seem old. Time without a leader does
  * not count.
+ *
+ * By default, revisions that are old enough still stay while they are cheap.
+ * Only each member knows what they cost on its machine, so a member that is
+ * short of space asks the leader for a compaction.
  */
 #include "server/node/compact.h"
 
@@ -13,6 +17,8 @@
 #include "server/base/logger.h"
 #include "server/node/append.h"
 #include "server/node/internal.h"
+#include "server/node/reports/memory.h"
+#include "server/node/transfer.h"
 
 /* The interval between compactions is a tenth of the time to keep, within these
  * limits. The lower limit is the resolution of the uptime. The upper limit is
@@ -20,32 +26,67 @@
 #define EVERY_MS_MIN 1000
 #define EVERY_MS_MAX 300000
 
+/* Old revisions are cheap while all data uses at most this part of the memory
+ * quota. */
+#define CHEAP_MEMORY_SHARE 0.25
+
 static uint64_t interval_ms(const struct node_config *c)
 {
     uint64_t ms = c->compact_keep_ms / 10;
 
-    if (c->compact_keep_revisions > 0 || ms > EVERY_MS_MAX) {
+    if (c->compact_keep_ms == 0 || ms > EVERY_MS_MAX) {
         return EVERY_MS_MAX;
     }
     return ms > EVERY_MS_MIN ? ms : EVERY_MS_MIN;
 }
 
-/* The revision up to which the history may be compacted. */
-static int64_t oldest_to_keep(const struct node *n, uint64_t unrecorded_ms)
+static bool keeps_cheap_history(const struct node_config *c)
+{
+    return c->compact_keep_ms > 0 && c->compact_keep_revisions > 0;
+}
+
+/* The revision up to which compact_keep_ms allows a compaction. Only a leader
+ * may call this function. */
+static int64_t oldest_to_keep(struct node *n)
 {
     int64_t newest = kv_revision(applier_kv(n->applier)), found;
-    int64_t now_s =
-        applier_uptime_s(n->applier) + (int64_t)(unrecorded_ms / 1000);
+    int64_t now_s = applier_uptime_s(n->applier) +
+                    (int64_t)(node_unrecorded_uptime_ms(n) / 1000);
     /* The uptime of a revision is rounded down, so the revision may be a second
      * younger than it seems. */
     int64_t keep_s = (int64_t)((n->config.compact_keep_ms + 999) / 1000) + 1;
 
-    if (n->config.compact_keep_revisions > 0) {
-        return newest - n->config.compact_keep_revisions;
+    if (n->config.compact_keep_ms == 0) {
+        return newest;
     }
     found =
         stamps_revision_at_uptime(applier_stamps(n->applier), now_s - keep_s);
     return now_s < keep_s ? 0 : found < newest ? found : newest;
+}
+
+/*
+ * The oldest revision for which this member has room, or 0 if it has room for
+ * all. The sizes of old revisions are not known, so the history shrinks by the
+ * factor by which the data is too large. If that is not enough, it shrinks
+ * again after the next interval.
+ */
+static int64_t oldest_affordable(const struct node *n)
+{
+    const struct kv *kv = applier_kv(n->applier);
+    struct node_memory m = node_memory(n);
+    double memory_max = (double)m.own_quota_bytes * CHEAP_MEMORY_SHARE;
+    double load = memory_max > 0 ? (double)m.used_bytes / memory_max : 0;
+    int64_t kept = kv_revision(kv) - kv_compacted(kv);
+
+    load = n->disk_load > load ? n->disk_load : load;
+    return keeps_cheap_history(&n->config) && load > 1
+               ? kv_revision(kv) - (int64_t)((double)kept / load)
+               : 0;
+}
+
+void node_set_disk_load(struct node *n, double load)
+{
+    n->disk_load = load;
 }
 
 static void propose(struct node *n, int64_t revision)
@@ -60,32 +101,66 @@ static void propose(struct node *n, int64_t revision)
                           &cmd); /* a failure is retried after the interval */
 }
 
-void node_compaction_tick(struct node *n, uint64_t *due_ms)
+/* The leader compacts as its flags say, and at least up to the revision
+ * `wanted` if compact_keep_ms allows that. */
+static void compact(struct node *n, int64_t wanted)
 {
     const struct node_config *c = &n->config;
     const struct kv *kv = applier_kv(n->applier);
-    int64_t compacted = kv_compacted(kv), revision;
-    uint64_t unrecorded_ms;
+    int64_t newest = kv_revision(kv), compacted = kv_compacted(kv);
+    int64_t aged = oldest_to_keep(n);
+    int64_t revision = newest - c->compact_keep_revisions;
 
-    if (!node_leads(n)) {
-        return;
-    }
-    unrecorded_ms = node_unrecorded_uptime_ms(n);
-    if ((c->compact_keep_ms == 0 && c->compact_keep_revisions == 0) ||
-        n->settled_term != raft_current_term(n->raft) ||
-        node_boot_ms(n) < *due_ms) {
-        return;
-    }
-    *due_ms = node_boot_ms(n) + interval_ms(c);
-    revision = oldest_to_keep(n, unrecorded_ms);
+    revision = wanted > revision ? wanted : revision;
+    revision = aged < revision ? aged : revision;
     if (revision > 1 && revision > compacted) {
         log_line(LOG_DEBUG, "automatic compaction at revision %" PRId64,
                  revision);
         propose(n, revision);
-    } else if (c->compact_keep_ms > 0 && unrecorded_ms >= interval_ms(c) &&
-               kv_revision(kv) > 1 && kv_revision(kv) > compacted) {
+    } else if (aged < newest && newest > 1 && newest > compacted &&
+               node_unrecorded_uptime_ms(n) >= interval_ms(c)) {
         /* This compaction removes nothing. It only records the uptime of an
          * idle cluster, which the next restart or election would lose. */
         propose(n, compacted);
+    }
+}
+
+static bool is_settled_leader(const struct node *n)
+{
+    return node_leads(n) && n->settled_term == raft_current_term(n->raft);
+}
+
+void node_on_compaction_request(struct node *n, int64_t revision)
+{
+    if (is_settled_leader(n) && keeps_cheap_history(&n->config)) {
+        compact(n, revision);
+    }
+}
+
+void node_compaction_tick(struct node *n, uint64_t *due_ms)
+{
+    const struct node_config *c = &n->config;
+    Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
+
+    if (node_leads(n)) {
+        (void)node_unrecorded_uptime_ms(n); /* starts the count in a new term */
+    }
+    if ((c->compact_keep_ms == 0 && c->compact_keep_revisions == 0) ||
+        node_boot_ms(n) < *due_ms) {
+        return;
+    }
+    /* Wait until the last compaction has freed its space, or the same excess
+     * would shorten the history twice. */
+    item.compact_to = oldest_affordable(n);
+    if (item.compact_to > 0 && !applier_is_compacted(n->applier)) {
+        return;
+    }
+    if (is_settled_leader(n)) {
+        *due_ms = node_boot_ms(n) + interval_ms(c);
+        compact(n, item.compact_to);
+    } else if (item.compact_to > 0 && node_has_other_leader(n)) {
+        *due_ms = node_boot_ms(n) + interval_ms(c);
+        item.what_case = PAWL__PEER__V1__FORWARD__WHAT_COMPACT_TO;
+        n->env.forward(n->env.context, raft_leader(n->raft), &item);
     }
 }

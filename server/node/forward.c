@@ -82,6 +82,9 @@ void node_on_forward(struct node *n, raft_id from,
     case PAWL__PEER__V1__FORWARD__WHAT_CHOSEN_TERM:
         node_on_chosen(n, item->chosen_term);
         break;
+    case PAWL__PEER__V1__FORWARD__WHAT_COMPACT_TO:
+        node_on_compaction_request(n, item->compact_to);
+        break;
     case PAWL__PEER__V1__FORWARD__WHAT_LEASE_KEEP_ALIVE:
     case PAWL__PEER__V1__FORWARD__WHAT_LEASE_TIME_TO_LIVE:
         node_on_lease_query(n, from, item);

@@ -28,6 +28,7 @@ struct node {
     raft_term settled_term;
 
     unsigned cluster_level; /* only level.c uses it: see struct node_levels */
+    double disk_load; /* only compact.c uses it: see node_set_disk_load() */
     struct tasks tasks;
     struct node_figures figures;
 

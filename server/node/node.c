@@ -10,7 +10,6 @@
 #include "server/base/logger.h"
 #include "server/kv/cache.h"
 #include "server/node/append.h"
-#include "server/node/compact.h"
 #include "server/node/internal.h"
 #include "server/node/reports/digests.h"
 #include "server/state/members.h"

@@ -21,6 +21,7 @@
 
 #include "server/base/ram.h"
 #include "server/node/apply.h"
+#include "server/node/compact.h"
 #include "server/node/lease.h"
 #include "server/node/level.h"
 #include "server/node/member.h"

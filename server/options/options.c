@@ -144,9 +144,9 @@ static const struct flag flags[] = {
     FLAG(auto_compaction_mode, "auto-compaction-mode", "periodic|revision",
          "periodic", "unit of --auto-compaction-retention: time or revisions"),
     FLAG(auto_compaction_retention, "auto-compaction-retention", "N", NULL,
-         "how long old revisions are kept (1h30m; a plain number: hours; "
-         "default 1h), or how many are kept (default 0); 0: no automatic "
-         "compaction"),
+         "how long old revisions are kept (1h30m; a plain number: hours), or "
+         "how many; 0: no automatic compaction; default: an hour, and up to a "
+         "million revisions while there is room (in the mode revision: 0)"),
     FLAG(quota_backend_bytes, "quota-backend-bytes", "BYTES", "0",
          "puts are refused while state.db has more data than this; 0: no "
          "limit except the disk"),
@@ -598,14 +598,6 @@ static void fill_defaults(struct options *o)
     set_default(&o->advertise_client_urls, mem_strdup(o->listen_client_urls));
     set_default(&o->initial_advertise_peer_urls,
                 mem_strdup(o->listen_peer_urls));
-    /*
-     * In the mode revision the default is 0, because one hour makes no sense as
-     * a number of revisions.
-     */
-    set_default(&o->auto_compaction_retention,
-                mem_strdup(strcmp(o->auto_compaction_mode, "revision") == 0
-                               ? "0"
-                               : "1h"));
 }
 
 /*

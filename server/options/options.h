@@ -63,8 +63,7 @@ struct options {
     uint64_t snapshot_rate; /* bytes a second */
     uint64_t disk_reserve_bytes;
     /*
-     * At most one of these two is set; with neither, there is no automatic
-     * compaction.
+     * See the same fields of struct node_config. Only the default sets both.
      */
     uint64_t compact_keep_ms;
     int64_t compact_keep_revisions;

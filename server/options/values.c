@@ -129,6 +129,7 @@ static bool parse_numbers(struct options *o)
 
 #define RETENTION_MS_MIN 1000
 #define RETENTION_MS_MAX 3.2e12 /* a hundred years */
+#define RETENTION_REVISIONS_DEFAULT 1000000
 #define PROGRESS_MS_MIN 100
 #define PROGRESS_MS_DEFAULT 600000
 
@@ -136,11 +137,12 @@ static bool parse_retention(struct options *o)
 {
     const char *name = "auto-compaction-retention";
     const char *text = o->auto_compaction_retention;
-    unsigned long revisions;
-    double ms;
+    unsigned long revisions = 0;
+    double ms = HOUR_MS;
 
     if (strcmp(o->auto_compaction_mode, "revision") == 0) {
-        if (!gonumber_parse(text, &revisions) || revisions > INT64_MAX) {
+        if (text != NULL &&
+            (!gonumber_parse(text, &revisions) || revisions > INT64_MAX)) {
             return report_bad(name, text, "a number of revisions is needed");
         }
         o->compact_keep_revisions = (int64_t)revisions;
@@ -150,7 +152,9 @@ static bool parse_retention(struct options *o)
         return report_bad("auto-compaction-mode", o->auto_compaction_mode,
                           "periodic or revision is needed");
     }
-    if (!duration_parse(text, HOUR_MS, &ms) || ms > RETENTION_MS_MAX) {
+    if (text == NULL) {
+        o->compact_keep_revisions = RETENTION_REVISIONS_DEFAULT;
+    } else if (!duration_parse(text, HOUR_MS, &ms) || ms > RETENTION_MS_MAX) {
         return report_bad(name, text, "a time such as 90m or 24h is needed");
     }
     if (ms > 0 && ms < RETENTION_MS_MIN) {

@@ -92,7 +92,7 @@ set_clock $((2 * 86400 + 60)) n1 n2 n3
 finds warning backup 'for at least 2 days'
 until_true pawlctl --endpoints "$(endpoint 3)" snapshot save "$dir/backup" >>"$dir/put.log" 2>&1
 finds_only 0 ''
-is_healthy() { [ "$(pawlctl doctor)" = 'The cluster is healthy: 0 errors, 0 warnings.' ]; }
+is_healthy() { [ "$(pawlctl doctor | tail -n 1)" = 'The cluster is healthy: 0 errors, 0 warnings.' ]; }
 check "the text for people" until_true is_healthy
 
 # ---- versions, clocks and backups ----------------------------------------------

@@ -164,10 +164,15 @@ check "users survive a restart" prints "app root" changes /app/k .user
 check "times survive a restart" prints "$times" changes /app/k .time
 # The lock gives the backup a lease with an exactly-once write.
 ctl lock backup --ttl 1h -- pawlctl snapshot save "$dir/backup" >>"$dir/start.log" 2>&1
+reach() { ctl "$@" 2>&1 | sed -n 's/^The history reaches back to //p'; }
+check "doctor says that the history is complete" grep -q '^revision 1, of 2' <(reach doctor)
 ctl compaction "$last" --physical >/dev/null
 check "a compacted time names the oldest one" \
     fails_with "the oldest available time is ${times% *} (revision $last)" \
     ctl get app/colour --at "$blue_time"
+check "history says how far back it reaches" \
+    prints "revision $last, of ${times% *}." reach history app/colour
+check "doctor says the same" prints "revision $last, of ${times% *}." reach doctor
 check "an old key keeps its time" test "$(changes app/same .time)" '<' "${times% *}"
 ctl del app/same >/dev/null
 check "history --prefix has the keys that a compaction has left" \

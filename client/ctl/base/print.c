@@ -165,6 +165,14 @@ static void print_time(FILE *out, time_t time_s)
     }
 }
 
+void ctl_print_history_start(FILE *out, int64_t revision, int64_t time_s)
+{
+    fprintf(out, "The history reaches back to revision %" PRId64 "%s", revision,
+            time_s != 0 ? ", of " : "");
+    print_time(out, time_s);
+    fputs(".\n", out);
+}
+
 /* Prints a value as text. Records with columns may become rows of p->table
  * instead. */
 static void print_value(struct ctl_printer *p, const struct ctl_field *f)

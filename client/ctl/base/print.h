@@ -139,6 +139,8 @@ ctl_describe ctl_list;
 void ctl_print_escaped(FILE *out, struct pawl_bytes b);
 /* Prints b in double quotes, with the escapes of Go's %q, as etcdctl does. */
 void ctl_print_quoted(FILE *out, struct pawl_bytes b);
+/* Prints a line that says how far back the history reaches. time_s may be 0. */
+void ctl_print_history_start(FILE *out, int64_t revision, int64_t time_s);
 /* Returns true if b has only printable UTF-8, line ends and tabs. */
 bool ctl_is_text(struct pawl_bytes b);
 /* These two print b as a JSON string. */

@@ -23,6 +23,7 @@ struct doctor {
     bool is_served; /* a linearizable read has succeeded */
     /* The answer from which the cluster's problems are taken; or NULL. */
     const struct ctl_answer *source;
+    int64_t oldest_revision, oldest_time_s; /* in the source's history, or 0 */
     Pawl__V1__Problem *problems;
     size_t n_problems;
     size_t counts[SEVERITY(ERROR) + 1];
@@ -197,6 +198,10 @@ static void add_cluster_problems(struct doctor *d)
 
         d->is_served |= a->code == PAWL_OK;
         d->source = rank(a) > rank(d->source) ? a : d->source;
+    }
+    if (d->source != NULL) {
+        d->oldest_revision = d->source->problems->oldest_revision;
+        d->oldest_time_s = d->source->problems->oldest_time;
     }
     for (size_t i = 0; d->source != NULL && i < d->source->problems->n_problems;
          i++) {
@@ -406,6 +411,9 @@ static void print_text(struct doctor *d)
         print_paragraph(out, TEXT("  > %s", p->advice));
         fputc('\n', out);
     }
+    if (d->oldest_revision > 0) {
+        ctl_print_history_start(out, d->oldest_revision, d->oldest_time_s);
+    }
     fprintf(out, "%s: %zu error%s, %zu warning%s.\n",
             !d->is_served           ? "No endpoint serves reads"
             : errors + warnings > 0 ? "The cluster needs attention"
@@ -430,6 +438,8 @@ static void describe(struct ctl_printer *p, const void *result)
          .json = CTL_ALWAYS},
         {"warnings", NULL, CTL_UNSIGNED(d->counts[SEVERITY(WARNING)]),
          .json = CTL_ALWAYS},
+        {"oldest_revision", NULL, CTL_NUMBER(d->oldest_revision)},
+        {"oldest_time", NULL, CTL_TIME(d->oldest_time_s)},
         {"problems", NULL,
          CTL_LIST(d->problems, d->n_problems, describe_problem),
          .json = CTL_ALWAYS},

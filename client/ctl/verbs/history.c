@@ -24,7 +24,7 @@ struct history {
     struct entry *entries;
     size_t n, capacity;
     bool more;
-    int64_t compact_revision;
+    int64_t compact_revision, compact_time_s;
 };
 
 static int compare_keys(const void *a, const void *b)
@@ -90,6 +90,7 @@ static enum pawl_status read_changes(struct ctl *ctl, struct history *h,
         ctl_defer(ctl, pawl_free, r);
         h->header = h->header.revision > 0 ? h->header : r->header;
         h->compact_revision = r->compact_revision;
+        h->compact_time_s = r->compact_time_s;
         for (size_t i = 0; i < r->n_changes; i++) {
             if (h->n > first && r->changes[i].kv != NULL) {
                 h->entries[h->n - 1].previous = r->changes[i].kv->value;
@@ -206,6 +207,7 @@ static int find_keys(struct search *s)
     ctl_defer(ctl, pawl_free, r);
     s->keys.header = r->header;
     s->keys.compact_revision = r->compact_revision;
+    s->keys.compact_time_s = r->compact_time_s;
     o.revision = r->header.revision;
     st = pawl_get_stream(ctl->pawl, prefix, &o, add_existing_keys, s);
     if (st != PAWL_OK || r->compact_revision >= o.revision) {
@@ -226,6 +228,7 @@ static int read_prefix(struct ctl *ctl, struct history *h)
     h->header = s.keys.header;
     h->more = s.keys.more;
     h->compact_revision = s.keys.compact_revision;
+    h->compact_time_s = s.keys.compact_time_s;
     for (size_t i = 0; code == CTL_OK && i < s.keys.n; i++) {
         code = ctl_finish(ctl, read_changes(ctl, h, s.keys.entries[i].key));
     }
@@ -299,6 +302,7 @@ static void describe_history(struct ctl_printer *p, const void *result)
          .json = CTL_ALWAYS},
         {"more", NULL, CTL_BOOL(h->more)},
         {"compact_revision", NULL, CTL_NUMBER(h->compact_revision)},
+        {"compact_time", NULL, CTL_TIME(h->compact_time_s)},
         {0},
     };
 
@@ -324,8 +328,7 @@ static int run_history(struct ctl *ctl)
     ctl_print(ctl->out, &ctl->options, describe_history, &h);
     if (!h.more && h.compact_revision > 0 && ctl_is_for_people(&ctl->options)) {
         fflush(ctl->out);
-        fprintf(ctl->err, "Revisions before %" PRId64 " were compacted.\n",
-                h.compact_revision);
+        ctl_print_history_start(ctl->err, h.compact_revision, h.compact_time_s);
     }
     return CTL_OK;
 }
@@ -398,8 +401,8 @@ const struct ctl_verb ctl_history_verbs[] = {
     {"history", NULL, "KEY", "print the changes of a key",
      "Of a text with line ends, it prints the lines that have changed.\n"
      "The newest change is first. Times are those of the leader's clock, in\n"
-     "UTC. Changes are kept until they are compacted, by default for an "
-     "hour.\n",
+     "UTC. Changes are kept until they are compacted: by default for at least\n"
+     "an hour, and longer while there is room.\n",
      .min = 1, .max = 1, .expected = "a key",
      .flags = {CTL_FLAG(prefix), CTL_FLAG(limit)}, .run = run_history},
     {"diff", NULL, "PREFIX FROM [TO]", "compare the keys of two revisions",

@@ -2,6 +2,7 @@
  * test_compact.c - the leader proposes automatic compaction. History is kept at
  * least as long as configured, and its age survives elections and restarts.
  */
+#include "server/node/internal.h"
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
@@ -125,6 +126,104 @@ TEST(a_number_of_revisions_is_kept)
     write_for(w, 301);
     ck_assert_int_ge(compacted(w, 1), 240);
     ck_assert_int_le(compacted(w, 1), 253);
+    three_nodes_free(w);
+}
+
+/* ---- the default: a time, and more while it is cheap --------------------- */
+
+TEST(old_revisions_stay_up_to_their_number)
+{
+    struct three_nodes *w = start(KEEP_MS, 200);
+
+    write_for(w, 195);
+    ck_assert_int_eq(compacted(w, 1), -1);
+    write_for(w, 55);
+    ck_assert_int_ge(compacted(w, 1), 40);
+    ck_assert_int_le(compacted(w, 1), 51);
+    three_nodes_free(w);
+}
+
+TEST(young_revisions_stay_despite_their_number_and_a_lack_of_space)
+{
+    struct three_nodes *w = start(KEEP_MS, 10);
+
+    for (size_t i = 0; i < THREE_NODES; i++) {
+        node_set_disk_load(w->members[i].node, 1000);
+    }
+    write_for(w, KEEP_MS / 1000);
+    ck_assert_int_eq(compacted(w, 1), -1);
+    write_for(w, 50);
+    ck_assert_int_ge(compacted(w, 1), 35);
+    ck_assert_int_le(compacted(w, 1), 51);
+    three_nodes_free(w);
+}
+
+/* Run until the next compaction, for at most one interval and a second. */
+static void await_compaction(struct three_nodes *w)
+{
+    int64_t before = compacted(w, 1);
+
+    for (int i = 0; i < 220 && compacted(w, 1) == before; i++) {
+        three_nodes_pass_ms(w, 50);
+    }
+}
+
+/* The runs make each member short of disk space, and then of memory. */
+TEST(member_with_twice_the_cheap_data_halves_the_history,
+     .runs = 2 * THREE_NODES)
+{
+    struct three_nodes *w = start(KEEP_MS, 1000);
+    struct node *n = w->members[_i % THREE_NODES].node;
+    uint64_t used;
+
+    write_for(w, 100);
+    used = node_memory(n).used_bytes;
+    node_set_disk_load(n, 0.99);
+    n->config.memory_quota_bytes = 4 * used + 100;
+    three_nodes_pass_ms(w, 2 * KEEP_MS);
+    ck_assert_int_eq(compacted(w, 1), -1);
+    if (_i < THREE_NODES) {
+        node_set_disk_load(n, 2);
+    } else {
+        n->config.memory_quota_bytes = 2 * used;
+    }
+    await_compaction(w);
+    ck_assert_int_eq(compacted(w, 1), 50);
+    node_set_disk_load(n, 0.99);
+    n->config.memory_quota_bytes = 0;
+    three_nodes_pass_ms(w, KEEP_MS);
+    ck_assert_int_eq(compacted(w, 1), 50);
+    three_nodes_free(w);
+}
+
+/* One run gives the time, and the other the number. Only the follower has the
+ * default. */
+TEST(given_retention_is_not_shortened_by_a_lack_of_space, .runs = 2)
+{
+    struct three_nodes *w = _i == 0 ? start(10 * KEEP_MS, 0) : start(0, 1000);
+    raft_id follower = three_nodes_follower_of(three_nodes_leader_of(w, 1));
+
+    w->members[follower - 1].node->config.compact_keep_ms = KEEP_MS;
+    w->members[follower - 1].node->config.compact_keep_revisions = 1000;
+    for (size_t i = 0; i < THREE_NODES; i++) {
+        node_set_disk_load(w->members[i].node, 1000);
+    }
+    write_for(w, 310);
+    ck_assert_int_eq(compacted(w, 1), -1);
+    three_nodes_free(w);
+}
+
+TEST(idle_store_with_old_revisions_stops_recording_its_uptime)
+{
+    struct three_nodes *w = start(KEEP_MS, 1000);
+    raft_index last;
+
+    write_for(w, 5);
+    three_nodes_pass_ms(w, 2 * KEEP_MS);
+    last = raft_last_index(node_raft(w->members[0].node));
+    three_nodes_pass_ms(w, KEEP_MS);
+    ck_assert_uint_eq(raft_last_index(node_raft(w->members[0].node)), last);
+    ck_assert_int_eq(compacted(w, 1), -1);
     three_nodes_free(w);
 }
 

@@ -205,7 +205,8 @@ TEST(flags_set_how_long_history_is_kept)
         {"periodic", "1h30", UINT64_MAX, 0},
         {"periodic", "1ms", 1000, 0}, /* the shortest time */
         {"periodic", "-1h", UINT64_MAX, 0},
-        {"periodic", "", 3600000, 0}, /* as if not given */
+        {"periodic", "", 3600000, 1000000}, /* as if not given */
+        {"periodic", "1h", 3600000, 0},
         {"revision", "1000", 0, 1000},
         {"revision", "", 0, 0},
         {"revision", "1h", UINT64_MAX, 0},

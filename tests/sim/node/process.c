@@ -373,6 +373,10 @@ static void configure(struct process *p, struct daemon_config *config)
     nc->disk_stall_elections = o->disk_stall_elections;
     nc->lease_ms = draw_lease_ms(p);
     nc->compact_keep_ms = o->compact_keep_ms;
+    /* Some runs keep more while there is room, as pawld does by default. */
+    if (o->compact_keep_ms > 0 && o->seed % 4 == 2) {
+        nc->compact_keep_revisions = 100;
+    }
     config->snapshots.bytes_per_second = o->snapshot_rate;
     config->snapshots.window_bytes = o->snapshot_window;
     config->snapshots.copy_step_pages = o->copy_step_pages;
