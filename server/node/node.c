@@ -394,6 +394,7 @@ void node_stable(struct node *n, uint64_t batch)
 void node_link_lost(struct node *n, raft_id id)
 {
     digests_forget(n->digests, id);
+    node_forget_willingness(n, id);
     /*
      * Within a round, this member has closed the connection itself, so there is
      * nothing to report.

@@ -113,6 +113,15 @@ void node_on_priority(struct node *n, raft_id from, unsigned priority,
     c->expires_ms = in_elections(n, REPORT_ELECTIONS);
 }
 
+void node_forget_willingness(struct node *n, raft_id id)
+{
+    struct candidate *c = find_candidate(n, id);
+
+    if (c != NULL) {
+        c->is_willing = false;
+    }
+}
+
 /* A member with the default priority reports only while its leader has a lower
  * priority. */
 static void report_priority(struct node *n, uint64_t now_ms)

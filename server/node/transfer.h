@@ -31,6 +31,8 @@ void node_transfers_free(struct node_transfers *t);
 /* Another member has reported its priority. */
 void node_on_priority(struct node *n, raft_id from, unsigned priority,
                       bool is_willing);
+/* The connection to a member was lost, so that member may have restarted. */
+void node_forget_willingness(struct node *n, raft_id id);
 /* The leader has called node_move_leader() to make this member lead in term. */
 void node_on_chosen(struct node *n, raft_term term);
 /* Report this member's priority. Transfer leadership if this leader's disk is

@@ -139,6 +139,7 @@ TEST(restarted_member_gets_the_leadership_only_after_it_has_run_for_a_while)
     for (int i = 0; i < 5; i++) {
         w->members[2].state_writes = 0; /* it replays its log */
         three_nodes_restart(w, 3);
+        node_link_lost(node_of(1), 3);
         check_leads_for(1, 2500);
     }
     three_nodes_pass_ms(w, 1000);
