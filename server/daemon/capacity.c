@@ -54,12 +54,11 @@ bool capacity_is_exhausted(struct capacity *c, bool has_refused_write)
 double capacity_disk_load(uint64_t data_bytes, uint64_t free_bytes,
                           uint64_t quota_bytes)
 {
-    uint64_t cheap = (data_bytes + free_bytes) / 8;
+    uint64_t cheap = MIN((data_bytes + free_bytes) / 8, CHEAP_BYTES_MAX);
 
-    if (quota_bytes > 0 && quota_bytes / 4 < cheap) {
-        cheap = quota_bytes / 4;
+    if (quota_bytes > 0) {
+        cheap = MIN(cheap, quota_bytes / 4);
     }
-    cheap = cheap < CHEAP_BYTES_MAX ? cheap : CHEAP_BYTES_MAX;
     return (double)data_bytes / (double)(cheap + 1);
 }
 

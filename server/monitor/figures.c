@@ -521,8 +521,7 @@ static void on_cluster_figures(struct rpc_call *c, const void *m)
     rs.oldest_revision = MAX(compacted, 1);
     /* Revision 1, the empty store, has no time. It lasted until revision 2. */
     rs.oldest_time =
-        stamps_find(applier_stamps(s->applier), MAX(compacted, 2))
-            .time_s;
+        stamps_find(applier_stamps(s->applier), MAX(compacted, 2)).time_s;
     problems_find(s, mf->times, clock_wall_ms() / 1000, arena, &rs);
     rpc_call_reply(c, &rs.base);
 }

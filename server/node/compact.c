@@ -78,7 +78,7 @@ static int64_t oldest_affordable(const struct node *n)
     double load = memory_max > 0 ? (double)m.used_bytes / memory_max : 0;
     int64_t kept = kv_revision(kv) - kv_compacted(kv);
 
-    load = n->disk_load > load ? n->disk_load : load;
+    load = MAX(load, n->disk_load);
     return keeps_cheap_history(&n->config) && load > 1
                ? kv_revision(kv) - (int64_t)((double)kept / load)
                : 0;
@@ -109,10 +109,9 @@ static void compact(struct node *n, int64_t wanted)
     const struct kv *kv = applier_kv(n->applier);
     int64_t newest = kv_revision(kv), compacted = kv_compacted(kv);
     int64_t aged = oldest_to_keep(n);
-    int64_t revision = newest - c->compact_keep_revisions;
+    int64_t revision =
+        MIN(aged, MAX(wanted, newest - c->compact_keep_revisions));
 
-    revision = wanted > revision ? wanted : revision;
-    revision = aged < revision ? aged : revision;
     if (revision > 1 && revision > compacted) {
         log_line(LOG_DEBUG, "automatic compaction at revision %" PRId64,
                  revision);
