@@ -305,6 +305,10 @@ check-kubernetes: $(PROGRAMS) ## the chart, the manifest, kubeadm and several cl
 	@for t in $(KUBERNETES_TESTS); do B=$(B) scripts/run-test $(B)/$$t.log $$t; done
 	@scripts/count-tests $(KUBERNETES_TESTS:%=$(B)/%.log)
 
+check-s3: $(PROGRAMS) ## the guide to encrypted backups, with an S3 server (needs micromamba): half a minute
+	@scripts/deps --e2e age rclone
+	@B=$(B) tests/s3/test_backups.sh
+
 check-platforms: ## `make check` in a bare Debian 12 and 13, with gcc and clang, and on arm64 (needs root); PLATFORMS=arm64: some
 	@tests/platforms/run $(PLATFORMS)
 
@@ -351,6 +355,6 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much
 .PHONY: bench bench-programs bench-sdk build-asan build-tsan check check-asan \
 	check-clients check-crowd check-differential check-e2e check-fuzz check-headers \
 	check-kubernetes check-large check-layers check-mutants check-platforms \
-	check-reference check-release check-rules check-sdk check-sdk-quick check-sim \
-	check-syntax check-tsan check-ui check-units coverage e2e-programs fuzz \
+	check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
+	check-sim check-syntax check-tsan check-ui check-units coverage e2e-programs fuzz \
 	fuzz-hostile fuzz-parsers hazards picture replay-fuzz test-programs unit-programs
