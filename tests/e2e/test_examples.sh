@@ -403,6 +403,7 @@ cannot_run 'README.md: Try it' 'test_demo.sh runs the demo; make check runs for 
 cannot_run 'operating.md: Unix sockets' 'it needs /run/pawl: test_unix_sockets.sh has such commands'
 rm "$dir"/recipes/install.md:* # tests/packaging/test_deb.sh runs those for Debian
 rm "$dir"/recipes/{locks,lock-protocol,migrating}.md:* # tests/clients runs them
+rm "$dir"/recipes/two-sites.md:* # the tests of sites/ run them
 rm "$dir"/recipes/operating.md:\ Encrypted* # make check-s3 runs them
 rm "$dir"/recipes/building.md:* # tests/platforms tries what they do
 rm "$dir"/recipes/{kubernetes,scaling}.md:* # make check-kubernetes tries what they do
