@@ -143,7 +143,7 @@ for name in a b c d e f g h i j k l m n o p q r s t; do
     head -c 40000 /dev/urandom >big/$name
 done
 head -c $((100000 - 5 + 1)) /dev/urandom >big/z
-check "put refuses one byte too many" fails_with "too large" ctl put big/z <big/z
+check "put refuses one byte too many" fails_with "too large" ctl put big/y <big/z
 check "so does import, before it writes any key" refused "key big/z: " big big/
 truncate -s -1 big/z
 ctl import big big/ >/dev/null
