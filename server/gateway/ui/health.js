@@ -50,8 +50,8 @@ export function findHealth() {
 function describeMembers(isHealthy) {
   const {members} = cluster, voters = members.filter(m => !m.isLearner);
   const spare = voters.filter(isUp).length - (Math.floor(voters.length / 2) + 1);
-  return [
-    members.length === 1 ? 'It has one member.' : `${members.filter(isUp).length} of ${members.length} members respond.`,
+  return members.length === 1 ? `Its only member is ${members[0].name}.` : [
+    `${members.filter(isUp).length} of ${members.length} members respond.`,
     leader() && `${leader().name} is the leader.`,
     isHealthy && spare > 0 && `The cluster survives the failure of ${count(spare, 'voter')}.`,
   ].filter(Boolean).join(' ');

@@ -50,7 +50,7 @@ function describe(links) {
 
 // members is [{id, name, role, isLearner, links}...]. They are placed on an ellipse.
 export function drawLinks(members) {
-  const n = members.length, radius = Math.max(116, 24 * n);
+  const n = members.length, radius = Math.max(116, 29 * n);
   const nodes = members.map((member, i) => {
     const angle = 2 * Math.PI * (i / n + (n === 2 ? 1 / 4 : 0));
     return {...member, x: -radius * Math.sin(angle), y: -.75 * radius * Math.cos(angle)};
@@ -60,7 +60,7 @@ export function drawLinks(members) {
   const width = 2 * radius + BOX_WIDTH + 4, height = Math.max(...ys) + BOX_HEIGHT / 2 + 2 - top;
   return h('figure', {class: 'card links'},
     h('h3', {}, 'Links'),
-    h('svg', {viewBox: `${-width / 2} ${top} ${width} ${height}`, role: 'img',
+    h('svg', {viewBox: `${-width / 2} ${top} ${width} ${height}`, width, role: 'img',
               'aria-label': links.filter(({state}) => state === 'broken').map(({text}) => text).join('. ') || 'The members'},
       links.map(drawLink), nodes.map(drawMember)),
     h('figcaption', {class: 'hint'}, describe(links)));

@@ -60,7 +60,7 @@ const LOCK_COLUMNS = [
     h('button', {class: 'opener', 'aria-expanded': String(state.open.has(id)), onclick: () => state.toggle(id)}, name)},
   {name: 'Kind', cell: ({holder}) => h('span', {class: 'badge kind'}, kindOf(holder))},
   {name: 'Holder', cell: ({holder, holders}) => h('span', {class: 'holder'}, clientLink(holder),
-    holders > 1 && h('span', {class: 'hint'}, ` and ${number(holders - 1)} more`),
+    holders > 1 && h('span', {class: 'hint'}, ` and\u00a0${number(holders - 1)}\u00a0more`),
     holder.orphaned && [' ', h('span', {class: 'badge warn'}, 'orphaned')])},
   {name: 'Token', isNumber: true, cell: ({holder}) => h('span', {class: 'token'}, holder.token)},
   {name: 'Acquired', isNumber: true, order: (a, b) => (a.holder.since ?? 0) - (b.holder.since ?? 0),
