@@ -222,8 +222,7 @@ const char *grpc_code_name(int code);
     X(GUARDED, GRPC_FAILED_PRECONDITION,                                       \
       "pawl: the key is below a guarded prefix: write refused")                \
     X(BAD_GUARD, GRPC_INVALID_ARGUMENT,                                        \
-      "pawl: a guard needs a prefix and a lock name of 1 to 1024 bytes each, " \
-      "and the prefix must not overlap the keys below NAME/")                  \
+      "pawl: a guard needs a prefix of 1 to 1024 bytes")                       \
     X(GUARD_OVERLAP, GRPC_FAILED_PRECONDITION,                                 \
       "pawl: the prefix overlaps a guarded prefix")                            \
     X(TOO_MANY_GUARDS, GRPC_FAILED_PRECONDITION,                               \
@@ -255,7 +254,13 @@ const char *grpc_code_name(int code);
       "pawl: the version of this member is too old for its cluster")           \
     X(COMPARISON_FAILED, GRPC_FAILED_PRECONDITION,                             \
       "pawl: the comparison of the transaction failed, and its response "      \
-      "cannot be repeated")
+      "cannot be repeated")                                                    \
+    X(BAD_GUARD_LOCK, GRPC_INVALID_ARGUMENT,                                   \
+      "pawl: a guard needs a lock name of 1 to 1024 bytes")                    \
+    X(GUARD_COVERS_LOCK, GRPC_INVALID_ARGUMENT,                                \
+      "pawl: the prefix overlaps the keys of its own lock, which are below "   \
+      "LOCK/, so nobody could take the lock: choose a lock name outside the "  \
+      "prefix")
 
 #define STATUS_ENUM(name, code, text) ST_##name,
 enum status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };

@@ -60,14 +60,16 @@ enum status guard_check(const struct guard *g)
 {
     uint8_t queue[GUARD_NAME_BYTES_MAX + 1];
 
-    if (g->prefix.size == 0 || g->prefix.size > GUARD_NAME_BYTES_MAX ||
-        g->lock.size == 0 || g->lock.size > GUARD_NAME_BYTES_MAX) {
+    if (g->prefix.size == 0 || g->prefix.size > GUARD_NAME_BYTES_MAX) {
         return ST_BAD_GUARD;
+    }
+    if (g->lock.size == 0 || g->lock.size > GUARD_NAME_BYTES_MAX) {
+        return ST_BAD_GUARD_LOCK;
     }
     memcpy(queue, g->lock.data, g->lock.size);
     queue[g->lock.size] = '/';
     return overlap(g->prefix, (struct slice){queue, g->lock.size + 1})
-               ? ST_BAD_GUARD
+               ? ST_GUARD_COVERS_LOCK
                : ST_OK;
 }
 

@@ -98,6 +98,12 @@ check "a grant's revision, unlike its token, is after the last holder's writes" 
     post pawl/guard/add "{\"prefix\": \"$(encode data/)\", \"lock\": \"$(encode report)\"}"
     ctl guard remove old/
 } >>"$dir/start.log"
+guard_is_refused() { # TEXT PREFIX LOCK
+    ctl guard add "$2" "$3" 2>&1 | grep -q "$1"
+}
+check "an empty prefix is named as the fault" guard_is_refused 'needs a prefix of' '' job
+check "so is an empty lock name" guard_is_refused 'needs a lock name of' job/ ''
+check "so is a lock below its prefix" guard_is_refused 'keys of its own lock' job/ job/lock
 check "a guard is removed once" exits_with 3 ctl guard remove old/
 check "a write without a token is refused" exits_with 7 ctl put data/x 1
 check "its error names prefix and lock" grep -q 'prefix "data/", lock "report"' "$dir/output"

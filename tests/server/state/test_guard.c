@@ -126,8 +126,8 @@ TEST(guard_must_overlap_neither_another_one_nor_its_queue)
         {"d", "l", ST_GUARD_OVERLAP},
         {"d/x", "l", ST_GUARD_OVERLAP},
         {"", "l", ST_BAD_GUARD},
-        {"j", "job", ST_BAD_GUARD},
-        {"job/a", "job", ST_BAD_GUARD},
+        {"j", "job", ST_GUARD_COVERS_LOCK},
+        {"job/a", "job", ST_GUARD_COVERS_LOCK},
         {"d/x", NULL, ST_OK}, /* there is none to remove */
     };
     uint64_t digest = applier_digest(m.applier);
