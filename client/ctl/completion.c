@@ -1,14 +1,22 @@
 /*
- * completion.c - the candidates for a word of a command line, and the verb that
- * prints the scripts for shells.
+ * completion.c - the candidates for a word of a command line, and the verbs
+ * about pawlctl itself: its scripts for shells, and its version.
  */
 #include "client/ctl/completion.h"
 
+#include <ctype.h>
 #include <string.h>
 
+#include "client/ctl/base/connect.h"
 #include "proto/base/embed.h"
+#include "proto/base/text.h"
 
 enum { OFFER_WORDS = 0, OFFER_FILES = 1 };
+
+/* These limits bound how long a person waits after Tab. */
+#define REQUEST_TIMEOUT_MS 1000
+#define NAMES_PER_REQUEST 500
+#define REQUESTS_MAX 20
 
 /* The verb and the flag that the complete words of a command line have
  * selected. */
@@ -18,12 +26,8 @@ struct line {
     const struct ctl_verb *verb; /* NULL until all its words are given */
     const struct ctl_flag *flag; /* the last flag that was given */
     bool needs_value;            /* that flag still lacks its value */
+    size_t n_arguments;          /* the complete arguments of the verb */
 };
-
-static bool begins_with(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
 
 static bool names_file(const char *arguments)
 {
@@ -79,10 +83,10 @@ static void offer_name(FILE *out, const struct line *l,
 static void offer_verbs(FILE *out, const struct line *l, const char *word)
 {
     for (const struct ctl_verb *const *v = l->verbs; *v != NULL; v++) {
-        if (l->name == NULL && begins_with((*v)->name, word)) {
+        if (l->name == NULL && text_begins_with((*v)->name, word)) {
             offer_name(out, l, *v);
         } else if (l->name != NULL && strcmp((*v)->name, l->name) == 0 &&
-                   begins_with((*v)->subname, word)) {
+                   text_begins_with((*v)->subname, word)) {
             fprintf(out, "%s\t%s\n", (*v)->subname, (*v)->summary);
         }
     }
@@ -104,8 +108,9 @@ static bool read_flag(struct line *l, const char *word)
 
     for (size_t i = 0; (f = flag_at(l, i)) != NULL; i++) {
         bool is_letter = size == 2 && word[1] == f->letter;
-        bool is_name = begins_with(word, "--") && size == 2 + strlen(f->name) &&
-                       begins_with(word + 2, f->name);
+        bool is_name = text_begins_with(word, "--") &&
+                       size == 2 + strlen(f->name) &&
+                       text_begins_with(word + 2, f->name);
 
         if (is_letter || is_name) {
             l->flag = f;
@@ -120,7 +125,7 @@ static void offer_flags(FILE *out, const struct line *l, const char *word)
     const struct ctl_flag *f;
 
     for (size_t i = 0; (f = flag_at(l, i)) != NULL; i++) {
-        if (begins_with(f->name, word + strspn(word, "-"))) {
+        if (text_begins_with(f->name, word + strspn(word, "-"))) {
             fprintf(out, "--%s\t%s\n", f->name, f->help);
         }
     }
@@ -132,7 +137,7 @@ static int offer_values(FILE *out, const struct ctl_flag *f, const char *word,
                         const char *value)
 {
     for (size_t i = 0; ctl_flag_word(f, i) != NULL; i++) {
-        if (begins_with(ctl_flag_word(f, i), value)) {
+        if (text_begins_with(ctl_flag_word(f, i), value)) {
             fprintf(out, "%.*s%s\n", (int)(value - word), word,
                     ctl_flag_word(f, i));
         }
@@ -140,34 +145,170 @@ static int offer_values(FILE *out, const struct ctl_flag *f, const char *word,
     return names_file(f->argument) ? OFFER_FILES : OFFER_WORDS;
 }
 
-/* ---- a command line ------------------------------------------------------ */
+/* ---- keys, locks and members ----------------------------------------------
+ */
 
-static int offer(FILE *out, struct line *l, const char *word)
+/* Any client can choose a name. So a name with control characters is left out:
+ * it would break the lines of the output, or act on the terminal. */
+static void offer_text(FILE *out, struct pawl_bytes name, const char *word)
 {
-    const char *equals = strchr(word, '=');
+    const char *text = name.data;
 
-    if (l->needs_value) {
-        return offer_values(out, l->flag, word, word);
+    for (size_t i = 0; i < name.size; i++) {
+        if (iscntrl((unsigned char)text[i])) {
+            return;
+        }
     }
-    if (word[0] == '-' && equals != NULL && read_flag(l, word)) {
-        return offer_values(out, l->flag, word, equals + 1);
+    if (name.size > 0 && text_begins_with(text, word)) {
+        fprintf(out, "%.*s\n", (int)name.size, text);
     }
-    if (word[0] == '-') {
-        offer_flags(out, l, word);
-    } else if (l->verb == NULL) {
-        offer_verbs(out, l, word);
-    } else if (names_file(l->verb->arguments)) {
+}
+
+/* Offers keys up to their next slash, as shells do with directories. Each
+ * request begins after the last candidate, so it skips the rest of a large
+ * directory. Returns false if it has offered only a part of the keys. */
+static bool offer_keys(struct ctl *ctl, const char *word)
+{
+    /* UTF-8 has no byte 0xff, so the range up to this end has all text keys. */
+    const struct pawl_get_options o = {
+        .end = pawl_text(ctl_keep(ctl, mem_printf("%s\xff", word))),
+        .serializable = true,
+        .keys_only = true,
+        .limit = NAMES_PER_REQUEST};
+    const char *from = word[0] != '\0' ? word : " ";
+    struct pawl_get_result *r;
+
+    for (int n = 0; n < REQUESTS_MAX; n++) {
+        if (pawl_get(ctl->pawl, pawl_text(from), &o, &r) != PAWL_OK) {
+            return n == 0;
+        }
+        ctl_defer(ctl, pawl_free, r);
+        for (size_t i = 0; i < r->n_kvs; i++) {
+            const char *key = r->kvs[i].key.data;
+            const char *slash = strchr(key + strlen(word), '/');
+            size_t size =
+                slash != NULL ? (size_t)(slash + 1 - key) : r->kvs[i].key.size;
+
+            if (strcmp(key, from) >= 0) {
+                offer_text(ctl->out, pawl_bytes_of(key, size), word);
+                from = ctl_keep(ctl, mem_printf("%.*s%s", (int)size, key,
+                                                slash != NULL ? "\xff" : "\1"));
+            }
+        }
+        if (!r->more) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns false if it has offered only a part of the locks. */
+static bool offer_locks(struct ctl *ctl, const char *word)
+{
+    struct pawl_lock_list_result *r;
+
+    if (pawl_lock_list(ctl->pawl, pawl_text(word), NAMES_PER_REQUEST, &r) !=
+        PAWL_OK) {
+        return true;
+    }
+    ctl_defer(ctl, pawl_free, r);
+    for (size_t i = 0; i < r->n_locks; i++) {
+        offer_text(ctl->out, r->locks[i].name, word);
+    }
+    return !r->more;
+}
+
+/* The empty request is a serializable read, so it works without a quorum. */
+static bool offer_members(struct ctl *ctl, const char *word)
+{
+    Etcdserverpb__MemberListResponse *r;
+
+    if (ctl_call(ctl->pawl, "Cluster/MemberList", NULL, &r) != PAWL_OK) {
+        return true;
+    }
+    ctl_defer(ctl, pawl_free, r);
+    for (size_t i = 0; i < r->n_members; i++) {
+        offer_text(ctl->out, pawl_text(r->members[i]->name), word);
+    }
+    return true;
+}
+
+/* Connects as the command would, by the flags in argv and by the environment.
+ * Returns false if that fails, or if it would ask for a password. */
+static bool connect_as_command(struct ctl *ctl, int argc, char **argv)
+{
+    const struct ctl_options *o = &ctl->options;
+
+    ctl->options.command_timeout_ms = REQUEST_TIMEOUT_MS;
+    return ctl_parse(ctl, true, argc, argv) == CTL_OK &&
+           (o->user == NULL || o->user[0] == '\0' || o->password != NULL ||
+            strchr(o->user, ':') != NULL) &&
+           ctl_open(ctl) == CTL_OK;
+}
+
+/* The usage of the verb, such as "KEY [END]", shows what argument number n is.
+ * argv[argc] is the incomplete word. */
+static int offer_argument(struct ctl *ctl, size_t n, int argc, char **argv)
+{
+    const char *name = ctl->verb->name, *word = argv[argc];
+    size_t n_kinds;
+    char **kinds = ctl_split(ctl, ctl->verb->arguments, " []", &n_kinds);
+    const char *kind = n < n_kinds ? kinds[n] : "";
+    bool (*offer_names)(struct ctl *, const char *) = NULL;
+
+    if (names_file(kind) || strcmp(ctl->verb->arguments, "FILE...") == 0) {
         return OFFER_FILES;
+    }
+    if (strcmp(kind, "LOCK") == 0 ||
+        (n == 0 &&
+         (text_begins_with(name, "lock") || strcmp(name, "elect") == 0))) {
+        offer_names = offer_locks;
+    } else if (strcmp(kind, "KEY") == 0 || strcmp(kind, "PREFIX") == 0) {
+        offer_names = offer_keys;
+    } else if (strcmp(kind, "MEMBER") == 0) {
+        offer_names = offer_members;
+    }
+    /* If the list is incomplete, the word itself is added to it. Otherwise the
+     * shell would extend the word by what only the listed names share. */
+    if (offer_names != NULL && connect_as_command(ctl, argc, argv) &&
+        !offer_names(ctl, word)) {
+        offer_text(ctl->out, pawl_text(word), word);
     }
     return OFFER_WORDS;
 }
 
-int ctl_complete(FILE *out, const struct ctl_verb *const *verbs, char **words)
+/* ---- a command line ------------------------------------------------------ */
+
+static int offer(struct ctl *ctl, struct line *l, int argc, char **argv)
+{
+    const char *word = argv[argc] != NULL ? argv[argc] : "";
+    const char *equals = strchr(word, '=');
+
+    if (l->needs_value) {
+        return offer_values(ctl->out, l->flag, word, word);
+    }
+    if (word[0] == '-' && equals != NULL && read_flag(l, word)) {
+        return offer_values(ctl->out, l->flag, word, equals + 1);
+    }
+    ctl->verb = l->verb;
+    if (word[0] == '-') {
+        offer_flags(ctl->out, l, word);
+    } else if (l->verb == NULL) {
+        offer_verbs(ctl->out, l, word);
+    } else {
+        return offer_argument(ctl, l->n_arguments, argc, argv);
+    }
+    return OFFER_WORDS;
+}
+
+int ctl_complete(struct ctl *ctl, const struct ctl_verb *const *verbs,
+                 char **argv)
 {
     struct line l = {.verbs = verbs};
+    int i = 1, result;
 
-    for (; words[0] != NULL && words[1] != NULL; words++) {
-        const char *word = words[0];
+    for (; argv[i] != NULL && argv[i + 1] != NULL; i++) {
+        const char *word = argv[i];
 
         if (l.needs_value) {
             l.needs_value = false;
@@ -175,12 +316,16 @@ int ctl_complete(FILE *out, const struct ctl_verb *const *verbs, char **words)
             return OFFER_FILES; /* a command follows */
         } else if (word[0] == '-') {
             l.needs_value = read_flag(&l, word) && strchr(word, '=') == NULL;
-        } else if (l.verb == NULL && strcmp(word, "help") != 0 &&
-                   !read_verb(&l, word)) {
+        } else if (l.verb != NULL) {
+            l.n_arguments++;
+        } else if (strcmp(word, "help") != 0 && !read_verb(&l, word)) {
             return OFFER_WORDS;
         }
     }
-    return offer(out, &l, words[0] != NULL ? words[0] : "");
+    result = offer(ctl, &l, i, argv);
+    pawl_close(ctl->pawl);
+    ctl_release(ctl);
+    return result;
 }
 
 /* ---- the scripts --------------------------------------------------------- */
@@ -210,7 +355,15 @@ static int run_fish(struct ctl *ctl)
     return print_script(ctl, ctl_fish_begin, ctl_fish_end);
 }
 
-const struct ctl_verb ctl_completion_verbs[] = {
+static int run_version(struct ctl *ctl)
+{
+    fprintf(ctl->out, "pawlctl version: %s\nAPI version: 3\n", pawl_version());
+    return CTL_OK;
+}
+
+const struct ctl_verb ctl_program_verbs[] = {
+    {"version", NULL, "", "print the version of this program", .is_local = true,
+     .run = run_version},
     {"completion", "bash", "", "print the completion script for bash",
      "Add to ~/.bashrc: source <(pawlctl completion bash)\n", .is_local = true,
      .run = run_bash},

@@ -3,7 +3,8 @@
  *
  * The scripts in shells/ contain no verbs or flags. They run
  * `pawlctl __complete WORD...`, which reads the tables of the program. So they
- * need no change when a table changes.
+ * need no change when a table changes. Keys, locks and members come from the
+ * servers that the command would use.
  */
 #ifndef PAWL_CTL_COMPLETION_H
 #define PAWL_CTL_COMPLETION_H
@@ -11,14 +12,15 @@
 #include "client/ctl/base/ctl.h"
 
 /*
- * words is the command line without the program, up to the cursor. The last
- * word is incomplete, and may be empty. verbs and words end with NULL.
+ * argv is the command line up to the cursor; argv[0] is skipped. The last word
+ * is incomplete, and may be empty. verbs and argv end with NULL.
  *
  * Prints a line for each candidate: the word, and maybe a tab and a
  * description. Returns 0; or 1 if the shell should offer file names instead.
  */
-int ctl_complete(FILE *out, const struct ctl_verb *const *verbs, char **words);
+int ctl_complete(struct ctl *ctl, const struct ctl_verb *const *verbs,
+                 char **argv);
 
-extern const struct ctl_verb ctl_completion_verbs[];
+extern const struct ctl_verb ctl_program_verbs[];
 
 #endif

@@ -9,15 +9,63 @@
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/base.h"
 
-static const struct ctl_verb *const tables[] = {
-    ctl_kv_verbs,          ctl_txn_verbs,       ctl_watch_verbs,
-    ctl_history_verbs,     ctl_export_verbs,    ctl_lock_verbs,
-    ctl_guard_verbs,       ctl_lease_verbs,     ctl_member_verbs,
-    ctl_maintenance_verbs, ctl_snapshot_verbs,  ctl_compare_verbs,
-    ctl_top_verbs,         ctl_doctor_verbs,    ctl_cert_verbs,
-    ctl_auth_verbs,        ctl_completion_verbs};
+/* The tables of verbs in the order of --help, where everyday commands come
+ * first. A table without a heading continues the group before it. */
+static const struct {
+    const struct ctl_verb *verbs;
+    const char *heading;
+} tables[] = {
+    {ctl_kv_verbs, "keys"},
+    {ctl_watch_verbs, NULL},
+    {ctl_txn_verbs, NULL},
+    {ctl_doctor_verbs, "the state of the cluster"},
+    {ctl_top_verbs, NULL},
+    {ctl_endpoint_verbs, NULL},
+    {ctl_lock_verbs, "locks and elections"},
+    {ctl_guard_verbs, NULL},
+    {ctl_history_verbs, "history and configuration"},
+    {ctl_export_verbs, NULL},
+    {ctl_lease_verbs, "leases"},
+    {ctl_member_verbs, "members"},
+    {ctl_snapshot_verbs, "backups and maintenance"},
+    {ctl_maintenance_verbs, NULL},
+    {ctl_compare_verbs, NULL},
+    {ctl_auth_verbs, "users and roles"},
+    {ctl_cert_verbs, "certificates"},
+    {ctl_program_verbs, "this program"},
+};
+
+/* Commands that people know from other tools, with what to run instead. */
+static const struct {
+    const char *words, *instead;
+} substitutes[] = {
+    {"snapshot restore", "pawld --restore-from FILE"},
+    {"restore", "pawld --restore-from FILE"},
+    {"backup", "pawlctl snapshot save FILE"},
+    {"status", "pawlctl endpoint status"},
+    {"health", "pawlctl endpoint health"},
+    {"unfreeze", "pawlctl alarm disarm"},
+    {"set", "pawlctl put KEY VALUE"},
+    {"ls", "pawlctl get --prefix --keys-only PREFIX"},
+    {"rm", "pawlctl del KEY"},
+    {"delete", "pawlctl del KEY"},
+};
 
 #define VERBS_MAX 128
+
+/* Returns verb n of all tables, or NULL after the last verb. */
+static const struct ctl_verb *verb_at(size_t n)
+{
+    ASSERT(n < VERBS_MAX);
+    for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
+        for (const struct ctl_verb *v = tables[i].verbs; v->name != NULL; v++) {
+            if (n-- == 0) {
+                return v;
+            }
+        }
+    }
+    return NULL;
+}
 
 /* ---- help ---------------------------------------------------------------- */
 
@@ -33,10 +81,12 @@ static void print_help(FILE *out)
 {
     fprintf(out, "pawlctl: command-line client for pawl and other servers of "
                  "the etcd v3 API\n\n"
-                 "usage: pawlctl [FLAGS] COMMAND [FLAGS] [ARGUMENTS]\n\n"
-                 "commands:\n");
+                 "usage: pawlctl [FLAGS] COMMAND [FLAGS] [ARGUMENTS]\n");
     for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
-        for (const struct ctl_verb *v = tables[i]; v->name != NULL; v++) {
+        if (tables[i].heading != NULL) {
+            fprintf(out, "\n%s:\n", tables[i].heading);
+        }
+        for (const struct ctl_verb *v = tables[i].verbs; v->name != NULL; v++) {
             print_summary(out, v);
         }
     }
@@ -59,7 +109,8 @@ static void print_help(FILE *out)
         "  75  another client holds the lock\n"
         "'pawlctl lock' and 'watch' with a command end with the exit code\n"
         "of that command.\n\n"
-        "'pawlctl COMMAND --help' explains each command.\n");
+        "'pawlctl COMMAND --help' explains each command, and 'man pawlctl'\n"
+        "has examples.\n");
 }
 
 static void print_verb_help(FILE *out, const struct ctl_verb *v)
@@ -81,32 +132,30 @@ static void print_verb_help(FILE *out, const struct ctl_verb *v)
 
 const struct ctl_verb *ctl_find_verb(const char *name, const char *subname)
 {
-    for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
-        for (const struct ctl_verb *v = tables[i]; v->name != NULL; v++) {
-            if (strcmp(v->name, name) == 0 &&
-                (v->subname == NULL ||
-                 (subname != NULL && strcmp(v->subname, subname) == 0))) {
-                return v;
-            }
+    const struct ctl_verb *v;
+
+    for (size_t i = 0; (v = verb_at(i)) != NULL; i++) {
+        if (strcmp(v->name, name) == 0 &&
+            (v->subname == NULL ||
+             (subname != NULL && strcmp(v->subname, subname) == 0))) {
+            break;
         }
     }
-    return NULL;
+    return v;
 }
 
 /* Lists the second words of the verbs that begin with name, or the first words
  * of all verbs if name is NULL. Returns their number. */
 static size_t list_words(const char *name, const char **words)
 {
+    const struct ctl_verb *v;
     size_t n = 0;
 
-    for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
-        for (const struct ctl_verb *v = tables[i]; v->name != NULL; v++) {
-            ASSERT(n < VERBS_MAX);
-            if (name == NULL) {
-                words[n++] = v->name;
-            } else if (strcmp(v->name, name) == 0 && v->subname != NULL) {
-                words[n++] = v->subname;
-            }
+    for (size_t i = 0; (v = verb_at(i)) != NULL; i++) {
+        if (name == NULL) {
+            words[n++] = v->name;
+        } else if (strcmp(v->name, name) == 0 && v->subname != NULL) {
+            words[n++] = v->subname;
         }
     }
     return n;
@@ -144,7 +193,17 @@ static int unknown_verb(struct ctl *ctl, char **words_given)
     const char *words[VERBS_MAX];
     size_t n = list_words(words_given[0], words);
     const char *nearest;
+    char given[CTL_NAME_BYTES];
 
+    ctl_verb_name(&(struct ctl_verb){.name = words_given[0],
+                                     .subname = n > 0 ? words_given[1] : NULL},
+                  given);
+    for (size_t i = 0; i < ARRAY_LENGTH(substitutes); i++) {
+        if (strcmp(substitutes[i].words, given) == 0) {
+            return ctl_usage(ctl, NULL, "unknown command '%s'; use '%s'", given,
+                             substitutes[i].instead);
+        }
+    }
     if (n > 0) {
         return unknown_subverb(ctl, words_given[0], words_given[1], words, n);
     }
@@ -174,18 +233,15 @@ static int help_verb(struct ctl *ctl, char **words)
     return CTL_OK;
 }
 
-static int complete(struct ctl *ctl, char **words)
+static int complete(struct ctl *ctl, char **argv)
 {
-    const struct ctl_verb *verbs[VERBS_MAX + 1] = {NULL};
+    const struct ctl_verb *verbs[VERBS_MAX];
     size_t n = 0;
 
-    for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
-        for (const struct ctl_verb *v = tables[i]; v->name != NULL; v++) {
-            ASSERT(n < VERBS_MAX);
-            verbs[n++] = v;
-        }
+    while ((verbs[n] = verb_at(n)) != NULL) {
+        n++;
     }
-    return ctl_complete(ctl->out, verbs, words);
+    return ctl_complete(ctl, verbs, argv);
 }
 
 /* argv[0] is the last word of the verb. */
@@ -251,7 +307,7 @@ int ctl_main(struct ctl *ctl, int argc, char **argv)
         return run_verb(ctl, ctl_find_verb("version", NULL), 1, argv);
     }
     if (argc >= 2 && strcmp(argv[1], "__complete") == 0) {
-        return complete(ctl, argv + 2);
+        return complete(ctl, argv + 1);
     }
     if (ctl_parse(ctl, true, argc, argv) != CTL_OK) {
         return CTL_USAGE;

@@ -275,6 +275,11 @@ member_restart "$dir" "$dead"
 until_true pawlctl endpoint health >>"$dir/start.log" 2>&1
 check "upgrading.md: the checks before an upgrade" \
     until_true run backup 'upgrading.md: A rolling upgrade'
+for n in '' ' 2' ' 3' ' 4' ' 5' ' 6'; do
+    check "pawlctl.1: example$n" until_true run manual "pawlctl.1: EXAMPLES$n"
+done
+check "pawlctl.1: the change is undone" value_is shop/workers 8
+check "pawlctl.1: the job has run" test -s "$dir/manual/report.txt"
 at="s/REVISION/$(pawlctl get a -w json | jq .header.revision)/"
 check "compaction.md: hashes" until_true run job 'compaction.md: Compare the members' "$at"
 check "compaction.md: by hand" run job 'compaction.md: By hand' "$at"
@@ -370,6 +375,16 @@ stop n1 n2 n3
 # One member with the default flags, but for its ports.
 export PAWL_LISTEN_CLIENT_URLS=http://$PAWLCTL_ENDPOINTS
 export PAWL_LISTEN_PEER_URLS=http://127.0.0.1:${ports[1]} PAWL_BCRYPT_COST=4
+start manual bash -ec "$(recipe 'pawld.8: EXAMPLES 2')"
+check "pawld.8: one member" until_true serves
+stop manual
+start manual bash -ec "unset PAWL_LISTEN_CLIENT_URLS; $(recipe 'pawld.8: EXAMPLES 3' "$machines")"
+PAWLCTL_CACERT=$dir/manual/ca.crt PAWLCTL_CERT=$dir/manual/root.crt PAWLCTL_KEY=$dir/manual/root.key \
+    check "pawld.8: one member with TLS" until_true serves
+stop manual
+start manual bash -ec "$(recipe 'pawld.8: EXAMPLES 4')"
+check "pawld.8: a restored member" until_true value_is shop/workers 8
+stop manual
 mkdir -p "$dir/quick/build"
 ln -s "$dir/usr/bin" "$dir/quick/build/release"
 # shellcheck disable=SC2016 # for the other shell
@@ -406,6 +421,7 @@ rm "$dir"/recipes/install.md:* # tests/packaging/test_deb.sh runs those for Debi
 rm "$dir"/recipes/{locks,lock-protocol,migrating}.md:* # tests/clients runs them
 rm "$dir"/recipes/two-sites.md:* # the tests of sites/ run them
 rm "$dir"/recipes/operating.md:\ Encrypted* # make check-s3 runs them
+rm "$dir"/recipes/monitoring.md:* # test_guides.sh runs them
 rm "$dir"/recipes/building.md:* # tests/platforms tries what they do
 rm "$dir"/recipes/{kubernetes,scaling}.md:* # make check-kubernetes tries what they do
 cannot_run "recovery.md: A planned move: \`--keep-revisions\`" 'it is incomplete: test_etcd_files.sh'

@@ -135,6 +135,22 @@ int ctl_wrong_arguments(struct ctl *ctl)
                                          : "no argument");
 }
 
+/* An unknown flag is often a negative number, or a flag of the command that
+ * the verb runs. Returns a line that explains this, or an empty text. */
+static const char *hint_of(const struct ctl_verb *v, const char *error)
+{
+    if (v == NULL || v->max == 0 || strstr(error, "unknown flag") != error) {
+        return "";
+    }
+    if (strstr(v->arguments, "-- COMMAND") != NULL) {
+        return "\nif the flag belongs to COMMAND, write -- before COMMAND: "
+               "... -- sh -c date";
+    }
+    return strstr(error, " --") != NULL
+               ? ""
+               : "\nif it is an argument, write -- before it: ... -- -5";
+}
+
 int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv)
 {
     const struct ctl_verb *v = ctl->verb;
@@ -143,7 +159,7 @@ int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv)
                                   is_global, argc, argv, &rest);
 
     if (error != NULL) {
-        ctl_usage(ctl, v, "%s", error);
+        ctl_usage(ctl, v, "%s%s", error, hint_of(v, error));
         free(error);
         return CTL_USAGE;
     }

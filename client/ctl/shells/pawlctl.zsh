@@ -3,10 +3,16 @@
 
 _pawlctl() {
     local output
-    local -a candidates
-    if output=$(${~words[1]} __complete "${(@)words[2,CURRENT-1]}" "$PREFIX" 2>/dev/null); then
-        candidates=(${${(f)output}/$'\t'/:})
+    local -a candidates given lines
+    given=("${(@Q)words[2,CURRENT-1]}" "${(Q)PREFIX}")
+    if output=$(${~words[1]} __complete "${(@)given/#\~\//$HOME/}" 2>/dev/null); then
+        lines=(${(f)output})
+        # The completion of a directory of keys gets no space after it.
+        compadd -S '' -- ${(M)lines:#*/}
+        # For _describe, a colon begins the description, and a backslash quotes.
+        candidates=(${${${${lines:#*/}//\\/\\\\}//:/\\:}/$'\t'/:})
         _describe pawlctl candidates
+        (( compstate[nmatches] > 0 ))
     else
         compset -P 1 '--*='
         _files

@@ -384,15 +384,17 @@ static int run_client(struct ctl *ctl)
     return create_client(ctl, out != NULL ? out : user, user);
 }
 
+/* An existing CA is used, so that the clients of an etcd that is being replaced
+ * accept the new certificates. */
 static int run_all(struct ctl *ctl)
 {
     int code;
 
-    if (!is_free(ctl, "ca") || !is_free(ctl, "server") ||
-        !is_free(ctl, "root")) {
+    if (!is_free(ctl, "server") || !is_free(ctl, "root")) {
         return CTL_FAILED;
     }
-    code = create_ca(ctl);
+    code = access("ca.crt", F_OK) == 0 ? update_list(ctl, NULL, 0)
+                                       : create_ca(ctl);
     code = code == CTL_OK ? create_server(ctl, "server") : code;
     return code == CTL_OK ? create_client(ctl, "root", "root") : code;
 }
@@ -741,6 +743,7 @@ static int run_show(struct ctl *ctl)
 const struct ctl_verb ctl_cert_verbs[] = {
     {"cert", "all", "HOST...", "create all certificates of a cluster",
      "The same as 'cert ca', 'cert server HOST...' and 'cert client root'.\n"
+     "If the directory has ca.crt and ca.key already, that CA is used.\n"
      "Each server needs ca.crt, server.crt and server.key; each client needs\n"
      "ca.crt, root.crt and root.key. Keep ca.key off the servers: with it,\n"
      "anybody can create certificates that they accept.\n",

@@ -1,6 +1,6 @@
 /*
  * maintenance.c - the state of the cluster, and its upkeep:
- * endpoint status, health and hashkv, version; compaction, defrag, move-leader,
+ * endpoint status, health and hashkv; compaction, defrag, move-leader,
  * alarm list and disarm, freeze.
  */
 
@@ -71,12 +71,6 @@ static int run_hashkv(struct ctl *ctl)
 }
 
 /* ---- upkeep -------------------------------------------------------------- */
-
-static int run_version(struct ctl *ctl)
-{
-    fprintf(ctl->out, "pawlctl version: %s\nAPI version: 3\n", pawl_version());
-    return CTL_OK;
-}
 
 static int parse_revision(struct ctl *ctl)
 {
@@ -167,6 +161,9 @@ static int run_alarm_disarm(struct ctl *ctl)
     }
     active->n_alarms = n_ended;
     ctl_print(ctl->out, &ctl->options, ctl_alarms_result, active);
+    if (n_ended > 0 && ctl_is_for_people(&ctl->options)) {
+        fprintf(ctl->out, "The alarms above have ended\n");
+    }
     pawl_free(active);
     return ctl_finish(ctl, st);
 }
@@ -210,7 +207,7 @@ static int run_freeze(struct ctl *ctl)
     return CTL_OK;
 }
 
-const struct ctl_verb ctl_maintenance_verbs[] = {
+const struct ctl_verb ctl_endpoint_verbs[] = {
     {"endpoint", "status", "", "print the state of each endpoint",
      "Queries all of --endpoints at the same time. Exit code 5: one or more\n"
      "did not respond.\n",
@@ -219,8 +216,10 @@ const struct ctl_verb ctl_maintenance_verbs[] = {
      "Sends a linearizable read to each of --endpoints. To serve it, a member\n"
      "needs a leader and a quorum. Exit code 5: one or more are unhealthy.\n",
      .flags = {CTL_FLAG(cluster)}, .run = run_health},
-    {"version", NULL, "", "print the version of this program", .is_local = true,
-     .run = run_version},
+    {0},
+};
+
+const struct ctl_verb ctl_maintenance_verbs[] = {
     {"compaction", NULL, "REVISION", "remove the revisions before this one",
      "Later revisions, and the newest value of every key, stay. pawld "
      "compacts\n"

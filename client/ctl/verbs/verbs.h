@@ -1,5 +1,5 @@
 /*
- * verbs.h - the verbs, in a table for each file.
+ * verbs.h - the verbs, in tables that main.c puts into the groups of --help.
  */
 #ifndef PAWL_CTL_VERBS_H
 #define PAWL_CTL_VERBS_H
@@ -17,6 +17,7 @@ extern const struct ctl_verb ctl_member_verbs[];
 extern const struct ctl_verb ctl_snapshot_verbs[];
 extern const struct ctl_verb ctl_compare_verbs[];
 extern const struct ctl_verb ctl_watch_verbs[];
+extern const struct ctl_verb ctl_endpoint_verbs[];
 extern const struct ctl_verb ctl_maintenance_verbs[];
 extern const struct ctl_verb ctl_top_verbs[];
 extern const struct ctl_verb ctl_doctor_verbs[];

@@ -133,6 +133,8 @@ TEST(existing_files_are_not_replaced)
     ck_assert_int_eq(CERT(W("ca")), CTL_FAILED);
     ck_assert_str_eq(err, "Error: ca.crt exists and is not replaced\n"
                           "'pawlctl cert renew ca.crt' extends it\n");
+    ck_assert_int_eq(CERT(W("all"), W("localhost")), CTL_OK); /* with this CA */
+    ck_assert_int_eq(unlink("server.crt") + unlink("server.key"), 0);
     ck_assert_int_eq(CERT(W("all"), W("localhost")), CTL_FAILED);
     ck_assert_int_ne(access("server.key", F_OK), 0);
     ck_assert_int_eq(unlink("ca.crt"), 0);
