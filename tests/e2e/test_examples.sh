@@ -275,7 +275,7 @@ member_restart "$dir" "$dead"
 until_true pawlctl endpoint health >>"$dir/start.log" 2>&1
 check "upgrading.md: the checks before an upgrade" \
     until_true run backup 'upgrading.md: A rolling upgrade'
-for n in '' ' 2' ' 3' ' 4' ' 5' ' 6'; do
+for n in '' ' 2' ' 3' ' 4' ' 5' ' 6' ' 7'; do
     check "pawlctl.1: example$n" until_true run manual "pawlctl.1: EXAMPLES$n"
 done
 check "pawlctl.1: the change is undone" value_is shop/workers 8
