@@ -28,8 +28,9 @@ is_refused() { # ARGUMENTS of a put
 }
 
 # hold LOCK: a lease of an hour holds it. Prints the flags for a write with its token.
+# The key of a lock has the id of its lease without leading zeros.
 hold() {
-    on desk 'lease=$(pawlctl lease grant 1h | cut -d" " -f2)
+    on desk 'lease=$(pawlctl lease grant 1h | cut -d" " -f2 | sed "s/^0*//")
         pawlctl put "'"$1"'/$lease" "" --lease "$lease" >/dev/null
         pawlctl lock-check '"$1"' | xargs printf -- "--fence-key %s --fence-token %s"' &&
         cat "$dir/output"
