@@ -3,6 +3,11 @@
  */
 #include "client/internal.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
 /* ---- get ----------------------------------------------------------------- */
 
 struct pawl_get_result *get_result(void *result,

@@ -3,6 +3,9 @@
  */
 #include "client/internal.h"
 
+#include <inttypes.h>
+#include <string.h>
+
 static void *grant_convert(const void *m)
 {
     const Etcdserverpb__LeaseGrantResponse *from = m;

@@ -9,6 +9,10 @@
  */
 #include "client/internal.h"
 
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "pawl.pb-c.h"
 #include "proto/base/bytes.h"
 

@@ -3,6 +3,9 @@
  */
 #include "client/internal.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <strings.h>
 
 #include "proto/base/dns_cache.h"

@@ -3,6 +3,8 @@
  */
 #include "client/internal.h"
 
+#include <stdlib.h>
+
 #include "proto/base/text.h"
 #include "proto/base/url.h"
 

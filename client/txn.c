@@ -3,6 +3,8 @@
  */
 #include "client/internal.h"
 
+#include <stdlib.h>
+
 #include "proto/base/array.h"
 
 #define FENCE_ERROR                                                            \

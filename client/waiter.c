@@ -7,6 +7,7 @@
  */
 #include "client/internal.h"
 
+#include <stdlib.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 

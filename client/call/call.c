@@ -10,6 +10,10 @@
  */
 #include "client/call/internal.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "proto/base/bytes.h"
 
 #define CLOSE_SESSION_MS 500

@@ -5,8 +5,12 @@
 #include "client/call/endpoints.h"
 
 #include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "client/pawl.h"
+#include "proto/base/base.h"
 #include "proto/base/text.h"
 #include "proto/base/url.h"
 

@@ -4,6 +4,8 @@
  */
 #include "client/call/retry.h"
 
+#include <stdlib.h>
+
 #include "proto/base/text.h"
 
 /* The error text lists the failures with the highest rank first. */

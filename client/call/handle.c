@@ -5,6 +5,8 @@
 
 #include <signal.h>
 #include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <sys/eventfd.h>
 
 #include "client/call/thread.h"

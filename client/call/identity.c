@@ -9,6 +9,11 @@
  */
 #include "client/call/call.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
 /* The comparison may take an eighth of the connect timeout or of the call
  * timeout, whichever is shorter. */
 #define TIMEOUT_PART 8

@@ -6,6 +6,8 @@
  */
 #include "client/call/internal.h"
 
+#include <stdlib.h>
+
 #include "proto/base/bytes.h"
 
 static void set_token(struct pawl *p, const char *token)

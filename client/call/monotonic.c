@@ -5,7 +5,10 @@
  */
 #include "client/call/call.h"
 
+#include <inttypes.h>
 #include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
 
 #include "proto/base/bytes.h"
 

@@ -5,6 +5,8 @@
 #include "client/call/result.h"
 
 #include <stdalign.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/arena.h"
 

@@ -12,6 +12,8 @@
  */
 #include "client/call/internal.h"
 
+#include <stdlib.h>
+
 #include "pawl.pb-c.h"
 
 /*

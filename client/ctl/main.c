@@ -3,6 +3,9 @@
  */
 #include "client/ctl/main.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
 #include "client/ctl/completion.h"

@@ -5,6 +5,9 @@
 
 #include <stdalign.h>
 #include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/budget.h"
 

@@ -7,6 +7,9 @@
 #ifndef PAWL_ARRAY_H
 #define PAWL_ARRAY_H
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/base.h"
 
 /* Append to an array that may be long: its capacity doubles. */

@@ -1,8 +1,7 @@
 /*
  * base.h - what proto, server and client use: ASSERT, memory allocation that
  * never fails, slices, a growable buffer, clocks. All functions are
- * thread-safe. This header also includes the parts of the C library that most
- * files need; a file that includes it, even indirectly, does not repeat them.
+ * thread-safe.
  */
 #ifndef PAWL_BASE_H
 #define PAWL_BASE_H
@@ -11,12 +10,9 @@
 #error "assertions stay on: stopping beats a wrong answer"
 #endif
 #include <assert.h>
-#include <inttypes.h>
 #include <stdbool.h>
 #include <stddef.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
+#include <stdint.h>
 
 /* An invariant of the code. Never for input from a peer or client. */
 #define ASSERT(claim) assert(claim)

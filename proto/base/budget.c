@@ -3,6 +3,10 @@
  */
 #include "proto/base/budget.h"
 
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/base.h"
 
 /* uthash must abort when memory runs out, as mem_alloc() does. */

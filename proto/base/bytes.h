@@ -6,6 +6,7 @@
 #define PAWL_BYTES_H
 
 #include <protobuf-c/protobuf-c.h>
+#include <string.h>
 
 #include "proto/base/base.h"
 

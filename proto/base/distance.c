@@ -3,6 +3,9 @@
  */
 #include "proto/base/distance.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/base.h"
 
 /*

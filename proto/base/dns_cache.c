@@ -3,8 +3,12 @@
  */
 #include "proto/base/dns_cache.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/queue.h>
 
+#include "proto/base/base.h"
 #include "proto/base/text.h"
 
 struct entry {

@@ -3,6 +3,9 @@
  */
 #include "proto/base/duration.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/base.h"
 
 bool duration_parse(const char *text, double unit_ms, double *ms)

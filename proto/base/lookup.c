@@ -8,9 +8,12 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdint.h>
+#include <stdlib.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "proto/base/base.h"
 #include "proto/base/net.h"
 
 struct lookup {

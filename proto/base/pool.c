@@ -3,6 +3,9 @@
  */
 #include "proto/base/pool.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/base.h"
 
 #define STEP ((size_t)32) /* bytes between two size classes */

@@ -3,6 +3,8 @@
  */
 #include "proto/base/shared.h"
 
+#include <stdlib.h>
+
 #include "proto/base/budget.h"
 
 struct shared {

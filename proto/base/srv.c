@@ -7,6 +7,8 @@
 #include <ctype.h>
 #include <netdb.h>
 #include <resolv.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/text.h"
 

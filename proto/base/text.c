@@ -4,6 +4,9 @@
 #include "proto/base/text.h"
 
 #include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 void text_add(struct buffer *b, const char *text)
 {

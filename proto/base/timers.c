@@ -3,6 +3,8 @@
  */
 #include "proto/base/timers.h"
 
+#include <stdlib.h>
+
 #include "proto/base/base.h"
 
 /*

@@ -5,8 +5,11 @@
 
 #include <arpa/inet.h>
 #include <ctype.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/array.h"
+#include "proto/base/base.h"
 #include "proto/base/text.h"
 
 /*

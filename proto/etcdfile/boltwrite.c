@@ -8,6 +8,8 @@
  * file.
  */
 
+#include <stdlib.h>
+
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
 #include "proto/etcdfile/internal.h"

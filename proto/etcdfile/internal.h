@@ -6,6 +6,8 @@
 #ifndef PAWL_ETCDFILE_INTERNAL_H
 #define PAWL_ETCDFILE_INTERNAL_H
 
+#include <string.h>
+
 #include "proto/etcdfile/bolt.h"
 
 #define BOLT_MAGIC 0xED0CDAEDu

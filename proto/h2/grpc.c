@@ -3,6 +3,9 @@
  */
 #include "proto/h2/grpc.h"
 
+#include <stdio.h>
+#include <string.h>
+
 #include "proto/base/text.h"
 
 void grpc_put_prefix(uint8_t *out, size_t message_bytes)

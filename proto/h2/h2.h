@@ -20,6 +20,7 @@
 #include <event2/event.h>
 #include <sys/queue.h>
 
+#include "proto/base/base.h"
 #include "proto/base/budget.h"
 #include "proto/base/net.h"
 #include "proto/base/pool.h"

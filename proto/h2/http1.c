@@ -12,6 +12,9 @@
  */
 #include <ctype.h>
 #include <event2/util.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/bytes.h"
 #include "proto/base/text.h"

@@ -3,6 +3,8 @@
  * their frames, and stops reading a connection whose peer does not read.
  */
 #include <errno.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/h2/internal.h"
 

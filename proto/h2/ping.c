@@ -2,6 +2,7 @@
  * ping.c - pings, for keepalive, for measuring the round trip, and for
  * confirming that the peer has received the GOAWAY of a drain.
  */
+#include <string.h>
 
 #include "proto/h2/internal.h"
 

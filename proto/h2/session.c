@@ -2,6 +2,8 @@
  * session.c - the nghttp2 session: callbacks, memory, options, and the bytes
  * that go in and out.
  */
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/h2/internal.h"
 

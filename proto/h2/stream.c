@@ -1,6 +1,8 @@
 /*
  * stream.c - one stream: headers, data, trailers, reset.
  */
+#include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 
 #include "proto/h2/internal.h"

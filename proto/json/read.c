@@ -3,6 +3,9 @@
  */
 #include <errno.h>
 #include <json-c/json.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/h2/grpc.h"
 #include "proto/json/json.h"

@@ -4,7 +4,10 @@
  * The writer walks over the packed bytes with a stack of open messages. It can
  * stop between two fields and within long bytes, and go on later.
  */
+#include <inttypes.h>
 #include <json-c/json.h>
+#include <stdio.h>
+#include <string.h>
 
 #include "proto/base/text.h"
 #include "proto/h2/grpc.h"

@@ -1,6 +1,8 @@
 /*
  * call.c - what calls of both sides share: messages and deadlines.
  */
+#include <stdio.h>
+#include <stdlib.h>
 
 #include "proto/rpc/internal.h"
 

@@ -13,6 +13,8 @@
  * late lookup goes on, and its result is used by the next attempt (resolve.c).
  */
 #include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
 
 #include "proto/base/dns_cache.h"
 #include "proto/base/net.h"

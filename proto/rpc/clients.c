@@ -5,6 +5,11 @@
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/base/base.h"
 
 #define uthash_fatal(text) abort()
 #include <uthash.h>

@@ -1,6 +1,9 @@
 /*
  * http.c - requests of HTTP/1.1: responses, and calls of methods.
  */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/rpc/http.h"
 #include "proto/rpc/server.h"

@@ -10,6 +10,8 @@
 #ifndef PAWL_RPC_INTERNAL_H
 #define PAWL_RPC_INTERNAL_H
 
+#include <string.h>
+
 #include "proto/base/bytes.h"
 #include "proto/h2/grpc.h"
 #include "proto/h2/h2.h"

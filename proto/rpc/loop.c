@@ -1,6 +1,7 @@
 /*
  * loop.c - shared by the connections of one event base.
  */
+#include <stdlib.h>
 
 #include "proto/base/dns_cache.h"
 #include "proto/rpc/internal.h"

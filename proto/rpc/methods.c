@@ -1,6 +1,8 @@
 /*
  * methods.c - the methods of a server, by their paths.
  */
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/rpc/server.h"
 

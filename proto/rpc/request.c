@@ -6,6 +6,8 @@
  * or server-streaming method is called at the end of the request, when it is
  * certain that there was exactly one message.
  */
+#include <stdio.h>
+#include <string.h>
 
 #include "proto/rpc/server.h"
 

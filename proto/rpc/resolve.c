@@ -6,6 +6,7 @@
  * cache even if no channel waits for it any more. So a caller that tries again
  * succeeds, however slow DNS is and however short its own deadline.
  */
+#include <stdlib.h>
 
 #include "proto/base/dns_cache.h"
 #include "proto/base/lookup.h"

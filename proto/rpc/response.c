@@ -1,6 +1,7 @@
 /*
  * response.c - the server's side of a call: messages, status and trailers.
  */
+#include <string.h>
 
 #include "proto/rpc/server.h"
 

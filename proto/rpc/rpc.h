@@ -25,6 +25,7 @@
 #include <protobuf-c/protobuf-c.h>
 
 #include "proto/base/arena.h"
+#include "proto/base/base.h"
 #include "proto/base/net.h"
 #include "proto/base/shared.h"
 #include "proto/base/status.h"

@@ -1,6 +1,7 @@
 /*
  * share.c - the memory of a server's calls, as a part of their client's share.
  */
+#include <stdio.h>
 
 #include "proto/rpc/server.h"
 

@@ -5,6 +5,8 @@
 
 #include <arpa/inet.h>
 #include <ctype.h>
+#include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #include <openssl/bn.h>

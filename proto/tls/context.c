@@ -7,6 +7,8 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <openssl/err.h>
+#include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 /* ---- certificates and keys ----------------------------------------------- */

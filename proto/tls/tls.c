@@ -6,6 +6,8 @@
 
 #include <limits.h>
 #include <openssl/err.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/tls/internal.h"
 

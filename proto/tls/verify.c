@@ -5,6 +5,8 @@
  * with etcd work here.
  */
 #include <openssl/err.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/url.h"
 #include "proto/tls/internal.h"

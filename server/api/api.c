@@ -3,6 +3,8 @@
  */
 #include "server/api/api.h"
 
+#include <stdlib.h>
+
 #include "server/api/services.h"
 #include "server/base/logger.h"
 #include "server/kv/txn.h"

@@ -7,6 +7,9 @@
  */
 #include "server/api/auth.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "server/base/utf8.h"
 #include "server/login/passwords.h"
 #include "server/request/write.h"

@@ -2,6 +2,7 @@
  * history.c - pawl.v1.History: the changes of a key with their times and users,
  * and the revision at a time.
  */
+#include <inttypes.h>
 #include <time.h>
 
 #include "pawl.pb-c.h"

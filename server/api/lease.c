@@ -3,6 +3,7 @@
  */
 #include "server/api/lease.h"
 
+#include <stdlib.h>
 #include <sys/queue.h>
 
 #include "pawl.pb-c.h"

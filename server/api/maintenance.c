@@ -4,6 +4,10 @@
  */
 #include "server/api/maintenance.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
 #include "server/log/space.h"
 #include "server/peers/quorum.h"
 #include "server/request/write.h"

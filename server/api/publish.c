@@ -3,6 +3,8 @@
  */
 #include "server/api/publish.h"
 
+#include <string.h>
+
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"
 #include "server/state/members.h"

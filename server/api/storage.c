@@ -16,6 +16,8 @@
  */
 #include "server/api/storage.h"
 
+#include <stdlib.h>
+
 #include "server/request/write.h"
 #include "server/statedb/statedb.h"
 #include "server/statedb/thread.h"

@@ -9,6 +9,10 @@
  */
 #include "server/api/watch.h"
 
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
 /* If uthash runs out of memory, the process ends, as everywhere else. */
 #define uthash_fatal(text) abort()
 #include <uthash.h>

@@ -4,6 +4,8 @@
  */
 #include "server/auth/auth.h"
 
+#include <stdlib.h>
+#include <string.h>
 #include <xxhash.h>
 
 #include "proto/base/array.h"

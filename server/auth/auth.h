@@ -23,6 +23,7 @@
 
 #include "command.pb-c.h"
 #include "proto/base/arena.h"
+#include "proto/base/base.h"
 #include "proto/base/status.h"
 
 #define AUTH_ROOT "root" /* the name of the user and of the role */

@@ -3,6 +3,7 @@
  * finds every reason to refuse before it changes anything, and notes the
  * records that it changed.
  */
+#include <string.h>
 
 #include "proto/base/bytes.h"
 #include "server/auth/internal.h"

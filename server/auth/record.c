@@ -2,6 +2,8 @@
  * record.c - users, roles and the rest, to and from the messages that state.db
  * keeps (command.proto).
  */
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/bytes.h"
 #include "server/auth/internal.h"

@@ -1,6 +1,8 @@
 /*
  * table.c - the users and roles in memory: two arrays that are sorted by name.
  */
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/array.h"
 #include "server/auth/internal.h"

@@ -5,6 +5,8 @@
  */
 #include "server/backup/export.h"
 
+#include <stdlib.h>
+
 #include "etcd/storage.pb-c.h"
 #include "proto/base/bytes.h"
 #include "proto/etcdfile/etcdfile.h"

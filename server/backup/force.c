@@ -3,6 +3,9 @@
  */
 #include "server/backup/force.h"
 
+#include <inttypes.h>
+#include <stdlib.h>
+
 #include "server/base/logger.h"
 #include "server/recovery/replace.h"
 

@@ -10,6 +10,8 @@
  */
 #include "server/backup/rebuild.h"
 
+#include <inttypes.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <uthash.h>
 

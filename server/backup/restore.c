@@ -5,6 +5,9 @@
 #include "server/backup/restore.h"
 
 #include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "server/backup/rebuild.h"
 #include "server/base/files.h"

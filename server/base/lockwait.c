@@ -3,13 +3,18 @@
  */
 #include "server/base/lockwait.h"
 
+#include <inttypes.h>
 #include <limits.h>
 #include <sqlite3.h>
 #include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "proto/base/base.h"
 #include "server/base/logger.h"
 #include "server/base/startup.h"
 

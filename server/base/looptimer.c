@@ -3,6 +3,8 @@
  */
 #include "server/base/looptimer.h"
 
+#include <stdlib.h>
+
 struct looptimer {
     struct event *event;
     bool repeats;

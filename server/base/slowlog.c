@@ -3,7 +3,9 @@
  */
 #include "server/base/slowlog.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
+#include <stdio.h>
 
 #include "proto/base/base.h"
 #include "server/base/logger.h"

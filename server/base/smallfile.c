@@ -4,6 +4,10 @@
 #include "server/base/smallfile.h"
 
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <xxhash.h>
 
 #include "proto/base/base.h"

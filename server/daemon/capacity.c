@@ -4,6 +4,8 @@
  */
 #include "server/daemon/capacity.h"
 
+#include <inttypes.h>
+
 #include "server/base/logger.h"
 
 /* A learner that is too small exits after this time and two election timeouts.

@@ -4,6 +4,9 @@
  */
 #include "server/daemon/connections.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "server/base/logger.h"

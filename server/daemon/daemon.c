@@ -4,6 +4,8 @@
  */
 #include "server/daemon/daemon.h"
 
+#include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #include "proto/base/url.h"

@@ -3,6 +3,9 @@
  */
 #include "server/daemon/peertls.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "server/base/files.h"
 #include "server/base/logger.h"
 

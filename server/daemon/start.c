@@ -3,7 +3,11 @@
  */
 #include "server/daemon/start.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "proto/base/bytes.h"

@@ -8,6 +8,9 @@
  */
 #include "server/gateway/calls.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "etcd/rpc.pb-c.h"
 #include "etcd/v3election.pb-c.h"
 #include "etcd/v3lock.pb-c.h"

@@ -3,6 +3,9 @@
  */
 #include "server/gateway/gateway.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "server/api/api.h"
 #include "server/base/startup.h"
 #include "server/gateway/calls.h"

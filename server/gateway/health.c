@@ -7,6 +7,8 @@
  */
 #include "server/gateway/page.h"
 
+#include <string.h>
+
 #include "server/api/api.h"
 #include "server/base/deadline.h"
 #include "server/base/looptimer.h"

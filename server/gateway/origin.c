@@ -14,6 +14,7 @@
 #include "server/gateway/page.h"
 
 #include <arpa/inet.h>
+#include <string.h>
 #include <strings.h>
 
 #include "proto/base/url.h"

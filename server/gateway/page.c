@@ -5,6 +5,8 @@
 #include "server/gateway/page.h"
 
 #include <event2/http.h>
+#include <stdlib.h>
+#include <string.h>
 
 void page_add_header(struct page_request *r, const char *name,
                      const char *value)

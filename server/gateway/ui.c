@@ -6,6 +6,8 @@
  */
 #include "server/gateway/page.h"
 
+#include <inttypes.h>
+#include <string.h>
 #include <xxhash.h>
 
 #include "proto/base/embed.h"

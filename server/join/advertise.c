@@ -5,6 +5,9 @@
 #include "server/join/advertise.h"
 
 #include <arpa/inet.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/url.h"
 #include "server/base/logger.h"

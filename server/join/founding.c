@@ -3,6 +3,10 @@
  */
 #include "server/join/founding.h"
 
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "raft/base.h"
 #include "server/base/logger.h"
 #include "server/recovery/replace.h"

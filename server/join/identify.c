@@ -3,6 +3,10 @@
  */
 #include "server/join/identify.h"
 
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
 #include "proto/base/url.h"

@@ -4,7 +4,10 @@
  */
 #include "server/join/join.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"

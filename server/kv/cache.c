@@ -14,6 +14,9 @@
  */
 #include "server/kv/cache.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 

@@ -7,6 +7,9 @@
  */
 #include "server/kv/changes.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
 #include "server/kv/internal.h"

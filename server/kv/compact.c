@@ -21,6 +21,8 @@
  * together were written at about the same time, and are close together in
  * state.db.
  */
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/array.h"
 #include "server/kv/internal.h"

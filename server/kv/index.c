@@ -25,6 +25,9 @@
  */
 #include "server/kv/index.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "server/kv/indexnode.h"
 
 /* A node with fewer items after a removal is merged with a neighbour, or takes

@@ -4,6 +4,9 @@
  */
 #include "server/kv/kv.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
 #include "server/base/task.h"

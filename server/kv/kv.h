@@ -21,6 +21,7 @@
 #include "etcd/kv.pb-c.h"
 #include "etcd/rpc.pb-c.h"
 #include "proto/base/arena.h"
+#include "proto/base/base.h"
 #include "proto/base/status.h"
 
 /*

@@ -3,6 +3,8 @@
  * RangeRequest: filter, sort and limit as in etcd (RNG6 to RNG14). Nothing is
  * copied, and counting takes O(log n). Large ranges and old revisions: scan.c.
  */
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/bytes.h"
 #include "server/kv/internal.h"

@@ -5,6 +5,8 @@
  * the pair.
  */
 #include <endian.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "server/kv/internal.h"
 

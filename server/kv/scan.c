@@ -5,6 +5,9 @@
  */
 #include "server/kv/scan.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 #include "server/kv/pack.h"

@@ -3,6 +3,8 @@
  */
 #include "server/kv/sorter.h"
 
+#include <stdlib.h>
+
 #include "proto/base/array.h"
 
 void sorter_release(struct sorter *s)

@@ -5,6 +5,8 @@
  */
 #include "server/kv/txn.h"
 
+#include <string.h>
+
 #include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 

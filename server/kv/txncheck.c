@@ -1,4 +1,6 @@
 /* txncheck.c - checks of a transaction that need no store. */
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/bytes.h"
 #include "server/kv/internal.h"

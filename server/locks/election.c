@@ -2,6 +2,8 @@
  * election.c - v3electionpb.Election. A campaign is a wait for the lock of the
  * same name, with a value (waiters.h). The leader is the holder of that lock.
  */
+#include <stdlib.h>
+#include <string.h>
 
 #include "etcd/v3election.pb-c.h"
 #include "proto/base/bytes.h"

@@ -41,6 +41,8 @@
  * With the option keep_place, the client removes the key itself. The waiter
  * then ends where another one would go to LEAVING.
  */
+#include <stdlib.h>
+#include <string.h>
 #include <sys/queue.h>
 
 /* If uthash runs out of memory, the process ends, as everywhere else. */

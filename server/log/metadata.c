@@ -4,6 +4,7 @@
 #include "server/log/metadata.h"
 
 #include <errno.h>
+#include <stdlib.h>
 
 #include "proto/base/base.h"
 

@@ -5,6 +5,9 @@
  */
 #include "server/log/thread.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/array.h"
 #include "raft/base.h"
 #include "server/base/logger.h"

@@ -10,6 +10,8 @@
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <openssl/rsa.h>
+#include <stdlib.h>
+#include <string.h>
 
 #define SIGNATURE_BYTES_MAX 1024 /* RSA with 8192 bits */
 

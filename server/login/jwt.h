@@ -5,7 +5,12 @@
 #ifndef PAWL_JWT_H
 #define PAWL_JWT_H
 
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
 #include "proto/base/arena.h"
+#include "proto/base/base.h"
 
 struct jwt_key;
 

@@ -6,7 +6,10 @@
 #include <crypt.h>
 #include <openssl/evp.h>
 #include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
 
+#include "proto/base/base.h"
 #include "server/base/worker.h"
 
 /* The most logins that may wait: about two seconds of work. */

@@ -5,6 +5,9 @@
 #include "server/login/tokens.h"
 
 #include <openssl/crypto.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <xxhash.h>
 
 #include "proto/base/bytes.h"

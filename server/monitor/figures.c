@@ -7,6 +7,9 @@
  */
 #include "server/monitor/figures.h"
 
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #include "pawl.pb-c.h"

@@ -9,6 +9,9 @@
 #include "server/monitor/metrics.h"
 
 #include <dirent.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
 

@@ -4,6 +4,10 @@
  */
 #include "server/monitor/problems.h"
 
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/array.h"
 #include "server/peers/quorum.h"
 #include "server/state/members.h"

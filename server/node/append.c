@@ -8,6 +8,8 @@
  */
 #include "server/node/append.h"
 
+#include <stdlib.h>
+
 #include "server/node/internal.h"
 #include "server/node/level.h"
 #include "server/node/reports/space.h"

@@ -12,6 +12,10 @@
  */
 #include "server/node/lease.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "server/node/append.h"
 #include "server/node/internal.h"
 

@@ -4,6 +4,9 @@
  */
 #include "server/node/member.h"
 
+#include <inttypes.h>
+#include <stdlib.h>
+
 #include "server/base/logger.h"
 #include "server/node/internal.h"
 #include "server/node/reports/learner.h"

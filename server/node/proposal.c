@@ -4,6 +4,7 @@
  */
 #include "server/node/proposal.h"
 
+#include <stdlib.h>
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 

@@ -5,6 +5,8 @@
  */
 #include "server/node/read.h"
 
+#include <stdlib.h>
+
 #include "server/node/internal.h"
 #include "server/node/recovery.h"
 

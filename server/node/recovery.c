@@ -12,6 +12,8 @@
  */
 #include "server/node/recovery.h"
 
+#include <inttypes.h>
+
 #include "server/base/logger.h"
 #include "server/node/internal.h"
 

@@ -4,6 +4,8 @@
  */
 #include "server/node/state.h"
 
+#include <inttypes.h>
+
 #include "server/base/logger.h"
 #include "server/kv/cache.h"
 #include "server/node/internal.h"

@@ -3,6 +3,8 @@
  */
 #include "server/options/etcdflags.h"
 
+#include <string.h>
+
 #include "proto/base/base.h"
 
 #define IGNORED(name, same, instead)                                           \

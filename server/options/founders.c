@@ -3,6 +3,9 @@
  */
 #include "server/options/founders.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/array.h"
 #include "proto/base/text.h"
 #include "proto/base/url.h"

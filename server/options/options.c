@@ -5,6 +5,8 @@
 #include "server/options/options.h"
 
 #include <ctype.h>
+#include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "proto/base/distance.h"

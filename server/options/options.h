@@ -5,6 +5,10 @@
 #ifndef PAWL_OPTIONS_H
 #define PAWL_OPTIONS_H
 
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdio.h>
+
 #include "server/base/logger.h"
 #include "server/state/applier.h"
 

@@ -4,6 +4,8 @@
 #include "server/options/report.h"
 
 #include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
 
 #include "proto/base/array.h"
 

@@ -3,6 +3,8 @@
  */
 #include "server/options/tls.h"
 
+#include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #include "proto/base/net.h"

@@ -4,6 +4,7 @@
 #include "server/options/unknown.h"
 
 #include <fnmatch.h>
+#include <string.h>
 
 #include "proto/base/base.h"
 #include "proto/base/distance.h"

@@ -3,6 +3,9 @@
  */
 #include "server/options/values.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/array.h"
 #include "proto/base/duration.h"
 #include "proto/base/url.h"

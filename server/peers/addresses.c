@@ -5,6 +5,8 @@
 #include "server/peers/addresses.h"
 
 #include <errno.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "server/base/files.h"
 #include "server/base/logger.h"

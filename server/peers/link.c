@@ -3,6 +3,9 @@
  * Raft, for forwarded requests, and for leases. A stream is opened when there
  * is something to send, and again after it is lost.
  */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/array.h"
 #include "server/base/deadline.h"

@@ -2,6 +2,8 @@
  * peers.c - keeps one link for each other member, and maintains the links in
  * each round. link.c has the outgoing streams, and serve.c the incoming ones.
  */
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/url.h"
 #include "server/base/logger.h"

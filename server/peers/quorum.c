@@ -3,6 +3,10 @@
  */
 #include "server/peers/quorum.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "server/base/deadline.h"
 #include "server/base/logger.h"
 #include "server/state/members.h"

@@ -2,6 +2,8 @@
  * serve.c - the Peer service, which receives Raft messages and forwarded
  * requests from other members.
  */
+#include <inttypes.h>
+#include <stdlib.h>
 
 #include "proto/base/url.h"
 #include "server/base/logger.h"

@@ -3,6 +3,9 @@
  */
 #include "server/peers/trust.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/array.h"
 #include "proto/base/url.h"
 

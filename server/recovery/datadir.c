@@ -8,6 +8,11 @@
  */
 #include "server/recovery/datadir.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/recovery/inspect.h"

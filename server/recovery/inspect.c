@@ -5,7 +5,11 @@
 #include "server/recovery/inspect.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "server/base/files.h"
 #include "server/base/logger.h"

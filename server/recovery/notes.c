@@ -5,6 +5,8 @@
 #include "server/recovery/notes.h"
 
 #include <errno.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/base.h"
 #include "server/base/files.h"

@@ -15,6 +15,10 @@
  */
 #include "server/recovery/repair.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "proto/base/bytes.h"
 #include "proto/base/url.h"
 #include "server/base/logger.h"

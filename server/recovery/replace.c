@@ -3,6 +3,9 @@
  */
 #include "server/recovery/replace.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/base.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"

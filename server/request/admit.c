@@ -6,6 +6,8 @@
  */
 #include "server/request/admit.h"
 
+#include <inttypes.h>
+#include <string.h>
 #define XXH_INLINE_ALL /* allows a hash state on the stack */
 #include <xxhash.h>
 

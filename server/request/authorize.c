@@ -7,6 +7,8 @@
  */
 #include "server/request/authorize.h"
 
+#include <inttypes.h>
+
 #include "proto/base/bytes.h"
 #include "server/audit/audit.h"
 #include "server/request/method.h"

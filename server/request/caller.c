@@ -3,6 +3,8 @@
  */
 #include "server/request/caller.h"
 
+#include <inttypes.h>
+#include <string.h>
 #include <time.h>
 
 #include "server/base/logger.h"

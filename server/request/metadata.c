@@ -4,6 +4,10 @@
 #include "server/request/metadata.h"
 
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/bytes.h"
 #include "proto/base/text.h"

@@ -3,6 +3,8 @@
  */
 #include "server/request/response.h"
 
+#include <string.h>
+
 #include "server/kv/pack.h"
 #include "server/request/read.h"
 

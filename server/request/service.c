@@ -4,6 +4,8 @@
  */
 #include "server/request/service.h"
 
+#include <inttypes.h>
+
 #include "proto/base/bytes.h"
 #include "server/snapshot/snapshot.h"
 #include "server/state/members.h"

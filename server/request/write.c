@@ -3,6 +3,8 @@
  */
 #include "server/request/write.h"
 
+#include <stdlib.h>
+
 #include "server/audit/audit.h"
 #include "server/kv/pack.h"
 #include "server/request/admit.h"

@@ -11,6 +11,8 @@
  * SENDING    it makes chunks of the file, at the client's pace; the last
  *            message is the SHA-256 of all of them
  */
+#include <inttypes.h>
+#include <stdlib.h>
 
 #include <openssl/evp.h>
 

@@ -20,7 +20,9 @@
  * One snapshot is received at a time. A broken stream leaves the file and its
  * header on disk, so the next transfer of the same copy is resumed.
  */
+#include <inttypes.h>
 #include <malloc.h>
+#include <stdlib.h>
 #include <unistd.h>
 #include <zstd.h>
 

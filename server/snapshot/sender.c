@@ -16,6 +16,8 @@
  * that were written meanwhile. Until it has them, the log is not compacted
  * beyond its match index; otherwise it would need another snapshot.
  */
+#include <inttypes.h>
+#include <stdlib.h>
 #include <zstd.h>
 
 #include "server/base/deadline.h"

@@ -5,6 +5,8 @@
 #include "server/snapshot/snapshot.h"
 
 #include <errno.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 

@@ -3,6 +3,7 @@
  * refuse. The alarm that a full member raises by itself is not part of the
  * replicated state: server/node/reports/space.c.
  */
+#include <string.h>
 
 #include "proto/base/array.h"
 #include "server/state/internal.h"

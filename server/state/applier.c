@@ -12,6 +12,8 @@
 #include "server/state/applier.h"
 
 #include <limits.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/array.h"
 #include "server/base/task.h"

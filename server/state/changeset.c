@@ -7,6 +7,8 @@
 #include "server/state/changeset.h"
 
 #include <endian.h>
+#include <stdlib.h>
+#include <string.h>
 
 #define PAGE_BYTES ((size_t)64 << 10)
 

@@ -8,6 +8,7 @@
  * back. Nothing here reads a clock, draws a random number, or depends on which
  * member is the leader.
  */
+#include <string.h>
 
 #include "server/kv/cache.h"
 #include "server/kv/index.h"

@@ -3,6 +3,8 @@
  */
 #include "server/state/guard.h"
 
+#include <stdlib.h>
+
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
 

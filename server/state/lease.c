@@ -5,6 +5,8 @@
 #include "server/state/lease.h"
 
 #include <endian.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/bytes.h"
 #include "server/state/leasetimer.h"

@@ -2,6 +2,7 @@
  * leasecommand.c - the commands about leases and locks: a lock is a key that is
  * attached to a lease.
  */
+#include <stdlib.h>
 
 #include "server/state/internal.h"
 

@@ -24,6 +24,8 @@
  */
 #include "server/state/leasetimer.h"
 
+#include <stdlib.h>
+
 #include "proto/base/array.h"
 
 #define NEVER UINT64_MAX

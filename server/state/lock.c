@@ -3,6 +3,10 @@
  */
 #include "server/state/lock.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/bytes.h"
 #include "server/kv/index.h"
 

@@ -3,6 +3,11 @@
  */
 #include "server/state/members.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
 #include "proto/base/url.h"

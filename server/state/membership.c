@@ -3,7 +3,10 @@
  */
 #include "server/state/membership.h"
 
+#include <inttypes.h>
 #include <openssl/evp.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/text.h"
 #include "proto/base/url.h"

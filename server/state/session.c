@@ -23,6 +23,7 @@
  * marks as used exists, and holds a sequence that maps to it. Its revision is
  * not in the future. Only a slot with the status ST_OK has an outcome.
  */
+#include <inttypes.h>
 
 #include "server/state/internal.h"
 

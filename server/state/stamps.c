@@ -10,6 +10,9 @@
  */
 #include "server/state/stamps.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
 #include "server/kv/index.h"

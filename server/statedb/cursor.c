@@ -3,6 +3,8 @@
  */
 #include "server/statedb/cursor.h"
 
+#include <stdlib.h>
+
 #include "server/kv/cache.h"
 #include "server/kv/pack.h"
 #include "server/kv/scan.h"

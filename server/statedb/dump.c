@@ -3,6 +3,10 @@
  */
 #include "server/statedb/dump.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "server/statedb/internal.h"
 
 struct statedb_dump {

@@ -2,6 +2,9 @@
  * fetch.c - reads single rows of state.db for the history threads.
  */
 
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
 

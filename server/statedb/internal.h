@@ -19,7 +19,10 @@
 
 #include <sqlite3.h>
 #include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
 
+#include "proto/base/base.h"
 #include "raft/store/sql.h"
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"

@@ -12,6 +12,8 @@
  */
 #include "server/statedb/kvhistory.h"
 
+#include <stdlib.h>
+
 #include "proto/base/bytes.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"

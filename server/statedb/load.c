@@ -7,6 +7,10 @@
  * its row.
  */
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "server/base/startup.h"
 #include "server/state/applier.h"
 #include "server/state/members.h"

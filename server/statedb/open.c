@@ -2,6 +2,10 @@
  * open.c - state.db: its tables and settings, open and close.
  */
 
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "raft/store/file.h"
 #include "server/statedb/internal.h"
 

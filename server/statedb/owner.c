@@ -4,6 +4,9 @@
  */
 #include "server/statedb/internal.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+
 /* Open only the writer of an existing file, and verify the table state. */
 static enum statedb_status open_writer(struct statedb *db, const char *path)
 {

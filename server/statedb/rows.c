@@ -5,6 +5,8 @@
 #include "server/statedb/internal.h"
 
 #include <endian.h>
+#include <stdlib.h>
+#include <string.h>
 #include <xxhash.h>
 
 const struct table statedb_tables[T_COUNT] = {

@@ -2,6 +2,9 @@
  * shrink.c - measures state.db, and returns free pages to the file system.
  */
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
 

@@ -10,6 +10,7 @@
 #include "server/statedb/statedb.h"
 
 #include <stdarg.h>
+#include <stdio.h>
 
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"

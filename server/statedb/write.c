@@ -14,6 +14,9 @@
  * no request can read a compacted revision.
  */
 
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "proto/base/array.h"
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"

@@ -3,6 +3,8 @@
  */
 #include "server/watch/catchup.h"
 
+#include <stdlib.h>
+
 #include "proto/base/bytes.h"
 #include "server/kv/changes.h"
 #include "server/statedb/kvhistory.h"

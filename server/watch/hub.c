@@ -26,6 +26,9 @@
  */
 #include "server/watch/hub.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/bytes.h"
 #include "server/kv/cache.h"
 #include "server/watch/catchup.h"

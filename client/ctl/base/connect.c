@@ -4,9 +4,13 @@
  */
 #include "client/ctl/base/connect.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "client/call/thread.h"
+#include "proto/base/base.h"
 #include "proto/base/status.h"
 #include "proto/base/text.h"
 #include "proto/base/url.h"

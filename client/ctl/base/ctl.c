@@ -5,6 +5,8 @@
 #include "client/ctl/base/ctl.h"
 
 #include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
 #include <termios.h>
 #include <unistd.h>
 

@@ -4,11 +4,14 @@
 #include "client/ctl/base/print.h"
 
 #include <ctype.h>
+#include <inttypes.h>
 #include <json-c/json.h>
 #include <libsmartcols/libsmartcols.h>
 #include <locale.h>
 #include <openssl/evp.h>
 #include <protobuf-c/protobuf-c.h>
+#include <stdlib.h>
+#include <string.h>
 #include <time.h>
 #include <wchar.h>
 #include <wctype.h>

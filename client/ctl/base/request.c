@@ -3,6 +3,8 @@
  */
 #include "client/ctl/base/request.h"
 
+#include <stdlib.h>
+
 #include "client/call/call.h"
 
 /* A request to one endpoint should show its present state, so it is not retried

@@ -3,6 +3,9 @@
  */
 #include "client/ctl/base/results.h"
 
+#include <inttypes.h>
+#include <stdlib.h>
+
 #include "proto/base/backup.h"
 #include "proto/base/base.h"
 

@@ -1,6 +1,8 @@
 /*
  * auth.c - the verbs auth, user and role, with the same output as in etcdctl.
  */
+#include <stdlib.h>
+#include <string.h>
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"

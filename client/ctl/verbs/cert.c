@@ -13,6 +13,9 @@
  */
 #include <errno.h>
 #include <glob.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -20,6 +23,7 @@
 #include "client/ctl/base/print.h"
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/array.h"
+#include "proto/base/base.h"
 #include "proto/base/outfile.h"
 #include "proto/tls/cert.h"
 

@@ -6,11 +6,14 @@
  * store is read before and after, and the comparison has a result only if
  * neither summary has changed.
  */
+#include <inttypes.h>
 #include <stdarg.h>
+#include <stdlib.h>
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/arena.h"
+#include "proto/base/base.h"
 #include "proto/base/text.h"
 
 /* The number of differences that are shown of each kind. */

@@ -5,6 +5,9 @@
  * they are the same as on the page for operators. This file adds what only a
  * client can find out: which endpoints it cannot use, and why.
  */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"

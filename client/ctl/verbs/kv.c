@@ -2,6 +2,8 @@
  * kv.c - put, get, del.
  */
 #include <errno.h>
+#include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "client/ctl/base/connect.h"

@@ -2,8 +2,11 @@
  * lock.c - lock, unlock, lock-check, lock-break, locks, elect. An election is a
  * lock with a value.
  */
+#include <inttypes.h>
 #include <poll.h>
 #include <pwd.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 

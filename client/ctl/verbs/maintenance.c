@@ -3,6 +3,7 @@
  * endpoint status, health and hashkv; compaction, defrag, move-leader,
  * alarm list and disarm, freeze.
  */
+#include <inttypes.h>
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"

@@ -4,6 +4,7 @@
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/base.h"
+#include <inttypes.h>
 
 #define RESPONSE_TIMEOUT_MS 1000 /* for the status of each member */
 #define SCALE_MAX 64             /* 'member scale' has numbers below this one */

@@ -1,6 +1,8 @@
 /*
  * snapshot.c - snapshot save, snapshot status.
  */
+#include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <uthash.h>

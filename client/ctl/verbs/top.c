@@ -5,7 +5,10 @@
  * list and their figures. The member list of one round has the addresses for
  * the next.
  */
+#include <inttypes.h>
 #include <poll.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/ioctl.h>
 #include <termios.h>
 #include <unistd.h>

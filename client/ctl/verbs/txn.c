@@ -3,6 +3,8 @@
  * standard input.
  */
 #include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "client/ctl/base/connect.h"

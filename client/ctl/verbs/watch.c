@@ -2,6 +2,9 @@
  * watch.c - the verb watch: prints each change, or runs a command for it.
  */
 #include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
 

@@ -4,6 +4,8 @@
  */
 #include "server/node/reports/digests.h"
 
+#include <inttypes.h>
+
 #include "server/base/logger.h"
 #include "server/node/internal.h"
 

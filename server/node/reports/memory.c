@@ -12,6 +12,8 @@
  */
 #include "server/node/reports/memory.h"
 
+#include <inttypes.h>
+
 #include "proto/base/array.h"
 #include "server/base/logger.h"
 #include "server/node/internal.h"

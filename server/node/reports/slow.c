@@ -3,6 +3,8 @@
  */
 #include "server/node/reports/slow.h"
 
+#include <inttypes.h>
+
 #include "server/base/slowlog.h"
 #include "server/node/internal.h"
 
