@@ -103,6 +103,9 @@ check "a symbolic link is refused" refused "app/secret: only regular files" app 
 check "--delete refuses an empty directory" refused "has no keys" empty app/ --delete
 check "a key outside the prefix is refused" \
     refused '"app/.env" does not begin with the prefix' app.json other/ --delete
+check "--delete refuses a prefix that ends within a word" \
+    refused "did you mean 'app/'" app.json app --delete
+check "also if its last letter is not ASCII" refused "end with a separator" app/db café --delete
 check "a file that is not JSON is refused" refused "expected an export" app/db/pool.yaml
 check "other JSON is refused" refused "not an export" <(echo '{"size": 20}')
 

@@ -294,6 +294,22 @@ static int read_export(struct ctl *ctl)
 
 /* ---- import -------------------------------------------------------------- */
 
+/* Refuses a prefix that ends within a word: "app" is a prefix of "apple/x" too.
+ * Characters outside of ASCII count as letters. */
+static int check_separator(struct ctl *ctl, const char *prefix)
+{
+    int last =
+        prefix[0] != '\0' ? (unsigned char)prefix[strlen(prefix) - 1] : '/';
+
+    if (!isascii(last) || isalnum(last)) {
+        return ctl_usage(ctl, ctl->verb,
+                         "PREFIX must end with a separator; did you mean "
+                         "'%s/'?",
+                         prefix);
+    }
+    return CTL_OK;
+}
+
 static int read_source(struct ctl *ctl, const char *name, const char *prefix)
 {
     struct stat s;
@@ -306,14 +322,9 @@ static int read_source(struct ctl *ctl, const char *name, const char *prefix)
     } else if (prefix == NULL) {
         return ctl_usage(ctl, ctl->verb,
                          "a directory needs a PREFIX for its keys");
-    } else if (prefix[0] != '\0' &&
-               isalnum((unsigned char)prefix[strlen(prefix) - 1])) {
-        return ctl_usage(ctl, ctl->verb,
-                         "PREFIX must end with a separator; did you mean "
-                         "'%s/'?",
-                         prefix);
     } else {
-        return read_directory(ctl);
+        code = check_separator(ctl, prefix);
+        return code == CTL_OK ? read_directory(ctl) : code;
     }
     return code == CTL_OK ? read_export(ctl) : code;
 }
@@ -327,7 +338,9 @@ static int prepare_import(struct ctl *ctl)
     if (ctl->options.delete_others && prefix == NULL) {
         return ctl_usage(ctl, ctl->verb, "--delete needs a PREFIX");
     }
-    if (ctl_prepare_fence(ctl) != CTL_OK) {
+    if ((ctl->options.delete_others &&
+         check_separator(ctl, prefix) != CTL_OK) ||
+        ctl_prepare_fence(ctl) != CTL_OK) {
         return CTL_USAGE;
     }
     ctl->import = mem_alloc(1, sizeof(*ctl->import));
