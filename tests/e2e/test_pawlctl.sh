@@ -273,6 +273,9 @@ check "it refuses a URL without a place for the number" test $? = 2
 scale 1
 check "it removes the higher numbers" has_numbers 0
 scale 0 --learner
+voter=$(cut -d, -f1 "$dir/members" | cut -d= -f2)
+scale 0 --learner --peer-urls "${voter/.1:/.\{\}:}"
+check "with --learner, it refuses to remove a voter" grep -q 'is a voter' "$dir/scale.log"
 check "it leaves the other members alone" test "$(pawlctl member list | wc -l)" = 4
 
 for words in "user add twice --no-password" "role add twice"; do

@@ -180,6 +180,10 @@ static int scale_one(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r,
             if (is_wanted) {
                 return CTL_OK;
             }
+            if (ctl->options.learner && !m->islearner) {
+                return ctl_error(
+                    ctl, "%s is a voter, which --learner does not remove", url);
+            }
             ctl->number = (int64_t)m->id;
             code = run_remove(ctl);
         }
