@@ -26,7 +26,7 @@
 #define ABSTAIN_ELECTIONS 30
 /* After a handover, the same member is not tried again for this time. The time
  * doubles with each handover after which that member did not keep the lead. */
-#define RETRY_ELECTIONS 5
+#define RETRY_ELECTIONS 5u
 #define RETRY_DOUBLINGS_MAX 6
 
 /* Priorities do not apply for this time to a leader that an operator chose. */
