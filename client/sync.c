@@ -6,6 +6,8 @@
 #include "client/internal.h"
 
 #include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
 
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
@@ -167,12 +169,17 @@ static bool has_lease(const struct pawl_kv *kv)
  * kv may be NULL. */
 static bool is_in_lock_queue(const struct pawl_kv *kv)
 {
-    const char *slash =
-        kv != NULL ? memrchr(kv->key.data, '/', kv->key.size) : NULL;
-    char *end;
+    char suffix[20];
+    size_t n;
 
-    return slash != NULL && kv->lease != 0 &&
-           strtoll(slash + 1, &end, 16) == kv->lease && *end == '\0';
+    if (kv == NULL || kv->lease == 0) {
+        return false;
+    }
+    n = (size_t)snprintf(suffix, sizeof(suffix), "/%" PRIx64,
+                         (uint64_t)kv->lease);
+    return kv->key.size >= n &&
+           memcmp((const char *)kv->key.data + kv->key.size - n, suffix, n) ==
+               0;
 }
 
 static struct pawl_bytes keep(struct plan *plan, struct pawl_bytes b)
