@@ -170,6 +170,9 @@ ctl compaction "$last" --physical >/dev/null
 check "a compacted time names the oldest one" \
     fails_with "the oldest available time is ${times% *} (revision $last)" \
     ctl get app/colour --at "$blue_time"
+check "a diff of a compacted revision names the oldest one" \
+    grep -q "^revision $last," <(reach diff app/ 2)
+check "so does a revert" grep -q "^revision $last," <(reach revert app/ --prefix --to 2)
 check "history says how far back it reaches" \
     prints "revision $last, of ${times% *}." reach history app/colour
 check "doctor says the same" prints "revision $last, of ${times% *}." reach doctor

@@ -347,10 +347,28 @@ static int prepare_diff(struct ctl *ctl)
     return CTL_OK;
 }
 
+/* The server's error for a compacted revision does not name the oldest one. So
+ * after such an error, this function prints it. */
+static void hint_at_history_start(struct ctl *ctl, enum pawl_status st)
+{
+    const struct pawl_history_options o = {.limit = 1};
+    struct pawl_history_result *r = NULL;
+
+    if (st == PAWL_OUT_OF_RANGE &&
+        pawl_history(ctl->pawl, pawl_text(ctl->arguments[0]), &o, &r) ==
+            PAWL_OK &&
+        r->compact_revision > 0) {
+        ctl_print_history_start(ctl->err, r->compact_revision,
+                                r->compact_time_s);
+    }
+    pawl_free(r);
+}
+
 static int run_diff(struct ctl *ctl)
 {
     struct ctl_options *o = &ctl->options;
     enum pawl_status st = ctl_find_revision(ctl, &o->at);
+    int code;
 
     if (st == PAWL_OK) {
         st = ctl_find_revision(ctl, &o->to);
@@ -359,7 +377,9 @@ static int run_diff(struct ctl *ctl)
         st = pawl_diff(ctl->pawl, pawl_text(ctl->arguments[0]), o->at.revision,
                        o->to.revision, ctl_print_difference, ctl);
     }
-    return ctl_finish(ctl, st);
+    code = ctl_finish(ctl, st);
+    hint_at_history_start(ctl, st);
+    return code;
 }
 
 /* ---- revert -------------------------------------------------------------- */
@@ -389,12 +409,15 @@ static int run_revert(struct ctl *ctl)
                                           .fence = ctl_fence(ctl)};
     struct pawl_sync_result *r = NULL;
     enum pawl_status st = ctl_find_revision(ctl, &ctl->options.to);
+    int code;
 
     if (st == PAWL_OK) {
         st = pawl_revert(ctl->pawl, pawl_text(ctl->arguments[0]),
                          ctl->options.to.revision, &o, &r);
     }
-    return ctl_report(ctl, st, describe_revert, r);
+    code = ctl_report(ctl, st, describe_revert, r);
+    hint_at_history_start(ctl, st);
+    return code;
 }
 
 const struct ctl_verb ctl_history_verbs[] = {
