@@ -170,13 +170,15 @@ static bool has_lease(const struct pawl_kv *kv)
 static bool is_in_lock_queue(const struct pawl_kv *kv)
 {
     char suffix[20];
+    uint64_t magnitude;
     size_t n;
 
     if (kv == NULL || kv->lease == 0) {
         return false;
     }
-    n = (size_t)snprintf(suffix, sizeof(suffix), "/%" PRIx64,
-                         (uint64_t)kv->lease);
+    magnitude = kv->lease < 0 ? 0 - (uint64_t)kv->lease : (uint64_t)kv->lease;
+    n = (size_t)snprintf(suffix, sizeof(suffix), "/%s%" PRIx64,
+                         kv->lease < 0 ? "-" : "", magnitude);
     return kv->key.size >= n &&
            memcmp((const char *)kv->key.data + kv->key.size - n, suffix, n) ==
                0;
