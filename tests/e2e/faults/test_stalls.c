@@ -117,7 +117,7 @@ TEST(F8_leader_with_a_stalled_disk_is_replaced_within_the_bound)
     leader = cluster_leader(cluster);
     other = (leader + 1) % 3;
     before = step_status(cluster, other);
-    stall(leader, true); /* and again not: that is no reason */
+    stall(leader, true); /* a short stall does not replace the leader */
     assert_calm(other, &before, 2 * ELECTION_MS);
     wait_for_hung_sync(leader);
     stall(leader, false);

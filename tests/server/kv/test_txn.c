@@ -31,7 +31,8 @@ static void teardown(void)
 
 /* ---- requests ------------------------------------------------------------ */
 
-/* "" is no key, "~" the range_end that means "no end". */
+/* "" stands for a missing key, and "~" for the range_end that means "no end".
+ */
 static ProtobufCBinaryData bytes(const char *text)
 {
     static uint8_t no_end[1] = {0};

@@ -430,7 +430,7 @@ static uint64_t count_writes(size_t n_entries)
  * F7, F2: a long write is refused at its very last page, so that the head of
  * the frame that would have ended it is in the WAL. A short write then takes
  * the place of its beginning, and the one after that is torn. What is left of
- * the first is no sign of damage.
+ * the first is not a sign of damage.
  */
 TEST(F7_remains_of_a_rejected_write_are_not_damage)
 {
