@@ -52,7 +52,9 @@ static void acquire(struct process *p, const struct op *op, struct ask *a,
     switch (op->service) {
     case LOCKS_PAWL:
         rq.name = text(arena, op->key);
-        rq.lease = op->lease;
+        /* An attempt that arrives after the response is still the same request.
+         */
+        rq.lease = op->is_lease_chosen ? 0 : op->lease;
         rq.ttl = op->ttl_s;
         rq.wait_ms = (int64_t)op->wait_ms;
         rq.try_ = op->try;

@@ -742,6 +742,7 @@ static void take_lock(struct cluster *c, struct op *op)
             return;
         }
         op->lease = op->answer.lease;
+        op->is_lease_chosen = true;
         forget_lease(s);
     }
     if (op->ttl_s > 0) {

@@ -86,8 +86,10 @@ struct op {
     size_t key_padding;   /* extra bytes in the key of a put */
     size_t value_padding; /* extra bytes, for large values */
     int64_t lease, ttl_s, token;
-    bool previous; /* asks for the value replaced */
-    bool fenced;   /* by fence_key and token */
+    bool is_lease_chosen; /* the request has lease 0; lease is from the response
+                           */
+    bool previous;        /* asks for the value replaced */
+    bool fenced;          /* by fence_key and token */
     char fence_key[MODEL_KEY_SIZE];
     bool try, revoke_lease;
     /* A put, delete or transaction of the keys KEY/<lease> of these leases; or
