@@ -726,6 +726,23 @@ static int count_by_priority(const struct cluster *c, int sign)
     return leader != NULL ? n : -1;
 }
 
+/* Returns the highest term in which a member leads, or 0. The count of
+ * elections cannot serve instead: it rises only in the next round of the
+ * winner. */
+static raft_term leader_term(const struct cluster *c)
+{
+    raft_term term = 0;
+
+    for (unsigned i = 0; i < c->n_places; i++) {
+        const struct process *p = &c->processes[i];
+
+        if (process_leads(p)) {
+            term = MAX(term, raft_current_term(node_raft(p->node)));
+        }
+    }
+    return term;
+}
+
 static bool best_voter_leads(const struct cluster *c)
 {
     return have_caught_up(c) && count_by_priority(c, 1) == 0;
@@ -740,13 +757,13 @@ static void let_leadership_settle(struct cluster *c, uint64_t bound_us,
                                   uint64_t timeout_us)
 {
     for (int i = 0; i < 2 && !c->oracle.failed; i++) {
-        uint64_t elections;
+        raft_term term;
 
         expect(c, bound_us + 160 * timeout_us, best_voter_leads,
                "A21: a voter with the highest priority leads");
-        elections = c->figures.elections;
+        term = leader_term(c);
         run_until(c, cluster_now(c) + 20 * timeout_us, NULL);
-        if (c->figures.elections == elections) {
+        if (leader_term(c) == term) {
             c->figures.settled_by_priority = count_by_priority(c, -1) > 0;
             return;
         }
