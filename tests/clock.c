@@ -31,7 +31,7 @@
 static atomic_flag sampling = ATOMIC_FLAG_INIT;
 static int64_t waited_ns; /* of all threads, at the last sample */
 static _Atomic int64_t sampled_ns, held_ns, last_ns;
-static atomic_bool is_real;
+static atomic_bool is_real, is_paused;
 
 void test_clock_use_real(void)
 {
@@ -99,6 +99,9 @@ static int64_t clock_ns(void)
     if (is_real) {
         return now_ns;
     }
+    if (is_paused) {
+        return last_ns;
+    }
     if (now_ns - sampled_ns >= SAMPLE_NS &&
         !atomic_flag_test_and_set(&sampling)) {
         if (now_ns > sampled_ns) {
@@ -112,6 +115,17 @@ static int64_t clock_ns(void)
         next = now_ns > last + 1000 ? now_ns : last + 1000;
     } while (!atomic_compare_exchange_weak(&last_ns, &last, next));
     return next;
+}
+
+void test_clock_pause(void)
+{
+    (void)clock_ns(); /* updates last_ns */
+    is_paused = true;
+}
+
+void test_clock_resume(void)
+{
+    is_paused = false;
 }
 
 int test_clock_gettime(clockid_t id, struct timespec *out)

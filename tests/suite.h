@@ -113,6 +113,13 @@ int64_t process_waited_ns(pid_t pid);
  */
 void test_clock_use_real(void);
 
+/*
+ * No timer fires between these two calls. A test uses them if it must reach a
+ * state before a short timeout ends. Afterwards the clock catches up.
+ */
+void test_clock_pause(void);
+void test_clock_resume(void);
+
 /* The clock_gettime() of clock.c, for a test that defines its own. */
 int test_clock_gettime(clockid_t id, struct timespec *out);
 
