@@ -1,7 +1,8 @@
 # The test programs, and the targets that run them; a part of the Makefile.
 
 # ---- sources -----------------------------------------------------------------
-HEADERS := $(call sources,raft proto server client tests,h)
+# The headers of tests/spec/ need bounds from the file that includes them.
+HEADERS := $(filter-out tests/spec/%,$(call sources,raft proto server client tests,h))
 CORE_SRC := $(wildcard raft/*.c)
 STATE_SRC := $(call sources,server/auth server/kv server/state,c)
 # The tests of raft/ use a build with ASSERT_SLOW, whose assertions scan the whole log.
@@ -235,6 +236,10 @@ check-sim: $(SIM) ## simulated clusters: two minutes; TIME=8h JOBS=2; SEED=0x5ee
 		$(if $(RUNS),--runs $(RUNS)) $(if $(TIME),--time $(TIME)) \
 		$(if $(JOBS),--jobs $(JOBS))
 
+check-spec: ## model-check the specifications with Spin: minutes; QUICK=1: a sample; SPEC=raft: one
+	@scripts/deps spin
+	@CC='$(CC)' scripts/check-spec $(if $(QUICK),--quick) $(SPEC)
+
 # Tests with leases of a second cannot wait for a disk that other programs keep busy.
 # So they keep their data in /dev/shm, if it has 4 GiB free and allows programs to run.
 TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
@@ -356,5 +361,6 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much
 	check-clients check-crowd check-differential check-e2e check-fuzz check-headers \
 	check-kubernetes check-large check-layers check-mutants check-platforms \
 	check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
-	check-sim check-syntax check-tsan check-ui check-units coverage e2e-programs fuzz \
-	fuzz-hostile fuzz-parsers hazards picture replay-fuzz test-programs unit-programs
+	check-sim check-spec check-syntax check-tsan check-ui check-units coverage \
+	e2e-programs fuzz fuzz-hostile fuzz-parsers hazards picture replay-fuzz \
+	test-programs unit-programs
