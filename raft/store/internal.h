@@ -82,18 +82,18 @@ struct savepoint {
     raft_index first_row;
 };
 
-struct store {
+struct raft_store {
     sqlite3 *db;
     sqlite3_stmt *statements[N_STATEMENTS];
     char *path;
     uint64_t cluster_id, member_id;
     bool ids_from_file; /* options.ids_from_file */
     bool removed;
-    const struct store_observer *observer;
+    const struct raft_store_observer *observer;
     unsigned wal_pages;  /* a checkpoint is due at this many frames */
     unsigned wal_frames; /* frames written since the last checkpoint */
     struct raft_hard_state hard_state;
-    raft_term abstain_term; /* only store_fill() sets it */
+    raft_term abstain_term; /* only raft_store_fill() sets it */
     struct compacted compacted;
     raft_index last_index; /* compacted.index if there is no entry */
     uint64_t last_checksum;
@@ -108,69 +108,77 @@ struct store {
      * whenever it restarts the WAL.
      */
     uint8_t moved_salts[STORE_WAL_SALTS_SIZE];
-    bool has_marker; /* the last transaction is store_write_marker()'s */
+    bool has_marker; /* the last transaction is raft_store_write_marker()'s */
     /*
      * The first fatal error. Once it is set, every call returns it, since a
      * failed fsync must not be repeated.
      */
-    enum store_status failed;
-    raft_index scrubbed; /* the last entry that store_scrub() has checked */
-    struct store_figures figures;
+    enum raft_store_status failed;
+    raft_index
+        scrubbed; /* the last entry that raft_store_scrub() has checked */
+    struct raft_store_figures figures;
     char error[STORE_ERROR_SIZE];
 };
 
 /* ---- errors: store.c ----------------------------------------------------- */
 
 /*
- * Set store_error(). From now on every call returns st; a later failure does
- * not change it. The exception is STORE_FULL, after which the transaction is
- * rolled back and the store stays usable.
+ * Set raft_store_error(). From now on every call returns st; a later failure
+ * does not change it. The exception is RAFT_STORE_FULL, after which the
+ * transaction is rolled back and the store stays usable.
  */
-__attribute__((format(printf, 3, 4))) enum store_status
-store_fail(struct store *s, enum store_status st, const char *format, ...);
-enum store_status store_fail_sqlite(struct store *s, int rc, const char *what);
+__attribute__((format(printf, 3, 4))) enum raft_store_status
+store_fail(struct raft_store *s, enum raft_store_status st, const char *format,
+           ...);
+enum raft_store_status store_fail_sqlite(struct raft_store *s, int rc,
+                                         const char *what);
 /* Like store_fail_sqlite(), with the connection's last error code. */
-enum store_status store_fail_statement(struct store *s, const char *what);
+enum raft_store_status store_fail_statement(struct raft_store *s,
+                                            const char *what);
 
 /* See store_format_origin(). */
-uint64_t store_origin(const struct store *s);
+uint64_t store_origin(const struct raft_store *s);
 
 /* ---- open.c -------------------------------------------------------------- */
 
 /* Open an existing file without recovery, and without a check of its content.
  * Nothing is written. *out is set after a failure too: close it. */
-enum store_status store_open_unchecked(const struct store_options *options,
-                                       struct store **out);
+enum raft_store_status
+store_open_unchecked(const struct raft_store_options *options,
+                     struct raft_store **out);
 
 /* ---- statements.c -------------------------------------------------------- */
 
 /* Bind n numbers to the first n parameters. */
-enum store_status store_bind_numbers(struct store *s, enum statement which,
-                                     const uint64_t *numbers, int n);
+enum raft_store_status store_bind_numbers(struct raft_store *s,
+                                          enum statement which,
+                                          const uint64_t *numbers, int n);
 /*
  * Run a bound statement that returns no row. what describes it for errors, such
  * as "write the log".
  */
-enum store_status store_run(struct store *s, enum statement which,
-                            const char *what);
+enum raft_store_status store_run(struct raft_store *s, enum statement which,
+                                 const char *what);
 /*
  * Fetch the one row of a statement; *found is false if there is none. The
  * caller reads the columns, then calls store_finish_row().
  */
-enum store_status store_fetch_row(struct store *s, enum statement which,
-                                  const char *what, bool *found);
-enum store_status store_finish_row(struct store *s, enum statement which);
-enum store_status store_execute(struct store *s, const char *sql,
-                                const char *what);
+enum raft_store_status store_fetch_row(struct raft_store *s,
+                                       enum statement which, const char *what,
+                                       bool *found);
+enum raft_store_status store_finish_row(struct raft_store *s,
+                                        enum statement which);
+enum raft_store_status store_execute(struct raft_store *s, const char *sql,
+                                     const char *what);
 /* See sql_get_int(). */
-enum store_status store_query_number(struct store *s, const char *sql,
-                                     int64_t *out);
-enum store_status store_prepare_statements(struct store *s);
+enum raft_store_status store_query_number(struct raft_store *s, const char *sql,
+                                          int64_t *out);
+enum raft_store_status store_prepare_statements(struct raft_store *s);
 
 /* ---- the WAL: wal.c ------------------------------------------------ */
 
 /* Register a hook that updates wal_frames. */
-void store_watch_wal(struct store *s);
+void store_watch_wal(struct raft_store *s);
 /*
  * Overwrite with zeros the frames that a rolled back transaction left after the
  * valid ones. Among the frames of a later transaction they would look like
@@ -178,27 +186,28 @@ void store_watch_wal(struct store *s);
  * header: if some of them were missing, recovery would restore old pages from
  * the others.
  */
-enum store_status store_clear_wal_tail(struct store *s);
+enum raft_store_status store_clear_wal_tail(struct raft_store *s);
 /* Checkpoint: copy all frames to the database. *n_frames gets their number. */
-enum store_status store_move_wal(struct store *s, int mode, int *n_frames);
+enum raft_store_status store_move_wal(struct raft_store *s, int mode,
+                                      int *n_frames);
 /* Recovery at start: checkpoint, and remove an incomplete transaction. */
-enum store_status store_settle_wal(struct store *s);
+enum raft_store_status store_settle_wal(struct raft_store *s);
 /* Append zeros to the WAL until it has its full size, and sync. */
-enum store_status store_grow_wal(struct store *s);
+enum raft_store_status store_grow_wal(struct raft_store *s);
 
 /* ---- single rows: rows.c ------------------------------------------- */
 
-enum store_status store_put_state(struct store *s);
-enum store_status store_get_state(struct store *s);
-enum store_status store_put_compacted(struct store *s,
-                                      const struct compacted *c);
-enum store_status store_get_compacted(struct store *s);
-enum store_status store_put_meta(struct store *s);
-/* Returns STORE_MISMATCH if the file is the log of another member. */
-enum store_status store_check_meta(struct store *s);
-enum store_status store_put_identity(struct store *s);
-enum store_status store_get_identity(struct store *s);
-enum store_status store_get_first_row(struct store *s);
+enum raft_store_status store_put_state(struct raft_store *s);
+enum raft_store_status store_get_state(struct raft_store *s);
+enum raft_store_status store_put_compacted(struct raft_store *s,
+                                           const struct compacted *c);
+enum raft_store_status store_get_compacted(struct raft_store *s);
+enum raft_store_status store_put_meta(struct raft_store *s);
+/* Returns RAFT_STORE_MISMATCH if the file is the log of another member. */
+enum raft_store_status store_check_meta(struct raft_store *s);
+enum raft_store_status store_put_identity(struct raft_store *s);
+enum raft_store_status store_get_identity(struct raft_store *s);
+enum raft_store_status store_get_first_row(struct raft_store *s);
 
 /* ---- entries: read.c ----------------------------------------------- */
 
@@ -212,19 +221,20 @@ struct store_place {
  * *row gets the index of the row that has this entry, if the log has it: the
  * last row that starts at or before it. It gets 0 if there is no such row.
  */
-enum store_status store_find_row(struct store *s, raft_index index,
-                                 raft_index *row);
+enum raft_store_status store_find_row(struct raft_store *s, raft_index index,
+                                      raft_index *row);
 /* Start a scan at first; store_finish_row(SQL_SCAN) ends it. */
-enum store_status store_scan(struct store *s, raft_index first,
-                             struct store_place *place);
+enum raft_store_status store_scan(struct raft_store *s, raft_index first,
+                                  struct store_place *place);
 /* The next entry, its data borrowed until the next call. */
-enum store_status store_scan_next(struct store *s, struct store_place *place,
-                                  struct raft_entry *e, uint64_t *checksum,
-                                  bool *found);
+enum raft_store_status store_scan_next(struct raft_store *s,
+                                       struct store_place *place,
+                                       struct raft_entry *e, uint64_t *checksum,
+                                       bool *found);
 /* Replace e->data by a copy from raft_mem_alloc(). */
 void store_copy_data(struct raft_entry *e);
 /* Term and checksum of an entry in the log, or of the last compacted one. */
-enum store_status store_get_entry(struct store *s, raft_index index,
-                                  raft_term *term, uint64_t *checksum);
+enum raft_store_status store_get_entry(struct raft_store *s, raft_index index,
+                                       raft_term *term, uint64_t *checksum);
 
 #endif

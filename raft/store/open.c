@@ -44,21 +44,22 @@ static const char SCHEMA[] =
 
 /* ---- settings ------------------------------------------------------------ */
 
-static enum store_status expect_number(struct store *s, const char *sql,
-                                       int64_t wanted)
+static enum raft_store_status expect_number(struct raft_store *s,
+                                            const char *sql, int64_t wanted)
 {
     int64_t got;
-    enum store_status st = store_query_number(s, sql, &got);
+    enum raft_store_status st = store_query_number(s, sql, &got);
 
-    if (st == STORE_OK && got != wanted) {
-        st = store_fail(s, STORE_IO, "%s returned %lld, but %lld was requested",
-                        sql, (long long)got, (long long)wanted);
+    if (st == RAFT_STORE_OK && got != wanted) {
+        st = store_fail(s, RAFT_STORE_IO,
+                        "%s returned %lld, but %lld was requested", sql,
+                        (long long)got, (long long)wanted);
     }
     return st;
 }
 
-static enum store_status expect_text(struct store *s, const char *sql,
-                                     const char *wanted)
+static enum raft_store_status expect_text(struct raft_store *s, const char *sql,
+                                          const char *wanted)
 {
     char got[32];
 
@@ -66,8 +67,9 @@ static enum store_status expect_text(struct store *s, const char *sql,
         return store_fail_statement(s, "set up SQLite");
     }
     return strcmp(got, wanted) == 0
-               ? STORE_OK
-               : store_fail(s, STORE_IO, "%s did not return %s", sql, wanted);
+               ? RAFT_STORE_OK
+               : store_fail(s, RAFT_STORE_IO, "%s did not return %s", sql,
+                            wanted);
 }
 
 /*
@@ -75,7 +77,7 @@ static enum store_status expect_text(struct store *s, const char *sql,
  * before the first read: then the WAL's index lives in our memory and no second
  * process can open the file.
  */
-static enum store_status configure_connection(struct store *s)
+static enum raft_store_status configure_connection(struct raft_store *s)
 {
     int on = 1;
     int rc = sqlite3_extended_result_codes(s->db, 1);
@@ -105,24 +107,24 @@ static enum store_status configure_connection(struct store *s)
 }
 
 /* Read back the settings that durability depends on. */
-static enum store_status check_settings(struct store *s)
+static enum raft_store_status check_settings(struct raft_store *s)
 {
-    enum store_status st;
+    enum raft_store_status st;
 
     if ((st = expect_text(s, "PRAGMA journal_mode", "wal")) ||
         (st = expect_text(s, "PRAGMA locking_mode", "exclusive")) ||
         (st = expect_number(s, "PRAGMA synchronous", 2)) ||
-        (st = expect_number(s, "PRAGMA page_size", STORE_PAGE_SIZE)) ||
+        (st = expect_number(s, "PRAGMA page_size", RAFT_STORE_PAGE_SIZE)) ||
         (st = expect_number(s, "PRAGMA journal_size_limit", -1)) ||
         (st = expect_number(s, "PRAGMA wal_autocheckpoint", 0))) {
         return st;
     }
-    return STORE_OK;
+    return RAFT_STORE_OK;
 }
 
 /* ---- open and close ------------------------------------------------------ */
 
-static enum store_status put_version(struct store *s)
+static enum raft_store_status put_version(struct raft_store *s)
 {
     char sql[128];
 
@@ -132,9 +134,9 @@ static enum store_status put_version(struct store *s)
     return store_execute(s, sql, "write its version");
 }
 
-static enum store_status create_tables(struct store *s)
+static enum raft_store_status create_tables(struct raft_store *s)
 {
-    enum store_status st;
+    enum raft_store_status st;
 
     if ((st = store_execute(s, "PRAGMA auto_vacuum=INCREMENTAL",
                             "set up SQLite")) ||
@@ -157,10 +159,10 @@ static enum store_status create_tables(struct store *s)
  * *empty is set if the file exists but has no tables, because the first start
  * was interrupted.
  */
-static enum store_status check_version(struct store *s, bool *empty)
+static enum raft_store_status check_version(struct raft_store *s, bool *empty)
 {
     int64_t application_id, version, n_tables;
-    enum store_status st;
+    enum raft_store_status st;
 
     if ((st =
              store_query_number(s, "PRAGMA application_id", &application_id)) ||
@@ -170,46 +172,47 @@ static enum store_status check_version(struct store *s, bool *empty)
         return st;
     }
     if (store_file_format_is_damaged(s->db)) {
-        return store_fail(s, STORE_CORRUPT, "its header is damaged");
+        return store_fail(s, RAFT_STORE_CORRUPT, "its header is damaged");
     }
     *empty = application_id == 0 && version == 0 && n_tables == 0;
     if (*empty) {
-        return STORE_OK;
+        return RAFT_STORE_OK;
     }
     if (application_id != APPLICATION_ID) {
-        return store_fail(s, STORE_VERSION, "it is not a Raft log of pawl");
+        return store_fail(s, RAFT_STORE_VERSION,
+                          "it is not a Raft log of pawl");
     }
     if (version != SCHEMA_VERSION) {
         return store_fail(
-            s, STORE_VERSION,
+            s, RAFT_STORE_VERSION,
             "its version is %lld, but this version of pawl needs %d",
             (long long)version, SCHEMA_VERSION);
     }
-    return STORE_OK;
+    return RAFT_STORE_OK;
 }
 
-static enum store_status read_rows(struct store *s)
+static enum raft_store_status read_rows(struct raft_store *s)
 {
-    enum store_status st;
+    enum raft_store_status st;
 
     if ((st = store_get_identity(s)) || (st = store_get_compacted(s)) ||
         (st = store_get_state(s)) || (st = store_get_first_row(s))) {
         return st;
     }
     if (s->last_index < s->compacted.index) {
-        return store_fail(s, STORE_CORRUPT,
+        return store_fail(s, RAFT_STORE_CORRUPT,
                           "the log ends at entry %" PRIu64
                           ", but starts after entry %" PRIu64,
                           s->last_index, s->compacted.index);
     }
-    return STORE_OK;
+    return RAFT_STORE_OK;
 }
 
 /* Check the ids first: the log of another member must not be changed. */
-static enum store_status recover(struct store *s)
+static enum raft_store_status recover(struct raft_store *s)
 {
     int64_t version;
-    enum store_status st;
+    enum raft_store_status st;
 
     if ((st = store_prepare_statements(s)) || (st = store_check_meta(s)) ||
         (st = expect_text(s, "PRAGMA journal_mode=WAL", "wal")) ||
@@ -221,8 +224,8 @@ static enum store_status recover(struct store *s)
     return read_rows(s);
 }
 
-static enum store_status open_file(struct store *s,
-                                   const struct store_options *options)
+static enum raft_store_status
+open_file(struct raft_store *s, const struct raft_store_options *options)
 {
     int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX;
     sqlite3_vfs *vfs = sqlite3_vfs_find(options->vfs);
@@ -230,39 +233,40 @@ static enum store_status open_file(struct store *s,
     int rc;
 
     if (vfs == NULL) {
-        return store_fail(s, STORE_IO, "there is no SQLite VFS with that name");
+        return store_fail(s, RAFT_STORE_IO,
+                          "there is no SQLite VFS with that name");
     }
     rc = vfs->xAccess(vfs, options->path, SQLITE_ACCESS_EXISTS, &exists);
     if (rc != SQLITE_OK) {
         return store_fail_sqlite(s, rc, "look for the file");
     }
     if (!exists && !options->create) {
-        return store_fail(s, STORE_MISSING, "the file does not exist");
+        return store_fail(s, RAFT_STORE_MISSING, "the file does not exist");
     }
     flags |= options->create ? SQLITE_OPEN_CREATE : 0;
     rc = sqlite3_open_v2(options->path, &s->db, flags, options->vfs);
-    return rc == SQLITE_OK ? STORE_OK : store_fail_sqlite(s, rc, "open");
+    return rc == SQLITE_OK ? RAFT_STORE_OK : store_fail_sqlite(s, rc, "open");
 }
 
-static enum store_status open_or_create(struct store *s,
-                                        const struct store_options *options)
+static enum raft_store_status
+open_or_create(struct raft_store *s, const struct raft_store_options *options)
 {
     bool empty = false;
-    enum store_status st;
+    enum raft_store_status st;
 
     if ((st = open_file(s, options)) || (st = configure_connection(s)) ||
         (st = check_version(s, &empty))) {
         return st;
     }
     if (empty && !options->create) {
-        return store_fail(s, STORE_MISSING, "the file is empty");
+        return store_fail(s, RAFT_STORE_MISSING, "the file is empty");
     }
     store_watch_wal(s);
     if ((st = empty ? create_tables(s) : recover(s)) ||
         (st = check_settings(s)) || (st = store_grow_wal(s))) {
         return st;
     }
-    return store_checkpoint(s, true);
+    return raft_store_checkpoint(s, true);
 }
 
 static char *copy_text(const char *text)
@@ -274,13 +278,14 @@ static char *copy_text(const char *text)
     return copy;
 }
 
-enum store_status store_open(const struct store_options *options,
-                             struct store **out, char *error, size_t error_size)
+enum raft_store_status raft_store_open(const struct raft_store_options *options,
+                                       struct raft_store **out, char *error,
+                                       size_t error_size)
 {
-    struct store *s = raft_mem_alloc(1, sizeof *s);
+    struct raft_store *s = raft_mem_alloc(1, sizeof *s);
     unsigned wal_pages =
         options->wal_pages == 0 ? WAL_PAGES_DEFAULT : options->wal_pages;
-    enum store_status st;
+    enum raft_store_status st;
 
     *out = NULL;
     s->path = copy_text(options->path);
@@ -290,32 +295,33 @@ enum store_status store_open(const struct store_options *options,
     s->observer = options->observer;
     s->wal_pages = wal_pages < WAL_PAGES_MIN ? WAL_PAGES_MIN : wal_pages;
     st = open_or_create(s, options);
-    if (st != STORE_OK) {
+    if (st != RAFT_STORE_OK) {
         if (error_size > 0) {
             (void)snprintf(error, error_size, "%s", s->error);
         }
-        store_close(s);
+        raft_store_close(s);
         return st;
     }
     *out = s;
-    return STORE_OK;
+    return RAFT_STORE_OK;
 }
 
-enum store_status store_open_unchecked(const struct store_options *options,
-                                       struct store **out)
+enum raft_store_status
+store_open_unchecked(const struct raft_store_options *options,
+                     struct raft_store **out)
 {
-    struct store *s = raft_mem_alloc(1, sizeof *s);
-    enum store_status st;
+    struct raft_store *s = raft_mem_alloc(1, sizeof *s);
+    enum raft_store_status st;
 
     *out = s;
     s->path = copy_text(options->path);
     s->cluster_id = options->cluster_id;
     s->member_id = options->member_id;
     st = open_file(s, options);
-    return st == STORE_OK ? configure_connection(s) : st;
+    return st == RAFT_STORE_OK ? configure_connection(s) : st;
 }
 
-void store_close(struct store *s)
+void raft_store_close(struct raft_store *s)
 {
     if (s == NULL) {
         return;

@@ -11,12 +11,12 @@
 
 /* ---- scans --------------------------------------------------------------- */
 
-enum store_status store_find_row(struct store *s, raft_index index,
-                                 raft_index *row)
+enum raft_store_status store_find_row(struct raft_store *s, raft_index index,
+                                      raft_index *row)
 {
     sqlite3_stmt *stmt = s->statements[SQL_HOLDER];
     bool found;
-    enum store_status st;
+    enum raft_store_status st;
 
     *row = 0;
     if ((st = store_bind_numbers(s, SQL_HOLDER, &index, 1)) ||
@@ -29,40 +29,43 @@ enum store_status store_find_row(struct store *s, raft_index index,
     return store_finish_row(s, SQL_HOLDER);
 }
 
-enum store_status store_scan(struct store *s, raft_index first,
-                             struct store_place *place)
+enum raft_store_status store_scan(struct raft_store *s, raft_index first,
+                                  struct store_place *place)
 {
     raft_index row;
-    enum store_status st = store_find_row(s, first, &row);
+    enum raft_store_status st = store_find_row(s, first, &row);
 
     *place = (struct store_place){.next = first};
-    return st == STORE_OK ? store_bind_numbers(s, SQL_SCAN, &row, 1) : st;
+    return st == RAFT_STORE_OK ? store_bind_numbers(s, SQL_SCAN, &row, 1) : st;
 }
 
-static enum store_status fail_damaged(struct store *s, raft_index index)
+static enum raft_store_status fail_damaged(struct raft_store *s,
+                                           raft_index index)
 {
-    return store_fail(s, STORE_CORRUPT, "entry %" PRIu64 " is damaged", index);
+    return store_fail(s, RAFT_STORE_CORRUPT, "entry %" PRIu64 " is damaged",
+                      index);
 }
 
-enum store_status store_scan_next(struct store *s, struct store_place *place,
-                                  struct raft_entry *e, uint64_t *checksum,
-                                  bool *found)
+enum raft_store_status store_scan_next(struct raft_store *s,
+                                       struct store_place *place,
+                                       struct raft_entry *e, uint64_t *checksum,
+                                       bool *found)
 {
     *found = false;
     for (;;) {
-        enum store_status st;
+        enum raft_store_status st;
 
         while (store_row_next(&place->row, e, checksum)) {
             if (e->index >= place->next) {
                 *found = true;
-                return STORE_OK;
+                return RAFT_STORE_OK;
             }
         }
         if (!store_row_is_done(&place->row)) {
             return fail_damaged(s, place->row.index);
         }
         st = store_fetch_row(s, SQL_SCAN, "read the log", found);
-        if (st != STORE_OK || !*found) {
+        if (st != RAFT_STORE_OK || !*found) {
             return st;
         }
         if (!store_row_read(s->statements[SQL_SCAN], &place->row)) {
@@ -71,25 +74,25 @@ enum store_status store_scan_next(struct store *s, struct store_place *place,
     }
 }
 
-enum store_status store_get_entry(struct store *s, raft_index index,
-                                  raft_term *term, uint64_t *checksum)
+enum raft_store_status store_get_entry(struct raft_store *s, raft_index index,
+                                       raft_term *term, uint64_t *checksum)
 {
     struct store_place place;
     struct raft_entry e;
     bool found;
-    enum store_status st;
+    enum raft_store_status st;
 
     if (index == s->compacted.index) {
         *term = s->compacted.term;
         *checksum = s->compacted.checksum;
-        return STORE_OK;
+        return RAFT_STORE_OK;
     }
     if ((st = store_scan(s, index, &place)) ||
         (st = store_scan_next(s, &place, &e, checksum, &found))) {
         return st;
     }
     if (!found || e.index != index) {
-        return store_fail(s, STORE_CORRUPT, "entry %" PRIu64 " is missing",
+        return store_fail(s, RAFT_STORE_CORRUPT, "entry %" PRIu64 " is missing",
                           index);
     }
     *term = e.term;
@@ -102,28 +105,28 @@ enum store_status store_get_entry(struct store *s, raft_index index,
  * Read the next entry, which must have the index `wanted`. *checksum is the
  * checksum of the previous entry, and gets that of this entry.
  */
-static enum store_status load_entry(struct store *s, struct store_place *place,
-                                    raft_index wanted, struct raft_entry *e,
-                                    uint64_t *checksum)
+static enum raft_store_status
+load_entry(struct raft_store *s, struct store_place *place, raft_index wanted,
+           struct raft_entry *e, uint64_t *checksum)
 {
     uint64_t stored;
     bool found;
-    enum store_status st = store_scan_next(s, place, e, &stored, &found);
+    enum raft_store_status st = store_scan_next(s, place, e, &stored, &found);
 
-    if (st != STORE_OK) {
+    if (st != RAFT_STORE_OK) {
         return st;
     }
     if (!found || e->index != wanted) {
-        return store_fail(s, STORE_CORRUPT, "entry %" PRIu64 " is missing",
+        return store_fail(s, RAFT_STORE_CORRUPT, "entry %" PRIu64 " is missing",
                           wanted);
     }
     *checksum = raft_entry_checksum(*checksum, e);
     if (*checksum != stored) {
-        return store_fail(s, STORE_CORRUPT,
+        return store_fail(s, RAFT_STORE_CORRUPT,
                           "entry %" PRIu64 " is damaged: its checksum is wrong",
                           wanted);
     }
-    return STORE_OK;
+    return RAFT_STORE_OK;
 }
 
 void store_copy_data(struct raft_entry *e)
@@ -136,18 +139,18 @@ void store_copy_data(struct raft_entry *e)
     }
 }
 
-static enum store_status load_entries(struct store *s,
-                                      struct store_content *out)
+static enum raft_store_status load_entries(struct raft_store *s,
+                                           struct raft_store_content *out)
 {
     size_t n = (size_t)(s->last_index - s->compacted.index);
     uint64_t checksum = s->compacted.checksum, stored;
     struct store_place place;
     struct raft_entry e;
     bool more;
-    enum store_status st = store_scan(s, s->compacted.index + 1, &place);
+    enum raft_store_status st = store_scan(s, s->compacted.index + 1, &place);
     size_t n_room = 0;
 
-    for (size_t i = 0; st == STORE_OK && i < n; i++) {
+    for (size_t i = 0; st == RAFT_STORE_OK && i < n; i++) {
         /* Grow the array in steps, because n may come from a damaged row. */
         if (i == n_room) {
             n_room = n_room == 0 ? 64 : 2 * n_room;
@@ -155,30 +158,31 @@ static enum store_status load_entries(struct store *s,
                 raft_mem_realloc(out->entries, n_room, sizeof *out->entries);
         }
         st = load_entry(s, &place, s->compacted.index + i + 1, &e, &checksum);
-        if (st == STORE_OK) {
+        if (st == RAFT_STORE_OK) {
             e.checksum = checksum;
             store_copy_data(&e);
             out->entries[out->n_entries++] = e;
         }
     }
-    if (st == STORE_OK) {
+    if (st == RAFT_STORE_OK) {
         st = store_scan_next(s, &place, &e, &stored, &more);
     }
-    if (st == STORE_OK && (more || checksum != s->last_checksum)) {
+    if (st == RAFT_STORE_OK && (more || checksum != s->last_checksum)) {
         st = store_fail(
-            s, STORE_CORRUPT,
+            s, RAFT_STORE_CORRUPT,
             "the end of the log is damaged: it should be entry %" PRIu64,
             s->last_index);
     }
-    return st == STORE_OK ? store_finish_row(s, SQL_SCAN) : st;
+    return st == RAFT_STORE_OK ? store_finish_row(s, SQL_SCAN) : st;
 }
 
-enum store_status store_load(struct store *s, struct store_content *out)
+enum raft_store_status raft_store_load(struct raft_store *s,
+                                       struct raft_store_content *out)
 {
-    enum store_status st;
+    enum raft_store_status st;
 
-    *out = (struct store_content){0};
-    if (s->failed != STORE_OK) {
+    *out = (struct raft_store_content){0};
+    if (s->failed != RAFT_STORE_OK) {
         return s->failed;
     }
     out->hard_state = s->hard_state;
@@ -187,21 +191,21 @@ enum store_status store_load(struct store *s, struct store_content *out)
     out->first_prev_checksum = s->compacted.checksum;
     out->abstain_term = s->abstain_term;
     st = load_entries(s, out);
-    if (st == STORE_OK && s->compacted.index > 0 &&
+    if (st == RAFT_STORE_OK && s->compacted.index > 0 &&
         !raft_configuration_decode(&out->configuration,
                                    s->compacted.configuration,
                                    s->compacted.configuration_size)) {
-        st = store_fail(s, STORE_CORRUPT,
+        st = store_fail(s, RAFT_STORE_CORRUPT,
                         "the configuration at entry %" PRIu64 " is invalid",
                         s->compacted.index);
     }
-    if (st != STORE_OK) {
-        store_content_release(out);
+    if (st != RAFT_STORE_OK) {
+        raft_store_content_release(out);
     }
     return st;
 }
 
-void store_content_release(struct store_content *c)
+void raft_store_content_release(struct raft_store_content *c)
 {
     for (size_t i = 0; i < c->n_entries; i++) {
         raft_mem_free((void *)c->entries[i].data);
@@ -210,48 +214,49 @@ void store_content_release(struct store_content *c)
     if (c->first_prev_index > 0 && c->configuration.servers != NULL) {
         raft_configuration_release(&c->configuration);
     }
-    *c = (struct store_content){0};
+    *c = (struct raft_store_content){0};
 }
 
 /* ---- scrubbing ----------------------------------------------------------- */
 
 /*
- * The most bytes that one store_scrub() reads. The limit is low because writes
- * wait for the scrub.
+ * The most bytes that one raft_store_scrub() reads. The limit is low because
+ * writes wait for the scrub.
  */
 #define SCRUB_BYTES ((size_t)1 << 20)
 
 /* Check up to n entries after `at`, which has that checksum. */
-static enum store_status scrub_rows(struct store *s, raft_index at,
-                                    uint64_t checksum, size_t n)
+static enum raft_store_status scrub_rows(struct raft_store *s, raft_index at,
+                                         uint64_t checksum, size_t n)
 {
     struct store_place place;
     struct raft_entry e;
-    enum store_status st = store_scan(s, at + 1, &place);
+    enum raft_store_status st = store_scan(s, at + 1, &place);
     size_t bytes = 0;
 
-    for (size_t i = 0;
-         st == STORE_OK && i < n && bytes < SCRUB_BYTES && at < s->last_index;
+    for (size_t i = 0; st == RAFT_STORE_OK && i < n && bytes < SCRUB_BYTES &&
+                       at < s->last_index;
          i++) {
         st = load_entry(s, &place, ++at, &e, &checksum);
-        bytes += st == STORE_OK ? e.size : 0;
+        bytes += st == RAFT_STORE_OK ? e.size : 0;
     }
-    if (st == STORE_OK && at == s->last_index && checksum != s->last_checksum) {
+    if (st == RAFT_STORE_OK && at == s->last_index &&
+        checksum != s->last_checksum) {
         st = store_fail(
-            s, STORE_CORRUPT,
+            s, RAFT_STORE_CORRUPT,
             "the end of the log is damaged: it should be entry %" PRIu64, at);
     }
     s->scrubbed = at;
-    return st == STORE_OK ? store_finish_row(s, SQL_SCAN) : st;
+    return st == RAFT_STORE_OK ? store_finish_row(s, SQL_SCAN) : st;
 }
 
-enum store_status store_scrub(struct store *s, size_t n_max)
+enum raft_store_status raft_store_scrub(struct raft_store *s, size_t n_max)
 {
     raft_term term;
     uint64_t checksum;
-    enum store_status st = s->failed;
+    enum raft_store_status st = s->failed;
 
-    if (st != STORE_OK) {
+    if (st != RAFT_STORE_OK) {
         return st;
     }
     /* Empty the page cache, so that the disk is read. */
@@ -260,5 +265,6 @@ enum store_status store_scrub(struct store *s, size_t n_max)
         s->scrubbed = s->compacted.index; /* start again at the first entry */
     }
     st = store_get_entry(s, s->scrubbed, &term, &checksum);
-    return st == STORE_OK ? scrub_rows(s, s->scrubbed, checksum, n_max) : st;
+    return st == RAFT_STORE_OK ? scrub_rows(s, s->scrubbed, checksum, n_max)
+                               : st;
 }

@@ -10,13 +10,13 @@
 #include "raft/store/format.h"
 #include "raft/store/internal.h"
 
-static uint64_t state_checksum(const struct store *s)
+static uint64_t state_checksum(const struct raft_store *s)
 {
     return store_format_state(store_origin(s), &s->hard_state, s->abstain_term,
                               s->last_index, s->last_checksum);
 }
 
-static uint64_t compacted_checksum(const struct store *s,
+static uint64_t compacted_checksum(const struct raft_store *s,
                                    const struct compacted *c)
 {
     return store_format_compacted(store_origin(s), c->index, c->term,
@@ -24,30 +24,32 @@ static uint64_t compacted_checksum(const struct store *s,
                                   c->configuration_size);
 }
 
-enum store_status store_put_state(struct store *s)
+enum raft_store_status store_put_state(struct raft_store *s)
 {
     const uint64_t numbers[] = {s->hard_state.term,   s->hard_state.voted_for,
                                 s->hard_state.commit, s->last_index,
                                 s->last_checksum,     s->abstain_term,
                                 state_checksum(s)};
-    enum store_status st = store_bind_numbers(s, SQL_PUT_STATE, numbers, 7);
+    enum raft_store_status st =
+        store_bind_numbers(s, SQL_PUT_STATE, numbers, 7);
 
-    return st != STORE_OK ? st
-                          : store_run(s, SQL_PUT_STATE, "write term and vote");
+    return st != RAFT_STORE_OK
+               ? st
+               : store_run(s, SQL_PUT_STATE, "write term and vote");
 }
 
-enum store_status store_get_state(struct store *s)
+enum raft_store_status store_get_state(struct raft_store *s)
 {
     sqlite3_stmt *stmt = s->statements[SQL_GET_STATE];
     bool found;
-    enum store_status st =
+    enum raft_store_status st =
         store_fetch_row(s, SQL_GET_STATE, "read term and vote", &found);
 
-    if (st != STORE_OK) {
+    if (st != RAFT_STORE_OK) {
         return st;
     }
     if (!found || !sql_row_is_well_typed(stmt, 0)) {
-        return store_fail(s, STORE_CORRUPT,
+        return store_fail(s, RAFT_STORE_CORRUPT,
                           "the row with term and vote is missing");
     }
     s->hard_state.term = sql_column_u64(stmt, 0);
@@ -57,20 +59,21 @@ enum store_status store_get_state(struct store *s)
     s->last_checksum = sql_column_u64(stmt, 4);
     s->abstain_term = sql_column_u64(stmt, 5);
     if (sql_column_u64(stmt, 6) != state_checksum(s)) {
-        return store_fail(s, STORE_CORRUPT,
+        return store_fail(s, RAFT_STORE_CORRUPT,
                           "the row with term and vote is damaged");
     }
     return store_finish_row(s, SQL_GET_STATE);
 }
 
-enum store_status store_put_compacted(struct store *s,
-                                      const struct compacted *c)
+enum raft_store_status store_put_compacted(struct raft_store *s,
+                                           const struct compacted *c)
 {
     const uint64_t numbers[] = {c->index, c->term, c->checksum};
     sqlite3_stmt *stmt = s->statements[SQL_PUT_COMPACTED];
-    enum store_status st = store_bind_numbers(s, SQL_PUT_COMPACTED, numbers, 3);
+    enum raft_store_status st =
+        store_bind_numbers(s, SQL_PUT_COMPACTED, numbers, 3);
 
-    if (st != STORE_OK) {
+    if (st != RAFT_STORE_OK) {
         return st;
     }
     return sql_bind_bytes(stmt, 4, c->configuration, c->configuration_size) &&
@@ -79,19 +82,19 @@ enum store_status store_put_compacted(struct store *s,
                : store_fail_statement(s, "bind a value");
 }
 
-enum store_status store_get_compacted(struct store *s)
+enum raft_store_status store_get_compacted(struct raft_store *s)
 {
     sqlite3_stmt *stmt = s->statements[SQL_GET_COMPACTED];
     struct compacted *c = &s->compacted;
     bool found;
-    enum store_status st = store_fetch_row(s, SQL_GET_COMPACTED,
-                                           "read the start of the log", &found);
+    enum raft_store_status st = store_fetch_row(
+        s, SQL_GET_COMPACTED, "read the start of the log", &found);
 
-    if (st != STORE_OK) {
+    if (st != RAFT_STORE_OK) {
         return st;
     }
     if (!found || !sql_row_is_well_typed(stmt, 1 << 3)) {
-        return store_fail(s, STORE_CORRUPT,
+        return store_fail(s, RAFT_STORE_CORRUPT,
                           "the row with the start of the log is missing");
     }
     c->index = sql_column_u64(stmt, 0);
@@ -104,49 +107,50 @@ enum store_status store_get_compacted(struct store *s)
                c->configuration_size);
     }
     if (sql_column_u64(stmt, 4) != compacted_checksum(s, c)) {
-        return store_fail(s, STORE_CORRUPT,
+        return store_fail(s, RAFT_STORE_CORRUPT,
                           "the row with the start of the log is damaged");
     }
     return store_finish_row(s, SQL_GET_COMPACTED);
 }
 
-enum store_status store_put_meta(struct store *s)
+enum raft_store_status store_put_meta(struct raft_store *s)
 {
     const uint64_t numbers[] = {s->cluster_id, s->member_id, store_origin(s)};
-    enum store_status st = store_bind_numbers(s, SQL_PUT_META, numbers, 3);
+    enum raft_store_status st = store_bind_numbers(s, SQL_PUT_META, numbers, 3);
 
-    return st != STORE_OK ? st
-                          : store_run(s, SQL_PUT_META, "write the member's id");
+    return st != RAFT_STORE_OK
+               ? st
+               : store_run(s, SQL_PUT_META, "write the member's id");
 }
 
-enum store_status store_check_meta(struct store *s)
+enum raft_store_status store_check_meta(struct raft_store *s)
 {
     sqlite3_stmt *stmt = s->statements[SQL_GET_META];
-    const struct store wanted = {.cluster_id = s->cluster_id,
-                                 .member_id = s->member_id};
-    struct store found_in = {0};
+    const struct raft_store wanted = {.cluster_id = s->cluster_id,
+                                      .member_id = s->member_id};
+    struct raft_store found_in = {0};
     bool found;
-    enum store_status st =
+    enum raft_store_status st =
         store_fetch_row(s, SQL_GET_META, "read the member's id", &found);
 
-    if (st != STORE_OK) {
+    if (st != RAFT_STORE_OK) {
         return st;
     }
     if (!found || !sql_row_is_well_typed(stmt, 0)) {
-        return store_fail(s, STORE_CORRUPT,
+        return store_fail(s, RAFT_STORE_CORRUPT,
                           "the row with the member's id is missing");
     }
     found_in.cluster_id = sql_column_u64(stmt, 0);
     found_in.member_id = sql_column_u64(stmt, 1);
     if (sql_column_u64(stmt, 2) != store_origin(&found_in)) {
-        return store_fail(s, STORE_CORRUPT,
+        return store_fail(s, RAFT_STORE_CORRUPT,
                           "the row with the member's id is damaged");
     }
     if (s->ids_from_file) {
         s->cluster_id = found_in.cluster_id;
         s->member_id = found_in.member_id;
     } else if (store_origin(&found_in) != store_origin(&wanted)) {
-        return store_fail(s, STORE_MISMATCH,
+        return store_fail(s, RAFT_STORE_MISMATCH,
                           "it is the log of member %" PRIx64
                           " of cluster %" PRIx64 ", not of member %" PRIx64
                           " of cluster %" PRIx64,
@@ -156,12 +160,12 @@ enum store_status store_check_meta(struct store *s)
     return store_finish_row(s, SQL_GET_META);
 }
 
-static uint64_t identity_checksum(const struct store *s)
+static uint64_t identity_checksum(const struct raft_store *s)
 {
     return store_format_identity(store_origin(s), s->removed);
 }
 
-enum store_status store_put_identity(struct store *s)
+enum raft_store_status store_put_identity(struct raft_store *s)
 {
     char sql[160];
 
@@ -171,10 +175,10 @@ enum store_status store_put_identity(struct store *s)
     return store_execute(s, sql, "write whether the member is removed");
 }
 
-enum store_status store_get_identity(struct store *s)
+enum raft_store_status store_get_identity(struct raft_store *s)
 {
     int64_t removed, checksum;
-    enum store_status st;
+    enum raft_store_status st;
 
     /* With max(), the query returns a row even if the table is empty. */
     if ((st = store_query_number(s, "SELECT max(removed) FROM identity",
@@ -186,20 +190,20 @@ enum store_status store_get_identity(struct store *s)
     s->removed = removed != 0;
     if ((uint64_t)checksum != identity_checksum(s)) {
         return store_fail(
-            s, STORE_CORRUPT,
+            s, RAFT_STORE_CORRUPT,
             "the row of the table identity is missing or damaged");
     }
-    return STORE_OK;
+    return RAFT_STORE_OK;
 }
 
-enum store_status store_get_first_row(struct store *s)
+enum raft_store_status store_get_first_row(struct raft_store *s)
 {
     sqlite3_stmt *stmt = s->statements[SQL_FIRST];
     bool found;
-    enum store_status st =
+    enum raft_store_status st =
         store_fetch_row(s, SQL_FIRST, "read the log", &found);
 
-    if (st != STORE_OK) {
+    if (st != RAFT_STORE_OK) {
         return st;
     }
     s->first_row = found ? sql_column_u64(stmt, 0) : 0; /* NULL reads as 0 */

@@ -53,7 +53,7 @@ static bool verify(uint64_t before, struct raft_entry *own,
  * Verify the entry s->wanted. The entry and the checksum before it may each
  * come from our own log or from the offered entries.
  */
-static bool verify_wanted(struct store_salvage *s,
+static bool verify_wanted(struct raft_store_salvage *s,
                           const struct raft_entry *offered, size_t n)
 {
     size_t place = (size_t)(s->wanted - s->log.first_prev_index - 1);
@@ -72,8 +72,8 @@ static bool verify_wanted(struct store_salvage *s,
     return verify(own[-1].checksum, own, other);
 }
 
-bool store_salvage_offer(struct store_salvage *s,
-                         const struct raft_entry *offered, size_t n)
+bool raft_store_salvage_offer(struct raft_store_salvage *s,
+                              const struct raft_entry *offered, size_t n)
 {
     raft_index was = s->wanted;
 
@@ -88,9 +88,9 @@ bool store_salvage_offer(struct store_salvage *s,
     return s->wanted < was;
 }
 
-void store_salvage_give_up(struct store_salvage *s)
+void raft_store_salvage_give_up(struct raft_store_salvage *s)
 {
-    struct store_content *log = &s->log;
+    struct raft_store_content *log = &s->log;
     uint64_t checksum = log->first_prev_checksum;
     size_t n = 0;
 
@@ -111,16 +111,16 @@ void store_salvage_give_up(struct store_salvage *s)
  * Returns true if a read succeeded. After damage the store is made usable for
  * the next read; any other failure stays in file->failed.
  */
-static bool is_intact(struct store *file, enum store_status st)
+static bool is_intact(struct raft_store *file, enum raft_store_status st)
 {
-    if (st == STORE_CORRUPT) {
-        file->failed = STORE_OK;
+    if (st == RAFT_STORE_CORRUPT) {
+        file->failed = RAFT_STORE_OK;
         for (int i = 0; i < N_STATEMENTS; i++) {
             /* Ignore the result, which only repeats the error. */
             (void)sqlite3_reset(file->statements[i]);
         }
     }
-    return st == STORE_OK;
+    return st == RAFT_STORE_OK;
 }
 
 /*
@@ -128,7 +128,7 @@ static bool is_intact(struct store *file, enum store_status st)
  * is assumed to start with entry 1. The checksum of that entry will show
  * whether it does.
  */
-static bool read_start(struct store *file, struct store_content *log)
+static bool read_start(struct raft_store *file, struct raft_store_content *log)
 {
     const struct compacted *c = &file->compacted;
 
@@ -145,7 +145,7 @@ static bool read_start(struct store *file, struct store_content *log)
 }
 
 /* Each entry is looked up on its own, since a scan ends at a damaged page. */
-static struct raft_entry read_entry(struct store *file, raft_index index)
+static struct raft_entry read_entry(struct raft_store *file, raft_index index)
 {
     const struct raft_entry missing = {.index = index};
     struct store_place place;
@@ -170,13 +170,14 @@ static struct raft_entry read_entry(struct store *file, raft_index index)
  * Read to the end of the log or, if that is unknown, to the first missing
  * entry.
  */
-static void read_entries(struct store *file, struct store_salvage *s)
+static void read_entries(struct raft_store *file, struct raft_store_salvage *s)
 {
-    struct store_content *log = &s->log;
+    struct raft_store_content *log = &s->log;
     size_t n_room = 0;
 
     for (raft_index i = log->first_prev_index + 1;
-         file->failed == STORE_OK && (!s->has_end || i <= file->last_index);
+         file->failed == RAFT_STORE_OK &&
+         (!s->has_end || i <= file->last_index);
          i++) {
         struct raft_entry e = read_entry(file, i);
 
@@ -192,10 +193,10 @@ static void read_entries(struct store *file, struct store_salvage *s)
     }
 }
 
-static void read_log(struct store *file, bool is_current,
-                     struct store_salvage *s)
+static void read_log(struct raft_store *file, bool is_current,
+                     struct raft_store_salvage *s)
 {
-    struct store_content *log = &s->log;
+    struct raft_store_content *log = &s->log;
     bool has_start = read_start(file, log);
 
     if (is_intact(file, store_get_state(file))) {
@@ -206,32 +207,32 @@ static void read_log(struct store *file, bool is_current,
     }
     read_entries(file, s);
     if (!s->has_end) {
-        store_salvage_give_up(s);
+        raft_store_salvage_give_up(s);
     } else if (log->n_entries > 0) {
         log->entries[log->n_entries - 1].checksum = file->last_checksum;
         s->wanted = log->first_prev_index + log->n_entries;
-        (void)store_salvage_offer(s, NULL, 0);
+        (void)raft_store_salvage_offer(s, NULL, 0);
     }
 }
 
-bool store_salvage_read(const struct store_options *options, bool is_current,
-                        struct store_salvage *out, char *error,
-                        size_t error_size)
+bool raft_store_salvage_read(const struct raft_store_options *options,
+                             bool is_current, struct raft_store_salvage *out,
+                             char *error, size_t error_size)
 {
-    struct store *file;
-    enum store_status st = store_open_unchecked(options, &file);
+    struct raft_store *file;
+    enum raft_store_status st = store_open_unchecked(options, &file);
     bool ok;
 
-    *out = (struct store_salvage){0};
+    *out = (struct raft_store_salvage){0};
     if (is_intact(file, st) &&
         is_intact(file, store_prepare_statements(file))) {
         read_log(file, is_current, out);
     }
-    ok = file->failed == STORE_OK;
+    ok = file->failed == RAFT_STORE_OK;
     if (!ok) {
-        (void)snprintf(error, error_size, "%s", store_error(file));
-        store_content_release(&out->log);
+        (void)snprintf(error, error_size, "%s", raft_store_error(file));
+        raft_store_content_release(&out->log);
     }
-    store_close(file);
+    raft_store_close(file);
     return ok;
 }

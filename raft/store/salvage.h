@@ -1,10 +1,10 @@
 /*
  * salvage.h - what is left of a damaged raft.db, in memory.
  *
- *     store_salvage_read()      reads and verifies as much as it can
- *     store_salvage_offer()     takes missing entries from another member
- *     store_salvage_give_up()   keeps only the intact start of the log
- *     store_fill()              writes salvage.log to a new file (store.h)
+ *     raft_store_salvage_read()      reads and verifies as much as it can
+ *     raft_store_salvage_offer()     takes missing entries from another member
+ *     raft_store_salvage_give_up()   keeps only the intact start of the log
+ *     raft_store_fill()              writes salvage.log to a new file (store.h)
  *
  * The row with term and vote has the checksum of the last entry. An entry is
  * verified if it and a candidate for the previous checksum together give its
@@ -23,12 +23,12 @@
 
 #include "raft/store/store.h"
 
-struct store_salvage {
+struct raft_store_salvage {
     /*
      * The log as far as it was read. An entry that is not verified may be
      * wrong; a missing entry has type 0.
      */
-    struct store_content log;
+    struct raft_store_content log;
     /*
      * If true, log ends where the old log ended, and has its term and vote. If
      * false, log is only an intact prefix, and hard_state may be outdated or
@@ -47,22 +47,22 @@ struct store_salvage {
  * for a reason other than damage; error, of error_size bytes, then gets the
  * reason.
  */
-bool store_salvage_read(const struct store_options *options, bool is_current,
-                        struct store_salvage *out, char *error,
-                        size_t error_size);
+bool raft_store_salvage_read(const struct raft_store_options *options,
+                             bool is_current, struct raft_store_salvage *out,
+                             char *error, size_t error_size);
 
 /*
  * Verify further with n consecutive entries of another log, and the checksums
  * that it has for them. They may be wrong or missing; those that fit are
  * copied. Returns true if s->wanted has fallen.
  */
-bool store_salvage_offer(struct store_salvage *s,
-                         const struct raft_entry *offered, size_t n);
+bool raft_store_salvage_offer(struct raft_store_salvage *s,
+                              const struct raft_entry *offered, size_t n);
 
 /*
  * Drop the first entry that does not fit the one before it, and all after it.
  * Afterwards has_end is false, and wanted is 0.
  */
-void store_salvage_give_up(struct store_salvage *s);
+void raft_store_salvage_give_up(struct raft_store_salvage *s);
 
 #endif

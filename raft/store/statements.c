@@ -9,26 +9,28 @@ static const char *const STATEMENT_SQL[] = {
 #undef X
 };
 
-enum store_status store_bind_numbers(struct store *s, enum statement which,
-                                     const uint64_t *numbers, int n)
+enum raft_store_status store_bind_numbers(struct raft_store *s,
+                                          enum statement which,
+                                          const uint64_t *numbers, int n)
 {
     for (int i = 0; i < n; i++) {
         if (!sql_bind_u64(s->statements[which], i + 1, numbers[i])) {
             return store_fail_statement(s, "bind a value");
         }
     }
-    return STORE_OK;
+    return RAFT_STORE_OK;
 }
 
-enum store_status store_run(struct store *s, enum statement which,
-                            const char *what)
+enum raft_store_status store_run(struct raft_store *s, enum statement which,
+                                 const char *what)
 {
-    return sql_run(s->statements[which]) ? STORE_OK
+    return sql_run(s->statements[which]) ? RAFT_STORE_OK
                                          : store_fail_statement(s, what);
 }
 
-enum store_status store_fetch_row(struct store *s, enum statement which,
-                                  const char *what, bool *found)
+enum raft_store_status store_fetch_row(struct raft_store *s,
+                                       enum statement which, const char *what,
+                                       bool *found)
 {
     int rc = sqlite3_step(s->statements[which]);
 
@@ -38,30 +40,32 @@ enum store_status store_fetch_row(struct store *s, enum statement which,
         (void)sqlite3_reset(s->statements[which]);
         return store_fail_sqlite(s, rc, what);
     }
-    return STORE_OK;
+    return RAFT_STORE_OK;
 }
 
-enum store_status store_finish_row(struct store *s, enum statement which)
+enum raft_store_status store_finish_row(struct raft_store *s,
+                                        enum statement which)
 {
     int rc = sqlite3_reset(s->statements[which]);
 
-    return rc == SQLITE_OK ? STORE_OK : store_fail_sqlite(s, rc, "read");
+    return rc == SQLITE_OK ? RAFT_STORE_OK : store_fail_sqlite(s, rc, "read");
 }
 
-enum store_status store_execute(struct store *s, const char *sql,
-                                const char *what)
+enum raft_store_status store_execute(struct raft_store *s, const char *sql,
+                                     const char *what)
 {
-    return sql_execute(s->db, sql) ? STORE_OK : store_fail_statement(s, what);
+    return sql_execute(s->db, sql) ? RAFT_STORE_OK
+                                   : store_fail_statement(s, what);
 }
 
-enum store_status store_query_number(struct store *s, const char *sql,
-                                     int64_t *out)
+enum raft_store_status store_query_number(struct raft_store *s, const char *sql,
+                                          int64_t *out)
 {
-    return sql_get_int(s->db, sql, out) ? STORE_OK
+    return sql_get_int(s->db, sql, out) ? RAFT_STORE_OK
                                         : store_fail_statement(s, "read");
 }
 
-enum store_status store_prepare_statements(struct store *s)
+enum raft_store_status store_prepare_statements(struct raft_store *s)
 {
     for (int i = 0; i < N_STATEMENTS; i++) {
         int rc = sqlite3_prepare_v3(s->db, STATEMENT_SQL[i], -1,
@@ -72,5 +76,5 @@ enum store_status store_prepare_statements(struct store *s)
             return store_fail_sqlite(s, rc, "read the schema");
         }
     }
-    return STORE_OK;
+    return RAFT_STORE_OK;
 }

@@ -29,17 +29,17 @@
 #include "raft/store/format.h"
 #include "raft/store/internal.h"
 
-const char *store_status_text(enum store_status st)
+const char *raft_store_status_text(enum raft_store_status st)
 {
     static const char *const text[] = {
-        [STORE_OK] = "ok",
-        [STORE_IO] = "I/O error",
-        [STORE_FULL] = "no space left",
-        [STORE_CORRUPT] = "damaged",
-        [STORE_LOCKED] = "in use by another process",
-        [STORE_MISMATCH] = "belongs to another member or cluster",
-        [STORE_VERSION] = "unknown version",
-        [STORE_MISSING] = "missing",
+        [RAFT_STORE_OK] = "ok",
+        [RAFT_STORE_IO] = "I/O error",
+        [RAFT_STORE_FULL] = "no space left",
+        [RAFT_STORE_CORRUPT] = "damaged",
+        [RAFT_STORE_LOCKED] = "in use by another process",
+        [RAFT_STORE_MISMATCH] = "belongs to another member or cluster",
+        [RAFT_STORE_VERSION] = "unknown version",
+        [RAFT_STORE_MISSING] = "missing",
     };
 
     if ((size_t)st >= sizeof text / sizeof text[0]) {
@@ -54,77 +54,79 @@ const char *store_status_text(enum store_status st)
  * What the operator should do. There is no advice for damage, because only the
  * caller knows whether it can be repaired.
  */
-static const char *advice(enum store_status st)
+static const char *advice(enum raft_store_status st)
 {
     switch (st) {
-    case STORE_IO:
+    case RAFT_STORE_IO:
         return "check the disk, then start again";
-    case STORE_FULL:
+    case RAFT_STORE_FULL:
         return "free some space, then start again";
-    case STORE_LOCKED:
+    case RAFT_STORE_LOCKED:
         return "is another pawld running on this data directory?";
-    case STORE_MISMATCH:
+    case RAFT_STORE_MISMATCH:
         return "check the data directory and the ids of the member and the "
                "cluster";
-    case STORE_VERSION:
+    case RAFT_STORE_VERSION:
         return "check the path, or use the version of pawl that wrote the "
                "file; to change to this version, save a backup with that one, "
                "and restore it with --restore-from into another --data-dir";
-    case STORE_MISSING:
+    case RAFT_STORE_MISSING:
         return "check the data directory";
-    case STORE_CORRUPT:
-    case STORE_OK:
+    case RAFT_STORE_CORRUPT:
+    case RAFT_STORE_OK:
         break;
     }
     return "";
 }
 
-enum store_status store_fail(struct store *s, enum store_status st,
-                             const char *format, ...)
+enum raft_store_status store_fail(struct raft_store *s,
+                                  enum raft_store_status st, const char *format,
+                                  ...)
 {
     char what[STORE_ERROR_SIZE / 2];
     va_list args;
 
-    ASSERT(st != STORE_OK);
-    if (s->failed != STORE_OK) {
+    ASSERT(st != RAFT_STORE_OK);
+    if (s->failed != RAFT_STORE_OK) {
         return s->failed;
     }
     va_start(args, format);
     (void)vsnprintf(what, sizeof what, format, args); /* may be truncated */
     va_end(args);
     (void)snprintf(s->error, sizeof s->error, "%s: %s (%s)%s%s", s->path, what,
-                   store_status_text(st), advice(st)[0] != '\0' ? "; " : "",
-                   advice(st));
-    if (st != STORE_FULL) {
+                   raft_store_status_text(st),
+                   advice(st)[0] != '\0' ? "; " : "", advice(st));
+    if (st != RAFT_STORE_FULL) {
         s->failed = st;
     }
     return st;
 }
 
 /*
- * Only a failed write gives STORE_FULL. If a sync fails for lack of space, the
- * content of the disk is unknown (F1).
+ * Only a failed write gives RAFT_STORE_FULL. If a sync fails for lack of space,
+ * the content of the disk is unknown (F1).
  */
-static enum store_status status_of_sqlite(int rc)
+static enum raft_store_status status_of_sqlite(int rc)
 {
     switch (rc & 0xff) {
     case SQLITE_FULL:
-        return STORE_FULL;
+        return RAFT_STORE_FULL;
     case SQLITE_CORRUPT:
     case SQLITE_NOTADB:
     case SQLITE_ERROR:      /* the SQL is valid, so the schema is damaged */
     case SQLITE_CONSTRAINT: /* an unexpected row, or a missing one */
     case SQLITE_MISMATCH:
-        return STORE_CORRUPT;
+        return RAFT_STORE_CORRUPT;
     case SQLITE_BUSY:
     case SQLITE_LOCKED:
-        return STORE_LOCKED;
+        return RAFT_STORE_LOCKED;
     default:
-        return STORE_IO;
+        return RAFT_STORE_IO;
     }
 }
 
-enum store_status store_fail_sqlite(struct store *s, int rc, const char *what)
+enum raft_store_status store_fail_sqlite(struct raft_store *s, int rc,
+                                         const char *what)
 {
     int system_errno = s->db == NULL ? 0 : sqlite3_system_errno(s->db);
     const char *text = sqlite3_errstr(rc);
@@ -138,52 +140,53 @@ enum store_status store_fail_sqlite(struct store *s, int rc, const char *what)
                       what, text, rc);
 }
 
-enum store_status store_fail_statement(struct store *s, const char *what)
+enum raft_store_status store_fail_statement(struct raft_store *s,
+                                            const char *what)
 {
     return store_fail_sqlite(s, sqlite3_extended_errcode(s->db), what);
 }
 
-const char *store_error(const struct store *s)
+const char *raft_store_error(const struct raft_store *s)
 {
     return s->error;
 }
 
 /* ---- identity ------------------------------------------------------------ */
 
-uint64_t store_origin(const struct store *s)
+uint64_t store_origin(const struct raft_store *s)
 {
     return store_format_origin(s->cluster_id, s->member_id);
 }
 
-uint64_t store_cluster_id(const struct store *s)
+uint64_t raft_store_cluster_id(const struct raft_store *s)
 {
     return s->cluster_id;
 }
 
-uint64_t store_member_id(const struct store *s)
+uint64_t raft_store_member_id(const struct raft_store *s)
 {
     return s->member_id;
 }
 
-bool store_is_removed(const struct store *s)
+bool raft_store_is_removed(const struct raft_store *s)
 {
     return s->removed;
 }
 
-enum store_status store_set_removed(struct store *s)
+enum raft_store_status raft_store_set_removed(struct raft_store *s)
 {
-    enum store_status st;
+    enum raft_store_status st;
 
-    if (s->failed != STORE_OK) {
+    if (s->failed != RAFT_STORE_OK) {
         return s->failed;
     }
     s->removed = true;
     st = store_put_identity(s);
-    s->removed = st == STORE_OK;
+    s->removed = st == RAFT_STORE_OK;
     return st;
 }
 
-bool store_is_new(const struct store *s)
+bool raft_store_is_new(const struct raft_store *s)
 {
     return s->last_index == 0 && s->compacted.index == 0 &&
            s->hard_state.term == 0 && s->hard_state.voted_for == 0 &&
@@ -206,7 +209,8 @@ static uint64_t file_bytes(sqlite3 *db, int which)
     return (uint64_t)size;
 }
 
-void store_get_figures(const struct store *s, struct store_figures *f)
+void raft_store_get_figures(const struct raft_store *s,
+                            struct raft_store_figures *f)
 {
     *f = s->figures;
     f->database_bytes = file_bytes(s->db, SQLITE_FCNTL_FILE_POINTER);

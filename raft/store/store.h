@@ -1,59 +1,61 @@
 /*
  * store.h - the Raft log, term and vote on disk: raft.db, an SQLite file.
  *
- *     store_open(), store_load()       at start
- *     store_write()                    a batch of raft_ready(), synced
- *     store_compact(), store_checkpoint(), store_scrub()   when idle
- *     store_close()
+ *     raft_store_open(), raft_store_load()       at start
+ *     raft_store_write()                    a batch of raft_ready(), synced
+ *     raft_store_compact(), raft_store_checkpoint(), raft_store_scrub()   when
+ * idle raft_store_close()
  *
  * The core does not use the store. There is one connection (SQLite before
  * 3.51.3 can corrupt a WAL that two connections checkpoint), with WAL mode,
  * synchronous=FULL and locking_mode=EXCLUSIVE. The checksum of each entry
- * includes the checksum of the entry before it, so store_load() detects
+ * includes the checksum of the entry before it, so raft_store_load() detects
  * changed, exchanged and missing rows.
  *
- * A struct store belongs to one thread at a time: the main thread opens and
- * loads it, then the log thread uses it.
+ * A struct raft_store belongs to one thread at a time: the main thread opens
+ * and loads it, then the log thread uses it.
  *
- * Errors: STORE_FULL from store_write() or a later function means that the file
- * system had no space, before anything was synced. The store is unchanged, and
- * the call may be repeated when there is space. After any other error the
- * content of the disk is unknown, and every call returns the same error. Log
- * store_error() and end the process; recovery follows at the next start.
+ * Errors: RAFT_STORE_FULL from raft_store_write() or a later function means
+ * that the file system had no space, before anything was synced. The store is
+ * unchanged, and the call may be repeated when there is space. After any other
+ * error the content of the disk is unknown, and every call returns the same
+ * error. Log raft_store_error() and end the process; recovery follows at the
+ * next start.
  */
 #ifndef RAFT_STORE_H
 #define RAFT_STORE_H
 
 #include "raft/raft.h"
 
-struct store;
+struct raft_store;
 
-enum store_status {
-    STORE_OK = 0,
-    STORE_IO,       /* a read, write or sync failed */
-    STORE_FULL,     /* no space left; nothing was changed */
-    STORE_CORRUPT,  /* damaged, by SQLite's checks or by the checksums */
-    STORE_LOCKED,   /* another process has it open */
-    STORE_MISMATCH, /* belongs to another member or cluster */
-    STORE_VERSION,  /* written by a newer pawl, or another kind of file */
-    STORE_MISSING,  /* no such file, and options.create is not set */
+enum raft_store_status {
+    RAFT_STORE_OK = 0,
+    RAFT_STORE_IO,       /* a read, write or sync failed */
+    RAFT_STORE_FULL,     /* no space left; nothing was changed */
+    RAFT_STORE_CORRUPT,  /* damaged, by SQLite's checks or by the checksums */
+    RAFT_STORE_LOCKED,   /* another process has it open */
+    RAFT_STORE_MISMATCH, /* belongs to another member or cluster */
+    RAFT_STORE_VERSION,  /* written by a newer pawl, or another kind of file */
+    RAFT_STORE_MISSING,  /* no such file, and options.create is not set */
 };
 
 /* A short text for logs; a constant. */
-const char *store_status_text(enum store_status st);
+const char *raft_store_status_text(enum raft_store_status st);
 
-struct store_batch;
+struct raft_store_batch;
 
-/* Hooks for the simulator, called before and after each store_write(). */
-struct store_observer {
+/* Hooks for the simulator, called before and after each raft_store_write(). */
+struct raft_store_observer {
     void *context;
-    void (*writing)(void *context, const struct store_batch *batches, size_t n);
-    void (*wrote)(void *context, enum store_status st);
+    void (*writing)(void *context, const struct raft_store_batch *batches,
+                    size_t n);
+    void (*wrote)(void *context, enum raft_store_status st);
 };
 
-#define STORE_PAGE_SIZE 4096
+#define RAFT_STORE_PAGE_SIZE 4096
 
-struct store_options {
+struct raft_store_options {
     const char *path; /* copied */
     const char *vfs;  /* name of an SQLite VFS; NULL: the default */
     /*
@@ -62,7 +64,7 @@ struct store_options {
      */
     uint64_t cluster_id;
     uint64_t member_id;
-    /* Accept any ids of an existing file; see store_member_id(). */
+    /* Accept any ids of an existing file; see raft_store_member_id(). */
     bool ids_from_file;
     bool create; /* create a missing file */
     /*
@@ -70,7 +72,7 @@ struct store_options {
      * of 4 KiB; 0: the default.
      */
     unsigned wal_pages;
-    const struct store_observer *observer; /* borrowed; NULL: none */
+    const struct raft_store_observer *observer; /* borrowed; NULL: none */
 };
 
 /*
@@ -78,25 +80,26 @@ struct store_options {
  * NULL, and error, of error_size bytes, gets one line for the operator: what
  * failed, which file, what to do.
  */
-enum store_status store_open(const struct store_options *options,
-                             struct store **out, char *error,
-                             size_t error_size);
+enum raft_store_status raft_store_open(const struct raft_store_options *options,
+                                       struct raft_store **out, char *error,
+                                       size_t error_size);
 
 /* NULL is fine. */
-void store_close(struct store *s);
+void raft_store_close(struct raft_store *s);
 
-uint64_t store_cluster_id(const struct store *s);
-uint64_t store_member_id(const struct store *s);
+uint64_t raft_store_cluster_id(const struct raft_store *s);
+uint64_t raft_store_member_id(const struct raft_store *s);
 
 /* Returns true if the cluster has removed this member. This is final. */
-bool store_is_removed(const struct store *s);
-enum store_status store_set_removed(struct store *s); /* synced */
+bool raft_store_is_removed(const struct raft_store *s);
+enum raft_store_status
+raft_store_set_removed(struct raft_store *s); /* synced */
 
 /* Returns true if the store has no entry and no hard state. */
-bool store_is_new(const struct store *s);
+bool raft_store_is_new(const struct raft_store *s);
 
-/* What store_load() read. */
-struct store_content {
+/* What raft_store_load() read. */
+struct raft_store_content {
     struct raft_hard_state hard_state;
     raft_term abstain_term;      /* see struct raft_start */
     raft_index first_prev_index; /* the last compacted entry; 0: none */
@@ -109,18 +112,21 @@ struct store_content {
 };
 
 /*
- * Read the whole log and check it. After STORE_CORRUPT, store_error() has the
- * index of the damaged entry. On success the caller owns *out:
- * store_content_release().
+ * Read the whole log and check it. After RAFT_STORE_CORRUPT, raft_store_error()
+ * has the index of the damaged entry. On success the caller owns *out:
+ * raft_store_content_release().
  */
-enum store_status store_load(struct store *s, struct store_content *out);
-void store_content_release(struct store_content *c);
+enum raft_store_status raft_store_load(struct raft_store *s,
+                                       struct raft_store_content *out);
+void raft_store_content_release(struct raft_store_content *c);
 
-/* Write a whole log to a new store, as one store_write(). c is borrowed. */
-enum store_status store_fill(struct store *s, const struct store_content *c);
+/* Write a whole log to a new store, as one raft_store_write(). c is borrowed.
+ */
+enum raft_store_status raft_store_fill(struct raft_store *s,
+                                       const struct raft_store_content *c);
 
 /* A batch of disk work; see struct raft_ready. All pointers are borrowed. */
-struct store_batch {
+struct raft_store_batch {
     raft_index truncate_from; /* delete entries with index >= this; 0: none */
     const struct raft_entry *entries;
     size_t n_entries;
@@ -131,11 +137,12 @@ struct store_batch {
 };
 
 /*
- * Write n batches, in order, in one transaction, and sync. After STORE_OK they
- * survive a power failure. Entries must continue the log without a gap.
+ * Write n batches, in order, in one transaction, and sync. After RAFT_STORE_OK
+ * they survive a power failure. Entries must continue the log without a gap.
  */
-enum store_status store_write(struct store *s,
-                              const struct store_batch *batches, size_t n);
+enum raft_store_status raft_store_write(struct raft_store *s,
+                                        const struct raft_store_batch *batches,
+                                        size_t n);
 
 /*
  * Write and sync an empty transaction, unless the last one was empty. If the
@@ -143,53 +150,55 @@ enum store_status store_write(struct store *s,
  * write only if another transaction follows it. Call it from time to time when
  * idle.
  */
-enum store_status store_write_marker(struct store *s);
+enum raft_store_status raft_store_write_marker(struct raft_store *s);
 
 /*
  * One step of compaction deletes at most 1.5 MiB, because it reads its pages
  * twice, and SQLite's cache has 2 MB.
  */
-#define STORE_COMPACT_BYTES (3 << 19)
+#define RAFT_STORE_COMPACT_BYTES (3 << 19)
 
 /*
  * Log compaction: delete entries up to and including index. configuration is
  * the one as of index; it is borrowed. Each call deletes about n_max entries
- * or STORE_COMPACT_BYTES or half a WAL, whichever is least: the oldest first,
- * in whole rows.
- * *left gets the number of entries that remain to be deleted.
+ * or RAFT_STORE_COMPACT_BYTES or half a WAL, whichever is least: the oldest
+ * first, in whole rows. *left gets the number of entries that remain to be
+ * deleted.
  */
-enum store_status store_compact(struct store *s, raft_index index,
-                                const struct raft_configuration *configuration,
-                                size_t n_max, size_t *left);
+enum raft_store_status
+raft_store_compact(struct raft_store *s, raft_index index,
+                   const struct raft_configuration *configuration, size_t n_max,
+                   size_t *left);
 
 /*
  * Compaction frees pages, which later entries use again. This returns some of
  * them to the file system, in one transaction. *more is set if another call can
  * return more.
  */
-enum store_status store_shrink(struct store *s, bool *more);
+enum raft_store_status raft_store_shrink(struct raft_store *s, bool *more);
 
 /*
  * Copy pages from the WAL to the database file, if there are many (with force:
  * always). Call it when idle.
  */
-enum store_status store_checkpoint(struct store *s, bool force);
+enum raft_store_status raft_store_checkpoint(struct raft_store *s, bool force);
 
 /*
  * Read the next n_max entries from disk, at most 1 MiB, and check them. After
- * the last entry it continues with the first. Returns STORE_CORRUPT if an entry
- * is damaged.
+ * the last entry it continues with the first. Returns RAFT_STORE_CORRUPT if an
+ * entry is damaged.
  */
-enum store_status store_scrub(struct store *s, size_t n_max);
+enum raft_store_status raft_store_scrub(struct raft_store *s, size_t n_max);
 
 /* One line about the last failure. Valid until the next call. */
-const char *store_error(const struct store *s);
+const char *raft_store_error(const struct raft_store *s);
 
 /* Figures for status and metrics. */
-struct store_figures {
+struct raft_store_figures {
     uint64_t database_bytes, wal_bytes;
     uint64_t transactions, entries_written, checkpoints;
 };
-void store_get_figures(const struct store *s, struct store_figures *f);
+void raft_store_get_figures(const struct raft_store *s,
+                            struct raft_store_figures *f);
 
 #endif

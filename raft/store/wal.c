@@ -11,13 +11,13 @@
 #define WAL_HEADER_SIZE 32
 #define WAL_HEADER_SALTS 16
 #define WAL_FRAME_HEADER_SIZE 24
-#define WAL_FRAME_SIZE (WAL_FRAME_HEADER_SIZE + STORE_PAGE_SIZE)
+#define WAL_FRAME_SIZE (WAL_FRAME_HEADER_SIZE + RAFT_STORE_PAGE_SIZE)
 /* Disks write at least this many bytes atomically. */
 #define SECTOR_SIZE 512
 
 static int count_frames(void *context, sqlite3 *db, const char *name, int n)
 {
-    struct store *s = context;
+    struct raft_store *s = context;
 
     (void)db;
     (void)name;
@@ -25,14 +25,14 @@ static int count_frames(void *context, sqlite3 *db, const char *name, int n)
     return SQLITE_OK;
 }
 
-void store_watch_wal(struct store *s)
+void store_watch_wal(struct raft_store *s)
 {
     /* The result is the previous hook's context, which is not needed. */
     (void)sqlite3_wal_hook(s->db, count_frames, s);
 }
 
-static enum store_status wal_file(struct store *s, sqlite3_file **file,
-                                  sqlite3_int64 *size)
+static enum raft_store_status wal_file(struct raft_store *s,
+                                       sqlite3_file **file, sqlite3_int64 *size)
 {
     int rc =
         sqlite3_file_control(s->db, "main", SQLITE_FCNTL_JOURNAL_POINTER, file);
@@ -43,27 +43,28 @@ static enum store_status wal_file(struct store *s, sqlite3_file **file,
                  ? SQLITE_CANTOPEN
                  : (*file)->pMethods->xFileSize(*file, size);
     }
-    return rc == SQLITE_OK ? STORE_OK
+    return rc == SQLITE_OK ? RAFT_STORE_OK
                            : store_fail_sqlite(s, rc, "open the WAL");
 }
 
-static enum store_status note_moved(struct store *s)
+static enum raft_store_status note_moved(struct raft_store *s)
 {
     sqlite3_file *file;
     sqlite3_int64 size;
-    enum store_status st = wal_file(s, &file, &size);
+    enum raft_store_status st = wal_file(s, &file, &size);
     int rc;
 
-    if (st != STORE_OK || size < WAL_HEADER_SIZE) {
+    if (st != RAFT_STORE_OK || size < WAL_HEADER_SIZE) {
         return st;
     }
     rc = file->pMethods->xRead(file, s->moved_salts, sizeof s->moved_salts,
                                WAL_HEADER_SALTS);
-    return rc == SQLITE_OK ? STORE_OK
+    return rc == SQLITE_OK ? RAFT_STORE_OK
                            : store_fail_sqlite(s, rc, "read the WAL");
 }
 
-enum store_status store_move_wal(struct store *s, int mode, int *n_frames)
+enum raft_store_status store_move_wal(struct raft_store *s, int mode,
+                                      int *n_frames)
 {
     int n_moved = 0;
     int rc = sqlite3_wal_checkpoint_v2(s->db, "main", mode, n_frames, &n_moved);
@@ -73,7 +74,7 @@ enum store_status store_move_wal(struct store *s, int mode, int *n_frames)
     }
     /* Unexpected: with one connection, nothing can block a checkpoint. */
     if (*n_frames != n_moved) {
-        return store_fail(s, STORE_IO,
+        return store_fail(s, RAFT_STORE_IO,
                           "the checkpoint copied only %d of %d pages", n_moved,
                           *n_frames);
     }
@@ -194,7 +195,7 @@ static int scan_wal_tail(sqlite3_file *file, sqlite3_int64 size,
 /* The WAL's header is all zero. Set *unused if the rest of the file is too. */
 static int scan_unused_wal(sqlite3_file *file, sqlite3_int64 size, bool *unused)
 {
-    uint8_t bytes[16 * STORE_PAGE_SIZE];
+    uint8_t bytes[16 * RAFT_STORE_PAGE_SIZE];
     int rc = SQLITE_OK;
 
     *unused = true;
@@ -219,33 +220,35 @@ static int scan_unused_wal(sqlite3_file *file, sqlite3_int64 size, bool *unused)
  * the invalid frame, that frame was synced and then damaged.
  *
  * Damage in the very last transaction looks like an incomplete write. So an
- * empty transaction is written after it: store_write_marker(). SQLite syncs a
- * new header before the frames after it, so frames without their header are
- * damage too.
+ * empty transaction is written after it: raft_store_write_marker(). SQLite
+ * syncs a new header before the frames after it, so frames without their header
+ * are damage too.
  */
-static enum store_status check_wal(struct store *s, int n_valid, bool *torn)
+static enum raft_store_status check_wal(struct raft_store *s, int n_valid,
+                                        bool *torn)
 {
     uint8_t header[WAL_HEADER_SIZE + WAL_FRAME_HEADER_SIZE] = {0};
     struct wal_tail tail = {0};
     sqlite3_file *file;
     sqlite3_int64 size;
-    enum store_status st = wal_file(s, &file, &size);
+    enum raft_store_status st = wal_file(s, &file, &size);
     bool unused = false;
     int rc;
 
     *torn = false;
-    if (st != STORE_OK || size < (sqlite3_int64)sizeof header) {
+    if (st != RAFT_STORE_OK || size < (sqlite3_int64)sizeof header) {
         return st;
     }
     rc = file->pMethods->xRead(file, header, sizeof header, 0);
     if (rc == SQLITE_OK && is_all_zero(header, sizeof header)) {
         rc = scan_unused_wal(file, size, &unused);
         if (rc == SQLITE_OK && unused) {
-            return STORE_OK; /* preallocated, and not used yet */
+            return RAFT_STORE_OK; /* preallocated, and not used yet */
         }
     }
     if (rc == SQLITE_OK && !wal_header_is_valid(header)) {
-        return store_fail(s, STORE_CORRUPT, "the header of its WAL is damaged");
+        return store_fail(s, RAFT_STORE_CORRUPT,
+                          "the header of its WAL is damaged");
     }
     if (rc == SQLITE_OK) {
         rc = scan_wal_tail(file, size, header, n_valid, &tail);
@@ -254,21 +257,21 @@ static enum store_status check_wal(struct store *s, int n_valid, bool *torn)
         return store_fail_sqlite(s, rc, "read the WAL");
     }
     if (tail.has_newer) {
-        return store_fail(s, STORE_CORRUPT,
+        return store_fail(s, RAFT_STORE_CORRUPT,
                           "the header of its WAL is older than its frames");
     }
     if (tail.is_several || tail.n_commits > 1 ||
         (tail.n_commits == 1 && !tail.ends_in_commit)) {
         return store_fail(
-            s, STORE_CORRUPT,
+            s, RAFT_STORE_CORRUPT,
             "frame %d of its WAL is damaged, and synced commits follow it",
             n_valid + 1);
     }
     *torn = tail.n_frames > 0;
-    return STORE_OK;
+    return RAFT_STORE_OK;
 }
 
-enum store_status store_clear_wal_tail(struct store *s)
+enum raft_store_status store_clear_wal_tail(struct raft_store *s)
 {
     static const uint8_t zeros[WAL_FRAME_HEADER_SIZE];
     uint8_t header[WAL_HEADER_SIZE], frame[WAL_FRAME_HEADER_SIZE];
@@ -276,10 +279,10 @@ enum store_status store_clear_wal_tail(struct store *s)
         WAL_HEADER_SIZE + (sqlite3_int64)s->wal_frames * WAL_FRAME_SIZE;
     sqlite3_file *file;
     sqlite3_int64 size;
-    enum store_status st = wal_file(s, &file, &size);
+    enum raft_store_status st = wal_file(s, &file, &size);
     int rc = SQLITE_OK;
 
-    if (st != STORE_OK || size < WAL_HEADER_SIZE) {
+    if (st != RAFT_STORE_OK || size < WAL_HEADER_SIZE) {
         return st;
     }
     rc = file->pMethods->xRead(file, header, sizeof header, 0);
@@ -287,7 +290,7 @@ enum store_status store_clear_wal_tail(struct store *s)
         memcmp(header + WAL_HEADER_SALTS, s->moved_salts,
                sizeof s->moved_salts) == 0) {
         s->tail_is_left = false;
-        return STORE_OK;
+        return RAFT_STORE_OK;
     }
     for (; rc == SQLITE_OK && at + WAL_FRAME_HEADER_SIZE <= size;
          at += WAL_FRAME_SIZE) {
@@ -299,7 +302,7 @@ enum store_status store_clear_wal_tail(struct store *s)
     }
     s->tail_is_left = rc != SQLITE_OK;
     return rc == SQLITE_OK
-               ? STORE_OK
+               ? RAFT_STORE_OK
                : store_fail_sqlite(s, rc, "clear the end of the WAL");
 }
 
@@ -308,11 +311,11 @@ enum store_status store_clear_wal_tail(struct store *s)
  * transaction are removed, so that they cannot be mistaken for part of a later
  * one.
  */
-enum store_status store_settle_wal(struct store *s)
+enum raft_store_status store_settle_wal(struct raft_store *s)
 {
     int n_valid = 0;
     bool torn = false;
-    enum store_status st;
+    enum raft_store_status st;
     int rc = store_file_write_wal_again(s->db);
 
     if (rc != SQLITE_OK) {
@@ -323,22 +326,22 @@ enum store_status store_settle_wal(struct store *s)
         return st;
     }
     return torn ? store_move_wal(s, SQLITE_CHECKPOINT_TRUNCATE, &n_valid)
-                : STORE_OK;
+                : RAFT_STORE_OK;
 }
 
 /* The zeros are written page by page. Linux may cache a larger write as one
  * unit (a large folio), all of which each later commit would make dirty. */
-enum store_status store_grow_wal(struct store *s)
+enum raft_store_status store_grow_wal(struct raft_store *s)
 {
-    static const uint8_t zeros[STORE_PAGE_SIZE];
+    static const uint8_t zeros[RAFT_STORE_PAGE_SIZE];
     sqlite3_int64 wanted =
         WAL_HEADER_SIZE + (sqlite3_int64)s->wal_pages * 5 / 4 * WAL_FRAME_SIZE;
     sqlite3_file *file = NULL;
     sqlite3_int64 size = 0;
-    enum store_status st = wal_file(s, &file, &size);
+    enum raft_store_status st = wal_file(s, &file, &size);
     int rc;
 
-    if (st != STORE_OK || size >= wanted) {
+    if (st != RAFT_STORE_OK || size >= wanted) {
         return st;
     }
     /* If the WAL was just truncated, sync that first. Otherwise a crash could
@@ -355,19 +358,19 @@ enum store_status store_grow_wal(struct store *s)
     if (rc == SQLITE_OK) {
         rc = file->pMethods->xSync(file, SQLITE_SYNC_NORMAL);
     }
-    return rc == SQLITE_OK ? STORE_OK
+    return rc == SQLITE_OK ? RAFT_STORE_OK
                            : store_fail_sqlite(s, rc, "grow the WAL");
 }
 
-enum store_status store_checkpoint(struct store *s, bool force)
+enum raft_store_status raft_store_checkpoint(struct raft_store *s, bool force)
 {
     int n_frames = 0;
 
-    if (s->failed != STORE_OK) {
+    if (s->failed != RAFT_STORE_OK) {
         return s->failed;
     }
     if (s->wal_frames == 0 || (!force && s->wal_frames < s->wal_pages / 2)) {
-        return STORE_OK;
+        return RAFT_STORE_OK;
     }
     return store_move_wal(s, SQLITE_CHECKPOINT_PASSIVE, &n_frames);
 }

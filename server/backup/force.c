@@ -16,7 +16,7 @@
 static bool stays_member(const struct datadir *d,
                          struct cluster_identity *identity)
 {
-    const struct store_content *log = &d->log;
+    const struct raft_store_content *log = &d->log;
     const struct members *applied = applier_member_set(d->applier);
     const struct member *self = members_find(applied, d->member_id);
     struct members ms = {0};
@@ -49,7 +49,8 @@ char *force_prepare(struct datadir *d, struct member self)
 {
     const struct member *listed =
         members_find(applier_member_set(d->applier), self.id);
-    struct store_options ids = {.path = d->raft_path, .member_id = self.id};
+    struct raft_store_options ids = {.path = d->raft_path,
+                                     .member_id = self.id};
     struct cluster_identity identity;
     struct founding_note note = {.step = FOUNDING_FORCING};
     struct founding f = {0};

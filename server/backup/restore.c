@@ -155,5 +155,5 @@ char *restored_read(struct restored *r, const char *data_dir)
 void restored_release(struct restored *r)
 {
     members_release(&r->founders);
-    store_content_release(&r->log);
+    raft_store_content_release(&r->log);
 }

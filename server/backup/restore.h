@@ -19,7 +19,7 @@ struct restored {
     uint64_t member_id;
     struct members founders; /* without keys */
     /* The first log: it has no entries, and starts after the restored state. */
-    struct store_content log;
+    struct raft_store_content log;
 };
 
 /* r must be zero-initialised. Returns NULL, or an error from malloc. */

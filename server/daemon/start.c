@@ -87,8 +87,8 @@ static bool succeeds(struct start *s, char *error)
 
 void start_note_removal(struct start *s)
 {
-    if (store_set_removed(s->dir.store) != STORE_OK) {
-        log_line(LOG_ERROR, "%s", store_error(s->dir.store));
+    if (raft_store_set_removed(s->dir.store) != RAFT_STORE_OK) {
+        log_line(LOG_ERROR, "%s", raft_store_error(s->dir.store));
     }
 }
 
@@ -299,9 +299,9 @@ static enum start_status inspect_directory(struct start *s)
 static bool create_log(struct start *s)
 {
     const char *data_dir = s->config.options->data_dir;
-    struct store_options options = {.cluster_id = s->joined.cluster_id,
-                                    .member_id = s->joined.member_id,
-                                    .observer = s->config.log_observer};
+    struct raft_store_options options = {.cluster_id = s->joined.cluster_id,
+                                         .member_id = s->joined.member_id,
+                                         .observer = s->config.log_observer};
     bool had_state = s->dir.has_state;
 
     /*
@@ -381,7 +381,8 @@ static enum datadir_status load_directory(struct start *s)
         .founders = o->founders,
         .n_founders = o->n_founders,
         .force = o->force,
-        .wal_pages = wal_pages(s, s->config.log_wal_pages, STORE_PAGE_SIZE),
+        .wal_pages =
+            wal_pages(s, s->config.log_wal_pages, RAFT_STORE_PAGE_SIZE),
         .state_wal_pages =
             wal_pages(s, s->config.state_wal_pages, STATEDB_PAGE_BYTES),
         .observer = s->config.log_observer,

@@ -53,7 +53,7 @@ struct start_config {
     struct trust *trust; /* borrowed */
     /* For a simulator: see struct datadir_config. */
     unsigned log_wal_pages, state_wal_pages;
-    const struct store_observer *log_observer;
+    const struct raft_store_observer *log_observer;
 };
 
 enum start_state {

@@ -138,7 +138,7 @@ void founding_release(struct founding *f)
     *f = (struct founding){0};
 }
 
-void founding_append(const struct founding *f, struct store_content *log)
+void founding_append(const struct founding *f, struct raft_store_content *log)
 {
     struct raft_hard_state *hs = &log->hard_state;
 
@@ -192,8 +192,9 @@ char *founding_set_cluster(const char *data_dir, uint64_t cluster_id)
     return st != STATEDB_OK ? mem_strdup(why) : NULL;
 }
 
-char *founding_create_log(struct store_options options,
-                          struct store_content *log, const struct founding *f)
+char *founding_create_log(struct raft_store_options options,
+                          struct raft_store_content *log,
+                          const struct founding *f)
 {
     char *error;
 

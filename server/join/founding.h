@@ -51,7 +51,7 @@ void founding_copy(struct founding *f, const ProtobufCBinaryData *entries,
 void founding_release(struct founding *f);
 /* Append copies of the entries to log, in its current term, in which no leader
  * may have written. Afterwards all entries of log are committed. */
-void founding_append(const struct founding *f, struct store_content *log);
+void founding_append(const struct founding *f, struct raft_store_content *log);
 /* Borrow the founding entries from the log of r. Returns their number, or 0 if
  * they are compacted. */
 size_t founding_find(const struct raft *r,
@@ -70,7 +70,8 @@ int64_t founding_clock_revision(struct timespec now);
 char *founding_set_cluster(const char *data_dir, uint64_t cluster_id);
 /* Append f to log, which must have no entries, and write raft.db. The file
  * appears complete or not at all. options is as for replace_write_log(). */
-char *founding_create_log(struct store_options options,
-                          struct store_content *log, const struct founding *f);
+char *founding_create_log(struct raft_store_options options,
+                          struct raft_store_content *log,
+                          const struct founding *f);
 
 #endif

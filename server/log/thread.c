@@ -26,7 +26,7 @@
 
 struct logthread {
     struct worker *worker;
-    struct store *store;
+    struct raft_store *store;
     const char *data_dir; /* NULL: there is no metadata file */
     struct space *space;
     void (*on_damage)(void *context); /* may be NULL */
@@ -38,7 +38,7 @@ struct logthread {
 
     /* The remaining fields are used by the worker thread. */
     struct metadata metadata;
-    struct store_batch *batches;
+    struct raft_store_batch *batches;
     size_t batches_capacity;
     bool scrub_is_due;
     /* Bytes of entries written since space_measure(). */
@@ -54,24 +54,26 @@ struct log_job {
     struct job job;
     struct logthread *owner;
     uint64_t batch; /* 0: a compaction, or a scrub */
-    struct store_batch write;
+    struct raft_store_batch write;
     struct raft_hard_state hard_state;
     raft_index compact_to;
     struct raft_configuration configuration;
 };
 
-static void check(struct logthread *t, enum store_status st, const char *what)
+static void check(struct logthread *t, enum raft_store_status st,
+                  const char *what)
 {
-    if (st == STORE_CORRUPT && t->on_damage != NULL) {
+    if (st == RAFT_STORE_CORRUPT && t->on_damage != NULL) {
         t->on_damage(t->damage_context);
     }
-    if (st != STORE_OK) {
+    if (st != RAFT_STORE_OK) {
         log_die("%s failed; exiting, so that no entry is acknowledged that may "
                 "be lost: %s%s",
-                what, store_error(t->store),
-                st == STORE_CORRUPT ? "; start it again, and it repairs the "
-                                      "file from the other members"
-                                    : "");
+                what, raft_store_error(t->store),
+                st == RAFT_STORE_CORRUPT
+                    ? "; start it again, and it repairs the "
+                      "file from the other members"
+                    : "");
     }
 }
 
@@ -79,10 +81,10 @@ static void check(struct logthread *t, enum store_status st, const char *what)
  * Handle the status of work that can be postponed. If the work found no space,
  * release the disk reserve for the next attempt, and return true.
  */
-static bool is_postponed(struct logthread *t, enum store_status st,
+static bool is_postponed(struct logthread *t, enum raft_store_status st,
                          const char *what)
 {
-    if (st == STORE_FULL) {
+    if (st == RAFT_STORE_FULL) {
         /* The work is repeated later in any case. */
         (void)space_release_reserve(t->space, what);
         return true;
@@ -162,16 +164,16 @@ static void note_growth(struct logthread *t, size_t n)
 static void write_batches(struct logthread *t, size_t n)
 {
     uint64_t start_us = clock_us();
-    enum store_status st = store_write(t->store, t->batches, n);
+    enum raft_store_status st = raft_store_write(t->store, t->batches, n);
 
     /*
      * Repeat the write also if there was no reserve to release, because the
      * state thread may have released it a moment earlier.
      */
-    if (st == STORE_FULL &&
+    if (st == RAFT_STORE_FULL &&
         (space_release_reserve(t->space, "writing the Raft log") ||
          space_is_low(t->space))) {
-        st = store_write(t->store, t->batches, n);
+        st = raft_store_write(t->store, t->batches, n);
     }
     check(t, st, "writing the Raft log");
     save_metadata(t, n);
@@ -217,9 +219,9 @@ static void run(void *context, const struct job_list *jobs)
  */
 static void write_marker(struct logthread *t)
 {
-    enum store_status st = store_write_marker(t->store);
+    enum raft_store_status st = raft_store_write_marker(t->store);
 
-    if (st != STORE_FULL) {
+    if (st != RAFT_STORE_FULL) {
         check(t, st, "tidying the Raft log");
     }
 }
@@ -234,7 +236,7 @@ static bool shrink(struct logthread *t)
     bool more = false;
 
     if (space_is_low(t->space)) {
-        (void)is_postponed(t, store_shrink(t->store, &more),
+        (void)is_postponed(t, raft_store_shrink(t->store, &more),
                            "shrinking the Raft log");
     }
     return more;
@@ -249,20 +251,21 @@ static bool background_step(struct logthread *t)
     size_t left = 0;
 
     /* Without space, the checkpoint waits for the next batch. */
-    (void)is_postponed(t, store_checkpoint(t->store, false),
+    (void)is_postponed(t, raft_store_checkpoint(t->store, false),
                        "checkpointing the Raft log");
     if (t->scrub_is_due) {
         t->scrub_is_due = false;
         write_marker(t);
-        check(t, store_scrub(t->store, SCRUB_STEP), "checking the Raft log");
+        check(t, raft_store_scrub(t->store, SCRUB_STEP),
+              "checking the Raft log");
     }
     if (t->compact_to == 0) {
         return shrink(t);
     }
     if (is_postponed(t,
-                     store_compact(t->store, t->compact_to,
-                                   &t->compact_configuration, COMPACT_STEP,
-                                   &left),
+                     raft_store_compact(t->store, t->compact_to,
+                                        &t->compact_configuration, COMPACT_STEP,
+                                        &left),
                      "compacting the Raft log")) {
         return false; /* no space: try again after the next batch */
     }
@@ -301,7 +304,7 @@ static void done(struct job *j)
 }
 
 struct logthread *
-logthread_new(struct event_base *base, struct store *store,
+logthread_new(struct event_base *base, struct raft_store *store,
               void (*on_stable)(void *context, uint64_t batch), void *context)
 {
     struct logthread *t = mem_alloc(1, sizeof(*t));
@@ -358,7 +361,7 @@ void logthread_append(struct logthread *t, const struct raft_ready *rd)
     t->given_batch = rd->batch;
     lj->batch = rd->batch;
     lj->hard_state = rd->hard_state;
-    lj->write = (struct store_batch){
+    lj->write = (struct raft_store_batch){
         .truncate_from = rd->truncate_from,
         .entries = rd->entries,
         .n_entries = rd->n_entries,
@@ -396,7 +399,7 @@ void logthread_free(struct logthread *t)
     }
     worker_free(t->worker);
     /* Ignore a failure of this write: no acknowledged entry is affected. */
-    (void)store_write_marker(t->store);
+    (void)raft_store_write_marker(t->store);
     raft_configuration_release(&t->compact_configuration);
     free(t->batches);
     free(t);

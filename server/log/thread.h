@@ -32,7 +32,7 @@ struct logthread;
  * thread, with the number of the newest synced batch.
  */
 struct logthread *
-logthread_new(struct event_base *base, struct store *store,
+logthread_new(struct event_base *base, struct raft_store *store,
               void (*on_stable)(void *context, uint64_t batch), void *context);
 /*
  * Make the thread write term and vote to the metadata file too. data_dir is
@@ -57,7 +57,7 @@ void logthread_compact(struct logthread *t, raft_index index,
                        const struct raft_configuration *configuration);
 /*
  * Check some entries on disk when the thread is idle; damage ends the process.
- * Call this regularly, also because it runs store_write_marker().
+ * Call this regularly, also because it runs raft_store_write_marker().
  */
 void logthread_scrub(struct logthread *t);
 /* The durations of the writes to raft.db, each including its sync. */

@@ -201,13 +201,13 @@ static enum datadir_status run(struct datadir *d, step *const *steps)
  * "Invariants", has the reasons. */
 static void check_invariants(const struct datadir *d)
 {
-    const struct store_content *log = &d->log;
+    const struct raft_store_content *log = &d->log;
     raft_index applied = applier_index(d->applier);
 
     ASSERT(d->statedb != NULL && d->salvage.wanted == 0);
-    ASSERT(store_cluster_id(d->store) == d->cluster_id);
-    ASSERT(store_member_id(d->store) == d->member_id);
-    ASSERT(!store_is_removed(d->store));
+    ASSERT(raft_store_cluster_id(d->store) == d->cluster_id);
+    ASSERT(raft_store_member_id(d->store) == d->member_id);
+    ASSERT(!raft_store_is_removed(d->store));
     ASSERT(applier_level(d->applier) <= d->config.level);
     if (!d->config.force) { /* F4: term and vote are on disk twice */
         ASSERT(d->metadata.member_id == d->member_id);
@@ -297,7 +297,7 @@ static enum datadir_status load_log(struct datadir *d)
     if (status == DATADIR_OK) {
         check_invariants(d);
     } else {
-        store_content_release(&d->log);
+        raft_store_content_release(&d->log);
     }
     return status;
 }
@@ -332,13 +332,13 @@ enum datadir_status datadir_load(struct datadir *d,
 enum datadir_status datadir_repair_begin(struct datadir *d)
 {
     ASSERT(rules[d->damage.kind].status == DATADIR_DAMAGED);
-    store_close(d->store);
+    raft_store_close(d->store);
     d->store = NULL;
     return decide(d, inspect_salvage(d));
 }
 
 enum datadir_status datadir_begin_next_term(struct datadir *d,
-                                            struct store_content *log)
+                                            struct raft_store_content *log)
 {
     raft_term term = MAX(d->metadata.term, log->hard_state.term);
     struct raft_snapshot state;
@@ -347,7 +347,7 @@ enum datadir_status datadir_begin_next_term(struct datadir *d,
         if (decide(d, inspect_as_snapshot(d, &state)) != DATADIR_OK) {
             return DATADIR_FAILED;
         }
-        store_content_release(log);
+        raft_store_content_release(log);
         log->first_prev_index = state.index;
         log->first_prev_term = state.term;
         log->first_prev_checksum = state.checksum;
@@ -372,7 +372,7 @@ enum datadir_status datadir_begin_next_term(struct datadir *d,
 
 static struct finding replace_log(struct datadir *d)
 {
-    const struct store_content *log = &d->salvage.log;
+    const struct raft_store_content *log = &d->salvage.log;
     char *error;
 
     if ((error = replace_write_log(inspect_log_options(d), log)) != NULL ||
@@ -398,7 +398,7 @@ static struct finding replace_log(struct datadir *d)
 enum datadir_status datadir_repair_end(struct datadir *d)
 {
     static step *const steps[] = {replace_log, inspect_log_file, NULL};
-    struct store_salvage *s = &d->salvage;
+    struct raft_store_salvage *s = &d->salvage;
     enum datadir_status status;
 
     ASSERT(d->store == NULL && s->wanted == 0);
@@ -414,7 +414,7 @@ enum datadir_status datadir_repair_end(struct datadir *d)
         s->log.abstain_term = s->log.hard_state.term;
     }
     status = run(d, steps);
-    store_content_release(&s->log);
+    raft_store_content_release(&s->log);
     if (status == DATADIR_OK) {
         status = load_log(d);
     }
@@ -429,7 +429,7 @@ enum datadir_status datadir_repair_end(struct datadir *d)
 
 struct raft_start datadir_start(const struct datadir *d)
 {
-    const struct store_content *log = &d->log;
+    const struct raft_store_content *log = &d->log;
 
     ASSERT(!metadata_is_newer(&d->metadata, &log->hard_state)); /* F4 */
     return (struct raft_start){
@@ -448,7 +448,7 @@ struct raft_start datadir_start(const struct datadir *d)
 
 void datadir_loaded(struct datadir *d)
 {
-    store_content_release(&d->log);
+    raft_store_content_release(&d->log);
     buffer_release(&d->log_start.configuration);
     raft_configuration_release(&d->installed.configuration);
     d->is_installed = false;
@@ -458,8 +458,8 @@ void datadir_release(struct datadir *d)
 {
     datadir_loaded(d);
     inspect_close_state(d);
-    store_close(d->store);
-    store_content_release(&d->salvage.log);
+    raft_store_close(d->store);
+    raft_store_content_release(&d->salvage.log);
     members_release(&d->others);
     free(d->path);
     free(d->raft_path);

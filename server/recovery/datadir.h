@@ -89,7 +89,8 @@ struct datadir_config {
     bool force;
     unsigned wal_pages;       /* WAL size of raft.db; 0: the default */
     unsigned state_wal_pages; /* WAL size of state.db; 0: the default */
-    const struct store_observer *observer; /* observes raft.db; may be NULL */
+    const struct raft_store_observer
+        *observer; /* observes raft.db; may be NULL */
 };
 
 struct datadir {
@@ -100,8 +101,8 @@ struct datadir {
     char error[DATADIR_ERROR_BYTES];
 
     uint64_t cluster_id, member_id; /* set by datadir_load() */
-    struct store *store;            /* NULL: raft.db is not open */
-    struct store_content log;
+    struct raft_store *store;       /* NULL: raft.db is not open */
+    struct raft_store_content log;
     struct statedb *statedb;
     struct applier *applier;
     struct statedb_log_start log_start;
@@ -113,7 +114,7 @@ struct datadir {
 
     /* For a repair. */
     struct finding damage; /* the reason for DATADIR_DAMAGED */
-    struct store_salvage salvage;
+    struct raft_store_salvage salvage;
     struct members others; /* the members that can be asked for help */
 };
 
@@ -134,7 +135,7 @@ enum datadir_status datadir_repair_end(struct datadir *d);
  * DATADIR_FAILED.
  */
 enum datadir_status datadir_begin_next_term(struct datadir *d,
-                                            struct store_content *log);
+                                            struct raft_store_content *log);
 
 /* The result borrows from d until datadir_loaded(). */
 struct raft_start datadir_start(const struct datadir *d);

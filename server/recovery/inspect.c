@@ -118,48 +118,49 @@ struct finding inspect_metadata(struct datadir *d)
     return NO_FINDING;
 }
 
-struct store_options inspect_log_options(const struct datadir *d)
+struct raft_store_options inspect_log_options(const struct datadir *d)
 {
-    return (struct store_options){.path = d->raft_path,
-                                  .vfs = d->vfs,
-                                  .cluster_id = d->cluster_id,
-                                  .member_id = d->member_id};
+    return (struct raft_store_options){.path = d->raft_path,
+                                       .vfs = d->vfs,
+                                       .cluster_id = d->cluster_id,
+                                       .member_id = d->member_id};
 }
 
 /* A missing raft.db is not created here, because a later start would take the
  * empty file for the log of a member that has never voted. */
 struct finding inspect_log_file(struct datadir *d)
 {
-    struct store_options options = inspect_log_options(d);
+    struct raft_store_options options = inspect_log_options(d);
     char why[DATADIR_ERROR_BYTES];
 
     options.ids_from_file = true;
     options.wal_pages = d->config.wal_pages;
     options.observer = d->config.observer;
-    switch (store_open(&options, &d->store, why, sizeof(why))) {
-    case STORE_OK:
+    switch (raft_store_open(&options, &d->store, why, sizeof(why))) {
+    case RAFT_STORE_OK:
         break;
-    case STORE_MISSING:
+    case RAFT_STORE_MISSING:
         return finding_make(
             FOUND_LOG_MISSING,
             "%s is missing or empty: this member has lost its Raft log",
             d->raft_path);
-    case STORE_CORRUPT:
+    case RAFT_STORE_CORRUPT:
         return finding_make(FOUND_LOG_UNREADABLE, "%s", why);
-    case STORE_VERSION:
+    case RAFT_STORE_VERSION:
         return finding_make(FOUND_NEWER_DATA, "%s", why);
     default:
         return finding_make(FOUND_ERROR, "%s", why);
     }
-    d->cluster_id = store_cluster_id(d->store);
-    d->member_id = store_member_id(d->store);
+    d->cluster_id = raft_store_cluster_id(d->store);
+    d->member_id = raft_store_member_id(d->store);
     if (d->metadata.cluster_id != d->cluster_id ||
         d->metadata.member_id != d->member_id) {
         /* Ignore the file, because it belongs to another member. */
         d->metadata = (struct metadata){0};
     }
-    return store_is_removed(d->store) ? (struct finding){.kind = FOUND_REMOVAL}
-                                      : NO_FINDING;
+    return raft_store_is_removed(d->store)
+               ? (struct finding){.kind = FOUND_REMOVAL}
+               : NO_FINDING;
 }
 
 /* ---- the state ----------------------------------------------------------- */
@@ -294,7 +295,7 @@ static void add_configuration(struct datadir *d,
 
 /* Fill d->others with the members that the state lists, or else the flags, and
  * with those of newer configurations in log, which may be damaged. */
-static void find_others(struct datadir *d, const struct store_content *log)
+static void find_others(struct datadir *d, const struct raft_store_content *log)
 {
     raft_index applied = applier_index(d->applier);
     uint64_t before = log->first_prev_checksum;
@@ -327,7 +328,7 @@ static void find_others(struct datadir *d, const struct store_content *log)
 /* ---- the log, compared with the other files ------------------------------ */
 
 bool inspect_log_has_applied(const struct datadir *d,
-                             const struct store_content *log)
+                             const struct raft_store_content *log)
 {
     raft_index applied = applier_index(d->applier);
 
@@ -340,7 +341,7 @@ bool inspect_log_has_applied(const struct datadir *d,
 /* An intact raft.db may still be an old copy, or may have lost its last writes.
  * Only a newer "metadata" or state.db can show that. */
 static struct finding find_lost_writes(const struct datadir *d,
-                                       const struct store_content *log)
+                                       const struct raft_store_content *log)
 {
     raft_index applied = applier_index(d->applier);
 
@@ -366,15 +367,16 @@ static struct finding find_lost_writes(const struct datadir *d,
 
 struct finding inspect_entries(struct datadir *d)
 {
-    enum store_status st = store_load(d->store, &d->log);
+    enum raft_store_status st = raft_store_load(d->store, &d->log);
 
     /*
-     * Only STORE_CORRUPT starts a repair: an I/O error does not prove damage.
+     * Only RAFT_STORE_CORRUPT starts a repair: an I/O error does not prove
+     * damage.
      */
-    if (st != STORE_OK) {
-        return finding_make(st == STORE_CORRUPT ? FOUND_LOG_DAMAGED
-                                                : FOUND_ERROR,
-                            "%s", store_error(d->store));
+    if (st != RAFT_STORE_OK) {
+        return finding_make(st == RAFT_STORE_CORRUPT ? FOUND_LOG_DAMAGED
+                                                     : FOUND_ERROR,
+                            "%s", raft_store_error(d->store));
     }
     if (notes_have(d->path, NOTE_REWRITE_LOG)) {
         return finding_make(
@@ -434,19 +436,19 @@ struct finding inspect_installation(struct datadir *d)
 
 struct finding inspect_salvage(struct datadir *d)
 {
-    const struct store_options options = inspect_log_options(d);
-    struct store_salvage *s = &d->salvage;
+    const struct raft_store_options options = inspect_log_options(d);
+    struct raft_store_salvage *s = &d->salvage;
     struct finding f = d->damage, lost;
     char why[DATADIR_ERROR_BYTES];
 
     if (f.kind != FOUND_LOG_MISSING &&
-        !store_salvage_read(&options, f.kind == FOUND_LOG_DAMAGED, s, why,
-                            sizeof(why))) {
+        !raft_store_salvage_read(&options, f.kind == FOUND_LOG_DAMAGED, s, why,
+                                 sizeof(why))) {
         return finding_make(FOUND_ERROR, "%s", why);
     }
     lost = s->has_end ? find_lost_writes(d, &s->log) : NO_FINDING;
     if (lost.kind != FOUND_NOTHING) {
-        store_salvage_give_up(s);
+        raft_store_salvage_give_up(s);
         f = lost;
     }
     f.kind = !s->has_end      ? FOUND_SALVAGE_WITHOUT_END

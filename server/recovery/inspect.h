@@ -40,10 +40,11 @@ struct finding inspect_as_snapshot(const struct datadir *d,
 
 /* Does log have the last applied entry, or start after it? */
 bool inspect_log_has_applied(const struct datadir *d,
-                             const struct store_content *log);
-struct store_options inspect_log_options(const struct datadir *d);
+                             const struct raft_store_content *log);
+struct raft_store_options inspect_log_options(const struct datadir *d);
 
-static inline raft_index inspect_last_index(const struct store_content *log)
+static inline raft_index
+inspect_last_index(const struct raft_store_content *log)
 {
     return log->first_prev_index + log->n_entries;
 }

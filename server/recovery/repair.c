@@ -73,7 +73,7 @@ struct repair {
  * the entry; its checksum may be known even then. */
 static struct raft_entry own_entry(const struct repair *r, raft_index index)
 {
-    const struct store_content *log;
+    const struct raft_store_content *log;
 
     if (r->raft != NULL) {
         const struct raft_entry *e = raft_entry_at(r->raft, index);
@@ -198,7 +198,7 @@ static bool has_waited_since(const struct repair *r, uint64_t since_ms)
 
 /* Pass the entries of a reply to the salvage. Returns true if it has verified
  * one. */
-static bool offer(struct store_salvage *salvage,
+static bool offer(struct raft_store_salvage *salvage,
                   const Pawl__Peer__V1__FetchReply *reply)
 {
     struct raft_entry *list = mem_alloc(reply->n_entries + 1, sizeof(*list));
@@ -208,7 +208,7 @@ static bool offer(struct store_salvage *salvage,
         list[i] = wire_decode_entry(reply->entries[i]);
         list[i].checksum = reply->entries[i]->checksum;
     }
-    has_helped = store_salvage_offer(salvage, list, reply->n_entries);
+    has_helped = raft_store_salvage_offer(salvage, list, reply->n_entries);
     free(list);
     return has_helped;
 }
@@ -219,7 +219,7 @@ static void on_reply(struct rpc_call *c, const ProtobufCMessage *m)
         (const Pawl__Peer__V1__FetchReply *)m;
     struct source *s = rpc_call_context(c);
     struct repair *r = s->repair;
-    struct store_salvage *salvage = r->config.salvage;
+    struct raft_store_salvage *salvage = r->config.salvage;
 
     if (!trust_check_server(r->config.trust, member_key(s->member),
                             s->channel)) {
@@ -240,7 +240,7 @@ static void on_reply(struct rpc_call *c, const ProtobufCMessage *m)
                has_waited_since(r, r->progress_ms)) {
         log_line(LOG_WARN, "raft.db: no reachable member has entry %" PRIu64,
                  salvage->wanted);
-        store_salvage_give_up(salvage);
+        raft_store_salvage_give_up(salvage);
     }
 }
 
@@ -331,7 +331,7 @@ static void warn(const struct repair *r)
 static void on_timer(void *context)
 {
     struct repair *r = context;
-    const struct store_salvage *s = r->config.salvage;
+    const struct raft_store_salvage *s = r->config.salvage;
 
     if (repair_result(r) != REPAIR_FETCHING) {
         return;

@@ -22,7 +22,7 @@ struct repair;
 
 /* All pointers are borrowed until repair_end(). */
 struct repair_config {
-    struct store_salvage *salvage;
+    struct raft_store_salvage *salvage;
     const struct members *others;
     Pawl__Peer__V1__Hello hello; /* this member's Hello; `to` is ignored */
     struct trust *trust;         /* NULL: clear text */

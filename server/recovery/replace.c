@@ -53,24 +53,24 @@ void replace_cancel(const char *path)
     drop_files(path, COMPLETE);
 }
 
-char *replace_write_log(struct store_options options,
-                        const struct store_content *log)
+char *replace_write_log(struct raft_store_options options,
+                        const struct raft_store_content *log)
 {
     const char *path = options.path;
     char *draft = replace_begin(path), *error = NULL, why[512];
-    struct store *store;
+    struct raft_store *store;
 
     options.path = draft;
     options.create = true;
     /* A minimal WAL is enough, because the draft is written only once. */
     options.wal_pages = 1;
-    if (store_open(&options, &store, why, sizeof(why)) != STORE_OK) {
+    if (raft_store_open(&options, &store, why, sizeof(why)) != RAFT_STORE_OK) {
         error = mem_strdup(why);
-    } else if (store_fill(store, log) != STORE_OK ||
-               store_checkpoint(store, true) != STORE_OK) {
-        error = mem_strdup(store_error(store));
+    } else if (raft_store_fill(store, log) != RAFT_STORE_OK ||
+               raft_store_checkpoint(store, true) != RAFT_STORE_OK) {
+        error = mem_strdup(raft_store_error(store));
     }
-    store_close(store);
+    raft_store_close(store);
     if (error != NULL) {
         replace_cancel(path);
     }

@@ -22,8 +22,8 @@ char *replace_begin(const char *path);
 void replace_cancel(const char *path);
 /* Write the draft for the raft.db at options.path. The ids, the vfs and the
  * observer of options are used too. */
-char *replace_write_log(struct store_options options,
-                        const struct store_content *log);
+char *replace_write_log(struct raft_store_options options,
+                        const struct raft_store_content *log);
 
 /* Put the draft in place, and set the old file aside if there is one. The draft
  * must be complete and synced, and must not need its WAL. */

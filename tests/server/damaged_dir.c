@@ -155,10 +155,10 @@ void damaged_dir_make(void)
      */
     for (raft_index i = 2; i <= DAMAGED_DIR_ENTRIES; i++) {
         const struct raft_entry entry = damaged_dir_entry(i);
-        const struct store_batch batch = {
+        const struct raft_store_batch batch = {
             .entries = &entry, .n_entries = 1, .hard_state = &hs};
 
-        ck_assert_int_eq(store_write(d.store, &batch, 1), STORE_OK);
+        ck_assert_int_eq(raft_store_write(d.store, &batch, 1), RAFT_STORE_OK);
     }
     d.metadata.term = hs.term;
     d.metadata.voted_for = hs.voted_for;
@@ -168,16 +168,16 @@ void damaged_dir_make(void)
 
 static void found(const struct datadir *d, const struct datadir_config *config)
 {
-    const struct store_options ids = {.path = d->raft_path,
-                                      .cluster_id = DAMAGED_DIR_CLUSTER,
-                                      .member_id = DAMAGED_DIR_SELF};
-    struct store_content log = {0};
+    const struct raft_store_options ids = {.path = d->raft_path,
+                                           .cluster_id = DAMAGED_DIR_CLUSTER,
+                                           .member_id = DAMAGED_DIR_SELF};
+    struct raft_store_content log = {0};
     struct founding f = {.n = 1};
 
     founding_encode(config->founders, config->n_founders,
                     (struct cluster_identity){0}, &f.entries[0]);
     ck_assert_ptr_null(founding_create_log(ids, &log, &f));
-    store_content_release(&log);
+    raft_store_content_release(&log);
     founding_release(&f);
 }
 
@@ -216,10 +216,10 @@ enum datadir_status damaged_dir_repair(struct datadir *d, raft_index first)
     if (status != DATADIR_OK) {
         return status;
     }
-    (void)store_salvage_offer(&d->salvage, entries + first - 1,
-                              DAMAGED_DIR_ENTRIES + 1 - first);
+    (void)raft_store_salvage_offer(&d->salvage, entries + first - 1,
+                                   DAMAGED_DIR_ENTRIES + 1 - first);
     if (d->salvage.wanted != 0) {
-        store_salvage_give_up(&d->salvage);
+        raft_store_salvage_give_up(&d->salvage);
     }
     return datadir_repair_end(d);
 }

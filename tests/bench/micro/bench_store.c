@@ -99,19 +99,19 @@ static void bench_raw(struct bench *b)
 static void bench_rows(struct bench *b, size_t rows)
 {
     char path[4096], name[64], error[512];
-    struct store_options options = {
+    struct raft_store_options options = {
         .path = path, .cluster_id = 1, .member_id = 1, .create = true};
     struct raft_hard_state hard_state = {.term = 1, .voted_for = 1};
     struct raft_entry entries[ROWS_MAX];
-    struct store_batch batch = {
+    struct raft_store_batch batch = {
         .entries = entries, .n_entries = rows, .hard_state = &hard_state};
-    struct store_content content;
-    struct store *s;
+    struct raft_store_content content;
+    struct raft_store *s;
     double begin, end;
     raft_index index = 1;
 
     (void)snprintf(path, sizeof path, "%s/raft-%zu.db", b->directory, rows);
-    if (store_open(&options, &s, error, sizeof error) != STORE_OK) {
+    if (raft_store_open(&options, &s, error, sizeof error) != RAFT_STORE_OK) {
         die(error);
     }
     b->n_samples = 0;
@@ -124,31 +124,31 @@ static void bench_rows(struct bench *b, size_t rows)
                 index++, 1, RAFT_ENTRY_COMMAND, DATA_SIZE, b->data, 0};
         }
         hard_state.commit = index - 1;
-        if (store_write(s, &batch, 1) != STORE_OK) {
-            die(store_error(s));
+        if (raft_store_write(s, &batch, 1) != RAFT_STORE_OK) {
+            die(raft_store_error(s));
         }
         end = now();
         b->samples[b->n_samples++] = end - before;
     }
     (void)snprintf(name, sizeof name, "%zu rows a transaction", rows);
     report(b, name, end - begin, rows);
-    store_close(s);
+    raft_store_close(s);
 
     begin = now();
-    if (store_open(&options, &s, error, sizeof error) != STORE_OK) {
+    if (raft_store_open(&options, &s, error, sizeof error) != RAFT_STORE_OK) {
         die(error);
     }
     end = now();
     (void)printf("    open %.1f ms", (end - begin) * 1e3);
     begin = now();
-    if (store_load(s, &content) != STORE_OK) {
-        die(store_error(s));
+    if (raft_store_load(s, &content) != RAFT_STORE_OK) {
+        die(raft_store_error(s));
     }
     end = now();
     (void)printf(", load of %zu entries %.1f ms\n", content.n_entries,
                  (end - begin) * 1e3);
-    store_content_release(&content);
-    store_close(s);
+    raft_store_content_release(&content);
+    raft_store_close(s);
 }
 
 int main(int argc, char **argv)

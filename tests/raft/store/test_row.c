@@ -18,8 +18,8 @@
 static char directory[64];
 static char path[128];
 static char error[600];
-static struct store *store;
-static struct store_content content;
+static struct raft_store *store;
+static struct raft_store_content content;
 
 static void setup(void)
 {
@@ -31,7 +31,7 @@ static void setup(void)
 
 static void close_store(void)
 {
-    store_close(store);
+    raft_store_close(store);
     store = NULL;
 }
 
@@ -48,21 +48,22 @@ static void teardown(void)
 
 static void open_ok(void)
 {
-    struct store_options options = {.path = path,
-                                    .cluster_id = 1,
-                                    .member_id = 2,
-                                    .create = true,
-                                    .wal_pages = 16};
+    struct raft_store_options options = {.path = path,
+                                         .cluster_id = 1,
+                                         .member_id = 2,
+                                         .create = true,
+                                         .wal_pages = 16};
 
     close_store();
-    ck_assert_msg(store_open(&options, &store, error, sizeof error) == STORE_OK,
+    ck_assert_msg(raft_store_open(&options, &store, error, sizeof error) ==
+                      RAFT_STORE_OK,
                   "%s", error);
 }
 
-static void write_ok(const struct store_batch *b, size_t n)
+static void write_ok(const struct raft_store_batch *b, size_t n)
 {
-    ck_assert_msg(store_write(store, b, n) == STORE_OK, "%s",
-                  store_error(store));
+    ck_assert_msg(raft_store_write(store, b, n) == RAFT_STORE_OK, "%s",
+                  raft_store_error(store));
 }
 
 /* n entries "data-INDEX" in one transaction. */
@@ -70,7 +71,7 @@ static void append(raft_index first, size_t n, raft_term term)
 {
     char data[100][16];
     struct raft_entry entries[100];
-    struct store_batch b = {.entries = entries, .n_entries = n};
+    struct raft_store_batch b = {.entries = entries, .n_entries = n};
 
     ck_assert_uint_le(n, 100);
     for (size_t i = 0; i < n; i++) {
@@ -88,8 +89,8 @@ static void append(raft_index first, size_t n, raft_term term)
 static void reopen_and_load(size_t n)
 {
     open_ok();
-    ck_assert_msg(store_load(store, &content) == STORE_OK, "%s",
-                  store_error(store));
+    ck_assert_msg(raft_store_load(store, &content) == RAFT_STORE_OK, "%s",
+                  raft_store_error(store));
     ck_assert_uint_eq(content.n_entries, n);
 }
 
@@ -155,7 +156,8 @@ TEST(entries_of_a_transaction_share_rows_of_a_page,
 {
     static uint8_t data[20000];
     struct raft_entry entries[200];
-    struct store_batch b = {.entries = entries, .n_entries = mixtures[_i].n};
+    struct raft_store_batch b = {.entries = entries,
+                                 .n_entries = mixtures[_i].n};
 
     for (size_t i = 0; i < sizeof data; i++) {
         data[i] = (uint8_t)(i * 7 >> 3);
@@ -175,7 +177,7 @@ TEST(entries_of_a_transaction_share_rows_of_a_page,
         ck_assert_uint_eq(e->size, entries[i].size);
         ck_assert(e->size == 0 || memcmp(e->data, data + i, e->size) == 0);
     }
-    store_content_release(&content);
+    raft_store_content_release(&content);
     ck_assert_int_eq(sql("SELECT count(*) FROM entry"),
                      (int64_t)mixtures[_i].n_rows);
     /* A row with several entries needs no overflow page. */
@@ -190,8 +192,8 @@ TEST(truncation_inside_a_row_shortens_the_row, .first = 1, .runs = 30)
     raft_index from = (raft_index)_i;
     struct raft_entry noop = {
         .index = from + 5, .term = 2, .type = RAFT_ENTRY_NOOP};
-    struct store_batch cut = {.truncate_from = from};
-    struct store_batch again = {
+    struct raft_store_batch cut = {.truncate_from = from};
+    struct raft_store_batch again = {
         .truncate_from = from + 5, .entries = &noop, .n_entries = 1};
 
     open_ok();
@@ -200,20 +202,20 @@ TEST(truncation_inside_a_row_shortens_the_row, .first = 1, .runs = 30)
     append(21, 10, 1);
     write_ok(&cut, 1);
     reopen_and_load(from - 1);
-    store_content_release(&content);
+    raft_store_content_release(&content);
     append(from, 9, 1);
     write_ok(&again, 1);
     reopen_and_load(from + 5);
     ck_assert_uint_eq(content.entries[from + 3].term, 1);
     ck_assert_uint_eq(content.entries[from + 4].term, 2);
-    store_content_release(&content);
+    raft_store_content_release(&content);
 }
 
 /* The truncated entries may still be waiting to be written as a row. */
 TEST(truncation_removes_entries_of_the_same_write)
 {
     struct raft_entry entries[6] = {{0}};
-    struct store_batch batches[] = {
+    struct raft_store_batch batches[] = {
         {.entries = entries, .n_entries = 5},
         {.truncate_from = 14, .entries = &entries[5], .n_entries = 1}};
 
@@ -229,7 +231,7 @@ TEST(truncation_removes_entries_of_the_same_write)
     reopen_and_load(14);
     ck_assert_uint_eq(content.entries[12].term, 1);
     ck_assert_uint_eq(content.entries[13].term, 2);
-    store_content_release(&content);
+    raft_store_content_release(&content);
 }
 
 /*
@@ -239,22 +241,23 @@ TEST(log_without_entries_after_compaction_is_empty)
 {
     struct raft_server servers[] = {{2, RAFT_VOTER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 1};
-    struct store_batch cut = {.truncate_from = 6};
+    struct raft_store_batch cut = {.truncate_from = 6};
     size_t left;
 
     open_ok();
     append(1, 10, 1);
-    ck_assert_int_eq(store_compact(store, 5, &c, 100, &left), STORE_OK);
+    ck_assert_int_eq(raft_store_compact(store, 5, &c, 100, &left),
+                     RAFT_STORE_OK);
     ck_assert_uint_eq(left, 0);
     reopen_and_load(5);
-    store_content_release(&content);
+    raft_store_content_release(&content);
     write_ok(&cut, 1);
     reopen_and_load(0);
-    store_content_release(&content);
+    raft_store_content_release(&content);
     append(6, 3, 2);
     reopen_and_load(3);
     ck_assert_uint_eq(content.entries[0].index, 6);
-    store_content_release(&content);
+    raft_store_content_release(&content);
 }
 
 /* ---- damage -------------------------------------------------------------- */
@@ -274,9 +277,9 @@ TEST(F2_changed_byte_of_a_shared_row_is_detected, .runs = 2 * ENTRY_BYTES)
     append(9, 2, 3);
     flip(6, _i, _i % 8);
     open_ok();
-    ck_assert_int_eq(store_load(store, &content), STORE_CORRUPT);
-    ck_assert_msg(strstr(store_error(store), entry) != NULL, "%s",
-                  store_error(store));
+    ck_assert_int_eq(raft_store_load(store, &content), RAFT_STORE_CORRUPT);
+    ck_assert_msg(strstr(raft_store_error(store), entry) != NULL, "%s",
+                  raft_store_error(store));
 }
 
 static const struct {
@@ -321,9 +324,9 @@ TEST(F2_F4_changed_lost_or_misplaced_shared_row_is_detected,
     }
     (void)sql(damages[_i].sql);
     open_ok();
-    ck_assert_int_eq(store_load(store, &content), STORE_CORRUPT);
-    ck_assert_msg(strstr(store_error(store), damages[_i].error) != NULL,
-                  "%s: %s", damages[_i].sql, store_error(store));
+    ck_assert_int_eq(raft_store_load(store, &content), RAFT_STORE_CORRUPT);
+    ck_assert_msg(strstr(raft_store_error(store), damages[_i].error) != NULL,
+                  "%s: %s", damages[_i].sql, raft_store_error(store));
 }
 
 /* F2: the scrub and the load read the same way, from any place. */
@@ -333,23 +336,23 @@ TEST(F2_scrub_checks_shared_rows_in_steps)
     append(1, 50, 1);
     append(51, 50, 1);
     for (int i = 0; i < 40; i++) {
-        ck_assert_int_eq(store_scrub(store, 7), STORE_OK);
+        ck_assert_int_eq(raft_store_scrub(store, 7), RAFT_STORE_OK);
     }
     flip(51, 40 * (24 + 7) + 26, 3);
     open_ok();
     for (int i = 0; i < 12; i++) {
-        ck_assert_int_eq(store_scrub(store, 7), STORE_OK); /* to 84 */
+        ck_assert_int_eq(raft_store_scrub(store, 7), RAFT_STORE_OK); /* to 84 */
     }
-    ck_assert_int_eq(store_scrub(store, 7), STORE_CORRUPT);
-    ck_assert_ptr_nonnull(strstr(store_error(store), "entry 91 "));
+    ck_assert_int_eq(raft_store_scrub(store, 7), RAFT_STORE_CORRUPT);
+    ck_assert_ptr_nonnull(strstr(raft_store_error(store), "entry 91 "));
 }
 
 /* One entry is damaged, and its neighbours in the row are not. */
 TEST(F3_salvage_loses_one_entry_of_a_shared_row)
 {
-    const struct store_options options = {
+    const struct raft_store_options options = {
         .path = path, .cluster_id = 1, .member_id = 2};
-    struct store_salvage salvage;
+    struct raft_store_salvage salvage;
 
     open_ok();
     append(1, 20, 3);
@@ -357,11 +360,11 @@ TEST(F3_salvage_loses_one_entry_of_a_shared_row)
     flip(21, 4 * 31 + 26, 0); /* the data of 25 */
     close_store();
     ck_assert(
-        store_salvage_read(&options, true, &salvage, error, sizeof error));
+        raft_store_salvage_read(&options, true, &salvage, error, sizeof error));
     ck_assert_uint_eq(salvage.wanted, 25);
-    store_salvage_give_up(&salvage);
+    raft_store_salvage_give_up(&salvage);
     ck_assert_uint_eq(salvage.log.n_entries, 24);
-    store_content_release(&salvage.log);
+    raft_store_content_release(&salvage.log);
 }
 
 int main(void)

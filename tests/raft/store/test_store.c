@@ -18,8 +18,8 @@
 static char directory[64];
 static char path[128];
 static char error[600];
-static struct store *store;
-static struct store_content content;
+static struct raft_store *store;
+static struct raft_store_content content;
 
 static void setup(void)
 {
@@ -39,7 +39,7 @@ static void remove_file(const char *suffix)
 
 static void teardown(void)
 {
-    store_close(store);
+    raft_store_close(store);
     remove_file("");
     remove_file("-wal");
     remove_file("-journal");
@@ -48,28 +48,28 @@ static void teardown(void)
 
 static unsigned wal_pages = 16;
 
-static enum store_status open_as(uint64_t cluster_id, uint64_t member_id,
-                                 bool create)
+static enum raft_store_status open_as(uint64_t cluster_id, uint64_t member_id,
+                                      bool create)
 {
-    struct store_options options = {.path = path,
-                                    .cluster_id = cluster_id,
-                                    .member_id = member_id,
-                                    .create = create,
-                                    .wal_pages = wal_pages};
+    struct raft_store_options options = {.path = path,
+                                         .cluster_id = cluster_id,
+                                         .member_id = member_id,
+                                         .create = create,
+                                         .wal_pages = wal_pages};
 
-    return store_open(&options, &store, error, sizeof error);
+    return raft_store_open(&options, &store, error, sizeof error);
 }
 
 static void open_ok(void)
 {
-    enum store_status st = open_as(1, 2, true);
+    enum raft_store_status st = open_as(1, 2, true);
 
-    ck_assert_msg(st == STORE_OK, "%s", error);
+    ck_assert_msg(st == RAFT_STORE_OK, "%s", error);
 }
 
 static void close_store(void)
 {
-    store_close(store);
+    raft_store_close(store);
     store = NULL;
 }
 
@@ -79,8 +79,8 @@ static void append(raft_index first, size_t n, raft_term term)
     char data[32][16];
     struct raft_entry entries[32];
     struct raft_hard_state hard_state = {term, 2, first - 1};
-    struct store_batch b = {0, entries, n, &hard_state, NULL};
-    enum store_status st;
+    struct raft_store_batch b = {0, entries, n, &hard_state, NULL};
+    enum raft_store_status st;
 
     for (size_t i = 0; i < n; i++) {
         int size =
@@ -90,8 +90,8 @@ static void append(raft_index first, size_t n, raft_term term)
                                          RAFT_ENTRY_COMMAND, (size_t)size,
                                          (uint8_t *)data[i], 0};
     }
-    st = store_write(store, &b, 1);
-    ck_assert_msg(st == STORE_OK, "%s", store_error(store));
+    st = raft_store_write(store, &b, 1);
+    ck_assert_msg(st == RAFT_STORE_OK, "%s", raft_store_error(store));
 }
 
 /* Append n entries, in transactions of `each` entries. */
@@ -104,9 +104,9 @@ static void append_by(size_t each, raft_index first, size_t n, raft_term term)
 
 static void load_ok(void)
 {
-    enum store_status st = store_load(store, &content);
+    enum raft_store_status st = raft_store_load(store, &content);
 
-    ck_assert_msg(st == STORE_OK, "%s", store_error(store));
+    ck_assert_msg(st == RAFT_STORE_OK, "%s", raft_store_error(store));
 }
 
 /* Do something to the file that pawl would not. */
@@ -127,19 +127,19 @@ static void tamper(const char *sql)
 TEST(new_store_is_recognized)
 {
     struct raft_hard_state hard_state = {1, 0, 0};
-    struct store_batch b = {0, NULL, 0, &hard_state, NULL};
+    struct raft_store_batch b = {0, NULL, 0, &hard_state, NULL};
 
     open_ok();
-    ck_assert(store_is_new(store));
+    ck_assert(raft_store_is_new(store));
     load_ok();
     ck_assert_uint_eq(content.n_entries, 0);
     ck_assert_uint_eq(content.hard_state.term, 0);
-    store_content_release(&content);
-    ck_assert_int_eq(store_write(store, &b, 1), STORE_OK);
-    ck_assert(!store_is_new(store));
+    raft_store_content_release(&content);
+    ck_assert_int_eq(raft_store_write(store, &b, 1), RAFT_STORE_OK);
+    ck_assert(!raft_store_is_new(store));
     close_store();
     open_ok();
-    ck_assert(!store_is_new(store));
+    ck_assert(!raft_store_is_new(store));
 }
 
 TEST(loaded_entries_equal_written_ones)
@@ -152,10 +152,10 @@ TEST(loaded_entries_equal_written_ones)
         {3, high, RAFT_ENTRY_COMMAND, 1, bytes, 0},
     };
     struct raft_hard_state hard_state = {high, high - 1, 2};
-    struct store_batch b = {0, entries, 3, &hard_state, NULL};
+    struct raft_store_batch b = {0, entries, 3, &hard_state, NULL};
 
     open_ok();
-    ck_assert_int_eq(store_write(store, &b, 1), STORE_OK);
+    ck_assert_int_eq(raft_store_write(store, &b, 1), RAFT_STORE_OK);
     close_store();
     open_ok();
     load_ok();
@@ -172,7 +172,7 @@ TEST(loaded_entries_equal_written_ones)
         ck_assert_uint_eq(e->size, entries[i].size);
         ck_assert(e->size == 0 || memcmp(e->data, bytes, e->size) == 0);
     }
-    store_content_release(&content);
+    raft_store_content_release(&content);
 }
 
 TEST(batches_of_one_write_are_applied_in_order)
@@ -183,14 +183,14 @@ TEST(batches_of_one_write_are_applied_in_order)
     struct raft_entry second[] = {
         {2, 2, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"c", 0}};
     struct raft_hard_state one = {1, 1, 0}, two = {2, 0, 1};
-    struct store_batch batches[] = {{0, first, 2, &one, NULL},
-                                    {2, second, 1, &two, NULL},
-                                    {0, NULL, 0, NULL, NULL}};
-    struct store_figures f;
+    struct raft_store_batch batches[] = {{0, first, 2, &one, NULL},
+                                         {2, second, 1, &two, NULL},
+                                         {0, NULL, 0, NULL, NULL}};
+    struct raft_store_figures f;
 
     open_ok();
-    ck_assert_int_eq(store_write(store, batches, 3), STORE_OK);
-    store_get_figures(store, &f);
+    ck_assert_int_eq(raft_store_write(store, batches, 3), RAFT_STORE_OK);
+    raft_store_get_figures(store, &f);
     ck_assert_uint_eq(f.transactions, 1);
     close_store();
     open_ok();
@@ -199,7 +199,7 @@ TEST(batches_of_one_write_are_applied_in_order)
     ck_assert_uint_eq(content.entries[1].term, 2);
     ck_assert_int_eq(content.entries[1].data[0], 'c');
     ck_assert_uint_eq(content.hard_state.term, 2);
-    store_content_release(&content);
+    raft_store_content_release(&content);
 }
 
 TEST(compaction_keeps_the_configuration_and_deletes_in_steps)
@@ -210,7 +210,8 @@ TEST(compaction_keeps_the_configuration_and_deletes_in_steps)
 
     open_ok();
     append_by(10, 1, 200, 1);
-    ck_assert_int_eq(store_compact(store, 132, &c, 5, &left), STORE_OK);
+    ck_assert_int_eq(raft_store_compact(store, 132, &c, 5, &left),
+                     RAFT_STORE_OK);
     ck_assert_uint_eq(left, 72); /* some six rows are gone */
     close_store();               /* in the middle of it */
     open_ok();
@@ -220,12 +221,15 @@ TEST(compaction_keeps_the_configuration_and_deletes_in_steps)
     ck_assert_uint_eq(content.n_entries, 68);
     ck_assert_uint_eq(content.configuration.n_servers, 2);
     ck_assert_int_eq(content.configuration.servers[1].role, RAFT_LEARNER);
-    store_content_release(&content);
-    ck_assert_int_eq(store_compact(store, 132, &c, 5, &left), STORE_OK);
+    raft_store_content_release(&content);
+    ck_assert_int_eq(raft_store_compact(store, 132, &c, 5, &left),
+                     RAFT_STORE_OK);
     ck_assert_uint_eq(left, 12);
-    ck_assert_int_eq(store_compact(store, 132, &c, 5, &left), STORE_OK);
+    ck_assert_int_eq(raft_store_compact(store, 132, &c, 5, &left),
+                     RAFT_STORE_OK);
     ck_assert_uint_eq(left, 0); /* though 131 and 132 share 133's row */
-    ck_assert_int_eq(store_compact(store, 200, &c, 100, &left), STORE_OK);
+    ck_assert_int_eq(raft_store_compact(store, 200, &c, 100, &left),
+                     RAFT_STORE_OK);
     ck_assert_uint_eq(left, 0);
     append(201, 3, 2); /* the checksum chain continues after an empty table */
     close_store();
@@ -233,7 +237,7 @@ TEST(compaction_keeps_the_configuration_and_deletes_in_steps)
     load_ok();
     ck_assert_uint_eq(content.first_prev_index, 200);
     ck_assert_uint_eq(content.n_entries, 3);
-    store_content_release(&content);
+    raft_store_content_release(&content);
 }
 
 TEST(F7_space_of_compacted_entries_is_returned_in_small_steps)
@@ -241,7 +245,7 @@ TEST(F7_space_of_compacted_entries_is_returned_in_small_steps)
     static const uint8_t data[10000];
     struct raft_server servers[] = {{1, RAFT_VOTER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 1};
-    struct store_figures figures;
+    struct raft_store_figures figures;
     size_t left = 1;
     bool more = true;
 
@@ -253,29 +257,30 @@ TEST(F7_space_of_compacted_entries_is_returned_in_small_steps)
                                .type = RAFT_ENTRY_COMMAND,
                                .data = data,
                                .size = sizeof(data)};
-        struct store_batch b = {.entries = &e, .n_entries = 1};
+        struct raft_store_batch b = {.entries = &e, .n_entries = 1};
 
-        ck_assert_int_eq(store_write(store, &b, 1), STORE_OK);
+        ck_assert_int_eq(raft_store_write(store, &b, 1), RAFT_STORE_OK);
     }
     while (left > 0) {
-        ck_assert_int_eq(store_compact(store, 90, &c, 1000, &left), STORE_OK);
+        ck_assert_int_eq(raft_store_compact(store, 90, &c, 1000, &left),
+                         RAFT_STORE_OK);
     }
     while (more) {
-        ck_assert_int_eq(store_shrink(store, &more), STORE_OK);
+        ck_assert_int_eq(raft_store_shrink(store, &more), RAFT_STORE_OK);
     }
-    store_get_figures(store, &figures);
+    raft_store_get_figures(store, &figures);
     ck_assert_uint_le(figures.database_bytes, 20 * sizeof(data));
-    ck_assert_uint_le(figures.wal_bytes, 40 * STORE_PAGE_SIZE);
+    ck_assert_uint_le(figures.wal_bytes, 40 * RAFT_STORE_PAGE_SIZE);
     close_store();
     open_ok();
     load_ok();
     ck_assert_uint_eq(content.n_entries, 10);
-    store_content_release(&content);
+    raft_store_content_release(&content);
 }
 
 TEST(step_of_compaction_deletes_few_large_entries)
 {
-    static const uint8_t data[STORE_COMPACT_BYTES / 3];
+    static const uint8_t data[RAFT_STORE_COMPACT_BYTES / 3];
     struct raft_server servers[] = {{1, RAFT_VOTER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 1};
     size_t left;
@@ -288,12 +293,13 @@ TEST(step_of_compaction_deletes_few_large_entries)
                                .type = RAFT_ENTRY_COMMAND,
                                .data = data,
                                .size = sizeof(data)};
-        struct store_batch b = {.entries = &e, .n_entries = 1};
+        struct raft_store_batch b = {.entries = &e, .n_entries = 1};
 
-        ck_assert_int_eq(store_write(store, &b, 1), STORE_OK);
+        ck_assert_int_eq(raft_store_write(store, &b, 1), RAFT_STORE_OK);
     }
     for (size_t i = 1; i <= 3; i++) {
-        ck_assert_int_eq(store_compact(store, 8, &c, 1000, &left), STORE_OK);
+        ck_assert_int_eq(raft_store_compact(store, 8, &c, 1000, &left),
+                         RAFT_STORE_OK);
         ck_assert_uint_eq(left, i < 3 ? 8 - 3 * i : 0);
     }
     close_store();
@@ -301,7 +307,7 @@ TEST(step_of_compaction_deletes_few_large_entries)
     load_ok();
     ck_assert_uint_eq(content.first_prev_index, 8);
     ck_assert_uint_eq(content.n_entries, 2);
-    store_content_release(&content);
+    raft_store_content_release(&content);
 }
 
 /* Restore to a snapshot at index, of that term, in a batch with n entries. */
@@ -312,17 +318,17 @@ static void restore(raft_index index, raft_term term, size_t n)
         index, term, {.servers = servers, .n_servers = 2}, 7};
     struct raft_hard_state hard_state = {term, 0, index};
     struct raft_entry entries[4] = {{0}};
-    struct store_batch b = {.restore = &snapshot,
-                            .entries = entries,
-                            .n_entries = n,
-                            .hard_state = &hard_state};
+    struct raft_store_batch b = {.restore = &snapshot,
+                                 .entries = entries,
+                                 .n_entries = n,
+                                 .hard_state = &hard_state};
 
     for (size_t i = 0; i < n; i++) {
         entries[i] = (struct raft_entry){
             .index = index + 1 + i, .term = term, .type = RAFT_ENTRY_NOOP};
     }
-    ck_assert_msg(store_write(store, &b, 1) == STORE_OK, "%s",
-                  store_error(store));
+    ck_assert_msg(raft_store_write(store, &b, 1) == RAFT_STORE_OK, "%s",
+                  raft_store_error(store));
 }
 
 static void expect_log(raft_index prev_index, raft_term prev_term, size_t n)
@@ -333,7 +339,7 @@ static void expect_log(raft_index prev_index, raft_term prev_term, size_t n)
     ck_assert_uint_eq(content.n_entries, n);
     ck_assert_uint_eq(content.configuration.n_servers, 2);
     ck_assert_uint_eq(content.configuration.servers[1].id, 7);
-    store_content_release(&content);
+    raft_store_content_release(&content);
 }
 
 /*
@@ -359,8 +365,8 @@ TEST(D2_restore_deletes_the_whole_log, .runs = 8)
     /* The old rows are deleted in small steps, as after a compaction. */
     do {
         ck_assert_int_eq(
-            store_compact(store, index, &content.configuration, 7, &left),
-            STORE_OK);
+            raft_store_compact(store, index, &content.configuration, 7, &left),
+            RAFT_STORE_OK);
     } while (left > 0);
     append(index + 4, 1, 5);
     close_store();
@@ -375,7 +381,7 @@ static void expect_hard_state(raft_term term, raft_id voted_for)
     load_ok();
     ck_assert_uint_eq(content.hard_state.term, term);
     ck_assert_uint_eq(content.hard_state.voted_for, voted_for);
-    store_content_release(&content);
+    raft_store_content_release(&content);
 }
 
 /* None of these writes includes term and vote. */
@@ -385,20 +391,20 @@ TEST(A3_term_and_vote_survive_truncation_compaction_and_restore)
     struct raft_snapshot snapshot = {
         100, 5, {.servers = servers, .n_servers = 2}, 7};
     struct raft_hard_state hard_state = {9, 7, 20};
-    struct store_batch vote = {.hard_state = &hard_state};
-    struct store_batch anew = {.restore = &snapshot};
+    struct raft_store_batch vote = {.hard_state = &hard_state};
+    struct raft_store_batch anew = {.restore = &snapshot};
     size_t left;
 
     open_ok();
     append(1, 20, 5);
-    ck_assert_int_eq(store_write(store, &vote, 1), STORE_OK);
+    ck_assert_int_eq(raft_store_write(store, &vote, 1), RAFT_STORE_OK);
     do {
         ck_assert_int_eq(
-            store_compact(store, 15, &snapshot.configuration, 6, &left),
-            STORE_OK);
+            raft_store_compact(store, 15, &snapshot.configuration, 6, &left),
+            RAFT_STORE_OK);
         expect_hard_state(9, 7);
     } while (left > 0);
-    ck_assert_int_eq(store_write(store, &anew, 1), STORE_OK);
+    ck_assert_int_eq(raft_store_write(store, &anew, 1), RAFT_STORE_OK);
     expect_hard_state(9, 7);
     expect_log(100, 5, 0);
 }
@@ -408,19 +414,20 @@ TEST(D11_entries_written_between_compaction_steps_stay, .runs = 2)
 {
     struct raft_server servers[] = {{2, RAFT_VOTER}, {7, RAFT_VOTER}};
     struct raft_configuration members = {.servers = servers, .n_servers = 2};
-    struct store_batch truncation = {.truncate_from = 202};
+    struct raft_store_batch truncation = {.truncate_from = 202};
     raft_index last = 200;
     size_t left;
 
     open_ok();
     append_by(_i == 0 ? 1 : 10, 1, 200, 1);
     do {
-        ck_assert_int_eq(store_compact(store, 195, &members, 4, &left),
-                         STORE_OK);
+        ck_assert_int_eq(raft_store_compact(store, 195, &members, 4, &left),
+                         RAFT_STORE_OK);
         append(last + 1, 3, 2);
         last += 3;
         if (last == 206) {
-            ck_assert_int_eq(store_write(store, &truncation, 1), STORE_OK);
+            ck_assert_int_eq(raft_store_write(store, &truncation, 1),
+                             RAFT_STORE_OK);
             last = 201;
         }
         close_store();
@@ -436,7 +443,7 @@ TEST(D2_second_restore_and_its_entries_share_a_transaction)
     append(1, 5, 1);
     restore(50, 2, 3);
     restore(60, 3, 4);
-    ck_assert_uint_eq(store_is_new(store), false);
+    ck_assert_uint_eq(raft_store_is_new(store), false);
     close_store();
     open_ok();
     expect_log(60, 3, 4);
@@ -463,19 +470,19 @@ TEST(missing_file_is_created_only_with_create)
 {
     struct stat st;
 
-    ck_assert_int_eq(open_as(1, 2, false), STORE_MISSING);
+    ck_assert_int_eq(open_as(1, 2, false), RAFT_STORE_MISSING);
     ck_assert_ptr_null(store);
     ck_assert_ptr_nonnull(strstr(error, path));
     ck_assert_int_ne(stat(path, &st), 0);
     open_ok();
     close_store();
-    ck_assert_int_eq(open_as(1, 2, false), STORE_OK);
+    ck_assert_int_eq(open_as(1, 2, false), RAFT_STORE_OK);
 }
 
 TEST(missing_directory_is_reported)
 {
     (void)snprintf(path, sizeof path, "%s/nowhere/raft.db", directory);
-    ck_assert_int_eq(open_as(1, 2, true), STORE_IO);
+    ck_assert_int_eq(open_as(1, 2, true), RAFT_STORE_IO);
     ck_assert_ptr_nonnull(strstr(error, path));
 }
 
@@ -484,13 +491,13 @@ TEST(log_of_another_member_is_rejected)
     open_ok();
     append(1, 3, 1);
     close_store();
-    ck_assert_int_eq(open_as(1, 3, true), STORE_MISMATCH);
-    ck_assert_int_eq(open_as(9, 2, true), STORE_MISMATCH);
+    ck_assert_int_eq(open_as(1, 3, true), RAFT_STORE_MISMATCH);
+    ck_assert_int_eq(open_as(9, 2, true), RAFT_STORE_MISMATCH);
     ck_assert_ptr_nonnull(strstr(error, "cluster 9"));
     open_ok(); /* and took no harm */
     load_ok();
     ck_assert_uint_eq(content.n_entries, 3);
-    store_content_release(&content);
+    raft_store_content_release(&content);
 }
 
 TEST(second_process_cannot_open_the_log)
@@ -502,13 +509,14 @@ TEST(second_process_cannot_open_the_log)
     pid = fork();
     ck_assert_int_ge(pid, 0);
     if (pid == 0) {
-        struct store *other;
-        struct store_options options = {
+        struct raft_store *other;
+        struct raft_store_options options = {
             .path = path, .cluster_id = 1, .member_id = 2, .create = true};
-        enum store_status st =
-            store_open(&options, &other, error, sizeof error);
+        enum raft_store_status st =
+            raft_store_open(&options, &other, error, sizeof error);
 
-        _exit(st == STORE_LOCKED && strstr(error, "another pawld") ? 0 : 1);
+        _exit(st == RAFT_STORE_LOCKED && strstr(error, "another pawld") ? 0
+                                                                        : 1);
     }
     ck_assert_int_eq(waitpid(pid, &status, 0), pid);
     ck_assert(WIFEXITED(status) && WEXITSTATUS(status) == 0);
@@ -525,7 +533,7 @@ TEST(other_files_are_rejected_and_unchanged)
                   "a letter to my aunt, longer than a header of "
                   "SQLite's: really, it is long enough, I think\n");
     ck_assert_int_eq(fclose(f), 0);
-    ck_assert_int_eq(open_as(1, 2, true), STORE_CORRUPT);
+    ck_assert_int_eq(open_as(1, 2, true), RAFT_STORE_CORRUPT);
     f = fopen(path, "r");
     ck_assert_ptr_nonnull(f);
     ck_assert_ptr_nonnull(fgets(text, sizeof text, f));
@@ -534,14 +542,14 @@ TEST(other_files_are_rejected_and_unchanged)
 
     ck_assert_int_eq(unlink(path), 0);
     tamper("CREATE TABLE aunt (letter TEXT)");
-    ck_assert_int_eq(open_as(1, 2, true), STORE_VERSION);
+    ck_assert_int_eq(open_as(1, 2, true), RAFT_STORE_VERSION);
 }
 
 TEST(newer_version_is_rejected)
 {
     open_ok();
     tamper("PRAGMA user_version=99");
-    ck_assert_int_eq(open_as(1, 2, true), STORE_VERSION);
+    ck_assert_int_eq(open_as(1, 2, true), RAFT_STORE_VERSION);
     ck_assert_ptr_nonnull(strstr(error, "version is 99"));
 }
 
@@ -549,7 +557,7 @@ TEST(newer_version_is_rejected)
 TEST(F5_interrupted_first_start_is_repeated)
 {
     tamper("PRAGMA journal_mode=WAL");
-    ck_assert_int_eq(open_as(1, 2, false), STORE_MISSING);
+    ck_assert_int_eq(open_as(1, 2, false), RAFT_STORE_MISSING);
     open_ok();
     append(1, 1, 1);
 }
@@ -596,19 +604,19 @@ static const struct {
 TEST(F2_F4_changed_lost_or_misplaced_row_is_detected,
      .runs = (sizeof damages / sizeof damages[0]))
 {
-    enum store_status st;
+    enum raft_store_status st;
     const char *said = error;
 
     open_ok();
     append_by(1, 1, 20, 3);
     tamper(damages[_i].sql);
     st = open_as(1, 2, true);
-    if (st == STORE_OK) {
-        st = store_load(store, &content);
-        said = store_error(store);
+    if (st == RAFT_STORE_OK) {
+        st = raft_store_load(store, &content);
+        said = raft_store_error(store);
     }
-    ck_assert_msg(st == STORE_CORRUPT, "%s: %s", damages[_i].sql,
-                  store_status_text(st));
+    ck_assert_msg(st == RAFT_STORE_CORRUPT, "%s: %s", damages[_i].sql,
+                  raft_store_status_text(st));
     ck_assert_msg(strstr(said, damages[_i].error) != NULL, "%s", said);
     ck_assert_ptr_nonnull(strstr(said, path));
 }
@@ -632,7 +640,7 @@ TEST(G2_settings_are_restored_at_each_open)
     ck_assert_int_gt((int)st.st_size, 16 * 4096);
     load_ok();
     ck_assert_uint_eq(content.n_entries, 6);
-    store_content_release(&content);
+    raft_store_content_release(&content);
 }
 
 /* There is no -shm file: the index of the WAL is in the memory of this process.
@@ -672,24 +680,25 @@ static void flip(const char *text)
 
 TEST(F2_scrub_detects_damage_after_the_start)
 {
-    enum store_status st = STORE_OK;
+    enum raft_store_status st = RAFT_STORE_OK;
 
     open_ok();
     append(1, 30, 1);
     append(31, 30, 1);
-    ck_assert_int_eq(store_checkpoint(store, true), STORE_OK);
+    ck_assert_int_eq(raft_store_checkpoint(store, true), RAFT_STORE_OK);
     for (int i = 0; i < 20; i++) {
-        ck_assert_int_eq(store_scrub(store, 7), STORE_OK);
+        ck_assert_int_eq(raft_store_scrub(store, 7), RAFT_STORE_OK);
     }
     flip("data-44");
-    for (int i = 0; i < 9 && st == STORE_OK; i++) {
-        st = store_scrub(store, 7);
+    for (int i = 0; i < 9 && st == RAFT_STORE_OK; i++) {
+        st = raft_store_scrub(store, 7);
     }
-    ck_assert_int_eq(st, STORE_CORRUPT);
-    ck_assert_ptr_nonnull(strstr(store_error(store), "entry 44 "));
+    ck_assert_int_eq(st, RAFT_STORE_CORRUPT);
+    ck_assert_ptr_nonnull(strstr(raft_store_error(store), "entry 44 "));
 }
 
-/* Writes wait for a call of store_scrub(), so it ends after a large entry. */
+/* Writes wait for a call of raft_store_scrub(), so it ends after a large entry.
+ */
 TEST(scrub_reads_a_bounded_amount_per_call)
 {
     static uint8_t large[3 << 19];
@@ -698,55 +707,56 @@ TEST(scrub_reads_a_bounded_amount_per_call)
                            .type = RAFT_ENTRY_COMMAND,
                            .size = sizeof large,
                            .data = large};
-    struct store_batch b = {.entries = &e, .n_entries = 1};
+    struct raft_store_batch b = {.entries = &e, .n_entries = 1};
 
     open_ok();
-    ck_assert_int_eq(store_write(store, &b, 1), STORE_OK);
+    ck_assert_int_eq(raft_store_write(store, &b, 1), RAFT_STORE_OK);
     append(2, 1, 1);
-    ck_assert_int_eq(store_checkpoint(store, true), STORE_OK);
+    ck_assert_int_eq(raft_store_checkpoint(store, true), RAFT_STORE_OK);
     flip("data-2");
-    ck_assert_int_eq(store_scrub(store, 7), STORE_OK);
-    ck_assert_int_eq(store_scrub(store, 7), STORE_CORRUPT);
+    ck_assert_int_eq(raft_store_scrub(store, 7), RAFT_STORE_OK);
+    ck_assert_int_eq(raft_store_scrub(store, 7), RAFT_STORE_CORRUPT);
 }
 
 TEST(scrub_continues_after_compaction_and_truncation)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 1};
-    struct store_batch b = {.truncate_from = 25};
+    struct raft_store_batch b = {.truncate_from = 25};
     size_t left;
 
     open_ok();
-    ck_assert_int_eq(store_scrub(store, 7), STORE_OK); /* empty */
+    ck_assert_int_eq(raft_store_scrub(store, 7), RAFT_STORE_OK); /* empty */
     append(1, 30, 1);
     for (int i = 0; i < 4; i++) {
-        ck_assert_int_eq(store_scrub(store, 7), STORE_OK);
+        ck_assert_int_eq(raft_store_scrub(store, 7), RAFT_STORE_OK);
     }
-    ck_assert_int_eq(store_write(store, &b, 1), STORE_OK);
-    ck_assert_int_eq(store_scrub(store, 7), STORE_OK);
-    ck_assert_int_eq(store_compact(store, 20, &c, 100, &left), STORE_OK);
+    ck_assert_int_eq(raft_store_write(store, &b, 1), RAFT_STORE_OK);
+    ck_assert_int_eq(raft_store_scrub(store, 7), RAFT_STORE_OK);
+    ck_assert_int_eq(raft_store_compact(store, 20, &c, 100, &left),
+                     RAFT_STORE_OK);
     for (int i = 0; i < 4; i++) {
-        ck_assert_int_eq(store_scrub(store, 7), STORE_OK);
+        ck_assert_int_eq(raft_store_scrub(store, 7), RAFT_STORE_OK);
     }
     append(25, 30, 2);
     for (int i = 0; i < 9; i++) {
-        ck_assert_int_eq(store_scrub(store, 7), STORE_OK);
+        ck_assert_int_eq(raft_store_scrub(store, 7), RAFT_STORE_OK);
     }
 }
 
 /* ---- salvage ------------------------------------------------------------- */
 
-static struct store_salvage salvage;
+static struct raft_store_salvage salvage;
 
 static void salvage_ok(bool is_current)
 {
-    const struct store_options options = {
+    const struct raft_store_options options = {
         .path = path, .cluster_id = 1, .member_id = 2};
 
     close_store();
-    ck_assert_msg(
-        store_salvage_read(&options, is_current, &salvage, error, sizeof error),
-        "%s", error);
+    ck_assert_msg(raft_store_salvage_read(&options, is_current, &salvage, error,
+                                          sizeof error),
+                  "%s", error);
 }
 
 /* The salvage has the entries of content, and wants nothing more. */
@@ -761,8 +771,8 @@ static void expect_original(void)
         ck_assert_uint_eq(e->size, content.entries[i].size);
         ck_assert_mem_eq(e->data, content.entries[i].data, e->size);
     }
-    store_content_release(&salvage.log);
-    store_content_release(&content);
+    raft_store_content_release(&salvage.log);
+    raft_store_content_release(&content);
 }
 
 TEST(F3_salvage_accepts_exactly_the_lost_entries)
@@ -774,11 +784,11 @@ TEST(F3_salvage_accepts_exactly_the_lost_entries)
            "UPDATE entry SET checksum = 1 WHERE \"index\" = 3");
     salvage_ok(true);
     content.entries[9].term++;
-    ck_assert(store_salvage_offer(&salvage, content.entries, 20));
-    ck_assert(!store_salvage_offer(&salvage, content.entries, 20));
+    ck_assert(raft_store_salvage_offer(&salvage, content.entries, 20));
+    ck_assert(!raft_store_salvage_offer(&salvage, content.entries, 20));
     ck_assert_uint_eq(salvage.wanted, 10);
     content.entries[9].term--;
-    ck_assert(store_salvage_offer(&salvage, content.entries, 20));
+    ck_assert(raft_store_salvage_offer(&salvage, content.entries, 20));
     expect_original();
 }
 
@@ -788,20 +798,20 @@ TEST(F3_salvage_accepts_exactly_the_lost_entries)
  */
 TEST(F4_salvage_detects_outdated_rows)
 {
-    struct store_batch b = {.truncate_from = 11};
+    struct raft_store_batch b = {.truncate_from = 11};
 
     open_ok();
     append_by(1, 1, 20, 3);
     close_store();
     tamper("CREATE TABLE kept AS SELECT * FROM entry WHERE \"index\" > 10");
     open_ok();
-    ck_assert_int_eq(store_write(store, &b, 1), STORE_OK);
+    ck_assert_int_eq(raft_store_write(store, &b, 1), RAFT_STORE_OK);
     append_by(1, 11, 20, 4);
     load_ok();
     tamper("REPLACE INTO entry SELECT * FROM kept; DROP TABLE kept");
     salvage_ok(true);
     ck_assert_uint_ne(salvage.wanted, 0);
-    ck_assert(store_salvage_offer(&salvage, content.entries, 30));
+    ck_assert(raft_store_salvage_offer(&salvage, content.entries, 30));
     expect_original();
 }
 
@@ -815,12 +825,12 @@ TEST(F2_salvage_of_a_file_with_a_damaged_schema_finds_nothing)
 
     open_ok();
     append(1, 20, 3);
-    ck_assert_int_eq(store_checkpoint(store, true), STORE_OK);
+    ck_assert_int_eq(raft_store_checkpoint(store, true), RAFT_STORE_OK);
     close_store();
     f = fopen(path, "r+b");
     ck_assert(f != NULL && fseek(f, 47, SEEK_SET) == 0 && fputc(68, f) == 68 &&
               fclose(f) == 0);
-    ck_assert_int_eq(open_as(1, 2, false), STORE_CORRUPT);
+    ck_assert_int_eq(open_as(1, 2, false), RAFT_STORE_CORRUPT);
     salvage_ok(false);
     ck_assert(!salvage.has_end);
     ck_assert_uint_eq(salvage.log.n_entries, 0);
@@ -834,15 +844,16 @@ TEST(filled_log_equals_the_original)
 
     open_ok();
     append(1, 20, 3);
-    ck_assert_int_eq(store_compact(store, 5, &c, 100, &left), STORE_OK);
+    ck_assert_int_eq(raft_store_compact(store, 5, &c, 100, &left),
+                     RAFT_STORE_OK);
     load_ok();
     close_store();
     remove_file("");
     remove_file("-wal");
     open_ok();
     content.abstain_term = 3;
-    ck_assert_int_eq(store_fill(store, &content), STORE_OK);
-    store_content_release(&content);
+    ck_assert_int_eq(raft_store_fill(store, &content), RAFT_STORE_OK);
+    raft_store_content_release(&content);
     close_store();
     open_ok();
     load_ok();
@@ -851,7 +862,7 @@ TEST(filled_log_equals_the_original)
     ck_assert_uint_eq(content.hard_state.term, 3);
     ck_assert_uint_eq(content.configuration.n_servers, 2);
     ck_assert_uint_eq(content.abstain_term, 3);
-    store_content_release(&content);
+    raft_store_content_release(&content);
     append(21, 3, 4); /* and it goes on */
 }
 

@@ -547,43 +547,43 @@ static void exceed_quota_at(unsigned at)
 TEST(F7_quota_that_is_exceeded_is_a_full_disk)
 {
     char *path = mem_printf("%s/raft.db", suite_directory());
-    const struct store_options options = {
+    const struct raft_store_options options = {
         .path = path, .cluster_id = 1, .member_id = 2, .create = true};
     static uint8_t data[30000];
     struct statedb *db;
-    struct store *log;
+    struct raft_store *log;
     bool refused[2] = {true, true};
 
     quota_wrap_sqlite();
     db = make_source();
-    ck_assert_int_eq(store_open(&options, &log, error, sizeof(error)),
-                     STORE_OK);
+    ck_assert_int_eq(raft_store_open(&options, &log, error, sizeof(error)),
+                     RAFT_STORE_OK);
     for (unsigned at = 1; refused[0] || refused[1]; at++) {
         const struct raft_entry e = {at,           1,    RAFT_ENTRY_COMMAND,
                                      sizeof(data), data, 0};
-        const struct store_batch b = {.entries = &e, .n_entries = 1};
+        const struct raft_store_batch b = {.entries = &e, .n_entries = 1};
         struct changeset *c;
-        enum store_status st;
+        enum raft_store_status st;
         enum statedb_status state_st;
 
         state_machine_put(&m, "key", "value", 0);
         c = applier_take_changes(m.applier);
         exceed_quota_at(at);
-        st = store_write(log, &b, 1);
+        st = raft_store_write(log, &b, 1);
         refused[0] = fault.refused > 0;
-        ck_assert_msg(st == (refused[0] ? STORE_FULL : STORE_OK), "%s",
-                      store_error(log));
+        ck_assert_msg(st == (refused[0] ? RAFT_STORE_FULL : RAFT_STORE_OK),
+                      "%s", raft_store_error(log));
         exceed_quota_at(at);
         state_st = statedb_write(db, &c, 1);
         refused[1] = fault.refused > 0;
         ck_assert_msg(state_st == (refused[1] ? STATEDB_FULL : STATEDB_OK),
                       "%s", statedb_error(db));
         set_fault(FINE, 0);
-        ck_assert(!refused[0] || store_write(log, &b, 1) == STORE_OK);
+        ck_assert(!refused[0] || raft_store_write(log, &b, 1) == RAFT_STORE_OK);
         ck_assert(!refused[1] || statedb_write(db, &c, 1) == STATEDB_OK);
         changeset_free(c);
     }
-    store_close(log);
+    raft_store_close(log);
     statedb_close(db);
     free(path);
 }

@@ -14,7 +14,7 @@
 #include "tests/suite.h"
 
 static struct event_base *base;
-static struct store *store;
+static struct raft_store *store;
 static struct logthread *thread;
 
 static uint64_t synced_batch;
@@ -28,16 +28,17 @@ static void on_stable(void *context, uint64_t batch)
 static void setup(void)
 {
     char path[300], error[300];
-    const struct store_options o = {.path = path,
-                                    .vfs = FAULTY_VFS,
-                                    .cluster_id = 1,
-                                    .member_id = 2,
-                                    .create = true,
-                                    .wal_pages = 16};
+    const struct raft_store_options o = {.path = path,
+                                         .vfs = FAULTY_VFS,
+                                         .cluster_id = 1,
+                                         .member_id = 2,
+                                         .create = true,
+                                         .wal_pages = 16};
 
     snprintf(path, sizeof(path), "%s/raft.db", suite_directory());
     faulty_vfs_install();
-    ck_assert_int_eq(store_open(&o, &store, error, sizeof(error)), STORE_OK);
+    ck_assert_int_eq(raft_store_open(&o, &store, error, sizeof(error)),
+                     RAFT_STORE_OK);
 
     base = event_base_new();
     thread = logthread_new(base, store, on_stable, NULL);
@@ -50,7 +51,7 @@ static void teardown(void)
     logthread_free(thread);
     event_base_free(base);
 
-    store_close(store);
+    raft_store_close(store);
 }
 
 static void append(uint64_t batch)
@@ -71,13 +72,13 @@ static void append(uint64_t batch)
 
 static void expect_log(size_t n)
 {
-    struct store_content log;
+    struct raft_store_content log;
 
-    ck_assert_int_eq(store_load(store, &log), STORE_OK);
+    ck_assert_int_eq(raft_store_load(store, &log), RAFT_STORE_OK);
     ck_assert_uint_eq(log.n_entries, n);
     ck_assert_uint_eq(log.hard_state.term, 3);
     ck_assert_uint_eq(log.hard_state.voted_for, 7);
-    store_content_release(&log);
+    raft_store_content_release(&log);
 }
 
 TEST(A1_vote_is_in_both_files_when_it_is_reported)

@@ -26,23 +26,23 @@ static char path[300], error[512];
 
 /* ---- the member's disk --------------------------------------------------- */
 
-static enum store_status try_store(struct store **out)
+static enum raft_store_status try_store(struct raft_store **out)
 {
-    struct store_options so = {.path = path,
-                               .vfs = FAULTY_VFS,
-                               .cluster_id = CLUSTER,
-                               .member_id = SELF,
-                               .create = true,
-                               .wal_pages = 64};
+    struct raft_store_options so = {.path = path,
+                                    .vfs = FAULTY_VFS,
+                                    .cluster_id = CLUSTER,
+                                    .member_id = SELF,
+                                    .create = true,
+                                    .wal_pages = 64};
 
-    return store_open(&so, out, error, sizeof(error));
+    return raft_store_open(&so, out, error, sizeof(error));
 }
 
-static struct store *open_store(void)
+static struct raft_store *open_store(void)
 {
-    struct store *s;
+    struct raft_store *s;
 
-    ck_assert_msg(try_store(&s) == STORE_OK, "%s", error);
+    ck_assert_msg(try_store(&s) == RAFT_STORE_OK, "%s", error);
     return s;
 }
 
@@ -55,14 +55,14 @@ static void write_founding(raft_term term)
         .servers = (struct raft_server *)(uintptr_t)servers, .n_servers = 3};
     const struct raft_hard_state hs = {.term = term, .commit = 1};
     struct raft_entry e = {.index = 1, .term = 1, .type = RAFT_ENTRY_CONFIG};
-    const struct store_batch b = {
+    const struct raft_store_batch b = {
         .entries = &e, .n_entries = 1, .hard_state = &hs};
-    struct store *s = open_store();
+    struct raft_store *s = open_store();
     uint8_t *data = raft_configuration_encode(&c, &e.size);
 
     e.data = data;
-    ck_assert_int_eq(store_write(s, &b, 1), STORE_OK);
-    store_close(s);
+    ck_assert_int_eq(raft_store_write(s, &b, 1), RAFT_STORE_OK);
+    raft_store_close(s);
     raft_mem_free(data);
 }
 
@@ -121,13 +121,13 @@ static uint64_t drive(struct follower *f)
     return batch;
 }
 
-static struct raft *load_core(struct store *store,
-                              struct store_content *content)
+static struct raft *load_core(struct raft_store *store,
+                              struct raft_store_content *content)
 {
     struct raft_config config;
     struct raft_start start;
 
-    ck_assert_int_eq(store_load(store, content), STORE_OK);
+    ck_assert_int_eq(raft_store_load(store, content), RAFT_STORE_OK);
     start = (struct raft_start){.hard_state = content->hard_state,
                                 .entries = content->entries,
                                 .n_entries = content->n_entries};
@@ -145,8 +145,8 @@ static _Noreturn void follow(const struct raft_message *m,
                              const struct fault *planned, int pipe)
 {
     struct follower f = {.base = event_base_new(), .pipe = pipe};
-    struct store *store = open_store();
-    struct store_content content;
+    struct raft_store *store = open_store();
+    struct raft_store_content content;
     struct raft_message sealed = *m;
     uint64_t batch;
 
@@ -206,15 +206,16 @@ static int run_follower(const struct raft_message *m,
  */
 static bool check_disk(raft_term before, raft_term term, raft_index last)
 {
-    struct store_content content;
-    struct store *s;
+    struct raft_store_content content;
+    struct raft_store *s;
 
-    if (try_store(&s) == STORE_CORRUPT) {
+    if (try_store(&s) == RAFT_STORE_CORRUPT) {
         ck_assert_ptr_nonnull(strstr(error, "the header of its WAL"));
         return false;
     }
     ck_assert_ptr_nonnull(s);
-    ck_assert_msg(store_load(s, &content) == STORE_OK, "%s", store_error(s));
+    ck_assert_msg(raft_store_load(s, &content) == RAFT_STORE_OK, "%s",
+                  raft_store_error(s));
     ck_assert(content.n_entries == 1 || content.n_entries == last);
     ck_assert(content.hard_state.term == before ||
               content.hard_state.term == term);
@@ -226,8 +227,8 @@ static bool check_disk(raft_term before, raft_term term, raft_index last)
         ck_assert_int_eq(content.n_entries == last,
                          content.hard_state.term == term);
     }
-    store_content_release(&content);
-    store_close(s);
+    raft_store_content_release(&content);
+    raft_store_close(s);
     return true;
 }
 

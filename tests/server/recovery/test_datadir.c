@@ -165,7 +165,7 @@ static void start_as_another_and_repair(void)
     ck_assert_uint_eq(dir.member_id, DAMAGED_DIR_SELF);
     ck_assert_uint_eq(dir.cluster_id, DAMAGED_DIR_CLUSTER);
     ck_assert_int_eq(repair(), DATADIR_OK);
-    ck_assert_uint_eq(store_member_id(dir.store), DAMAGED_DIR_SELF);
+    ck_assert_uint_eq(raft_store_member_id(dir.store), DAMAGED_DIR_SELF);
 }
 
 TEST(F2_ids_come_from_metadata_if_both_databases_are_damaged)
@@ -510,13 +510,13 @@ TEST(F2_F10_failed_read_does_not_change_the_member_id_of_a_lost_log)
 /* ---- damage that only a write meets ---------------------------------------
  */
 
-static enum store_status append_next(raft_index i)
+static enum raft_store_status append_next(raft_index i)
 {
     struct raft_entry e = damaged_dir_entry(2);
-    const struct store_batch b = {.entries = &e, .n_entries = 1};
+    const struct raft_store_batch b = {.entries = &e, .n_entries = 1};
 
     e.index = i;
-    return store_write(dir.store, &b, 1);
+    return raft_store_write(dir.store, &b, 1);
 }
 
 /*
@@ -531,7 +531,7 @@ static void write_log_anew(size_t n_founders)
     config.n_founders = n_founders;
     damaged_dir_break_page("raft.db", "entry");
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
-    ck_assert_int_eq(append_next(DAMAGED_DIR_ENTRIES + 1), STORE_CORRUPT);
+    ck_assert_int_eq(append_next(DAMAGED_DIR_ENTRIES + 1), RAFT_STORE_CORRUPT);
     notes_write(suite_directory(), NOTE_REWRITE_LOG, NULL);
     datadir_release(&dir);
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
@@ -541,7 +541,7 @@ static void write_log_anew(size_t n_founders)
     ck_assert(!abstains());
     ck_assert(damaged_dir_exists("raft.db.damaged-1"));
     ck_assert(!damaged_dir_exists("raft.db.rewrite"));
-    ck_assert_int_eq(append_next(DAMAGED_DIR_ENTRIES + 1), STORE_OK);
+    ck_assert_int_eq(append_next(DAMAGED_DIR_ENTRIES + 1), RAFT_STORE_OK);
     datadir_release(&dir);
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
     ck_assert_uint_eq(dir.log.n_entries, DAMAGED_DIR_ENTRIES + 1);
@@ -932,8 +932,8 @@ TEST(J08_force_does_not_change_a_log_that_it_cannot_continue)
     damaged_dir_make();
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_int_eq(
-        store_compact(dir.store, 5, &dir.log.configuration, 100, &left),
-        STORE_OK);
+        raft_store_compact(dir.store, 5, &dir.log.configuration, 100, &left),
+        RAFT_STORE_OK);
     datadir_release(&dir);
     config.force = true;
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config),
@@ -955,13 +955,13 @@ TEST(J08_member_whose_log_removes_it_is_not_forced)
     struct datadir_config config = damaged_dir_config();
     struct raft_entry e = {
         DAMAGED_DIR_ENTRIES + 1, 2, RAFT_ENTRY_CONFIG, 0, NULL, 0};
-    const struct store_batch batch = {.entries = &e, .n_entries = 1};
+    const struct raft_store_batch batch = {.entries = &e, .n_entries = 1};
     uint8_t *data = raft_configuration_encode(&c, &e.size);
 
     e.data = data;
     damaged_dir_make();
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert_int_eq(store_write(dir.store, &batch, 1), STORE_OK);
+    ck_assert_int_eq(raft_store_write(dir.store, &batch, 1), RAFT_STORE_OK);
     datadir_release(&dir);
     raft_mem_free(data);
     config.force = true;
@@ -972,12 +972,12 @@ TEST(J08_member_whose_log_removes_it_is_not_forced)
 TEST(force_needs_entries)
 {
     char *path = damaged_dir_path("raft.db");
-    const struct store_options ids = {
+    const struct raft_store_options ids = {
         .path = path, .cluster_id = 1, .member_id = 1};
-    struct store_content log = {0};
+    struct raft_store_content log = {0};
 
     ck_assert_ptr_null(founding_create_log(ids, &log, &(struct founding){0}));
-    store_content_release(&log);
+    raft_store_content_release(&log);
     free(path);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     assert_force_fails("contains no data");

@@ -24,7 +24,7 @@ static uint64_t kind_of(const struct raft_entry *e, struct arena *arena)
 }
 
 /* Returns how many kinds of commands it has applied. */
-static int catch_up(struct applier *a, const struct store_content *log,
+static int catch_up(struct applier *a, const struct raft_store_content *log,
                     const struct applier *with)
 {
     uint64_t kinds = 0;

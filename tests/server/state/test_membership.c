@@ -489,19 +489,22 @@ TEST(C07_state_db_stores_the_attributes_of_members)
 
 TEST(A15_store_remembers_that_its_member_is_removed)
 {
-    struct store_options o = {.cluster_id = 1, .member_id = 1, .create = true};
-    struct store *s;
+    struct raft_store_options o = {
+        .cluster_id = 1, .member_id = 1, .create = true};
+    struct raft_store *s;
     char error[256], *path;
 
     path = mem_printf("%s/raft.db", suite_directory());
     o.path = path;
-    ck_assert_int_eq(store_open(&o, &s, error, sizeof(error)), STORE_OK);
-    ck_assert(!store_is_removed(s));
-    ck_assert_int_eq(store_set_removed(s), STORE_OK);
-    store_close(s);
-    ck_assert_int_eq(store_open(&o, &s, error, sizeof(error)), STORE_OK);
-    ck_assert(store_is_removed(s));
-    store_close(s);
+    ck_assert_int_eq(raft_store_open(&o, &s, error, sizeof(error)),
+                     RAFT_STORE_OK);
+    ck_assert(!raft_store_is_removed(s));
+    ck_assert_int_eq(raft_store_set_removed(s), RAFT_STORE_OK);
+    raft_store_close(s);
+    ck_assert_int_eq(raft_store_open(&o, &s, error, sizeof(error)),
+                     RAFT_STORE_OK);
+    ck_assert(raft_store_is_removed(s));
+    raft_store_close(s);
     free(path);
 }
 

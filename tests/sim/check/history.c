@@ -73,7 +73,7 @@ bool history_equal(const struct history *a, const struct history *b)
            a->hard_state.commit == b->hard_state.commit;
 }
 
-bool history_is(const struct history *h, const struct store_content *c)
+bool history_is(const struct history *h, const struct raft_store_content *c)
 {
     const struct raft_hard_state *hs = &c->hard_state;
     struct place p;
@@ -116,7 +116,7 @@ void history_append(struct history *h, const struct raft_entry *e)
     h->last = e->index;
 }
 
-void history_write(struct history *h, const struct store_batch *b)
+void history_write(struct history *h, const struct raft_store_batch *b)
 {
     if (b->truncate_from != 0 && b->truncate_from <= h->last) {
         h->last = b->truncate_from - 1;

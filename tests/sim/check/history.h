@@ -26,10 +26,10 @@ void history_release(struct history *h);
 void history_copy(struct history *to, const struct history *from);
 bool history_equal(const struct history *a, const struct history *b);
 /* Does the history equal the store's content, including term and vote? */
-bool history_is(const struct history *h, const struct store_content *c);
+bool history_is(const struct history *h, const struct raft_store_content *c);
 struct place place_of(const struct place *before, const struct raft_entry *e);
 void history_append(struct history *h, const struct raft_entry *e);
-void history_write(struct history *h, const struct store_batch *b);
+void history_write(struct history *h, const struct raft_store_batch *b);
 /* A snapshot replaced the log up to that index: it equals the committed log
  * there. */
 void history_restore(struct history *h, const struct history *committed,

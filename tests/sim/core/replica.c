@@ -26,7 +26,7 @@ void replica_init(struct replica *n, raft_id id, struct core_cluster *cl)
 void replica_release(struct replica *n)
 {
     raft_free(n->raft);
-    store_close(n->store);
+    raft_store_close(n->store);
     disk_free(n->disk);
     history_release(&n->submitted);
     history_release(&n->durable);
@@ -173,7 +173,7 @@ static void forget_process(struct core_cluster *cl, struct replica *n)
     replica_settle_state(cl, n);
     raft_free(n->raft);
     n->raft = NULL;
-    store_close(n->store);
+    raft_store_close(n->store);
     n->store = NULL;
     n->n_jobs = n->n_running = 0;
     n->n_proposals = n->n_reads = 0;
@@ -209,12 +209,12 @@ void replica_retire(struct core_cluster *cl, struct replica *n)
 
 /* The process ends by itself: its disk refused something. */
 static void die_of_disk(struct core_cluster *cl, struct replica *n,
-                        enum store_status st, uint64_t n_errors)
+                        enum raft_store_status st, uint64_t n_errors)
 {
-    TRACE(cl, "n%" PRIu64 " dies: %s", n->id, store_error(n->store));
-    if (disk_errors(n->disk) == n_errors || st == STORE_CORRUPT) {
+    TRACE(cl, "n%" PRIu64 " dies: %s", n->id, raft_store_error(n->store));
+    if (disk_errors(n->disk) == n_errors || st == RAFT_STORE_CORRUPT) {
         oracle_fail(&cl->oracle, "the disk is fine, and %s",
-                    store_error(n->store));
+                    raft_store_error(n->store));
     }
     cl->figures.disk_deaths++;
     forget_process(cl, n);
@@ -232,7 +232,7 @@ static unsigned draw_lease_flag(struct core_cluster *cl)
 }
 
 static void begin_raft(struct core_cluster *cl, struct replica *n,
-                       const struct store_content *c)
+                       const struct raft_store_content *c)
 {
     struct raft_config config = cl->options.raft;
     struct raft_snapshot copy = {.index = n->saved.state.applied,
@@ -275,30 +275,31 @@ static bool is_founder(const struct core_cluster *cl, const struct replica *n)
     return n->id <= cl->options.n_nodes;
 }
 
-static enum store_status open_and_load(struct core_cluster *cl,
-                                       struct replica *n,
-                                       struct store_content *c, char *error,
-                                       size_t error_size)
+static enum raft_store_status open_and_load(struct core_cluster *cl,
+                                            struct replica *n,
+                                            struct raft_store_content *c,
+                                            char *error, size_t error_size)
 {
-    struct store_options options = {.path = "raft.db",
-                                    .vfs = disk_vfs(n->disk),
-                                    .cluster_id = 1,
-                                    .member_id = n->id,
-                                    .create = true,
-                                    .wal_pages = cl->options.wal_pages};
-    enum store_status st = store_open(&options, &n->store, error, error_size);
+    struct raft_store_options options = {.path = "raft.db",
+                                         .vfs = disk_vfs(n->disk),
+                                         .cluster_id = 1,
+                                         .member_id = n->id,
+                                         .create = true,
+                                         .wal_pages = cl->options.wal_pages};
+    enum raft_store_status st =
+        raft_store_open(&options, &n->store, error, error_size);
 
-    if (st != STORE_OK) {
+    if (st != RAFT_STORE_OK) {
         return st;
     }
-    if (store_is_new(n->store) && is_founder(cl, n)) {
+    if (raft_store_is_new(n->store) && is_founder(cl, n)) {
         st = replica_found(cl, n);
     }
-    if (st == STORE_OK) {
-        st = store_load(n->store, c);
+    if (st == RAFT_STORE_OK) {
+        st = raft_store_load(n->store, c);
     }
-    if (st != STORE_OK) {
-        (void)snprintf(error, error_size, "%s", store_error(n->store));
+    if (st != RAFT_STORE_OK) {
+        (void)snprintf(error, error_size, "%s", raft_store_error(n->store));
     }
     return st;
 }
@@ -308,14 +309,14 @@ void replica_start(struct core_cluster *cl, struct replica *n)
     static const struct disk_faults none;
     bool bad = !cl->faults_over && core_now(cl) < n->bad_disk_until_us;
     uint64_t n_errors = disk_errors(n->disk);
-    struct store_content c = {0};
+    struct raft_store_content c = {0};
     char error[600] = "";
-    enum store_status st;
+    enum raft_store_status st;
 
     n->is_used = true;
     disk_set_faults(n->disk, bad ? &cl->options.disk : &none);
     st = open_and_load(cl, n, &c, error, sizeof error);
-    if (st != STORE_OK) {
+    if (st != RAFT_STORE_OK) {
         TRACE(cl, "n%" PRIu64 " does not start: %s", n->id, error);
         if (disk_errors(n->disk) == n_errors) {
             oracle_fail(&cl->oracle, "the disk is fine, and %s", error);
@@ -337,7 +338,7 @@ void replica_start(struct core_cluster *cl, struct replica *n)
         set_alarm(cl, n);
         replica_resume(cl, n);
     }
-    store_content_release(&c);
+    raft_store_content_release(&c);
 }
 
 /* ---- what the core hands out --------------------------------------------- */
@@ -589,9 +590,9 @@ void replica_disk_done(struct core_cluster *cl, struct replica *n)
 {
     uint64_t n_errors = disk_errors(n->disk);
     uint64_t batch = n->jobs[n->n_running - 1].batch;
-    enum store_status st = replica_run_disk(cl, n);
+    enum raft_store_status st = replica_run_disk(cl, n);
 
-    if (st == STORE_OK) {
+    if (st == RAFT_STORE_OK) {
         history_copy(&n->durable, &n->maybe);
         n->has_maybe = false;
         oracle_votes(&cl->oracle, n->id, n->durable.hard_state.term,
@@ -600,14 +601,15 @@ void replica_disk_done(struct core_cluster *cl, struct replica *n)
         memmove(n->jobs, n->jobs + n->n_running, n->n_jobs * sizeof *n->jobs);
         n->n_running = 0;
         raft_stable(n->raft, batch); /* 0 changes nothing */
-        st = store_checkpoint(n->store, core_chance(cl, 20000));
-        st = st == STORE_FULL ? STORE_OK : st; /* it can be done later */
-    } else if (st == STORE_FULL && !core_chance(cl, 200000)) {
+        st = raft_store_checkpoint(n->store, core_chance(cl, 20000));
+        st = st == RAFT_STORE_FULL ? RAFT_STORE_OK
+                                   : st; /* it can be done later */
+    } else if (st == RAFT_STORE_FULL && !core_chance(cl, 200000)) {
         n->has_maybe = false; /* the write is discarded, and repeated */
         replica_disk_goes(cl, n);
         return;
     }
-    if (st != STORE_OK) {
+    if (st != RAFT_STORE_OK) {
         die_of_disk(cl, n, st, n_errors);
     }
 }

@@ -38,7 +38,7 @@ struct image {
 
 /* Work for the log thread: a batch of the core, or a compaction. */
 struct log_write {
-    struct store_batch write;
+    struct raft_store_batch write;
     struct raft_hard_state hard_state;
     uint64_t batch;        /* 0: a compaction */
     raft_index compact_to; /* of a compaction */
@@ -72,7 +72,7 @@ struct clock {
 struct replica {
     raft_id id;
     struct disk *disk;
-    struct store *store; /* NULL: the process is down */
+    struct raft_store *store; /* NULL: the process is down */
     struct raft *raft;
     uint64_t life;   /* counts starts from 1; 0 in an event matches any */
     bool is_used;    /* it was started once */
@@ -165,12 +165,14 @@ void replica_start_disk(struct core_cluster *cl, struct replica *n);
 void replica_disk_goes(struct core_cluster *cl,
                        struct replica *n); /* what runs */
 /* Execute the writes that the disk was given. */
-enum store_status replica_run_disk(struct core_cluster *cl, struct replica *n);
+enum raft_store_status replica_run_disk(struct core_cluster *cl,
+                                        struct replica *n);
 /* O6, O7: the disk holds the confirmed log, with or without the last write. */
 void replica_check_loaded(struct core_cluster *cl, struct replica *n,
-                          const struct store_content *c);
+                          const struct raft_store_content *c);
 /* Write the initial log of a founding member. */
-enum store_status replica_found(struct core_cluster *cl, struct replica *n);
+enum raft_store_status replica_found(struct core_cluster *cl,
+                                     struct replica *n);
 uint64_t replica_draw_disk_time(struct core_cluster *cl);
 
 /* ---- replica_state.c ----------------------------------------------------- */

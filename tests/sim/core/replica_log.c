@@ -21,7 +21,7 @@ static struct log_write *add_job(struct replica *n)
 
 /* Apply the batch to the history. */
 static void write_history(struct core_cluster *cl, struct replica *n,
-                          struct history *h, const struct store_batch *b)
+                          struct history *h, const struct raft_store_batch *b)
 {
     const struct history *committed = &cl->oracle.committed;
     const struct raft_snapshot *s = b->restore;
@@ -60,7 +60,7 @@ void replica_submit(struct core_cluster *cl, struct replica *n,
 
     job->batch = rd->batch;
     job->hard_state = rd->hard_state;
-    job->write = (struct store_batch){
+    job->write = (struct raft_store_batch){
         .restore = rd->restore,
         .truncate_from = rd->truncate_from,
         .entries = rd->entries,
@@ -144,38 +144,40 @@ static void prepare_maybe(struct core_cluster *cl, struct replica *n)
     }
 }
 
-static enum store_status write_running(struct replica *n)
+static enum raft_store_status write_running(struct replica *n)
 {
-    struct store_batch *batches = raft_mem_alloc(n->n_running, sizeof *batches);
-    enum store_status st;
+    struct raft_store_batch *batches =
+        raft_mem_alloc(n->n_running, sizeof *batches);
+    enum raft_store_status st;
 
     for (size_t i = 0; i < n->n_running; i++) {
         batches[i] = n->jobs[i].write;
     }
-    st = store_write(n->store, batches, n->n_running);
+    st = raft_store_write(n->store, batches, n->n_running);
     raft_mem_free(batches);
     return st;
 }
 
-static enum store_status compact_running(struct core_cluster *cl,
-                                         struct replica *n)
+static enum raft_store_status compact_running(struct core_cluster *cl,
+                                              struct replica *n)
 {
     const struct log_write *job = &n->jobs[0];
     struct raft_configuration c;
     size_t left = 1;
-    enum store_status st = STORE_OK;
+    enum raft_store_status st = RAFT_STORE_OK;
     bool ok = member_bytes_decode(&job->members, &c);
 
     ASSERT(ok);
-    while (st == STORE_OK && left > 0) {
-        st = store_compact(n->store, job->compact_to, &c,
-                           1 + core_between(cl, 0, 50), &left);
+    while (st == RAFT_STORE_OK && left > 0) {
+        st = raft_store_compact(n->store, job->compact_to, &c,
+                                1 + core_between(cl, 0, 50), &left);
     }
     raft_configuration_release(&c);
     return st;
 }
 
-enum store_status replica_run_disk(struct core_cluster *cl, struct replica *n)
+enum raft_store_status replica_run_disk(struct core_cluster *cl,
+                                        struct replica *n)
 {
     /* The array of jobs may have been reallocated since they were queued. */
     for (size_t i = 0; i < n->n_running; i++) {
@@ -190,7 +192,7 @@ enum store_status replica_run_disk(struct core_cluster *cl, struct replica *n)
 /* ---- what a start finds -------------------------------------------------- */
 
 void replica_check_loaded(struct core_cluster *cl, struct replica *n,
-                          const struct store_content *c)
+                          const struct raft_store_content *c)
 {
     if (n->has_maybe && history_is(&n->maybe, c)) {
         history_copy(&n->durable, &n->maybe);
@@ -216,15 +218,15 @@ void replica_check_loaded(struct core_cluster *cl, struct replica *n,
     }
 }
 
-enum store_status replica_found(struct core_cluster *cl, struct replica *n)
+enum raft_store_status replica_found(struct core_cluster *cl, struct replica *n)
 {
     static const struct raft_hard_state hard_state = {1, 0, 1};
     size_t size;
     uint8_t *data = raft_configuration_encode(&cl->founders, &size);
     struct raft_entry e = {1, 1, RAFT_ENTRY_CONFIG, size, data, 0};
-    struct store_batch b = {
+    struct raft_store_batch b = {
         .entries = &e, .n_entries = 1, .hard_state = &hard_state};
-    enum store_status st;
+    enum raft_store_status st;
 
     if (n->durable.last > 0) {
         oracle_fail(&cl->oracle, "O6: %" PRIu64 " lost its whole log", n->id);
@@ -233,7 +235,7 @@ enum store_status replica_found(struct core_cluster *cl, struct replica *n)
     history_copy(&n->maybe, &n->durable);
     history_write(&n->maybe, &b);
     n->has_maybe = true;
-    st = store_write(n->store, &b, 1);
+    st = raft_store_write(n->store, &b, 1);
     raft_mem_free(data);
     return st;
 }

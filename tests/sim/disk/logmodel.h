@@ -71,7 +71,7 @@ static inline bool entry_is_right(const struct raft_entry *e, raft_index index,
     return true;
 }
 
-static inline bool content_is(const struct store_content *c,
+static inline bool content_is(const struct raft_store_content *c,
                               const struct wanted *w)
 {
     if (c->first_prev_index != w->prev_index ||
@@ -99,49 +99,52 @@ static inline bool content_is(const struct store_content *c,
 
 /* ---- steps: done to the store, and to the model -------------------------- */
 
-static inline enum store_status open_with(struct disk *d, unsigned wal_pages,
-                                          struct store **s)
+static inline enum raft_store_status
+open_with(struct disk *d, unsigned wal_pages, struct raft_store **s)
 {
-    struct store_options options = {.path = DB,
-                                    .vfs = disk_vfs(d),
-                                    .cluster_id = 7,
-                                    .member_id = 3,
-                                    .create = true,
-                                    .wal_pages = wal_pages};
+    struct raft_store_options options = {.path = DB,
+                                         .vfs = disk_vfs(d),
+                                         .cluster_id = 7,
+                                         .member_id = 3,
+                                         .create = true,
+                                         .wal_pages = wal_pages};
 
-    return store_open(&options, s, error, sizeof error);
+    return raft_store_open(&options, s, error, sizeof error);
 }
 
-static inline enum store_status open_store(struct disk *d, struct store **s)
+static inline enum raft_store_status open_store(struct disk *d,
+                                                struct raft_store **s)
 {
     return open_with(d, 16, s);
 }
 
-static inline struct store *open_ok_with(struct disk *d, unsigned wal_pages)
+static inline struct raft_store *open_ok_with(struct disk *d,
+                                              unsigned wal_pages)
 {
-    struct store *s;
-    enum store_status st = open_with(d, wal_pages, &s);
+    struct raft_store *s;
+    enum raft_store_status st = open_with(d, wal_pages, &s);
 
-    ck_assert_msg(st == STORE_OK, "%s", error);
+    ck_assert_msg(st == RAFT_STORE_OK, "%s", error);
     return s;
 }
 
-static inline struct store *open_ok(struct disk *d)
+static inline struct raft_store *open_ok(struct disk *d)
 {
     return open_ok_with(d, 16);
 }
 
 /* One transaction: truncate at truncate_from (0: no), then append n entries. */
-static inline enum store_status write_entries(struct store *s, struct wanted *w,
-                                              raft_index truncate_from,
-                                              size_t n, raft_term term)
+static inline enum raft_store_status write_entries(struct raft_store *s,
+                                                   struct wanted *w,
+                                                   raft_index truncate_from,
+                                                   size_t n, raft_term term)
 {
     struct raft_entry entries[64];
-    struct store_batch b = {.truncate_from = truncate_from,
-                            .entries = entries,
-                            .n_entries = n,
-                            .hard_state = &w->hard_state};
-    enum store_status st;
+    struct raft_store_batch b = {.truncate_from = truncate_from,
+                                 .entries = entries,
+                                 .n_entries = n,
+                                 .hard_state = &w->hard_state};
+    enum raft_store_status st;
 
     ck_assert(n <= 64 && w->last_index + n < LOG_MAX);
     if (truncate_from != 0) {
@@ -154,16 +157,16 @@ static inline enum store_status write_entries(struct store *s, struct wanted *w,
     w->hard_state.term = term;
     w->hard_state.voted_for = term % 3 + 1;
     w->hard_state.commit = w->prev_index;
-    st = store_write(s, &b, 1);
+    st = raft_store_write(s, &b, 1);
     for (size_t i = 0; i < n; i++) {
         raft_mem_free((void *)entries[i].data);
     }
     return st;
 }
 
-static inline enum store_status compact(struct store *s, struct wanted *w,
-                                        raft_index index, size_t n_max,
-                                        size_t *left)
+static inline enum raft_store_status compact(struct raft_store *s,
+                                             struct wanted *w, raft_index index,
+                                             size_t n_max, size_t *left)
 {
     struct raft_server server = {.id = index, .role = RAFT_VOTER};
     struct raft_configuration c = {.servers = &server, .n_servers = 1};
@@ -172,18 +175,18 @@ static inline enum store_status compact(struct store *s, struct wanted *w,
         w->prev_index = index;
         w->prev_term = w->terms[index];
     }
-    return store_compact(s, index, &c, n_max, left);
+    return raft_store_compact(s, index, &c, n_max, left);
 }
 
-static inline bool store_holds(struct store *s, const struct wanted *w)
+static inline bool store_holds(struct raft_store *s, const struct wanted *w)
 {
-    struct store_content c;
-    enum store_status st = store_load(s, &c);
+    struct raft_store_content c;
+    enum raft_store_status st = raft_store_load(s, &c);
     bool right;
 
-    ck_assert_msg(st == STORE_OK, "%s", store_error(s));
+    ck_assert_msg(st == RAFT_STORE_OK, "%s", raft_store_error(s));
     right = content_is(&c, w);
-    store_content_release(&c);
+    raft_store_content_release(&c);
     return right;
 }
 
@@ -194,12 +197,12 @@ static inline bool store_holds(struct store *s, const struct wanted *w)
 static inline char open_and_compare(struct disk *d, const struct wanted *a,
                                     const struct wanted *b)
 {
-    struct store *s = open_ok(d);
+    struct raft_store *s = open_ok(d);
     char which = store_holds(s, a)                ? 'a'
                  : b != NULL && store_holds(s, b) ? 'b'
                                                   : '?';
 
-    store_close(s);
+    raft_store_close(s);
     return which;
 }
 

@@ -25,22 +25,22 @@ struct log {
 
 struct core_cluster {
     struct disk *disk;
-    struct store *store;
+    struct raft_store *store;
     struct log before, after; /* the step that is under way */
 };
 
 static void open_log(struct core_cluster *w)
 {
-    const struct store_options options = {.path = "raft.db",
-                                          .vfs = disk_vfs(w->disk),
-                                          .cluster_id = 7,
-                                          .member_id = 3,
-                                          .create = true,
-                                          .wal_pages = 16};
+    const struct raft_store_options options = {.path = "raft.db",
+                                               .vfs = disk_vfs(w->disk),
+                                               .cluster_id = 7,
+                                               .member_id = 3,
+                                               .create = true,
+                                               .wal_pages = 16};
     char error[600] = "";
 
-    ck_assert_msg(store_open(&options, &w->store, error, sizeof(error)) ==
-                      STORE_OK,
+    ck_assert_msg(raft_store_open(&options, &w->store, error, sizeof(error)) ==
+                      RAFT_STORE_OK,
                   "%s", error);
 }
 
@@ -55,7 +55,7 @@ static struct core_cluster *core_new(uint64_t seed)
 
 static void core_free(struct core_cluster *w)
 {
-    store_close(w->store);
+    raft_store_close(w->store);
     disk_restart(w->disk, false);
     disk_free(w->disk);
     free(w);
@@ -64,7 +64,7 @@ static void core_free(struct core_cluster *w)
 /* Simulate a power failure, which loses all or part of the unsynced data. */
 static void lose_power(struct core_cluster *w, bool all)
 {
-    store_close(w->store);
+    raft_store_close(w->store);
     w->store = NULL;
     if (all) {
         disk_restart_and_lose_all(w->disk);
@@ -86,10 +86,10 @@ static bool append(struct core_cluster *w, raft_index from, size_t n,
     static uint8_t data[300];
     struct raft_entry entries[32];
     struct log *l = &w->after;
-    struct store_batch b = {.truncate_from = from,
-                            .entries = entries,
-                            .n_entries = n,
-                            .hard_state = &l->hard_state};
+    struct raft_store_batch b = {.truncate_from = from,
+                                 .entries = entries,
+                                 .n_entries = n,
+                                 .hard_state = &l->hard_state};
 
     l->last = from != 0 ? from - 1 : l->last;
     for (size_t i = 0; i < n; i++) {
@@ -102,14 +102,14 @@ static bool append(struct core_cluster *w, raft_index from, size_t n,
     }
     l->hard_state.term = term;
     l->hard_state.commit = l->prev;
-    if (store_write(w->store, &b, 1) != STORE_OK) {
+    if (raft_store_write(w->store, &b, 1) != RAFT_STORE_OK) {
         return false;
     }
     w->before = w->after;
     return true;
 }
 
-/* One bounded step of a compaction. *left is set as by store_compact(). */
+/* One bounded step of a compaction. *left is set as by raft_store_compact(). */
 static bool cut(struct core_cluster *w, raft_index index, size_t n_max,
                 size_t *left)
 {
@@ -117,14 +117,14 @@ static bool cut(struct core_cluster *w, raft_index index, size_t n_max,
     const struct raft_configuration c = {.servers = &server, .n_servers = 1};
 
     w->after.prev = index > w->after.prev ? index : w->after.prev;
-    if (store_compact(w->store, index, &c, n_max, left) != STORE_OK) {
+    if (raft_store_compact(w->store, index, &c, n_max, left) != RAFT_STORE_OK) {
         return false;
     }
     w->before = w->after;
     return true;
 }
 
-static bool is_log(const struct store_content *c, const struct log *l)
+static bool is_log(const struct raft_store_content *c, const struct log *l)
 {
     if (c->first_prev_index != l->prev ||
         c->first_prev_index + c->n_entries != l->last ||
@@ -143,12 +143,12 @@ static bool is_log(const struct store_content *c, const struct log *l)
 /* The log must be as it was before the interrupted step, or after it. */
 static void assert_before_or_after(struct core_cluster *w)
 {
-    struct store_content c;
+    struct raft_store_content c;
 
-    ck_assert_msg(store_load(w->store, &c) == STORE_OK, "%s",
-                  store_error(w->store));
+    ck_assert_msg(raft_store_load(w->store, &c) == RAFT_STORE_OK, "%s",
+                  raft_store_error(w->store));
     ck_assert(is_log(&c, &w->before) || is_log(&c, &w->after));
-    store_content_release(&c);
+    raft_store_content_release(&c);
 }
 
 /* ---- the log alone ------------------------------------------------------- */
@@ -167,7 +167,7 @@ TEST(A3_term_and_vote_survive_compaction_and_a_crash)
         disk_stop_at(w->disk, n);
         while (left > 0 && cut(w, 50, 7, &left)) {
         }
-        (void)store_checkpoint(w->store, true); /* as far as it gets */
+        (void)raft_store_checkpoint(w->store, true); /* as far as it gets */
         stopped = disk_stopped(w->disk);
         if (!stopped) {
             disk_cancel_stop(w->disk);
@@ -186,7 +186,7 @@ TEST(A3_term_and_vote_survive_a_snapshot_and_a_crash)
         .index = 200,
         .term = 4,
         .configuration = {.servers = &server, .n_servers = 1}};
-    const struct store_batch b = {.restore = &snapshot};
+    const struct raft_store_batch b = {.restore = &snapshot};
     bool stopped = true;
 
     for (uint64_t n = 1; stopped; n++) {
@@ -196,7 +196,7 @@ TEST(A3_term_and_vote_survive_a_snapshot_and_a_crash)
         ck_assert(append(w, 0, 30, 5));
         w->after.prev = w->after.last = 200;
         disk_stop_at(w->disk, n);
-        (void)store_write(w->store, &b, 1); /* as far as it gets */
+        (void)raft_store_write(w->store, &b, 1); /* as far as it gets */
         stopped = disk_stopped(w->disk);
         if (!stopped) {
             disk_cancel_stop(w->disk);
@@ -299,7 +299,7 @@ TEST(D1_G4_log_and_state_are_complete_after_a_crash_during_compaction)
 
     for (uint64_t n = 1; stopped; n += 2) {
         struct core_cluster *w = core_new(n);
-        struct store_content c;
+        struct raft_store_content c;
         struct state s;
         bool lives = true;
 
@@ -322,11 +322,11 @@ TEST(D1_G4_log_and_state_are_complete_after_a_crash_during_compaction)
         close_state(&s);
         lose_power(w, n % 4 != 3);
         open_state(&s, w->disk);
-        ck_assert_int_eq(store_load(w->store, &c), STORE_OK);
+        ck_assert_int_eq(raft_store_load(w->store, &c), RAFT_STORE_OK);
         ck_assert_uint_ge(applier_index(s.applier), c.first_prev_index);
         ck_assert_uint_le(applier_index(s.applier),
                           c.first_prev_index + c.n_entries);
-        store_content_release(&c);
+        raft_store_content_release(&c);
         close_state(&s);
         core_free(w);
     }

@@ -17,16 +17,16 @@
 static struct disk *make_settled_log(struct wanted *w)
 {
     struct disk *d = disk_new(1, 4096);
-    struct store *s = open_ok(d);
+    struct raft_store *s = open_ok(d);
 
     memset(w, 0, sizeof *w);
     for (int i = 0; i < 6; i++) {
-        ck_assert_int_eq(write_entries(s, w, 0, 10, 1), STORE_OK);
+        ck_assert_int_eq(write_entries(s, w, 0, 10, 1), RAFT_STORE_OK);
     }
-    ck_assert_int_eq(store_checkpoint(s, true), STORE_OK);
-    ck_assert_int_eq(write_entries(s, w, 0, 0, 2), STORE_OK);
-    ck_assert_int_eq(store_checkpoint(s, true), STORE_OK);
-    store_close(s);
+    ck_assert_int_eq(raft_store_checkpoint(s, true), RAFT_STORE_OK);
+    ck_assert_int_eq(write_entries(s, w, 0, 0, 2), RAFT_STORE_OK);
+    ck_assert_int_eq(raft_store_checkpoint(s, true), RAFT_STORE_OK);
+    raft_store_close(s);
     disk_restart(d, false);
     /* Otherwise recovery would repair the file from the WAL's old frames. */
     disk_truncate_file(d, WAL, 0);
@@ -46,21 +46,22 @@ TEST(F2_flipped_bit_is_always_detected, .runs = 4)
 
     for (size_t at = (size_t)_i; at < size; at += 101) {
         struct disk *copy = disk_clone(d, at);
-        struct store *s = NULL;
-        struct store_content c;
-        enum store_status st;
+        struct raft_store *s = NULL;
+        struct raft_store_content c;
+        enum raft_store_status st;
 
         disk_flip_bit(copy, DB, at, (unsigned)(at % 8));
         st = open_store(copy, &s);
-        if (st == STORE_OK && (st = store_load(s, &c)) == STORE_OK) {
+        if (st == RAFT_STORE_OK &&
+            (st = raft_store_load(s, &c)) == RAFT_STORE_OK) {
             ck_assert_msg(content_is(&c, &w), "byte %zu", at);
-            store_content_release(&c);
+            raft_store_content_release(&c);
         }
-        ck_assert_msg(st == STORE_OK || st == STORE_CORRUPT ||
-                          st == STORE_VERSION,
+        ck_assert_msg(st == RAFT_STORE_OK || st == RAFT_STORE_CORRUPT ||
+                          st == RAFT_STORE_VERSION,
                       "byte %zu: %s", at, error);
-        n_refused += st != STORE_OK;
-        store_close(s);
+        n_refused += st != RAFT_STORE_OK;
+        raft_store_close(s);
         disk_free(copy);
     }
     ck_assert_int_gt(n_refused, (int)(size / 101 / 3));
@@ -76,19 +77,19 @@ TEST(F4_lost_page_write_is_detected)
     static struct wanted w;
     struct disk *d = make_settled_log(&w);
     struct disk *older = disk_clone(d, 2);
-    struct store *s = open_ok(d);
+    struct raft_store *s = open_ok(d);
     int n_pages = 0, n_refused = 0;
 
-    ck_assert_int_eq(write_entries(s, &w, 0, 20, 2), STORE_OK);
-    ck_assert_int_eq(store_checkpoint(s, true), STORE_OK);
-    store_close(s);
+    ck_assert_int_eq(write_entries(s, &w, 0, 20, 2), RAFT_STORE_OK);
+    ck_assert_int_eq(raft_store_checkpoint(s, true), RAFT_STORE_OK);
+    raft_store_close(s);
     disk_restart(d, false);
     disk_truncate_file(d, WAL, 0);
     /* The second page is SQLite's map of pages, which no read uses. */
     for (size_t at = 8192; at < (size_t)disk_file_size(older, DB); at += 4096) {
         struct disk *copy = disk_clone(d, at);
-        struct store_content c;
-        enum store_status st;
+        struct raft_store_content c;
+        enum raft_store_status st;
 
         if (memcmp(disk_file_bytes(older, DB) + at, disk_file_bytes(d, DB) + at,
                    4096) == 0) {
@@ -97,13 +98,14 @@ TEST(F4_lost_page_write_is_detected)
         }
         disk_put_bytes(copy, DB, at, disk_file_bytes(older, DB) + at, 4096);
         st = open_store(copy, &s);
-        if (st == STORE_OK && (st = store_load(s, &c)) == STORE_OK) {
+        if (st == RAFT_STORE_OK &&
+            (st = raft_store_load(s, &c)) == RAFT_STORE_OK) {
             ck_assert(content_is(&c, &w)); /* a page of the free list */
-            store_content_release(&c);
+            raft_store_content_release(&c);
         }
         n_pages++;
-        n_refused += st == STORE_CORRUPT;
-        store_close(s);
+        n_refused += st == RAFT_STORE_CORRUPT;
+        raft_store_close(s);
         disk_free(copy);
     }
     ck_assert_int_ge(n_pages, 2);
@@ -120,14 +122,14 @@ TEST(F2_damage_in_the_middle_of_the_wal_is_not_taken_for_a_torn_tail)
 {
     static struct wanted w;
     struct disk *d = disk_new(1, 4096);
-    struct store *s = open_ok(d);
+    struct raft_store *s = open_ok(d);
     size_t end = 32;
 
     memset(&w, 0, sizeof w);
     for (int i = 0; i < 4; i++) {
-        ck_assert_int_eq(write_entries(s, &w, 0, 1, 1), STORE_OK);
+        ck_assert_int_eq(write_entries(s, &w, 0, 1, 1), RAFT_STORE_OK);
     }
-    store_close(s);
+    raft_store_close(s);
     disk_restart(d, false);
     while (memcmp(disk_file_bytes(d, WAL) + end + 8,
                   disk_file_bytes(d, WAL) + 16, 8) == 0) {
@@ -138,8 +140,8 @@ TEST(F2_damage_in_the_middle_of_the_wal_is_not_taken_for_a_torn_tail)
         struct disk *copy = disk_clone(d, at);
 
         disk_flip_bit(copy, WAL, at, (unsigned)(at % 8));
-        ck_assert_msg(open_store(copy, &s) == STORE_CORRUPT, "byte %zu of %zu",
-                      at, end);
+        ck_assert_msg(open_store(copy, &s) == RAFT_STORE_CORRUPT,
+                      "byte %zu of %zu", at, end);
         ck_assert_ptr_nonnull(strstr(error, "WAL"));
         disk_free(copy);
     }
@@ -150,18 +152,18 @@ TEST(F2_damage_in_the_middle_of_the_wal_is_not_taken_for_a_torn_tail)
 static struct disk *make_second_wal(struct wanted *w, struct disk **first)
 {
     struct disk *d = disk_new(1, 4096);
-    struct store *s = open_ok(d);
+    struct raft_store *s = open_ok(d);
 
     memset(w, 0, sizeof *w);
-    ck_assert_int_eq(write_entries(s, w, 0, 1, 1), STORE_OK);
-    store_close(s);
+    ck_assert_int_eq(write_entries(s, w, 0, 1, 1), RAFT_STORE_OK);
+    raft_store_close(s);
     disk_restart(d, false);
     *first = disk_clone(d, 2);
     s = open_ok(d); /* opening checkpoints the whole WAL */
     for (int i = 0; i < 4; i++) {
-        ck_assert_int_eq(write_entries(s, w, 0, 1, 1), STORE_OK);
+        ck_assert_int_eq(write_entries(s, w, 0, 1, 1), RAFT_STORE_OK);
     }
-    store_close(s);
+    raft_store_close(s);
     disk_restart(d, false);
     return d;
 }
@@ -176,15 +178,15 @@ TEST(F4_empty_or_old_wal_header_is_detected)
     static struct wanted w;
     struct disk *first, *d = make_second_wal(&w, &first);
     struct disk *empty = disk_clone(d, 3);
-    struct store *s = NULL;
+    struct raft_store *s = NULL;
 
     ck_assert(
         memcmp(disk_file_bytes(first, WAL), disk_file_bytes(d, WAL), 32) != 0);
     disk_put_bytes(empty, WAL, 0, zeros, sizeof zeros);
-    ck_assert_int_eq(open_store(empty, &s), STORE_CORRUPT);
+    ck_assert_int_eq(open_store(empty, &s), RAFT_STORE_CORRUPT);
     ck_assert_ptr_nonnull(strstr(error, "the header of its WAL is damaged"));
     disk_put_bytes(d, WAL, 0, disk_file_bytes(first, WAL), 32);
-    ck_assert_int_eq(open_store(d, &s), STORE_CORRUPT);
+    ck_assert_int_eq(open_store(d, &s), RAFT_STORE_CORRUPT);
     ck_assert_ptr_nonnull(strstr(error, "older than its frames"));
     disk_free(empty);
     disk_free(first);
@@ -204,7 +206,7 @@ TEST(F2_torn_commit_is_not_taken_for_damage, .runs = 20)
     rng_init(&g, (uint64_t)_i);
     memset(&before, 0, sizeof before);
     for (int i = 0; i < 20; i++) {
-        struct store *s = open_ok(d);
+        struct raft_store *s = open_ok(d);
         char which;
 
         ck_assert(store_holds(s, &before));
@@ -215,7 +217,7 @@ TEST(F2_torn_commit_is_not_taken_for_damage, .runs = 20)
          */
         disk_stop_at(d, 2 + rng_below(&g, 30));
         (void)write_entries(s, &after, 0, i % 4 == 0 ? 60 : 1, 1);
-        store_close(s);
+        raft_store_close(s);
         disk_restart(d, true);
         which = open_and_compare(d, &before, &after);
         ck_assert_int_ne(which, '?');
@@ -260,10 +262,10 @@ static uint8_t *copy_wal(const struct disk *d)
 static void assert_damage_is_seen(struct disk *copy, const char *what,
                                   size_t bit)
 {
-    struct store *s = NULL;
+    struct raft_store *s = NULL;
 
-    ck_assert_msg(open_store(copy, &s) == STORE_CORRUPT, "%s, bit %zu", what,
-                  bit);
+    ck_assert_msg(open_store(copy, &s) == RAFT_STORE_CORRUPT, "%s, bit %zu",
+                  what, bit);
     ck_assert_ptr_nonnull(strstr(error, "WAL"));
     disk_free(copy);
 }
@@ -289,21 +291,22 @@ TEST(F2_damaged_second_to_last_transaction_is_not_taken_for_a_torn_tail,
 {
     static struct wanted w;
     struct disk *d = disk_new(1, 4096), *copy;
-    struct store *s = open_ok(d);
+    struct raft_store *s = open_ok(d);
     uint8_t *before;
     size_t bad;
 
     memset(&w, 0, sizeof w);
     for (size_t n = 0; n < ends[_i].n_before; n += 50) {
-        ck_assert_int_eq(write_entries(s, &w, 0, 50, 1), STORE_OK);
+        ck_assert_int_eq(write_entries(s, &w, 0, 50, 1), RAFT_STORE_OK);
     }
-    ck_assert_int_eq(store_checkpoint(s, true), STORE_OK);
+    ck_assert_int_eq(raft_store_checkpoint(s, true), RAFT_STORE_OK);
     before = copy_wal(d); /* of an earlier generation, or zeros */
     ck_assert_int_eq(write_entries(s, &w, 0, ends[_i].n_last_but_one, 1),
-                     STORE_OK);
+                     RAFT_STORE_OK);
     bad = frame_at(n_frames(d) - 1);
-    ck_assert_int_eq(write_entries(s, &w, 0, ends[_i].n_last, 2), STORE_OK);
-    store_close(s);
+    ck_assert_int_eq(write_entries(s, &w, 0, ends[_i].n_last, 2),
+                     RAFT_STORE_OK);
+    raft_store_close(s);
     disk_restart(d, false);
     for (size_t bit = 0; bit < (size_t)HEAD_SIZE * 8; bit++) {
         copy = disk_clone(d, bit);
@@ -329,29 +332,29 @@ TEST(F2_damaged_last_transaction_is_detected_after_an_empty_one,
 {
     static struct wanted w;
     struct disk *d = disk_new(1, 4096);
-    struct store *s = open_ok(d);
-    struct store_figures f;
+    struct raft_store *s = open_ok(d);
+    struct raft_store_figures f;
     uint64_t n;
     size_t begin, end;
 
     memset(&w, 0, sizeof w);
     for (size_t k = 0; k < ends[_i].n_before; k += 50) {
-        ck_assert_int_eq(write_entries(s, &w, 0, 50, 1), STORE_OK);
+        ck_assert_int_eq(write_entries(s, &w, 0, 50, 1), RAFT_STORE_OK);
     }
-    ck_assert_int_eq(store_checkpoint(s, true), STORE_OK);
-    ck_assert_int_eq(write_entries(s, &w, 0, 1, 1), STORE_OK);
+    ck_assert_int_eq(raft_store_checkpoint(s, true), RAFT_STORE_OK);
+    ck_assert_int_eq(write_entries(s, &w, 0, 1, 1), RAFT_STORE_OK);
     begin = frame_at(n_frames(d));
     ck_assert_int_eq(write_entries(s, &w, 0, ends[_i].n_last_but_one, 1),
-                     STORE_OK);
+                     RAFT_STORE_OK);
     end = frame_at(n_frames(d));
-    ck_assert_int_eq(store_write_marker(s), STORE_OK);
-    store_get_figures(s, &f);
+    ck_assert_int_eq(raft_store_write_marker(s), RAFT_STORE_OK);
+    raft_store_get_figures(s, &f);
     n = f.transactions;
-    ck_assert_int_eq(store_write_marker(s), STORE_OK); /* once */
-    store_get_figures(s, &f);
+    ck_assert_int_eq(raft_store_write_marker(s), RAFT_STORE_OK); /* once */
+    raft_store_get_figures(s, &f);
     ck_assert_uint_eq(f.transactions, n);
     ck_assert(store_holds(s, &w));
-    store_close(s);
+    raft_store_close(s);
     disk_restart(d, false);
     for (size_t at = begin; at < end;
          at += (at - 32) % FRAME_SIZE < HEAD_SIZE ? 1 : 97) {
@@ -391,7 +394,7 @@ TEST(F5_any_sectors_of_the_last_write_may_be_missing, .runs = 24)
 {
     static struct wanted before_w, after_w;
     struct disk *d = disk_new(1, 512);
-    struct store *s = open_ok_with(d, 64);
+    struct raft_store *s = open_ok_with(d, 64);
     uint8_t *before;
     struct rng g;
     size_t begin;
@@ -400,17 +403,17 @@ TEST(F5_any_sectors_of_the_last_write_may_be_missing, .runs = 24)
     memset(&before_w, 0, sizeof before_w);
     for (int k = 0; k < 100; k++) { /* more than the WAL takes */
         ck_assert_int_eq(write_entries(s, &before_w, 0, (size_t)_i % 4, 1),
-                         STORE_OK);
+                         RAFT_STORE_OK);
     }
-    ck_assert_int_eq(store_checkpoint(s, true), STORE_OK);
+    ck_assert_int_eq(raft_store_checkpoint(s, true), RAFT_STORE_OK);
     for (int k = 0; k < _i; k++) {
-        ck_assert_int_eq(write_entries(s, &before_w, 0, 1, 1), STORE_OK);
+        ck_assert_int_eq(write_entries(s, &before_w, 0, 1, 1), RAFT_STORE_OK);
     }
     before = copy_wal(d);
     begin = frame_at(_i > 0 ? n_frames(d) : 0);
     after_w = before_w;
-    ck_assert_int_eq(write_entries(s, &after_w, 0, 60, 1), STORE_OK);
-    store_close(s);
+    ck_assert_int_eq(write_entries(s, &after_w, 0, 60, 1), RAFT_STORE_OK);
+    raft_store_close(s);
     disk_restart(d, false);
     for (int k = 0; k < 40; k++) {
         struct disk *copy = disk_clone(d, (uint64_t)k);
@@ -432,19 +435,19 @@ TEST(F5_torn_transaction_of_any_size_is_not_taken_for_damage)
     static struct wanted w;
     static uint8_t data[1 << 20];
     struct disk *d = disk_new(1, 512);
-    struct store *s = open_ok(d);
+    struct raft_store *s = open_ok(d);
     struct raft_entry entries[5];
-    const struct store_batch b = {.entries = entries, .n_entries = 5};
+    const struct raft_store_batch b = {.entries = entries, .n_entries = 5};
 
     memset(&w, 0, sizeof w);
-    ck_assert_int_eq(write_entries(s, &w, 0, 50, 1), STORE_OK);
-    ck_assert_int_eq(store_checkpoint(s, true), STORE_OK);
+    ck_assert_int_eq(write_entries(s, &w, 0, 50, 1), RAFT_STORE_OK);
+    ck_assert_int_eq(raft_store_checkpoint(s, true), RAFT_STORE_OK);
     for (raft_index i = 0; i < 5; i++) {
         entries[i] = (struct raft_entry){51 + i,      1,    RAFT_ENTRY_COMMAND,
                                          sizeof data, data, 0};
     }
-    ck_assert_int_eq(store_write(s, &b, 1), STORE_OK);
-    store_close(s);
+    ck_assert_int_eq(raft_store_write(s, &b, 1), RAFT_STORE_OK);
+    raft_store_close(s);
     disk_restart(d, false);
     disk_put_bytes(d, WAL, frame_at(0), (const uint8_t[HEAD_SIZE]){0},
                    HEAD_SIZE);

@@ -43,8 +43,8 @@ static bool load(struct datadir *d)
 static struct disk *make_member(void)
 {
     struct disk *disk = disk_new(1, 4096);
-    struct store_options ids = {.cluster_id = CLUSTER, .member_id = SELF};
-    struct store_content log = {0};
+    struct raft_store_options ids = {.cluster_id = CLUSTER, .member_id = SELF};
+    struct raft_store_content log = {0};
     struct founding f = {0};
     struct datadir d = {0};
     char *path;
@@ -57,7 +57,7 @@ static struct disk *make_member(void)
     ck_assert_msg(load(&d), "%s", d.error);
     datadir_release(&d);
     founding_release(&f);
-    store_content_release(&log);
+    raft_store_content_release(&log);
     free(path);
     files_unmount(disk);
     return disk;

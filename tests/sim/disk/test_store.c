@@ -13,8 +13,8 @@
 /* ---- power failures ------------------------------------------------------ */
 
 /* A random step; most runs meet truncation, compaction and checkpoints. */
-static enum store_status random_step(struct store *s, struct wanted *w,
-                                     struct rng *g)
+static enum raft_store_status random_step(struct raft_store *s,
+                                          struct wanted *w, struct rng *g)
 {
     raft_term term = w->hard_state.term + rng_below(g, 2);
     raft_index room = w->last_index - w->prev_index;
@@ -22,11 +22,11 @@ static enum store_status random_step(struct store *s, struct wanted *w,
 
     switch (rng_below(g, 8)) {
     case 0:
-        return room == 0 ? STORE_OK
+        return room == 0 ? RAFT_STORE_OK
                          : compact(s, w, w->prev_index + rng_below(g, room + 1),
                                    rng_below(g, 8), &left);
     case 1:
-        return store_checkpoint(s, rng_below(g, 2));
+        return raft_store_checkpoint(s, rng_below(g, 2));
     case 2:
         return write_entries(s, w,
                              room == 0 ? 0 : w->last_index - rng_below(g, room),
@@ -52,20 +52,20 @@ TEST(A2_F5_write_interrupted_by_a_crash_is_atomic, .runs = 60)
     rng_init(&g, (uint64_t)_i * 7919);
     memset(&before, 0, sizeof before);
     for (int life = 0; life < 12; life++) {
-        struct store *s;
-        enum store_status st;
+        struct raft_store *s;
+        enum raft_store_status st;
 
         disk_stop_at(d, 1 + rng_below(&g, 300));
         after = before;
         st = open_store(d, &s);
-        while (st == STORE_OK) {
+        while (st == RAFT_STORE_OK) {
             before = after;
             if (after.last_index + 64 >= LOG_MAX) {
                 break;
             }
             st = random_step(s, &after, &g);
         }
-        store_close(s);
+        raft_store_close(s);
         disk_restart(d, rng_below(&g, 3) > 0);
         switch (open_and_compare(d, &before, &after)) {
         case 'a':
@@ -80,7 +80,7 @@ TEST(A2_F5_write_interrupted_by_a_crash_is_atomic, .runs = 60)
     disk_free(d);
 }
 
-/* O6, G2: what store_write() confirmed needs no sync any more. */
+/* O6, G2: what raft_store_write() confirmed needs no sync any more. */
 TEST(G2_confirmed_write_survives_the_loss_of_all_unsynced_data)
 {
     struct disk *d = disk_new(1, 4096);
@@ -88,11 +88,12 @@ TEST(G2_confirmed_write_survives_the_loss_of_all_unsynced_data)
 
     memset(&w, 0, sizeof w);
     for (int i = 0; i < 40; i++) {
-        struct store *s = open_ok(d);
+        struct raft_store *s = open_ok(d);
 
         ck_assert(store_holds(s, &w));
-        ck_assert_int_eq(write_entries(s, &w, 0, (size_t)i % 7, 1), STORE_OK);
-        store_close(s);
+        ck_assert_int_eq(write_entries(s, &w, 0, (size_t)i % 7, 1),
+                         RAFT_STORE_OK);
+        raft_store_close(s);
         disk_restart_and_lose_all(d);
     }
     ck_assert_int_eq(open_and_compare(d, &w, NULL), 'a');
@@ -109,27 +110,27 @@ TEST(F1_recovered_wal_is_synced_before_it_is_used)
 
     for (uint64_t stop = 1; stop < 40; stop++) {
         struct disk *d = disk_new(stop, 4096);
-        struct store *s = open_ok(d);
+        struct raft_store *s = open_ok(d);
         static struct wanted before, after;
-        struct store_content c;
+        struct raft_store_content c;
 
         memset(&before, 0, sizeof before);
-        ck_assert_int_eq(write_entries(s, &before, 0, 3, 1), STORE_OK);
+        ck_assert_int_eq(write_entries(s, &before, 0, 3, 1), RAFT_STORE_OK);
         after = before;
         disk_stop_at(d, stop);
         (void)write_entries(s, &after, 0, 5, 2); /* its end may be unseen */
-        store_close(s);
+        raft_store_close(s);
         disk_restart(d, false); /* killed: the page cache stays */
         s = open_ok(d);
-        ck_assert_int_eq(store_load(s, &c), STORE_OK);
-        store_close(s);
+        ck_assert_int_eq(raft_store_load(s, &c), RAFT_STORE_OK);
+        raft_store_close(s);
         disk_restart_and_lose_all(d); /* and now the power goes */
         n_found_new += content_is(&c, &after);
         ck_assert_int_eq(
             open_and_compare(d, content_is(&c, &after) ? &after : &before,
                              NULL),
             'a');
-        store_content_release(&c);
+        raft_store_content_release(&c);
         disk_free(d);
     }
     ck_assert_int_gt(n_found_new, 0);
@@ -144,25 +145,25 @@ TEST(F1_data_of_a_failed_sync_is_rewritten_or_gone, .runs = 60)
 {
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
     static struct wanted before, after;
-    struct store *s = open_ok(d);
-    struct store_content c;
+    struct raft_store *s = open_ok(d);
+    struct raft_store_content c;
     bool is_after;
 
     memset(&before, 0, sizeof before);
     for (int i = 0; i < _i % 5; i++) {
-        ck_assert_int_eq(write_entries(s, &before, 0, 3, 1), STORE_OK);
+        ck_assert_int_eq(write_entries(s, &before, 0, 3, 1), RAFT_STORE_OK);
     }
     after = before;
     disk_fail_operation(d, DISK_SYNC, 1, SQLITE_IOERR_FSYNC);
-    ck_assert_int_eq(write_entries(s, &after, 0, 5, 2), STORE_IO);
-    store_close(s);
+    ck_assert_int_eq(write_entries(s, &after, 0, 5, 2), RAFT_STORE_IO);
+    raft_store_close(s);
     disk_restart(d, false);
     s = open_ok(d);
-    ck_assert_int_eq(store_load(s, &c), STORE_OK);
+    ck_assert_int_eq(raft_store_load(s, &c), RAFT_STORE_OK);
     is_after = content_is(&c, &after);
     ck_assert(is_after || content_is(&c, &before));
-    store_content_release(&c);
-    store_close(s);
+    raft_store_content_release(&c);
+    raft_store_close(s);
     disk_restart(d, true);
     ck_assert_int_eq(open_and_compare(d, is_after ? &after : &before, NULL),
                      'a');
@@ -174,15 +175,15 @@ TEST(F5_log_truncated_at_any_byte_of_the_last_write_starts)
 {
     static struct wanted before, after;
     struct disk *d = disk_new(1, 4096);
-    struct store *s = open_ok(d);
+    struct raft_store *s = open_ok(d);
     size_t begin, end;
 
     memset(&before, 0, sizeof before);
-    ck_assert_int_eq(write_entries(s, &before, 0, 3, 1), STORE_OK);
+    ck_assert_int_eq(write_entries(s, &before, 0, 3, 1), RAFT_STORE_OK);
     after = before;
-    ck_assert_int_eq(store_checkpoint(s, true), STORE_OK);
-    ck_assert_int_eq(write_entries(s, &after, 0, 2, 1), STORE_OK);
-    store_close(s);
+    ck_assert_int_eq(raft_store_checkpoint(s, true), RAFT_STORE_OK);
+    ck_assert_int_eq(write_entries(s, &after, 0, 2, 1), RAFT_STORE_OK);
+    raft_store_close(s);
     disk_restart(d, false);
     begin = 32; /* the WAL began again after the checkpoint */
     end = begin;
@@ -212,25 +213,25 @@ TEST(F1_failed_sync_is_never_retried, .runs = 8)
 {
     static struct wanted before, after;
     struct disk *d = disk_new((uint64_t)_i, 4096);
-    struct store *s = open_ok(d);
-    struct store_content c;
+    struct raft_store *s = open_ok(d);
+    struct raft_store_content c;
     size_t left;
 
     memset(&before, 0, sizeof before);
-    ck_assert_int_eq(write_entries(s, &before, 0, 5, 1), STORE_OK);
+    ck_assert_int_eq(write_entries(s, &before, 0, 5, 1), RAFT_STORE_OK);
     after = before;
     disk_fail_operation(d, DISK_SYNC, 1, SQLITE_IOERR_FSYNC);
-    ck_assert_int_eq(write_entries(s, &after, 0, 5, 1), STORE_IO);
-    ck_assert_ptr_nonnull(strstr(store_error(s), DB));
+    ck_assert_int_eq(write_entries(s, &after, 0, 5, 1), RAFT_STORE_IO);
+    ck_assert_ptr_nonnull(strstr(raft_store_error(s), DB));
     for (int i = 0; i < 3; i++) {
         struct wanted more = after;
 
-        ck_assert_int_eq(write_entries(s, &more, 0, 1, 1), STORE_IO);
-        ck_assert_int_eq(store_checkpoint(s, true), STORE_IO);
-        ck_assert_int_eq(compact(s, &more, 2, 1, &left), STORE_IO);
-        ck_assert_int_eq(store_load(s, &c), STORE_IO);
+        ck_assert_int_eq(write_entries(s, &more, 0, 1, 1), RAFT_STORE_IO);
+        ck_assert_int_eq(raft_store_checkpoint(s, true), RAFT_STORE_IO);
+        ck_assert_int_eq(compact(s, &more, 2, 1, &left), RAFT_STORE_IO);
+        ck_assert_int_eq(raft_store_load(s, &c), RAFT_STORE_IO);
     }
-    store_close(s);
+    raft_store_close(s);
     disk_restart(d, _i % 2);
     ck_assert_int_ne(open_and_compare(d, &before, &after), '?');
     disk_free(d);
@@ -240,16 +241,16 @@ TEST(F1_failed_sync_is_never_retried, .runs = 8)
  * Create a store and run some steps on it. *w includes each step that was
  * begun.
  */
-static enum store_status live(struct disk *d, struct wanted *done,
-                              struct wanted *w)
+static enum raft_store_status live(struct disk *d, struct wanted *done,
+                                   struct wanted *w)
 {
-    struct store *s = NULL;
-    enum store_status st = open_store(d, &s);
-    struct store_content c;
+    struct raft_store *s = NULL;
+    enum raft_store_status st = open_store(d, &s);
+    struct raft_store_content c;
     size_t left = 1;
     int step = 0;
 
-    while (st == STORE_OK && step < 12) {
+    while (st == RAFT_STORE_OK && step < 12) {
         *done = *w;
         switch (step) {
         case 0:
@@ -264,62 +265,63 @@ static enum store_status live(struct disk *d, struct wanted *done,
             st = compact(s, w, 10, 4, &left);
             break;
         case 4:
-            st = store_checkpoint(s, true);
+            st = raft_store_checkpoint(s, true);
             break;
         case 5:
             st = compact(s, w, 10, 40, &left);
             break;
         case 7:
-            if ((st = store_load(s, &c)) == STORE_OK) {
-                store_content_release(&c);
+            if ((st = raft_store_load(s, &c)) == RAFT_STORE_OK) {
+                raft_store_content_release(&c);
             }
             break;
         case 8:
-            store_close(s);
+            raft_store_close(s);
             s = NULL;
             st = open_store(d, &s);
             break;
         default:
             st = write_entries(s, w, 0, 30, 4);
         }
-        if (st == STORE_FULL && s != NULL) { /* as if it had not been tried */
+        if (st == RAFT_STORE_FULL &&
+            s != NULL) { /* as if it had not been tried */
             *w = *done;
             ck_assert(store_holds(s, w));
-            st = STORE_OK;
+            st = RAFT_STORE_OK;
             continue;
         }
         step++;
     }
-    if (st == STORE_OK) {
+    if (st == RAFT_STORE_OK) {
         *done = *w;
     }
-    if (st != STORE_OK && s != NULL) { /* poisoned */
-        ck_assert_int_ne(store_checkpoint(s, true), STORE_OK);
-        ck_assert_int_gt((int)strlen(store_error(s)), 20);
+    if (st != RAFT_STORE_OK && s != NULL) { /* poisoned */
+        ck_assert_int_ne(raft_store_checkpoint(s, true), RAFT_STORE_OK);
+        ck_assert_int_gt((int)strlen(raft_store_error(s)), 20);
     }
-    store_close(s);
+    raft_store_close(s);
     return st;
 }
 
 static const struct {
     int code;
     unsigned kinds;
-    enum store_status wanted;
+    enum raft_store_status wanted;
 } refusals[] = {
-    {SQLITE_IOERR_READ, DISK_READ, STORE_IO},
-    {SQLITE_CORRUPT, DISK_READ, STORE_CORRUPT},
-    {SQLITE_IOERR_WRITE, DISK_WRITE, STORE_IO},
-    {SQLITE_FULL, DISK_WRITE, STORE_FULL},
-    {SQLITE_IOERR_FSYNC, DISK_SYNC, STORE_IO},
-    {SQLITE_IOERR_TRUNCATE, DISK_TRUNCATE, STORE_IO},
-    {SQLITE_IOERR_FSTAT, DISK_SIZE, STORE_IO},
-    {SQLITE_IOERR_NOMEM, DISK_READ | DISK_WRITE, STORE_IO},
-    {SQLITE_IOERR_LOCK, DISK_LOCK, STORE_IO},
-    {SQLITE_BUSY, DISK_LOCK, STORE_LOCKED},
-    {SQLITE_CANTOPEN, DISK_OPEN, STORE_IO},
-    {SQLITE_PERM, DISK_OPEN, STORE_IO},
-    {SQLITE_IOERR_ACCESS, DISK_ACCESS, STORE_IO},
-    {SQLITE_IOERR_DELETE, DISK_DELETE, STORE_IO},
+    {SQLITE_IOERR_READ, DISK_READ, RAFT_STORE_IO},
+    {SQLITE_CORRUPT, DISK_READ, RAFT_STORE_CORRUPT},
+    {SQLITE_IOERR_WRITE, DISK_WRITE, RAFT_STORE_IO},
+    {SQLITE_FULL, DISK_WRITE, RAFT_STORE_FULL},
+    {SQLITE_IOERR_FSYNC, DISK_SYNC, RAFT_STORE_IO},
+    {SQLITE_IOERR_TRUNCATE, DISK_TRUNCATE, RAFT_STORE_IO},
+    {SQLITE_IOERR_FSTAT, DISK_SIZE, RAFT_STORE_IO},
+    {SQLITE_IOERR_NOMEM, DISK_READ | DISK_WRITE, RAFT_STORE_IO},
+    {SQLITE_IOERR_LOCK, DISK_LOCK, RAFT_STORE_IO},
+    {SQLITE_BUSY, DISK_LOCK, RAFT_STORE_LOCKED},
+    {SQLITE_CANTOPEN, DISK_OPEN, RAFT_STORE_IO},
+    {SQLITE_PERM, DISK_OPEN, RAFT_STORE_IO},
+    {SQLITE_IOERR_ACCESS, DISK_ACCESS, RAFT_STORE_IO},
+    {SQLITE_IOERR_DELETE, DISK_DELETE, RAFT_STORE_IO},
 };
 
 /*
@@ -335,7 +337,7 @@ TEST(G7_every_disk_error_is_reported,
 
     for (;;) {
         struct disk *d = disk_new(n, 4096);
-        enum store_status st;
+        enum raft_store_status st;
 
         memset(&w, 0, sizeof w);
         memset(&done, 0, sizeof done);
@@ -343,13 +345,14 @@ TEST(G7_every_disk_error_is_reported,
         disk_fail_operation(d, refusals[_i].kinds, n, refusals[_i].code);
         st = live(d, &done, &w);
         if (disk_errors(d) == 0) { /* there is no n-th call any more */
-            ck_assert_int_eq(st, STORE_OK);
+            ck_assert_int_eq(st, RAFT_STORE_OK);
             disk_free(d);
             break;
         }
-        ck_assert_msg(st == refusals[_i].wanted ||
-                          (refusals[_i].wanted == STORE_FULL && st == STORE_OK),
-                      "call %d: status %d: %s", (int)n, (int)st, error);
+        ck_assert_msg(
+            st == refusals[_i].wanted ||
+                (refusals[_i].wanted == RAFT_STORE_FULL && st == RAFT_STORE_OK),
+            "call %d: status %d: %s", (int)n, (int)st, error);
         disk_restart(d, n % 2);
         ck_assert_int_ne(open_and_compare(d, &done, &w), '?');
         disk_free(d);
@@ -369,25 +372,25 @@ TEST(F7_write_rejected_by_a_full_disk_can_be_retried, .runs = 24)
 
     while (failed) {
         struct disk *d = disk_new(n, _i % 2 ? 512 : 4096);
-        struct store *s = open_ok(d);
-        enum store_status st;
+        struct raft_store *s = open_ok(d);
+        enum raft_store_status st;
 
         memset(&before, 0, sizeof before);
         for (int i = 0; i < 7 + _i % 8; i++) {
-            ck_assert_int_eq(write_entries(s, &before, 0, 9, 1), STORE_OK);
+            ck_assert_int_eq(write_entries(s, &before, 0, 9, 1), RAFT_STORE_OK);
         }
         after = before;
         disk_fail_operation(d, DISK_WRITE, ++n, SQLITE_FULL);
         st = write_entries(s, &after, 40, 60, 2); /* several pages */
         failed = disk_errors(d) > 0;
         disk_fail_operation(d, 0, 1, SQLITE_OK); /* no more */
-        ck_assert_int_eq(st, failed ? STORE_FULL : STORE_OK);
+        ck_assert_int_eq(st, failed ? RAFT_STORE_FULL : RAFT_STORE_OK);
         if (failed) {
-            ck_assert_ptr_nonnull(strstr(store_error(s), "full"));
+            ck_assert_ptr_nonnull(strstr(raft_store_error(s), "full"));
             ck_assert(store_holds(s, &before));
         }
         if (failed && _i % 3 == 0) { /* the process ends now */
-            store_close(s);
+            raft_store_close(s);
             disk_restart(d, _i % 2);
             ck_assert_int_eq(open_and_compare(d, &before, NULL), 'a');
             disk_free(d);
@@ -395,10 +398,10 @@ TEST(F7_write_rejected_by_a_full_disk_can_be_retried, .runs = 24)
         }
         if (failed) { /* retry with a write that is shorter than the remains */
             after = before;
-            ck_assert_int_eq(write_entries(s, &after, 41, 1, 2), STORE_OK);
+            ck_assert_int_eq(write_entries(s, &after, 41, 1, 2), RAFT_STORE_OK);
         }
         ck_assert(store_holds(s, &after));
-        store_close(s);
+        raft_store_close(s);
         disk_restart(d, _i % 2);
         ck_assert_int_eq(open_and_compare(d, &after, NULL), 'a');
         disk_free(d);
@@ -414,12 +417,12 @@ static uint64_t count_writes(size_t n_entries)
 
     for (bool failed = true; failed; n++) {
         struct disk *d = disk_new(1, 512);
-        struct store *s = open_ok(d);
+        struct raft_store *s = open_ok(d);
 
         memset(&w, 0, sizeof w);
         disk_fail_operation(d, DISK_WRITE, n + 1, SQLITE_FULL);
-        failed = write_entries(s, &w, 0, n_entries, 2) != STORE_OK;
-        store_close(s);
+        failed = write_entries(s, &w, 0, n_entries, 2) != RAFT_STORE_OK;
+        raft_store_close(s);
         disk_restart(d, false);
         disk_free(d);
     }
@@ -439,18 +442,18 @@ TEST(F7_remains_of_a_rejected_write_are_not_damage)
 
     for (uint64_t seed = 0; seed < 100; seed++) {
         struct disk *d = disk_new(seed, 512);
-        struct store *s = open_ok(d);
+        struct raft_store *s = open_ok(d);
 
         memset(&before, 0, sizeof before);
         after = before;
         disk_fail_operation(d, DISK_WRITE, n_writes, SQLITE_FULL);
-        ck_assert_int_eq(write_entries(s, &after, 0, 63, 2), STORE_FULL);
+        ck_assert_int_eq(write_entries(s, &after, 0, 63, 2), RAFT_STORE_FULL);
         after = before;
-        ck_assert_int_eq(write_entries(s, &after, 0, 1, 3), STORE_OK);
+        ck_assert_int_eq(write_entries(s, &after, 0, 1, 3), RAFT_STORE_OK);
         before = after;
         disk_fail_operation(d, DISK_SYNC, 1, SQLITE_IOERR_FSYNC);
-        ck_assert_int_eq(write_entries(s, &after, 0, 1, 3), STORE_IO);
-        store_close(s);
+        ck_assert_int_eq(write_entries(s, &after, 0, 1, 3), RAFT_STORE_IO);
+        raft_store_close(s);
         disk_restart(d, true);
         ck_assert_int_ne(open_and_compare(d, &before, &after), '?');
         disk_free(d);
@@ -470,20 +473,20 @@ TEST(F7_rejected_write_of_the_wal_header_leaves_its_frames_unchanged)
 
     for (uint64_t n = 0; !is_through; n++) {
         struct disk *d = disk_new(n, 512);
-        struct store *s = open_ok(d);
+        struct raft_store *s = open_ok(d);
 
         memset(&before, 0, sizeof before);
         for (int i = 0; i < 4; i++) {
-            ck_assert_int_eq(write_entries(s, &before, 0, 9, 1), STORE_OK);
+            ck_assert_int_eq(write_entries(s, &before, 0, 9, 1), RAFT_STORE_OK);
         }
-        ck_assert_int_eq(store_checkpoint(s, true), STORE_OK);
+        ck_assert_int_eq(raft_store_checkpoint(s, true), RAFT_STORE_OK);
         after = before;
         disk_fail_operation(d, DISK_WRITE, 1, SQLITE_FULL);
-        ck_assert_int_eq(write_entries(s, &after, 0, 1, 2), STORE_FULL);
+        ck_assert_int_eq(write_entries(s, &after, 0, 1, 2), RAFT_STORE_FULL);
         after = before;
         disk_stop_at(d, n + 1);
-        is_through = write_entries(s, &after, 0, 1, 2) == STORE_OK;
-        store_close(s);
+        is_through = write_entries(s, &after, 0, 1, 2) == RAFT_STORE_OK;
+        raft_store_close(s);
         disk_restart(d, true);
         ck_assert_int_ne(open_and_compare(d, &before, &after), '?');
         disk_free(d);
@@ -495,44 +498,45 @@ TEST(F7_sync_without_space_is_not_retried)
 {
     static struct wanted w;
     struct disk *d = disk_new(1, 4096);
-    struct store *s = open_ok(d);
+    struct raft_store *s = open_ok(d);
 
     memset(&w, 0, sizeof w);
     disk_fail_operation(d, DISK_SYNC, 1, SQLITE_IOERR_FSYNC);
-    ck_assert_int_eq(write_entries(s, &w, 0, 5, 1), STORE_IO);
-    ck_assert_int_eq(store_checkpoint(s, true), STORE_IO);
-    store_close(s);
+    ck_assert_int_eq(write_entries(s, &w, 0, 5, 1), RAFT_STORE_IO);
+    ck_assert_int_eq(raft_store_checkpoint(s, true), RAFT_STORE_IO);
+    raft_store_close(s);
     disk_restart(d, false);
     disk_free(d);
 }
 
 /* ---- the WAL's size ------------------------------------------------------ */
 
-/* G3: the limit holds under any load, without a call of store_checkpoint(). */
+/* G3: the limit holds under any load, without a call of
+ * raft_store_checkpoint(). */
 TEST(G3_wal_stays_within_its_limit)
 {
     struct disk *d = disk_new(1, 4096);
-    struct store *s = open_ok(d);
+    struct raft_store *s = open_ok(d);
     static struct wanted w;
-    struct store_figures f;
+    struct raft_store_figures f;
     uint64_t size;
 
     memset(&w, 0, sizeof w);
-    store_get_figures(s, &f);
+    raft_store_get_figures(s, &f);
     size = f.wal_bytes;
     ck_assert_uint_eq(size, 32 + 20 * FRAME_SIZE);
     for (int i = 0; i < 1000; i++) {
-        ck_assert_int_eq(write_entries(s, &w, 0, 3, 1), STORE_OK);
+        ck_assert_int_eq(write_entries(s, &w, 0, 3, 1), RAFT_STORE_OK);
     }
-    store_get_figures(s, &f);
+    raft_store_get_figures(s, &f);
     ck_assert_uint_eq(f.wal_bytes, size);
     ck_assert_uint_gt(f.checkpoints, 50);
     ck_assert_uint_eq(f.entries_written, 3000);
-    store_close(s);
+    raft_store_close(s);
     s = open_ok(d); /* kept by close and open too */
-    store_get_figures(s, &f);
+    raft_store_get_figures(s, &f);
     ck_assert_uint_eq(f.wal_bytes, size);
-    store_close(s);
+    raft_store_close(s);
     disk_free(d);
 }
 
@@ -540,9 +544,9 @@ TEST(G3_wal_stays_within_its_limit)
 TEST(G6_regularly_compacted_log_keeps_its_file_size)
 {
     struct disk *d = disk_new(1, 4096);
-    struct store *s = open_ok(d);
+    struct raft_store *s = open_ok(d);
     static struct wanted w;
-    struct store_figures f;
+    struct raft_store_figures f;
     uint64_t size = 0;
 
     memset(&w, 0, sizeof w);
@@ -550,18 +554,18 @@ TEST(G6_regularly_compacted_log_keeps_its_file_size)
         size_t left = 1;
 
         for (int k = 0; k < 4; k++) {
-            ck_assert_int_eq(write_entries(s, &w, 0, 30, 1), STORE_OK);
+            ck_assert_int_eq(write_entries(s, &w, 0, 30, 1), RAFT_STORE_OK);
         }
         while (left > 0) {
             ck_assert_int_eq(compact(s, &w, w.last_index - 5, 10, &left),
-                             STORE_OK);
+                             RAFT_STORE_OK);
         }
-        store_get_figures(s, &f);
+        raft_store_get_figures(s, &f);
         size = i == 5 ? f.database_bytes : size;
     }
     ck_assert_uint_le(f.database_bytes, size + 4 * 4096);
     ck_assert(store_holds(s, &w));
-    store_close(s);
+    raft_store_close(s);
     disk_free(d);
 }
 

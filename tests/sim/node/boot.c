@@ -33,7 +33,7 @@ static raft_index committed_part(const struct oracle *o,
  * Convert a log that lost its end into a history. Returns false if it has
  * entries that never existed.
  */
-static bool history_of(struct process *p, const struct store_content *c,
+static bool history_of(struct process *p, const struct raft_store_content *c,
                        struct history *h)
 {
     struct oracle *o = &p->cluster->oracle;
@@ -70,7 +70,8 @@ static void check_next_term(struct process *p, const struct history *h)
     p->damaged.abstain_term = h->hard_state.term;
 }
 
-static void accept_lost_end(struct process *p, const struct store_content *c)
+static void accept_lost_end(struct process *p,
+                            const struct raft_store_content *c)
 {
     struct history h;
 
@@ -99,7 +100,7 @@ static void accept_lost_end(struct process *p, const struct store_content *c)
  */
 static void check_log(struct process *p)
 {
-    const struct store_content *c = &p->start->dir.log;
+    const struct raft_store_content *c = &p->start->dir.log;
     struct oracle *o = &p->cluster->oracle;
 
     if (p->has_maybe && history_is(&p->maybe, c)) {

@@ -497,7 +497,7 @@ static void move_wal(struct process *p)
 {
     if (process_is_up(p) && p->bad_disk_until_us == 0) {
         threads_enter(p);
-        (void)store_checkpoint(p->start->dir.store, true);
+        (void)raft_store_checkpoint(p->start->dir.store, true);
         threads_enter(NULL);
     }
 }

@@ -28,7 +28,7 @@ static struct process *process_of(void *context)
  * the committed log.
  */
 static void note_write(struct process *p, struct history *h,
-                       const struct store_batch *b)
+                       const struct raft_store_batch *b)
 {
     struct oracle *o = &p->cluster->oracle;
 
@@ -47,7 +47,8 @@ static void note_write(struct process *p, struct history *h,
     history_write(h, b);
 }
 
-static void writing(void *context, const struct store_batch *batches, size_t n)
+static void writing(void *context, const struct raft_store_batch *batches,
+                    size_t n)
 {
     struct process *p = context;
 
@@ -64,7 +65,7 @@ static void writing(void *context, const struct store_batch *batches, size_t n)
     }
 }
 
-static void wrote(void *context, enum store_status st)
+static void wrote(void *context, enum raft_store_status st)
 {
     struct process *p = context;
 
@@ -76,15 +77,15 @@ static void wrote(void *context, enum store_status st)
     p->last_is_vote =
         p->maybe.hard_state.term != p->durable.hard_state.term ||
         p->maybe.hard_state.voted_for != p->durable.hard_state.voted_for;
-    if (st == STORE_OK && !disk_stopped(p->disk)) {
+    if (st == RAFT_STORE_OK && !disk_stopped(p->disk)) {
         history_copy(&p->durable, &p->maybe);
         p->has_maybe = false;
     }
 }
 
-const struct store_observer *observe_log(struct process *p)
+const struct raft_store_observer *observe_log(struct process *p)
 {
-    p->log_observer = (struct store_observer){p, writing, wrote};
+    p->log_observer = (struct raft_store_observer){p, writing, wrote};
     return &p->log_observer;
 }
 
@@ -94,10 +95,10 @@ static void note_batch(struct process *p, const struct raft_ready *rd)
     struct oracle *o = &p->cluster->oracle;
     raft_index commit = raft_commit_index(node_raft(p->node));
     struct raft_hard_state hard_state = rd->hard_state;
-    struct store_batch b = {.truncate_from = rd->truncate_from,
-                            .hard_state =
-                                rd->hard_state_changed ? &hard_state : NULL,
-                            .restore = rd->restore};
+    struct raft_store_batch b = {
+        .truncate_from = rd->truncate_from,
+        .hard_state = rd->hard_state_changed ? &hard_state : NULL,
+        .restore = rd->restore};
 
     note_write(p, &p->submitted, &b);
     for (size_t i = 0; i < rd->n_entries; i++) {

@@ -11,7 +11,7 @@
 #include "tests/sim/node/process.h"
 
 /* For struct start_config; borrowed. */
-const struct store_observer *observe_log(struct process *p);
+const struct raft_store_observer *observe_log(struct process *p);
 /* For struct daemon_config, whose context is the process. */
 void observe_effects(void *context, struct node_env *env);
 

@@ -102,7 +102,7 @@ static void check_founding(struct machine *m, const struct raft_entry *last)
  * were appended. */
 void lineage_note_start(struct machine *m)
 {
-    const struct store_content *log = &m->process->start->dir.log;
+    const struct raft_store_content *log = &m->process->start->dir.log;
 
     for (size_t i = 0; i < log->n_entries; i++) {
         record_prefix(m, &log->entries[i]);

@@ -499,7 +499,7 @@ void users_note_restored_data(struct site *s, int64_t revision)
     }
 }
 
-static bool has_acquire(const struct store_content *log, int64_t lease)
+static bool has_acquire(const struct raft_store_content *log, int64_t lease)
 {
     struct arena arena;
     bool found = false;
