@@ -2,7 +2,7 @@
 
 # ---- sources -----------------------------------------------------------------
 # The headers of tests/spec/ need bounds from the file that includes them.
-HEADERS := $(filter-out tests/spec/%,$(call sources,raft proto server client tests,h))
+HEADERS := $(filter-out tests/spec/%,$(call sources,sql raft proto server client tests,h))
 CORE_SRC := $(wildcard raft/*.c)
 STATE_SRC := $(call sources,server/auth server/kv server/state,c)
 # The tests of raft/ use a build with ASSERT_SLOW, whose assertions scan the whole log.
@@ -210,7 +210,7 @@ check-rules: ## each rule of etcd that is cited is in docs/etcd-behaviour.md
 check-headers: $(HEADERS:%=$(B)/%.ok) $(B)/pawl.h.alone.ok ## each header compiles on its own
 
 # This is the quick way to see the warnings of another compiler.
-check-syntax: $(patsubst %,$(B)/%.ok,$(call sources,raft proto server client,c)) ## compile without generating code; CC=clang B=build/clang
+check-syntax: $(patsubst %,$(B)/%.ok,$(call sources,sql raft proto server client,c)) ## compile without generating code; CC=clang B=build/clang
 
 $(B)/%.c.ok: %.c $(B)/flags | $(GEN_H)
 	@mkdir -p $(@D)

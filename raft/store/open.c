@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "raft/base.h"
-#include "raft/store/file.h"
 #include "raft/store/internal.h"
+#include "sql/file.h"
 
 /* "pwlr": what file(1) and the sqlite3 shell see. Never changes. */
 #define APPLICATION_ID 0x70776c72
@@ -171,7 +171,7 @@ static enum raft_store_status check_version(struct raft_store *s, bool *empty)
                                  &n_tables))) {
         return st;
     }
-    if (store_file_format_is_damaged(s->db)) {
+    if (sql_file_format_is_damaged(s->db)) {
         return store_fail(s, RAFT_STORE_CORRUPT, "its header is damaged");
     }
     *empty = application_id == 0 && version == 0 && n_tables == 0;

@@ -5,8 +5,8 @@
 
 #include <string.h>
 
-#include "raft/store/file.h"
 #include "raft/store/internal.h"
+#include "sql/file.h"
 
 #define WAL_HEADER_SIZE 32
 #define WAL_HEADER_SALTS 16
@@ -316,7 +316,7 @@ enum raft_store_status store_settle_wal(struct raft_store *s)
     int n_valid = 0;
     bool torn = false;
     enum raft_store_status st;
-    int rc = store_file_write_wal_again(s->db);
+    int rc = sql_file_write_wal_again(s->db);
 
     if (rc != SQLITE_OK) {
         return store_fail_sqlite(s, rc, "recover the WAL");

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/store/file.h"
 #include "server/statedb/internal.h"
+#include "sql/file.h"
 
 #define APPLICATION_ID 0x7061776c /* "pawl" */
 #define SCHEMA_VERSION 9
@@ -205,7 +205,7 @@ enum statedb_status statedb_identify(struct statedb *db, bool *empty)
                      &objects)) {
         return statedb_fail(db, "read its header");
     }
-    if (store_file_format_is_damaged(db->writer)) {
+    if (sql_file_format_is_damaged(db->writer)) {
         return statedb_fail_with(db, STATEDB_CORRUPT, "its header is damaged");
     }
     *empty = application == 0 && version == 0 && objects == 0;
@@ -401,7 +401,7 @@ enum statedb_status statedb_open_writer(struct statedb *db, bool may_create)
 
 enum statedb_status statedb_recover_wal(struct statedb *db)
 {
-    int code = store_file_write_wal_again(db->writer);
+    int code = sql_file_write_wal_again(db->writer);
 
     if (code == SQLITE_OK && set_checkpoint_on_close(db, true)) {
         return STATEDB_OK;

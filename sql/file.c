@@ -1,12 +1,10 @@
 /*
  * file.c - the header of an SQLite file, and the frames of its WAL.
  */
-#include "raft/store/file.h"
+#include "sql/file.h"
 
 #include <stdint.h>
 #include <string.h>
-
-#include "raft/base.h"
 
 /* These sizes and offsets are from SQLite's file format, "WAL Format". */
 #define HEADER_SIZE 32
@@ -22,7 +20,7 @@ static size_t load_be32(const uint8_t *b)
     return (size_t)b[0] << 24 | (size_t)b[1] << 16 | (size_t)b[2] << 8 | b[3];
 }
 
-bool store_file_format_is_damaged(sqlite3 *db)
+bool sql_file_format_is_damaged(sqlite3 *db)
 {
     sqlite3_file *file = NULL;
     uint8_t format = 0;
@@ -51,7 +49,10 @@ static int write_frames(sqlite3_file *file, sqlite3_int64 size)
     if (rc != SQLITE_OK || page_size < 512 || page_size > PAGE_SIZE_MAX) {
         return rc; /* no valid header: SQLite will ignore the frames */
     }
-    frame = raft_mem_alloc((size_t)frame_size, 1);
+    frame = sqlite3_malloc(frame_size);
+    if (frame == NULL) {
+        return SQLITE_NOMEM;
+    }
     rc = file->pMethods->xWrite(file, header, sizeof(header), 0);
     for (sqlite3_int64 at = HEADER_SIZE;
          rc == SQLITE_OK && at + frame_size <= size; at += frame_size) {
@@ -64,7 +65,7 @@ static int write_frames(sqlite3_file *file, sqlite3_int64 size)
             rc = file->pMethods->xWrite(file, frame, frame_size, at);
         }
     }
-    raft_mem_free(frame);
+    sqlite3_free(frame);
     return rc == SQLITE_OK ? file->pMethods->xSync(file, SQLITE_SYNC_NORMAL)
                            : rc;
 }
@@ -84,7 +85,7 @@ static int write_wal_again(sqlite3 *db)
                                                  : write_frames(file, size);
 }
 
-int store_file_write_wal_again(sqlite3 *db)
+int sql_file_write_wal_again(sqlite3 *db)
 {
     int rc = sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL);
 

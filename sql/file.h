@@ -2,8 +2,8 @@
  * file.h - checks and repairs of SQLite files that SQLite does not do itself,
  * for raft.db, and for state.db in server/. One thread: that of the connection.
  */
-#ifndef RAFT_STORE_FILE_H
-#define RAFT_STORE_FILE_H
+#ifndef PAWL_SQL_FILE_H
+#define PAWL_SQL_FILE_H
 
 #include <stdbool.h>
 
@@ -14,7 +14,7 @@
  * it read-only. pawl never writes such a version, so the file is damaged; its
  * permissions are fine.
  */
-bool store_file_format_is_damaged(sqlite3 *db);
+bool sql_file_format_is_damaged(sqlite3 *db);
 
 /*
  * Write the frames of the WAL again, and sync them. Call it after opening,
@@ -27,6 +27,6 @@ bool store_file_format_is_damaged(sqlite3 *db);
  * adding frames. Returns an SQLite result code; after an error close the
  * connection.
  */
-int store_file_write_wal_again(sqlite3 *db);
+int sql_file_write_wal_again(sqlite3 *db);
 
 #endif

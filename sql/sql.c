@@ -1,7 +1,7 @@
 /*
  * sql.c - helpers for SQLite statements.
  */
-#include "raft/store/sql.h"
+#include "sql/sql.h"
 
 #include <stdio.h>
 #include <stdlib.h>

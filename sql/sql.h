@@ -3,8 +3,8 @@
  * server/. After a result of false, the connection has the reason:
  * sqlite3_errmsg(), sqlite3_extended_errcode().
  */
-#ifndef RAFT_STORE_SQL_H
-#define RAFT_STORE_SQL_H
+#ifndef PAWL_SQL_H
+#define PAWL_SQL_H
 
 #include <stdbool.h>
 #include <stddef.h>
