@@ -6,6 +6,8 @@
 
 #include <string.h>
 
+#include "raft/bytes.h"
+
 /*
  * A configuration as bytes, all numbers little-endian:
  *
@@ -22,24 +24,6 @@ enum {
     TAIL_BYTES = 4
 };
 
-static uint8_t *put(uint8_t *at, uint64_t value, size_t n)
-{
-    for (size_t i = 0; i < n; i++) {
-        at[i] = (uint8_t)(value >> (8 * i));
-    }
-    return at + n;
-}
-
-static uint64_t get(const uint8_t *at, size_t n)
-{
-    uint64_t value = 0;
-
-    for (size_t i = 0; i < n; i++) {
-        value |= (uint64_t)at[i] << (8 * i);
-    }
-    return value;
-}
-
 uint8_t *raft_configuration_encode(const struct raft_configuration *c,
                                    size_t *size)
 {
@@ -50,17 +34,17 @@ uint8_t *raft_configuration_encode(const struct raft_configuration *c,
     *size = HEAD_BYTES + c->n_servers * SERVER_BYTES +
             (has_lease ? LEASE_BYTES : 0) + TAIL_BYTES + c->extra_size;
     data = at = raft_mem_alloc(*size, 1);
-    at = put(at, has_lease ? VERSION_LEASE : VERSION_PLAIN, 1);
-    at = put(at, c->n_servers, 4);
+    at = number_put(at, has_lease ? VERSION_LEASE : VERSION_PLAIN, 1);
+    at = number_put(at, c->n_servers, 4);
     for (size_t i = 0; i < c->n_servers; i++) {
         ASSERT(c->servers[i].id > (i > 0 ? c->servers[i - 1].id : 0));
-        at = put(at, c->servers[i].id, 8);
-        at = put(at, (uint64_t)c->servers[i].role, 1);
+        at = number_put(at, c->servers[i].id, 8);
+        at = number_put(at, (uint64_t)c->servers[i].role, 1);
     }
     if (has_lease) {
-        at = put(at, c->lease_ms, LEASE_BYTES);
+        at = number_put(at, c->lease_ms, LEASE_BYTES);
     }
-    at = put(at, c->extra_size, 4);
+    at = number_put(at, c->extra_size, 4);
     if (c->extra_size > 0) {
         memcpy(at, c->extra, c->extra_size);
     }
@@ -68,13 +52,13 @@ uint8_t *raft_configuration_encode(const struct raft_configuration *c,
 }
 
 /* Returns false if the ids do not ascend from 1 on, or a role is unknown. */
-static bool decode_servers(struct raft_configuration *c, const uint8_t *at)
+static bool decode_servers(struct raft_configuration *c, struct reader *in)
 {
     raft_id last = 0;
 
-    for (size_t i = 0; i < c->n_servers; i++, at += SERVER_BYTES) {
-        raft_id id = get(at, 8);
-        uint64_t role = get(at + 8, 1);
+    for (size_t i = 0; i < c->n_servers; i++) {
+        raft_id id = reader_number(in, 8);
+        uint64_t role = reader_number(in, 1);
 
         if (id <= last || role > RAFT_VOTER_DEMOTING) {
             return false;
@@ -85,54 +69,37 @@ static bool decode_servers(struct raft_configuration *c, const uint8_t *at)
     return true;
 }
 
-/* Read a number of n bytes. If fewer are left, clear *ok and return 0. */
-static uint64_t take(const uint8_t **at, size_t *left, size_t n, bool *ok)
-{
-    uint64_t value;
-
-    if (*left < n) {
-        *ok = false;
-        return 0;
-    }
-    value = get(*at, n);
-    *at += n;
-    *left -= n;
-    return value;
-}
-
 bool raft_configuration_decode(struct raft_configuration *c,
                                const uint8_t *data, size_t size)
 {
-    const uint8_t *at = data, *servers;
-    bool ok = true;
-    uint64_t version = take(&at, &size, 1, &ok);
-    size_t n = (size_t)take(&at, &size, 4, &ok);
+    struct reader in = {.at = data, .left = size};
+    uint64_t version = reader_number(&in, 1);
+    size_t n = (size_t)reader_number(&in, 4);
     size_t extra;
+    bool ok;
 
     *c = (struct raft_configuration){0};
-    if (!ok || version < VERSION_PLAIN || version > VERSION_LEASE ||
-        n > size / SERVER_BYTES) {
+    if (version < VERSION_PLAIN || version > VERSION_LEASE ||
+        n > in.left / SERVER_BYTES) {
         return false;
     }
-    servers = at;
-    at += n * SERVER_BYTES;
-    size -= n * SERVER_BYTES;
+    c->n_servers = n;
+    c->servers = raft_mem_alloc(n, sizeof(*c->servers));
+    ok = decode_servers(c, &in);
     if (version == VERSION_LEASE) {
-        c->lease_ms = (uint32_t)take(&at, &size, LEASE_BYTES, &ok);
+        c->lease_ms = (uint32_t)reader_number(&in, LEASE_BYTES);
         /* A lease of 0 must be encoded as version 1. */
         ok = ok && c->lease_ms > 0;
     }
-    extra = (size_t)take(&at, &size, TAIL_BYTES, &ok);
-    c->n_servers = n;
-    c->servers = raft_mem_alloc(n, sizeof(*c->servers));
-    if (!ok || extra != size || !decode_servers(c, servers)) {
+    extra = (size_t)reader_number(&in, TAIL_BYTES);
+    if (!ok || in.is_short || extra != in.left) {
         raft_configuration_release(c);
         return false;
     }
     if (extra > 0) {
         c->extra = raft_mem_alloc(extra, 1);
         c->extra_size = extra;
-        memcpy(c->extra, at, extra);
+        memcpy(c->extra, in.at, extra);
     }
     return true;
 }

@@ -9,6 +9,7 @@
  *     read.c         read index
  *     lease.c        reads from a lease
  *     config.c       configurations and quorums (pure)
+ *     message.c      the encoding of messages (pure)
  *     progress.c     the progress of one follower (pure)
  *     log.c          the log in memory, and how much of it is on disk (pure)
  *     checksum.c     the chain of checksums over the log (pure)

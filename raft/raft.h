@@ -271,6 +271,41 @@ struct raft_message {
     const struct raft_entry *entries;
 };
 
+/*
+ * A message as bytes. All numbers are little-endian.
+ *
+ *     offset  bytes
+ *        0      1    version of the format: 1
+ *        1      1    type
+ *        2      1    flags: 1 is reject, 2 is force
+ *        3    9 * 8  from, to, term, log_index, log_term, commit, reject_hint,
+ *                    context, checksum
+ *       75      4    n_entries
+ *       79           the entries; their indexes count from log_index + 1
+ *
+ *     an entry:  8 term | 1 type | 4 size | data
+ *
+ * The transport must delimit the messages and authenticate their senders. It
+ * may lose, repeat and reorder them.
+ *
+ * The decoder rejects an unknown version, type or flag. A later release adds a
+ * field with a new version, and uses that only for messages in which the field
+ * is not 0. So members of different releases work together until the driver
+ * turns on a feature that needs the field.
+ */
+size_t raft_message_size(const struct raft_message *m);
+/* Write the raft_message_size(m) bytes of a message of raft_ready() to out. */
+void raft_message_encode(const struct raft_message *m, uint8_t *out);
+/*
+ * Decode one message of exactly size bytes, which may be any bytes. On success
+ * the caller releases *m; the data of its entries is not copied, and points
+ * into data. Returns false, with *m empty, if data is malformed. raft_step()
+ * checks the meaning of the fields.
+ */
+bool raft_message_decode(struct raft_message *m, const uint8_t *data,
+                         size_t size);
+void raft_message_release(struct raft_message *m); /* an empty one is fine */
+
 /* ---- start and end ------------------------------------------------------- */
 
 struct raft; /* opaque */

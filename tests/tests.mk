@@ -130,7 +130,8 @@ $(call tests_of,sim): $(B)/%: $(B)/%.o $(call test_objects,sim) $(SIM_A) $(RAFT_
 $(call tests_of,hostile): $(B)/%: $(B)/%.o $(call test_helpers,hostile) $(COUNTED_OBJ) \
 		$(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK) $(COUNTED_WRAP) $(CHECK_LIBS)
-$(E2E_PROGRAMS): $(B)/%: $(B)/%.o $(call test_objects,e2e) $(CTL_A) $(CLIENT_A) $(PROTO_A)
+$(E2E_PROGRAMS): $(B)/%: $(B)/%.o $(call test_objects,e2e) $(CTL_A) $(CLIENT_A) \
+		$(RAFT_A) $(PROTO_A)
 	$(LINK) $(CHECK_LIBS)
 $(B)/tests/%.so: tests/%.c $(B)/flags
 	@mkdir -p $(@D)

@@ -195,7 +195,7 @@ void inbound_leave(struct inbound *in);
 void link_end_inbounds(struct link *k, enum status why);
 /* Open the Raft stream if needed, and send the messages. They are dropped if
  * the other member has not sent its Hello yet. n may be 0. */
-void link_send_batch(struct link *k, Pawl__Peer__V1__Message **messages,
+void link_send_batch(struct link *k, const struct raft_message **messages,
                      size_t n);
 /* Send the collected items. Without a stream they are dropped. */
 void link_flush_forwards(struct link *k);

@@ -11,7 +11,6 @@
 #include "server/base/deadline.h"
 #include "server/base/logger.h"
 #include "server/peers/internal.h"
-#include "server/peers/wire.h"
 
 #define PING_INTERVAL_MS 2000
 #define PING_TIMEOUT_MS 4000
@@ -453,7 +452,37 @@ void link_free(struct link *k, enum status why)
 
 /* ---- Raft ---------------------------------------------------------------- */
 
-void link_send_batch(struct link *k, Pawl__Peer__V1__Message **messages,
+/* The protobuf tag of RaftBatch.messages: field 2, which has a length. */
+#define TAG_MESSAGES (2 << 3 | 2)
+
+/*
+ * Send a RaftBatch that has only messages. It is encoded here and not by
+ * protobuf-c, so that the data of the entries is copied only once, from the log
+ * into the call's buffer.
+ */
+static void send_messages(struct rpc_call *call,
+                          const struct raft_message **messages, size_t n)
+{
+    uint8_t length[VARINT_BYTES_MAX], *out;
+    size_t total = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        size_t size = raft_message_size(messages[i]);
+
+        total += 1 + pack_varint(length, size) + size;
+    }
+    out = rpc_call_reserve(call, total);
+    for (size_t i = 0; out != NULL && i < n; i++) {
+        size_t size = raft_message_size(messages[i]);
+
+        *out++ = TAG_MESSAGES;
+        out += pack_varint(out, size);
+        raft_message_encode(messages[i], out);
+        out += size;
+    }
+}
+
+void link_send_batch(struct link *k, const struct raft_message **messages,
                      size_t n)
 {
     struct rpc_call *call = stream_get_call(&k->raft, &raft_events);
@@ -465,23 +494,20 @@ void link_send_batch(struct link *k, Pawl__Peer__V1__Message **messages,
         batch.hello = &hello;
         k->raft.hello_sent = true;
         rpc_call_send(call, &batch.base);
-        batch.hello = NULL;
     }
     if (call != NULL && k->raft.up && n > 0) {
-        batch.messages = messages;
-        batch.n_messages = n;
-        rpc_call_send(call, &batch.base);
+        send_messages(call, messages, n);
     } else {
         k->n_unsent += n;
     }
 }
 
-static size_t entry_bytes(const Pawl__Peer__V1__Message *m)
+static size_t entry_bytes(const struct raft_message *m)
 {
     size_t size = 0;
 
     for (size_t i = 0; i < m->n_entries; i++) {
-        size += m->entries[i]->data.len;
+        size += m->entries[i].size;
     }
     return size;
 }
@@ -492,7 +518,7 @@ static size_t entry_bytes(const Pawl__Peer__V1__Message *m)
  * has in flight, a slow link would deliver no heartbeat until the whole batch
  * was sent (B13 in tests/hazards.txt).
  */
-static void send_in_parts(struct link *k, Pawl__Peer__V1__Message **messages,
+static void send_in_parts(struct link *k, const struct raft_message **messages,
                           size_t n)
 {
     while (n > 0) {
@@ -525,7 +551,7 @@ static bool runs_twice(const struct peers *p)
 void peers_send(void *context, const struct raft_message *messages, size_t n)
 {
     struct peers *p = context;
-    Pawl__Peer__V1__Message **list;
+    const struct raft_message **list;
 
     if (runs_twice(p)) {
         return;
@@ -538,7 +564,7 @@ void peers_send(void *context, const struct raft_message *messages, size_t n)
         for (size_t j = 0; j < n; j++) {
             ASSERT(messages[j].from == p->config.self);
             if (messages[j].to == p->links[i]->id) {
-                list[count++] = wire_encode(&messages[j], &p->arena);
+                list[count++] = &messages[j];
             }
         }
         send_in_parts(p->links[i], list, count);

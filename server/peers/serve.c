@@ -8,7 +8,6 @@
 #include "proto/base/url.h"
 #include "server/base/logger.h"
 #include "server/peers/internal.h"
-#include "server/peers/wire.h"
 
 #define UNLISTED_MAX 16
 
@@ -145,7 +144,7 @@ raft_id peers_accept_hello(struct peers *p, struct rpc_call *c,
 /* RAFT_BAD_MESSAGE is logged only for debugging, because a working member can
  * cause it, for example after its removal. But no working member sends an
  * impossible term or index, or a wrong checksum. */
-static void log_dropped(struct link *k, const Pawl__Peer__V1__Message *m,
+static void log_dropped(struct link *k, const struct raft_message *m,
                         enum raft_status why)
 {
     uint64_t now_ms = clock_ms();
@@ -170,18 +169,18 @@ static void log_dropped(struct link *k, const Pawl__Peer__V1__Message *m,
 }
 
 static void take_message(struct peers *p, struct link *k,
-                         const Pawl__Peer__V1__Message *pm)
+                         ProtobufCBinaryData bytes)
 {
     enum raft_status st = RAFT_BAD_MESSAGE;
     struct raft_message m;
 
-    arena_reset(&p->arena);
-    if (wire_decode(pm, &p->arena, &m) && m.from == k->id) {
+    if (raft_message_decode(&m, bytes.data, bytes.len) && m.from == k->id) {
         st = node_step(p->node, &m);
     }
     if (st != RAFT_OK) {
-        log_dropped(k, pm, st);
+        log_dropped(k, &m, st);
     }
+    raft_message_release(&m);
 }
 
 static void on_raft_batch(struct rpc_call *c, const ProtobufCMessage *m)

@@ -24,7 +24,6 @@
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
 #include "server/base/startup.h"
-#include "server/peers/wire.h"
 
 #define METHOD "/pawl.peer.v1.Peer/FetchEntries"
 #define RETRY_MS 200
@@ -205,8 +204,16 @@ static bool offer(struct raft_store_salvage *salvage,
     bool has_helped;
 
     for (size_t i = 0; i < reply->n_entries; i++) {
-        list[i] = wire_decode_entry(reply->entries[i]);
-        list[i].checksum = reply->entries[i]->checksum;
+        const Pawl__Peer__V1__Entry *e = reply->entries[i];
+
+        list[i] = (struct raft_entry){
+            .index = e->index,
+            .term = e->term,
+            .type = (enum raft_entry_type)e->type,
+            .size = e->data.len,
+            .data = e->data.len > 0 ? e->data.data : NULL,
+            .checksum = e->checksum,
+        };
     }
     has_helped = raft_store_salvage_offer(salvage, list, reply->n_entries);
     free(list);

@@ -8,6 +8,7 @@
 #include <sys/resource.h>
 
 #include "peer.pb-c.h"
+#include "raft/raft.h"
 #include "tests/e2e/clients/raw.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
@@ -274,14 +275,13 @@ static void speak(const struct stranger *s, Pawl__Peer__V1__Hello *h,
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
     Pawl__Peer__V1__ForwardRequest forward =
         PAWL__PEER__V1__FORWARD_REQUEST__INIT;
-    Pawl__Peer__V1__Message m = PAWL__PEER__V1__MESSAGE__INIT;
-    Pawl__Peer__V1__Message *messages[] = {&m};
+    const struct raft_message m = {
+        .type = RAFT_HEARTBEAT, .from = h->from, .to = h->to, .term = 1000000};
+    uint8_t bytes[128];
+    ProtobufCBinaryData message = {raft_message_size(&m), bytes};
 
-    m.type = PAWL__PEER__V1__MESSAGE_TYPE__HEARTBEAT;
-    m.from = h->from;
-    m.to = h->to;
-    m.term = 1000000;
-    batch.messages = messages;
+    raft_message_encode(&m, bytes);
+    batch.messages = &message;
     batch.n_messages = 1;
     if (s->lie != NO_HELLO) {
         batch.hello = h;

@@ -1,5 +1,5 @@
 /*
- * fuzz_peer.c - messages of another member after protobuf's decoder: messages
+ * fuzz_peer.c - what another member sends: messages
  * of the core, configurations with their members, headers of snapshots. An
  * accepted message must be the same after encoding and decoding. The first byte
  * chooses the kind.
@@ -8,30 +8,26 @@
 #include <string.h>
 
 #include "raft/base.h"
-#include "server/peers/wire.h"
 #include "server/snapshot/file.h"
 #include "server/state/members.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void try_message(struct arena *a, const uint8_t *data, size_t size)
+/* A message has only one encoding. */
+static void try_message(const uint8_t *data, size_t size)
 {
-    Pawl__Peer__V1__Message *p =
-        pawl__peer__v1__message__unpack(&a->allocator, size, data);
-    struct raft_message m, again;
+    struct raft_message m;
+    uint8_t *again;
 
-    if (p == NULL || !wire_decode(p, a, &m)) {
+    if (!raft_message_decode(&m, data, size)) {
         return;
     }
-    ASSERT(wire_decode(wire_encode(&m, a), a, &again));
-    ASSERT(again.type == m.type && again.from == m.from && again.to == m.to &&
-           again.term == m.term && again.commit == m.commit &&
-           again.n_entries == m.n_entries);
-    for (size_t i = 0; i < m.n_entries; i++) {
-        ASSERT(again.entries[i].index == m.entries[i].index &&
-               again.entries[i].term == m.entries[i].term &&
-               again.entries[i].size == m.entries[i].size);
-    }
+    ASSERT(raft_message_size(&m) == size);
+    again = raft_mem_alloc(size, 1);
+    raft_message_encode(&m, again);
+    ASSERT(memcmp(again, data, size) == 0);
+    raft_mem_free(again);
+    raft_message_release(&m);
 }
 
 static void try_members(struct arena *a, const struct raft_configuration *c)
@@ -91,7 +87,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     arena_init(&a);
     switch (data[0] % 3) {
     case 0:
-        try_message(&a, data + 1, size - 1);
+        try_message(data + 1, size - 1);
         break;
     case 1:
         try_configuration(&a, data + 1, size - 1);

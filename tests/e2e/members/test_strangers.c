@@ -12,6 +12,7 @@
 #include "proto/rpc/rpc.h"
 #include "proto/tls/cert.h"
 #include "proto/tls/tls.h"
+#include "raft/raft.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/membership.h"
 #include "tests/e2e/lib/program.h"
@@ -119,7 +120,12 @@ static void pretend(const char *address, const struct ids *ids,
                     enum status expected)
 {
     Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
-    Pawl__Peer__V1__Message m = PAWL__PEER__V1__MESSAGE__INIT, *ms = &m;
+    const struct raft_message m = {.type = RAFT_HEARTBEAT,
+                                   .from = ids->from,
+                                   .to = ids->to,
+                                   .term = HUGE_TERM};
+    uint8_t bytes[128];
+    ProtobufCBinaryData ms = {raft_message_size(&m), bytes};
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
     Pawl__Peer__V1__ForwardRequest forward =
         PAWL__PEER__V1__FORWARD_REQUEST__INIT;
@@ -130,10 +136,7 @@ static void pretend(const char *address, const struct ids *ids,
     hello.from = ids->from;
     hello.to = ids->to;
     hello.version = 1;
-    m.type = PAWL__PEER__V1__MESSAGE_TYPE__HEARTBEAT;
-    m.from = ids->from;
-    m.to = ids->to;
-    m.term = HUGE_TERM;
+    raft_message_encode(&m, bytes);
     batch.messages = &ms;
     batch.n_messages = 1;
     fetch.index = 10;

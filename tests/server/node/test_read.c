@@ -2,7 +2,6 @@
  * test_read.c - linearizable reads at a node, with a read index and with a
  * leader lease.
  */
-#include "server/peers/wire.h"
 #include "server/state/lock.h"
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
@@ -39,19 +38,15 @@ static uint64_t question_under_way(const struct three_nodes *w)
 {
     for (size_t i = 0; i < w->n_packets; i++) {
         const struct three_nodes_packet *p = &w->packets[i];
-        struct arena arena;
         struct raft_message m = {0};
 
-        arena_init(&arena);
         if (p->kind == RAFT_PACKET) {
-            ck_assert(wire_decode(pawl__peer__v1__message__unpack(
-                                      &arena.allocator, p->size, p->data),
-                                  &arena, &m));
+            ck_assert(raft_message_decode(&m, p->data, p->size));
         }
-        arena_release(&arena);
         if (m.type == RAFT_READ_INDEX) {
-            return m.context;
+            return m.context; /* It has no entries to release. */
         }
+        raft_message_release(&m);
     }
     ck_abort_msg("no read index was requested");
     return 0;

@@ -9,7 +9,6 @@
 
 #include "server/base/logger.h"
 #include "server/peers/peers.h"
-#include "server/peers/wire.h"
 #include "tests/server/fixture/fake_node.h"
 #include "tests/suite.h"
 
@@ -495,6 +494,15 @@ static void count_impossible(enum log_level level, const char *text)
                     strstr(text, "no working member can have reached") != NULL;
 }
 
+static ProtobufCBinaryData encode(const struct raft_message *m)
+{
+    size_t size = raft_message_size(m);
+    ProtobufCBinaryData bytes = {size, arena_alloc(&me.arena, size)};
+
+    raft_message_encode(m, bytes.data);
+    return bytes;
+}
+
 /* Such a term comes from a member that an attacker controls, or that has faulty
  * memory. */
 TEST(A19_impossible_term_of_a_member_is_refused_and_logged_once)
@@ -505,9 +513,8 @@ TEST(A19_impossible_term_of_a_member_is_refused_and_logged_once)
         .type = RAFT_HEARTBEAT, .from = LEADER, .to = 1, .term = INT64_MAX - 1};
     const struct raft_message real = {
         .type = RAFT_HEARTBEAT, .from = LEADER, .to = 1, .term = TERM + 1};
-    Pawl__Peer__V1__Message *messages[] = {wire_encode(&forged, &me.arena),
-                                           wire_encode(&forged, &me.arena),
-                                           wire_encode(&real, &me.arena)};
+    ProtobufCBinaryData messages[] = {encode(&forged), encode(&forged),
+                                      encode(&real)};
     struct rpc_server *server;
     struct rpc_channel *channel = leader_calls(&server);
 

@@ -38,7 +38,17 @@ struct item {
     enum status status; /* with ITEM_FINISH */
     size_t size;
     uint8_t *data; /* a message, or a text */
+    /* The items that have this data, as duplicates do; NULL: only this one. */
+    unsigned *n_sharing;
 };
+
+static void release_item(struct item *item)
+{
+    if (item->n_sharing == NULL || --*item->n_sharing == 0) {
+        raft_mem_free(item->n_sharing);
+        raft_mem_free(item->data);
+    }
+}
 
 /* One direction of a call. */
 struct pipe {
@@ -106,7 +116,7 @@ static bool happens(struct calls *s, uint32_t chance)
 static void pipe_cut(struct calls *s, struct pipe *p, size_t n)
 {
     for (size_t i = n; i < p->n; i++) {
-        raft_mem_free(p->items[i].data);
+        release_item(&p->items[i]);
         s->n_lost++;
     }
     p->n = n < p->n ? n : p->n;
@@ -268,7 +278,7 @@ static void put_alone(struct calls *s, struct pair *pair, struct item item)
 
     if (happens(s, q->loss)) {
         s->n_lost++;
-        raft_mem_free(item.data);
+        release_item(&item);
         return;
     }
     for (;;) {
@@ -281,9 +291,8 @@ static void put_alone(struct calls *s, struct pair *pair, struct item item)
             return;
         }
         s->n_duplicated++;
+        ++*item.n_sharing;
         item.at_us = cluster_now(s->cluster) + draw_delay(s);
-        item.data = raft_mem_alloc(copy.size + 1, 1);
-        memcpy(item.data, copy.data, copy.size);
     }
 }
 
@@ -322,7 +331,7 @@ static void cut_somewhere(struct calls *s, struct pipe *p)
         if (p->items[i].kind == ITEM_LATE) {
             p->items[kept++] = p->items[i];
         } else {
-            raft_mem_free(p->items[i].data);
+            release_item(&p->items[i]);
             s->n_lost++;
         }
     }
@@ -623,7 +632,7 @@ static bool gets_stuck(struct calls *s, struct pair *pair, int direction,
     }
     if (e->attempt != 0) {
         if (take(p, e->attempt, &item)) {
-            raft_mem_free(item.data);
+            release_item(&item);
             s->n_lost++;
         }
     } else if (first != NULL) {
@@ -701,7 +710,7 @@ static void arrive(struct calls *s, struct pair *pair, int direction,
             schedule(s, pair, direction, next->at_us, 0);
         }
         deliver(s, pair, direction, &item);
-        raft_mem_free(item.data);
+        release_item(&item);
     }
 }
 
@@ -1120,29 +1129,35 @@ static void spoil(struct calls *s, struct item *item)
     }
 }
 
-void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m)
+/*
+ * Queue a message of size bytes. It is m, or the caller writes it to the result
+ * if m is NULL. Returns NULL if the message is lost.
+ */
+static uint8_t *send_message(struct rpc_call *c, const ProtobufCMessage *m,
+                             size_t size)
 {
     struct calls *s = calls_of(c->process);
     struct pair *pair = c->pair;
     int direction = c->is_server ? TO_CLIENT : TO_SERVER;
-    struct item item = {.kind = ITEM_MESSAGE};
+    struct item item = {.kind = ITEM_MESSAGE, .size = size};
+    uint8_t *queued;
 
-    if (c->ask != NULL) {
-        protobuf_c_message_pack(
-            m, ask_reserve(c, protobuf_c_message_get_packed_size(m)));
-        return;
-    }
     if (pair == NULL || pair->pipes[direction].closed || c->process->dying) {
         s->n_lost++;
-        return;
+        return NULL;
     }
     s->n_items++;
     item.at_us = draw_arrival(s, pair);
-    item.size = protobuf_c_message_get_packed_size(m);
     item.data = raft_mem_alloc(item.size + 1, 1);
-    protobuf_c_message_pack(m, item.data);
+    /* This function counts too, since the queued item may be dropped below. */
+    item.n_sharing = raft_mem_alloc(1, sizeof(*item.n_sharing));
+    *item.n_sharing = 2;
+    if (m != NULL) {
+        protobuf_c_message_pack(m, item.data);
+    }
     if (!c->is_server && pair->sent_first &&
         strcmp(pair->path, SNAPSHOT_PATH) == 0) {
+        ASSERT(m != NULL);
         spoil(s, &item);
     }
     if (!c->is_server && pair->sent_first &&
@@ -1154,6 +1169,20 @@ void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m)
     pair->sent_first = true;
     if (happens(s, s->break_chance)) {
         break_pair(s, pair);
+    }
+    queued = *item.n_sharing > 1 ? item.data : NULL;
+    release_item(&item);
+    return queued;
+}
+
+void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    size_t size = protobuf_c_message_get_packed_size(m);
+
+    if (c->ask != NULL) {
+        protobuf_c_message_pack(m, ask_reserve(c, size));
+    } else {
+        (void)send_message(c, m, size);
     }
 }
 
@@ -1240,7 +1269,7 @@ void rpc_call_reply_packed(struct rpc_call *c, const ProtobufCMessage *head,
 
 uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size)
 {
-    return ask_reserve(c, size);
+    return c->ask != NULL ? ask_reserve(c, size) : send_message(c, NULL, size);
 }
 
 uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
