@@ -53,11 +53,14 @@ LTO := $(LTO)
 VERSION := $(shell cat VERSION 2>/dev/null || echo 0.0.0)
 COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null || echo $(VERSION))
 SONAME := libpawl.so.$(firstword $(subst ., ,$(VERSION)))
+# The structs of raft.h are public and may grow, so each minor version has its own soname.
+RAFT_SONAME := libpawl-raft.so.$(basename $(VERSION))
 
 # ---- libraries --------------------------------------------------------------
 # Modules of pkg-config; scripts/libraries.txt has their lowest versions.
 PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c sqlite3 libssl libcrypto libxxhash yaml-0.1 json-c zlib libzstd
 LIBPAWL_PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c libssl libcrypto
+RAFT_PKGS := sqlite3 libxxhash
 CTL_PKGS := smartcols
 
 # ---- sources ----------------------------------------------------------------
@@ -68,6 +71,7 @@ sources = $(wildcard $(foreach d,$(1),$(d)/*.$(2) $(d)/*/*.$(2) $(d)/*/*/*.$(2))
 
 # The log store needs the helpers of sql/.
 RAFT_SRC := $(call sources,raft sql,c)
+RAFT_HEADERS := raft/raft.h raft/store/store.h raft/store/salvage.h
 PROTO_SRC := $(call sources,proto,c)
 SERVER_SRC := $(filter-out server/daemon/main.c,$(call sources,server,c))
 CTL_SRC := $(filter-out client/ctl/pawlctl.c,$(call sources,client/ctl,c))
@@ -86,11 +90,14 @@ CTL_A := $(B)/libctl.a
 # names of pawl.h.
 PAWL_A := $(B)/libpawl.a
 PAWL_SO := $(B)/$(SONAME)
+# These contain the Raft core and its log store, and export only the names of RAFT_HEADERS.
+PAWL_RAFT_A := $(B)/libpawl-raft.a
+PAWL_RAFT_SO := $(B)/$(RAFT_SONAME)
 
 PROGRAMS := $(B)/pawld $(B)/pawlctl
-LIBRARIES := $(PAWL_A) $(PAWL_SO)
+LIBRARIES := $(PAWL_A) $(PAWL_SO) $(PAWL_RAFT_A) $(PAWL_RAFT_SO)
 
-all: $(PROGRAMS) $(LIBRARIES) ## pawld, pawlctl, libpawl
+all: $(PROGRAMS) $(LIBRARIES) ## pawld, pawlctl, libpawl, libpawl-raft
 
 include scripts/rules.mk
 
@@ -101,13 +108,19 @@ $(SERVER_A): $(call objects,$(SERVER_SRC))
 $(CLIENT_A): $(call objects,$(CLIENT_SRC))
 $(CTL_A): $(call objects,$(CTL_SRC))
 $(PAWL_A): $(B)/libpawl.o
+$(PAWL_RAFT_A): $(B)/libpawl-raft.o
 
 $(B)/libpawl.o: $(call objects,$(LIBPAWL_SRC)) $(GEN_C:.c=.o)
+$(B)/libpawl-raft.o: $(call objects,$(RAFT_SRC))
+$(B)/libpawl.o $(B)/libpawl-raft.o:
 	$(call say,LD)$(CC) -r -nostdlib -o $@ $^
 	@$(OBJCOPY) --localize-hidden $@
 $(PAWL_SO): $(B)/libpawl.o client/libpawl.map
 	$(call say,LD)$(CC) $(CFLAGS) $(LDFLAGS_SHARED) -Wl,-soname,$(SONAME) \
 		-Wl,--version-script=client/libpawl.map -o $@ $< $(LIBPAWL_LIBS)
+$(PAWL_RAFT_SO): $(B)/libpawl-raft.o
+	$(call say,LD)$(CC) $(CFLAGS) $(LDFLAGS_SHARED) -Wl,-soname,$(RAFT_SONAME) \
+		-o $@ $< $(RAFT_LIBS)
 
 PAWLD_OBJ := $(patsubst %.c,$(B)/$(if $(LTO),lto/)%.o,\
 	server/daemon/main.c $(SERVER_SRC) $(RAFT_SRC) $(PROTO_SRC)) $(GEN_C:.c=.o)
@@ -156,29 +169,37 @@ compile_commands.json: $(GEN_H) ## the flags of each source file, for editors an
 # A file that `install` creates must also be in INSTALLED; `make distcheck` checks that.
 API_PROTOS := etcd/auth.proto etcd/kv.proto etcd/rpc.proto
 INSTALLED = $(addprefix $(BINDIR)/,$(notdir $(PROGRAMS))) \
-	$(addprefix $(LIBDIR)/,$(notdir $(LIBRARIES)) libpawl.so pkgconfig/pawl.pc) \
+	$(addprefix $(LIBDIR)/,$(notdir $(LIBRARIES)) libpawl.so libpawl-raft.so \
+		pkgconfig/pawl.pc pkgconfig/pawl-raft.pc) \
+	$(addprefix $(INCLUDEDIR)/pawl-raft/,$(RAFT_HEADERS)) \
 	$(addprefix $(INCLUDEDIR)/,pawl.h $(addprefix pawl/,pawl.proto $(API_PROTOS))) \
 	$(addprefix $(MANDIR)/,man1/pawlctl.1 man3/libpawl.3 man8/pawld.8) \
 	$(addprefix $(DOCDIR)/,COPYING \
 		$(wildcard *.md docs/*.md docs/*.png docs/reference/*.md examples/*))
 # These directories belong to pawl alone. Subdirectories come before their parents.
 INSTALLED_DIRS = $(INCLUDEDIR)/pawl/etcd $(INCLUDEDIR)/pawl \
+	$(addprefix $(INCLUDEDIR)/,pawl-raft/raft/store pawl-raft/raft pawl-raft) \
 	$(addprefix $(DOCDIR)/,docs/reference docs examples) $(DOCDIR)
+# write_pc NAME, FOLDER, PACKAGES: the file for pkg-config, from FOLDER/NAME.pc.in.
+write_pc = sed -e 's|@PREFIX@|$(PREFIX)|' -e 's|@LIBDIR@|$(LIBDIR)|' \
+	-e 's|@INCLUDEDIR@|$(INCLUDEDIR)|' -e 's|@VERSION@|$(VERSION)|' \
+	-e 's|@REQUIRES@|$(3)|' $(2)/$(1).pc.in >$(DESTDIR)$(LIBDIR)/pkgconfig/$(1).pc
 
 install: all ## to DESTDIR, under PREFIX (/usr/local)
 	$(INSTALL) -d $(addprefix $(DESTDIR),$(BINDIR) $(LIBDIR)/pkgconfig $(INSTALLED_DIRS) \
 		$(MANDIR)/man1 $(MANDIR)/man3 $(MANDIR)/man8)
 	$(INSTALL) -m 755 $(PROGRAMS) $(DESTDIR)$(BINDIR)
-	$(INSTALL) -m 644 $(PAWL_A) $(DESTDIR)$(LIBDIR)
-	$(INSTALL) -m 755 $(PAWL_SO) $(DESTDIR)$(LIBDIR)
+	$(INSTALL) -m 644 $(PAWL_A) $(PAWL_RAFT_A) $(DESTDIR)$(LIBDIR)
+	$(INSTALL) -m 755 $(PAWL_SO) $(PAWL_RAFT_SO) $(DESTDIR)$(LIBDIR)
 	ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libpawl.so
+	ln -sf $(RAFT_SONAME) $(DESTDIR)$(LIBDIR)/libpawl-raft.so
 	$(INSTALL) -m 644 client/pawl.h $(DESTDIR)$(INCLUDEDIR)
 	$(INSTALL) -m 644 proto/pawl.proto $(DESTDIR)$(INCLUDEDIR)/pawl
 	$(INSTALL) -m 644 $(API_PROTOS:%=proto/%) $(DESTDIR)$(INCLUDEDIR)/pawl/etcd
-	sed -e 's|@PREFIX@|$(PREFIX)|' -e 's|@LIBDIR@|$(LIBDIR)|' \
-		-e 's|@INCLUDEDIR@|$(INCLUDEDIR)|' -e 's|@VERSION@|$(VERSION)|' \
-		-e 's|@REQUIRES@|$(LIBPAWL_PKGS)|' client/pawl.pc.in \
-		>$(DESTDIR)$(LIBDIR)/pkgconfig/pawl.pc
+	set -e; for header in $(RAFT_HEADERS); do \
+		$(INSTALL) -m 644 $$header $(DESTDIR)$(INCLUDEDIR)/pawl-raft/$$header; done
+	$(call write_pc,pawl,client,$(LIBPAWL_PKGS))
+	$(call write_pc,pawl-raft,raft,$(RAFT_PKGS))
 	$(INSTALL) -m 644 client/pawlctl.1 $(DESTDIR)$(MANDIR)/man1
 	$(INSTALL) -m 644 client/libpawl.3 $(DESTDIR)$(MANDIR)/man3
 	$(INSTALL) -m 644 server/daemon/pawld.8 $(DESTDIR)$(MANDIR)/man8

@@ -1,6 +1,7 @@
 /*
  * base.h - what all files of the core use: ASSERT, memory allocation that never
- * fails, a random number generator. No I/O, no clock, no threads.
+ * fails, a random number generator. No I/O, no clock, no threads. This header
+ * is not installed, and the library does not export its functions.
  */
 #ifndef RAFT_BASE_H
 #define RAFT_BASE_H
@@ -11,6 +12,8 @@
 #include <assert.h>
 #include <stddef.h>
 #include <stdint.h>
+
+#include "raft/raft.h"
 
 /* An invariant of the code. Never for input from a peer or client. */
 #define ASSERT(claim) assert(claim)
@@ -30,7 +33,6 @@
  */
 void *raft_mem_alloc(size_t n, size_t size);
 void *raft_mem_realloc(void *old, size_t n, size_t size);
-void raft_mem_free(void *p); /* NULL is fine */
 
 /* A deterministic random number generator (splitmix64). Any seed is fine. */
 struct rng {

@@ -21,6 +21,18 @@
  * raft_applied_only() and functions that take a const struct raft may be called
  * before raft_advance().
  *
+ * The log is in memory, from the last raft_compact() on. The library aborts the
+ * process if it gets no memory, or if a caller breaks a rule of this header.
+ * That is as safe as any crash, since nothing is acknowledged before it is on
+ * disk. These checks do not depend on the caller's NDEBUG.
+ *
+ * Every version 1.x compiles programs that were written for an earlier one.
+ * Structs may get more fields and enums more values, so set fields by name, and
+ * start from zeros or from raft_config_defaults(). The binary interface may
+ * change with each minor version, and so does the soname. All this also holds
+ * for store/store.h, which keeps the log in SQLite, and store/salvage.h.
+ *
+ * Compile and link with `pkg-config --cflags --libs pawl-raft`.
  * Sections cited as "3.6" are those of Ongaro's dissertation.
  */
 #ifndef RAFT_RAFT_H
@@ -29,6 +41,13 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+#ifdef __GNUC__
+#pragma GCC visibility push(default) /* the library exports these functions */
+#endif
 
 typedef uint64_t raft_id;    /* identifies a member; 0: none */
 typedef uint64_t raft_term;  /* the first term is 1 */
@@ -78,6 +97,9 @@ enum raft_status {
 
 /* A short text for logs; a constant. */
 const char *raft_status_text(enum raft_status st);
+
+/* Free memory that a function has given to its caller. NULL is fine. */
+void raft_mem_free(void *p);
 
 /*
  * How far a member can be ahead of another one that was offline for long. The
@@ -751,5 +773,12 @@ struct raft_progress {
  * member does not lead, or i is out of range.
  */
 bool raft_progress_at(const struct raft *r, size_t i, struct raft_progress *p);
+
+#ifdef __GNUC__
+#pragma GCC visibility pop
+#endif
+#ifdef __cplusplus
+}
+#endif
 
 #endif

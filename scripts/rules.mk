@@ -37,6 +37,7 @@ endif
 CHECK_CFLAGS := $(call pkg_config,--cflags check)
 CHECK_LIBS := $(call pkg_config,--libs check)
 LIBPAWL_LIBS := $(call pkg_config,--libs $(LIBPAWL_PKGS)) -lresolv
+RAFT_LIBS := $(call pkg_config,--libs $(RAFT_PKGS))
 CTL_LIBS := $(call pkg_config,--libs $(CTL_PKGS))
 
 # ---- flags ------------------------------------------------------------------
@@ -49,7 +50,8 @@ CPPFLAGS_ALL := -D_GNU_SOURCE -DPAWL_VERSION=\"$(VERSION)\" \
 CFLAGS_ALL := -std=c11 -fno-plt $(WARN) $(CFLAGS) $(SAN)
 LDFLAGS_ALL := -Wl,--as-needed $(LDFLAGS) $(SAN)
 LDFLAGS_SHARED := -shared $(filter-out -pie,$(LDFLAGS_ALL))
-# These flags are for the objects of libpawl.so, which exports only what has PAWL_API.
+# These flags are for the objects of the installed libraries, which export only the
+# functions of their public headers.
 PIC := -fPIC -fvisibility=hidden
 
 # ---- rules ------------------------------------------------------------------
@@ -94,7 +96,7 @@ $(B)/lto/%.o: %.c $(B)/flags $(B)/lto/flags | $(GEN_H)
 	$(COMPILE)
 
 $(B)/lto/%.o: EXTRA_CFLAGS = $(LTO)
-$(B)/proto/%.o $(B)/client/%.o: EXTRA_CFLAGS = $(PIC)
+$(B)/proto/%.o $(B)/client/%.o $(B)/raft/%.o $(B)/sql/%.o: EXTRA_CFLAGS = $(PIC)
 
 # Several folders have objects of the same name. `ar q` adds them all, but `ar r` would
 # keep only the last one.

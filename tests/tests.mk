@@ -150,7 +150,8 @@ $(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
 # ---- checks -----------------------------------------------------------------
 # Every test runs, even if another one fails. count-tests then adds up the results, and
 # fails if a test has failed. The checks of the sources do not depend on a sanitizer.
-check: check-units $(if $(ONLY)$(SAN),,check-layers check-headers check-rules check-reference)
+check: check-units $(if $(ONLY)$(SAN),,check-layers check-exports check-headers \
+	check-rules check-reference)
 check: ## unit tests, layers, headers: minutes; DIR=server/kv: the tests of one folder
 	@$(call require_tests,$(TESTS))scripts/count-tests $(addsuffix .log,$(call selected,$(TESTS)))
 
@@ -202,13 +203,18 @@ check-layers: $(call objects,$(CORE_SRC)) $(PROGRAM_OBJ) ## includes between fol
 	@scripts/check-layers --core $(call objects,$(CORE_SRC)) --state $(call objects,$(STATE_SRC))
 	@scripts/check-structure $(B) $(PROGRAM_OBJ)
 
+SERVER_OBJ := $(call objects,$(SERVER_SRC) server/daemon/main.c)
+check-exports: $(PAWL_RAFT_A) $(PAWL_RAFT_SO) $(SERVER_OBJ) ## the names of libpawl-raft have its prefix, and pawld uses no others
+	@CC='$(CC)' scripts/check-exports $(PAWL_RAFT_A) $(PAWL_RAFT_SO) '$(RAFT_HEADERS)' $(SERVER_OBJ)
+
 check-reference: $(PROGRAMS) ## docs/reference/ and the man pages are current
 	@B=$(B) scripts/reference --check
 
 check-rules: ## each rule of etcd that is cited is in docs/etcd-behaviour.md
 	@scripts/check-rules
 
-check-headers: $(HEADERS:%=$(B)/%.ok) $(B)/pawl.h.alone.ok ## each header compiles on its own
+check-headers: $(HEADERS:%=$(B)/%.ok) $(patsubst %,$(B)/%.alone.ok,client/pawl.h $(RAFT_HEADERS))
+check-headers: ## each header compiles on its own
 
 # This is the quick way to see the warnings of another compiler.
 check-syntax: $(patsubst %,$(B)/%.ok,$(call sources,sql raft proto server client,c)) ## compile without generating code; CC=clang B=build/clang
@@ -224,12 +230,13 @@ $(B)/%.h.ok: %.h $(B)/flags | $(GEN_H)
 		$(WERROR) $(CHECK_CFLAGS) -MD -MP -MT $@ -MF $@.d -fsyntax-only -x c -
 	@touch $@
 
-# The installed header must compile without pawl's flags and directories, and as C++.
-$(B)/pawl.h.alone.ok: client/pawl.h
-	@echo '#include "client/pawl.h"' | \
-		$(CC) -std=c99 -Wall -Wextra -pedantic -Werror -fsyntax-only -x c -
-	@if command -v $(CXX) >/dev/null; then echo '#include "client/pawl.h"' | \
-		$(CXX) -Wall -Wextra -pedantic -Werror -fsyntax-only -x c++ -; fi
+# An installed header must compile without pawl's flags, also as C++ and with NDEBUG.
+ALONE := -I. -DNDEBUG -Wall -Wextra -pedantic -Werror -fsyntax-only
+$(B)/%.h.alone.ok: %.h $(RAFT_HEADERS)
+	@mkdir -p $(@D)
+	@echo '#include "$<"' | $(CC) -std=c99 $(ALONE) -x c -
+	@if command -v $(CXX) >/dev/null; then \
+		echo '#include "$<"' | $(CXX) $(ALONE) -x c++ -; fi
 	@touch $@
 
 check-sim: $(SIM) ## simulated clusters: two minutes; TIME=8h JOBS=2; SEED=0x5eed RUNS=1: one again
@@ -359,8 +366,8 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much
 	@scripts/bench
 
 .PHONY: bench bench-programs bench-sdk build-asan build-tsan check check-asan \
-	check-clients check-crowd check-differential check-e2e check-fuzz check-headers \
-	check-kubernetes check-large check-layers check-mutants check-platforms \
+	check-clients check-crowd check-differential check-e2e check-exports check-fuzz \
+	check-headers check-kubernetes check-large check-layers check-mutants check-platforms \
 	check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
 	check-sim check-spec check-syntax check-tsan check-ui check-units coverage \
 	e2e-programs fuzz fuzz-hostile fuzz-parsers hazards picture replay-fuzz \

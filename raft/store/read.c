@@ -217,6 +217,18 @@ void raft_store_content_release(struct raft_store_content *c)
     *c = (struct raft_store_content){0};
 }
 
+void raft_store_content_append(struct raft_store_content *c,
+                               const struct raft_entry *e)
+{
+    struct raft_entry copy = *e;
+
+    copy.data = e->size > 0 ? e->data : NULL;
+    store_copy_data(&copy);
+    c->entries =
+        raft_mem_realloc(c->entries, c->n_entries + 1, sizeof(*c->entries));
+    c->entries[c->n_entries++] = copy;
+}
+
 /* ---- scrubbing ----------------------------------------------------------- */
 
 /*

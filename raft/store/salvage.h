@@ -23,6 +23,13 @@
 
 #include "raft/store/store.h"
 
+#ifdef __cplusplus
+extern "C" {
+#endif
+#ifdef __GNUC__
+#pragma GCC visibility push(default) /* the library exports these functions */
+#endif
+
 struct raft_store_salvage {
     /*
      * The log as far as it was read. An entry that is not verified may be
@@ -64,5 +71,12 @@ bool raft_store_salvage_offer(struct raft_store_salvage *s,
  * Afterwards has_end is false, and wanted is 0.
  */
 void raft_store_salvage_give_up(struct raft_store_salvage *s);
+
+#ifdef __GNUC__
+#pragma GCC visibility pop
+#endif
+#ifdef __cplusplus
+}
+#endif
 
 #endif

@@ -12,8 +12,8 @@
  * includes the checksum of the entry before it, so raft_store_load() detects
  * changed, exchanged and missing rows.
  *
- * A struct raft_store belongs to one thread at a time: the main thread opens
- * and loads it, then the log thread uses it.
+ * A struct raft_store belongs to one thread at a time: for example, the main
+ * thread opens and loads it, and then another thread writes to it.
  *
  * Errors: RAFT_STORE_FULL from raft_store_write() or a later function means
  * that the file system had no space, before anything was synced. The store is
@@ -26,6 +26,13 @@
 #define RAFT_STORE_H
 
 #include "raft/raft.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+#ifdef __GNUC__
+#pragma GCC visibility push(default) /* the library exports these functions */
+#endif
 
 struct raft_store;
 
@@ -119,6 +126,9 @@ struct raft_store_content {
 enum raft_store_status raft_store_load(struct raft_store *s,
                                        struct raft_store_content *out);
 void raft_store_content_release(struct raft_store_content *c);
+/* Add a copy of e and its data to c, which is loaded or starts as all zero. */
+void raft_store_content_append(struct raft_store_content *c,
+                               const struct raft_entry *e);
 
 /* Write a whole log to a new store, as one raft_store_write(). c is borrowed.
  */
@@ -200,5 +210,12 @@ struct raft_store_figures {
 };
 void raft_store_get_figures(const struct raft_store *s,
                             struct raft_store_figures *f);
+
+#ifdef __GNUC__
+#pragma GCC visibility pop
+#endif
+#ifdef __cplusplus
+}
+#endif
 
 #endif

@@ -7,7 +7,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/base.h"
 #include "server/base/logger.h"
 #include "server/recovery/replace.h"
 #include "server/state/membership.h"
@@ -146,20 +145,16 @@ void founding_append(const struct founding *f, struct raft_store_content *log)
     if (hs->term == 0 && hs->commit + f->n > 0) {
         hs->term = FOUNDING_TERM;
     }
-    log->entries = raft_mem_realloc(log->entries, log->n_entries + f->n + 1,
-                                    sizeof(*log->entries));
     for (size_t i = 0; i < f->n; i++) {
-        const struct buffer *b = &f->entries[i];
-
-        log->entries[log->n_entries++] = (struct raft_entry){
+        const struct raft_entry e = {
             .index = ++hs->commit,
             .term = hs->term,
             .type = i == 0 ? RAFT_ENTRY_CONFIG : RAFT_ENTRY_COMMAND,
-            .size = b->size,
-            .data = b->size > 0
-                        ? memcpy(raft_mem_alloc(b->size, 1), b->data, b->size)
-                        : NULL,
+            .size = f->entries[i].size,
+            .data = f->entries[i].data,
         };
+
+        raft_store_content_append(log, &e);
     }
 }
 

@@ -9,7 +9,6 @@
 #include <string.h>
 
 #include "proto/base/array.h"
-#include "raft/base.h"
 #include "server/base/logger.h"
 #include "server/base/quota.h"
 #include "server/base/slowlog.h"
