@@ -129,6 +129,10 @@ $(B)/pawld: $(PAWLD_OBJ) $(B)/lto/flags
 $(B)/pawlctl: $(B)/client/ctl/pawlctl.o $(CTL_A) $(CLIENT_A) $(PROTO_A)
 	$(LINK) $(CTL_LIBS)
 
+tinylock: $(B)/tinylock ## the example of docs/tinylock.md
+$(B)/tinylock: $(B)/examples/tinylock.o $(PAWL_RAFT_A)
+	$(LINK)
+
 # ---- tests: check, check-e2e, check-sim, fuzz, bench, ... --------------------
 include tests/tests.mk
 
@@ -231,5 +235,5 @@ help: ## this list
 		packaging/packaging.mk | expand -t 23
 
 .PHONY: all clean compile_commands.json demo deps dist distcheck distclean format help \
-	install lines lint print-cppflags reference uninstall FORCE
+	install lines lint print-cppflags reference tinylock uninstall FORCE
 .SECONDARY:

@@ -158,7 +158,7 @@ check: ## unit tests, layers, headers: minutes; DIR=server/kv: the tests of one 
 check-release: ## every long check once, with one table: hours; CHECKS="deb ui": some; CONTINUE=1
 	@scripts/check-release
 
-test-programs: unit-programs $(SIM) $(E2E_PROGRAMS) ## only build the tests
+test-programs: unit-programs $(SIM) $(E2E_PROGRAMS) $(B)/tinylock ## only build the tests
 unit-programs: $(TESTS)
 
 check-units: $(addsuffix .ran,$(call selected,$(TESTS))) # also for `make coverage`
@@ -217,6 +217,7 @@ check-headers: $(HEADERS:%=$(B)/%.ok) $(patsubst %,$(B)/%.alone.ok,client/pawl.h
 check-headers: ## each header compiles on its own
 
 # This is the quick way to see the warnings of another compiler.
+check-syntax: $(B)/examples/tinylock.c.ok
 check-syntax: $(patsubst %,$(B)/%.ok,$(call sources,sql raft proto server client,c)) ## compile without generating code; CC=clang B=build/clang
 
 $(B)/%.c.ok: %.c $(B)/flags | $(GEN_H)
@@ -254,7 +255,7 @@ TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
 check-crowd check-differential check-e2e check-large check-mutants check-sdk: export TMPDIR ?= $(TEST_TMPDIR)
 
-e2e-programs: $(PROGRAMS) $(LIBRARIES) $(B)/tests/next/pawld $(E2E_PRELOADS) \
+e2e-programs: $(PROGRAMS) $(LIBRARIES) $(B)/tinylock $(B)/tests/next/pawld $(E2E_PRELOADS) \
 	$(call selected,$(E2E_PROGRAMS))
 
 check-e2e: e2e-programs ## real servers, real sockets, kill -9: minutes; DIR=e2e/data: one folder

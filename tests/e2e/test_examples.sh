@@ -118,6 +118,7 @@ compiles() { # SOURCE LINES_MAX [PACKAGE]
 for example in examples/*.c; do
     case $example in
     */event_loop.c) compiles "$example" 50 libevent_core ;; # it has three callbacks
+    */tinylock.c) ;; # test_tinylock.sh compiles it
     *) compiles "$example" 20 ;;
     esac
 done
@@ -421,6 +422,7 @@ rm "$dir"/recipes/install.md:* # tests/packaging/test_deb.sh runs those for Debi
 rm "$dir"/recipes/{locks,lock-protocol,migrating}.md:* # tests/clients runs them
 rm "$dir"/recipes/two-sites.md:* # the tests of sites/ run them
 rm "$dir"/recipes/operating.md:\ Encrypted* # make check-s3 runs them
+rm "$dir"/recipes/tinylock.md:* # test_tinylock.sh runs them
 rm "$dir"/recipes/monitoring.md:* # test_guides.sh runs them
 rm "$dir"/recipes/building.md:* # tests/platforms tries what they do
 rm "$dir"/recipes/{kubernetes,scaling}.md:* # make check-kubernetes tries what they do
