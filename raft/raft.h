@@ -341,7 +341,10 @@ struct raft_config {
     uint64_t seed;
     unsigned election_ticks;  /* timeouts are random in [n, 2n) */
     unsigned heartbeat_ticks; /* < election_ticks */
-    /* The most bytes of entry data in one APPEND_ENTRIES. */
+    /*
+     * The most bytes of entry data in one APPEND_ENTRIES; a larger entry is
+     * sent alone. The encoding adds to this: see raft_message_size().
+     */
     size_t append_bytes_max;
     /* The most appends without a response, for each follower. */
     size_t inflight_messages_max;
@@ -408,7 +411,8 @@ struct raft_start {
      * The last snapshot that was installed in the state machine; NULL: none.
      * After a crash between its installation and the disk work of
      * raft_restore_end() the log ends before the snapshot; then the core
-     * repeats that work. Its index is <= last_applied.
+     * repeats that work. Its index is <= last_applied. A snapshot that this
+     * member has made itself may be passed too, and has no effect.
      */
     const struct raft_snapshot *snapshot;
     /*
@@ -539,7 +543,7 @@ enum raft_status raft_propose_configuration(
 
 /*
  * That batch (raft_ready.batch) and all before it are written and synced. An
- * older number than before has no effect.
+ * older number than before has no effect, and neither has 0.
  */
 void raft_stable(struct raft *r, uint64_t batch);
 
@@ -563,9 +567,11 @@ void raft_compact(struct raft *r, raft_index index);
  * Leader: the result of sending a snapshot to a member of rd.snapshots. Call it
  * once for each time that the member was listed there.
  *
- * If ok, the member has installed the state as of index, and gets the entries
- * after it. Otherwise rd.snapshots lists it again after an election timeout. No
- * effect if the member was removed, or does not need a snapshot any more.
+ * If ok, the member gets the entries after index. The driver need not know that
+ * the snapshot has arrived: if it has not, the member rejects these entries,
+ * and rd.snapshots lists it again. If not ok, it is listed again after an
+ * election timeout. No effect if the member was removed, or does not need a
+ * snapshot any more.
  */
 void raft_snapshot_sent(struct raft *r, raft_id to, raft_index index, bool ok);
 

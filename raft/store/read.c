@@ -229,6 +229,20 @@ void raft_store_content_append(struct raft_store_content *c,
     c->entries[c->n_entries++] = copy;
 }
 
+struct raft_start raft_store_content_start(const struct raft_store_content *c)
+{
+    return (struct raft_start){
+        .hard_state = c->hard_state,
+        .first_prev_index = c->first_prev_index,
+        .first_prev_term = c->first_prev_term,
+        .first_prev_checksum = c->first_prev_checksum,
+        .configuration = c->first_prev_index > 0 ? &c->configuration : NULL,
+        .entries = c->entries,
+        .n_entries = c->n_entries,
+        .abstain_term = c->abstain_term,
+    };
+}
+
 /* ---- scrubbing ----------------------------------------------------------- */
 
 /*

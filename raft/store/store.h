@@ -130,6 +130,12 @@ void raft_store_content_release(struct raft_store_content *c);
 void raft_store_content_append(struct raft_store_content *c,
                                const struct raft_entry *e);
 
+/*
+ * The argument for raft_new(); it borrows from c. If the state machine does not
+ * start empty, the caller then sets last_applied and snapshot.
+ */
+struct raft_start raft_store_content_start(const struct raft_store_content *c);
+
 /* Write a whole log to a new store, as one raft_store_write(). c is borrowed.
  */
 enum raft_store_status raft_store_fill(struct raft_store *s,
@@ -153,6 +159,13 @@ struct raft_store_batch {
 enum raft_store_status raft_store_write(struct raft_store *s,
                                         const struct raft_store_batch *batches,
                                         size_t n);
+
+/*
+ * The same for the disk work of one raft_ready(), if it has any. This is for a
+ * driver that writes in the thread of the core.
+ */
+enum raft_store_status raft_store_write_ready(struct raft_store *s,
+                                              const struct raft_ready *rd);
 
 /*
  * Write and sync an empty transaction, unless the last one was empty. If the

@@ -285,6 +285,20 @@ enum raft_store_status raft_store_write(struct raft_store *s,
     return st;
 }
 
+enum raft_store_status raft_store_write_ready(struct raft_store *s,
+                                              const struct raft_ready *rd)
+{
+    const struct raft_store_batch batch = {
+        .restore = rd->restore,
+        .truncate_from = rd->truncate_from,
+        .entries = rd->entries,
+        .n_entries = rd->n_entries,
+        .hard_state = rd->hard_state_changed ? &rd->hard_state : NULL,
+    };
+
+    return rd->batch != 0 ? raft_store_write(s, &batch, 1) : RAFT_STORE_OK;
+}
+
 enum raft_store_status raft_store_write_marker(struct raft_store *s)
 {
     enum raft_store_status st = s->failed;

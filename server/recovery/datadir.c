@@ -429,21 +429,12 @@ enum datadir_status datadir_repair_end(struct datadir *d)
 
 struct raft_start datadir_start(const struct datadir *d)
 {
-    const struct raft_store_content *log = &d->log;
+    struct raft_start start = raft_store_content_start(&d->log);
 
-    ASSERT(!metadata_is_newer(&d->metadata, &log->hard_state)); /* F4 */
-    return (struct raft_start){
-        .hard_state = log->hard_state,
-        .first_prev_index = log->first_prev_index,
-        .first_prev_term = log->first_prev_term,
-        .first_prev_checksum = log->first_prev_checksum,
-        .configuration = log->first_prev_index > 0 ? &log->configuration : NULL,
-        .entries = log->entries,
-        .n_entries = log->n_entries,
-        .last_applied = applier_index(d->applier),
-        .snapshot = d->is_installed ? &d->installed : NULL,
-        .abstain_term = log->abstain_term,
-    };
+    ASSERT(!metadata_is_newer(&d->metadata, &start.hard_state)); /* F4 */
+    start.last_applied = applier_index(d->applier);
+    start.snapshot = d->is_installed ? &d->installed : NULL;
+    return start;
 }
 
 void datadir_loaded(struct datadir *d)
