@@ -488,6 +488,25 @@ TEST(inactive_member_gets_no_snapshot)
     ck_assert_uint_eq(s.cluster->n_snapshots_requested, 2);
 }
 
+TEST(member_is_listed_again_if_a_sent_snapshot_has_not_arrived)
+{
+    raft_index index = lead_with_a_cut_log();
+
+    refuse_all();
+    single_work(&s);
+    raft_snapshot_sent(s.raft, 3, index, true);
+    single_work(&s);
+    ck_assert_uint_eq(s.cluster->n_snapshots_requested, 1);
+    (void)single_step(
+        &s, (struct raft_message){.type = RAFT_APPEND_ENTRIES_RESPONSE,
+                                  .from = 3,
+                                  .term = raft_current_term(s.raft),
+                                  .log_index = index,
+                                  .reject = true});
+    single_work(&s);
+    ck_assert_uint_eq(s.cluster->n_snapshots_requested, 2);
+}
+
 TEST(replication_resumes_after_the_snapshot)
 {
     raft_index index = lead_with_a_cut_log();

@@ -866,6 +866,40 @@ TEST(filled_log_equals_the_original)
     append(21, 3, 4); /* and it goes on */
 }
 
+TEST(work_of_the_core_is_written_and_starts_it_again)
+{
+    struct raft_entry entries[] = {
+        {.index = 1, .term = 1, .type = RAFT_ENTRY_NOOP},
+        {.index = 2, .term = 1, .type = RAFT_ENTRY_NOOP},
+    };
+    struct raft_ready rd = {.batch = 1,
+                            .entries = entries,
+                            .n_entries = 2,
+                            .hard_state_changed = true,
+                            .hard_state = {.term = 2, .voted_for = 3}};
+    struct raft_store_figures before, after;
+    struct raft_start start;
+
+    ck_assert_int_eq(open_as(1, 1, true), RAFT_STORE_OK);
+    ck_assert_int_eq(raft_store_write_ready(store, &rd), RAFT_STORE_OK);
+    rd = (struct raft_ready){.batch = 2, .truncate_from = 2};
+    ck_assert_int_eq(raft_store_write_ready(store, &rd), RAFT_STORE_OK);
+
+    rd = (struct raft_ready){0};
+    raft_store_get_figures(store, &before);
+    ck_assert_int_eq(raft_store_write_ready(store, &rd), RAFT_STORE_OK);
+    raft_store_get_figures(store, &after);
+    ck_assert_uint_eq(after.transactions, before.transactions);
+
+    ck_assert_int_eq(raft_store_load(store, &content), RAFT_STORE_OK);
+    start = raft_store_content_start(&content);
+    ck_assert_uint_eq(start.hard_state.term, 2);
+    ck_assert_uint_eq(start.hard_state.voted_for, 3);
+    ck_assert_uint_eq(start.n_entries, 1);
+    ck_assert_ptr_null(start.configuration);
+    raft_store_content_release(&content);
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);
