@@ -243,7 +243,7 @@ check "it stops and removes the service" on n1 '
     ! systemctl is-active pawld pawl-backup.timer'
 check "it keeps the data" on n1 'ls /var/lib/pawl/state.db /var/backups/pawl/*.db /etc/pawl/server.key'
 
-# ---- the library ----------------------------------------------------------------
+# ---- the libraries --------------------------------------------------------------
 # The bare system has no compiler, so this machine builds against the unpacked files.
 builds_example() {
     local root=$dir/library
@@ -252,3 +252,10 @@ builds_example() {
             "$root"/usr/lib/*/libpawl.so
 }
 check "a program links with the library" builds_example
+
+embeds_raft() {
+    local root=$dir/raft-library
+    dpkg -x build/deb/libpawl-raft[0-9]*.deb "$root" &&
+        dpkg -x build/deb/libpawl-raft-dev_*.deb "$root" && tests/packaging/embed "$root"
+}
+check "programs in C and C++ run with libpawl-raft" embeds_raft

@@ -53,11 +53,13 @@ data_facts() {
     } | LC_ALL=C sort
 }
 
-# The declarations of pawl.h, each on one line; an enum has one for each value.
+# The declarations of the installed headers, each on one line; an enum has one for each value.
 declarations() {
     perl -0777 -ne 's{/\*.*?\*/}{}gs; s/^(#|extern "C").*$//gm; s/\s+/ /g; s/\( /(/g; s/\* /*/g;
         s/enum \w+ \{(.*?)\};/$1 =~ tr{,}{;}r/ge;
-        print "pawl.h: $1\n" while /(\w(?:[^;{]|\{.*?\})*?(?:;|(?<=\})(?!;)))/g' client/pawl.h
+        $name = $ARGV =~ s{.*/}{}r;
+        print "$name: $1\n" while /(\w(?:[^;{]|\{.*?\})*?(?:;|(?<=\})(?!;)))/g' \
+        client/pawl.h raft/raft.h raft/store/{store,salvage}.h
 }
 
 interface_facts() {
