@@ -175,6 +175,7 @@ static void start_request(struct member *m, struct client *c)
     }
 }
 
+/* Collect the line. When the buffer is full, read() returns 0 as at the end. */
 static void on_client_data(int fd, short what, void *arg)
 {
     struct client *c = arg;
@@ -262,13 +263,14 @@ static void compact_log(struct member *m)
     char text[LINE_SIZE];
     size_t left; /* the next compaction deletes these entries */
 
-    if (index >= raft_first_index(m->raft) + SNAPSHOT_ENTRIES) {
-        snapshot_format(m, text);
-        snapshot_save(text);
-        check_store(m, raft_store_compact(m->store, index, &m->configuration,
-                                          SIZE_MAX, &left));
-        raft_compact(m->raft, index);
+    if (index < raft_first_index(m->raft) + SNAPSHOT_ENTRIES) {
+        return;
     }
+    snapshot_format(m, text);
+    snapshot_save(text);
+    check_store(m, raft_store_compact(m->store, index, &m->configuration,
+                                      SIZE_MAX, &left));
+    raft_compact(m->raft, index);
 }
 
 /* Replace the lock by the leader's snapshot, unless Raft rejects it. */
@@ -291,6 +293,7 @@ static void snapshot_install(struct member *m, const char *text)
 /* Raft tolerates lost, repeated and reordered messages, so UDP is enough. */
 enum { MESSAGE = 'M', SNAPSHOT = 'S' }; /* the first byte of a datagram */
 
+/* Errors are ignored: they mean the same as a lost datagram. */
 static void send_to(struct member *m, raft_id to, const void *data, size_t size)
 {
     if (to <= N_MEMBERS) {
@@ -321,6 +324,7 @@ static void send_snapshot(struct member *m, raft_id to)
     raft_snapshot_sent(m->raft, to, raft_last_applied(m->raft), true);
 }
 
+/* Datagrams from addresses that are not those of members are ignored. */
 static void on_datagram(int fd, short what, void *arg)
 {
     struct member *m = arg;
@@ -390,20 +394,6 @@ static void on_tick(int fd, short what, void *arg)
 
 /* ---- 6. The work that Raft returns --------------------------------------- */
 
-/* Write entries, term and vote in one transaction, and wait for the sync. */
-static void persist(struct member *m, const struct raft_ready *rd)
-{
-    struct raft_store_batch batch = {
-        .restore = rd->restore,
-        .truncate_from = rd->truncate_from,
-        .entries = rd->entries,
-        .n_entries = rd->n_entries,
-        .hard_state = rd->hard_state_changed ? &rd->hard_state : NULL,
-    };
-
-    check_store(m, raft_store_write(m->store, &batch, 1));
-}
-
 /*
  * Apply a committed entry, and reply to the client that waits for its index.
  * If the term differs, another leader has replaced that client's entry.
@@ -438,16 +428,21 @@ static void confirm_read(struct member *m, struct raft_read_result result)
 /* A read waits until its read index is applied, so it sees earlier writes. */
 static void serve_reads(struct member *m)
 {
+    char text[LINE_SIZE];
+
     FOR_EACH_CLIENT (c, m) {
         if (c->read_index != 0 && c->read_index <= raft_last_applied(m->raft)) {
-            snprintf(c->line, LINE_SIZE, "ok %" PRIu64 " %s", m->lock.token,
+            snprintf(text, sizeof text, "ok %" PRIu64 " %s", m->lock.token,
                      m->lock.value);
-            reply(c, c->line);
+            reply(c, text);
         }
     }
 }
 
-/* Raft holds back each vote and acknowledgement until its batch is stable. */
+/*
+ * Write and sync entries, term and vote; send; apply. Raft holds back each vote
+ * and acknowledgement until raft_stable() reports the sync of its batch.
+ */
 static void run_raft(struct member *m)
 {
     struct raft_ready rd;
@@ -455,9 +450,7 @@ static void run_raft(struct member *m)
     while (raft_ready(m->raft, &rd)) {
         raft_id behind[N_MEMBERS]; /* the members that need a snapshot */
 
-        if (rd.batch != 0) {
-            persist(m, &rd);
-        }
+        check_store(m, raft_store_write_ready(m->store, &rd));
         for (size_t i = 0; i < rd.n_messages; i++) {
             send_message(m, &rd.messages[i]);
         }
@@ -532,17 +525,10 @@ static void start_raft(struct member *m)
     evutil_secure_rng_get_bytes(&config.seed, sizeof config.seed);
     m->last_read_context = config.seed / 2;
 
-    struct raft_start start = {
-        .hard_state = log.hard_state,
-        .first_prev_index = log.first_prev_index,
-        .first_prev_term = log.first_prev_term,
-        .first_prev_checksum = log.first_prev_checksum,
-        .configuration = log.first_prev_index ? &log.configuration : NULL,
-        .entries = log.entries,
-        .n_entries = log.n_entries,
-        .last_applied = snapshot.index,
-        .snapshot = snapshot.index ? &snapshot : NULL,
-    };
+    struct raft_start start = raft_store_content_start(&log);
+
+    start.last_applied = snapshot.index;
+    start.snapshot = snapshot.index != 0 ? &snapshot : NULL;
     m->raft = raft_new(&config, &start);
     raft_store_content_release(&log);
 }
