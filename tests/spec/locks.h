@@ -1,0 +1,481 @@
+/*
+ * locks.h - the rules of lock queues, leases, sessions and recoveries.
+ *
+ * Raft gives all members the same log, so there is one copy of the data here,
+ * and an action is the effect of a committed entry or a step of a client.
+ * server/state/ implements the rules. I7 and similar ids are those of
+ * tests/hazards.txt.
+ *
+ * The properties are listed below. They rely on three assumptions, A1 to A3,
+ * which are guards of expire_lease(), grant_lease() and recover().
+ *
+ * The includer defines the integer type num, and the sizes LOCKS, LEASES and
+ * ENTRIES. It does not call an action that would exceed a size.
+ */
+#ifndef TESTS_SPEC_LOCKS_H
+#define TESTS_SPEC_LOCKS_H
+
+#include "tests/spec/spec.h"
+
+/* Each value is the violation of the property in its comment. */
+enum property {
+    NO_VIOLATION,
+    /* The clients that rely on a lock have one mode, which allows them all. */
+    TOO_MANY_HOLDERS,
+    /* Each entry has a lease, which has no other entry in that queue. */
+    ENTRY_WITHOUT_OWN_LEASE,
+    /* A new entry has a higher token than all earlier entries of its lock, also
+     * those that a recovery has lost. */
+    TOKEN_DOES_NOT_RISE,
+    /* A write never follows one with a newer token, unless both tokens are
+     * permits of a semaphore. */
+    WRITE_AFTER_NEWER_TOKEN,
+    /* No write is accepted while a client relies on a shared lock. */
+    WRITE_BESIDE_READER,
+    /* A token from before a recovery is never accepted after it. */
+    TOKEN_SURVIVES_RECOVERY,
+    /* A request with a sequence is executed at most once. */
+    EXECUTED_TWICE,
+    /* A replay returns the outcome of that one execution. */
+    WRONG_REPLAY,
+};
+
+/* ---- the state ----------------------------------------------------------- */
+
+/* A mode is SHARED, or the number of holders that it allows. */
+enum { SHARED = 0, EXCLUSIVE = 1 };
+
+/* The key NAME/<lease> in the queue of a lock. */
+struct entry {
+    num lock, lease, mode;
+    num token; /* the revision that has created the key */
+};
+
+struct entries {
+    num n;
+    struct entry at[ENTRIES]; /* of all locks, the oldest first */
+};
+
+/* A lease is also a session. pawl's sessions have 64 independent slots, and
+ * these have one. */
+struct lease {
+    num id;
+    num grant;         /* the log index of its grant; an id may return */
+    num next_sequence; /* the sequence of the last executed request, plus 1 */
+    num outcome;       /* of that request */
+    bool is_orphaned;  /* it was granted before a recovery */
+};
+
+/* The replicated state, which a backup contains. */
+struct data {
+    num revision;
+    num last_token[LOCKS];
+    struct entries queue;
+    num n_leases;
+    struct lease leases[LEASES];
+};
+
+/* A request with a sequence. Its client may send it any number of times. */
+struct request {
+    num lease, grant, sequence;
+    bool is_executed;
+    num outcome;
+};
+
+struct locks_spec {
+    struct data data;
+    bool is_recovering; /* between go_back() and recover() */
+
+    /* The rest is outside the cluster, so a recovery does not set it back. */
+    struct entries relied; /* the grants that clients rely on */
+    num highest_revision, highest_grant;
+    num recovered_at; /* the revision at which the last recovery ended */
+    struct lock_history {
+        num token;           /* the highest of any entry */
+        num write;           /* the highest token of an accepted write */
+        num exclusive_write; /* the same, of exclusive holders only */
+    } highest[LOCKS];
+    num violated; /* an enum property that an action has violated */
+};
+
+/* ---- helpers ------------------------------------------------------------- */
+
+static inline void raise_to(num *highest, num value)
+{
+    *highest = value > *highest ? value : *highest;
+}
+
+/* Check a property of an action. No client sees an action during a recovery. */
+static inline void check(struct locks_spec *s, bool is_true, enum property p)
+{
+    if (!is_true && !s->is_recovering) {
+        s->violated = (num)p;
+    }
+}
+
+static inline const struct entry *find_entry(const struct entries *list,
+                                             num lock, num lease)
+{
+    for (int i = 0; i < list->n; i++) {
+        if (list->at[i].lock == lock && list->at[i].lease == lease) {
+            return &list->at[i];
+        }
+    }
+    return NULL;
+}
+
+static inline void remove_entry(struct entries *list, const struct entry *e)
+{
+    list->n--;
+    for (ptrdiff_t i = e - list->at; i < list->n; i++) {
+        list->at[i] = list->at[i + 1];
+    }
+    list->at[list->n] = (struct entry){0};
+}
+
+static inline void remove_entries_of(struct entries *list, num lease)
+{
+    for (num i = list->n; i > 0; i--) {
+        if (list->at[i - 1].lease == lease) {
+            remove_entry(list, &list->at[i - 1]);
+        }
+    }
+}
+
+static inline bool has_entry_of(const struct entries *list, num lease)
+{
+    for (int i = 0; i < list->n; i++) {
+        if (list->at[i].lease == lease) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the place of a lease in d->leases, or -1. */
+static inline int find_lease(const struct data *d, num id)
+{
+    int i = (int)d->n_leases - 1;
+
+    while (i >= 0 && d->leases[i].id != id) {
+        i--;
+    }
+    return i;
+}
+
+static inline bool is_usable(const struct data *d, num lease)
+{
+    int i = find_lease(d, lease);
+
+    return i >= 0 && !d->leases[i].is_orphaned;
+}
+
+/* An entry holds its lock if all older entries have the same mode, and there
+ * are fewer of them than the mode allows (server/state/lock.h). */
+static inline bool holds(const struct entries *queue, const struct entry *e)
+{
+    num n_older = 0;
+
+    for (const struct entry *older = queue->at; older != e; older++) {
+        if (older->lock == e->lock) {
+            n_older++;
+            REQUIRE(older->mode == e->mode);
+            REQUIRE(e->mode == SHARED || n_older < e->mode);
+        }
+    }
+    return true;
+}
+
+/* ---- leases -------------------------------------------------------------- */
+
+/*
+ * A lease is granted by the log entry with the index `grant`.
+ *
+ * A2: the index differs from those of earlier grants. A recovery sets the log
+ * back, so after it this needs lease ids that were not used before.
+ */
+static inline bool grant_lease(struct locks_spec *s, num id, num grant)
+{
+    struct data *d = &s->data;
+
+    REQUIRE(find_lease(d, id) < 0);
+    REQUIRE(grant > s->highest_grant); /* A2 */
+    d->leases[d->n_leases++] = (struct lease){.id = id, .grant = grant};
+    raise_to(&s->highest_grant, grant);
+    return true;
+}
+
+/* A lease ends together with its entries (I10) and its session. */
+static inline bool end_lease(struct data *d, num id)
+{
+    int i = find_lease(d, id);
+
+    REQUIRE(i >= 0);
+    remove_entries_of(&d->queue, id);
+    d->leases[i] = d->leases[--d->n_leases];
+    d->leases[d->n_leases] = (struct lease){0};
+    return true;
+}
+
+/*
+ * The leader lets a lease expire.
+ *
+ * A1: by then, its client has stopped relying on its locks. That needs clocks
+ * with a bounded drift, and a client that is not paused. Only TOO_MANY_HOLDERS
+ * and WRITE_BESIDE_READER depend on A1; fencing does not.
+ */
+static inline bool expire_lease(struct locks_spec *s, num id)
+{
+    REQUIRE(!has_entry_of(&s->relied, id)); /* A1 */
+    return end_lease(&s->data, id);
+}
+
+/* A client revokes a lease. If that is not the holder, the holder may learn of
+ * it late, and only fencing protects the data. */
+static inline bool revoke_lease(struct locks_spec *s, num id)
+{
+    REQUIRE(end_lease(&s->data, id));
+    remove_entries_of(&s->relied, id);
+    return true;
+}
+
+/* ---- locks --------------------------------------------------------------- */
+
+/* Writes to any keys raise the revision. */
+static inline bool add_revisions(struct locks_spec *s, num count)
+{
+    s->data.revision += count;
+    raise_to(&s->highest_revision, s->data.revision);
+    return true;
+}
+
+/* The current revision creates an entry, by a lock request or a plain put. */
+static inline bool enqueue(struct locks_spec *s, num lock, num lease, num mode)
+{
+    struct data *d = &s->data;
+    num token = d->revision;
+
+    REQUIRE(is_usable(d, lease));                        /* I7 */
+    REQUIRE(find_entry(&d->queue, lock, lease) == NULL); /* I11 */
+    REQUIRE(token > d->last_token[lock]); /* I9: one entry for a revision */
+    d->queue.at[d->queue.n++] = (struct entry){lock, lease, mode, token};
+    d->last_token[lock] = token;
+
+    check(s, token > s->highest[lock].token, TOKEN_DOES_NOT_RISE);
+    raise_to(&s->highest[lock].token, token);
+    return true;
+}
+
+/* A member grants the lock to a client, which relies on it from now on. */
+static inline bool grant_lock(struct locks_spec *s, num lock, num lease)
+{
+    const struct entry *e = find_entry(&s->data.queue, lock, lease);
+
+    REQUIRE(!s->is_recovering);
+    REQUIRE(e != NULL && holds(&s->data.queue, e));
+    REQUIRE(is_usable(&s->data, lease)); /* I7 */
+    if (find_entry(&s->relied, lock, lease) == NULL) {
+        s->relied.at[s->relied.n++] = *e;
+    }
+    return true;
+}
+
+/* A client stops relying on a grant: its work is done, or the TTL has passed
+ * since its last renewal. It may still send writes with the token. */
+static inline bool give_up(struct locks_spec *s, num lock, num lease, num token)
+{
+    const struct entry *e = find_entry(&s->relied, lock, lease);
+
+    if (e != NULL && e->token == token) {
+        remove_entry(&s->relied, e);
+    }
+    return true;
+}
+
+/* An entry is deleted: its client releases it, or another client breaks the
+ * lock. After a break only fencing protects the data, as after a revoke. */
+static inline bool release(struct locks_spec *s, num lock, num lease, num token)
+{
+    const struct entry *e = find_entry(&s->data.queue, lock, lease);
+
+    REQUIRE(e != NULL && e->token == token); /* I12 */
+    remove_entry(&s->data.queue, e);
+    return give_up(s, lock, lease, token);
+}
+
+static inline bool has_reader(const struct entries *list, num lock)
+{
+    for (int i = 0; i < list->n; i++) {
+        if (list->at[i].lock == lock && list->at[i].mode == SHARED) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The cluster accepts a fenced request. It may have been sent long ago. */
+static inline bool accept_token(struct locks_spec *s, num lock, num lease,
+                                num token, bool is_write)
+{
+    const struct entry *e = find_entry(&s->data.queue, lock, lease);
+    struct lock_history *highest = &s->highest[lock];
+
+    REQUIRE(e != NULL && e->token == token); /* I8 */
+    REQUIRE(holds(&s->data.queue, e));       /* I8 */
+    REQUIRE(is_usable(&s->data, lease));     /* I8, after a recovery */
+    REQUIRE(!is_write || e->mode != SHARED);
+
+    check(s, token >= s->recovered_at, TOKEN_SURVIVES_RECOVERY);
+    if (is_write) {
+        check(s, !has_reader(&s->relied, lock), WRITE_BESIDE_READER);
+        check(s, token >= highest->exclusive_write, WRITE_AFTER_NEWER_TOKEN);
+        raise_to(&highest->write, token);
+    }
+    if (is_write && e->mode == EXCLUSIVE) {
+        check(s, token == highest->write, WRITE_AFTER_NEWER_TOKEN);
+        raise_to(&highest->exclusive_write, token);
+    }
+    return true;
+}
+
+/* ---- sessions (§6.3) ----------------------------------------------------- */
+
+/* Returns the lease that is the session of r, or NULL if it has ended (J2). */
+static inline struct lease *session_of(struct data *d, const struct request *r)
+{
+    int i = find_lease(d, r->lease);
+
+    return is_usable(d, r->lease) && d->leases[i].grant == r->grant
+               ? &d->leases[i]
+               : NULL;
+}
+
+/* An attempt of a request is executed. Its effects are other actions. */
+static inline bool execute(struct locks_spec *s, struct request *r, num outcome)
+{
+    struct lease *session = session_of(&s->data, r);
+
+    REQUIRE(session != NULL);
+    REQUIRE(r->sequence >= session->next_sequence); /* J1 */
+    session->next_sequence = r->sequence + 1;
+    session->outcome = outcome;
+
+    check(s, !r->is_executed, EXECUTED_TWICE);
+    r->is_executed = true;
+    r->outcome = outcome;
+    return true;
+}
+
+/* An attempt gets the outcome that the session has recorded, and has no
+ * effect. */
+static inline bool replay(struct locks_spec *s, const struct request *r,
+                          num outcome)
+{
+    const struct lease *session = session_of(&s->data, r);
+
+    REQUIRE(session != NULL);
+    REQUIRE(r->sequence + 1 == session->next_sequence); /* J1 */
+    REQUIRE(outcome == session->outcome);
+
+    check(s, r->is_executed && outcome == r->outcome, WRONG_REPLAY);
+    return true;
+}
+
+/* ---- recoveries (docs/recovery.md) --------------------------------------- */
+
+/*
+ * The operator stops the cluster, and starts a new one with data of any earlier
+ * time: a backup, or the state of a forced member. Actions may follow before
+ * recover(), because a forced member commits the rest of its log.
+ *
+ * Only fencing stops a holder whose entry is missing from that data.
+ */
+static inline bool go_back(struct locks_spec *s, const struct data *older)
+{
+    s->data = *older;
+    s->is_recovering = true;
+    for (num i = s->relied.n; i > 0; i--) {
+        const struct entry *held = &s->relied.at[i - 1];
+        const struct entry *kept =
+            find_entry(&older->queue, held->lock, held->lease);
+
+        if (kept == NULL || kept->token != held->token) {
+            remove_entry(&s->relied, held);
+        }
+    }
+    return true;
+}
+
+/*
+ * The new cluster skips revisions, orphans all leases, and serves clients. The
+ * orphaned entries keep their places, because clients may still rely on them.
+ *
+ * A3: the new revision is above all that any earlier cluster has used. pawl
+ * takes it from the wall clock, so that clock must be correct.
+ */
+static inline bool recover(struct locks_spec *s, num revision)
+{
+    REQUIRE(revision > s->highest_revision); /* A3 */
+    s->data.revision = s->recovered_at = revision;
+    for (int i = 0; i < s->data.n_leases; i++) {
+        s->data.leases[i].is_orphaned = true;
+    }
+    s->is_recovering = false;
+    raise_to(&s->highest_revision, revision);
+    return true;
+}
+
+/* ---- the properties ------------------------------------------------------ */
+
+static inline bool is_one_too_many(const struct entries *relied,
+                                   const struct entry *e)
+{
+    num n = 0;
+
+    for (int i = 0; i < relied->n; i++) {
+        if (relied->at[i].lock == e->lock) {
+            n++;
+            if (relied->at[i].mode != e->mode) {
+                return true;
+            }
+        }
+    }
+    return e->mode != SHARED && n > e->mode;
+}
+
+static inline enum property violated_property(const struct locks_spec *s)
+{
+    const struct entries *queue = &s->data.queue;
+
+    for (int i = 0; i < s->relied.n; i++) {
+        if (is_one_too_many(&s->relied, &s->relied.at[i])) {
+            return TOO_MANY_HOLDERS;
+        }
+    }
+    for (const struct entry *e = queue->at; e < queue->at + queue->n; e++) {
+        if (find_lease(&s->data, e->lease) < 0 ||
+            find_entry(queue, e->lock, e->lease) != e) {
+            return ENTRY_WITHOUT_OWN_LEASE;
+        }
+    }
+    return (enum property)s->violated;
+}
+
+/* Returns the name of a property that is violated, or NULL. */
+static inline const char *locks_violation(const struct locks_spec *s)
+{
+    static const char *const names[] = {
+        [TOO_MANY_HOLDERS] = "too many holders",
+        [ENTRY_WITHOUT_OWN_LEASE] = "an entry without a lease of its own",
+        [TOKEN_DOES_NOT_RISE] = "a token does not rise",
+        [WRITE_AFTER_NEWER_TOKEN] = "a write after a newer token",
+        [WRITE_BESIDE_READER] = "a write beside a reader",
+        [TOKEN_SURVIVES_RECOVERY] = "a token survives a recovery",
+        [EXECUTED_TWICE] = "a request is executed twice",
+        [WRONG_REPLAY] = "a replay has another outcome",
+    };
+
+    return names[violated_property(s)];
+}
+
+#endif
