@@ -128,10 +128,14 @@ bool node_may_apply(const struct node *n)
 
 /* This runs after the last step of an entry, before the listeners are called.
  */
-static void complete_entry(struct node *n, const struct node_apply *a)
+static void complete_entry(struct node *n, const struct node_apply *a,
+                           const struct raft_entry *e)
 {
     raft_index index = applier_index(n->applier);
 
+    if (n->env.observer != NULL && n->env.observer->applied != NULL) {
+        n->env.observer->applied(n->env.context, e, &a->result);
+    }
     if (a->result.permissions_changed) {
         notify_of_permissions(a);
     }
@@ -173,7 +177,7 @@ static bool apply_step(struct node *n, const struct raft_entry *e)
         tasks_spend(&n->tasks, tasks_work_left(&n->tasks));
     }
     if (is_last) {
-        complete_entry(n, a);
+        complete_entry(n, a, e);
     }
     changes = kv_changes(kv, &n_changes);
     if (n_changes > 0 || !is_first) {

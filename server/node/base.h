@@ -27,6 +27,9 @@ struct node_observer {
     void (*persisted)(void *context, raft_index index);
     /* node_propose() has given a command its request number. */
     void (*proposed)(void *context, uint64_t request);
+    /* The last step of e is applied. May be NULL. */
+    void (*applied)(void *context, const struct raft_entry *e,
+                    const struct applied *result);
 };
 
 /* All effects of a node go through these callbacks, so the simulator runs the
