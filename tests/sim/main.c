@@ -233,6 +233,7 @@ static void show_node(const struct cluster_figures *f)
                  " commands refused for their mode, %" PRIu64 " by a guard\n",
                  f->attacks, f->attacks_refused, f->locks_broken,
                  f->joint_grants, f->modes_refused, f->guarded);
+    follow_locks_show_figures("node", &f->locks_spec);
     (void)printf(
         "node: %" PRIu64 " membership changes requested: %" PRIu64
         " added, %" PRIu64 " removed, %" PRIu64 " promoted, %" PRIu64

@@ -49,12 +49,6 @@ void outcomes_note(struct cluster *c, uint64_t attempt,
                     "J4: entry %" PRIu64 " uses the session of another user",
                     c->model.index);
     }
-    if (op->executed != 0) {
-        oracle_fail(&c->oracle,
-                    "J1: entries %" PRIu64 " and %" PRIu64
-                    " both execute %s #%" PRIu64,
-                    op->executed, c->model.index, op_name(op->kind), a->op);
-    }
     op->executed = c->model.index;
     c->figures.increments += op->kind == OP_INCREMENT;
 }

@@ -630,9 +630,6 @@ static struct lease_record *record_of(struct cluster *c, int64_t id)
     return &c->leases[c->n_leases++];
 }
 
-/* I2: the tolerance for clocks that count in milliseconds. */
-#define COARSE_US 2000
-
 static void check_expiry(struct cluster *c, const struct lease_record *r)
 {
     if (r->ended_us != 0 && r->ttl_s > 0 &&
@@ -689,6 +686,21 @@ static bool relies_on_lock(const struct cluster *c, const struct session *s)
     (void)snprintf(name, sizeof name, "l/%u", s->lock);
     return s->holds && cluster_now(c) < s->safe_until_us &&
            !elections_is_broken(c, name, s->token);
+}
+
+bool session_relies_on(void *cluster, int64_t lease, int64_t token)
+{
+    const struct cluster *c = cluster;
+
+    for (unsigned k = 0; k < c->options.n_clients; k++) {
+        const struct session *s = &c->sessions[k];
+
+        if (s->holds && s->lease == lease && s->token == token &&
+            cluster_now(c) + COARSE_US < s->safe_until_us) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /*
@@ -753,6 +765,7 @@ static void take_lock(struct cluster *c, struct op *op)
         return;
     }
     c->figures.grants_of_locks++;
+    follow_locks_granted(c->follow_locks, op->key, op->answer.token);
     s->holds = true;
     s->service = op->service;
     s->mode = op->mode;

@@ -4,7 +4,6 @@
 #include "tests/sim/model/model.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -38,18 +37,6 @@ static void *grow(void *array, size_t *room, size_t n, size_t size)
     memset((uint8_t *)array + *room * size, 0, (2 * n + 64 - *room) * size);
     *room = 2 * n + 64;
     return array;
-}
-
-__attribute__((format(printf, 2, 3))) static void fail(struct model *m,
-                                                       const char *format, ...)
-{
-    va_list args;
-
-    if (m->failure[0] == '\0') {
-        va_start(args, format);
-        (void)vsnprintf(m->failure, sizeof m->failure, format, args);
-        va_end(args);
-    }
 }
 
 /* ---- hashes -------------------------------------------------------------- */
@@ -454,33 +441,6 @@ static struct model_lock *lock_named(struct model *m, const char *name)
     return &m->locks[m->n_locks++];
 }
 
-/* O10: a holder stays one until its key is deleted. */
-static void check_old_holders(struct model *m, const struct model_lock *l)
-{
-    for (size_t i = 0; i < l->n_holders; i++) {
-        const struct model_pair *old = &l->holders[i];
-        const struct model_pair *p = model_find(m, old->key);
-
-        if (p != NULL && p->create_revision == old->create_revision &&
-            !is_holder(m, p->key, p->create_revision)) {
-            fail(m,
-                 "O10: %s with token %" PRId64 " exists, but has lost the lock",
-                 p->key, p->create_revision);
-        }
-    }
-}
-
-static bool was_holder(const struct model_lock *l, const struct model_pair *p)
-{
-    for (size_t i = 0; i < l->n_holders; i++) {
-        if (l->holders[i].create_revision == p->create_revision &&
-            strcmp(l->holders[i].key, p->key) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static int compare_tokens(const void *a, const void *b)
 {
     const struct model_pair *x = a, *y = b;
@@ -489,10 +449,8 @@ static int compare_tokens(const void *a, const void *b)
            (x->create_revision < y->create_revision);
 }
 
-/* O10: a new holder has a higher token than all before. */
 static void note_holders(struct model *m, struct model_lock *l)
 {
-    struct model_pair now[MODEL_HOLDERS_MAX];
     size_t n = 0;
 
     for (size_t i = 0; i < m->n_pairs; i++) {
@@ -501,36 +459,20 @@ static void note_holders(struct model *m, struct model_lock *l)
         if (is_entry(p, l->name) &&
             may_hold(m, l->name, p->create_revision, p->value)) {
             ASSERT(n < MODEL_HOLDERS_MAX);
-            now[n++] = *p;
+            l->holders[n++] = *p;
         }
     }
-    qsort(now, n, sizeof now[0], compare_tokens);
-    for (size_t i = 0; i < n; i++) {
-        if (was_holder(l, &now[i])) {
-            continue;
-        }
-        if (now[i].create_revision <= l->highest) {
-            fail(m, "O10: lock %s goes from token %" PRId64 " to %" PRId64,
-                 l->name, l->highest, now[i].create_revision);
-        }
-        l->highest = now[i].create_revision;
-    }
-    memcpy(l->holders, now, n * sizeof now[0]);
+    qsort(l->holders, n, sizeof l->holders[0], compare_tokens);
     l->n_holders = n;
 }
 
 static void look_at_locks(struct model *m)
 {
     for (size_t i = 0; i < m->n_locks; i++) {
-        check_old_holders(m, &m->locks[i]);
         note_holders(m, &m->locks[i]);
     }
 }
 
-/*
- * O10: an external resource that rejects tokens below that of the oldest holder
- * must never reject a holder.
- */
 static enum status check_fence(struct model *m, const command *c)
 {
     char key[MODEL_KEY_SIZE];
@@ -543,11 +485,6 @@ static enum status check_fence(struct model *m, const command *c)
     }
     *strrchr(key, '/') = '\0';
     l = lock_named(m, key);
-    if (token < l->accepted) {
-        fail(m, "O10: lock %s accepts token %" PRId64 " after %" PRId64,
-             l->name, token, l->accepted);
-    }
-    l->accepted = l->holders[0].create_revision;
     return model_mode_of(l->holders[0].value) == MODE_SHARED &&
                    model_may_write(c, "", "\x7f")
                ? ST_SHARED_TOKEN

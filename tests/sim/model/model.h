@@ -63,15 +63,11 @@ struct model_lease {
     raft_index written_index;
 };
 
-/* The state of one lock, for checking its fencing tokens (O10). */
+/* The holders of one lock. */
 struct model_lock {
     char name[MODEL_KEY_SIZE];
     struct model_pair holders[MODEL_HOLDERS_MAX]; /* the oldest first */
     size_t n_holders;
-    int64_t highest; /* the highest token of any holder so far */
-    /* The highest token of an oldest holder at a guarded command: what a
-     * resource outside would keep. */
-    int64_t accepted;
 };
 
 struct model_guard {
@@ -105,7 +101,6 @@ struct model {
     uint64_t content;
     struct model_outcome *outcomes; /* by index */
     size_t room_outcomes;
-    char failure[200]; /* a promise that it saw broken; empty: none */
 };
 
 void model_init(struct model *m);

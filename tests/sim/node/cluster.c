@@ -284,9 +284,7 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
             raft_mem_realloc(c->digests, c->room_digests, sizeof *c->digests);
     }
     c->digests[e->index] = applier_digest(c->reference);
-    if (c->model.failure[0] != '\0') {
-        oracle_fail(&c->oracle, "%s", c->model.failure);
-    }
+    follow_locks_applied(c->follow_locks, c->reference, e, &result);
     if (c->level_index == 0 && result.level > LEVEL_MAX) {
         upgrades_check_first_use(c);
     }
@@ -1017,6 +1015,12 @@ struct cluster *cluster_new(const struct run_options *o)
     calls_init(&c->calls, c, rng_next(&c->rng), o->stream_break,
                o->chunk_corruption);
     arena_init(&c->arena);
+    c->follow_locks = follow_locks_new(&(struct follow_locks_config){
+        .oracle = &c->oracle,
+        .figures = &c->figures.locks_spec,
+        .is_relied_on = session_relies_on,
+        .context = c,
+    });
     c->n_ops = c->n_attempts = 1;
     c->room_ops = c->room_attempts = 64;
     c->ops = raft_mem_alloc(64, sizeof *c->ops);
@@ -1045,6 +1049,7 @@ void cluster_free(struct cluster *c)
         history_release(&c->gone[i]);
     }
     applier_free(c->reference);
+    follow_locks_free(c->follow_locks);
     watchers_release(c);
     arena_release(&c->arena);
     model_release(&c->model);

@@ -25,6 +25,7 @@
 #include "tests/sim/node/members.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/options.h"
+#include "tests/sim/spec/follow_locks.h"
 #include "tests/sim/system/calls.h"
 #include "tests/sim/trace.h"
 
@@ -74,6 +75,7 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     /* The number of runs in which each of these happened. */
     uint64_t damaged_runs, disjoint_runs, changed_too, snapshots_too;
     uint64_t checked_keys, checked_ops, undecided;
+    struct follow_locks_figures locks_spec;
 };
 
 #define PAUSE_US 4000000 /* the longest pause of a process */
@@ -102,6 +104,7 @@ struct cluster {
 
     struct model model;
     struct applier *reference;
+    struct follow_locks *follow_locks; /* follows the reference */
     struct arena arena;
     uint64_t *digests; /* the reference's, by index */
     size_t room_digests;

@@ -162,6 +162,18 @@ static void log_append(void *context, const struct raft_ready *rd)
     m->process->effects.log_append(context, rd);
 }
 
+/* After a rollback, the real cluster may have two histories. */
+static void applied(void *context, const struct raft_entry *e,
+                    const struct applied *result)
+{
+    struct machine *m = machine_of(context);
+    struct site *s = m->site;
+
+    if (m->process->flags.cluster_id == s->cluster_id && !s->is_rolled_back) {
+        follow_locks_applied(s->follow_locks, m->process->applier, e, result);
+    }
+}
+
 static void ignore_status(void *context, enum raft_status st)
 {
     (void)context;
@@ -182,6 +194,7 @@ void lineage_observe(void *context, struct node_env *env)
         .stable = ignore_number,
         .persisted = ignore_number,
         .proposed = ignore_number,
+        .applied = applied,
     };
     struct machine *m = context;
 

@@ -127,6 +127,7 @@ static void note_cluster(struct machine *m)
     }
     if (s->cluster_id == 0) {
         s->cluster_id = id;
+        follow_locks_start(s->follow_locks, m->process->start->dir.applier);
     } else if (id != s->cluster_id) {
         SITE_FAIL(s,
                   "R2: n%u should be a member of cluster %" PRIx64

@@ -188,6 +188,13 @@ struct site *site_new(uint64_t seed)
     }
     s->lineage = lineage_new();
     s->users = users_new(s);
+    s->follow_locks = follow_locks_new(&(struct follow_locks_config){
+        .oracle = &s->cluster->oracle,
+        .figures = &s->figures.locks_spec,
+        .has_recoveries = true,
+        .is_relied_on = users_rely_on,
+        .context = s,
+    });
     cluster_put(s->cluster, EVENT_FAULT, 0, o.fault_every_us, 0, 0);
     return s;
 }
@@ -200,6 +207,7 @@ void site_free(struct site *s)
     for (unsigned i = 0; i < s->n_backups; i++) {
         buffer_release(&s->backups[i].bytes);
     }
+    follow_locks_free(s->follow_locks);
     users_free(s->users);
     lineage_free(s->lineage);
     cluster_free(s->cluster);
@@ -251,4 +259,5 @@ void site_show_figures(const struct site_figures *f)
                  f->writes, f->lost_writes, f->checked_writes, f->grants,
                  f->kept_grants, f->lost_grants, f->moved_grants,
                  f->old_tokens_refused);
+    follow_locks_show_figures("operator", &f->locks_spec);
 }

@@ -36,6 +36,7 @@ struct site_figures { /* uint64_t only: they are added up as an array */
     /* The grants that a client relied on during a recovery. */
     uint64_t kept_grants, lost_grants, moved_grants;
     uint64_t old_tokens_refused;
+    struct follow_locks_figures locks_spec;
 };
 
 struct machine {
@@ -88,6 +89,7 @@ struct site {
 
     struct lineage *lineage;
     struct users *users;
+    struct follow_locks *follow_locks; /* follows the real cluster */
     struct site_figures figures;
 };
 

@@ -169,7 +169,10 @@ static void on_lease(struct query *q)
 static void check_grant(struct site *s, const struct locker *l)
 {
     const struct users *u = s->users;
+    char name[16];
 
+    (void)snprintf(name, sizeof name, "lock%u", l->lock);
+    follow_locks_granted(s->follow_locks, name, l->token);
     for (const struct locker *o = u->lockers; o < u->lockers + LOCKERS; o++) {
         if (o != l && o->lock == l->lock && counts_on_lock(s, o) &&
             !o->is_exempt) {
@@ -473,6 +476,7 @@ void users_note_recovery(struct site *s)
     struct users *u = s->users;
 
     u->recoveries++;
+    follow_locks_stop(s->follow_locks);
     for (struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
         l->is_cut_off |= site_one_in(s, 2);
     }
@@ -551,6 +555,20 @@ void users_note_frozen(struct site *s, bool is_frozen)
 }
 
 /* ---- checks -------------------------------------------------------------- */
+
+bool users_rely_on(void *site, int64_t lease, int64_t token)
+{
+    const struct site *s = site;
+    const struct users *u = s->users;
+
+    for (const struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
+        if (counts_on_lock(s, l) && l->lease == lease && l->token == token &&
+            now_us(s) + COARSE_US < l->expiry_us) {
+            return true;
+        }
+    }
+    return false;
+}
 
 void users_expect_progress(struct site *s)
 {

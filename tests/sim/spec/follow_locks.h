@@ -1,0 +1,54 @@
+/*
+ * follow_locks.h - checks that a run is a sequence of the actions of
+ * tests/spec/locks.h.
+ *
+ * After each entry, the follower reads the result, the leases and the lock
+ * queues of a real applier, and takes the actions that explain them. The run
+ * fails if a guard refuses an action, if a property is violated, or if the two
+ * states differ afterwards. The follower does not use the simulator's model.
+ */
+#ifndef TESTS_SIM_FOLLOW_LOCKS_H
+#define TESTS_SIM_FOLLOW_LOCKS_H
+
+#include "server/state/applier.h"
+
+struct oracle;
+
+/* The actions that were taken. uint64_t only: they are added up as an array. */
+struct follow_locks_figures {
+    uint64_t steps, grants, tokens_accepted, expiries, replays, recoveries;
+};
+
+struct follow_locks_config {
+    struct oracle *oracle; /* gets the failures */
+    struct follow_locks_figures *figures;
+    bool has_recoveries; /* keep the earlier states, to go back to them */
+    /* Returns true if a client relies on this grant now, by its own clock. */
+    bool (*is_relied_on)(void *context, int64_t lease, int64_t token);
+    void *context;
+};
+
+/* The configuration is copied, and its pointers must outlive the follower. */
+struct follow_locks *follow_locks_new(const struct follow_locks_config *config);
+void follow_locks_free(struct follow_locks *f);
+
+/* An applier has applied e completely. An entry that another member of the
+ * cluster has applied before is ignored. */
+void follow_locks_applied(struct follow_locks *f, struct applier *a,
+                          const struct raft_entry *e,
+                          const struct applied *result);
+/* A client has received a grant of the lock `name`. */
+void follow_locks_granted(struct follow_locks *f, const char *name,
+                          int64_t token);
+
+/* The cluster is stopped, and the next one is recovered from older data. */
+void follow_locks_stop(struct follow_locks *f);
+/* The first member of a new cluster has loaded its state. Without a call of
+ * follow_locks_stop(), the cluster must continue with the newest data. */
+void follow_locks_start(struct follow_locks *f, struct applier *a);
+
+/* Print the sums of many runs as one line that begins with `target`. */
+void follow_locks_show_figures(const char *target,
+                               const struct follow_locks_figures *sum);
+
+#endif
