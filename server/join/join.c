@@ -354,12 +354,6 @@ static enum join_outcome judge_founding(struct joiner *j,
     const struct join_config *c = &j->config;
     struct findings f = examine(j, r);
 
-    /* During this round, the creator has counted this server as one without
-     * data. So the round is discarded: a response that was under way may have
-     * the entries of an earlier cluster that is lost. */
-    if (j->n_creates != c->identify->n_creates) {
-        return JOIN_WAITING;
-    }
     if (f.own != NULL && !f.is_removed) {
         return become(j, f.own, c->self.id, out);
     }
@@ -441,6 +435,12 @@ static enum join_outcome judge(struct joiner *j, const struct identify_round *r,
                    ? report(out, JOIN_WAITING, "waiting to join again: %s: %s",
                             r->calls[0].address, r->calls[0].error)
                    : JOIN_WAITING;
+    }
+    /* During this round, the creator has counted this server as one without
+     * data. So the round is discarded: a response that was under way may come
+     * from an earlier cluster that is lost. */
+    if (j->n_creates != j->config.identify->n_creates) {
+        return JOIN_WAITING;
     }
     return asked.linearizable ? judge_joining(j, r, out)
                               : judge_founding(j, r, asked.creates, out);

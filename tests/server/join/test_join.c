@@ -264,6 +264,17 @@ TEST(F6_entry_that_was_being_created_during_the_creators_query_is_not_used)
     ck_assert_int_eq(run(), JOIN_WAITING);
 }
 
+/* The creator lists this server in a new cluster, so the server must not join
+ * the lost one. */
+TEST(F6_joining_server_discards_the_responses_during_the_creators_query)
+{
+    prepare(2);
+    config.is_founder = false;
+    give_data(&others[0], 12, 0);
+    others[0].after = create_again;
+    ck_assert_int_eq(run(), JOIN_WAITING);
+}
+
 TEST(J7_members_restored_from_different_backups_do_not_form_a_cluster)
 {
     prepare(1);
