@@ -29,13 +29,15 @@ void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
 
     pawl__peer__v1__hello__init(h);
     /*
-     * The identity of the cluster (flags_hash and cookie) is sent only to
-     * members of the current configuration. After --force-new-cluster, a member
-     * still calls the members that it has left. They may be a healthy cluster,
-     * and would stop if they saw the identity in another cluster
+     * The identity of the cluster (flags_hash and cookie) is sent only
+     * between members of the current configuration. After --force-new-cluster,
+     * a member still calls the members that it has left, and so does a new
+     * member while it reads the old part of the log. They may be a healthy
+     * cluster, and would stop if they saw the identity in another cluster
      * (server/join/splitbrain.h).
      */
-    if (members_is_configured(c, to)) {
+    if (members_is_configured(c, to) &&
+        members_is_configured(c, p->config.self)) {
         struct cluster_identity own = members_identity(c);
 
         h->flags_hash = own.flags_hash;

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "server/base/logger.h"
+#include "server/join/founding.h"
 #include "server/peers/peers.h"
 #include "server/peers/quorum.h"
 #include "server/state/members.h"
@@ -144,6 +145,35 @@ TEST(C11_member_without_a_leader_connects_and_learns_of_its_removal)
     until(refused != 0);
     ck_assert_int_eq(refused, PEERS_REMOVED);
     ck_assert_uint_eq(n_messages, 0);
+}
+
+/*
+ * A new member of a forced cluster reads the log from its beginning, and so
+ * calls the members of the old cluster. They would stop if it sent their
+ * identity. _i: member 1 is in the configuration too.
+ */
+TEST(J8_identity_is_sent_only_by_a_member_of_the_configuration, .runs = 2)
+{
+    char *urls[] = {other_url};
+    struct member voters[] = {
+        {.id = 1, .name = (char *)"", .peer_urls = urls, .n_peer_urls = 1},
+        {.id = 2, .name = (char *)"", .peer_urls = urls, .n_peer_urls = 1},
+    };
+    const struct cluster_identity identity = {.flags_hash = 5, .cookie = 6};
+    struct raft_start log = fake_node_first_log(&me.arena, NULL, 2);
+    struct raft_entry entry = log.entries[0];
+    struct buffer configuration = {0};
+    Pawl__Peer__V1__Hello hello;
+
+    founding_encode(&voters[1 - _i], 1 + (size_t)_i, identity, &configuration);
+    entry.data = arena_copy(&me.arena, configuration.data, configuration.size);
+    entry.size = configuration.size;
+    buffer_release(&configuration);
+    log.entries = &entry;
+    start_node(&log);
+    peers_hello(me.peers, 2, &hello);
+    ck_assert_uint_eq(hello.flags_hash, _i == 1 ? identity.flags_hash : 0);
+    ck_assert_uint_eq(hello.cookie, _i == 1 ? identity.cookie : 0);
 }
 
 TEST(C11_member_that_applied_nothing_connects_to_members_in_its_log)
