@@ -1,0 +1,211 @@
+/*
+ * identity_small.h - identity.h at a size that Spin can search completely.
+ *
+ * identity_checks.txt sets the bounds. The first FOUNDERS machines have the
+ * same --initial-cluster. The other machines name all machines, so they can
+ * only join. With LONER=1, the last machine names only itself.
+ */
+#include <stdint.h>
+
+#ifndef LONER
+#define LONER 0
+#endif
+#ifndef BACKUPS /* different backups from which a wiped machine is restored */
+#define BACKUPS 0
+#endif
+#ifndef FORCES
+#define FORCES 0
+#endif
+#ifndef SET_BACKS
+#define SET_BACKS 0
+#endif
+/* WIPES counts for all machines together, and ADDS for all clusters. */
+#define MEMBERS (FOUNDERS + LONER + ADDS)
+
+typedef uint8_t num, set;
+#include "tests/spec/identity.h"
+
+struct small {
+    struct identity is;
+    num n_wipes, n_adds, n_forces, n_set_backs;
+};
+
+#define STATE struct small
+#include "tests/spec/search.h"
+
+static bool start_with_flags(struct identity *s, num i)
+{
+    if (LONER && i == MACHINES - 1) {
+        return start_empty(s, i, BIT(i), i);
+    }
+    return start_empty(s, i, BIT(i < FOUNDERS ? FOUNDERS : MACHINES) - 1, 0);
+}
+
+/* The keys of a machine are numbered from 1. */
+static bool install(struct identity *s, num i, num backup)
+{
+    return wipe(s, i, s->servers[i].key + 1, backup) && start_with_flags(s, i);
+}
+
+static void start(STATE *s)
+{
+    for (num i = 0; i < MACHINES; i++) {
+        install(&s->is, i, 0);
+    }
+}
+
+static void steps_without_log(const STATE *now, num i)
+{
+    const struct server *v = &now->is.servers[i];
+
+    TRY(ask(&s->is, i, PLAIN), "n%d begins a round", i + 1);
+    TRY(ask(&s->is, i, CONFIRMING), "n%d begins a confirming round", i + 1);
+    TRY(ask(&s->is, i, LINEARIZABLE), "n%d begins a linearizable round", i + 1);
+    if (now->is.n_clusters < CLUSTERS) {
+        TRY(create(&s->is, i), "n%d creates cluster %d", i + 1,
+            s->is.n_clusters);
+    }
+    for (num j = 0; j < MACHINES; j++) {
+        num cluster = v->round.from[j].cluster;
+
+        if (j != i && (v->flags & BIT(j))) {
+            TRY(respond_empty(&s->is, j, i), "n%d responds to n%d: no data",
+                j + 1, i + 1);
+        }
+        if (now->is.servers[j].cluster != 0) {
+            TRY(respond_as_member(&s->is, j, i),
+                "n%d responds to n%d: cluster %d", j + 1, i + 1,
+                now->is.servers[j].cluster);
+        }
+        if (cluster != 0 && i < MEMBERS) {
+            TRY(copy_founding(&s->is, i, j),
+                "n%d copies entry 1 of cluster %d from n%d", i + 1, cluster,
+                j + 1);
+        }
+        for (num id = 0; cluster != 0 && id < MEMBERS; id++) {
+            TRY(join(&s->is, i, j, id), "n%d joins cluster %d as member %d",
+                i + 1, cluster, id + 1);
+        }
+    }
+}
+
+static void steps_with_log(const STATE *now, num i)
+{
+    TRY(start_with_flags(&s->is, i), "n%d loses its log, but not its key",
+        i + 1);
+    if (now->n_forces < FORCES && now->is.n_clusters < CLUSTERS) {
+        TRY(++s->n_forces && force(&s->is, i), "n%d is forced to cluster %d",
+            i + 1, s->is.n_clusters);
+    }
+    if (now->n_set_backs < SET_BACKS) {
+        TRY(++s->n_set_backs && set_back(&s->is, i), "n%d is set back", i + 1);
+    }
+    for (num k = 1; k <= now->is.n_clusters; k++) {
+        if (k != now->is.servers[i].cluster) {
+            TRY(stop_for_cluster(&s->is, i, k),
+                "n%d stops for a caller of cluster %d", i + 1, k);
+        }
+    }
+    for (num id = 0; id < MEMBERS; id++) {
+        TRY(stop_for_member(&s->is, i, id), "n%d stops for member %d", i + 1,
+            id + 1);
+    }
+}
+
+/* A new member gets a used id, which add() must refuse, or the next one. */
+static void steps_of_cluster(const STATE *now, num k)
+{
+    const struct spec_cluster *c = &now->is.clusters[k];
+
+    for (num id = 0; id < MEMBERS; id++) {
+        bool is_used = c->ids & BIT(id);
+        num newest_key = now->is.servers[c->members[id].machine].key;
+
+        for (num i = 0; i < MACHINES && now->n_adds < ADDS; i++) {
+            if (is_used || id == FOUNDERS + LONER + now->n_adds) {
+                TRY(++s->n_adds && add(&s->is, k, id, i),
+                    "cluster %d adds member %d at n%d", k, id + 1, i + 1);
+            }
+        }
+        for (num key = 1; is_used && key <= newest_key; key++) {
+            TRY(publish(&s->is, k, id, key),
+                "cluster %d lists member %d with key %d", k, id + 1, key);
+        }
+        if (is_used) {
+            TRY(promote(&s->is, k, id), "cluster %d promotes member %d", k,
+                id + 1);
+        }
+    }
+}
+
+static void steps(const STATE *now)
+{
+    for (num i = 0; i < MACHINES; i++) {
+        if (now->is.servers[i].cluster == 0) {
+            steps_without_log(now, i);
+        } else {
+            steps_with_log(now, i);
+        }
+    }
+    for (num k = 1; k <= now->is.n_clusters; k++) {
+        steps_of_cluster(now, k);
+    }
+    for (num i = 0; i < MACHINES && now->n_wipes < WIPES; i++) {
+        TRY(++s->n_wipes && install(&s->is, i, 0), "n%d is wiped", i + 1);
+        for (num backup = 1; backup <= BACKUPS; backup++) {
+            TRY(++s->n_wipes && install(&s->is, i, backup),
+                "n%d is restored from backup %d", i + 1, backup);
+        }
+    }
+}
+
+static const char *violation(const STATE *s)
+{
+    for (num i = 0; i < MACHINES; i++) {
+        if (s->is.servers[i].cluster == 0) {
+            continue;
+        }
+        if (!founders_agree(&s->is, i)) {
+            return "the founders are in one cluster";
+        }
+        if (!keeps_its_votes(&s->is, i)) {
+            return "a voter keeps its key and its votes";
+        }
+        if (!has_right_data(&s->is, i)) {
+            return "members start with the right data";
+        }
+        if (!is_stopped_rightly(&s->is, i)) {
+            return "the real cluster is not stopped";
+        }
+    }
+    return NULL;
+}
+
+/* No guard reads stopped_by, and only a creator uses the response "no data". */
+static void reduce(STATE *s)
+{
+    for (num i = 0; i < MACHINES; i++) {
+        struct server *v = &s->is.servers[i];
+
+        v->stopped_by = 0;
+        for (num j = 0; j < MACHINES && v->creator != i; j++) {
+            if (v->round.from[j].cluster == 0) {
+                v->round.from[j] = (struct response){0};
+            }
+        }
+    }
+}
+
+/* ---- for the goals of identity_checks.txt -------------------------------- */
+
+static inline const struct spec_member *member_on(const STATE *s, num i)
+{
+    const struct server *v = &s->is.servers[i];
+
+    return &s->is.clusters[v->cluster].members[v->id];
+}
+
+static inline bool runs_in(const STATE *s, num i, num cluster)
+{
+    return s->is.servers[i].cluster == cluster;
+}
