@@ -387,6 +387,7 @@ static bool run_operator(uint64_t seed, const struct series *series,
     c->trace.off = !series->show && !series->keep;
     ok = end_run(site_run(s), series->show);
     add_time(sums, OPERATOR, cluster_now(c), &c->options);
+    s->figures.identity = c->figures.identity;
     add_figures(&sums->site, &s->figures, sizeof s->figures);
     site_free(s);
     return ok;
@@ -551,9 +552,11 @@ static int run_all(const struct series *s)
     }
     if (includes(s, NODE)) {
         show_node(&all.node);
+        follow_identity_show_figures("node", &all.node.identity);
     }
     if (includes(s, OPERATOR)) {
         site_show_figures(&all.site);
+        follow_identity_show_figures("operator", &all.site.identity);
     }
     return ok ? EXIT_SUCCESS : EXIT_FAILURE;
 }

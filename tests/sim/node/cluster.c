@@ -1008,6 +1008,7 @@ struct cluster *cluster_new(const struct run_options *o)
                                NULL);
     c->n_places = o->n_places > o->n_nodes ? o->n_places : o->n_nodes;
     machines_init(c);
+    c->identity = follow_identity_new(&c->figures.identity);
     for (size_t i = 0; i < IDS_MAX; i++) {
         history_init(&c->gone[i]);
     }
@@ -1045,6 +1046,7 @@ void cluster_free(struct cluster *c)
     }
     member_changes_release(c);
     machines_release(c);
+    follow_identity_free(c->identity);
     for (size_t i = 0; i < IDS_MAX; i++) {
         history_release(&c->gone[i]);
     }

@@ -26,6 +26,7 @@
 #include "tests/sim/node/process.h"
 #include "tests/sim/options.h"
 #include "tests/sim/spec/follow_locks.h"
+#include "tests/sim/spec/follow_identity.h"
 #include "tests/sim/system/calls.h"
 #include "tests/sim/trace.h"
 
@@ -76,6 +77,7 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     uint64_t damaged_runs, disjoint_runs, changed_too, snapshots_too;
     uint64_t checked_keys, checked_ops, undecided;
     struct follow_locks_figures locks_spec;
+    struct identity_figures identity;
 };
 
 #define PAUSE_US 4000000 /* the longest pause of a process */
@@ -88,6 +90,7 @@ struct cluster {
     struct calls calls;
     struct trace trace;
     struct oracle oracle;
+    struct identity_follower *identity;
     uint64_t wiped_founders; /* while only entry 1 was committed; bit: place */
     /*
      * The flags of each machine; id is its id as a founding member. The

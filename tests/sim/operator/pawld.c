@@ -142,6 +142,7 @@ static void begin(struct machine *m)
     struct process *p = m->process;
     struct daemon_config config;
 
+    follow_identity_run(p, m->is_new && m->forces);
     note_cluster(m);
     lineage_note_start(m);
     if (m->is_new && m->forces && (m->site->members & set_of(m))) {
@@ -168,6 +169,7 @@ static void continue_start(struct machine *m)
     struct process *p = m->process;
     enum start_status status = start_step(p->start);
 
+    follow_identity_start_step(p);
     if (status == START_IDENTIFIED && !disk_stopped(p->disk)) {
         status = start_step(p->start);
     }
@@ -296,6 +298,7 @@ void pawld_set_back(struct machine *m)
     m->image = NULL;
     (void)snprintf(name, sizeof name, "n%u", m->number);
     files_mount(p->disk, name, p->root);
+    follow_identity_set_back(p);
 }
 
 bool pawld_serves(const struct machine *m)
@@ -316,6 +319,7 @@ static void tick(struct machine *m)
     struct process *p = m->process;
     enum peers_refusal refusal = daemon_tick(p->daemon);
 
+    follow_identity_look(p);
     if (refusal == 0) {
         process_schedule_tick(p);
         return;

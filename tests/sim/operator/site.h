@@ -37,6 +37,7 @@ struct site_figures { /* uint64_t only: they are added up as an array */
     uint64_t kept_grants, lost_grants, moved_grants;
     uint64_t old_tokens_refused;
     struct follow_locks_figures locks_spec;
+    struct identity_figures identity;
 };
 
 struct machine {

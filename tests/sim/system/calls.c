@@ -534,7 +534,11 @@ static void hand_message(struct rpc_call *c, const struct item *item)
         /* The message was corrupted. */
         break_pair(calls_of(c->process), c->pair);
     } else if (c->is_server) {
+        const struct rpc_call *client = c->pair->ends[TO_CLIENT];
+
         c->method->on_message(c, m);
+        follow_identity_request(c->process, m,
+                                client != NULL ? client->process : NULL);
     } else if (c->events->on_message != NULL) {
         c->events->on_message(c, m);
     }
@@ -981,7 +985,7 @@ uint64_t rpc_channel_round_trip_us(struct rpc_channel *ch)
 
 /* ---- rpc.h: calls -------------------------------------------------------- */
 
-static unsigned place_at(const char *address)
+unsigned calls_place_at(const char *address)
 {
     const char *colon = strrchr(address, ':');
     unsigned long port = colon != NULL ? strtoul(colon + 1, NULL, 10) : 0;
@@ -1041,7 +1045,7 @@ struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
     (void)n_metadata;
     pair->path = path;
     memcpy(pair->address, ch->address, sizeof pair->address);
-    pair->places[TO_SERVER] = place_at(ch->address);
+    pair->places[TO_SERVER] = calls_place_at(ch->address);
     pair->places[TO_CLIENT] = ch->process->place;
     pair->ends[TO_CLIENT] = c;
     note_key(pair, TO_CLIENT, ch->process);
@@ -1142,6 +1146,7 @@ static uint8_t *send_message(struct rpc_call *c, const ProtobufCMessage *m,
     struct item item = {.kind = ITEM_MESSAGE, .size = size};
     uint8_t *queued;
 
+    follow_identity_send(c->process, m, c->context);
     if (pair == NULL || pair->pipes[direction].closed || c->process->dying) {
         s->n_lost++;
         return NULL;

@@ -82,6 +82,9 @@ void calls_has_read_all(struct ask *a);
 /* Cancel the call. done() is not called. */
 void calls_cancel(struct ask *a);
 
+/* The place of the machine at this address or peer URL. */
+unsigned calls_place_at(const char *address);
+
 /* Handle an EVENT_CALL. */
 void calls_arrive(struct calls *s, const struct event *e);
 /* End the calls of a process that is gone without closing them. */

@@ -1,0 +1,438 @@
+/*
+ * follow_identity.c - translates what servers do into the actions of
+ * tests/spec/identity.h.
+ *
+ * Some actions are taken later than the real steps, in an order that the
+ * specification allows too:
+ *
+ *   - wipe(), when a server shows a new key.
+ *   - create(), copy_founding() and join(), when the member first runs. A first
+ *     log that a crash has lost was never seen by another server.
+ *   - add(), publish() and promote(), before a member that has applied them
+ *     sends a message.
+ *
+ * A response is recorded when its request arrives. The follower does not read
+ * the real response, so a wrong one shows as a decision that is not allowed.
+ */
+#include "tests/sim/spec/follow_identity.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "server/state/members.h"
+#include "tests/sim/node/cluster.h"
+
+#define MACHINES NODES_MAX
+#define CLUSTERS 128
+#define MEMBERS 64
+typedef uint64_t num, set;
+#include "tests/spec/identity.h"
+
+_Static_assert(IDS_MAX < MEMBERS, "each member of the target node has a bit");
+
+/* The real ids of a cluster of the specification. */
+struct real_cluster {
+    uint64_t id;
+    raft_id member_ids[MEMBERS];
+    /* The last founding entry. The entries before it may be those of the
+     * cluster that a recovery has left. */
+    raft_index founded_at;
+};
+
+/* What the follower has seen of a machine. */
+struct seen {
+    raft_id founder_id;   /* the member id that flags give to this machine */
+    uint64_t incarnation; /* of the last process that started without a log */
+    raft_index applied;   /* at the last look */
+    raft_id unknown;      /* the last caller that the member did not know */
+    bool has_stopped;
+};
+
+struct identity_follower {
+    struct identity spec;
+    struct real_cluster clusters[CLUSTERS + 1];
+    struct seen machines[MACHINES];
+    struct identity_figures *figures;
+};
+
+struct identity_follower *follow_identity_new(struct identity_figures *figures)
+{
+    struct identity_follower *f = mem_alloc(1, sizeof *f);
+
+    f->figures = figures;
+    return f;
+}
+
+void follow_identity_free(struct identity_follower *f)
+{
+    free(f);
+}
+
+void follow_identity_show_figures(const char *target,
+                                  const struct identity_figures *figures)
+{
+    (void)printf("%s: %" PRIu64 " steps of identity.h: %" PRIu64
+                 " clusters created, %" PRIu64 " forced, %" PRIu64
+                 " founders copied entry 1, %" PRIu64 " servers joined, %" PRIu64
+                 " promotions, %" PRIu64 " members stopped\n",
+                 target, figures->steps, figures->creations, figures->forces,
+                 figures->copies, figures->joins, figures->promotions,
+                 figures->stops);
+}
+
+/* ---- steps, and the names of things -------------------------------------- */
+
+static void refuse(struct process *p, const char *action, const char *rule)
+{
+    oracle_fail(&p->cluster->oracle,
+                "identity.h: machine %u: %s breaks the rule %s", p->place + 1,
+                action, rule);
+}
+
+static void count_step(struct process *p, bool is_allowed, const char *action)
+{
+    p->cluster->identity->figures->steps++;
+    if (!is_allowed) {
+        refuse(p, action, spec_refusal);
+    }
+}
+
+#define STEP(p, action) count_step(p, action, #action)
+
+/* Returns NULL if the run has failed, or if p is crashing. */
+static struct identity_follower *follower_of(const struct process *p)
+{
+    return p->cluster->oracle.failed || p->dying ? NULL : p->cluster->identity;
+}
+
+static num key_number(const uint8_t key[PEER_KEY_BYTES])
+{
+    num n;
+
+    memcpy(&n, key, sizeof n);
+    return n;
+}
+
+static num machine_of(const struct member *m)
+{
+    return calls_place_at(m->peer_urls[0]);
+}
+
+/* Returns 0 if no member has run in a cluster with this id. */
+static num find_cluster(const struct identity_follower *f, uint64_t id)
+{
+    num k = f->spec.n_clusters;
+
+    while (k > 0 && f->clusters[k].id != id) {
+        k--;
+    }
+    return k;
+}
+
+/* Returns the member's id in the specification. For a member that is not in
+ * cluster k, it returns an id that is not used yet. */
+static num find_member(const struct identity_follower *f, num k, raft_id real)
+{
+    set used = f->spec.clusters[k].ids;
+
+    for (set rest = used; rest != 0; rest &= rest - 1) {
+        num id = (num)__builtin_ctzll(rest);
+
+        if (f->clusters[k].member_ids[id] == real) {
+            return id;
+        }
+    }
+    ASSERT(~used != 0);
+    return (num)__builtin_ctzll(~used);
+}
+
+/* ---- a server without a log ---------------------------------------------- */
+
+static bool is_asking(const struct process *p)
+{
+    return p->start != NULL && p->start->state == STATE_ASKING;
+}
+
+/* The options list the founders in the order of their ids. */
+static void note_empty_start(struct identity_follower *f, struct process *p)
+{
+    const struct founding_note *note = &p->start->note;
+    num i = p->place, key = key_number(p->key.hash);
+    num backup = note->revision != 0 ? note->backup_hash | 1 : 0;
+    set flags = 0;
+
+    if (f->machines[i].incarnation == p->incarnation) {
+        return;
+    }
+    f->machines[i].incarnation = p->incarnation;
+    for (size_t k = 0; k < p->flags.n_founders; k++) {
+        const struct member *m = &p->flags.founders[k];
+
+        flags |= BIT(machine_of(m));
+        f->machines[machine_of(m)].founder_id = m->id;
+    }
+    if (key != f->spec.servers[i].key) {
+        STEP(p, wipe(&f->spec, i, key, backup));
+    }
+    STEP(p, start_empty(&f->spec, i, flags, machine_of(p->flags.founders)));
+    if (flags == BIT(i)) { /* a round without requests */
+        STEP(p, ask(&f->spec, i, CONFIRMING));
+    }
+}
+
+/* A single founder creates its cluster without sending a request. */
+void follow_identity_start_step(struct process *p)
+{
+    struct identity_follower *f = follower_of(p);
+
+    if (f != NULL && p->start->joined.member_id != 0) {
+        note_empty_start(f, p);
+    }
+}
+
+static void note_request(struct identity_follower *f, struct process *p,
+                         const Pawl__Peer__V1__IdentifyRequest *rq,
+                         const struct identify_call *call)
+{
+    enum round_kind kind = rq->linearizable ? LINEARIZABLE
+                           : rq->creates    ? CONFIRMING
+                                            : PLAIN;
+
+    if (call == &call->round->calls[0]) {
+        note_empty_start(f, p);
+        STEP(p, ask(&f->spec, p->place, kind));
+    }
+}
+
+static void note_response(struct identity_follower *f, struct process *p,
+                          num caller)
+{
+    if (p->start->identify.founder != NULL) {
+        STEP(p, respond_empty(&f->spec, p->place, caller));
+    } else if (p->start->identify.node != NULL) {
+        STEP(p, respond_as_member(&f->spec, p->place, caller));
+    }
+}
+
+/* ---- the first run of a member ------------------------------------------- */
+
+/* The newest cluster of the specification is the one in which p starts. */
+static struct real_cluster *name_cluster(struct identity_follower *f,
+                                         const struct process *p)
+{
+    const struct raft_store_content *log = &p->start->dir.log;
+    struct real_cluster *real = &f->clusters[f->spec.n_clusters];
+
+    real->id = p->flags.cluster_id;
+    real->founded_at = log->first_prev_index + log->n_entries;
+    return real;
+}
+
+static void note_creation(struct identity_follower *f, struct process *p)
+{
+    struct real_cluster *real;
+
+    STEP(p, create(&f->spec, p->place));
+    f->figures->creations++;
+    real = name_cluster(f, p);
+    for (num i = 0; i < MACHINES; i++) {
+        real->member_ids[i] = f->machines[i].founder_id;
+    }
+}
+
+static void note_force(struct identity_follower *f, struct process *p)
+{
+    const struct server *v = &f->spec.servers[p->place];
+    raft_id member_id = f->clusters[v->cluster].member_ids[v->id];
+
+    if (find_cluster(f, p->flags.cluster_id) != 0) {
+        refuse(p, "force()", "that a new cluster has a new id");
+        return;
+    }
+    STEP(p, force(&f->spec, p->place));
+    f->figures->forces++;
+    name_cluster(f, p)->member_ids[v->id] = member_id;
+}
+
+/* One of the responses from cluster k must allow p to take its member id. */
+static void note_entry(struct identity_follower *f, struct process *p, num k)
+{
+    num i = p->place, id = find_member(f, k, p->flags.member_id);
+    const struct round *r = &f->spec.servers[i].round;
+    bool joins = r->kind == LINEARIZABLE, is_allowed = false;
+
+    spec_refusal = "that a member of the cluster has responded";
+    for (num j = 0; j < MACHINES && !is_allowed; j++) {
+        is_allowed = r->from[j].cluster == k &&
+                     (joins ? join(&f->spec, i, j, id)
+                            : copy_founding(&f->spec, i, j));
+    }
+    count_step(p, is_allowed, joins ? "join()" : "copy_founding()");
+    ++*(joins ? &f->figures->joins : &f->figures->copies);
+}
+
+/* The other properties assume that a machine keeps its flags, or follow from
+ * one guard. */
+static void check_server(const struct identity_follower *f, struct process *p)
+{
+    const struct server *v = &f->spec.servers[p->place];
+    const struct real_cluster *real = &f->clusters[v->cluster];
+
+    if (real->id != p->flags.cluster_id ||
+        real->member_ids[v->id] != p->flags.member_id ||
+        v->key != key_number(p->key.hash)) {
+        refuse(p, "the start", "that a data directory keeps its key and ids");
+    } else if (!keeps_its_votes(&f->spec, p->place)) {
+        refuse(p, "the start", "keeps_its_votes()");
+    }
+}
+
+void follow_identity_run(struct process *p, bool is_forced)
+{
+    struct identity_follower *f = follower_of(p);
+    struct seen *seen;
+    num k;
+
+    if (f == NULL) {
+        return;
+    }
+    ASSERT(f->spec.n_clusters < CLUSTERS);
+    k = find_cluster(f, p->flags.cluster_id);
+    if (is_forced) {
+        note_force(f, p);
+    } else if (f->spec.servers[p->place].cluster == 0 && k == 0) {
+        note_creation(f, p);
+    } else if (f->spec.servers[p->place].cluster == 0) {
+        note_entry(f, p, k);
+    }
+    check_server(f, p);
+    seen = &f->machines[p->place];
+    seen->applied = seen->unknown = 0;
+    seen->has_stopped = false;
+}
+
+void follow_identity_set_back(struct process *p)
+{
+    struct identity_follower *f = p->cluster->identity;
+
+    STEP(p, set_back(&f->spec, p->place));
+}
+
+/* ---- a running member ---------------------------------------------------- */
+
+static void note_member(struct identity_follower *f, struct process *p,
+                        const struct member *m)
+{
+    num k = f->spec.servers[p->place].cluster, id = find_member(f, k, m->id);
+    const struct spec_cluster *c = &f->spec.clusters[k];
+
+    if (!(c->ids & BIT(id))) {
+        STEP(p, add(&f->spec, k, id, machine_of(m)));
+        f->clusters[k].member_ids[id] = m->id;
+    }
+    if (member_key(m).size > 0 &&
+        key_number(m->peer_key) != c->members[id].key) {
+        STEP(p, publish(&f->spec, k, id, key_number(m->peer_key)));
+    }
+    if (!m->is_learner && !c->members[id].is_voter) {
+        STEP(p, promote(&f->spec, k, id));
+        f->figures->promotions++;
+    }
+}
+
+static void note_members(struct identity_follower *f, struct process *p)
+{
+    const struct members *ms = applier_member_set(p->applier);
+    raft_index applied = applier_index(p->applier);
+
+    if (applied == f->machines[p->place].applied ||
+        applied < f->clusters[f->spec.servers[p->place].cluster].founded_at) {
+        return;
+    }
+    f->machines[p->place].applied = applied;
+    for (size_t i = 0; i < ms->n; i++) {
+        note_member(f, p, &ms->list[i]);
+    }
+}
+
+/* Returns NULL if the request has no Hello. */
+static const Pawl__Peer__V1__Hello *hello_of(const ProtobufCMessage *m)
+{
+    const ProtobufCFieldDescriptor *field =
+        protobuf_c_message_descriptor_get_field_by_name(m->descriptor, "hello");
+    const void *hello = NULL;
+
+    if (field != NULL) {
+        memcpy(&hello, (const char *)m + field->offset, sizeof hello);
+    }
+    return hello;
+}
+
+/* A caller of another cluster stops a member with its request, and a caller of
+ * the same cluster after a read index. request may be NULL. */
+static void note_stop(struct identity_follower *f, struct process *p,
+                      const ProtobufCMessage *request)
+{
+    const struct splitbrain *real = &p->daemon->splitbrain;
+    const Pawl__Peer__V1__Hello *h;
+    struct seen *seen = &f->machines[p->place];
+    num i = p->place, k = f->spec.servers[i].cluster;
+
+    seen->unknown = real->unknown != 0 ? real->unknown : seen->unknown;
+    if (!real->is_found || seen->has_stopped) {
+        return;
+    }
+    seen->has_stopped = true;
+    f->figures->stops++;
+    h = request != NULL ? hello_of(request) : NULL;
+    if (h != NULL && h->cluster != p->flags.cluster_id) {
+        STEP(p, stop_for_cluster(&f->spec, i, find_cluster(f, h->cluster)));
+    } else {
+        STEP(p, stop_for_member(&f->spec, i, find_member(f, k, seen->unknown)));
+    }
+}
+
+void follow_identity_look(struct process *p)
+{
+    struct identity_follower *f = follower_of(p);
+
+    if (f != NULL && p->daemon != NULL) {
+        note_members(f, p);
+        note_stop(f, p, NULL);
+    }
+}
+
+/* ---- messages ------------------------------------------------------------ */
+
+static bool is_identify(const ProtobufCMessage *m)
+{
+    return m != NULL &&
+           m->descriptor == &pawl__peer__v1__identify_request__descriptor;
+}
+
+void follow_identity_send(struct process *p, const ProtobufCMessage *m,
+                          const void *context)
+{
+    struct identity_follower *f = follower_of(p);
+
+    if (f != NULL && p->daemon != NULL) {
+        note_members(f, p);
+    } else if (f != NULL && is_asking(p) && is_identify(m)) {
+        note_request(f, p, (const Pawl__Peer__V1__IdentifyRequest *)m, context);
+    }
+}
+
+void follow_identity_request(struct process *p, const ProtobufCMessage *m,
+                             const struct process *caller)
+{
+    struct identity_follower *f = follower_of(p);
+
+    if (f != NULL && is_identify(m) && caller != NULL && is_asking(caller)) {
+        note_response(f, p, caller->place);
+    }
+    if (f != NULL && p->daemon != NULL) {
+        note_stop(f, p, m);
+    }
+}

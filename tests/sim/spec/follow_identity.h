@@ -1,0 +1,43 @@
+/*
+ * follow_identity.h - checks that the servers of a run take only steps that
+ * tests/spec/identity.h allows. Another step fails the run. The targets node
+ * and operator call these functions; none of them changes the run.
+ */
+#ifndef TESTS_SIM_FOLLOW_IDENTITY_H
+#define TESTS_SIM_FOLLOW_IDENTITY_H
+
+#include "proto/rpc/rpc.h"
+
+struct process;
+
+struct identity_figures { /* uint64_t only: they are added up as an array */
+    uint64_t steps; /* all actions; some kinds are counted below */
+    uint64_t creations, copies, joins, promotions, forces, stops;
+};
+
+/* The steps are counted in *figures, which is borrowed. */
+struct identity_follower *follow_identity_new(struct identity_figures *figures);
+void follow_identity_free(struct identity_follower *f);
+void follow_identity_show_figures(const char *target,
+                                  const struct identity_figures *figures);
+
+/* Call this after each start_step() in which p may have got its member id. */
+void follow_identity_start_step(struct process *p);
+/* The data directory of p is loaded, and its daemon does not exist yet.
+ * is_forced: this is its first run after the operator has forced it. */
+void follow_identity_run(struct process *p, bool is_forced);
+/* The disk of p was replaced by an old image. */
+void follow_identity_set_back(struct process *p);
+/* Take the steps that the applied members of p show, and note whether it has
+ * decided to stop. p may be down. */
+void follow_identity_look(struct process *p);
+
+/* p is about to send m to another server. context is that of the call. m is
+ * NULL if the caller encodes the message itself. */
+void follow_identity_send(struct process *p, const ProtobufCMessage *m,
+                          const void *context);
+/* p has handled the request m. caller is NULL if it has stopped waiting. */
+void follow_identity_request(struct process *p, const ProtobufCMessage *m,
+                             const struct process *caller);
+
+#endif
