@@ -70,13 +70,15 @@ struct spec_cluster {
     num backup;
     bool is_forced, is_set_back;
     set ids; /* of all members, including those that were removed */
-    struct spec_member members[MEMBERS]; /* a founder's id is its machine's number */
+    struct spec_member
+        members[MEMBERS]; /* a founder's id is its machine's number */
 };
 
 struct identity {
     struct server servers[MACHINES];
     num n_clusters;
-    struct spec_cluster clusters[CLUSTERS + 1]; /* from 1, in order of creation */
+    struct spec_cluster
+        clusters[CLUSTERS + 1]; /* from 1, in order of creation */
 };
 
 static inline bool is_recovered(const struct spec_cluster *c)
@@ -141,14 +143,14 @@ static inline bool force(struct identity *s, num i)
     struct spec_cluster *c = &s->clusters[++s->n_clusters];
 
     *c = (struct spec_cluster){.flags = old->flags,
-                          .backup = old->backup,
-                          .is_forced = true,
-                          .ids = BIT(v->id)};
+                               .backup = old->backup,
+                               .is_forced = true,
+                               .ids = BIT(v->id)};
     c->members[v->id] =
         (struct spec_member){.machine = i,
-                        .key = v->key,
-                        .is_founder = old->members[v->id].is_founder,
-                        .is_voter = true};
+                             .key = v->key,
+                             .is_founder = old->members[v->id].is_founder,
+                             .is_voter = true};
     write_log(v, s->n_clusters, v->id);
     return true;
 }
@@ -241,9 +243,9 @@ static inline bool create(struct identity *s, num i)
         if (v->flags & BIT(j)) {
             c.members[j] =
                 (struct spec_member){.machine = j,
-                                .key = j == i ? v->key : r->from[j].key,
-                                .is_founder = true,
-                                .is_voter = true};
+                                     .key = j == i ? v->key : r->from[j].key,
+                                     .is_founder = true,
+                                     .is_voter = true};
         }
     }
     s->clusters[++s->n_clusters] = c;

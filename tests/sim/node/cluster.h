@@ -25,8 +25,8 @@
 #include "tests/sim/node/members.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/options.h"
-#include "tests/sim/spec/follow_locks.h"
 #include "tests/sim/spec/follow_identity.h"
+#include "tests/sim/spec/follow_locks.h"
 #include "tests/sim/system/calls.h"
 #include "tests/sim/trace.h"
 

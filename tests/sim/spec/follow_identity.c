@@ -73,13 +73,13 @@ void follow_identity_free(struct identity_follower *f)
 void follow_identity_show_figures(const char *target,
                                   const struct identity_figures *figures)
 {
-    (void)printf("%s: %" PRIu64 " steps of identity.h: %" PRIu64
-                 " clusters created, %" PRIu64 " forced, %" PRIu64
-                 " founders copied entry 1, %" PRIu64 " servers joined, %" PRIu64
-                 " promotions, %" PRIu64 " members stopped\n",
-                 target, figures->steps, figures->creations, figures->forces,
-                 figures->copies, figures->joins, figures->promotions,
-                 figures->stops);
+    (void)printf(
+        "%s: %" PRIu64 " steps of identity.h: %" PRIu64
+        " clusters created, %" PRIu64 " forced, %" PRIu64
+        " founders copied entry 1, %" PRIu64 " servers joined, %" PRIu64
+        " promotions, %" PRIu64 " members stopped\n",
+        target, figures->steps, figures->creations, figures->forces,
+        figures->copies, figures->joins, figures->promotions, figures->stops);
 }
 
 /* ---- steps, and the names of things -------------------------------------- */
@@ -265,9 +265,9 @@ static void note_entry(struct identity_follower *f, struct process *p, num k)
 
     spec_refusal = "that a member of the cluster has responded";
     for (num j = 0; j < MACHINES && !is_allowed; j++) {
-        is_allowed = r->from[j].cluster == k &&
-                     (joins ? join(&f->spec, i, j, id)
-                            : copy_founding(&f->spec, i, j));
+        is_allowed =
+            r->from[j].cluster == k &&
+            (joins ? join(&f->spec, i, j, id) : copy_founding(&f->spec, i, j));
     }
     count_step(p, is_allowed, joins ? "join()" : "copy_founding()");
     ++*(joins ? &f->figures->joins : &f->figures->copies);

@@ -11,7 +11,7 @@
 struct process;
 
 struct identity_figures { /* uint64_t only: they are added up as an array */
-    uint64_t steps; /* all actions; some kinds are counted below */
+    uint64_t steps;       /* all actions; some kinds are counted below */
     uint64_t creations, copies, joins, promotions, forces, stops;
 };
 
