@@ -43,6 +43,7 @@ static const char *program;
 struct sums {
     uint64_t runs;
     uint64_t simulated_us[ALL], election_timeouts[ALL]; /* of each target */
+    struct raft_actions raft_actions[ALL];
     struct core_figures core;
     struct cluster_figures node;
     struct site_figures site;
@@ -324,6 +325,12 @@ static void add_time(struct sums *sums, enum target target, uint64_t us,
         us / (o->raft.election_ticks * o->tick_us);
 }
 
+static void add_actions(struct sums *sums, enum target target)
+{
+    add_figures(&sums->raft_actions[target], &current.oracle->raft_actions,
+                sizeof(struct raft_actions));
+}
+
 static bool run_core(uint64_t seed, const struct series *series,
                      struct sums *sums)
 {
@@ -341,6 +348,7 @@ static bool run_core(uint64_t seed, const struct series *series,
     cl->trace.off = !series->show && !series->keep;
     ok = end_run(core_run(cl), series->show);
     add_time(sums, CORE, core_now(cl), &o);
+    add_actions(sums, CORE);
     add_figures(&sums->core, &cl->figures, sizeof cl->figures);
     core_free(cl);
     return ok;
@@ -366,6 +374,7 @@ static bool run_node(uint64_t seed, const struct series *series,
     c->trace.off = !series->show && !series->keep;
     ok = end_run(cluster_run(c), series->show);
     add_time(sums, NODE, cluster_now(c), &o);
+    add_actions(sums, NODE);
     add_figures(&sums->node, &c->figures, sizeof c->figures);
     cluster_free(c);
     return ok;
@@ -388,6 +397,7 @@ static bool run_operator(uint64_t seed, const struct series *series,
     ok = end_run(site_run(s), series->show);
     add_time(sums, OPERATOR, cluster_now(c), &c->options);
     s->figures.identity = c->figures.identity;
+    add_actions(sums, OPERATOR);
     add_figures(&sums->site, &s->figures, sizeof s->figures);
     site_free(s);
     return ok;
@@ -557,6 +567,12 @@ static int run_all(const struct series *s)
     if (includes(s, OPERATOR)) {
         site_show_figures(&all.site);
         follow_identity_show_figures("operator", &all.site.identity);
+    }
+    for (enum target target = CORE; target < ALL; target++) {
+        if (includes(s, target)) {
+            follow_raft_show_actions(target_names[target],
+                                     &all.raft_actions[target]);
+        }
     }
     return ok ? EXIT_SUCCESS : EXIT_FAILURE;
 }

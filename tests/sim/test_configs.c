@@ -319,6 +319,25 @@ TEST(leader_without_a_quorum_of_votes_is_detected)
     group_release(&g);
 }
 
+/* The member steps down in the same round, so its role is never seen. */
+TEST(first_entry_of_a_term_without_a_quorum_of_votes_is_detected)
+{
+    struct group g;
+
+    group_init(&g);
+    oracle_votes(&g.o, 1, 2, 1);
+    oracle_votes(&g.o, 2, 2, 1);
+    write_to(&g, IDS(1, 1, 0, 0, 0, 0), 2, 2);
+    oracle_appends(&g.o, 1, &g.logs[0], 2);
+    oracle_appends(&g.o, 2, &g.logs[1], 2); /* a follower */
+    ck_assert_msg(!g.o.failed, "%s", g.o.failure);
+    oracle_votes(&g.o, 1, 3, 1);
+    write_to(&g, IDS(1, 0, 0, 0, 0, 0), 3, 3);
+    oracle_appends(&g.o, 1, &g.logs[0], 3);
+    ck_assert(g.o.failed);
+    group_release(&g);
+}
+
 TEST(configuration_that_differs_from_the_log_is_detected)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER}, {2, RAFT_VOTER}};

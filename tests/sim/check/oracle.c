@@ -18,6 +18,7 @@ struct known {
 void oracle_init(struct oracle *o, unsigned n_nodes)
 {
     *o = (struct oracle){.n_nodes = n_nodes};
+    o->raft_spec = follow_raft_new(o);
     history_init(&o->committed);
     o->n_operations = 1; /* number 0 is none */
     o->room_operations = 64;
@@ -26,6 +27,7 @@ void oracle_init(struct oracle *o, unsigned n_nodes)
 
 void oracle_release(struct oracle *o)
 {
+    follow_raft_free(o->raft_spec);
     raft_mem_free(o->leaders);
     for (unsigned i = 0; i < IDS_MAX; i++) {
         raft_mem_free(o->votes[i]);
@@ -254,6 +256,22 @@ void oracle_leader_log(struct oracle *o, raft_id id, raft_term term,
                     " without committed entry %" PRIu64,
                     id, term, i);
     }
+}
+
+void oracle_appends(struct oracle *o, raft_id id, const struct history *log,
+                    raft_index index)
+{
+    raft_term term = log->places[index].term;
+    struct history at_election = *log;
+
+    oracle_holds(o, index, &log->places[index]);
+    if (term == 1 || (term < o->n_leaders && o->leaders[term] != 0)) {
+        return; /* the founding term has no leader */
+    }
+    at_election.last = index;
+    oracle_leads(o, id, term);
+    oracle_is_elected(o, id, term, &at_election);
+    oracle_leader_log(o, id, term, &at_election);
 }
 
 static uint64_t who_holds(const struct oracle *o, raft_index index,

@@ -24,6 +24,7 @@
 #include "tests/sim/check/history.h"
 #include "tests/sim/configs.h"
 #include "tests/sim/net.h"
+#include "tests/sim/spec/follow_raft.h"
 
 /*
  * The whole state of the state machine: the number of applied commands, and
@@ -54,6 +55,9 @@ struct oracle {
     size_t n_leaders;
     raft_id *votes[IDS_MAX]; /* by term */
     size_t n_votes[IDS_MAX];
+
+    struct follow_raft *raft_spec; /* of the targets with one history */
+    struct raft_actions raft_actions;
 
     struct configs configs;
     struct seen_config stood_by[IDS_MAX]; /* see oracle_stands() */
@@ -93,6 +97,13 @@ void oracle_votes(struct oracle *o, raft_id id, raft_term term,
                   raft_id voted_for);
 /* O3: a log has the entry p at this index. */
 void oracle_holds(struct oracle *o, raft_index index, const struct place *p);
+/*
+ * O1 to O4: a member has appended the entry at this index of its log. The first
+ * member that has an entry of a term has won that term, even if it has stepped
+ * down before the simulator could see its role.
+ */
+void oracle_appends(struct oracle *o, raft_id id, const struct history *log,
+                    raft_index index);
 /* C1, C6: log ends with e, a configuration. The member that has it assumes that
  * all up to commit is committed, which is checked next. */
 void oracle_configures(struct oracle *o, const struct history *log,

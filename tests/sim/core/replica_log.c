@@ -46,7 +46,7 @@ static void write_history(struct core_cluster *cl, struct replica *n,
 static void note_entry(struct core_cluster *cl, struct replica *n,
                        const struct raft_entry *e)
 {
-    oracle_holds(&cl->oracle, e->index, &n->submitted.places[e->index]);
+    oracle_appends(&cl->oracle, n->id, &n->submitted, e->index);
     if (e->type == RAFT_ENTRY_CONFIG) {
         oracle_configures(&cl->oracle, &n->submitted, e,
                           raft_commit_index(n->raft));
@@ -66,6 +66,7 @@ void replica_submit(struct core_cluster *cl, struct replica *n,
         .entries = rd->entries,
         .n_entries = rd->n_entries,
         .hard_state = rd->hard_state_changed ? &job->hard_state : NULL};
+    follow_raft_submit(cl->oracle.raft_spec, n->id, rd);
     write_history(cl, n, &n->submitted, &job->write);
     for (size_t i = 0; i < rd->n_entries && !cl->oracle.failed; i++) {
         note_entry(cl, n, &rd->entries[i]);

@@ -100,12 +100,13 @@ static void note_batch(struct process *p, const struct raft_ready *rd)
         .hard_state = rd->hard_state_changed ? &hard_state : NULL,
         .restore = rd->restore};
 
+    follow_raft_submit(o->raft_spec, p->id, rd);
     note_write(p, &p->submitted, &b);
     for (size_t i = 0; i < rd->n_entries; i++) {
         const struct raft_entry *e = &rd->entries[i];
 
         history_append(&p->submitted, e);
-        oracle_holds(o, e->index, &p->submitted.places[e->index]);
+        oracle_appends(o, p->id, &p->submitted, e->index);
         if (e->type == RAFT_ENTRY_CONFIG) {
             oracle_configures(o, &p->submitted, e, commit);
         }
@@ -184,8 +185,8 @@ static void stable(void *context, uint64_t batch)
 {
     struct process *p = process_of(context);
 
-    (void)batch;
     if (!p->dying) { /* a dying process reports nothing */
+        follow_raft_stable(p->cluster->oracle.raft_spec, p->id, batch);
         oracle_votes(&p->cluster->oracle, p->id, p->durable.hard_state.term,
                      p->durable.hard_state.voted_for);
     }
@@ -285,6 +286,7 @@ static void look_at_commit(struct process *p)
     const struct history *durable[IDS_MAX];
     raft_index commit = raft_commit_index(r);
 
+    follow_raft_commit(c->oracle.raft_spec, p->id, r);
     if (commit < p->commit_index) {
         oracle_fail(&c->oracle, "O7: commit index of n%" PRIu64 " fell", p->id);
     }
@@ -416,6 +418,7 @@ static void env_send(void *context, const struct raft_message *messages,
             oracle_fail(&c->oracle, "n%" PRIu64 " sends as %" PRIu64, p->id,
                         m->from);
         }
+        follow_raft_send(c->oracle.raft_spec, m);
         oracle_sends(&c->oracle, m, &p->durable);
         boot_check_message(p, m);
         c->figures.messages++;

@@ -24,8 +24,17 @@ struct fact {
     uint64_t value;
 };
 
+/* Each founding, restore and forced cluster begins a run of the specification.
+ */
+struct cluster_spec {
+    uint64_t cluster_id;
+    struct follow_raft *raft;
+    struct cluster_spec *next;
+};
+
 struct lineage {
     struct fact *facts;
+    struct cluster_spec *specs;
 };
 
 struct lineage *lineage_new(void)
@@ -42,7 +51,41 @@ void lineage_free(struct lineage *l)
         next = f->hh.next;
         free(f);
     }
+    while (l->specs != NULL) {
+        struct cluster_spec *spec = l->specs;
+
+        l->specs = spec->next;
+        follow_raft_free(spec->raft);
+        free(spec);
+    }
     free(l);
+}
+
+static struct follow_raft *raft_spec_of(struct site *s, uint64_t cluster_id)
+{
+    struct cluster_spec *spec = s->lineage->specs;
+
+    while (spec != NULL && spec->cluster_id != cluster_id) {
+        spec = spec->next;
+    }
+    if (spec == NULL) {
+        spec = mem_alloc(1, sizeof *spec);
+        *spec = (struct cluster_spec){cluster_id,
+                                      follow_raft_new(&s->cluster->oracle),
+                                      s->lineage->specs};
+        s->lineage->specs = spec;
+    }
+    return spec->raft;
+}
+
+static struct follow_raft *raft_spec(const struct machine *m)
+{
+    return raft_spec_of(m->site, m->process->flags.cluster_id);
+}
+
+void lineage_note_rollback(struct site *s)
+{
+    follow_raft_end(raft_spec_of(s, s->cluster_id));
 }
 
 static struct fact_key key_of(const struct machine *m, enum fact_kind kind,
@@ -103,6 +146,7 @@ static void check_founding(struct machine *m, const struct raft_entry *last)
 void lineage_note_start(struct machine *m)
 {
     const struct raft_store_content *log = &m->process->start->dir.log;
+    struct raft_start start = datadir_start(&m->process->start->dir);
 
     for (size_t i = 0; i < log->n_entries; i++) {
         record_prefix(m, &log->entries[i]);
@@ -110,6 +154,7 @@ void lineage_note_start(struct machine *m)
     if (m->is_new && log->n_entries > 0) {
         check_founding(m, &log->entries[log->n_entries - 1]);
     }
+    follow_raft_start(raft_spec(m), m->process->flags.member_id, &start);
 }
 
 void lineage_note_role(struct machine *m)
@@ -159,6 +204,7 @@ static void log_append(void *context, const struct raft_ready *rd)
     for (size_t i = 0; i < rd->n_entries; i++) {
         check_entry(m, &rd->entries[i]);
     }
+    follow_raft_submit(raft_spec(m), m->process->flags.member_id, rd);
     m->process->effects.log_append(context, rd);
 }
 
@@ -172,6 +218,26 @@ static void applied(void *context, const struct raft_entry *e,
     if (m->process->flags.cluster_id == s->cluster_id && !s->is_rolled_back) {
         follow_locks_applied(s->follow_locks, m->process->applier, e, result);
     }
+}
+
+static void stable(void *context, uint64_t batch)
+{
+    struct machine *m = machine_of(context);
+
+    if (!m->process->dying) {
+        follow_raft_stable(raft_spec(m), m->process->flags.member_id, batch);
+    }
+}
+
+static void send_messages(void *context, const struct raft_message *messages,
+                          size_t n)
+{
+    struct machine *m = machine_of(context);
+
+    for (size_t i = 0; i < n; i++) {
+        follow_raft_send(raft_spec(m), &messages[i]);
+    }
+    m->process->effects.send(context, messages, n);
 }
 
 static void ignore_status(void *context, enum raft_status st)
@@ -191,7 +257,7 @@ void lineage_observe(void *context, struct node_env *env)
     static const struct node_observer observer = {
         .stepped = stepped,
         .restoring = ignore_status,
-        .stable = ignore_number,
+        .stable = stable,
         .persisted = ignore_number,
         .proposed = ignore_number,
         .applied = applied,
@@ -201,12 +267,15 @@ void lineage_observe(void *context, struct node_env *env)
     m->process->effects = *env;
     env->observer = &observer;
     env->log_append = log_append;
+    env->send = send_messages;
 }
 
 void lineage_check_state(struct machine *m)
 {
     const struct applier *a = m->process->applier;
 
+    follow_raft_commit(raft_spec(m), m->process->flags.member_id,
+                       node_raft(m->process->node));
     if (!record(m, key_of(m, STATE, applier_index(a), applier_checksum(a)),
                 applier_digest(a))) {
         SITE_FAIL(m->site,

@@ -5,6 +5,9 @@
  * R2  Two clusters never have one id.
  * R3  No log and no state is a mix of two histories. Each log is a prefix of a
  *     log that a leader has written, and equal logs give equal states.
+ *
+ * Until one of its disks is set back, each cluster also follows the
+ * specification of Raft (follow_raft.h).
  */
 #ifndef TESTS_SIM_LINEAGE_H
 #define TESTS_SIM_LINEAGE_H
@@ -16,6 +19,8 @@ void lineage_free(struct lineage *l);
 
 /* The data directory of m is loaded, and its daemon does not exist yet. */
 void lineage_note_start(struct machine *m);
+/* A disk of the real cluster is set back. */
+void lineage_note_rollback(struct site *s);
 /* For struct daemon_config, whose context is the machine. */
 void lineage_observe(void *context, struct node_env *env);
 /* After each input of a running member. */

@@ -292,6 +292,7 @@ void pawld_set_back(struct machine *m)
 
     pawld_disable(m, false);
     TRACE(p->cluster, "the disk of n%u is set back to its copy", m->number);
+    lineage_note_rollback(m->site);
     files_unmount(p->disk);
     disk_free(p->disk);
     p->disk = m->image;

@@ -1,0 +1,49 @@
+/*
+ * follow_raft.h - checks that what the members of one cluster do is a sequence
+ * of the actions of tests/spec/raft.h. A step that the specification does not
+ * allow fails the oracle.
+ *
+ * A target reports these events of each member, in the order in which they
+ * happen. Members may have any ids. All pointers are borrowed for the call.
+ */
+#ifndef TESTS_SIM_FOLLOW_RAFT_H
+#define TESTS_SIM_FOLLOW_RAFT_H
+
+#include "raft/raft.h"
+
+struct follow_raft;
+struct oracle;
+
+/* How often each action was taken. uint64_t only: added up as an array. */
+struct raft_actions {
+    uint64_t campaign, vote, win, append, store, acknowledge, commit, install;
+    uint64_t change_voters, lose, resume;
+};
+
+/* o gets the failures, and the counts of the actions. */
+struct follow_raft *follow_raft_new(struct oracle *o);
+void follow_raft_free(struct follow_raft *f);
+void follow_raft_show_actions(const char *target, const struct raft_actions *a);
+
+/*
+ * A member starts with this content of its disk. The first log that is not
+ * empty is the founding log of the cluster.
+ */
+void follow_raft_start(struct follow_raft *f, raft_id id,
+                       const struct raft_start *start);
+/* A member's core hands out a batch for the disk. */
+void follow_raft_submit(struct follow_raft *f, raft_id id,
+                        const struct raft_ready *rd);
+/* Call it before raft_stable(), with the same batch. */
+void follow_raft_stable(struct follow_raft *f, raft_id id, uint64_t batch);
+void follow_raft_send(struct follow_raft *f, const struct raft_message *m);
+/* Check the commit index of a member's core, at any time. */
+void follow_raft_commit(struct follow_raft *f, raft_id id,
+                        const struct raft *r);
+/*
+ * A disk of the cluster was set back, which no rule of Raft survives. All later
+ * events are ignored.
+ */
+void follow_raft_end(struct follow_raft *f);
+
+#endif
