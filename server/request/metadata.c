@@ -72,19 +72,23 @@ static int64_t parse_number(struct slice text)
     return text_to_number(text, 10, &n) && n <= INT64_MAX ? (int64_t)n : -1;
 }
 
-static bool parse_session(struct slice text, Pawl__Command__V1__Sequence *s)
+/* The inverse of metadata_session_text(). */
+static bool parse_session(const struct rpc_call *c, struct slice text,
+                          Pawl__Command__V1__Sequence *s)
 {
     const uint8_t *dot =
         text.size > 0 ? memchr(text.data, '.', text.size) : NULL;
     struct slice id = {text.data, dot != NULL ? (size_t)(dot - text.data) : 0};
-    uint64_t lease;
+    uint64_t lease, grant;
 
-    if (!text_to_number(id, 16, &lease)) {
+    if (!text_to_number(id, 16, &lease) ||
+        !text_to_number((struct slice){dot + 1, text.size - id.size - 1}, 16,
+                        &grant)) {
         return false;
     }
     s->lease = (int64_t)lease;
-    return text_to_number((struct slice){dot + 1, text.size - id.size - 1}, 10,
-                          &s->granted_index);
+    s->granted_index = grant ^ service_of(c)->config.cluster_id;
+    return true;
 }
 
 static void parse_sequence(struct call_metadata *m, struct rpc_call *c)
@@ -96,7 +100,7 @@ static void parse_sequence(struct call_metadata *m, struct rpc_call *c)
 
     m->has_sequence = has_session || has_number;
     s.number = has_number ? parse_number(number) : -1;
-    if (has_session && s.number >= 0 && parse_session(session, &s)) {
+    if (has_session && s.number >= 0 && parse_session(c, session, &s)) {
         m->sequence = arena_copy(rpc_call_arena(c), &s, sizeof(s));
     }
 }
@@ -117,7 +121,8 @@ void metadata_parse(struct call_metadata *m, struct rpc_call *c)
 
 char *metadata_session_text(struct rpc_call *c, const struct applied *grant)
 {
-    return arena_printf(rpc_call_arena(c), "%" PRIx64 ".%" PRIu64,
+    return arena_printf(rpc_call_arena(c), "%" PRIx64 ".%" PRIx64,
                         (uint64_t)grant->lease_grant.id,
-                        grant->lease_grant.granted_index);
+                        grant->lease_grant.granted_index ^
+                            service_of(c)->config.cluster_id);
 }

@@ -29,8 +29,15 @@ struct call_metadata {
 
 /* m must be all zero. */
 void metadata_parse(struct call_metadata *m, struct rpc_call *c);
-/* Returns the value of pawl-session for a lease that was granted, in the call's
- * arena: the id in hexadecimal, a dot, and the log index of the grant. */
+/*
+ * Returns the value of pawl-session for a lease that was granted, in the call's
+ * arena. It has two hexadecimal numbers with a dot between them: the lease id,
+ * and the log index of the grant XOR the cluster id.
+ *
+ * A recovery sets the log back, so the new cluster may grant the same lease id
+ * at the same index again. But it has a new random cluster id, so a session of
+ * the old cluster names an index that does not exist.
+ */
 char *metadata_session_text(struct rpc_call *c, const struct applied *grant);
 
 #endif

@@ -195,10 +195,11 @@ static void send_request(struct trial *t, const struct cause *cause)
         f.metadata[n++] = (struct flood_header){"pawl-fence-token", "1"};
     }
     if (cause->has_session || cause->has_ended_session) {
-        snprintf(session, sizeof(session), "%" PRIx64 ".%" PRIu64,
+        snprintf(session, sizeof(session), "%" PRIx64 ".%" PRIx64,
                  (uint64_t)t->session,
-                 lease_granted_index(leases, t->session) +
-                     cause->has_ended_session);
+                 (lease_granted_index(leases, t->session) +
+                  cause->has_ended_session) ^
+                     s->config.cluster_id);
         snprintf(sequence, sizeof(sequence), "%" PRId64, ++t->sequence);
         f.metadata[n++] = (struct flood_header){"pawl-session", session};
         f.metadata[n++] = (struct flood_header){"pawl-sequence", sequence};

@@ -6,8 +6,8 @@
  * server/state/ implements the rules. I7 and similar ids are those of
  * tests/hazards.txt.
  *
- * The properties are listed below. They rely on three assumptions, A1 to A3,
- * which are guards of expire_lease(), grant_lease() and recover().
+ * The properties are listed below. They rely on two assumptions about clocks,
+ * A1 and A2, which are guards of expire_lease() and recover().
  *
  * The includer defines the integer type num, and the sizes LOCKS, LEASES and
  * ENTRIES. It does not call an action that would exceed a size.
@@ -60,7 +60,7 @@ struct entries {
  * these have one. */
 struct lease {
     num id;
-    num grant;         /* the log index of its grant; an id may return */
+    num grant;         /* see grant_lease(); an id may return */
     num next_sequence; /* the sequence of the last executed request, plus 1 */
     num outcome;       /* of that request */
     bool is_orphaned;  /* it was granted before a recovery */
@@ -189,17 +189,16 @@ static inline bool holds(const struct entries *queue, const struct entry *e)
 /* ---- leases -------------------------------------------------------------- */
 
 /*
- * A lease is granted by the log entry with the index `grant`.
- *
- * A2: the index differs from those of earlier grants. A recovery sets the log
- * back, so after it this needs lease ids that were not used before.
+ * A lease is granted. The number `grant` differs from those of all earlier
+ * grants. It stands for the log index together with the cluster id, because a
+ * recovery sets the log back, and creates a new cluster id.
  */
 static inline bool grant_lease(struct locks_spec *s, num id, num grant)
 {
     struct data *d = &s->data;
 
     REQUIRE(find_lease(d, id) < 0);
-    REQUIRE(grant > s->highest_grant); /* A2 */
+    REQUIRE(grant > s->highest_grant); /* J2 */
     d->leases[d->n_leases++] = (struct lease){.id = id, .grant = grant};
     raise_to(&s->highest_grant, grant);
     return true;
@@ -410,12 +409,12 @@ static inline bool go_back(struct locks_spec *s, const struct data *older)
  * The new cluster skips revisions, orphans all leases, and serves clients. The
  * orphaned entries keep their places, because clients may still rely on them.
  *
- * A3: the new revision is above all that any earlier cluster has used. pawl
+ * A2: the new revision is above all that any earlier cluster has used. pawl
  * takes it from the wall clock, so that clock must be correct.
  */
 static inline bool recover(struct locks_spec *s, num revision)
 {
-    REQUIRE(revision > s->highest_revision); /* A3 */
+    REQUIRE(revision > s->highest_revision); /* A2 */
     s->data.revision = s->recovered_at = revision;
     for (int i = 0; i < s->data.n_leases; i++) {
         s->data.leases[i].is_orphaned = true;

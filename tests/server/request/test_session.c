@@ -426,6 +426,14 @@ TEST(J2_ended_session_is_refused_even_if_its_id_returns)
     ck_assert_int_eq(revision(), 10);
 }
 
+/* After a recovery, a lease may have the same id and the same index as one of
+ * the old cluster. Only the cluster id differs. */
+TEST(J2_session_of_another_cluster_is_refused)
+{
+    one_node.service->config.cluster_id = 0x9e3779b97f4a7c15;
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_UNKNOWN_SESSION);
+}
+
 TEST(J1_late_acquire_does_not_take_a_released_lock)
 {
     struct call first, again;
@@ -449,7 +457,7 @@ static const char *const malformed[][2] = {
     {"4d", "1"},
     {".9", "1"},
     {"4d.", "1"},
-    {"4d.0", "1"},
+    {"4d.1", "1"}, /* the index 0, in the cluster with the id 1 */
     {"4x.9", "1"},
     {"4d.9", "9223372036854775808"},
     {"1000000000000004d.9", "1"},

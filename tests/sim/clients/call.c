@@ -135,7 +135,8 @@ void call_start(struct process *p, const struct op *op, struct ask *a,
         guard(op, a, arena);
     }
     if (op->session != 0) {
-        outcomes_add_metadata(op, a, arena);
+        outcomes_add_metadata(op, p->daemon->service->config.cluster_id, a,
+                              arena);
     }
     switch (op->kind) {
     case OP_TXN:

@@ -11,13 +11,13 @@
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/observe.h"
 
-void outcomes_add_metadata(const struct op *op, struct ask *a,
-                           struct arena *arena)
+void outcomes_add_metadata(const struct op *op, uint64_t cluster_id,
+                           struct ask *a, struct arena *arena)
 {
     struct rpc_metadata *m = arena_alloc(arena, 2 * sizeof *m);
     const char *session =
-        arena_printf(arena, "%" PRIx64 ".%" PRIu64, (uint64_t)op->session,
-                     op->granted_index);
+        arena_printf(arena, "%" PRIx64 ".%" PRIx64, (uint64_t)op->session,
+                     op->granted_index ^ cluster_id);
     const char *sequence = arena_printf(arena, "%" PRId64, op->sequence);
 
     ASSERT(a->n_metadata == 0);

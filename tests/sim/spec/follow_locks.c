@@ -249,8 +249,8 @@ static bool is_in_state(const struct follow_locks *f, struct applier *a,
 
 /* ---- commands ------------------------------------------------------------ */
 
-/* A new cluster may use the indexes of the old one again. This number is
- * unique, as A2 assumes: the clients of a run with recoveries choose no ids. */
+/* A new cluster may use the indexes of the old one again. A session also has
+ * the cluster id, so this number includes the cluster. */
 static num grant_number(const struct follow_locks *f, raft_index index)
 {
     return (f->n_clusters << 40) + (num)index;
