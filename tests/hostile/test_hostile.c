@@ -72,7 +72,7 @@ static const struct attack nested_watches = {
     .n_requests = 50, .n_connections = 40, .does_not_read = true};
 static const struct attack observers = {
     .method = "/v3electionpb.Election/Observe", .part = "\n\1k", .n_parts = 1,
-    .n_requests = 2, .n_connections = 300};
+    .n_requests = 10, .n_connections = 300};
 /* clang-format on */
 
 /* Each of these attacks has failed an oracle before. */
