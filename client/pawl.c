@@ -149,6 +149,7 @@ static bool discover(const struct pawl_options *o, struct endpoints *out,
     char *why, *urls = srv_lookup(&q, &why);
     bool ok = urls != NULL && endpoints_parse(urls, false, out, error);
 
+    ASSERT(o->discovery_srv != NULL);
     if (urls == NULL) {
         snprintf(error, PAWL_ERROR_BYTES, "%s", why);
     }

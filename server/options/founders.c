@@ -200,7 +200,10 @@ static bool parse_list(struct options *o, bool is_first_start)
             o->member_id = m->id;
         }
     }
-    qsort(o->founders, o->n_founders, sizeof(*o->founders), compare_members);
+    if (o->n_founders > 0) {
+        qsort(o->founders, o->n_founders, sizeof(*o->founders),
+              compare_members);
+    }
     return !is_first_start || check_for_first_start(o);
 }
 

@@ -113,7 +113,7 @@ int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
     }
     free(entries);
     ok = may_remove = revisions_rise(ctl, paths, n);
-    for (size_t i = 0; may_remove && (int64_t)(n - i) > keep; i++) {
+    for (size_t i = 0; may_remove && i < n && (int64_t)(n - i) > keep; i++) {
         ok = remove_backup(ctl, paths[i]) && ok;
     }
     free(paths);

@@ -72,6 +72,7 @@ static void mark_path(struct text *a, struct text *b, const int *reach, int d,
 {
     for (; d >= 0; k = previous_diagonal(reach, d--, k)) {
         for (int x = after_edit(reach, d, k); x < REACH(d, k); x++) {
+            ASSERT(a->lines != NULL && b->lines != NULL);
             a->lines[x].is_common = b->lines[x - k].is_common = true;
         }
     }

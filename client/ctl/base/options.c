@@ -157,7 +157,7 @@ static bool parse_value(const struct ctl_kind *k, const char *text, void *field)
     switch (k->type) {
     case SWITCH:
         *(bool *)field = text == NULL || strcasecmp(text, "true") == 0;
-        return *(bool *)field || strcasecmp(text, "false") == 0;
+        return text == NULL || *(bool *)field || strcasecmp(text, "false") == 0;
     case TEXT:
         *(const char **)field = text;
         return true;

@@ -145,7 +145,7 @@ static enum pawl_status list_names(struct arena *arena, struct pawl *p,
 
     to->n = list.n;
     to->sorted = arena_alloc(arena, (to->n + 1) * sizeof(char *));
-    for (size_t i = 0; i < to->n; i++) {
+    for (size_t i = 0; i < list.n; i++) {
         to->sorted[i] =
             arena_printf(arena, "%s", ((char *const *)list.items)[i]);
     }
