@@ -52,7 +52,7 @@ struct lock {
 
 struct command {
     enum { INVALID, ACQUIRE, WRITE, RELEASE, READ } type;
-    uint64_t ttl_ms, token;
+    uint64_t number; /* the TTL of an acquire, or else a token */
     char value[64];
 };
 
@@ -60,16 +60,20 @@ struct command {
 static struct command parse(const char *line)
 {
     struct command c = {.type = INVALID};
-    char more; /* is matched only if the line has text after the command */
+    char verb[16] = "", digits[21] = "", more;
+    int words = sscanf(line, "%15s %20s %63s %c", verb, digits, c.value, &more);
 
-    if (sscanf(line, "acquire %19" SCNu64 " %c", &c.ttl_ms, &more) == 1) {
-        c.type = c.ttl_ms <= TTL_MS_MAX ? ACQUIRE : INVALID;
-    } else if (sscanf(line, "write %19" SCNu64 " %63s %c", &c.token, c.value,
-                      &more) == 2) {
+    if (digits[strspn(digits, "0123456789")] != '\0' || strlen(digits) > 19) {
+        return c;
+    }
+    c.number = strtoull(digits, NULL, 10);
+    if (strcmp(verb, "acquire") == 0 && words == 2 && c.number <= TTL_MS_MAX) {
+        c.type = ACQUIRE;
+    } else if (strcmp(verb, "write") == 0 && words == 3) {
         c.type = WRITE;
-    } else if (sscanf(line, "release %19" SCNu64 " %c", &c.token, &more) == 1) {
+    } else if (strcmp(verb, "release") == 0 && words == 2) {
         c.type = RELEASE;
-    } else if (strcmp(line, "read") == 0) {
+    } else if (strcmp(verb, "read") == 0 && words == 1) {
         c.type = READ;
     }
     return c;
@@ -87,9 +91,9 @@ static void lock_apply(struct lock *lock, struct command c, raft_index index,
         snprintf(result, LINE_SIZE, "refused: the lock is held");
     } else if (c.type == ACQUIRE) {
         lock->token = index;
-        lock->ttl_ms = c.ttl_ms;
+        lock->ttl_ms = c.number;
         snprintf(result, LINE_SIZE, "ok %" PRIu64, lock->token);
-    } else if (c.token == 0 || c.token != lock->token) {
+    } else if (c.number == 0 || c.number != lock->token) {
         snprintf(result, LINE_SIZE, "refused: the token is stale");
     } else if (c.type == WRITE) {
         memcpy(lock->value, c.value, sizeof lock->value);
@@ -129,7 +133,8 @@ struct member {
     struct client clients[CLIENTS_MAX];
 };
 
-#define FOR_EACH_CLIENT(c, m)                                                  \
+/* A loop in which c points to each slot. */
+#define FOR_EACH_CLIENT(m)                                                     \
     for (struct client *c = (m)->clients; c < (m)->clients + CLIENTS_MAX; c++)
 
 /* Call f whenever fd has input. */
@@ -187,8 +192,8 @@ static void on_client_data(int fd, short what, void *arg)
         return;
     }
     c->line_size += (size_t)n;
-    if (strchr(c->line, '\n') != NULL) {
-        c->line[strcspn(c->line, "\r\n")] = '\0';
+    if (memchr(c->line, '\n', c->line_size) != NULL) {
+        c->line[strcspn(c->line, "\n")] = '\0';
         event_del(c->connection);
         start_request(c->member, c);
     }
@@ -200,14 +205,15 @@ static void on_accept(struct evconnlistener *listener, int fd,
     struct member *m = arg;
 
     (void)listener, (void)address, (void)address_size;
-    FOR_EACH_CLIENT (c, m) {
+    FOR_EACH_CLIENT (m) {
         if (c->connection == NULL) {
             c->member = m;
             c->connection = watch(m, fd, on_client_data, c);
             return;
         }
     }
-    close(fd); /* there are too many clients */
+    dprintf(fd, "retry: there are too many clients\n");
+    close(fd);
 }
 
 /* ---- 3. Snapshots -------------------------------------------------------- */
@@ -384,7 +390,7 @@ static void on_tick(int fd, short what, void *arg)
     (void)fd, (void)what;
     raft_tick(m->raft);
     expire_lock(m);
-    FOR_EACH_CLIENT (c, m) {
+    FOR_EACH_CLIENT (m) {
         if (c->connection != NULL && ++c->age_ticks > REQUEST_TICKS) {
             /* An entry that was proposed may still be committed. */
             reply(c, c->index != 0 ? "unknown: timed out" : "retry: timed out");
@@ -406,7 +412,7 @@ static void apply(struct member *m, const struct raft_entry *e)
         snprintf(line, sizeof line, "%.*s", (int)e->size, e->data);
         lock_apply(&m->lock, parse(line), e->index, result);
     }
-    FOR_EACH_CLIENT (c, m) {
+    FOR_EACH_CLIENT (m) {
         if (c->index == e->index) {
             reply(c, c->term == e->term ? result : "retry: the leader changed");
         }
@@ -416,7 +422,7 @@ static void apply(struct member *m, const struct raft_entry *e)
 /* The leader has confirmed its commit index with a quorum, or has failed to. */
 static void confirm_read(struct member *m, struct raft_read_result result)
 {
-    FOR_EACH_CLIENT (c, m) {
+    FOR_EACH_CLIENT (m) {
         if (c->read_context == result.context && result.ok) {
             c->read_index = result.index;
         } else if (c->read_context == result.context) {
@@ -430,7 +436,7 @@ static void serve_reads(struct member *m)
 {
     char text[LINE_SIZE];
 
-    FOR_EACH_CLIENT (c, m) {
+    FOR_EACH_CLIENT (m) {
         if (c->read_index != 0 && c->read_index <= raft_last_applied(m->raft)) {
             snprintf(text, sizeof text, "ok %" PRIu64 " %s", m->lock.token,
                      m->lock.value);

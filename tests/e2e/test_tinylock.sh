@@ -144,7 +144,8 @@ require "the holder writes" replies ok write "$token" first
 require "a stale token cannot write" replies 'refused*' write "$old" stale
 require "a stale token cannot release" replies 'refused*' release "$old"
 
-for line in '' hello 'acquire -1' 'acquire 1 2' "write $token" \
+for line in '' hello 'acquire -1' 'acquire 1 2' "write $token" "write${token}x" \
+    "write $token.5" "write $(printf %019d "$token")7" "write $token a"$'\r''b' \
     "write $token $(printf %064d 0)" "$(printf %0198d 0)"; do
     require "'${line:0:20}' is an error" replies 'error*' "$line"
 done
