@@ -517,7 +517,7 @@ struct raft {
 
 /* Limits of work and memory that need no option. */
 enum {
-    APPEND_ENTRIES_MAX = 16384,    /* entries in one message */
+    APPEND_ENTRIES_MAX = 16384,    /* entries in one message; see raft.h */
     COMMITTED_ENTRIES_MAX = 16384, /* committed entries of one raft_ready() */
     COMMITTED_BYTES_MAX = 4 << 20, /* bytes of data in those entries */
     OUTBOX_MAX = 4096,             /* queued messages; more are dropped */

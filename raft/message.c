@@ -88,7 +88,8 @@ static bool decode_entries(struct reader *in, struct raft_message *m)
     struct raft_entry *entries;
 
     /* A wrong number must not allocate more than the input can fill. */
-    if (in->is_short || n > in->left / ENTRY_HEAD_BYTES) {
+    if (in->is_short || n > APPEND_ENTRIES_MAX ||
+        n > in->left / ENTRY_HEAD_BYTES) {
         return false;
     }
     m->entries = entries = n > 0 ? raft_mem_alloc(n, sizeof(*entries)) : NULL;

@@ -193,7 +193,7 @@ struct raft_configuration {
     /*
      * The leader lease. For this long after a committed entry was appended, its
      * leader may serve reads without a round of heartbeats; 0: never. See
-     * README.md.
+     * raft/README.md.
      */
     uint32_t lease_ms;
 };
@@ -321,8 +321,9 @@ void raft_message_encode(const struct raft_message *m, uint8_t *out);
 /*
  * Decode one message of exactly size bytes, which may be any bytes. On success
  * the caller releases *m; the data of its entries is not copied, and points
- * into data. Returns false, with *m empty, if data is malformed. raft_step()
- * checks the meaning of the fields.
+ * into data. Returns false, with *m empty, if data is malformed or has more
+ * than 16,384 entries, which the core never sends. raft_step() checks the
+ * meaning of the fields.
  */
 bool raft_message_decode(struct raft_message *m, const uint8_t *data,
                          size_t size);
@@ -361,7 +362,7 @@ struct raft_config {
     /*
      * As leader, serve reads from a lease of at most this many ticks of
      * raft_clock(), if the configuration has lease_ms. 0 turns this off.
-     * README.md describes the cost, and what this requires of clocks.
+     * raft/README.md describes the cost, and what this requires of clocks.
      */
     unsigned lease_ticks;
     /*
@@ -718,7 +719,7 @@ bool raft_may_promote(const struct raft *r, raft_id id);
  * acknowledged. Then the member neither votes nor campaigns until an entry of
  * raft_start.abstain_term or a later term is committed in its log. The leader
  * of such a term was elected without this member, so its log has every
- * committed entry. See README.md.
+ * committed entry. See raft/README.md in pawl's sources.
  */
 bool raft_abstains(const struct raft *r);
 /*

@@ -162,6 +162,28 @@ TEST(entry_above_the_limit_is_rejected)
     free(large);
 }
 
+/* A decoded entry takes more memory than its bytes, so the number is bounded.
+ */
+TEST(message_has_at_most_16384_entries, .runs = 2)
+{
+    static struct raft_entry many[16385];
+    struct raft_message m = full, decoded;
+    uint8_t *data;
+
+    for (size_t i = 0; i < 16385; i++) {
+        many[i] = entries[0];
+        many[i].index += i;
+    }
+    m.entries = many;
+    m.n_entries = 16384 + (size_t)_i;
+    data = malloc(raft_message_size(&m));
+    raft_message_encode(&m, data);
+    ck_assert_int_eq(raft_message_decode(&decoded, data, raft_message_size(&m)),
+                     _i == 0);
+    raft_message_release(&decoded);
+    free(data);
+}
+
 int main(void)
 {
     return suite_run(NULL, NULL);
