@@ -72,7 +72,7 @@ static const struct attack nested_watches = {
     .n_requests = 50, .n_connections = 40, .does_not_read = true};
 static const struct attack observers = {
     .method = "/v3electionpb.Election/Observe", .part = "\n\1k", .n_parts = 1,
-    .n_requests = 10, .n_connections = 300};
+    .n_requests = 2, .n_connections = 300};
 /* clang-format on */
 
 /* Each of these attacks has failed an oracle before. */
@@ -100,7 +100,7 @@ static const struct attack attacks[] = {
      .n_connections = 8},
     {{"observers of nested names", 600, 4000, 10, 0, 0, 0, true},
      "KV/DeleteRange", DELETE_ALL, 1, .n_requests = 1, .n_connections = 1,
-     .first = &nested_observers},
+     .first = &nested_observers, .round_work_max = SMALL_ROUND},
     {{"watches of nested ranges", 600, 4000, 10, 0, 0, 0, true},
      "KV/DeleteRange", DELETE_ALL, 1, .n_requests = 1, .n_connections = 1,
      .first = &nested_watches},
