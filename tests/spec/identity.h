@@ -332,7 +332,8 @@ static inline bool stop_for_cluster(struct identity *s, num i, num other)
     REQUIRE(s->clusters[other].flags == own->flags); /* A second cluster */
     REQUIRE(own->members[v->id].is_founder);
     REQUIRE(!is_recovered(own)); /* J8 */
-    /* J8: the caller shows its flags only to the members of its cluster. */
+    /* J8: the caller sends the hash of its flags only to the machines in its
+     * configuration. */
     REQUIRE(has_machine(&s->clusters[other], i));
     v->stopped_by = other;
     return true;
@@ -345,7 +346,8 @@ static inline bool stop_for_member(struct identity *s, num i, num caller)
     struct server *v = &s->servers[i];
     const struct spec_cluster *own = &s->clusters[v->cluster];
 
-    REQUIRE(own->ids & BIT(caller)); /* A second cluster: it has the cookie */
+    /* The caller has the cluster's random cookie, which only members know. */
+    REQUIRE(own->ids & BIT(caller));
     REQUIRE(!(confirmed_ids(own) & BIT(caller)));
     v->stopped_by = v->cluster;
     return true;
@@ -370,8 +372,9 @@ static inline bool founders_agree(const struct identity *s, num i)
 
 /*
  * 2. A member id gets only one key, and a voter that has lost its data never
- * runs again (F6). A learner may return with its id, because it has not voted.
- * Nothing is promised for a cluster in which a disk was set back.
+ * runs again under that id (F6). A learner may return with its id, because it
+ * has not voted. Nothing is promised for a cluster in which a disk was set
+ * back.
  */
 static inline bool keeps_its_votes(const struct identity *s, num i)
 {

@@ -7,7 +7,7 @@
  * tests/hazards.txt.
  *
  * The properties are listed below. They rely on two assumptions about clocks,
- * A1 and A2, which are guards of expire_lease() and recover().
+ * T1 and T2, which are guards of expire_lease() and recover().
  *
  * The includer defines the integer type num, and the sizes LOCKS, LEASES and
  * ENTRIES. It does not call an action that would exceed a size.
@@ -189,9 +189,9 @@ static inline bool holds(const struct entries *queue, const struct entry *e)
 /* ---- leases -------------------------------------------------------------- */
 
 /*
- * A lease is granted. The number `grant` differs from those of all earlier
- * grants. It stands for the log index together with the cluster id, because a
- * recovery sets the log back, and creates a new cluster id.
+ * A lease is granted. The number `grant` rises, also across recoveries. It
+ * stands for the log index together with the cluster id, because a recovery
+ * sets the log back, and creates a new cluster id.
  */
 static inline bool grant_lease(struct locks_spec *s, num id, num grant)
 {
@@ -219,13 +219,13 @@ static inline bool end_lease(struct data *d, num id)
 /*
  * The leader lets a lease expire.
  *
- * A1: by then, its client has stopped relying on its locks. That needs clocks
+ * T1: by then, its client has stopped relying on its locks. That needs clocks
  * with a bounded drift, and a client that is not paused. Only TOO_MANY_HOLDERS
- * and WRITE_BESIDE_READER depend on A1; fencing does not.
+ * and WRITE_BESIDE_READER depend on T1; fencing does not.
  */
 static inline bool expire_lease(struct locks_spec *s, num id)
 {
-    REQUIRE(!has_entry_of(&s->relied, id)); /* A1 */
+    REQUIRE(!has_entry_of(&s->relied, id)); /* T1 */
     return end_lease(&s->data, id);
 }
 
@@ -409,12 +409,12 @@ static inline bool go_back(struct locks_spec *s, const struct data *older)
  * The new cluster skips revisions, orphans all leases, and serves clients. The
  * orphaned entries keep their places, because clients may still rely on them.
  *
- * A2: the new revision is above all that any earlier cluster has used. pawl
+ * T2: the new revision is above all that any earlier cluster has used. pawl
  * takes it from the wall clock, so that clock must be correct.
  */
 static inline bool recover(struct locks_spec *s, num revision)
 {
-    REQUIRE(revision > s->highest_revision); /* A2 */
+    REQUIRE(revision > s->highest_revision); /* T2 */
     s->data.revision = s->recovered_at = revision;
     for (int i = 0; i < s->data.n_leases; i++) {
         s->data.leases[i].is_orphaned = true;

@@ -3,10 +3,10 @@
  * membership changes, snapshots, and logs that lose their end.
  *
  * There are no messages, timers or crashes here. A member's state is what it
- * has synced, so a crash changes nothing. A message that is lost is an action
- * that is not taken, and a late message is an action that is taken later.
- * Sections are those of Ongaro's dissertation; ids such as A5 are those of
- * tests/hazards.txt.
+ * has synced. A leader or candidate that crashes just takes no more actions in
+ * that role. A message that is lost is an action that is not taken, and a late
+ * message is an action that is taken later. Sections are those of Ongaro's
+ * dissertation; ids such as A5 are those of tests/hazards.txt.
  *
  * Each entry follows exactly one other entry, so all logs of a cluster form a
  * tree, and its last entry names a whole log. A leader adds one branch:
@@ -50,7 +50,7 @@ struct member {
     number abstain_term; /* not 0 after the log has lost its end */
 };
 
-/* What the leader of a term has done. All is 0 while there is no leader. */
+/* What the leader of a term has done. All is 0 until the term has one. */
 struct term {
     struct entry base;     /* the leader's log when it was elected */
     number last, commit;   /* indexes in its log */

@@ -145,6 +145,7 @@ static int number_of(struct follow_raft *f, raft_id id)
 
 static bool is_followed(const struct follow_raft *f, int i)
 {
+    ASSERT(i >= 0);
     return f->founding.index != 0 && !f->has_ended && !f->oracle->failed &&
            !f->members[i].is_wiped;
 }
