@@ -52,8 +52,11 @@ export SKIPS_MAX
 
 # ---- how the tests are built -------------------------------------------------
 # There are hundreds of test programs, so they are linked with mold if it is installed.
+# Without --no-fork, mold may return while its child process still has the program open.
+# A test that starts then fails with "Text file busy".
 ifndef TEST_LDFLAGS
-TEST_LDFLAGS := $(shell $(CC) -fuse-ld=mold -Wl,--version >/dev/null 2>&1 && echo -fuse-ld=mold)
+TEST_LDFLAGS := $(shell $(CC) -fuse-ld=mold -Wl,--version >/dev/null 2>&1 && \
+	echo -fuse-ld=mold -Wl,--no-fork)
 endif
 $(B)/tests/% $(B)/sim: private LINK += $(TEST_LDFLAGS)
 
