@@ -100,7 +100,7 @@ static const struct attack attacks[] = {
      .n_connections = 8},
     {{"observers of nested names", 600, 4000, 10, 0, 0, 0, true},
      "KV/DeleteRange", DELETE_ALL, 1, .n_requests = 1, .n_connections = 1,
-     .first = &nested_observers, .round_work_max = SMALL_ROUND},
+     .first = &nested_observers},
     {{"watches of nested ranges", 600, 4000, 10, 0, 0, 0, true},
      "KV/DeleteRange", DELETE_ALL, 1, .n_requests = 1, .n_connections = 1,
      .first = &nested_watches},

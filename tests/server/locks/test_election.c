@@ -6,6 +6,7 @@
 
 #include "etcd/v3election.pb-c.h"
 #include "proto/rpc/internal.h"
+#include "server/locks/waiters.h"
 #include "tests/server/fixture/lockers.h"
 #include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
@@ -294,6 +295,22 @@ TEST(ELE7_observe_begins_with_the_present_leader)
     one_node_put("jobs", "", 0);
     one_node_settle();
     ck_assert_int_eq(seen.n_messages, 1);
+}
+
+TEST(J5_observers_get_their_turns_in_several_rounds)
+{
+    static struct call observers[300];
+    struct call *last = &observers[ARRAY_LENGTH(observers) - 1];
+
+    one_node_put("job/1", "host1", 0);
+    for (size_t i = 0; i < ARRAY_LENGTH(observers); i++) {
+        start_observe(&observers[i], "job");
+        one_node_until(observers[i].n_messages == 1);
+    }
+    node_tasks(one_node.node)->allowance = 100;
+    one_node_put("job/1", "host2", 0);
+    ck_assert(waiters_round(one_node.api->waiters)); /* some were left over */
+    one_node_until(last->n_messages == 2);
 }
 
 /* Proxies end connections on which nothing was sent for a minute. */
