@@ -37,7 +37,7 @@ struct summary {
     } names[KINDS]; /* the name of a lease is its id in hex */
 };
 
-struct raft_store {
+struct store {
     const char *label; /* "first" or "second" */
     struct pawl *pawl;
     struct summary before;
@@ -46,7 +46,7 @@ struct raft_store {
 struct comparison {
     struct ctl *ctl;
     struct arena arena; /* for the names in summaries */
-    struct raft_store stores[2];
+    struct store stores[2];
     enum pawl_status status; /* the status of the first request that failed */
     int64_t n_differences;
     int64_t n_of_kind; /* the differences in the kind that is being compared */
@@ -57,7 +57,7 @@ struct comparison {
 
 /* Notes the status of a request to a store, and prints the first error. Returns
  * false if the request has failed. */
-static bool succeeded(struct comparison *c, const struct raft_store *s,
+static bool succeeded(struct comparison *c, const struct store *s,
                       enum pawl_status st)
 {
     if (st != PAWL_OK && c->status == PAWL_OK) {
@@ -156,7 +156,7 @@ static enum pawl_status list_names(struct arena *arena, struct pawl *p,
 
 /* The keys are counted first, with a linearizable read, because etcd does not
  * list leases linearizably. */
-static bool read_summary(struct comparison *c, const struct raft_store *s,
+static bool read_summary(struct comparison *c, const struct store *s,
                          struct summary *to)
 {
     const struct pawl_get_options all = {.prefix = true, .count_only = true};
@@ -210,7 +210,7 @@ static const char *what_changed(const struct summary *a,
     return NULL;
 }
 
-static bool has_changed(struct comparison *c, const struct raft_store *s)
+static bool has_changed(struct comparison *c, const struct store *s)
 {
     struct summary after = {0};
     const char *what =
@@ -343,7 +343,7 @@ static int64_t next_limit(const struct pawl_get_result *page, int64_t limit)
  * were read, and points into the page. Returns NULL on failure.
  */
 static struct pawl_get_result *read_page(struct comparison *c,
-                                         const struct raft_store *s,
+                                         const struct store *s,
                                          struct pawl_bytes from,
                                          struct pawl_bytes *end, int64_t *limit)
 {
@@ -525,7 +525,7 @@ static void compare_item(struct comparison *c, enum kind k, char *name)
     size_t sizes[2];
 
     for (size_t i = 0; i < 2; i++) {
-        const struct raft_store *s = &c->stores[i];
+        const struct store *s = &c->stores[i];
         FILE *f = ctl_memstream(&texts[i], &sizes[i]);
 
         /* A failure is stored in c->status, which is checked below. */
@@ -586,7 +586,7 @@ static int print_result(const struct comparison *c)
 
 static int compare_stores(struct comparison *c)
 {
-    struct raft_store *a = &c->stores[0], *b = &c->stores[1];
+    struct store *a = &c->stores[0], *b = &c->stores[1];
 
     if (!read_summary(c, a, &a->before) || !read_summary(c, b, &b->before)) {
         return ctl_exit_of(c->status);

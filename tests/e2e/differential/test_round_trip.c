@@ -25,14 +25,14 @@
                 &etcdserverpb__##response##_response__descriptor)
 
 /* The first etcd, and what the test knows of its store. */
-struct raft_store {
+struct store {
     struct etcd etcd;
     struct choice choice;
 };
 
 /* ---- kinds of stores ----------------------------------------------------- */
 
-static void expect_ok(struct raft_store *s, struct answer a)
+static void expect_ok(struct store *s, struct answer a)
 {
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     /* Each response begins with its header. */
@@ -40,7 +40,7 @@ static void expect_ok(struct raft_store *s, struct answer a)
     answer_release(&a);
 }
 
-static ProtobufCBinaryData random_bytes(struct raft_store *s, size_t size)
+static ProtobufCBinaryData random_bytes(struct store *s, size_t size)
 {
     uint8_t *data = arena_alloc(&s->choice.arena, size + 1);
 
@@ -50,7 +50,7 @@ static ProtobufCBinaryData random_bytes(struct raft_store *s, size_t size)
     return (ProtobufCBinaryData){size, data};
 }
 
-static void put(struct raft_store *s, size_t key_size, size_t value_size)
+static void put(struct store *s, size_t key_size, size_t value_size)
 {
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
 
@@ -78,13 +78,13 @@ static struct answer compact(struct client *c, int64_t revision, bool physical)
     return CALL(c, "KV/Compact", &rq, compaction);
 }
 
-static void leave_empty(struct raft_store *s)
+static void leave_empty(struct store *s)
 {
     (void)s;
 }
 
 /* The lease may exist already. */
-static void put_with_lease(struct raft_store *s, const char *key, int64_t lease)
+static void put_with_lease(struct store *s, const char *key, int64_t lease)
 {
     struct answer a = client_lease_grant(s->etcd.client, lease, 3600);
 
@@ -92,7 +92,7 @@ static void put_with_lease(struct raft_store *s, const char *key, int64_t lease)
     expect_ok(s, client_put(s->etcd.client, key, "leased", lease, NULL));
 }
 
-static void send_random_request(struct raft_store *s)
+static void send_random_request(struct store *s)
 {
     struct chosen c = choose_call(&s->choice);
 
@@ -107,7 +107,7 @@ static void send_random_request(struct raft_store *s)
     expect_ok(s, client_get(s->etcd.client, "a", 0, false));
 }
 
-static void send_random_requests(struct raft_store *s)
+static void send_random_requests(struct store *s)
 {
     for (int round = 0; round < 10; round++) {
         for (int i = 0; i < 30; i++) {
@@ -118,7 +118,7 @@ static void send_random_requests(struct raft_store *s)
     }
 }
 
-static void leave_only_deletes(struct raft_store *s)
+static void leave_only_deletes(struct store *s)
 {
     for (int i = 0; i < 100; i++) {
         put(s, 8, 8);
@@ -128,21 +128,21 @@ static void leave_only_deletes(struct raft_store *s)
 }
 
 /* The snapshot may show a compaction that is under way. */
-static void compact_just_now(struct raft_store *s)
+static void compact_just_now(struct store *s)
 {
     send_random_requests(s);
     put(s, 1, 1);
     expect_ok(s, compact(s->etcd.client, s->choice.now, false));
 }
 
-static void put_large_values(struct raft_store *s)
+static void put_large_values(struct store *s)
 {
     for (size_t size = 256; size <= 1 << 20; size *= 2) {
         put(s, 1, size + choose_below(&s->choice, size / 3));
     }
 }
 
-static void put_keys_of_every_length(struct raft_store *s)
+static void put_keys_of_every_length(struct store *s)
 {
     for (size_t size = 1; size < 200000; size += 1 + size / 64) {
         put(s, size, choose_below(&s->choice, 3));
@@ -151,7 +151,7 @@ static void put_keys_of_every_length(struct raft_store *s)
 
 static const struct {
     const char *name;
-    void (*fill)(struct raft_store *s);
+    void (*fill)(struct store *s);
 } kinds[] = {
     {"empty", leave_empty},
     {"random requests", send_random_requests},
@@ -163,7 +163,7 @@ static const struct {
 
 /* ---- comparing ----------------------------------------------------------- */
 
-static void compare(const struct raft_store *s, struct client *copy,
+static void compare(const struct store *s, struct client *copy,
                     const char *path, const ProtobufCMessage *rq,
                     const ProtobufCMessageDescriptor *response)
 {
@@ -179,7 +179,7 @@ static void compare(const struct raft_store *s, struct client *copy,
 }
 
 /* Each of the newest revisions; older ones at random. */
-static void compare_keys(struct raft_store *s, struct client *copy)
+static void compare_keys(struct store *s, struct client *copy)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     int64_t now = s->choice.now;
@@ -194,7 +194,7 @@ static void compare_keys(struct raft_store *s, struct client *copy)
     }
 }
 
-static void compare_store(struct raft_store *s, struct client *copy)
+static void compare_store(struct store *s, struct client *copy)
 {
     Etcdserverpb__LeaseLeasesRequest list =
         ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
@@ -232,8 +232,7 @@ static void save(const char *address, const char *file)
     free(pawlctl);
 }
 
-static void move_to_pawl(struct raft_store *s, struct cluster *c,
-                         const char *file)
+static void move_to_pawl(struct store *s, struct cluster *c, const char *file)
 {
     char *peer = mem_printf("http://%s", cluster_peer_address(c, 0));
     struct client *client;
@@ -249,7 +248,7 @@ static void move_to_pawl(struct raft_store *s, struct cluster *c,
     free(peer);
 }
 
-static void move_back(struct raft_store *s, struct cluster *c, const char *file)
+static void move_back(struct store *s, struct cluster *c, const char *file)
 {
     const char *tool =
         getenv("ETCDUTL") != NULL ? getenv("ETCDUTL") : "etcdctl";
@@ -285,7 +284,7 @@ TEST(store_is_the_same_after_etcd_pawl_etcd, .runs = n_stores())
     struct cluster *c = cluster_new(&(struct cluster_config){.n = 1});
     char *dir = mem_printf("%s/first", cluster_dir(c));
     char *file = mem_printf("%s/snapshot", cluster_dir(c));
-    struct raft_store s = {.choice = {.random = {seed}, .first = 1, .now = 1}};
+    struct store s = {.choice = {.random = {seed}, .first = 1, .now = 1}};
 
     printf("SEED=0x%" PRIx64 ": %s\n", seed, kinds[kind].name);
     etcd_start(&s.etcd, dir);
