@@ -3,7 +3,7 @@
  * another etcd. All three must have the same revisions, keys and leases.
  *
  *     SEED=0x5eed               begin with this store; the next one is SEED + 2
- *     STORES=60                 how many; otherwise 1
+ *     STORES=60                 how many; otherwise one of each kind
  *     ETCD=/path/to/etcd        another etcd than that in PATH
  *     ETCDUTL=/path/to/etcdutl  of that version; otherwise etcdctl, as in 3.4
  */
@@ -19,6 +19,7 @@
 #include "tests/e2e/lib/steps.h"
 
 #define REVISIONS_COMPARED 40
+#define KEY_BYTES_MAX 32768 /* pawl refuses a backup with a longer key */
 
 #define CALL(client, method, rq, response)                                     \
     client_call(client, "/etcdserverpb." method, &(rq)->base,                  \
@@ -144,9 +145,10 @@ static void put_large_values(struct store *s)
 
 static void put_keys_of_every_length(struct store *s)
 {
-    for (size_t size = 1; size < 200000; size += 1 + size / 64) {
+    for (size_t size = 1; size < KEY_BYTES_MAX; size += 1 + size / 64) {
         put(s, size, choose_below(&s->choice, 3));
     }
+    put(s, KEY_BYTES_MAX, 1);
 }
 
 static const struct {
@@ -274,7 +276,7 @@ static size_t n_stores(void)
 {
     const char *text = getenv("STORES");
 
-    return text != NULL ? strtoul(text, NULL, 10) : 1;
+    return text != NULL ? strtoul(text, NULL, 10) : ARRAY_LENGTH(kinds);
 }
 
 TEST(store_is_the_same_after_etcd_pawl_etcd, .runs = n_stores())
