@@ -57,9 +57,18 @@ void step_assert_answer(struct answer a, const char *value)
 void step_assert_value(struct cluster *c, size_t i, const char *key,
                        int64_t revision, const char *value)
 {
+    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
     struct client *client = client_new(cluster_address(c, i));
+    struct answer a = client_get(client, key, revision, false);
 
-    step_assert_answer(client_get(client, key, revision, false), value);
+    /* A new voter may apply its promotion later than the other members. */
+    while (a.code != GRPC_OK && strstr(a.text, "for learner") != NULL &&
+           clock_ms() < deadline_ms) {
+        answer_release(&a);
+        short_pause();
+        a = client_get(client, key, revision, false);
+    }
+    step_assert_answer(a, value);
     client_free(client);
 }
 
