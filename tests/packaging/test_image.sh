@@ -3,16 +3,24 @@
 # of the compose file run on them in a chroot, each in a network namespace, and find each
 # other by DNS.
 #
-# Needs root, jq and Docker Compose. B says where pawld was built (build/release).
+# Needs root, jq and Docker Compose 2. If Compose is missing, micromamba installs it.
+# B says where pawld was built (build/release).
 set -u
 cd "$(dirname "$0")/../.." || exit
+compose=(docker compose)
+if ! docker compose version >/dev/null 2>&1; then
+    compose=(build/compose/bin/docker-compose)
+    if [ ! -x "${compose[0]}" ] &&
+        ! micromamba create -q -y -p "$PWD/build/compose" -c conda-forge docker-compose; then
+        echo "install Docker Compose 2, or micromamba" >&2
+        exit 1
+    fi
+fi
 [ $# -gt 0 ] || exec unshare --net --mount tests/packaging/test_image.sh isolated
 # shellcheck source=scripts/cluster.bash
 . scripts/cluster.bash
 test_begin
 
-compose=(docker compose)
-! command -v docker-compose >/dev/null || compose=(docker-compose)
 config=$("${compose[@]}" -f packaging/container/compose.yaml config --format json) || exit
 mapfile -t services < <(jq -r '.services | keys[]' <<<"$config")
 setting() { jq -r ".services.$1$2" <<<"$config"; } # SERVICE FILTER
