@@ -578,6 +578,7 @@ TEST(incomplete_requests_are_bounded_on_a_connection)
 {
     enum { N = 100 };
     struct raw_stream *s[N];
+    int32_t ids[N];
     struct rpc_limits limits = w.limits;
     int refused = 0;
 
@@ -591,8 +592,16 @@ TEST(incomplete_requests_are_bounded_on_a_connection)
     memset(body.data + 5, 0, 995);
     body.size += 995;
     for (int i = 0; i < N; i++) {
-        s[i] = raw_stream(
-            &raw, raw_post(&raw, "/test.T/Echo", body.data, body.size, false));
+        ids[i] = raw_post(&raw, "/test.T/Echo", NULL, 0, false);
+        s[i] = raw_stream(&raw, ids[i]);
+    }
+    /* A refused call holds its memory until the round ends. So the number of
+     * refusals would vary with the requests that arrive in one round. */
+    for (int i = 0; i < N; i++) {
+        raw_round(&raw);
+        if (!s[i]->closed) {
+            raw_send_data(&raw, ids[i], body.data, body.size, false);
+        }
     }
     raw_until(&raw, ({
         refused = 0;
