@@ -27,6 +27,13 @@ static bool is_wanted(const struct core_cluster *cl, const struct replica *n)
             return true;
         }
     }
+    /* A paused member may use a configuration that the oracle has not seen. */
+    for (unsigned k = 0; k < cl->options.n_places; k++) {
+        if (replica_is_up(&cl->nodes[k]) &&
+            replica_knows(&cl->nodes[k], n->id)) {
+            return true;
+        }
+    }
     return n->is_used;
 }
 

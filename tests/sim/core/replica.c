@@ -556,9 +556,7 @@ void replica_work(struct core_cluster *cl, struct replica *n)
 
 /* ---- events of a member -------------------------------------------------- */
 
-/* A removed member, or one that does not have our configuration yet, may send
- * messages too. */
-static bool is_named(const struct replica *n, raft_id id)
+bool replica_knows(const struct replica *n, raft_id id)
 {
     const struct raft_configuration *c = raft_configuration_now(n->raft);
 
@@ -581,9 +579,11 @@ void replica_receive(struct core_cluster *cl, struct replica *n,
           n->id, m->from, message_name(m->type), m->term, m->log_index,
           m->log_term, m->commit, m->n_entries, m->reject ? " rejects" : "",
           st == RAFT_OK ? "" : " (dropped)");
+    /* A removed member, or one that does not have our configuration yet, may
+     * send messages too. */
     if ((st == RAFT_BAD_MESSAGE || st == RAFT_TOO_FAR_AHEAD ||
          st == RAFT_BAD_CHECKSUM) &&
-        is_named(n, m->from)) {
+        replica_knows(n, m->from)) {
         oracle_fail(&cl->oracle, "%" PRIu64 " takes a message for malformed",
                     n->id);
     }

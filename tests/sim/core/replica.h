@@ -112,6 +112,8 @@ void replica_init(struct replica *n, raft_id id, struct core_cluster *cl);
 void replica_release(struct replica *n);
 
 bool replica_is_up(const struct replica *n);
+/* Is id in the configuration that n uses? n must be up. */
+bool replica_knows(const struct replica *n, raft_id id);
 /* Start the process. If the disk fails, the start is retried later. */
 void replica_start(struct core_cluster *cl, struct replica *n);
 /*
