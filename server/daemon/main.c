@@ -648,9 +648,12 @@ static void run(struct pawld *p)
     looptimer_repeat(certificates, CERTIFICATES_MS);
     looptimer_repeat(tick, p->daemon->config.node.tick_ms);
     looptimer_repeat(scrub, DAEMON_SCRUB_MS);
-    while (!p->stopping && !has_shut_down(p)) {
+    while (!p->stopping) {
         bool more = daemon_round(p->daemon);
 
+        if (has_shut_down(p)) { /* after the round, which logs the new leader */
+            break;
+        }
         event_base_loop(p->base, EVLOOP_ONCE | (more ? EVLOOP_NONBLOCK : 0));
     }
     looptimer_free(tick);
