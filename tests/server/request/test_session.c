@@ -112,6 +112,13 @@ static const struct {
     {KV "Put", "{\"key\":<a/new>,\"ignore_value\":true}", ST_KEY_NOT_FOUND},
 };
 
+/* A call that has failed has no response. */
+static bool have_same_response(const struct call *a, const struct call *b)
+{
+    return slice_equal((struct slice){a->response, a->response_size},
+                       (struct slice){b->response, b->response_size});
+}
+
 TEST(J1_repeated_write_changes_nothing_and_gets_the_first_response,
      .runs = ARRAY_LENGTH(writes))
 {
@@ -132,8 +139,7 @@ TEST(J1_repeated_write_changes_nothing_and_gets_the_first_response,
                                         ? RPC_OUTCOME_FAILED
                                         : RPC_OUTCOME_NONE);
     ck_assert(first.response_size > 0 || writes[_i].status != ST_OK);
-    ck_assert_uint_eq(again.response_size, first.response_size);
-    ck_assert_mem_eq(again.response, first.response, first.response_size);
+    ck_assert(have_same_response(&first, &again));
     ck_assert_str_eq(again.session, first.session);
 }
 
@@ -182,8 +188,7 @@ TEST(J1_every_method_with_a_sequence_is_replayed,
     again = send_with("64", method, request);
     ck_assert_status(again, ST_OK);
     ck_assert_int_eq(revision(), before);
-    ck_assert_uint_eq(again.response_size, first.response_size);
-    ck_assert_mem_eq(again.response, first.response, first.response_size);
+    ck_assert(have_same_response(&first, &again));
 }
 
 static void check_listed(void *context, const struct rpc_method *m,
@@ -241,7 +246,7 @@ TEST(J1_repeated_acquire_waits_for_the_key_of_the_first_attempt)
     wait_until(first.closed && again.closed, one_node_pass_ms(50));
     ck_assert_status(first, ST_OK);
     ck_assert_status(again, ST_OK);
-    ck_assert_mem_eq(again.response, first.response, first.response_size);
+    ck_assert(have_same_response(&first, &again));
 }
 
 TEST(J1_lock_of_a_lost_call_stays_for_its_repetition)
@@ -445,7 +450,7 @@ TEST(J1_late_acquire_does_not_take_a_released_lock)
         ST_OK);
     first = send_with("128", LOCK "Release", RELEASE);
     again = send_with("128", LOCK "Release", RELEASE);
-    ck_assert_mem_eq(again.response, first.response, first.response_size);
+    ck_assert(have_same_response(&first, &again));
     ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OLD_SEQUENCE);
     ck_assert(!has_key("a/lock/b"));
 }
@@ -655,7 +660,7 @@ TEST(J2_state_db_has_the_last_write_of_each_slot_until_the_lease_ends)
     first = send_with("65", KV "DeleteRange", delete);
     reload_state();
     again = send_with("65", KV "DeleteRange", delete);
-    ck_assert_mem_eq(again.response, first.response, first.response_size);
+    ck_assert(have_same_response(&first, &again));
     ck_assert_status(send_with("63", KV "Put", PUT_1), ST_OK);
     ck_assert_int_eq(revision(), 12);
 
