@@ -134,6 +134,7 @@ void store_copy_data(struct raft_entry *e)
     if (e->size > 0) {
         uint8_t *data = raft_mem_alloc(e->size, 1);
 
+        /* NOLINTNEXTLINE(clang-analyzer-core.*): only empty data is NULL */
         memcpy(data, e->data, e->size);
         e->data = data;
     }
