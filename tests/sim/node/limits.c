@@ -231,8 +231,16 @@ static bool is_a_voter_full(const struct cluster *c)
     return false;
 }
 
-/* All members have applied and saved the log. A learner into which no data
- * fits has stopped. */
+/* An empty store fits even into the tiny quota. */
+static bool is_too_small(const struct process *p)
+{
+    return p->limits.memory_quota_bytes == TINY_BYTES &&
+           kv_quota_usage(applier_kv(p->applier),
+                          applier_memory_bytes(p->applier)) > 0;
+}
+
+/* All members have applied and saved the log. A learner that is too small has
+ * stopped. */
 static bool is_settled(const struct cluster *c)
 {
     if (!cluster_has_no_open_op(c) || !convergence_is_reached(c, NULL, 0)) {
@@ -242,8 +250,7 @@ static bool is_settled(const struct cluster *c)
         const struct process *p = &c->processes[i];
 
         if (process_is_up(p) && member_of(p) != NULL &&
-            (p->saved != p->applied ||
-             p->limits.memory_quota_bytes == TINY_BYTES)) {
+            (p->saved != p->applied || is_too_small(p))) {
             return false;
         }
     }
