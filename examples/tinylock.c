@@ -570,8 +570,10 @@ int main(int argc, char **argv)
         errx(2, "usage: tinylock 1|2|3 DIRECTORY IP:PORT IP:PORT IP:PORT");
     }
     for (raft_id id = 1; id <= N_MEMBERS; id++) {
+        int size = sizeof m.addresses[id];
+
         if (evutil_parse_sockaddr_port(argv[2 + id], (void *)&m.addresses[id],
-                                       &(int){sizeof m.addresses[id]})) {
+                                       &size)) {
             errx(2, "%s is not an IPv4 address with a port", argv[2 + id]);
         }
     }
