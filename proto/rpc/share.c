@@ -64,14 +64,17 @@ const char *rpc_call_over_share(struct rpc_call *c)
 
 /*
  * An error text needs memory until it is sent. So if a connection is over its
- * share and has many open calls, a new call gets only REFUSED_STREAM.
+ * share and has many open calls, a new call gets only REFUSED_STREAM. The few
+ * calls of very many connections add up, so the same holds for any number of
+ * calls once the memory of the whole server is used up.
  */
 bool server_refuses_at_once(const struct server_connection *connection)
 {
     char text[SHARE_TEXT_BYTES];
 
-    if (connection->n_calls < FEW_CALLS ||
-        budget_allows(connection->client.memory, 1)) {
+    if (budget_allows(connection->client.memory, 1) ||
+        (connection->n_calls < FEW_CALLS &&
+         budget_room(connection->server->clients.memory) > 0)) {
         return false;
     }
     report_over_share(connection, text);

@@ -814,6 +814,31 @@ TEST(idle_stream_keeps_its_output_buffer_for_a_short_time, .runs = 2)
     ck_assert_uint_lt(memory.used, sizeof(value));
 }
 
+/* The connection is over its share in both rows. */
+TEST(error_text_is_sent_only_while_the_server_has_memory, .runs = 2)
+{
+    struct rpc_limits limits = w.limits;
+    bool is_used_up = _i == 1;
+    struct raw_stream *s;
+
+    teardown();
+    memory = (struct budget){.max = 16 * BUDGET_OWN_BYTES};
+    limits.memory = &memory;
+    start(limits);
+    raw_message(&body, "k", 1, 0);
+    (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
+    raw_until(&raw, w.held != NULL);
+    (void)rpc_call_hold(w.held, is_used_up ? memory.max : memory.max / 2);
+    s = raw_stream(&raw,
+                   raw_post(&raw, "/test.T/Echo", body.data, body.size, true));
+    raw_until(&raw, s->closed);
+    if (is_used_up) {
+        ck_assert(s->reset && s->reset_code == NGHTTP2_REFUSED_STREAM);
+    } else {
+        ck_assert_int_eq(s->grpc_status, GRPC_RESOURCE_EXHAUSTED);
+    }
+}
+
 /* ---- strangers ----------------------------------------------------------- */
 
 static uint64_t n_over_share(void)
