@@ -276,12 +276,12 @@ check-crowd: $(PROGRAMS) $(B)/tests/e2e/faults/test_crowd
 check-crowd: ## 1,000 clients with locks and counters under faults: half an hour; TIME=5m; their logins last TOKEN_TTL=3s
 	@TIME=$(or $(TIME),30m) TOKEN_TTL=$(or $(TOKEN_TTL),3s) $(B)/tests/e2e/faults/test_crowd
 
-check-large: $(PROGRAMS) $(addprefix $(B)/tests/,e2e/test_large_work e2e/test_leases \
+check-large: $(PROGRAMS) $(addprefix $(B)/tests/,e2e/limits/test_large_work e2e/limits/test_leases \
 		server/kv/test_compact)
 check-large: ## very many keys, revisions and leases; prints the delays of others: five minutes
 	@set -e; for n in 1 3; do export MEMBERS=$$n; echo "== MEMBERS=$$n"; \
-		KEYS=300000 VALUE_BYTES=256 REVISIONS=500000 $(B)/tests/e2e/test_large_work; \
-		KEYS=150000 LEASES=100000 CK_INCLUDE_TAGS=many $(B)/tests/e2e/test_leases; \
+		KEYS=300000 VALUE_BYTES=256 REVISIONS=500000 $(B)/tests/e2e/limits/test_large_work; \
+		KEYS=150000 LEASES=100000 CK_INCLUDE_TAGS=many $(B)/tests/e2e/limits/test_leases; \
 	done
 	@UPDATES=1000000 $(B)/tests/server/kv/test_compact
 

@@ -1,0 +1,590 @@
+#!/usr/bin/env bash
+# test_etcdctl.sh - etcdctl as it comes from its package, against every member
+# of three.
+#
+# B says where pawld was built (build/release), ETCDCTL which etcdctl to run:
+# that of Debian (3.4), or the one of tests/clients/etcdctl (3.7). Each check
+# compares all that etcdctl printed, or the last line of its error, and its exit
+# status. With SECURE=1 etcdctl is root, over mutual TLS.
+set -u
+cd "$(dirname "$0")/../../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+test_begin
+
+etcdctl=${ETCDCTL:-etcdctl}
+unset ETCDCTL_API ETCDCTL_ENDPOINTS ETCDCTL_USER
+
+if ! command -v "$etcdctl" >/dev/null; then
+    echo "$etcdctl is not installed: it is in Debian's package etcd-client"
+    exit 1
+fi
+
+# The servers end with this script, even if it is killed.
+cat >"$dir/pawld" <<END
+#!/bin/sh
+exec setpriv --pdeathsig KILL "$build/pawld" "\$@"
+END
+chmod +x "$dir/pawld"
+
+# ---- checking ----------------------------------------------------------------
+
+endpoint= # of the server for ctl
+
+ctl() {
+    timeout 20 "$etcdctl" --endpoints "$endpoint" "$@"
+}
+
+ctl_all() {
+    timeout 60 "$etcdctl" --endpoints "$all" "$@" </dev/null
+}
+
+verdict() { # NAME WANTED GOT
+    local name=${1//$'\n'/; }
+    if [ "$2" = "$3" ]; then
+        passed=$((passed + 1))
+        echo "ok $name"
+    else
+        failed=$((failed + 1))
+        printf 'not ok %s: wanted %q, got %q at %s\n' \
+            "$name" "$2" "$3" "$endpoint"
+    fi
+}
+
+# says WANTED ARGUMENT...: the command succeeds with this output.
+says() {
+    local wanted=$1 got
+    shift
+    got=$(ctl "$@" 2>"$dir/stderr" </dev/null) ||
+        got+=" (status $?: $(tail -n 1 "$dir/stderr"))"
+    verdict "etcdctl $*" "$wanted" "$got"
+}
+
+# refuses WANTED ARGUMENT...: the command fails, with this last line of errors.
+refuses() {
+    local wanted=$1 got
+    shift
+    if ctl "$@" >"$dir/stdout" 2>"$dir/stderr" </dev/null; then
+        got="success: $(cat "$dir/stdout")"
+    else
+        got=$(tail -n 1 "$dir/stderr")
+    fi
+    verdict "etcdctl $*" "$wanted" "$got"
+}
+
+lines() {
+    printf '%s\n' "$@"
+}
+
+# json FIELD ARGUMENT...: the first such number in etcdctl's JSON.
+json() {
+    local field=$1
+    shift
+    ctl "$@" -w json </dev/null | grep -oE "\"$field\":-?[0-9]+" |
+        head -n 1 | cut -d: -f2
+}
+
+healthy() {
+    ctl_all endpoint health >/dev/null 2>&1
+}
+
+# ---- keys ----------------------------------------------------------------------
+
+check_keys() { # PREFIX
+    local p=$1 revision
+    says OK put "$p/a" one
+    revision=$(json revision get "$p/a")
+    says "$(lines "$p/a" one)" get "$p/a"
+    says one get "$p/a" --print-value-only
+    says "$(lines OK "$p/a" one)" put "$p/a" two --prev-kv
+    says "$(lines "$p/a" one)" get "$p/a" --rev "$revision"
+    says "$(lines "$p/a" two)" get "$p/a" --consistency=s
+    says OK put "$p/c" three
+    says OK put "$p/b" four
+    says "$(lines "$p/a" two "$p/b" four "$p/c" three)" get "$p" --prefix
+    says "$(lines "$p/a" two "$p/b" four)" get "$p" --prefix --limit=2
+    says "$(lines "$p/a" "" "$p/b" "" "$p/c")" get "$p" --prefix --keys-only
+    says "$(lines "$p/a" two "$p/b" four)" get "$p/a" "$p/c"
+    says "$(lines "$p/b" four "$p/c" three)" get --from-key "$p/b"
+    says "$(lines "$p/c" three "$p/b" four "$p/a" two)" \
+        get "$p" --prefix --order=DESCEND
+    says "$(lines "$p/b" four "$p/c" three "$p/a" two)" \
+        get "$p" --prefix --sort-by=VALUE
+    says "$(lines "$p/b" four "$p/c" three "$p/a" two)" \
+        get "$p" --prefix --sort-by=CREATE --order=DESCEND
+    says "" get "$p/nothing"
+    says 0 del "$p/nothing"
+    says "$(lines 1 "$p/b" four)" del "$p/b" --prev-kv
+    says "$(lines "$p/a" two "$p/c" three)" get "$p" --prefix
+    says 2 del "$p" --prefix
+    says "" get "$p" --prefix
+    refuses "Error: etcdserver: mvcc: required revision is a future revision" \
+        get "$p/a" --rev 1000000
+    refuses "Error: etcdserver: key is not provided" put "" value
+    refuses "Error: etcdserver: key not found" put --ignore-value "$p/nothing"
+    refuses "Error: etcdserver: requested lease not found" \
+        put "$p/a" value --lease=77
+}
+
+check_fields() { # PREFIX
+    local p=$1 got
+    says OK put "$p/f" 1
+    says OK put "$p/f" 2
+    got=$(ctl get "$p/f" -w fields |
+        grep -vE '"(ClusterID|MemberID|RaftTerm|.*Revision)"')
+    verdict "get -w fields" "$(lines "\"Key\" : \"$p/f\"" '"Version" : 2' \
+        '"Value" : "2"' '"Lease" : 0' '"More" : false' '"Count" : 1')" "$got"
+    got=$(($(json mod_revision get "$p/f") - $(json create_revision get "$p/f")))
+    verdict "revisions of a key put twice" 1 "$got"
+    verdict "count beyond the limit" 1 "$(json count get "$p" --prefix --limit 1)"
+    says 1 del "$p/f"
+}
+
+# Bytes of all kinds go in and come out.
+check_values() { # PREFIX
+    local p=$1 value=$'zwei\nZeilen \x01\xff "\\'
+    says OK put "$p/ключ" "$value"
+    says "$value" get "$p/ключ" --print-value-only
+    says '\x7a\x77\x65\x69\x0a\x5a\x65\x69\x6c\x65\x6e\x20\x01\xff\x20\x22\x5c' \
+        get "$p/ключ" --print-value-only --hex
+    head -c 1048576 /dev/zero | tr '\0' v >"$dir/large"
+    verdict "put of 1 MiB" OK "$(ctl put "$p/large" <"$dir/large")"
+    verdict "get of 1 MiB" "$(md5sum <"$dir/large")" \
+        "$(ctl get "$p/large" --print-value-only | head -c 1048576 | md5sum)"
+    head -c 1600000 /dev/zero | tr '\0' v >"$dir/large"
+    ctl put "$p/large" <"$dir/large" >/dev/null 2>"$dir/stderr"
+    verdict "put beyond --max-request-bytes" \
+        "Error: etcdserver: request is too large" "$(tail -n 1 "$dir/stderr")"
+    says 2 del "$p" --prefix
+}
+
+# ---- transactions --------------------------------------------------------------
+
+# etcdctl and pawlctl print the same. The empty lines at the end are added.
+txn() { # WANTED INPUT
+    local input=$2$'\n\n'
+    verdict "etcdctl txn: $2" "$1" "$(ctl txn <<<"$input" 2>&1)"
+    verdict "pawlctl txn: $2" "$1" \
+        "$("$build/pawlctl" --endpoints "$endpoint" txn <<<"$input" 2>&1)"
+}
+
+check_txn() { # PREFIX
+    local p=$1
+    says OK put "$p/a" one
+    txn "$(lines SUCCESS "" OK "$p/a" one "" "$p/a" one "" 0)" \
+        "$(lines "value(\"$p/a\") = \"one\"" "mod(\"$p/b\") = \"0\"" "" \
+            "put $p/a one --prev-kv" "get $p/a" "del $p/b" "" "put $p/b two")"
+    txn "$(lines FAILURE "" "$p/a" one)" \
+        "$(lines "create(\"$p/a\") = \"0\"" "" "put $p/a two" "" \
+            "get $p --prefix")"
+    verdict "two puts of one key" \
+        "Error: etcdserver: duplicate key given in txn request" \
+        "$(ctl txn <<<$'\n'"put $p/a 1"$'\n'"put $p/a 2"$'\n\n' 2>&1 |
+            tail -n 1)"
+    says 1 del "$p" --prefix
+}
+
+# ---- leases ----------------------------------------------------------------------
+
+check_leases() { # PREFIX
+    local p=$1 id got
+    got=$(ctl lease grant 100)
+    id=$(cut -d' ' -f2 <<<"$got")
+    verdict "lease grant" "lease $id granted with TTL(100s)" "$got"
+    says OK put "$p/l" value --lease="$id"
+    says "$(lines "found 1 leases" "$id")" lease list
+    got=$(ctl lease timetolive "$id" --keys)
+    verdict "lease timetolive" \
+        "lease $id granted with TTL(100s), remaining(s), attached keys([$p/l])" \
+        "$(sed -E 's/remaining\((9[5-9]|100)s\)/remaining(s)/' <<<"$got")"
+    says "lease $id keepalived with TTL(100)" lease keep-alive --once "$id"
+    says "lease $id revoked" lease revoke "$id"
+    says "" get "$p/l"
+    says "found 0 leases" lease list
+    says "lease $id already expired" lease timetolive "$id"
+    refuses "Error: failed to revoke lease (etcdserver: requested lease not found)" \
+        lease revoke "$id"
+    refuses "Error: etcdserver: requested lease not found" lease keep-alive --once "$id"
+}
+
+# While etcdctl holds a lock, pawlctl cannot lead: exit status 75.
+check_locks() { # PREFIX
+    local p=$1
+    cat >"$dir/try" <<END
+#!/bin/sh
+"$build/pawlctl" --endpoints "$endpoint" elect --try --quiet "\$1" -- true
+echo \$?
+END
+    chmod +x "$dir/try"
+    says 75 lock "$p/lock" "$dir/try" "$p/lock"
+    says 0 lock "$p/lock" "$dir/try" "$p/other"
+    waits_for_pawlctl lock "$p/queue1" echo
+    waits_for_pawlctl elect "$p/queue2" value
+}
+
+# waits_for_pawlctl VERB NAME ARGUMENT: etcdctl gets the lock once pawlctl's
+# command has ended, which waits until etcdctl is in the queue.
+waits_for_pawlctl() {
+    local name=$2 waiter
+    cat >"$dir/hold" <<END
+#!/bin/sh
+until [ "\$("$etcdctl" --endpoints "$endpoint" get "$name/" --prefix --keys-only |
+    grep -c .)" -eq 2 ]; do :; done
+echo released >>"$dir/order"
+END
+    chmod +x "$dir/hold"
+    : >"$dir/order"
+    : >"$dir/won"
+    "$build/pawlctl" --endpoints "$endpoint" elect "$name" -- "$dir/hold" &
+    until_true key_exists "$name/"
+    # etcdctl prints something once it holds the lock or leads.
+    timeout -k 5 30 "$etcdctl" --endpoints "$endpoint" "$@" </dev/null \
+        >"$dir/won" &
+    waiter=$!
+    until_true test -s "$dir/won"
+    verdict "etcdctl $1 after pawlctl" released "$(cat "$dir/order")"
+    kill "$waiter" 2>/dev/null
+    wait "$waiter"
+}
+
+key_exists() { # PREFIX
+    [ -n "$(ctl get "$1" --prefix --keys-only </dev/null)" ]
+}
+
+key_is_gone() {
+    [ -z "$(ctl get "$1" </dev/null)" ]
+}
+
+check_expiry() { # PREFIX
+    local id
+    id=$(ctl lease grant 2 | cut -d' ' -f2)
+    says OK put "$1/e" value --lease="$id"
+    says "$(lines "$1/e" value)" get "$1/e"
+    until_true key_is_gone "$1/e"
+    says "lease $id already expired" lease timetolive "$id"
+}
+
+# ---- watches ----------------------------------------------------------------------
+
+# sees WANTED ARGUMENT...: what a watch prints until it is as long as wanted.
+sees() {
+    local wanted=$1 pid
+    shift
+    : >"$dir/seen" # else the last watch's output may count
+    timeout 20 "$etcdctl" --endpoints "$endpoint" watch "$@" >"$dir/seen" \
+        2>"$dir/stderr" </dev/null &
+    pid=$!
+    until_true is_as_long "$wanted"
+    kill "$pid"
+    wait "$pid" 2>/dev/null
+    verdict "etcdctl watch $*" "$wanted" "$(cat "$dir/seen")"
+}
+
+is_as_long() {
+    [ "$(wc -l <"$dir/seen")" -ge "$(wc -l <<<"$1")" ]
+}
+
+# The expected output is that of etcd 3.4.23.
+check_watches() { # PREFIX
+    local first
+    ctl put "$1/a" 1 >/dev/null
+    first=$(ctl get "$1/a" -w json | grep -o '"mod_revision":[0-9]*' | cut -d: -f2)
+    ctl put "$1/b" 2 >/dev/null
+    ctl put "$1/a" 3 >/dev/null
+    ctl del "$1/a" >/dev/null
+    sees "$(lines PUT "$1/a" 1 PUT "$1/b" 2 PUT "$1/a" 3 DELETE "$1/a")" \
+        "$1/" --prefix --rev "$first"
+    sees "$(lines PUT "$1/a" 1 PUT "$1/a" 1 "$1/a" 3 DELETE "$1/a" 3 "$1/a")" \
+        "$1/a" --rev "$first" --prev-kv
+    # shellcheck disable=SC2016 # for the inner shell
+    sees "$(lines PUT "$1/a" 1 PUT "$1/a" 3 DELETE "$1/a" "" \
+        '"PUT" "1"' '"PUT" "3"' '"DELETE" ""')" "$1/a" --rev "$first" \
+        -- sh -c 'echo "$ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_VALUE"'
+}
+
+# ---- members ----------------------------------------------------------------------
+
+check_members() {
+    local got
+    got=$(ctl member list | cut -d, -f2- | sort)
+    verdict "member list" "$(
+        i=0
+        for client in ${all//,/ }; do
+            i=$((i + 1))
+            peer=$(tr , '\n' <"$dir/members" | sed -n "${i}s/^[^=]*=//p")
+            echo " started, m$i, $peer, $scheme://$client, false"
+        done
+    )" "$got"
+    got=$(ctl endpoint health 2>&1)
+    verdict "endpoint health" \
+        "$endpoint is healthy: successfully committed proposal: took" \
+        "${got% = *}"
+    verdict "endpoint health --cluster" 3 \
+        "$(ctl endpoint health --cluster 2>&1 | grep -c 'is healthy')"
+    verdict "endpoint status names its member" \
+        "$(ctl member list | grep -F "$scheme://$endpoint," | cut -d, -f1)" \
+        "$(ctl endpoint status | cut -d, -f2 | tr -d ' ')"
+}
+
+# A compaction removes old revisions at all members, and cannot be undone.
+check_compaction() { # PREFIX
+    local p=$1 revision
+    says OK put "$p/a" one
+    says OK put "$p/a" two
+    revision=$(json revision get "$p/a")
+    says "compacted revision $revision" compaction "$revision" --physical
+    refuses "Error: etcdserver: mvcc: required revision has been compacted" \
+        compaction "$revision"
+    refuses "Error: etcdserver: mvcc: required revision is a future revision" \
+        compaction 1000000
+    refuses "Error: etcdserver: mvcc: required revision has been compacted" \
+        get "$p/a" --rev $((revision - 1))
+    says "$(lines "$p/a" two)" get "$p/a" --rev "$revision"
+    verdict "the same hash at all members" 1 "$(ctl_all endpoint hashkv \
+        --rev "$revision" | cut -d' ' -f2 | sort -u | wc -l)"
+    # etcd 3.7.4 loses this value, and ends at the get.
+    ctl txn <<<$'\n'"del ~ --from-key"$'\n'"put ~ one"$'\n\n' >/dev/null
+    ctl txn <<<$'\n'"del ~ --from-key"$'\n'"put ~ two"$'\n\n' >/dev/null
+    ctl compaction "$(json revision get "~")" --physical >/dev/null
+    says "$(lines "~" two)" get "~"
+    says 1 del "~"
+    verdict defrag "Finished defragmenting etcd member[$endpoint]" \
+        "$(ctl defrag 2>&1 | sed 's/\. took .*//')"
+    says "" alarm list
+    says "" alarm disarm
+}
+
+leader_endpoint() {
+    ctl_all endpoint status -w json 2>/dev/null | jq -r '.[] |
+        select(.Status.leader == .Status.header.member_id) | .Endpoint'
+}
+
+leads() {
+    [ "$(leader_endpoint)" = "$1" ]
+}
+
+id_at() {
+    "$etcdctl" --endpoints "$1" endpoint status | awk -F', ' '{ print $2 }'
+}
+
+# pawlctl checks the file, and would print any fault in it.
+check_snapshot() { # FILE
+    verdict "snapshot save" "Snapshot saved at $1" \
+        "$(ctl snapshot save "$1" 2>/dev/null | head -n 1)"
+    verdict "a snapshot that pawl can read" 0 \
+        "$("$build/pawlctl" snapshot status "$1" >/dev/null; echo $?)"
+}
+
+# From the leader to each of the others, and back.
+check_move_leader() {
+    local first from to targets=()
+    first=$(leader_endpoint)
+    for to in ${all//,/ }; do
+        [ "$to" = "$first" ] || targets+=("$to")
+    done
+    for to in "${targets[@]}" "$first"; do
+        from=$(leader_endpoint)
+        verdict "one leader" 1 "$(wc -w <<<"$from")"
+        endpoint=$from
+        says "Leadership transferred from $(id_at "$from") to $(id_at "$to")" \
+            move-leader "$(id_at "$to")"
+        until_true leads "$to"
+        says OK put moved "to $to"
+        refuses "Error: no leader endpoint given at [$from]" \
+            move-leader "$(id_at "$from")"
+        endpoint=$all
+        refuses "Error: etcdserver: bad leader transferee" move-leader 123
+    done
+}
+
+# A learner that never starts: its entry in the member list, and its removal.
+check_member_changes() {
+    local id
+    id=$(ctl member add n9 --learner --peer-urls=http://127.0.0.1:1 |
+        sed -n 's/^Member *\([0-9a-f]*\) added .*to cluster.*/\1/p')
+    verdict "member add" "unstarted, , http://127.0.0.1:1, , true" \
+        "$(ctl member list | sed -n "s/^$id, //p")"
+    refuses "Error: etcdserver: can only promote a learner member which is \
+in sync with leader" member promote "$id"
+    refuses "Error: etcdserver: Peer URLs already exists" \
+        member add n9 --peer-urls=http://127.0.0.1:1
+    ctl member update "$id" --peer-urls=http://127.0.0.1:2 >/dev/null
+    verdict "member update" "unstarted, , http://127.0.0.1:2, , true" \
+        "$(ctl member list | sed -n "s/^$id, //p")"
+    ctl member remove "$id" >/dev/null
+    verdict "member remove" "" "$(ctl member list | grep "^$id")"
+    refuses "Error: etcdserver: member not found" member remove "$id"
+}
+
+# ---- copies and progress -------------------------------------------------------
+
+# A mirror copies what there is, and then each change.
+check_mirror() { # PREFIX
+    local p=$1 pid secure=()
+    # Without a password, the user is the one that the certificate names.
+    [ -z "${SECURE:-}" ] || secure=(--dest-cacert "$ETCDCTL_CACERT"
+        --dest-cert "$ETCDCTL_CERT" --dest-key "$ETCDCTL_KEY")
+    ctl put "$p/from/a" 1 >/dev/null
+    "$etcdctl" --endpoints "$endpoint" make-mirror --prefix "$p/from/" \
+        --dest-prefix "$p/to/" "${secure[@]}" "$endpoint" \
+        >/dev/null 2>"$dir/stderr" &
+    pid=$!
+    until_true key_exists "$p/to/a"
+    ctl put "$p/from/b" 2 >/dev/null
+    until_true key_exists "$p/to/b"
+    says "$(lines "$p/to/a" 1 "$p/to/b" 2)" get "$p/to/" --prefix
+    ctl del "$p/from/a" >/dev/null
+    until_true key_is_gone "$p/to/a"
+    kill "$pid"
+    wait "$pid" 2>/dev/null
+}
+
+check_progress() { # PREFIX
+    local p=$1 pid
+    mkfifo "$dir/requests"
+    "$etcdctl" --endpoints "$endpoint" watch -i <"$dir/requests" >"$dir/seen" \
+        2>"$dir/stderr" &
+    pid=$!
+    exec 3>"$dir/requests"
+    echo "watch $p --rev $(json revision put "$p" 1)" >&3
+    until_true is_as_long "$(lines PUT "$p" 1)"
+    echo progress >&3
+    until_true grep -q progress "$dir/seen"
+    verdict "watch -i: progress" \
+        "$(lines PUT "$p" 1 "progress notify: $(json revision get "$p")")" \
+        "$(cat "$dir/seen")"
+    kill "$pid"
+    wait "$pid" 2>/dev/null
+    exec 3>&-
+    rm "$dir/requests"
+}
+
+# ---- users ---------------------------------------------------------------------
+
+# app may use the keys below /app/. It is a user by its password, with the
+# certificate of root, or by its own certificate.
+check_permissions() {
+    ETCDCTL_USER=app:app may_use_only_app
+    ETCDCTL_USER='' ETCDCTL_CERT=$PAWL_CERTS/app.crt \
+        ETCDCTL_KEY=$PAWL_CERTS/app.key may_use_only_app
+}
+
+may_use_only_app() {
+    says OK put /app/a 1
+    says "$(lines /app/a 1)" get /app/ --prefix
+    refuses "Error: etcdserver: permission denied" put other 1
+    refuses "Error: etcdserver: permission denied" get "" --prefix
+    refuses "Error: etcdserver: permission denied" user list
+}
+
+# ---- failures ------------------------------------------------------------------
+
+# The leader is killed while etcdctl watches, renews a lease, and holds a lock.
+check_failover() { # PREFIX
+    local p=$1 id i first killed pids wanted=()
+    endpoint=$all
+    first=$(json revision get "$p")
+    id=$(ctl lease grant 5 | cut -d' ' -f2)
+    says OK put "$p-leased" value --lease="$id"
+    "$etcdctl" --endpoints "$all" watch "$p/" --prefix --rev "$first" \
+        >"$dir/seen" 2>"$dir/watch.stderr" </dev/null &
+    pids=$!
+    "$etcdctl" --endpoints "$all" lease keep-alive "$id" >"$dir/renewals" \
+        2>"$dir/lease.stderr" </dev/null &
+    pids+=" $!"
+    rm -f "$dir/release"
+    # shellcheck disable=SC2016 # for the inner shell
+    "$etcdctl" --endpoints "$all" lock "$p-lock" -- sh -c \
+        'until [ -e "$0" ]; do sleep 0.05; done' "$dir/release" \
+        2>"$dir/lock.stderr" </dev/null &
+    pids+=" $!"
+    until_true key_exists "$p-lock/"
+
+    for i in {1..20}; do
+        if [ "$i" -eq 10 ]; then
+            killed=$(leader_endpoint)
+            cluster_kill "$dir" "$(name_at "$killed")"
+            : >"$dir/renewals"
+        fi
+        verdict "put $i of 20; the leader is killed before the 10th" OK \
+            "$(ctl_all put "$p/$i" "$i" 2>&1 | tail -n 1)"
+        wanted+=(PUT "$p/$i" "$i")
+    done
+    until_true is_as_long "$(lines "${wanted[@]}")"
+    verdict "a watch sees each change once while the leader is killed" \
+        "$(lines "${wanted[@]}")" "$(cat "$dir/seen")"
+    until_true renewed 4 # more than the lease's time to live
+    says "$(lines "$p-leased" value)" get "$p-leased"
+    verdict "a lock is held while the leader is killed" 75 \
+        "$("$build/pawlctl" --endpoints "$all" elect --try --quiet "$p-lock" \
+            -- true; echo $?)"
+    touch "$dir/release"
+    until_true key_is_gone_below "$p-lock/"
+    # shellcheck disable=SC2086 # several
+    kill $pids 2>/dev/null
+    # shellcheck disable=SC2086
+    wait $pids 2>/dev/null
+    member_restart "$dir" "$(name_at "$killed")"
+    until_true healthy
+}
+
+name_at() { # ENDPOINT
+    basename "$(grep -lxF "$scheme://$1" "$dir"/*.command)" .command
+}
+
+renewed() { # TIMES
+    [ "$(wc -l <"$dir/renewals")" -ge "$1" ]
+}
+
+key_is_gone_below() { # PREFIX
+    ! key_exists "$1"
+}
+
+# All members have the same keys and values.
+check_agreement() {
+    local client first=
+    for client in ${all//,/ }; do
+        endpoint=$client
+        ctl get "" --prefix -w json --consistency=l | sed 's/.*"kvs"//' \
+            >"$dir/now"
+        [ -n "$first" ] || cp "$dir/now" "$dir/first"
+        first=no
+        verdict "the same keys and revisions" "$(md5sum <"$dir/first")" \
+            "$(md5sum <"$dir/now")"
+    done
+}
+
+# ---- all of it -----------------------------------------------------------------------
+
+[ -z "${SECURE:-}" ] || cluster_use_tls "$dir" "$build/pawlctl" || exit
+cluster_start "$dir" "$dir/pawld" m1 m2 m3
+all=$(cat "$dir/endpoints")
+until_true healthy
+until_true cluster_is_listed "$dir" "$build/pawlctl"
+if [ -n "${SECURE:-}" ]; then
+    cluster_enable_auth "$build/pawlctl" "$all" >"$dir/users.log" || exit
+    endpoint=$all
+    check_permissions
+fi
+n=0
+for endpoint in ${all//,/ }; do
+    n=$((n + 1))
+    check_keys "z$n/keys"
+    check_fields "z$n/fields"
+    check_values "z$n/values"
+    check_txn "z$n/txn"
+    check_leases "z$n/leases"
+    check_watches "z$n/watches"
+    check_compaction "z$n/compaction"
+    check_members
+    check_snapshot "$dir/snapshot-$n"
+    check_member_changes
+    ctl put "kept/$n" "by $endpoint" >/dev/null
+done
+check_expiry z/expiry
+check_locks z/locks
+check_mirror z/mirror
+check_progress z/progress
+check_failover z/failover
+check_move_leader
+check_agreement

@@ -1,0 +1,255 @@
+#!/usr/bin/env bash
+# test_guides.sh - follows the guides in the order of a reader, with the commands that it
+# reads from them, on a cluster with TLS and users. One reader begins with install.md, and
+# another one with an etcd and migrating.md. Both go on with monitoring.md; the second one
+# also renews the certificates and restores a backup.
+#
+# A machine is a network namespace with its own /etc, /var/lib and /var/backups. So the
+# addresses, ports, paths and users are those of the guides. machine/tools stands in for
+# ssh, apt-get and systemd. Needs root.
+#
+# B says where pawld and pawlctl were built (build/release).
+# shellcheck disable=SC2016 # the scripts in quotes run on the machines
+set -u
+if [ "${1:-}" != inside ]; then
+    exec unshare --net --mount --pid --fork --kill-child --mount-proc "$0" inside
+fi
+cd "$(dirname "$0")/../../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+test_begin
+
+members=(1 2 3) prometheus=9 desk=100 # the last parts of the addresses
+export SOURCES=$PWD MACHINES=$dir
+
+# ---- machines -------------------------------------------------------------------
+install -D -t "$dir/bin" "$build"/{pawld,pawlctl} tests/e2e/machine/tools
+chmod 755 "$dir/bin"
+for tool in ssh scp apt-get systemctl; do
+    ln -s tools "$dir/bin/$tool"
+done
+ip link add name switch up type bridge || exit
+
+boot() { # N
+    local machine=$dir/10.0.0.$1 holder
+    mkdir -p "$machine" "$machine.disk"/{etc/systemd/system,lib,backups}
+    cp -a /etc/{alternatives,ld.so.cache} "$machine.disk/etc"
+    echo root:x:0:0::/:/bin/sh >"$machine.disk/etc/passwd"
+    echo root:x:0: >"$machine.disk/etc/group"
+    unshare --net --mount sh -ec '
+        mount --bind "$0.disk/etc" /etc
+        mount --bind "$0.disk/lib" /var/lib
+        mount --bind "$0.disk/backups" /var/backups
+        mount --bind "$MACHINES/bin" /usr/local/bin
+        echo $$ >"$0.holder"
+        exec sleep infinity' "$machine" &
+    holder=$!
+    disown
+    until_true test -s "$machine.holder" &&
+        ip link add name "port$holder" master switch up type veth peer name eth0 netns "$holder" &&
+        on "$1" "ip address add 10.0.0.$1/24 dev eth0; ip link set eth0 up; ip link set lo up"
+}
+
+boot_all() {
+    local n
+    for n in "${members[@]}" $prometheus $desk; do
+        boot "$n" || { failed=1; exit; }
+    done
+    on $desk 'mkdir -p build/deb; touch build/deb/pawl-{server,client}_1.deb'
+}
+
+clean_up() {
+    local process
+    while read -r process; do
+        kill -9 "$process"
+        until_true test ! -e "/proc/$process"
+    done < <(cat "$dir"/*.process "$dir"/*.holder 2>/dev/null)
+}
+
+# on N SCRIPT: runs the script as root on that machine, until a command fails. In a list
+# with &&, a failure does not end the script, so block() checks the status of each block.
+# The time limit of 5 s is too short for a busy machine, and nobody types a password.
+on() {
+    "$dir/bin/ssh" "10.0.0.$1" 'set -e -o pipefail
+        pawlctl() { command pawlctl --command-timeout 2m "$@"; }
+        openssl() { command openssl "$@" -passout pass:secret; }
+        '"$2" </dev/null >"$dir/output" 2>&1
+    local status=$?
+    cat "$dir/output" >>"$dir/commands.log"
+    return $status
+}
+
+# text GUIDE NAME: prints the first block under the heading NAME; "NAME 2" is the second.
+text() {
+    awk -v wanted="$2" '
+        /^```/ { in_block = !in_block; n += in_block; next }
+        !in_block && /^#/ { sub(/^#+ /, ""); heading = $0; n = 0 }
+        in_block && heading (n > 1 ? " " n : "") == wanted { print; found = 1 }
+        END { if (!found) print "false" }' "docs/$1.md"
+}
+
+block() { printf '%s\n[ $? -eq 0 ] || exit\n' "$(text "$@")"; }
+
+# step NAME COMMAND...: a check that all later ones depend on
+step() {
+    check "$reader: $1" "${@:2}"
+    [ "$failed" -eq 0 ] || { cat "$dir/output"; exit; }
+}
+
+fails() { ! "$@"; }
+as_root() { on $desk "cd pawl; . ./env; $1"; }
+value_is() { as_root "[ \$(pawlctl get $1 --print-value-only) = $2 ]"; }
+
+# ---- install.md -----------------------------------------------------------------
+install_members() {
+    local n
+    step "certificates" on $desk "$(block install '2. Create the certificates')"
+    for n in "${members[@]}"; do
+        step "n$n is installed" on "$n" "NAME=n$n ADDRESS=10.0.0.$n
+            $(block install '3. Start the members 2')"
+    done
+}
+
+begin_with_nothing() {
+    local n
+    install_members
+    for n in "${members[@]}"; do
+        step "n$n starts" on "$n" "$(block install '3. Start the members 3')"
+    done
+    step "users" on $desk "$(block install '4. Turn on users')"
+}
+
+# ---- migrating.md ---------------------------------------------------------------
+# etcd has certificates of another tool, whose CA is not meant to sign revocation lists.
+start_etcd() {
+    local n
+    on $desk '
+        new() { command openssl req -config /dev/null -x509 -days 999 -nodes -subj /CN=$1 -newkey ec \
+            -pkeyopt ec_paramgen_curve:P-256 -out $1.crt -keyout $1.key "${@:2}"; }
+        new etcd-ca -addext basicConstraints=critical,CA:TRUE -addext keyUsage=keyCertSign
+        for name in etcd root old; do
+            new $name -CA etcd-ca.crt -CAkey etcd-ca.key -addext extendedKeyUsage=serverAuth,clientAuth \
+                -addext subjectAltName=IP:10.0.0.1,IP:10.0.0.2,IP:10.0.0.3
+        done' || return
+    for n in "${members[@]}"; do
+        on "$n" "cp \$MACHINES/10.0.0.$desk/etcd{-ca.crt,.crt,.key} /etc
+            cat >/etc/systemd/system/etcd.service <<'END'
+User=root
+ExecStart=etcd --name n$n --data-dir /var/lib/etcd --listen-peer-urls http://10.0.0.$n:2380 \
+    --initial-advertise-peer-urls http://10.0.0.$n:2380 \
+    --initial-cluster n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380 \
+    --listen-client-urls https://10.0.0.$n:2379,https://127.0.0.1:2379 \
+    --advertise-client-urls https://10.0.0.$n:2379 --client-cert-auth \
+    --cert-file /etc/etcd.crt --key-file /etc/etcd.key --trusted-ca-file /etc/etcd-ca.crt
+END
+            systemctl start etcd" || return
+    done
+    until_true as_etcd_user root 'endpoint health' &&
+        for n in 'user add root --no-password' 'user grant-role root root' \
+            'user add old --no-password' 'role add old' 'user grant-role old old' \
+            'role grant-permission old readwrite old/ --prefix' 'auth enable'; do
+            as_etcd_user root "$n" || return
+        done
+}
+
+as_etcd_user() { # USER ARGUMENTS
+    on $desk "pawlctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 \
+        --cacert etcd-ca.crt --cert $1.crt --key $1.key $2"
+}
+
+migrate() { # NAME...: blocks of migrating.md, in one shell
+    local name
+    on $desk "[ ! -e pawl/env ] || . pawl/env
+        $(for name in Prepare "$@"; do block migrating "$name"; done)"
+}
+
+begin_with_etcd() {
+    step "etcd runs" start_etcd
+    step "etcd has a key" as_etcd_user old 'put old/key 1'
+    step "the CA is copied" migrate "With TLS"
+    install_members
+    step "the move" migrate "With TLS 2" "1. Freeze etcd" "2. Save" \
+        "3. Restore on each member" "4. Compare" "5. Switch"
+    step "its last line reports the success" grep -q '^The move has succeeded' <(tail -n 1 "$dir/output")
+    step "alarm disarm explains its output" grep -qx 'The alarms above have ended' "$dir/output"
+    step "pawl serves etcd's client, with its certificates" as_etcd_user old 'lock old/job -- true'
+    step "the key has moved" value_is old/key 1
+    step "a backup user with a password" migrate "After the move 2"
+    step "it saves a backup" on 2 'systemctl start pawl-backup'
+    as_root 'pawlctl user delete backup; for n in 1 2 3; do
+        ssh 10.0.0.$n "sed -i /PAWLCTL_USER/d /etc/pawl/backup.env; rm -rf /var/backups/pawl"; done'
+    step "a backup user with a certificate" migrate "After the move"
+    step "backups are turned on" until_true migrate "After the move 3"
+}
+
+# ---- the guides that follow -----------------------------------------------------
+prometheus_has() { # PATH JQ_CONDITION
+    on $desk "curl -sf 'http://10.0.0.$prometheus:9090/api/v1/$1' | jq -e '.data | $2'" ||
+        { sleep 0.5; false; }
+}
+
+scrapes_all() { prometheus_has targets '[.activeTargets[] | select(.health == "up")] | length == 3'; }
+
+# The headers are those that a browser sends for the page of a member.
+browser() { # PATH [FLAG...]
+    as_root "curl -sSf --cacert ca.crt --cert-type P12 --cert anna.p12:secret \
+        -H 'Origin: https://10.0.0.1:2379' -H 'Sec-Fetch-Site: same-origin' https://10.0.0.1:2379$*"
+}
+
+use_and_monitor() {
+    step "a fenced write" as_root "$(block install '5. Use it')"
+    step "a backup" on 1 "$(block install '6. Check the backup')"
+    step "the timer is started" on 3 'test -e /etc/pawl-backup.timer.started'
+
+    step "a file for the browser" on $desk "$(block monitoring 'A certificate for the browser')"
+    step "it opens the page" browser /
+    step "its user reads keys" browser /v3/kv/range -d "'{\"key\": \"$(printf app/result | base64)\"}'"
+
+    step "a certificate for Prometheus" on $desk "$(block monitoring Prometheus)"
+    step "Prometheus is installed" on $prometheus "$(block monitoring 'Prometheus 2')"
+    text monitoring 'Prometheus 3' | sed 's/interval: 15s/interval: 2s/' \
+        >"$dir/10.0.0.$prometheus.disk/etc/prometheus/prometheus.yml"
+    step "its configuration is valid" on $prometheus "$(block monitoring 'Prometheus 4')"
+    step "it scrapes all members" until_true scrapes_all
+    step "it has the alert rules" prometheus_has rules '.groups[0].rules | length > 0'
+    step "its certificate reads no keys" fails as_root \
+        'pawlctl --cert prometheus.crt --key prometheus.key get app/result'
+    step "the reason is a missing permission" grep -q 'permission denied' "$dir/output"
+}
+
+# After a move, the members have the port 12380.
+renew_and_restore() {
+    local n
+    step "certificates are renewed" as_root "$(block tls 'The first certificates 2')
+        clients=
+        $(block tls 'Renew certificates'; block tls 'Renew certificates 2')"
+    step "Prometheus has its new one" on $prometheus \
+        "cmp /etc/prometheus/pawl/prometheus.crt \$MACHINES/10.0.0.$desk/pawl/prometheus.crt"
+    step "a backup after the renewal" on 2 'systemctl start pawl-backup'
+
+    step "a mistake" as_root 'pawlctl put app/result 43'
+    for n in "${members[@]}"; do
+        cp "$(printf '%s\n' "$dir"/10.0.0.1.disk/backups/pawl/* | tail -n 1)" "$dir/10.0.0.$n/backup.db"
+        step "n$n stops" on "$n" "$(block install 'Restore a backup')"
+    done
+    for n in "${members[@]}"; do
+        step "n$n is restored" on "$n" "$(block install 'Restore a backup 2' | sed s/:2380/:12380/g)
+            $(block install 'Restore a backup 3')"
+    done
+    step "the mistake is undone" value_is app/result 42
+    step "a backup after the restore" on 1 'systemctl start pawl-backup'
+    step "doctor finds no problem" until_true on 1 "$(block install 'If something fails')"
+}
+
+reader=install.md
+boot_all
+begin_with_nothing
+use_and_monitor
+clean_up
+rm -r "$dir"/10.0.0.*
+
+reader=migrating.md
+boot_all
+begin_with_etcd
+use_and_monitor
+renew_and_restore

@@ -1,0 +1,55 @@
+#!/usr/bin/env bash
+# test_paused_lock_clients.sh - a lock's holder and its first waiter are stopped
+# together, again and again: the next waiter gets the lock at once, not when a
+# lease ends.
+#
+# B says where pawld was built (build/release).
+set -u
+cd "$(dirname "$0")/../../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+test_begin
+
+rounds=${ROUNDS:-60}
+ttl=600 # seconds: longer than this test may take
+
+ctl() {
+    "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" "$@"
+}
+
+# queue_is NAME N: N clients hold the lock or wait for it.
+queue_is() {
+    [ "$(ctl get "$1/" --prefix --keys-only | grep -c .)" -eq "$2" ]
+}
+
+# one_round NAME
+one_round() {
+    local name=$1 pids=() i
+    for i in 1 2 3; do
+        # The function ctl is not used, because pawlctl itself must be stopped.
+        "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" \
+            lock "$name" --ttl="${ttl}s" >"$dir/$i.out" 2>>"$dir/lockers.log" &
+        pids+=($!)
+        until_true queue_is "$name" "$i" || return 1
+    done
+    until_true test -s "$dir/1.out" || return 1
+    kill "${pids[0]}" "${pids[1]}"
+    until_true test -s "$dir/3.out"
+    local result=$?
+    kill "${pids[2]}"
+    wait "${pids[@]}"
+    return "$result"
+}
+
+cluster_start "$dir" "$build/pawld" n1
+until_true ctl get x >"$dir/start.log" 2>&1 || exit 1
+for ((round = 1; round <= rounds; round++)); do
+    if one_round "lock$round"; then
+        passed=$((passed + 1))
+    else
+        failed=$((failed + 1))
+        echo "FAILED: lock$round is held by a process that was stopped"
+        ctl lock-check "lock$round"
+        break
+    fi
+done

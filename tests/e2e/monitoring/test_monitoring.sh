@@ -1,0 +1,226 @@
+#!/usr/bin/env bash
+# test_monitoring.sh - a cluster with a fault does not look healthy, and a healthy
+# one does not look faulty: log lines, metrics with etcd's names, and the links
+# between members.
+#
+# B says where pawld was built (build/release).
+set -u
+cd "$(dirname "$0")/../../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+test_begin
+
+holder=
+clean_up() { [ -z "$holder" ] || kill "$holder" 2>/dev/null; }
+
+ctl() { "$build/pawlctl" --endpoints "$endpoint" --command-timeout 120s "$@"; }
+quietly() { "$@" &>/dev/null; }
+logged() { grep -qE "$2" "$dir/$1.log"; } # NAME PATTERN
+post() { curl -sf -m 120 -o /dev/null "http://$endpoint/v3/$1" -d "${@:2}"; }
+
+# metrics CONDITION: awk's condition is true. sum(PATTERN) adds all matching series.
+metrics() {
+    curl -s -m 120 "http://$endpoint/metrics" | awk '
+        function sum(pattern, name, n) {
+            for (name in value) if (name ~ pattern) n += value[name]
+            return n + 0
+        }
+        !/^#/ { value[$1] = $2 }
+        END { exit !(NR > 0 && ('"$1"')) }'
+}
+
+restart() { # NAME [FLAG...]: with these flags in addition
+    member_stop "$dir" "$1"
+    [ $# -eq 1 ] || printf '%s\n' "${@:2}" >>"$dir/$1.command"
+    member_restart "$dir" "$1"
+}
+
+set_sync_ms() { # NAME MS: the struct of lib/slowdisk.h
+    perl -e 'open(F, "+<", shift) or die; print F pack("L2", @ARGV)' "$dir/$1.disk" "$2" "$2"
+}
+
+# A pawld with a disk and a name server of its own. Its arguments begin with --name NAME.
+cat >"$dir/member" <<END
+#!/bin/bash
+truncate -s 64 "$dir/\$2.disk"
+[ -e "$dir/\$2.dns" ] || printf 127.0.0.1 >"$dir/\$2.dns"
+export PAWL_TEST_SLOWDISK=$dir/\$2.disk PAWL_TEST_RESOLVER=$dir/\$2.dns
+export ASAN_OPTIONS=verify_asan_link_order=0
+LD_PRELOAD="$build/tests/e2e/preload/slowdisk.so $build/tests/e2e/preload/resolver.so" \\
+    exec "$build/pawld" "\$@"
+END
+chmod +x "$dir/member"
+export PAWL_DISK_RESERVE_BYTES=1048576
+
+# ---- waiting for a lock is neither slow nor a failure ----------------------------
+
+member_flags=(--quota-memory-bytes 20000000 --warning-apply-duration 1ms)
+cluster_start "$dir" "$dir/member" one
+endpoint=$(cat "$dir/endpoints")
+until_true quietly ctl endpoint health || exit
+for lease in 1 2 3 4; do
+    post lease/grant '{"TTL":6000,"ID":'$lease'}'
+done
+post lock/lock '{"name":"bA==","lease":1}'
+
+# All of these wait for "l", for two seconds or more.
+post lock/lock '{"name":"bA==","lease":2}' &
+holder=$!
+until_true metrics 'sum("^pawl_locks_waiting") == 1'
+post election/campaign '{"name":"bA==","lease":3}' -H 'Grpc-Timeout: 2S'
+post pawl/lock/acquire '{"name":"bA==","lease":4,"wait_ms":2000}'
+post lease/revoke '{"ID":1}'
+check "the waiter gets the lock" wait "$holder"
+holder=
+for method in Lock Campaign Acquire; do
+    check "$method: the wait is not in the time of the request" metrics \
+        "sum(\"handling_seconds_count.*method=.$method\\\"\") > 0 && \
+        sum(\"handling_seconds_sum.*method=.$method\\\"\") < 1.9"
+done
+check "a wait that is given up counts as canceled" \
+    metrics 'sum("handled_total.*(Campaign|Acquire).*Canceled") == 2'
+check "no request counts as failed" metrics 'sum("handled_total.*(Unknown|FailedPrecondition|'\
+'ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded)") == 0'
+check "no wait is logged as slow" test "$(grep -cE 'slow request.*took (19|[2-9][0-9])[0-9]{2}' "$dir/one.log")" = 0
+
+# ---- the rule for a full store, at the memory quota ------------------------------
+
+fill='100 * sum("^etcd_mvcc_db_total_size_in_bytes") / sum("^etcd_server_quota_backend_bytes")'
+check "an empty store is not full" metrics "$fill < 50"
+quietly curl -s "http://$endpoint/health?serializable=true"
+check "a health check succeeds" \
+    metrics 'sum("^etcd_server_health_success") == 1 && sum("^etcd_server_health_failures") == 0'
+head -c 1000000 /dev/zero >"$dir/value"
+# The value of a lock entry counts for the memory quota, although it is long.
+post lease/grant '{"TTL":6000,"ID":9}'
+put_big() { quietly ctl put "big/$1/9" --lease 9 <"$dir/value"; }
+for i in {1..25}; do
+    put_big "$i" || break
+    [ "$i" -ne 16 ] || check "80 % of the quota are not full" metrics "$fill > 70 && $fill < 90"
+done
+check "the store is full when puts are refused" metrics "$fill > 95"
+quietly curl -s "http://$endpoint/health"
+check "a health check fails" metrics 'sum("^etcd_server_health_failures") == 1'
+
+reads_slowly() { # a range of 20 MB, which takes more than a millisecond
+    quietly ctl get big/ --prefix && logged one 'slow apply: reading a response at revision'
+}
+restart one # an earlier line of this kind would delay the next one
+check "a slow range is logged" until_true reads_slowly
+check "a slow range is counted" metrics 'sum("^etcd_server_slow_apply_total") > 0'
+quietly ctl del big/ --prefix
+quietly ctl compaction "$(ctl get a -w json | jq .header.revision)"
+check "the store is not full after a delete" until_true metrics "$fill < 50"
+
+# ---- a slow disk ----------------------------------------------------------------
+
+restart one
+until_true quietly ctl endpoint health
+: >"$dir/one.log"
+begin=$SECONDS
+set_sync_ms one 1100
+put_slowly() { post kv/put '{"key":"YQ=="}'; }
+# A slow sync of the start, whose line was just removed, suppresses the lines of the
+# next 10 s. So the puts go on until there is one.
+logs_slow_put() { logged one "$1" || { put_slowly && false; }; } # PATTERN
+for i in 1 2 3; do
+    put_slowly
+done
+for file in raft.db state.db; do
+    check "a slow sync of $file is logged" \
+        until_true logs_slow_put "slow disk: writing and syncing $file took [0-9]{4,} ms"
+done
+check "a slow request is logged" until_true logs_slow_put \
+    'slow request: /etcdserverpb.KV/Put from 127.0.0.1:.* took [0-9]{4,} ms and ended with OK'
+for kind in 'slow request' 'syncing raft.db'; do
+    check "'$kind' is logged at most every 10 s" \
+        test "$(grep -c "$kind" "$dir/one.log")" -le $((1 + (SECONDS - begin + 1) / 10))
+done
+set_sync_ms one 0
+
+# ---- --quota-backend-bytes, and a read replica with little memory -----------------
+
+restart one --quota-backend-bytes=13500000
+for i in {1..13}; do
+    put_big "$i"
+done
+check "the store is full at --quota-backend-bytes" until_true metrics "$fill > 95"
+quietly ctl del big/1 --prefix # 5 of them
+quietly ctl compaction "$(ctl get a -w json | jq .header.revision)"
+check "free pages in state.db do not count" until_true metrics "$fill < 80"
+replica_start "$dir" "$build/pawld" "$build/pawlctl" small --learner --quota-memory-bytes=9000000
+endpoint=$(cat "$dir/small.endpoint")
+check "the store of the replica is nearly full" until_true metrics \
+    "sum(\"^etcd_mvcc_db_total_size_in_bytes\") > 0 && $fill > 85"
+cluster_stop "$dir"
+
+# ---- three members; the others find n2 by a host name ----------------------------
+
+mapfile -t ports < <(free_ports 6)
+for secret in right wrong; do
+    head -c 32 /dev/urandom | base64 >"$dir/$secret"
+done
+peers=("" "127.0.0.1:${ports[3]}" "n2.test:${ports[4]}" "127.0.0.1:${ports[5]}")
+echo "n1=http://${peers[1]},n2=http://${peers[2]},n3=http://${peers[3]}" >"$dir/members"
+echo "127.0.0.1:${ports[0]},127.0.0.1:${ports[1]},127.0.0.1:${ports[2]}" >"$dir/endpoints"
+for i in 1 2 3; do
+    member_flags=(--cluster-secret-file "$dir/right" --heartbeat-interval 50
+        --listen-peer-urls "http://127.0.0.1:${ports[i + 2]}")
+    member_start "$dir" "$dir/member" "n$i" "http://127.0.0.1:${ports[i - 1]}" "http://${peers[i]}"
+done
+endpoint=127.0.0.1:${ports[2]}
+until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit
+
+lead() { quietly "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" move-leader "$1"; }
+doctor() { # FILTER: jq's filter is true for the list of problems
+    ctl doctor -w json --command-timeout 1s >"$dir/doctor.log"
+    jq -e ".problems | $1" "$dir/doctor.log" >/dev/null || { sleep 0.2 && false; }
+}
+links_are() { doctor "[.[] | select(.check == \"link\") | .title] | sort == [$1]"; }
+both_ends='"The link from n1 to n2 is broken", "The link from n2 to n1 is broken"'
+
+pauses_leader() {
+    lead n3 && cluster_kill "$dir" n3 STOP && sleep 0.3 && cluster_kill "$dir" n3 CONT &&
+        metrics 'sum("^etcd_server_heartbeat_send_failures_total") >= 2'
+}
+check "the heartbeats of a paused leader are late" until_true pauses_leader
+check "and that is logged" until_true logged n3 'slow leader: it sent no heartbeat for'
+
+printf 127.0.0.2 >"$dir/n1.dns"
+restart n1
+until_true lead n3
+check "doctor names a link between followers, from both ends" until_true links_are "$both_ends"
+check "and the reason" until_true doctor 'any(.advice | test("n1 reports: .*refused"))'
+until_true lead n2
+check "doctor names a link of the leader, from both ends" until_true links_are "$both_ends"
+printf 127.0.0.1 >"$dir/n1.dns"
+check "a link that works again is not reported" until_true doctor 'all(.severity == "note")'
+
+# ---- a wrong or missing cluster secret ------------------------------------------
+
+names_secret() { # TEXT FLAG...: what n1 reports after a restart with these flags
+    restart n1 "${@:2}"
+    member_stop "$dir" n2 && : >"$dir/n2.log" && member_restart "$dir" n2
+    check "$1: in the log of that member" until_true logged n1 "rejected: the cluster secret $1"
+    check "$1: in the log of another member" until_true logged n2 'rejected: the cluster secret differs'
+    check "$1: by doctor" until_true doctor \
+        "any(.check == \"secret\" and (.title | test(\"to n1: .*secret differs\"))) and
+        any(.check == \"quorum\" and (.title | test(\"secret $1\"))) and all(.check != \"link\")"
+}
+names_secret differs --cluster-secret-file "$dir/wrong"
+names_secret 'is missing' --cluster-secret-file ''
+
+endpoint=127.0.0.1:${ports[0]}
+post kv/range '{"key":"YQ=="}' -H 'Grpc-Timeout: 500m'
+check "a read without a leader counts as a slow read index" \
+    metrics 'sum("^etcd_server_slow_read_indexes_total") > 0 && sum("^etcd_server_has_leader") == 0'
+
+fails_read_index() { # the leader loses its quorum while a read waits for it
+    lead n3 || return
+    cluster_kill "$dir" n2 STOP
+    post kv/range '{"key":"YQ=="}' -H 'Grpc-Timeout: 3S'
+    cluster_kill "$dir" n2 CONT
+    metrics 'sum("^etcd_server_read_indexes_failed_total") > 0'
+}
+endpoint=127.0.0.1:${ports[2]}
+check "a read index fails when the leader steps down" until_true fails_read_index

@@ -1,0 +1,83 @@
+#!/usr/bin/env bash
+# test_certificates.sh - the certificates of `pawlctl cert` work with etcd's server and
+# etcdctl, whose TLS is that of Go, and with curl, whose is OpenSSL's.
+#
+# B says where pawlctl was built (build/release), ETCD which etcd to run.
+set -u
+cd "$(dirname "$0")/../../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+test_begin
+
+PATH=$build:$PATH
+etcd=${ETCD:-etcd}
+server= # process id
+
+stop_server() {
+    [ -z "$server" ] || kill "$server" && wait "$server"
+    server=
+} 2>/dev/null
+
+clean_up() {
+    stop_server
+}
+
+mapfile -t ports < <(free_ports 2)
+url=https://127.0.0.1:${ports[0]}
+peer_url=https://127.0.0.1:${ports[1]}
+mkdir "$dir/stranger"
+(cd "$dir" && pawlctl cert all 127.0.0.1 &&
+    pawlctl cert client alice && cd stranger && pawlctl cert all 127.0.0.1) \
+    >"$dir/created.log" || exit
+
+check "openssl accepts them" openssl verify -x509_strict -purpose sslserver \
+    -CAfile "$dir/ca.crt" "$dir/server.crt" >"$dir/verified"
+
+setpriv --pdeathsig KILL "$etcd" --data-dir "$dir/data" \
+    --listen-client-urls "$url" --advertise-client-urls "$url" \
+    --listen-peer-urls "$peer_url" --initial-advertise-peer-urls "$peer_url" \
+    --initial-cluster "default=$peer_url" \
+    --cert-file "$dir/server.crt" --key-file "$dir/server.key" \
+    --trusted-ca-file "$dir/ca.crt" --client-cert-auth \
+    --peer-cert-file "$dir/server.crt" --peer-key-file "$dir/server.key" \
+    --peer-trusted-ca-file "$dir/ca.crt" --peer-client-cert-auth \
+    >"$dir/server.log" 2>&1 &
+server=$!
+
+ctl() { # USER ARGUMENT...
+    local user=$1
+    shift
+    ETCDCTL_API=3 etcdctl --endpoints "$url" --cacert "$dir/ca.crt" \
+        --cert "$dir/$user.crt" --key "$dir/$user.key" "$@"
+}
+
+put() { # USER
+    [ "$(ctl "$1" put k v 2>>"$dir/client.log")" = OK ]
+}
+
+check "etcdctl writes with the certificate of root" until_true put root
+check "etcdctl writes with the certificate of a user" put alice
+stranger_is_refused() {
+    ! put stranger/root && grep -q "signed by unknown authority" "$dir/server.log"
+}
+check "a certificate of another CA is refused" stranger_is_refused
+check "curl accepts the server" curl -sf --cacert "$dir/ca.crt" \
+    --cert "$dir/root.crt" --key "$dir/root.key" -o "$dir/health" "$url/health"
+
+# The server reads the renewed file for its next connection, or still uses the
+# old certificate, which is valid too.
+(cd "$dir" && pawlctl cert renew server.crt root.crt) >>"$dir/created.log"
+check "renewed certificates work" put root
+
+# The common name is the user.
+{
+    ctl root user add root --new-user-password x
+    ctl root user add alice --new-user-password x
+    ctl root user grant-role root root
+    ctl root auth enable
+} >>"$dir/client.log" 2>&1
+alice_is_refused() {
+    ctl alice put k v 2>&1 | grep -q "permission denied"
+}
+check "root may do everything" put root
+check "alice has no permission" alice_is_refused
