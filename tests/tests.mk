@@ -377,7 +377,7 @@ hazards: ## known bugs of such stores: which tests and planted bugs show each
 	@scripts/hazards
 
 bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much data
-	@scripts/bench
+	@tests/bench/run
 
 .PHONY: bench bench-programs bench-sdk build-asan build-tsan check check-asan \
 	check-clients check-crowd check-differential check-disks check-e2e check-exports check-fuzz \
