@@ -152,6 +152,22 @@ reference: $(PROGRAMS) ## write docs/reference/ and the lists of the man pages a
 surface: reference $(PAWL_SO) ## write tests/releases/surface.txt again, after a change of what 1.x promises
 	@B=$(B) scripts/surface
 
+# The project's own documents, without those that tools have downloaded or written.
+MARKDOWN = $(shell find *.md client docs examples packaging proto raft scripts server tests \
+	\( -name '.*' -o -name build -o -name node_modules -o -name target \) -prune \
+	-o -name '*.md' -print)
+MKDOCS := $(OUT_PREFIX)build/mkdocs
+
+site: $(MKDOCS)/installed ## all documents as a site with search, in build/site/; fails for a broken link
+	@MARKDOWN='$(MARKDOWN)' $(MKDOCS)/bin/python -B -m mkdocs build \
+		--config-file docs/site/mkdocs.yml --site-dir $(abspath $(OUT_PREFIX)build/site)
+
+$(MKDOCS)/installed: docs/site/requirements.txt
+	@python3 -c 'import ensurepip' 2>/dev/null || scripts/deps python3-venv
+	python3 -m venv --clear $(@D)
+	$(@D)/bin/pip install --quiet --disable-pip-version-check --requirement $<
+	@touch $@
+
 format: ## lay out the sources as .clang-format says
 	@scripts/format
 
@@ -238,5 +254,5 @@ help: ## this list
 		packaging/packaging.mk | expand -t 23
 
 .PHONY: all clean compile_commands.json demo deps dist distcheck distclean format help \
-	install lines lint print-cppflags reference surface tinylock uninstall FORCE
+	install lines lint print-cppflags reference site surface tinylock uninstall FORCE
 .SECONDARY:

@@ -1,0 +1,33 @@
+"""A hook for MkDocs, which would otherwise read the pages of only one folder.
+
+`make site` runs MkDocs at the top of the sources, and lists all pages in $MARKDOWN.
+"""
+
+import os
+import re
+from pathlib import Path
+
+from mkdocs.structure.files import File, Files
+
+# The path in "[text](PATH#anchor)" or in "[name]: PATH".
+LINK = re.compile(r"\](?:\(|: )([\w.][^\s)#]*)")
+
+
+def linked_files(page):
+    """Yield the files that a page links to. MkDocs reports the links to missing ones."""
+    for target in LINK.findall(page.read_text(encoding="utf-8")):
+        path = os.path.normpath(page.parent / target)
+        if os.path.isfile(path) and not path.startswith("../"):
+            yield Path(path)
+
+
+def on_files(files, config):
+    """Return the files of the site: the theme, the pages, and what they link to."""
+    site = Files(file for file in files if file.src_dir != config.docs_dir)
+    pages = {Path(name) for name in os.environ["MARKDOWN"].split()}
+    for path in sorted(pages.union(*map(linked_files, pages))):
+        file = File(str(path), os.getcwd(), config.site_dir, config.use_directory_urls)
+        if path.suffix not in (".md", ".png", ".svg"):
+            file.dest_uri += ".txt"  # A browser then shows the source instead of saving it.
+        site.append(file)
+    return site
