@@ -154,7 +154,7 @@ $(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
 # Every test runs, even if another one fails. count-tests then adds up the results, and
 # fails if a test has failed. The checks of the sources do not depend on a sanitizer.
 check: check-units $(if $(ONLY)$(SAN),,check-layers check-exports check-headers \
-	check-rules check-reference check-surface)
+	check-rules check-reference check-surface check-words)
 check: ## unit tests, layers, headers: minutes; DIR=server/kv: the tests of one folder
 	@$(call require_tests,$(TESTS))scripts/count-tests $(addsuffix .log,$(call selected,$(TESTS)))
 
@@ -218,6 +218,13 @@ check-surface: check-reference $(PAWL_SO) ## the build has the public names of t
 
 check-rules: ## each rule of etcd that is cited is in docs/etcd-behaviour.md
 	@scripts/check-rules
+
+WORDS_MAX := 80000
+check-words: ## the documents outside docs/reference/ have at most WORDS_MAX words
+	@words=$$(cat $(filter-out docs/reference/%,$(MARKDOWN)) | LC_ALL=C.UTF-8 wc -w); \
+	if [ $$words -le $(WORDS_MAX) ]; then echo "check-words: ok, $$words words"; else \
+		echo "check-words: the documents have $$words words, and may have $(WORDS_MAX):" \
+			"delete text that repeats another page" >&2; exit 1; fi
 
 check-headers: $(HEADERS:%=$(B)/%.ok) $(patsubst %,$(B)/%.alone.ok,client/c/pawl.h $(RAFT_HEADERS))
 check-headers: ## each header compiles on its own
@@ -383,6 +390,6 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much
 	check-clients check-crowd check-differential check-disks check-e2e check-exports check-fuzz \
 	check-headers check-kubernetes check-large check-layers check-mutants check-platforms \
 	check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
-	check-sim check-spec check-surface check-syntax check-tsan check-ui check-units coverage \
-	e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards picture replay-fuzz \
+	check-sim check-spec check-surface check-syntax check-tsan check-ui check-units check-words \
+	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards picture replay-fuzz \
 	test-programs unit-programs
