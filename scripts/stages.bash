@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # stages.bash - run checks as named stages, and print one table of their results.
 #
-# .ci/run and check-release source this file, and set `logs` to a directory. Each stage
+# .ci/run, check-release and search source this file, and set `logs` to a directory. Each stage
 # leaves NAME.log and NAME.result there, so stages may run side by side.
 #
 #     stage NAME COMMAND...    run the command; succeeds if the command does
@@ -30,7 +30,7 @@ count_log() {
     /^[0-9]+%: Checks: / { sum += $3; sum_failed += $5 + $7 }
     /^skipped: / { skipped++; sum-- }
     /^[0-9]+ skipped$/ { skipped = $1 }
-    /^[0-9]+ runs in / { runs = $1 }
+    /^[0-9]+ runs in / { runs += $1 }
     /^([a-z]+: )?[0-9]+ passed, [0-9]+ failed$/ { passed = $(NF - 3); failed = $(NF - 1) }
     END {
         if (passed == "") { passed = sum - sum_failed; failed = sum_failed }

@@ -302,7 +302,7 @@ build/bench/kube: tests/bench/etcd/go.mod $(wildcard tests/bench/etcd/kube/*.go)
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ ./kube
 
 DIFFERENTIAL := $(B)/tests/e2e/differential
-check-differential: $(PROGRAMS) $(DIFFERENTIAL)/test_differential \
+build-search-differential check-differential: $(PROGRAMS) $(DIFFERENTIAL)/test_differential \
 		$(DIFFERENTIAL)/test_round_trip $(if $(ETCD),,$(ETCD_3_7) $(ETCDUTL_3_7))
 check-differential: ## 10,000 random sequences to pawld and etcd 3.7, 60 stores there and back (needs Go): half an hour; ROUNDS=100 STORES=6
 	@set -e; $(if $(ETCD),,export ETCD=$(CURDIR)/$(ETCD_3_7) ETCDUTL=$(CURDIR)/$(ETCDUTL_3_7);) \
@@ -365,10 +365,12 @@ fuzz-containers: $(PROGRAMS)
 	@scripts/deps python3
 	@tests/hostile/containers.py $(B) $(or $(SEED),$$(date +%s)000) $$(($(FUZZ_SECONDS)))
 
-fuzz-parsers:
+build-search-parsers:
 	+@$(MAKE) --no-print-directory CC=clang B=build/fuzz \
 		SAN="-fsanitize=fuzzer,address,undefined -fno-sanitize-recover=undefined" \
 		$(FUZZ_PARSERS:%=build/fuzz/tests/fuzz/fuzz_%)
+
+fuzz-parsers: build-search-parsers
 	@for f in $(FUZZ_PARSERS); do \
 		found=build/fuzz/found/$$f; mkdir -p $$found; \
 		scripts/corpus unpack $$f build/fuzz/corpus/$$f || exit 1; \
@@ -376,6 +378,18 @@ fuzz-parsers:
 			-artifact_prefix=$$found- $$found build/fuzz/corpus/$$f \
 			>$$found.log 2>&1 || { tail -n 60 $$found.log; exit 1; }; \
 		echo "$$f: $$(tail -n 1 $$found.log)"; done
+
+search: ## the simulator, fuzzers and hostile clients with new seeds (needs root and Go); TIME=10m; SEARCHES="sim parsers": some
+	@scripts/search $$(($(FUZZ_SECONDS)))
+
+build-search-sim: $(SIM)
+build-search-hostile: $(B)/tests/hostile/test_hostile
+build-search-containers: $(PROGRAMS)
+build-search-crowd: $(PROGRAMS) $(B)/tests/e2e/faults/test_crowd
+
+check-findings: ## the seeds that a search has found, from tests/findings.txt
+	+@grep -v '^#' tests/findings.txt | xargs -t -L 1 $(MAKE) -s
+	@echo "$$(grep -vc '^#' tests/findings.txt) passed, 0 failed"
 
 check-mutants: ## known bugs, planted one by one: do the tests see them? MUTANT=A01: one
 	@MUTANT="$(MUTANT)" SAMPLE="$(SAMPLE)" scripts/check-mutants
@@ -392,4 +406,5 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much
 	check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
 	check-sim check-spec check-surface check-syntax check-tsan check-ui check-units check-words \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards picture replay-fuzz \
-	test-programs unit-programs
+	check-findings search test-programs unit-programs \
+	$(addprefix build-search-,containers crowd differential hostile parsers sim)

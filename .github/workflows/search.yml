@@ -1,0 +1,38 @@
+name: Search
+
+on:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  search:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    container:
+      image: debian:12
+      # One search creates cgroups with a memory limit.
+      options: --privileged --cgroupns host --shm-size 6g --init
+    steps:
+      - name: Install git and make
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends ca-certificates git make
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5 # builds etcd for the differential test
+        with:
+          go-version-file: tests/bench/etcd/go.mod
+      - run: make search TIME=4h
+      - name: Keep the findings
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: findings
+          path: |
+            build/search/
+            tests/findings.txt
+            tests/fuzz/corpus/
