@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #define TESTS_MAX 256 /* in one program */
@@ -73,6 +74,22 @@ static TCase *case_of(const TTest *test, struct test_options o,
     return tc;
 }
 
+/* TEST_NAMES in the environment selects the tests whose names contain one of
+ * its words. */
+static bool is_selected(const char *name)
+{
+    const char *at = getenv("TEST_NAMES");
+    bool found = at == NULL || *at == '\0';
+
+    while (!found && *(at += strspn(at, " ")) != '\0') {
+        size_t size = strcspn(at, " ");
+
+        found = memmem(name, strlen(name), at, size) != NULL;
+        at += size;
+    }
+    return found;
+}
+
 int suite_run(void (*setup)(void), void (*teardown)(void))
 {
     Suite *suite = suite_create(program_invocation_short_name);
@@ -81,8 +98,10 @@ int suite_run(void (*setup)(void), void (*teardown)(void))
     bool has_failed;
 
     for (size_t i = 0; i < n_tests; i++) {
-        suite_add_tcase(suite, case_of(&tests[i].test, tests[i].options(),
-                                       setup, teardown));
+        if (is_selected(tests[i].test.name)) {
+            suite_add_tcase(suite, case_of(&tests[i].test, tests[i].options(),
+                                           setup, teardown));
+        }
     }
     srunner_run_all(runner, CK_ENV);
     has_failed = srunner_ntests_failed(runner) > 0;
