@@ -158,7 +158,7 @@ check: check-units $(if $(ONLY)$(SAN),,check-layers check-exports check-headers 
 check: ## unit tests, layers, headers: minutes; DIR=server/kv: the tests of one folder
 	@$(call require_tests,$(TESTS))scripts/count-tests $(addsuffix .log,$(call selected,$(TESTS)))
 
-check-release: ## every long check once, with one table: hours; CHECKS="deb ui": some; CONTINUE=1
+check-release: ## every long check once, with fixed seeds and one table; CHECKS="deb ui": some; CONTINUE=1
 	@scripts/check-release
 
 test-programs: unit-programs $(SIM) $(E2E_PROGRAMS) $(B)/tinylock ## only build the tests
