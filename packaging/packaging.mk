@@ -34,7 +34,9 @@ kubernetes-manifest: ## write packaging/kubernetes/pawl.yaml from the Helm chart
 	@manifest=$$(PATH=$$PATH:$(CURDIR)/build/kubernetes/bin packaging/kubernetes/make-manifest) && \
 		printf '%s\n' "$$manifest" >packaging/kubernetes/pawl.yaml
 
-check-deb: deb ## docs/install.md with the packages, under systemd in a bare Debian (needs root)
+check-deb: ## docs/install.md with the packages, under systemd in a bare Debian (needs root)
+	@scripts/deps debhelper debootstrap dpkg-dev lintian systemd-container
+	@packaging/make-deb
 	@tests/packaging/test_deb.sh
 
 check-image: $(PROGRAMS) ## the content of the container image, with the compose file (needs root)
