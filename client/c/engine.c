@@ -63,9 +63,8 @@ static void *run_engine(void *context)
     struct event *wake =
         event_new(g->p->base, g->wake_fd, EV_READ | EV_PERSIST, on_wake, g);
 
-    if (!g->p->endpoints_agree) {
-        (void)pawl_compare_endpoints(g->p); /* a failure fails each call */
-    }
+    g->has_failed =
+        !g->p->endpoints_agree && pawl_compare_endpoints(g->p) != PAWL_OK;
     event_add(wake, NULL);
     pawl_run_events(g->p, &g->has_ended, NULL);
     event_free(wake);
@@ -128,6 +127,10 @@ void engine_release(struct engine *g)
 
 void *entry_open(struct pawl *p, const struct entry_kind *kind)
 {
+    if (p->engine != NULL && p->engine->has_failed) {
+        engine_release(p->engine); /* a new one compares the endpoints again */
+        p->engine = NULL;
+    }
     if (p->engine == NULL && (p->engine = engine_new(p)) == NULL) {
         (void)pawl_fail(p, PAWL_LIMIT, RESOURCES_ERROR);
         return NULL;

@@ -52,7 +52,8 @@ struct engine {
     TAILQ_HEAD(, entry) woken;
     int wake_fd; /* an eventfd */
     bool has_ended;
-    int64_t last_lease;               /* the id that was chosen last */
+    _Atomic bool has_failed; /* its endpoints differ, so each call fails */
+    int64_t last_lease;      /* the id that was chosen last */
     struct pawl_keepalive *leases;    /* a hash table */
     struct entry *renewer, *follower; /* NULL until they are needed */
 };
