@@ -22,8 +22,7 @@
  *
  * All keepalives, watches, holds and registrations of a handle share one thread
  * and its connections. The first of them starts that thread, or fails with
- * PAWL_LIMIT if the process has no thread or descriptor left. The program must
- * end each of them; pawl_close() does not.
+ * PAWL_LIMIT if the process has no thread or descriptor left.
  *
  * Descriptors: a function whose name ends with _fd creates its descriptor at
  * the first call, and returns -1 if the process has none left. The library
@@ -63,7 +62,10 @@
  * The bytes in a result are followed by a zero byte, which their size does not
  * count. So a text can be used as a C string.
  *
- * Running out of memory aborts the program.
+ * Running out of memory aborts the program. A lack of descriptors only fails a
+ * call, with one exception. pawl_open() and the start of the handle's thread
+ * check that six descriptors are free. If other threads take them at that
+ * moment, libevent ends the process.
  */
 #ifndef PAWL_H
 #define PAWL_H
@@ -207,8 +209,14 @@ struct pawl_options {
  */
 PAWL_API struct pawl *pawl_open(const struct pawl_options *options,
                                 char *error);
-/* Close the handle; NULL is fine. If the handle has written, this revokes its
- * lease, and waits up to 0.5 s for the response. */
+/*
+ * Close the handle; NULL is fine. If the handle has written, this revokes its
+ * lease, and waits up to 0.5 s for the response.
+ *
+ * Holds, waiters, keepalives, watches and registrations go on, because another
+ * thread may still rely on them: a lock stays held and renewed. End them first,
+ * or later with any other handle.
+ */
 PAWL_API void pawl_close(struct pawl *p);
 
 /* Returns one line with the reason why the last call failed, or "" if it

@@ -75,6 +75,16 @@ TEST(failed_comparison_of_the_endpoints_is_repeated)
     hold_once();
 }
 
+TEST(hold_outlives_its_handle_and_is_released_with_another)
+{
+    struct pawl_hold *h = hold();
+
+    open_at(one.address);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 0);
+    ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 1);
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);
