@@ -50,6 +50,7 @@ static void on_wake(evutil_socket_t fd, short what, void *context)
     if (g->n_users == 0) {
         entry_stop(g->renewer);
         entry_stop(g->follower);
+        entry_stop(g->detector);
         run_steps(g);
         g->has_ended = true;
     }

@@ -54,8 +54,8 @@ struct engine {
     bool has_ended;
     _Atomic bool has_failed; /* its endpoints differ, so each call fails */
     int64_t last_lease;      /* the id that was chosen last */
-    struct pawl_keepalive *leases;    /* a hash table */
-    struct entry *renewer, *follower; /* NULL until they are needed */
+    struct pawl_keepalive *leases;               /* a hash table */
+    struct entry *renewer, *follower, *detector; /* NULL until needed */
 };
 
 /* The last user ends the thread. NULL is fine. */

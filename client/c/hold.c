@@ -140,7 +140,6 @@ static void on_follow_end(struct entry *e, struct reply *reply)
 
 static void step_follower(struct entry *e)
 {
-    static const bool always = true;
     struct follower *f = (struct follower *)e;
 
     if (e->call == NULL && e->engine->leases != NULL) {
@@ -150,7 +149,6 @@ static void step_follower(struct entry *e)
                    &(struct request){REQUEST("/pawl.v1.Lock/Follow",
                                              &f->message, pawl__v1, follow),
                                      .is_patient = true, .is_stream = true,
-                                     .has_heartbeats = &always,
                                      .take = take_reports},
                    on_follow_end);
     }

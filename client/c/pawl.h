@@ -803,7 +803,8 @@ PAWL_API enum pawl_status pawl_registration_close(struct pawl *p,
  * A watch receives the changes of keys: each one once, in the order of their
  * revisions. If its server fails, the watch continues at another server, after
  * the last revision that it received. It reads about 4 MiB ahead of the
- * program.
+ * program. Each watch needs one HTTP/2 stream, and a proxy may limit their
+ * number.
  *
  * The events of one revision must fit into 256 MiB, or into 128 MiB if
  * authentication is on. A large delete with prev_kv may exceed that, and then
@@ -879,8 +880,8 @@ PAWL_API enum pawl_status pawl_watch_next(struct pawl_watch *w, int64_t wait_ms,
  * call this. */
 PAWL_API void pawl_watch_request_progress(struct pawl_watch *w);
 /* Has the watch a server, and has it received all changes that it has missed?
- * They may still wait for pawl_watch_next(). A silent server is noticed after 6
- * s. */
+ * They may still wait for pawl_watch_next(). A silent server is noticed after
+ * 6 s; an etcd only if it does not respond to pings either. */
 PAWL_API bool pawl_watch_is_current(struct pawl_watch *w);
 /* When the watch was last known to be current, or was started, in milliseconds
  * since 1970. Returns 0 if it is current. */

@@ -37,7 +37,6 @@ struct pawl_watch {
     bool is_current;
     int64_t current_ms; /* when it was last current, by clock_wall_ms() */
     int64_t wanted;     /* the revision for a requested notification; 0: none */
-    bool has_asked, has_heartbeats;    /* an etcd sends no progress unasked */
     unsigned n_tokens, token_refusals; /* for login_again() */
     bool is_cancelled;                 /* take_events() has ended the stream */
     bool is_full;                      /* it has done so because of the queue */
@@ -185,7 +184,6 @@ static void take_progress(struct pawl_watch *w,
 {
     bool is_wanted = w->wanted > 0 && revision >= MAX(w->wanted, w->created);
 
-    w->has_heartbeats |= m->watch_id < 0 && !w->has_asked;
     if (revision < w->next - 1) {
         return;
     }
@@ -258,6 +256,32 @@ static void on_watch_reply(struct entry *e, struct reply *reply)
     }
 }
 
+/* ---- the detector -------------------------------------------------------- */
+
+static void on_detected(struct entry *e, struct reply *reply)
+{
+    e->engine->p->is_etcd = reply->status == PAWL_UNSUPPORTED;
+    e->ready_ms = reply->may_pass ? 0 : READY_NOW;
+}
+
+/* A silent watch is normal at an etcd, and a fault at a pawld. One renewal
+ * without leases shows which it is, because an etcd lacks that method. */
+static void step_detector(struct entry *e)
+{
+    static const Pawl__V1__RenewRequest m = PAWL__V1__RENEW_REQUEST__INIT;
+
+    if (e->ready_ms != READY_NOW) {
+        entry_call(e,
+                   &(struct request){
+                       REQUEST("/pawl.v1.Lease/Renew", &m, pawl__v1, renew),
+                       .is_bulk = true},
+                   on_detected);
+    }
+}
+
+static const struct entry_kind detector = {sizeof(struct entry), step_detector,
+                                           NULL};
+
 /* ---- requests ------------------------------------------------------------ */
 
 static void prepare_create(void *context)
@@ -296,7 +320,6 @@ static void ask_for_progress(struct pawl_watch *w)
     m.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
     m.progress_request = &rq;
-    w->has_asked = true;
     call_send_more(w->entry.call, &m.base);
     entry_wake_at(&w->entry, clock_boot_ms() + PROGRESS_REPEAT_MS);
 }
@@ -305,6 +328,9 @@ static void step_watch(struct entry *e)
 {
     struct pawl_watch *w = (struct pawl_watch *)e;
 
+    if (w->created > 0 && e->engine->detector == NULL) {
+        e->engine->detector = entry_new(e->engine, NULL, &detector);
+    }
     if (w->created > 0 && w->wanted > 0) {
         ask_for_progress(w);
     }
@@ -321,13 +347,17 @@ static void step_watch(struct entry *e)
                                      .convert = keys_convert},
                    on_watch_reply);
     } else {
-        entry_call(e,
-                   &(struct request){
-                       ETCD_REQUEST("Watch/Watch", &w->message, watch),
-                       .is_patient = true, .is_bulk = true, .is_stream = true,
-                       .stays_open = true, .has_heartbeats = &w->has_heartbeats,
-                       .prepare = prepare_create, .take = take_events},
-                   on_watch_reply);
+        entry_call(
+            e,
+            &(struct request){ETCD_REQUEST("Watch/Watch", &w->message, watch),
+                              .is_patient = true, .is_bulk = true,
+                              .is_stream = true, .stays_open = true,
+                              .timeout_ms =
+                                  w->is_current
+                                      ? pawl_scaled_ms(e->engine->p, SILENCE_MS)
+                                      : 0,
+                              .prepare = prepare_create, .take = take_events},
+            on_watch_reply);
     }
 }
 

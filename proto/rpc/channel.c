@@ -117,6 +117,11 @@ enum rpc_retry rpc_call_retry(const struct rpc_call *c)
     return SLICE_IS(text, "true") ? RPC_RETRY_YES : RPC_RETRY_NO;
 }
 
+size_t rpc_call_partial_bytes(const struct rpc_call *c)
+{
+    return c->in.size;
+}
+
 void rpc_call_cancel(struct rpc_call *c)
 {
     ASSERT(c->channel != NULL);

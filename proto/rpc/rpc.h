@@ -517,6 +517,8 @@ enum status rpc_call_status(const struct rpc_call *c);
 /* During on_close: the trailer pawl-retry, which each error with a name has. */
 enum rpc_retry { RPC_RETRY_NONE, RPC_RETRY_NO, RPC_RETRY_YES };
 enum rpc_retry rpc_call_retry(const struct rpc_call *c);
+/* The bytes that have arrived of a message that is not complete yet. */
+size_t rpc_call_partial_bytes(const struct rpc_call *c);
 void rpc_call_half_close(struct rpc_call *c); /* after the last message */
 /* Calls on_close(CANCELLED) before it returns. */
 void rpc_call_cancel(struct rpc_call *c);

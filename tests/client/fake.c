@@ -211,6 +211,11 @@ static void on_watch(struct rpc_call *c, const ProtobufCMessage *m)
     (void)m;
     if (begin(c, FAKE_WATCH)) {
         to.header = &h;
+        if (((struct fake *)rpc_call_service(c))->confirms_watches) {
+            to.created = true;
+            rpc_call_send(c, &to.base);
+            to.created = false;
+        }
         rpc_call_send(c, &to.base);
     }
 }

@@ -73,7 +73,8 @@ struct fake {
     uint64_t time_left_ms; /* that the last call with a deadline had */
     /* "SESSION/SEQUENCE " for each request that had them. */
     char sequences[FAKE_BYTES];
-    _Atomic bool has_sessions; /* else Open is not implemented */
+    _Atomic bool has_sessions;     /* else Open is not implemented */
+    _Atomic bool confirms_watches; /* with the response "created" */
 
     /* the one pair that it stores */
     uint8_t key[FAKE_BYTES], value[FAKE_BYTES];

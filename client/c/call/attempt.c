@@ -12,8 +12,6 @@
 /* The text of a timeout in gRPC. proto/rpc adds details during a DNS lookup,
  * which a new connection would abandon. */
 #define DEADLINE_TEXT "context deadline exceeded"
-/* With this much input, a heartbeat may be queued behind a large message. */
-#define BUSY_BYTES 65536
 
 static void set_timer(struct attempt *a, void (*fire)(struct timer *t),
                       uint64_t due_ms)
@@ -22,34 +20,35 @@ static void set_timer(struct attempt *a, void (*fire)(struct timer *t),
     timer_set(a->p->base, &a->timer, due_ms);
 }
 
+/* Records a timeout. A request that has only waited for a free stream casts no
+ * doubt on its connection. */
+static void time_out(struct attempt *a, bool is_suspect)
+{
+    if (a->request->is_bulk && !a->outcome.maybe_processed &&
+        rpc_channel_is_up(a->channel)) {
+        a->outcome.code = GRPC_UNAVAILABLE;
+        a->outcome.text = "too many watches for the server's limit of streams";
+    } else {
+        a->outcome.code = GRPC_DEADLINE_EXCEEDED;
+        a->outcome.text = DEADLINE_TEXT;
+        a->p->connections[a->endpoint].is_suspect |= is_suspect;
+    }
+}
+
+/* Ends a silent stream, unless a large message is still arriving. Its
+ * connection stays open for the other streams if that has had input, such as a
+ * ping's response. */
 static void on_silence(struct timer *t)
 {
     struct attempt *a = CONTAINER_OF(t, struct attempt, timer);
+    uint64_t limit_ms = pawl_scaled_ms(a->p, SILENCE_MS);
 
-    rpc_call_cancel(a->rpc);
-    a->outcome.code = GRPC_DEADLINE_EXCEEDED;
-    a->outcome.text = DEADLINE_TEXT;
-    a->p->connections[a->endpoint].is_suspect = true;
-}
-
-static void on_heartbeat_due(struct timer *t);
-
-static void await_heartbeat(struct attempt *a)
-{
-    a->received = rpc_loop_channel_traffic(a->p->loop).received;
-    set_timer(a, on_heartbeat_due,
-              clock_ms() + 3 * pawl_scaled_ms(a->p, HEARTBEAT_MS));
-}
-
-static void on_heartbeat_due(struct timer *t)
-{
-    struct attempt *a = CONTAINER_OF(t, struct attempt, timer);
-
-    if (rpc_loop_channel_traffic(a->p->loop).received >
-        a->received + BUSY_BYTES) {
-        await_heartbeat(a);
-    } else if (*a->request->has_heartbeats) {
-        on_silence(t);
+    if (rpc_call_partial_bytes(a->rpc) > a->partial_bytes) {
+        a->partial_bytes = rpc_call_partial_bytes(a->rpc);
+        set_timer(a, on_silence, clock_ms() + limit_ms);
+    } else if (!a->has_response || !a->p->is_etcd) {
+        rpc_call_cancel(a->rpc);
+        time_out(a, rpc_channel_idle_ms(a->channel) > limit_ms - HEARTBEAT_MS);
     }
 }
 
@@ -70,7 +69,8 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
     }
     a->has_response = true;
     if (r->is_stream) {
-        await_heartbeat(a);
+        a->partial_bytes = 0;
+        set_timer(a, on_silence, clock_ms() + pawl_scaled_ms(a->p, SILENCE_MS));
     }
     if (r->is_stream || r->may_block) {
         pawl_note_service(a->p, 0);
@@ -97,8 +97,9 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
                                   rpc_call_retry(rpc)};
     a->rpc = NULL;
     a->p->connections[a->endpoint].n_attempts--;
-    a->p->connections[a->endpoint].is_suspect |=
-        !a->is_probe && strcmp(a->text, DEADLINE_TEXT) == 0;
+    if (strcmp(a->text, DEADLINE_TEXT) == 0) {
+        time_out(a, !a->is_probe);
+    }
     attempt_pause(a, 0);
 }
 
@@ -107,7 +108,8 @@ static void on_idle(struct timer *t)
     struct attempt *a = CONTAINER_OF(t, struct attempt, timer);
 
     if (a->request->is_fast || !rpc_call_is_alive(a->rpc)) {
-        on_silence(t);
+        rpc_call_cancel(a->rpc);
+        time_out(a, true);
     } else if (a->request->is_stream) {
         set_timer(a, on_silence, a->start_ms + a->timeout_ms);
     }
@@ -129,9 +131,10 @@ void attempt_start(struct attempt *a)
     pawl_prune(a->p);
     a->start_ms = clock_ms();
     a->p->connections[a->endpoint].n_attempts++;
-    a->rpc = rpc_call_start(pawl_channel(a->p, a->endpoint, r->is_bulk),
-                            r->path, r->response, a->metadata, a->n_metadata,
-                            r->is_stream ? 0 : a->timeout_ms, &events, a);
+    a->channel = pawl_channel(a->p, a->endpoint, r->is_bulk);
+    a->rpc = rpc_call_start(a->channel, r->path, r->response, a->metadata,
+                            a->n_metadata, r->is_stream ? 0 : a->timeout_ms,
+                            &events, a);
     if (a->idle_timeout_ms > 0) {
         set_timer(a, on_half_idle, a->start_ms + a->idle_timeout_ms / 2);
     } else if (r->is_stream) {

@@ -9,6 +9,9 @@
 #include "client/c/call/handle.h"
 #include "client/c/call/result.h"
 
+#define HEARTBEAT_MS 2000 /* the interval that a stream asks for */
+#define SILENCE_MS 6000   /* a stream ends after this time without input */
+
 /*
  * Whether a request gets a sequence, which is its number within the handle's
  * session (session.c). With a sequence, even a write that is not idempotent can
@@ -52,14 +55,12 @@ struct request {
     /* The call also goes on through refusals that may pass. */
     bool is_patient;
     /* The request opens a stream. The timeout applies until its first message,
-     * and there is no further attempt after that. */
+     * and there is no further attempt after that. Heartbeats must follow. */
     bool is_stream;
     bool stays_open; /* for call_send_more() */
     /* Such requests may be many or large, so they share a second connection.
      * They cannot use up the streams of the first, or delay its responses. */
     bool is_bulk;
-    /* If this points to true, a stream that lacks its heartbeats ends. */
-    const bool *has_heartbeats;
     const size_t *endpoint; /* the only endpoint to use; NULL: any */
     uint64_t timeout_ms;    /* 0: the handle's call timeout; or NO_DEADLINE */
     unsigned attempts_max;  /* 0: only the timeout limits the attempts */

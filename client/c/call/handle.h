@@ -73,6 +73,7 @@ struct pawl {
     enum cause cause;  /* the cause of its last attempt */
     unsigned symptoms; /* the symptoms (cause.h) of the errors in that text */
     struct session session;
+    bool is_etcd;         /* the servers are known to send no heartbeats */
     bool endpoints_agree; /* pawl_compare_endpoints() has succeeded */
 };
 

@@ -10,8 +10,6 @@
 
 /* ---- attempt.c ----------------------------------------------------------- */
 
-#define HEARTBEAT_MS 2000 /* the interval that a stream asks for */
-
 struct attempt {
     struct pawl *p;
     const struct request *request;
@@ -22,10 +20,11 @@ struct attempt {
     bool is_probe; /* its timeout is too short to cast doubt on a connection */
     /* The event loop calls this at the end, outside the callbacks of rpc.h. */
     void (*on_end)(struct attempt *a);
-    struct rpc_call *rpc; /* NULL: the RPC is not running */
+    struct rpc_channel *channel; /* valid while the RPC runs */
+    struct rpc_call *rpc;        /* NULL: the RPC is not running */
     struct timer timer;
-    uint64_t start_ms; /* by clock_ms() */
-    uint64_t received; /* the handle's input when a stream's timer was set */
+    uint64_t start_ms;    /* by clock_ms() */
+    size_t partial_bytes; /* of a stream, when its timer was set */
     /* These fields describe how the attempt has ended. */
     bool has_ended, has_response;
     bool is_cancelled; /* by attempt_stop() or take() */

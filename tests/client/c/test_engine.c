@@ -85,6 +85,95 @@ TEST(hold_outlives_its_handle_and_is_released_with_another)
     ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 1);
 }
 
+/* After each step, round_trip() lets the engine and the server run. */
+static void pass_time(uint64_t ms, void (*round_trip)(void))
+{
+    for (; ms > 0; ms -= STEP_MS) {
+        now_ms += STEP_MS;
+        round_trip();
+    }
+}
+
+static struct pawl_watch *watch(struct pawl_watch_options o)
+{
+    struct pawl_watch *w;
+
+    ck_assert_int_eq(pawl_watch_start(p, pawl_text("a"), &o, &w), PAWL_OK);
+    return w;
+}
+
+static void read_keys(void)
+{
+    struct pawl_watch *w =
+        watch((struct pawl_watch_options){.current_keys = true});
+
+    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_OK);
+    pawl_watch_stop(w);
+}
+
+/* Each stream gets one progress notification. Pings get responses. */
+TEST(watch_without_a_first_heartbeat_is_reopened_except_at_an_etcd, .runs = 2)
+{
+    struct fake *f = _i == 0 ? &one : &two;
+    struct pawl_watch *w;
+
+    f->confirms_watches = true;
+    open_at(f->address);
+    w = watch((struct pawl_watch_options){.progress = true});
+    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_OK);
+    pass_time(7000, read_keys);
+    ck_assert_int_eq(pawl_watch_next(w, 0, NULL),
+                     f->is_etcd ? PAWL_TIMEOUT : PAWL_OK);
+    pawl_watch_stop(w);
+}
+
+TEST(other_input_does_not_hide_the_silence_of_a_stream)
+{
+    struct pawl_hold *h = hold();
+
+    one.has_pair = true;
+    one.value_zeros = 100000;
+    pass_time(7000, read_keys);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_FOLLOW), 2);
+    ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
+}
+
+TEST(watch_whose_stream_does_not_begin_is_stale_despite_a_long_timeout)
+{
+    struct pawl_watch *w;
+
+    pawl_set_call_timeout(p, 600000);
+    fake_respond_with(&one, FAKE_WATCH, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_WATCH, FAKE_SILENT, GRPC_OK, NULL);
+    w = watch((struct pawl_watch_options){.current_keys = true});
+    fake_await_calls(&one, FAKE_WATCH, 1);
+    pass_time(7000, hold_once);
+    ck_assert(!pawl_watch_is_current(w));
+    pawl_watch_stop(w);
+}
+
+TEST(watch_beyond_the_limit_of_streams_fails_alone, .runs = 2)
+{
+    struct pawl_watch *w[FAKE_STREAMS], *extra;
+    char text[PAWL_ERROR_BYTES];
+
+    pawl_set_call_timeout(p, 3000);
+    for (int i = 0; i < FAKE_STREAMS; i++) {
+        w[i] = watch((struct pawl_watch_options){.progress = true});
+        ck_assert_int_eq(pawl_watch_next(w[i], -1, NULL), PAWL_OK);
+    }
+    extra = watch((struct pawl_watch_options){.current_keys = _i == 1});
+    pass_time(4000, hold_once);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_WATCH), FAKE_STREAMS);
+    ck_assert_int_eq(pawl_watch_next(extra, 0, NULL), PAWL_UNAVAILABLE);
+    pawl_watch_error(extra, text, sizeof(text));
+    ck_assert_ptr_nonnull(strstr(text, "limit of streams"));
+    pawl_watch_stop(extra);
+    for (int i = 0; i < FAKE_STREAMS; i++) {
+        pawl_watch_stop(w[i]);
+    }
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);
