@@ -189,6 +189,7 @@ static void step_lease(struct entry *e)
 
 static void release_lease(struct entry *e)
 {
+    buffer_release(&((struct pawl_keepalive *)e)->session);
     HASH_DEL(e->engine->leases, (struct pawl_keepalive *)e);
 }
 
@@ -251,7 +252,7 @@ struct pawl_keepalive *keepalive_grant(struct entry *owner, int64_t ttl_s,
                &(struct request){
                    ETCD_REQUEST("Lease/LeaseGrant", &k->grant, lease_grant),
                    .is_patient = is_patient, .timeout_ms = timeout_ms,
-                   .convert = message_convert},
+                   .session = &k->session, .convert = message_convert},
                on_granted);
     return k;
 }

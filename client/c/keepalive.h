@@ -37,6 +37,7 @@ struct pawl_keepalive {
     bool is_relied_on; /* the lease is lost for good once it is not valid */
     bool is_missing;   /* there is nothing to revoke */
     bool may_pass;     /* in ENDED: another lease may succeed */
+    struct buffer session; /* the lease as a session; empty with an etcd */
     Etcdserverpb__LeaseGrantRequest grant;
     Etcdserverpb__LeaseRevokeRequest revoke;
 };

@@ -3,12 +3,18 @@
  *
  * A registration has a lease and a watch of its key. Whenever the key is not as
  * it should be, one transaction puts it if it is still as it was last seen, and
- * reads it. That needs no sequence: a duplicate fails its comparison, or fills
- * a vacancy and is corrected by the next transaction.
+ * reads it.
+ *
+ * The lease is also the session of these writes. Without a sequence, a delayed
+ * attempt to fill a vacancy would put its old value into the next vacancy. With
+ * an etcd that can happen, and the next transaction corrects it.
  */
 #include "client/c/keepalive.h"
 
+#include <inttypes.h>
 #include <stdio.h>
+
+#include "proto/base/bytes.h"
 
 #define TTL_S 10
 
@@ -24,7 +30,12 @@ struct pawl_registration {
     struct listener listener;
     struct pawl_txn *txn;
     Etcdserverpb__TxnRequest message;
-    bool is_outdated; /* the running transaction has an earlier value */
+    struct rpc_metadata metadata[2];
+    uint64_t sequence;
+    char sequence_text[24];
+    /* The last transaction has an earlier value, or an unknown outcome. Another
+     * must follow even if the key looks right, to cancel delayed attempts. */
+    bool is_outdated;
     /* The newest known state of the key. */
     int64_t revision, mod_revision, key_lease;
     bool has_value;
@@ -100,11 +111,16 @@ static void on_put(struct entry *e, struct reply *reply)
             respond(r, PAWL_OK, "");
             listener_set(e->engine->p->common->listeners, &r->listener, true);
         }
-    } else if (reply->cause == CAUSE_NO_LEASE) {
+    } else if (reply->cause == CAUSE_NO_LEASE ||
+               reply->cause == CAUSE_SESSION) {
         keepalive_end(r->lease, PAWL_LOST, NULL);
+    } else if (reply->status == PAWL_RESULT_LOST ||
+               reply->status == PAWL_COMPARE_FAILED ||
+               (r->state == KEEPING && reply->may_pass)) {
+        r->is_outdated = true;
     } else if (r->state == TAKING) {
         fail(r, t != NULL ? PAWL_INTERNAL : reply->status, NULL);
-    } else if (r->state == KEEPING && !reply->may_pass && !r->is_outdated) {
+    } else if (r->state == KEEPING && !r->is_outdated) {
         r->has_value = true; /* the refused update is not repeated */
         respond(r, reply->status, NULL);
         if (r->mod_revision == 0) {
@@ -115,6 +131,14 @@ static void on_put(struct entry *e, struct reply *reply)
 
 static void put_key(struct pawl_registration *r)
 {
+    struct slice session = {r->lease->session.data, r->lease->session.size};
+
+    r->sequence += SEQUENCE_STEP;
+    snprintf(r->sequence_text, sizeof(r->sequence_text), "%" PRIu64,
+             r->sequence);
+    r->metadata[0] = (struct rpc_metadata){"pawl-session", session};
+    r->metadata[1] =
+        (struct rpc_metadata){"pawl-sequence", slice_of_text(r->sequence_text)};
     pawl_txn_free(r->txn);
     r->txn = pawl_txn_new();
     pawl_txn_if(r->txn, PAWL_KEY_MOD_REVISION, r->key, PAWL_EQUAL,
@@ -127,9 +151,11 @@ static void put_key(struct pawl_registration *r)
     r->message = txn_message(r->txn);
     r->is_outdated = false;
     entry_call(&r->entry,
-               &(struct request){
-                   ETCD_REQUEST("KV/Txn", &r->message, txn), .has_effect = true,
-                   .is_patient = r->state == KEEPING, .convert = txn_convert},
+               &(struct request){ETCD_REQUEST("KV/Txn", &r->message, txn),
+                                 .has_effect = true, .metadata = r->metadata,
+                                 .n_metadata = session.size > 0 ? 2 : 0,
+                                 .is_patient = r->state == KEEPING,
+                                 .convert = txn_convert},
                on_put);
 }
 
@@ -155,7 +181,7 @@ static void keep_key(struct pawl_registration *r)
         grant_lease(r);
     } else if (r->lease->state == LEASE_GRANTING) {
         return;
-    } else if (is_own && r->has_value) {
+    } else if (is_own && r->has_value && !r->is_outdated) {
         r->state = KEEPING;
         respond(r, PAWL_OK, "");
     } else if (is_own || r->mod_revision == 0 || r->state == TAKING) {

@@ -340,6 +340,7 @@ static void on_grant(struct rpc_call *c, const ProtobufCMessage *m)
 
     if (begin(c, FAKE_GRANT)) {
         to.header = &h;
+        rpc_call_set_metadata(c, "pawl-session", "g");
         to.id = r->id != 0 ? r->id : 0x77;
         to.ttl = r->ttl;
         rpc_call_reply(c, &to.base);

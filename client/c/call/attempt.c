@@ -56,6 +56,7 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
 {
     struct attempt *a = rpc_call_context(rpc);
     const struct request *r = a->request;
+    struct slice session;
 
     if (r->endpoint == NULL && !pawl_note_header(a->p, header_of(m))) {
         rpc_call_cancel(rpc);
@@ -68,6 +69,11 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
         return;
     }
     a->has_response = true;
+    if (r->session != NULL &&
+        rpc_call_metadata(rpc, "pawl-session", &session)) {
+        r->session->size = 0;
+        buffer_append(r->session, session.data, session.size);
+    }
     if (r->is_stream) {
         a->partial_bytes = 0;
         set_timer(a, on_silence, clock_ms() + pawl_scaled_ms(a->p, SILENCE_MS));

@@ -25,6 +25,10 @@ enum sequence_use {
     SEQUENCE_OPEN,
 };
 
+/* The distance between two sequences. A session has one write at a time, so all
+ * its sequences are in one slot. */
+#define SEQUENCE_STEP 64
+
 struct request {
     const char *path;
     /*
@@ -67,6 +71,7 @@ struct request {
     const int *cancel_fd;   /* the call ends once it is readable; NULL: none */
     const struct rpc_metadata *metadata;
     size_t n_metadata;
+    struct buffer *session; /* gets pawl-session of the response; or NULL */
     /*
      * This function is called before each attempt, to update the message. May
      * be NULL.
@@ -123,9 +128,9 @@ void call_close_session(struct pawl *p);
 
 /*
  * As call_run(), but the call begins after delay_ms, and runs while the caller
- * runs the event loop. Any number of such calls may run together; they have no
- * sequence. r is borrowed until on_reply(), which gets r->context. The call and
- * the result are freed after that.
+ * runs the event loop. Any number of such calls may run together; they do not
+ * use the handle's session. r is borrowed until on_reply(), which gets
+ * r->context. The call and the result are freed after that.
  */
 struct call *call_begin(struct pawl *p, const struct request *r,
                         uint64_t delay_ms,

@@ -16,11 +16,6 @@
 
 #include "pawl.pb-c.h"
 
-/*
- * The distance between two sequences. A handle has one call at a time, so it
- * keeps all its sequences in one of the slots of its session.
- */
-#define SEQUENCE_STEP 64
 /* The TTL of a session is twice the call timeout, plus TTL_EXTRA_S. */
 #define TTL_EXTRA_S 10
 /* The lease must last at least MARGIN_MS beyond the deadline of a write. */

@@ -174,6 +174,26 @@ TEST(watch_beyond_the_limit_of_streams_fails_alone, .runs = 2)
     }
 }
 
+/* The fake server does not store the key, so the registration puts it back. */
+TEST(J1_each_write_of_a_registration_has_one_sequence)
+{
+    struct pawl_registration *r;
+    char list[80];
+
+    snprintf(list, sizeof(list), "%s,%s", two.address, one.address);
+    open_at(list);
+    fake_respond_with(&two, FAKE_TXN, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_TXN, FAKE_RESPOND, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_TXN, FAKE_SILENT, GRPC_OK, NULL);
+    ck_assert_int_eq(pawl_register(p, pawl_text("a"), pawl_text("1"), 0, &r),
+                     PAWL_OK);
+    fake_await_calls(&one, FAKE_TXN, 2);
+    ck_assert_uint_eq(fake_calls(&two, FAKE_TXN), 1);
+    ck_assert_str_eq(two.sequences, "g/64 ");
+    ck_assert_str_eq(one.sequences, "g/64 g/128 ");
+    ck_assert_int_eq(pawl_registration_close(p, r), PAWL_OK);
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);
