@@ -167,7 +167,9 @@ static struct pawl *handle_new(struct endpoints endpoints)
     p->loop = rpc_loop_new(base);
     p->error = mem_strdup("");
     TAILQ_INIT(&p->parked);
-    pawl_set_endpoints(p, endpoints);
+    p->endpoints = endpoints;
+    p->connections = mem_alloc(endpoints.n, sizeof(*p->connections));
+    p->breakers = mem_alloc(endpoints.n, sizeof(*p->breakers));
     return p;
 }
 
@@ -256,7 +258,7 @@ struct pawl *pawl_open(const struct pawl_options *options, char *error)
         snprintf(error, PAWL_ERROR_BYTES, RESOURCES_ERROR);
         return NULL;
     }
-    p->current = o.in_order ? 0 : p->current;
+    p->current = o.in_order ? 0 : (size_t)(random_u64() % endpoints.n);
     p->connect_timeout_ms =
         o.connect_timeout_ms > 0 ? o.connect_timeout_ms : CONNECT_TIMEOUT_MS;
     pawl_set_call_timeout(p, o.call_timeout_ms);

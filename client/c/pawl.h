@@ -245,18 +245,6 @@ PAWL_API const char *pawl_endpoint(const struct pawl *p, size_t index);
 PAWL_API enum pawl_status pawl_compare_endpoints(struct pawl *p);
 
 /*
- * Replace the handle's endpoints by the client URLs that the members have
- * published: the URLs with https:// if the handle uses TLS, and otherwise the
- * URLs without it. A program that runs for longer than the members do should
- * call this from time to time. Holds, watches and the like keep their thread,
- * and the endpoints with which they were started.
- *
- * On failure nothing changes. After a success, earlier results of
- * pawl_endpoint() are invalid.
- */
-PAWL_API enum pawl_status pawl_refresh_endpoints(struct pawl *p);
-
-/*
  * A listener gets each change of a state, and at first false if the state is
  * false. The listeners of a handle run one at a time, on a further thread. They
  * must not call a function that takes the handle.

@@ -121,29 +121,6 @@ void pawl_prune(struct pawl *p)
     }
 }
 
-void pawl_set_endpoints(struct pawl *p, struct endpoints endpoints)
-{
-    size_t current = (size_t)(random_u64() % endpoints.n);
-
-    for (size_t i = 0; p->endpoints.n > 0 && i < endpoints.n; i++) {
-        if (strcmp(endpoints.addresses[i],
-                   p->endpoints.addresses[p->current]) == 0) {
-            current = i;
-        }
-    }
-    for (size_t i = 0; i < p->endpoints.n; i++) {
-        rpc_channel_free(p->connections[i].channel);
-        rpc_channel_free(p->connections[i].bulk);
-    }
-    free(p->connections);
-    free(p->breakers);
-    endpoints_release(&p->endpoints);
-    p->endpoints = endpoints;
-    p->connections = mem_alloc(endpoints.n, sizeof(*p->connections));
-    p->breakers = mem_alloc(endpoints.n, sizeof(*p->breakers));
-    p->current = current;
-}
-
 static void set_flag(evutil_socket_t fd, short what, void *flag)
 {
     (void)fd;

@@ -99,11 +99,6 @@ struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint, bool is_bulk);
 /* Closes the suspect connections, and the unused ones except for that to the
  * current endpoint. A callback of rpc.h must not call this. */
 void pawl_prune(struct pawl *p);
-/*
- * Closes all connections, and takes ownership of the new endpoints. They may
- * use TLS only if the handle has TLS.
- */
-void pawl_set_endpoints(struct pawl *p, struct endpoints endpoints);
 /* Runs the event loop until a callback sets *done, or until *cancel_fd (NULL:
  * none) is readable. */
 void pawl_run_events(struct pawl *p, const bool *done, const int *cancel_fd);

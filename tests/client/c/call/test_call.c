@@ -540,24 +540,6 @@ TEST(J3_call_after_a_lost_write_begins_at_another_endpoint)
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 1);
 }
 
-TEST(refreshed_endpoints_are_the_client_urls_of_the_members)
-{
-    reopen(two.address, one.address, 5000);
-    ck_assert_int_eq(pawl_refresh_endpoints(p), PAWL_OK);
-    ck_assert_uint_eq(pawl_endpoint_count(p), 1);
-    ck_assert_str_eq(pawl_endpoint(p, 0), "b:2");
-    one.lists_itself = true;
-    reopen(one.address, two.address, 5000);
-    ck_assert_int_eq(pawl_refresh_endpoints(p), PAWL_OK);
-    ck_assert_int_eq(get("k"), PAWL_OK);
-
-    /* The address of a member may belong to another cluster by now. */
-    pawl_close(p);
-    p = pawl_open(&(struct pawl_options){.endpoints = one.address}, NULL);
-    ck_assert_int_eq(pawl_refresh_endpoints(p), PAWL_OK);
-    ck_assert(ctl_cluster(p) == one.cluster_id);
-}
-
 /* Like an etcd, the fake ignores the cluster id of a request. */
 TEST(response_of_another_cluster_fails_its_call)
 {
