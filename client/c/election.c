@@ -1,17 +1,9 @@
 /*
- * election.c - leader election. A campaign is a wait for a lock: see lock.c.
+ * election.c - leader election. A campaign is a wait for a lock: see hold.c.
  */
 #include "client/c/internal.h"
 
 #include "pawl.pb-c.h"
-
-enum pawl_status pawl_election_campaign(struct pawl *p, struct pawl_bytes name,
-                                        struct pawl_bytes value,
-                                        const struct pawl_lock_options *options,
-                                        struct pawl_lock_result **result)
-{
-    return lock_acquire(p, name, &value, options, result);
-}
 
 enum pawl_status pawl_election_proclaim(struct pawl *p,
                                         const struct pawl_lock_result *leader,

@@ -12,12 +12,15 @@
 #include "client/c/keepalive.h"
 
 #include <ctype.h>
+#include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
 
 #include "proto/base/array.h"
 
 #define TTL_S 60
+/* A request may outlast the wait by this time, to get its response. */
+#define GRACE_MS 1000
 /* The timeouts of the revoke after a failure, and of the search for a reason.
  */
 #define CLEANUP_MS 1000
@@ -236,9 +239,11 @@ static void forget_lease(struct entry *e)
 static uint64_t request_timeout_ms(const struct pawl_waiter *w)
 {
     const struct pawl *p = w->entry.engine->p;
-    uint64_t ms = lock_timeout_ms(p, w->deadline_ms);
+    uint64_t now_ms = clock_boot_ms();
+    uint64_t left_ms = w->deadline_ms > now_ms ? w->deadline_ms - now_ms : 0;
 
-    return MIN(ms, p->call_timeout_ms);
+    left_ms = MIN(left_ms, p->call_timeout_ms) + pawl_scaled_ms(p, GRACE_MS);
+    return MIN(left_ms, p->call_timeout_ms);
 }
 
 static uint64_t cleanup_timeout_ms(const struct pawl_waiter *w)
@@ -255,6 +260,29 @@ static bool waits_on(const struct pawl_waiter *w, enum pawl_status st,
 {
     return may_pass && (st == PAWL_LOST || !w->acquire.try_only) &&
            clock_boot_ms() < w->deadline_ms;
+}
+
+static struct pawl_lock_result *
+lock_result(const Pawl__V1__AcquireResponse *from)
+{
+    struct pawl_lock_result *to = result_for(from, sizeof(*to));
+
+    to->key = result_bytes(to, from->key);
+    to->token = from->token;
+    to->lease = from->lease;
+    to->holder_token = from->holder_token;
+    return to;
+}
+
+/* Fails with the holder that a try has met. */
+static enum pawl_status lock_not_acquired(struct pawl *p, bool is_campaign,
+                                          const Pawl__V1__AcquireResponse *r)
+{
+    return pawl_fail(p, PAWL_NOT_ACQUIRED, "%s by %.*s (token %" PRId64 ")",
+                     is_campaign ? "the election is led" : "the lock is held",
+                     (int)r->holder.len,
+                     r->holder.len > 0 ? (const char *)r->holder.data : "",
+                     r->holder_token);
 }
 
 static void on_acquired(struct entry *e, struct reply *reply)
@@ -426,6 +454,26 @@ static void step_waiter(struct entry *e)
 
 /* ---- the program's side -------------------------------------------------- */
 
+/* Returns the error for an option that is invalid or has no effect, or NULL. */
+static const char *check_options(const struct pawl_lock_options *o,
+                                 bool is_campaign)
+{
+    if (o->ttl_s < 0 || o->delay_s < 0) {
+        return "ttl_s and delay_s must not be negative";
+    }
+    if (o->delay_s > INT64_MAX / 2 - o->ttl_s) {
+        return "ttl_s and delay_s are too large";
+    }
+    if (o->try_only && o->wait_ms != 0) {
+        return "try_only excludes wait_ms";
+    }
+    if (is_campaign && o->owner.size > 0) {
+        return "a campaign excludes owner: its key has the value";
+    }
+    return o->cancel_fd != NULL ? "a waiter excludes cancel_fd" : NULL;
+}
+
+/* value is NULL except in a campaign. */
 static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
                               const struct pawl_bytes *value,
                               const struct pawl_lock_options *options,
@@ -433,16 +481,13 @@ static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
 {
     static const struct entry_kind kind = {sizeof(struct pawl_waiter),
                                            step_waiter, forget_lease};
-    Pawl__V1__AcquireRequest m;
     struct pawl_lock_options o;
     struct pawl_waiter *w;
     const char *error;
 
     *waiter = NULL;
     options_copy(&o, sizeof(o), options);
-    error = o.lease != 0 ? "a hold excludes lease: it has one of its own"
-            : o.cancel_fd != NULL ? "a waiter excludes cancel_fd"
-                                  : lock_message(&m, name, value, &o);
+    error = check_options(&o, value != NULL);
     if (error != NULL) {
         return pawl_fail(p, PAWL_INVALID, "%s", error);
     }
@@ -450,13 +495,20 @@ static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
     if (w == NULL) {
         return PAWL_LIMIT;
     }
-    w->acquire = m;
-    w->acquire.name = bytes_to(result_bytes(w, m.name));
-    w->acquire.value = bytes_to(result_bytes(w, m.value));
+    pawl__v1__acquire_request__init(&w->acquire);
+    w->acquire.name = bytes_to(result_bytes(w, bytes_to(name)));
+    w->acquire.value =
+        bytes_to(result_bytes(w, bytes_to(value != NULL ? *value : o.owner)));
+    w->acquire.campaign = value != NULL;
+    w->acquire.shared = o.shared;
+    w->acquire.permits = o.permits;
+    w->acquire.try_only = o.try_only;
     w->acquire.queue_only = !o.try_only;
     w->ttl_s = o.ttl_s > 0 ? o.ttl_s : TTL_S;
     w->delay_s = o.delay_s;
-    w->deadline_ms = lock_deadline_ms(p, &o);
+    o.wait_ms = o.wait_ms != 0 ? o.wait_ms : p->call_timeout_ms;
+    w->deadline_ms =
+        o.wait_ms < 0 ? NO_DEADLINE : clock_boot_ms() + (uint64_t)o.wait_ms;
     entry_unlock(&w->entry);
     return PAWL_OK;
 }

@@ -59,30 +59,6 @@ void *txn_convert(const void *m);
 void txn_if_not_put_after(struct pawl_txn *t, const struct range *range,
                           int64_t revision);
 
-/* ---- lock.c -------------------------------------------------------------- */
-
-/* Fills m, which borrows the arguments; value is NULL except in a campaign.
- * Returns the error for an option that is invalid or has no effect, or NULL. */
-const char *lock_message(Pawl__V1__AcquireRequest *m, struct pawl_bytes name,
-                         const struct pawl_bytes *value,
-                         const struct pawl_lock_options *o);
-/* The end of a wait, by clock_boot_ms(); or NO_DEADLINE. */
-uint64_t lock_deadline_ms(const struct pawl *p,
-                          const struct pawl_lock_options *o);
-/* The timeout of a call in such a wait. It leaves time for the response. */
-uint64_t lock_timeout_ms(const struct pawl *p, uint64_t deadline_ms);
-/* Converts the response to a struct pawl_lock_result. */
-struct pawl_lock_result *lock_result(const Pawl__V1__AcquireResponse *from);
-/* Fails with the holder that a try has met. */
-enum pawl_status lock_not_acquired(struct pawl *p, bool is_campaign,
-                                   const Pawl__V1__AcquireResponse *r);
-/* pawl_lock_acquire() if value is NULL, and otherwise a campaign with that
- * value. */
-enum pawl_status lock_acquire(struct pawl *p, struct pawl_bytes name,
-                              const struct pawl_bytes *value,
-                              const struct pawl_lock_options *options,
-                              struct pawl_lock_result **result);
-
 /* ---- history.c ----------------------------------------------------------- */
 
 /* Converts a response to a struct pawl_history_result. */

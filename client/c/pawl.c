@@ -63,7 +63,7 @@ KEEPS_SIZE(pawl_history_options, 80);
 KEEPS_SIZE(pawl_revert_options, 80);
 KEEPS_SIZE(pawl_sync_options, 112);
 KEEPS_SIZE(pawl_watch_options, 104);
-KEEPS_SIZE(pawl_lock_options, 144);
+KEEPS_SIZE(pawl_lock_options, 136);
 KEEPS_SIZE(pawl_observe_options, 88);
 
 void options_copy(void *to, size_t size, const void *from)

@@ -367,7 +367,7 @@ PAWL_API enum pawl_status pawl_get_stream(
 
 /*
  * A guarded write: the server refuses it with PAWL_FENCED unless (key, token),
- * from pawl_lock_acquire(), hold the lock when the write is applied. With an
+ * from pawl_lock_hold(), hold the lock when the write is applied. With an
  * etcd server nothing is written, and the status is PAWL_UNSUPPORTED. Below a
  * guarded prefix ('pawlctl guard add'), a write without a fence gets
  * PAWL_FENCED too.
@@ -892,15 +892,13 @@ PAWL_API void pawl_watch_stop(struct pawl_watch *w);
  *
  * Shared locks and semaphores use the same queue. A key holds the lock if all
  * older keys have the same mode, and there are fewer of them than the mode
- * allows. So no waiter is overtaken. A holder that asks again with another
- * lease may wait for itself.
+ * allows. So no waiter is overtaken. A holder that asks again
+ * may wait for itself.
  *
  * Most programs need only pawl_lock_hold() and pawl_hold_release().
  */
 struct pawl_lock_options {
-    /* The lock is released when this lease ends. A hold has its own: use 0. */
-    int64_t lease;
-    int64_t ttl_s;   /* 0: 60; must be 0 with a lease */
+    int64_t ttl_s;   /* 0: 60 */
     int64_t wait_ms; /* 0: call_timeout_ms; -1: as long as it takes */
     bool try_only;   /* do not wait at all; wait_ms must be 0 */
     /*
@@ -917,9 +915,7 @@ struct pawl_lock_options {
     struct pawl_bytes owner;
     /*
      * These two fields choose the mode, which is exclusive by default. At most
-     * one of them may be set, and a campaign allows neither. A lease has only
-     * one key in a queue. So calls with the same lease get the same permit, and
-     * such a call with another mode gets PAWL_REFUSED.
+     * one of them may be set, and a campaign allows neither.
      */
     bool shared; /* any number of holders; their tokens guard only reads */
     /* The number of holders; each number is a mode of its own. */
@@ -928,7 +924,7 @@ struct pawl_lock_options {
      * Lock-delay: if the holder fails, the lock stays taken for delay_s after
      * the TTL. That gives the holder's last requests time to arrive at a
      * resource that does not check tokens. A release or a break frees the lock
-     * at once. delay_s must be 0 if lease is set.
+     * at once.
      */
     int64_t delay_s;
     uint64_t reserved[8];
@@ -939,7 +935,7 @@ struct pawl_lock_result {
     struct pawl_bytes key; /* NAME/<lease in hex> */
     int64_t token;         /* the fencing token */
     int64_t lease;
-    /* The TTL of the lease, as granted, less delay_s; 0: unknown. */
+    /* The TTL of the lease, as granted, less delay_s. */
     int64_t ttl_s;
     int64_t delay_s; /* as in the options */
     /*
@@ -950,36 +946,14 @@ struct pawl_lock_result {
     int64_t holder_token;
 };
 
-/*
- * Wait for a lock with options->lease, which the caller renews. The request is
- * idempotent: it is repeated at other endpoints with the same lease, so it has
- * only one key in the queue. The wait goes on through failovers, new logins,
- * and a full or frozen cluster.
- *
- * PAWL_NOT_ACQUIRED   another holder had the lock until the timeout; the key
- *                     was removed from the queue
- * PAWL_MAYBE_APPLIED  the lease may hold the lock, now or later, until it ends.
- *                     Revoke it, or wait again with it
- *
- * After any other failure the call has left no key in the queue. If servers do
- * not respond the call may take call_timeout_ms plus 2 s longer than wait_ms.
- */
-PAWL_API enum pawl_status
-pawl_lock_acquire(struct pawl *p, struct pawl_bytes name,
-                  const struct pawl_lock_options *options,
-                  struct pawl_lock_result **result);
-
 struct pawl_release_result {
     struct pawl_header header;
     bool released; /* false: (key, token) did not hold the lock; or an earlier
                       attempt released it, and the response was lost */
 };
 
-/*
- * Release a lock. After PAWL_MAYBE_APPLIED the request may still be applied
- * later, even if the same lease has acquired the lock again. So acquire it with
- * another lease.
- */
+/* Release a lock by its key and token, as another process of the holder may do.
+ * The hold is then lost. */
 PAWL_API enum pawl_status
 pawl_lock_release(struct pawl *p, struct pawl_bytes key, int64_t token,
                   struct pawl_release_result **result);
@@ -1015,9 +989,15 @@ struct pawl_hold {
     struct pawl_keepalive *keepalive;
 };
 
-/* Wait as pawl_lock_acquire() does; the waiter keeps its place through an
- * outage. *hold gets NULL on failure. After PAWL_MAYBE_APPLIED or
- * PAWL_OTHER_CLUSTER, a key may stay in the queue for the TTL. */
+/*
+ * Wait for a lock. The waiter keeps its place through failovers, new logins,
+ * and a full or frozen cluster. If servers do not respond, the call may take a
+ * few seconds longer than wait_ms. *hold gets NULL on failure.
+ *
+ * Returns PAWL_NOT_ACQUIRED if another holder had the lock until the timeout.
+ * After PAWL_MAYBE_APPLIED or PAWL_OTHER_CLUSTER, a key may stay in the queue
+ * for the TTL. Any other failure leaves no key.
+ */
 PAWL_API enum pawl_status
 pawl_lock_hold(struct pawl *p, struct pawl_bytes name,
                const struct pawl_lock_options *options,
@@ -1156,13 +1136,7 @@ PAWL_API enum pawl_status pawl_lock_list(struct pawl *p,
  * refused once another candidate leads.
  */
 
-/* Wait until this candidate leads. The description of pawl_lock_acquire()
- * applies. */
-PAWL_API enum pawl_status pawl_election_campaign(
-    struct pawl *p, struct pawl_bytes name, struct pawl_bytes value,
-    const struct pawl_lock_options *options, struct pawl_lock_result **result);
-
-/* Campaign with a lease and a keepalive, as pawl_lock_hold() does. */
+/* Wait until this candidate leads, as pawl_lock_hold() does. */
 PAWL_API enum pawl_status pawl_election_hold(
     struct pawl *p, struct pawl_bytes name, struct pawl_bytes value,
     const struct pawl_lock_options *options, struct pawl_hold **hold);

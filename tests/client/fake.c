@@ -565,7 +565,6 @@ static void on_acquire(struct rpc_call *c, const ProtobufCMessage *m)
 
     pthread_mutex_lock(&f->mutex);
     f->leases[f->calls[FAKE_ACQUIRE] % FAKE_STEPS] = r->lease;
-    f->waits[f->calls[FAKE_ACQUIRE] % FAKE_STEPS] = r->wait_ms;
     to.acquired = !f->held_by_other;
     (void)snprintf(f->candidate, sizeof(f->candidate), "%.*s",
                    r->campaign ? (int)r->value.len : 1,

@@ -96,7 +96,6 @@ struct fake {
 
     int64_t ttl_s;               /* in keepalive responses; 0: no such lease */
     int64_t leases[FAKE_STEPS];  /* of each Acquire */
-    int64_t waits[FAKE_STEPS];   /* wait_ms of each */
     char candidate[FAKE_BYTES];  /* value of the last one; "-": no campaign */
     int64_t revoked;             /* the last revoked lease */
     bool held_by_other;          /* a try does not get the lock */

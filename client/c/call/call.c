@@ -42,8 +42,6 @@ struct call {
     bool needs_session; /* check the session before the request */
     /* The sequence of the request in the handle's session; "": none. */
     char sequence[24];
-    /* The session was replaced after an attempt that may have been applied. */
-    bool changed_session;
     struct failures failures;
     struct reply reply;
     void (*on_reply)(void *context, struct reply *reply); /* NULL: it blocks */
@@ -223,13 +221,7 @@ static void record(struct call *c, enum step step, const struct attempt *a,
                       cause_may_pass(outcome_error(&a->outcome)) ||
                       (v->cause == CAUSE_TOKEN && a->has_response);
     reply->is_refusal = !v->maybe_applied && !retry_has_no_response(v->status);
-    reply->has_sequence = step == STEP_REQUEST && c->sequence[0] != '\0';
-    /*
-     * The recorded outcome does not cover all attempts if the session was
-     * replaced, because a new session has no record of the attempts in an
-     * earlier session.
-     */
-    reply->is_recorded = v->is_final && !c->changed_session;
+    reply->is_recorded = v->is_final;
     reply->maybe_applied |= step == STEP_REQUEST && v->maybe_applied;
     c->p->cause = v->cause;
     c->p->symptoms = symptoms_of(outcome_error(&a->outcome), text);
@@ -294,7 +286,7 @@ static bool back_off(struct call *c, enum step step, bool wait)
  * Returns true if the request was refused because of its session, and may be
  * repeated in a new session. A new session has no record of the attempts in the
  * old one, so it could apply a write a second time. An idempotent request, such
- * as a wait for a lock, may always be repeated.
+ * as a release, may always be repeated.
  */
 static bool replace_session(struct call *c, const struct retry_decision *v)
 {
@@ -310,7 +302,6 @@ static bool replace_session(struct call *c, const struct retry_decision *v)
     session_forget(s);
     c->sequence[0] = '\0';
     c->needs_session = c->request->sequence == SEQUENCE_OPEN;
-    c->changed_session = c->reply.maybe_applied;
     if (c->reply.maybe_applied && c->request->retry != RETRY_IDEMPOTENT) {
         return false;
     }
@@ -322,10 +313,6 @@ static bool replace_session(struct call *c, const struct retry_decision *v)
 static bool goes_on(struct call *c, enum step step,
                     const struct retry_decision *v)
 {
-    if (v->is_final && c->request->is_patient && c->reply.may_pass) {
-        c->sequence[0] = '\0'; /* the session would repeat the refusal */
-        return back_off(c, step, true);
-    }
     if (c->request->no_retry || v->is_final ||
         (c->step_request.is_stream && c->attempt.has_response)) {
         return false;
@@ -374,15 +361,23 @@ static void wake_parked(struct pawl *p)
     }
 }
 
-/* Gives the reply its final status. */
+/* Gives the reply its final status. If an attempt may have been applied, the
+ * refusal of a later attempt does not prove that the write was not applied. */
 static void settle(struct pawl *p, const struct request *r, struct reply *reply)
 {
     if (reply->maybe_applied && r->done_if != CAUSE_NONE &&
         reply->cause == r->done_if) {
         reply->status = pawl_succeed(p);
         reply->result = result_new(sizeof(struct pawl_header));
-    } else if (is_write(r)) {
-        reply->status = call_conclude(p, reply);
+    } else if (!is_write(r) || reply->status == PAWL_OK) {
+        return;
+    } else if (reply->maybe_applied && !reply->is_recorded) {
+        reply->status = pawl_fail(
+            p, PAWL_MAYBE_APPLIED, "maybe applied: %s%s",
+            reply->is_refusal ? "a retry was refused: " : "", p->error);
+    } else if (reply->status == PAWL_UNAVAILABLE ||
+               reply->status == PAWL_TIMEOUT) {
+        (void)pawl_fail(p, reply->status, "not applied: %s", p->error);
     }
 }
 
@@ -390,8 +385,8 @@ static void end(struct call *c)
 {
     c->has_ended = true;
     failures_release(&c->failures);
+    settle(c->p, c->request, &c->reply);
     if (c->on_reply != NULL) {
-        settle(c->p, c->request, &c->reply);
         c->on_reply(c->request->context, &c->reply);
         pawl_free(c->reply.result);
         free(c);
@@ -543,7 +538,7 @@ void call_send_more(struct call *c, const ProtobufCMessage *m)
     }
 }
 
-struct reply call_try(struct pawl *p, const struct request *r)
+struct reply call_run(struct pawl *p, const struct request *r)
 {
     struct call c = {
         .p = p, .request = r, .needs_session = r->sequence == SEQUENCE_OPEN};
@@ -571,32 +566,6 @@ struct reply call_try(struct pawl *p, const struct request *r)
     }
     identity_stop_probes(p);
     return c.reply;
-}
-
-/*
- * If an attempt may have been applied, the refusal of a later attempt does not
- * prove that the write was not applied.
- */
-enum pawl_status call_conclude(struct pawl *p, const struct reply *reply)
-{
-    if (reply->status != PAWL_OK && reply->maybe_applied &&
-        !reply->is_recorded) {
-        return pawl_fail(p, PAWL_MAYBE_APPLIED, "maybe applied: %s%s",
-                         reply->is_refusal ? "a retry was refused: " : "",
-                         p->error);
-    }
-    if (reply->status == PAWL_UNAVAILABLE || reply->status == PAWL_TIMEOUT) {
-        return pawl_fail(p, reply->status, "not applied: %s", p->error);
-    }
-    return reply->status;
-}
-
-struct reply call_run(struct pawl *p, const struct request *r)
-{
-    struct reply reply = call_try(p, r);
-
-    settle(p, r, &reply);
-    return reply;
 }
 
 enum pawl_status call_run_into(struct pawl *p, const struct request *r,

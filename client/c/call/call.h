@@ -104,19 +104,9 @@ struct reply {
     enum cause cause;
     bool may_pass;   /* a later call may succeed */
     bool is_refusal; /* a server has decided on the request */
-    /* It had a sequence. If so, all earlier attempts had one too. */
-    bool has_sequence;
 };
 
-/* Makes all attempts of a call. The status and pawl_error() describe only the
- * last attempt, so the caller of a write must pass the reply to
- * call_conclude(). */
-struct reply call_try(struct pawl *p, const struct request *r);
-/* Returns the status of a write, in view of all its attempts, and adds "maybe
- * applied" or "not applied" to pawl_error(). */
-enum pawl_status call_conclude(struct pawl *p, const struct reply *reply);
-/* call_try(), and for a write call_conclude(). On failure pawl_error() has the
- * text. */
+/* Makes all attempts of a call. On failure pawl_error() has the text. */
 struct reply call_run(struct pawl *p, const struct request *r);
 /* call_run(), which stores the result in *(void **)result, or frees it if
  * result is NULL. */

@@ -108,13 +108,6 @@ static enum pawl_status grant(void)
     return pawl_lease_grant(p, 60, 0, NULL);
 }
 
-static enum pawl_status acquire_with_a_lease(void)
-{
-    struct pawl_lock_options o = {.lease = 7, .try_only = true};
-
-    return pawl_lock_acquire(p, pawl_text("n"), &o, NULL);
-}
-
 static const struct {
     enum fake_method method;
     enum pawl_status (*call)(void);
@@ -122,7 +115,6 @@ static const struct {
     {FAKE_RELEASE, release},
     {FAKE_REVOKE, end_lease},
     {FAKE_GRANT, grant},
-    {FAKE_ACQUIRE, acquire_with_a_lease},
 };
 
 TEST(idempotent_write_without_a_response_is_maybe_applied,
@@ -386,16 +378,6 @@ TEST(renewal_without_a_response_is_repeated_over_a_new_connection)
     pawl_close(single);
 }
 
-TEST(lock_is_acquired_after_a_silently_lost_connection)
-{
-    struct pawl_lock_options o = {.lease = 7, .wait_ms = 4000};
-
-    pawl_set_call_timeout(p, 4000);
-    ck_assert_int_eq(pawl_lease_keepalive(p, 7, NULL), PAWL_OK);
-    ck_assert_uint_eq(fake_lose_silently(&one), 1);
-    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL), PAWL_OK);
-}
-
 TEST(keepalive_stops_during_a_renewal)
 {
     struct pawl_keepalive *k;
@@ -443,11 +425,10 @@ TEST(hold_has_a_new_lease)
     ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
 }
 
-TEST(J1_repeated_acquire_has_the_same_lease, .runs = 2)
+TEST(J1_repeated_acquire_has_the_same_lease)
 {
     fake_respond_with(&one, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, NULL);
-    ck_assert_int_eq(_i == 0 ? hold_once(NULL) : acquire_with_a_lease(),
-                     PAWL_OK);
+    ck_assert_int_eq(hold_once(NULL), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_ACQUIRE), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_ACQUIRE), 1);
     ck_assert_int_ne(one.leases[0], 0);
@@ -498,46 +479,20 @@ TEST(wait_ends_if_the_stream_of_grants_is_denied)
                      PAWL_DENIED);
 }
 
-TEST(repeated_acquire_waits_for_the_remaining_time)
-{
-    struct pawl_lock_options o = {.lease = 7, .wait_ms = 30000};
-
-    fake_respond_with(&one, FAKE_ACQUIRE, FAKE_FAIL, status_code(ST_NO_LEADER),
-                      status_text(ST_NO_LEADER));
-    fake_respond_with(&two, FAKE_ACQUIRE, FAKE_FAIL, status_code(ST_NO_LEADER),
-                      status_text(ST_NO_LEADER));
-    fake_respond_with(&one, FAKE_ACQUIRE, FAKE_FAIL, status_code(ST_NO_LEADER),
-                      status_text(ST_NO_LEADER));
-    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL), PAWL_OK);
-    ck_assert_int_le(one.waits[0], 30000);
-    ck_assert_int_gt(one.waits[0], 29000);
-    ck_assert_int_le(two.waits[1], one.waits[0]);
-    ck_assert_int_gt(two.waits[1], 0);
-}
-
-TEST(unlimited_wait_is_unlimited_at_the_server)
-{
-    struct pawl_lock_options o = {.lease = 7, .wait_ms = -1};
-
-    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL), PAWL_OK);
-    ck_assert_int_eq(one.waits[0], 0);
-}
-
 static const struct pawl_lock_options without_effect[] = {
-    {.lease = 0},
     {.ttl_s = -1},
-    {.lease = 7, .ttl_s = 5},
-    {.lease = 7, .try_only = true, .wait_ms = 100},
-    {.lease = 7, .owner = {"ann", 3}},
+    {.try_only = true, .wait_ms = 100},
+    {.owner = {"ann", 3}},
 };
 
 TEST(campaign_with_an_option_that_has_no_effect_is_invalid,
      .runs = ARRAY_LENGTH(without_effect))
 {
     struct pawl_lock_options o = without_effect[_i];
+    struct pawl_hold *h;
 
     ck_assert_int_eq(
-        pawl_election_campaign(p, pawl_text("n"), pawl_text("v"), &o, NULL),
+        pawl_election_hold(p, pawl_text("n"), pawl_text("v"), &o, &h),
         PAWL_INVALID);
     ck_assert_uint_eq(fake_calls(&one, FAKE_ACQUIRE), 0);
 }
@@ -572,84 +527,25 @@ static void *cancel_after_request(void *fd)
 }
 
 /* The descriptor is 0, as in a daemon that has closed its standard input. */
-TEST(cancelled_wait_revokes_only_its_own_lease, .runs = 2)
+TEST(cancelled_wait_revokes_its_lease)
 {
     int fd = dup2(eventfd(0, EFD_CLOEXEC), 0);
-    struct pawl_lock_options o = {.lease = _i, .wait_ms = -1, .cancel_fd = &fd};
+    struct pawl_lock_options o = {.wait_ms = -1, .cancel_fd = &fd};
     pthread_t thread;
 
     fake_respond_with(&one, FAKE_ACQUIRE, FAKE_SILENT, GRPC_OK, NULL);
     pthread_create(&thread, NULL, cancel_after_request, &fd);
-    if (o.lease == 0) {
-        ck_assert_int_eq(hold_once(&o), PAWL_TIMEOUT);
-        ck_assert_str_eq(pawl_error(p), "interrupted");
-    } else {
-        ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL),
-                         PAWL_MAYBE_APPLIED);
-    }
+    ck_assert_int_eq(hold_once(&o), PAWL_TIMEOUT);
+    ck_assert_str_eq(pawl_error(p), "interrupted");
     pthread_join(thread, NULL);
-    ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), o.lease == 0);
-}
-
-TEST(lease_of_the_caller_is_used_and_not_revoked)
-{
-    struct pawl_lock_options o = {.lease = 0x55, .try_only = true};
-
-    one.held_by_other = true;
-    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL),
-                     PAWL_NOT_ACQUIRED);
-    ck_assert_int_eq(one.leases[0], 0x55);
-    ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 0);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 1);
 }
 
 TEST(lease_that_ended_in_the_queue_is_replaced)
 {
-    struct pawl_lock_options o = {.lease = 0x55};
-
     refuse(&one, FAKE_ACQUIRE, ST_LOCK_LOST);
     ck_assert_int_eq(hold_once(NULL), PAWL_OK);
     ck_assert_int_ne(one.leases[0], one.leases[1]);
-    /* With a lease of the caller, the loss is reported to the caller. */
-    fake_respond_with(&one, FAKE_ACQUIRE, FAKE_FAIL, status_code(ST_LOCK_LOST),
-                      status_text(ST_LOCK_LOST));
-    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL), PAWL_LOST);
-    ck_assert_uint_eq(fake_calls(&one, FAKE_ACQUIRE), 3);
-}
-
-/*
- * The server considered the waiter gone, and removed its key from the queue.
- * The lease still exists.
- */
-TEST(waiter_removed_with_its_connection_queues_again)
-{
-    struct pawl_lock_options o = {.lease = 0x55};
-    struct pawl_lock_result *lock;
-
-    fake_respond_with(&one, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, NULL);
-    fake_respond_with(&two, FAKE_ACQUIRE, FAKE_FAIL, status_code(ST_LOCK_LOST),
-                      status_text(ST_LOCK_LOST));
-    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, &lock), PAWL_OK);
-    ck_assert_int_eq(lock->lease, 0x55);
-    ck_assert_uint_eq(fake_calls(&two, FAKE_ACQUIRE), 2);
-    pawl_free(lock);
-}
-
-/*
- * The lock may be held, or be granted later, as long as the lease exists. Only
- * the caller can end that lease.
- */
-TEST(lock_without_a_response_is_maybe_applied_with_a_lease_of_the_caller)
-{
-    struct pawl_lock_options o = {.lease = 0x55, .wait_ms = 1};
-
-    for (int i = 0; i < FAKE_STEPS; i++) {
-        fake_respond_with(&one, FAKE_ACQUIRE, FAKE_SILENT, GRPC_OK, NULL);
-        fake_respond_with(&two, FAKE_ACQUIRE, FAKE_SILENT, GRPC_OK, NULL);
-    }
-    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL),
-                     PAWL_MAYBE_APPLIED);
-    ck_assert_str_ne(pawl_error(p), "");
-    ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 0);
 }
 
 TEST(release_of_a_hold_does_not_claim_that_the_lock_is_still_held)

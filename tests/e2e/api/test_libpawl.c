@@ -255,22 +255,20 @@ TEST(watch_that_is_not_read_holds_few_large_values)
 
 TEST(proclaim_changes_the_value_only_while_the_candidate_leads)
 {
-    struct pawl_lock_options o = {.lease = 7};
-    struct pawl_lock_result *won;
+    struct pawl_lock_options o = {.ttl_s = 3600};
+    struct pawl_hold *h;
     struct pawl_leader_result *leader;
 
-    assert_ok(pawl_lease_grant(p, 600, o.lease, NULL));
-    assert_ok(
-        pawl_election_campaign(p, pawl_text("e"), pawl_text("old"), &o, &won));
-    assert_ok(pawl_election_proclaim(p, won, pawl_text("new")));
+    assert_ok(pawl_election_hold(p, pawl_text("e"), pawl_text("old"), &o, &h));
+    assert_ok(pawl_election_proclaim(p, h->lock, pawl_text("new")));
     assert_ok(pawl_election_leader(p, pawl_text("e"), &leader));
     ck_assert_str_eq(leader->kv.value.data, "new");
-    ck_assert_int_eq(leader->kv.create_revision, won->token);
+    ck_assert_int_eq(leader->kv.create_revision, h->lock->token);
     assert_ok(pawl_lease_revoke(p, leader->kv.lease, NULL));
-    ck_assert_int_eq(pawl_election_proclaim(p, won, pawl_text("late")),
+    ck_assert_int_eq(pawl_election_proclaim(p, h->lock, pawl_text("late")),
                      PAWL_FENCED);
     pawl_free(leader);
-    pawl_free(won);
+    (void)pawl_hold_release(p, h); /* it may not have noticed the loss yet */
 }
 
 static struct pawl_hold *hold(const char *name, struct pawl_lock_options o)
@@ -347,7 +345,7 @@ TEST(lock_delay_does_not_extend_the_time_left_for_the_holder)
 TEST(J1_break_ends_one_grant_however_often_it_is_repeated)
 {
     struct pawl_hold *h = hold("l", (struct pawl_lock_options){0});
-    struct pawl_lock_options same_key = {.lease = h->lock->lease};
+    struct pawl_put_options same_lease = {.lease = h->lock->lease};
     struct pawl_release_result *r;
 
     assert_ok(pawl_lock_break(p, h->fence.key, h->fence.token, "a\nb", NULL));
@@ -356,25 +354,14 @@ TEST(J1_break_ends_one_grant_however_often_it_is_repeated)
                               NULL),
                      PAWL_FENCED);
     await_loss_of(h);
-    /* The lease is still there. */
-    assert_ok(pawl_lock_acquire(p, pawl_text("l"), &same_key, NULL));
+    /* The lease is still there, so the same key can hold the lock again. */
+    assert_ok(pawl_put(p, h->fence.key, pawl_text(""), &same_lease, NULL));
     assert_ok(pawl_lock_break(p, h->fence.key, h->fence.token, "again", &r));
     ck_assert(!r->released);
     pawl_free(r);
     ck_assert_int_eq(pawl_hold_release(p, h), PAWL_LOST);
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "was broken by 127.0.0.1:"));
     ck_assert_ptr_nonnull(strstr(pawl_error(p), ": a b"));
-}
-
-TEST(J2_lock_call_does_not_grant_an_ended_lease_again)
-{
-    struct pawl_lock_options o = {.lease = 7};
-
-    assert_ok(pawl_lease_grant(p, 3600, o.lease, NULL));
-    assert_ok(pawl_lock_acquire(p, pawl_text("l"), &o, NULL));
-    assert_ok(pawl_lease_revoke(p, o.lease, NULL));
-    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("l"), &o, NULL),
-                     PAWL_NOT_FOUND);
 }
 
 /* A resource that refused all but the highest token would refuse the first. */

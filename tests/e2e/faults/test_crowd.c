@@ -55,7 +55,6 @@ struct client_thread {
     size_t id;
     struct random random;
     struct pawl *pawl;
-    int64_t lease; /* of a locker that keeps one for all its locks; or 0 */
 };
 
 static struct run run;
@@ -230,46 +229,36 @@ static void hold(struct client_thread *c, struct lock *lock, enum mode mode,
     }
 }
 
+/* The leases of half of the clients never expire, so a key that a late request
+ * has left in the queue would stop the lock for good. */
 static void lock_once(struct client_thread *c)
 {
     size_t lock = c->id % LOCKS;
     enum mode mode = draw_mode(c, lock);
     const struct pawl_lock_options o = {
-        .lease = c->lease,
-        .ttl_s = c->lease == 0 ? TTL_S : 0,
+        .ttl_s = c->id / LOCKS % 2 == 0 ? 1000000 : TTL_S,
         .wait_ms = -1,
         .shared = mode == SHARED,
         .permits = mode == SEMAPHORE ? PERMITS : 0,
     };
-    struct pawl_lock_result *l = NULL;
     struct pawl_hold *h = NULL;
     enum pawl_status st;
     char name[24];
 
     snprintf(name, sizeof(name), "lock-%zu", lock);
-    st = c->lease == 0 ? pawl_lock_hold(c->pawl, pawl_text(name), &o, &h)
-                       : pawl_lock_acquire(c->pawl, pawl_text(name), &o, &l);
+    st = pawl_lock_hold(c->pawl, pawl_text(name), &o, &h);
     if (succeeds(c, "acquire", st)) {
-        hold(c, &locks[lock], mode, h != NULL ? h->lock : l);
+        hold(c, &locks[lock], mode, h->lock);
         (void)pawl_hold_release(c->pawl, h); /* its key is gone already */
-        pawl_free(l);
     }
 }
 
-/* Half of the clients of a lock keep one lease. It never expires, so a key that
- * a late request has left in the queue would stop the lock for good. */
 static void *run_locker(void *context)
 {
     struct client_thread *c = context;
-    struct pawl_lease_result *lease;
 
     pause_ms(random_below(&c->random, HOLD_MS_MAX));
     c->pawl = open_handle(c->id);
-    if (c->id / LOCKS % 2 == 0 &&
-        succeeds(c, "grant", pawl_lease_grant(c->pawl, 1000000, 0, &lease))) {
-        c->lease = lease->lease;
-        pawl_free(lease);
-    }
     do {
         lock_once(c);
         /* Without this, shared locks would keep the processors busy. */

@@ -586,13 +586,13 @@ TEST(endless_verb_survives_sigusr1_and_ends_on_sigterm_or_sigint,
     snprintf(row, sizeof(row), "%s%s, signal %d", endless[_i / 4].words,
              is_init ? " as pid 1" : "", signal);
     (void)put_key();
-    snprintf(text, sizeof(text), "%s-held", name);
     ck_assert_int_eq(pawl_lease_grant(p, 3600, 0, &held), PAWL_OK);
-    ck_assert_int_eq(
-        pawl_lock_acquire(p, pawl_text(text),
-                          &(struct pawl_lock_options){.lease = held->lease},
-                          NULL),
-        PAWL_OK);
+    snprintf(text, sizeof(text), "%s-held/%llx", name,
+             (unsigned long long)held->lease);
+    ck_assert_int_eq(pawl_put(p, pawl_text(text), pawl_text(""),
+                              &(struct pawl_put_options){.lease = held->lease},
+                              NULL),
+                     PAWL_OK);
     snprintf(text, sizeof(text), "%llx", (unsigned long long)held->lease);
     pawl_free(held);
     setenv("n", name, 1);

@@ -66,7 +66,7 @@ TEST(a_server_that_refuses_every_token_gets_no_third_request)
 /* Each restart of a member invalidates the token. */
 TEST(a_wait_for_a_lock_outlasts_several_restarts)
 {
-    struct pawl_lock_result *lock;
+    struct pawl_hold *h;
 
     for (int i = 0; i < 3; i++) {
         fake_respond_with(&f, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, NULL);
@@ -74,12 +74,10 @@ TEST(a_wait_for_a_lock_outlasts_several_restarts)
                           INVALID);
     }
     fake_set_ttl(&f, 60);
-    ck_assert_msg(pawl_lock_acquire(p, pawl_text("l"),
-                                    &(struct pawl_lock_options){.lease = 7},
-                                    &lock) == PAWL_OK,
-                  "%s", pawl_error(p));
+    ck_assert_msg(pawl_lock_hold(p, pawl_text("l"), NULL, &h) == PAWL_OK, "%s",
+                  pawl_error(p));
     ck_assert_uint_eq(fake_calls(&f, FAKE_LOGIN), 4);
-    pawl_free(lock);
+    ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
 }
 
 /* No server has served it for longer than its new token lasted. */

@@ -33,10 +33,8 @@
     X(DELAYED) /* no response; it arrives after the end of the call */         \
     X(TOKEN_EXPIRES)                                                           \
     X(SESSION_ENDS)                                                            \
-    X(WAITER_REMOVED) /* by the member whose connection was lost */            \
-    X(DENIED)         /* before it is proposed */                              \
-    X(FAILS)          /* when it is executed */                                \
-    X(WAIT_TIME_PASSES)                                                        \
+    X(DENIED)    /* before it is proposed */                                   \
+    X(FAILS)     /* when it is executed */                                     \
     X(CANCELLED) /* it is executed, and cancel_fd becomes readable */
 
 #define AS_ENUM(name) name,
@@ -57,7 +55,6 @@ static struct model {
     long sequence;        /* the last one of the session */
     enum status recorded; /* its outcome */
     unsigned applied;     /* how often the request of the call took effect */
-    int64_t queued;       /* the lease of the key in the lock queue; 0: none */
     struct sent delayed[SCRIPT_MAX];
     size_t n_delayed;
     bool was_silent; /* an attempt had no response */
@@ -91,13 +88,10 @@ static enum status apply(const struct sent *s, enum event_kind e)
     if (e == FAILS) {
         return ST_PERMISSION_DENIED;
     }
-    if (is(s, "Acquire")) {
-        model.queued = s->lease;
-    } else if (is(s, "LeaseRevoke") && model.applied > 0) {
+    if (is(s, "LeaseRevoke") && model.applied > 0) {
         return ST_LEASE_NOT_FOUND;
-    } else {
-        model.applied++;
     }
+    model.applied++;
     return ST_OK;
 }
 
@@ -125,8 +119,6 @@ static enum status execute(const struct sent *s, enum event_kind e,
 static enum status serve(const struct sent *s, enum event_kind e,
                          enum rpc_outcome *claim)
 {
-    enum status st;
-
     *claim = RPC_OUTCOME_NOT_APPLIED;
     if (is(s, "Authenticate")) {
         model.token = e == DENIED ? model.token : ++model.n_logins;
@@ -145,22 +137,9 @@ static enum status serve(const struct sent *s, enum event_kind e,
     if (is(s, "Open") || is(s, "LeaseKeepAlive")) {
         return ST_OK;
     }
-    st = execute(s, e, claim);
-    if (st != ST_OK || !is(s, "Acquire")) {
-        return st;
-    }
-    if (model.queued != s->lease) {
-        return ST_LOCK_LOST;
-    }
-    if (e == WAIT_TIME_PASSES) {
-        model.queued = 0;
-        return ST_LOCK_WAIT_TIMEOUT;
-    }
-    return ST_OK;
+    return execute(s, e, claim);
 }
 
-/* A proxy may delay the end of a call even longer than its request. So no
- * member removes the key of a late request for a lock. */
 static void deliver_delayed(void)
 {
     for (size_t i = 0; i < model.n_delayed; i++) {
@@ -191,11 +170,7 @@ static struct sent sent_of(const struct attempt *a)
 
     snprintf(s.method, sizeof(s.method), "%s",
              strrchr(a->request->path, '/') + 1);
-    if (is(&s, "Acquire")) {
-        s.lease = ((const Pawl__V1__AcquireRequest *)m)->lease;
-    } else if (is(&s, "LeaseRevoke")) {
-        s.lease = ((const Etcdserverpb__LeaseRevokeRequest *)m)->id;
-    } else if (is(&s, "LeaseKeepAlive")) {
+    if (is(&s, "LeaseKeepAlive")) {
         s.lease = ((const Etcdserverpb__LeaseKeepAliveRequest *)m)->id;
     }
     return s;
@@ -220,10 +195,7 @@ static void respond(struct attempt *a, const struct sent *s)
         open->ttl = 3 * TIMEOUT_MS / 1000;
     } else if (is(s, "LeaseKeepAlive")) {
         ((Etcdserverpb__LeaseKeepAliveResponse *)m)->ttl =
-            s->lease == model.queued || s->lease == LEASE + model.session;
-    } else if (is(s, "Acquire")) {
-        ((Pawl__V1__AcquireResponse *)m)->acquired = true;
-        ((Pawl__V1__AcquireResponse *)m)->lease = s->lease;
+            s->lease == LEASE + model.session;
     }
     a->has_response = true;
     if (r->take != NULL) {
@@ -234,7 +206,7 @@ static void respond(struct attempt *a, const struct sent *s)
     free(m);
 }
 
-static enum event_kind next_event(struct attempt *a)
+static enum event_kind next_event(void)
 {
     size_t i = model.n_attempts++;
 
@@ -247,29 +219,25 @@ static enum event_kind next_event(struct attempt *a)
         return SERVED;
     }
     now_ms += TIMEOUT_MS / 2;
-    a->is_cancelled = i > SCRIPT_MAX + 4; /* a wait without a deadline */
     return NOT_SENT;
 }
 
 void attempt_start(struct attempt *a)
 {
     struct sent s = sent_of(a);
-    enum event_kind e = next_event(a);
+    enum event_kind e = next_event();
     enum rpc_outcome claim = RPC_OUTCOME_NONE;
     enum status st = ST_NO_LEADER;
 
     now_ms += e == TOKEN_EXPIRES || e == SESSION_ENDS ? 2000 : 1;
     model.token = e == TOKEN_EXPIRES ? -1 : model.token;
     model.session = e == SESSION_ENDS ? 0 : model.session;
-    if (e == WAITER_REMOVED && is(&s, "Acquire")) {
-        model.queued = 0;
-    }
     if (e == DELAYED) {
         model.delayed[model.n_delayed++] = s;
     } else if (e != NOT_SENT && e != NO_LEADER) {
         st = serve(&s, e, &claim);
     }
-    a->is_cancelled = a->is_cancelled || e == CANCELLED;
+    a->is_cancelled = e == CANCELLED;
     if (e == NOT_SENT) {
         a->outcome = (struct outcome){GRPC_UNAVAILABLE, "refused", false,
                                       .error = ST_OK};
@@ -326,23 +294,6 @@ static enum pawl_status release(void)
     return pawl_lock_release(p, pawl_text("l/7"), 1, NULL);
 }
 
-static enum pawl_status acquire(int64_t lease, int64_t wait_ms)
-{
-    const struct pawl_lock_options o = {.lease = lease, .wait_ms = wait_ms};
-
-    return pawl_lock_acquire(p, pawl_text("l"), &o, NULL);
-}
-
-static enum pawl_status acquire_with_a_lease(void)
-{
-    return acquire(LEASE, TIMEOUT_MS);
-}
-
-static enum pawl_status wait_for_ever(void)
-{
-    return acquire(LEASE, -1);
-}
-
 static const struct {
     const char *name;
     enum pawl_status (*run)(void);
@@ -353,8 +304,6 @@ static const struct {
     {"add_guard", add_guard, true, false},
     {"revoke_lease", revoke_lease, false, true},
     {"release", release, false, true},
-    {"acquire_with_a_lease", acquire_with_a_lease, false, true},
-    {"wait_for_ever", wait_for_ever, false, true},
 };
 
 /* ---- the oracle ---------------------------------------------------------- */
@@ -383,7 +332,7 @@ static void reset(enum start start)
 /* Returns what is wrong with the status, or NULL. */
 static const char *judge(size_t call, enum pawl_status st)
 {
-    bool has_effect = model.applied > 0 || model.queued != 0;
+    bool has_effect = model.applied > 0;
 
     if (calls[call].is_once && model.applied > 1) {
         return "it was applied twice";

@@ -4,7 +4,6 @@
  */
 #include <stdio.h>
 #include <string.h>
-#include <sys/eventfd.h>
 
 #include "client/c/internal.h"
 #include "tests/client/fake.h"
@@ -175,43 +174,13 @@ TEST(J1_write_without_a_session_is_not_repeated)
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 0);
 }
 
-TEST(acquire_and_release_with_the_callers_lease_share_a_slot)
+TEST(release_goes_on_without_its_ended_session)
 {
-    const struct pawl_lock_options o = {.lease = 7};
-
-    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("l"), &o, NULL), PAWL_OK);
+    ck_assert_int_eq(put(), PAWL_OK);
     fail_with(&one, FAKE_RELEASE, FAKE_FAIL, ST_SESSION_ENDED);
     ck_assert_int_eq(pawl_lock_release(p, pawl_text("l/7"), 2, NULL), PAWL_OK);
     ck_assert_sequences(&one, "s1/64 s1/128 ");
     ck_assert_uint_eq(fake_calls(&one, FAKE_RELEASE), 2);
-}
-
-TEST(wait_that_outlasts_its_session_continues_in_a_new_session)
-{
-    const struct pawl_lock_options o = {.lease = 7, .wait_ms = -1};
-
-    fail_with(&one, FAKE_ACQUIRE, FAKE_FAIL, ST_SESSION_ENDED);
-    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("l"), &o, NULL), PAWL_OK);
-    ck_assert_sequences(&one, "s1/64 s2/128 ");
-}
-
-TEST(wait_for_a_lock_ends_while_its_session_is_opened, .runs = 2)
-{
-    struct pawl_lock_options o = {.lease = 7, .wait_ms = 1};
-    int readable = eventfd(1, 0);
-    uint64_t start_ms = clock_ms();
-
-    if (_i == 1) {
-        o.wait_ms = -1;
-        o.cancel_fd = &readable;
-    }
-    for (int i = 0; i < FAKE_STEPS; i++) {
-        fake_respond_with(&one, FAKE_OPEN, FAKE_SILENT, GRPC_OK, NULL);
-        fake_respond_with(&two, FAKE_OPEN, FAKE_SILENT, GRPC_OK, NULL);
-    }
-    pawl_set_call_timeout(p, 20000);
-    (void)pawl_lock_acquire(p, pawl_text("l"), &o, NULL);
-    ck_assert_uint_lt(clock_ms() - start_ms, 15000);
 }
 
 int main(void)
