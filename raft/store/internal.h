@@ -91,6 +91,7 @@ struct raft_store {
     bool removed;
     unsigned wal_pages;  /* a checkpoint is due at this many frames */
     unsigned wal_frames; /* frames written since the last checkpoint */
+    bool postpones;      /* see raft_store_postpone_checkpoints() */
     struct raft_hard_state hard_state;
     raft_term abstain_term; /* only raft_store_fill() sets it */
     struct compacted compacted;
@@ -186,9 +187,9 @@ void store_watch_wal(struct raft_store *s);
  * the others.
  */
 enum raft_store_status store_clear_wal_tail(struct raft_store *s);
-/* Checkpoint: copy all frames to the database. *n_frames gets their number. */
-enum raft_store_status store_move_wal(struct raft_store *s, int mode,
-                                      int *n_frames);
+/* Checkpoint if the WAL has at least n_frames, unless that can be postponed. */
+enum raft_store_status store_checkpoint_at(struct raft_store *s,
+                                           unsigned n_frames);
 /* Recovery at start: checkpoint, and remove an incomplete transaction. */
 enum raft_store_status store_settle_wal(struct raft_store *s);
 /* Append zeros to the WAL until it has its full size, and sync. */

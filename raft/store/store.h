@@ -197,6 +197,16 @@ enum raft_store_status raft_store_shrink(struct raft_store *s, bool *more);
 enum raft_store_status raft_store_checkpoint(struct raft_store *s, bool force);
 
 /*
+ * While this is on, the WAL may grow to RAFT_STORE_LONG_WAL times its size
+ * before a checkpoint; the file then keeps that size. New entries use the pages
+ * of compacted ones, and a checkpoint copies each page once. So if the log is
+ * compacted often, most entries are written only to the WAL. A checkpoint is
+ * not postponed if it would become slow, or would need more disk space.
+ */
+#define RAFT_STORE_LONG_WAL 12
+void raft_store_postpone_checkpoints(struct raft_store *s, bool is_on);
+
+/*
  * Read the next n_max entries from disk, at most 1 MiB, and check them. After
  * the last entry it continues with the first. Returns RAFT_STORE_CORRUPT if an
  * entry is damaged.

@@ -14,6 +14,9 @@
 #define WAL_FRAME_SIZE (WAL_FRAME_HEADER_SIZE + RAFT_STORE_PAGE_SIZE)
 /* Disks write at least this many bytes atomically. */
 #define SECTOR_SIZE 512
+/* Checkpoints are postponed only while the log is at most this many times as
+ * large as the usual WAL. That bounds the time for which a write waits. */
+#define SHORT_LOG_WALS 4
 
 static int count_frames(void *context, sqlite3 *db, const char *name, int n)
 {
@@ -63,8 +66,9 @@ static enum raft_store_status note_moved(struct raft_store *s)
                            : store_fail_sqlite(s, rc, "read the WAL");
 }
 
-enum raft_store_status store_move_wal(struct raft_store *s, int mode,
-                                      int *n_frames)
+/* Checkpoint: copy all frames to the database. *n_frames gets their number. */
+static enum raft_store_status move_wal(struct raft_store *s, int mode,
+                                       int *n_frames)
 {
     int n_moved = 0;
     int rc = sqlite3_wal_checkpoint_v2(s->db, "main", mode, n_frames, &n_moved);
@@ -321,11 +325,11 @@ enum raft_store_status store_settle_wal(struct raft_store *s)
     if (rc != SQLITE_OK) {
         return store_fail_sqlite(s, rc, "recover the WAL");
     }
-    if ((st = store_move_wal(s, SQLITE_CHECKPOINT_PASSIVE, &n_valid)) ||
+    if ((st = move_wal(s, SQLITE_CHECKPOINT_PASSIVE, &n_valid)) ||
         (st = check_wal(s, n_valid, &torn))) {
         return st;
     }
-    return torn ? store_move_wal(s, SQLITE_CHECKPOINT_TRUNCATE, &n_valid)
+    return torn ? move_wal(s, SQLITE_CHECKPOINT_TRUNCATE, &n_valid)
                 : RAFT_STORE_OK;
 }
 
@@ -362,15 +366,50 @@ enum raft_store_status store_grow_wal(struct raft_store *s)
                            : store_fail_sqlite(s, rc, "grow the WAL");
 }
 
+void raft_store_postpone_checkpoints(struct raft_store *s, bool is_on)
+{
+    s->postpones = is_on;
+}
+
+/* Set *can if the next checkpoint has few pages to copy, and adds no more to
+ * the file than a checkpoint that is not postponed. */
+static enum raft_store_status can_postpone(struct raft_store *s, bool *can)
+{
+    struct raft_store_figures f;
+    int64_t n_all, n_free, n_new;
+    enum raft_store_status st;
+
+    if ((st = store_query_number(s, "PRAGMA page_count", &n_all)) ||
+        (st = store_query_number(s, "PRAGMA freelist_count", &n_free))) {
+        return st;
+    }
+    raft_store_get_figures(s, &f);
+    n_new = n_all - (int64_t)(f.database_bytes / RAFT_STORE_PAGE_SIZE);
+    *can = n_all - n_free <= SHORT_LOG_WALS * (int64_t)s->wal_pages &&
+           n_new < s->wal_pages;
+    return RAFT_STORE_OK;
+}
+
+enum raft_store_status store_checkpoint_at(struct raft_store *s,
+                                           unsigned n_frames)
+{
+    enum raft_store_status st = RAFT_STORE_OK;
+    bool waits = s->wal_frames < n_frames;
+
+    if (!waits && s->postpones &&
+        s->wal_frames / RAFT_STORE_LONG_WAL < s->wal_pages) {
+        st = can_postpone(s, &waits);
+    }
+    return st != RAFT_STORE_OK || waits
+               ? st
+               : move_wal(s, SQLITE_CHECKPOINT_PASSIVE, &(int){0});
+}
+
 enum raft_store_status raft_store_checkpoint(struct raft_store *s, bool force)
 {
-    int n_frames = 0;
-
-    if (s->failed != RAFT_STORE_OK) {
+    if (s->failed != RAFT_STORE_OK || s->wal_frames == 0) {
         return s->failed;
     }
-    if (s->wal_frames == 0 || (!force && s->wal_frames < s->wal_pages / 2)) {
-        return RAFT_STORE_OK;
-    }
-    return store_move_wal(s, SQLITE_CHECKPOINT_PASSIVE, &n_frames);
+    return force ? move_wal(s, SQLITE_CHECKPOINT_PASSIVE, &(int){0})
+                 : store_checkpoint_at(s, s->wal_pages / 2);
 }

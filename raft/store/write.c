@@ -93,7 +93,6 @@ static void set_compacted(struct raft_store *s, const struct compacted *c)
  */
 static enum raft_store_status begin(struct raft_store *s)
 {
-    int n_frames;
     enum raft_store_status st = RAFT_STORE_OK;
 
     s->before = (struct savepoint){s->hard_state, s->compacted, s->last_index,
@@ -102,8 +101,8 @@ static enum raft_store_status begin(struct raft_store *s)
     if (s->tail_is_left) {
         st = store_clear_wal_tail(s);
     }
-    if (st == RAFT_STORE_OK && s->wal_frames >= s->wal_pages) {
-        st = store_move_wal(s, SQLITE_CHECKPOINT_PASSIVE, &n_frames);
+    if (st == RAFT_STORE_OK) {
+        st = store_checkpoint_at(s, s->wal_pages);
     }
     return st == RAFT_STORE_OK ? store_run(s, SQL_BEGIN, "begin") : st;
 }

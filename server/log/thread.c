@@ -22,6 +22,13 @@
 /* One step of scrubbing reads and verifies this many entries of raft.db. */
 #define SCRUB_STEP 500
 #define MEASURE_BYTES ((size_t)128 << 10)
+/*
+ * Checkpoints are postponed while entries arrive at this rate, and this much
+ * space is free. A disk that keeps up with the rate needs less than a second
+ * for the larger checkpoint.
+ */
+#define BUSY_BYTES_PER_MS 8000
+#define PLENTY_BYTES ((uint64_t)2 << 30)
 
 struct logthread {
     struct worker *worker;
@@ -42,6 +49,8 @@ struct logthread {
     bool scrub_is_due;
     /* Bytes of entries written since space_measure(). */
     size_t unmeasured_bytes;
+    uint64_t rate_bytes, rate_since_ms; /* entries written since that time */
+    bool is_busy; /* the last rate was at least BUSY_BYTES_PER_MS */
     struct histogram write_times;
     struct slowlog slow_writes;
     raft_index compact_to; /* 0: nothing to compact */
@@ -152,12 +161,27 @@ static void note_growth(struct logthread *t, size_t n)
     for (size_t i = 0; i < n; i++) {
         for (size_t k = 0; k < t->batches[i].n_entries; k++) {
             t->unmeasured_bytes += t->batches[i].entries[k].size;
+            t->rate_bytes += t->batches[i].entries[k].size;
         }
     }
     if (t->unmeasured_bytes >= MEASURE_BYTES) {
         t->unmeasured_bytes = 0;
         space_measure(t->space);
     }
+}
+
+static void plan_checkpoints(struct logthread *t)
+{
+    uint64_t ms = clock_ms() - t->rate_since_ms;
+
+    if (ms >= 1000) {
+        t->is_busy = t->rate_bytes / ms >= BUSY_BYTES_PER_MS;
+        t->rate_bytes = 0;
+        t->rate_since_ms += ms;
+    }
+    raft_store_postpone_checkpoints(
+        t->store, t->is_busy && !space_is_low(t->space) &&
+                      space_free_bytes(t->space) >= PLENTY_BYTES);
 }
 
 static void write_batches(struct logthread *t, size_t n)
@@ -249,6 +273,7 @@ static bool background_step(struct logthread *t)
 {
     size_t left = 0;
 
+    plan_checkpoints(t);
     /* Without space, the checkpoint waits for the next batch. */
     (void)is_postponed(t, raft_store_checkpoint(t->store, false),
                        "checkpointing the Raft log");

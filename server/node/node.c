@@ -33,6 +33,9 @@
  * still syncs must keep its leadership (F9). */
 #define DISK_STALL_ELECTIONS 5
 
+/* The size of the WAL of state.db, so that the log can replace a damaged one.
+ */
+#define LOG_STORED_BYTES ((size_t)8 << 20)
 /* The upper limit of config.state_bytes_max, which keeps the transactions of
  * state.db short. */
 #define STATE_BYTES_MAX ((size_t)4 << 20)
@@ -94,6 +97,7 @@ void node_config_set_bounds(struct node_config *c, const struct ram_plan *p)
     c->bulk_bytes_max = p->unapplied / BULK_PARTS;
     c->inflight_bytes_max = p->inflight;
     c->log_keep_bytes = p->log_tail;
+    c->log_stored_bytes = LOG_STORED_BYTES;
     c->log_retained_bytes = p->log_retained;
     c->cache_bytes_max = p->cache;
 }

@@ -32,6 +32,7 @@ struct node_state {
     uint64_t taken_ms;    /* when the last write began */
     raft_index index;     /* see node_state_index() */
     raft_index retained_after; /* see node_retain_log() */
+    raft_index stored_after;   /* raft.db is compacted at least up to here */
     size_t inherited_bytes;    /* see node_count_inherited() */
     bool disk_is_low;          /* see node_set_disk_low() */
 };
@@ -163,6 +164,24 @@ bool node_is_nearly_caught_up(const struct node *n, raft_index match)
 }
 
 /*
+ * The index up to which raft.db may be compacted beyond the log in memory, or 0
+ * if that would remove little. Followers get their entries from memory, and a
+ * short raft.db saves writes: see raft_store_postpone_checkpoints().
+ */
+static raft_index index_for_disk(const struct node *n, raft_index persisted)
+{
+    size_t bytes = n->config.log_stored_bytes;
+    raft_index to = index_before(n, persisted, SIZE_MAX, bytes);
+    raft_index done =
+        MAX(n->state->stored_after, raft_first_index(n->raft) - 1);
+
+    return n->env.snapshots != NULL &&
+                   index_before(n, to, SIZE_MAX, bytes / 4) > done
+               ? to
+               : 0;
+}
+
+/*
  * Compact the log up to what state.db has synced, and keep a tail. A member
  * that needs older entries gets a snapshot. During the transfer the log keeps
  * the entries after that snapshot, but only up to a limit, or a slow transfer
@@ -172,6 +191,7 @@ static void maybe_compact(struct node *n, raft_index persisted)
 {
     size_t keep = n->config.log_keep_entries, bytes = n->config.log_keep_bytes;
     raft_index to = index_before(n, persisted, keep, bytes);
+    raft_index on_disk = index_for_disk(n, persisted);
 
     /*
      * Do not compact before an entry of a later term than 1 is applied. The
@@ -192,15 +212,20 @@ static void maybe_compact(struct node *n, raft_index persisted)
         to = to > n->state->retained_after ? to : n->state->retained_after;
     }
     /*
-     * Unless disk space is low, compact only if that removes at least the size
-     * of a tail. So compactions are rare.
+     * Unless disk space is low or raft.db is compacted anyway, compact only if
+     * that removes at least the size of a tail. So compactions are rare.
      */
-    if ((n->state->disk_is_low ? to : index_before(n, to, keep, bytes)) >=
-        raft_first_index(n->raft)) {
+    if ((n->state->disk_is_low || on_disk > 0
+             ? to
+             : index_before(n, to, keep, bytes)) >= raft_first_index(n->raft)) {
         log_line(LOG_DEBUG, "compacting the Raft log up to entry %" PRIu64, to);
         raft_compact(n->raft, to);
-        n->env.log_compact(n->env.context, to,
-                           raft_configuration_at(n->raft, to));
+        on_disk = MAX(on_disk, to);
+    }
+    if (on_disk > n->state->stored_after) {
+        n->state->stored_after = on_disk;
+        n->env.log_compact(n->env.context, on_disk,
+                           raft_configuration_at(n->raft, on_disk));
     }
 }
 

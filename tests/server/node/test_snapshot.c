@@ -331,6 +331,30 @@ TEST(D1_log_is_compacted_only_up_to_the_index_that_state_db_has_synced)
     three_nodes_log_keep_entries = 5000;
 }
 
+TEST(D1_log_of_large_entries_is_shorter_on_disk_than_in_memory)
+{
+    static char value[500001];
+    struct three_nodes *w;
+
+    three_nodes_has_snapshots = true;
+    three_nodes_log_keep_bytes = 24 << 20;
+    w = three_nodes_new();
+    three_nodes_elect(w);
+    memset(value, 'v', sizeof(value) - 1);
+    for (int i = 0; i < 30; i++) {
+        struct fake_write put;
+
+        three_nodes_start_put(w, 1, &put, "k", value);
+        three_nodes_pass_ms(w, 600);
+        ck_assert_int_eq(put.st, ST_OK);
+    }
+    ck_assert_uint_gt(w->members[0].compacted_to, 10);
+    ck_assert_uint_eq(raft_first_index(node_raft(w->members[0].node)), 1);
+    three_nodes_free(w);
+    three_nodes_has_snapshots = false;
+    three_nodes_log_keep_bytes = 1 << 20;
+}
+
 /* Entries that change nothing are in the log too. They can only be removed
  * after state.db has recorded their index. */
 TEST(D1_log_of_entries_without_changes_is_compacted)

@@ -593,6 +593,7 @@ void replica_disk_done(struct core_cluster *cl, struct replica *n)
         n->n_running = 0;
         follow_raft_stable(cl->oracle.raft_spec, n->id, batch);
         raft_stable(n->raft, batch); /* 0 changes nothing */
+        raft_store_postpone_checkpoints(n->store, cl->options.wal_pages % 2);
         st = raft_store_checkpoint(n->store, core_chance(cl, 20000));
         st = st == RAFT_STORE_FULL ? RAFT_STORE_OK
                                    : st; /* it can be done later */

@@ -26,6 +26,7 @@ static enum raft_store_status random_step(struct raft_store *s,
                          : compact(s, w, w->prev_index + rng_below(g, room + 1),
                                    rng_below(g, 8), &left);
     case 1:
+        raft_store_postpone_checkpoints(s, rng_below(g, 2));
         return raft_store_checkpoint(s, rng_below(g, 2));
     case 2:
         return write_entries(s, w,
@@ -538,6 +539,41 @@ TEST(G3_wal_stays_within_its_limit)
     ck_assert_uint_eq(f.wal_bytes, size);
     raft_store_close(s);
     disk_free(d);
+}
+
+/* Write and compact in turns, and keep a tail of so many entries. Returns the
+ * largest size of the WAL, in frames. */
+static uint64_t postpone_with_tail(raft_index tail)
+{
+    struct disk *d = disk_new(1, 4096);
+    struct raft_store *s = open_ok(d);
+    static struct wanted w;
+    struct raft_store_figures f;
+
+    memset(&w, 0, sizeof w);
+    while (w.last_index < tail + 900) {
+        ck_assert_int_eq(write_entries(s, &w, 0, 5, 1), RAFT_STORE_OK);
+        if (w.last_index > tail) {
+            raft_store_postpone_checkpoints(s, true);
+            ck_assert_int_eq(
+                compact(s, &w, w.last_index - tail, 10, &(size_t){0}),
+                RAFT_STORE_OK);
+        }
+    }
+    raft_store_get_figures(s, &f);
+    raft_store_close(s);
+    disk_restart(d, true);
+    s = open_ok(d);
+    ck_assert(store_holds(s, &w));
+    raft_store_close(s);
+    disk_free(d);
+    return f.wal_bytes / FRAME_SIZE;
+}
+
+TEST(G3_checkpoints_are_postponed_up_to_a_limit_and_only_for_a_short_log)
+{
+    ck_assert_uint_eq(postpone_with_tail(10) / 16, RAFT_STORE_LONG_WAL);
+    ck_assert_uint_lt(postpone_with_tail(3000), 2 * 16);
 }
 
 /* G6: new rows reuse the space of deleted rows, so the file does not grow. */

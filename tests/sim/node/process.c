@@ -351,6 +351,12 @@ static void configure(struct process *p, struct daemon_config *config)
     nc->round_work_max = 3;    /* so that much is left for later turns */
     nc->bulk_bytes_max = 1000; /* so that writes are queued */
     nc->log_keep_entries = o->log_keep_entries;
+    if (o->log_keep_entries >= LOG_IS_KEPT) {
+        nc->log_stored_bytes = SIZE_MAX;
+    } else if (o->log_keep_entries % 2 ==
+               0) { /* raft.db has less than memory */
+        nc->log_stored_bytes = 10 * o->log_keep_entries;
+    }
     if (cluster_between(p->cluster, 0, 3) ==
         0) { /* a member with little memory */
         nc->state_bytes_max = 2000;
