@@ -91,7 +91,7 @@ static inline size_t record_tombstone_bytes(const struct record *r)
 {
     size_t row = (size_t)r->item.key_size + 48;
 
-    return !r->item.live ? 0 : row <= 2000 ? row * 4 / 3 : row + 8192;
+    return !r->item.live ? 0 : row <= 1000 ? row * 4 / 3 : row + 4096;
 }
 
 static inline uint32_t record_n_older(const struct record *r)

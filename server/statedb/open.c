@@ -10,7 +10,7 @@
 #include "server/statedb/internal.h"
 
 #define APPLICATION_ID 0x7061776c /* "pawl" */
-#define SCHEMA_VERSION 10
+#define SCHEMA_VERSION 11
 #define WAL_BYTES_KEPT "67108864"
 #define WAL_PAGES (8 * STATEDB_PAGES_PER_MIB)
 /* The smallest transaction changes about half of this number of pages. */

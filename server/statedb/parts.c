@@ -2,7 +2,7 @@
  * parts.c - long values, which are not in the row of their revision.
  *
  *     revisions     ... key, value NULL, first_part 7, last_part 9
- *     value_parts   7: whole pages | 8: 1335 bytes | 9: the rest
+ *     value_parts   7: whole pages | 8: 652 bytes | 9: the rest
  *
  * So a start can read all revisions without reading their long values. And
  * pages are nearly full for values of any size: SQLite would give a whole page

@@ -18,10 +18,10 @@
 
 /*
  * The size of an empty file: one page for each table with checksums; one each
- * for state, raft, checks and value_parts; the schema; and SQLite's map of
- * pages.
+ * for state, raft, checks and value_parts; three for the schema; and SQLite's
+ * map of pages.
  */
-#define EMPTY_BYTES ((uint64_t)(T_COUNT + 6) * STATEDB_PAGE_BYTES)
+#define EMPTY_BYTES ((uint64_t)(T_COUNT + 8) * STATEDB_PAGE_BYTES)
 
 enum statedb_status statedb_status_of(int code)
 {

@@ -165,7 +165,7 @@ TEST(file_that_shrinks_while_it_is_read_gives_an_error_without_a_crash)
 
 static const char *const damages[] = {
     "UPDATE revisions SET version = 9 WHERE mod_revision = 3",
-    "UPDATE value_parts SET bytes = zeroblob(1335) WHERE id = 2",
+    "UPDATE value_parts SET bytes = zeroblob(length(bytes))",
     "DELETE FROM revisions WHERE mod_revision = 6",
     "DELETE FROM leases WHERE id < 0",
     "UPDATE guards SET lock = x'41'",

@@ -257,7 +257,7 @@ static const struct {
     bool has_stamps;
 } patterns[] = {
     {2000, 2, false},  {2000, 15, false},  {256, 2, false},  {256, 15, false},
-    {40, 3, true},     {512, 10, false},   {513, 10, false}, {6000, 3, false},
+    {40, 3, true},     {512, 5, false},    {513, 10, false}, {6000, 3, false},
     {12000, 2, false}, {140000, 2, false},
 };
 
@@ -369,7 +369,7 @@ TEST(F2_packing_gives_a_damaged_row_no_new_checksum, .runs = 2)
 {
     static const char *const damage[] = {
         "UPDATE revisions SET version = 9 WHERE mod_revision = 3",
-        "UPDATE value_parts SET bytes = zeroblob(length(bytes)) WHERE id = 3"};
+        "UPDATE value_parts SET bytes = zeroblob(length(bytes)) WHERE id = 5"};
 
     make_sparse(2000);
     sqlite3_close(run_outside(damage[_i]));

@@ -484,7 +484,7 @@ TEST(another_connection_can_read_the_open_database)
     state_machine_delete(&m, "a", NULL);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     ck_assert_int_eq(ask("PRAGMA application_id"), 0x7061776c);
-    ck_assert_int_eq(ask("PRAGMA user_version"), 10);
+    ck_assert_int_eq(ask("PRAGMA user_version"), 11);
     ck_assert_int_eq(ask("SELECT applied_index FROM state"), 4);
     ck_assert_int_eq(ask("SELECT revision FROM state"), 4);
     ck_assert_int_eq(ask("SELECT count(*) FROM revisions"), 3);
@@ -608,7 +608,7 @@ TEST(a_newer_schema_is_refused)
     sql("PRAGMA user_version = 99");
     ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
     ck_assert_ptr_nonnull(strstr(error, "schema version 99"));
-    sql("PRAGMA user_version = 10");
+    sql("PRAGMA user_version = 11");
     db = open_db();
     statedb_close(db);
 }
@@ -1224,8 +1224,8 @@ static void put_long(const char *key, size_t size)
 
 TEST(values_of_any_size_are_loaded_fetched_and_shown)
 {
-    static const size_t sizes[] = {0,    512,  513,  1335,  1336,  8152,
-                                   8153, 9186, 9187, 16340, 16341, 100000};
+    static const size_t sizes[] = {0,    512,  513,  652,  653,  4056,
+                                   4057, 4575, 4576, 8148, 8149, 100000};
     struct statedb *db = open_db();
     struct state_machine loaded;
     int64_t bytes = 0;
@@ -1319,7 +1319,7 @@ static const struct {
     const char *sql;
     bool is_of_old_value, is_found_at_start;
 } long_damages[] = {
-    {"UPDATE value_parts SET bytes = zeroblob(1335) WHERE id = 2", true, false},
+    {"UPDATE value_parts SET bytes = zeroblob(652) WHERE id = 2", true, false},
     {"DELETE FROM value_parts WHERE id = 3", true, false},
     {"UPDATE revisions SET version = 9 WHERE mod_revision = 2", true, true},
     {"UPDATE revisions SET value_size = 600 WHERE mod_revision = 2", true,
@@ -1327,8 +1327,7 @@ static const struct {
     {"UPDATE revisions SET last_part = 6 WHERE mod_revision = 2", true, true},
     {"UPDATE revisions SET first_part = NULL WHERE mod_revision = 2", true,
      true},
-    {"UPDATE value_parts SET bytes = zeroblob(1335) WHERE id = 5", false,
-     false},
+    {"UPDATE value_parts SET bytes = zeroblob(652) WHERE id = 5", false, false},
     {"DELETE FROM value_parts WHERE id > 3", false, false},
     {"UPDATE value_parts SET id = 7 WHERE id = 6", false, false},
 };
@@ -1341,8 +1340,8 @@ TEST(F2_damaged_long_value_is_found_before_it_is_used)
         Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
         struct statedb *db = open_db();
 
-        put_long("a", 3000);
-        put_long("a", 3001);
+        put_long("a", 1500);
+        put_long("a", 1501);
         ck_assert_int_eq(write_all(db), STATEDB_OK);
         sql(long_damages[i].sql);
         state_machine_release(&m);
