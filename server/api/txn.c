@@ -175,7 +175,8 @@ static void fetch(struct rpc_call *c, const struct txn_result *result,
     *t = (struct cold_txn){
         .context.cancel = cancel_fetch,
         .turn = {.call = c, .read = execute_again},
-        .batch = history_batch_new(s->config.history, on_fetched, &t->turn),
+        .batch = history_batch_new(s->config.history, rpc_call_connection(c),
+                                   on_fetched, &t->turn),
         .revision = kv_revision(kv),
         .n_fetches = n_fetches + 1,
     };

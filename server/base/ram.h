@@ -27,10 +27,11 @@ struct ram_plan {
     size_t snapshot_window;
     /* The watch events of one revision that are encoded at once. */
     size_t events;
-    size_t audit;   /* lines that wait for the audit log */
-    size_t cache;   /* --value-cache-bytes */
-    size_t clients; /* --client-memory-bytes */
-    uint64_t data;  /* --quota-memory-bytes */
+    size_t audit;     /* lines that wait for the audit log */
+    size_t cache;     /* --value-cache-bytes */
+    size_t clients;   /* --client-memory-bytes */
+    uint64_t data;    /* --quota-memory-bytes */
+    size_t n_readers; /* the number of history threads for ranges and watches */
     uint64_t total; /* the memory that is needed when all bounds are reached */
 };
 

@@ -10,10 +10,13 @@
 #include <unistd.h>
 
 #include "server/base/logger.h"
+#include "server/statedb/statedb.h"
 
 /* This is ample, because a member opens only a few connections. */
 #define MEMBER_CONNECTIONS_MAX 1000
 #define METRICS_CONNECTIONS_MAX 200
+/* Each history thread has state.db, its WAL and an eventfd open. */
+#define HISTORY_FILES (3L * STATEDB_READERS)
 #define REPORT_MS 60000
 
 /* Lower connections_max to this many percent of the files that the process may
@@ -21,7 +24,7 @@
 static bool bound(struct rpc_limits *limits, size_t percent)
 {
     long files = sysconf(_SC_OPEN_MAX);
-    size_t share = (size_t)files * percent / 100;
+    size_t share = (size_t)MAX(files - HISTORY_FILES, 50) * percent / 100;
 
     if (files <= 0 || share >= limits->connections_max) {
         return false;

@@ -435,12 +435,12 @@ static void build_service(struct daemon *d)
     peers_serve(d->peers, s->config.members);
 }
 
-static struct kvhistory *build_history(struct daemon *d,
-                                       enum statedb_fetcher who)
+static struct kvhistory *
+build_history(struct daemon *d, enum statedb_fetcher who, size_t n_threads)
 {
-    struct kvhistory *h =
-        kvhistory_new(rpc_loop_base(d->start->config.loop),
-                      d->start->dir.statedb, who, node_tasks(d->node));
+    struct kvhistory *h = kvhistory_new(rpc_loop_base(d->start->config.loop),
+                                        d->start->dir.statedb, who, n_threads,
+                                        node_tasks(d->node));
 
     kvhistory_set_on_damage(h, on_statedb_damage, d);
     return h;
@@ -463,8 +463,8 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     splitbrain_init(&d->splitbrain, config->splitbrain, s->config.options,
                     d->node, config->node.tick_ms);
     build_snapshots(d);
-    d->history = build_history(d, STATEDB_FOR_READS);
-    d->entry_history = build_history(d, STATEDB_FOR_ENTRIES);
+    d->history = build_history(d, STATEDB_FOR_READS, config->bounds.n_readers);
+    d->entry_history = build_history(d, STATEDB_FOR_ENTRIES, 1);
     build_service(d);
     d->scrub = (struct scrub){.data_dir = s->dir.path, .space = s->space};
     d->capacity =

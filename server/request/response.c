@@ -249,8 +249,8 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
     if (revision != 0) {
         kv_pin(applier_kv(s->applier), &r->pin);
     }
-    r->cursor = cursor_new(&s->responses->cursors, rpc_call_arena(c),
-                           &r->packed, on_step, r);
+    r->cursor = cursor_new(&s->responses->cursors, r->connection,
+                           rpc_call_arena(c), &r->packed, on_step, r);
     rpc_call_set_context(c, r);
     cursor_continue(r->cursor);
     return r->cursor;

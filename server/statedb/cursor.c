@@ -30,6 +30,7 @@ struct cursor_part {
 struct cursor {
     struct task task;
     struct cursors *cursors;
+    uint64_t client;         /* see history_batch_new() */
     LIST_ENTRY(cursor) link; /* in cursors->freed */
     struct arena *arena;
     struct buffer *out;
@@ -116,7 +117,8 @@ static void begin_range(struct cursor *c, struct cursor_part *p)
     c->revision = kv_revision(kv);
     p->start = c->out->size;
     if (c->scan != NULL) {
-        c->batch = history_batch_new(c->cursors->history, on_fetched, c);
+        c->batch =
+            history_batch_new(c->cursors->history, c->client, on_fetched, c);
     } else if (c->status == ST_COMPACTED && p->read.revision != 0) {
         /*
          * A pinned revision can only be gone because a snapshot has replaced
@@ -263,14 +265,15 @@ static size_t step(struct task *t, size_t work_max)
 
 /* ---- the owner ----------------------------------------------------------- */
 
-struct cursor *cursor_new(struct cursors *cs, struct arena *arena,
-                          struct buffer *out, cursor_on_step *on_step,
-                          void *context)
+struct cursor *cursor_new(struct cursors *cs, uint64_t client,
+                          struct arena *arena, struct buffer *out,
+                          cursor_on_step *on_step, void *context)
 {
     struct cursor *c = mem_alloc(1, sizeof(*c));
 
     c->task.step = step;
     c->cursors = cs;
+    c->client = client;
     c->arena = arena;
     c->out = out;
     c->on_step = on_step;

@@ -54,10 +54,10 @@ void cursors_release(struct cursors *cs);
 typedef void cursor_on_step(void *context, enum status st, bool is_done);
 
 /* The parts are allocated in arena, and encoded at the end of out. Both are
- * borrowed. */
-struct cursor *cursor_new(struct cursors *cs, struct arena *arena,
-                          struct buffer *out, cursor_on_step *on_step,
-                          void *context);
+ * borrowed. client is as in history_batch_new(). */
+struct cursor *cursor_new(struct cursors *cs, uint64_t client,
+                          struct arena *arena, struct buffer *out,
+                          cursor_on_step *on_step, void *context);
 /* May be called at any time, also in on_step(). No on_step() follows. */
 void cursor_free(struct cursor *c);
 

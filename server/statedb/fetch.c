@@ -4,10 +4,14 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "server/base/diskread.h"
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
+
+#define WAIT_STEP_US 200
+#define WAIT_US_MAX 200000
 
 static const char fetch_text[] =
     "SELECT " STORED_NAMES " FROM revisions "
@@ -97,6 +101,22 @@ void statedb_close_replaced(struct statedb *db, enum statedb_fetcher who)
     }
 }
 
+void statedb_wait_for_fetches(const struct statedb *db)
+{
+    unsigned seen[STATEDB_FETCHERS], waited_us = 0;
+
+    for (int i = 0; i < STATEDB_FETCHERS; i++) {
+        seen[i] = db->fetchers[i].progress;
+    }
+    for (int i = 0; i < STATEDB_FETCHERS; i++) {
+        while (seen[i] % 2 == 1 && seen[i] == db->fetchers[i].progress &&
+               waited_us < WAIT_US_MAX) {
+            (void)usleep(WAIT_STEP_US); /* a shorter sleep is harmless */
+            waited_us += WAIT_STEP_US;
+        }
+    }
+}
+
 static int step(const struct statedb *db, sqlite3_stmt *fetch)
 {
     int code, n = 0;
@@ -119,6 +139,7 @@ bool statedb_fetch(struct statedb *db, enum statedb_fetcher who,
 
     statedb_close_replaced(db, who);
     r = f->reader;
+    f->progress++;
     if (!sql_bind_int(r->fetch, 1, mod_revision) ||
         !sql_bind_int(r->fetch, 2, sub)) {
         code = SQLITE_MISUSE;
@@ -136,6 +157,7 @@ bool statedb_fetch(struct statedb *db, enum statedb_fetcher who,
         code = sqlite3_extended_errcode(r->db);
         why = sqlite3_errmsg(r->db);
     }
+    f->progress++;
     f->status = statedb_status_of(code);
     if (code != SQLITE_OK) {
         snprintf(f->error, sizeof(f->error),

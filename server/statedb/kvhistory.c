@@ -4,11 +4,11 @@
  *     IDLE --> WAITING --> LENT --> IDLE, and on_fetched()
  *                 ^----------'      the job has ended before this batch
  *
- * The thread has one job at a time, with the batches that were waiting. The
- * other batches wait on the main thread, so a batch that is freed releases its
- * memory at once, also if the disk hangs. A task starts the next job. That task
- * runs after the readers that the last job has woken, so fetched values do not
- * pile up before their memory is counted against a client's limit.
+ * A thread has one job at a time, with some of the batches that were waiting.
+ * The other batches wait on the main thread, so a batch that is freed releases
+ * its memory at once, also if the disk hangs. A task starts the next jobs. That
+ * task runs after the readers that the last job has woken, so fetched values do
+ * not pile up before their memory is counted against a client's limit.
  */
 #include "server/statedb/kvhistory.h"
 
@@ -20,15 +20,52 @@
 #include "server/base/worker.h"
 #include "server/kv/cache.h"
 
-/* A job ends at the first of these limits, after a few milliseconds. */
-#define JOB_BATCHES 256
-#define JOB_WORK 2048
+/* A batch with more pairs than this is large. */
+#define SMALL_PAIRS_MAX 4
+/*
+ * A job ends at the first of these limits. They are low, because each batch of
+ * a job waits for the others, and each pair may need a read from the disk.
+ */
+#define JOB_PAIRS 16
+#define JOB_WORK 256
+#define LANES 64
+
+TAILQ_HEAD(lane, history_batch);
+
+/*
+ * Batches that wait for a thread. The id of a client selects its lane, and the
+ * lanes take turns. So a client with many reads delays only its own lane.
+ */
+struct queue {
+    struct lane lanes[LANES];
+    size_t turn; /* the lane that was served last */
+    size_t n_batches;
+};
+
+struct thread {
+    struct kvhistory *history;
+    enum statedb_fetcher who;
+    struct queue *queue;
+    struct worker *worker;
+    /* Closes a replaced file. closing.done is NULL while the job is idle. */
+    struct job closing;
+
+    /* statedb_generation() when closing was last submitted. */
+    uint64_t generation;
+
+    /* While n_lent is above 0, these fields belong to the thread. */
+    struct job job;
+    struct history_batch *lent[JOB_PAIRS];
+    size_t n_lent, n_fetched;
+};
 
 struct history_batch {
     struct batch pairs;
     struct kvhistory *history;
     enum { IDLE, WAITING, LENT } state;
-    TAILQ_ENTRY(history_batch) link; /* in kvhistory.waiting, while WAITING */
+    uint64_t client;
+    struct queue *queue;             /* unless IDLE */
+    TAILQ_ENTRY(history_batch) link; /* in its lane, while WAITING */
 
     /* NULL: the batch was freed while LENT. */
     void (*on_fetched)(void *context);
@@ -44,7 +81,6 @@ struct history_batch {
 
 struct kvhistory {
     struct statedb *db;
-    enum statedb_fetcher who;
 
     /*
      * The batches that fetch cold values for the next Raft entry, and for
@@ -55,31 +91,23 @@ struct kvhistory {
     int64_t key_revision; /* the store's revision when for_key was filled */
     bool is_key_used;     /* for_key was fetched, and a caller has used it */
     struct tasks *tasks;
-    struct worker *worker;
     struct task starter;
     void (*on_damage)(void *context); /* may be NULL */
     void *damage_context;
-    TAILQ_HEAD(, history_batch) waiting;
-    /* Closes a replaced file. closing.done is NULL while the job is idle. */
-    struct job closing;
-
-    /* statedb_generation() when closing was last submitted. */
-    uint64_t generation;
-
-    /* While n_lent is above 0, these fields belong to the thread. */
-    struct job job;
-    struct history_batch *lent[JOB_BATCHES];
-    size_t n_lent, n_fetched;
+    struct queue small, large;
+    struct thread threads[STATEDB_READERS];
+    size_t n_threads;
 };
 
-/* ---- the thread ---------------------------------------------------------- */
+/* ---- a thread ------------------------------------------------------------ */
 
 static bool read_pair(void *context, int64_t sub, struct arena *arena,
                       Mvccpb__KeyValue *pair)
 {
-    struct history_batch *b = context;
+    const struct thread *t = context;
+    struct history_batch *b = t->lent[t->n_fetched];
     struct statedb *db = b->history->db;
-    enum statedb_fetcher who = b->history->who;
+    enum statedb_fetcher who = t->who;
     const struct slice key = slice_of(pair->key);
 
     if (!statedb_fetch(db, who, pair->mod_revision, sub, arena, pair)) {
@@ -93,99 +121,174 @@ static bool read_pair(void *context, int64_t sub, struct arena *arena,
     return b->error == NULL;
 }
 
-static void fetch_lent(struct kvhistory *h)
+static void fetch_lent(struct thread *t)
 {
     size_t work = 0;
 
-    ASSERT(h->n_fetched == 0);
-    while (h->n_fetched < h->n_lent && work < JOB_WORK) {
-        struct history_batch *b = h->lent[h->n_fetched++];
-
-        /* On failure, read_pair() sets b->error. */
-        (void)batch_fetch(&b->pairs, read_pair, b, &work);
+    ASSERT(t->n_fetched == 0);
+    for (; t->n_fetched < t->n_lent && work < JOB_WORK; t->n_fetched++) {
+        /* On failure, read_pair() sets the error of the batch. */
+        (void)batch_fetch(&t->lent[t->n_fetched]->pairs, read_pair, t, &work);
     }
     lockwait_end();
 }
 
+/* The last thread for reads also closes the fetchers that have no thread. */
+static void close_replaced(const struct thread *t)
+{
+    const struct kvhistory *h = t->history;
+    enum statedb_fetcher who = t->who;
+
+    do {
+        statedb_close_replaced(h->db, who++);
+    } while (who >= h->n_threads && who < STATEDB_READERS);
+}
+
 static void run(void *context, const struct job_list *jobs)
 {
-    struct kvhistory *h = context;
+    struct thread *t = context;
     const struct job *j;
 
     STAILQ_FOREACH(j, jobs, link)
     {
-        if (j == &h->closing) {
-            statedb_close_replaced(h->db, h->who);
+        if (j == &t->closing) {
+            close_replaced(t);
         } else {
-            fetch_lent(h);
+            fetch_lent(t);
         }
     }
 }
 
 /* ---- jobs ---------------------------------------------------------------- */
 
-static size_t start_job(struct task *t, size_t work_max)
+static struct lane *lane_of(const struct history_batch *b)
 {
-    struct kvhistory *h = CONTAINER_OF(t, struct kvhistory, starter);
-    struct history_batch *b;
+    return &b->queue->lanes[b->client % LANES];
+}
+
+static void enqueue(struct history_batch *b, bool is_first)
+{
+    b->state = WAITING;
+    b->queue->n_batches++;
+    if (is_first) {
+        TAILQ_INSERT_HEAD(lane_of(b), b, link);
+    } else {
+        TAILQ_INSERT_TAIL(lane_of(b), b, link);
+    }
+}
+
+static void dequeue(struct history_batch *b)
+{
+    b->queue->n_batches--;
+    TAILQ_REMOVE(lane_of(b), b, link);
+}
+
+/* Lend up to n batches to an idle thread. */
+static void start_job(struct thread *t, size_t n)
+{
+    struct queue *q = t->queue;
+    size_t n_pairs = 0;
+
+    while (t->n_lent < n && n_pairs < JOB_PAIRS && q->n_batches > 0) {
+        struct history_batch *b;
+
+        q->turn = (q->turn + 1) % LANES;
+        if ((b = TAILQ_FIRST(&q->lanes[q->turn])) != NULL) {
+            dequeue(b);
+            b->state = LENT;
+            t->lent[t->n_lent++] = b;
+            n_pairs += MAX(batch_count(&b->pairs), 1);
+        }
+    }
+    t->n_fetched = 0;
+    worker_submit(t->worker, &t->job);
+}
+
+static size_t count_idle(const struct kvhistory *h, const struct queue *q)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < h->n_threads; i++) {
+        n += h->threads[i].queue == q && h->threads[i].n_lent == 0;
+    }
+    return n;
+}
+
+/* Divide the batches of each queue evenly among its idle threads. */
+static size_t start_jobs(struct task *starter, size_t work_max)
+{
+    struct kvhistory *h = CONTAINER_OF(starter, struct kvhistory, starter);
 
     (void)work_max;
-    ASSERT(h->n_lent == 0);
-    while (h->n_lent < JOB_BATCHES && (b = TAILQ_FIRST(&h->waiting)) != NULL) {
-        TAILQ_REMOVE(&h->waiting, b, link);
-        b->state = LENT;
-        h->lent[h->n_lent++] = b;
-    }
-    if (h->n_lent > 0) {
-        h->n_fetched = 0;
-        worker_submit(h->worker, &h->job);
+    for (struct thread *t = h->threads; t < h->threads + h->n_threads; t++) {
+        size_t n = t->queue->n_batches, n_idle = count_idle(h, t->queue);
+
+        if (n > 0 && n_idle > 0 && t->n_lent == 0) {
+            start_job(t, (n + n_idle - 1) / n_idle);
+        }
     }
     return 1;
 }
 
 static void job_done(struct job *j)
 {
-    struct kvhistory *h = CONTAINER_OF(j, struct kvhistory, job);
-    struct history_batch *first_waiting = TAILQ_FIRST(&h->waiting);
+    struct thread *t = CONTAINER_OF(j, struct thread, job);
+    struct kvhistory *h = t->history;
 
-    for (size_t i = 0; i < h->n_lent; i++) {
-        struct history_batch *b = h->lent[i];
+    /* The batches that the job did not reach are next in turn again. */
+    for (size_t i = t->n_lent; i-- > t->n_fetched;) {
+        struct history_batch *b = t->lent[i];
+
+        enqueue(b, true);
+        t->queue->turn = (b->client + LANES - 1) % LANES;
+        if (b->on_fetched == NULL) {
+            history_batch_free(b);
+        }
+    }
+    for (size_t i = 0; i < t->n_fetched; i++) {
+        struct history_batch *b = t->lent[i];
 
         b->state = IDLE;
         if (b->on_fetched == NULL) {
             history_batch_free(b);
-        } else if (i < h->n_fetched) {
-            b->on_fetched(b->context);
-        } else if (first_waiting != NULL) { /* b keeps its place in the queue */
-            b->state = WAITING;
-            TAILQ_INSERT_BEFORE(first_waiting, b, link);
         } else {
-            b->state = WAITING;
-            TAILQ_INSERT_TAIL(&h->waiting, b, link);
+            b->on_fetched(b->context);
         }
     }
-    h->n_lent = 0;
-    if (!TAILQ_EMPTY(&h->waiting)) {
+    t->n_lent = 0;
+    if (t->queue->n_batches > 0) {
         task_wake(h->tasks, &h->starter);
     }
 }
 
 struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
-                                enum statedb_fetcher who, struct tasks *tasks)
+                                enum statedb_fetcher who, size_t n_threads,
+                                struct tasks *tasks)
 {
     struct kvhistory *h = mem_alloc(1, sizeof(*h));
-    const struct worker_config config = {
-        .name = who == STATEDB_FOR_READS ? "history" : "values",
-        .run = run,
-        .context = h};
 
+    ASSERT(n_threads > 0 && who + n_threads <= STATEDB_FETCHERS);
     h->db = db;
-    h->who = who;
     h->tasks = tasks;
-    h->starter.step = start_job;
-    h->job.done = job_done;
-    TAILQ_INIT(&h->waiting);
-    h->worker = worker_new(base, &config);
+    h->starter.step = start_jobs;
+    h->n_threads = n_threads;
+    for (size_t i = 0; i < LANES; i++) {
+        TAILQ_INIT(&h->small.lanes[i]);
+        TAILQ_INIT(&h->large.lanes[i]);
+    }
+    for (size_t i = 0; i < n_threads; i++) {
+        struct thread *t = &h->threads[i];
+        const struct worker_config config = {
+            .name = who == STATEDB_FOR_READS ? "history" : "values",
+            .run = run,
+            .context = t};
+
+        t->history = h;
+        t->who = (enum statedb_fetcher)(who + i);
+        t->queue = i % 4 == 1 ? &h->large : &h->small;
+        t->job.done = job_done;
+        t->worker = worker_new(base, &config);
+    }
     return h;
 }
 
@@ -203,10 +306,14 @@ static void closed(struct job *j)
 
 void kvhistory_close_replaced(struct kvhistory *h)
 {
-    if (h->generation != statedb_generation(h->db) && h->closing.done == NULL) {
-        h->generation = statedb_generation(h->db);
-        h->closing.done = closed;
-        worker_submit(h->worker, &h->closing);
+    uint64_t generation = statedb_generation(h->db);
+
+    for (struct thread *t = h->threads; t < h->threads + h->n_threads; t++) {
+        if (t->generation != generation && t->closing.done == NULL) {
+            t->generation = generation;
+            t->closing.done = closed;
+            worker_submit(t->worker, &t->closing);
+        }
     }
 }
 
@@ -217,8 +324,11 @@ void kvhistory_free(struct kvhistory *h)
     }
     history_batch_free(h->for_entry);
     history_batch_free(h->for_key);
-    worker_free(h->worker);
-    ASSERT(h->n_lent == 0 && TAILQ_EMPTY(&h->waiting));
+    for (size_t i = 0; i < h->n_threads; i++) {
+        worker_free(h->threads[i].worker);
+        ASSERT(h->threads[i].n_lent == 0);
+    }
+    ASSERT(h->small.n_batches == 0 && h->large.n_batches == 0);
     task_stop(&h->starter);
     free(h);
 }
@@ -230,7 +340,7 @@ static uint64_t generation_of(const struct kvhistory *h)
     return h != NULL ? statedb_generation(h->db) : 0;
 }
 
-struct history_batch *history_batch_new(struct kvhistory *h,
+struct history_batch *history_batch_new(struct kvhistory *h, uint64_t client,
                                         void (*on_fetched)(void *context),
                                         void *context)
 {
@@ -238,6 +348,7 @@ struct history_batch *history_batch_new(struct kvhistory *h,
 
     batch_init(&b->pairs);
     b->history = h;
+    b->client = client;
     b->on_fetched = on_fetched;
     b->context = context;
     b->generation = generation_of(h);
@@ -254,7 +365,7 @@ void history_batch_free(struct history_batch *b)
         return;
     }
     if (b->state == WAITING) {
-        TAILQ_REMOVE(&b->history->waiting, b, link);
+        dequeue(b);
     }
     batch_release(&b->pairs);
     free(b);
@@ -265,9 +376,11 @@ void history_batch_fetch(struct history_batch *b)
     struct kvhistory *h = b->history;
 
     ASSERT(b->state == IDLE && b->error == NULL && b->on_fetched != NULL);
-    b->state = WAITING;
-    TAILQ_INSERT_TAIL(&h->waiting, b, link);
-    if (h->n_lent == 0) {
+    b->queue = batch_count(&b->pairs) > SMALL_PAIRS_MAX && h->n_threads > 1
+                   ? &h->large
+                   : &h->small;
+    enqueue(b, false);
+    if (count_idle(h, b->queue) > 0) {
         task_wake(h->tasks, &h->starter);
     }
 }
@@ -326,7 +439,7 @@ void kvhistory_supply_entry(struct kvhistory *h, struct kv *kv)
 void kvhistory_fetch_for_entry(struct kvhistory *h, const struct kv *kv)
 {
     if (h->for_entry == NULL && kv_is_waiting(kv)) {
-        h->for_entry = history_batch_new(h, ignore_fetched, NULL);
+        h->for_entry = history_batch_new(h, 0, ignore_fetched, NULL);
         kv_add_wanted(kv, &h->for_entry->pairs);
         history_batch_fetch(h->for_entry);
     }
@@ -339,7 +452,7 @@ bool kvhistory_get_cold(struct kvhistory *h, const struct kv *kv,
     uint32_t sub;
 
     if (h->for_key == NULL) {
-        h->for_key = history_batch_new(h, ignore_fetched, NULL);
+        h->for_key = history_batch_new(h, 0, ignore_fetched, NULL);
         h->key_revision = kv_revision(kv);
         kv_add_cold(kv, pair->key, &h->for_key->pairs);
         history_batch_fetch(h->for_key);

@@ -1,13 +1,14 @@
 /*
- * kvhistory.h - a history thread, which reads old and cold values from state.db
- * over its own connection. Nothing else of a read leaves the main thread. A
- * member has one such thread for each enum statedb_fetcher, so an entry never
- * waits for a range.
+ * kvhistory.h - history threads, which read old and cold values from state.db,
+ * each over its own connection. Nothing else of a read leaves the main thread.
+ * A member has one struct kvhistory for reads and one for entries, so an entry
+ * never waits for a range.
  *
  * A reader (a range or a watch) fills a batch (kv/batch.h) from the store. If
- * values are not in memory, the reader lends the batch to the thread, and
- * continues when the batch is back. Batches are served in order, each with
- * about 256 KiB, so a large read delays a small read by only one such batch.
+ * values are not in memory, the reader lends the batch to a thread, and
+ * continues when the batch is back. A quarter of the threads serve the batches
+ * with many pairs, and the others serve those with few. So a get does not wait
+ * for a large range. Among batches of one kind, the clients take turns.
  *
  * A value that is missing or damaged ends the process, so that no client gets
  * wrong data. Main thread.
@@ -24,23 +25,27 @@
 struct kvhistory;
 struct history_batch; /* a struct batch that can be lent to the thread */
 
-/* All arguments are borrowed. */
+/* The threads use the fetchers from `who` on. All arguments are borrowed. */
 struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
-                                enum statedb_fetcher who, struct tasks *tasks);
+                                enum statedb_fetcher who, size_t n_threads,
+                                struct tasks *tasks);
 /* Called before the process ends because a value is damaged or missing. */
 void kvhistory_set_on_damage(struct kvhistory *h,
                              void (*on_damage)(void *context), void *context);
 /*
  * Call this in each round of the event loop. If a snapshot has replaced
- * state.db, the thread closes the old file, which frees its disk space.
+ * state.db, the threads close the old file, which frees its disk space.
  */
 void kvhistory_close_replaced(struct kvhistory *h);
 /* All batches of h must have been freed before. h may be NULL. */
 void kvhistory_free(struct kvhistory *h);
 
-/* on_fetched() is called when the batch is back from the thread. It should only
- * wake a task. h may be NULL if no value is ever absent. */
-struct history_batch *history_batch_new(struct kvhistory *h,
+/*
+ * client is rpc_call_connection(), or any id of a read that clients share.
+ * on_fetched() is called when the batch is back from the thread. It should only
+ * wake a task. h may be NULL if no value is ever absent.
+ */
+struct history_batch *history_batch_new(struct kvhistory *h, uint64_t client,
                                         void (*on_fetched)(void *context),
                                         void *context);
 /* May be called at any time. No on_fetched() follows. NULL is fine. */

@@ -212,10 +212,14 @@ uint64_t statedb_generation(const struct statedb *db);
  */
 enum statedb_status statedb_rewrite(struct statedb *db, const char *path);
 
+/* The most threads that fetch for ranges and watches. */
+#define STATEDB_READERS 8
+
 /* The threads that fetch. Each has its own connection. */
 enum statedb_fetcher {
-    STATEDB_FOR_READS,   /* ranges and watches */
-    STATEDB_FOR_ENTRIES, /* the entry that is applied next; elections */
+    STATEDB_FOR_READS, /* the first of the threads for ranges and watches */
+    /* For the entry that is applied next, and for elections. */
+    STATEDB_FOR_ENTRIES = STATEDB_READERS,
     STATEDB_FETCHERS,
 };
 

@@ -232,12 +232,21 @@ bool statedb_write_state(struct statedb *db, const struct changeset *c)
 /*
  * Checkpoint the WAL. Returns a code of SQLite, which is SQLITE_OK if another
  * connection holds a lock.
+ *
+ * A fetch that began before the last commit would keep frames from being
+ * copied. One that began before the checkpoint would keep the next write from
+ * restarting the WAL. With many reads there is always such a fetch, so the WAL
+ * would grow without the two waits.
  */
 static int checkpoint(struct statedb *db)
 {
     int frames = 0, moved = 0;
-    int code = sqlite3_wal_checkpoint_v2(
+    int code;
+
+    statedb_wait_for_fetches(db);
+    code = sqlite3_wal_checkpoint_v2(
         db->writer, NULL, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved);
+    statedb_wait_for_fetches(db);
 
     /* Truncate a WAL that a reader of another process has let grow. */
     if (code == SQLITE_OK && frames == moved &&

@@ -57,8 +57,8 @@ struct catchup *catchup_new(const struct catchup_config *config)
     struct catchup *cu = mem_alloc(1, sizeof(*cu));
 
     cu->config = *config;
-    cu->batch =
-        history_batch_new(config->history, config->on_fetched, config->context);
+    cu->batch = history_batch_new(config->history, (uint64_t)config->first,
+                                  config->on_fetched, config->context);
     find_from(cu, config->first);
     return cu;
 }

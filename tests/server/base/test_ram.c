@@ -75,9 +75,9 @@ TEST(flags_change_the_default_quota_and_the_total)
     struct ram_plan usual = ram_plan(8192 * MIB, 0, 0, 0);
 
     ck_assert_uint_eq(usual.clients, 1024 * MIB);
-    ck_assert_uint_eq(usual.data, 2896 * MIB);
-    ck_assert_uint_eq(ram_plan(8192 * MIB, 2048 * MIB, 0, 0).data, 2384 * MIB);
-    ck_assert_uint_eq(ram_plan(8192 * MIB, 0, 3000 * MIB, 0).total, 8400 * MIB);
+    ck_assert_uint_eq(usual.data, 2878 * MIB);
+    ck_assert_uint_eq(ram_plan(8192 * MIB, 2048 * MIB, 0, 0).data, 2366 * MIB);
+    ck_assert_uint_eq(ram_plan(8192 * MIB, 0, 3000 * MIB, 0).total, 8436 * MIB);
     ck_assert_uint_eq(ram_plan(512 * MIB, 1024 * MIB, 0, 0).data, 32 * MIB);
 }
 

@@ -2,10 +2,13 @@
  * test_cursor.c - ranges that a cursor reads while the store and state.db
  * change. The test is the history thread: it has its own worker.h.
  */
+#include <glob.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "raft/base.h"
 #include "server/base/worker.h"
@@ -32,15 +35,19 @@ static struct worker {
     struct worker_config config;
     struct job_list jobs; /* submitted and not done yet: one at most */
     unsigned n_jobs;      /* submitted so far */
-} thread;
+} thread, others[STATEDB_READERS];
+static size_t n_threads;
 
 struct worker *worker_new(struct event_base *base,
                           const struct worker_config *config)
 {
+    struct worker *w = n_threads == 0 ? &thread : &others[n_threads];
+
     (void)base;
-    thread = (struct worker){.config = *config};
-    STAILQ_INIT(&thread.jobs);
-    return &thread;
+    n_threads++;
+    *w = (struct worker){.config = *config};
+    STAILQ_INIT(&w->jobs);
+    return w;
 }
 
 void worker_submit(struct worker *w, struct job *j)
@@ -67,10 +74,13 @@ static void return_job(void)
 
 void worker_free(struct worker *w)
 {
-    if (!STAILQ_EMPTY(&w->jobs)) {
-        work();
-        return_job();
+    struct job *j = STAILQ_FIRST(&w->jobs);
+
+    if (j != NULL) {
+        w->config.run(w->config.context, &w->jobs);
+        j->done(j);
     }
+    n_threads--;
 }
 
 /* ---- the main thread ----------------------------------------------------- */
@@ -117,7 +127,7 @@ static void setup(void)
     cursors = (struct cursors){
         .tasks = &tasks,
         .applier = m.applier,
-        .history = kvhistory_new(NULL, db, STATEDB_FOR_READS, &tasks)};
+        .history = kvhistory_new(NULL, db, STATEDB_FOR_READS, 1, &tasks)};
 }
 
 static void teardown(void)
@@ -160,6 +170,7 @@ struct caller {
 };
 
 static unsigned n_answers;
+static uint64_t client; /* of the next read */
 
 static void describe(const Mvccpb__KeyValue *pair, char *out, size_t size)
 {
@@ -225,7 +236,7 @@ static void prepare(struct caller *c, const char *from, const char *to,
 
 static void start(struct caller *c)
 {
-    c->cursor = cursor_new(&cursors, &m.arena, &c->packed, on_step, c);
+    c->cursor = cursor_new(&cursors, client, &m.arena, &c->packed, on_step, c);
     cursor_add_range(c->cursor, &(struct kv_read){.rq = &c->rq});
     cursor_continue(c->cursor);
 }
@@ -393,6 +404,45 @@ TEST(long_read_does_not_block_short_reads)
     ck_assert_uint_eq(all.n, MANY);
     ck_assert(all.same);
     ck_assert_str_eq(all.last, "k/299=old");
+}
+
+TEST(get_does_not_wait_for_all_gets_of_another_client)
+{
+    static struct caller many[MANY], one;
+    int64_t revision = put_many("old", "new");
+
+    for (size_t i = 0; i < MANY; i++) {
+        ask(&many[i], "k/000", "", revision);
+    }
+    client++;
+    ask(&one, "k/001", "", revision);
+    run_all();
+    ck_assert_uint_eq(one.place, 2);
+    ck_assert_uint_eq(many[MANY - 1].place, MANY + 1);
+}
+
+/* Only the first thread ever finishes a job. */
+TEST(gets_use_several_threads_that_ranges_leave_to_them)
+{
+    struct caller ranges[5], gets[4];
+    int64_t revision = put_many("old", "new");
+
+    kvhistory_free(cursors.history);
+    cursors.history = kvhistory_new(NULL, db, STATEDB_FOR_READS, 4, &tasks);
+    for (size_t i = 0; i < ARRAY_LENGTH(ranges); i++) {
+        ask(&ranges[i], "k/", "k0", revision);
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(gets); i++) {
+        ask(&gets[i], "k/000", "", revision);
+    }
+    run_all();
+    ck_assert_uint_eq(n_answers, 2);
+    ck_assert(gets[0].answered && gets[3].answered);
+    cancel(&gets[1]);
+    cancel(&gets[2]);
+    for (size_t i = 0; i < ARRAY_LENGTH(ranges); i++) {
+        cancel(&ranges[i]);
+    }
 }
 
 TEST(a_freed_cursor_fetches_nothing_more)
@@ -612,6 +662,29 @@ TEST(D06_an_old_file_that_fails_does_not_end_the_process)
     return_job();
     run_all();
     ck_assert_str_eq(c.first, "k/000=other");
+}
+
+TEST(F7_replaced_file_is_closed_although_there_are_few_threads)
+{
+    struct applier *loaded = make_other("other", "new");
+    glob_t files;
+    struct stat st;
+
+    install();
+    exchange(loaded);
+    kvhistory_close_replaced(cursors.history);
+    run_all();
+    statedb_close_replaced(db, STATEDB_FOR_ENTRIES);
+    ck_assert_int_eq(glob("/proc/self/fd/*", 0, NULL, &files), 0);
+    for (size_t i = 0; i < files.gl_pathc; i++) {
+        char name[400] = "";
+
+        if (readlink(files.gl_pathv[i], name, sizeof(name) - 1) > 0 &&
+            strstr(name, "state.db") != NULL) {
+            ck_assert_msg(stat(name, &st) == 0, "%s is still open", name);
+        }
+    }
+    globfree(&files);
 }
 
 TEST(D06_read_after_two_snapshots_uses_the_newest_state)

@@ -432,6 +432,55 @@ TEST(G3_the_wal_is_checkpointed_and_stays_bounded)
     statedb_close(db);
 }
 
+static struct statedb *fetched_db;
+static atomic_bool fetches_end;
+
+static void *keep_fetching(void *who)
+{
+    struct arena arena;
+    Mvccpb__KeyValue pair;
+
+    arena_init(&arena);
+    while (!fetches_end) {
+        ASSERT(statedb_fetch(fetched_db, *(enum statedb_fetcher *)who, 2, 0,
+                             &arena, &pair));
+        arena_reset(&arena);
+    }
+    arena_release(&arena);
+    return NULL;
+}
+
+/* The fetches overlap, so the WAL has a reader at almost any time. */
+TEST(G3_the_wal_restarts_while_several_threads_fetch)
+{
+    static char value[100001];
+    enum statedb_fetcher who[] = {0, 1, 2, 3};
+    pthread_t threads[ARRAY_LENGTH(who)];
+    char *wal = mem_printf("%s-wal", path);
+    struct stat st;
+
+    ck_assert_int_eq(
+        statedb_open(path, NULL, 1, 2, &fetched_db, error, sizeof(error)),
+        STATEDB_OK);
+    ck_assert_int_eq(statedb_set_wal_pages(fetched_db, 16), STATEDB_OK);
+    memset(value, 'x', sizeof(value) - 1);
+    for (int i = 0; i < 40; i++) {
+        state_machine_put(&m, "a", value, 0);
+        ck_assert_int_eq(write_all(fetched_db), STATEDB_OK);
+        for (size_t k = 0; i == 0 && k < ARRAY_LENGTH(who); k++) {
+            pthread_create(&threads[k], NULL, keep_fetching, &who[k]);
+        }
+    }
+    fetches_end = true;
+    for (size_t k = 0; k < ARRAY_LENGTH(who); k++) {
+        pthread_join(threads[k], NULL);
+    }
+    ck_assert_int_eq(stat(wal, &st), 0);
+    ck_assert_int_lt(st.st_size, 1000000); /* of 5 MB */
+    free(wal);
+    statedb_close(fetched_db);
+}
+
 TEST(G2_database_has_the_settings_that_durability_needs)
 {
     struct statedb *db = open_db();

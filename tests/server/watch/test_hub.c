@@ -551,7 +551,7 @@ static size_t put_cold_keys(struct kvhistory *history)
 TEST(watcher_stays_current_and_one_fetch_gets_many_cold_previous_values)
 {
     struct kvhistory *history =
-        kvhistory_new(one_node.base, one_node.statedb, STATEDB_FOR_ENTRIES,
+        kvhistory_new(one_node.base, one_node.statedb, STATEDB_FOR_ENTRIES, 1,
                       node_tasks(one_node.node));
     size_t n = 0;
 

@@ -423,7 +423,7 @@ static void on_step(void *context, enum status st, bool is_done)
 static void serve_in_steps(struct request *rq)
 {
     rq->state = FETCHING;
-    rq->cursor = cursor_new(&rq->process->daemon->api->responses.cursors,
+    rq->cursor = cursor_new(&rq->process->daemon->api->responses.cursors, 0,
                             &rq->arena, &rq->packed, on_step, rq);
     cursor_add_range(rq->cursor, &(struct kv_read){.rq = &rq->range});
     cursor_continue(rq->cursor);

@@ -14,7 +14,7 @@
 #include "tests/sim/node/limits.h"
 #include "tests/sim/node/volumes.h"
 
-#define PROCESS_WORKERS_MAX 7
+#define PROCESS_WORKERS_MAX 14
 
 struct cluster;
 struct request;
