@@ -20,7 +20,8 @@
 #include "server/state/membership.h"
 
 /* Lower the limits of the log and of unwritten changes on a small disk. raft.db
- * holds up to twice log_keep_bytes, and more while a snapshot is sent. */
+ * holds up to twice log_keep_bytes, and may hold more while a snapshot is sent.
+ */
 static void fit_to_disk(struct node_config *c, const struct space *space)
 {
     uint64_t tail_bytes = space_total_bytes(space) / 16;
@@ -303,7 +304,10 @@ static void on_stable(void *context, uint64_t batch)
 
 static void on_persisted(void *context, raft_index index)
 {
-    node_persisted(((struct daemon *)context)->node, index);
+    struct daemon *d = context;
+
+    node_persisted(d->node, index,
+                   statedb_checkpointed_index(d->start->dir.statedb));
 }
 
 static void on_refused(void *context, enum peers_refusal why)

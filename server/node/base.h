@@ -130,7 +130,7 @@ struct node_config {
      * The tail ends at whichever of these limits is reached first.
      */
     size_t log_keep_entries, log_keep_bytes;
-    /* raft.db has at most this much of the tail; the rest is only in memory. */
+    /* raft.db keeps this much of the tail; the rest may be only in memory. */
     size_t log_stored_bytes;
 
     /* Log bytes kept in addition while a snapshot is sent. */

@@ -33,8 +33,7 @@
  * still syncs must keep its leadership (F9). */
 #define DISK_STALL_ELECTIONS 5
 
-/* The size of the WAL of state.db, so that the log can replace a damaged one.
- */
+/* See config.log_stored_bytes. */
 #define LOG_STORED_BYTES ((size_t)8 << 20)
 /* The upper limit of config.state_bytes_max, which keeps the transactions of
  * state.db short. */

@@ -32,6 +32,7 @@ struct node_state {
     uint64_t taken_ms;    /* when the last write began */
     raft_index index;     /* see node_state_index() */
     raft_index retained_after; /* see node_retain_log() */
+    raft_index checkpointed;   /* see node_persisted() */
     raft_index stored_after;   /* raft.db is compacted at least up to here */
     size_t inherited_bytes;    /* see node_count_inherited() */
     bool disk_is_low;          /* see node_set_disk_low() */
@@ -166,7 +167,9 @@ bool node_is_nearly_caught_up(const struct node *n, raft_index match)
 /*
  * The index up to which raft.db may be compacted beyond the log in memory, or 0
  * if that would remove little. Followers get their entries from memory, and a
- * short raft.db saves writes: see raft_store_postpone_checkpoints().
+ * short raft.db saves writes: see raft_store_postpone_checkpoints(). The
+ * entries whose changes are only in the WAL of state.db stay, so that the log
+ * can replace a damaged WAL.
  */
 static raft_index index_for_disk(const struct node *n, raft_index persisted)
 {
@@ -175,6 +178,7 @@ static raft_index index_for_disk(const struct node *n, raft_index persisted)
     raft_index done =
         MAX(n->state->stored_after, raft_first_index(n->raft) - 1);
 
+    to = MIN(to, n->state->checkpointed);
     return n->env.snapshots != NULL &&
                    index_before(n, to, SIZE_MAX, bytes / 4) > done
                ? to
@@ -229,7 +233,7 @@ static void maybe_compact(struct node *n, raft_index persisted)
     }
 }
 
-void node_persisted(struct node *n, raft_index index)
+void node_persisted(struct node *n, raft_index index, raft_index checkpointed)
 {
     ASSERT(n->state->n_writes > 0);
     if (n->env.observer != NULL) {
@@ -239,6 +243,7 @@ void node_persisted(struct node *n, raft_index index)
         n->state->writing_bytes = 0;
     }
     n->state->index = index;
+    n->state->checkpointed = checkpointed;
     applier_persisted(n->applier, index);
     maybe_compact(n, index);
 }

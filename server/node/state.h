@@ -9,8 +9,9 @@
 
 /* Give all applied changes to the state thread now, as at shutdown. */
 void node_flush_state(struct node *n);
-/* The state thread has written all changes up to this entry. */
-void node_persisted(struct node *n, raft_index index);
+/* The state thread has written all changes up to this entry. checkpointed is
+ * statedb_checkpointed_index(). */
+void node_persisted(struct node *n, raft_index index, raft_index checkpointed);
 /* The newest entry whose changes state.db certainly has. */
 raft_index node_state_index(const struct node *n);
 /*

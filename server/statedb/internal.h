@@ -187,6 +187,8 @@ struct statedb {
     int wal_frames;        /* WAL frames since the last complete checkpoint */
     int wal_pages;         /* the WAL is checkpointed at this size */
     int transaction_pages; /* the approximate limit for one transaction */
+    raft_index written_index; /* the applied index of the last commit */
+    _Atomic raft_index checkpointed_index;
     uint64_t page_bytes;
     struct statedb_hash scrub; /* the position of the current scrub pass */
     uint64_t scrub_step_bytes; /* each step of that pass reads more than this */

@@ -113,6 +113,11 @@ enum statedb_status statedb_fetch_status(const struct statedb *db,
     return db->fetchers[who].status;
 }
 
+raft_index statedb_checkpointed_index(const struct statedb *db)
+{
+    return db->checkpointed_index;
+}
+
 uint64_t statedb_bytes(const struct statedb *db)
 {
     return atomic_load(&db->bytes);

@@ -255,6 +255,9 @@ const char *statedb_fetch_error(const struct statedb *db,
                                 enum statedb_fetcher who);
 enum statedb_status statedb_fetch_status(const struct statedb *db,
                                          enum statedb_fetcher who);
+/* The file has at least this applied index, even if its WAL is lost. Any
+ * thread. */
+raft_index statedb_checkpointed_index(const struct statedb *db);
 /* The size of the file, and of its pages that are in use. Any thread. */
 uint64_t statedb_bytes(const struct statedb *db);
 uint64_t statedb_bytes_in_use(const struct statedb *db);

@@ -256,6 +256,7 @@ static int checkpoint(struct statedb *db)
     }
     if (code == SQLITE_OK && frames == moved) {
         db->wal_frames = 0;
+        db->checkpointed_index = db->written_index;
     }
     return lockwait_is_lock(code) ? SQLITE_OK : code;
 }
@@ -315,6 +316,7 @@ static bool commit_state(struct statedb *db, const struct changeset *c)
     }
     db->committed.rows_sum = db->rows_sum;
     db->committed.origin_sum = db->origin_sum;
+    db->written_index = c->index;
     db->has_unfinished = false;
     db->is_removing = true;
     return true;

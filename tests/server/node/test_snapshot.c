@@ -340,6 +340,8 @@ TEST(D1_log_of_large_entries_is_shorter_on_disk_than_in_memory)
     three_nodes_log_keep_bytes = 24 << 20;
     w = three_nodes_new();
     three_nodes_elect(w);
+    w->members[0].checkpointed = 100;
+    w->members[1].checkpointed = 9;
     memset(value, 'v', sizeof(value) - 1);
     for (int i = 0; i < 30; i++) {
         struct fake_write put;
@@ -349,6 +351,7 @@ TEST(D1_log_of_large_entries_is_shorter_on_disk_than_in_memory)
         ck_assert_int_eq(put.st, ST_OK);
     }
     ck_assert_uint_gt(w->members[0].compacted_to, 10);
+    ck_assert_uint_le(w->members[1].compacted_to, 9);
     ck_assert_uint_eq(raft_first_index(node_raft(w->members[0].node)), 1);
     three_nodes_free(w);
     three_nodes_has_snapshots = false;

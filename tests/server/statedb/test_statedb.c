@@ -426,6 +426,8 @@ TEST(G3_the_wal_is_checkpointed_and_stays_bounded)
             largest = st.st_size > largest ? st.st_size : largest;
         }
     }
+    ck_assert_uint_gt(statedb_checkpointed_index(db), 150);
+    ck_assert_uint_lt(statedb_checkpointed_index(db), 250);
     ck_assert_int_lt(largest, 12 * 1000 * 1000); /* of 25 MB */
     ck_assert_uint_gt(statedb_bytes(db), 20 * 1000 * 1000);
     free(value);
