@@ -192,6 +192,8 @@ enum raft_store_status store_checkpoint_at(struct raft_store *s,
                                            unsigned n_frames);
 /* Recovery at start: checkpoint, and remove an incomplete transaction. */
 enum raft_store_status store_settle_wal(struct raft_store *s);
+/* Return a WAL that has become much longer than usual to its usual size. */
+enum raft_store_status store_shorten_wal(struct raft_store *s);
 /* Append zeros to the WAL until it has its full size, and sync. */
 enum raft_store_status store_grow_wal(struct raft_store *s);
 

@@ -13,7 +13,7 @@
  *     meta      one row: the ids of cluster and member.
  *     identity  one row: whether the member was removed
  *
- * The WAL is filled with zeros once and never truncated, because a growing WAL
+ * The WAL is filled with zeros once and keeps its size, because a growing WAL
  * costs a file system transaction for each commit. SQLite restarts at its
  * beginning after each complete checkpoint; with one connection all are
  * complete.

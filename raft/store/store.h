@@ -66,8 +66,8 @@ struct raft_store_options {
     bool ids_from_file;
     bool create; /* create a missing file */
     /*
-     * The size of the preallocated WAL and the limit for a checkpoint, in pages
-     * of 4 KiB; 0: the default.
+     * The size of the preallocated WAL and the usual limit for a checkpoint, in
+     * pages of 4 KiB; 0: the default.
      */
     unsigned wal_pages;
 };
@@ -198,10 +198,11 @@ enum raft_store_status raft_store_checkpoint(struct raft_store *s, bool force);
 
 /*
  * While this is on, the WAL may grow to RAFT_STORE_LONG_WAL times its size
- * before a checkpoint; the file then keeps that size. New entries use the pages
- * of compacted ones, and a checkpoint copies each page once. So if the log is
- * compacted often, most entries are written only to the WAL. A checkpoint is
- * not postponed if it would become slow, or would need more disk space.
+ * before a checkpoint; it keeps that size until raft_store_shrink(). New
+ * entries use the pages of compacted ones, and a checkpoint copies each page
+ * once. So if the log is compacted often, most entries are written only to the
+ * WAL. A checkpoint is not postponed if it would become slow, or would need
+ * more disk space.
  */
 #define RAFT_STORE_LONG_WAL 12
 void raft_store_postpone_checkpoints(struct raft_store *s, bool is_on);

@@ -366,6 +366,19 @@ enum raft_store_status store_grow_wal(struct raft_store *s)
                            : store_fail_sqlite(s, rc, "grow the WAL");
 }
 
+enum raft_store_status store_shorten_wal(struct raft_store *s)
+{
+    sqlite3_file *file;
+    sqlite3_int64 size;
+    enum raft_store_status st = wal_file(s, &file, &size);
+
+    if (st != RAFT_STORE_OK || size / WAL_FRAME_SIZE / 3 < s->wal_pages) {
+        return st;
+    }
+    st = move_wal(s, SQLITE_CHECKPOINT_TRUNCATE, &(int){0});
+    return st == RAFT_STORE_OK ? store_grow_wal(s) : st;
+}
+
 void raft_store_postpone_checkpoints(struct raft_store *s, bool is_on)
 {
     s->postpones = is_on;

@@ -433,7 +433,7 @@ enum raft_store_status raft_store_shrink(struct raft_store *s, bool *more)
     enum raft_store_status st = s->failed;
 
     *more = false;
-    if (st != RAFT_STORE_OK ||
+    if (st != RAFT_STORE_OK || (st = store_shorten_wal(s)) ||
         (st = store_query_number(s, "PRAGMA freelist_count", &n_free)) ||
         n_free < step) {
         return st;

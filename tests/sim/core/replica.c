@@ -595,6 +595,9 @@ void replica_disk_done(struct core_cluster *cl, struct replica *n)
         raft_stable(n->raft, batch); /* 0 changes nothing */
         raft_store_postpone_checkpoints(n->store, cl->options.wal_pages % 2);
         st = raft_store_checkpoint(n->store, core_chance(cl, 20000));
+        if (st == RAFT_STORE_OK && batch % 64 == 63) {
+            st = raft_store_shrink(n->store, &(bool){0});
+        }
         st = st == RAFT_STORE_FULL ? RAFT_STORE_OK
                                    : st; /* it can be done later */
     } else if (st == RAFT_STORE_FULL && !core_chance(cl, 200000)) {

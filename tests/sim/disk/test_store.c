@@ -561,6 +561,8 @@ static uint64_t postpone_with_tail(raft_index tail)
         }
     }
     raft_store_get_figures(s, &f);
+    ck_assert_int_eq(raft_store_shrink(s, &(bool){0}), RAFT_STORE_OK);
+    ck_assert_int_lt(disk_file_size(d, WAL), 2 * 16 * FRAME_SIZE);
     raft_store_close(s);
     disk_restart(d, true);
     s = open_ok(d);
