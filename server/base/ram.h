@@ -14,7 +14,7 @@
  */
 uint64_t ram_bytes(const char *root);
 
-/* The bounds of a member, in bytes. docs/limits.md has them as a table. */
+/* The bounds of a member, in bytes. docs/limits.md has the main ones. */
 struct ram_plan {
     size_t unwritten; /* changes that wait for a write of state.db */
     size_t unapplied; /* log entries that are not applied yet */
