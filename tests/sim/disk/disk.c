@@ -48,7 +48,8 @@ static void bytes_copy(struct bytes *to, const struct bytes *from)
 static struct name *find_name(const struct disk *d, const char *text)
 {
     for (size_t i = 0; i < NAMES_MAX; i++) {
-        if (strcmp(d->names[i].text, text) == 0) {
+        if (d->names[i].text[0] == text[0] &&
+            strcmp(d->names[i].text, text) == 0) {
             return (struct name *)&d->names[i];
         }
     }
