@@ -266,7 +266,7 @@ static bool back_off(struct call *c, enum step step, bool wait)
 
     c->n_requests += step == STEP_REQUEST;
     c->token_refusals = c->session_refusals = 0;
-    if (remaining < least || !has_attempts_left(c, step)) {
+    if (remaining <= least || !has_attempts_left(c, step)) {
         return false;
     }
     least = MAX(least, remaining / 2);
