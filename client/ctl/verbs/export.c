@@ -368,7 +368,7 @@ static int read_items(struct ctl *ctl, struct json_object *root)
 }
 
 /* Parses ctl->input. Programs on Windows often write a byte order mark, or
- * UTF-16, in which the first character of JSON has a zero byte. */
+ * UTF-16, which has zero bytes. json-c would ignore all after a zero byte. */
 static int read_export(struct ctl *ctl)
 {
     struct json_tokener *t;
@@ -377,7 +377,7 @@ static int read_export(struct ctl *ctl)
     size_t line = 1;
     int code;
 
-    if (ctl->input_size >= 4 && memchr(ctl->input, 0, 4) != NULL) {
+    if (memchr(ctl->input, 0, ctl->input_size) != NULL) {
         return ctl_error(ctl,
                          "nothing was changed: the input is UTF-16 or binary; "
                          "convert UTF-16 with 'iconv -f UTF-16 -t UTF-8'");
