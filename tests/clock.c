@@ -1,186 +1,288 @@
 /*
- * clock.c - the clock of a test program: it stands still while the program
- * waits for a processor.
+ * clock.c - the clock of the tests in proto/, client/ and server/. It advances
+ * only while all threads and child processes of the test sleep, and it stops at
+ * each deadline. So work takes no time, however slow the machine is.
  *
- * A busy machine runs a program late, and then time has passed in which the
- * program could do nothing. On this clock that time does not exist, so a
- * timeout of 50 ms still means 50 ms of work or sleep, and no test fails
- * because the machine is slow. It takes the place of the C library's functions
- * in all code of the program, libevent's included. Linux counts the time that a
- * thread waits for a processor in its schedstat; without that file this is the
- * usual clock. CLOCK_BOOTTIME stays as it is: the kernel's timers use it.
+ * The functions here replace those of the C library, also for libevent. A wait
+ * publishes its deadline, and blocks without a timeout. A separate process, the
+ * keeper, reads the states of the threads in /proc, advances the clock, and
+ * interrupts all waits with a signal. The clock is never faster than the real
+ * one, because the timers of TCP are real.
  */
 #include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
+#include <poll.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdatomic.h>
-#include <stdbool.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/syscall.h>
-#include <time.h>
+#include <sys/timerfd.h>
 #include <unistd.h>
 
+#include "proto/base/base.h"
 #include "tests/suite.h"
 
-#define NS_PER_S 1000000000LL
-#define SAMPLE_NS 2000000 /* how often the threads are looked at */
+#define NEVER INT64_MAX
+#define STEP_MS_MAX 10
+#define WAKE_SIGNAL SIGURG /* other programs, such as sh, ignore it */
 
-static atomic_flag sampling = ATOMIC_FLAG_INIT;
-static int64_t waited_ns; /* of all threads, at the last sample */
-static _Atomic int64_t sampled_ns, held_ns, last_ns;
-static atomic_bool is_real, is_paused;
+/* All processes of the test program share this memory. */
+static struct {
+    _Atomic int64_t now_ms, deadline_ms; /* the earliest deadline of a wait */
+    pid_t program, keeper;
+} * shared;
 
-void test_clock_use_real(void)
+/* ---- the keeper ---------------------------------------------------------- */
+
+/* The text is empty if the thread has ended. */
+static char *read_proc(pid_t thread, const char *name, char text[BUFSIZ])
 {
-    is_real = true;
+    FILE *f;
+
+    snprintf(text, BUFSIZ, "/proc/%d/task/%d/%s", thread, thread, name);
+    f = fopen(text, "re");
+    text[f != NULL ? fread(text, 1, BUFSIZ - 1, f) : 0] = '\0';
+    ASSERT(f == NULL || fclose(f) == 0);
+    return text;
 }
 
-static int64_t real_ns(void)
+/* Send the signal, unless it is 0, to all threads of pid and its descendants.
+ * Returns true if they all sleep. Their context switches are added to *sum. */
+static bool visit(pid_t pid, int signal, long *sum)
 {
-    struct timespec t;
+    char text[BUFSIZ], *at;
+    const struct dirent *entry;
+    bool sleeps = true;
+    DIR *threads;
 
-    syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &t);
-    return t.tv_sec * NS_PER_S + t.tv_nsec;
-}
+    snprintf(text, sizeof(text), "/proc/%d/task", pid);
+    threads = opendir(text);
+    while (threads != NULL && (entry = readdir(threads)) != NULL) {
+        pid_t thread = (pid_t)strtol(entry->d_name, NULL, 10), child;
 
-int64_t process_waited_ns(pid_t pid)
-{
-    char tasks_path[40];
-    DIR *tasks;
-    const struct dirent *task;
-    int64_t sum = 0;
-
-    snprintf(tasks_path, sizeof(tasks_path), "/proc/%d/task", (int)pid);
-    tasks = opendir(tasks_path);
-    while (tasks != NULL && (task = readdir(tasks)) != NULL) {
-        char path[sizeof(task->d_name) + 16], text[100] = "", *rest;
-        int fd;
-
-        snprintf(path, sizeof(path), "%s/schedstat", task->d_name);
-        fd = openat(dirfd(tasks), path, O_RDONLY | O_CLOEXEC);
-        if (fd >= 0) {
-            if (read(fd, text, sizeof(text) - 1) > 0) {
-                (void)strtoll(text, &rest, 10); /* the time that it ran */
-                sum += strtoll(rest, NULL, 10);
-            }
-            close(fd);
+        if (thread == 0 || thread == shared->keeper) {
+            continue;
+        }
+        (void)tgkill(pid, thread, signal); /* it may have ended */
+        at = strstr(read_proc(thread, "status", text), "ctxt_switches:");
+        *sum += at != NULL ? strtol(strchr(at, '\t'), NULL, 10) : 0;
+        sleeps &= strstr(text, "(sleeping)") || strstr(text, "(zombie)");
+        at = read_proc(thread, "children", text);
+        while ((child = (pid_t)strtol(at, &at, 10)) > 0) {
+            sleeps &= visit(child, signal, sum);
         }
     }
-    if (tasks != NULL) {
-        closedir(tasks);
-    }
-    return sum;
+    return threads != NULL && closedir(threads) == 0 && sleeps;
 }
 
-static void sample(int64_t now_ns)
+void test_clock_advance(int64_t ms)
 {
-    int64_t passed_ns = now_ns - sampled_ns,
-            waited = process_waited_ns(getpid());
-    int64_t more_ns = waited - waited_ns;
-
-    /* Threads wait side by side; and some time always passes. */
-    if (more_ns > passed_ns - passed_ns / 16) {
-        more_ns = passed_ns - passed_ns / 16;
+    if ((shared->now_ms += ms) >= shared->deadline_ms) {
+        shared->deadline_ms = NEVER; /* each wait publishes its own again */
+        (void)visit(shared->program, WAKE_SIGNAL, &(long){0});
     }
-    if (more_ns > 0) { /* a thread that ended takes its time with it */
-        held_ns += more_ns;
-    }
-    waited_ns = waited;
-    sampled_ns = now_ns;
 }
 
-static int64_t clock_ns(void)
+/* One visit is not atomic. Two with the same sum show that no thread ran. */
+static void keep_time(void)
 {
-    int64_t now_ns = real_ns(), last, next;
+    shared->keeper = getpid();
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    for (int64_t pause_us = 0; getppid() == shared->program;) {
+        long before = 0, after = 0;
+        bool sleeps = visit(shared->program, 0, &before);
+        int64_t left_ms = shared->deadline_ms - shared->now_ms;
+        int64_t step_ms = MAX(0, MIN(left_ms, STEP_MS_MAX));
 
-    if (is_real) {
-        return now_ns;
-    }
-    if (is_paused) {
-        return last_ns;
-    }
-    if (now_ns - sampled_ns >= SAMPLE_NS &&
-        !atomic_flag_test_and_set(&sampling)) {
-        if (now_ns > sampled_ns) {
-            sample(now_ns);
+        pause_us = sleeps ? 0 : MIN(2 * pause_us + 100, STEP_MS_MAX * 1000L);
+        usleep((useconds_t)(sleeps ? step_ms * 1000 : pause_us));
+        if (sleeps && visit(shared->program, 0, &after) && after == before) {
+            test_clock_advance(step_ms);
         }
-        atomic_flag_clear(&sampling);
     }
-    now_ns -= held_ns;
-    last = last_ns;
-    do { /* it never runs back, nor stands quite still */
-        next = now_ns > last + 1000 ? now_ns : last + 1000;
-    } while (!atomic_compare_exchange_weak(&last_ns, &last, next));
-    return next;
+    _exit(0);
 }
 
-void test_clock_pause(void)
+static void on_wake(int signal)
 {
-    (void)clock_ns(); /* updates last_ns */
-    is_paused = true;
+    (void)signal;
 }
 
-void test_clock_resume(void)
+/* A test program that executes itself inherits the clock in TEST_CLOCK_FD. */
+__attribute__((constructor)) static void start_clock(void)
 {
-    is_paused = false;
+    const char *old = getenv("TEST_CLOCK_FD");
+    int fd = old != NULL ? (int)strtol(old, NULL, 10) : memfd_create("time", 0);
+    struct sigaction wake = {.sa_handler = on_wake, .sa_flags = SA_RESTART};
+    char text[16];
+
+    ASSERT(access("/proc/thread-self/children", R_OK) == 0);
+    ASSERT(ftruncate(fd, sizeof(*shared)) == 0);
+    shared =
+        mmap(NULL, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    sigaddset(&wake.sa_mask, WAKE_SIGNAL);
+    sigaction(WAKE_SIGNAL, &wake, NULL);
+    sigprocmask(SIG_BLOCK, &wake.sa_mask, NULL); /* only poll() unblocks it */
+    if (old == NULL) {
+        snprintf(text, sizeof(text), "%d", fd);
+        setenv("TEST_CLOCK_FD", text, 1);
+        shared->now_ms = 1000000000;
+        shared->program = getpid();
+        if (fork() == 0) {
+            keep_time();
+        }
+    }
+}
+
+/* ---- in place of the C library ------------------------------------------- */
+
+static int64_t ms_of(struct timespec t)
+{
+    return t.tv_sec * 1000 + (t.tv_nsec + 999999) / 1000000;
+}
+
+/* Returns true if that time has come. Otherwise the clock will stop there. */
+static bool is_due(int64_t ms)
+{
+    int64_t earliest = shared->deadline_ms;
+
+    while (ms > shared->now_ms && ms < earliest &&
+           !atomic_compare_exchange_weak(&shared->deadline_ms, &earliest, ms)) {
+    }
+    return ms <= shared->now_ms;
 }
 
 int test_clock_gettime(clockid_t id, struct timespec *out)
 {
-    int64_t ns;
-
-    if (id != CLOCK_MONOTONIC && id != CLOCK_MONOTONIC_COARSE) {
+    if (shared == NULL || (id != CLOCK_MONOTONIC && id != CLOCK_BOOTTIME &&
+                           id != CLOCK_MONOTONIC_COARSE)) {
         return (int)syscall(SYS_clock_gettime, id, out);
     }
-    ns = clock_ns();
-    *out = (struct timespec){.tv_sec = ns / NS_PER_S, .tv_nsec = ns % NS_PER_S};
+    int64_t ms = shared->now_ms;
+
+    *out = (struct timespec){ms / 1000, ms % 1000 * 1000000};
     return 0;
 }
 
 /* NOLINTBEGIN(readability-inconsistent-declaration-parameter-name) */
 
-/* Weak: a test may have one of its own. */
 __attribute__((weak)) int clock_gettime(clockid_t id, struct timespec *out)
 {
     return test_clock_gettime(id, out);
 }
 
-/* Of a condition on CLOCK_MONOTONIC: pawl has no others. */
-int pthread_cond_timedwait(pthread_cond_t *restrict cond,
-                           pthread_mutex_t *restrict mutex,
-                           const struct timespec *restrict end)
+/* The real timer expires at once or never. Its interval stores the deadline,
+ * so that poll() finds it in each process that has the descriptor. */
+int timerfd_settime(int fd, int flags, const struct itimerspec *due,
+                    struct itimerspec *old)
 {
-    int64_t left_ns, until_ns, end_ns = end->tv_sec * NS_PER_S + end->tv_nsec;
+    struct itimerspec real = {due->it_value, {.tv_sec = INT32_MAX}};
 
-    while ((left_ns = end_ns - clock_ns()) > 0) {
-        struct timespec until;
-        int error;
-
-        until_ns = real_ns() + left_ns;
-        until = (struct timespec){.tv_sec = until_ns / NS_PER_S,
-                                  .tv_nsec = until_ns % NS_PER_S};
-        error = pthread_cond_clockwait(cond, mutex, CLOCK_MONOTONIC, &until);
-        if (error != ETIMEDOUT) {
-            return error;
-        }
+    ASSERT(flags == TFD_TIMER_ABSTIME && ms_of(due->it_interval) == 0);
+    if (is_due(ms_of(due->it_value))) { /* the time 0 disarms the timer */
+        real =
+            (struct itimerspec){.it_value.tv_nsec = ms_of(due->it_value) > 0};
     }
-    return ETIMEDOUT;
+    return (int)syscall(SYS_timerfd_settime, fd, flags, &real, old);
+}
+
+static void expire_if_due(int fd)
+{
+    struct itimerspec t;
+
+    if (syscall(SYS_timerfd_gettime, fd, &t) == 0 && ms_of(t.it_interval) > 0 &&
+        is_due(ms_of(t.it_interval))) {
+        t = (struct itimerspec){.it_value = t.it_interval};
+        timerfd_settime(fd, TFD_TIMER_ABSTIME, &t, NULL);
+    }
+}
+
+static int wait_for(struct pollfd *fds, nfds_t n_fds, int64_t ms)
+{
+    int64_t end_ms = ms < 0 ? NEVER : shared->now_ms + ms;
+    sigset_t mask;
+    int n;
+
+    pthread_sigmask(SIG_BLOCK, NULL, &mask);
+    sigdelset(&mask, WAKE_SIGNAL);
+    do {
+        for (nfds_t i = 0; i < n_fds; i++) {
+            expire_if_due(fds[i].fd);
+        }
+        n = ppoll(fds, n_fds, is_due(end_ms) ? &(struct timespec){0} : NULL,
+                  &mask);
+    } while (n < 0 && errno == EINTR);
+    return n;
+}
+
+int poll(struct pollfd *fds, nfds_t n_fds, int ms)
+{
+    return wait_for(fds, n_fds, ms);
+}
+
+int epoll_wait(int fd, struct epoll_event *events, int n_events, int ms)
+{
+    if (ms != 0) {
+        (void)wait_for(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, ms);
+    }
+    return epoll_pwait(fd, events, n_events, 0, NULL);
+}
+
+int nanosleep(const struct timespec *duration, struct timespec *left)
+{
+    (void)left;
+    return wait_for(NULL, 0, ms_of(*duration));
+}
+
+struct timed_wait {
+    pthread_cond_t *cond;
+    pthread_mutex_t *mutex;
+    int64_t ms;
+    struct pollfd done;
+};
+
+/* No signal interrupts the wait for a condition, so this thread ends it. */
+static void *time_out(void *context)
+{
+    struct timed_wait *w = context;
+
+    if (wait_for(&w->done, 1, w->ms) == 0) {
+        pthread_mutex_lock(w->mutex);
+        pthread_cond_broadcast(w->cond);
+        pthread_mutex_unlock(w->mutex);
+    }
+    return NULL;
+}
+
+int pthread_cond_clockwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
+                           clockid_t id, const struct timespec *end)
+{
+    int64_t ms = ms_of(*end) - shared->now_ms;
+    struct timed_wait w = {
+        cond, mutex, MAX(ms, 0), {eventfd(0, EFD_CLOEXEC), POLLIN, 0}};
+    pthread_t thread;
+
+    ASSERT(id == CLOCK_MONOTONIC);
+    ASSERT(pthread_create(&thread, NULL, time_out, &w) == 0);
+    pthread_cond_wait(cond, mutex);
+    pthread_mutex_unlock(mutex);
+    ASSERT(eventfd_write(w.done.fd, 1) == 0);
+    pthread_join(thread, NULL);
+    close(w.done.fd);
+    pthread_mutex_lock(mutex);
+    return is_due(ms_of(*end)) ? ETIMEDOUT : 0;
+}
+
+int pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
+                           const struct timespec *end)
+{
+    return pthread_cond_clockwait(cond, mutex, CLOCK_MONOTONIC, end);
 }
 
 /* NOLINTEND(readability-inconsistent-declaration-parameter-name) */
-
-uint64_t patience_ms = 120000;
-
-/* Check's default limit for a test is 4 s. */
-__attribute__((constructor)) static void set_limits(void)
-{
-    const char *text = getenv("PATIENCE_S");
-
-    if (text != NULL) {
-        patience_ms = strtoull(text, NULL, 10) * 1000;
-    }
-    setenv("CK_DEFAULT_TIMEOUT", "1200", 0);
-}

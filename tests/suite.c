@@ -142,3 +142,16 @@ void suite_cleanup(void)
     rmdir(directory);
     directory[0] = '\0';
 }
+
+uint64_t patience_ms = 120000;
+
+/* Check's default limit for a test is 4 s. */
+__attribute__((constructor)) static void set_limits(void)
+{
+    const char *text = getenv("PATIENCE_S");
+
+    if (text != NULL) {
+        patience_ms = strtoull(text, NULL, 10) * 1000;
+    }
+    setenv("CK_DEFAULT_TIMEOUT", "1200", 0);
+}

@@ -16,12 +16,13 @@
  * the environment runs only the test with that name.
  *
  * No test may fail because it is slow. A time limit only ends a test that
- * hangs, and clock.c stops the clock while the test waits for a processor.
+ * hangs, and clock.c advances the clock only while the whole test sleeps.
  */
 #ifndef TESTS_SUITE_H
 #define TESTS_SUITE_H
 
 #include <check.h>
+#include <poll.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
@@ -91,17 +92,29 @@ void suite_cleanup(void);
 extern uint64_t patience_ms;
 #define PATIENCE_MS patience_ms
 
-/* Repeat the statement `turn` until x is true. Fails after PATIENCE_MS. */
+/* Repeat the statement `turn` until x is true. Fails after PATIENCE_MS.
+ * It sleeps now and then, so time passes even if no turn sleeps. */
 #define wait_until(x, turn)                                                    \
     do {                                                                       \
         uint64_t end_ = clock_ms() + PATIENCE_MS;                              \
-        while (!(x)) {                                                         \
+        for (unsigned turns_ = 1; !(x); turns_++) {                            \
+            if (turns_ % 100 == 0) {                                           \
+                (void)poll(NULL, 0, 1);                                        \
+            }                                                                  \
             turn;                                                              \
             if (clock_ms() >= end_) {                                          \
                 ck_abort_msg("never: %s", #x);                                 \
             }                                                                  \
         }                                                                      \
     } while (0)
+
+/* Advance the clock at once, also while a process of the test is stopped. */
+void test_clock_advance(int64_t ms);
+
+/* The clock_gettime() of clock.c, for a test that defines its own. */
+int test_clock_gettime(clockid_t id, struct timespec *out);
+
+/* ---- time in e2e/ and bench/: real_clock.c ------------------------------- */
 
 /* How long the threads of a process have waited for a processor so far. */
 int64_t process_waited_ns(pid_t pid);
@@ -112,15 +125,5 @@ int64_t process_waited_ns(pid_t pid);
  * never stops, so with a stopped clock it would renew too late.
  */
 void test_clock_use_real(void);
-
-/*
- * No timer fires between these two calls. A test uses them if it must reach a
- * state before a short timeout ends. Afterwards the clock catches up.
- */
-void test_clock_pause(void);
-void test_clock_resume(void);
-
-/* The clock_gettime() of clock.c, for a test that defines its own. */
-int test_clock_gettime(clockid_t id, struct timespec *out);
 
 #endif

@@ -19,7 +19,8 @@ test_helpers = $(call objects,$(foreach f,\
 	$(filter-out tests/$(1)/preload/%,$(call sources,tests/$(1),c)),\
 	$(if $(filter test_% main% bench_%,$(notdir $(f))),,$(f))))
 # test_objects DIRECTORY: the objects that each test program of that directory links.
-test_objects = $(B)/tests/clock.o $(test_helpers) \
+test_objects = $(test_helpers) $(if $(filter client proto server,$(1)),$(B)/tests/clock.o) \
+	$(if $(filter bench e2e,$(1)),$(B)/tests/real_clock.o) \
 	$(if $(filter server sim,$(1)),$(B)/tests/next_release.o)
 FUZZERS := $(patsubst %.c,$(B)/%,$(wildcard tests/fuzz/fuzz_*.c))
 SIM := $(B)/sim
@@ -76,7 +77,7 @@ $(B)/tests/next/pawld: $(B)/tests/next/main.o $(B)/tests/next_release.o \
 		$(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK)
 
-# The benchmark needs the real clock, so it does not link tests/clock.c.
+# The benchmark needs the real clock, so it links no clock of the tests.
 $(B)/pawl-bench: $(B)/tests/bench/main.o $(call test_helpers,bench) $(PROTO_A)
 	$(LINK) -lm
 

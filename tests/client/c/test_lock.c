@@ -163,7 +163,6 @@ TEST(lease_is_valid_for_a_ttl_after_the_first_renewal)
 {
     struct pawl_keepalive *k;
 
-    test_clock_use_real();
     fake_set_ttl(&one, 1000);
     k = pawl_keepalive_start(p, 7, 10);
     while (pawl_keepalive_left_ms(k) <=
@@ -180,14 +179,13 @@ TEST(lease_is_valid_for_a_ttl_after_the_first_renewal)
 
 TEST(keepalive_renews_again_after_a_third_of_the_ttl)
 {
+    uint64_t start = clock_ms();
     struct pawl_keepalive *k;
 
-    test_clock_use_real();
-    fake_set_ttl(&one, 6); /* long, for a machine that is busy */
-    k = pawl_keepalive_start(p, 7, 6);
-    while (fake_calls(&one, FAKE_RENEW) < 2) {
-        ck_assert(!fd_is_readable(pawl_keepalive_fd(k), 10));
-    }
+    fake_set_ttl(&one, 3);
+    k = pawl_keepalive_start(p, 7, 3);
+    fake_await_calls(&one, FAKE_RENEW, 2);
+    ck_assert_uint_eq(clock_ms() - start, 1000);
     ck_assert_int_eq(pawl_keepalive_status(k), PAWL_OK);
     pawl_keepalive_stop(k);
 }
@@ -219,7 +217,7 @@ TEST(lease_is_lost_after_a_ttl_without_a_renewal)
     }
     k = pawl_keepalive_start(p, 7, 1);
     ck_assert(fd_is_readable(pawl_keepalive_fd(k), -1));
-    ck_assert_uint_ge(clock_boot_ms() - start, 490);
+    ck_assert_uint_eq(clock_boot_ms() - start, 500);
     ck_assert_int_eq(pawl_keepalive_status(k), PAWL_LOST);
     pawl_keepalive_error(k, text, sizeof(text));
     ck_assert_str_ne(text, "");
@@ -310,7 +308,6 @@ TEST(keepalive_survives_the_loss_of_a_server)
 {
     struct pawl_keepalive *k;
 
-    test_clock_use_real();
     fake_respond_with(&one, FAKE_RENEW, FAKE_DROP, GRPC_OK, NULL);
     k = pawl_keepalive_start(p, 7, 10);
     while (pawl_keepalive_left_ms(k) <= 10000) {
@@ -352,7 +349,6 @@ TEST(keepalive_survives_a_silently_lost_connection)
     struct pawl *single = open_single();
     struct pawl_keepalive *k;
 
-    test_clock_use_real();
     fake_set_ttl(&one, 5);
     k = pawl_keepalive_start(single, 7, 5);
     while (pawl_keepalive_left_ms(k) <= 2500) { /* until it has the answer */
@@ -387,8 +383,7 @@ TEST(keepalive_stops_during_a_renewal)
     k = pawl_keepalive_start(p, 7, 1000);
     fake_await_calls(&one, FAKE_RENEW, 1);
     pawl_keepalive_stop(k);
-    /* The call's timeout was 250 s. */
-    ck_assert_uint_le(clock_ms() - start, PATIENCE_MS);
+    ck_assert_uint_eq(clock_ms(), start);
 }
 
 /* ---- locks --------------------------------------------------------------- */

@@ -743,6 +743,8 @@ TEST(daemon_ends_with_the_lease_though_pawlctl_is_stopped)
     command = pidfd_open(read_pid(fd), 0);
     ck_assert_int_ge(command, 0);
     kill(pid, SIGSTOP);
+    ck_assert_int_eq(waitpid(pid, NULL, WUNTRACED), pid);
+    test_clock_advance(3000);
     ck_assert_int_eq(
         poll(&(struct pollfd){.fd = command, .events = POLLIN}, 1, -1), 1);
     kill(pid, SIGCONT);
@@ -757,18 +759,14 @@ TEST(daemon_that_keeps_the_lock_is_named)
     pid_t pid = START(&fd, W("lock"), W("n"), W("--"), W("sh"), W("-c"),
                       W(DAEMON "exit 3"));
     FILE *f = fdopen(fd, "r");
-    char lines[2][200], expected[40];
-    long daemon;
+    pid_t daemon = read_pid(fd);
+    char expected[40];
 
-    /* On a slow machine the notice may come before the daemon's pid. */
-    ck_assert_ptr_nonnull(fgets(lines[0], sizeof(lines[0]), f));
-    ck_assert_ptr_nonnull(fgets(lines[1], sizeof(lines[1]), f));
-    daemon = strtol(lines[lines[0][0] == 'T'], NULL, 10);
     ck_assert_int_gt(daemon, 0);
-    snprintf(expected, sizeof(expected), "such as pid %ld\n", daemon);
-    ck_assert_ptr_nonnull(strstr(lines[lines[0][0] != 'T'], expected));
+    snprintf(expected, sizeof(expected), "such as pid %d\n", daemon);
+    ck_assert_next_line(f, expected);
     ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 0);
-    ck_assert_int_eq(kill((pid_t)daemon, SIGKILL), 0);
+    ck_assert_int_eq(kill(daemon, SIGKILL), 0);
     ck_assert_int_eq(exit_code(pid), 3);
     ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 1);
     fclose(f);
@@ -885,7 +883,6 @@ int main(int argc, char **argv)
     struct ctl ctl = {.out = stdout, .err = stderr};
 
     if (strcmp(argv[0], "pawlctl") == 0) {
-        test_clock_use_real();             /* it keeps leases alive */
         return ctl_main(&ctl, argc, argv); /* see start() */
     }
     if (strcmp(argv[0], "job") == 0) {

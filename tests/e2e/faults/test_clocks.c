@@ -113,7 +113,7 @@ TEST(I05_wall_clock_changes_end_no_lease_and_no_term)
  * nothing. */
 TEST(I05_wall_clock_changes_extend_no_lease, .runs = 2)
 {
-    uint64_t granted_ms = clock_boot_ms(); /* members' time: tests/clock.c */
+    uint64_t granted_ms = clock_boot_ms(); /* members' time: real_clock.c */
     struct answer a;
 
     ttl_s = TTL_S;

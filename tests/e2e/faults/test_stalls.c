@@ -123,7 +123,7 @@ TEST(F8_leader_with_a_stalled_disk_is_replaced_within_the_bound)
     stall(leader, false);
     assert_calm(other, &before, ELECTION_MS);
 
-    stalled_ms = clock_boot_ms(); /* the members' time: tests/clock.c */
+    stalled_ms = clock_boot_ms(); /* the members' time: real_clock.c */
     stall(leader, true);
     waited_ms = cluster_waited_ms(cluster);
     ms = until_replaced_ms(other, &before);

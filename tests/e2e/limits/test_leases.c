@@ -17,7 +17,7 @@
 
 static struct cluster *cluster;
 
-/* The clock of a test may stand still, see tests/clock.c; that of leases does
+/* The clock of a test may stand still, see real_clock.c; that of leases does
  * not. */
 static uint64_t boot_ms(void)
 {

@@ -102,17 +102,13 @@ TEST(strings_are_copied)
     free(s);
 }
 
-TEST(clock_does_not_run_backwards)
+TEST(clocks_count_in_their_units)
 {
-    uint64_t last = clock_us();
+    uint64_t start_us = clock_us();
 
-    for (int i = 0; i < 10000; i++) {
-        uint64_t now = clock_us();
-
-        ck_assert_uint_ge(now, last);
-        last = now;
-    }
-    ck_assert_uint_le(clock_ms() - last / 1000, 1000);
+    test_clock_advance(1234);
+    ck_assert_uint_eq(clock_us(), start_us + 1234000);
+    ck_assert_uint_eq(clock_ms(), clock_us() / 1000);
 }
 
 TEST(random_numbers_differ)

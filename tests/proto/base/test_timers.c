@@ -73,7 +73,7 @@ TEST(timer_with_an_earlier_deadline_fires_first_even_if_set_later)
         event_base_loop(base, EVLOOP_ONCE);
     }
     ck_assert_ptr_eq(order[0], &all[1]);
-    ck_assert_uint_lt(clock_ms(), now + 30000);
+    ck_assert_uint_eq(clock_ms(), now + 5);
 }
 
 TEST(cancelling_the_earliest_timer_does_not_stop_the_next_timer)
@@ -87,7 +87,7 @@ TEST(cancelling_the_earliest_timer_does_not_stop_the_next_timer)
         event_base_loop(base, EVLOOP_ONCE);
     }
     ck_assert_ptr_eq(order[0], &all[1]);
-    ck_assert_uint_ge(clock_ms(), now + 20);
+    ck_assert_uint_eq(clock_ms(), now + 20);
 }
 
 static void set_again(struct timer *t)

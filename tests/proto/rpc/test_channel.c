@@ -545,14 +545,12 @@ TEST(first_call_after_an_idle_time_sends_a_ping)
     meet(1);
     send_bytes("\0\0\4\3\0\0\0\0\1\0\0\0\2", 13); /* RST_STREAM */
     wait_all(1);
-    start_ms = clock_ms();
-    while (clock_ms() < start_ms + 1100) {
-        world_round(&w);
-    }
+    test_clock_advance(1100);
+    world_round(&w);
     start_ms = clock_ms();
     start(1, 0);
     world_until(&w, has_received(6, 0));
-    ck_assert_uint_lt(clock_ms() - start_ms, 500);
+    ck_assert_uint_le(clock_ms() - start_ms, 2);
     rpc_channel_free(w.channel);
     w.channel = other;
 }

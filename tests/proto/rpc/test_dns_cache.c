@@ -41,7 +41,7 @@ int getaddrinfo(const char *node, const char *service,
         return real(node, service, hints, result);
     }
     while (resolver == SILENT) {
-        usleep(1000); /* in a thread of its own, as the real one would */
+        poll(NULL, 0, 1); /* in a thread of its own, as the real one would */
     }
     if (resolver == FAILS) {
         return EAI_AGAIN;
@@ -94,7 +94,7 @@ TEST(name_that_stops_resolving_uses_its_last_known_address, .first = FAILS,
     connect_anew();
     start_ms = clock_ms();
     ck_assert_int_eq(echo(), GRPC_OK);
-    ck_assert_uint_lt(clock_ms() - start_ms, 4000);
+    ck_assert_uint_eq(clock_ms() - start_ms, _i == SILENT ? 100 : 0);
 }
 
 TEST(name_that_never_resolved_fails_and_is_resolved_again)
@@ -135,7 +135,7 @@ TEST(late_lookup_does_not_delay_the_next_attempts)
     for (int i = 0; i < 100; i++) {
         ck_assert_int_eq(echo(), GRPC_UNAVAILABLE);
     }
-    ck_assert_uint_lt(clock_ms() - start_ms, 8000); /* 100 ms each: 10 s */
+    ck_assert_uint_eq(clock_ms(), start_ms);
 }
 
 /* The channel that began the lookup has given up, and is freed. */

@@ -83,17 +83,28 @@ static const struct rpc_http http = {
     .on_close = on_close,
 };
 
-static void setup(void)
+static void start(uint32_t client_timeout_ms)
 {
     held = NULL;
     n_closed = 0;
     world_init(&w);
     w.limits.handshake_ms = 300;
-    w.limits.client_timeout_ms = 600;
+    w.limits.client_timeout_ms = client_timeout_ms;
     w.limits.header_bytes_max = 4096;
     world_start(&w);
     rpc_server_set_http(w.server, &http, NULL);
     raw_connect(&raw, &w);
+}
+
+static void setup(void)
+{
+    start(600);
+}
+
+/* While a socket is full, TCP applies the timeout too, in real time. */
+static void setup_large(void)
+{
+    start(3600000);
 }
 
 static void teardown(void)
@@ -198,7 +209,7 @@ TEST(request_with_an_expect_header_gets_100_continue)
     raw_until(&raw, received("POST /  abc"));
 }
 
-TEST(large_response_is_complete)
+TEST(large_response_is_complete, .setup = setup_large)
 {
     write_text("GET /large HTTP/1.1\r\n\r\n");
     raw_until(&raw, raw.input.size > LARGE_BYTES);
@@ -207,7 +218,7 @@ TEST(large_response_is_complete)
                            7) == 0);
 }
 
-TEST(large_response_of_http_1_0_ends_with_the_connection)
+TEST(large_response_of_http_1_0_ends_with_the_connection, .setup = setup_large)
 {
     write_text("GET /large HTTP/1.0\r\n\r\n");
     raw_until(&raw, raw.eof);

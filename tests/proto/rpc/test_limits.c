@@ -797,7 +797,6 @@ TEST(idle_stream_keeps_its_output_buffer_for_a_short_time, .runs = 2)
     teardown();
     memory = (struct budget){.max = (size_t)(_i == 0 ? 64 : 4) << 20};
     limits.memory = &memory;
-    limits.client_timeout_ms = 1000;
     start(limits);
     id = raw_post(&raw, "/test.T/Chat", NULL, 0, false);
     s = raw_stream(&raw, id);
@@ -810,7 +809,11 @@ TEST(idle_stream_keeps_its_output_buffer_for_a_short_time, .runs = 2)
     raw_until(&raw, rpc_call_queued(w.held) == 0);
     ck_assert((w.held->stream.out.capacity > sizeof(value)) == (_i == 0));
     ck_assert((memory.used > sizeof(value)) == (_i == 0));
-    raw_until(&raw, w.held->stream.out.capacity == 0);
+    for (int i = 0; i < 2; i++) {
+        test_clock_advance((int64_t)limits.client_timeout_ms / 2);
+        raw_round(&raw);
+    }
+    ck_assert_uint_eq(w.held->stream.out.capacity, 0);
     ck_assert_uint_lt(memory.used, sizeof(value));
 }
 
@@ -1049,10 +1052,7 @@ TEST(stranger_that_is_not_admitted_times_out)
     start(limits);
     w.in_message = admit;
     raw_message(&body, "k", 1, 0);
-    for (open_chat(&raw, true); raw.eof; open_chat(&raw, true)) {
-        raw_close(&raw); /* the machine was too slow */
-        raw_open(&raw, &w);
-    }
+    open_chat(&raw, true);
     raw_open(&stranger, &w);
     open_chat(&stranger, false);
     raw_until(&stranger, stranger.eof);

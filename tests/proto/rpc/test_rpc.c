@@ -403,7 +403,7 @@ TEST(deadline_ends_a_call_on_both_sides)
     ck_assert_int_eq(r.code, GRPC_DEADLINE_EXCEEDED);
     ck_assert_str_eq(r.text, "context deadline exceeded");
     ck_assert(r.maybe_processed);
-    ck_assert_uint_ge(clock_ms() - start, 49);
+    ck_assert_uint_eq(clock_ms() - start, 50);
     world_until(&w, w.n_closed == 1);
     ck_assert_ptr_null(w.held);
 }
@@ -703,10 +703,11 @@ TEST(round_trip_is_measured_by_a_ping)
 {
     world_unary(&w, &r, "/test.T/Echo", "a", 0);
     ck_assert_uint_eq(rpc_channel_round_trip_us(w.channel), 0);
+    test_clock_advance(7);
     result_release(&r);
     r = (struct result){0};
     world_unary(&w, &r, "/test.T/Echo", "b", 0);
-    ck_assert_uint_gt(rpc_channel_round_trip_us(w.channel), 0);
+    ck_assert_uint_eq(rpc_channel_round_trip_us(w.channel), 7000);
 }
 
 TEST(server_counts_connections_and_calls)

@@ -121,15 +121,25 @@ TEST(silent_client_is_closed_after_the_handshake_time)
     raw_close(&raw);
 }
 
+static bool work_takes_time; /* 1 ms for each reading of the clock */
+
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
+int clock_gettime(clockid_t id, struct timespec *ts)
+{
+    if (work_takes_time) {
+        test_clock_advance(1);
+    }
+    return test_clock_gettime(id, ts);
+}
+
 TEST(many_handshakes_are_spread_over_several_rounds)
 {
-    enum { N = 400 };
+    enum { N = 40 };
     static struct raw clients[N];
     struct tls_session *session = tls_connect(w.tls, "localhost");
     struct buffer hello = {0};
     struct rpc_figures f;
 
-    test_clock_use_real(); /* the other one can stand still in a round */
     tls_encrypt(session, NULL, 0, &hello);
     for (int i = 0; i < N; i++) {
         raw_connect(&clients[i], &w);
@@ -139,6 +149,7 @@ TEST(many_handshakes_are_spread_over_several_rounds)
         raw_write(&clients[i], hello.data, hello.size);
     }
     rpc_server_get_figures(w.server, &f);
+    work_takes_time = true;
     while (f.traffic.received < N * hello.size) {
         uint64_t before = f.traffic.received;
 

@@ -104,12 +104,7 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
 /* The responses since the last call, as text. */
 static void expect(struct stream *s, const char *text)
 {
-    size_t size = strlen(text);
-    uint64_t end_ms = clock_ms() + 5000;
-
-    while (s->text.size < size && clock_ms() < end_ms) {
-        one_node_round();
-    }
+    one_node_until(s->text.size >= strlen(text));
     buffer_append(&s->text, "", 1);
     ck_assert_str_eq((const char *)s->text.data, text);
     s->text.size = 0;

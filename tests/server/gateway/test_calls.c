@@ -256,7 +256,6 @@ TEST(thousand_slow_clients_do_not_block_another)
     getrlimit(RLIMIT_NOFILE, &files);
     files.rlim_cur = files.rlim_max;
     ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &files), 0);
-    one_node.server->limits.handshake_ms = 3600000; /* on the real clock */
     one_node.server->limits.client_timeout_ms = 3600000;
     for (size_t i = 0; i < N; i++) {
         slow[i].fd = open_connection();

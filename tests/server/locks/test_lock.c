@@ -73,14 +73,12 @@ TEST(waiter_granted_while_it_leaves_keeps_the_lock)
 
     rq.wait_ms = 1;
     hold(&holder, "job");
-    test_clock_pause();
     start_acquire_with(&waiter, "job", rq);
     one_node_until(queued("job") == 2);
     one_node.disk_hangs = true;
     propose_release(&release, &holder);
     node_round(one_node.node);
     batch = one_node.batch;
-    test_clock_resume();
     one_node_until(one_node.batch > batch); /* the wait has timed out */
     one_node.disk_hangs = false;
     ck_assert_int_eq(call_wait(&waiter), GRPC_OK);
@@ -149,11 +147,9 @@ TEST(wait_ends_in_time_while_its_proposal_is_not_applied, .runs = 2)
     rq.wait_ms = 100;
     hold(&holder, "job");
     one_node.disk_hangs = _i == 0;
-    test_clock_pause();
     start_acquire_with(&waiter, "job", rq);
     one_node_until(one_node.disk_hangs || queued("job") == 2);
     one_node.disk_hangs = true;
-    test_clock_resume();
     one_node_until(waiter.closed);
     ck_assert_str_eq(waiter.text, status_text(ST_TIMEOUT));
     one_node.disk_hangs = false;
@@ -170,13 +166,11 @@ TEST(wait_ends_in_time_while_its_lease_is_not_confirmed)
 
     rq.wait_ms = 300;
     hold(&holder, "job");
-    test_clock_pause();
     start_acquire_with(&waiter, "job", rq);
     one_node_until(queued("job") == 2);
     one_node.slept_ms = 30000;
     propose_release(&release, &holder);
     one_node_until(queued("job") == 1);
-    test_clock_resume();
     one_node_until(waiter.closed);
     ck_assert(!waiter.acquired);
     one_node_until(queued("job") == 0);
@@ -388,6 +382,7 @@ TEST(waiter_that_does_not_respond_leaves_the_queue)
     one_node.channel = channel;
     start_acquire_with(&waiter, "job", rq);
     one_node_until(queued("job") == 3);
+    test_clock_advance(1); /* the last input of both is in the past */
     one_node_pass_ms(60000);
     ck_assert_uint_eq(queued("job"), 2);
     ck_assert(!waiter.closed);
@@ -448,12 +443,10 @@ TEST(server_may_end_while_calls_wait)
     start_acquire_with(&waiting, "job", rq);
     one_node_until(queued("job") == 2);
     rq.wait_ms = 1;
-    test_clock_pause();
     start_acquire_with(&leaving, "job", rq);
     one_node_until(queued("job") == 3);
     one_node.disk_hangs = true;
     batch = one_node.batch;
-    test_clock_resume();
     one_node_until(one_node.batch > batch); /* the wait has timed out */
     batch = one_node.batch;
     rq.wait_ms = 0;

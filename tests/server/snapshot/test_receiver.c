@@ -276,6 +276,12 @@ static void send_header(void)
     }
 }
 
+/* A stream is refused until the timer has freed the previous transfer. */
+static void send_header_until_accepted(void)
+{
+    wait_until((send_header(), !closed), poll(NULL, 0, 1));
+}
+
 static void send_chunk(uint64_t at, size_t size, uint64_t checksum)
 {
     Pawl__Peer__V1__SnapshotChunk c = PAWL__PEER__V1__SNAPSHOT_CHUNK__INIT;
@@ -405,9 +411,7 @@ TEST(D5_a_bad_chunk_ends_the_stream_and_leaves_the_state, .runs = 5)
     }
     ck_assert_int_eq(code, GRPC_DATA_LOSS);
     expect_old_state();
-    do { /* the next stream is accepted after the cleanup of the last one */
-        send_header();
-    } while (closed);
+    send_header_until_accepted();
     send_rest();
     ck_assert(installed);
     ck_assert_uint_eq(applier_digest(me.applier), applier_digest(m.applier));
@@ -434,9 +438,7 @@ TEST(D5_snapshot_that_differs_from_its_header_is_removed)
     ck_assert_int_eq(code, GRPC_DATA_LOSS);
     expect_old_state();
     bytes[header.size / 2] ^= 1;
-    do {
-        send_header();
-    } while (closed);
+    send_header_until_accepted();
     ck_assert_uint_eq(offset, 0); /* begins at 0 */
     send_rest();
     ck_assert(installed);
@@ -448,9 +450,7 @@ TEST(D8_broken_stream_is_replaced_by_the_next)
     send_good(0);
     rpc_loop_flush(me.loop);
     rpc_call_cancel(call);
-    do {
-        send_header();
-    } while (closed);
+    send_header_until_accepted();
     send_rest();
     ck_assert(installed);
     ck_assert_uint_eq(applier_digest(me.applier), applier_digest(m.applier));
@@ -553,9 +553,7 @@ TEST(D8_partly_received_snapshot_uses_no_space_of_the_next, .runs = 2)
     rpc_call_cancel(call);
     ck_assert(closed);
     header.hash[0] ^= (uint8_t)_i;
-    do { /* the next one is accepted after the cleanup of the last one */
-        send_header();
-    } while (closed);
+    send_header_until_accepted();
     ck_assert_uint_eq(offset, 0);
 }
 

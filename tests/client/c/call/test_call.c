@@ -436,7 +436,8 @@ TEST(no_reachable_server_is_reported_at_the_deadline)
     ck_assert_int_eq(get("k"), PAWL_UNAVAILABLE);
     ck_assert_says(dead);
     ck_assert_says("refused");
-    ck_assert_uint_ge(clock_ms() - start, 200); /* it tried for a while */
+    ck_assert_uint_eq(clock_ms() - start,
+                      400 - retry_attempt_min_ms(false, 400));
     ck_assert_int_eq(put("k", "v"), PAWL_UNAVAILABLE);
     ck_assert_says("not applied: ");
     close(fd);
@@ -504,7 +505,7 @@ TEST(write_without_a_response_is_maybe_applied_at_the_deadline)
     pawl_set_call_timeout(p, 150);
     fake_respond_with(&one, FAKE_PUT, FAKE_SILENT, GRPC_OK, NULL);
     ck_assert_int_eq(put("k", "v"), PAWL_MAYBE_APPLIED);
-    ck_assert_uint_ge(clock_ms() - start, 150);
+    ck_assert_uint_eq(clock_ms() - start, 150);
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
 }
 
@@ -531,7 +532,6 @@ TEST(read_over_a_silently_lost_connection_uses_a_new_one)
 TEST(J3_call_after_a_lost_write_begins_at_another_endpoint)
 {
     reopen(one.address, two.address, 5000);
-    p->breakers[0].pause_ms = 8000; /* so that no slow machine outlasts it */
     p->session.is_unsupported = true;
     fake_respond_with(&one, FAKE_PUT, FAKE_FAIL, status_code(ST_TIMEOUT),
                       status_text(ST_TIMEOUT));
