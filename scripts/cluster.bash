@@ -1,38 +1,24 @@
 # shellcheck shell=bash
 # cluster.bash - servers on loopback, for scripts to source.
 #
-# The files of a cluster are in one directory: NAME.data, NAME.log, NAME.pid of each
-# server, and `endpoints`, the client addresses separated by commas. It works for
-# pawld and for etcd, since both have the same flags.
+# The files of a cluster are in one directory: NAME.data, NAME.log, NAME.pid and
+# NAME.endpoint of each server, and `endpoints`, all client addresses separated by commas.
+# It works for pawld and for etcd, since both have the same flags.
 #
 #     cluster_start DIR PROGRAM NAME...    start all; does not wait
-#     cluster_is_listed DIR PAWLCTL        do all members have client URLs?
 #     member_restart DIR NAME              start it again with the same flags
 #     replica_start DIR PROGRAM PAWLCTL NAME [FLAG [PAWLD_FLAG...]]
 #                                          add a read replica, with FLAG in
-#                                          place of --learner, and start it; its
-#                                          client address is in NAME.endpoint
+#                                          place of --learner, and start it
 #     cluster_pids DIR                     process ids separated by commas
 #     cluster_kill DIR NAME [SIGNAL]       kill -9, or send that signal
 #     member_stop DIR NAME [SIGNAL]        the same, and wait until it has ended
 #     member_has_ended DIR NAME            is its process gone?
 #     cluster_stop DIR                     stop all, wait until they have ended
+#     until_true COMMAND...                repeat the command until it succeeds; false
+#                                          after two minutes, or PATIENCE_S seconds
 #
-# A cluster with mutual TLS, users and roles:
-#
-#     cluster_use_tls DIR PAWLCTL          before cluster_start: creates certificates;
-#                                          etcdctl and pawlctl use them from now on
-#     cluster_enable_auth PAWLCTL ENDPOINTS   once it is healthy: creates the users
-#                                          root and app
-#
-# For tests, which call test_begin first:
-#
-#     test_begin                           sets dir, build, passed and failed; at the
-#                                          end of the script it calls clean_up, if the
-#                                          script has that, stops the servers in dir and
-#                                          prints the counts
-#     check NAME COMMAND...                a test: does the command succeed?
-#     until_true COMMAND...                wait until it does; false after two minutes
+# Tests source tests/lib.bash, which adds to this file.
 
 # free_ports N prints N ports that are not in use now.
 free_ports() {
@@ -51,41 +37,6 @@ free_ports() {
 scheme=http # of the client URLs
 member_flags=()
 cluster_state=new # for member_start: "existing" after a member add
-
-# PAWL_CERTS is the directory of the certificates: ca.crt, and for the users root and
-# app USER.crt and USER.key.
-cluster_use_tls() {
-    export PAWL_CERTS=$1/certificates
-    mkdir "$PAWL_CERTS"
-    (cd "$PAWL_CERTS" && "$2" cert all 127.0.0.1 && "$2" cert client app) \
-        >"$1/certificates.log" || return
-    scheme=https
-    member_flags=(--cert-file "$PAWL_CERTS/server.crt"
-        --key-file "$PAWL_CERTS/server.key"
-        --trusted-ca-file "$PAWL_CERTS/ca.crt" --client-cert-auth
-        --bcrypt-cost 4) # otherwise logins take most of the time of a test
-    unset ETCDCTL_USER # there are no users yet
-    export ETCDCTL_CACERT=$PAWL_CERTS/ca.crt
-    export ETCDCTL_CERT=$PAWL_CERTS/root.crt ETCDCTL_KEY=$PAWL_CERTS/root.key
-}
-
-# A user's password is its name. app may read and write the keys below /app/.
-cluster_enable_auth() {
-    local line
-    while read -r line; do
-        # shellcheck disable=SC2086 # words
-        "$1" --endpoints "$2" $line </dev/null || return
-    done <<'END'
-user add root:root
-user grant-role root root
-user add app:app
-role add app
-role grant-permission app readwrite /app/ --prefix
-user grant-role app app
-auth enable
-END
-    export ETCDCTL_USER=root:root
-}
 
 cluster_start() {
     local dir=$1 program=$2 name i=0 ports members=() clients=()
@@ -109,17 +60,6 @@ cluster_start() {
     done
 }
 
-# A member serves requests before the member list has its client URLs. Until then,
-# `pawlctl --cluster` leaves out that member.
-cluster_is_listed() {
-    local endpoints list url
-    endpoints=$(cat "$1/endpoints")
-    list=$("$2" --endpoints "$endpoints" member list) || return
-    for url in ${endpoints//,/ }; do
-        [[ $list == *"$url"* ]] || return
-    done
-}
-
 # member_start DIR PROGRAM NAME CLIENT_URL PEER_URL
 member_start() {
     local dir=$1 program=$2 name=$3
@@ -131,6 +71,7 @@ member_start() {
         --initial-cluster-token "${dir##*/}" \
         "${member_flags[@]}" \
         >"$dir/$name.command"
+    echo "${4#*://}" >"$dir/$name.endpoint"
     member_restart "$dir" "$name"
 }
 
@@ -148,7 +89,6 @@ replica_start() {
     peer=http://127.0.0.1:${ports[1]}
     "$3" --endpoints "$(cat "$dir/endpoints")" member add "$name" \
         --peer-urls "$peer" "${5:---learner}" >/dev/null || return
-    echo "127.0.0.1:${ports[0]}" >"$dir/$name.endpoint"
     member_flags=(--initial-cluster "$(cat "$dir/members"),$name=$peer"
         --initial-cluster-state existing --read-replica "${@:6}")
     member_start "$dir" "$2" "$name" "http://127.0.0.1:${ports[0]}" "$peer"
@@ -167,7 +107,8 @@ cluster_pids() {
 
 # runs_here DIR PID: does PID still belong to a server of DIR?
 runs_here() {
-    tr '\0' '\n' 2>/dev/null <"/proc/$2/cmdline" | grep -qF "$1/"
+    local words
+    mapfile -d '' words 2>/dev/null <"/proc/$2/cmdline" && [[ ${words[*]} == *"$1/"* ]]
 }
 
 cluster_kill() {
@@ -203,47 +144,14 @@ cluster_stop() {
     done
 }
 
-# ---- tests -------------------------------------------------------------------
-
-test_begin() {
-    # shellcheck disable=SC2034 # for the tests
-    build=$(realpath "${B:-build/release}")
-    dir=$(mktemp -d "${TMPDIR:-/tmp}/pawl-e2e-XXXXXX")
-    passed=0
-    failed=0
-    trap test_end EXIT
-}
-
-test_end() {
-    local status=$?
-    if declare -F clean_up >/dev/null; then
-        clean_up
-    fi
-    if [ "$failed" -gt 0 ]; then
-        tail -n 20 "$dir"/*.log
-        status=1
-    fi
-    cluster_stop "$dir"
-    rm -rf "$dir"
-    echo "$passed passed, $failed failed"
-    exit "$status"
-}
-
-check() {
-    local name=$1
-    shift
-    if "$@"; then
-        passed=$((passed + 1))
-    else
-        failed=$((failed + 1))
-        echo "FAILED: $name"
-    fi
-}
-
+# The pauses grow up to pause_ms_max, which is below 1000. By default they stay short,
+# because benchmarks measure these waits.
 until_true() {
-    local end=$((SECONDS + ${PATIENCE_S:-120}))
+    local end=$((SECONDS + ${PATIENCE_S:-120})) pause_ms=20 pause_s
     until "$@"; do
         [ "$SECONDS" -lt "$end" ] || return 1
-        sleep 0.02
+        printf -v pause_s 0.%03d "$pause_ms"
+        sleep "$pause_s"
+        [ "$pause_ms" -ge "${pause_ms_max:-20}" ] || pause_ms=$((pause_ms + 20))
     done
 }

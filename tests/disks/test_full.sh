@@ -3,13 +3,11 @@
 #
 # Each member has an image of its own, on a loop device. The script needs root.
 # FILE_SYSTEMS, MEMBERS and SCENARIOS select a part: see the end of this file.
-# B says where pawld and pawlctl were built (build/release).
 # shellcheck disable=SC2317 # the scenarios are called by name
 set -u
 [ -n "${HAS_OWN_MOUNTS:-}" ] || HAS_OWN_MOUNTS=1 exec unshare --mount "$0"
 cd "$(dirname "$0")/../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
 # must COMMAND...: if the command fails, the scenario ends. It runs in a subshell.
@@ -70,17 +68,13 @@ echo \$? >"$dir/\$2.status"
 END
 chmod +x "$dir/pawld"
 
-ctl() { "$build/pawlctl" --endpoints "$(<"$dir/endpoints")" "$@" 2>"$dir/ctl.log"; }
-ctl_at() { ctl --endpoints "$(cut -d, -f"${1#n}" "$dir/endpoints")" "${@:2}"; }
-quietly() { "$@" >/dev/null; }
-fails() { ! "$@"; }
-logged() { grep -qiE "$1" "$dir/$2.log"; }
+log_has() { grep -qiE "$1" "$dir/$2.log"; }
 has_ended() { member_has_ended "$dir" "$1"; }
 crash() { cluster_kill "$dir" "$1" TERM && until_true has_ended "$1"; }
 start() { : >"$dir/$1.log" && member_restart "$dir" "$1"; }
 add_flag() { echo "$1" >>"$dir/$2.command"; }
 
-exits_with() { # PATTERN NAME: the status is 1, and the log ends with the reason
+ends_with() { # PATTERN NAME: the status is 1, and the log ends with the reason
     until_true has_ended "$2" && [ "$(<"$dir/$2.status")" = 1 ] &&
         tail -n 1 "$dir/$2.log" | grep -qiE "$1"
 }
@@ -94,27 +88,28 @@ padding=$(head -c 30000 /dev/urandom | base64 -w0)
 put_next() {
     seq $((10000 + n)) $((10019 + n)) | awk -v padding="$padding" '
         BEGIN { print "" } { print "put", $1 % 2 "/" $1, $1 padding } END { print "\n" }' |
-        quietly ctl txn "$@" && n=$((n + 20))
+        pawlctl txn "$@" &>"$dir/put.log" && n=$((n + 20))
 }
 
 put_many() { while [ "$n" -lt "$1" ]; do until_true put_next || return; done; }
 
 put_until_refused() {
     while put_next; do :; done
-    grep -q 'space exceeded' "$dir/ctl.log"
+    grep -q 'space exceeded' "$dir/put.log"
 }
 
 values_below() { seq $((10000 + $1)) 2 $((9999 + n)) | sed "s,\$,$padding,"; }
 
 has_values() { # 0|1 NAME: does the member have all acknowledged values below this prefix?
-    cmp -s <(values_below "$1") <(ctl_at "$2" get "$1/" "$1/$((10000 + n))" --stream --print-value-only)
+    cmp -s <(values_below "$1") \
+        <(at "$2" pawlctl get "$1/" "$1/$((10000 + n))" --stream --print-value-only 2>/dev/null)
 }
 
 has_all_values() { until_true has_values 0 "$1" && until_true has_values 1 "$1"; }
 
 delete_half() {
-    until_true quietly ctl del 0/ --prefix &&
-        quietly ctl --command-timeout 2m compaction "$(ctl get a -w json | jq .header.revision)"
+    until_true quietly pawlctl del 0/ --prefix &&
+        quietly ctl compaction "$(revision)"
 }
 
 # ---- scenarios ------------------------------------------------------------------
@@ -132,21 +127,21 @@ own_data_fills_the_disk() {
 
 another_program_fills_the_disk() {
     must each fill_disk
-    must each until_true logged 'out of disk space'
+    must each until_true log_has 'out of disk space'
     must until_true put_until_refused
     must delete_half
     must each crash
     must each start
     must each until_true has_values 1
     must each clear_disk
-    must until_true quietly ctl endpoint health
+    must until_true is_healthy
     must put_many $((n + 10))
     must each until_true has_values 1
 }
 
 # The read waits for the member. Otherwise the others would fill their own disks meanwhile.
 put_or_end() {
-    ctl_at "$1" get absent --command-timeout 1s && put_next --command-timeout 1s
+    quietly at "$1" pawlctl get absent --command-timeout 1s && put_next --command-timeout 1s
     has_ended "$1"
 }
 
@@ -162,7 +157,7 @@ disk_without_a_reserve_fills() {
     must fill_disk n1
     for kib in 4 8 16 32 64 256 1024; do
         must until_true put_or_end n1
-        must exits_with "$no_space" n1
+        must ends_with "$no_space" n1
         rm "$dir/n1.data/spare$kib" && sync -f "$dir/n1.data"
         must start n1
     done
@@ -185,30 +180,30 @@ reserve_returns_its_space() {
     must start n1
     must has_all_values n1
     # Root can fill ext4 beyond the point at which it reports no free space.
-    [ "$fs" = ext4 ] || must fails logged 'has freed only' n1
+    [ "$fs" = ext4 ] || must fails log_has 'has freed only' n1
 }
 
 mount_is_read_only() {
     must crash n1
     must mount -o remount,ro "$dir/n1.data"
     must start n1
-    must exits_with 'read-only file system' n1
-    must fails logged 'disk space' n1
+    must ends_with 'read-only file system' n1
+    must fails log_has 'disk space' n1
     must mount -o remount,rw "$dir/n1.data"
     must start n1
     must has_all_values n1
 }
 
-delete_or_end() { quietly ctl del absent --command-timeout 1s; has_ended "$1"; }
+delete_or_end() { quietly pawlctl del absent --command-timeout 1s; has_ended "$1"; }
 
 btrfs_snapshot_holds_the_reserve() {
     must take_snapshot n1
     must fill_disk n1
     must until_true delete_or_end n1
-    must exits_with "$no_space" n1
+    must ends_with "$no_space" n1
     must member_restart "$dir" n1
-    must exits_with "$no_space" n1
-    must logged 'has freed only 0 MiB: a snapshot' n1
+    must ends_with "$no_space" n1
+    must log_has 'has freed only 0 MiB: a snapshot' n1
     must delete_snapshot n1
     must start n1
     must each has_all_values
@@ -221,19 +216,19 @@ btrfs_files_were_copied() {
     chattr -C "$data" && cp --reflink=never "$data"/{state.db,copy} && mv "$data"/{copy,state.db}
     must start n1
     must has_all_values n1
-    must logged 'state.db uses copy-on-write' n1
+    must log_has 'state.db uses copy-on-write' n1
     must crash n1
     must bash -ec "$(sed -n "/^cd .var.lib.pawl && chattr/,/^sync/{s,/var/lib/pawl,$data,;p}" docs/operating.md)"
     must start n1
     must has_all_values n1
-    must fails logged copy-on-write n1
+    must fails log_has copy-on-write n1
 }
 
 run() ( # SCENARIO
     n=0
     member_flags=(--heartbeat-interval 50 --election-timeout 500)
     must each mount_disk
-    cluster_start "$dir" "$dir/pawld" "${names[@]}"
+    cluster_up "$dir/pawld" "${names[@]}"
     must put_many 100
     must each has_all_values
     "$1"

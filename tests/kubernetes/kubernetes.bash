@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# kubernetes.bash - a real API server, for tests to source after scripts/cluster.bash.
+# kubernetes.bash - a real API server, for tests to source after tests/lib.bash.
 #
 #     kubernetes_fetch             puts Kubernetes' programs and helm into PATH. They
 #                                  are in $KUBERNETES/bin (build/kubernetes/bin); if not,
@@ -7,8 +7,6 @@
 #     apiserver_start DIR FLAG...  starts one with these flags for its storage, and waits
 #                                  until it is ready; kubectl uses it from now on. It is the
 #                                  server `apiserver` of DIR for cluster.bash
-#     document_block HEADING [N]   prints the first, or the Nth, block of code after that
-#                                  heading in docs/kubernetes.md
 
 kubernetes_fetch() {
     local prefix
@@ -59,10 +57,4 @@ END
 apiserver_is_ready() { # PORT
     sleep 0.3 # it needs seconds, and each attempt costs a handshake
     curl -fsk -o /dev/null -H 'Authorization: Bearer test-token' "https://127.0.0.1:$1/readyz"
-}
-
-document_block() {
-    awk -v heading="$1" -v n="${2:-1}" '$0 ~ "^#+ " heading { found = 1 }
-        found && /^```/ { fences++; next }
-        fences == 2 * n - 1' docs/kubernetes.md
 }

@@ -3,34 +3,21 @@
 # server of Kubernetes, and behind etcd's grpc-proxy. ETCD is the program with the proxy.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
-# shellcheck source=tests/kubernetes/kubernetes.bash
+. tests/lib.bash
 . tests/kubernetes/kubernetes.bash
 kubernetes_fetch || exit
 test_begin
-watchers=()
-
-clean_up() {
-    kill "${watchers[@]}" 2>/dev/null
-    cluster_stop "$dir/main"
-    cluster_stop "$dir/events"
-}
-
-ctl() { # CLUSTER or proxy, COMMAND...
-    "$build/pawlctl" --endpoints "$(cat "$dir/$1/endpoints")" "${@:2}"
-}
 
 urls() { # CLUSTER SEPARATOR
     sed "s|^|http://|; s|,|$2http://|g" "$dir/$1/endpoints"
 }
 
 has_key() { # CLUSTER KEY
-    [ "$(ctl "$1" get "$2" --keys-only)" = "$2" ]
+    [ "$(at "$1" pawlctl get "$2" --keys-only)" = "$2" ]
 }
 
 is_only_in() { # CLUSTER OTHER KEY
-    has_key "$1" "$3" && ctl "$2" get "$3" >/dev/null && ! has_key "$2" "$3"
+    has_key "$1" "$3" && at "$2" pawlctl get "$3" >/dev/null && ! has_key "$2" "$3"
 }
 
 create_event() {
@@ -41,8 +28,8 @@ END
 }
 
 mkdir "$dir"/{main,events}
-cluster_start "$dir/main" "$build/pawld" m1 m2 m3
-cluster_start "$dir/events" "$build/pawld" e1 e2 e3
+cluster_start "$dir/main" pawld m1 m2 m3
+cluster_start "$dir/events" pawld e1 e2 e3
 
 # ---- --etcd-servers-overrides --------------------------------------------------------
 
@@ -58,7 +45,6 @@ check "an Event is in the other one" is_only_in events main /registry/events/def
 check "a Lease is there too" is_only_in events main /registry/leases/default/first
 
 kubectl get events --watch -o name >"$dir/events.txt" &
-watchers+=($!)
 until_true grep -q first "$dir/events.txt"
 for name in e1 e2 e3; do
     cluster_kill "$dir/events" $name
@@ -79,7 +65,7 @@ proxy_start() { # NAME CLUSTER FLAG...
     printf '%s\n' "${ETCD:-etcd}" grpc-proxy start --endpoints "$(cat "$dir/$2/endpoints")" \
         --listen-addr "$(cat "$dir/$1/endpoints")" --data-dir "$dir/$1" "${@:3}" >"$dir/$1.command"
     member_restart "$dir" "$1"
-    until_true ctl "$1" get k 2>/dev/null
+    until_true at "$1" pawlctl get k 2>/dev/null
 }
 
 count_watches() { # CLUSTER
@@ -90,36 +76,30 @@ count_watches() { # CLUSTER
 }
 
 all_watchers_see() { # VALUE
-    ctl proxy put watched "$1" &>/dev/null &&
+    at proxy pawlctl put watched "$1" &>/dev/null &&
         [ "$(grep -lx "$1" "$dir"/watch-*.txt | wc -l)" = 10 ]
 }
 
 watches_are_joined() {
-    ctl proxy put watched again >/dev/null && [ "$(count_watches main)" -le $((own_watches + 1)) ]
-}
-
-fails_with() { # TEXT COMMAND...
-    local output
-    ! output=$("${@:2}" 2>&1) && [[ $output == *"$1"* ]]
+    at proxy pawlctl put watched again >/dev/null && [ "$(count_watches main)" -le $((own_watches + 1)) ]
 }
 
 proxy_start proxy main
 proxy_start tenant events --namespace tenant/
-ctl proxy put k v
-ctl tenant put k v
+at proxy pawlctl put k v
+at tenant pawlctl put k v
 check "a proxy writes to its cluster" is_only_in main events k
 check "one with a namespace writes below it" is_only_in events main tenant/k
 check "etcd's locks work through it" \
     env ETCDCTL_API=3 etcdctl --endpoints "$(cat "$dir/proxy/endpoints")" lock l true
 check "a guarded write is not sent without its token" fails_with "nothing was written" \
-    env PAWL_LOCK_KEY=l/1 PAWL_FENCING_TOKEN=1 "$build/pawlctl" \
+    env PAWL_LOCK_KEY=l/1 PAWL_FENCING_TOKEN=1 pawlctl \
     --endpoints "$(cat "$dir/proxy/endpoints")" put k v --fenced
 
 own_watches=$(count_watches main) # by which the proxy notices the loss of the leader
 for i in {1..10}; do
     ETCDCTL_API=3 etcdctl --endpoints "$(cat "$dir/proxy/endpoints")" watch watched \
         >"$dir/watch-$i.txt" &
-    watchers+=($!)
 done
 check "ten watches get an event" until_true all_watchers_see before
 check "they are one watch for the cluster" until_true watches_are_joined

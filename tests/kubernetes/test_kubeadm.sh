@@ -4,11 +4,8 @@
 # kubelets would, and an API server keeps its data in them.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
-# shellcheck source=tests/kubernetes/kubernetes.bash
+. tests/lib.bash
 . tests/kubernetes/kubernetes.bash
-# shellcheck source=tests/kubernetes/pods.bash
 . tests/kubernetes/pods.bash
 if [ "${1:-}" != inside ]; then
     kubernetes_fetch && exec unshare --net --mount "$PWD/tests/kubernetes/${0##*/}" inside
@@ -53,18 +50,18 @@ passes_all_probes() { # NODE
     done
 }
 
-ctl() { # ADDRESS COMMAND...
-    "$build/pawlctl" --cacert "$pki/etcd/ca.crt" --cert "$pki/apiserver-etcd-client.crt" \
+as_apiserver() { # ADDRESS COMMAND...
+    pawlctl --cacert "$pki/etcd/ca.crt" --cert "$pki/apiserver-etcd-client.crt" \
         --key "$pki/apiserver-etcd-client.key" --endpoints "https://$1:2379" "${@:2}"
 }
 
 has_two_voters() {
-    ctl 10.244.0.11 member list -w json |
+    as_apiserver 10.244.0.11 member list -w json |
         jq -e '.members | length == 2 and all(.isLearner | not)' >/dev/null
 }
 
 has_the_namespace() { # ADDRESS
-    [ -n "$(ctl "$1" get /registry/namespaces/kept --keys-only)" ]
+    [ -n "$(as_apiserver "$1" get /registry/namespaces/kept --keys-only)" ]
 }
 
 # ---- kubeadm init --------------------------------------------------------------------

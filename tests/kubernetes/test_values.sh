@@ -3,18 +3,11 @@
 # and the objects for cert-manager, Prometheus and Grafana.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
-# shellcheck source=tests/kubernetes/kubernetes.bash
+. tests/lib.bash
 . tests/kubernetes/kubernetes.bash
 kubernetes_fetch || exit
 test_begin
 chart=packaging/kubernetes/chart
-
-is_refused() { # VALUES TEXT
-    local output
-    ! output=$(helm template pawl $chart --set "$1" 2>&1) && [[ $output == *"$2"* ]]
-}
 
 render() { # FLAG...: writes all objects to objects.json
     helm template pawl $chart -n shop "$@" 2>"$dir/helm.log" |
@@ -29,7 +22,7 @@ check "helm finds no fault in the chart" helm lint --strict --quiet $chart
 check "pawl.yaml is what the chart makes now: make kubernetes-manifest" \
     diff packaging/kubernetes/pawl.yaml <(packaging/kubernetes/make-manifest)
 while read -r values text; do
-    check "$values is refused" is_refused "$values" "$text"
+    check "$values is refused" fails_with "$text" helm template pawl $chart --set "$values"
 done <<'END'
 replicaCount=5                              replicaCount
 replicas=0                                  replicas
@@ -46,7 +39,7 @@ check "cert-manager fills the Secrets of members and users" \
     objects Certificate 'map(.spec.secretName) | sort == ["pawl-tls", "pawl-user-app", "pawl-user-root"]'
 check "the chart then creates no certificates" objects Secret 'map(.metadata.name) == ["pawl-cluster"]'
 
-render -f <(document_block Metrics)
+render -f <(guide kubernetes.md Metrics)
 check "the dashboard is that of examples/" diff -B examples/grafana.json \
     <(objects ConfigMap '.[] | select(.metadata.labels.grafana_dashboard).data[]')
 job=$(objects PodMonitor '.[].spec.podMetricsEndpoints[].relabelings[]

@@ -7,8 +7,7 @@
 # shellcheck disable=SC2016 # the scripts in quotes run on the machines
 set -u
 cd "$(dirname "$0")/../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 
 # ---- the system that all machines begin with ------------------------------------
 # It has systemd, and what pawl depends on is downloaded: the machines reach no mirror.
@@ -101,19 +100,9 @@ on() {
 }
 
 deliver() { cp -r "$dir/desk/root/outbox/10.0.0.${1#n}/." "$dir/$1/root/root"; }
-fails() { ! "$@"; }
 
 # shows NAME PROPERTY PATTERN: of pawld.service
 shows() { on "$1" "[[ \$(systemctl show --value -p $2 pawld) == $3 ]]"; }
-
-# guide HEADING [N]: block N of that section
-guide() {
-    awk -v heading="$1" -v wanted="${2:-1}" '
-        /^```/ { in_block = !in_block; n += in_block; next }
-        !in_block && /^#/ { sub(/^#+ /, ""); in_section = $0 == heading; n = 0 }
-        in_block && in_section && n == wanted { print; found = 1 }
-        END { if (!found) print "false" }' docs/install.md
-}
 
 # ---- the packages ---------------------------------------------------------------
 check "lintian finds no error" lintian --allow-root --fail-on error build/deb/*.changes
@@ -125,23 +114,23 @@ done
 
 # ---- a cluster ------------------------------------------------------------------
 step3='3. Start the members'
-configure() { on "$1" "NAME=$1 ADDRESS=10.0.0.${1#n}; $(guide "$step3" 2)"; }
-is_healthy() { on desk "$(guide Upgrade 3)"; }
+configure() { on "$1" "NAME=$1 ADDRESS=10.0.0.${1#n}; $(guide install.md "$step3" 2)"; }
+passes_health_check() { on desk "$(guide install.md Upgrade 3)"; }
 result_is() { on desk "[ \$(pawlctl get app/result --print-value-only) = $1 ]"; }
 
-check "certificates" on desk "cd /src; $(guide '2. Create the certificates')"
+check "certificates" on desk "cd /src; $(guide install.md '2. Create the certificates')"
 for name in n1 n2 n3; do
     deliver "$name"
     check "$name: installation" configure "$name"
     check "$name: it starts and enables nothing" on "$name" '
         [ ! -e /var/lib/pawl ] && ! systemctl is-enabled pawld pawl-backup.timer'
-    check "$name: the start does not wait for other members" on "$name" "$(guide "$step3" 3)"
+    check "$name: the start does not wait for other members" on "$name" "$(guide install.md "$step3" 3)"
     [ "$name" = n3 ] || check "$name: the status names a missing member" \
         shows "$name" StatusText '*waiting*founding*refused'
 done
-check "users" on desk "$(guide '4. Turn on users')"
-check "a fenced write" on desk "cd pawl; $(guide '5. Use it')"
-check "an old token is refused" on desk "($(guide '5. Use it' 2)) || [ \$? = 7 ]"
+check "users" on desk "$(guide install.md '4. Turn on users')"
+check "a fenced write" on desk "cd pawl; $(guide install.md '5. Use it')"
+check "an old token is refused" on desk "($(guide install.md '5. Use it' 2)) || [ \$? = 7 ]"
 check "only the first write was applied" result_is 42
 check "app has no other keys" fails on desk 'cd pawl; pawlctl --cert app.crt --key app.key get a'
 check "the status names the leader" until_true shows n1 StatusText '*leader*'
@@ -153,7 +142,7 @@ check "the hardening is in effect" on n1 '
     ! nsenter --mount --target $pid touch /etc/pawl/new'
 
 # ---- backups --------------------------------------------------------------------
-check "a backup" on n1 "$(guide '6. Check the backup')"
+check "a backup" on n1 "$(guide install.md '6. Check the backup')"
 check "the timer starts one" on n2 '
     mkdir /etc/systemd/system/pawl-backup.timer.d
     printf "[Timer]\nOnActiveSec=0\nRandomizedDelaySec=0\nAccuracySec=1ms\n" \
@@ -164,15 +153,15 @@ check "it is saved" until_true on n2 'pawlctl snapshot status /var/backups/pawl/
 
 # ---- upgrade, watchdog, exit statuses -------------------------------------------
 # The same version: dpkg runs the same scripts for it as for a newer one.
-check "the new packages" on desk "cd /src; $(guide Upgrade)"
-upgrade="cd /src/build/deb; $(guide Upgrade 2 | sed 's/ -y/& --reinstall/')"
+check "the new packages" on desk "cd /src; $(guide install.md Upgrade)"
+upgrade="cd /src/build/deb; $(guide install.md Upgrade 2 | sed 's/ -y/& --reinstall/')"
 check "an upgrade restarts the member" on n1 "
     before=\$(systemctl show -p InvocationID pawld)
     $upgrade
     systemctl is-active pawld
     systemctl is-active pawl-backup.timer
     [ \$(systemctl show -p InvocationID pawld) != \$before ]"
-check "the cluster is healthy after it" is_healthy
+check "the cluster is healthy after it" passes_health_check
 
 on n2 'mkdir /etc/systemd/system/pawld.service.d
     printf "[Service]\nWatchdogSec=5\nTimeoutAbortSec=1\n" >/etc/systemd/system/pawld.service.d/short.conf
@@ -182,7 +171,7 @@ on n2 'mkdir /etc/systemd/system/pawld.service.d
 check "the watchdog ends a member that hangs" until_true on n2 \
     'journalctl -u pawld | grep "Watchdog timeout"'
 check "it is started again" until_true shows n2 SubState running
-check "the cluster is healthy again" is_healthy
+check "the cluster is healthy again" passes_health_check
 
 check "a wrong flag fails the start" fails on n2 '
     echo PAWL_ELECTION_TIMEOUT=soon >>/etc/pawl/pawld.env; systemctl restart pawld'
@@ -194,13 +183,13 @@ check "a restart follows that error" until_true shows n2 SubState running
 on n2 'rm -r /etc/systemd/system/pawld.service.d; systemctl daemon-reload'
 
 # ---- replace a machine ----------------------------------------------------------
-check "n3 is to be replaced" on desk "$(guide 'At a new address')"
+check "n3 is to be replaced" on desk "$(guide install.md 'At a new address')"
 deliver n4
 check "n4: installation" configure n4
-check "n4: start" on n4 "$(guide 'At a new address' 2)"
+check "n4: start" on n4 "$(guide install.md 'At a new address' 2)"
 check "n3 stops, and is not restarted" until_true shows n3 SubState failed
 check "its status says why" shows n3 ExecMainStatus 3
-check "the cluster with n4 is healthy" until_true is_healthy
+check "the cluster with n4 is healthy" until_true passes_health_check
 check "an upgrade starts no member that is stopped" on n3 "
     before=\$(systemctl show -p ExecMainPID pawld)
     $upgrade
@@ -211,18 +200,18 @@ restore='Restore a backup'
 on desk 'pawlctl put app/result 43'
 for name in n1 n2 n4; do
     cp "$dir"/n1/root/var/backups/pawl/pawl-*.db "$dir/$name/root/root/backup.db"
-    check "$name: stop" on "$name" "$(guide "$restore")"
+    check "$name: stop" on "$name" "$(guide install.md "$restore")"
 done
 for name in n1 n2 n4; do
-    check "$name: restore" on "$name" "$(guide "$restore" 2 | sed 's/n3=.*3:/n4=https:\/\/10.0.0.4:/')
-        $(guide "$restore" 3)"
+    check "$name: restore" on "$name" "$(guide install.md "$restore" 2 | sed 's/n3=.*3:/n4=https:\/\/10.0.0.4:/')
+        $(guide install.md "$restore" 3)"
 done
 check "the restored cluster has the old value" until_true result_is 42
 
 # The flags of n2 no longer give the id of the cluster.
 on n2 'systemctl stop pawld; rm -r /var/lib/pawl'
-check "n2 has lost its data, and joins again" on n2 "$(guide 'At the same address')"
-check "doctor finds no problem there" until_true on n2 "$(guide 'If something fails')"
+check "n2 has lost its data, and joins again" on n2 "$(guide install.md 'At the same address')"
+check "doctor finds no problem there" until_true on n2 "$(guide install.md 'If something fails')"
 
 # ---- the unit of Debian's etcd --------------------------------------------------
 check "etcd.service works with the path of pawld" on n3 '
@@ -237,7 +226,7 @@ check "etcd.service works with the path of pawld" on n3 '
     test -e /var/lib/etcd/default/raft.db'
 
 # ---- purge ----------------------------------------------------------------------
-check "purge" on n1 "$(guide Remove)"
+check "purge" on n1 "$(guide install.md Remove)"
 check "it stops and removes the service" on n1 '
     [ -z "$(find /etc/systemd /usr/bin /etc/pawl -name "pawl?*")" ]
     ! systemctl is-active pawld pawl-backup.timer'

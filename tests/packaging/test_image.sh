@@ -4,7 +4,6 @@
 # other by DNS.
 #
 # Needs root, jq and Docker Compose 2. If Compose is missing, micromamba installs it.
-# B says where pawld was built (build/release).
 set -u
 cd "$(dirname "$0")/../.." || exit
 compose=(docker compose)
@@ -17,8 +16,7 @@ if ! docker compose version >/dev/null 2>&1; then
     fi
 fi
 [ $# -gt 0 ] || exec unshare --net --mount tests/packaging/test_image.sh isolated
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
 config=$("${compose[@]}" -f packaging/container/compose.yaml config --format json) || exit
@@ -40,12 +38,6 @@ echo 'nameserver 127.0.0.1' >"$root/etc/resolv.conf"
 mount -t tmpfs none /run
 ip link add name switch up type bridge
 
-pids=()
-clean_up() {
-    kill "${pids[@]}"
-    wait
-}
-
 # contained SERVICE COMMAND...: replaces the shell. Only the volume can be written.
 contained() {
     local variables
@@ -63,7 +55,7 @@ contained() {
 }
 run() { (contained "$@") >>"$dir/client.log" 2>&1; }
 
-is_healthy() {
+passes_health_check() {
     local command
     mapfile -t command < <(setting "$1" '.healthcheck.test[1:][]')
     run "$1" "${command[@]}"
@@ -79,16 +71,14 @@ for name in "${services[@]}"; do
     ip -n "$name" link set lo up
     echo "$name A 10.0.0.$n" >>"$dir/zone"
     ip netns exec "$name" perl tests/e2e/members/dns_server.pl "$dir/zone" &
-    pids+=($!)
 
     cp -a "$root$(instruction VOLUME)" "$dir/$name.data"
     mapfile -t command < <(instruction ENTRYPOINT | jq -r '.[]'; setting "$name" '.command[]')
     contained "$name" "${command[@]}" >"$dir/$name.log" 2>&1 &
-    pids+=($!)
 done
 
 for name in "${services[@]}"; do
-    check "$name becomes healthy" until_true is_healthy "$name"
+    check "$name becomes healthy" until_true passes_health_check "$name"
 done
 for program in etcd /usr/local/bin/etcd; do
     check "$program is pawld" grep -q '^pawld' <(contained n1 $program --version)

@@ -1,28 +1,19 @@
 # shellcheck shell=bash
 # facts.bash - what scripts/keep-release records, and what later versions must still show.
-# Each function prints sorted lines. They need $dir, and pawld and pawlctl in PATH.
+# Each function prints sorted lines. They need tests/lib.bash, $dir, and pawld and pawlctl in PATH.
 
 # start_kept FLAG...: the member in $dir/kept.data, on free ports.
 start_kept() {
     # shellcheck disable=SC2034 # for cluster_start
     member_flags=(--auto-compaction-retention 0 --disk-reserve-bytes 0 --bcrypt-cost 4 "$@")
     cluster_start "${dir:?}" pawld kept
-    export PAWLCTL_ENDPOINTS
-    PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
-    until_true pawlctl endpoint health >/dev/null 2>&1
+    use_endpoints kept
+    until_true is_healthy
 }
 
-as_root() {
-    pawlctl --user root:secret --command-timeout 60s "$@"
-}
+as_root() { ctl --user root:secret "$@"; }
 
-# post PATH BODY CURL-FLAG...: a request of the JSON API, as root.
-post() {
-    local url=http://$PAWLCTL_ENDPOINTS/v3 token
-    token=$(curl -sS "$url/auth/authenticate" -d '{"name":"root","password":"secret"}' |
-        jq -r .token)
-    curl -sS "$url/$1" -d "$2" -H "Authorization: $token" "${@:3}"
-}
+post_as_root() { auth_token=$(log_in root secret) post "$@"; }
 
 # One line for each value of a result, and for the length of each list. So a later version
 # may add fields.

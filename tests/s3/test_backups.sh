@@ -4,13 +4,10 @@
 #
 # age and rclone are those of the system. The server is `rclone serve s3`, which the rclone
 # of Debian 12 lacks. So micromamba installs a newer one, unless S3_SERVER names such a program.
-#
-# B says where pawld and pawlctl were built (build/release).
 # shellcheck disable=SC2016 # the commands in quotes run on the machines
 set -u
 cd "$(dirname "$0")/../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 
 server=${S3_SERVER:-$PWD/build/s3/bin/rclone}
 if [ ! -x "$server" ] && ! micromamba create -q -y -p "$PWD/build/s3" -c conda-forge rclone; then
@@ -19,7 +16,6 @@ if [ ! -x "$server" ] && ! micromamba create -q -y -p "$PWD/build/s3" -c conda-f
 fi
 
 test_begin
-# shellcheck source=tests/e2e/lib/machines.bash
 . tests/e2e/lib/machines.bash
 unset "${!AWS_@}" "${!RCLONE_@}"
 export RCLONE_RETRIES=1 RCLONE_LOW_LEVEL_RETRIES=1
@@ -66,7 +62,7 @@ check "the list has one backup" on desk "$(block 3) | grep -c . | grep -x 1"
 name=$(basename "$(good_objects)")
 check "it is encrypted" grep -q '^age-encryption.org/' <(head -n 1 "$folder/$name")
 check "it is fetched" fetch "$name"
-check "it has all keys" prints '"totalKey": ?7\b' desk 'pawlctl snapshot status pawl/backup.db -w json'
+check "it has all keys" prints_on '"totalKey": ?7\b' desk 'pawlctl snapshot status pawl/backup.db -w json'
 check "pawld restores it from a pipe" restore "$name"
 check "the data directory has the value" test "$(sqlite3 "$dir/desk/root/pawl/restored.pawl/state.db" \
     .dump | grep -ci "$(printf blue | od -An -tx1 | tr -d ' ')")" -gt 0
@@ -91,7 +87,7 @@ for program in pawlctl gzip age; do
     check "$program dies during an upload" upload_fails_cleanly "PATH=$dir/broken:\$PATH"
     rm "$dir/broken/$program"
     part=$(basename "$folder"/*.part)
-    check "the object that it leaves is not listed" fails prints '\.part' desk "$(block 3)"
+    check "the object that it leaves is not listed" fails prints_on '\.part' desk "$(block 3)"
     check "that object exists" mv "$folder/$part" "$folder/$program-died"
 done
 member_stop "$dir" store

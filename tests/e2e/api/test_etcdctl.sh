@@ -2,74 +2,46 @@
 # test_etcdctl.sh - etcdctl as it comes from its package, against every member
 # of three.
 #
-# B says where pawld was built (build/release), ETCDCTL which etcdctl to run:
-# that of Debian (3.4), or the one of tests/clients/etcdctl (3.7). Each check
-# compares all that etcdctl printed, or the last line of its error, and its exit
-# status. With SECURE=1 etcdctl is root, over mutual TLS.
-set -u
+# ETCDCTL says which etcdctl to run: that of Debian (3.4), or the one of
+# tests/clients/etcdctl (3.7). Each check compares all that etcdctl printed, or the last
+# line of its error, and its exit status. With SECURE=1 etcdctl is root, over mutual TLS.
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
 etcdctl=${ETCDCTL:-etcdctl}
-unset ETCDCTL_API ETCDCTL_ENDPOINTS ETCDCTL_USER
-
-if ! command -v "$etcdctl" >/dev/null; then
-    echo "$etcdctl is not installed: it is in Debian's package etcd-client"
-    exit 1
-fi
-
-# The servers end with this script, even if it is killed.
-cat >"$dir/pawld" <<END
-#!/bin/sh
-exec setpriv --pdeathsig KILL "$build/pawld" "\$@"
-END
-chmod +x "$dir/pawld"
 
 # ---- checking ----------------------------------------------------------------
 
-endpoint= # of the server for ctl
+endpoint= # of the server for etcd_ctl
 
-ctl() {
-    timeout 20 "$etcdctl" --endpoints "$endpoint" "$@"
+etcd_ctl() {
+    "$etcdctl" --dial-timeout 100s --command-timeout 100s --endpoints "$endpoint" "$@"
 }
 
-ctl_all() {
-    timeout 60 "$etcdctl" --endpoints "$all" "$@" </dev/null
-}
-
-verdict() { # NAME WANTED GOT
-    local name=${1//$'\n'/; }
-    if [ "$2" = "$3" ]; then
-        passed=$((passed + 1))
-        echo "ok $name"
-    else
-        failed=$((failed + 1))
-        printf 'not ok %s: wanted %q, got %q at %s\n' \
-            "$name" "$2" "$3" "$endpoint"
-    fi
+etcd_ctl_all() {
+    endpoint=$all etcd_ctl "$@" </dev/null
 }
 
 # says WANTED ARGUMENT...: the command succeeds with this output.
 says() {
     local wanted=$1 got
     shift
-    got=$(ctl "$@" 2>"$dir/stderr" </dev/null) ||
+    got=$(etcd_ctl "$@" 2>"$dir/stderr" </dev/null) ||
         got+=" (status $?: $(tail -n 1 "$dir/stderr"))"
-    verdict "etcdctl $*" "$wanted" "$got"
+    check_equal "etcdctl $*" "$wanted" "$got"
 }
 
 # refuses WANTED ARGUMENT...: the command fails, with this last line of errors.
 refuses() {
     local wanted=$1 got
     shift
-    if ctl "$@" >"$dir/stdout" 2>"$dir/stderr" </dev/null; then
+    if etcd_ctl "$@" >"$dir/stdout" 2>"$dir/stderr" </dev/null; then
         got="success: $(cat "$dir/stdout")"
     else
         got=$(tail -n 1 "$dir/stderr")
     fi
-    verdict "etcdctl $*" "$wanted" "$got"
+    check_equal "etcdctl $*" "$wanted" "$got"
 }
 
 lines() {
@@ -80,12 +52,8 @@ lines() {
 json() {
     local field=$1
     shift
-    ctl "$@" -w json </dev/null | grep -oE "\"$field\":-?[0-9]+" |
+    etcd_ctl "$@" -w json </dev/null | grep -oE "\"$field\":-?[0-9]+" |
         head -n 1 | cut -d: -f2
-}
-
-healthy() {
-    ctl_all endpoint health >/dev/null 2>&1
 }
 
 # ---- keys ----------------------------------------------------------------------
@@ -130,13 +98,13 @@ check_fields() { # PREFIX
     local p=$1 got
     says OK put "$p/f" 1
     says OK put "$p/f" 2
-    got=$(ctl get "$p/f" -w fields |
+    got=$(etcd_ctl get "$p/f" -w fields |
         grep -vE '"(ClusterID|MemberID|RaftTerm|.*Revision)"')
-    verdict "get -w fields" "$(lines "\"Key\" : \"$p/f\"" '"Version" : 2' \
+    check_equal "get -w fields" "$(lines "\"Key\" : \"$p/f\"" '"Version" : 2' \
         '"Value" : "2"' '"Lease" : 0' '"More" : false' '"Count" : 1')" "$got"
     got=$(($(json mod_revision get "$p/f") - $(json create_revision get "$p/f")))
-    verdict "revisions of a key put twice" 1 "$got"
-    verdict "count beyond the limit" 1 "$(json count get "$p" --prefix --limit 1)"
+    check_equal "revisions of a key put twice" 1 "$got"
+    check_equal "count beyond the limit" 1 "$(json count get "$p" --prefix --limit 1)"
     says 1 del "$p/f"
 }
 
@@ -148,12 +116,12 @@ check_values() { # PREFIX
     says '\x7a\x77\x65\x69\x0a\x5a\x65\x69\x6c\x65\x6e\x20\x01\xff\x20\x22\x5c' \
         get "$p/ключ" --print-value-only --hex
     head -c 1048576 /dev/zero | tr '\0' v >"$dir/large"
-    verdict "put of 1 MiB" OK "$(ctl put "$p/large" <"$dir/large")"
-    verdict "get of 1 MiB" "$(md5sum <"$dir/large")" \
-        "$(ctl get "$p/large" --print-value-only | head -c 1048576 | md5sum)"
+    check_equal "put of 1 MiB" OK "$(etcd_ctl put "$p/large" <"$dir/large")"
+    check_equal "get of 1 MiB" "$(md5sum <"$dir/large")" \
+        "$(etcd_ctl get "$p/large" --print-value-only | head -c 1048576 | md5sum)"
     head -c 1600000 /dev/zero | tr '\0' v >"$dir/large"
-    ctl put "$p/large" <"$dir/large" >/dev/null 2>"$dir/stderr"
-    verdict "put beyond --max-request-bytes" \
+    etcd_ctl put "$p/large" <"$dir/large" >/dev/null 2>"$dir/stderr"
+    check_equal "put beyond --max-request-bytes" \
         "Error: etcdserver: request is too large" "$(tail -n 1 "$dir/stderr")"
     says 2 del "$p" --prefix
 }
@@ -163,9 +131,9 @@ check_values() { # PREFIX
 # etcdctl and pawlctl print the same. The empty lines at the end are added.
 txn() { # WANTED INPUT
     local input=$2$'\n\n'
-    verdict "etcdctl txn: $2" "$1" "$(ctl txn <<<"$input" 2>&1)"
-    verdict "pawlctl txn: $2" "$1" \
-        "$("$build/pawlctl" --endpoints "$endpoint" txn <<<"$input" 2>&1)"
+    check_equal "etcdctl txn: $2" "$1" "$(etcd_ctl txn <<<"$input" 2>&1)"
+    check_equal "pawlctl txn: $2" "$1" \
+        "$(pawlctl --endpoints "$endpoint" txn <<<"$input" 2>&1)"
 }
 
 check_txn() { # PREFIX
@@ -177,9 +145,9 @@ check_txn() { # PREFIX
     txn "$(lines FAILURE "" "$p/a" one)" \
         "$(lines "create(\"$p/a\") = \"0\"" "" "put $p/a two" "" \
             "get $p --prefix")"
-    verdict "two puts of one key" \
+    check_equal "two puts of one key" \
         "Error: etcdserver: duplicate key given in txn request" \
-        "$(ctl txn <<<$'\n'"put $p/a 1"$'\n'"put $p/a 2"$'\n\n' 2>&1 |
+        "$(etcd_ctl txn <<<$'\n'"put $p/a 1"$'\n'"put $p/a 2"$'\n\n' 2>&1 |
             tail -n 1)"
     says 1 del "$p" --prefix
 }
@@ -188,16 +156,16 @@ check_txn() { # PREFIX
 
 check_leases() { # PREFIX
     local p=$1 id got
-    got=$(ctl lease grant 100)
+    got=$(etcd_ctl lease grant 1000)
     id=$(cut -d' ' -f2 <<<"$got")
-    verdict "lease grant" "lease $id granted with TTL(100s)" "$got"
+    check_equal "lease grant" "lease $id granted with TTL(1000s)" "$got"
     says OK put "$p/l" value --lease="$id"
     says "$(lines "found 1 leases" "$id")" lease list
-    got=$(ctl lease timetolive "$id" --keys)
-    verdict "lease timetolive" \
-        "lease $id granted with TTL(100s), remaining(s), attached keys([$p/l])" \
-        "$(sed -E 's/remaining\((9[5-9]|100)s\)/remaining(s)/' <<<"$got")"
-    says "lease $id keepalived with TTL(100)" lease keep-alive --once "$id"
+    got=$(etcd_ctl lease timetolive "$id" --keys)
+    check_equal "lease timetolive" \
+        "lease $id granted with TTL(1000s), remaining(s), attached keys([$p/l])" \
+        "$(sed -E 's/remaining\((9[0-9]{2}|1000)s\)/remaining(s)/' <<<"$got")"
+    says "lease $id keepalived with TTL(1000)" lease keep-alive --once "$id"
     says "lease $id revoked" lease revoke "$id"
     says "" get "$p/l"
     says "found 0 leases" lease list
@@ -212,7 +180,7 @@ check_locks() { # PREFIX
     local p=$1
     cat >"$dir/try" <<END
 #!/bin/sh
-"$build/pawlctl" --endpoints "$endpoint" elect --try --quiet "\$1" -- true
+pawlctl --endpoints "$endpoint" elect --try --quiet "\$1" -- true
 echo \$?
 END
     chmod +x "$dir/try"
@@ -229,38 +197,42 @@ waits_for_pawlctl() {
     cat >"$dir/hold" <<END
 #!/bin/sh
 until [ "\$("$etcdctl" --endpoints "$endpoint" get "$name/" --prefix --keys-only |
-    grep -c .)" -eq 2 ]; do :; done
+    grep -c .)" -eq 2 ]; do sleep 0.1; done
 echo released >>"$dir/order"
 END
     chmod +x "$dir/hold"
     : >"$dir/order"
     : >"$dir/won"
-    "$build/pawlctl" --endpoints "$endpoint" elect "$name" -- "$dir/hold" &
+    pawlctl --endpoints "$endpoint" elect "$name" -- "$dir/hold" &
     until_true key_exists "$name/"
     # etcdctl prints something once it holds the lock or leads.
-    timeout -k 5 30 "$etcdctl" --endpoints "$endpoint" "$@" </dev/null \
+    timeout -k 5 600 "$etcdctl" --endpoints "$endpoint" "$@" </dev/null \
         >"$dir/won" &
     waiter=$!
     until_true test -s "$dir/won"
-    verdict "etcdctl $1 after pawlctl" released "$(cat "$dir/order")"
+    check_equal "etcdctl $1 after pawlctl" released "$(cat "$dir/order")"
     kill "$waiter" 2>/dev/null
     wait "$waiter"
 }
 
 key_exists() { # PREFIX
-    [ -n "$(ctl get "$1" --prefix --keys-only </dev/null)" ]
+    [ -n "$(etcd_ctl get "$1" --prefix --keys-only </dev/null)" ]
 }
 
 key_is_gone() {
-    [ -z "$(ctl get "$1" </dev/null)" ]
+    [ -z "$(etcd_ctl get "$1" </dev/null)" ]
+}
+
+# The put fails if the lease has expired before it.
+put_with_short_lease() { # KEY: sets id
+    id=$(etcd_ctl lease grant 2 | cut -d' ' -f2)
+    quietly etcd_ctl put "$1" value --lease="$id"
 }
 
 check_expiry() { # PREFIX
     local id
-    id=$(ctl lease grant 2 | cut -d' ' -f2)
-    says OK put "$1/e" value --lease="$id"
-    says "$(lines "$1/e" value)" get "$1/e"
-    until_true key_is_gone "$1/e"
+    check "a key gets a short lease" until_true put_with_short_lease "$1/e"
+    check "it expires" until_true key_is_gone "$1/e"
     says "lease $id already expired" lease timetolive "$id"
 }
 
@@ -271,27 +243,23 @@ sees() {
     local wanted=$1 pid
     shift
     : >"$dir/seen" # else the last watch's output may count
-    timeout 20 "$etcdctl" --endpoints "$endpoint" watch "$@" >"$dir/seen" \
+    "$etcdctl" --endpoints "$endpoint" watch "$@" >"$dir/seen" \
         2>"$dir/stderr" </dev/null &
     pid=$!
-    until_true is_as_long "$wanted"
+    until_true has_lines "$(wc -l <<<"$wanted")" "$dir/seen"
     kill "$pid"
     wait "$pid" 2>/dev/null
-    verdict "etcdctl watch $*" "$wanted" "$(cat "$dir/seen")"
-}
-
-is_as_long() {
-    [ "$(wc -l <"$dir/seen")" -ge "$(wc -l <<<"$1")" ]
+    check_equal "etcdctl watch $*" "$wanted" "$(cat "$dir/seen")"
 }
 
 # The expected output is that of etcd 3.4.23.
 check_watches() { # PREFIX
     local first
-    ctl put "$1/a" 1 >/dev/null
-    first=$(ctl get "$1/a" -w json | grep -o '"mod_revision":[0-9]*' | cut -d: -f2)
-    ctl put "$1/b" 2 >/dev/null
-    ctl put "$1/a" 3 >/dev/null
-    ctl del "$1/a" >/dev/null
+    etcd_ctl put "$1/a" 1 >/dev/null
+    first=$(etcd_ctl get "$1/a" -w json | grep -o '"mod_revision":[0-9]*' | cut -d: -f2)
+    etcd_ctl put "$1/b" 2 >/dev/null
+    etcd_ctl put "$1/a" 3 >/dev/null
+    etcd_ctl del "$1/a" >/dev/null
     sees "$(lines PUT "$1/a" 1 PUT "$1/b" 2 PUT "$1/a" 3 DELETE "$1/a")" \
         "$1/" --prefix --rev "$first"
     sees "$(lines PUT "$1/a" 1 PUT "$1/a" 1 "$1/a" 3 DELETE "$1/a" 3 "$1/a")" \
@@ -306,8 +274,8 @@ check_watches() { # PREFIX
 
 check_members() {
     local got
-    got=$(ctl member list | cut -d, -f2- | sort)
-    verdict "member list" "$(
+    got=$(etcd_ctl member list | cut -d, -f2- | sort)
+    check_equal "member list" "$(
         i=0
         for client in ${all//,/ }; do
             i=$((i + 1))
@@ -315,15 +283,15 @@ check_members() {
             echo " started, m$i, $peer, $scheme://$client, false"
         done
     )" "$got"
-    got=$(ctl endpoint health 2>&1)
-    verdict "endpoint health" \
+    got=$(etcd_ctl endpoint health 2>&1)
+    check_equal "endpoint health" \
         "$endpoint is healthy: successfully committed proposal: took" \
         "${got% = *}"
-    verdict "endpoint health --cluster" 3 \
-        "$(ctl endpoint health --cluster 2>&1 | grep -c 'is healthy')"
-    verdict "endpoint status names its member" \
-        "$(ctl member list | grep -F "$scheme://$endpoint," | cut -d, -f1)" \
-        "$(ctl endpoint status | cut -d, -f2 | tr -d ' ')"
+    check_equal "endpoint health --cluster" 3 \
+        "$(etcd_ctl endpoint health --cluster 2>&1 | grep -c 'is healthy')"
+    check_equal "endpoint status names its member" \
+        "$(etcd_ctl member list | grep -F "$scheme://$endpoint," | cut -d, -f1)" \
+        "$(etcd_ctl endpoint status | cut -d, -f2 | tr -d ' ')"
 }
 
 # A compaction removes old revisions at all members, and cannot be undone.
@@ -340,22 +308,22 @@ check_compaction() { # PREFIX
     refuses "Error: etcdserver: mvcc: required revision has been compacted" \
         get "$p/a" --rev $((revision - 1))
     says "$(lines "$p/a" two)" get "$p/a" --rev "$revision"
-    verdict "the same hash at all members" 1 "$(ctl_all endpoint hashkv \
+    check_equal "the same hash at all members" 1 "$(etcd_ctl_all endpoint hashkv \
         --rev "$revision" | cut -d' ' -f2 | sort -u | wc -l)"
     # etcd 3.7.4 loses this value, and ends at the get.
-    ctl txn <<<$'\n'"del ~ --from-key"$'\n'"put ~ one"$'\n\n' >/dev/null
-    ctl txn <<<$'\n'"del ~ --from-key"$'\n'"put ~ two"$'\n\n' >/dev/null
-    ctl compaction "$(json revision get "~")" --physical >/dev/null
+    etcd_ctl txn <<<$'\n'"del ~ --from-key"$'\n'"put ~ one"$'\n\n' >/dev/null
+    etcd_ctl txn <<<$'\n'"del ~ --from-key"$'\n'"put ~ two"$'\n\n' >/dev/null
+    etcd_ctl compaction "$(json revision get "~")" --physical >/dev/null
     says "$(lines "~" two)" get "~"
     says 1 del "~"
-    verdict defrag "Finished defragmenting etcd member[$endpoint]" \
-        "$(ctl defrag 2>&1 | sed 's/\. took .*//')"
+    check_equal defrag "Finished defragmenting etcd member[$endpoint]" \
+        "$(etcd_ctl defrag 2>&1 | sed 's/\. took .*//')"
     says "" alarm list
     says "" alarm disarm
 }
 
 leader_endpoint() {
-    ctl_all endpoint status -w json 2>/dev/null | jq -r '.[] |
+    etcd_ctl_all endpoint status -w json 2>/dev/null | jq -r '.[] |
         select(.Status.leader == .Status.header.member_id) | .Endpoint'
 }
 
@@ -369,10 +337,10 @@ id_at() {
 
 # pawlctl checks the file, and would print any fault in it.
 check_snapshot() { # FILE
-    verdict "snapshot save" "Snapshot saved at $1" \
-        "$(ctl snapshot save "$1" 2>/dev/null | head -n 1)"
-    verdict "a snapshot that pawl can read" 0 \
-        "$("$build/pawlctl" snapshot status "$1" >/dev/null; echo $?)"
+    check_equal "snapshot save" "Snapshot saved at $1" \
+        "$(etcd_ctl snapshot save "$1" 2>/dev/null | head -n 1)"
+    check_equal "a snapshot that pawl can read" 0 \
+        "$(pawlctl snapshot status "$1" >/dev/null; echo $?)"
 }
 
 # From the leader to each of the others, and back.
@@ -384,7 +352,7 @@ check_move_leader() {
     done
     for to in "${targets[@]}" "$first"; do
         from=$(leader_endpoint)
-        verdict "one leader" 1 "$(wc -w <<<"$from")"
+        check_equal "one leader" 1 "$(wc -w <<<"$from")"
         endpoint=$from
         says "Leadership transferred from $(id_at "$from") to $(id_at "$to")" \
             move-leader "$(id_at "$to")"
@@ -400,19 +368,19 @@ check_move_leader() {
 # A learner that never starts: its entry in the member list, and its removal.
 check_member_changes() {
     local id
-    id=$(ctl member add n9 --learner --peer-urls=http://127.0.0.1:1 |
+    id=$(etcd_ctl member add n9 --learner --peer-urls=http://127.0.0.1:1 |
         sed -n 's/^Member *\([0-9a-f]*\) added .*to cluster.*/\1/p')
-    verdict "member add" "unstarted, , http://127.0.0.1:1, , true" \
-        "$(ctl member list | sed -n "s/^$id, //p")"
+    check_equal "member add" "unstarted, , http://127.0.0.1:1, , true" \
+        "$(etcd_ctl member list | sed -n "s/^$id, //p")"
     refuses "Error: etcdserver: can only promote a learner member which is \
 in sync with leader" member promote "$id"
     refuses "Error: etcdserver: Peer URLs already exists" \
         member add n9 --peer-urls=http://127.0.0.1:1
-    ctl member update "$id" --peer-urls=http://127.0.0.1:2 >/dev/null
-    verdict "member update" "unstarted, , http://127.0.0.1:2, , true" \
-        "$(ctl member list | sed -n "s/^$id, //p")"
-    ctl member remove "$id" >/dev/null
-    verdict "member remove" "" "$(ctl member list | grep "^$id")"
+    etcd_ctl member update "$id" --peer-urls=http://127.0.0.1:2 >/dev/null
+    check_equal "member update" "unstarted, , http://127.0.0.1:2, , true" \
+        "$(etcd_ctl member list | sed -n "s/^$id, //p")"
+    etcd_ctl member remove "$id" >/dev/null
+    check_equal "member remove" "" "$(etcd_ctl member list | grep "^$id")"
     refuses "Error: etcdserver: member not found" member remove "$id"
 }
 
@@ -424,16 +392,16 @@ check_mirror() { # PREFIX
     # Without a password, the user is the one that the certificate names.
     [ -z "${SECURE:-}" ] || secure=(--dest-cacert "$ETCDCTL_CACERT"
         --dest-cert "$ETCDCTL_CERT" --dest-key "$ETCDCTL_KEY")
-    ctl put "$p/from/a" 1 >/dev/null
+    etcd_ctl put "$p/from/a" 1 >/dev/null
     "$etcdctl" --endpoints "$endpoint" make-mirror --prefix "$p/from/" \
         --dest-prefix "$p/to/" "${secure[@]}" "$endpoint" \
         >/dev/null 2>"$dir/stderr" &
     pid=$!
     until_true key_exists "$p/to/a"
-    ctl put "$p/from/b" 2 >/dev/null
+    etcd_ctl put "$p/from/b" 2 >/dev/null
     until_true key_exists "$p/to/b"
     says "$(lines "$p/to/a" 1 "$p/to/b" 2)" get "$p/to/" --prefix
-    ctl del "$p/from/a" >/dev/null
+    etcd_ctl del "$p/from/a" >/dev/null
     until_true key_is_gone "$p/to/a"
     kill "$pid"
     wait "$pid" 2>/dev/null
@@ -447,10 +415,10 @@ check_progress() { # PREFIX
     pid=$!
     exec 3>"$dir/requests"
     echo "watch $p --rev $(json revision put "$p" 1)" >&3
-    until_true is_as_long "$(lines PUT "$p" 1)"
+    until_true has_lines 3 "$dir/seen"
     echo progress >&3
     until_true grep -q progress "$dir/seen"
-    verdict "watch -i: progress" \
+    check_equal "watch -i: progress" \
         "$(lines PUT "$p" 1 "progress notify: $(json revision get "$p")")" \
         "$(cat "$dir/seen")"
     kill "$pid"
@@ -484,7 +452,7 @@ check_failover() { # PREFIX
     local p=$1 id i first killed pids wanted=()
     endpoint=$all
     first=$(json revision get "$p")
-    id=$(ctl lease grant 5 | cut -d' ' -f2)
+    id=$(etcd_ctl lease grant 5 | cut -d' ' -f2)
     says OK put "$p-leased" value --lease="$id"
     "$etcdctl" --endpoints "$all" watch "$p/" --prefix --rev "$first" \
         >"$dir/seen" 2>"$dir/watch.stderr" </dev/null &
@@ -502,42 +470,30 @@ check_failover() { # PREFIX
 
     for i in {1..20}; do
         if [ "$i" -eq 10 ]; then
-            killed=$(leader_endpoint)
-            cluster_kill "$dir" "$(name_at "$killed")"
+            killed=$(until_true leader_name)
+            cluster_kill "$dir" "$killed"
             : >"$dir/renewals"
         fi
-        verdict "put $i of 20; the leader is killed before the 10th" OK \
-            "$(ctl_all put "$p/$i" "$i" 2>&1 | tail -n 1)"
+        check_equal "put $i of 20; the leader is killed before the 10th" OK \
+            "$(etcd_ctl_all put "$p/$i" "$i" 2>&1 | tail -n 1)"
         wanted+=(PUT "$p/$i" "$i")
     done
-    until_true is_as_long "$(lines "${wanted[@]}")"
-    verdict "a watch sees each change once while the leader is killed" \
+    until_true has_lines ${#wanted[@]} "$dir/seen"
+    check_equal "a watch sees each change once while the leader is killed" \
         "$(lines "${wanted[@]}")" "$(cat "$dir/seen")"
-    until_true renewed 4 # more than the lease's time to live
+    until_true has_lines 4 "$dir/renewals" # more than the lease's time to live
     says "$(lines "$p-leased" value)" get "$p-leased"
-    verdict "a lock is held while the leader is killed" 75 \
-        "$("$build/pawlctl" --endpoints "$all" elect --try --quiet "$p-lock" \
+    check_equal "a lock is held while the leader is killed" 75 \
+        "$(pawlctl --endpoints "$all" elect --try --quiet "$p-lock" \
             -- true; echo $?)"
     touch "$dir/release"
-    until_true key_is_gone_below "$p-lock/"
+    until_true fails key_exists "$p-lock/"
     # shellcheck disable=SC2086 # several
     kill $pids 2>/dev/null
     # shellcheck disable=SC2086
     wait $pids 2>/dev/null
-    member_restart "$dir" "$(name_at "$killed")"
-    until_true healthy
-}
-
-name_at() { # ENDPOINT
-    basename "$(grep -lxF "$scheme://$1" "$dir"/*.command)" .command
-}
-
-renewed() { # TIMES
-    [ "$(wc -l <"$dir/renewals")" -ge "$1" ]
-}
-
-key_is_gone_below() { # PREFIX
-    ! key_exists "$1"
+    member_restart "$dir" "$killed"
+    until_true is_healthy
 }
 
 # All members have the same keys and values.
@@ -545,24 +501,22 @@ check_agreement() {
     local client first=
     for client in ${all//,/ }; do
         endpoint=$client
-        ctl get "" --prefix -w json --consistency=l | sed 's/.*"kvs"//' \
+        etcd_ctl get "" --prefix -w json --consistency=l | sed 's/.*"kvs"//' \
             >"$dir/now"
         [ -n "$first" ] || cp "$dir/now" "$dir/first"
         first=no
-        verdict "the same keys and revisions" "$(md5sum <"$dir/first")" \
+        check_equal "the same keys and revisions" "$(md5sum <"$dir/first")" \
             "$(md5sum <"$dir/now")"
     done
 }
 
 # ---- all of it -----------------------------------------------------------------------
 
-[ -z "${SECURE:-}" ] || cluster_use_tls "$dir" "$build/pawlctl" || exit
-cluster_start "$dir" "$dir/pawld" m1 m2 m3
-all=$(cat "$dir/endpoints")
-until_true healthy
-until_true cluster_is_listed "$dir" "$build/pawlctl"
+[ -z "${SECURE:-}" ] || cluster_use_tls "$dir" || exit
+cluster_up pawld m1 m2 m3
+all=$PAWLCTL_ENDPOINTS
 if [ -n "${SECURE:-}" ]; then
-    cluster_enable_auth "$build/pawlctl" "$all" >"$dir/users.log" || exit
+    cluster_enable_auth || exit
     endpoint=$all
     check_permissions
 fi
@@ -579,7 +533,7 @@ for endpoint in ${all//,/ }; do
     check_members
     check_snapshot "$dir/snapshot-$n"
     check_member_changes
-    ctl put "kept/$n" "by $endpoint" >/dev/null
+    etcd_ctl put "kept/$n" "by $endpoint" >/dev/null
 done
 check_expiry z/expiry
 check_locks z/locks

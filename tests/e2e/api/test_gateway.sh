@@ -1,59 +1,17 @@
 #!/usr/bin/env bash
 # test_gateway.sh - curl and etcd's JSON API on the client port; health checks of
 # a member with and without a quorum.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
-
-clients=()
-
-if ! command -v curl >/dev/null; then
-    echo "curl is not installed"
-    exit 1
-fi
-
-clean_up() {
-    [ "${#clients[@]}" -eq 0 ] || kill "${clients[@]}" 2>/dev/null
-}
-
-verdict() { # NAME WANTED GOT
-    if [ "$2" = "$3" ]; then
-        passed=$((passed + 1))
-        echo "ok $1"
-    else
-        failed=$((failed + 1))
-        printf 'not ok %s: wanted %q, got %q\n' "$1" "$2" "$3"
-    fi
-}
-
-holds() { # NAME COMMAND...: does it succeed within a minute?
-    local name=$1
-    shift
-    until_true "$@"
-    verdict "$name" 0 $?
-}
 
 # request PATH ARGUMENT...: body and status. Ids and terms are left out.
 request() {
-    local path=$1
-    shift
-    curl -s -m 60 -w ' %{http_code}' "http://$server$path" "$@" |
+    at "$server" http "$@" -w ' %{http_code}' |
         sed -E 's/"(cluster_id|member_id|raft_term)":"[0-9]+",?//g; s/,\}/}/g'
 }
 
-responds() { # NAME WANTED PATH ARGUMENT...
-    local name=$1 wanted=$2
-    shift 2
-    verdict "$name" "$wanted" "$(request "$@")"
-}
-
-has_lines() { # N FILE
-    [ "$(grep -c '' "$2")" -ge "$1" ]
-}
+responds() { check_equal "$1" "$2" "$(request "${@:3}")"; } # NAME WANTED PATH ARGUMENT...
 
 metrics=127.0.0.1:$(free_ports 1)
 cat >"$dir/pawld" <<END
@@ -61,17 +19,13 @@ cat >"$dir/pawld" <<END
 case "\$*" in
 *"--name m1 "*) set -- --listen-metrics-urls "http://$metrics" "\$@" ;;
 esac
-exec setpriv --pdeathsig KILL "$build/pawld" "\$@"
+exec pawld "\$@"
 END
 chmod +x "$dir/pawld"
-cluster_start "$dir" "$dir/pawld" m1 m2 m3
-until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit 1
+cluster_up "$dir/pawld" m1 m2 m3
 IFS=, read -ra servers <"$dir/endpoints"
 server=${servers[0]}
-is_ready() {
-    [ "$(request /readyz)" = $'ok\n 200' ]
-}
-holds "a member with a quorum is ready" is_ready
+check "a member with a quorum is ready" until_true prints_exactly $'ok\n 200' request /readyz
 
 # ---- requests ----------------------------------------------------------------
 
@@ -83,13 +37,13 @@ responds range '{"header":{"revision":"2"},"kvs":['"$kv"'],"count":"1"} 200' \
     /v3/kv/range -d '{"key":"Zm9v"}'
 responds txn '{"header":{"revision":"2"},"succeeded":true,"responses":[{"response_range":{"header":{"revision":"2"},"kvs":['"$kv"'],"count":"1"}}]} 200' \
     /v3/kv/txn -d '{"compare":[{"key":"Zm9v","target":"VALUE","value":"YmFy"}],"success":[{"requestRange":{"key":"Zm9v"}}]}'
-holds "a write of pawl's own service fails without its metadata" \
+check "a write of pawl's own service fails without its metadata" \
     grep -q '"code":3.* 400$' <<<"$(request /v3/pawl/kv/put -d '{"key":"Zm9v"}')"
-holds "a session is opened" \
+check "a session is opened" \
     grep -q '"session":"' <<<"$(request /v3/pawl/session/open -d '{"TTL":"600"}')"
 responds "an error" '{"error":"etcdserver: key is not provided","name":"EMPTY_KEY","retry":false,"code":3,"message":"etcdserver: key is not provided"} 400' \
     /v3/kv/put -d '{}'
-holds "the error of a stream has a name" grep -q '"name":"OTHER_CLUSTER","retry":false' \
+check "the error of a stream has a name" grep -q '"name":"OTHER_CLUSTER","retry":false' \
     <<<"$(request /v3/watch -H 'pawl-cluster-id: 1' -d '{"create_request":{"key":"Zm9v"}}')"
 responds "malformed JSON" '{"error":"unexpected EOF","code":3,"message":"unexpected EOF"} 400' \
     /v3/kv/put -d '{"key":"Zm9v"'
@@ -105,7 +59,7 @@ responds "an unknown lease" \
 server=$metrics
 responds "health on the port for metrics" '{"health":"true","reason":""} 200' \
     /health
-verdict "it does not serve keys" 501 \
+check_equal "it does not serve keys" 501 \
     "$(request /v3/kv/range -d '{"key":"Zm9v"}' | tail -c 3)"
 server=${servers[0]}
 
@@ -113,59 +67,55 @@ server=${servers[0]}
 
 # fields PATH ARGUMENT...: the status, and the values of some headers.
 fields() {
-    local path=$1
-    shift
-    curl -s -D - -o /dev/null "http://$server$path" "$@" | tr -d '\r' |
+    http "$@" -D - -o /dev/null | tr -d '\r' |
         sed -nE 's/^HTTP.1.1 ([0-9]+).*/\1/p; s/^(Location|Content-Type|Content-Length): /\1: /p'
 }
 
-verdict "/ leads to the page" $'302\nContent-Type: text/plain; charset=utf-8\nLocation: ui/\nContent-Length: 8' \
+check_equal "/ leads to the page" $'302\nContent-Type: text/plain; charset=utf-8\nLocation: ui/\nContent-Length: 8' \
     "$(fields /)"
-verdict "the page" 200 "$(fields /ui/ | head -n 1)"
+check_equal "the page" 200 "$(fields /ui/ | head -n 1)"
 responds "a file that the page does not have" $'404 page not found\n 404' /ui/nothing
 tag=$(curl -sI "http://$server/ui/main.js" | tr -d '\r' | sed -n 's/^ETag: //p')
-verdict "a known file is not sent again" $'304\nContent-Type: text/javascript; charset=utf-8' \
+check_equal "a known file is not sent again" $'304\nContent-Type: text/javascript; charset=utf-8' \
     "$(fields /ui/main.js -H "If-None-Match: W/$tag")"
 page_connects_to() { # N members: those that have client URLs
     [ "$(curl -sI "http://$server/ui/" | sed -n 's/^Content-Security-Policy:.*connect-src//p' |
         grep -o 'http://127.0.0.1:[0-9]*' | wc -l)" -eq "$1" ]
 }
-holds "the page may connect to all members" page_connects_to 3
+check "the page may connect to all members" until_true page_connects_to 3
 
 # ---- streams -----------------------------------------------------------------
 
 curl -sN "http://$server/v3/watch" -d '{"create_request":{"key":"Zm9v"}}' \
     >"$dir/watch" &
-clients+=($!)
-holds "a watch is created at once" has_lines 1 "$dir/watch"
-verdict "its first line" 1 "$(grep -c '^{"result":{.*"created":true}}$' "$dir/watch")"
+check "a watch is created at once" until_true has_lines 1 "$dir/watch"
+check_equal "its first line" 1 "$(grep -c '^{"result":{.*"created":true}}$' "$dir/watch")"
 request /v3/kv/put -d '{"key":"Zm9v","value":"eA=="}' >/dev/null
-holds "the watch sends a change at once" has_lines 2 "$dir/watch"
-verdict "the change" 1 "$(grep -c '"events":\[{"kv":{"key":"Zm9v",.*"value":"eA=="}}\]' "$dir/watch")"
+check "the watch sends a change at once" until_true has_lines 2 "$dir/watch"
+check_equal "the change" 1 "$(grep -c '"events":\[{"kv":{"key":"Zm9v",.*"value":"eA=="}}\]' "$dir/watch")"
 
 request /v3/lease/grant -d '{"TTL":"600","ID":"7"}' >/dev/null
 mkfifo "$dir/requests"
 curl -sN -X POST -T . "http://$server/v3/lease/keepalive" \
     <"$dir/requests" >"$dir/leases" 2>/dev/null &
-clients+=($!)
+keepalives=$!
 exec 3>"$dir/requests"
 echo '{"ID":"7"}' >&3
-holds "the first keepalive is answered while the request is open" \
-    has_lines 1 "$dir/leases"
+check "the first keepalive is answered while the request is open" \
+    until_true has_lines 1 "$dir/leases"
 echo '{"ID":"7"} {"ID":"8"}' >&3
-holds "two keepalives in one chunk are answered" has_lines 3 "$dir/leases"
+check "two keepalives in one chunk are answered" until_true has_lines 3 "$dir/leases"
 exec 3>&-
-wait "${clients[1]}"
-verdict "the response ends with the request" 0 $?
-verdict "keepalives" $'600\n600' \
+wait "$keepalives"
+check_equal "the response ends with the request" 0 $?
+check_equal "keepalives" $'600\n600' \
     "$(grep -o '"TTL":"[0-9]*"' "$dir/leases" | tr -dc '0-9\n')"
 
 # ---- metrics -----------------------------------------------------------------
 
-metrics() { request /metrics | grep "^$1 "; }
 # promtool objects to the names of etcd, and to nothing else.
 request /metrics | sed '$d' >"$dir/metrics"
-verdict "promtool reads the metrics" \
+check_equal "promtool reads the metrics" \
     "etcd_debugging_mvcc_keys_total
 etcd_debugging_mvcc_slow_watcher_total
 etcd_debugging_mvcc_watch_stream_total
@@ -175,17 +125,16 @@ etcd_server_health_success
 etcd_server_proposals_applied_total
 etcd_server_proposals_committed_total" \
     "$(promtool check metrics <"$dir/metrics" 2>&1 | cut -d ' ' -f 1)"
-verdict "a leader is known" "etcd_server_has_leader 1" \
-    "$(metrics etcd_server_has_leader)"
+check "a leader is known" metric_is etcd_server_has_leader 1
 started='grpc_server_started_total{grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_type="unary"}'
-before=$(metrics "$started" | cut -d ' ' -f 2)
+before=$(metric "$started")
 request /v3/kv/put -d '{"key":"bQ=="}' >/dev/null
-verdict "a put is counted" "$started $((before + 1))" "$(metrics "$started")"
+check "a put is counted" metric_is "$started" $((before + 1))
 handling=${started/started_total/handling_seconds_count}
-verdict "its time is counted" "$handling $((before + 1))" "$(metrics "$handling")"
+check "its time is counted" metric_is "$handling" $((before + 1))
 handling=${started/started_total/handling_seconds_sum}
-verdict "its time is not zero" 1 "$(metrics "$handling" | awk '{ print ($2 > 0) }')"
-verdict "alert rules" SUCCESS "$(promtool test rules tests/e2e/monitoring/alerts_test.yml |
+check_equal "its time is not zero" 1 "$(metric "$handling" | awk '{ print ($1 > 0) }')"
+check_equal "alert rules" SUCCESS "$(promtool test rules tests/e2e/monitoring/alerts_test.yml |
     grep -o 'SUCCESS\|FAILED')"
 
 # Names that no member serves; a dashboard would show an empty panel for them.
@@ -194,11 +143,11 @@ for server in "${servers[@]}"; do # only the leader has some
 done | grep -o '^[a-z_]*' | sort -u >"$dir/names"
 # Without TLS, this one is only declared.
 request /metrics | grep -o 'pawl_tls_certificate_expiry_timestamp_seconds' | sort -uo "$dir/names" - "$dir/names"
-verdict "alert rules and dashboard use existing metrics" "" \
+check_equal "alert rules and dashboard use existing metrics" "" \
     "$(cat examples/alerts.yml examples/grafana.json |
         grep -oE '\b(etcd|pawl|grpc_server|process)_[a-z_]+' | sort -u |
         comm -23 - "$dir/names")"
-verdict "the reference has all metrics" "" \
+check_equal "the reference has all metrics" "" \
     "$(sed -E 's/_(bucket|count|sum)$//' "$dir/names" | sort -u |
         comm -23 - <(cut -s -d'`' -f2 docs/reference/metrics.md | sort -u) | grep .)"
 server=${servers[0]}
@@ -206,12 +155,12 @@ server=${servers[0]}
 # ---- pawlctl top -------------------------------------------------------------
 
 top_shows() { # ROLES: the first word of each, sorted
-    "$build/pawlctl" --endpoints "$server" top >"$dir/top"
+    pawlctl --endpoints "$server" top >"$dir/top"
     [ "$(awk '/^m[1-3] / { print $2 }' "$dir/top" | sort | xargs)" = "$1" ]
 }
-holds "top finds all members by one" top_shows "follower follower leader"
-verdict "top has the locks" 1 "$(grep -c '^locks: 0 held, 0 waiting$' "$dir/top")"
-verdict "top has lag, free space and requests" 2 \
+check "top finds all members by one" until_true top_shows "follower follower leader"
+check_equal "top has the locks" 1 "$(grep -c '^locks: 0 held, 0 waiting$' "$dir/top")"
+check_equal "top has lag, free space and requests" 2 \
     "$(grep -cE '^m[1-3] +follower +[0-9]+ms( +[0-9.]+ .?B){2} +[0-9]+ ' "$dir/top")"
 
 # ---- a large response --------------------------------------------------------
@@ -221,7 +170,7 @@ for i in 0 1 2 3 4 5 6 7 8 9; do
     echo "{\"key\":\"$(printf 'big%d' "$i" | base64)\",\"value\":\"$zeros\"}" |
         request /v3/kv/put -d @- >/dev/null
 done
-verdict "ten megabytes" 10 "$(request /v3/kv/range \
+check_equal "ten megabytes" 10 "$(request /v3/kv/range \
     -d '{"key":"Ymln","range_end":"Ymlo"}' | grep -o '"value":"A*' |
     awk 'length($0) > 1333333' | wc -l)"
 
@@ -233,17 +182,17 @@ set_alarm() { # ACTION: prints the alarms of the response
 }
 active='"alarms":[{"memberID":"7","alarm":"CORRUPT"}]'
 for action in ACTIVATE ACTIVATE GET; do
-    verdict "$action returns the alarm" "$active" "$(set_alarm "$action")"
+    check_equal "$action returns the alarm" "$active" "$(set_alarm "$action")"
 done
 responds "it is not healthy" $'{"health":"false","reason":"ALARM CORRUPT"}\n 503' /health
 [[ $(request /readyz) == *'[-]data_corruption failed: alarm activated: CORRUPT'* ]]
-verdict "it is not ready with the alarm" 0 $?
+check_equal "it is not ready with the alarm" 0 $?
 [[ $(request /v3/maintenance/status -d '{}') == *'"memberID:7 alarm:CORRUPT "'* ]]
-verdict "its status has the alarm" 0 $?
-verdict "a put is not applied" not-applied "$(request /v3/kv/put -i -d '{"key":"aw=="}' |
+check_equal "its status has the alarm" 0 $?
+check_equal "a put is not applied" not-applied "$(request /v3/kv/put -i -d '{"key":"aw=="}' |
     sed -n 's/^grpc-metadata-pawl-outcome: \([a-z-]*\).*/\1/p')"
-verdict "DEACTIVATE returns the alarm" "$active" "$(set_alarm DEACTIVATE)"
-verdict "then it is gone" "" "$(set_alarm DEACTIVATE)"
+check_equal "DEACTIVATE returns the alarm" "$active" "$(set_alarm DEACTIVATE)"
+check_equal "then it is gone" "" "$(set_alarm DEACTIVATE)"
 
 # ---- without a quorum --------------------------------------------------------
 
@@ -253,13 +202,13 @@ cluster_kill "$dir" m3
 is_unhealthy() {
     [[ $(request /health) == '{"health":"false",'*$'\n 503' ]]
 }
-holds "a member without a quorum is not healthy" is_unhealthy
-holds "top lists the members that are down" top_shows "down down no"
+check "a member without a quorum is not healthy" until_true is_unhealthy
+check "top lists the members that are down" until_true top_shows "down down no"
 unsent() { request /metrics | awk '/^etcd_network_peer_sent_failures_total/ { n += $2 } END { print n }'; }
 has_more_unsent() { [ "$(unsent)" -gt "$1" ]; }
-holds "messages to them count as failures" has_more_unsent "$(unsent)"
+check "messages to them count as failures" until_true has_more_unsent "$(unsent)"
 [[ $(request /readyz) == *'[-]linearizable_read failed: '*' 503' ]]
-verdict "it is not ready" 0 $?
+check_equal "it is not ready" 0 $?
 responds "it is alive" $'[+]serializable_read ok\nok\n 200' '/livez?verbose'
 responds "excluded checks are left out" $'ok\n 200' \
     '/readyz?exclude=linearizable_read'

@@ -1,17 +1,8 @@
 #!/usr/bin/env bash
 # test_http.sh - HTTP/1.1 with one member: flags, paths, and values of metrics.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
-
-clients=()
-clean_up() {
-    [ "${#clients[@]}" -eq 0 ] || kill "${clients[@]}" 2>/dev/null
-}
 
 gets() { # STATUS URL ARGUMENT...
     [ "$(curl -sk -m 120 -D "$dir/head" -o "$dir/body" -w '%{http_code}' "${@:2}")" = "$1" ]
@@ -22,16 +13,14 @@ put_gets() { # STATUS ARGUMENT...: a put of the key "a"
 allows() { # ORIGIN: in the last response
     [ "$(sed -n 's/^Access-Control-Allow-Origin: \(.*\)\r/\1/p' "$dir/head")" = "$1" ]
 }
-ctl() { "$build/pawlctl" --endpoints "$url" --command-timeout 120s "$@"; }
 
 start() { # FLAG...: a new member in the place of the last one
     cluster_stop "$dir"
     rm -rf "$dir/n1.data"
     member_flags=("$@")
-    cluster_start "$dir" "$build/pawld" n1
-    url=http://$(cat "$dir/endpoints")
+    cluster_up pawld n1
+    url=http://$PAWLCTL_ENDPOINTS
     until_true gets 200 "$url/readyz" || exit
-    until_true cluster_is_listed "$dir" "$build/pawlctl" || exit
 }
 
 # ---- origins and hosts -------------------------------------------------------
@@ -131,15 +120,14 @@ check "at localhost, it reaches the client URLs of the members" \
 
 # ---- values of metrics -------------------------------------------------------
 
-metric() { # NAME CONDITION: of its value v, for awk
+metric_meets() { # NAME CONDITION: of its value v, for awk
     gets 200 "$url/metrics" &&
         awk -v name="$1" "\$1 == name { v = \$2; ok = ($2) } END { exit !ok }" "$dir/body"
 }
-becomes() { check "$1: $2" until_true metric "$@"; }
+becomes() { check "$1: $2" until_true metric_meets "$@"; }
 call() { gets 200 "$url/v3/$1" -d "$2"; }
 keep_calling() {
     curl -sN -o /dev/null "$url/v3/$1" -d "$2" &
-    clients+=($!)
 }
 
 missing_metrics() { # as patterns for grep
@@ -256,8 +244,8 @@ done
 
 start --client-memory-bytes $((32 << 20)) # 16384 leases for one address
 check "the client with most connections is named" \
-    metric 'pawl_client_largest_connections{client="127.0.0.1"}' 'v >= 1'
+    metric_meets 'pawl_client_largest_connections{client="127.0.0.1"}' 'v >= 1'
 curl -s --parallel --interface 127.0.0.2 -d '{"TTL":6000}' \
     "$url/v3/lease/grant?[1-17000]" >/dev/null 2>&1
 check "the client with too many leases is named" \
-    metric 'pawl_client_last_refused_info{client="127.0.0.2"}' 'v == 1'
+    metric_meets 'pawl_client_last_refused_info{client="127.0.0.2"}' 'v == 1'

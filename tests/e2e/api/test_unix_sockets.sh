@@ -1,15 +1,10 @@
 #!/usr/bin/env bash
 # test_unix_sockets.sh - client URLs with unix:// and unixs://: the clients, the file
 # of the socket, and members that advertise the same socket.
-#
-# B says where pawld and pawlctl were built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-PATH=$build:$PATH
 cd "$dir" || exit
 mapfile -t ports < <(free_ports 5)
 peer1=http://127.0.0.1:${ports[0]} peer2=http://127.0.0.1:${ports[1]}
@@ -17,16 +12,7 @@ tcp1=127.0.0.1:${ports[2]} tcp2=127.0.0.1:${ports[3]}
 echo "n1=$peer1,n2=$peer2" >members
 pawlctl cert all 127.0.0.1 >created.log 2>&1 || exit
 
-at() { pawlctl --endpoints "$1" "${@:2}" >>client.log 2>&1; }
-prints() { "${@:2}" 2>&1 | tee -a client.log | grep -- "$1" >/dev/null; } # TEXT COMMAND...
-lacks() { ! prints "$@"; }
-http() { curl -sS -m 60 --unix-socket "$1" "http://localhost$2" "${@:3}"; } # SOCKET PATH
-restart() { # MEMBER FLAG...
-    cluster_kill "$dir" "$1"
-    until_true member_has_ended "$dir" "$1"
-    printf '%s\n' "${@:2}" >>"$1.command"
-    member_restart "$dir" "$1"
-}
+through() { curl -sS -m 60 --unix-socket "$1" "http://localhost$2" "${@:3}"; } # SOCKET PATH
 
 # ---- clients ---------------------------------------------------------------------------
 umask 007
@@ -35,27 +21,27 @@ member_flags=(--heartbeat-interval 30 --election-timeout 250 --audit-log log
 member_start "$dir" pawld n1 \
     "unix://a:2379,unix://$dir/absolute,unixs://localhost:0,unixs://other,http://$tcp1" "$peer1"
 member_start "$dir" pawld n2 "unix://b,http://$tcp2" "$peer2"
-check "pawlctl writes through a socket" until_true at unix://a:2379 put k v
+check "pawlctl writes through a socket" until_true quietly at unix://a:2379 pawlctl put k v
 for url in "unix://$dir/absolute" "unix:$dir/absolute" unix:absolute unix://./b; do
-    check "pawlctl reads through $url" until_true prints '^v$' pawlctl --endpoints "$url" get k
+    check "pawlctl reads through $url" until_true prints_line '^v$' pawlctl --endpoints "$url" get k
 done
-check "etcdctl reads" until_true prints '^v$' etcdctl --endpoints unix://a:2379 get k
-check "curl reads" until_true prints '"dg=="' http absolute /v3/kv/range -d '{"key":"aw=="}'
-check "a lock is held through a socket" until_true at unix://b lock name true
-check "unixs:// uses TLS" until_true at unixs://localhost:0 --cacert ca.crt get k
+check "etcdctl reads" until_true prints_line '^v$' etcdctl --endpoints unix://a:2379 get k
+check "curl reads" until_true prints_line '"dg=="' through absolute /v3/kv/range -d '{"key":"aw=="}'
+check "a lock is held through a socket" until_true quietly at unix://b pawlctl lock name true
+check "unixs:// uses TLS" until_true quietly at unixs://localhost:0 pawlctl --cacert ca.crt get k
 check "the certificate must have the name of the file" \
-    prints "is not for this name" pawlctl --endpoints unixs://other --cacert ca.crt \
+    prints_line "is not for this name" pawlctl --endpoints unixs://other --cacert ca.crt \
     --command-timeout 1s endpoint status
 check "the log warns of that" grep -q "lacks the host of the advertised URL unixs://other" n1.log
 check "the audit log names the client" until_true grep -q '"client":"unix"' n1.log
 
 # ---- web pages -------------------------------------------------------------------------
 check "the port in the name of a socket is not a trusted origin" \
-    prints "not in --cors" curl -sS "http://$tcp1/v3/kv/range" -d '{"key":"aw=="}' \
+    prints_line "not in --cors" curl -sS "http://$tcp1/v3/kv/range" -d '{"key":"aw=="}' \
     -H 'Origin: http://localhost:2379'
 check "the page for operators may connect to the members" \
-    until_true prints "connect-src.*$tcp2" curl -sSi "http://$tcp1/ui/"
-check "but not to their sockets" lacks "connect-src.*unix" curl -sSi "http://$tcp1/ui/"
+    until_true prints_line "connect-src.*$tcp2" curl -sSi "http://$tcp1/ui/"
+check "but not to their sockets" fails prints_line "connect-src.*unix" curl -sSi "http://$tcp1/ui/"
 
 # ---- the file --------------------------------------------------------------------------
 another() {
@@ -63,26 +49,26 @@ another() {
         --listen-peer-urls "http://127.0.0.1:${ports[4]}"
 }
 check "its mode follows the umask" test "$(stat -c %a b)" = 770
-check "a second pawld does not take a socket" prints "unix://b: Address already in use" \
+check "a second pawld does not take a socket" prints_line "unix://b: Address already in use" \
     another unix://b
-check "the first one still has it" until_true at unix://b get k
+check "the first one still has it" until_true quietly at unix://b pawlctl get k
 echo content >file
-check "another kind of file is not replaced" prints "unix://file: File exists" another unix://file
+check "another kind of file is not replaced" prints_line "unix://file: File exists" another unix://file
 check "it is intact" grep -q content file
-restart n2 --log-level info
-check "a socket that a crash has left is replaced" until_true at unix://b get k
+restart n2
+check "a socket that a crash has left is replaced" until_true quietly at unix://b pawlctl get k
 
 # ---- advertised sockets ----------------------------------------------------------------
 check "--cluster prefers URLs with a host" \
-    until_true prints "$tcp2" pawlctl --endpoints unix://a:2379 endpoint health --cluster
+    until_true prints_line "$tcp2" pawlctl --endpoints unix://a:2379 endpoint health --cluster
 restart n1 --advertise-client-urls unix://b
 restart n2 --advertise-client-urls unix://b
 check "--cluster warns if members advertise the same socket" \
-    until_true prints "several members advertise unix://b" \
+    until_true prints_line "several members advertise unix://b" \
     pawlctl --endpoints unix://b endpoint health --cluster
 check "top does not show the status of one member for another" \
-    until_true prints '^n1  *unknown' pawlctl --endpoints unix://b top --once
-check "doctor works through a socket" until_true at unix://b doctor
+    until_true prints_line '^n1  *unknown' pawlctl --endpoints unix://b top --once
+check "doctor works through a socket" until_true quietly at unix://b pawlctl doctor
 
 member_stop "$dir" n2 TERM
 check "a stop removes the socket" until_true test ! -e b

@@ -2,42 +2,20 @@
 # test_watch.sh - watchers miss no change and see none twice, although their
 # servers are killed in turn and install snapshots (H5, H6).
 #
-# At the end, a watch from the first revision shows which changes there were. B
-# says where pawld was built (build/release).
-set -u
+# At the end, a watch from the first revision shows which changes there were.
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
 rounds=${ROUNDS:-6}
-watchers=()
-
-clean_up() {
-    [ "${#watchers[@]}" -eq 0 ] || kill "${watchers[@]}" 2>/dev/null
-}
-
-ctl() {
-    timeout 30 "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" "$@"
-}
-
-verdict() { # NAME: after a command that succeeded or failed
-    if [ "$?" -eq 0 ]; then
-        passed=$((passed + 1))
-    else
-        failed=$((failed + 1))
-        echo "FAILED: $1"
-    fi
-}
 
 # watch_from REVISION FILE SERVER...: asks the servers in this order.
 watch_from() {
     local revision=$1 file=$2
     shift 2
     local IFS=,
-    "$build/pawlctl" --endpoints "$*" watch k/ --prefix --rev "$revision" \
+    pawlctl --endpoints "$*" watch k/ --prefix --rev "$revision" \
         -w json >"$file" 2>"$file.log" &
-    watchers+=($!)
 }
 
 # Only the events are compared, because their split into responses may differ.
@@ -61,24 +39,11 @@ write_on() {
 }
 
 # Wait for 20 more writes, which is more than the members' logs keep.
-await_writes() {
-    local n
-    n=$(wc -l <"$dir/writes")
-    until_true has_writes $((n + 20))
-}
-
-has_writes() { # N
-    [ "$(wc -l <"$dir/writes")" -ge "$1" ]
-}
+await_writes() { until_true has_lines $(($(wc -l <"$dir/writes") + 20)) "$dir/writes"; }
 
 # Members keep few entries, so one that comes back late gets a snapshot.
-cat >"$dir/pawld" <<END
-#!/bin/sh
-exec setpriv --pdeathsig KILL "$build/pawld" --snapshot-catchup-entries 10 "\$@"
-END
-chmod +x "$dir/pawld"
-cluster_start "$dir" "$dir/pawld" m1 m2 m3
-until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit 1
+member_flags=(--snapshot-catchup-entries 10)
+cluster_up pawld m1 m2 m3
 IFS=, read -ra servers <"$dir/endpoints"
 until_true ctl put begin x >/dev/null 2>&1
 for i in 0 1 2; do
@@ -91,7 +56,7 @@ writer=$!
 for ((round = 0; round < rounds; round++)); do
     name=m$((round % 3 + 1))
     await_writes
-    cluster_kill "$dir" "$name"
+    member_stop "$dir" "$name"
     await_writes
     member_restart "$dir" "$name"
 done
@@ -99,16 +64,12 @@ await_writes
 touch "$dir/stop"
 wait "$writer"
 until_true ctl put k/last x >/dev/null
-last=$(ctl get k/last -w json | grep -o '"mod_revision":[0-9]*' | cut -d: -f2)
+last=$(revision)
 watch_from 2 "$dir/truth" "${servers[@]}"
-until_true saw_last "$dir/truth"
-verdict "a watch from the beginning sees the last change"
+check "a watch from the beginning sees the last change" until_true saw_last "$dir/truth"
 events_of "$dir/truth" >"$dir/expected"
 for i in 0 1 2; do
-    until_true saw_last "$dir/watch-$i"
-    verdict "watcher $i sees the last change"
-    events_of "$dir/watch-$i" | diff "$dir/expected" - >"$dir/diff-$i.log"
-    verdict "watcher $i saw each change once, in order"
+    check "watcher $i sees the last change" until_true saw_last "$dir/watch-$i"
+    check "watcher $i saw each change once, in order" diff "$dir/expected" <(events_of "$dir/watch-$i")
 done
-[ "$(wc -l <"$dir/expected")" -gt 50 ]
-verdict "there were changes: $(wc -l <"$dir/expected")"
+check "there were changes" has_lines 51 "$dir/expected"

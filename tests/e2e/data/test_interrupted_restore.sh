@@ -2,16 +2,10 @@
 # test_interrupted_restore.sh - a restore is killed before each of its syncs. No member
 # may start without the data, and the repeated restore must succeed. The simulator
 # cannot interrupt a restore.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-ctl() { "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" "$@"; }
-quietly() { "$@" &>/dev/null; }
 restore() { "${command[@]}" --restore-from "$dir/backup" 2>>"$dir/restore.log"; }
 
 # restore_until N: the status is 137 if it was killed before its Nth sync.
@@ -29,7 +23,7 @@ start_is_refused() {
 member_has_the_data() {
     local value
     member_restart "$dir" n1
-    until_true quietly ctl endpoint health
+    until_true is_healthy
     value=$(ctl get key --print-value-only)
     member_stop "$dir" n1 KILL
     [[ $value == value ]]
@@ -50,7 +44,7 @@ recovers() {
 }
 
 member_flags+=(--heartbeat-interval 10 --election-timeout 50 --disk-reserve-bytes 0)
-cluster_start "$dir" "$build/pawld" n1
+cluster_up pawld n1
 until_true quietly ctl put key value
 until_true quietly ctl snapshot save "$dir/backup"
 member_stop "$dir" n1

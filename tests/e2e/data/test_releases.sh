@@ -1,15 +1,11 @@
 #!/usr/bin/env bash
 # test_releases.sh - this version opens the data directory and the backup of each release in
 # tests/releases/.
-set -uo pipefail
+set -o pipefail
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
-# shellcheck source=tests/releases/facts.bash
+. tests/lib.bash
 . tests/releases/facts.bash
 test_begin
-
-PATH=$build:$PATH
 
 # still_has FILE FUNCTION: the function's output has each line of the file.
 still_has() {
@@ -18,16 +14,14 @@ still_has() {
 
 # The write of keep-release, once more.
 is_applied_once() { # a or b
-    post kv/put "{\"key\":\"$(printf %s "$1/once" | base64)\"}" \
+    post_as_root kv/put "{\"key\":\"$(encode "$1/once")\"}" \
         -H "pawl-session: $(cat "$dir/session-$1")" -H 'pawl-sequence: 1' -f >/dev/null &&
         [ "$(as_root get "$1/once" -w json | jq '.kvs[0].version')" = 1 ]
 }
 
 is_refused() { # DATA-DIR
-    local said
-    said=$(timeout 120 pawld --data-dir "$1" --listen-client-urls http://127.0.0.1:0 \
-        --listen-peer-urls http://127.0.0.1:0 2>&1)
-    [ $? = 7 ] && grep 'version is 3.*save a backup.*--restore-from' <<<"$said"
+    exits_with 7 'version is 3*save a backup*--restore-from' timeout 120 pawld --data-dir "$1" \
+        --listen-client-urls http://127.0.0.1:0 --listen-peer-urls http://127.0.0.1:0
 }
 
 for release in tests/releases/*/; do

@@ -1,33 +1,24 @@
 #!/usr/bin/env bash
 # test_salvage.sh - damage that no member can repair (F2): what the operator sees and does.
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
-# shellcheck source=tests/e2e/lib/slowdisk.bash
-. tests/e2e/lib/slowdisk.bash
+. tests/lib.bash
 test_begin
 
-ctl() { "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" --command-timeout 60s "$@" 2>&1; }
-has() { [[ $("${@:2}" 2>&1) == *"$1"* ]]; } # TEXT COMMAND...
 restore() { "$build/pawld" --name one --data-dir "$dir/$1" --restore-from "${@:2}"; }
-has_scrubbed() {
-    curl -s -m 60 "http://$(cut -d, -f1 "$dir/endpoints")/metrics" |
-        grep '^pawl_last_scrub_timestamp_seconds [1-9]' >/dev/null
-}
 
-slowdisk_program "$dir/member"
+preload slowdisk
 member_flags=(--snapshot-catchup-entries 2 --heartbeat-interval 20 --election-timeout 200 --log-level debug)
-cluster_start "$dir" "$dir/member" n1 n2 n3
+cluster_up "$dir/member" n1 n2 n3
 for i in {1..9}; do
-    until_true has OK ctl put "k$i" "$(printf %02000d "$i")" || exit
+    until_true prints OK ctl put "k$i" "$(printf %02000d "$i")" || exit
 done
-check "a metric has the end of the scrub" until_true has_scrubbed
+check "a metric has the end of the scrub" \
+    until_true prints_line '^[1-9]' metric pawl_last_scrub_timestamp_seconds
 for i in 1 2 3; do
-    until_true has k9 sqlite3 -readonly "$dir/n$i.data/state.db" 'SELECT key FROM revisions' || exit
+    until_true prints k9 sqlite3 -readonly "$dir/n$i.data/state.db" 'SELECT key FROM revisions' || exit
     until_true grep -q 'compacting the Raft log' "$dir/n$i.log" || exit
 done
-until_true has OK ctl put k-last 'probably only in raft.db' || exit
+until_true prints OK ctl put k-last 'probably only in raft.db' || exit
 all=$(ctl get k --prefix)
 
 # ---- each member has lost another row -----------------------------------------
@@ -38,16 +29,16 @@ done
 for i in 1 2 3; do
     member_restart "$dir" "n$i"
 done
-check "doctor names the command" until_true has 'pawld --salvage' ctl doctor --command-timeout 1s
-check "a running member is refused" has 'another pawld' restore new "$dir/n1.data" --salvage
+check "doctor names the command" until_true prints 'pawld --salvage' ctl doctor --command-timeout 1s
+check "a running member is refused" prints 'another pawld' restore new "$dir/n1.data" --salvage
 cluster_stop "$dir"
-check "a file that waits for a snapshot is refused" has 'has no data' restore new "$dir/n1.data/state.db"
-check "a restore names the command" has --salvage restore new "$dir/n1.data/state.db.damaged-1"
-check "the salvage loses nothing" has 'no current data is lost' \
+check "a file that waits for a snapshot is refused" prints 'has no data' restore new "$dir/n1.data/state.db"
+check "a restore names the command" prints --salvage restore new "$dir/n1.data/state.db.damaged-1"
+check "the salvage loses nothing" prints 'no current data is lost' \
     restore new "$dir/n1.data,$dir/n2.data,$dir/n3.data" --salvage
-check "a restore accepts the result" has 'created member' restore one.data "$dir/new/state.db"
-cluster_start "$dir" "$dir/member" one
-check "all keys are back" until_true has "$all" ctl get k --prefix
+check "a restore accepts the result" prints 'created member' restore one.data "$dir/new/state.db"
+cluster_up "$dir/member" one
+check "all keys are back" until_true prints "$all" ctl get k --prefix
 
 # ---- the only member has a read error that passes -----------------------------
 member_stop "$dir" one TERM
@@ -60,4 +51,4 @@ check "its log names the command" grep -q 'Input/output error.*pawld --salvage' 
 check "its file stays in place" test ! -e "$file.damaged-1"
 rm "$dir/one.disk"
 member_restart "$dir" one
-check "the next start has all keys" until_true has "$all" ctl get k --prefix
+check "the next start has all keys" until_true prints "$all" ctl get k --prefix

@@ -1,35 +1,13 @@
 #!/usr/bin/env bash
 # test_etcd_files.sh - files that etcd has written are restored, and etcd restores
 # a backup of pawl. ./make shows what the kept files hold.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-quietly() { "$@" &>/dev/null; }
-first() { cut -d, -f1 "$dir/endpoints"; }
-last() { sed 's/.*,//' "$dir/endpoints"; }
-ctl() { "$build/pawlctl" --endpoints "$(last)" --user root:root "$@"; }
+export PAWLCTL_USER=root:root
+
 unpack() { gzip -d <"tests/e2e/etcdfiles/$1.gz" >"$dir/$1"; }
-
-# prints STATUS PATTERN COMMAND...
-prints() {
-    local output status
-    output=$("${@:3}" 2>&1 </dev/null)
-    status=$?
-    # shellcheck disable=SC2053 # a pattern
-    [[ $status == "$1" && $output == *$2* ]] || ! echo "status $status: $output"
-}
-
-# post ENDPOINT PATH JSON [CURL_FLAG...], with $token
-post() { curl -s "$1/v3/$2" -H "Authorization: ${token-}" -d "$3" "${@:4}"; }
-log_in() {
-    token=$(token='' post "$(first)" auth/authenticate '{"name": "root", "password": "root"}' |
-        jq -r .token)
-}
 
 # start PROGRAM NAME...: a new cluster in the place of the last one. PROGRAM is
 # one of the next two.
@@ -37,7 +15,8 @@ start() {
     cluster_stop "$dir"
     rm -rf "$dir"/*.data "$dir"/*.log
     cluster_start "$dir" "$@"
-    until_true quietly ctl get a
+    use_endpoints "${*: -1}"
+    until_true quietly pawlctl get a
 }
 cat >"$dir/pawld" <<END
 #!/bin/sh
@@ -58,14 +37,14 @@ restore() { # FILE [FLAG]
 }
 
 is_unchanged() { # NAME
-    check "$1: revision" prints 0 '"revision":49,' ctl get a -w json
-    check "$1: history" prints 0 x ctl get gone --rev 4
-    check "$1: compaction" prints 1 compacted ctl get a --rev 2
+    check "$1: revision" exits_with 0 '"revision":49,' ctl get a -w json
+    check "$1: history" exits_with 0 x ctl get gone --rev 4
+    check "$1: compaction" exits_with 1 compacted ctl get a --rev 2
     check "$1: long value" test "$(ctl get big --print-value-only | wc -c)" = 10001
-    check "$1: negative lease" prints 0 '3600s*/app/leased' ctl lease timetolive --keys fffffffffffffffb
-    check "$1: lease without keys" prints 0 3600s ctl lease timetolive 9
-    check "$1: role" prints 0 x ctl --user app:app get /app/leased
-    check "$1: its limit" prints 1 "permission denied" ctl --user app:app get a
+    check "$1: negative lease" exits_with 0 '3600s*/app/leased' ctl lease timetolive --keys fffffffffffffffb
+    check "$1: lease without keys" exits_with 0 3600s ctl lease timetolive 9
+    check "$1: role" exits_with 0 x ctl --user app:app get /app/leased
+    check "$1: its limit" exits_with 1 "permission denied" ctl --user app:app get a
 }
 
 # ---- from etcd ---------------------------------------------------------------
@@ -73,14 +52,14 @@ is_unchanged() { # NAME
 unpack 3.4.snapshot
 unpack 3.4.db
 unpack 3.7.snapshot
-check "status" prints 0 "revision 49, 45 keys" ctl snapshot status "$dir/3.7.snapshot"
-check "status cannot verify all" prints 0 "no SHA-256" ctl snapshot status "$dir/3.4.db"
-check "database of a member" prints 0 "may lack the last writes*revision 49, 45 keys, 4 leases" \
+check "status" exits_with 0 "revision 49, 45 keys" ctl snapshot status "$dir/3.7.snapshot"
+check "status cannot verify all" exits_with 0 "no SHA-256" ctl snapshot status "$dir/3.4.db"
+check "database of a member" exits_with 0 "may lack the last writes*revision 49, 45 keys, 4 leases" \
     restore 3.4.db --keep-revisions
-check "database in use" prints 1 "stop etcd" \
+check "database in use" exits_with 1 "stop etcd" \
     flock "$dir/3.4.db" "$build/pawld" --data-dir "$dir/restored2" --restore-from "$dir/3.4.db"
 head -c 30000 "$dir/3.7.snapshot" >"$dir/cut"
-check "file that is cut off" prints 1 "cut off" restore cut
+check "file that is cut off" exits_with 1 "cut off" restore cut
 check "it leaves nothing that starts" test ! -e "$dir/restored/state.db"
 
 compressed=tests/e2e/etcdfiles/3.7.snapshot.gz
@@ -88,56 +67,56 @@ restore_from() { # SOURCE FILE: the file comes through a pipe, as standard input
     rm -rf "$dir/restored"
     "$build/pawld" --data-dir "$dir/restored" --restore-from "$1" < <(cat "$2")
 }
-check "compressed file" prints 0 "revision 49, 45 keys" restore_from "$compressed" /dev/null
-check "standard input" prints 0 "revision 49, 45 keys" restore_from - "$dir/3.7.snapshot"
-check "compressed pipe" prints 0 "revision 49, 45 keys" restore_from /dev/stdin "$compressed"
+check "compressed file" exits_with 0 "revision 49, 45 keys" restore_from "$compressed" /dev/null
+check "standard input" exits_with 0 "revision 49, 45 keys" restore_from - "$dir/3.7.snapshot"
+check "compressed pipe" exits_with 0 "revision 49, 45 keys" restore_from /dev/stdin "$compressed"
 check "its copy is removed" test -z "$(find "$dir/restored" -name 'restoring*')"
-check "empty pipe" prints 1 "standard input: it is empty" restore_from - /dev/null
-check "pipe that is cut off" prints 1 "cut off" restore_from - "$dir/cut"
+check "empty pipe" exits_with 1 "standard input: it is empty" restore_from - /dev/null
+check "pipe that is cut off" exits_with 1 "cut off" restore_from - "$dir/cut"
 head -c -4 "$compressed" >"$dir/cut.gz"
-check "gzip data that is cut off" prints 1 "gzip data is cut off" restore cut.gz
-check "the restore can be repeated there" prints 0 "revision 49, 45 keys" \
+check "gzip data that is cut off" exits_with 1 "gzip data is cut off" restore cut.gz
+check "the restore can be repeated there" exits_with 0 "revision 49, 45 keys" \
     "$build/pawld" --data-dir "$dir/restored" --restore-from "$compressed"
 
 RESTORE="--restore-from $dir/3.4.snapshot" start "$dir/pawld" one
 check "without the flag the revision rises" test "$(ctl get a -w json | jq .header.revision)" -gt 1000000
-check "and leases are orphaned" prints 7 "orphaned*job/7*orphaned*job/8" ctl lock-check job 6
+check "and leases are orphaned" exits_with 7 "orphaned*job/7*orphaned*job/8" ctl lock-check job 6
 
 RESTORE="--restore-from $dir/3.7.snapshot --keep-revisions" start "$dir/pawld" one two three
 is_unchanged "etcd 3.7 to pawl"
 check "the flag warns" grep -q "tokens repeat" "$dir/one.log"
 check "holder and token" quietly ctl lock-check job 6
-check "waiter" prints 7 "waits*job/8" ctl lock-check job 7
-check "times are not known" prints 1 "are not known" ctl get a --at 1h
-log_in
-check "a token is valid at each member" prints 0 '"count":"1"' post "$(last)" kv/range '{"key": "YQ=="}'
+check "waiter" exits_with 7 "waits*job/8" ctl lock-check job 7
+check "times are not known" exits_with 1 "are not known" ctl get a --at 1h
+auth_token=$(at one log_in root root)
+check "a token is valid at each member" exits_with 0 '"count":"1"' post kv/range '{"key": "YQ=="}'
 
 # ---- from pawl ---------------------------------------------------------------
 
 ctl guard add /guarded/ job >/dev/null
-session=$(post "$(first)" lease/grant '{"TTL": 3600}' -i |
+session=$(at one post lease/grant '{"TTL": 3600}' -i |
     sed -n 's/^grpc-metadata-pawl-session: \([0-9a-f.]*\).*/\1/p')
 delete_once() {
-    post "$(first)" kv/deleterange '{"key": "eA=="}' -H "pawl-session: $session" -H 'pawl-sequence: 64'
+    at one post kv/deleterange '{"key": "eA=="}' -H "pawl-session: $session" -H 'pawl-sequence: 64'
 }
-check "a session works" prints 0 '"header"' delete_once
-check "etcd would not start with this role" prints 1 UTF-8 ctl role add $'caf\xe9'
-check "nor change this user" prints 1 32768 ctl user add --no-password "$(printf %032769d 0)"
+check "a session works" exits_with 0 '"header"' delete_once
+check "etcd would not start with this role" exits_with 1 UTF-8 ctl role add $'caf\xe9'
+check "nor change this user" exits_with 1 32768 ctl user add --no-password "$(printf %032769d 0)"
 ctl snapshot save "$dir/backup" >/dev/null
 
 RESTORE="--restore-from $dir/backup --keep-revisions" start "$dir/pawld" one
 is_unchanged "pawl to pawl"
-check "guard" prints 0 /guarded/ ctl guard list
-log_in
-check "a session does not survive" prints 0 "unknown session" delete_once
+check "guard" exits_with 0 /guarded/ ctl guard list
+auth_token=$(at one log_in root root)
+check "a session does not survive" exits_with 0 "unknown session" delete_once
 ctl lease revoke 7 >/dev/null
 check "the waiter gets the lock" quietly ctl lock-check job 7
 
 cluster_stop "$dir"
-check "state.db of a member" prints 0 "may lack the last writes" restore one.data/state.db
-check "also through a pipe" prints 0 "may lack the last writes" restore_from - "$dir/one.data/state.db"
+check "state.db of a member" exits_with 0 "may lack the last writes" restore one.data/state.db
+check "also through a pipe" exits_with 0 "may lack the last writes" restore_from - "$dir/one.data/state.db"
 mapfile -t command <"$dir/one.command"
-check "etcd does not start in the directory" prints 1 "member/snap" \
+check "etcd does not start in the directory" exits_with 1 "member/snap" \
     timeout 120 etcd "${command[@]:1}"
 check "installers see data" test -d "$dir/one.data/member/wal"
 mkdir "$dir/marked"
@@ -149,6 +128,6 @@ start "$dir/etcd" one
 is_unchanged "pawl to etcd"
 ctl put new 1 >/dev/null
 ctl snapshot save "$dir/through" >/dev/null
-check "an old bucket of pawl does not count" prints 0 '"/guarded/"*not restored*revision 50, 46 keys' \
+check "an old bucket of pawl does not count" exits_with 0 '"/guarded/"*not restored*revision 50, 46 keys' \
     restore through --keep-revisions
 check "it leaves no guard" test "$(sqlite3 "$dir/restored/state.db" 'SELECT count(*) FROM guards')" = 0

@@ -1,35 +1,24 @@
 #!/usr/bin/env bash
 # test_disk_reads.sh - a read that hangs is a stalled disk on each thread (F8), and a
 # read that fails starts a repair.
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
-# shellcheck source=tests/e2e/lib/slowdisk.bash
-. tests/e2e/lib/slowdisk.bash
+. tests/lib.bash
 test_begin
 
 clean_up() { stall_reads n1 ''; }
-at() { # N ARGUMENT...
-    "$build/pawlctl" --endpoints "$(cut -d, -f"$1" "$dir/endpoints")" --command-timeout 60s "${@:2}" 2>&1
-}
-has() { [[ $("${@:2}") == *"$1"* ]]; } # TEXT COMMAND...
-fails() { ! "$@"; }
-logged() { grep -q "$1" "$dir/n1.log"; }
-metric_is() { curl -s -m 60 "http://$(cut -d, -f1 "$dir/endpoints")/metrics" | grep -x "$*" >/dev/null; }
-n1_takes_the_lead() { at 1-3 move-leader n1 >/dev/null && metric_is etcd_server_is_leader 1; }
+n1_takes_the_lead() { quietly ctl move-leader n1 && metric_is etcd_server_is_leader 1; }
 
-slowdisk_program "$dir/member"
+preload slowdisk
 member_flags=(--value-cache-bytes 1 --heartbeat-interval 20 --election-timeout 200)
-cluster_start "$dir" "$dir/member" n1 n2 n3
+cluster_up "$dir/member" n1 n2 n3
 value=$(printf 'long-value-%020000d' 7)
-until_true has OK at 1 put cold "$value" || exit
+until_true prints OK at n1 ctl put cold "$value" || exit
 until_true metric_is pawl_value_cache_bytes 0 || exit
 
-range() { at 1 get cold --command-timeout 1s; }
-compare() { printf 'value("cold") = "x"\n\nput a b\n\n\n' | at 2 txn; }
+range() { at n1 ctl get cold --command-timeout 1s; }
+compare() { printf 'value("cold") = "x"\n\nput a b\n\n\n' | at n2 ctl txn; }
 backup() { # it ends when a read hangs, because a download has no deadline
-    "$build/pawlctl" --endpoints "$(cut -d, -f1 "$dir/endpoints")" snapshot save "$dir/backup.db" &
+    pawlctl --endpoints "$(endpoint n1)" snapshot save "$dir/backup.db" &
     until_true is_over $!
     kill $!
     wait $!
@@ -37,7 +26,7 @@ backup() { # it ends when a read hangs, because a download has no deadline
 is_over() { read_waits n1 || ! kill -0 "$1"; } # PID
 scrub() { :; } # the member starts it
 request_hangs() {
-    "$1" >"$dir/request.out"
+    "$1" &>"$dir/request.out"
     read_waits n1
 }
 
@@ -49,14 +38,14 @@ for row in values:compare history:range snapshot:backup state:scrub; do
     stall_reads n1 "$thread"
     check "$thread: a read hangs" until_true request_hangs "${row#*:}"
     # If an entry waits for the read, n1 does not apply this grant.
-    lease=$(at 2 lease grant 600 | cut -d' ' -f2)
-    check "$thread: a new lease is renewed" has 600 at 2 lease keep-alive --once "$lease"
-    check "$thread: the stall is logged" until_true logged 'the disk is stalled: a read'
+    lease=$(at n2 ctl lease grant 600 | cut -d' ' -f2)
+    check "$thread: a new lease is renewed" prints 600 at n2 ctl lease keep-alive --once "$lease"
+    check "$thread: the stall is logged" until_true logged n1 'the disk is stalled: a read'
     check "$thread: the leader hands over" until_true metric_is etcd_server_is_leader 0
-    check "$thread: doctor names it" until_true has 'disk of n1 is stalled' at 2 doctor
-    check "$thread: n1 renews the lease too" has 600 at 1 lease keep-alive --once "$lease"
+    check "$thread: doctor names it" until_true prints 'disk of n1 is stalled' at n2 ctl doctor
+    check "$thread: n1 renews the lease too" prints 600 at n1 ctl lease keep-alive --once "$lease"
     stall_reads n1 ''
-    check "$thread: the end is logged" until_true logged 'the disk responds again'
+    check "$thread: the end is logged" until_true logged n1 'the disk responds again'
 done
 
 # ---- reads that fail ----------------------------------------------------------
@@ -69,23 +58,23 @@ for row in value_parts:range guards:backup; do
     offset=$(sqlite3 "$file" "SELECT (rootpage - 1) * page_size
         FROM sqlite_schema, pragma_page_size WHERE name = '${row%:*}'")
     member_restart "$dir" n1
-    until_true has OK at 1 put a b || exit
+    until_true prints OK at n1 ctl put a b || exit
     : >"$dir/n1.log"
     ln "$file" "$dir/$request.old" # no new file gets this inode
     fail_reads n1 "$file" "$offset"
     # SQLite may have the page in its cache, until the next step of the scrub.
     request_ends_n1() {
-        at 2 put a b
+        at n2 ctl put a b
         "$request"
         member_has_ended "$dir" n1
-    } >"$dir/request.out"
+    } &>"$dir/request.out"
     check "$request: the member exits" until_true request_ends_n1
-    check "$request: the log names the place" logged "state.db at byte $offset: Input/output error"
-    check "$request: the error is the reason" logged 'Input/output error.*exiting'
-    check "$request: no checksum is blamed" fails logged checksum
+    check "$request: the log names the place" logged n1 "state.db at byte $offset: Input/output error"
+    check "$request: the error is the reason" logged n1 'Input/output error.*exiting'
+    check "$request: no checksum is blamed" fails logged n1 checksum
     check "$request: the file is marked" test -e "$file.rewrite"
     member_restart "$dir" n1
-    check "$request: the next start repairs it" until_true has "$value" range
+    check "$request: the next start repairs it" until_true prints "$value" range
     check "$request: the file is new" test ! "$file" -ef "$dir/$request.old"
 done
 
@@ -95,7 +84,7 @@ mapfile -t command <"$dir/n1.command"
 start_without_mmap() {
     strace -o /dev/null -P "$file-shm" -e inject=mmap:error=ENODEV "${command[@]}" --core-dumps 2>&1
 }
-check "a start without mmap names the cause" has 'file system with shared mmap' start_without_mmap
+check "a start without mmap names the cause" prints 'file system with shared mmap' start_without_mmap
 rm -r "$dir/n1.data"
 command+=(--initial-cluster "$(cut -d, -f1 "$dir/members")")
-check "a first start does so too" has 'file system with shared mmap' start_without_mmap
+check "a first start does so too" prints 'file system with shared mmap' start_without_mmap

@@ -1,15 +1,10 @@
 #!/usr/bin/env bash
 # test_distance.sh - three members with the default timeouts, and a round trip of 700 ms
 # between them (A20). The simulator has the same distance, but neither TLS nor HTTP/2.
-set -uo pipefail
+set -o pipefail
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
-
-clean_up() {
-    kill "$relay" 2>/dev/null
-}
 
 # Of member i: the client port is i, the peer port 3 + i, and the relay's port for that
 # 6 + i. The last one leads to the client port of member 0.
@@ -21,28 +16,25 @@ for i in 0 1 2; do
     founders+=${founders:+,}n$i=http://127.0.0.1:${ports[6 + i]}
 done
 setpriv --pdeathsig KILL perl tests/e2e/faults/relay.pl 700 "$dir" "${routes[@]}" &
-relay=$!
 for i in 0 1 2; do
-    printf '%s\n' "$build/pawld" --name "n$i" --data-dir "$dir/n$i.data" \
+    server_start "n$i" pawld --name "n$i" --data-dir "$dir/n$i.data" \
         --listen-client-urls "http://127.0.0.1:${ports[i]}" \
         --listen-peer-urls "http://127.0.0.1:${ports[3 + i]}" \
         --initial-advertise-peer-urls "http://127.0.0.1:${ports[6 + i]}" \
-        --initial-cluster "$founders" --max-request-bytes 4000000 >"$dir/n$i.command"
-    member_restart "$dir" "n$i"
+        --initial-cluster "$founders" --max-request-bytes 4000000
 done
 
-ctl() { # PORT_INDEX ARGUMENT...
-    "$build/pawlctl" --endpoints "127.0.0.1:${ports[$1]}" --dial-timeout 10s \
-        --command-timeout 20s "${@:2}" &>/dev/null
+via() { # PORT_INDEX ARGUMENT...
+    quietly at "127.0.0.1:${ports[$1]}" pawlctl --dial-timeout 10s --command-timeout 20s "${@:2}"
 }
 
 # On a follower, a read and the check of a waiter's lease take two round trips.
 all_read_and_lock() {
     local i pids=() status=0
     for i in 0 1 2; do
-        ctl "$i" get k &
+        via "$i" get k &
         pids+=($!)
-        ctl "$i" lock --ttl 60 --timeout 20s "lock$i" true &
+        via "$i" lock --ttl 60 --timeout 20s "lock$i" true &
         pids+=($!)
     done
     for i in "${pids[@]}"; do
@@ -57,15 +49,15 @@ had_more_than_a_mib_under_way() { # FILE...
 }
 
 large_put_is_sent_at_once() {
-    head -c 3000000 /dev/urandom | ctl 0 put large &&
+    head -c 3000000 /dev/urandom | via 0 put large &&
         had_more_than_a_mib_under_way "$dir"/{"${ports[6]}","${ports[7]}","${ports[8]}"}.to
 }
 
 backup_is_sent_at_once() {
-    ctl 9 snapshot save "$dir/backup" && had_more_than_a_mib_under_way "$dir/${ports[9]}.from"
+    via 9 snapshot save "$dir/backup" && had_more_than_a_mib_under_way "$dir/${ports[9]}.from"
 }
 
-check "the members create a cluster" until_true ctl 0 put k v
+check "the members create a cluster" until_true via 0 put k v
 check "each member serves reads and grants locks" until_true all_read_and_lock
 check "members have more than 1 MiB under way" until_true large_put_is_sent_at_once
 check "a backup has more than 1 MiB under way" until_true backup_is_sent_at_once

@@ -2,10 +2,9 @@
 # test_demo.sh - `make demo` does what README says: three servers, a leader
 # killed with -9, what was written before is read after, the lock goes to the
 # next in line with a higher token, the old token is refused.
-set -uo pipefail
+set -o pipefail
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
 clean_up() {

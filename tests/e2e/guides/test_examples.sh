@@ -6,12 +6,8 @@
 # The recipes are read from the documents. Each must be run here, or be listed with
 # the reason why it cannot. The C programs are compiled like those of a user, with
 # pkg-config and the installed library.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
 pids=()
@@ -64,10 +60,6 @@ run() {
     env -C "$dir/$1" bash -ec "$(recipe "${@:2}")" >"$dir/$1/output" 2>&1
 }
 
-fails() {
-    ! "$@"
-}
-
 # start HOST COMMAND...: in a directory and a process group of its own
 start() {
     local host=$1
@@ -92,14 +84,6 @@ last_line_is() { # FILE TEXT
 
 has_line() { # FILE TEXT
     grep -qxF -e "$2" "$dir/$1" 2>/dev/null
-}
-
-value_is() { # KEY VALUE
-    [ "$(pawlctl get "$1" --print-value-only)" = "$2" ]
-}
-
-leading_member() {
-    pawlctl endpoint status 2>/dev/null | awk -F', ' '$5 == "true" { print "n" NR }'
 }
 
 # ---- start everything ---------------------------------------------------------
@@ -129,10 +113,7 @@ check "libpawl.3 names only what pawl.h has" \
     test -z "$(grep -oiE '\bpawl_[a-z_]+' "$manual" |
         grep -vxFf <(grep -oiE '\bpawl_[a-z_]+' client/c/pawl.h))"
 
-cluster_start "$dir" pawld n1 n2 n3
-until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit 1
-PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
-export PAWLCTL_ENDPOINTS
+cluster_up pawld n1 n2 n3
 until_true pawlctl put app/config 'workers = 4' >"$dir/start.log" 2>&1 || exit
 
 check "libpawl.3: the example runs" from_manual "$PAWLCTL_ENDPOINTS"
@@ -194,7 +175,7 @@ check "config.c reads the configuration" \
     until_true has_line config/output 'app/config = workers = 4'
 
 # ---- the leader of the cluster is killed, and those of both elections ---------
-dead=$(leading_member)
+dead=$(until_true leader_name)
 cluster_kill "$dir" "$dead"
 kill -9 -- "-$(cat "$dir/$first/pid")" "-$(cat "$dir/leader1/pid")"
 until_true pawlctl put app/config 'workers = 8' >>"$dir/start.log" 2>&1
@@ -333,9 +314,7 @@ stop() { # HOST...
     local host
     for host in "$@"; do
         kill -9 -- "-$(cat "$dir/$host/pid")"
-        while kill -0 -- "-$(cat "$dir/$host/pid")" 2>/dev/null; do
-            sleep 0.02
-        done
+        until_true fails kill -0 -- "-$(cat "$dir/$host/pid")" 2>/dev/null
     done
 }
 start_three() { # NAME

@@ -7,16 +7,12 @@
 # A machine is a network namespace with its own /etc, /var/lib and /var/backups. So the
 # addresses, ports, paths and users are those of the guides. machine/tools stands in for
 # ssh, apt-get and systemd. Needs root.
-#
-# B says where pawld and pawlctl were built (build/release).
 # shellcheck disable=SC2016 # the scripts in quotes run on the machines
-set -u
 if [ "${1:-}" != inside ]; then
     exec unshare --net --mount --pid --fork --kill-child --mount-proc "$0" inside
 fi
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
 members=(1 2 3) prometheus=9 desk=100 # the last parts of the addresses
@@ -81,24 +77,20 @@ on() {
 
 # text GUIDE NAME: prints the first block under the heading NAME; "NAME 2" is the second.
 text() {
-    awk -v wanted="$2" '
-        /^```/ { in_block = !in_block; n += in_block; next }
-        !in_block && /^#/ { sub(/^#+ /, ""); heading = $0; n = 0 }
-        in_block && heading (n > 1 ? " " n : "") == wanted { print; found = 1 }
-        END { if (!found) print "false" }' "docs/$1.md"
+    if [[ $2 == *\ [0-9] ]]; then
+        guide "$1.md" "${2% *}" "${2##* }"
+    else
+        guide "$1.md" "$2"
+    fi
 }
 
 block() { printf '%s\n[ $? -eq 0 ] || exit\n' "$(text "$@")"; }
 
 # step NAME COMMAND...: a check that all later ones depend on
-step() {
-    check "$reader: $1" "${@:2}"
-    [ "$failed" -eq 0 ] || { cat "$dir/output"; exit; }
-}
+step() { check "$reader: $1" "${@:2}" || { cat "$dir/output"; exit 1; }; }
 
-fails() { ! "$@"; }
 as_root() { on $desk "cd pawl; . ./env; $1"; }
-value_is() { as_root "[ \$(pawlctl get $1 --print-value-only) = $2 ]"; }
+root_reads() { as_root "[ \$(pawlctl get $1 --print-value-only) = $2 ]"; }
 
 # ---- install.md -----------------------------------------------------------------
 install_members() {
@@ -173,7 +165,7 @@ begin_with_etcd() {
     step "its last line reports the success" grep -q '^The move has succeeded' <(tail -n 1 "$dir/output")
     step "alarm disarm explains its output" grep -qx 'The alarms above have ended' "$dir/output"
     step "pawl serves etcd's client, with its certificates" as_etcd_user old 'lock old/job -- true'
-    step "the key has moved" value_is old/key 1
+    step "the key has moved" root_reads old/key 1
     step "a backup user with a password" migrate "After the move 2"
     step "it saves a backup" on 2 'systemctl start pawl-backup'
     as_root 'pawlctl user delete backup; for n in 1 2 3; do
@@ -184,8 +176,7 @@ begin_with_etcd() {
 
 # ---- the guides that follow -----------------------------------------------------
 prometheus_has() { # PATH JQ_CONDITION
-    on $desk "curl -sf 'http://10.0.0.$prometheus:9090/api/v1/$1' | jq -e '.data | $2'" ||
-        { sleep 0.5; false; }
+    on $desk "curl -sf 'http://10.0.0.$prometheus:9090/api/v1/$1' | jq -e '.data | $2'"
 }
 
 scrapes_all() { prometheus_has targets '[.activeTargets[] | select(.health == "up")] | length == 3'; }
@@ -236,7 +227,7 @@ renew_and_restore() {
         step "n$n is restored" on "$n" "$(block install 'Restore a backup 2' | sed s/:2380/:12380/g)
             $(block install 'Restore a backup 3')"
     done
-    step "the mistake is undone" value_is app/result 42
+    step "the mistake is undone" root_reads app/result 42
     step "a backup after the restore" on 1 'systemctl start pawl-backup'
     step "doctor finds no problem" until_true on 1 "$(block install 'If something fails')"
 }

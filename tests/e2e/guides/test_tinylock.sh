@@ -1,12 +1,8 @@
 #!/usr/bin/env bash
 # test_tinylock.sh - examples/tinylock.c keeps its promises while members are killed and
 # paused, and the session of docs/tinylock.md prints what the guide shows.
-#
-# B says where tinylock was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 trap : PIPE # a member may be killed while this script sends a request
 
@@ -16,15 +12,8 @@ host=$network.1
 clients=() guide=
 
 clean_up() {
-    touch "$dir/stop"
     kill -9 -- "-$guide" 2>/dev/null
-    [ "${#clients[@]}" -eq 0 ] || wait "${clients[@]}"
-}
-
-# require NAME COMMAND...: a check that all later ones depend on
-require() {
-    check "$@"
-    [ "$failed" -eq 0 ] || { echo "the last reply: ${reply:-}"; exit; }
+    [ "$failed" -eq 0 ] || echo "the last reply: ${reply:-}"
 }
 
 # ---- the guide, in the background -----------------------------------------------
@@ -52,9 +41,8 @@ start() { # N...
     local n
     for n; do
         mkdir -p "$dir/$n.data"
-        printf '%s\n' env --default-signal=PIPE "$build/tinylock" "$n" "$dir/$n.data" \
-            "$host":700{1,2,3} >"$dir/$n.command"
-        member_restart "$dir" "$n"
+        server_start "$n" env --default-signal=PIPE "$build/tinylock" "$n" "$dir/$n.data" \
+            "$host":700{1,2,3}
         until_true test -e "/proc/$(<"$dir/$n.pid")/cwd/raft.db" # now it can be killed
     done
 }
@@ -230,6 +218,7 @@ record() { # CLIENT REQUEST...
 
 # A client writes its token as the value. Its second write comes after its release.
 client() {
+    local turn=0
     trap : PIPE
     until [ -e "$dir/stop" ]; do
         if record "$1" acquire 500; then
@@ -240,7 +229,7 @@ client() {
         else
             sleep 0.02
         fi
-        member=$((RANDOM % 3 + 1)) record "$1" read
+        member=$((turn++ % 3 + 1)) record "$1" read
     done
 }
 
@@ -268,7 +257,6 @@ start 1 2 3
 goes_on "after all members were killed"
 touch "$dir/stop"
 wait "${clients[@]}"
-clients=()
 crash 1 2 3
 start 1 2 3
 for member in 1 2 3; do

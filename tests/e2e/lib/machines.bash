@@ -6,11 +6,9 @@
 # workstation is `desk`. systemctl, scp and apt-get are replaced; all other programs are
 # real. For cluster.bash, the pawld of a machine is the server with the machine's name.
 #
-#     guide FILE HEADING [N]     prints block N of the commands in that section of docs/FILE
 #     on MACHINE COMMANDS        runs them there, until one fails. Their output is in
 #                                $dir/output, and is appended to $dir/commands.log
-#     prints PATTERN MACHINE COMMANDS   do they print this, whether they fail or not?
-#     eventually COMMAND...      waits until the command succeeds
+#     prints_on PATTERN MACHINE COMMANDS   do they print this, whether they fail or not?
 #     address_of MACHINE         prints its address in the guides
 #     create_certificates        step 2 of install.md
 #     configure MACHINE          the first two blocks of step 3
@@ -28,28 +26,14 @@ for i in "${!machines[@]}"; do
 done
 mkdir -p "$dir/desk/root/build/deb"
 touch "$dir"/desk/root/build/deb/pawl-{server,client}_1.deb
-unset "${!PAWL_@}" "${!PAWLCTL_@}" "${!ETCDCTL_@}"
+unset "${!PAWL_@}"
 
 # pawlctl gets longer time limits, because the machine of the test may be overloaded.
 mkdir "$dir/bin"
 printf '#!/bin/sh\nexec %s --command-timeout 100s --dial-timeout 30s "$@"\n' "$build/pawlctl" \
     >"$dir/bin/pawlctl"
 chmod +x "$dir/bin/pawlctl"
-PATH=$dir/bin:$build:$PATH
-
-fails() { ! "$@"; }
-
-# This is until_true with longer pauses, because each command on a machine starts a shell.
-eventually() { until_true pause_unless "$@"; }
-pause_unless() { "$@" || ! sleep 0.3; }
-
-guide() {
-    awk -v heading="$2" -v wanted="${3:-1}" '
-        /^```/ { in_block = !in_block; n += in_block; next }
-        !in_block && /^#/ { sub(/^#+ /, ""); in_section = $0 == heading; n = 0 }
-        in_block && in_section && n == wanted { print; found = 1 }
-        END { if (!found) print "false" }' "docs/$1"
-}
+PATH=$dir/bin:$PATH
 
 address_of() {
     case $1 in
@@ -74,7 +58,7 @@ on() {
     return "$status"
 }
 
-prints() {
+prints_on() {
     on "$2" "$3"
     grep -qE -e "$1" "$dir/output"
 }

@@ -11,12 +11,12 @@
 
 #define SLOWDISK_ENV "PAWL_TEST_SLOWDISK"
 
+/* tests/lib.bash has the offsets of these fields. */
 struct slowdisk {
     atomic_uint min_ms, max_ms; /* added to each sync */
     atomic_uint stalled;        /* not 0: all syncs hang */
     atomic_uint waiting;        /* syncs that a stall holds up now */
     atomic_uint syncs;          /* that ended */
-    /* slowdisk.bash has the offsets of the following fields. */
     atomic_uint reads_waiting; /* reads that a stall holds up now */
     char stalled_thread[16];   /* the reads of the thread with this name hang */
     atomic_ullong bad_inode, bad_offset; /* reads of this byte fail with EIO */

@@ -1,22 +1,9 @@
 #!/usr/bin/env bash
 # test_main_thread.sh - the main thread of a running member touches no file. strace records
 # its system calls with a path or a descriptor, while the members do all that needs files.
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
-
-at() { # N ARGUMENT...
-    "$build/pawlctl" --endpoints "$(cut -d, -f"$1" "$dir/endpoints")" --command-timeout 60s \
-        "${@:2}" >>"$dir/commands.log" 2>&1
-}
-logged() { grep -q "$2" "$dir/$1.log"; } # NAME PATTERN
-page() {
-    curl -sf -m 60 --cacert "$ETCDCTL_CACERT" --cert "$ETCDCTL_CERT" --key "$ETCDCTL_KEY" \
-        "https://$(cut -d, -f1 "$dir/endpoints")/$1"
-}
-cache_is_empty() { page metrics | grep -x 'pawl_value_cache_bytes 0' >/dev/null; }
 
 # touches_no_file TRACE prints the calls that break the rule. The member runs from the first
 # epoll_wait() after libevent has set its handler for SIGTERM, whose mask is full ("~[").
@@ -39,38 +26,39 @@ exec strace -D -y -s 0 -e trace=%file,%desc,sync,rt_sigaction -o "$dir/\$2.\$\$.
     "$build/tests/next/pawld" "\$@" --core-dumps --audit-log "$dir/\$2.audit"
 END
 chmod +x "$dir/member"
-cluster_use_tls "$dir" "$build/pawlctl" || exit
+cluster_use_tls "$dir" || exit
 member_flags+=(--value-cache-bytes 1 --snapshot-catchup-entries 1
     --peer-cert-file "$PAWL_CERTS/server.crt" --peer-key-file "$PAWL_CERTS/server.key"
     --peer-trusted-ca-file "$PAWL_CERTS/ca.crt")
-cluster_start "$dir" "$dir/member" n1 n2 n3
-until_true at 1-3 endpoint health || exit
+cluster_up "$dir/member" n1 n2 n3
+until_true is_healthy || exit
+use_endpoints n1
 
-check "the level rises" until_true at 1 guard add /p/ lock
+check "the level rises" until_true quietly ctl guard add /p/ lock
 check "its note is written" until_true test -e "$dir/n1.data/level-2"
 member_stop "$dir" n3
 for i in {1..8}; do
-    until_true at 1 put cold "$(printf %02000d "$i")"
+    until_true quietly ctl put cold "$(printf %02000d "$i")"
 done
-check "users are added" cluster_enable_auth "$build/pawlctl" "$(cut -d, -f1 "$dir/endpoints")" >/dev/null
-(cd "$PAWL_CERTS" && at 1 cert renew server.crt)
+check "users are added" cluster_enable_auth
+(cd "$PAWL_CERTS" && quietly ctl cert renew server.crt)
 cluster_kill "$dir" n1 HUP
-until_true cache_is_empty
+until_true metric_is pawl_value_cache_bytes 0
 for command in "get cold" "get cold --rev 3" "history cold" "lock l true" "endpoint status" \
     "endpoint hashkv" "compaction --physical 4" defrag "snapshot save $dir/backup.db"; do
     # shellcheck disable=SC2086 # words
-    check "$command" at 1 $command
+    check "$command" quietly ctl $command
 done
 check "the certificate is reloaded" until_true logged n1 'using the new certificate'
 member_restart "$dir" n3
 check "a snapshot is installed" until_true logged n3 'installed.*snapshot'
-at 1 doctor
+quietly ctl doctor
 
 # To open a FIFO without a writer hangs, as on a mount that does not respond.
 mkfifo "$dir/fifo"
 mv "$dir/fifo" "$PAWL_CERTS/server.key"
 check "a mount that hangs is logged" until_true logged n1 'certificates does not respond'
-check "new connections are served meanwhile" at 1 put a b
+check "new connections are served meanwhile" quietly ctl put a b
 
 for name in n1 n2 n3; do
     member_stop "$dir" "$name"

@@ -5,31 +5,20 @@
 #
 # Each member has a memory cgroup below that of this script. Without the right to
 # create one, or with LIMIT=rlimit, the limit is RLIMIT_DATA.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 # Files in /dev/shm would count as memory of the members.
 TMPDIR=$(realpath "${B:-build/release}") test_begin
 
-if grep -qE '__[at]san_init' "$build/pawld"; then
-    echo "skipped: a sanitizer needs more memory"
-    check "the program exists" test -x "$build/pawld"
-    exit
-fi
+skip_with_sanitizer
 
 limit=$((128 << 20))
 names=(n1 n2 n3)
 groups=/sys/fs/cgroup/memory$(sed -n 's/^[0-9]*:memory://p' /proc/self/cgroup)/${dir##*/}
-shells=()
 
 clean_up() {
-    unlock_states
     for member in "${names[@]}"; do
-        cluster_kill "$dir" "$member"
-        until_true member_has_ended "$dir" "$member"
+        member_stop "$dir" "$member"
         [ ! -d "$groups-$member" ] || until_true rmdir "$groups-$member"
     done
 }
@@ -52,26 +41,23 @@ fi
 printf '#!/usr/bin/env bash\n%s && exec "%s" "$@"\n' "$enter" "$build/pawld" >"$dir/pawld"
 chmod +x "$dir/pawld"
 
-address_of() { cut -d, -f"${1#n}" "$dir/endpoints"; }
-ctl() { "$build/pawlctl" --endpoints "$(address_of "$1")" "${@:2}" &>/dev/null; }
-metric() { curl -s -m 60 "http://$(address_of "$1")/metrics" | awk -v name="$2" '$1 == name { print $2 }'; }
 all_run() { for member in "${names[@]}"; do ! member_has_ended "$dir" "$member" || return; done; }
 
 # Waits until the command succeeds, but not after a member has ended.
 succeeds() { ! all_run || "$@"; }
-eventually() { until_true succeeds "$@" && all_run; }
+while_all_run() { until_true succeeds "$@" && all_run; }
 
 find_roles() { # sets leader and follower
     for leader in "${names[@]}"; do
         follower=n$((${leader#n} % 3 + 1))
-        [ "$(metric "$leader" etcd_server_is_leader)" != 1 ] || return 0
+        [ "$(at "$leader" metric etcd_server_is_leader)" != 1 ] || return 0
     done
     false
 }
 
 # Nine such values exceed the cache.
 head -c 1400000 /dev/urandom >"$dir/value"
-put() { ctl "$leader" put "key/$(($1 % 9))" "${@:2}" <"$dir/value"; }
+put() { quietly at "$leader" pawlctl put "key/$(($1 % 9))" "${@:2}" <"$dir/value"; }
 
 # writers N COMMAND...: three at once call COMMAND NUMBER N times, or until it fails.
 writers() {
@@ -88,35 +74,24 @@ writers() {
 put_briefly() { put "$1" --command-timeout 1s; }
 some_put_fails() { ! writers 40 put_briefly && all_run; }
 
-lock_state() {
-    mkfifo "$dir/$1.sql"
-    sqlite3 -cmd '.timeout 120000' -cmd 'BEGIN IMMEDIATE' -cmd ".system touch $dir/$1.locked" \
-        "$dir/$1.data/state.db" <>"$dir/$1.sql" &
-    shells+=($!)
-    until_true test -e "$dir/$1.locked"
-}
-unlock_states() {
-    [ "${#shells[@]}" -eq 0 ] || { kill "${shells[@]}" && wait "${shells[@]}"; } 2>/dev/null
-    shells=()
-    rm -f "$dir"/*.sql "$dir"/*.locked
-}
-
 # The compaction keeps the next snapshot small.
 all_catch_up() {
-    for member in "${names[@]}"; do eventually ctl "$member" get key/0 --keys-only || return; done
-    eventually find_roles && eventually ctl "$leader" put small 1 || return
-    ctl "$leader" compaction "$(metric "$leader" etcd_debugging_mvcc_current_revision)"
+    for member in "${names[@]}"; do
+        while_all_run quietly at "$member" pawlctl get key/0 --keys-only || return
+    done
+    while_all_run find_roles && while_all_run quietly at "$leader" pawlctl put small 1 || return
+    quietly at "$leader" pawlctl compaction "$(at "$leader" revision)"
     all_run
 }
 snapshots_installed() { grep -c 'installed a snapshot' "$dir/$follower.log"; }
 has_new_snapshot() { [ "$(snapshots_installed)" -gt "$1" ]; }
 
 cluster_start "$dir" "$dir/pawld" "${names[@]}"
-check "the cluster starts" eventually find_roles
+check "the cluster starts" while_all_run find_roles
 check "the members know their limit" grep -q 'has 128 MiB of memory' "$dir/n1.log"
 
 lock_state "$follower"
-check "puts go on while the state.db of a follower is locked" writers 16 eventually put
+check "puts go on while the state.db of a follower is locked" writers 16 while_all_run put
 unlock_states
 check "that follower catches up" all_catch_up
 
@@ -127,10 +102,10 @@ check "puts work again afterwards" all_catch_up
 
 before=$(snapshots_installed)
 cluster_kill "$dir" "$follower" STOP
-check "puts go on while a follower is stopped" writers 8 eventually put
+check "puts go on while a follower is stopped" writers 8 while_all_run put
 cluster_kill "$dir" "$follower" CONT
-check "puts go on while it gets a snapshot" writers 8 eventually put
-check "it installs the snapshot" eventually has_new_snapshot "$before"
+check "puts go on while it gets a snapshot" writers 8 while_all_run put
+check "it installs the snapshot" while_all_run has_new_snapshot "$before"
 check "it catches up" all_catch_up
 
 for member in "${names[@]}"; do

@@ -1,29 +1,19 @@
 #!/usr/bin/env bash
 # test_value_cache.sh - a member whose cache has room for no long value.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-ctl() { "$build/pawlctl" --endpoints "$n1" "$@"; }
-quietly() { "$@" &>/dev/null; }
-prints() { [[ $("${@:2}" 2>&1) == *"$1"* ]]; }
-metric() { curl -s -m 60 "http://$n1/metrics" | awk -v name="$1" '$1 == name { print $2 }'; }
-is_empty() { [ "$(metric pawl_value_cache_bytes)" = 0 ]; }
-cold() { until_true is_empty && "$@"; }
-encode() { printf %s "$1" | base64 -w 0; }
-election() { curl -sN -m 60 "http://$n1/v3/election/$1" -d "{\"name\": \"$(encode e)\"}"; }
+cold() { until_true metric_is pawl_value_cache_bytes 0 && "$@"; }
+election() { post "election/$1" "{\"name\": \"$(encode e)\"}" -N; }
 observe() {
     local line
     read -r line < <(election observe) && echo "$line"
 }
 
 member_flags=(--value-cache-bytes 1 --quota-memory-bytes 100000)
-cluster_start "$dir" "$build/pawld" n1 n2 n3
-IFS=, read -r n1 _ <"$dir/endpoints"
+cluster_up pawld n1 n2 n3
+use_endpoints n1
 check "the cluster starts" until_true quietly ctl put small 1
 
 value=$(printf 'long-value-%050000d' 7)
@@ -50,7 +40,7 @@ offset=$(grep -abo intact- "$dir/n1.data/state.db" | tail -n 1 | cut -d: -f1)
 printf broken | dd of="$dir/n1.data/state.db" bs=1 seek="$offset" conv=notrunc status=none
 member_restart "$dir" n1
 check "a start does not read the damaged value" until_true quietly ctl get small
-check "a get does not return it" eval '! prints broken ctl get last'
+check "a get does not return it" fails prints broken pawlctl get last
 check "the member exits" until_true member_has_ended "$dir" n1
 member_restart "$dir" n1
 check "the next start rebuilds the file" until_true prints intact- ctl get last

@@ -1,12 +1,8 @@
 #!/usr/bin/env bash
 # test_elections.sh - candidates on three members; the leader is killed again
 # and again, and members too: one leads at a time, and tokens rise.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
 rounds=${ROUNDS:-8}
@@ -17,10 +13,6 @@ clean_up() {
         kill "$(cat "$pid")" 2>/dev/null
     done
     wait
-}
-
-ctl() {
-    "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" "$@"
 }
 
 # What a leader runs. The file lock is free once its last process is gone.
@@ -35,15 +27,10 @@ chmod +x "$dir/lead"
 
 candidate() { # NAME: campaigns again whenever it is killed
     while [ ! -e "$dir/over" ]; do
-        "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" \
-            elect job "$1" --ttl=2s -- "$dir/lead" "$1" 2>>"$dir/$1.log" &
+        pawlctl elect job "$1" --ttl=2s -- "$dir/lead" "$1" 2>>"$dir/$1.log" &
         echo $! >"$dir/$1.pid"
         wait $!
     done 2>/dev/null
-}
-
-has_led() { # N: so many have led by now
-    [ "$(wc -l <"$dir/leaders")" -ge "$1" ]
 }
 
 tokens_rise() {
@@ -54,31 +41,24 @@ listener_saw() { # the same leaders in the same order
     [ "$(cut -d' ' -f2 "$dir/leaders")" = "$(grep . "$dir/seen")" ]
 }
 
-cluster_start "$dir" "$build/pawld" n1 n2 n3
-until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit 1
+cluster_up pawld n1 n2 n3
 # An ordinary key below the name neither blocks the candidates, nor is it shown as the leader.
 until_true ctl put job/progress 42 >"$dir/start.log" 2>&1 || exit 1
 touch "$dir/leaders"
-# The function ctl is not used, because $! would be the process id of a shell.
-"$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" \
-    elect --listen job --print-value-only >"$dir/seen" 2>"$dir/listen.log" &
+pawlctl elect --listen job --print-value-only >"$dir/seen" 2>"$dir/listen.log" &
 echo $! >"$dir/listener.pid"
 for host in host1 host2 host3; do
     candidate "$host" &
 done
 for ((round = 1; round <= rounds; round++)); do
-    if ! until_true has_led "$round"; then
-        check "leader $round is elected" false
-        break
-    fi
+    require "leader $round is elected" until_true has_lines "$round" "$dir/leaders"
     until_true listener_saw
     if ((round % 3 == 0)); then # a member as well
-        cluster_kill "$dir" "n$((round / 3))"
-        member_restart "$dir" "n$((round / 3))"
+        restart "n$((round / 3))"
     fi
     kill -9 "$(cat "$dir/$(tail -n 1 "$dir/leaders" | cut -d' ' -f2).pid")"
 done
-until_true has_led "$round"
+until_true has_lines "$round" "$dir/leaders"
 check "one leads at a time" test ! -e "$dir/two"
 check "tokens rise" tokens_rise
 check "the listener sees each leader" until_true listener_saw
@@ -86,7 +66,7 @@ check "the listener sees each leader" until_true listener_saw
 # The lease outlasts the test: only the key is gone.
 ends_without_its_key() { # VERB
     local pid
-    "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" "$1" "$1" --ttl=1h -- \
+    pawlctl "$1" "$1" --ttl=1h -- \
         sh -c "touch '$dir/$1.runs'; exec sleep 1000" 2>"$dir/$1.log" &
     pid=$!
     until_true test -e "$dir/$1.runs"

@@ -1,24 +1,11 @@
 #!/usr/bin/env bash
 # test_locks.sh - modes of locks, how an operator sees and breaks them, and guarded
 # prefixes, with pawlctl and the JSON API.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
 declare -A pids
-clean_up() {
-    kill "${pids[@]}" 2>/dev/null
-    wait "${pids[@]}" 2>/dev/null
-}
-
-export PATH=$build:$PATH
-ctl() { pawlctl --command-timeout 100s "$@"; }
-post() { curl -s "http://$PAWLCTL_ENDPOINTS/v3/$1" -d "$2" "${@:3}"; }
-encode() { printf %s "$1" | base64; }
 
 start() { # CLIENT ARGUMENT...: a pawlctl in the background
     pawlctl --command-timeout 100s "${@:2}" >"$dir/$1.out" 2>"$dir/$1.err" &
@@ -29,47 +16,37 @@ queue_is() { # NAME 'STATE MODE ...'
     [ "$(ctl lock-check "$1" -w table | awk 'NR > 1 {print $1, $2}' | xargs)" = "$2" ]
 }
 
-exits_with() { # CODE COMMAND...
-    "${@:2}" >"$dir/output" 2>&1
-    [ $? -eq "$1" ]
-}
-
 started=$(date +%s)
-cluster_start "$dir" pawld n1
-PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
-export PAWLCTL_ENDPOINTS
+cluster_up pawld n1
 until_true pawlctl put a 1 >"$dir/start.log" 2>&1 || exit
 
 # ---- register -----------------------------------------------------------------
-has_value() { [ "$(ctl get web/a --print-value-only)" = "$1" ]; }
 check "register ends with the exit code of its command" \
-    exits_with 42 ctl register web/a one --ttl 1h -- sh -c 'exit 42'
-check "and removes its key" has_value ""
+    exits_with 42 '' ctl register web/a one --ttl 1h -- sh -c 'exit 42'
+check "and removes its key" value_is web/a ""
 start service register web/a one --ttl 1h -- sh -c 'echo runs; exec tail -f /dev/null'
 until_true test -s "$dir/service.out"
 ctl del web/a >>"$dir/start.log"
 check "register reports that a deleted key is back" \
     until_true grep -q "registered again" "$dir/service.err"
-check "with its value" has_value one
+check "with its value" value_is web/a one
 kill "${pids[service]}"
 wait "${pids[service]}"
-unset 'pids[service]'
-check "SIGTERM ends the command and the key" has_value ""
+check "SIGTERM ends the command and the key" value_is web/a ""
 
 # ---- modes --------------------------------------------------------------------
 start ann lock job --shared --ttl 1h --owner ann
 until_true test -s "$dir/ann.out"
 start bob lock job --shared --ttl 1h
 check "readers hold a lock together" until_true queue_is job "holds shared holds shared"
-check "a shared token guards no write" exits_with 7 ctl put a 2 \
+check "a shared token guards no write" exits_with 7 '' ctl put a 2 \
     --fence-key "$(sed -n 1p "$dir/ann.out")" --fence-token "$(sed -n 2p "$dir/ann.out")"
 post lease/grant '{"ID": 7, "TTL": 3600}' >/dev/null
 post lock/lock "{\"name\": \"$(encode job)\", \"lease\": 7}" -o "$dir/etcd.out" &
-pids[etcd]=$!
 check "a lock of etcd waits for readers" \
     until_true queue_is job "holds shared holds shared waits exclusive"
 check "a reader that asks again waits for that writer" \
-    exits_with 75 ctl lock job --shared --timeout 50ms
+    exits_with 75 '' ctl lock job --shared --timeout 50ms
 start cy lock job --permits 2 --ttl 1h -w json
 until_true queue_is job "holds shared holds shared waits exclusive waits permits=2"
 
@@ -92,10 +69,10 @@ check "the JSON API has the front of a queue" test "$(
 
 # ---- breaks -------------------------------------------------------------------
 check "a break with another token finds no holder" \
-    exits_with 3 ctl lock-break job 999 --reason x
+    exits_with 3 '' ctl lock-break job 999 --reason x
 ctl lock-break job --reason 'the backup hangs' >"$dir/break.out"
 for reader in ann bob; do
-    check "$reader loses the broken lock" exits_with 8 wait "${pids[$reader]}"
+    check "$reader loses the broken lock" exits_with 8 '' wait "${pids[$reader]}"
     check "$reader receives the reason" grep -q 'broken by .*: the backup hangs' "$dir/$reader.err"
 done
 check "the history of a holder's key has the reason" \
@@ -114,24 +91,21 @@ check "a grant's revision, unlike its token, is after the last holder's writes" 
     post pawl/guard/add "{\"prefix\": \"$(encode data/)\", \"lock\": \"$(encode report)\"}"
     ctl guard remove old/
 } >>"$dir/start.log"
-guard_is_refused() { # TEXT PREFIX LOCK
-    ctl guard add "$2" "$3" 2>&1 | grep -q "$1"
-}
+guard_is_refused() { fails_with "$1" ctl guard add "$2" "$3"; } # TEXT PREFIX LOCK
 check "an empty prefix is named as the fault" guard_is_refused 'needs a prefix of' '' job
 check "so is an empty lock name" guard_is_refused 'needs a lock name of' job/ ''
 check "so is a lock below its prefix" guard_is_refused 'keys of its own lock' job/ job/lock
-check "a guard is removed once" exits_with 3 ctl guard remove old/
-check "a write without a token is refused" exits_with 7 ctl put data/x 1
-check "its error names prefix and lock" grep -q 'prefix "data/", lock "report"' "$dir/output"
-check "the holder writes" exits_with 0 ctl lock report --ttl 1h -- pawlctl put data/x 1 --fenced
+check "a guard is removed once" exits_with 3 '' ctl guard remove old/
+check "a write without a token is refused, with prefix and lock" \
+    exits_with 7 'prefix "data/", lock "report"' ctl put data/x 1
+check "the holder writes" exits_with 0 '' ctl lock report --ttl 1h -- pawlctl put data/x 1 --fenced
 ctl snapshot save "$dir/backup" >>"$dir/start.log" 2>&1
 mkdir "$dir/restored"
 pawld --restore-from "$dir/backup" --name one --data-dir "$dir/restored/one.data" \
     >>"$dir/start.log" 2>&1
 cluster_start "$dir/restored" pawld one
 check "a backup has the guards" \
-    test "$(ctl --endpoints "$(cat "$dir/restored/endpoints")" guard list)" = "data/, report"
-cluster_stop "$dir/restored"
+    test "$(at restored ctl guard list)" = "data/, report"
 
 # ---- users --------------------------------------------------------------------
 {
@@ -139,7 +113,7 @@ cluster_stop "$dir/restored"
     ctl user add eve:secret && ctl role add db && ctl user grant-role eve db
     ctl role grant-permission db readwrite db/ --prefix && ctl auth enable
 } >>"$dir/start.log" 2>&1
-check "a guard holds for root" exits_with 7 ctl del data/ --prefix --user root:secret
+check "a guard holds for root" exits_with 7 '' ctl del data/ --prefix --user root:secret
 check "locks lists only what the user may read" \
     test "$(listed --user eve:secret)" = "db election 1 0 host1"
 start listener2 elect --listen db --print-value-only --user eve:secret

@@ -2,20 +2,12 @@
 # test_paused_lock_clients.sh - a lock's holder and its first waiter are stopped
 # together, again and again: the next waiter gets the lock at once, not when a
 # lease ends.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
 rounds=${ROUNDS:-60}
 ttl=600 # seconds: longer than this test may take
-
-ctl() {
-    "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" "$@"
-}
 
 # queue_is NAME N: N clients hold the lock or wait for it.
 queue_is() {
@@ -26,9 +18,7 @@ queue_is() {
 one_round() {
     local name=$1 pids=() i
     for i in 1 2 3; do
-        # The function ctl is not used, because pawlctl itself must be stopped.
-        "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" \
-            lock "$name" --ttl="${ttl}s" >"$dir/$i.out" 2>>"$dir/lockers.log" &
+        pawlctl lock "$name" --ttl="${ttl}s" >"$dir/$i.out" 2>>"$dir/lockers.log" &
         pids+=($!)
         until_true queue_is "$name" "$i" || return 1
     done
@@ -41,15 +31,7 @@ one_round() {
     return "$result"
 }
 
-cluster_start "$dir" "$build/pawld" n1
-until_true ctl get x >"$dir/start.log" 2>&1 || exit 1
+cluster_up pawld n1
 for ((round = 1; round <= rounds; round++)); do
-    if one_round "lock$round"; then
-        passed=$((passed + 1))
-    else
-        failed=$((failed + 1))
-        echo "FAILED: lock$round is held by a process that was stopped"
-        ctl lock-check "lock$round"
-        break
-    fi
+    require "the third client gets lock$round" one_round "lock$round"
 done

@@ -1,41 +1,18 @@
 #!/usr/bin/env bash
 # test_recovered_locks.sh - after a recovery, old holders and waiters keep their places, but
 # cannot use them; and pawlctl stops its command when it meets the new cluster.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
 pids=()
-clean_up() {
-    kill "${pids[@]}" 2>/dev/null
-    wait "${pids[@]}" 2>/dev/null
-}
 
-export PATH=$build:$PATH
-ctl() { pawlctl --command-timeout 100s "$@"; }
-quietly() { "$@" &>/dev/null; }
-post() { curl -s "http://$PAWLCTL_ENDPOINTS/v3/$1" -d "$2" "${@:3}"; }
-encode() { printf %s "$1" | base64; }
 queue_is() { [ "$(ctl lock-check job -w table 2>/dev/null | awk 'NR > 1 {print $1}' | xargs)" = "$1" ]; }
 has_ended() { ! kill -0 "$1" 2>/dev/null; }
 
-# prints STATUS PATTERN COMMAND...
-prints() {
-    local output status
-    output=$("${@:3}" 2>&1 </dev/null)
-    status=$?
-    # shellcheck disable=SC2053 # a pattern
-    [[ $status == "$1" && $output == *$2* ]] || ! echo "status $status: $output"
-}
-
-restart() { # FLAG...
+start_with() { # FLAG...
     cp "$dir/plain.command" "$dir/one.command"
-    [ $# -eq 0 ] || printf '%s\n' "$@" >>"$dir/one.command"
-    member_restart "$dir" one
+    restart one "$@"
     until_true quietly ctl get data
 }
 
@@ -46,21 +23,21 @@ restore() { # FLAG...: the member is replaced by a backup of itself
     rm -r "$dir/one.data"
     mapfile -t command <"$dir/plain.command"
     "${command[@]}" --restore-from "$dir/backup" "$@" 2>>"$dir/restore.log"
-    restart
+    start_with
 }
 
 is_orphaned() { # WHEN
     check "$1: holder and waiter keep their places" queue_is "orphaned orphaned"
-    check "$1: no other client gets the lock" prints 75 "held by job/7" ctl lock --try job -- true
-    check "$1: the token does not hold it" prints 7 "before the recovery" ctl lock-check job "$token"
+    check "$1: no other client gets the lock" exits_with 75 "held by job/7" ctl lock --try job -- true
+    check "$1: the token does not hold it" exits_with 7 "before the recovery" ctl lock-check job "$token"
     check "$1: nor for the server" test "$(post pawl/lock/check \
         "{\"name\": \"$(encode job)\", \"token\": $token}" | jq -c '[.held, .waiters]')" = '[null,"1"]'
-    check "$1: a guarded write is refused" prints 7 "before the recovery" \
+    check "$1: a guarded write is refused" exits_with 7 "before the recovery" \
         env PAWL_LOCK_KEY=job/7 PAWL_FENCING_TOKEN="$token" pawlctl put data x --fenced
-    check "$1: a renewal is refused" prints 3 "not found" ctl lease keep-alive --once 7
-    check "$1: a leader cannot proclaim" prints 0 "lease not found" post election/proclaim \
+    check "$1: a renewal is refused" exits_with 3 "not found" ctl lease keep-alive --once 7
+    check "$1: a leader cannot proclaim" exits_with 0 "lease not found" post election/proclaim \
         "{\"leader\": {\"key\": \"$(encode job/7)\", \"rev\": $token}}"
-    check "$1: another key of a lease stays" prints 0 address ctl get service
+    check "$1: another key of a lease stays" exits_with 0 address ctl get service
 }
 
 # HOLDER FLAG...: a pawlctl that holds the lock HOLDER. Its first renewal is after 20 minutes.
@@ -79,10 +56,8 @@ has_stopped() { # HOLDER PID
 }
 
 member_flags=(--heartbeat-interval 30 --election-timeout 250)
-cluster_start "$dir" pawld one
+cluster_up pawld one
 cp "$dir/one.command" "$dir/plain.command"
-PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
-export PAWLCTL_ENDPOINTS
 {
     until_true ctl put data 0
     for lease in 7 8; do
@@ -97,29 +72,27 @@ hold single
 hold several --endpoints "$PAWLCTL_ENDPOINTS,localhost:${PAWLCTL_ENDPOINTS#*:}"
 pawlctl --command-timeout 100s lock --ttl 1h single -- true 2>"$dir/old_waiter.err" &
 pids+=($!)
-until_true quietly prints 0 waits ctl lock-check single
+until_true exits_with 0 waits ctl lock-check single
 
-member_stop "$dir" one
-restart --force-new-cluster
+start_with --force-new-cluster
 is_orphaned "forced cluster"
 check "a holder with one endpoint stops its command" has_stopped single "${pids[0]}"
 check "and one with several endpoints" has_stopped several "${pids[1]}"
 check "both name the reason" \
     test "$(cat "$dir/single.err" "$dir/several.err" | grep -c "lost: .*cluster ID mismatch")" = 2
-check "their locks wait for the delay" prints 75 "held by" ctl lock --try single -- true
+check "their locks wait for the delay" exits_with 75 "held by" ctl lock --try single -- true
 ctl lock-break single --reason stopped >/dev/null
 wait "${pids[2]}"
 check "a waiter does not go on in the new cluster" test $? -ne 0
 check "and names the reason" grep -q "cluster ID mismatch" "$dir/old_waiter.err"
-check "the list of locks explains the wait" prints 0 "Lock 'job'*lease 7 expires" ctl locks
+check "the list of locks explains the wait" exits_with 0 "Lock 'job'*lease 7 expires" ctl locks
 pawlctl --command-timeout 100s lock job -- true 2>"$dir/waiter.err" &
 pids+=($!)
 check "so does a client that waits" until_true grep -q "lease 7 expires" "$dir/waiter.err"
 kill "${pids[3]}"
 until_true queue_is "orphaned orphaned"
 
-member_stop "$dir" one
-restart
+start_with
 is_orphaned restart
 restore --keep-revisions
 is_orphaned "planned move"
@@ -127,8 +100,8 @@ restore
 is_orphaned "second recovery"
 
 replica_start "$dir" pawld pawlctl replica
-check "a member that gets a snapshot has the same queue" until_true quietly prints 7 \
-    "orphaned*orphaned" ctl --endpoints "$(cat "$dir/replica.endpoint")" lock-check job "$token"
+check "a member that gets a snapshot has the same queue" until_true exits_with 7 \
+    "orphaned*orphaned" at replica ctl lock-check job "$token"
 
-check "a break removes holder and waiter" prints 0 "job/7*job/8" ctl lock-break job --reason stopped
+check "a break removes holder and waiter" exits_with 0 "job/7*job/8" ctl lock-break job --reason stopped
 check "then the lock is free" ctl lock --try job -- true

@@ -9,6 +9,7 @@ my %types = (A => 1, SRV => 33);
 my $socket = IO::Socket::INET->new(LocalAddr => ($ARGV[1] // '127.0.0.1') . ':53', Proto => 'udp')
     or die "dns_server: $!\n";
 
+srand 1; # the order of the records varies, in the same way in each run
 while (my $client = $socket->recv(my $query, 512)) {
     my ($question) = substr($query, 12) =~ /^(.*?\0.{4})/s;
     my $name = join '.', unpack('(C/a)*', substr($question, 0, -5));

@@ -1,18 +1,13 @@
 #!/usr/bin/env bash
 # test_discovery.sh - members and clients find each other by SRV records. The test has
 # a network and a resolv.conf of its own, and its DNS server varies the order of records.
-set -uo pipefail
+set -o pipefail
 if [ "${1:-}" != inside ]; then
     exec unshare --net --mount "$0" inside
 fi
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
-
-clean_up() {
-    kill "$dns" 2>/dev/null
-}
 
 ip link set lo up
 echo "nameserver 127.0.0.1" >"$dir/resolv.conf"
@@ -27,33 +22,19 @@ _etcd-server._tcp.broken.test SRV 2380 h1.pawl.test
 _etcd-client-ssl._tcp.forged.test SRV 2379 notforged.test
 END
 setpriv --pdeathsig KILL perl tests/e2e/members/dns_server.pl "$dir/zone" &
-dns=$!
 until_true getent hosts h1.pawl.test >/dev/null || exit
 
-ctl() {
-    "$build/pawlctl" --discovery-srv pawl.test --discovery-srv-name a "$@"
-}
-
-# fails_with TEXT COMMAND...
-fails_with() {
-    local output
-    ! output=$(timeout 60 "${@:2}" 2>&1) && [[ $output == *"$1"* ]]
-}
+discover() { pawlctl --discovery-srv pawl.test --discovery-srv-name a "$@"; }
 
 all_are_named() {
-    [ "$(ctl member list 2>/dev/null | grep -c 'n[123].*http://h[123].pawl.test:2380')" = 3 ]
-}
-
-serves() { # ENDPOINT
-    [ "$("$build/pawlctl" --endpoints "$1" get k --print-value-only 2>/dev/null)" = v ]
+    [ "$(discover member list 2>/dev/null | grep -c 'n[123].*http://h[123].pawl.test:2380')" = 3 ]
 }
 
 publish() { # NUMBER
     echo "_etcd-server._tcp.pawl.test SRV 2380 h$1.pawl.test" >>"$dir/zone"
 }
 
-printf '%s\n' "$build/pawld" --data-dir "$dir/x.data" --discovery-srv broken.test >"$dir/x.command"
-member_restart "$dir" x
+server_start x pawld --data-dir "$dir/x.data" --discovery-srv broken.test
 check "a member does not found a cluster of a part of the records" \
     until_true grep -qs "waiting for DNS.*has failed" "$dir/x.log"
 member_stop "$dir" x
@@ -78,24 +59,21 @@ publish 3
 check "it asks for the records again" until_true grep -q "records have changed" "$dir/n1.log"
 member_restart "$dir" n2
 check "the members found one cluster, and publish their names" until_true all_are_named
-check "a client finds them" ctl put k v
+check "a client finds them" discover put k v
 check "a client with TLS uses no record without" fails_with "no SRV record _etcd-client-ssl-a" \
-    "$build/pawlctl" --discovery-srv pawl.test --discovery-srv-name a \
-    --insecure-transport=false get k
+    discover --insecure-transport=false get k
 check "a server with TLS must be in the domain" fails_with "outside of forged.test" \
-    "$build/pawlctl" --discovery-srv forged.test get k
+    pawlctl --discovery-srv forged.test get k
 
 echo "h4.pawl.test A 127.0.0.4
 _etcd-server._tcp.pawl.test SRV 2380 h4.pawl.test" >>"$dir/zone"
-until_true ctl member add n4 --learner --peer-urls http://h4.pawl.test:2380 &>/dev/null
-printf '%s\n' "$build/pawld" --name n4 --data-dir "$dir/n4.data" --read-replica \
+until_true discover member add n4 --learner --peer-urls http://h4.pawl.test:2380 &>/dev/null
+server_start n4 pawld --name n4 --data-dir "$dir/n4.data" --read-replica \
     --listen-client-urls http://127.0.0.4:2379 --listen-peer-urls http://127.0.0.4:2380 \
-    --discovery-srv pawl.test --initial-cluster-state existing >"$dir/n4.command"
-member_restart "$dir" n4
-check "a member that was added finds the others" until_true serves 127.0.0.4:2379
+    --discovery-srv pawl.test --initial-cluster-state existing
+check "a member that was added finds the others" until_true at 127.0.0.4:2379 value_is k v
 
 sed -i '/SRV/d' "$dir/zone"
-kill "$(cat "$dir/n2.pid")"
-until_true member_has_ended "$dir" n2
+member_stop "$dir" n2 TERM
 member_restart "$dir" n2
-check "a member with data needs no records" until_true serves 127.0.0.2:2379
+check "a member with data needs no records" until_true at 127.0.0.2:2379 value_is k v

@@ -3,26 +3,16 @@
 # port is refused and logged, and a renewed certificate needs no restart.
 #
 # Attackers that complete the handshake: test_strangers.c.
-#
-# B says where pawld and pawlctl were built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-PATH=$build:$PATH
 cd "$dir" || exit
 mkdir stranger
-sign() { # NAME DAYS USAGE
-    openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=member \
-        -keyout "$1.key" |
-        openssl x509 -req -CA ca.crt -CAkey ca.key -days "$2" -out "$1.crt" \
-            -extfile <(printf 'extendedKeyUsage=%s\nsubjectAltName=IP:127.0.0.1\n' "$3")
-}
 {
     pawlctl cert all 127.0.0.1 && pawlctl cert client member &&
-        sign expired 0 serverAuth,clientAuth && sign server-only 1 serverAuth &&
+        sign expired ca 0 serverAuth,clientAuth IP:127.0.0.1 &&
+        sign server-only ca 1 serverAuth IP:127.0.0.1 &&
         (cd stranger && pawlctl cert all 127.0.0.1)
 } >created.log 2>&1 || exit
 
@@ -31,22 +21,17 @@ member_flags=(--peer-cert-file server.crt --peer-key-file server.key
 cluster_start "$dir" pawld n1 n2 n3
 port=$(sed 's/,.*//; s/.*://' members) # of n1
 
-put() { pawlctl --endpoints "$(cut -d, -f"$1" endpoints)" put k v >>client.log 2>&1; }
-all_write() { until_true put 1 && until_true put 2 && until_true put 3; }
-logged() { until_true grep -q -- "$2" "$1.log"; } # MEMBER TEXT
-restart() {                                       # MEMBER FLAG...
-    printf '%s\n' "${@:2}" >>"$1.command"
-    member_restart "$dir" "$1"
-}
+writes() { until_true quietly at "$1" pawlctl put k v; }
+all_write() { writes n1 && writes n2 && writes n3; }
 check "members with certificates form a cluster" all_write
 
 # ---- attacks ---------------------------------------------------------------------------
 refused() { # REASON [CERTIFICATE]
     openssl s_client -connect "127.0.0.1:$port" -quiet ${2:+-cert "$2.crt" -key "$2.key"} \
-        </dev/null 2>&1 | grep -aq alert && logged n1 "rejected: .*$1"
+        </dev/null 2>&1 | grep -aq alert && until_true logged n1 "rejected: .*$1"
 }
 broken() { # REASON BYTES
-    printf %b "$2" >"/dev/tcp/127.0.0.1/$port" && logged n1 "rejected: .*$1"
+    printf %b "$2" >"/dev/tcp/127.0.0.1/$port" && until_true logged n1 "rejected: .*$1"
 }
 check "no certificate" refused "has sent no certificate"
 check "a certificate of another CA" refused "unknown CA" stranger/server
@@ -63,7 +48,7 @@ cluster_stop "$dir"
 member_restart "$dir" n1
 member_restart "$dir" n2
 restart n3 --peer-cert-file expired.crt --peer-key-file expired.key
-check "a member with an expired certificate is refused" logged n2 "rejected: .*has expired"
+check "a member with an expired certificate is refused" until_true logged n2 "rejected: .*has expired"
 pawlctl cert renew expired.crt >>created.log
 check "it is back after the renewal" all_write
 
@@ -84,7 +69,7 @@ revoke() { # CERTIFICATE
     openssl ca -config ca.cnf -cert ca.crt -keyfile ca.key -revoke "$1" &&
         openssl ca -config ca.cnf -cert ca.crt -keyfile ca.key -gencrl -crldays 1 -out list
 }
-{ sign revoked 1 serverAuth,clientAuth && revoke revoked.crt; } >>created.log 2>&1
+{ sign revoked ca 1 serverAuth,clientAuth IP:127.0.0.1 && revoke revoked.crt; } >>created.log 2>&1
 cluster_stop "$dir"
 for name in n1 n2 n3; do
     restart "$name" --peer-cert-allowed-cn= --peer-cert-allowed-hostname 127.0.0.1 \

@@ -2,23 +2,13 @@
 # test_upgrade.sh - docs/upgrading.md under load: a rolling upgrade, the way back, and
 # old members after the first use of a new feature (J9). The new version is that of
 # tests/next_release.h, whose new feature is "guard add".
-set -uo pipefail
+set -o pipefail
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
 old=$build/pawld
 new=$build/tests/next/pawld
-writer=
-
-clean_up() {
-    [ -z "$writer" ] || kill "$writer"
-}
-
-ctl() {
-    "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" --command-timeout 60s "$@"
-}
 
 # Each put is acknowledged, and adds 1 to the version of the key.
 write_on() {
@@ -27,21 +17,11 @@ write_on() {
     done
 }
 
-has_writes() { [ "$(wc -l <"$dir/writes")" -ge "$1" ]; }
-is_healthy() { ctl endpoint health >/dev/null 2>&1; }
+use_new_feature() { at n1 ctl guard add /p/ lock; }
 
-use_new_feature() { # at n1
-    "$build/pawlctl" --endpoints "$(cut -d, -f1 "$dir/endpoints")" --command-timeout 60s \
-        guard add /p/ lock >"$dir/feature.log" 2>&1
-}
+is_refused() { fails_with 'needs all voters running' use_new_feature; }
 
-is_refused() {
-    ! use_new_feature && grep -q 'needs all voters running' "$dir/feature.log"
-}
-
-stop() { # NAME
-    kill "$(cat "$dir/$1.pid")" && until_true member_has_ended "$dir" "$1"
-}
+stop() { member_stop "$dir" "$1" TERM; }
 
 start() { # NAME PROGRAM
     sed -i "1c $2" "$dir/$1.command"
@@ -53,7 +33,7 @@ roll() {
     local name
     for name in "${@:2}"; do
         stop "$name" && start "$name" "$1" && until_true is_healthy &&
-            until_true has_writes $(($(wc -l <"$dir/writes") + 20)) || return
+            until_true has_lines $(($(wc -l <"$dir/writes") + 20)) "$dir/writes" || return
     done
 }
 
@@ -65,14 +45,12 @@ levels_are() { # SUPPORTED/USED...
 old_version_exits() { # NAME TEXT
     local flags
     mapfile -t -s 1 flags <"$dir/$1.command"
-    timeout 120 "$old" "${flags[@]}" 2>"$dir/old.log"
-    [ $? = 7 ] && grep -q "$2" "$dir/old.log"
+    exits_with 7 "$2" timeout 120 "$old" "${flags[@]}"
 }
 
 old_version_refuses() { # BACKUP
     rm -rf "$dir/restored"
-    ! "$old" --restore-from "$1" --data-dir "$dir/restored" 2>"$dir/old.log" &&
-        grep -q 'restore it with a newer version' "$dir/old.log"
+    fails_with 'restore it with a newer version' "$old" --restore-from "$1" --data-dir "$dir/restored"
 }
 
 files_of() { # NAME
@@ -84,8 +62,7 @@ have_one_state() {
 }
 
 member_flags=(--snapshot-catchup-entries 10 --disk-reserve-bytes 0)
-cluster_start "$dir" "$old" n1 n2 n3
-until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit
+cluster_up "$old" n1 n2 n3
 level=$(ctl endpoint status -w json | jq '.[0].Status.level')
 next=$((level + 1))
 touch "$dir/writes"
@@ -107,7 +84,6 @@ check "the new feature works" until_true use_new_feature
 check "and raises the level" until_true levels_are "$next/$next" "$next/$next" "$next/$next"
 touch "$dir/enough"
 wait "$writer"
-writer=
 check "no write has failed" test "$(sort -u "$dir/writes")" = OK
 check "each took effect once" \
     test "$(ctl get counter -w json | jq '.kvs[0].version')" = "$(wc -l <"$dir/writes")"
@@ -115,8 +91,7 @@ check "each took effect once" \
 ctl snapshot save "$dir/after.db" >/dev/null 2>&1
 check "the old version refuses a backup of the new level" old_version_refuses "$dir/after.db"
 
-cluster_kill "$dir" n3
-until_true member_has_ended "$dir" n3
+member_stop "$dir" n3
 files=$(files_of n3)
 check "the member was killed with a WAL" test -s "$dir/n3.data/raft.db-wal"
 check "the old version refuses the directory" old_version_exits n3 'data of a newer version'
@@ -134,11 +109,11 @@ check "the new version writes the note again" until_true test -e "$dir/n3.data/l
 
 # The log is compacted, so a new member needs a snapshot.
 until_true is_healthy
-check "an old member is added" until_true replica_start "$dir" "$old" "$build/pawlctl" n4
+check "an old member is added" until_true replica_start "$dir" "$old" pawlctl n4
 until_true member_has_ended "$dir" n4
 check "it exits" old_version_exits n4 "has used a feature of level $next"
 start n4 "$new"
-sed -i "s/\$/,$(cat "$dir/n4.endpoint")/" "$dir/endpoints"
+PAWLCTL_ENDPOINTS+=,$(endpoint n4)
 check "it catches up after an upgrade" until_true is_healthy
 check "its directory has the note" test -e "$dir/n4.data/level-$next"
 check "all members have the same keys" until_true have_one_state

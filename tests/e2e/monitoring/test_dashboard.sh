@@ -2,37 +2,9 @@
 # test_dashboard.sh - a real Prometheus reads /metrics of three members: each
 # query of examples/grafana.json returns data, and so does each that etcd's own
 # dashboard makes.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
-
-build=$(realpath "${B:-build/release}")
-dir=$(mktemp -d "${TMPDIR:-/tmp}/pawl-e2e-XXXXXX")
-prometheus=
-passed=0
-failed=0
-
-finish() {
-    [ "$failed" -eq 0 ] || tail -n 20 "$dir"/*.log
-    [ -z "$prometheus" ] || { kill "$prometheus" && wait "$prometheus"; }
-    cluster_stop "$dir"
-    rm -rf "$dir"
-    echo "$passed passed, $failed failed"
-}
-trap finish EXIT
-
-for program in prometheus curl jq; do
-    if ! command -v "$program" >/dev/null; then
-        echo "$program is not installed"
-        failed=1
-        exit 1
-    fi
-done
-
-ctl() { "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" "$@"; }
+. tests/lib.bash
+test_begin
 
 # Does the query have a result? Two panels show events that have to go on: failed
 # requests, and changes while Prometheus looks.
@@ -42,28 +14,15 @@ has_data() {
         jq -e '.status == "success" and (.data.result | length > 0)' >/dev/null
 }
 
-until_data() {
-    local end=$((SECONDS + 120))
-    until has_data "$1"; do
-        [ "$SECONDS" -lt "$end" ] || return 1
-        sleep 0.2
-    done
-}
-
-cluster_start "$dir" "$build/pawld" n1 n2 n3
+cluster_up pawld n1 n2 n3
 address=127.0.0.1:$(free_ports 1)
 jq -R '{global: {scrape_interval: "1s"}, scrape_configs: [{job_name: "pawl",
     static_configs: [{targets: split(",")}]}]}' \
     "$dir/endpoints" >"$dir/prometheus.yml" # JSON is YAML
-prometheus --config.file="$dir/prometheus.yml" --storage.tsdb.path="$dir/tsdb" \
-    --web.listen-address="$address" >"$dir/prometheus.log" 2>&1 &
-prometheus=$!
+server_start prometheus prometheus --config.file="$dir/prometheus.yml" \
+    --storage.tsdb.path="$dir/tsdb" --web.listen-address="$address"
 # The panel for the age of the newest backup needs a backup.
-end=$((SECONDS + 120))
-until ctl snapshot save "$dir/backup.db" >/dev/null 2>&1 ||
-    [ "$SECONDS" -ge "$end" ]; do
-    sleep 0.1
-done
+until_true quietly ctl snapshot save "$dir/backup.db"
 
 # What the panels of etcd's own dashboard show (contrib/mixin/ in its repository).
 etcd_queries() {
@@ -92,16 +51,9 @@ END
 
 while IFS=$'\t' read -r title query; do
     query=${query//\$__rate_interval/1m}
-    if until_data "${query//\$job/pawl}"; then
-        passed=$((passed + 1))
-    else
-        failed=$((failed + 1))
-        printf 'FAILED: no data in "%s": %s\n' "$title" "$query"
-    fi
+    check "$title: $query" until_true has_data "${query//\$job/pawl}"
 done < <(
     jq -r '.panels[] | .title as $title | .targets[]? | [$title, .expr]
         | join("\t")' examples/grafana.json
     etcd_queries
 )
-
-[ "$failed" -eq 0 ] && [ "$passed" -gt 0 ]

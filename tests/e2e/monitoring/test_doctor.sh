@@ -1,17 +1,10 @@
 #!/usr/bin/env bash
 # test_doctor.sh - each finding of `pawlctl doctor` is provoked on real members.
 #
-# Disks and clocks are changed by the libraries of preload/, whose files have the structs
-# of lib/slowdisk.h and lib/wallclock.h.
-#
-# B says where pawld was built (build/release), ETCD which etcd to run.
-set -u
+# ETCD says which etcd to run.
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
-
-PATH=$dir/bin:$build:$PATH
 
 # reports STATUS FILTER [FLAG...]: doctor exits with STATUS ("*": any), and jq's
 # filter is true. With writes=yes, a write comes first.
@@ -19,9 +12,7 @@ reports() {
     [ -z "${writes:-}" ] || pawlctl put a b >>"$dir/put.log" 2>&1
     pawlctl doctor -w json --command-timeout 2s "${@:3}" >"$dir/doctor.log"
     # shellcheck disable=SC2053 # a pattern
-    [[ $? == $1 ]] && jq -e "$2" "$dir/doctor.log" >/dev/null && return
-    sleep 0.2 # figures change once a second
-    false
+    [[ $? == $1 ]] && jq -e "$2" "$dir/doctor.log" >/dev/null
 }
 
 # finds SEVERITY CHECK PATTERN [FLAG...]: doctor soon reports such a problem.
@@ -36,40 +27,20 @@ finds_only() { # STATUS CHECKS [FLAG...]
         "[.problems[].check] | join(\" \") == \"$2\"" "${@:3}"
 }
 
-poke() { # FILE FORMAT NUMBER...: at its beginning, in the format of Perl's pack
-    perl -e 'open(F, "+<", shift) or die; print F pack(shift, @ARGV)' "$dir/$1" "${@:2}"
-}
-
 set_clock() { # SECONDS_AHEAD NAME...
     local name
     for name in "${@:2}"; do
-        poke "$name.clock" q "$1"
+        poke "$name.clock" 0 q "$1"
     done
 }
 
-restart() { # NAME [FLAG...]: with the flags of its first start, and these
-    cluster_kill "$dir" "$1"
-    until_true member_has_ended "$dir" "$1"
+restart_only_with() { # NAME [FLAG...]: the flags of earlier restarts are dropped
     cp -n "$dir/$1.command" "$dir/$1.first"
-    { cat "$dir/$1.first" && [ $# -eq 1 ] || printf '%s\n' "${@:2}"; } >"$dir/$1.command"
-    member_restart "$dir" "$1"
+    cp "$dir/$1.first" "$dir/$1.command"
+    restart "$@"
 }
 
-endpoint() { cut -d, -f"$1" "$dir/endpoints"; }
-
-# Runs the program NAME.program, or pawld. Its arguments begin with --name NAME.
-mkdir "$dir/bin"
-cat >"$dir/bin/member" <<END
-#!/bin/bash
-truncate -s 64 "$dir/\$2.clock" "$dir/\$2.disk"
-export PAWL_TEST_WALLCLOCK=$dir/\$2.clock PAWL_TEST_SLOWDISK=$dir/\$2.disk
-export ASAN_OPTIONS=verify_asan_link_order=0
-program=$dir/\$2.program
-[ -e "\$program" ] || program=pawld
-LD_PRELOAD="$build/tests/e2e/preload/wallclock.so $build/tests/e2e/preload/slowdisk.so" \\
-    exec "\$program" "\$@"
-END
-chmod +x "$dir/bin/member"
+preload wallclock slowdisk
 export PAWL_DISK_RESERVE_BYTES=1048576 PAWL_BCRYPT_COST=4 PAWL_HEARTBEAT_INTERVAL=50 PAWL_ELECTION_TIMEOUT=500
 # A new member needs a snapshot, and that takes long.
 export PAWL_SNAPSHOT_CATCHUP_ENTRIES=1 PAWL_SNAPSHOT_BYTES_PER_SECOND=30000
@@ -84,23 +55,22 @@ finds error start 'is starting: waiting for'
 cluster_stop "$dir"
 
 # ---- a healthy cluster, of which one endpoint is given --------------------------
-cluster_start "$dir" member n1 n2 n3
-PAWLCTL_ENDPOINTS=$(endpoint 1)
-until_true cluster_is_listed "$dir" pawlctl 2>/dev/null || exit
+cluster_up "$dir/member" n1 n2 n3
+use_endpoints n1
 finds note backup 'since the members started'
 set_clock $((2 * 86400 + 60)) n1 n2 n3
 finds warning backup 'for at least 2 days'
-until_true pawlctl --endpoints "$(endpoint 3)" snapshot save "$dir/backup" >>"$dir/put.log" 2>&1
+until_true pawlctl --endpoints "$(endpoint n3)" snapshot save "$dir/backup" >>"$dir/put.log" 2>&1
 finds_only 0 ''
-is_healthy() { [ "$(pawlctl doctor | tail -n 1)" = 'The cluster is healthy: 0 errors, 0 warnings.' ]; }
-check "the text for people" until_true is_healthy
+check "the text for people" \
+    until_true prints_line '^The cluster is healthy: 0 errors, 0 warnings.$' pawlctl doctor
 
 # ---- versions, clocks and backups ----------------------------------------------
 other=$(tr 0-9 9 <VERSION)
 # The pattern skips symbol versions, such as LIBPROTOBUF_C_1.0.0.
 perl -0pe "s/(?<!_)\Q$(cat VERSION)\E\0/$other\0/" "$build/pawld" >"$dir/n3.program"
 chmod +x "$dir/n3.program"
-restart n3
+restart_only_with n3
 finds warning version "n3 $other"
 finds_only 4 version # n3 has forgotten its backup, the others have not
 rm "$dir/n3.program"
@@ -114,21 +84,22 @@ finds warning clock 'ahead of that of n2'
 set_clock 0 n2
 
 # ---- disks, space and memory ---------------------------------------------------
-poke n2.disk L2 600 600
+delay_syncs n2 600
 writes=yes finds warning disk 'n2 is slow'
-poke n2.disk L3 0 0 1
+stall_syncs n2 1
+delay_syncs n2 0
 writes=yes finds error disk 'n2 is stalled'
 writes=yes finds warning lag 'n2 lags by'
-poke n2.disk L3 0 0 0
+stall_syncs n2 0
 
 # The value of a lock entry counts for both quotas, although it is long.
 head -c 1000000 /dev/zero >"$dir/large"
 until_true curl -sf -o /dev/null "$PAWLCTL_ENDPOINTS/v3/lease/grant" -d '{"TTL":6000,"ID":7}'
 until_true sh -c "pawlctl put large/7 --lease 7 <$dir/large" >>"$dir/put.log" 2>&1
-restart n3 --quota-backend-bytes=1100000 --quota-memory-bytes=1100000
+restart_only_with n3 --quota-backend-bytes=1100000 --quota-memory-bytes=1100000
 finds warning space 'n3 has nearly reached --quota-backend-bytes'
 finds warning memory 'nearly reached --quota-memory-bytes of n3'
-restart n3 --quota-backend-bytes=900000 --quota-memory-bytes=900000
+restart_only_with n3 --quota-backend-bytes=900000 --quota-memory-bytes=900000
 finds error space 'n3 is out of space'
 finds error memory 'has reached --quota-memory-bytes of n3'
 
@@ -139,24 +110,24 @@ until_true pawlctl alarm disarm >>"$dir/put.log" 2>&1
 
 # ---- open ports ----------------------------------------------------------------
 peer=$(sed 's/.*n3=http:..127.0.0.1//' "$dir/members")
-restart n3 "--listen-client-urls=http://0.0.0.0:${ports[3]}" "--listen-peer-urls=http://0.0.0.0$peer"
+restart_only_with n3 "--listen-client-urls=http://0.0.0.0:${ports[3]}" "--listen-peer-urls=http://0.0.0.0$peer"
 finds warning ports 'without authentication, at the client port of n3$'
 finds note ports 'peer port of n3 needs no secret'
 finds note endpoint 'n3 does not serve this client' # at the URL that it advertises
 check "the note advises no repair" grep -q 'The member runs' "$dir/doctor.log"
-cluster_enable_auth pawlctl "$PAWLCTL_ENDPOINTS" >"$dir/users.log" || exit
+cluster_enable_auth || exit
 finds warning ports 'in clear text, at the client port of n3$'
 finds error access 'needs a user' --user ''
 finds error access 'refuses the login' --user app:wrong
 export ETCDCTL_USER=app:app
 
 # ---- members and quorum --------------------------------------------------------
-restart n3
+restart_only_with n3
 until_true pawlctl --user root:root member add --learner \
     --peer-urls "http://127.0.0.1:${ports[4]}" >>"$dir/put.log" 2>&1
 finds warning member "${ports[4]} has not started yet"
 sed -i "s|$|,n4=http://127.0.0.1:${ports[4]}|" "$dir/members"
-cluster_state=existing member_start "$dir" member n4 "http://127.0.0.1:${ports[3]}" \
+cluster_state=existing member_start "$dir" "$dir/member" n4 "http://127.0.0.1:${ports[3]}" \
     "http://127.0.0.1:${ports[4]}"
 finds warning lag 'is not ready: receiving a snapshot'
 cluster_kill "$dir" n4
@@ -170,12 +141,11 @@ unset ETCDCTL_USER
 
 # ---- TLS, with users; a member in a partition ----------------------------------
 rm -r "$dir"/n?.{data,first}
-cluster_use_tls "$dir" pawlctl
+cluster_use_tls "$dir"
 (cd "$PAWL_CERTS" && pawlctl cert renew --days 10 server.crt) >>"$dir/put.log"
-cluster_start "$dir" member n1 n2 n3
-PAWLCTL_ENDPOINTS=$(endpoint 1)
-until_true cluster_is_listed "$dir" pawlctl 2>/dev/null || exit
-cluster_enable_auth pawlctl "$PAWLCTL_ENDPOINTS" >"$dir/users.log" || exit
+cluster_up "$dir/member" n1 n2 n3
+use_endpoints n1
+cluster_enable_auth || exit
 unset ETCDCTL_USER # the certificate names root
 finds warning certificate 'server.crt of n2 expires in (9|10) days'
 set_clock $((13 * 86400 + 600)) n1 n2 n3
@@ -185,11 +155,11 @@ finds error tls 'requires a client certificate' --cert '' --key ''
 finds error tls 'is not trusted' --endpoints "https://$PAWLCTL_ENDPOINTS" --cacert ''
 finds error tls 'https://' --endpoints "http://$PAWLCTL_ENDPOINTS"
 (cd "$PAWL_CERTS" && pawlctl cert renew server.crt) >>"$dir/put.log"
-restart n2 "--advertise-client-urls=https://$(endpoint 2),https://pawl.example.org:2379"
+restart_only_with n2 "--advertise-client-urls=https://$(endpoint n2),https://pawl.example.org:2379"
 finds warning certificate 'n2 lacks the host of its URL https://pawl.example.org'
-restart n2
+restart_only_with n2
 head -c 32 /dev/urandom | base64 >"$dir/secret"
-restart n1 "--cluster-secret-file=$dir/secret" # now the others reject it
+restart_only_with n1 "--cluster-secret-file=$dir/secret" # now the others reject it
 finds_only 9 'redundancy secret quorum backup'
 cluster_kill "$dir" n2
 cluster_kill "$dir" n3
@@ -203,13 +173,13 @@ cluster_stop "$dir"
 echo "small=http://127.0.0.1:${ports[1]}" >"$dir/members"
 member_flags=()
 if unshare -rm true 2>/dev/null; then
-    cat >"$dir/bin/small" <<END
+    cat >"$dir/small" <<END
 #!/bin/sh
 mkdir "\$4"
 exec unshare -rm sh -c 'mount -t tmpfs -o size=150m none "\$4" && exec pawld "\$@"' - "\$@"
 END
-    chmod +x "$dir/bin/small"
-    member_start "$dir" small small "http://127.0.0.1:${ports[0]}" "http://127.0.0.1:${ports[1]}"
+    chmod +x "$dir/small"
+    member_start "$dir" "$dir/small" small "http://127.0.0.1:${ports[0]}" "http://127.0.0.1:${ports[1]}"
     finds warning space 'small is nearly full' --endpoints "127.0.0.1:${ports[0]}"
 else
     echo "skipped: a small disk needs a mount namespace"
@@ -219,7 +189,7 @@ fi
 # ---- etcd ----------------------------------------------------------------------
 scheme=http
 cluster_start "$dir" "${ETCD:-etcd}" e1 e2
-PAWLCTL_ENDPOINTS=$(endpoint 1)
+use_endpoints e1
 finds_only 0 server
 finds error cluster 'different clusters' --endpoints "$PAWLCTL_ENDPOINTS,127.0.0.1:${ports[0]}"
 id=$(pawlctl endpoint status -w json | jq -r '.[0].Status.header.member_id')

@@ -2,25 +2,15 @@
 # test_monitoring.sh - a cluster with a fault does not look healthy, and a healthy
 # one does not look faulty: log lines, metrics with etcd's names, and the links
 # between members.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-holder=
-clean_up() { [ -z "$holder" ] || kill "$holder" 2>/dev/null; }
-
-ctl() { "$build/pawlctl" --endpoints "$endpoint" --command-timeout 120s "$@"; }
-quietly() { "$@" &>/dev/null; }
-logged() { grep -qE "$2" "$dir/$1.log"; } # NAME PATTERN
-post() { curl -sf -m 120 -o /dev/null "http://$endpoint/v3/$1" -d "${@:2}"; }
+call() { quietly post "$@" -f; }
 
 # metrics CONDITION: awk's condition is true. sum(PATTERN) adds all matching series.
 metrics() {
-    curl -s -m 120 "http://$endpoint/metrics" | awk '
+    http /metrics | awk '
         function sum(pattern, name, n) {
             for (name in value) if (name ~ pattern) n += value[name]
             return n + 0
@@ -29,49 +19,26 @@ metrics() {
         END { exit !(NR > 0 && ('"$1"')) }'
 }
 
-restart() { # NAME [FLAG...]: with these flags in addition
-    member_stop "$dir" "$1"
-    [ $# -eq 1 ] || printf '%s\n' "${@:2}" >>"$dir/$1.command"
-    member_restart "$dir" "$1"
-}
-
-set_sync_ms() { # NAME MS: the struct of lib/slowdisk.h
-    perl -e 'open(F, "+<", shift) or die; print F pack("L2", @ARGV)' "$dir/$1.disk" "$2" "$2"
-}
-
-# A pawld with a disk and a name server of its own. Its arguments begin with --name NAME.
-cat >"$dir/member" <<END
-#!/bin/bash
-truncate -s 64 "$dir/\$2.disk"
-[ -e "$dir/\$2.dns" ] || printf 127.0.0.1 >"$dir/\$2.dns"
-export PAWL_TEST_SLOWDISK=$dir/\$2.disk PAWL_TEST_RESOLVER=$dir/\$2.dns
-export ASAN_OPTIONS=verify_asan_link_order=0
-LD_PRELOAD="$build/tests/e2e/preload/slowdisk.so $build/tests/e2e/preload/resolver.so" \\
-    exec "$build/pawld" "\$@"
-END
-chmod +x "$dir/member"
+preload slowdisk resolver
 export PAWL_DISK_RESERVE_BYTES=1048576
 
 # ---- waiting for a lock is neither slow nor a failure ----------------------------
 
 member_flags=(--quota-memory-bytes 20000000 --warning-apply-duration 1ms)
-cluster_start "$dir" "$dir/member" one
-endpoint=$(cat "$dir/endpoints")
-until_true quietly ctl endpoint health || exit
+cluster_up "$dir/member" one
 for lease in 1 2 3 4; do
-    post lease/grant '{"TTL":6000,"ID":'$lease'}'
+    call lease/grant '{"TTL":6000,"ID":'$lease'}'
 done
-post lock/lock '{"name":"bA==","lease":1}'
+call lock/lock '{"name":"bA==","lease":1}'
 
 # All of these wait for "l", for two seconds or more.
-post lock/lock '{"name":"bA==","lease":2}' &
+call lock/lock '{"name":"bA==","lease":2}' &
 holder=$!
 until_true metrics 'sum("^pawl_locks_waiting") == 1'
-post election/campaign '{"name":"bA==","lease":3}' -H 'Grpc-Timeout: 2S'
-post pawl/lock/acquire '{"name":"bA==","lease":4,"wait_ms":2000}'
-post lease/revoke '{"ID":1}'
+call election/campaign '{"name":"bA==","lease":3}' -H 'Grpc-Timeout: 2S'
+call pawl/lock/acquire '{"name":"bA==","lease":4,"wait_ms":2000}'
+call lease/revoke '{"ID":1}'
 check "the waiter gets the lock" wait "$holder"
-holder=
 for method in Lock Campaign Acquire; do
     check "$method: the wait is not in the time of the request" metrics \
         "sum(\"handling_seconds_count.*method=.$method\\\"\") > 0 && \
@@ -87,19 +54,19 @@ check "no wait is logged as slow" test "$(grep -cE 'slow request.*took (19|[2-9]
 
 fill='100 * sum("^etcd_mvcc_db_total_size_in_bytes") / sum("^etcd_server_quota_backend_bytes")'
 check "an empty store is not full" metrics "$fill < 50"
-quietly curl -s "http://$endpoint/health?serializable=true"
+quietly http "/health?serializable=true"
 check "a health check succeeds" \
     metrics 'sum("^etcd_server_health_success") == 1 && sum("^etcd_server_health_failures") == 0'
 head -c 1000000 /dev/zero >"$dir/value"
 # The value of a lock entry counts for the memory quota, although it is long.
-post lease/grant '{"TTL":6000,"ID":9}'
+call lease/grant '{"TTL":6000,"ID":9}'
 put_big() { quietly ctl put "big/$1/9" --lease 9 <"$dir/value"; }
 for i in {1..25}; do
     put_big "$i" || break
     [ "$i" -ne 16 ] || check "80 % of the quota are not full" metrics "$fill > 70 && $fill < 90"
 done
 check "the store is full when puts are refused" metrics "$fill > 95"
-quietly curl -s "http://$endpoint/health"
+quietly http "/health"
 check "a health check fails" metrics 'sum("^etcd_server_health_failures") == 1'
 
 reads_slowly() { # a range of 20 MB, which takes more than a millisecond
@@ -109,17 +76,17 @@ restart one # an earlier line of this kind would delay the next one
 check "a slow range is logged" until_true reads_slowly
 check "a slow range is counted" metrics 'sum("^etcd_server_slow_apply_total") > 0'
 quietly ctl del big/ --prefix
-quietly ctl compaction "$(ctl get a -w json | jq .header.revision)"
+quietly ctl compaction "$(revision)"
 check "the store is not full after a delete" until_true metrics "$fill < 50"
 
 # ---- a slow disk ----------------------------------------------------------------
 
 restart one
-until_true quietly ctl endpoint health
+until_true is_healthy
 : >"$dir/one.log"
 begin=$SECONDS
-set_sync_ms one 1100
-put_slowly() { post kv/put '{"key":"YQ=="}'; }
+delay_syncs one 1100
+put_slowly() { call kv/put '{"key":"YQ=="}'; }
 # A slow sync of the start, whose line was just removed, suppresses the lines of the
 # next 10 s. So the puts go on until there is one.
 logs_slow_put() { logged one "$1" || { put_slowly && false; }; } # PATTERN
@@ -136,7 +103,7 @@ for kind in 'slow request' 'syncing raft.db'; do
     check "'$kind' is logged at most every 10 s" \
         test "$(grep -c "$kind" "$dir/one.log")" -le $((1 + (SECONDS - begin + 1) / 10))
 done
-set_sync_ms one 0
+delay_syncs one 0
 
 # ---- --quota-backend-bytes, and a read replica with little memory -----------------
 
@@ -146,10 +113,10 @@ for i in {1..13}; do
 done
 check "the store is full at --quota-backend-bytes" until_true metrics "$fill > 95"
 quietly ctl del big/1 --prefix # 5 of them
-quietly ctl compaction "$(ctl get a -w json | jq .header.revision)"
+quietly ctl compaction "$(revision)"
 check "free pages in state.db do not count" until_true metrics "$fill < 80"
-replica_start "$dir" "$build/pawld" "$build/pawlctl" small --learner --quota-memory-bytes=9000000
-endpoint=$(cat "$dir/small.endpoint")
+replica_start "$dir" pawld pawlctl small --learner --quota-memory-bytes=9000000
+use_endpoints small
 check "the store of the replica is nearly full" until_true metrics \
     "sum(\"^etcd_mvcc_db_total_size_in_bytes\") > 0 && $fill > 85"
 cluster_stop "$dir"
@@ -162,19 +129,19 @@ for secret in right wrong; do
 done
 peers=("" "127.0.0.1:${ports[3]}" "n2.test:${ports[4]}" "127.0.0.1:${ports[5]}")
 echo "n1=http://${peers[1]},n2=http://${peers[2]},n3=http://${peers[3]}" >"$dir/members"
-echo "127.0.0.1:${ports[0]},127.0.0.1:${ports[1]},127.0.0.1:${ports[2]}" >"$dir/endpoints"
+all=127.0.0.1:${ports[0]},127.0.0.1:${ports[1]},127.0.0.1:${ports[2]}
 for i in 1 2 3; do
     member_flags=(--cluster-secret-file "$dir/right" --heartbeat-interval 50
         --listen-peer-urls "http://127.0.0.1:${ports[i + 2]}")
     member_start "$dir" "$dir/member" "n$i" "http://127.0.0.1:${ports[i - 1]}" "http://${peers[i]}"
 done
-endpoint=127.0.0.1:${ports[2]}
-until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit
+use_endpoints n3
+until_true quietly at "$all" cluster_is_listed || exit
 
-lead() { quietly "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" move-leader "$1"; }
+lead() { quietly at "$all" pawlctl move-leader "$1"; }
 doctor() { # FILTER: jq's filter is true for the list of problems
     ctl doctor -w json --command-timeout 1s >"$dir/doctor.log"
-    jq -e ".problems | $1" "$dir/doctor.log" >/dev/null || { sleep 0.2 && false; }
+    jq -e ".problems | $1" "$dir/doctor.log" >/dev/null
 }
 links_are() { doctor "[.[] | select(.check == \"link\") | .title] | sort == [$1]"; }
 both_ends='"The link from n1 to n2 is broken", "The link from n2 to n1 is broken"'
@@ -210,17 +177,17 @@ names_secret() { # TEXT FLAG...: what n1 reports after a restart with these flag
 names_secret differs --cluster-secret-file "$dir/wrong"
 names_secret 'is missing' --cluster-secret-file ''
 
-endpoint=127.0.0.1:${ports[0]}
-post kv/range '{"key":"YQ=="}' -H 'Grpc-Timeout: 500m'
+use_endpoints n1
+call kv/range '{"key":"YQ=="}' -H 'Grpc-Timeout: 500m'
 check "a read without a leader counts as a slow read index" \
     metrics 'sum("^etcd_server_slow_read_indexes_total") > 0 && sum("^etcd_server_has_leader") == 0'
 
 fails_read_index() { # the leader loses its quorum while a read waits for it
     lead n3 || return
     cluster_kill "$dir" n2 STOP
-    post kv/range '{"key":"YQ=="}' -H 'Grpc-Timeout: 3S'
+    call kv/range '{"key":"YQ=="}' -H 'Grpc-Timeout: 3S'
     cluster_kill "$dir" n2 CONT
     metrics 'sum("^etcd_server_read_indexes_failed_total") > 0'
 }
-endpoint=127.0.0.1:${ports[2]}
+use_endpoints n3
 check "a read index fails when the leader steps down" until_true fails_read_index

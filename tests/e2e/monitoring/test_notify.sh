@@ -1,15 +1,9 @@
 #!/usr/bin/env bash
 # test_notify.sh - what a member reports to a service manager. `make check-deb` runs it
 # under a real systemd.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
-
-clean_up() { kill "$manager"; }
 
 reports=$dir/reports.log # a line for each datagram
 perl -MIO::Socket::UNIX -e '
@@ -17,7 +11,6 @@ perl -MIO::Socket::UNIX -e '
     my $socket = IO::Socket::UNIX->new(Type => SOCK_DGRAM, Local => $ARGV[0]) or die;
     while (defined $socket->recv(my $text, 4096)) { print $text =~ tr/\n/|/r, "\n" }
 ' "$dir/socket" >>"$reports" &
-manager=$!
 until_true test -S "$dir/socket"
 
 start_n1() {
@@ -25,7 +18,6 @@ start_n1() {
     NOTIFY_SOCKET=$dir/socket WATCHDOG_USEC=400000 member_restart "$dir" n1
 }
 reported() { grep -q -e "$1" "$reports"; }
-not_reported() { ! reported "$1"; }
 
 cluster_start "$dir" true n1 n2 # only writes the flags
 sed -i "1c $build/pawld" "$dir"/n?.command
@@ -40,13 +32,11 @@ check "a running member feeds the watchdog and names the leader" until_true repo
 cluster_stop "$dir"
 check "a member reports that it stops" until_true reported '^STOPPING=1|'
 
-coproc sqlite3 "$dir/n1.data/state.db"
-echo "BEGIN IMMEDIATE; SELECT 'locked';" >&"${COPROC[1]}"
-read -r _ <&"${COPROC[0]}"
+lock_state n1
 start_n1
 check "a start that waits for its data extends the time limit" until_true reported \
     'unlocks state.db|WATCHDOG=1|EXTEND_TIMEOUT_USEC=[1-9]'
-check "it is not ready" not_reported READY
-echo .quit >&"${COPROC[1]}"
+check "it is not ready" fails reported READY
+unlock_states
 check "a member with data is ready without a quorum" until_true reported \
     '^STATUS=no quorum: 1 of 2 .*|READY=1$'

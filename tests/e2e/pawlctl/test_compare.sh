@@ -2,25 +2,16 @@
 # test_compare.sh - `pawlctl compare` and `freeze`, between an etcd and a pawld with TLS
 # and users. Both get the same requests, then different ones.
 #
-# B says where pawld was built (build/release); ETCD names another etcd.
-set -u
+# ETCD names another etcd.
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-clean_up() {
-    cluster_stop "$dir/etcd"
-    cluster_stop "$dir/pawl"
-}
-
-ctl() { "$build/pawlctl" --command-timeout 100s "$@"; }
-at() { ctl --endpoints "$1" "${@:2}" >>"$dir/client.log" 2>&1; }
-both() { at "$etcd" "$@" && at "$pawl" "$@"; }
+send() { quietly at "$1" ctl "${@:2}"; } # ENDPOINT ARGUMENT...
+both() { send "$etcd" "$@" && send "$pawl" "$@"; }
 
 grant() { # ENDPOINT ID TTL; pawlctl cannot choose the id
-    curl -sf -m 100 --cacert "$ETCDCTL_CACERT" --cert "$ETCDCTL_CERT" --key "$ETCDCTL_KEY" \
-        "https://$1/v3/lease/grant" -d "{\"ID\":$2,\"TTL\":$3}" >>"$dir/client.log"
+    quietly at "$1" post lease/grant "{\"ID\":$2,\"TTL\":$3}"
 }
 
 # compares STATUS FIRST SECOND: its output is standard input
@@ -29,15 +20,15 @@ compares() {
     [ $? -eq "$1" ] && diff - "$dir/output" || ! cat "$dir/compare.log"
 }
 
-cluster_use_tls "$dir" "$build/pawlctl"
+cluster_use_tls "$dir"
 member_flags+=(--heartbeat-interval 30 --election-timeout 250)
 mkdir "$dir/etcd" "$dir/pawl"
 cluster_start "$dir/etcd" "${ETCD:-etcd}" n1
 etcd=$(cat "$dir/etcd/endpoints")
-until_true at "$etcd" endpoint health || exit
-cluster_start "$dir/pawl" "$build/pawld" n1
+until_true send "$etcd" endpoint health || exit
+cluster_start "$dir/pawl" pawld n1
 pawl=$(cat "$dir/pawl/endpoints")
-until_true at "$pawl" endpoint health || exit
+until_true send "$pawl" endpoint health || exit
 
 # ---- the same -----------------------------------------------------------------
 check "empty stores" compares 0 "$etcd" "$pawl" \
@@ -45,7 +36,7 @@ check "empty stores" compares 0 "$etcd" "$pawl" \
 for store in "$etcd" "$pawl"; do
     grant "$store" 1 600
     grant "$store" 2 600
-    { echo; printf 'put k%s v\n' {100..199}; echo; echo; } | at "$store" txn # three pages
+    { echo; printf 'put k%s v\n' {100..199}; echo; echo; } | send "$store" txn # three pages
 done
 grant "$etcd" 3 600
 grant "$pawl" 3 700
@@ -56,13 +47,13 @@ lease ffffffffffffffff: only in the second store
 The stores differ: 2 differences
 END
 both lease revoke 3
-at "$pawl" lease revoke ffffffffffffffff
+send "$pawl" lease revoke ffffffffffffffff
 both put leased v --lease 1
-cluster_enable_auth "$build/pawlctl" "$etcd" >>"$dir/client.log"
+at "$etcd" cluster_enable_auth
 unset ETCDCTL_USER
-cluster_enable_auth "$build/pawlctl" "$pawl" >>"$dir/client.log"
+at "$pawl" cluster_enable_auth
 
-is_frozen() { ! at "$1" put k v && ! at "$1" lease grant 5 && ! at "$1" del k100; }
+is_frozen() { ! send "$1" put k v && ! send "$1" lease grant 5 && ! send "$1" del k100; }
 same="The stores are the same: revision 3, 101 keys, 2 leases, 2 users, 1 roles"
 check "equal stores" compares 0 "$pawl" "$etcd" <<<"$same"
 check "freeze" both freeze
@@ -74,7 +65,7 @@ both alarm disarm
 # ---- different ----------------------------------------------------------------
 in_turn() { # COMMAND for etcd, COMMAND for pawl
     # shellcheck disable=SC2086 # words
-    at "$etcd" $1 && at "$pawl" $2
+    send "$etcd" $1 && send "$pawl" $2
 }
 in_turn "put k115 a" "put k115 b" # the last key of a page
 in_turn "put leased v --lease 1" "put leased v --lease 2"
@@ -87,7 +78,7 @@ in_turn "put k140 v" "del k150"
 both put k140 v
 in_turn "user grant-role root app" "user add eve:eve"
 in_turn "role grant-permission app read a" "role grant-permission app write a"
-at "$pawl" put z v
+send "$pawl" put z v
 check "each kind of difference" compares 4 "$etcd" "$pawl" <<'END'
 revision: 12 in the first store, 13 in the second
 key k115: the values differ
@@ -111,7 +102,7 @@ counts() { # FIRST SECOND
     ctl compare "$1" "$2" >"$dir/output" 2>"$dir/compare.log"
     grep -qx '... and 91 more in keys' "$dir/output" && grep -q 'differ: 107 ' "$dir/output"
 }
-at "$pawl" del k --prefix
+send "$pawl" del k --prefix
 check "many keys are missing in the second store" counts "$etcd" "$pawl"
 check "or in the first" counts "$pawl" "$etcd"
 
@@ -121,7 +112,7 @@ notices_a_change() {
     [ $? -eq 1 ] && grep -q 'keys of the second store changed' "$dir/compare.log" &&
         ! grep -q '^The stores' "$dir/output"
 }
-while [ ! -e "$dir/stop" ] && at "$pawl" put k v; do :; done &
+while [ ! -e "$dir/stop" ] && send "$pawl" put k v; do :; done &
 check "a store that changes gives no result" until_true notices_a_change
 touch "$dir/stop"
 wait

@@ -1,30 +1,21 @@
 #!/usr/bin/env bash
 # test_completion.sh - completion of pawlctl: the candidates, and each script in its shell.
-#
-# B says where pawlctl was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-export PATH=$build:$PATH HOME=$dir TERM=xterm
+export HOME=$dir TERM=xterm
 unset XDG_CONFIG_HOME XDG_DATA_HOME
 cd "$dir" || exit
 touch backup.db shell.log
 
-cluster_start "$dir" pawld alpha
-PAWLCTL_ENDPOINTS=$(cat endpoints)
-export PAWLCTL_ENDPOINTS
+cluster_up pawld alpha
 until_true pawlctl put app/db/host 1 >>shell.log 2>&1 || exit
 # shellcheck disable=SC2016 # no shell may run this command
 for key in app/db/port app/colour 'my key' user:anna 'evil$(date)' $'two\nlines'; do
     until_true pawlctl put "$key" 1 >>shell.log || exit
 done
-until_true cluster_is_listed "$dir" pawlctl || exit
 pawlctl lock jobs/nightly --ttl 1h >>shell.log &
-holder=$!
-clean_up() { kill "$holder" && wait "$holder"; }
 until_true pawlctl lock-check jobs/nightly >>shell.log 2>&1 || exit
 patient='--command-timeout 2m' # a busy machine may need more than the usual second
 

@@ -1,37 +1,15 @@
 #!/usr/bin/env bash
 # test_import.sh - pawlctl import of directories and of foreign exports, and imports and
 # reverts that exceed the limits of a transaction.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-PATH=$build:$PATH
-
-ctl() { timeout 120 pawlctl --command-timeout 100s "$@"; }
-revision() { ctl get start -w json | jq .header.revision; }
 keys() { ctl get "$1" --prefix --keys-only | xargs; }
 value() { ctl get "$1" -w json | jq -r '.kvs[0].value' | base64 -d; }
 # counts COMMAND...: prints the numbers of puts, deletes and transactions of the command
 counts() { ctl "$@" -w json | jq -r '"\(.put) \(.deleted) \(.transactions // 0)"'; }
 numbered() { jq -n "[range($2) | {key: \"$1\\(1000 + .)\", value: \"v\"}]"; } # PREFIX N
-
-# prints TEXT COMMAND...: TEXT is the command's output, including errors.
-prints() {
-    local got
-    got=$("${@:2}" 2>&1)
-    [ "$got" = "$1" ] || { echo "${*:2}: $got" && false; }
-}
-
-# fails_with PART COMMAND...: it fails, and its error has that part
-fails_with() {
-    ! "${@:2}" >"$dir/failure" 2>&1 && grep -qF -e "$1" "$dir/failure" && return
-    cat "$dir/failure"
-    return 1
-}
 
 # refused PART ARGUMENT...: the import fails with that text, and writes nothing
 refused() {
@@ -42,9 +20,7 @@ refused() {
 
 # The member accepts more operations than by default, and fewer bytes.
 member_flags=(--max-txn-ops 200 --max-request-bytes 100000)
-cluster_start "$dir" pawld n1
-PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
-export PAWLCTL_ENDPOINTS
+cluster_up pawld n1
 until_true pawlctl put start 1 >"$dir/start.log" 2>&1 || exit
 cd "$dir" || exit
 
@@ -54,16 +30,16 @@ touch app/.git/HEAD app/.gitignore app/db/.github/ci app/db/.git app/.env empty/
 printf 4 >app/workers
 printf 'size: 20\ntimeout: 5s\n' >app/db/pool.yaml
 printf '\0\377%0100d' 0 >app/logo
-check "a directory is one transaction" prints "4 0 1" counts import app app/
+check "a directory is one transaction" prints_exactly "4 0 1" counts import app app/
 check "its files are keys, except for those of git" \
-    prints "app/.env app/db/pool.yaml app/logo app/workers" keys app/
+    prints_exactly "app/.env app/db/pool.yaml app/logo app/workers" keys app/
 check "a value has the bytes of its file" cmp app/logo <(value app/logo)
 
 before=$(revision)
-check "an equal directory differs in nothing" prints "nothing differs" ctl import app/ app/ --delete
+check "an equal directory differs in nothing" prints_exactly "nothing differs" ctl import app/ app/ --delete
 ctl export app/ >app.json
-check "nor does an equal export" prints "nothing differs" ctl import app.json
-check "neither has written a revision" prints "$before" revision
+check "nor does an equal export" prints_exactly "nothing differs" ctl import app.json
+check "neither has written a revision" prints_exactly "$before" revision
 
 lease=$(ctl lease grant 3600 -w json --hex | jq -r .ID)
 ctl put app/service up --lease "$lease" >/dev/null
@@ -73,7 +49,7 @@ sed -i s/20/2000/ app/db/pool.yaml
 printf 5 >app/workers
 echo new >app/new
 rm app/logo
-check "--dry-run prints the differences" prints "--- app/db/pool.yaml
+check "--dry-run prints the differences" prints_exactly "--- app/db/pool.yaml
 +++ app/db/pool.yaml
 @@ -1,2 +1,2 @@
 -size: 20
@@ -87,12 +63,12 @@ check "--dry-run prints the differences" prints "--- app/db/pool.yaml
 - app/workers = 4
 + app/workers = 5
 dry run: 3 to put, 1 to delete, 1 with a lease left unchanged" ctl import app app/ --delete --dry-run
-check "and writes nothing" prints "$before" revision
+check "and writes nothing" prints_exactly "$before" revision
 check "without --delete, other keys stay" \
-    prints "imported after revision $before: 3 put, 0 deleted" ctl import app app/
-check "--delete removes them" prints "0 1 1" counts import app app/ --delete
+    prints_exactly "imported after revision $before: 3 put, 0 deleted" ctl import app app/
+check "--delete removes them" prints_exactly "0 1 1" counts import app app/ --delete
 check "but neither a key with a lease, nor one outside the prefix" \
-    prints "app/.env app/db/pool.yaml app/new app/service app/workers app0" keys app
+    prints_exactly "app/.env app/db/pool.yaml app/new app/service app/workers app0" keys app
 
 printf 6 >app/workers
 check "a wrong fencing token is refused" \
@@ -128,14 +104,14 @@ touch map/..2026_01_31/{workers,db/pool}
 ln -s ..2026_01_31 map/..data
 ln -s ..data/{workers,db} map/
 ctl import map map/ >/dev/null
-check "a ConfigMap gives one key for each entry" prints "map/db/pool map/workers" keys map/
+check "a ConfigMap gives one key for each entry" prints_exactly "map/db/pool map/workers" keys map/
 ln -s "$dir/app.json" map/db/x
 check "a link below a link is checked too" refused "map/db/x leads out" map map/
 
 # ---- exports of other programs ------------------------------------------------
 echo '[{"key": "c/a", "flags": 7, "value": "Ymx1ZQ=="},
        {"key": "c/b", "flags": 0, "value": "", "namespace": "default"}]' | ctl import >/dev/null
-check "an export of Consul has its values in base64" prints '[
+check "an export of Consul has its values in base64" prints_exactly '[
   {"key": "c/a", "value": "blue"},
   {"key": "c/b", "value": ""}
 ]' ctl export c/
@@ -143,19 +119,19 @@ check "an export of Consul has its values in base64" prints '[
 echo '[{"key": "f", "value": "Ymx1ZQ=="}]' >both.json
 check "a file that fits two formats is refused" refused "use --format consul" both.json
 ctl import both.json --format consul >/dev/null
-check "--format consul decodes it" prints blue value f
+check "--format consul decodes it" prints_exactly blue value f
 ctl import both.json --format pawlctl >/dev/null
-check "--format pawlctl does not" prints Ymx1ZQ== value f
+check "--format pawlctl does not" prints_exactly Ymx1ZQ== value f
 check "a wrong format is refused" refused "does not match" both.json --format etcdctl
 jq '. + [{key: "g", flags: 0, value: ""}]' both.json | ctl import >/dev/null
-check "flags in one item decide for all items" prints blue value f
+check "flags in one item decide for all items" prints_exactly blue value f
 check "a word that is base64 by chance gets a warning" \
-    prints "Warning: assuming --format pawlctl; if the values are in base64, use --format consul
+    prints_exactly "Warning: assuming --format pawlctl; if the values are in base64, use --format consul
 nothing differs" ctl import <(ctl export f)
 for encoding in UTF-16 UTF-16LE UTF-16BE; do
     check "$encoding is refused with advice" refused "iconv -f" <(iconv -t $encoding both.json)
 done
-check "a byte order mark is skipped" prints "nothing differs" ctl import <(printf '\357\273\277[]')
+check "a byte order mark is skipped" prints_exactly "nothing differs" ctl import <(printf '\357\273\277[]')
 
 etcdctl_export() {
     etcdctl --endpoints "$PAWLCTL_ENDPOINTS" --dial-timeout 100s --command-timeout 100s \
@@ -171,18 +147,18 @@ check "etcdctl's output is imported, without its keys with a lease" \
 
 check "--delete refuses an export whose keys all have a lease" \
     refused "has no keys" <(jq '.kvs[].lease = 1' etcd.json) app/ --delete
-check "--allow-empty deletes all keys" prints "0 2 1" counts import empty c/ --delete --allow-empty
+check "--allow-empty deletes all keys" prints_exactly "0 2 1" counts import empty c/ --delete --allow-empty
 
 # ---- the limits of the server -------------------------------------------------
-check "a higher limit of operations is used" prints "200 0 1" counts import <(numbered fits/ 200)
+check "a higher limit of operations is used" prints_exactly "200 0 1" counts import <(numbered fits/ 200)
 numbered many/ 2400 >many.json
-check "more keys need several transactions" prints "2400 0 16" counts import many.json
+check "more keys need several transactions" prints_exactly "2400 0 16" counts import many.json
 before=$(revision)
 ctl del many/ --prefix >/dev/null
 check "a revert of a large delete says so too" \
-    prints "reverted to revision $before: 2400 put, 0 deleted, in 16 transactions" \
+    prints_exactly "reverted to revision $before: 2400 put, 0 deleted, in 16 transactions" \
     ctl revert many/ --prefix --to "$before"
-check "and brings back each key" prints "nothing differs" ctl import many.json many/ --delete
+check "and brings back each key" prints_exactly "nothing differs" ctl import many.json many/ --delete
 
 # The files together also exceed the largest gRPC message that the member accepts.
 mkdir big
@@ -195,7 +171,7 @@ check "so does import, before it writes any key" refused "key big/z: " big big/
 truncate -s -1 big/z
 ctl import big big/ >/dev/null
 check "import takes the largest value that put takes" cmp big/z <(value big/z)
-check "and all other values" prints "nothing differs" ctl import big big/
+check "and all other values" prints_exactly "nothing differs" ctl import big big/
 before=$(revision)
 ctl del big/ --prefix >/dev/null
 ctl revert big/ --prefix --to "$before" >/dev/null
@@ -208,4 +184,4 @@ check "the error says how far the import has come" \
     fails_with "stopped after 150 of 300 keys; repeat it, or revert to revision $(revision): " \
     ctl import part.json
 ctl guard remove part/12 >/dev/null
-check "a repetition writes the remaining keys" prints "150 0 1" counts import part.json
+check "a repetition writes the remaining keys" prints_exactly "150 0 1" counts import part.json

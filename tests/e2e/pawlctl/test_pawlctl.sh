@@ -2,32 +2,12 @@
 # test_pawlctl.sh - pawlctl with a cluster of three members: options of get and
 # watch, transactions, maintenance, limits, and the environment that `member add`
 # prints. The man pages have every flag and command.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-PATH=$build:$PATH
-
-ctl() {
-    timeout 120 pawlctl --command-timeout 100s "$@"
-}
-
-# prints WORDS COMMAND...: it succeeds, and these are the words of its output
-prints() {
-    local wanted=$1 got
-    shift
-    got=$("$@") && [ "$(xargs <<<"$got")" = "$wanted" ] && return
-    echo "$*: $got"
-    return 1
-}
-
-revision() {
-    ctl get a -w json | grep -o '"revision":[0-9]*' | cut -d: -f2
-}
+# prints_words WORDS COMMAND...: it succeeds, and these are the words of its output
+prints_words() { printed=$("${@:2}") && [ "$(xargs <<<"$printed")" = "$1" ]; }
 
 # ---- man pages ----------------------------------------------------------------
 # page_has_all PAGE: each line of standard input, a flag or a command, is in it
@@ -60,11 +40,8 @@ check "--discovery-srv-name alone is refused" grep -q 'needs --discovery-srv' \
 
 # ---- a cluster ----------------------------------------------------------------
 export ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL=100ms ETCD_QUOTA_BACKEND_BYTES=3000000
-cluster_start "$dir" pawld n1 n2 n3
-PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
-export PAWLCTL_ENDPOINTS
+cluster_up pawld n1 n2 n3
 until_true pawlctl put a 1 >"$dir/start.log" 2>&1 || exit
-until_true cluster_is_listed "$dir" pawlctl || exit
 for change in "b 2" "c 3" "a last"; do
     # shellcheck disable=SC2086 # key and value
     pawlctl put $change >>"$dir/start.log"
@@ -91,7 +68,7 @@ check "put accepts an empty argument" test "$(ctl put piped '')" = OK
 command_gets() {
     ctl put value <"$dir/value" >/dev/null
     # shellcheck disable=SC2016 # for the other shell
-    [ "$(PAWL_VALUE=inherited ctl watch value --rev "$(revision)" -- \
+    [ "$(PAWL_VALUE=inherited timeout 120 pawlctl watch value --rev "$(revision)" -- \
         sh -c 'cmp - "$0" && echo ${#PAWL_VALUE}; false' "$dir/value" \
         2>"$dir/watch.log")" = "$1" ]
 }
@@ -110,27 +87,27 @@ for key in r/1 r/2 r/3 r/1; do
 done
 for row in "min-mod r/1 r/2 r/3" "max-mod r/2" "min-create r/2 r/3" "max-create r/1 r/2"; do
     flag=--${row%% *}-rev
-    check "get $flag" prints "${row#* }" ctl get r/ --prefix --keys-only "$flag" $((first + 1))
+    check "get $flag" prints_words "${row#* }" ctl get r/ --prefix --keys-only "$flag" $((first + 1))
 done
 check "get --min-mod-rev leaves older changes out" \
-    prints r/1 ctl get r/ --prefix --keys-only --min-mod-rev $((first + 3))
-check "get --stream" prints "r/1 x r/2 x" ctl get r/ --prefix --stream --limit 2
+    prints_words r/1 ctl get r/ --prefix --keys-only --min-mod-rev $((first + 3))
+check "get --stream" prints_words "r/1 x r/2 x" ctl get r/ --prefix --stream --limit 2
 check "get --stream has one order" \
     grep -q RangeStream <(ctl get r/ --prefix --stream --order descend 2>&1)
 
 first_change() { # FLAG...
     # shellcheck disable=SC2016 # for the other shell
-    ! ctl watch r/ --prefix "$@" -- sh -c 'echo "$PAWL_EVENT $PAWL_KEY"; false'
+    ! timeout 120 pawlctl watch r/ --prefix "$@" -- sh -c 'echo "$PAWL_EVENT $PAWL_KEY"; false'
 }
 ctl del r/2 >/dev/null
 ctl put r/4 x >/dev/null
-check "watch --no-puts" prints "delete r/2" first_change --no-puts --rev $first
-check "watch --no-deletes" prints "put r/4" first_change --no-deletes --rev $((first + 4))
+check "watch --no-puts" prints_words "delete r/2" first_change --no-puts --rev $first
+check "watch --no-deletes" prints_words "put r/4" first_change --no-deletes --rev $((first + 4))
 check "watch --progress-notify" \
-    grep -qx "progress notify: $(revision)" <(ctl watch idle --progress-notify 2>&1)
+    grep -qx "progress notify: $(revision)" <(timeout 120 pawlctl watch idle --progress-notify 2>&1)
 
 printf '%s\n' '' txn 'ver("r/2") > "0"' '' '' 'get r/3' '' 'put t 1' '' '' >"$dir/txn"
-check "a nested transaction" prints "SUCCESS FAILURE r/3 x OK" ctl txn <"$dir/txn"
+check "a nested transaction" prints_words "SUCCESS FAILURE r/3 x OK" ctl txn <"$dir/txn"
 check "a nested transaction in JSON" \
     grep -q 'ResponseTxn.*ResponseRange.*ResponsePut' <(ctl txn -w json <"$dir/txn")
 check "txn -i prompts for each list" test "compares: success failure SUCCESS" = \
@@ -146,27 +123,26 @@ changes() { # since then: removed files with <, new ones with >
     diff <(echo "$before") <(ls "$dir/backups") | sed -n 's/^>.*-20......T......Z.db$/> new/; /^[<>]/p'
 }
 ctl snapshot save "$dir/backups" --keep 1 --endpoints 127.0.0.1:1 --command-timeout 1ms 2>/dev/null
-check "a backup that fails removes nothing" prints "" changes
+check "a backup that fails removes nothing" prints_words "" changes
 ctl snapshot save "$dir/backups" --keep 1 --stale 2>/dev/null
-check "nor does one that may be stale" prints "" changes
+check "nor does one that may be stale" prints_words "" changes
 ctl snapshot save "$dir/backups" --keep 2 >"$dir/backups.log"
 check "--keep removes only its own older files" \
-    prints "< pawl-20050101T000000Z.db < pawl-20060101T000000Z.db > new" changes
+    prints_words "< pawl-20050101T000000Z.db < pawl-20060101T000000Z.db > new" changes
 
 # The same directory for an empty cluster, as after the loss of all data.
 mkdir "$dir/empty" "$dir/went-back"
-cluster_start "$dir/empty" "$build/pawld" one
-empty() { ctl --endpoints "$(cat "$dir/empty/endpoints")" --command-timeout 100s "$@"; }
-save_empty() { empty snapshot save "$dir/went-back" --keep 1 >"$dir/went-back.log" 2>&1; }
+cluster_start "$dir/empty" pawld one
+save_empty() { at empty ctl snapshot save "$dir/went-back" --keep 1 >"$dir/went-back.log" 2>&1; }
 good=$dir/went-back/pawl-20050101T000000Z.db
 ctl snapshot save "$good" >/dev/null
 revision=$(ctl snapshot status "$good" -w json | jq -r .revision)
-empty get key # waits for the server; a backup makes only one attempt
+at empty ctl get key # waits for the server; a backup makes only one attempt
 save_empty
 check "--keep fails if the revision went back" test $? = 1
 check "it names the last good backup" grep -q "went back: $good has revision $revision," "$dir/went-back.log"
 mv "$dir"/went-back/pawl-20[1-9]* "$dir/went-back/pawl-20060101T000000Z.db"
-for ((i = 0; i < revision; i++)); do empty put key value >/dev/null; done
+for ((i = 0; i < revision; i++)); do at empty ctl put key value >/dev/null; done
 save_empty
 check "it still fails when the revision has passed the old one" test $? = 1 -a -e "$good"
 rm "$good"
@@ -180,7 +156,7 @@ check "--cluster asks all members" \
         --cluster | wc -l)" -eq 3
 check "the status has the version of pawl" \
     test "$(ctl endpoint status | grep -cF ", $(cat VERSION), ")" -eq 3
-check "in JSON, beside that of etcd" prints "$(cat VERSION) 3.7" jq -r \
+check "in JSON, beside that of etcd" prints_words "$(cat VERSION) 3.7" jq -r \
     '.[0].Status | .pawlVersion, .version[:3]' <(ctl endpoint status -w json)
 check "pawld --version has etcd's line too" \
     grep -qxE 'etcd Version: 3\.7\.[0-9]+' <(pawld --version)
@@ -203,8 +179,7 @@ check "an id goes through jq" ctl lease revoke "$lease"
 
 # ---- calls without a command --------------------------------------------------
 downgrade() { # ACTION VERSION TEXT: the response has the text
-    curl -s "http://${PAWLCTL_ENDPOINTS%%,*}/v3/maintenance/downgrade" \
-        -d "{\"action\":\"$1\",\"version\":\"$2\"}" | grep -q "$3"
+    post maintenance/downgrade "{\"action\":\"$1\",\"version\":\"$2\"}" | grep -q "$3"
 }
 check "VALIDATE accepts one minor version less" downgrade VALIDATE 3.6 '"version":"3.7"'
 check "ENABLE rejects it" downgrade ENABLE 3.6 'invalid downgrade target'
@@ -217,11 +192,10 @@ check "CANCEL of a downgrade succeeds" downgrade CANCEL '' '"version":"3.7"'
 # ---- endpoints of two clusters ------------------------------------------------
 other_cluster() { # NAME
     mapfile -t ports < <(free_ports 2)
-    printf '%s\n' pawld --name "$1" --data-dir "$dir/$1.data" \
+    server_start "$1" pawld --name "$1" --data-dir "$dir/$1.data" \
         --listen-client-urls "http://127.0.0.1:${ports[0]}" \
         --listen-peer-urls "http://127.0.0.1:${ports[1]}" \
-        --initial-cluster "$1=http://127.0.0.1:${ports[1]}" >"$dir/$1.command"
-    member_restart "$dir" "$1"
+        --initial-cluster "$1=http://127.0.0.1:${ports[1]}"
     until_true pawlctl --endpoints "127.0.0.1:${ports[0]}" put k "$1" >>"$dir/start.log" 2>&1
     endpoint=127.0.0.1:${ports[0]}
 }
@@ -229,14 +203,11 @@ other_cluster x
 both=$endpoint
 other_cluster y
 both+=,$endpoint
-is_refused() {
-    ! ctl --endpoints "$both" --dial-timeout 100s "$@" >"$dir/both.log" 2>&1 &&
-        grep -q 'different clusters' "$dir/both.log"
-}
+is_refused() { fails_with 'different clusters' at "$both" ctl --dial-timeout 100s "$@"; }
 check "a lock is refused with endpoints of two clusters" is_refused lock job -- true
 check "such endpoints are not healthy" is_refused endpoint health
 cluster_kill "$dir" y
-ctl --endpoints "$both" watch k --rev 1 >"$dir/both.log" 2>&1 &
+timeout 120 pawlctl --command-timeout 100s --endpoints "$both" watch k --rev 1 >"$dir/both.log" 2>&1 &
 watch=$!
 until_true grep -qx x "$dir/both.log"
 cluster_kill "$dir" x
@@ -250,9 +221,8 @@ cluster_kill "$dir" y
 mapfile -t ports < <(free_ports 2)
 pawlctl member add n4 --peer-urls "http://127.0.0.1:${ports[0]}" >"$dir/n4.added"
 mapfile -t variables < <(grep "=" "$dir/n4.added" | tr -d '"')
-printf '%s\n' env "${variables[@]}" pawld --data-dir "$dir/n4.data" \
-    --listen-client-urls "http://127.0.0.1:${ports[1]}" >"$dir/n4.command"
-member_restart "$dir" n4
+server_start n4 env "${variables[@]}" pawld --data-dir "$dir/n4.data" \
+    --listen-client-urls "http://127.0.0.1:${ports[1]}"
 is_voter() {
     pawlctl member list | grep -q ", started, n4, .*, false$"
 }
@@ -296,7 +266,7 @@ for words in "user add twice --no-password" "role add twice"; do
     check "without the flag, it is an error" grep -q 'already exists' <(ctl "${words[@]}" 2>&1)
 done
 check "user provision accepts old and new users" ctl user provision twice app:read:/a: app:write:/b
-check "a user has each of its permissions" prints \
+check "a user has each of its permissions" prints_words \
     "User: app Role app KV Read: [/a:, /a;) (prefix /a:) KV Write: [/b, /c) (prefix /b)" \
     ctl user get app --detail
 for word in app:read app:read: app:raed:/a :read:/a; do
@@ -305,7 +275,7 @@ done
 
 # ---- limits -------------------------------------------------------------------
 figures() { # FILTER: of the figures of all members, at n2
-    curl -s "http://$(cut -d, -f2 <<<"$PAWLCTL_ENDPOINTS")/v3/pawl/maintenance/clusterfigures" -d '' |
+    at n2 post pawl/maintenance/clusterfigures '' |
         jq -e "[.members[].figures] | $1" >/dev/null
 }
 check "one member has the figures of all" until_true figures \
@@ -319,8 +289,7 @@ check "a new leader knows which entries a dead member has" until_true figures \
         (.lags | map(.entries // 0 | tonumber) | max | . > 0 and . < $all / 2))'
 check "member list shows that it does not respond" \
     grep -q ", unreachable, n4, " <(ctl member list)
-echo --max-concurrent-streams=1 >>"$dir/n4.command"
-member_restart "$dir" n4
+restart n4 --max-concurrent-streams=1
 until_true pawlctl --endpoints "127.0.0.1:${ports[1]}" get a >>"$dir/start.log" 2>&1
 check "the log names a client that has reached the limit of streams" until_true \
     grep -q 'client 127.* limit of 1 .* --max-concurrent-streams' "$dir/n4.log"
@@ -336,16 +305,16 @@ is_small_after_defrag() {
     ctl defrag >"$dir/defrag.log" &&
         [ "$(ctl endpoint status | grep -c ' kB, ')" -eq 3 ]
 }
-check "there is no alarm at first" prints "" ctl alarm list
+check "there is no alarm at first" prints_words "" ctl alarm list
 check "alarm list shows an exceeded quota" until_true fill
 check "alarm disarm succeeds" ctl alarm disarm
 until_true ctl del large >>"$dir/fill.log"
 last=$(revision)
-check "compaction" prints "compacted revision $last" ctl compaction "$last" --physical
+check "compaction" prints_words "compacted revision $last" ctl compaction "$last" --physical
 check "older revisions are compacted" grep -q compacted <(ctl get a --rev $((last - 1)) 2>&1)
 check "defrag returns the free space" until_true is_small_after_defrag
 check "defrag names each endpoint" test "$(grep -c ^Finished "$dir/defrag.log")" -eq 3
-check "the alarm ends" until_true eval '! has_alarm'
+check "the alarm ends" until_true fails has_alarm
 
 # ---- no quorum ----------------------------------------------------------------
 check "top --once succeeds with a quorum" ctl top --once

@@ -6,80 +6,40 @@
 # Clients without a certificate or without TLS: test_tls.sh. Tokens of another cluster or
 # of an old password: test_auth.sh.
 #
-# B says where pawld and pawlctl were built (build/release). HANDSHAKES is the number of
-# unfinished handshakes at the same time.
-set -u
+# HANDSHAKES is the number of unfinished handshakes at the same time.
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-PATH=$build:$PATH
-server= # process ids
-watcher=
-writer=
-clean_up() {
-    # shellcheck disable=SC2086 # some may be empty
-    kill $watcher $writer $server && wait $server
-} 2>/dev/null
-
 # ---- a server with users ---------------------------------------------------------
-mapfile -t ports < <(free_ports 2)
-port=${ports[0]}
-url=https://127.0.0.1:$port
-mkdir "$dir/stranger"
-(cd "$dir" && pawlctl cert all 127.0.0.1 && cd stranger && pawlctl cert ca) \
-    >"$dir/created.log" || exit
+cluster_use_tls "$dir" || exit
+cd "$dir" || exit
+quietly pawlctl cert ca # another CA
+sign foreign ca 1 clientAuth DNS:clients.test
+sign good "$PAWL_CERTS/ca" 1 clientAuth DNS:clients.test
+sign expired "$PAWL_CERTS/ca" 0 clientAuth DNS:clients.test
+sign server-only "$PAWL_CERTS/ca" 1 serverAuth DNS:clients.test
+sign other-host "$PAWL_CERTS/ca" 1 clientAuth DNS:other.test
+ETCDCTL_CERT=good.crt ETCDCTL_KEY=good.key
 
-# sign NAME CA DAYS PURPOSE HOST: a certificate for a client. Without days it has expired.
-sign() {
-    openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj "/CN=$1" \
-        -keyout "$dir/$1.key" -out "$dir/$1.csr" &&
-        openssl x509 -req -in "$dir/$1.csr" -CA "$2.crt" -CAkey "$2.key" -CAcreateserial \
-            -days "$3" -extfile <(printf 'extendedKeyUsage=%s\nsubjectAltName=DNS:%s\n' \
-                "$4" "$5") -out "$dir/$1.crt"
-} 2>>"$dir/created.log"
-sign good "$dir/ca" 1 clientAuth clients.test
-sign foreign "$dir/stranger/ca" 1 clientAuth clients.test
-sign expired "$dir/ca" 0 clientAuth clients.test
-sign server-only "$dir/ca" 1 serverAuth clients.test
-sign other-host "$dir/ca" 1 clientAuth other.test
-
-setpriv --pdeathsig KILL pawld --data-dir "$dir/data" --bcrypt-cost 4 \
-    --listen-client-urls "$url" --listen-peer-urls "http://127.0.0.1:${ports[1]}" \
-    --cert-file "$dir/server.crt" --key-file "$dir/server.key" \
-    --trusted-ca-file "$dir/ca.crt" --client-cert-auth \
-    --client-cert-allowed-hostname clients.test --audit-log "$dir/audit" \
-    >"$dir/server.log" 2>&1 &
-server=$!
-
-good() {
-    pawlctl --endpoints "$url" --cacert "$dir/ca.crt" --cert "$dir/good.crt" \
-        --key "$dir/good.key" "$@"
-}
-logged() { grep -q -- "$1" "$dir/server.log"; }
-
-until_true good put k start >"$dir/client.log" 2>&1 || exit
-{
-    good user add root:rpw
-    good user add eve:epw
-    good auth enable
-} >>"$dir/client.log" 2>&1
-export PAWLCTL_USER=root PAWLCTL_PASSWORD=rpw
+member_flags+=(--client-cert-allowed-hostname clients.test --audit-log audit)
+cluster_up pawld server
+port=${PAWLCTL_ENDPOINTS#*:}
+cluster_enable_auth || exit
+quietly ctl user add eve:epw
 
 # ---- a client that must notice nothing ---------------------------------------------
-# The subshell becomes pawlctl, so that a signal to $watcher ends it.
-(pawlctl() { exec pawlctl "$@"; } && good watch k) >"$dir/watched" 2>"$dir/watch.err" &
-watcher=$!
-is_watched() { good put k begin >>"$dir/client.log" && grep -q begin "$dir/watched"; }
+pawlctl watch k >"$dir/watched" 2>"$dir/watch.err" &
+is_watched() { ctl put k begin >>"$dir/client.log" && grep -q begin "$dir/watched"; }
 check "a watch begins" until_true is_watched
 
 write_until_stopped() {
     local n=0
     until [ -e "$dir/stop" ]; do
         n=$((n + 1))
-        good put k "value-$n" >>"$dir/client.log" || echo "value-$n failed"
+        ctl put k "value-$n" >>"$dir/client.log" || echo "value-$n failed"
         echo "value-$n" >>"$dir/written"
+        sleep 0.05
     done
 }
 write_until_stopped >"$dir/write.err" 2>&1 &
@@ -92,7 +52,7 @@ attack() { # CERTIFICATE ARGUMENT...
 }
 # refused ALERT REASON COMMAND...: the attacker gets the alert, and the log the reason.
 refused() {
-    "${@:3}" | grep -qi "alert $1" && until_true logged "rejected: .*$2"
+    "${@:3}" | grep -qi "alert $1" && until_true logged server "rejected: .*$2"
 }
 check "a certificate of another CA" refused "unknown ca" "signed by an unknown CA" attack foreign
 check "an expired certificate" refused "certificate expired" "has expired" attack expired
@@ -103,10 +63,10 @@ check "TLS 1.1" refused "protocol version" "no version of TLS in common" \
     attack good -tls1_1 -cipher 'DEFAULT:@SECLEVEL=0'
 
 renegotiate() { # s_client does it for an R at the start of a line
-    { echo R && until_true logged renegotiate; } |
+    { echo R && until_true logged server renegotiate; } |
         openssl s_client -connect "127.0.0.1:$port" -tls1_2 -cert "$dir/good.crt" \
             -key "$dir/good.key" >"$dir/renegotiated" 2>&1
-    logged "rejected: .*renegotiate"
+    logged server "rejected: .*renegotiate"
 }
 check "renegotiation" renegotiate
 
@@ -117,19 +77,14 @@ hello='\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03' # the rest is missing
 answered() {
     local fd
     exec {fd}<>"/dev/tcp/127.0.0.1/$port"
-    # shellcheck disable=SC2059 # it has escapes
-    printf "$1" >&"$fd"
+    printf %b "$1" >&"$fd"
     cat <&"$fd" >"$dir/answer"
     exec {fd}>&-
-    until_true logged "rejected: .*$2"
+    until_true logged server "rejected: .*$2"
 }
 truncated() {
-    local fd
-    exec {fd}<>"/dev/tcp/127.0.0.1/$port"
-    # shellcheck disable=SC2059
-    printf "$hello" >&"$fd"
-    exec {fd}>&-
-    until_true logged "rejected: closed by the peer during the TLS handshake"
+    printf %b "$hello" >"/dev/tcp/127.0.0.1/$port"
+    until_true logged server "rejected: closed by the peer during the TLS handshake"
 }
 check "a truncated handshake" truncated
 check "a record that is too large" answered '\x16\x03\x01\xff\xff\x01' "TLS: packet length"
@@ -143,38 +98,29 @@ unfinished() {
     ulimit -n "$(ulimit -Hn)"
     for ((i = 0; i < ${HANDSHAKES:-2000}; i++)); do
         exec {fd}<>"/dev/tcp/127.0.0.1/$port" || return
-        # shellcheck disable=SC2059
-        printf "$hello" >&"$fd"
+        printf %b "$hello" >&"$fd"
         fds+=("$fd")
     done
     for fd in "${fds[@]}"; do
-        cat <&"$fd" >"$dir/answer" # until the server closes it
+        mapfile -u "$fd" # until the server closes it
         exec {fd}>&-
     done
-    until_true logged "rejected: the handshake timed out"
+    until_true logged server "rejected: the handshake timed out"
 } 2>>"$dir/client.log"
 check "unfinished handshakes are closed" unfinished
 logged_rarely() { # at most once a minute
-    until_true logged "$1" &&
+    until_true logged server "$1" &&
         [ "$(grep -c "$1" "$dir/server.log")" -le $((SECONDS / 60 + 1)) ]
 }
 check "they leave few lines in the log" logged_rarely "handshake timed out"
 
 # ---- tokens --------------------------------------------------------------------------
-post() { # PATH BODY TOKEN
-    curl -sS --cacert "$dir/ca.crt" --cert "$dir/good.crt" --key "$dir/good.key" \
-        -H "Authorization: $3" -d "$2" "$url/v3/$1"
-}
-log_in() {
-    post auth/authenticate '{"name":"eve","password":"epw"}' '' |
-        sed -n 's/.*"token":"\([^"]*\)".*/\1/p'
-}
 base64url() { openssl base64 -A | tr '+/' '-_' | tr -d =; }
-ask() { post auth/user/get '{"name":"eve"}' "$1"; } # she may do that
+ask() { auth_token=$1 post auth/user/get '{"name":"eve"}'; } # she may do that
 is_valid() { ask "$1" | grep -q '"header"'; }
 is_invalid() { ask "$1" | grep -q '"message":"etcdserver: invalid auth token"'; }
 
-token=$(log_in)
+token=$(log_in eve epw)
 claims=$(cut -d. -f2 <<<"$token")
 check "a genuine token" is_valid "$token"
 check "a token without a signature" is_invalid \
@@ -182,15 +128,12 @@ check "a token without a signature" is_invalid \
 signed=$(cut -d. -f1 <<<"$token").$claims
 check "a token that is signed with another key" is_invalid \
     "$signed.$(printf %s "$signed" | openssl dgst -sha256 -hmac guessed -binary | base64url)"
-good user delete eve >>"$dir/client.log"
+ctl user delete eve >>"$dir/client.log"
 check "a token of a deleted user" is_invalid "$token"
-good user add eve:epw >>"$dir/client.log"
+ctl user add eve:epw >>"$dir/client.log"
 check "a token of a user who was created again" is_invalid "$token"
-check "her new token" is_valid "$(log_in)"
-guess() {
-    post auth/authenticate '{"name":"eve","password":"guessed"}' '' |
-        grep -q "authentication failed"
-}
+check "her new token" is_valid "$(log_in eve epw)"
+guess() { prints "authentication failed" post auth/authenticate '{"name":"eve","password":"guessed"}'; }
 check "a wrong password" guess
 check "another one" guess
 check "the log has wrong passwords" logged_rarely "rejected: wrong password for user eve"

@@ -5,61 +5,15 @@
 #    pawld: all four must print the same.
 # 2. Tokens on three members of pawl, which are restarted.
 #
-# B says where pawl was built (build/release). ETCD and ETCDCTL say which etcd to
-# compare with: by default that of Debian.
-set -u
+# ETCD and ETCDCTL say which etcd to compare with: by default that of Debian.
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
+test_begin
 
-build=$(realpath "${B:-build/release}")
 etcd=${ETCD:-etcd}
 etcdctl=${ETCDCTL:-etcdctl}
-unset ETCDCTL_API ETCDCTL_ENDPOINTS ETCDCTL_USER ETCDCTL_PASSWORD
-unset PAWLCTL_ENDPOINTS PAWLCTL_USER PAWLCTL_PASSWORD
-passed=0
-failed=0
-dir=$(mktemp -d "${TMPDIR:-/tmp}/pawl-e2e-XXXXXX")
-mkdir "$dir"/{etcd-1,etcd-2,pawl-1,pawl-2,three}
-
-finish() {
-    [ "$failed" -eq 0 ] || tail -n 20 "$dir"/{pawl*,three}/*.log
-    for cluster in "$dir"/*/; do
-        cluster_stop "${cluster%/}"
-    done
-    rm -rf "$dir"
-}
-trap finish EXIT
-
-# The servers end with this script, even if it is killed. Cheap hashes: most of the
-# time goes into logins.
-for program in "$build/pawld" "$(command -v "$etcd")"; do
-    name=$dir/${program##*/}
-    printf '#!/bin/sh\nexec setpriv --pdeathsig KILL "%s" --bcrypt-cost=4 "$@"\n' "$program" >"$name"
-    chmod +x "$name"
-done
-
-verdict() { # NAME WANTED GOT
-    if [ "$2" = "$3" ]; then
-        passed=$((passed + 1))
-        echo "ok $1"
-    else
-        failed=$((failed + 1))
-        printf 'not ok %s: wanted %q, got %q\n' "$1" "$2" "$3"
-    fi
-}
-
-# until_true COMMAND...: waits up to a minute.
-until_true() {
-    for _ in {1..300}; do
-        if "$@" >/dev/null 2>&1; then
-            return
-        fi
-        sleep 0.1
-    done
-    echo "timed out: $*"
-    exit 1
-}
+member_flags=(--bcrypt-cost 4) # otherwise logins take most of the time
+mkdir "$dir"/{etcd-1,etcd-2,pawl-1,pawl-2,restored}
 
 # ---- the same output ------------------------------------------------------------
 
@@ -134,7 +88,7 @@ user list
 END
 }
 
-# transcript CONTROL ENDPOINT: each command with its output and the last line on
+# transcript CONTROL CLUSTER: each command with its output and the last line on
 # standard error; without what depends on the time.
 transcript() {
     local line words status
@@ -142,7 +96,8 @@ transcript() {
         eval "words=($line)"
         echo "\$ $line"
         # shellcheck disable=SC2154 # eval sets words
-        timeout 30 "$1" --endpoints "$2" "${words[@]}" </dev/null 2>"$dir/stderr"
+        "$1" --endpoints "$(endpoint "$2")" --dial-timeout 100s --command-timeout 100s \
+            "${words[@]}" </dev/null 2>"$dir/stderr"
         status=$?
         if [ "$status" -ne 0 ]; then
             # pawlctl adds which permission is missing.
@@ -151,101 +106,65 @@ transcript() {
     done < <(commands) | tr '\0' '@' # the shell drops it
 }
 
-cluster_start "$dir/etcd-1" "$dir/${etcd##*/}" one
-cluster_start "$dir/etcd-2" "$dir/${etcd##*/}" one
-cluster_start "$dir/pawl-1" "$dir/pawld" one
-cluster_start "$dir/pawl-2" "$dir/pawld" one
+cluster_start "$dir/etcd-1" "$etcd" one
+cluster_start "$dir/etcd-2" "$etcd" one
+cluster_start "$dir/pawl-1" pawld one
+cluster_start "$dir/pawl-2" pawld one
 for cluster in etcd-1 etcd-2 pawl-1 pawl-2; do
-    until_true "$build/pawlctl" --endpoints "$(cat "$dir/$cluster/endpoints")" get x
+    until_true quietly at "$cluster" ctl get x || exit
 done
-wanted=$(transcript "$etcdctl" "$(cat "$dir/etcd-1/endpoints")")
+transcript "$etcdctl" etcd-1 >"$dir/wanted"
 compare() { # CONTROL CLUSTER
-    local name="${1##*/} with $2"
-    if transcript "$1" "$(cat "$dir/$2/endpoints")" | diff -a <(echo "$wanted") -; then
-        verdict "$name prints what etcdctl with etcd does" same same
-    else
-        verdict "$name prints what etcdctl with etcd does" same different
-    fi
+    check "${1##*/} with $2 prints what etcdctl with etcd does" diff -a "$dir/wanted" <(transcript "$@")
 }
 compare "$etcdctl" pawl-1
-compare "$build/pawlctl" pawl-2
-compare "$build/pawlctl" etcd-2
+compare pawlctl pawl-2
+compare pawlctl etcd-2
 
 # ---- tokens on three members ------------------------------------------------------
 
-cluster_start "$dir/three" "$dir/pawld" a b c
-all=$(cat "$dir/three/endpoints")
-IFS=, read -ra endpoints <<<"$all"
-pawlctl() {
-    "$build/pawlctl" --endpoints "$all" "$@"
-}
-until_true cluster_is_listed "$dir/three" "$build/pawlctl"
-until_true pawlctl put x 1
-pawlctl user add root:rpw >/dev/null
-echo upw | pawlctl user add u --interactive=false >/dev/null
-pawlctl auth enable >/dev/null
+cluster_up pawld a b c
+quietly ctl user add root:rpw
+echo upw | quietly ctl user add u --interactive=false
+quietly ctl auth enable
 
-post() { # ENDPOINT PATH BODY TOKEN
-    curl -sS -m 30 -H "Authorization: $4" -d "$3" "http://$1/v3/auth/$2"
-}
-log_in() { # ENDPOINT NAME PASSWORD
-    post "$1" authenticate "{\"name\":\"$2\",\"password\":\"$3\"}" '' |
-        sed -n 's/.*"token":"\([^"]*\)".*/\1/p'
-}
-users_at() { # ENDPOINT TOKEN
-    post "$1" user/list '{}' "$2" | sed -n 's/.*"users":\(.*\)}/\1/p; /"code"/p'
-}
+wait_until_ready() { until_true quietly at "$1" http /readyz -f || exit; }
+list_users() { auth_token=$2 at "$1" post auth/user/list '{}'; }        # WHERE TOKEN
+get_user() { auth_token=$2 at "$1" post auth/user/get '{"name":"u"}'; } # WHERE TOKEN
+users='"users":["root","u"]'
+invalid='{"error":"etcdserver: invalid auth token","name":"INVALID_AUTH_TOKEN","retry":false,"code":16,"message":"etcdserver: invalid auth token"}'
 
-for endpoint in "${endpoints[@]}"; do # then it knows that authentication is on
-    until_true curl -sSf "http://$endpoint/readyz"
+for member in a b c; do
+    wait_until_ready $member # then it has applied "auth enable"
 done
-token=$(log_in "${endpoints[0]}" root rpw)
-user_token=$(log_in "${endpoints[1]}" u upw)
-for endpoint in "${endpoints[@]}"; do
-    verdict "a token is valid on every member" '["root","u"]' \
-        "$(users_at "$endpoint" "$token")"
+token=$(at a log_in root rpw)
+for member in a b c; do
+    check "a token is valid on every member" prints "$users" list_users $member "$token"
 done
-verdict "Bearer is accepted" '["root","u"]' \
-    "$(users_at "${endpoints[0]}" "Bearer $token")"
-verdict "a changed token is invalid" \
-    '{"error":"etcdserver: invalid auth token","name":"INVALID_AUTH_TOKEN","retry":false,"code":16,"message":"etcdserver: invalid auth token"}' \
-    "$(users_at "${endpoints[0]}" "x$token")"
+check "Bearer is accepted" prints "$users" list_users a "Bearer $token"
+check "a changed token is invalid" prints_exactly "$invalid" list_users a "x$token"
 
-cluster_kill "$dir/three" b
-member_restart "$dir/three" b
-until_true curl -sSf "http://${endpoints[1]}/readyz"
-verdict "a restart ends the earlier tokens on that member" \
-    '{"error":"etcdserver: invalid auth token","name":"INVALID_AUTH_TOKEN","retry":false,"code":16,"message":"etcdserver: invalid auth token"}' \
-    "$(users_at "${endpoints[1]}" "$token")"
-user_token=$(log_in "${endpoints[0]}" u upw)
-verdict "a later token is valid there" '{"header"' \
-    "$(post "${endpoints[1]}" user/get '{"name":"u"}' "$user_token" | cut -c 1-9)"
+restart b
+wait_until_ready b
+check "a restart ends the earlier tokens on that member" prints_exactly "$invalid" list_users b "$token"
+user_token=$(at a log_in u upw)
+check "a later token is valid there" prints '{"header"' get_user b "$user_token"
 
-echo new | pawlctl --user root:rpw user passwd u --interactive=false >/dev/null
-for endpoint in "${endpoints[@]}"; do
-    verdict "a new password ends the token" \
-        '{"error":"etcdserver: invalid auth token","name":"INVALID_AUTH_TOKEN","retry":false,"code":16,"message":"etcdserver: invalid auth token"}' \
-        "$(post "$endpoint" user/get '{"name":"u"}' "$user_token")"
+echo new | quietly ctl --user root:rpw user passwd u --interactive=false
+for member in a b c; do
+    check "a new password ends the token" prints_exactly "$invalid" get_user $member "$user_token"
 done
-verdict "the new password is valid" "User: u
-Roles:" "$(PAWLCTL_USER=u PAWLCTL_PASSWORD=new pawlctl user get u)"
+PAWLCTL_USER=u PAWLCTL_PASSWORD=new \
+    check "the new password is valid" prints_exactly $'User: u\nRoles:' ctl user get u
 
 # shellcheck disable=SC2016 # a pattern
-verdict "no password and no hash is in a log" "" \
-    "$(grep -hE 'rpw|upw|\$2[aby]\$' "$dir"/{three,pawl-1,pawl-2}/*.log)"
+check "no password and no hash is in a log" \
+    prints_exactly "" grep -hE 'rpw|upw|\$2[aby]\$' "$dir"/{a,b,c,pawl-?/one}.log
 
-pawlctl --user root:rpw snapshot save "$dir/backup" >/dev/null
-mkdir "$dir/restored"
-"$build/pawld" --restore-from "$dir/backup" --name one \
-    --data-dir "$dir/restored/one.data" >"$dir/restored/one.log" 2>&1
-cluster_start "$dir/restored" "$dir/pawld" one
-restored=$(cat "$dir/restored/endpoints")
-until_true curl -sSf "http://$restored/readyz"
-verdict "a backup has the users" "root
-u" "$("$build/pawlctl" --endpoints "$restored" --user root:rpw user list)"
-verdict "a token of the old cluster is invalid in the new one" \
-    '{"error":"etcdserver: invalid auth token","name":"INVALID_AUTH_TOKEN","retry":false,"code":16,"message":"etcdserver: invalid auth token"}' \
-    "$(users_at "$restored" "$token")"
-
-echo "$passed passed, $failed failed"
-[ "$failed" -eq 0 ]
+quietly ctl --user root:rpw snapshot save "$dir/backup"
+quietly pawld --restore-from "$dir/backup" --name one --data-dir "$dir/restored/one.data"
+cluster_start "$dir/restored" pawld one
+wait_until_ready restored
+check "a backup has the users" prints_exactly $'root\nu' at restored ctl --user root:rpw user list
+check "a token of the old cluster is invalid in the new one" \
+    prints_exactly "$invalid" list_users restored "$token"

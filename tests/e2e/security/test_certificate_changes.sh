@@ -4,31 +4,13 @@
 #
 # The machine 10.0.X.N is the address 127.0.X.N, and a directory for its /etc/pawl.
 # Clients and members have the same CA here, so each step changes both ports.
-#
-# B says where pawld and pawlctl were built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-PATH=$dir/bin:$build:$PATH
-document=$PWD/docs/tls.md
-pids=()
+PATH=$dir/bin:$PATH
 
-clean_up() {
-    kill "${pids[@]}" # curl ends with the members
-} 2>/dev/null
-
-# block HEADING N: the N-th block of commands in that section
-block() {
-    awk -v heading="## $1" -v n="$2" '
-        /^## / { inside = $0 == heading }
-        /^```$/ { prints = 0 }
-        prints { gsub(/10\.0\./, "127.0."); print }
-        inside && /^```sh$/ { prints = ++count == n }
-        END { if (count < n) print "false" }' "$document"
-}
+block() { guide tls.md "$@" | sed 's/10\.0\./127.0./g'; } # HEADING N
 
 # run COMMANDS: in the directory of the CA, with the function send
 run() {
@@ -78,12 +60,8 @@ for n in 1 2 3; do
 done
 export PAWLCTL_CACERT=$dir/127.0.1.1/ca.crt PAWLCTL_CERT=$dir/127.0.1.1/root.crt
 export PAWLCTL_KEY=$dir/127.0.1.1/root.key
-PAWLCTL_ENDPOINTS="$(url 1),$(url 2),$(url 3)"
-export PAWLCTL_ENDPOINTS
+use_endpoints "$(url 1),$(url 2),$(url 3)"
 
-is_healthy() { pawlctl endpoint health "$@" >>"$dir/health.log" 2>&1; }
-fails() { ! "$@"; }
-logged() { grep -q -- "$2" "$dir/$1.log"; } # NAME PATTERN
 until_true is_healthy || exit
 
 # Write continuously, with a new connection for each write. The watch keeps its
@@ -105,16 +83,14 @@ writes_go_on() {
 touch "$dir/written"
 write_on 2>"$dir/writer.log" &
 writer=$!
-pids+=("$writer")
 pawlctl watch count --rev 1 >"$dir/watch.log" 2>&1 &
-pids+=($!)
 
 # ---- add a host ---------------------------------------------------------------
 check "a member warns of a client URL that its certificate lacks" \
     until_true logged n1 "of --cert-file lacks the host of the advertised URL $(url 4)"
-check "clients reject it there" fails is_healthy --endpoints "$(url 4)"
+check "clients reject it there" fails at "$(url 4)" is_healthy
 check "add a host" change 'Add a host' 1
-check "clients accept it now" is_healthy --endpoints "$(url 4)"
+check "clients accept it now" at "$(url 4)" is_healthy
 check "writes go on" writes_go_on
 check "there is no other warning" test "$(cat "$dir"/n?.log | grep -c 'lacks the host')" -eq 1
 
@@ -133,7 +109,7 @@ curl_watch() {
             -d '{"create_request":{"key":"eA=="}}' "$(url 2)/v3/watch" >"$dir/curl-$1.log"
         touch "$dir/closed-$1"
     } &
-    until_true logged "curl-$1" created 2>/dev/null
+    until_true logged "curl-$1" created
 }
 old_client_is_served() { # USER
     pawlctl --cert "$dir/old/$1.crt" --key "$dir/old/$1.key" --command-timeout 1s \
@@ -180,7 +156,7 @@ connections_to_n3() {
 until_true connections_to_n3 2
 run 'pawlctl cert revoke peer.crt && send ca.crl 127.0.0.1 127.0.0.2'
 check "the others close their connections to a revoked member" until_true connections_to_n3 0
-check "it serves no reads" until_true fails is_healthy --endpoints "$(url 3)" --command-timeout 1s
+check "it serves no reads" until_true fails at "$(url 3)" is_healthy
 check "writes go on" writes_go_on
 run "rm peer.* && pawlctl cert server wrong.example.org --out peer && cp peer.* $dir/127.0.0.3"
 check "after a reload, a member warns of a peer URL that its certificate lacks" \

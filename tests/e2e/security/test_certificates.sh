@@ -2,25 +2,12 @@
 # test_certificates.sh - the certificates of `pawlctl cert` work with etcd's server and
 # etcdctl, whose TLS is that of Go, and with curl, whose is OpenSSL's.
 #
-# B says where pawlctl was built (build/release), ETCD which etcd to run.
-set -u
+# ETCD says which etcd to run.
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-PATH=$build:$PATH
 etcd=${ETCD:-etcd}
-server= # process id
-
-stop_server() {
-    [ -z "$server" ] || kill "$server" && wait "$server"
-    server=
-} 2>/dev/null
-
-clean_up() {
-    stop_server
-}
 
 mapfile -t ports < <(free_ports 2)
 url=https://127.0.0.1:${ports[0]}
@@ -33,26 +20,21 @@ mkdir "$dir/stranger"
 check "openssl accepts them" openssl verify -x509_strict -purpose sslserver \
     -CAfile "$dir/ca.crt" "$dir/server.crt" >"$dir/verified"
 
-setpriv --pdeathsig KILL "$etcd" --data-dir "$dir/data" \
+server_start server "$etcd" --data-dir "$dir/data" \
     --listen-client-urls "$url" --advertise-client-urls "$url" \
     --listen-peer-urls "$peer_url" --initial-advertise-peer-urls "$peer_url" \
     --initial-cluster "default=$peer_url" \
     --cert-file "$dir/server.crt" --key-file "$dir/server.key" \
     --trusted-ca-file "$dir/ca.crt" --client-cert-auth \
     --peer-cert-file "$dir/server.crt" --peer-key-file "$dir/server.key" \
-    --peer-trusted-ca-file "$dir/ca.crt" --peer-client-cert-auth \
-    >"$dir/server.log" 2>&1 &
-server=$!
+    --peer-trusted-ca-file "$dir/ca.crt" --peer-client-cert-auth
 
-ctl() { # USER ARGUMENT...
-    local user=$1
-    shift
-    ETCDCTL_API=3 etcdctl --endpoints "$url" --cacert "$dir/ca.crt" \
-        --cert "$dir/$user.crt" --key "$dir/$user.key" "$@"
+as_user() { # USER ARGUMENT...
+    etcdctl --endpoints "$url" --cacert "$dir/ca.crt" --cert "$dir/$1.crt" --key "$dir/$1.key" "${@:2}"
 }
 
 put() { # USER
-    [ "$(ctl "$1" put k v 2>>"$dir/client.log")" = OK ]
+    [ "$(as_user "$1" put k v 2>>"$dir/client.log")" = OK ]
 }
 
 check "etcdctl writes with the certificate of root" until_true put root
@@ -71,13 +53,10 @@ check "renewed certificates work" put root
 
 # The common name is the user.
 {
-    ctl root user add root --new-user-password x
-    ctl root user add alice --new-user-password x
-    ctl root user grant-role root root
-    ctl root auth enable
+    as_user root user add root --new-user-password x
+    as_user root user add alice --new-user-password x
+    as_user root user grant-role root root
+    as_user root auth enable
 } >>"$dir/client.log" 2>&1
-alice_is_refused() {
-    ctl alice put k v 2>&1 | grep -q "permission denied"
-}
 check "root may do everything" put root
-check "alice has no permission" alice_is_refused
+check "alice has no permission" fails_with "permission denied" as_user alice put k v

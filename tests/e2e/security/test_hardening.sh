@@ -1,51 +1,13 @@
 #!/usr/bin/env bash
 # test_hardening.sh - pawld gives up what it does not need: other users cannot read
 # its files, it leaves no core dump, and the systemd unit is valid.
-#
-# B says where pawld was built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
-
-build=$(realpath "${B:-build/release}")
-PATH=$build:$PATH
-passed=0
-failed=0
-dir=$(mktemp -d "${TMPDIR:-/tmp}/pawl-e2e-XXXXXX")
-
-finish() {
-    [ "$failed" -eq 0 ] || tail -n 20 "$dir"/*.log
-    cluster_stop "$dir"
-    rm -rf "$dir"
-    echo "$passed passed, $failed failed"
-}
-trap finish EXIT
-
-check() { # NAME COMMAND...
-    local name=$1
-    shift
-    if "$@"; then
-        passed=$((passed + 1))
-    else
-        failed=$((failed + 1))
-        echo "FAILED: $name"
-    fi
-}
-
-until_true() { # COMMAND...: false if it does not come true within two minutes
-    local end=$((SECONDS + 120))
-    until "$@"; do
-        [ "$SECONDS" -lt "$end" ] || return 1
-        sleep 0.1
-    done
-}
+. tests/lib.bash
+test_begin
 
 # ---- a running member -----------------------------------------------------------
 umask 000
-cluster_start "$dir" pawld n1
-PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
-export PAWLCTL_ENDPOINTS
+cluster_up pawld n1
 until_true pawlctl put k secret >"$dir/client.log" 2>&1 || exit
 pawlctl snapshot save "$dir/backup.db" >>"$dir/client.log"
 check "it can gain no privileges" \
@@ -70,8 +32,7 @@ mapfile -t command <"$dir/n1.command"
 if dumps sh -c 'echo; read -r _ </dev/zero'; then
     check "a core dump is possible with --core-dumps" \
         dumps "${command[@]}" --core-dumps
-    no_dump() { ! dumps "${command[@]}"; }
-    check "there is no core dump without it" no_dump
+    check "there is no core dump without it" fails dumps "${command[@]}"
 else
     echo "skipped: core dumps: this machine creates none"
 fi
@@ -88,5 +49,3 @@ if command -v systemd-analyze >/dev/null; then
 else
     echo "skipped: the unit for systemd: systemd-analyze is not installed"
 fi
-
-[ "$failed" -eq 0 ]

@@ -1,15 +1,10 @@
 #!/usr/bin/env bash
 # test_security_flags.sh - the flags and signals that no other test gives to a real
 # pawld: --cluster-secret-file, --auto-tls, --peer-auto-tls, JWT with key files, SIGHUP.
-#
-# B says where pawld and pawlctl were built (build/release).
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
 
-PATH=$build:$PATH
 cd "$dir" || exit
 {
     openssl rand -hex 32 >secret && openssl rand -hex 32 >other-secret &&
@@ -18,51 +13,34 @@ cd "$dir" || exit
         openssl req -x509 -key jwt.key -subj /CN=tokens -out jwt.crt
 } >created.log 2>&1 || exit
 
-endpoint() { cut -d, -f"$1" endpoints; }
-at() { pawlctl --endpoints "$(endpoint "$1")" "${@:2}" >>client.log 2>&1; }
-logged() { until_true grep -qs -- "$2" "$1"; } # FILE TEXT
-restart() { # MEMBER FLAG...
-    cluster_kill "$dir" "$1"
-    until_true member_has_ended "$dir" "$1"
-    printf '%s\n' "${@:2}" >>"$1.command"
-    member_restart "$dir" "$1"
-}
-
 # ---- the secret ------------------------------------------------------------------------
 member_flags=(--cluster-secret-file secret --peer-auto-tls --bcrypt-cost 4
     --heartbeat-interval 30 --election-timeout 250
     --auth-token "jwt,sign-method=ES256,pub-key=jwt.pub,priv-key=jwt.key,ttl=1h")
 cluster_start "$dir" pawld n1 n2
-check "members with the secret form a cluster" until_true at 1 put k v
+check "members with the secret form a cluster" until_true quietly at n1 pawlctl put k v
 restart n2 --cluster-secret-file other-secret
-check "a member with another secret is refused" logged n2.log "rejected: "
+check "a member with another secret is refused" until_true logged n2 "rejected: "
 restart n2 --cluster-secret-file secret --audit-log audit \
     --auth-token jwt,sign-method=ES256,pub-key=jwt.crt
-check "with the secret it is back" until_true at 2 put k v
+check "with the secret it is back" until_true quietly at n2 pawlctl put k v
 
 # ---- SIGHUP ----------------------------------------------------------------------------
 mv audit audit.old
 kill -HUP "$(cat n1.pid)" "$(cat n2.pid)"
 check "SIGHUP opens the audit log again" until_true test -e audit
-check "a member without an audit log ignores it" until_true at 1 put k v
-check "the new file gets the lines" until_true at 2 put rotated v
-check "it has them" logged audit '"key":"rotated"'
+check "a member without an audit log ignores it" until_true quietly at n1 pawlctl put k v
+check "the new file gets the lines" until_true quietly at n2 pawlctl put rotated v
+check "it has them" until_true grep -q '"key":"rotated"' audit
 
 # ---- JWT -------------------------------------------------------------------------------
-post() { curl -sS -H "Authorization: $4" -d "$3" "http://$(endpoint "$1")/v3/$2"; }
-log_in() {
-    token=$(post 1 auth/authenticate '{"name":"root","password":"pw"}' '' |
-        sed -n 's/.*"token":"\([^"]*\)".*/\1/p')
-    [ -n "$token" ]
-}
-reads() { post 2 kv/range '{"key":"aw=="}' "$1" | grep -q "$2"; }
+reads() { auth_token=$1 prints "$2" at n2 post kv/range '{"key":"aw=="}'; } # TOKEN TEXT
 enable_auth() { # a step may have been applied by an attempt that timed out
-    at 1 user add root:pw
-    at 1 user grant-role root root
-    at 1 auth enable
-    log_in
+    quietly pawlctl user add root:pw
+    quietly pawlctl auth enable
+    token=$(log_in root pw)
 }
-check "a login returns a token" until_true enable_auth
+check "a login returns a token" until_true at n1 enable_auth
 check "it is signed as the flag says" \
     grep -q ES256 <(base64 -d <<<"${token%%.*}==" 2>/dev/null)
 check "another member accepts it, with the key of a certificate" until_true reads "$token" '"kvs"'

@@ -1,14 +1,9 @@
 #!/usr/bin/env bash
 # test_standby.sh - "A standby site" of docs/two-sites.md, from the replica to the move back.
-#
-# B says where pawld and pawlctl were built (build/release).
 # shellcheck disable=SC2016 # the commands in quotes run on the machines
-set -u
 cd "$(dirname "$0")/../../.." || exit
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
+. tests/lib.bash
 test_begin
-# shellcheck source=tests/e2e/lib/machines.bash
 . tests/e2e/lib/machines.bash
 
 # follow MACHINE HEADING N [SED_SCRIPT]
@@ -24,7 +19,7 @@ voters_are() {
 }
 
 is_refused() { # ARGUMENTS of a put
-    prints "^exit code 7" desk "pawlctl put $1 value || echo exit code \$?"
+    prints_on "^exit code 7" desk "pawlctl put $1 value || echo exit code \$?"
 }
 
 # hold LOCK: a lease of an hour holds it. Prints the flags for a write with its token.
@@ -45,7 +40,7 @@ check "users" turn_on_users
 check "the replica is added" follow desk 'Add the replica' 1
 configure s1
 check "it starts" follow s1 'Add the replica' 2
-check "it catches up" eventually follow desk 'Add the replica' 3
+check "it catches up" until_true follow desk 'Add the replica' 3
 check "it does not vote" voters_are n1 n2 n3
 check "it saves a backup" on s1 'systemctl start pawl-backup'
 
@@ -61,7 +56,7 @@ for name in n1 n2 n3; do
     member_stop "$dir" "$name"
 done
 on s1 'systemctl start pawld'
-check "the replica serves stale reads" eventually prints '^received$' desk "$at_s1 get --consistency s app/a"
+check "the replica serves stale reads" until_true prints_on '^received$' desk "$at_s1 get --consistency s app/a"
 check "it serves no writes" fails on desk "$at_s1 --command-timeout 100ms put a b"
 
 # ---- fail over ------------------------------------------------------------------
@@ -70,14 +65,14 @@ check "it becomes the cluster" follow s1 'Fail over' 2
 check "the workstation uses it" follow desk 'Fail over' 3
 check "it is the only voter" voters_are s1
 check "the settings are removed" follow s1 'Fail over' 4
-check "a write that it received stays" prints '^received$' desk 'pawlctl get app/a'
-check "a write that it missed is lost" prints '^0$' desk 'pawlctl get late --count-only'
-check "so is a delete" prints '^back$' desk 'pawlctl get deleted'
-check "old revisions are compacted" prints compacted desk "pawlctl get app/a --rev ${known##* }"
-check "authentication stays on" prints true desk 'pawlctl auth status'
+check "a write that it received stays" prints_on '^received$' desk 'pawlctl get app/a'
+check "a write that it missed is lost" prints_on '^0$' desk 'pawlctl get late --count-only'
+check "so is a delete" prints_on '^back$' desk 'pawlctl get deleted'
+check "old revisions are compacted" prints_on compacted desk "pawlctl get app/a --rev ${known##* }"
+check "authentication stays on" prints_on true desk 'pawlctl auth status'
 check "backups go on" on s1 'systemctl start pawl-backup'
 
-check "an old holder keeps others out" prints "held by known/" desk 'pawlctl lock --try known -- true'
+check "an old holder keeps others out" prints_on "held by known/" desk 'pawlctl lock --try known -- true'
 check "its token is refused" is_refused "$known app/a"
 check "the guard stays" is_refused app/a
 check "a token that the replica missed is refused" is_refused "$unknown b"
@@ -93,7 +88,7 @@ for n in 2 3; do
     configure "s$n"
     check "s$n starts" follow "s$n" 'Grow again' 2
     voters+=("s$n")
-    check "s$n becomes a voter" eventually voters_are "${voters[@]}"
+    check "s$n becomes a voter" until_true voters_are "${voters[@]}"
 done
 held=$(hold held)
 
@@ -102,9 +97,9 @@ returns='When the first site returns'
 for name in n1 n2 n3; do
     on "$name" 'systemctl start pawld'
 done
-check "the old cluster accepts writes" eventually on desk "$at_n1 put split old"
+check "the old cluster accepts writes" until_true on desk "$at_n1 put split old"
 check "the clusters reject each other" until_true grep -q 'cluster ID mismatch' "$dir"/{s1,n?}.log
-check "the new one lacks that write" prints '^0$' desk 'pawlctl get split --count-only'
+check "the new one lacks that write" prints_on '^0$' desk 'pawlctl get split --count-only'
 check "the revision of the failover" follow desk "$returns" 1
 revision=$(grep -oiP 'revision\W+\K[0-9]+' "$dir/output")
 check "the old cluster compacts" on desk "$at_n1 compaction \$($at_n1 get a -w json | jq .header.revision)"
@@ -124,7 +119,7 @@ for n in 1 2 3; do
     check "s$n stops" until_true member_has_ended "$dir" "s$n"
     voters=("${voters[@]:1}" "n$n")
     [ "$n" -ne 1 ] || check "the workstation uses the first site" follow desk 'Move back' 3
-    check "n$n has taken its place" eventually voters_are "${voters[@]}"
+    check "n$n has taken its place" until_true voters_are "${voters[@]}"
 done
-check "it has the data of the second site" prints '^new$' desk 'pawlctl get app/a'
+check "it has the data of the second site" prints_on '^new$' desk 'pawlctl get app/a'
 check "a lock has survived the move" on desk "pawlctl put $held b moved"

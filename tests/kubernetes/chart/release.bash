@@ -3,12 +3,9 @@
 # security, and works in $dir. Its release has the name pawl.
 
 set -uo pipefail
-# shellcheck source=scripts/cluster.bash
-. scripts/cluster.bash
-# shellcheck source=tests/kubernetes/kubernetes.bash
+. tests/lib.bash
 . tests/kubernetes/kubernetes.bash
 test_begin
-PATH=$build:$PATH
 namespace=$(basename "${0#*/test_}" .sh)-$$
 chart=pawl-$(cat VERSION).tgz
 # The pods of all tests must fit on two cores.
@@ -36,10 +33,8 @@ clean_up() {
 
 # A check that the later ones need. They would wait for minutes without it.
 step() { # NAME COMMAND...
-    local before=$failed
     echo "== $SECONDS s: $1"
-    check "$@"
-    [ "$failed" = "$before" ] || exit
+    require "$@"
 }
 
 # As until_true, but for Kubernetes, which takes minutes.
@@ -51,20 +46,12 @@ eventually() {
     done
 }
 
-fails() {
-    ! "$@"
-}
-
-prints() { # PATTERN COMMAND...: with any exit status
-    [[ $("${@:2}" 2>&1 | tee prints.log) =~ $1 ]]
-}
-
 # Runs a block of docs/kubernetes.md, in the namespace of the test.
 follow_the_document() { # HEADING [N]
     local commands
-    commands=$(document_block "$@" |
+    commands=$(guide kubernetes.md "$@" |
         sed "/create namespace/d; s/-n pawl/-n $namespace/; s/\.pawl\.svc/.$namespace.svc/g")
-    [ -n "$commands" ] && bash -eo pipefail -c "$commands"
+    bash -eo pipefail -c "$commands"
 }
 
 # ---- the release -----------------------------------------------------------------------
@@ -96,12 +83,8 @@ ctl_as() { # USER COMMAND...: through the Service
         --endpoints "https://pawl.$namespace.svc:2379" "${@:2}"
 }
 
-ctl() {
-    ctl_as root "$@"
-}
-
 has_value() { # VALUE FLAG...
-    [ "$(ctl get /shop/k --print-value-only "${@:2}")" = "$1" ]
+    [ "$(ctl_as root get /shop/k --print-value-only "${@:2}")" = "$1" ]
 }
 
 # Prints a line "NAME READY STATUS RESTARTS" for each member. kubectl would take most of the
@@ -125,7 +108,7 @@ pod_is() { # POD STATUS
 }
 
 has_members() { # VOTERS LEARNERS
-    [ "$(ctl member list -w json | jq -r '.members | map(.isLearner // false)
+    [ "$(ctl_as root member list -w json | jq -r '.members | map(.isLearner // false)
         | "\(map(select(not)) | length) \(map(select(.)) | length)"')" = "$*" ]
 }
 

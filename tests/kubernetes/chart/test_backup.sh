@@ -1,16 +1,15 @@
 #!/usr/bin/env bash
 # test_backup.sh - a backup, an install over the old volumes, and a start from the backup.
-# shellcheck source=tests/kubernetes/chart/release.bash
 . tests/kubernetes/chart/release.bash
 
 step "the chart is installed with a read replica" install --wait --set readReplicas=1
-ctl put /shop/k v
+ctl_as root put /shop/k v
 step "the job saves a backup" follow_the_document Backups
 FILE=$(k logs job/first-backup | grep -om 1 'pawl-[0-9TZ]*\.db')
 export FILE
-ctl put /shop/k later
+ctl_as root put /shop/k later
 check "a restore into a running cluster is refused" \
-    prints "has a cluster already" upgrade --set replicas=1,readReplicas=0,restore.file="$FILE"
+    prints_line "has a cluster already" upgrade --set replicas=1,readReplicas=0,restore.file="$FILE"
 
 step "the release is uninstalled" helm uninstall pawl --wait --cascade foreground
 step "it is installed over the old volumes" install --wait --set readReplicas=1,backup.claim=backups

@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
 # test_failures.sh - the table "When pods fail" of the guide, and the hook without a quorum.
-# shellcheck source=tests/kubernetes/chart/release.bash
 . tests/kubernetes/chart/release.bash
 
 # kube-proxy lags in a large cluster. Meanwhile it sends new connections to the deleted pod.
@@ -12,19 +11,19 @@ delete_while_the_proxy_lags() { # POD
 }
 
 id_of() { # POD
-    ctl member list | awk -F', ' -v name="$1" '$3 == name { print $1 }'
+    ctl_as root member list | awk -F', ' -v name="$1" '$3 == name { print $1 }'
 }
 
 step "the chart is installed" install --wait
-ctl put /shop/k v
-step "pawl-0 leads" eventually ctl move-leader pawl-0 --cluster
+ctl_as root put /shop/k v
+step "pawl-0 leads" eventually ctl_as root move-leader pawl-0 --cluster
 start_writers 60
 delete_while_the_proxy_lags pawl-0
 step "the leader's pod is replaced" pod_is pawl-0 Running
 check_writers
 step "it is ready at its new address" settles 3
 
-step "pawl-2 leads" eventually ctl move-leader pawl-2 --cluster
+step "pawl-2 leads" eventually ctl_as root move-leader pawl-2 --cluster
 old_id=$(id_of pawl-2)
 start_writers
 lose_volumes pawl-2
@@ -39,13 +38,13 @@ check "they have the data" has_value v
 lose_volumes pawl-0 pawl-1
 step "without two volumes, no pod is ready" eventually has_ready_pods 0
 check "a backup is saved from the third pod" \
-    ctl snapshot save --stale stale.db --endpoints "$(url_of pawl-2)"
+    ctl_as root snapshot save --stale stale.db --endpoints "$(url_of pawl-2)"
 check "a hook that has nothing to change needs no quorum" helm rollback pawl 1
 # With only itself in its list, the empty pawl-0 would create a second cluster.
 check "a hook that must remove members fails" fails upgrade --timeout 20s --set replicas=1
-check "its log shows why" eventually prints 'quorum|leader' k logs job/pawl-scale -c step-1
-check "the pods stay as they are" prints ' 0/3 ' k get statefulset pawl
-check "the third pod was not restarted" prints 'Running +0 ' k get pod pawl-2
+check "its log shows why" eventually prints_line 'quorum|leader' k logs job/pawl-scale -c step-1
+check "the pods stay as they are" prints_line ' 0/3 ' k get statefulset pawl
+check "the third pod was not restarted" prints_line 'Running +0 ' k get pod pawl-2
 k delete job pawl-scale
 step "an upgrade with the same numbers restarts all pods" upgrade --set replicas=3
 check "the third pod keeps its data" \

@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
 # test_gitops.sh - only plain renders are applied, with the hook that Argo CD runs before them.
-# shellcheck source=tests/kubernetes/chart/release.bash
 . tests/kubernetes/chart/release.bash
 
 objects() { # HOOK: Argo CD's annotation; "" for the objects that are not hooks

@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
 # test_manifest.sh - the guide's install without Helm, and a release without TLS.
-# shellcheck source=tests/kubernetes/chart/release.bash
 . tests/kubernetes/chart/release.bash
 
 serves_the_certificate() {

@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
 # test_mistakes.sh - wrong values reach a running cluster, and are mended while it serves.
-# shellcheck source=tests/kubernetes/chart/release.bash
 . tests/kubernetes/chart/release.bash
 
 good=$small,$(make_room_for 3)
@@ -18,7 +17,7 @@ END
 step "the values are mended" upgrade --wait --reset-values --set "$good"
 step "there are three voters" settles 3
 
-check "Kubernetes refuses another storage class" prints Forbidden upgrade --set storage.className=typo
+check "Kubernetes refuses another storage class" prints_line Forbidden upgrade --set storage.className=typo
 step "too many members are wanted" upgrade --set storage.className=,replicas=7
 step "the new ones do not vote" eventually has_members 3 4
 step "the number is mended" upgrade --wait --set replicas=3

@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
 # test_scale.sh - Helm adds and removes voters and read replicas.
-# shellcheck source=tests/kubernetes/chart/release.bash
 . tests/kubernetes/chart/release.bash
 
 first_pod() {
@@ -13,17 +12,17 @@ selects() { # SERVICE PODS
 }
 
 step "the chart is installed" install --wait
-ctl put /shop/k v
+ctl_as root put /shop/k v
 uid=$(first_pod)
 start_writers
 
 step "replicas is raised" follow_the_document "More or fewer members"
 step "there are five voters" settles 5
-step "the last member leads" eventually ctl move-leader pawl-4 --cluster
+step "the last member leads" eventually ctl_as root move-leader pawl-4 --cluster
 step "replicas is lowered" upgrade --wait --set replicas=2
 step "there are two voters" settles 2
 check "the volume of a removed member is refused" \
-    prints "delete pvc data-pawl-2" upgrade --set replicas=3
+    prints_line "delete pvc data-pawl-2" upgrade --set replicas=3
 k delete pvc data-pawl-{2,3,4}
 step "a rollback adds a member" helm rollback pawl 1 --wait
 step "there are three voters again" settles 3
@@ -35,6 +34,6 @@ check "the Service of the voters has only them" selects pawl "pawl-0 pawl-1 pawl
 check "the replicas have their own" selects pawl-replicas "pawl-replica-0 pawl-replica-1"
 step "a replica is removed" upgrade --wait --set readReplicas=1
 step "one replica is left" settles 3 1
-check "the volume of the other is deleted" eventually prints NotFound k get pvc data-pawl-replica-1
+check "the volume of the other is deleted" eventually prints_line NotFound k get pvc data-pawl-replica-1
 check "no upgrade has restarted the first pod" [ "$(first_pod)" = "$uid" ]
 check_writers

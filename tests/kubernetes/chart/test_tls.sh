@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
 # test_tls.sh - the certificate of the members expires, and an upgrade renews it.
-# shellcheck source=tests/kubernetes/chart/release.bash
 . tests/kubernetes/chart/release.bash
 
 # The chart's CA signs the certificate again. The change has Helm's name as its author, so that
@@ -18,10 +17,10 @@ let_it_expire_in() { # SECONDS
 }
 
 step "the chart is installed" install --wait --set replicas=1
-ctl put /shop/k v
+ctl_as root put /shop/k v
 step "the certificate is replaced" let_it_expire_in 150
-step "doctor warns" eventually prints 'warning: [^>]*certificate' ctl doctor
-step "it expires, and clients refuse it" eventually prints expired ctl get k --command-timeout 3s
+step "doctor warns" eventually prints_line 'warning: [^>]*certificate' ctl_as root doctor
+step "it expires, and clients refuse it" eventually prints_line expired ctl_as root get k --command-timeout 3s
 step "an upgrade renews it" upgrade --wait
 check "clients connect again" eventually has_value v
-check "the pod was not restarted" prints 'Running +0 ' k get pod pawl-0
+check "the pod was not restarted" prints_line 'Running +0 ' k get pod pawl-0

@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
 # test_users.sh - one upgrade adds many users.
-# shellcheck source=tests/kubernetes/chart/release.bash
 . tests/kubernetes/chart/release.bash
 
 {
@@ -14,11 +13,11 @@
 
 step "the chart is installed" install --wait --set replicas=1
 step "51 users are added" upgrade -f users.yaml
-check "no hook has more than two containers" fails prints step-3 helm get hooks pawl
+check "no hook has more than two containers" fails prints_line step-3 helm get hooks pawl
 fetch_user app20
 fetch_user both
 step "a user writes below its prefix" ctl_as app20 put /app20/k v
-check "it cannot write below that of another" prints "permission denied" ctl_as app20 put /app1/k v
+check "it cannot write below that of another" prints_line "permission denied" ctl_as app20 put /app1/k v
 check "a prefix in the lists read and write can be written" ctl_as both put /both/k v
 check "it can be read" ctl_as both get /both/k
 # shellcheck disable=SC2016
