@@ -21,6 +21,7 @@ test_helpers = $(call objects,$(foreach f,\
 # test_objects DIRECTORY: the objects that each test program of that directory links.
 test_objects = $(test_helpers) $(if $(filter client proto server,$(1)),$(B)/tests/clock.o) \
 	$(if $(filter bench e2e,$(1)),$(B)/tests/real_clock.o) \
+	$(if $(filter e2e proto,$(1)),$(B)/tests/wire.o) \
 	$(if $(filter server sim,$(1)),$(B)/tests/next_release.o)
 FUZZERS := $(patsubst %.c,$(B)/%,$(wildcard tests/fuzz/fuzz_*.c))
 SIM := $(B)/sim
@@ -132,7 +133,7 @@ $(call tests_of,client): $(B)/%: $(B)/%.o $(call test_objects,client) $(CTL_A) $
 $(call tests_of,sim): $(B)/%: $(B)/%.o $(call test_objects,sim) $(SIM_A) $(RAFT_SLOW_A)
 	$(LINK) $(SIM_WRAP) $(CHECK_LIBS)
 $(call tests_of,hostile): $(B)/%: $(B)/%.o $(call test_helpers,hostile) $(COUNTED_OBJ) \
-		$(SERVER_A) $(RAFT_A) $(PROTO_A)
+		$(B)/tests/wire.o $(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK) $(COUNTED_WRAP) $(CHECK_LIBS)
 $(E2E_PROGRAMS): $(B)/%: $(B)/%.o $(call test_objects,e2e) $(CTL_A) $(CLIENT_A) \
 		$(RAFT_A) $(PROTO_A)

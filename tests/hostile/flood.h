@@ -7,19 +7,16 @@
 
 #include "proto/rpc/rpc.h"
 #include "tests/hostile/request.h"
+#include "tests/wire.h"
 
 #define FLOOD_CONNECTIONS_MAX 300
-
-struct flood_header {
-    const char *name, *value;
-};
 
 struct flood {
     const struct rpc_method *method;
     struct pattern pattern;
-    const char *token;               /* or NULL */
-    struct flood_header metadata[4]; /* up to one without a name */
-    size_t first_number;             /* of the requests: see request_pack() */
+    const char *token;              /* or NULL */
+    struct wire_header metadata[4]; /* up to one without a name */
+    size_t first_number;            /* of the requests: see request_pack() */
     bool is_varied; /* each connection has other numbers; else all send the same
                      */
     size_t n_requests; /* on each connection, as far as its window allows */

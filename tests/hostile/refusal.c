@@ -191,8 +191,8 @@ static void send_request(struct trial *t, const struct cause *cause)
         .may_remove = cause->has_old_token || cause->has_ended_session,
     };
     if (cause->has_old_token) { /* the key is "k/1" */
-        f.metadata[n++] = (struct flood_header){"pawl-fence-key-bin", "ay8x"};
-        f.metadata[n++] = (struct flood_header){"pawl-fence-token", "1"};
+        f.metadata[n++] = (struct wire_header){"pawl-fence-key-bin", "ay8x"};
+        f.metadata[n++] = (struct wire_header){"pawl-fence-token", "1"};
     }
     if (cause->has_session || cause->has_ended_session) {
         snprintf(session, sizeof(session), "%" PRIx64 ".%" PRIx64,
@@ -201,8 +201,8 @@ static void send_request(struct trial *t, const struct cause *cause)
                   cause->has_ended_session) ^
                      s->config.cluster_id);
         snprintf(sequence, sizeof(sequence), "%" PRId64, ++t->sequence);
-        f.metadata[n++] = (struct flood_header){"pawl-session", session};
-        f.metadata[n++] = (struct flood_header){"pawl-sequence", sequence};
+        f.metadata[n++] = (struct wire_header){"pawl-session", session};
+        f.metadata[n++] = (struct wire_header){"pawl-sequence", sequence};
     }
     s->config.leases_max = cause->lacks_leases ? 1 : leases_max;
     t->run->send(&f);

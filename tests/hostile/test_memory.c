@@ -12,24 +12,23 @@
  * Then the clients read, and each one that has a watch must get all values.
  */
 #include <ftw.h>
-#include <netinet/in.h>
-#include <nghttp2/nghttp2.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "etcd/v3election.pb-c.h"
 #include "etcd/v3lock.pb-c.h"
 #include "proto/base/bytes.h"
-#include "proto/h2/grpc.h"
 #include "server/gateway/gateway.h"
 #include "server/kv/pack.h"
 #include "tests/hostile/machine.h"
 #include "tests/hostile/member.h"
 #include "tests/suite.h"
+#include "tests/wire.h"
 
 #define CLIENTS_MAX 500
 #define ADDRESSES 10
@@ -42,7 +41,6 @@
 #define COPIES_OF_A_PUT 7             /* log, store, changes, buffers */
 #define CACHE_BYTES ((size_t)4 << 20) /* of SQLite */
 
-#define WINDOW_MAX 0x7f000000
 #define ROUNDS_MAX 200000
 
 struct shape {
@@ -171,7 +169,7 @@ static void pack_nested_lock(struct buffer *b, size_t client)
 /* clang-format off */
 static const struct shape shapes[] = {
     {"watchers", WATCH, pack_watch, 500, 65535, .puts_after = 1, .n_values = 1},
-    {"watchers with full sockets", WATCH, pack_watch, 300, WINDOW_MAX,
+    {"watchers with full sockets", WATCH, pack_watch, 300, WIRE_WINDOW_MAX,
      .puts_after = 1, .n_values = 1},
     {"watchers with prev_kv that fall behind", WATCH, pack_watch_with_prev_kv,
      50, 65535, .puts_after = 2, .n_values = 3},
@@ -196,56 +194,17 @@ static const struct shape shapes[] = {
 
 /* ---- clients ------------------------------------------------------------- */
 
-static void append_number(struct buffer *b, size_t n, int size)
-{
-    while (size-- > 0) {
-        uint8_t byte = (uint8_t)(n >> (8 * size));
-
-        buffer_append(b, &byte, 1);
-    }
-}
-
-/* The payload of size bytes follows. */
-static void begin_frame(struct buffer *b, uint8_t type, uint8_t flags,
-                        size_t stream, size_t size)
-{
-    append_number(b, size, 3);
-    append_number(b, type, 1);
-    append_number(b, flags, 1);
-    append_number(b, stream, 4);
-}
-
-static void append_window(struct buffer *b, size_t bytes)
-{
-    begin_frame(b, NGHTTP2_SETTINGS, 0, 0, 6);
-    append_number(b, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 2);
-    append_number(b, bytes, 4);
-}
-
 static void append_grpc_call(struct buffer *b, size_t client)
 {
-    /* HPACK: content-type; then POST, http, and the name of :path. */
-    static const char headers[] = "\x0f\x10\x10"
-                                  "application/grpc\x83\x86\x04";
-    size_t path_size = strlen(shape->path);
-    bool is_watch = strcmp(shape->path, WATCH) == 0;
-    struct buffer request = {0};
+    struct buffer request = {0}, body = {0};
 
-    buffer_append(b, NGHTTP2_CLIENT_MAGIC, NGHTTP2_CLIENT_MAGIC_LEN);
-    append_window(b, shape->window);
-    begin_frame(b, NGHTTP2_WINDOW_UPDATE, 0, 0, 4);
-    append_number(b, WINDOW_MAX, 4);
-    begin_frame(b, NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, 1,
-                strlen(headers) + 1 + path_size);
-    buffer_append(b, headers, strlen(headers));
-    append_number(b, path_size, 1);
-    buffer_append(b, shape->path, path_size);
     shape->pack(&request, client);
-    begin_frame(b, NGHTTP2_DATA, is_watch ? 0 : NGHTTP2_FLAG_END_STREAM, 1,
-                GRPC_PREFIX_BYTES + request.size);
-    append_number(b, request.size, GRPC_PREFIX_BYTES);
-    buffer_append(b, request.data, request.size);
+    wire_message(&body, &request);
+    wire_preface(b, shape->window);
+    wire_call(b, 1, shape->path, NULL, 0);
+    wire_data(b, 1, &body, strcmp(shape->path, WATCH) != 0);
     buffer_release(&request);
+    buffer_release(&body);
 }
 
 static void send_and_release(int fd, struct buffer *b)
@@ -259,16 +218,11 @@ static void start_client(size_t i)
     static const char json[] =
         "POST /v3/watch HTTP/1.1\r\nHost: h\r\nContent-Length: 33\r\n\r\n"
         "{\"create_request\":{\"key\":\"ZS8x\"}}";
-    struct sockaddr_in to = {.sin_family = AF_INET}, from = to;
-    int fd = socket(AF_INET, SOCK_STREAM, 0), bytes = 1 << 16;
+    int fd = wire_connect((struct wire_socket){.port = member.client_port,
+                                               .from = 1 + i % ADDRESSES,
+                                               .receive_bytes = 1 << 16});
     struct buffer b = {0};
 
-    to.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    to.sin_port = htons((uint16_t)member.client_port);
-    from.sin_addr.s_addr = htonl(INADDR_LOOPBACK + 1 + (unsigned)i % ADDRESSES);
-    setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &bytes, sizeof(bytes));
-    ck_assert_int_eq(bind(fd, (struct sockaddr *)&from, sizeof(from)), 0);
-    ck_assert_int_eq(connect(fd, (struct sockaddr *)&to, sizeof(to)), 0);
     if (shape->path != NULL) {
         append_grpc_call(&b, i);
     } else {
@@ -460,7 +414,7 @@ TEST(J6_memory_for_slow_clients_is_counted_and_limited,
     for (size_t i = 0; i < shape->n_clients && shape->path != NULL; i++) {
         struct buffer b = {0};
 
-        append_window(&b, WINDOW_MAX);
+        wire_window(&b, WIRE_WINDOW_MAX);
         send_and_release(clients[i].fd, &b);
     }
     while (!all_have_their_values()) {

@@ -1,18 +1,23 @@
 /*
  * test_bad_input.c - invalid input on the client port and the peer port: the
- * server rejects it and continues to serve.
+ * server rejects it and continues to serve. tests/proto/rpc has the many ways
+ * to violate HTTP/2 and gRPC.
  */
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
+#include <unistd.h>
 
 #include "peer.pb-c.h"
 #include "raft/raft.h"
-#include "tests/e2e/clients/raw.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
 #include "tests/e2e/lib/steps.h"
+#include "tests/requests.h"
+#include "tests/wire.h"
 
 static struct cluster *cluster;
 static struct client *client; /* connected before the bad input comes */
@@ -22,7 +27,7 @@ static void set_up(size_t members)
     cluster = cluster_up(&(struct cluster_config){
         .n = members, .heartbeat_ms = "40", .election_ms = "400"});
     cluster_settle(cluster);
-    client = client_new(cluster_address(cluster, 0));
+    client = step_connect(cluster, 0);
     step_succeeds(client_put(client, "before", "kept", 0, NULL));
 }
 
@@ -51,7 +56,7 @@ static void assert_serves(struct client *c)
 /* After each test, an old and a new connection must still be served. */
 static void tear_down(void)
 {
-    struct client *fresh = client_new(cluster_address(cluster, 0));
+    struct client *fresh = step_connect(cluster, 0);
 
     assert_serves(client);
     assert_serves(fresh);
@@ -83,114 +88,38 @@ static const struct garbage {
      "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\5\4\0\0\0\0\0abcde", 38, false},
 };
 
-TEST(invalid_preface_closes_the_connection, .runs = ARRAY_LENGTH(garbage))
+static int connect_and_send(const char *address, const void *data, size_t size)
 {
-    struct raw *r = raw_connect(cluster_address(cluster, 0));
+    int fd = wire_connect((struct wire_socket){.address = address});
 
-    raw_write(r, garbage[_i].bytes, garbage[_i].size);
-    if (!garbage[_i].may_go_on) {
-        ck_assert_msg(raw_wait_closed(r), "%s: the server listens on",
-                      garbage[_i].what);
-    }
-    raw_free(r);
+    (void)send(fd, data, size, 0); /* the member may have closed it already */
+    return fd;
 }
 
-TEST(connection_closed_inside_a_frame_is_released)
+static bool is_closed(int fd)
 {
-    static const size_t cuts[] = {1, 10, 23, 24, 30, 33, 40};
+    char bytes[4096];
+    ssize_t n = recv(fd, bytes, sizeof(bytes), MSG_DONTWAIT);
 
-    for (size_t i = 0; i < ARRAY_LENGTH(cuts); i++) {
-        struct raw *r = raw_connect(cluster_address(cluster, 0));
-
-        raw_write(r,
-                  "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0\0\0\x64",
-                  cuts[i] < 36 ? cuts[i] : 36);
-        raw_free(r);
-    }
-    for (size_t size = 0; size < 30; size += 7) {
-        struct raw *r = raw_connect(cluster_address(cluster, 0));
-
-        raw_preface(r);
-        raw_headers(r, "/etcdserverpb.KV/Put", false);
-        raw_frame(r, 0, 1, 1, 30,
-                  "\0\0\0\0\x19\n\1k\x12\x14vvvvvvvvvvvvvvvvvvv", size);
-        raw_free(r);
-    }
-    {
-        struct answer a = client_get(client, "k", 0, false);
-
-        ck_assert_int_eq(a.code, GRPC_OK);
-        ck_assert_uint_eq(a.range->n_kvs, 0);
-        answer_release(&a);
-    }
+    return n == 0 || (n < 0 && errno != EAGAIN);
 }
 
-/* ---- HTTP/2, but not the gRPC that is served ----------------------------- */
-
-static const struct bad_call {
-    const char *path;
-    const char *body;
-    size_t size;
-    bool no_body;
-    int code;
-    const char *text; /* how it begins */
-} bad_calls[] = {
-    {"/etcdserverpb.Nothing/Put", "\0\0\0\0\0", 5, false, GRPC_UNIMPLEMENTED,
-     "unknown service etcdserverpb.Nothing"},
-    {"/etcdserverpb.KV/Nothing", "\0\0\0\0\0", 5, false, GRPC_UNIMPLEMENTED,
-     "unknown method Nothing for service etcdserverpb.KV"},
-    {"/nothing", "\0\0\0\0\0", 5, false, GRPC_UNIMPLEMENTED,
-     "malformed method name: \"/nothing\""},
-    {"/pawl.peer.v1.Peer/Raft", "\0\0\0\0\0", 5, false, GRPC_UNIMPLEMENTED,
-     "unknown service pawl.peer.v1.Peer"},
-    /* Field 1, the key, as a number; a length beyond the end; a truncated tag.
-     */
-    {"/etcdserverpb.KV/Put", "\0\0\0\0\2\x08\1", 7, false, GRPC_INTERNAL,
-     "grpc: failed to unmarshal the received message"},
-    {"/etcdserverpb.KV/Range",
-     "\0\0\0\0\3\n\x7f"
-     "a",
-     8, false, GRPC_INTERNAL, "grpc: failed to unmarshal the received message"},
-    {"/pawl.v1.Lock/Acquire", "\0\0\0\0\1\xff", 6, false, GRPC_INTERNAL,
-     "grpc: failed to unmarshal the received message"},
-    {"/etcdserverpb.KV/Put", "\1\0\0\0\3\n\1k", 8, false, GRPC_INTERNAL,
-     "grpc: compressed flag set with identity or empty encoding"},
-    {"/etcdserverpb.KV/Put", "\0\0\x20\x00\x01", 5, false,
-     GRPC_RESOURCE_EXHAUSTED,
-     "grpc: received message larger than max (2097153 vs. 2097152)"},
-    {"/etcdserverpb.KV/Put", "\0\xff\xff\xff\xff", 5, false,
-     GRPC_RESOURCE_EXHAUSTED,
-     "grpc: received message larger than max (4294967295 vs. 2097152)"},
-    /* The message's prefix announces 25 bytes, but the stream ends after 3. */
-    {"/etcdserverpb.KV/Put", "\0\0\0\0\x19\n\1k", 8, false, GRPC_INTERNAL, ""},
-    {"/etcdserverpb.KV/Put", "\0\0", 2, false, GRPC_INTERNAL, ""},
-    {"/etcdserverpb.KV/Put", "", 0, true, GRPC_INTERNAL, ""},
-    /* A unary call has two messages. */
-    {"/etcdserverpb.KV/Range", "\0\0\0\0\3\n\1k\0\0\0\0\3\n\1k", 16, false,
-     GRPC_INTERNAL, ""},
-    {"/etcdserverpb.KV/Put", "\0\0\0\0\0", 5, false, GRPC_INVALID_ARGUMENT,
-     "etcdserver: key is not provided"},
-};
-
-TEST(invalid_request_returns_status_and_message,
-     .runs = ARRAY_LENGTH(bad_calls))
+static void send_garbage(const char *address, const struct garbage *g)
 {
-    const struct bad_call *b = &bad_calls[_i];
-    struct raw *r = raw_connect(cluster_address(cluster, 0));
-    char message[512];
-    int code;
+    int fd = connect_and_send(address, g->bytes, g->size);
 
-    raw_preface(r);
-    raw_headers(r, b->path, b->no_body);
-    if (!b->no_body) {
-        raw_data(r, b->body, b->size, true);
+    printf("%s to %s\n", g->what, address);
+    wait_until(g->may_go_on || is_closed(fd), short_pause());
+    close(fd);
+}
+
+TEST(garbage_on_either_port_closes_the_connection, .setup = set_up_three)
+{
+    for (size_t i = 0; i < ARRAY_LENGTH(garbage); i++) {
+        send_garbage(cluster_address(cluster, 0), &garbage[i]);
+        send_garbage(cluster_peer_address(cluster, i % 3), &garbage[i]);
     }
-    code = raw_status(r, message, sizeof(message));
-    ck_assert_msg(code == b->code &&
-                      strncmp(message, b->text, strlen(b->text)) == 0,
-                  "%s: code %d \"%s\" and not %d \"%s\"", b->path, code,
-                  message, b->code, b->text);
-    raw_free(r);
+    cluster_settle(cluster);
 }
 
 /* ---- requests that cannot be served -------------------------------------- */
@@ -243,6 +172,26 @@ TEST(invalid_arguments_return_the_error)
     ck_assert_uint_eq(a.range->n_kvs, 0);
     answer_release(&a);
     free(large);
+}
+
+TEST(message_above_2_mib_is_refused_by_the_transport)
+{
+    static char value[(2 << 20) + 1];
+    struct answer a;
+
+    memset(value, 'v', sizeof(value) - 1);
+    a = client_put(client, "k", value, 0, NULL);
+    ck_assert_int_eq(a.code, GRPC_RESOURCE_EXHAUSTED);
+    ck_assert_ptr_nonnull(strstr(a.text, " vs. 2097152)"));
+}
+
+TEST(client_port_does_not_serve_peers)
+{
+    struct answer a =
+        client_call(client, "/pawl.peer.v1.Peer/Raft", &PUT_REQUEST().base,
+                    &pawl__peer__v1__hello__descriptor);
+
+    ck_assert_str_eq(a.text, "unknown service pawl.peer.v1.Peer");
 }
 
 /* ---- the peer port ------------------------------------------------------- */
@@ -326,34 +275,6 @@ TEST(unknown_member_on_the_peer_port_is_rejected,
     ck_assert_uint_lt(later.term, 1000);
 }
 
-TEST(garbage_on_the_peer_port_has_no_effect, .setup = set_up_three)
-{
-    struct member_status before, after;
-
-    ck_assert(cluster_status(cluster, 0, &before));
-    for (size_t i = 0; i < ARRAY_LENGTH(garbage); i++) {
-        struct raw *r = raw_connect(cluster_peer_address(cluster, i % 3));
-
-        raw_write(r, garbage[i].bytes, garbage[i].size);
-        if (!garbage[i].may_go_on) {
-            ck_assert(raw_wait_closed(r));
-        }
-        raw_free(r);
-    }
-    {
-        struct raw *r = raw_connect(cluster_peer_address(cluster, 0));
-
-        raw_preface(r);
-        raw_headers(r, "/etcdserverpb.KV/Put", false);
-        raw_data(r, "\0\0\0\0\3\n\1k", 8, true);
-        ck_assert(raw_wait_closed(r)); /* it is not TLS */
-        raw_free(r);
-    }
-    cluster_settle(cluster);
-    ck_assert(cluster_status(cluster, 0, &after));
-    ck_assert_uint_eq(after.cluster, before.cluster);
-}
-
 /* ---- too many clients ---------------------------------------------------- */
 
 static void set_up_few_files(void)
@@ -366,20 +287,23 @@ static void set_up_few_files(void)
 
 TEST(too_many_clients_leave_connections_for_peers, .setup = set_up_few_files)
 {
-    struct raw *crowd[175]; /* more than its limit on open files allows */
+    struct buffer preface = {0};
+    int crowd[175]; /* more than its limit on open files allows */
     size_t leader = cluster_leader(cluster);
     struct client *other =
         client_new(cluster_address(cluster, (leader + 2) % 3));
 
+    wire_preface(&preface, WIRE_WINDOW_DEFAULT);
     for (size_t i = 0; i < ARRAY_LENGTH(crowd); i++) {
-        crowd[i] = raw_connect(cluster_address(cluster, (leader + 1) % 3));
-        raw_preface(crowd[i]);
+        crowd[i] = connect_and_send(cluster_address(cluster, (leader + 1) % 3),
+                                    preface.data, preface.size);
     }
+    buffer_release(&preface);
     cluster_pause(cluster, leader);
     client_set_timeout(other, PATIENCE_MS);
     assert_serves(other); /* needs the vote of the crowded member */
     for (size_t i = 0; i < ARRAY_LENGTH(crowd); i++) {
-        raw_free(crowd[i]);
+        close(crowd[i]);
     }
     client_free(other);
     cluster_resume(cluster, leader);

@@ -8,10 +8,6 @@
  * It ends when no hostile client can send more and the log names one that was
  * refused, so nothing depends on time.
  */
-#include <arpa/inet.h>
-#include <errno.h>
-#include <netinet/in.h>
-#include <nghttp2/nghttp2.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,77 +15,38 @@
 #include <unistd.h>
 
 #include "proto/h2/grpc.h"
+#include "server/kv/pack.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
 #include "tests/e2e/lib/steps.h"
 #include "tests/requests.h"
+#include "tests/wire.h"
 
 #define CLIENTS 100
-#define ADDRESSES 10 /* that they come from */
+#define ADDRESSES 10 /* that they come from: 127.0.1.1 and up */
 #define LIMIT_MIB 64
 #define LIMIT_TEXT "67108864"
 /* The server's own memory grows too: buffers, the Raft log, free blocks. */
 #define OWN_MIB 64
 #define LARGE_KEYS 40
 #define LARGE_BYTES 50000
-#define QUIET_ROUNDS                                                           \
-    5 /* the test ends after this many rounds without a send                   \
-       */
+#define QUIET_ROUNDS 5 /* without a send; then the test ends */
 
 static struct cluster *cluster;
 static struct client *good;
 
 /* ---- what they send ------------------------------------------------------ */
 
-static void put_frame(struct buffer *b, uint8_t type, uint8_t flags,
-                      uint32_t stream, const void *payload, size_t size)
-{
-    const uint8_t head[] = {(uint8_t)(size >> 16),
-                            (uint8_t)(size >> 8),
-                            (uint8_t)size,
-                            type,
-                            flags,
-                            (uint8_t)(stream >> 24),
-                            (uint8_t)(stream >> 16),
-                            (uint8_t)(stream >> 8),
-                            (uint8_t)stream};
-
-    buffer_append(b, head, sizeof(head));
-    buffer_append(b, payload, size);
-}
-
-static void put_preface(struct buffer *b)
-{
-    buffer_append(b, NGHTTP2_CLIENT_MAGIC, NGHTTP2_CLIENT_MAGIC_LEN);
-    put_frame(b, NGHTTP2_SETTINGS, 0, 0, NULL, 0);
-    put_frame(b, NGHTTP2_SETTINGS, NGHTTP2_FLAG_ACK, 0, NULL, 0);
-}
-
-/* HPACK without a table: POST, http, :path, content-type. */
-static void put_headers(struct buffer *b, uint32_t stream, const char *path)
-{
-    uint8_t block[128] = {0x83, 0x86, 0x04, (uint8_t)strlen(path)};
-    static const char type[] = "\x0f\x10\x10"
-                               "application/grpc";
-    size_t n = 4 + strlen(path);
-
-    ck_assert_uint_le(n + sizeof(type), sizeof(block));
-    memcpy(block + 4, path, strlen(path));
-    memcpy(block + n, type, sizeof(type) - 1);
-    put_frame(b, NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, stream, block,
-              n + sizeof(type) - 1);
-}
-
 static void put_message(struct buffer *b, uint32_t stream,
-                        const ProtobufCMessage *m, uint8_t flags)
+                        const ProtobufCMessage *m, bool ends_stream)
 {
-    uint8_t data[256];
-    size_t size = protobuf_c_message_get_packed_size(m);
+    struct buffer message = {0}, body = {0};
 
-    ck_assert_uint_le(GRPC_PREFIX_BYTES + size, sizeof(data));
-    grpc_put_prefix(data, size);
-    protobuf_c_message_pack(m, data + GRPC_PREFIX_BYTES);
-    put_frame(b, NGHTTP2_DATA, flags, stream, data, GRPC_PREFIX_BYTES + size);
+    pack_fields(&message, m);
+    wire_message(&body, &message);
+    wire_data(b, stream, &body, ends_stream);
+    buffer_release(&message);
+    buffer_release(&body);
 }
 
 /* Reads of all large keys. */
@@ -99,10 +56,10 @@ static void unread_responses(struct buffer *b)
 
     rq.key = text_bytes("large");
     rq.range_end = text_bytes("largf");
-    put_preface(b);
+    wire_preface(b, WIRE_WINDOW_DEFAULT);
     for (uint32_t i = 0; i < 20; i++) {
-        put_headers(b, 2 * i + 1, "/etcdserverpb.KV/Range");
-        put_message(b, 2 * i + 1, &rq.base, NGHTTP2_FLAG_END_STREAM);
+        wire_call(b, 2 * i + 1, "/etcdserverpb.KV/Range", NULL, 0);
+        put_message(b, 2 * i + 1, &rq.base, true);
     }
 }
 
@@ -121,19 +78,14 @@ static void unread_json(struct buffer *b)
 /* Puts of 1.5 MB whose last bytes never come. */
 static void incomplete_requests(struct buffer *b)
 {
-    static uint8_t part[16384];
-    const size_t size = 1500000;
+    static uint8_t part[1490000];
+    const struct buffer body = {.data = part, .size = sizeof(part)};
 
-    put_preface(b);
+    grpc_put_prefix(part, 1500000);
+    wire_preface(b, WIRE_WINDOW_DEFAULT);
     for (uint32_t i = 0; i < 8; i++) {
-        put_headers(b, 2 * i + 1, "/etcdserverpb.KV/Put");
-        memset(part, 0, sizeof(part));
-        grpc_put_prefix(part, size);
-        for (size_t sent = 0; sent + sizeof(part) < size;
-             sent += sizeof(part)) {
-            put_frame(b, NGHTTP2_DATA, 0, 2 * i + 1, part, sizeof(part));
-            memset(part, 0, GRPC_PREFIX_BYTES);
-        }
+        wire_call(b, 2 * i + 1, "/etcdserverpb.KV/Put", NULL, 0);
+        wire_data(b, 2 * i + 1, &body, false);
     }
 }
 
@@ -158,12 +110,12 @@ static void many_watches(struct buffer *b)
     rq.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
     rq.create_request = &create;
-    put_preface(b);
-    put_headers(b, 1, "/etcdserverpb.Watch/Watch");
+    wire_preface(b, WIRE_WINDOW_DEFAULT);
+    wire_call(b, 1, "/etcdserverpb.Watch/Watch", NULL, 0);
     for (int i = 0; i < 5000; i++) {
         snprintf(key, sizeof(key), "watched/%d", i);
         create.key = text_bytes(key);
-        put_message(b, 1, &rq.base, 0);
+        put_message(b, 1, &rq.base, false);
     }
 }
 
@@ -173,26 +125,26 @@ static void many_sessions(struct buffer *b)
     Pawl__V1__AcquireRequest rq = PAWL__V1__ACQUIRE_REQUEST__INIT;
 
     rq.name = text_bytes("contended");
-    rq.ttl = 600;
-    put_preface(b);
+    rq.ttl = 3600;
+    wire_preface(b, WIRE_WINDOW_DEFAULT);
     for (uint32_t i = 0; i < 200; i++) {
-        put_headers(b, 2 * i + 1, "/pawl.v1.Lock/Acquire");
-        put_message(b, 2 * i + 1, &rq.base, NGHTTP2_FLAG_END_STREAM);
+        wire_call(b, 2 * i + 1, "/pawl.v1.Lock/Acquire", NULL, 0);
+        put_message(b, 2 * i + 1, &rq.base, true);
     }
 }
 
 /* Streams that are open and send nothing. */
 static void many_streams(struct buffer *b)
 {
-    put_preface(b);
+    wire_preface(b, WIRE_WINDOW_DEFAULT);
     for (uint32_t i = 0; i < 5000; i++) {
-        put_headers(b, 2 * i + 1, "/etcdserverpb.Lease/LeaseKeepAlive");
+        wire_call(b, 2 * i + 1, "/etcdserverpb.Lease/LeaseKeepAlive", NULL, 0);
     }
 }
 
 static void half_open(struct buffer *b)
 {
-    buffer_append(b, NGHTTP2_CLIENT_MAGIC, 10);
+    buffer_append(b, "PRI * HTTP", 10);
 }
 
 static const struct kind {
@@ -217,26 +169,6 @@ struct hostile {
     int fd;
     size_t sent;
 };
-
-static void hostile_connect(struct hostile *h, int number)
-{
-    const char *address = cluster_address(cluster, 0);
-    const char *colon = strchr(address, ':');
-    struct sockaddr_in to = {.sin_family = AF_INET}, from = to;
-    char host[32];
-    int small = 4096;
-
-    snprintf(host, sizeof(host), "%.*s", (int)(colon - address), address);
-    to.sin_port = htons((uint16_t)strtoul(colon + 1, NULL, 10));
-    ck_assert_int_eq(inet_pton(AF_INET, host, &to.sin_addr), 1);
-    from.sin_addr.s_addr =
-        htonl(0x7f636301u + (unsigned)(number % ADDRESSES)); /* 127.99.99.1 */
-    h->fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    setsockopt(h->fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof(small));
-    ck_assert_int_eq(bind(h->fd, (struct sockaddr *)&from, sizeof(from)), 0);
-    ck_assert_msg(connect(h->fd, (struct sockaddr *)&to, sizeof(to)) == 0,
-                  "connect: %s", strerror(errno));
-}
 
 /* Returns true if the client could send something. */
 static bool hostile_send(struct hostile *h, const struct buffer *b)
@@ -286,7 +218,7 @@ static size_t resident_mib(void)
 static bool is_done(const struct kind *k)
 {
     return !k->is_refused ||
-           cluster_log_has(cluster, 0, "refusing requests from 127.99.99.");
+           cluster_log_has(cluster, 0, "refusing requests from 127.0.1.");
 }
 
 TEST(J5_memory_stays_within_the_limit_and_other_clients_are_served,
@@ -303,7 +235,10 @@ TEST(J5_memory_stays_within_the_limit_and_other_clients_are_served,
     answer_release(&a);
     k->fill(&b);
     for (int i = 0; i < n; i++) {
-        hostile_connect(&hostile[i], i);
+        hostile[i].fd = wire_connect(
+            (struct wire_socket){.address = cluster_address(cluster, 0),
+                                 .from = 256 + (size_t)i % ADDRESSES,
+                                 .receive_bytes = 4096});
     }
     for (int quiet = 0; quiet < QUIET_ROUNDS || !is_done(k); quiet++) {
         for (int i = 0; i < n; i++) {

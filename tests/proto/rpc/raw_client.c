@@ -1,10 +1,8 @@
 #include "tests/proto/rpc/raw_client.h"
 
-#include <arpa/inet.h>
 #include <check.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,6 +11,7 @@
 
 #include "proto/base/net.h"
 #include "proto/h2/grpc.h"
+#include "tests/wire.h"
 
 struct raw_stream *raw_stream(struct raw *raw, int32_t id)
 {
@@ -135,24 +134,12 @@ void raw_connect(struct raw *raw, struct world *w)
 
 void raw_connect_from(struct raw *raw, struct world *w, int host)
 {
-    struct sockaddr_in own = {.sin_family = AF_INET,
-                              .sin_addr.s_addr =
-                                  htonl(INADDR_LOOPBACK - 1 + (unsigned)host)};
-    struct sockaddr_in address = {
-        .sin_family = AF_INET,
-        .sin_port = htons((uint16_t)w->port),
-        .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
-    };
-
     *raw = (struct raw){.w = w};
     for (size_t i = 0; i < RAW_STREAMS; i++) {
         raw->streams[i].grpc_status = -1;
     }
-    raw->fd = socket(AF_INET, SOCK_STREAM, 0);
-    ck_assert_int_ge(raw->fd, 0);
-    ck_assert_int_eq(bind(raw->fd, (struct sockaddr *)&own, sizeof(own)), 0);
-    ck_assert_int_eq(
-        connect(raw->fd, (struct sockaddr *)&address, sizeof(address)), 0);
+    raw->fd = wire_connect(
+        (struct wire_socket){.port = w->port, .from = (size_t)host - 1});
     net_set_nodelay(raw->fd);
     ck_assert_int_eq(fcntl(raw->fd, F_SETFL, O_NONBLOCK), 0);
 }
