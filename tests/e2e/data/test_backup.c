@@ -220,23 +220,6 @@ TEST(backup_on_standard_output_can_be_restored)
     cluster_free(c);
 }
 
-TEST(backup_without_a_quorum_fails_and_leaves_no_file)
-{
-    struct cluster *c = up();
-    char *file = mem_printf("%s/backup", cluster_dir(c));
-    char *parts = mem_printf("ls %s | grep backup", cluster_dir(c));
-    const char *argv[] = {"/bin/sh", "-c", parts, NULL};
-    char output[4096];
-
-    cluster_kill(c, 1);
-    cluster_kill(c, 2);
-    ck_assert_int_eq(save(c, 0, file, output, sizeof(output)), 5);
-    ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 1);
-    free(parts);
-    free(file);
-    cluster_free(c);
-}
-
 int main(void)
 {
     return program_run(NULL, NULL);

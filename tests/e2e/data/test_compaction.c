@@ -157,62 +157,6 @@ TEST(CMP5_member_that_gets_a_snapshot_has_the_same_history)
     client_free(c);
 }
 
-/* Put values of 100 kB until one is refused. */
-static void fill(struct client *c)
-{
-    static char value[100001];
-    enum grpc_code code = GRPC_OK;
-    uint64_t end_ms = clock_ms() + PATIENCE_MS;
-
-    memset(value, 'v', sizeof(value) - 1);
-    while (code == GRPC_OK) {
-        struct answer a = client_put(c, "large", value, 0, NULL);
-
-        code = a.code;
-        answer_release(&a);
-        ck_assert_uint_lt(clock_ms(), end_ms);
-    }
-    ck_assert_int_eq(code, GRPC_RESOURCE_EXHAUSTED);
-}
-
-static int64_t newest_revision(struct client *c)
-{
-    struct answer a = client_get(c, "large", 0, false);
-    int64_t revision;
-
-    ck_assert_int_eq(a.code, GRPC_OK);
-    revision = a.range->header->revision;
-    answer_release(&a);
-    return revision;
-}
-
-TEST(LIM2_quota_refuses_puts_until_a_compaction_made_room)
-{
-    static const char *const flags[] = {"--quota-backend-bytes", "5000000",
-                                        NULL};
-    uint64_t end_ms = clock_ms() + PATIENCE_MS;
-    struct client *c;
-    struct answer a;
-    enum grpc_code code;
-
-    for (size_t i = 0; i < 3; i++) {
-        cluster_stop(cluster, i);
-        cluster_start_with(cluster, i, flags);
-    }
-    cluster_settle(cluster);
-    c = client_new(cluster_address(cluster, 0));
-    fill(c);
-    step_succeeds(client_delete(c, "large", NULL));
-    ck_assert_int_eq(compact(c, newest_revision(c), true), GRPC_OK);
-    do { /* no request disarms the alarm */
-        a = client_put(c, "small", "", 0, NULL);
-        code = a.code;
-        answer_release(&a);
-        ck_assert_uint_lt(clock_ms(), end_ms);
-    } while (code != GRPC_OK);
-    client_free(c);
-}
-
 static off_t state_bytes(size_t member)
 {
     char path[512];

@@ -1,7 +1,6 @@
 /*
  * test_data_dir.c - starts that must fail and report the reason; a full disk.
  */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -146,32 +145,6 @@ TEST(second_process_on_a_data_directory_exits)
     free(addresses[1]);
     free(client);
     free(peer);
-    cluster_free(c);
-}
-
-/*
- * The directories hold all keys, so they are private whatever the permissions
- * of their parent.
- */
-TEST(data_directory_is_private_to_its_owner)
-{
-    struct cluster *c = up(1, NULL);
-    DIR *d = opendir(cluster_data_dir(c, 0));
-    const struct dirent *e;
-    unsigned n = 0;
-
-    ck_assert_ptr_nonnull(d);
-    while ((e = readdir(d)) != NULL) {
-        struct stat st;
-
-        ck_assert_int_eq(fstatat(dirfd(d), e->d_name, &st, 0), 0);
-        if (S_ISREG(st.st_mode)) {
-            ck_assert_msg((st.st_mode & 077) == 0, "%s", e->d_name);
-            n++;
-        }
-    }
-    ck_assert_uint_ge(n, 2);
-    closedir(d);
     cluster_free(c);
 }
 

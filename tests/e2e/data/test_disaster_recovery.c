@@ -161,6 +161,8 @@ TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
     backup = backup_of(c, 0);
     ck_assert_msg(restore(c, backup, 1, output, sizeof(output)) == 0, "%s",
                   output);
+    /* A restore never overwrites data. */
+    ck_assert_int_eq(restore(c, backup, 1, output, sizeof(output)), 1);
     member_join(c, 1, 0);
     step_put_with_retries(c, 1, "k2", "x");
     assert_compacted(c, 1,
@@ -214,9 +216,10 @@ static struct member_status assert_one_cluster(struct cluster *c)
 TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
 {
     struct cluster *c = up(3, 1);
-    struct member_status before = {.revision = 1000000000}, now;
+    struct member_status before = step_status(c, 0), now;
     char *backup;
 
+    before.revision += 1000000000;
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
     for (int restores = 0; restores < 2; restores++) {

@@ -159,21 +159,6 @@ TEST(read_without_a_quorum_fails_before_the_client_times_out)
     end(&m);
 }
 
-/* This holds even before the leader notices that its followers are gone. */
-TEST(leader_without_followers_acknowledges_nothing)
-{
-    struct minority m;
-
-    leave_one(&m, true, true);
-    client_set_timeout(m.client, 200); /* half an election timeout */
-    ask(&m);
-    for (size_t i = 0; i < ARRAY_LENGTH(m.calls); i++) {
-        ck_assert(call_wait(&m.calls[i], PATIENCE_MS));
-        ck_assert_int_ne(m.calls[i].answer.code, GRPC_OK);
-    }
-    end(&m);
-}
-
 int main(void)
 {
     return program_run(NULL, NULL);

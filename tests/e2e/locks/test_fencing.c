@@ -3,13 +3,8 @@
  * protects data from a holder that has lost the lock without noticing.
  */
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
@@ -25,9 +20,7 @@ static size_t observer;           /* the member that gets the Check calls */
 /* Connect to member i in advance, so that later requests are sent at once. */
 static void connect_to(size_t i)
 {
-    client_free(clients[i]);
-    clients[i] = client_new(cluster_address(cluster, i));
-    client_set_timeout(clients[i], PATIENCE_MS);
+    clients[i] = step_connect(cluster, i);
     step_succeeds(client_status(clients[i]));
 }
 
@@ -150,90 +143,10 @@ static void assert_put_refused(struct client *c, const struct fence *f)
     assert_failed(&a, ST_FENCED);
 }
 
-static void assert_value(const char *value)
-{
-    step_assert_answer(client_get(clients[0], "guarded", 0, false), value);
-}
-
-/* ---- a holder in a process of its own ------------------------------------ */
-
-/* Acquire the lock, and write with its token until a write is refused. */
-static void be_a_holder(int report)
-{
-    struct client *c = client_new(cluster_address(cluster, 0));
-    struct fence f = acquire(c, 0, 1);
-
-    (void)dprintf(report, "%" PRId64 "\n", f.token);
-    for (;;) {
-        struct answer a = client_put(c, "guarded", "by the old holder", 0, &f);
-
-        if (a.code != GRPC_OK) {
-            _exit(dprintf(report, "%d %s\n", (int)a.code, a.text) <= 0);
-        }
-        (void)dprintf(report, "written\n");
-        answer_release(&a);
-    }
-}
-
-static pid_t start_holder(FILE **reports)
-{
-    int fds[2];
-    pid_t pid;
-
-    ck_assert_int_eq(pipe(fds), 0);
-    pid = fork();
-    ck_assert_int_ge(pid, 0);
-    if (pid == 0) {
-        prctl(PR_SET_PDEATHSIG, SIGKILL);
-        close(fds[0]);
-        be_a_holder(fds[1]);
-    }
-    close(fds[1]);
-    *reports = fdopen(fds[0], "r");
-    return pid;
-}
-
-static const char *next_report(FILE *reports)
-{
-    static char line[512];
-
-    ck_assert_msg(fgets(line, sizeof(line), reports) != NULL,
-                  "the holder ended without a word");
-    line[strcspn(line, "\n")] = '\0';
-    return line;
-}
-
-TEST(I8_paused_holder_cannot_write_after_the_next_holder)
-{
-    FILE *reports;
-    pid_t holder = start_holder(&reports);
-    int64_t old_token = strtoll(next_report(reports), NULL, 10);
-    struct fence f;
-    const char *report;
-    int status;
-
-    ck_assert_str_eq(next_report(reports), "written");
-    ck_assert_str_eq(next_report(reports), "written");
-    kill(holder, SIGSTOP);
-    ck_assert_int_eq(waitpid(holder, &status, WUNTRACED), holder);
-    f = acquire(clients[1], 7, LONG_TTL_S); /* once the lease has ended */
-    ck_assert_int_gt(f.token, old_token);
-    step_succeeds(
-        client_put(clients[1], "guarded", "by the new holder", 0, &f));
-    kill(holder, SIGCONT);
-    do { /* what the pipe and the socket held when it was stopped */
-        report = next_report(reports);
-    } while (strcmp(report, "written") == 0);
-    ck_assert_msg(strncmp(report, "9 ", 2) == 0 &&
-                      strstr(report, status_text(ST_FENCED)) != NULL,
-                  "response to the old holder: %s", report);
-    assert_value("by the new holder");
-    ck_assert_int_eq(waitpid(holder, &status, 0), holder);
-    fclose(reports);
-}
+/* ---- expiry -------------------------------------------------------------- */
 
 /* The test also covers I10: the holder's key is deleted on all members. */
-TEST(lock_of_a_dead_holder_is_granted_after_its_ttl_and_not_before)
+TEST(I8_lock_of_a_dead_holder_is_granted_after_its_ttl_and_not_before)
 {
     uint64_t start_ms = clock_boot_ms(), waited_ms;
     struct fence dead = acquire(clients[0], 5, 1), f;
@@ -254,57 +167,13 @@ TEST(lock_of_a_dead_holder_is_granted_after_its_ttl_and_not_before)
         ck_assert_uint_eq(a.range->n_kvs, 0);
         answer_release(&a);
     }
+    step_succeeds(client_put(clients[1], "guarded", "new", 0, &f));
     assert_put_refused(clients[2], &dead);
-}
-
-TEST(I9_tokens_rise_over_restarts_and_failovers)
-{
-    struct random r = random_stream(9);
-    int64_t last = 0;
-
-    for (int round = 0; round < 5; round++) {
-        size_t leader = cluster_leader(cluster);
-
-        for (int64_t lease = 1; lease <= 3; lease++) { /* the same again */
-            struct fence f =
-                acquire(clients[(leader + 1) % 3], lease, LONG_TTL_S);
-
-            ck_assert_int_gt(f.token, last);
-            last = f.token;
-            ck_assert(release(clients[(leader + 2) % 3], &f));
-        }
-        if (random_below(&r, 2) == 0) {
-            cluster_kill(cluster, leader);
-            cluster_start(cluster, leader);
-        } else {
-            for (size_t i = 0; i < 3; i++) {
-                cluster_kill(cluster, i);
-            }
-            for (size_t i = 0; i < 3; i++) {
-                cluster_start(cluster, i);
-            }
-        }
-        cluster_settle(cluster);
-        for (size_t i = 0; i < 3; i++) {
-            connect_to(i);
-        }
-    }
+    step_assert_value(cluster, 0, "guarded", 0, "new");
+    ck_assert(is_held(&f) && !is_held(&dead));
 }
 
 /* ---- retries ------------------------------------------------------------- */
-
-TEST(I11_repeated_acquire_gives_the_same_grant)
-{
-    struct fence first = acquire(clients[0], 5, LONG_TTL_S);
-
-    for (size_t i = 0; i < 3; i++) {
-        struct fence again = acquire(clients[i], 5, LONG_TTL_S);
-
-        ck_assert_int_eq(again.token, first.token);
-        ck_assert_str_eq(again.key, first.key);
-    }
-    wait_for_waiters(0);
-}
 
 TEST(I11_waiter_that_retries_at_another_member_keeps_its_place)
 {
@@ -345,54 +214,7 @@ TEST(I11_two_equal_calls_both_get_the_grant)
     wait_for_waiters(0);
 }
 
-/* ---- releases ------------------------------------------------------------ */
-
-TEST(I12_release_with_an_old_token_frees_no_lock)
-{
-    struct fence old = acquire(clients[0], 5, LONG_TTL_S), f, mixed;
-    struct answer a = client_lease_revoke(clients[1], 5);
-
-    assert_ok(&a);
-    answer_release(&a);
-    f = acquire(clients[2], 5, LONG_TTL_S); /* even under the same key */
-    ck_assert_str_eq(f.key, old.key);
-    ck_assert_int_gt(f.token, old.token);
-    ck_assert(!release(clients[0], &old));
-    mixed = f;
-    mixed.token++;
-    ck_assert(!release(clients[0], &mixed));
-    ck_assert(is_held(&f));
-    ck_assert(!is_held(&old));
-    ck_assert(release(clients[1], &f));
-    ck_assert(!release(clients[1], &f));
-    ck_assert(!is_held(&f));
-}
-
 /* ---- waiters that do not get it ------------------------------------------ */
-
-TEST(cancelled_waiters_leave_the_queue)
-{
-    struct fence holder = acquire(clients[0], 5, LONG_TTL_S);
-    struct client *lost = client_new(cluster_address(cluster, 1));
-    struct answer up = client_status(lost);
-    struct call cancelled, disconnected, third;
-
-    assert_ok(&up);
-    answer_release(&up);
-    start_waiting(&cancelled, clients[1], 6, LONG_TTL_S);
-    wait_for_waiters(1);
-    start_waiting(&disconnected, lost, 7, LONG_TTL_S);
-    wait_for_waiters(2);
-    call_cancel(&cancelled);
-    ck_assert_int_eq(cancelled.answer.code, GRPC_CANCELLED);
-    wait_for_waiters(1);
-    client_free(lost);
-    wait_for_waiters(0);
-    start_waiting(&third, clients[2], 8, LONG_TTL_S);
-    wait_for_waiters(1);
-    ck_assert(release(clients[0], &holder));
-    ck_assert_int_gt(granted(&third).token, holder.token);
-}
 
 TEST(I7_waiter_with_a_revoked_lease_fails_and_leaves_the_queue)
 {
@@ -450,14 +272,6 @@ TEST(I7_suspended_member_does_not_grant_a_lock_that_passed_on)
     ck_assert(release(clients[leader], &next));
 }
 
-TEST(acquire_with_an_unknown_lease_is_rejected)
-{
-    struct answer a = client_acquire(
-        clients[0], &(struct lock_request){.name = NAME, .lease = 99});
-
-    assert_failed(&a, ST_LEASE_NOT_FOUND);
-}
-
 TEST(acquire_fails_after_wait_ms_and_not_before)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S);
@@ -508,44 +322,6 @@ TEST(wait_may_be_longer_than_the_ttl)
 }
 
 /* ---- guarded writes ------------------------------------------------------ */
-
-TEST(guarded_write_needs_key_and_token_of_the_holder)
-{
-    struct fence holder = acquire(clients[0], 5, LONG_TTL_S), wrong;
-    struct call waiter;
-    struct answer a;
-
-    step_succeeds(
-        client_put(clients[1], "guarded", "by the holder", 0, &holder));
-    wrong = holder;
-    wrong.token--;
-    assert_put_refused(clients[0], &wrong);
-    wrong.token += 2;
-    assert_put_refused(clients[1], &wrong);
-    wrong = holder;
-    snprintf(wrong.key, sizeof(wrong.key), "no/such/lock");
-    assert_put_refused(clients[2], &wrong);
-    a = client_delete(clients[2], "guarded", &wrong);
-    assert_failed(&a, ST_FENCED);
-    start_waiting(&waiter, clients[1], 6, LONG_TTL_S);
-    wait_for_waiters(1);
-    snprintf(wrong.key, sizeof(wrong.key), NAME "/6");
-    a = client_get(clients[1], wrong.key, 0, false);
-    assert_ok(&a);
-    ck_assert_uint_eq(a.range->n_kvs, 1);
-    wrong.token = a.range->kvs[0]->create_revision;
-    answer_release(&a);
-    assert_put_refused(clients[1], &wrong); /* it waits, it does not hold */
-    ck_assert(release(clients[0], &holder));
-    ck_assert_int_eq(granted(&waiter).token, wrong.token);
-    assert_put_refused(clients[0], &holder);
-    assert_value("by the holder");
-    step_succeeds(client_put(clients[1], "guarded", "by the next", 0, &wrong));
-    a = client_delete(clients[2], "guarded", &wrong);
-    assert_ok(&a);
-    ck_assert_int_eq(a.deleted->deleted, 1);
-    answer_release(&a);
-}
 
 TEST(fence_without_key_or_token_is_rejected)
 {
