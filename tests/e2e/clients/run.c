@@ -31,6 +31,13 @@ void run_assert_clean(const struct run *r)
     ck_assert_msg(n == 0, "%u findings, the first of them above", n);
 }
 
+void run_wait_for_writes(struct run *r, uint64_t n)
+{
+    uint64_t wanted = atomic_load(&r->acknowledged) + n;
+
+    wait_until(atomic_load(&r->acknowledged) >= wanted, short_pause());
+}
+
 void raise_to(atomic_llong *highest, int64_t value)
 {
     long long old = atomic_load(highest);

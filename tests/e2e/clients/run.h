@@ -25,6 +25,8 @@ void run_finding(struct run *r, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Main thread: the test fails if anything was found. */
 void run_assert_clean(const struct run *r);
+/* Main thread: wait until n more writes are acknowledged. */
+void run_wait_for_writes(struct run *r, uint64_t n);
 /* *highest = max(*highest, value) */
 void raise_to(atomic_llong *highest, int64_t value);
 

@@ -94,24 +94,6 @@ static int save(struct cluster *c, size_t i, const char *file, char *output,
     return status;
 }
 
-static void restore(struct cluster *c, const char *file, size_t to, int status)
-{
-    char *peer = mem_printf("http://%s", cluster_peer_address(c, to));
-    const char *argv[] = {pawld_path(),
-                          "--data-dir",
-                          cluster_data_dir(c, to),
-                          "--initial-advertise-peer-urls",
-                          peer,
-                          "--restore-from",
-                          file,
-                          NULL};
-    char output[4096];
-    int got = run_program(argv, PATIENCE_MS, output, sizeof(output));
-
-    ck_assert_msg(got == status, "status %d: %s", got, output);
-    free(peer);
-}
-
 static void assert_has_keys(struct client *client, size_t writer, unsigned n)
 {
     char first[32], end[32];
@@ -125,21 +107,9 @@ static void assert_has_keys(struct client *client, size_t writer, unsigned n)
     answer_release(&a);
 }
 
-static struct cluster *up(void)
-{
-    struct cluster *c = cluster_new(&(struct cluster_config){
-        .n = MEMBERS + 1, .heartbeat_ms = "30", .election_ms = "250"});
-
-    for (size_t i = 0; i < MEMBERS; i++) {
-        member_found(c, i, MEMBERS);
-    }
-    members_wait(c, 0, MEMBERS);
-    return c;
-}
-
 TEST(backup_has_all_writes_acknowledged_before_it_began, .runs = MEMBERS)
 {
-    struct cluster *c = up();
+    struct cluster *c = members_up(MEMBERS + 1, MEMBERS);
     char *file = mem_printf("%s/backup", cluster_dir(c));
     struct writer writers[WRITERS];
     unsigned acknowledged[WRITERS];
@@ -155,7 +125,7 @@ TEST(backup_has_all_writes_acknowledged_before_it_began, .runs = MEMBERS)
     stop_writers(writers);
     ck_assert_msg(status == 0, "%s", output);
     ck_assert_ptr_nonnull(strstr(output, " keys, "));
-    restore(c, file, MEMBERS, 0);
+    member_restore(c, MEMBERS, file, NULL);
     member_join(c, MEMBERS, 0);
     members_wait(c, MEMBERS, 1);
     client = client_new(cluster_address(c, MEMBERS));
@@ -183,26 +153,26 @@ static void flip_a_byte(const char *file)
 /* A tool may remove the hash from a backup. */
 TEST(damaged_backup_is_rejected_and_one_without_its_hash_is_accepted)
 {
-    struct cluster *c = up();
+    struct cluster *c = members_up(MEMBERS + 1, MEMBERS);
     char *file = mem_printf("%s/backup", cluster_dir(c));
     char output[4096];
     struct stat st;
 
     ck_assert_msg(save(c, 0, file, output, sizeof(output)) == 0, "%s", output);
     flip_a_byte(file);
-    restore(c, file, MEMBERS, 1);
+    member_restore_fails(c, MEMBERS, file, "restore: ");
     flip_a_byte(file);
     ck_assert_int_eq(stat(file, &st), 0);
     ck_assert_int_eq(st.st_size % 512, 32);
     ck_assert_int_eq(truncate(file, st.st_size - 32), 0);
-    restore(c, file, MEMBERS, 0);
+    member_restore(c, MEMBERS, file, NULL);
     free(file);
     cluster_free(c);
 }
 
 TEST(backup_on_standard_output_can_be_restored)
 {
-    struct cluster *c = up();
+    struct cluster *c = members_up(MEMBERS + 1, MEMBERS);
     char *file = mem_printf("%s/backup", cluster_dir(c));
     char *line =
         mem_printf("%.*spawlctl --endpoints %s snapshot save - | cat >%s",
@@ -214,7 +184,7 @@ TEST(backup_on_standard_output_can_be_restored)
     ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
     ck_assert_int_eq(stat(file, &st), 0);
     ck_assert_int_eq(st.st_size % 512, 32); /* pages and the hash, no text */
-    restore(c, file, MEMBERS, 0);
+    member_restore(c, MEMBERS, file, NULL);
     free(line);
     free(file);
     cluster_free(c);

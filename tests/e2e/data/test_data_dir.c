@@ -26,19 +26,6 @@ static struct cluster *up(size_t n, const char *data_parent)
                                                .data_parent = data_parent});
 }
 
-static void assert_holds(struct cluster *c, const char *key, const char *value)
-{
-    struct client *client = client_new(cluster_address(c, 0));
-    struct answer a = client_get(client, key, 0, false);
-
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    ck_assert_msg(a.range->n_kvs == 1, "%s is lost", key);
-    ck_assert_uint_eq(a.range->kvs[0]->value.len, strlen(value));
-    ck_assert_mem_eq(a.range->kvs[0]->value.data, value, strlen(value));
-    answer_release(&a);
-    client_free(client);
-}
-
 /* The start must fail with this exit status, and print the text. */
 static void assert_start_fails(const char *const *argv, int status,
                                const char *text)
@@ -140,7 +127,7 @@ TEST(second_process_on_a_data_directory_exits)
     cluster_kill(c, 0);
     cluster_start(c, 0);
     (void)cluster_leader(c);
-    assert_holds(c, "k", "w");
+    step_assert_value(c, 0, "k", 0, "w");
     free(addresses[0]);
     free(addresses[1]);
     free(client);
@@ -241,7 +228,7 @@ TEST(F6_copy_of_a_running_member_does_not_replace_it)
     ck_assert_int_eq(status, OTHER_DATA);
     ck_assert(!cluster_log_has(c, 0, "another process"));
     step_put(c, 0, "k", "w"); /* at the member itself */
-    assert_holds(c, "k", "w");
+    step_assert_value(c, 0, "k", 0, "w");
     for (size_t i = 0; i < 2; i++) {
         free(addresses[i]);
     }
@@ -356,7 +343,7 @@ TEST(missing_state_is_rebuilt_from_the_log)
     (void)unlink(wal); /* may not be there */
     cluster_start(c, 0);
     (void)cluster_leader(c);
-    assert_holds(c, "k", "v");
+    step_assert_value(c, 0, "k", 0, "v");
     free(path);
     free(wal);
     cluster_free(c);
@@ -455,7 +442,7 @@ TEST(F7_failed_access_to_a_mapped_file_ends_with_a_message)
     ck_assert(cluster_log_has(c, 0, "cannot access state.db-shm"));
     cluster_start(c, 0);
     (void)cluster_leader(c);
-    assert_holds(c, "key", "kept");
+    step_assert_value(c, 0, "key", 0, "kept");
     answer_release(&a);
     client_free(client);
     cluster_free(c);
@@ -502,7 +489,7 @@ TEST(F7_file_that_sqlite_cannot_create_is_logged_with_the_cause)
     ck_assert_int_eq(mount(NULL, disk, NULL, MS_REMOUNT, "nr_inodes=99"), 0);
     cluster_start(c, 0);
     (void)cluster_leader(c);
-    assert_holds(c, "key", "kept");
+    step_assert_value(c, 0, "key", 0, "kept");
     cluster_free(c);
     disk_unmount(disk);
 }

@@ -14,8 +14,6 @@
 #define REMOVED_STATUS 3
 #define BEYOND_REPAIR_STATUS 6
 
-static const char heartbeat_ms[] = "30", election_ms[] = "250";
-
 /* Clients may have seen other changes at this revision, which are lost: a watch
  * must not continue from there. */
 static void assert_compacted(struct cluster *c, size_t i, int64_t revision)
@@ -31,15 +29,10 @@ static void assert_compacted(struct cluster *c, size_t i, int64_t revision)
 
 static struct cluster *up(size_t n, size_t n_founders)
 {
-    struct cluster *c = cluster_new(&(struct cluster_config){
-        .n = n, .heartbeat_ms = heartbeat_ms, .election_ms = election_ms});
+    struct cluster *c = members_up(n, n_founders);
 
-    for (size_t i = 0; i < n_founders; i++) {
-        member_found(c, i, n_founders);
-    }
     step_put_with_retries(c, 0, "k", "old");
     step_put_with_retries(c, 0, "k", "new");
-    members_wait(c, 0, n_founders);
     return c;
 }
 
@@ -65,39 +58,6 @@ static void execute(const char *file, const char *sql)
     ck_assert_int_eq(sqlite3_exec(db, sql, NULL, NULL, NULL), SQLITE_OK);
     ck_assert_int_eq(sqlite3_changes(db), 1);
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
-}
-
-/* founders is the --initial-cluster, or NULL. */
-static int restore_among(struct cluster *c, const char *file, size_t to,
-                         const char *founders, char *output, size_t size)
-{
-    char *name = mem_printf("m%zu", to + 1);
-    char *peer = mem_printf("http://%s", cluster_peer_address(c, to));
-    const char *argv[] = {pawld_path(),
-                          "--data-dir",
-                          cluster_data_dir(c, to),
-                          "--initial-advertise-peer-urls",
-                          peer,
-                          "--restore-from",
-                          file,
-                          "--initial-cluster-token",
-                          strrchr(cluster_dir(c), '/') + 1,
-                          "--name",
-                          name,
-                          founders != NULL ? "--initial-cluster" : NULL,
-                          founders,
-                          NULL};
-    int status = run_program(argv, PATIENCE_MS, output, size);
-
-    free(name);
-    free(peer);
-    return status;
-}
-
-static int restore(struct cluster *c, const char *file, size_t to, char *output,
-                   size_t size)
-{
-    return restore_among(c, file, to, NULL, output, size);
 }
 
 #define BLOB(text) "CAST('" text "' AS BLOB)"
@@ -128,7 +88,7 @@ TEST(J07_damaged_backup_and_a_start_after_it_are_rejected,
      .runs = ARRAY_LENGTH(damages))
 {
     struct cluster *c = up(2, 1);
-    char output[4096], *good, *bad;
+    char *good, *bad;
 
     cluster_stop(c, 0);
     good = backup_of(c, 0);
@@ -136,12 +96,9 @@ TEST(J07_damaged_backup_and_a_start_after_it_are_rejected,
     const char *argv[] = {"/bin/cp", "--", good, bad, NULL};
     ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
     execute(bad, damages[_i]);
-    ck_assert_msg(restore(c, bad, 1, output, sizeof(output)) == 1, "%s",
-                  output);
-    ck_assert_ptr_nonnull(strstr(output, "restore: "));
+    member_restore_fails(c, 1, bad, "restore: ");
     assert_does_not_start(c, 1);
-    ck_assert_msg(restore(c, good, 1, output, sizeof(output)) == 0, "%s",
-                  output);
+    member_restore(c, 1, good, NULL);
     member_join(c, 1, 0);
     step_put_with_retries(c, 1, "k2", "x");
     step_assert_value(c, 1, "k", 0, "new");
@@ -155,14 +112,13 @@ TEST(J07_damaged_backup_and_a_start_after_it_are_rejected,
 TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
 {
     struct cluster *c = up(3, 1);
-    char output[4096], *backup;
+    char *backup;
 
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
-    ck_assert_msg(restore(c, backup, 1, output, sizeof(output)) == 0, "%s",
-                  output);
+    member_restore(c, 1, backup, NULL);
     /* A restore never overwrites data. */
-    ck_assert_int_eq(restore(c, backup, 1, output, sizeof(output)), 1);
+    member_restore_fails(c, 1, backup, "it contains");
     member_join(c, 1, 0);
     step_put_with_retries(c, 1, "k2", "x");
     assert_compacted(c, 1,
@@ -186,12 +142,10 @@ TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
  */
 static void restore_one_of_three(struct cluster *c, const char *file, size_t i)
 {
-    char output[4096], *founders = members_list(c, 3, 0);
+    char *founders = members_list(c, 3, 0);
 
     member_wipe(c, i);
-    ck_assert_msg(restore_among(c, file, i, founders, output, sizeof(output)) ==
-                      0,
-                  "%s", output);
+    member_restore(c, i, file, founders);
     member_join(c, i, 0);
     free(founders);
 }
@@ -274,12 +228,12 @@ TEST(single_member_takes_its_new_peer_url)
 {
     struct cluster *c = up(3, 1);
     const char *flags[] = {"--data-dir", cluster_data_dir(c, 0), NULL};
-    char output[4096], *backup;
+    char *backup;
 
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
     member_wipe(c, 0);
-    ck_assert_int_eq(restore(c, backup, 0, output, sizeof(output)), 0);
+    member_restore(c, 0, backup, NULL);
     member_join_with(c, 1, 0, flags);
     step_put_with_retries(c, 1, "k2", "x");
     (void)member_add(c, 1, 0, false); /* its old URL is free */
@@ -294,12 +248,11 @@ TEST(single_member_takes_its_new_peer_url)
 TEST(restored_member_does_not_start_with_a_list_of_other_members)
 {
     struct cluster *c = up(2, 1);
-    char output[4096], *backup;
+    char *backup;
 
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
-    ck_assert_msg(restore(c, backup, 1, output, sizeof(output)) == 0, "%s",
-                  output);
+    member_restore(c, 1, backup, NULL);
     member_found(c, 1, 2);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
     ck_assert(cluster_log_has(c, 1, "restored as a cluster of one"));
@@ -319,7 +272,7 @@ TEST(J07_leftover_wal_counts_as_existing_data)
     const char *leave[] = {"/bin/cp", "--", of_before, wal, NULL};
     const char *make[] = {"/bin/mkdir", "-p", cluster_data_dir(c, 1), NULL};
     const char *clear[] = {"/bin/rm", "--", wal, NULL};
-    char output[4096], *backup;
+    char *backup;
 
     cluster_kill(c, 0);
     ck_assert_int_eq(run_program(make, PATIENCE_MS, NULL, 0), 0);
@@ -328,13 +281,9 @@ TEST(J07_leftover_wal_counts_as_existing_data)
     step_put_with_retries(c, 0, "k", "newest");
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
-    ck_assert_msg(restore(c, backup, 1, output, sizeof(output)) == 1, "%s",
-                  output);
-    ck_assert_msg(strstr(output, "it contains state.db-wal") != NULL, "%s",
-                  output);
+    member_restore_fails(c, 1, backup, "it contains state.db-wal");
     ck_assert_int_eq(run_program(clear, PATIENCE_MS, NULL, 0), 0);
-    ck_assert_msg(restore(c, backup, 1, output, sizeof(output)) == 0, "%s",
-                  output);
+    member_restore(c, 1, backup, NULL);
     member_join(c, 1, 0);
     step_put_with_retries(c, 1, "k2", "x");
     step_assert_value(c, 1, "k", 0, "newest");
@@ -347,14 +296,10 @@ TEST(J07_leftover_wal_counts_as_existing_data)
 TEST(file_that_is_not_a_backup_is_reported)
 {
     struct cluster *c = up(2, 1);
-    char output[4096];
 
-    ck_assert_int_eq(restore(c, pawld_path(), 1, output, sizeof(output)), 1);
-    ck_assert_msg(strstr(output, "not a backup of pawl or etcd") != NULL, "%s",
-                  output);
+    member_restore_fails(c, 1, pawld_path(), "not a backup of pawl or etcd");
     assert_does_not_start(c, 1);
-    ck_assert_int_eq(restore(c, "/no/such/file", 1, output, sizeof(output)), 1);
-    ck_assert_msg(strstr(output, "/no/such/file") != NULL, "%s", output);
+    member_restore_fails(c, 1, "/no/such/file", "/no/such/file");
     assert_does_not_start(c, 1);
     cluster_free(c);
 }
@@ -369,21 +314,17 @@ static const char *const forced[] = {"--force-new-cluster", NULL};
 TEST(J08_learner_starts_with_force_new_cluster)
 {
     struct cluster *c = up(2, 1);
-    struct member_status s;
+    int64_t revision = step_status(c, 0).revision;
     uint64_t id = member_add(c, 0, 1, true);
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
 
     member_join(c, 1, 1);
-    while (!cluster_status(c, 1, &s) || s.revision < 3) {
-        ck_assert_uint_lt(clock_ms(), deadline_ms);
-        short_pause();
-    }
+    member_wait_for_revision(c, 1, revision);
     cluster_kill(c, 0);
     cluster_kill(c, 1);
     member_join_with(c, 1, 1, forced);
     step_put_with_retries(c, 1, "k2", "x");
     step_assert_value(c, 1, "k", 0, "new");
-    assert_compacted(c, 1, s.revision);
+    assert_compacted(c, 1, revision);
     ck_assert_uint_eq(member_id(c, 1), id);
     ck_assert_uint_eq(members_count(c, 1, id).voters, 1);
     cluster_kill(c, 1);
@@ -417,32 +358,18 @@ TEST(J08_repeated_force_new_cluster_keeps_members_that_joined)
     cluster_free(c);
 }
 
-static void remove_member(struct cluster *c, size_t via, uint64_t id)
-{
-    Etcdserverpb__MemberRemoveRequest rq =
-        ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
-    struct answer a;
-
-    rq.id = id;
-    a = cluster_ask(c, via, "/etcdserverpb.Cluster/MemberRemove", &rq.base,
-                    &etcdserverpb__member_remove_response__descriptor);
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
-}
-
 /* A removal is final, but the member's state can still be restored. */
 TEST(J08_removed_member_rejects_force_new_cluster)
 {
     struct cluster *c = up(3, 2);
-    char output[4096], *backup;
+    char *backup;
 
-    remove_member(c, 0, member_id(c, 1));
+    member_remove(c, 0, member_id(c, 1));
     ck_assert_int_eq(cluster_wait_exit(c, 1), REMOVED_STATUS);
     member_found_with(c, 1, 2, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 1), REMOVED_STATUS);
     backup = backup_of(c, 1);
-    ck_assert_msg(restore(c, backup, 2, output, sizeof(output)) == 0, "%s",
-                  output);
+    member_restore(c, 2, backup, NULL);
     member_join(c, 2, 0);
     step_put_with_retries(c, 2, "k2", "x");
     step_assert_value(c, 2, "k", 0, "new");

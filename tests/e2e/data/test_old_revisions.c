@@ -32,7 +32,7 @@ struct past {
 struct reader {
     struct past *past;
     size_t member;
-    uint64_t random;
+    struct random random;
     atomic_long served; /* by that member */
     pthread_t thread;
 };
@@ -41,22 +41,11 @@ static struct cluster *up(void)
 {
     static const char *const flags[] = {"--snapshot-catchup-entries", "100",
                                         NULL};
-    struct cluster *c = cluster_new(&(struct cluster_config){
-        .n = READERS, .heartbeat_ms = "30", .election_ms = "300"});
 
-    for (size_t i = 0; i < READERS; i++) {
-        cluster_start_with(c, i, flags);
-    }
-    (void)cluster_leader(c);
-    return c;
-}
-
-static void restart(struct cluster *c, size_t i)
-{
-    static const char *const flags[] = {"--snapshot-catchup-entries", "100",
-                                        NULL};
-
-    cluster_start_with(c, i, flags);
+    return cluster_up(&(struct cluster_config){.n = READERS,
+                                               .heartbeat_ms = "30",
+                                               .election_ms = "300",
+                                               .flags = flags});
 }
 
 static void write_some(struct past *p, struct client *client, long n)
@@ -79,12 +68,6 @@ static void write_some(struct past *p, struct client *client, long n)
         answer_release(&a);
         atomic_fetch_add(&p->written, 1);
     }
-}
-
-static uint64_t draw(struct reader *r, uint64_t below)
-{
-    r->random = r->random * 6364136223846793005u + 1442695040888963407u;
-    return (r->random >> 33) % below;
 }
 
 /* Is pair what the newest write of its key was as of write `as_of`? */
@@ -118,9 +101,11 @@ static void read_once(struct reader *r, struct client *client)
 {
     struct past *p = r->past;
     long as_of =
-        KEYS + (long)draw(r, (uint64_t)(atomic_load(&p->written) - KEYS));
-    long key = (long)draw(r, KEYS);
-    bool all = draw(r, 4) == 0, local = draw(r, 2) == 0;
+        KEYS + (long)random_below(&r->random,
+                                  (uint64_t)(atomic_load(&p->written) - KEYS));
+    long key = (long)random_below(&r->random, KEYS);
+    bool all = random_below(&r->random, 4) == 0,
+         local = random_below(&r->random, 2) == 0;
     struct answer a;
     char text[32];
 
@@ -154,7 +139,7 @@ static void start_readers(struct past *p, struct reader *readers)
     for (size_t i = 0; i < READERS; i++) {
         readers[i].past = p;
         readers[i].member = i;
-        readers[i].random = i + 1;
+        readers[i].random = random_stream(i);
         ck_assert_int_eq(
             pthread_create(&readers[i].thread, NULL, read_on, &readers[i]), 0);
     }
@@ -199,7 +184,7 @@ TEST(old_revisions_are_equal_on_all_members)
     write_some(&p, client, 300);
     cluster_kill(p.cluster, lagging); /* with reads under way */
     write_some(&p, client, 1000);     /* the log is compacted above it */
-    restart(p.cluster, lagging);
+    cluster_start(p.cluster, lagging);
     write_some(&p, client, 300);
     cluster_settle(p.cluster);
     read_more(readers, 100);

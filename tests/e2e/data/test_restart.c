@@ -17,21 +17,6 @@
 
 static const char heartbeat_ms[] = "30", election_ms[] = "250";
 
-/*
- * Wait for n more acknowledged writes. Writes in flight at the following kill
- * have an unknown outcome.
- */
-static void wait_for_writes(struct run *r, uint64_t n)
-{
-    uint64_t start = atomic_load(&r->acknowledged);
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-
-    while (atomic_load(&r->acknowledged) < start + n) {
-        ck_assert_msg(clock_ms() < deadline_ms, "no writes after a restart");
-        short_pause();
-    }
-}
-
 static void verify(struct run *r, struct writers *w)
 {
     cluster_settle(r->cluster);
@@ -42,7 +27,7 @@ static void verify(struct run *r, struct writers *w)
 static void kill_all(struct run *r, struct writers *w, uint64_t writes)
 {
     writers_start(w);
-    wait_for_writes(r, writes);
+    run_wait_for_writes(r, writes);
     for (size_t i = 0; i < cluster_size(r->cluster); i++) {
         cluster_kill(r->cluster, i);
     }
@@ -94,7 +79,7 @@ TEST(node_killed_during_a_start_starts_again)
         .n = 1, .heartbeat_ms = heartbeat_ms, .election_ms = election_ms});
     w = writers_new(&r, 4, 0);
     writers_start(w);
-    wait_for_writes(&r, 500);
+    run_wait_for_writes(&r, 500);
     cluster_kill(r.cluster, 0);
     writers_stop(w);
     for (unsigned i = 0; i < KILLS_AT_START; i++) {
@@ -121,7 +106,7 @@ TEST(stopped_node_exits_with_0_and_keeps_its_data)
         .n = 1, .heartbeat_ms = heartbeat_ms, .election_ms = election_ms});
     w = writers_new(&r, 4, 1);
     writers_start(w);
-    wait_for_writes(&r, 200);
+    run_wait_for_writes(&r, 200);
     cluster_stop(r.cluster, 0);
     writers_stop(w);
     cluster_start(r.cluster, 0);

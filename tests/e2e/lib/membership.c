@@ -5,8 +5,9 @@
 
 #include <check.h>
 #include <stdlib.h>
+#include <string.h>
 
-#include "tests/suite.h"
+#include "tests/e2e/lib/steps.h"
 
 char *members_list(struct cluster *c, size_t n, size_t also)
 {
@@ -59,6 +60,59 @@ void member_join_with(struct cluster *c, size_t i, size_t n,
                       const char *const *flags)
 {
     start(c, i, members_list(c, n, i), "existing", flags);
+}
+
+struct cluster *members_up(size_t n, size_t n_founders)
+{
+    struct cluster *c = cluster_new(&(struct cluster_config){
+        .n = n, .heartbeat_ms = "30", .election_ms = "250"});
+
+    for (size_t i = 0; i < n_founders; i++) {
+        member_found(c, i, n_founders);
+    }
+    step_put_with_retries(c, 0, "first", "1");
+    members_wait(c, 0, n_founders);
+    return c;
+}
+
+static void restore(struct cluster *c, size_t i, const char *file,
+                    const char *founders, int wanted, const char *text)
+{
+    char *name = mem_printf("m%zu", i + 1);
+    char *peer = mem_printf("http://%s", cluster_peer_address(c, i));
+    const char *argv[] = {pawld_path(),
+                          "--data-dir",
+                          cluster_data_dir(c, i),
+                          "--initial-advertise-peer-urls",
+                          peer,
+                          "--restore-from",
+                          file,
+                          "--initial-cluster-token",
+                          strrchr(cluster_dir(c), '/') + 1,
+                          "--name",
+                          name,
+                          founders != NULL ? "--initial-cluster" : NULL,
+                          founders,
+                          NULL};
+    char output[4096];
+    int status = run_program(argv, PATIENCE_MS, output, sizeof(output));
+
+    ck_assert_msg(status == wanted && strstr(output, text) != NULL,
+                  "status %d: %s", status, output);
+    free(name);
+    free(peer);
+}
+
+void member_restore(struct cluster *c, size_t i, const char *file,
+                    const char *founders)
+{
+    restore(c, i, file, founders, 0, "");
+}
+
+void member_restore_fails(struct cluster *c, size_t i, const char *file,
+                          const char *text)
+{
+    restore(c, i, file, NULL, 1, text);
 }
 
 void member_wipe(struct cluster *c, size_t i)
@@ -131,6 +185,35 @@ static struct answer list(struct cluster *c, size_t via)
                        &etcdserverpb__member_list_response__descriptor);
 }
 
+struct answer member_try_remove(struct cluster *c, size_t via, uint64_t id)
+{
+    Etcdserverpb__MemberRemoveRequest rq =
+        ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
+
+    rq.id = id;
+    return cluster_ask(c, via, "/etcdserverpb.Cluster/MemberRemove", &rq.base,
+                       &etcdserverpb__member_remove_response__descriptor);
+}
+
+/*
+ * A removal is rejected, without effect, if another member was inactive for a
+ * moment. It is retried then.
+ */
+void member_remove(struct cluster *c, size_t via, uint64_t id)
+{
+    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    struct answer a = member_try_remove(c, via, id);
+
+    while (a.code == GRPC_UNAVAILABLE && clock_ms() < deadline_ms &&
+           strcmp(a.text, status_text(ST_UNHEALTHY)) == 0) {
+        answer_release(&a);
+        short_pause();
+        a = member_try_remove(c, via, id);
+    }
+    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
+    answer_release(&a);
+}
+
 struct members_count members_count(struct cluster *c, size_t via, uint64_t id)
 {
     struct answer a = list(c, via);
@@ -177,6 +260,14 @@ uint64_t member_id(struct cluster *c, size_t i)
         short_pause();
     }
     return s.member;
+}
+
+void member_wait_for_revision(struct cluster *c, size_t i, int64_t revision)
+{
+    struct member_status s;
+
+    wait_until(cluster_status(c, i, &s) && s.revision >= revision,
+               short_pause());
 }
 
 static bool has_key(struct client *client, const char *key)

@@ -27,6 +27,15 @@ void member_found_with(struct cluster *c, size_t i, size_t n_founders,
 void member_join(struct cluster *c, size_t i, size_t n);
 void member_join_with(struct cluster *c, size_t i, size_t n,
                       const char *const *flags);
+/* Create n places with short timeouts, start the first n_founders, and put the
+ * key "first" with the value "1". */
+struct cluster *members_up(size_t n, size_t n_founders);
+/* Restore a backup at place i. founders is a members_list(), or NULL. */
+void member_restore(struct cluster *c, size_t i, const char *file,
+                    const char *founders);
+/* The restore must exit with status 1, and print the text. */
+void member_restore_fails(struct cluster *c, size_t i, const char *file,
+                          const char *text);
 /* Remove the data directory of place i. */
 void member_wipe(struct cluster *c, size_t i);
 
@@ -41,6 +50,8 @@ struct answer member_try_add(struct cluster *c, size_t via, size_t i,
 /* Return the member id in the answer to a MemberAdd, and release the answer. */
 uint64_t member_added(struct answer *a);
 uint64_t member_add(struct cluster *c, size_t via, size_t i, bool learner);
+struct answer member_try_remove(struct cluster *c, size_t via, uint64_t id);
+void member_remove(struct cluster *c, size_t via, uint64_t id);
 
 struct members_count {
     size_t voters, learners, started;
@@ -53,6 +64,7 @@ struct members_count members_count(struct cluster *c, size_t via, uint64_t id);
 void members_wait(struct cluster *c, size_t via, size_t voters);
 /* Wait until the member responds. Returns its id. */
 uint64_t member_id(struct cluster *c, size_t i);
+void member_wait_for_revision(struct cluster *c, size_t i, int64_t revision);
 /* Wait until a lease has expired at member i, which must keep running. A member
  * that has decided to stop does so at its next tick, which is much earlier. */
 void member_assert_goes_on(struct cluster *c, size_t i);

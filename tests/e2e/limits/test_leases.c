@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
@@ -16,16 +15,6 @@
 #define REST_MS 5000
 
 static struct cluster *cluster;
-
-/* The clock of a test may stand still, see real_clock.c; that of leases does
- * not. */
-static uint64_t boot_ms(void)
-{
-    struct timespec t;
-
-    clock_gettime(CLOCK_BOOTTIME, &t);
-    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
-}
 
 /* ---- what a member uses -------------------------------------------------- */
 
@@ -68,10 +57,10 @@ static unsigned long cpu_ms(size_t i)
 /* The processor time that an idle member uses. */
 static unsigned long rest_ms(size_t i)
 {
-    uint64_t start_ms = boot_ms();
+    uint64_t start_ms = clock_boot_ms();
     unsigned long cpu = cpu_ms(i);
 
-    while (boot_ms() < start_ms + REST_MS) {
+    while (clock_boot_ms() < start_ms + REST_MS) {
         short_pause();
     }
     return cpu_ms(i) - cpu;
@@ -109,7 +98,7 @@ static void start_grant(struct call *call, struct client *client, int64_t i,
         ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
 
     rq.id = 1 + i;
-    rq.ttl = (int64_t)(end_ms - boot_ms()) / 1000;
+    rq.ttl = (int64_t)(end_ms - clock_boot_ms()) / 1000;
     ck_assert_int_gt(rq.ttl, 1);
     call_start(call, client, "/etcdserverpb.Lease/LeaseGrant", &rq.base,
                &etcdserverpb__lease_grant_response__descriptor, NULL, 0);
@@ -205,15 +194,15 @@ static void write_until_they_are_gone(struct client *client,
 
     while (left > 0) {
         put_and_get(client, left == n ? &before : &meanwhile);
-        if (boot_ms() - listed_ms > 1000) {
-            listed_ms = boot_ms();
+        if (clock_boot_ms() - listed_ms > 1000) {
+            listed_ms = clock_boot_ms();
             left = count_leases(list);
             start_ms = start_ms == 0 && left < n ? listed_ms : start_ms;
         }
     }
     report("before leases expire", &before);
     report("while they expire", &meanwhile);
-    printf("all are gone after %" PRIu64 " ms\n", boot_ms() - start_ms);
+    printf("all are gone after %" PRIu64 " ms\n", clock_boot_ms() - start_ms);
 }
 
 TEST(I13_many_leases_that_expire_at_once_cause_no_election, .tags = "many")
@@ -234,15 +223,15 @@ TEST(I13_many_leases_that_expire_at_once_cause_no_election, .tags = "many")
     idle = rest_ms(leader);
     kb = resident_kb(leader);
     cpu = cpu_ms(leader);
-    start_ms = boot_ms();
+    start_ms = clock_boot_ms();
     call_many(client, n, start_grant, start_ms + 25000 + (uint64_t)n / 2);
     printf("%" PRId64 " leases granted in %" PRIu64 " ms; leader: %lu ms of "
            "processor time, %lu KB more memory\n",
-           n, boot_ms() - start_ms, cpu_ms(leader) - cpu,
+           n, clock_boot_ms() - start_ms, cpu_ms(leader) - cpu,
            resident_kb(leader) - kb);
-    start_ms = boot_ms();
+    start_ms = clock_boot_ms();
     ck_assert_uint_eq(count_leases(list), (uint64_t)n);
-    printf("listed in %" PRIu64 " ms\n", boot_ms() - start_ms);
+    printf("listed in %" PRIu64 " ms\n", clock_boot_ms() - start_ms);
     printf("at rest: %lu ms of processor time in %d ms, without leases %lu\n",
            rest_ms(leader), REST_MS, idle);
     write_until_they_are_gone(client, list, (size_t)n);
@@ -293,14 +282,14 @@ TEST(end_of_a_lease_with_many_keys_causes_no_election, .tags = "many")
         put_and_get(other, &before);
     }
     rq.id = 7;
-    start_ms = boot_ms();
+    start_ms = clock_boot_ms();
     call_start(&revoke, owner, "/etcdserverpb.Lease/LeaseRevoke", &rq.base,
                &etcdserverpb__lease_revoke_response__descriptor, NULL, 0);
     do {
         put_and_get(other, &meanwhile);
     } while (!call_wait(&revoke, 0));
     printf("lease with %" PRId64 " keys revoked in %" PRIu64 " ms\n", n,
-           boot_ms() - start_ms);
+           clock_boot_ms() - start_ms);
     ck_assert_msg(revoke.answer.code == GRPC_OK, "%s", revoke.answer.text);
     answer_release(&revoke.answer);
     report("before", &before);

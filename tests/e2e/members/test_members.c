@@ -29,35 +29,6 @@ static struct cluster *new_cluster(size_t n)
 
 /* ---- calls --------------------------------------------------------------- */
 
-static struct answer try_remove(struct cluster *c, size_t via, uint64_t id)
-{
-    Etcdserverpb__MemberRemoveRequest rq =
-        ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
-
-    rq.id = id;
-    return cluster_ask(c, via, "/etcdserverpb.Cluster/MemberRemove", &rq.base,
-                       &etcdserverpb__member_remove_response__descriptor);
-}
-
-/*
- * A removal is rejected, without effect, if another member was inactive for a
- * moment. It is retried then.
- */
-static void remove_member(struct cluster *c, size_t via, uint64_t id)
-{
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-    struct answer a = try_remove(c, via, id);
-
-    while (a.code == GRPC_UNAVAILABLE && clock_ms() < deadline_ms &&
-           strcmp(a.text, status_text(ST_UNHEALTHY)) == 0) {
-        answer_release(&a);
-        short_pause();
-        a = try_remove(c, via, id);
-    }
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
-}
-
 static struct answer try_promote(struct cluster *c, size_t via, uint64_t id)
 {
     Etcdserverpb__MemberPromoteRequest rq =
@@ -110,33 +81,6 @@ static void assert_refused(struct answer a, enum grpc_code code,
     answer_release(&a);
 }
 
-/*
- * Start the founding members, and wait for a leader. The other places stay
- * empty.
- */
-static struct cluster *up(size_t n, size_t n_founders)
-{
-    struct cluster *c = new_cluster(n);
-
-    for (size_t i = 0; i < n_founders; i++) {
-        member_found(c, i, n_founders);
-    }
-    step_put_with_retries(c, 0, "first", "1");
-    members_wait(c, 0, n_founders); /* all have published their client URLs */
-    return c;
-}
-
-static void wait_writes(struct run *r, uint64_t n)
-{
-    uint64_t start = atomic_load(&r->acknowledged);
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-
-    while (atomic_load(&r->acknowledged) < start + n) {
-        ck_assert_msg(clock_ms() < deadline_ms, "no writes");
-        short_pause();
-    }
-}
-
 static void verify(struct run *r, struct writers *w)
 {
     writers_stop(w);
@@ -160,7 +104,7 @@ static void assert_stays_down(struct cluster *c, size_t i)
 
 TEST(C07_members_grow_from_one_to_five_and_shrink_under_load)
 {
-    struct run r = {.cluster = up(5, 1)};
+    struct run r = {.cluster = members_up(5, 1)};
     struct writers *w = writers_new(&r, 4, 1);
 
     writers_start(w);
@@ -168,7 +112,7 @@ TEST(C07_members_grow_from_one_to_five_and_shrink_under_load)
         (void)member_add(r.cluster, i - 1, i, false);
         member_join(r.cluster, i, i);
         members_wait(r.cluster, 0, i + 1);
-        wait_writes(&r, 50);
+        run_wait_for_writes(&r, 50);
     }
     verify(&r, w);
     /* The voters are known after a restart (C7). */
@@ -183,7 +127,7 @@ TEST(C07_members_grow_from_one_to_five_and_shrink_under_load)
     for (size_t i = 4; i > 0; i--) {
         uint64_t id = member_id(r.cluster, i);
 
-        remove_member(r.cluster, 0, id);
+        member_remove(r.cluster, 0, id);
         assert_stays_down(r.cluster, i);
         members_wait(r.cluster, 0, i);
         step_put_with_retries(r.cluster, 0, "left", "x");
@@ -194,7 +138,7 @@ TEST(C07_members_grow_from_one_to_five_and_shrink_under_load)
 /* The leader is removed repeatedly, and rejoins each time as a new member. */
 TEST(C05_leader_is_removed_under_load)
 {
-    struct run r = {.cluster = up(3, 3)};
+    struct run r = {.cluster = members_up(3, 3)};
     struct writers *w = writers_new(&r, 4, 1);
 
     writers_start(w);
@@ -202,11 +146,11 @@ TEST(C05_leader_is_removed_under_load)
         size_t leader = cluster_leader(r.cluster);
         size_t other = (leader + 1) % 3;
 
-        wait_writes(&r, 50);
-        remove_member(r.cluster, round == 0 ? leader : other,
+        run_wait_for_writes(&r, 50);
+        member_remove(r.cluster, round == 0 ? leader : other,
                       member_id(r.cluster, leader));
         ck_assert_int_eq(cluster_wait_exit(r.cluster, leader), REMOVED_STATUS);
-        wait_writes(&r, 50);
+        run_wait_for_writes(&r, 50);
         member_wipe(r.cluster, leader);
         (void)member_add(r.cluster, other, leader, false);
         member_join(r.cluster, leader, 3);
@@ -218,7 +162,7 @@ TEST(C05_leader_is_removed_under_load)
 
 TEST(C06_dead_member_is_replaced_in_one_step)
 {
-    struct cluster *c = up(4, 3);
+    struct cluster *c = members_up(4, 3);
     uint64_t dead = member_id(c, 2), id;
 
     cluster_kill(c, 2);
@@ -240,7 +184,7 @@ TEST(C06_dead_member_is_replaced_in_one_step)
 /* The leader itself is replaced, while writes go on. */
 TEST(C06_leader_is_replaced_under_load)
 {
-    struct run r = {.cluster = up(4, 3)};
+    struct run r = {.cluster = members_up(4, 3)};
     struct writers *w = writers_new(&r, 4, 1);
     struct member_status s;
     size_t leader = 0;
@@ -250,13 +194,13 @@ TEST(C06_leader_is_replaced_under_load)
         leader++;
     }
     writers_start(w);
-    wait_writes(&r, 50);
+    run_wait_for_writes(&r, 50);
     (void)replace(r.cluster, (leader + 1) % 3, s.leader, 3);
-    wait_writes(&r, 20);
+    run_wait_for_writes(&r, 20);
     member_join(r.cluster, 3, 3);
     ck_assert_int_eq(cluster_wait_exit(r.cluster, leader), REMOVED_STATUS);
     members_wait(r.cluster, (leader + 1) % 3, 3);
-    wait_writes(&r, 50);
+    run_wait_for_writes(&r, 50);
     writers_stop(w);
     run_assert_clean(&r);
     writers_report(w);
@@ -268,7 +212,7 @@ TEST(C06_leader_is_replaced_under_load)
 
 TEST(C09_wrong_address_does_not_cost_the_quorum)
 {
-    struct cluster *c = up(1, 1);
+    struct cluster *c = members_up(1, 1);
     char *nowhere = free_address();
     char *url = mem_printf("http://%s", nowhere);
     struct answer a = member_try_add_url(c, 0, url, false);
@@ -278,7 +222,7 @@ TEST(C09_wrong_address_does_not_cost_the_quorum)
     ck_assert_uint_eq(members_count(c, 0, id).voters, 1);
     assert_refused(try_promote(c, 0, id), GRPC_FAILED_PRECONDITION,
                    status_text(ST_LEARNER_NOT_READY));
-    a = try_remove(c, 0, id); /* undone */
+    a = member_try_remove(c, 0, id); /* undone */
     ck_assert_int_eq(a.code, GRPC_OK);
     answer_release(&a);
     ck_assert(!members_count(c, 0, id).has);
@@ -290,7 +234,7 @@ TEST(C09_wrong_address_does_not_cost_the_quorum)
 
 TEST(C10_learner_can_be_added_while_a_member_is_down)
 {
-    struct cluster *c = up(4, 3);
+    struct cluster *c = members_up(4, 3);
     uint64_t id;
 
     cluster_kill(c, cluster_leader(c) == 2 ? 1 : 2);
@@ -304,7 +248,7 @@ TEST(C10_learner_can_be_added_while_a_member_is_down)
             break;
         }
         /* The absent member was not noticed yet. */
-        a = try_remove(c, 0, member_added(&a));
+        a = member_try_remove(c, 0, member_added(&a));
         answer_release(&a);
     }
     id = member_add(c, 0, 3, true);
@@ -316,12 +260,12 @@ TEST(C10_learner_can_be_added_while_a_member_is_down)
 
 TEST(C08_invalid_changes_are_rejected_as_by_etcd)
 {
-    struct cluster *c = up(3, 1);
+    struct cluster *c = members_up(3, 1);
     uint64_t self = member_id(c, 0), id;
     char *url = mem_printf("http://%s", cluster_peer_address(c, 0));
     struct answer a;
 
-    assert_refused(try_remove(c, 0, 0x123), GRPC_NOT_FOUND,
+    assert_refused(member_try_remove(c, 0, 0x123), GRPC_NOT_FOUND,
                    "etcdserver: member not found");
     assert_refused(try_promote(c, 0, 0x123), GRPC_NOT_FOUND,
                    "etcdserver: member not found");
@@ -336,7 +280,7 @@ TEST(C08_invalid_changes_are_rejected_as_by_etcd)
                    GRPC_INVALID_ARGUMENT,
                    "etcdserver: given member URLs are invalid");
     /* The last voter cannot be removed (C12). */
-    assert_refused(try_remove(c, 0, self), GRPC_UNKNOWN,
+    assert_refused(member_try_remove(c, 0, self), GRPC_UNKNOWN,
                    "etcdserver: re-configuration failed due to not enough "
                    "started members");
     id = member_add(c, 0, 1, true);
@@ -345,10 +289,10 @@ TEST(C08_invalid_changes_are_rejected_as_by_etcd)
                    "sync with leader");
     assert_refused(try_update(c, 0, id, url), GRPC_FAILED_PRECONDITION,
                    "etcdserver: Peer URLs already exists");
-    a = try_remove(c, 0, id);
+    a = member_try_remove(c, 0, id);
     ck_assert_int_eq(a.code, GRPC_OK);
     answer_release(&a);
-    assert_refused(try_remove(c, 0, id), GRPC_NOT_FOUND,
+    assert_refused(member_try_remove(c, 0, id), GRPC_NOT_FOUND,
                    "etcdserver: member not found");
     /* A future voter that has never started blocks the next addition (CLU8). */
     (void)member_add(c, 0, 1, false);
@@ -361,18 +305,14 @@ TEST(C08_invalid_changes_are_rejected_as_by_etcd)
 
 TEST(A16_learner_serves_serializable_reads_only)
 {
-    struct cluster *c = up(2, 1);
+    struct cluster *c = members_up(2, 1);
     struct client *client;
     struct answer a;
-    struct member_status s;
     uint64_t id = member_add(c, 0, 1, true);
     uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
 
     member_join(c, 1, 1);
-    while (!cluster_status(c, 1, &s) || s.revision < 2) {
-        ck_assert_uint_lt(clock_ms(), deadline_ms);
-        short_pause();
-    }
+    member_wait_for_revision(c, 1, 2);
     client = client_new(cluster_address(c, 1));
     a = client_status(client);
     ck_assert(a.status->islearner);
@@ -403,7 +343,7 @@ TEST(A16_learner_serves_serializable_reads_only)
 
 TEST(C11_member_changes_its_address)
 {
-    struct cluster *c = up(3, 3);
+    struct cluster *c = members_up(3, 3);
     char *address = free_address();
     char *url = mem_printf("http://%s", address);
     const char *flags[] = {"--listen-peer-urls",
@@ -435,7 +375,7 @@ TEST(C11_member_changes_its_address)
  */
 TEST(C11_all_members_change_their_addresses_at_once)
 {
-    struct cluster *c = up(2, 2);
+    struct cluster *c = members_up(2, 2);
     char *urls[2];
 
     for (size_t i = 0; i < 2; i++) {
@@ -506,14 +446,14 @@ TEST(C11_snapshot_is_sent_to_the_new_address)
 
 TEST(F06_wiped_member_rejoins_as_a_learner_with_a_new_id)
 {
-    struct run r = {.cluster = up(3, 3)};
+    struct run r = {.cluster = members_up(3, 3)};
     struct writers *w = writers_new(&r, 4, 1);
     size_t victim = (cluster_leader(r.cluster) + 1) % 3;
     size_t other = (victim + 1) % 3;
     uint64_t id = member_id(r.cluster, victim);
 
     writers_start(w);
-    wait_writes(&r, 50);
+    run_wait_for_writes(&r, 50);
     cluster_kill(r.cluster, victim);
     member_wipe(r.cluster, victim);
     member_found(r.cluster, victim, 3); /* as its unit file always has */
@@ -521,7 +461,7 @@ TEST(F06_wiped_member_rejoins_as_a_learner_with_a_new_id)
     members_wait(r.cluster, other, 3);
     ck_assert(!members_count(r.cluster, other, id).has);
     ck_assert(cluster_log_has(r.cluster, victim, "asking to join again"));
-    wait_writes(&r, 50);
+    run_wait_for_writes(&r, 50);
     verify(&r, w);
     cluster_free(r.cluster);
 }
@@ -529,7 +469,7 @@ TEST(F06_wiped_member_rejoins_as_a_learner_with_a_new_id)
 /* Deployment tools rewrite these flags. The last list lacks this member. */
 TEST(initial_flags_count_only_at_the_first_start)
 {
-    struct cluster *c = up(2, 2);
+    struct cluster *c = members_up(2, 2);
     uint64_t id = member_id(c, 1);
     char *address = free_address();
     char *url = mem_printf("http://%s", address);
@@ -552,7 +492,7 @@ TEST(initial_flags_count_only_at_the_first_start)
 
 TEST(start_with_the_name_of_another_member_is_refused)
 {
-    struct cluster *c = up(3, 2);
+    struct cluster *c = members_up(3, 2);
     char *list =
         mem_printf("x=http://%s,m1=http://%s", cluster_peer_address(c, 0),
                    cluster_peer_address(c, 2));
@@ -581,7 +521,7 @@ TEST(start_with_the_name_of_another_member_is_refused)
 /* No other member is reachable, so it waits until they start. */
 TEST(A15_wiped_member_waits_until_peers_are_reachable)
 {
-    struct cluster *c = up(3, 3);
+    struct cluster *c = members_up(3, 3);
     uint64_t id = member_id(c, 2);
     struct member_status s;
 
@@ -608,7 +548,7 @@ TEST(A15_wiped_member_waits_until_peers_are_reachable)
 /* The operator puts the old directory back while the member waits. */
 TEST(data_that_came_while_a_member_waited_is_not_replaced)
 {
-    struct cluster *c = up(3, 3);
+    struct cluster *c = members_up(3, 3);
     char *log = mem_printf("%s/raft.db", cluster_data_dir(c, 2));
     char *kept = mem_printf("%s/kept", cluster_dir(c));
 
@@ -633,7 +573,7 @@ TEST(data_that_came_while_a_member_waited_is_not_replaced)
 
 TEST(J08_member_starts_with_force_new_cluster)
 {
-    struct cluster *c = up(4, 3);
+    struct cluster *c = members_up(4, 3);
     char *founders = members_list(c, 3, 0);
     const char *flags[] = {"--initial-cluster", founders, "--force-new-cluster",
                            NULL};

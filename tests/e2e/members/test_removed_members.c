@@ -13,47 +13,7 @@
 
 #define REMOVED_STATUS 3
 
-static const char heartbeat_ms[] = "30", election_ms[] = "250";
-
 /* ---- a cluster ----------------------------------------------------------- */
-
-/* Create n places, start the first n_founders, and wait for a leader. */
-static struct cluster *up(size_t n, size_t n_founders)
-{
-    struct cluster *c = cluster_new(&(struct cluster_config){
-        .n = n, .heartbeat_ms = heartbeat_ms, .election_ms = election_ms});
-
-    for (size_t i = 0; i < n_founders; i++) {
-        member_found(c, i, n_founders);
-    }
-    step_put_with_retries(c, 0, "first", "v");
-    members_wait(c, 0, n_founders);
-    return c;
-}
-
-static void remove_member(struct cluster *c, size_t via, uint64_t id)
-{
-    Etcdserverpb__MemberRemoveRequest rq =
-        ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
-    struct answer a;
-
-    rq.id = id;
-    a = cluster_ask(c, via, "/etcdserverpb.Cluster/MemberRemove", &rq.base,
-                    &etcdserverpb__member_remove_response__descriptor);
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
-}
-
-static void wait_until_applied(struct cluster *c, size_t i)
-{
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-    struct member_status s;
-
-    while (!cluster_status(c, i, &s) || s.revision < 2) {
-        ck_assert_uint_lt(clock_ms(), deadline_ms);
-        short_pause();
-    }
-}
 
 static void assert_ends(struct cluster *c, size_t i)
 {
@@ -78,13 +38,13 @@ static void assert_stays_down(struct cluster *c, size_t i)
 
 TEST(C11_learner_removed_while_down_stops)
 {
-    struct cluster *c = up(3, 2);
+    struct cluster *c = members_up(3, 2);
     uint64_t id = member_add(c, 0, 2, true);
 
     member_join(c, 2, 2);
-    wait_until_applied(c, 2);
+    member_wait_for_revision(c, 2, 2);
     cluster_stop(c, 2); /* so it has no message to send */
-    remove_member(c, 0, id);
+    member_remove(c, 0, id);
     member_join(c, 2, 2);
     assert_ends(c, 2);
     assert_stays_down(c, 2);
@@ -94,13 +54,13 @@ TEST(C11_learner_removed_while_down_stops)
 /* The learner is not restarted, so it still follows its old leader. */
 TEST(C11_learner_removed_while_suspended_stops)
 {
-    struct cluster *c = up(3, 2);
+    struct cluster *c = members_up(3, 2);
     uint64_t id = member_add(c, 0, 2, true);
 
     member_join(c, 2, 2);
-    wait_until_applied(c, 2);
+    member_wait_for_revision(c, 2, 2);
     cluster_pause(c, 2);
-    remove_member(c, 0, id);
+    member_remove(c, 0, id);
     for (size_t i = 0; i < 2; i++) { /* the leader sends it nothing any more */
         cluster_kill(c, i);
     }
@@ -120,11 +80,11 @@ TEST(C11_learner_removed_while_suspended_stops)
  */
 TEST(C11_removed_member_is_notified_by_a_member_that_it_does_not_list)
 {
-    struct cluster *c = up(4, 4);
+    struct cluster *c = members_up(4, 4);
     uint64_t id = member_id(c, 3);
 
     cluster_kill(c, 3);
-    remove_member(c, 0, id);
+    member_remove(c, 0, id);
     for (size_t i = 0; i < 3; i++) {
         cluster_kill(c, i);
         member_wipe(c, i);
@@ -154,12 +114,12 @@ static void join_unheard(struct cluster *c, size_t i)
 
 TEST(C11_member_removed_before_its_first_entry_stops, .runs = 2)
 {
-    struct cluster *c = up(2, 1);
+    struct cluster *c = members_up(2, 1);
     uint64_t id = member_add(c, 0, 1, _i != 0);
 
     join_unheard(c, 1);
     step_wait_for_log(c, 1, "pawld ");
-    remove_member(c, 0, id);
+    member_remove(c, 0, id);
     assert_ends(c, 1);
     assert_stays_down(c, 1);
     cluster_free(c);
@@ -167,13 +127,13 @@ TEST(C11_member_removed_before_its_first_entry_stops, .runs = 2)
 
 TEST(C11_member_removed_while_down_before_its_first_entry_stops, .runs = 2)
 {
-    struct cluster *c = up(2, 1);
+    struct cluster *c = members_up(2, 1);
     uint64_t id = member_add(c, 0, 1, _i != 0);
 
     join_unheard(c, 1);
     step_wait_for_log(c, 1, "pawld ");
     cluster_kill(c, 1);
-    remove_member(c, 0, id);
+    member_remove(c, 0, id);
     member_join(c, 1, 1);
     assert_ends(c, 1);
     assert_stays_down(c, 1);
@@ -183,7 +143,7 @@ TEST(C11_member_removed_while_down_before_its_first_entry_stops, .runs = 2)
 /* The member resumes its join, although its key is published by now. */
 TEST(C11_member_without_entries_resumes_its_join)
 {
-    struct cluster *c = up(2, 1);
+    struct cluster *c = members_up(2, 1);
     uint64_t id = member_add(c, 0, 1, false);
 
     join_unheard(c, 1);
@@ -201,11 +161,11 @@ TEST(C11_member_without_entries_resumes_its_join)
  * new member at its address, once there is one. */
 TEST(A15_removed_member_without_data_stops)
 {
-    struct cluster *c = up(3, 3);
+    struct cluster *c = members_up(3, 3);
     uint64_t id = member_id(c, 2);
 
     cluster_kill(c, 2);
-    remove_member(c, 0, id);
+    member_remove(c, 0, id);
     member_wipe(c, 2);
     for (int starts = 0; starts < 2; starts++) {
         member_found(c, 2, 3);
@@ -223,7 +183,7 @@ TEST(A15_removed_member_without_data_stops)
 /* An operator's mistake with one member must not stop a majority that works. */
 TEST(C11_forced_new_cluster_does_not_stop_the_quorum)
 {
-    struct cluster *c = up(3, 3);
+    struct cluster *c = members_up(3, 3);
     char *founders = members_list(c, 3, 0);
     const char *flags[] = {"--initial-cluster", founders, "--force-new-cluster",
                            NULL};
