@@ -56,7 +56,7 @@ static bool acquire(struct locker *l, size_t lock, struct fence *out)
 {
     struct lock_request rq = {
         .name = names[lock],
-        .lease = (int64_t)(random_u64() >> 2) + 1,
+        .lease = (int64_t)random_below(&l->random, INT64_MAX) + 1,
         .ttl_s = TTL_S,
     };
 

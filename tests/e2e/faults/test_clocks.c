@@ -11,7 +11,8 @@
 #include "tests/e2e/lib/steps.h"
 
 #define MEMBERS 3
-#define LEASE 77
+#define LEASE 7
+#define KEY "lock/7"
 #define TTL_S 2
 #define HOUR_S 3600
 #define YEAR_S (365L * 24 * HOUR_S)
@@ -53,10 +54,13 @@ static bool is_there(const char *key)
 
 static int64_t ttl_s; /* of LEASE */
 
+/* One entry creates lease and key, so the lease cannot expire between them. */
 static void grant(void)
 {
-    step_succeeds(client_lease_grant(client, LEASE, ttl_s));
-    step_succeeds(client_put(client, "leased", "v", LEASE, NULL));
+    const struct lock_request lock = {
+        .name = "lock", .lease = LEASE, .ttl_s = ttl_s};
+
+    step_succeeds(client_acquire(client, &lock));
 }
 
 /* Renew the lease. Returns the time at which the keepalive was sent. */
@@ -96,12 +100,12 @@ TEST(I05_wall_clock_changes_end_no_lease_and_no_term)
         }
         do {
             step_succeeds(client_put(client, "other", "v", 0, NULL));
-            ck_assert_msg(is_there("leased"), "step %zu ended it", k);
+            ck_assert_msg(is_there(KEY), "step %zu ended it", k);
             short_pause();
         } while (clock_ms() < until_ms);
         (void)renew();
     }
-    ck_assert(is_there("leased"));
+    ck_assert(is_there(KEY));
     cluster_assert_same_term(cluster, term, waited_ms);
     for (size_t i = 0; i < MEMBERS; i++) {
         ck_assert_uint_gt(atomic_load(&cluster_wall_clock(cluster, i)->asked),
@@ -124,7 +128,7 @@ TEST(I05_wall_clock_changes_extend_no_lease, .runs = 2)
     for (size_t i = 0; i < MEMBERS; i++) {
         set_clock(i, _i == 0 ? -HOUR_S : HOUR_S);
     }
-    while (is_there("leased")) {
+    while (is_there(KEY)) {
         ck_assert_uint_lt(clock_boot_ms() - granted_ms, PATIENCE_MS);
         short_pause();
     }

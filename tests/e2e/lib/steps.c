@@ -17,7 +17,7 @@ struct client *step_connect(struct cluster *c, size_t i)
 
 void step_put(struct cluster *c, size_t i, const char *key, const char *value)
 {
-    struct client *client = client_new(cluster_address(c, i));
+    struct client *client = step_connect(c, i);
 
     step_succeeds(client_put(client, key, value, 0, NULL));
     client_free(client);
@@ -58,7 +58,7 @@ void step_assert_value(struct cluster *c, size_t i, const char *key,
                        int64_t revision, const char *value)
 {
     uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-    struct client *client = client_new(cluster_address(c, i));
+    struct client *client = step_connect(c, i);
     struct answer a = client_get(client, key, revision, false);
 
     /* A new voter may apply its promotion later than the other members. */

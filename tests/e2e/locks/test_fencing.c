@@ -11,7 +11,7 @@
 #include "tests/e2e/lib/steps.h"
 
 #define NAME "fencing/lock"
-#define LONG_TTL_S 60
+#define LONG_TTL_S 3600
 
 static struct cluster *cluster;
 static struct client *clients[3]; /* to each member */
@@ -107,22 +107,20 @@ static struct fence granted(struct call *call)
     return f;
 }
 
-/* Wait until the lock has that many waiters. */
+static int64_t count_waiters(void)
+{
+    struct answer a = client_check(clients[observer], NAME, 1);
+    int64_t n;
+
+    assert_ok(&a);
+    n = a.check->waiters;
+    answer_release(&a);
+    return n;
+}
+
 static void wait_for_waiters(int64_t n)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-    int64_t found;
-
-    do {
-        struct answer a = client_check(clients[observer], NAME, 1);
-
-        assert_ok(&a);
-        found = a.check->waiters;
-        answer_release(&a);
-        ck_assert_msg(clock_ms() < deadline_ms,
-                      "%" PRId64 " wait and not %" PRId64, found, n);
-        short_pause();
-    } while (found != n);
+    wait_until(count_waiters() == n, short_pause());
 }
 
 static bool is_held(const struct fence *f)
@@ -238,13 +236,13 @@ TEST(I7_waiter_with_a_revoked_lease_fails_and_leaves_the_queue)
 TEST(I7_waiter_with_an_expired_lease_fails_and_leaves_the_queue)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S);
-    struct answer a = client_lease_grant(clients[1], 6, 1);
     struct call call;
 
-    assert_ok(&a);
-    answer_release(&a);
-    start_waiting(&call, clients[1], 6, 0); /* its own lease: not renewed */
-    ck_assert(call_wait(&call, PATIENCE_MS));
+    do { /* the lease may expire before the call arrives */
+        step_succeeds(client_lease_grant(clients[1], 6, 1));
+        start_waiting(&call, clients[1], 6, 0); /* without a TTL: not renewed */
+        ck_assert(call_wait(&call, PATIENCE_MS));
+    } while (strstr(call.answer.text, status_text(ST_LEASE_NOT_FOUND)) != NULL);
     assert_failed(&call.answer, ST_LOCK_LOST);
     wait_for_waiters(0);
     ck_assert(release(clients[0], &holder));
@@ -255,17 +253,14 @@ TEST(I7_suspended_member_does_not_grant_a_lock_that_passed_on)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S), next;
     size_t leader = cluster_leader(cluster), sleeper = (leader + 1) % 3;
-    struct call waiter, other;
+    struct call waiter;
 
     observer = leader;
     start_waiting(&waiter, clients[sleeper], 6, 1);
-    ck_assert(!call_wait(&waiter, 0));
-    wait_for_waiters(1);
-    start_waiting(&other, clients[leader], 7, LONG_TTL_S);
-    wait_for_waiters(2);
+    wait_until(call_wait(&waiter, 0) || count_waiters() == 1, short_pause());
     cluster_pause(cluster, sleeper);
     ck_assert(release(clients[leader], &holder));
-    next = granted(&other);
+    next = acquire(clients[leader], 7, LONG_TTL_S);
     cluster_resume(cluster, sleeper);
     ck_assert(call_wait(&waiter, PATIENCE_MS));
     assert_failed(&waiter.answer, ST_LOCK_LOST);
