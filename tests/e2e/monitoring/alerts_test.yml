@@ -1,7 +1,7 @@
 # `promtool test rules` reads this file: one alert that fires, and one that must
 # not, for each kind of rule that is more than a comparison.
 rule_files:
-  - ../../examples/alerts.yml
+  - ../../../examples/alerts.yml
 evaluation_interval: 1m
 tests:
   - interval: 1m
