@@ -149,7 +149,7 @@ cluster_stop() {
 until_true() {
     local end=$((SECONDS + ${PATIENCE_S:-120})) pause_ms=20 pause_s
     until "$@"; do
-        [ "$SECONDS" -lt "$end" ] || return 1
+        [ "$SECONDS" -lt "$end" ] || { echo "timed out: $*" >&2; return 1; }
         printf -v pause_s 0.%03d "$pause_ms"
         sleep "$pause_s"
         [ "$pause_ms" -ge "${pause_ms_max:-20}" ] || pause_ms=$((pause_ms + 20))

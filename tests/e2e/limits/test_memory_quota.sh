@@ -39,12 +39,14 @@ check "it is healthy again" until_true is_healthy
 check "puts work again" until_true quietly ctl put small 1
 
 # The delete of a key without a value needs as much space as its put did.
-fill_with_keys() { # true: a quota has refused a put
-    local key i
-    key=$(printf '%01000d' 0)
+put_keys() { # NUMBER
+    printf '\n%s\n\n\n' "$(printf "put keys/$(printf %01000d "$1")/%d 1\n" {1..20})" | ctl txn
+}
+fill_with_keys() { # true: a quota has accepted some puts, and then refused one
+    local i
+    until_true quietly put_keys 0 || return # the last compaction may still run
     for i in {1..60}; do
-        printf '\n%s\n\n\n' "$(printf "put keys/$key/$i/%d 1\n" {1..20})" |
-            prints "space exceeded" ctl txn && return
+        prints "space exceeded" put_keys "$i" && return
     done
     false
 }
@@ -59,6 +61,7 @@ check_way_out() { # QUOTA
 }
 is_small() { [ "$(metric pawl_data_memory_bytes)" -lt 100000 ]; }
 
+until_true compact # it removes the deletes of big/
 check_way_out memory
 restart_n3 100000000
 restart n1 --quota-backend-bytes=500000
