@@ -4,16 +4,23 @@
 #include "server/base/diskread.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <pthread.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/queue.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "proto/base/base.h"
 #include "server/base/logger.h"
+#include "server/base/startup.h"
+
+/* Linux reads at most its readahead window for one advice. This is the default.
+ */
+#define PREFETCH_STEP_BYTES (128 << 10)
 
 struct read {
     TAILQ_ENTRY(read) link;
@@ -69,6 +76,24 @@ void diskread_wrap_sqlite(void)
      * always exist, so the calls cannot fail. */
     (void)vfs->xSetSystemCall(vfs, "pread", call);
     (void)vfs->xSetSystemCall(vfs, "pread64", call);
+}
+
+void diskread_prefetch(const char *path, uint64_t bytes_max)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    struct stat st;
+    uint64_t end;
+
+    if (fd < 0) {
+        return;
+    }
+    end = fstat(fd, &st) == 0 ? MIN((uint64_t)st.st_size, bytes_max) : 0;
+    for (uint64_t at = 0; at < end; at += PREFETCH_STEP_BYTES) {
+        startup_report("reading its data: %d %%", (int)(at * 100 / end));
+        (void)posix_fadvise(fd, (off_t)at, PREFETCH_STEP_BYTES,
+                            POSIX_FADV_WILLNEED);
+    }
+    close(fd);
 }
 
 unsigned diskread_tick(void)

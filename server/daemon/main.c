@@ -474,6 +474,19 @@ static void exit_unstarted(struct pawld *p, enum start_status status)
     exit(status == START_TOO_OLD ? EXIT_TOO_OLD : EXIT_BEYOND_REPAIR);
 }
 
+/*
+ * After a reboot, the start and the first clients read state.db page by page,
+ * in random order. A disk reads the same bytes much faster in their own order.
+ * The limit bounds the delay of the start.
+ */
+static void prefetch_state(const struct options *o)
+{
+    char *path = mem_printf("%s/state.db", o->data_dir);
+
+    diskread_prefetch(path, MIN(o->ram_bytes / 4, (uint64_t)2 << 30));
+    free(path);
+}
+
 /* Ends the process if the member cannot start. */
 static void start(struct pawld *p)
 {
@@ -488,6 +501,7 @@ static void start(struct pawld *p)
     };
     enum start_status status;
 
+    prefetch_state(&p->options);
     p->start = start_new(&config);
     status = wait_for_members(p);
     if (status == START_IDENTIFIED) {
