@@ -1,7 +1,9 @@
 """Each test gets a cluster of its own, and runs once for each driver."""
 
 import contextlib
+import os
 import pathlib
+import random
 import tempfile
 
 import pytest
@@ -46,6 +48,14 @@ def pytest_configure(config):
 def stack():
     with contextlib.ExitStack() as stack:
         yield stack
+
+
+@pytest.fixture
+def dice():
+    """The source of all random choices of a scenario."""
+    seed = os.environ.get("SEED") or str(random.randrange(1 << 32))
+    print(f"SEED={seed}")
+    return random.Random(seed)
 
 
 @pytest.fixture

@@ -73,10 +73,7 @@ def inject(fault, dice, cluster, network, drivers):
     cluster.wait_until_healthy()
 
 
-def test_never_two_holders_and_no_lost_increment(start_driver, cluster, network):
-    seed = int(os.environ.get("SEED", random.randrange(1 << 32)))
-    print(f"SEED={seed}")
-    dice = random.Random(seed)
+def test_never_two_holders_and_no_lost_increment(start_driver, cluster, network, dice):
     faults = ("kill the leader", "pause a member", "pause a driver", "cut", "drop responses")
     for counter in (*LOCKS, "free"):
         cluster.ctl("put", f"count/{counter}", "0")

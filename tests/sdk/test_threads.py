@@ -3,7 +3,6 @@
 import base64
 import dataclasses
 import os
-import random
 
 import pytest
 from cluster import until
@@ -89,12 +88,14 @@ class Model:
         self.compare(request.lock)
 
     def cancel(self, thread):
-        request = thread.waits_for
+        """A grant that wins the race is dropped, so the next steps depend only on the seed."""
+        request, thread.waits_for = thread.waits_for, None
         thread.send("cancel")
-        if until(thread.new_results) == ["cancelled"]:
-            thread.result()
-            thread.waits_for = None
-            self.queues[request.lock].remove(request)
+        if (result := thread.result()) != "cancelled":
+            assert self.holds(request) and result == str(request.token)
+            thread.send("drop")
+            assert thread.result() == "dropped"
+        self.queues[request.lock].remove(request)
         self.compare(request.lock)
 
     def compare(self, lock):
@@ -131,11 +132,9 @@ class Model:
 
 
 @pytest.mark.cluster(size=1)
-def test_threads_hold_only_what_the_model_allows(start, name, cluster):
-    seed = int(os.environ.get("SEED", random.randrange(1 << 32)))
-    print(f"SEED={seed}")
+def test_threads_hold_only_what_the_model_allows(start, name, cluster, dice):
     client = start(endpoints=cluster.endpoints)
-    model = Model(client, name, cluster, random.Random(seed))
+    model = Model(client, name, cluster, dice)
     for _ in range(STEPS):
         model.step()
     while model.reentries != {"same mode", "other mode"}:
