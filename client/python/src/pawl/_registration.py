@@ -10,7 +10,7 @@ from ._errors import NotApplied, OtherCluster, PawlError
 from ._http import name_of
 from ._keys import Mirror
 from ._leases import ENDED, Lease
-from ._types import Data, Json, encode, first_pair, revision_of, to_text
+from ._types import Data, KeyValue, encode, first_pair, revision_of, to_text
 
 
 class Registration:
@@ -23,7 +23,7 @@ class Registration:
         self._mirror = Mirror(connection, {"key": encode(key)})
         self._lease = Lease(0, ttl, 0, end=ENDED)
         self._revision = 0
-        self._owner: int | None = None  # The key's lease at that revision. None is a vacancy.
+        self._stored: KeyValue | None = None  # The key at that revision, if it exists.
         self._registered = Flag(connection)
         self._writing, self._changed = asyncio.Lock(), asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
@@ -32,8 +32,8 @@ class Registration:
     @property
     def is_registered(self) -> bool:
         """Whether the key exists and belongs to this registration, as far as it can know."""
-        lease = self._lease
-        return self._owner == lease.id and not lease.end and lease.time_left() > 0
+        lease, stored = self._lease, self._stored
+        return bool(stored and stored.lease == lease.id and not lease.end and lease.time_left() > 0)
 
     def on_change(self, listener: Listener) -> None:
         """Call `listener` with False at each loss of the key, and with True when it is back."""
@@ -42,8 +42,11 @@ class Registration:
     async def update(self, value: Data) -> None:
         """Change the value. Even if this fails, a lost key is put back with the new value."""
         self._value = encode(value)
-        if not self.is_registered or not await self._put(target="LEASE", lease=str(self._lease.id)):
-            raise NotApplied(f"key {self._key!r} is not registered at present")
+        async with self._writing:  # A put back with the previous value may be in flight.
+            while self.is_registered:
+                if await self._put(self._stored):
+                    return
+        raise NotApplied(f"key {self._key!r} is not registered at present")
 
     async def close(self) -> None:
         """End the key. If no member responds, it expires after its TTL."""
@@ -59,7 +62,7 @@ class Registration:
             try:
                 await self._mirror.read()
                 await self._grant()
-                await self._put()
+                await self._put(None, is_first=True)
             except BaseException:
                 self._end()
                 raise
@@ -82,14 +85,14 @@ class Registration:
 
     async def _follow(self) -> None:
         await self._mirror.advance()
-        pair = self._mirror.pairs.get(self._key)
-        self._set_owner(self._mirror.revision, pair.lease if pair else None)
+        self._learn(self._mirror.revision, self._mirror.pairs.get(self._key))
 
     async def _put_back(self) -> None:
         if self._lease.end:
             await self._grant()
-        elif self._owner is None:
-            await self._put(target="CREATE", create_revision="0")
+        elif not self._stored:
+            async with self._writing:
+                await self._put(None)
         else:
             await next_change(self._changed)
 
@@ -97,33 +100,29 @@ class Registration:
         self._connection.leases.forget(self._lease)
         self._lease = await self._connection.leases.grant(self._lease.ttl, 0, self._notify)
 
-    async def _put(self, **compare: str) -> bool:
-        async with self._writing:
-            if self._is_closed:
-                raise NotApplied(f"the registration of key {self._key!r} is closed")
-            key, lease = self._mirror.keys, self._lease
-            body: Json = {
-                "compare": [{**key, **compare}] if compare else [],
-                "success": [{"request_put": {**key, "value": self._value, "lease": str(lease.id)}}],
-                "failure": [{"request_range": key}],
-            }
-            try:
-                response = await self._connection.call("kv/txn", body, is_write=True)
-            except NotApplied as error:
-                if name_of(error) != "LEASE_NOT_FOUND" or not compare:
-                    raise
-                lease.end = ENDED
-                self._notify()
-                return False
-            is_put = bool(response.get("succeeded"))
-            pair = first_pair(response["responses"][0].get("response_range", {}))
-            other = pair.lease if pair else None
-            self._set_owner(revision_of(response), lease.id if is_put else other)
-            return is_put
+    async def _put(self, old: KeyValue | None, *, is_first: bool = False) -> bool:
+        """Put the newest value if the key is still `old`. So a delayed request has no effect."""
+        if self._is_closed:
+            raise NotApplied(f"the registration of key {self._key!r} is closed")
+        key, lease = self._mirror.keys, self._lease
+        unchanged = {**key, "target": "MOD", "mod_revision": str(old.mod_revision if old else 0)}
+        put = {"request_put": {**key, "value": self._value, "lease": str(lease.id)}}
+        get = {"request_range": key}
+        body = {"compare": [] if is_first else [unchanged], "success": [put, get], "failure": [get]}
+        try:
+            response = await self._connection.call("kv/txn", body, is_write=True)
+        except NotApplied as error:
+            if name_of(error) != "LEASE_NOT_FOUND" or is_first:
+                raise
+            lease.end = ENDED
+            self._notify()
+            return False
+        self._learn(revision_of(response), first_pair(response["responses"][-1]["response_range"]))
+        return bool(response.get("succeeded"))
 
-    def _set_owner(self, revision: int, owner: int | None) -> None:
+    def _learn(self, revision: int, stored: KeyValue | None) -> None:
         if revision >= self._revision:  # Responses and the watch have no order between them.
-            self._revision, self._owner = revision, owner
+            self._revision, self._stored = revision, stored
             self._notify()
 
     def _notify(self) -> None:

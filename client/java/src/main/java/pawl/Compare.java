@@ -49,8 +49,4 @@ public final class Compare {
   public static Compare modRevision(CharSequence key, Is is, long revision) {
     return new Compare(Json.key(key).with("mod_revision", revision), "MOD", is);
   }
-
-  static Compare lease(CharSequence key, long lease) {
-    return new Compare(Json.key(key).with("lease", lease), "LEASE", Is.EQUAL);
-  }
 }

@@ -7,8 +7,6 @@ import java.util.function.Consumer;
 
 /** A key that ends with its process, and is put back after a loss. See {@link Client#register}. */
 public final class Registration implements AutoCloseable {
-  private static final long VACANT = -1;
-
   private final Object monitor = new Object();
   private final ReentrantLock writeLock = new ReentrantLock();
   private final Client client;
@@ -18,7 +16,7 @@ public final class Registration implements AutoCloseable {
   private final Watch watch;
   private volatile Bytes value;
   private volatile Lease lease;
-  private volatile long owner; // the lease of the key at knownRevision, or VACANT
+  private volatile KeyValue stored; // the key at knownRevision, or null if it does not exist
   private long knownRevision;
   private boolean isRepairing;
   private volatile boolean isClosed;
@@ -32,23 +30,18 @@ public final class Registration implements AutoCloseable {
     watch = new KeyWatch();
     lease = Background.uninterruptibly(() -> client.leases.grant(ttl, Duration.ZERO));
     try {
-      watch.position = client.write("put", newPut()).revision();
+      watch.position = putIf().revision();
     } catch (PawlException e) {
       lease.revoke();
       throw e;
     }
-    learn(watch.position, lease.id);
     lease.onChange = this::review;
     client.watches.add(watch);
   }
 
   /** Returns whether the key exists for this registration. It sends no request. */
   public boolean isRegistered() {
-    return !isClosed
-        && !client.isClosed()
-        && !watch.isClosed
-        && owner == lease.id
-        && lease.isValidNow();
+    return !client.isClosed() && !watch.isClosed && isOwn(stored) && lease.isValidNow();
   }
 
   /** Adds a listener, which gets false at a loss, and true when the key is back. */
@@ -63,9 +56,18 @@ public final class Registration implements AutoCloseable {
    */
   public void update(CharSequence newValue) {
     value = Bytes.of(newValue);
-    if (!putIf(Compare.lease(key, lease.id))) {
-      throw new NotAppliedException("the key \"" + key + "\" is not registered now", null);
+    lockWrites();
+    try {
+      // The revision keeps a delayed update from overwriting a later one.
+      for (KeyValue old = stored; isOwn(old); old = stored) {
+        if (putIf(Compare.modRevision(key, Compare.Is.EQUAL, old.modRevision())).succeeded()) {
+          return;
+        }
+      }
+    } finally {
+      writeLock.unlock();
     }
+    throw new NotAppliedException("the key \"" + key + "\" is not registered now", null);
   }
 
   /** Ends the key, unless another client has overwritten it. Without a response, it expires. */
@@ -76,30 +78,34 @@ public final class Registration implements AutoCloseable {
     lease.revoke();
   }
 
-  private Json newPut() {
-    return Json.key(key).with("value", value).with("lease", lease.id);
+  private boolean isOwn(KeyValue state) {
+    return state != null && state.lease() == lease.id;
   }
 
-  private boolean putIf(Compare condition) {
-    Deadline.in(client.transport.timeout)
-        .lock(writeLock, "an earlier write of the key has not ended");
+  private void lockWrites() {
+    Deadline.in(client.transport.timeout).lock(writeLock, "an earlier write has not ended");
+  }
+
+  private TxnResult putIf(Compare... conditions) {
+    lockWrites();
     try {
-      List<Op> then = List.of(new Op("request_put", newPut()), Op.get(key));
-      TxnResult result = client.txn(List.of(condition), then, List.of(Op.get(key)));
+      Op put = new Op("request_put", Json.key(key).with("value", value).with("lease", lease.id));
+      Op get = Op.get(key);
+      TxnResult result = client.txn(List.of(conditions), List.of(put, get), List.of(get));
       List<KeyValue> found = result.results().get(result.succeeded() ? 1 : 0).found();
-      learn(result.revision(), found.isEmpty() ? VACANT : found.get(0).lease());
-      return result.succeeded();
+      learn(result.revision(), found.isEmpty() ? null : found.get(0));
+      return result;
     } finally {
       writeLock.unlock();
     }
   }
 
   /** Takes a state of the key. Responses and events have no order between them. */
-  private void learn(long revision, long newOwner) {
+  private void learn(long revision, KeyValue state) {
     synchronized (monitor) {
       if (revision >= knownRevision) {
         knownRevision = revision;
-        owner = newOwner;
+        stored = state;
         review();
       }
     }
@@ -110,7 +116,7 @@ public final class Registration implements AutoCloseable {
       boolean isRegistered = isRegistered();
       if (!isClosed && !client.isClosed()) {
         signal.set(isRegistered);
-        if (!isRepairing && !watch.isClosed && (owner == VACANT || lease.isGone)) {
+        if (!isRepairing && !watch.isClosed && (stored == null || lease.isGone)) {
           isRepairing = true;
           background.repairs.execute(this::putBack);
         }
@@ -154,13 +160,13 @@ public final class Registration implements AutoCloseable {
 
     @Override
     void reset(Snapshot snapshot) {
-      learn(snapshot.revision(), snapshot.get(key).map(KeyValue::lease).orElse(VACANT));
+      learn(snapshot.revision(), snapshot.get(key).orElse(null));
     }
 
     @Override
     void apply(long revision, List<Json> events) {
       Json last = events.get(events.size() - 1);
-      learn(revision, isDelete(last) ? VACANT : last.child("kv").number("lease"));
+      learn(revision, isDelete(last) ? null : KeyValue.from(last.child("kv")));
     }
 
     @Override
