@@ -1,9 +1,11 @@
 """Registered keys, and what a client learns about keys, locks and its connection."""
 
+import json
 import time
 
 import pytest
 from cluster import until
+from driver import NAMES
 
 pytestmark = pytest.mark.cluster(size=1)
 
@@ -58,6 +60,29 @@ def test_registered_key_is_put_back_after_a_delete_and_a_revoke(start, cluster):
         assert cluster.get("web/a") == "one"
 
 
+def test_update_during_a_put_back_is_not_lost(start, cluster, network):
+    service = start(timeout_s=60)
+    assert service("register web/a one ttl=600") == "ok"
+    network.set(reset=False, bytes_per_s=500)  # the response to the put back is late
+    cluster.ctl("del", "web/a")
+    until(lambda: cluster.get("web/a"))
+    assert service("update two") in ("ok", "error not-applied")
+    until(lambda: cluster.get("web/a") == "two")
+
+
+@pytest.mark.parametrize("name", [name for name in NAMES if name not in ("c", "go")])  # JSON only
+def test_delayed_update_does_not_overwrite_a_later_one(start, cluster, network):
+    """A copy without a sequence stands for a request that is delayed in another slot."""
+    sent = []
+    network.set(on_request=lambda data: sent.append(data) or data)
+    service = start()
+    assert service("register web/a one ttl=600") == service("update two") == "ok"
+    delayed = [data for data in sent if b"request_put" in data][-1].split(b"\r\n")[-1]
+    assert service("update three") == "ok"
+    cluster.post("kv/txn", json.loads(delayed))
+    assert cluster.get("web/a") == "three"
+
+
 def test_newest_registration_has_the_key_and_an_older_one_fills_a_vacancy(start, cluster):
     old, new = start(), start()
     assert old("register web/a old ttl=600") == new("register web/a new ttl=600") == "ok"
@@ -108,6 +133,35 @@ def test_changes_fail_after_a_compaction_and_a_view_beside_them_goes_on(start, c
     client.event("failed compacted")
     until(lambda: client.all_events("view")[-1].endswith("jobs/a=last"))
     assert client.all_events("change") == [f"{after + 1} jobs/a seen"]
+
+
+def test_changes_after_a_future_revision_leave_a_view_current(start, cluster, network):
+    client = start(timeout_s=3)
+    until(lambda: client("get k") == "-")
+    after = cluster.revision() + 2
+    assert client("view config/") == client(f"changes jobs/ {after}") == "ok"
+    client.wait_for_view("")
+
+    def stream_outlasts_the_timeout():
+        before = network.proxies[0].sockets.copy()
+        time.sleep(4)  # a stream without heartbeats is replaced meanwhile
+        return network.proxies[0].sockets <= before and client("stale") == "-"
+
+    until(stream_outlasts_the_timeout)
+    for value in ("early", "early", "wanted"):
+        cluster.ctl("put", "jobs/a", value)
+    assert client.event("change") == f"{after + 1} jobs/a wanted"
+
+
+def test_observer_and_changes_that_begin_in_an_outage_go_on(start, cluster, network):
+    client = start(timeout_s=2)
+    network.cut()
+    assert client("observe db") == client(f"changes jobs/ {cluster.revision()}") == "ok"
+    cluster.ctl("put", "jobs/a", "one")
+    time.sleep(3)  # the timeout of a call passes; nothing must happen
+    assert client.events == []
+    network.heal()
+    until(lambda: client.all_events("leader") and client.all_events("change"))
 
 
 def test_queue_has_the_holders_and_then_the_waiters(start, cluster):

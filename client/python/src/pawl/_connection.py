@@ -5,7 +5,7 @@ import inspect
 import itertools
 import math
 import random
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -209,15 +209,15 @@ class Connection:
             self.warn(f"the stream {path} is interrupted", error, channel.alive_at)
             return error if isinstance(error, errors.Denied | errors.Unsupported) else None
 
-    @asynccontextmanager
-    async def tolerate(self, state: str) -> AsyncIterator[None]:
-        """Turn an error that can pass into a warning and a pause."""
-        try:
-            yield
-        except errors.PawlError as error:
-            if not can_pass(error):
-                raise
-            self.warn(state, error)
+    async def persist(self, state: str, step: Callable[[], Awaitable[T]]) -> T:
+        """Repeat `step` after each error that can pass, with a warning and a pause."""
+        while True:
+            try:
+                return await step()
+            except errors.PawlError as error:
+                if not can_pass(error):
+                    raise
+                self.warn(state, error)
             await asyncio.sleep(random.uniform(0, 1))
 
     def warn(self, state: str, reason: object, failing_since: float = math.inf) -> None:

@@ -142,6 +142,5 @@ class Mirror(Watch):
                 return
 
     async def _skip_gap(self, end: Json) -> None:
-        async with self._connection.tolerate("a view is not current"):
-            await self.read()
-            self._unread.append([])
+        await self._connection.persist("a view is not current", self.read)
+        self._unread.append([])

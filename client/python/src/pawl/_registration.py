@@ -76,8 +76,7 @@ class Registration:
     async def _repeat(self, step: Callable[[], Awaitable[None]]) -> None:
         try:
             while not self._is_closed:
-                async with self._connection.tolerate(f"key {self._key!r} is not registered"):
-                    await step()
+                await self._connection.persist(f"key {self._key!r} is not registered", step)
         except PawlError as error:
             log.error("the registration of key %r has ended: %s", self._key, error)
             self._registered.set(False)

@@ -38,6 +38,12 @@ class Watch:
         last = max(self._read_at, self._watches.message_at)
         return self._stale_since or (last if time.time() - last > self._connection.silence else 0)
 
+    async def probe(self) -> None:
+        """Read one key. That renews the login, or fails with a named error."""
+        response = await self._connection.call("kv/range", {**self.keys, "limit": 1})
+        # A watch that begins in the future would stop the heartbeats of the whole stream.
+        self.position = min(self.position, revision_of(response))
+
     async def next(self) -> list[Json]:
         """Return the events of the next revision."""
         while not self._unread:
@@ -45,12 +51,11 @@ class Watch:
             end, self._end = self._end, None
             if isinstance(end, PawlError):
                 raise end
-            elif end and end.get("created"):  # A read renews the login, or has a named error.
+            elif end and end.get("created"):
                 self._refusals += 1
                 self._connection.warn("a watch is refused", end.get("cancel_reason"))
                 await self._connection.back_off(self._refusals)
-                async with self._connection.tolerate("a watch is refused"):
-                    await self._connection.call("kv/range", {**self.keys, "limit": 1})
+                await self._connection.persist("a watch is refused", self.probe)
             elif end:
                 await self._skip_gap(end)
             else:

@@ -142,7 +142,7 @@ class Client(_keys.Writer):
         """
         queue = types.prefix_range(types.to_bytes(name) + b"/")
         with closing(_keys.Mirror(self._connection, queue)) as mirror:
-            await mirror.read()
+            await self._connection.persist("an observer has not begun", mirror.read)
             while True:
                 yield (leader := _leader(name, mirror))
                 while _leader(name, mirror) == leader:
@@ -151,10 +151,12 @@ class Client(_keys.Writer):
     async def changes(self, prefix: Data, after: int) -> AsyncGenerator[Event, None]:
         """Yield each change below `prefix` after the revision `after`, or raise `Compacted`."""
         with closing(Watch(self._connection, types.prefix_range(prefix), max(after, 0))) as watch:
+            await self._connection.persist("a watch has not begun", watch.probe)
             while True:
                 for event in await watch.next():
-                    pair, is_delete = types.parse_pair(event["kv"]), event.get("type") == "DELETE"
-                    yield Event(pair.key, pair.mod_revision, None if is_delete else pair.value)
+                    if (pair := types.parse_pair(event["kv"])).mod_revision > after:
+                        value = None if event.get("type") == "DELETE" else pair.value
+                        yield Event(pair.key, pair.mod_revision, value)
 
     def register(self, key: Data, value: Data, *, ttl: float = 10) -> Registration:
         """Return a key that ends with this process, for `async with` or `await`."""

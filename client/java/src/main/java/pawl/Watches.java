@@ -68,7 +68,9 @@ final class Watches {
   private void repair(Watch watch) {
     try {
       if (watch.needsEachChange) {
-        transport.call("kv/range", watch.range.copy().with("limit", 1));
+        long now = transport.call("kv/range", watch.range.copy().with("limit", 1)).revision();
+        // A watch that begins in the future would stop the heartbeats of the whole stream.
+        watch.position = Math.min(watch.position, now);
         add(watch);
       } else {
         load(watch);
