@@ -14,7 +14,9 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Deque;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Semaphore;
@@ -47,7 +49,7 @@ final class Endpoints {
 
   /** Sets the route of a call, and returns an idle or new connection for it. */
   Connection take(Call call) throws IOException, InterruptedException {
-    call.route = null; // A lack of descriptors is no reason to leave a member.
+    call.route = null; // If no socket can be opened, leave() must keep the present member.
     Route route = current.get();
     route = route != null ? route : search(call.attemptDeadline());
     Connection connection = call.kind == Call.Kind.STREAM ? null : reuse(route, call.isUrgent);
@@ -114,26 +116,30 @@ final class Endpoints {
     return routes;
   }
 
-  /** Returns the first route that responds. The probes start in turn, within half of the time. */
+  /**
+   * Returns the first route that responds. The probes start in turn, within half of the time. While
+   * one of them is silent, those that have failed are repeated.
+   */
   private Route race(List<Route> routes, Deadline deadline) throws IOException {
     long stagger = Math.min(MAX_STAGGER_NANOS, deadline.nanosLeft() / 2 / routes.size());
-    List<SocketChannel> probes = new ArrayList<>();
+    Map<Route, SocketChannel> probes = new HashMap<>();
     Deadline next = Deadline.now();
     try (Selector selector = Selector.open()) {
-      while (!deadline.hasPassed() && !Thread.currentThread().isInterrupted()) {
-        boolean hasMore = probes.size() < routes.size();
-        boolean allFailed = probes.stream().noneMatch(SocketChannel::isOpen);
-        if (hasMore && (allFailed || next.hasPassed())) {
-          Route route = routes.get(probes.size());
-          probes.add(0, SocketChannel.open());
-          advance(probes.get(0).configureBlocking(false).register(selector, 0, route));
+      for (int turn = 0; !deadline.hasPassed() && !Thread.currentThread().isInterrupted(); ) {
+        probes.values().removeIf(probe -> !probe.isOpen());
+        if (probes.isEmpty() && turn >= routes.size()) {
+          break;
+        } else if (probes.isEmpty() || next.hasPassed()) {
+          Route route = routes.get(turn++ % routes.size());
+          if (!probes.containsKey(route)) {
+            probes.put(route, SocketChannel.open());
+            advance(probes.get(route).configureBlocking(false).register(selector, 0, route));
+          }
           next = next.min(Deadline.now()).plus(Duration.ofNanos(stagger));
           continue;
-        } else if (allFailed) {
-          break;
         }
         selector.selectedKeys().clear();
-        selector.select(Math.max(1, NANOSECONDS.toMillis((hasMore ? next : deadline).nanosLeft())));
+        selector.select(Math.max(1, NANOSECONDS.toMillis(next.min(deadline).nanosLeft())));
         for (SelectionKey key : selector.selectedKeys()) {
           if (advance(key)) {
             return (Route) key.attachment();
@@ -142,13 +148,13 @@ final class Endpoints {
       }
       throw new IOException("no endpoint responds");
     } finally {
-      for (SocketChannel probe : probes) {
+      for (SocketChannel probe : probes.values()) {
         probe.close();
       }
     }
   }
 
-  /** Returns whether a probe has a response. A connection is no proof: the kernel accepts it. */
+  /** Returns whether a probe has a response. Even a member that hangs accepts connections. */
   private boolean advance(SelectionKey key) throws IOException {
     SocketChannel probe = (SocketChannel) key.channel();
     Route route = (Route) key.attachment();
