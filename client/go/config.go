@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"time"
@@ -69,10 +70,11 @@ func (cfg Config) login() (user, password string, err error) {
 func endpointURL(endpoint string, hasTLS bool) (string, error) {
 	endpoint = strings.TrimSpace(endpoint)
 	text := endpoint
-	switch {
-	case strings.HasPrefix(text, "unix://"), strings.HasPrefix(text, "unixs://"):
-		return text, nil
-	case strings.Contains(text, "://"):
+	switch scheme, rest, hasScheme := strings.Cut(text, "://"); {
+	case hasScheme && (scheme == "unix" || scheme == "unixs"):
+		path, err := filepath.Abs(rest) // The program may change its directory.
+		return scheme + "://" + path, err
+	case hasScheme:
 	case hasTLS:
 		text = "https://" + text
 	default:

@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"path"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -21,27 +21,28 @@ type endpoint struct {
 	host string // the name to resolve; if it is empty, dial ignores its argument
 	dial func(address string) (*grpc.ClientConn, error)
 
-	addresses atomic.Pointer[[]string] // from the last lookup that succeeded
-	first     atomic.Int64             // the address with which the next search begins
+	addresses atomic.Pointer[[]net.IPAddr] // from the last lookup that succeeded
+	first     atomic.Int64                 // the address with which the next search begins
 }
 
 // newEndpoint takes a result of endpointURL. secure is nil if there is no option for TLS.
 func newEndpoint(text string, secure credentials.TransportCredentials) *endpoint {
 	scheme, rest, _ := strings.Cut(text, "://")
-	if scheme == "http" || scheme == "unix" && secure == nil {
+	if scheme == "http" || scheme == "unix" {
 		secure = insecure.NewCredentials()
 	} else if secure == nil {
 		secure = credentials.NewTLS(nil)
 	}
 	dial := func(target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
-		return grpc.NewClient(target, append(options, grpc.WithTransportCredentials(secure), grpc.WithAuthority(path.Base(rest)))...)
+		return grpc.NewClient(target, append(options, grpc.WithTransportCredentials(secure), grpc.WithAuthority(filepath.Base(rest)))...)
 	}
 	e := &endpoint{url: text}
 	// gRPC obeys HTTPS_PROXY, and leaves the name to the proxy.
 	proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: rest}})
 	switch {
 	case strings.HasPrefix(scheme, "unix"):
-		e.dial = func(string) (*grpc.ClientConn, error) { return dial("unix:"+rest, grpc.WithNoProxy()) }
+		target := url.URL{Scheme: "unix", Path: rest}
+		e.dial = func(string) (*grpc.ClientConn, error) { return dial(target.String(), grpc.WithNoProxy()) }
 	case proxy != nil:
 		e.dial = func(string) (*grpc.ClientConn, error) { return dial("passthrough:///" + rest) }
 	default:
@@ -56,18 +57,14 @@ func newEndpoint(text string, secure credentials.TransportCredentials) *endpoint
 
 // resolve returns the addresses of e, or the last ones if the lookup fails or is
 // slow. The lookup outlasts ctx, so that a slow one serves the next search.
-func (e *endpoint) resolve(ctx context.Context) ([]string, error) {
+func (e *endpoint) resolve(ctx context.Context) ([]net.IPAddr, error) {
 	if e.host == "" {
-		return []string{""}, nil
+		return []net.IPAddr{{}}, nil
 	}
 	done := make(chan error, 1)
 	go func() {
-		found, err := net.DefaultResolver.LookupIPAddr(context.Background(), e.host) // joins a lookup in progress
+		addresses, err := net.DefaultResolver.LookupIPAddr(context.Background(), e.host) // joins a lookup in progress
 		if err == nil {
-			var addresses []string
-			for _, address := range found {
-				addresses = append(addresses, address.String())
-			}
 			e.addresses.Store(&addresses)
 		}
 		done <- err

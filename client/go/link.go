@@ -125,7 +125,7 @@ func (ls *links) search(lane lane, s *search, first int, left *link, limit time.
 				// A near member that cannot serve must not always beat a distant one that can.
 				sleep(s.ctx, min(limit/3, time.Second))
 			}
-			conn, err := probe(s.ctx, e, addresses[j])
+			conn, err := probe(s.ctx, e, addresses[j].String())
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", e.url, err)
 			}

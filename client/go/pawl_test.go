@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
+	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -292,4 +294,23 @@ func TestAListenerMayPanicOrCloseTheClient(t *testing.T) {
 	c.OnConnection(func(bool) { panic("on purpose") })
 	c.OnConnection(func(isReachable bool) { c.Close(); got <- isReachable })
 	equal(t, <-got, false)
+}
+
+func TestUnixSocketIsFoundAfterChdir(t *testing.T) {
+	s := pawltest.Start(t)
+	t.Chdir(t.TempDir())
+	listener := must(net.Listen("unix", "pawl#1"))
+	defer listener.Close()
+	go func() {
+		for near, err := listener.Accept(); err == nil; near, err = listener.Accept() {
+			far := must(net.Dial("tcp", strings.TrimPrefix(s.Endpoint, "http://")))
+			go io.Copy(near, far)
+			go io.Copy(far, near)
+		}
+	}()
+	t.Setenv("PAWLCTL_INSECURE_TRANSPORT", "false") // Only unixs:// uses TLS.
+	c := connect(t, pawl.Config{Endpoints: []string{"unix://pawl#1"}})
+	t.Chdir("/")
+	_, err := c.Get(t.Context(), "k")
+	equal(t, err, nil)
 }

@@ -106,7 +106,7 @@ class Cluster:
             m.start()
 
     def create_certificates(self, host):
-        self.ctl("cert", "all", "127.0.0.1", host)
+        self.ctl("cert", "all", "127.0.0.1", "pawl.test", host)
         self.ctl("cert", "client", "app")
         self.environment |= self.certificate("root")
         return [

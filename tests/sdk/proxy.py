@@ -54,6 +54,7 @@ class Proxy:
         self.drops_metadata = False  # on new connections
         self.bytes_per_s = float("inf")  # of the responses on each connection
         self.dropped_bytes = 0
+        self.on_request = bytes  # gets and returns the data of requests, on new connections
         self.sockets = set()
         self.forgotten = set()  # sockets that pass on neither data nor their end
         self.listener = socket.create_server(address)
@@ -80,7 +81,8 @@ class Proxy:
                     target=self.pump, args=(server, client, self.response_filter()), daemon=True
                 )
                 back.start()
-                self.pump(client, server, MetadataFilter() if self.drops_metadata else bytes)
+                change = MetadataFilter() if self.drops_metadata else self.on_request
+                self.pump(client, server, change)
                 back.join()
             finally:
                 self.sockets -= pair
@@ -116,6 +118,18 @@ class Proxy:
         shut(self.listener)
         self.listener.close()
         self.reset()
+
+
+class Tunnel(Proxy):
+    """A proxy for HTTPS_PROXY. It accepts CONNECT for any host, and always leads to its target."""
+
+    def serve(self, client):
+        with client.makefile("rb", buffering=0) as lines:
+            self.request = lines.readline().decode()
+            while lines.readline().strip():
+                pass
+        client.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
+        super().serve(client)
 
 
 def shut(*sockets):

@@ -10,7 +10,8 @@ import time
 
 import pytest
 from cluster import BUILD, example, free_addresses, until
-from proxy import Proxy, shut
+from driver import NAMES
+from proxy import Proxy, Tunnel, shut
 
 pytestmark = pytest.mark.cluster(size=1)
 
@@ -141,6 +142,42 @@ def test_one_working_endpoint_among_many_silent_ones_is_reached_in_time(start, c
     check_lock_and_view(client, cluster)
 
 
+def test_lock_outlasts_a_short_refusal_beside_a_silent_endpoint(start, network, stack):
+    silent = "{}:{}".format(*silent_address(stack))
+    client = start(endpoints=f"{network.endpoints},{silent}", timeout_s=60)
+    assert client("lock job ttl=9").isdigit()
+    network.cut()
+    time.sleep(1)  # the search for a member begins, which shows in no event
+    network.heal()
+    time.sleep(9)  # the TTL passes; nothing must happen
+    assert client("held") == "true"
+
+
+@pytest.mark.cluster(size=1, tls=True)
+@pytest.mark.parametrize("name", [name for name in NAMES if name == "go"])  # the others ignore it
+def test_https_proxy_resolves_the_name_and_the_client_verifies_it(start, cluster, stack):
+    tunnel = Tunnel(cluster.members[0].address)
+    stack.callback(tunnel.close)
+    variables = {"HTTPS_PROXY": f"http://{tunnel.endpoint}", "NO_PROXY": "none.test"}
+    environment = cluster.certificate("root") | variables
+    impostor = start(endpoints="other.test", environment=environment, timeout_s=2)
+    assert impostor("put k v") == "error not-applied"
+    impostor.kill()
+    check_lock_and_view(start(endpoints="pawl.test", environment=environment), cluster)
+    assert tunnel.request.startswith("CONNECT pawl.test:2379 ")
+
+
+@pytest.mark.cluster(size=1, tls=True)
+@pytest.mark.parametrize("name", [name for name in NAMES if name in ("c", "go")])
+def test_unix_sockets_work_with_and_without_tls(start, cluster):
+    member = cluster.members[0]
+    urls = f"unix://{cluster.directory}/plain", f"unixs://{cluster.directory}/localhost:0"
+    member.kill()
+    member.start(f"--listen-client-urls=https://{member.endpoint},{','.join(urls)}")
+    for url in urls:
+        assert start(endpoints=url, environment=cluster.certificate("root"))("put k v") == "ok"
+
+
 def test_lock_view_and_calls_go_on_when_a_nat_forgets_all_connections(start, cluster, network):
     client = start(timeout_s=6)
     assert client("view config/") == "ok"
@@ -197,7 +234,7 @@ def test_only_endpoint_that_leads_back_to_the_old_cluster_is_refused(
     assert holder("lock job ttl=600").isdigit()
     assert holder("register web/a one ttl=600") == holder("view config/") == "ok"
     holder.wait_for_view("")
-    assert watcher(f"changes job/ {cluster.revision()}") == "ok"  # its only call is a stream
+    assert watcher(f"changes job/ {cluster.revision()}") == "ok"
     assert waiter("get k") == "-"
     waiter.send("lock job ttl=600")
     watcher.event("change")
