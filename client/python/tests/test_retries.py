@@ -11,6 +11,8 @@ import pytest
 from aiohttp import web
 
 import pawl
+from pawl._base import now
+from pawl._leases import Lease
 from pawl.testing import Server
 
 HEADER = {"cluster_id": "255", "revision": "7"}
@@ -46,6 +48,8 @@ class Member:
             self.sessions += 1
             fields = {"lease": "1", "session": f"session{self.sessions}"}
             step = (8, "NO_SPACE", "") if self.is_full else "ok"
+        elif request.path.endswith("renew"):
+            fields = {"ttls": ["600"]}
         elif request.path.endswith("range"):
             self.reads += 1
             fields = {"header": {**HEADER, "revision": str(self.reads)}}
@@ -173,3 +177,23 @@ def test_view_reads_again_if_its_watch_is_canceled() -> None:
             return await view.wait(after=1, timeout=20) is not None
 
     assert Member([]).serve(change, timeout=60) is True
+
+
+def test_renewal_does_not_wait_for_the_login_of_a_call() -> None:
+    hangs = asyncio.Event()
+
+    class FirstLoginHangs(Member):
+        async def handle(self, request: web.BaseRequest) -> web.Response:
+            if request.path.endswith("authenticate") and not hangs.is_set():
+                hangs.set()
+                await asyncio.Event().wait()
+            return await super().handle(request)
+
+    async def renew(client: pawl.aio.Client) -> None:
+        connection, renewed = client._connection, asyncio.Event()
+        connection.spawn(client.get("key"))
+        await hangs.wait()
+        connection.leases.keep(Lease(1, 600, now() - 300, renewed.set))
+        await asyncio.wait_for(renewed.wait(), 20)
+
+    assert FirstLoginHangs([]).serve(renew, timeout=600) is None

@@ -6,7 +6,7 @@ import itertools
 import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -299,7 +299,8 @@ class Connection:
 
     async def _log_in(self, channel: Channel) -> str | None:
         if self._settings.user and self._token is None:
-            async with self._logging_in:
+            # The renewals and the streams do not wait for the login of a call.
+            async with self._logging_in if channel.number < _POOL else nullcontext():
                 if self._token is None:
                     body = {"name": self._settings.user, "password": self._settings.password}
                     try:
