@@ -38,6 +38,11 @@ def test_user_may_have_its_password() -> None:
         settings("a")
 
 
+def test_key_without_its_certificate_does_not_select_plain_text() -> None:
+    with pytest.raises(ValueError, match="needs its certificate"):
+        settings(PAWLCTL_KEY="client.key")
+
+
 def test_missing_tls_file_is_named() -> None:
     with pytest.raises(ValueError, match=r"missing\.pem"):
         settings(PAWLCTL_CACERT="missing.pem")

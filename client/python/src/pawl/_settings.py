@@ -37,6 +37,8 @@ def resolve(
     if not timeout > 0:
         raise ValueError(f"timeout must be a positive number of seconds, not {timeout}")
     ca, cert, key = _option(ca, "CACERT"), _option(cert, "CERT"), _option(key, "KEY")
+    if key and not cert:
+        raise ValueError(f"the key {key} needs its certificate: pass cert, or set PAWLCTL_CERT")
     user = _option(user, "USER")
     if password is None and ":" in user:
         user, password = user.split(":", 1)
