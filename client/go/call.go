@@ -170,7 +170,7 @@ func (c *Client) attempt(ctx context.Context, lane lane, limit time.Duration, se
 		c.end(because(f.kind, f.err))
 	case ctx.Err() == context.Canceled: // The member is not at fault.
 	case f.mayRetry:
-		// A short deadline of the program says nothing about the other lanes.
+		// A call that ends at a short deadline of the program does not count as silence.
 		c.links.leave(lane, l, f.isSilent && (lane != laneCalls || now()-start >= c.timeout/4))
 		c.noteUnserved(start, now())
 		f.err = fmt.Errorf("%s: %w", c.links.endpoints[l.endpoint].url, f.err)

@@ -53,7 +53,7 @@ type search struct {
 	cancel  context.CancelFunc
 	done    chan struct{}
 	err     error
-	earlier error // of the lane's previous search; it explains more than a timeout
+	earlier error // the error of the previous search, which a caller gets in place of a timeout
 }
 
 const (
@@ -77,7 +77,7 @@ func (ls *links) take(ctx context.Context, lane lane, limit time.Duration) (*lin
 			}
 		case <-time.After(limit - time.Since(start)):
 			if time.Since(s.start) >= searchLimitMin {
-				s.cancel() // It may have the long limit of a stream, for which a renewal cannot wait.
+				s.cancel() // A stream may have begun this search, with a limit too long for a renewal.
 			}
 			return nil, cmp.Or(s.earlier, errors.New("no endpoint responds"))
 		case <-ctx.Done():
@@ -122,7 +122,7 @@ func (ls *links) search(lane lane, s *search, first int, left *link, limit time.
 		}
 		return race(len(addresses), int(e.first.Load()), limit/3, func(j int) (*link, error) {
 			if left != nil && left.endpoint == i && left.address == j && len(ls.endpoints)*len(addresses) > 1 {
-				// A near member that cannot serve must not always beat a distant one that can.
+				// The address that has just failed starts late, or it would win again if it is the nearest.
 				sleep(s.ctx, min(limit/3, time.Second))
 			}
 			conn, err := probe(s.ctx, e, addresses[j].String())

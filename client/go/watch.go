@@ -65,7 +65,7 @@ func (c *Client) addWatch(keys span, after int64) *watch {
 	ws, token := &c.watches, c.token.value.Load()
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	// A stream keeps its first token, which may have expired. Those of clientv3 are not known.
+	// A stream keeps its first token, which may have expired. clientv3 hides its token, so that counts as changed.
 	if s := ws.stream; s != nil && s.hasRefused && (s.token != token || c.usesEtcd) {
 		s.removeAll(errAddAgain)
 	}

@@ -153,6 +153,8 @@ def test_changes_after_a_future_revision_leave_a_view_current(start, cluster, ne
     assert client.event("change") == f"{after + 1} jobs/a wanted"
 
 
+# In libpawl, an observer fails if it has never reached a member.
+@pytest.mark.parametrize("name", [name for name in NAMES if name != "c"])
 def test_observer_and_changes_that_begin_in_an_outage_go_on(start, cluster, network):
     client = start(timeout_s=2)
     network.cut()

@@ -297,6 +297,13 @@ class Lock(Writer):
     A lock is also released when the program has no reference to it left.
     """
 
+    name: str
+    key: str
+    """The key of this holder in the queue of the lock."""
+    token: int
+    """The fencing token. It is higher for each new holder."""
+    holder_token: int
+    """The token of the oldest holder at the grant. For an exclusive lock it equals `token`."""
     _core: aio.Lock
 
     def __init__(self, core: aio.Lock, thread: LoopThread) -> None:
@@ -308,26 +315,8 @@ class Lock(Writer):
         except BaseException:  # A KeyboardInterrupt may come together with the grant.
             self.release()
             raise
-
-    @property
-    def name(self) -> str:
-        """The name of the lock or election."""
-        return self._core.name
-
-    @property
-    def key(self) -> str:
-        """The key of this holder in the queue of the lock."""
-        return self._core.key
-
-    @property
-    def token(self) -> int:
-        """The fencing token. It is higher for each new holder."""
-        return self._core.token
-
-    @property
-    def holder_token(self) -> int:
-        """The token of the oldest holder at the grant. For an exclusive lock it is `token`."""
-        return self._core.holder_token
+        self.name, self.key = core.name, core.key
+        self.token, self.holder_token = core.token, core.holder_token
 
     @property
     def is_held(self) -> bool:

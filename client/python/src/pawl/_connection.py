@@ -8,7 +8,6 @@ import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import aclosing, asynccontextmanager, nullcontext
 from dataclasses import dataclass
-from functools import partial
 from typing import Any
 
 from . import _errors as errors
@@ -21,7 +20,7 @@ from ._watches import Watches
 
 Listener = Callable[[bool], object]
 
-_SLOTS = 64  # Of a session. A write uses the slot with the number of its channel.
+_SLOTS = 64  # The slots of a session. A write uses the one with the number of its channel.
 _POOL = 8  # The channels for calls. The renewals and the two streams have their own.
 _SLOW = 0.05  # The seconds after which a cancelled attempt counts against its member.
 _STALE_LOGIN = ("INVALID_AUTH_TOKEN", "AUTH_OLD_REVISION", "USER_EMPTY")
@@ -29,29 +28,12 @@ _STALE_SESSION = ("SESSION_ENDED", "OLD_SEQUENCE", "REUSED_SEQUENCE")
 _PASSING = ("CORRUPT", "NO_SPACE", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED")
 _DENIED = ("PERMISSION_DENIED", "AUTH_FAILED", "NO_PASSWORD_USER", *_STALE_LOGIN)
 _FENCED = ("FENCED", "GUARDED", "SHARED_TOKEN")
-# An error with one of these codes has refused the attempt, even if it lacks pawl-outcome.
-_REFUSALS = (
-    Code.INVALID_ARGUMENT,
-    Code.NOT_FOUND,
-    Code.PERMISSION_DENIED,
-    Code.FAILED_PRECONDITION,
-    Code.OUT_OF_RANGE,
-    Code.UNIMPLEMENTED,
-    Code.UNAUTHENTICATED,
-)
 
 
 def can_pass(error: errors.PawlError) -> bool:
     """Return whether a wait goes on after this error."""
     passing = errors.Unavailable | errors.MaybeApplied | errors.ResultLost
     return isinstance(error, passing) or name_of(error) in _PASSING
-
-
-def _has_refused(failure: Failure) -> bool:
-    """Return whether an attempt certainly has no effect."""
-    if failure.outcome:
-        return failure.outcome == "not-applied"
-    return failure.code in _REFUSALS
 
 
 @dataclass
@@ -64,13 +46,15 @@ class _Session:
 class _Write:
     """What the attempts of one write have in common."""
 
+    fence: Headers | None = None
+    check: Callable[[], None] = lambda: None
     sequence: int = 0
     session: _Session | None = None
     is_uncertain: bool = False  # An attempt may have been applied.
 
 
 class Flag:
-    """A state with listeners. Those of one client run one at a time, in order."""
+    """A boolean with listeners. All listeners of a client run one at a time, in order."""
 
     def __init__(self, connection: "Connection") -> None:
         self._connection, self._state, self._listeners = connection, True, list[Listener]()
@@ -143,7 +127,7 @@ class Connection:
         A request must be idempotent, unless it `is_write`. `check` runs before each attempt,
         and can end the call.
         """
-        write, last, channel, start = _Write(), None, None, now()
+        write, last, channel, start = _Write(fence, check or self.check), None, None, now()
         try:
             async with time_limit(self.timeout), self._calling:
                 channel = self._idle.pop()
@@ -151,7 +135,7 @@ class Connection:
                     write.sequence = next(self._sequences) + channel.number
                 for attempts in itertools.count(1):
                     if not write.is_uncertain:
-                        (check or self.check)()
+                        write.check()
                     # An attempt with almost no time left would probably end as MaybeApplied.
                     if now() > start + self.timeout * 0.9:
                         break
@@ -159,9 +143,7 @@ class Connection:
                     try:
                         token = await self._log_in(channel)
                         if is_write:
-                            return await self._write(
-                                channel, path, body, token, fence, write, check
-                            )
+                            return await self._write(channel, path, body, token, write)
                         return await self._post(channel, path, body, token)
                     except Failure as failure:
                         last = failure
@@ -190,10 +172,9 @@ class Connection:
     ) -> errors.PawlError | None:
         """Pass on the messages of one stream until it fails. Return an error that cannot pass."""
 
-        def check(route: Route, message: Json) -> None:
+        def accept(message: Json) -> None:
             self.check()
-            self._accept(route, message)
-            receive(message)
+            receive(self._accept(route, message))
 
         if not channel.failures:
             channel.alive_at = now()
@@ -201,9 +182,7 @@ class Connection:
             async with self._logged_in(channel) as token:
                 route, headers = self._route, self._headers(token)
                 headers["pawl-progress-ms"] = str(int(self.silence * 1000 / 3))
-                await channel.stream(
-                    route, path, body, headers, self.silence, partial(check, route)
-                )
+                await channel.stream(route, path, body, headers, self.silence, accept)
         except errors.PawlError as error:
             channel.failures += 1
             self.warn(f"the stream {path} is interrupted", error, channel.alive_at)
@@ -221,7 +200,7 @@ class Connection:
             await asyncio.sleep(random.uniform(0, 1))
 
     def warn(self, state: str, reason: object, failing_since: float = math.inf) -> None:
-        """Log trouble in the background. Thousands of waiters may have the same."""
+        """Log at most one warning in each timeout, since thousands of waiters may fail together."""
         self._note_outage(failing_since)
         if not self.end and now() > self._warned_at + self.timeout:
             self._warned_at = now()
@@ -248,7 +227,7 @@ class Connection:
 
         async def run() -> None:
             try:
-                async with self._revoking:  # Thousands may wait here, before their timeouts begin.
+                async with self._revoking:  # The wait for a turn does not use up the timeout.
                     await self.call("lease/revoke", {"ID": str(lease.id)}, check=lambda: None)
             except errors.PawlError as error:
                 if name_of(error) != "LEASE_NOT_FOUND" and type(error) is not errors.OtherCluster:
@@ -328,20 +307,13 @@ class Connection:
             return self._session
 
     async def _write(
-        self,
-        channel: Channel,
-        path: str,
-        body: Json,
-        token: str | None,
-        fence: Headers | None,
-        write: _Write,
-        check: Callable[[], None] | None,
+        self, channel: Channel, path: str, body: Json, token: str | None, write: _Write
     ) -> Json:
         was_uncertain = write.is_uncertain
         if not was_uncertain:  # A new session has no record of an earlier attempt.
             write.session = await self._open_session(channel, token)
-            (check or self.check)()
-        headers = dict(fence or {})
+            write.check()
+        headers = dict(write.fence or {})
         if write.session:
             headers["pawl-session"] = write.session.name
             headers["pawl-sequence"] = str(write.sequence)
@@ -353,7 +325,7 @@ class Connection:
         except Failure as failure:
             if failure.outcome == "failed":  # It is the result of all attempts.
                 write.is_uncertain = False
-            elif _has_refused(failure):
+            elif failure.outcome == "not-applied":
                 write.is_uncertain = was_uncertain
             raise
 
@@ -375,15 +347,14 @@ class Connection:
             if now() - start > _SLOW:
                 self._leave(route)
             raise
-        self._accept(route, response)
-        return response
+        return self._accept(route, response)
 
     def _headers(self, token: str | None) -> dict[str, str]:
         # With hasleader, a member that is partitioned from the quorum refuses a request at once.
         headers = {"hasleader": "true", "pawl-cluster-id": self._cluster_id, "authorization": token}
         return {name: value for name, value in headers.items() if value}
 
-    def _accept(self, route: Route, response: Json) -> None:
+    def _accept(self, route: Route, response: Json) -> Json:
         """Check the cluster id of a response: the first requests are sent without an id."""
         if number := int(response["header"].get("cluster_id", 0)):
             self._cluster_id = self._cluster_id or f"{number:x}"
@@ -392,6 +363,7 @@ class Connection:
                 raise Failure(route, Code.FAILED_PRECONDITION, text, "unknown", "OTHER_CLUSTER")
         self._served_at = now()
         self.reachable.set(True)
+        return response
 
     # ---- after a failed attempt
 

@@ -53,6 +53,16 @@ _NAMES_OF_ETCD = {
     "rpc not supported for learner": "NOT_SUPPORTED_FOR_LEARNER",
 }
 _TRANSIENT = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
+# An error with one of these codes has refused the attempt, even if it lacks pawl-outcome.
+_REFUSALS = (
+    Code.INVALID_ARGUMENT,
+    Code.NOT_FOUND,
+    Code.PERMISSION_DENIED,
+    Code.FAILED_PRECONDITION,
+    Code.OUT_OF_RANGE,
+    Code.UNIMPLEMENTED,
+    Code.UNAUTHENTICATED,
+)
 
 
 class Failure(Exception):
@@ -62,8 +72,8 @@ class Failure(Exception):
         self, route: "Route", code: int, text: str, outcome: str = "", name: str = ""
     ) -> None:
         super().__init__(f"{route.url}: {text}")
-        self.route, self.code, self.text, self.outcome = route, code, text, outcome
-        self.name = name
+        self.route, self.code, self.text, self.name = route, code, text, name
+        self.outcome = outcome or ("not-applied" if code in _REFUSALS else "")
         self.may_retry = code in _TRANSIENT or name == "NOT_SUPPORTED_FOR_LEARNER"
 
 
@@ -76,7 +86,7 @@ def code_of(error: Exception) -> int | None:
 
 
 class Route(AbstractResolver):
-    """The use of an endpoint until its next failure. The numbers go round all endpoints.
+    """An endpoint that is in use until it fails. The next number selects the next endpoint.
 
     A route looks up its host name once, and each round begins with another of its addresses.
     """
@@ -105,7 +115,8 @@ class Channel:
 
     def __init__(self, settings: Settings, number: int = 0) -> None:
         self.number = number
-        self.failures, self.alive_at = 0, 0.0  # The streams since the last message, and its time.
+        self.alive_at = 0.0  # When a stream has last had a message.
+        self.failures = 0  # The streams that have failed since then.
         self._settings = settings
         self._route = Route(settings.endpoints, 0)
         self._session: aiohttp.ClientSession | None = None
@@ -162,7 +173,7 @@ class Channel:
         if self._session and route is not old_route:
             await self._session.close()
         if self._is_closed:
-            raise Failure(route, Code.FAILED_PRECONDITION, "the client is closed", "not-applied")
+            raise Failure(route, Code.FAILED_PRECONDITION, "the client is closed")
         is_unix = route.url.startswith("unix://")
         if not self._session or self._session.closed:
             self._session = aiohttp.ClientSession(
@@ -171,7 +182,7 @@ class Channel:
                 else aiohttp.TCPConnector(ssl=self._settings.tls or True, resolver=route),
                 headers={"Pawl-Client": "pawl-python", "Content-Type": "application/json"},
                 cookie_jar=aiohttp.DummyCookieJar(),
-                # This ends before the attempt does, and shows that nothing was sent.
+                # This timeout precedes the attempt's, so its error proves that nothing was sent.
                 timeout=aiohttp.ClientTimeout(
                     connect=self._settings.timeout * 0.3, ceil_threshold=float("inf")
                 ),

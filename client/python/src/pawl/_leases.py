@@ -30,9 +30,9 @@ class Lease:
     renewed_at: float  # When the last successful grant or renewal was sent.
     notify: Callable[[], None] = lambda: None  # It runs after each change, and after the TTL.
     end: str = ""  # Why the lease, or the key of its lock, has ended.
-    token: int = 0  # Of that key.
+    token: int = 0  # The fencing token of that key.
     holder_token: int = 0  # It is 0 until the grant.
-    reports: dict[int, Json] = field(default_factory=dict)  # Of the present stream, by token.
+    reports: dict[int, Json] = field(default_factory=dict)  # The present stream's, by token.
     error: PawlError | None = None  # Why no reports can arrive.
 
     def time_left(self) -> float:
@@ -67,7 +67,9 @@ class Leases:
 
     def keep(self, lease: Lease) -> Lease:
         self._leases[lease.id] = lease
-        if lease.ttl < self._shortest_ttl:  # A present pause or attempt may last too long for it.
+        if (
+            lease.ttl < self._shortest_ttl
+        ):  # The loops restart, since they may wait beyond this TTL.
             self._shortest_ttl = lease.ttl
             for task in self._timers:
                 task.cancel()

@@ -19,8 +19,8 @@ from ._keys import Writer
 from ._leases import UNLISTED, Lease
 from ._types import Data, Json, KeyValue, decode, encode, to_text
 
-_PLACE_LOST = ("LEASE_NOT_FOUND", "LOCK_LOST", "CANDIDATE_GONE")
-_RESERVED = "pawl-lock: "  # The value of a key begins so if it has a mode, or was broken.
+_PLACE_LOST = ("LEASE_NOT_FOUND", "LOCK_LOST")
+_RESERVED = "pawl-lock: "  # The prefix of the values that pawl writes for a mode or a break.
 
 
 def default_owner() -> str:
@@ -138,7 +138,7 @@ class Lock(Writer):
         return f"<Lock {self.name!r}, token {self.token}, {'' if self.is_held else 'not '}held>"
 
     def _enter_once(self) -> None:
-        """Refuse to be shared like a mutex: a second block would run without exclusion."""
+        """Refuse a second `with` block on this object, because it would run without exclusion."""
         if self._was_entered:
             raise RuntimeError(f"lock {self.name!r} serves one block: call lock() for each block")
         self._was_entered = True

@@ -133,7 +133,7 @@ class LoopThread:
     def close(self) -> None:
         self.post(self._closing.set)
         self._is_closed = True
-        if not self.is_forked and self._wait(self._running):  # A child leaves the parent's locks.
+        if not self.is_forked and self._wait(self._running):  # A forked child lacks the thread.
             self._running.release()
             self._finalizer.cancel()
             atexit.unregister(self.close)
@@ -143,7 +143,7 @@ class LoopThread:
         return not is_loop and _thread.get_ident() != self._hub
 
     def _wait(self, done: threading.Lock, is_endless: bool = False) -> bool:
-        """Acquire `done`, unless the loop stands still: it may need a mutex of the caller."""
+        """Acquire `done`. Give up if the loop is blocked, as by a mutex that the caller holds."""
         turns = -1
         while self._may_block() and not self._loop.is_closed():
             if turns == self._loop.turns and not is_endless:

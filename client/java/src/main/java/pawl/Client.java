@@ -11,7 +11,6 @@ import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 import java.util.stream.Stream;
 
@@ -25,10 +24,9 @@ public final class Client extends KeyWriter implements AutoCloseable {
   final Follower follower;
   final Watches watches;
   final Session session;
-
-  private final Set<Lock> locks = ConcurrentHashMap.newKeySet();
-  private final Map<Object, FencedLock.Hold> holdsOfThreads = new ConcurrentHashMap<>();
-  private final AtomicBoolean isClosed = new AtomicBoolean();
+  final Set<Lock> locks = ConcurrentHashMap.newKeySet();
+  volatile boolean isClosed;
+  final Map<Object, FencedLock.Hold> holdsOfThreads = new ConcurrentHashMap<>();
 
   Client(Transport transport) {
     this.transport = transport;
@@ -153,7 +151,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
 
   /** Returns a lock as a {@link java.util.concurrent.locks.Lock}, without taking it. */
   public FencedLock getLock(CharSequence name, LockOptions options) {
-    return new FencedLock(this, Bytes.of(name), options, holdsOfThreads);
+    return new FencedLock(this, Bytes.of(name), options);
   }
 
   /** Leads with {@link LockOptions#defaults()}. The other {@code lead} has the details. */
@@ -206,7 +204,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
   public void observe(CharSequence name, Consumer<Optional<Leader>> consumer)
       throws InterruptedException {
     Election.Observer observer = new Election.Observer(name, consumer);
-    consume(new Feed(watches, Election.candidates(name), observer::reset, observer::apply), 0);
+    consume(new Feed(watches, Json.prefix(observer.prefix), observer::reset, observer::apply), 0);
   }
 
   private void consume(Feed feed, long after) throws InterruptedException {
@@ -224,7 +222,8 @@ public final class Client extends KeyWriter implements AutoCloseable {
    */
   @Override
   public synchronized void close() { // A second caller waits, or the program could exit too early.
-    if (isClosed.compareAndSet(false, true)) {
+    if (!isClosed) {
+      isClosed = true;
       locks.forEach(Lock::giveUp);
       Set<Lease> all = new HashSet<>(leases.byId.values());
       locks.forEach(lock -> all.add(lock.lease)); // A lost lock may still have its lease.
@@ -234,7 +233,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
     }
   }
 
-  /** Revokes leases while members respond. Many leases use all connections, to share syncs. */
+  /** Revokes leases while members respond. Parallel requests share the syncs of the log. */
   private static void revoke(Queue<Lease> left) {
     Runnable work =
         () -> {
@@ -263,33 +262,25 @@ public final class Client extends KeyWriter implements AutoCloseable {
     return get(key);
   }
 
-  boolean isClosed() {
-    return isClosed.get();
-  }
-
   /** Registers a new lock and returns it. If the client has ended, it releases the lock. */
   Lock addLock(Lock lock) {
     locks.add(lock);
-    if (isClosed.get() || transport.ended.isDone()) {
+    if (isClosed || transport.ended.isDone()) {
       lock.release();
       checkOpen();
     }
     return lock;
   }
 
-  void removeLock(Lock lock) {
-    locks.remove(lock);
-  }
-
   void checkOpen() {
-    if (isClosed.get()) {
+    if (isClosed) {
       throw closedError();
     }
     transport.checkOpen();
   }
 
   private void throwUnlessClosed(NotAppliedException error) {
-    if (!isClosed.get()) {
+    if (!isClosed) {
       throw error;
     }
   }

@@ -14,10 +14,6 @@ import java.util.function.Consumer;
 final class Election {
   private Election() {}
 
-  static Json candidates(CharSequence name) {
-    return Json.prefix(Bytes.of(name).append('/'));
-  }
-
   /**
    * Runs a task until it has returned. Returns whether the leadership had ended before. The task
    * has a thread of its own, so that the interrupt at a loss is never taken for one of the caller.
@@ -67,7 +63,7 @@ final class Election {
 
   /** Reports each new leader or vacancy. */
   static final class Observer {
-    private final Bytes prefix;
+    final Bytes prefix;
     private final Consumer<Optional<Leader>> consumer;
     private SortedMap<Bytes, KeyValue> candidates;
     private Optional<Leader> reported; // null before the first report

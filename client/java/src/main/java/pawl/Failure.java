@@ -100,12 +100,9 @@ record Failure(
     return List.of(names).contains(name);
   }
 
-  /** Returns whether this attempt may have had an effect. */
+  /** Returns whether an attempt without a final outcome may have had an effect. */
   boolean mayBeApplied() {
-    if (!outcome.isEmpty()) {
-      return !outcome.equals("not-applied") && !outcome.equals("failed");
-    }
-    return !REFUSALS.contains(code);
+    return outcome.isEmpty() ? !REFUSALS.contains(code) : !outcome.equals("not-applied");
   }
 
   boolean needsLogin() {

@@ -1,7 +1,6 @@
 package pawl;
 
 import java.time.Duration;
-import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.Condition;
@@ -18,9 +17,7 @@ import java.util.concurrent.locks.Condition;
  * LockLostException}, until it has called {@link #unlock()} as often as it had locked it.
  */
 public final class FencedLock implements java.util.concurrent.locks.Lock {
-  /**
-   * Each unlock and lock changes this, which orders the memory of their threads as Lock demands.
-   */
+  /** Each unlock and lock increments this, so an unlock happens-before the next lock. */
   private static final AtomicLong HANDOVERS = new AtomicLong();
 
   /** A grant, and how often its thread has locked it. */
@@ -38,19 +35,17 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
   private final Client client;
   private final Bytes name;
   private final LockOptions options;
-  private final Map<Object, Hold> holds;
 
-  FencedLock(Client client, Bytes name, LockOptions options, Map<Object, Hold> holds) {
+  FencedLock(Client client, Bytes name, LockOptions options) {
     this.client = client;
     this.name = name;
     this.options = options;
-    this.holds = holds;
   }
 
   /** Waits for the lock. After an interrupt the wait goes on, at the same place in the queue. */
   @Override
   public void lock() {
-    Background.uninterruptibly(() -> enter(options, false));
+    lockAndGetFence();
   }
 
   /** Does the same as {@link #lock()}, and returns the fencing token. */
@@ -86,7 +81,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
       checkHeld(hold);
     } finally {
       if (--hold.count == 0) {
-        holds.remove(owner());
+        client.holdsOfThreads.remove(owner());
         HANDOVERS.incrementAndGet();
         hold.lock.release();
       }
@@ -101,7 +96,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
 
   /** Returns whether this thread has locked it, and the lock is not lost. */
   public boolean isLockedByCurrentThread() {
-    Hold hold = holds.get(owner());
+    Hold hold = client.holdsOfThreads.get(owner());
     return hold != null && hold.lock.isHeld();
   }
 
@@ -137,7 +132,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
     if (isInterruptible && Thread.interrupted()) {
       throw new InterruptedException();
     }
-    Hold hold = holds.get(owner());
+    Hold hold = client.holdsOfThreads.get(owner());
     if (hold != null) {
       LockOptions first = hold.lock.options;
       if (first.shared() != chosen.shared() || first.permits() != chosen.permits()) {
@@ -149,7 +144,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
     }
     Lock lock = new Waiter(client, name, null, chosen, isInterruptible).acquire();
     HANDOVERS.incrementAndGet();
-    holds.put(owner(), new Hold(lock));
+    client.holdsOfThreads.put(owner(), new Hold(lock));
     return lock;
   }
 
@@ -158,7 +153,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
   }
 
   private Hold ownHold() {
-    Hold hold = holds.get(owner());
+    Hold hold = client.holdsOfThreads.get(owner());
     if (hold == null) {
       throw new IllegalMonitorStateException("this thread has not locked \"" + name + "\"");
     }

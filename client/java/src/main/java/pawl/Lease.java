@@ -45,7 +45,7 @@ final class Lease {
   }
 
   /**
-   * Forgets earlier gaps, which do no harm to a waiter. Returns whether the lease is valid now,
+   * Forgets that the lease was invalid during the wait. Returns whether the lease is valid now,
    * with enough time left for a renewal.
    */
   synchronized boolean beginToCount() {

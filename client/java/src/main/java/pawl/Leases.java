@@ -53,7 +53,7 @@ final class Leases {
     Lease lease = new Lease(this, id, ttl, sentAt);
     byId.put(id, lease);
     if (ttl.dividedBy(3).compareTo(attemptLimit) < 0) {
-      renewer.interrupt(); // Its attempt at a member that hangs could use up this TTL.
+      renewer.interrupt(); // The present attempt may last too long for this TTL.
     } else if (lease.renewAt.isBefore(wakeAt)) {
       notifyAll();
     }

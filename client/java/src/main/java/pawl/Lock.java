@@ -16,9 +16,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   private static final String BREAK_PREFIX = "pawl-lock: ";
   private static final String DELETED = "its key was deleted, or its lease has ended";
 
-  /**
-   * Completes with the reason when the lock is no longer held. No user's callback depends on it.
-   */
+  /** Completes with the reason when the lock ends. It never runs a callback of the program. */
   final CompletableFuture<String> ended = new CompletableFuture<>();
 
   final Lease lease;
@@ -112,7 +110,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   public void release() {
     giveUp();
     lease.revoke();
-    client.removeLock(this);
+    client.locks.remove(this);
   }
 
   /** Does the same as {@link #release()}. */

@@ -41,7 +41,7 @@ public final class Registration implements AutoCloseable {
 
   /** Returns whether the key exists for this registration. It sends no request. */
   public boolean isRegistered() {
-    return !client.isClosed() && !watch.isClosed && isOwn(stored) && lease.isValidNow();
+    return !client.isClosed && !watch.isClosed && isOwn(stored) && lease.isValidNow();
   }
 
   /** Adds a listener, which gets false at a loss, and true when the key is back. */
@@ -114,7 +114,7 @@ public final class Registration implements AutoCloseable {
   private void review() {
     synchronized (monitor) {
       boolean isRegistered = isRegistered();
-      if (!isClosed && !client.isClosed()) {
+      if (!isClosed && !client.isClosed) {
         signal.set(isRegistered);
         if (!isRepairing && !watch.isClosed && (stored == null || lease.isGone)) {
           isRepairing = true;

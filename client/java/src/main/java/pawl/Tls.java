@@ -34,7 +34,7 @@ import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
-import javax.net.ssl.X509ExtendedTrustManager;
+import javax.net.ssl.X509TrustManager;
 
 /** Secures connections, each with the present PEM files or else the last good ones. */
 final class Tls {
@@ -84,7 +84,7 @@ final class Tls {
         (SSLSocket) lastGood.getSocketFactory().createSocket(plain, host, plain.getPort(), true);
     boolean jdkRejectsName = host.contains("_");
     SSLParameters parameters = socket.getSSLParameters();
-    parameters.setEndpointIdentificationAlgorithm(jdkRejectsName ? null : "HTTPS");
+    parameters.setEndpointIdentificationAlgorithm(skipVerify || jdkRejectsName ? null : "HTTPS");
     socket.setSSLParameters(parameters);
     socket.startHandshake();
     if (jdkRejectsName && !skipVerify && !hasName(socket, host)) {
@@ -226,24 +226,12 @@ final class Tls {
   }
 
   /** Accepts any server, for INSECURE_SKIP_TLS_VERIFY. */
-  private static final class TrustAll extends X509ExtendedTrustManager {
+  private static final class TrustAll implements X509TrustManager {
     @Override
     public void checkServerTrusted(X509Certificate[] chain, String type) {}
 
     @Override
-    public void checkServerTrusted(X509Certificate[] chain, String type, Socket socket) {}
-
-    @Override
-    public void checkServerTrusted(X509Certificate[] chain, String type, SSLEngine engine) {}
-
-    @Override
     public void checkClientTrusted(X509Certificate[] chain, String type) {}
-
-    @Override
-    public void checkClientTrusted(X509Certificate[] chain, String type, Socket socket) {}
-
-    @Override
-    public void checkClientTrusted(X509Certificate[] chain, String type, SSLEngine engine) {}
 
     @Override
     public X509Certificate[] getAcceptedIssuers() {

@@ -52,7 +52,7 @@ final class Transport {
   /** It is null if a login is needed, and empty while authentication is off. */
   private final AtomicReference<String> authToken = new AtomicReference<>();
 
-  /** When the first attempt after the last response began, if it has failed; or null. */
+  /** The start of the present series of failed attempts, or null after a response. */
   private Deadline failingSince;
 
   /** Creates a transport. The credentials are the request of a login, or null. */
@@ -102,6 +102,9 @@ final class Transport {
         return response;
       }
       Failure failure = call.failure;
+      if (failure.is("OTHER_CLUSTER")) {
+        end(failure::toException);
+      }
       switch (failure.outcome()) {
         case "applied" -> throw new ResultLostException(failure.text(), true);
         case "comparison-failed" -> throw new ResultLostException(failure.text(), false);
@@ -116,7 +119,7 @@ final class Transport {
       } else if (failure.isTemporary() || (call.isWrite() && failure.outcome().equals("unknown"))) {
         endpoints.leave(call);
       } else {
-        throw endIfOtherCluster(failure.toException());
+        throw failure.toException();
       }
       int round = failures / Math.min(endpoints.all.size(), 3);
       long pause = round == 0 ? 0 : pauseNanos(round, call);
@@ -247,8 +250,8 @@ final class Transport {
     clusterId.compareAndSet(0, Long.parseUnsignedLong(id));
     if (clusterId.get() != Long.parseUnsignedLong(id)) {
       call.isUncertain |= call.isWrite();
-      throw endIfOtherCluster(
-          new OtherClusterException("the endpoints belong to different clusters"));
+      end(() -> new OtherClusterException("the endpoints belong to different clusters"));
+      checkOpen();
     }
   }
 
@@ -338,13 +341,6 @@ final class Transport {
     } finally {
       loginLock.unlock();
     }
-  }
-
-  private NotAppliedException endIfOtherCluster(NotAppliedException error) {
-    if (error instanceof OtherClusterException) {
-      end(() -> new OtherClusterException(error.getMessage()));
-    }
-    return error;
   }
 
   void checkOpen() {

@@ -56,8 +56,9 @@ final class Waiter {
       }
       if (lock != null) {
         return lock;
+      } else if (deadline.hasPassed()) {
+        throw new NotAcquiredException("the lock \"" + name + "\" is taken");
       }
-      checkDeadline();
     }
   }
 
@@ -118,11 +119,5 @@ final class Waiter {
 
   private <T> T await(Background.Wait<T> wait) throws InterruptedException {
     return isInterruptible ? wait.run() : Background.uninterruptibly(wait);
-  }
-
-  private void checkDeadline() {
-    if (deadline.hasPassed()) {
-      throw new NotAcquiredException("the lock \"" + name + "\" is taken");
-    }
   }
 }

@@ -11,7 +11,7 @@ abstract class Watch {
   private static final long PAGE_BYTES = 1 << 20;
 
   final Json range;
-  final boolean needsEachChange; // so a read cannot replace missed changes
+  final boolean needsEachChange; // If true, a read cannot replace missed changes.
   long id;
   long position; // the revision up to which it has all changes
   long createdAt; // the revision at which the present stream has created it, or 0

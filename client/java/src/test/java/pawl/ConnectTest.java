@@ -95,6 +95,8 @@ class ConnectTest {
       tls.secure(new Socket(local, port), "pawl_1").close();
       for (String wrong : List.of("pawl_2", "pawl")) {
         assertThrows(IOException.class, () -> tls.secure(new Socket(local, port), wrong));
+        Tls trusting = new Tls(() -> Tls.context(null, null, null, true), true);
+        trusting.secure(new Socket(local, port), wrong).close();
       }
       Pawl.Builder builder = Pawl.builder().environment(Map.of()).ca(Path.of(cert));
       builder.endpoints("127.0.0.1:1", "127.0.0.1:" + silent.getLocalPort(), "127.0.0.1:" + port);
