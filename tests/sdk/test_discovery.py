@@ -153,7 +153,7 @@ def test_changes_after_a_future_revision_leave_a_view_current(start, cluster, ne
     assert client.event("change") == f"{after + 1} jobs/a wanted"
 
 
-# In libpawl, an observer fails if it has never reached a member.
+# In libpawl, a watch fails if no member serves its start: see pawl.h.
 @pytest.mark.parametrize("name", [name for name in NAMES if name != "c"])
 def test_observer_and_changes_that_begin_in_an_outage_go_on(start, cluster, network):
     client = start(timeout_s=2)
