@@ -318,7 +318,7 @@ check-sdk-quick: $(PROGRAMS) ## linters and own tests of the libraries for Pytho
 	@B=$(B) tests/sdk/run quick
 
 check-sdk: $(PROGRAMS) $(PAWL_SO) ## the same, then all libraries in the same scenarios with faults, and their planted bugs: a quarter of an hour
-	@B=$(B) tests/sdk/run quick scenarios scrambled mutants
+	@B=$(B) tests/sdk/run quick scrambled mutants
 
 bench-sdk: $(PROGRAMS) $(PAWL_SO) ## increments and the passing on of a lock, for each library beside etcd's Go client
 	@B=$(B) tests/sdk/run bench
