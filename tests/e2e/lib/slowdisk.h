@@ -17,8 +17,8 @@ struct slowdisk {
     atomic_uint stalled;        /* not 0: all syncs hang */
     atomic_uint waiting;        /* syncs that a stall holds up now */
     atomic_uint syncs;          /* that ended */
-    atomic_uint reads_waiting; /* reads that a stall holds up now */
-    char stalled_thread[16];   /* the reads of the thread with this name hang */
+    atomic_uint reads_waiting;  /* reads that a stall holds up now */
+    char stalled_thread[16]; /* the reads of the thread with this name hang */
     atomic_ullong bad_inode, bad_offset; /* reads of this byte fail with EIO */
 };
 
