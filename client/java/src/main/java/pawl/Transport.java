@@ -320,11 +320,14 @@ final class Transport {
     if (token != null) {
       return token;
     }
-    if (!loginLock.tryLock(call.deadline.nanosLeft(), TimeUnit.NANOSECONDS)) {
+    // A renewal does not wait for the login of another call, which may hang for much longer.
+    ReentrantLock lock = call.isUrgent ? new ReentrantLock() : loginLock;
+    if (!lock.tryLock(call.deadline.nanosLeft(), TimeUnit.NANOSECONDS)) {
       throw new UnavailableException("no member has served the login in time", null);
     }
     Call login = newCall(LOGIN, credentials).until(call.deadline);
-    login.isUrgent = true; // A renewal may need it.
+    login.isUrgent = call.isUrgent;
+    login.attemptLimit = call.attemptLimit;
     try {
       token = authToken.get();
       if (token == null) {
@@ -339,7 +342,7 @@ final class Transport {
       authToken.set("");
       return "";
     } finally {
-      loginLock.unlock();
+      lock.unlock();
     }
   }
 

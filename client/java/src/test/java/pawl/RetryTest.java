@@ -12,6 +12,7 @@ import java.net.InetSocketAddress;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
@@ -218,6 +219,33 @@ class RetryTest {
       fake.open = exchange -> respond(exchange, 404, "{\"code\":5,\"message\":\"Not Found\"}");
       assertThrows(UnsupportedException.class, () -> client.put("k", "v"));
       assertEquals(List.of(), fake.writes);
+    }
+  }
+
+  @Test
+  void renewalDoesNotWaitForTheLoginOfACall() throws Exception {
+    try (Fake fake = new Fake(EXPIRED, OK);
+        Client client = fake.builder().timeout(Duration.ofHours(1)).connect()) {
+      client.get("k");
+      var hangs = new CompletableFuture<HttpExchange>();
+      String token = "{" + HEADER + ",\"token\":\"t\"}";
+      fake.server.createContext(
+          "/v3/auth/",
+          exchange -> {
+            if (!hangs.complete(exchange)) {
+              respond(exchange, 200, token);
+            }
+          });
+      var put = CompletableFuture.runAsync(() -> client.put("k", "v"));
+      HttpExchange login = hangs.get();
+      Call renewal = new Call("pawl/lease/renew", "{}", Duration.ofSeconds(20));
+      renewal.isUrgent = true;
+      try {
+        client.transport.call(renewal);
+      } finally {
+        respond(login, 200, token);
+      }
+      put.get();
     }
   }
 }
