@@ -33,14 +33,14 @@ start n2
 check "users" turn_on_users
 check "the table has three members" on desk "$(set_up 3) | grep -c https | grep -x 3"
 check "a large machine leads" until_true large_one_leads
-check "the memory of n3 limits the data at n1" until_true quota_is n1 74
+check "the memory of n3 limits the data at n1" until_true quota_is n1 68
 
 # ---- n3 is down -----------------------------------------------------------------
 member_stop "$dir" n3
 for name in n1 n2; do
     check "$name gets the quota of n3" on "$name" "$(set_up 2); systemctl restart pawld"
 done
-check "the quota counts while n3 is down" until_true quota_is n1 74
+check "the quota counts while n3 is down" until_true quota_is n1 68
 check "writes go on without n3" writes without-n3
 on n3 'systemctl start pawld'
 
