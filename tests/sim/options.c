@@ -334,6 +334,11 @@ static void be_patient(struct run_options *o, struct rng *g)
     o->tick_us *= factor;
     o->length_us *= factor;
     o->think_us *= factor;
+    /* Fast machines no longer limit the number of requests, so the pauses must.
+     */
+    if (factor > 1 && o->think_us < o->length_us * o->n_clients / 10000) {
+        o->think_us = o->length_us * o->n_clients / 10000;
+    }
     o->client_timeout_us *= factor;
     o->fault_every_us *= factor;
     o->change_every_us *= factor;
