@@ -328,6 +328,10 @@ static void on_state_damaged(void *context, const char *why)
 {
     struct process *p = context;
 
+    /* All reads of a killed process fail, which SQLite's check calls damage. */
+    if (p->dying) {
+        return;
+    }
     TRACE(p->cluster, "n%" PRIu64 " has a state.db that is damaged: %s", p->id,
           why);
     if (!p->damaged.state) {
