@@ -81,7 +81,7 @@ static const char *absolute(struct arena *arena, const char *file)
 {
     char *directory;
 
-    if (!text_is_set(file)) {
+    if (file == NULL || file[0] == '\0') {
         return NULL;
     }
     directory = file[0] != '/' ? getcwd(NULL, 0) : NULL;
