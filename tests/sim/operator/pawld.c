@@ -110,8 +110,10 @@ static void on_state_damaged(void *context, const char *why)
 {
     struct machine *m = context;
 
-    SITE_FAIL(m->site, "R4: n%u reports a damaged state.db: %s", m->number,
-              why);
+    if (!m->process->dying) { /* all reads of a killed process fail */
+        SITE_FAIL(m->site, "R4: n%u reports a damaged state.db: %s", m->number,
+                  why);
+    }
 }
 
 /* ---- the start ----------------------------------------------------------- */
