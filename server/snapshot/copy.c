@@ -137,12 +137,21 @@ static bool describe(struct copy *c)
     bool is_described =
         snapshot_describe(c->path, &c->header, c->error, sizeof(c->error));
     char why[SNAPSHOT_ERROR_BYTES];
-    /*
-     * The copy is verified even if snapshot_describe() has failed, because
-     * damage may be the cause.
-     */
-    enum statedb_status st = statedb_verify_file(c->path, why, sizeof(why));
+    enum statedb_status st;
 
+    /* After a failed sync, damage in the copy says nothing about state.db. */
+    if (c->header.size == 0) {
+        return false;
+    }
+    /*
+     * After another failure of snapshot_describe(), damage may be the cause.
+     * Damage must show twice, because SQLite's check also calls it damage if a
+     * read has failed once.
+     */
+    st = statedb_verify_file(c->path, why, sizeof(why));
+    if (st == STATEDB_CORRUPT) {
+        st = statedb_verify_file(c->path, why, sizeof(why));
+    }
     c->is_damaged = st == STATEDB_CORRUPT;
     if (st != STATEDB_OK) {
         snprintf(c->error, sizeof(c->error), "%s", why);

@@ -201,6 +201,7 @@ bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
                        size_t error_size)
 {
     if (!hash_file(path, true, &h->size, h->hash)) {
+        h->size = 0;
         return FAIL("%s: cannot sync and read it: %s", path, strerror(errno));
     }
     return snapshot_identify(path, h, error, error_size);

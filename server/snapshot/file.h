@@ -45,7 +45,8 @@ ssize_t snapshot_read(int fd, uint64_t offset, void *data, size_t size);
 /* Fill the header of a new copy, except for its hash. */
 bool snapshot_identify(const char *path, struct snapshot_header *h, char *error,
                        size_t error_size);
-/* Sync a new copy, and fill its header. */
+/* Sync a new copy, and fill its header. h->size is 0 if the sync or a read has
+ * failed. */
 bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
                        size_t error_size);
 

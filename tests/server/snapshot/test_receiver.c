@@ -684,6 +684,35 @@ TEST(F2_unreadable_copy_does_not_count_as_damage)
     ck_assert_uint_eq(n_unsound, 0);
 }
 
+static atomic_bool syncs_fail;
+static atomic_uint n_failed_syncs;
+
+/* A failed sync loses the data, as Linux may. SQLite itself uses fdatasync().
+ */
+int fsync(int fd)
+{
+    char path[40];
+
+    snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
+    if (!syncs_fail || truncate(path, 5000) != 0) {
+        return (int)syscall(SYS_fsync, fd);
+    }
+    n_failed_syncs++;
+    errno = EIO;
+    return -1;
+}
+
+TEST(F1_copy_whose_sync_has_failed_does_not_count_as_damage)
+{
+    syncs_fail = true;
+    while (n_failed_syncs < 2 && n_unsound == 0) {
+        snapshots_send_requested(snapshots, SENDER, 1);
+        turn();
+    }
+    syncs_fail = false;
+    ck_assert_uint_eq(n_unsound, 0);
+}
+
 /* A receiver checks neither the pages nor the old values again. */
 TEST(F2_copy_of_a_damaged_file_is_reported_and_not_sent)
 {
