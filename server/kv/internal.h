@@ -74,24 +74,32 @@ static inline size_t history_bytes(const struct key_history *p)
     return block_bytes(sizeof(*p) + (size_t)p->room * sizeof(p->change[0]));
 }
 
-/* An estimate of the memory that a deleted key uses, which is more than it uses
- * in state.db. The result is 0 for a live key. */
-#define DELETED_KEY_BYTES 192
-static inline size_t record_deleted_bytes(const struct record *r)
-{
-    return r->item.live ? 0 : (size_t)r->item.key_size + DELETED_KEY_BYTES;
-}
-
 /*
- * The most that the delete of this key adds to state.db; 0 if the key is
- * already deleted. Pages are at least three quarters full, and a row of more
- * than a quarter of a page may take another page.
+ * The most that a delete of this key uses in state.db. Pages are at least three
+ * quarters full, and a row of more than a quarter of a page may take another
+ * page.
  */
-static inline size_t record_tombstone_bytes(const struct record *r)
+static inline size_t record_delete_row_bytes(const struct record *r)
 {
     size_t row = (size_t)r->item.key_size + 48;
 
-    return !r->item.live ? 0 : row <= 1000 ? row * 4 / 3 : row + 4096;
+    return row <= 1000 ? row * 4 / 3 : row + 4096;
+}
+
+/* The most that a deleted key uses in memory or in state.db; 0 for a live key.
+ */
+#define DELETED_KEY_BYTES 192
+static inline size_t record_deleted_bytes(const struct record *r)
+{
+    size_t memory = (size_t)r->item.key_size + DELETED_KEY_BYTES;
+
+    return r->item.live ? 0 : MAX(memory, record_delete_row_bytes(r));
+}
+
+/* The most that a delete would add to state.db; 0 for a deleted key. */
+static inline size_t record_tombstone_bytes(const struct record *r)
+{
+    return r->item.live ? record_delete_row_bytes(r) : 0;
 }
 
 static inline uint32_t record_n_older(const struct record *r)

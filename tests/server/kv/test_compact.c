@@ -286,6 +286,25 @@ TEST(kept_deletes_count_for_a_quota_only_if_a_compaction_can_remove_them)
     ck_assert_uint_eq(quota_usage(1000), 1000);
 }
 
+/* The space of a row jumps at the sizes at which SQLite adds an overflow page.
+ */
+static const int key_sizes[] = {4,   400,  780,  950,  975,
+                                990, 2000, 4600, 5100, 9200};
+
+TEST(kept_deletes_of_any_size_leave_the_disk_quota_free,
+     .runs = ARRAY_LENGTH(key_sizes))
+{
+    for (int i = 0; i < 300; i++) {
+        put(arena_printf(&m.arena, "%0*d", key_sizes[_i], i), "1");
+    }
+    delete ("0", "1");
+    ck_assert_int_eq(state_machine_compact(&m, 302), ST_OK);
+    finish();
+    ck_assert_int_eq(count_rows(), 300);
+    ck_assert_uint_le(quota_usage(statedb_data_bytes(db)),
+                      2 * STATEDB_PAGE_BYTES);
+}
+
 TEST(CMP7_interrupted_removal_continues_after_a_restart)
 {
     for (int i = 0; i < 100; i++) {
