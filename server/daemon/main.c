@@ -477,13 +477,14 @@ static void exit_unstarted(struct pawld *p, enum start_status status)
 /*
  * After a reboot, the start and the first clients read state.db page by page,
  * in random order. A disk reads the same bytes much faster in their own order.
- * The limit bounds the delay of the start.
+ * The limit bounds the delay of the start. It is the largest size that etcd
+ * recommends, and etcd reads all of its file.
  */
 static void prefetch_state(const struct options *o)
 {
     char *path = mem_printf("%s/state.db", o->data_dir);
 
-    diskread_prefetch(path, MIN(o->ram_bytes / 4, (uint64_t)2 << 30));
+    diskread_prefetch(path, MIN(o->ram_bytes / 4, (uint64_t)8 << 30));
     free(path);
 }
 
