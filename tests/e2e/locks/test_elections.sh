@@ -37,8 +37,10 @@ tokens_rise() {
     cut -d' ' -f1 "$dir/leaders" | sort -nuC
 }
 
-listener_saw() { # the same leaders in the same order
-    [ "$(cut -d' ' -f2 "$dir/leaders")" = "$(grep . "$dir/seen")" ]
+# The listener has seen all leaders, in their order. It also sees a slow candidate that has
+# lost its lease before it started its command.
+listener_saw() {
+    [[ $(cat "$dir/seen") =~ $(awk '{ printf "%s.*", $2 }' "$dir/leaders") ]]
 }
 
 cluster_up pawld n1 n2 n3
