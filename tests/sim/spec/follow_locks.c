@@ -263,7 +263,6 @@ static struct request *request_of(struct follow_locks *f, const command *c)
     struct known_request *r;
 
     ASSERT(s->number % LEASE_SLOTS == 0); /* locks.h has one slot */
-    /* NOLINTNEXTLINE(clang-analyzer-core.*): the hash reads key as bytes */
     HASH_FIND(hh, f->requests, key, sizeof key, r);
     if (r == NULL) {
         r = mem_alloc(1, sizeof *r);
