@@ -48,7 +48,9 @@ static char *read_proc(pid_t thread, const char *name, char text[BUFSIZ])
     snprintf(text, BUFSIZ, "/proc/%d/task/%d/%s", thread, thread, name);
     f = fopen(text, "re");
     text[f != NULL ? fread(text, 1, BUFSIZ - 1, f) : 0] = '\0';
-    ASSERT(f == NULL || fclose(f) == 0);
+    if (f != NULL) {
+        fclose(f);
+    }
     return text;
 }
 
@@ -83,7 +85,8 @@ static bool visit(pid_t pid, int signal, long *sum)
 
 void test_clock_advance(int64_t ms)
 {
-    if ((shared->now_ms += ms) >= shared->deadline_ms) {
+    shared->now_ms += ms;
+    if (shared->now_ms >= shared->deadline_ms) {
         shared->deadline_ms = NEVER; /* each wait publishes its own again */
         (void)visit(shared->program, WAKE_SIGNAL, &(long){0});
     }
@@ -206,6 +209,7 @@ static void expire_if_due(int fd)
 static int wait_for(struct pollfd *fds, nfds_t n_fds, int64_t ms)
 {
     int64_t end_ms = ms < 0 ? NEVER : shared->now_ms + ms;
+    const struct timespec at_once = {0};
     sigset_t mask;
     int n;
 
@@ -215,8 +219,7 @@ static int wait_for(struct pollfd *fds, nfds_t n_fds, int64_t ms)
         for (nfds_t i = 0; i < n_fds; i++) {
             expire_if_due(fds[i].fd);
         }
-        n = ppoll(fds, n_fds, is_due(end_ms) ? &(struct timespec){0} : NULL,
-                  &mask);
+        n = ppoll(fds, n_fds, is_due(end_ms) ? &at_once : NULL, &mask);
     } while (n < 0 && errno == EINTR);
     return n;
 }
@@ -225,6 +228,15 @@ int poll(struct pollfd *fds, nfds_t n_fds, int ms)
 {
     return wait_for(fds, n_fds, ms);
 }
+
+/* With _FORTIFY_SOURCE, a compiler may call this in place of poll(). */
+#if __USE_FORTIFY_LEVEL > 0
+int __poll_chk(struct pollfd *fds, nfds_t n_fds, int ms, size_t size)
+{
+    ASSERT(n_fds <= size / sizeof(*fds));
+    return wait_for(fds, n_fds, ms);
+}
+#endif
 
 int epoll_wait(int fd, struct epoll_event *events, int n_events, int ms)
 {
