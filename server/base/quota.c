@@ -1,6 +1,5 @@
 /*
  * quota.c - wrappers of the system calls with which SQLite writes.
- *
  */
 #include "server/base/quota.h"
 
@@ -47,7 +46,7 @@ static ssize_t checked_pwrite64(int fd, const void *bytes, size_t size,
  * the file is missing. So the real cause is logged here. */
 static int checked_open(const char *path, int flags, int mode)
 {
-    int fd = open(path, flags, mode), error = errno;
+    int fd = open(path, flags, (mode_t)mode), error = errno;
 
     if (fd < 0 && quota_is_no_space(error)) {
         log_line(LOG_ERROR, "cannot create %s: %s; free some space or inodes",

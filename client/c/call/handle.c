@@ -53,9 +53,9 @@ bool pawl_note_header(struct pawl *p, struct pawl_header h)
 {
     struct common *c = p->common;
     int64_t known = c->revision;
+    uint64_t no_id = 0;
 
-    atomic_compare_exchange_strong(&c->cluster_id, &(uint64_t){0},
-                                   h.cluster_id);
+    atomic_compare_exchange_strong(&c->cluster_id, &no_id, h.cluster_id);
     if (h.cluster_id != 0 && h.cluster_id != c->cluster_id) {
         return false;
     }

@@ -744,7 +744,7 @@ TEST(events_for_very_many_watchers_take_several_rounds)
     enum { MANY = 20000, PUTS = 40 };
     static struct subject many[MANY];
     static struct fake_write writes[PUTS];
-    size_t n = 0;
+    static size_t n;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
 

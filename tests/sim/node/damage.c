@@ -18,7 +18,7 @@
 #define WAL_HEADER_SIZE 32
 #define FRAME_HEADER_SIZE 24
 #define FRAME_SIZE (FRAME_HEADER_SIZE + PAGE_SIZE)
-#define STATE_FRAME_SIZE (FRAME_HEADER_SIZE + STATEDB_PAGE_BYTES)
+_Static_assert(STATEDB_PAGE_BYTES == PAGE_SIZE, "one size serves both files");
 #define TRIES 20
 
 /* ---- what may be damaged ------------------------------------------------- */
@@ -180,7 +180,7 @@ static size_t size_to_harm(const struct process *p, enum file f)
     }
     if (f == RAFT_WAL || f == STATE_WAL) {
         return end_of_promised(disk_file_bytes(p->disk, names[f]), (size_t)size,
-                               f == RAFT_WAL ? FRAME_SIZE : STATE_FRAME_SIZE);
+                               FRAME_SIZE);
     }
     return (size_t)size;
 }
