@@ -593,6 +593,7 @@ TEST(a_thread_fetches_while_the_state_thread_writes)
             ck_assert(state_machine_fetch_statedb(w.db, 1 + done * 10, 0,
                                                   &m.arena, &pair));
             ck_assert_uint_eq(pair.value.len, 50000);
+            arena_reset(&m.arena);
         }
         ck_assert_uint_gt(statedb_bytes(w.db), 0);
     } while (done < (int)ARRAY_LENGTH(w.changes));
