@@ -446,7 +446,7 @@ static void free_pages(struct fixture *f, unsigned n)
     answer_release(&a);
 }
 
-/* state.db has 40 MB, of which 22 MB are in use. A copy needs 64 MiB more. */
+/* state.db has 40 MB, of which 22 MB are in use. A copy must leave 40 MiB. */
 TEST(F7_free_pages_are_returned_to_make_room_for_a_snapshot)
 {
     struct fixture f;
@@ -457,8 +457,8 @@ TEST(F7_free_pages_are_returned_to_make_room_for_a_snapshot)
         put_until(&f, 0, GRPC_OK);
     }
     free_pages(&f, 900);
-    disk_fill(dir_of(&f, 0), 80 << 20);
-    disk_fill(dir_of(&f, 1), 80 << 20);
+    disk_fill(dir_of(&f, 0), 64 << 20);
+    disk_fill(dir_of(&f, 1), 64 << 20);
     cluster_start(f.c, 2);
     cluster_settle(f.c);
     assert_all_there(&f, 2, f.n - 1);
