@@ -362,8 +362,9 @@ TEST(F06_stranger_stops_only_a_founding_member_without_data)
     ck_assert(!cluster_status(c, 0, &s));
     cluster_kill(c, 0); /* the next start waits again */
     cluster_start_with(c, 0, slow);
-    wait_until(call_as_member(c, ids.cluster, ids.to) == ST_OTHER_CLUSTER,
-               short_pause());
+    /* The member may exit before it has sent its response. */
+    wait_until(cluster_log_has(c, 0, "belongs to a second cluster"),
+               (call_as_member(c, ids.cluster, ids.to), short_pause()));
     ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_DATA_STATUS);
     cluster_free(c);
     network_free(net);
