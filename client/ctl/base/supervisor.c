@@ -52,8 +52,8 @@
 
 #define TREE_MAX 32768
 
-/* A list of processes in which parents come before their children. A tree with
- * more than TREE_MAX processes is truncated. */
+/* A list of distinct processes in which parents come before their children. A
+ * tree with more than TREE_MAX processes is truncated. */
 struct ctl_tree {
     size_t n, n_children; /* the first n_children are children of the root */
     pid_t pids[TREE_MAX];
@@ -61,7 +61,7 @@ struct ctl_tree {
 
 static bool contains(const struct ctl_tree *t, pid_t pid)
 {
-    for (size_t i = 0; t != NULL && i < t->n_children; i++) {
+    for (size_t i = 0; t != NULL && i < t->n; i++) {
         if (t->pids[i] == pid) {
             return true;
         }
@@ -89,7 +89,8 @@ static void add_children_of_thread(struct ctl_tree *t, int threads,
                 pid = pid * 10 + (text[i] - '0');
                 continue;
             }
-            if (pid > 0 && t->n < TREE_MAX && !contains(except, pid)) {
+            if (pid > 0 && t->n < TREE_MAX && !contains(t, pid) &&
+                !contains(except, pid)) {
                 t->pids[t->n++] = pid;
             }
             pid = 0;
@@ -136,7 +137,8 @@ static bool has_own_proc(void)
 }
 
 /* Finds the descendants of root, without its children in except, which may be
- * NULL. A process that is forked meanwhile may be missing. */
+ * NULL. A process that is forked meanwhile, or whose parent ends, may be
+ * missing. */
 static void find_tree(struct ctl_tree *t, pid_t root,
                       const struct ctl_tree *except)
 {
@@ -147,6 +149,20 @@ static void find_tree(struct ctl_tree *t, pid_t root,
     t->n_children = t->n;
     for (size_t i = 0; i < t->n; i++) {
         add_children(t, t->pids[i], NULL);
+    }
+}
+
+/* Adds the descendants of this process that find_tree() has missed because
+ * their parent was ending, as it often is after Ctrl-C. Such a process moves to
+ * another thread of its parent, and then to the subreaper. Each of these moves
+ * can hide it from one search. */
+static void add_moved(struct ctl_tree *t)
+{
+    for (int move = 0; move < 2 && has_own_proc(); move++) {
+        add_children(t, getpid(), NULL);
+        for (size_t i = 0; i < t->n; i++) {
+            add_children(t, t->pids[i], NULL);
+        }
     }
 }
 
@@ -228,6 +244,9 @@ static void signal_all(const struct supervision *s, int signal, pid_t except)
     struct ctl_tree t;
 
     find_tree(&t, getpid(), NULL);
+    if (signal != SIGKILL) { /* that is urgent, and kill_tree() follows */
+        add_moved(&t);
+    }
     if (t.n == 0 && s->is_running) { /* /proc is missing */
         t.pids[t.n++] = s->command;
     }
@@ -415,6 +434,7 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
         prctl(PR_SET_CHILD_SUBREAPER, 1);
         s->earlier = mem_alloc(1, sizeof(*s->earlier));
         find_tree(s->earlier, getpid(), NULL);
+        s->earlier->n = s->earlier->n_children; /* other pids may be reused */
     }
     fflush(NULL); /* Flush the buffers, or the child would write them too. */
     s->pid = fork();

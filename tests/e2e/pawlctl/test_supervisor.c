@@ -39,7 +39,7 @@
 static const char *const shapes[] = {
     "child",   /* in the command's process group */
     "session", /* a child with a session of its own */
-    "thread",  /* the same, but started by a second thread */
+    "thread",  /* the same, but started by the last of many threads */
     "daemon",  /* the same, and its parent has ended */
 };
 
@@ -100,6 +100,12 @@ static void *start_worker(void *context)
     return NULL;
 }
 
+static void *idle(void *context)
+{
+    pause();
+    return context;
+}
+
 static void be_command(const char *name, const char *shape)
 {
     struct job j = {.name = name, .shape = shape};
@@ -110,6 +116,11 @@ static void be_command(const char *name, const char *shape)
     sigdelset(&j.signals, SIGCONT);
     sigprocmask(SIG_SETMASK, &j.signals, NULL);
     if (strcmp(shape, "thread") == 0) {
+        /* With many threads, the command often ends during a search of /proc.
+         */
+        for (int i = 0; i < 200; i++) {
+            pthread_create(&thread, NULL, idle, NULL);
+        }
         pthread_create(&thread, NULL, start_worker, &j);
     } else {
         start_worker(&j);
@@ -464,13 +475,14 @@ TEST(signal_at_a_terminal_reaches_the_whole_tree, .runs = ARRAY_LENGTH(shapes),
 }
 
 /* pawlctl is stopped at first, or two signals could merge into one. */
-TEST(ctrl_c_reaches_each_process_once, .runs = ARRAY_LENGTH(shapes),
+TEST(ctrl_c_reaches_each_process_once, .runs = 20 * ARRAY_LENGTH(shapes),
      ONE_CLUSTER)
 {
     int keyboard = use_terminal();
-    bool is_in_job = strcmp(shapes[_i], "child") == 0;
+    const char *shape = shapes[(size_t)_i % ARRAY_LENGTH(shapes)];
+    bool is_in_job = strcmp(shape, "child") == 0;
 
-    start_job("lock", shapes[_i], false);
+    start_job("lock", shape, false);
     kill(ctl, SIGSTOP);
     ck_assert_int_eq(waitpid(ctl, NULL, WUNTRACED), ctl);
     ck_assert_int_eq(write(keyboard, "\x03", 1), 1);
