@@ -253,8 +253,9 @@ TEST(A12_paused_follower_returns_without_an_election)
 
 /* ---- floods -------------------------------------------------------------- */
 
-#define FLOODERS 12
-#define FLOOD_BYTES ((size_t)1 << 20)
+#define FLOODERS 48
+/* A heartbeat waits for one entry, which needs 84 ms on these links. */
+#define FLOOD_BYTES ((size_t)256 << 10)
 
 struct flood {
     size_t leader;
@@ -265,8 +266,8 @@ struct flood {
 static void *flood(void *context)
 {
     struct flood *f = context;
-    size_t turn = atomic_fetch_add(&f->started, 1) % 2;
-    struct client *client = step_connect(cluster, (f->leader + 1 + turn) % 3);
+    size_t turn = atomic_fetch_add(&f->started, 1);
+    struct client *client = step_connect(cluster, turn % 3);
     char *value = mem_alloc(FLOOD_BYTES + 1, 1);
 
     memset(value, 'v', FLOOD_BYTES);
@@ -282,7 +283,7 @@ static void *flood(void *context)
 }
 
 /*
- * All writes go to the leader through both followers, over slow links; so do
+ * Most writes go to the leader through a follower, over slow links; so do
  * the leader's heartbeats, and the log to both. Without priorities the queued
  * writes would delay heartbeats by seconds.
  */
@@ -305,7 +306,7 @@ TEST(B13_forwarded_writes_do_not_delay_heartbeats)
         ck_assert_int_eq(pthread_create(&threads[i], NULL, flood, &f), 0);
     }
     start_ms = clock_ms();
-    while (clock_ms() - start_ms < 3000 || atomic_load(&f.written) < 8) {
+    while (clock_ms() - start_ms < 3000 || atomic_load(&f.written) < 32) {
         ck_assert_uint_lt(clock_ms() - start_ms, PATIENCE_MS);
         short_pause();
     }
@@ -313,7 +314,7 @@ TEST(B13_forwarded_writes_do_not_delay_heartbeats)
     for (size_t i = 0; i < FLOODERS; i++) {
         ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
     }
-    printf("%u MB through the followers in %" PRIu64 " ms, %u refused\n",
+    printf("%u values written in %" PRIu64 " ms, %u refused\n",
            atomic_load(&f.written), clock_ms() - start_ms,
            atomic_load(&f.refused));
     ck_assert_uint_eq(step_status(cluster, f.leader).leader, before.leader);
