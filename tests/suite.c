@@ -4,8 +4,8 @@
  */
 #include "tests/suite.h"
 
-#include <dirent.h>
 #include <errno.h>
+#include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,7 +19,11 @@ static struct {
 } tests[TESTS_MAX];
 static size_t n_tests;
 
-static char directory[256];
+/*
+ * The directory of each test is inside the root. The runner removes the root,
+ * since a test that ends with a signal or with exit() has no teardown.
+ */
+static char root[240], directory[256];
 
 /* Constructors run in no defined order, so the list is sorted by line. */
 void suite_add(TTest test, struct test_options (*options)(void))
@@ -90,6 +94,20 @@ static bool is_selected(const char *name)
     return found;
 }
 
+static void create_root(void)
+{
+    const char *base = getenv("TMPDIR");
+
+    if (base == NULL) { /* In memory, a test does not wait for a busy disk. */
+        base = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
+    }
+    snprintf(root, sizeof(root), "%s/pawl-test-XXXXXX", base);
+    if (mkdtemp(root) == NULL) {
+        fprintf(stderr, "cannot create %s: %s\n", root, strerror(errno));
+        exit(EXIT_FAILURE);
+    }
+}
+
 int suite_run(void (*setup)(void), void (*teardown)(void))
 {
     Suite *suite = suite_create(program_invocation_short_name);
@@ -103,8 +121,13 @@ int suite_run(void (*setup)(void), void (*teardown)(void))
                                            setup, teardown));
         }
     }
+    create_root();
     srunner_run_all(runner, CK_ENV);
     has_failed = srunner_ntests_failed(runner) > 0;
+    if (!suite_remove_tree(root)) {
+        fprintf(stderr, "cannot remove %s: %s\n", root, strerror(errno));
+        has_failed = true;
+    }
     if (only != NULL && srunner_ntests_run(runner) == 0) {
         fprintf(stderr, "CK_RUN_CASE: there is no test %s\n", only);
         has_failed = true;
@@ -115,13 +138,8 @@ int suite_run(void (*setup)(void), void (*teardown)(void))
 
 const char *suite_directory(void)
 {
-    const char *base = getenv("TMPDIR");
-
-    if (base == NULL) { /* In memory, a test does not wait for a busy disk. */
-        base = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
-    }
     if (directory[0] == '\0') {
-        snprintf(directory, sizeof(directory), "%s/pawl-test-XXXXXX", base);
+        snprintf(directory, sizeof(directory), "%s/XXXXXX", root);
         ck_assert_ptr_nonnull(mkdtemp(directory));
     }
     return directory;
@@ -129,18 +147,24 @@ const char *suite_directory(void)
 
 void suite_cleanup(void)
 {
-    DIR *d = directory[0] != '\0' ? opendir(directory) : NULL;
-    struct dirent *entry;
+    if (directory[0] != '\0') {
+        (void)suite_remove_tree(directory); /* the runner removes the rest */
+        directory[0] = '\0';
+    }
+}
 
-    if (d == NULL) {
-        return;
-    }
-    while ((entry = readdir(d)) != NULL) {
-        unlinkat(dirfd(d), entry->d_name, 0);
-    }
-    closedir(d);
-    rmdir(directory);
-    directory[0] = '\0';
+static int remove_file(const char *path, const struct stat *status, int type,
+                       struct FTW *place)
+{
+    (void)status;
+    (void)type;
+    (void)place;
+    return remove(path);
+}
+
+bool suite_remove_tree(const char *path)
+{
+    return nftw(path, remove_file, 8, FTW_DEPTH | FTW_PHYS) == 0;
 }
 
 uint64_t patience_ms = 120000;

@@ -81,6 +81,9 @@ int suite_run(void (*setup)(void), void (*teardown)(void));
 const char *suite_directory(void);
 /* Remove the directory now. The next suite_directory() creates a new one. */
 void suite_cleanup(void);
+/* Remove a directory and its contents. At the first error, errno is set and
+ * the result is false. */
+bool suite_remove_tree(const char *path);
 
 /* ---- time ---------------------------------------------------------------- */
 

@@ -7,7 +7,6 @@
  *     test_hostile NAME            the known attack with this name, in which _
  *                                  stands for a space; or "refusals"
  */
-#include <ftw.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
@@ -21,6 +20,7 @@
 #include "proto/base/base.h"
 #include "proto/base/bytes.h"
 #include "tests/hostile/search.h"
+#include "tests/suite.h"
 
 /* Parts of requests. The filter of the range drops all keys. */
 #define TXN_RANGE "\22\12\n\10\n\1k\22\1l\140\177"
@@ -180,15 +180,6 @@ static const struct attack attacks[] = {
 /* clang-format on */
 static const uint64_t seeds[] = {1001};
 
-static int remove_file(const char *path, const struct stat *status, int type,
-                       struct FTW *place)
-{
-    (void)status;
-    (void)type;
-    (void)place;
-    return remove(path);
-}
-
 /* The line has the form of the other tests: scripts/check-mutants reads it. */
 static void report_failure(const char *name)
 {
@@ -236,7 +227,7 @@ static bool passes(const char *program, const struct attack *attack,
             printf("  to repeat it: %s %" PRIu64 "\n", program, seed);
         }
     }
-    nftw(directory, remove_file, 8, FTW_DEPTH | FTW_PHYS);
+    (void)suite_remove_tree(directory);
     free(directory);
     return status == 0;
 }

@@ -11,7 +11,6 @@
  *
  * Then the clients read, and each one that has a watch must get all values.
  */
-#include <ftw.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -433,15 +432,6 @@ TEST(J6_memory_for_slow_clients_is_counted_and_limited,
     }
 }
 
-static int remove_file(const char *path, const struct stat *status, int type,
-                       struct FTW *place)
-{
-    (void)status;
-    (void)type;
-    (void)place;
-    return remove(path);
-}
-
 int main(void)
 {
     const char *base = getenv("TMPDIR");
@@ -458,7 +448,7 @@ int main(void)
     (void)setrlimit(RLIMIT_NOFILE, &files);
     signal(SIGPIPE, SIG_IGN);
     status = suite_run(NULL, NULL);
-    nftw(directory, remove_file, 8, FTW_DEPTH | FTW_PHYS);
+    (void)suite_remove_tree(directory);
     free(directory);
     return status;
 }
