@@ -41,7 +41,6 @@ struct space {
      * free space.
      */
     bool is_limited;
-    bool was_full; /* the last attempt to make the file failed */
     atomic_bool low;
     atomic_uint_fast64_t free_bytes;   /* as last measured */
     atomic_uint_fast64_t usable_bytes; /* free_bytes + held_bytes */
@@ -153,7 +152,6 @@ static bool fill_file(struct space *s, uint64_t bytes, uint64_t beside_bytes)
     exit_if_unwritable(s, error);
     if (error != 0 || ftruncate(s->fd, (off_t)bytes) != 0) {
         empty_file(s);
-        s->was_full = true;
         return false;
     }
     s->held_bytes = bytes;
@@ -252,21 +250,17 @@ static void detect_quota(struct space *s)
 {
     uint64_t free_bytes, all_bytes;
 
-    s->is_limited = s->bytes > 0 && measure(s, &free_bytes, &all_bytes) &&
-                    free_bytes >= s->bytes;
+    s->is_limited =
+        measure(s, &free_bytes, &all_bytes) && free_bytes >= s->bytes;
 }
 
 bool space_release_reserve(struct space *s, const char *doing)
 {
-    bool again;
-
-    if (s == NULL) {
+    if (s == NULL || s->bytes == 0) {
         return false;
     }
     pthread_mutex_lock(&s->mutex);
     detect_quota(s);
-    again = s->held_bytes > 0 || s->was_full;
-    s->was_full = false;
     if (s->held_bytes > 0) {
         log_line(
             LOG_WARN,
@@ -275,11 +269,9 @@ bool space_release_reserve(struct space *s, const char *doing)
             s->directory, doing, mib(s->held_bytes));
         release_file(s);
     }
-    if (s->bytes > 0) {
-        set_low(s, "a write failed");
-    }
+    set_low(s, "a write failed");
     pthread_mutex_unlock(&s->mutex);
-    return again;
+    return true;
 }
 
 void space_check(struct space *s)
@@ -374,7 +366,6 @@ static void begin(struct space *s)
     if (s->held_bytes == 0 || space_is_low(s)) {
         /* The start needs space, so release even an incomplete reserve. */
         release_file(s);
-        s->was_full = false;
         set_low(s, "not enough for the disk reserve");
     }
 }

@@ -44,9 +44,9 @@ void space_free(struct space *s); /* the reserve stays on disk */
 
 /*
  * Release the reserve, because a write found no space. doing describes the
- * write, for the log line. Returns true if the write is worth repeating once:
- * there was a reserve, or an attempt to create a reserve had used the space for
- * a moment.
+ * write, for the log line. Returns true if the write is worth repeating once.
+ * That holds whenever a reserve is configured, even if it is released already:
+ * another thread may have released it since the write failed.
  */
 bool space_release_reserve(struct space *s, const char *doing);
 

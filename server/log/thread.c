@@ -189,13 +189,8 @@ static void write_batches(struct logthread *t, size_t n)
     uint64_t start_us = clock_us();
     enum raft_store_status st = raft_store_write(t->store, t->batches, n);
 
-    /*
-     * Repeat the write also if there was no reserve to release, because the
-     * state thread may have released it a moment earlier.
-     */
     if (st == RAFT_STORE_FULL &&
-        (space_release_reserve(t->space, "writing the Raft log") ||
-         space_is_low(t->space))) {
+        space_release_reserve(t->space, "writing the Raft log")) {
         st = raft_store_write(t->store, t->batches, n);
     }
     check(t, st, "writing the Raft log");

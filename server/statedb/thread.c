@@ -111,9 +111,10 @@ static bool wait_a_second(struct statethread *t)
 static bool write_patiently(struct statethread *t, size_t n,
                             enum statedb_status st)
 {
-    if (st == STATEDB_FULL &&
-        !space_release_reserve(t->space, "writing state.db")) {
-        log_line(LOG_ERROR, "%s; waiting for disk space", statedb_error(t->db));
+    bool has_logged = false;
+
+    if (st == STATEDB_FULL) {
+        (void)space_release_reserve(t->space, "writing state.db");
     }
     if (st == STATEDB_LOCKED && !wait_a_second(t)) {
         return false;
@@ -121,6 +122,11 @@ static bool write_patiently(struct statethread *t, size_t n,
     do {
         st = statedb_write(t->db, t->changes, n);
         check(t, st);
+        if (st == STATEDB_FULL && !has_logged) {
+            log_line(LOG_ERROR, "%s; waiting for disk space",
+                     statedb_error(t->db));
+            has_logged = true;
+        }
         /*
          * Release the reserved disk space again, because it may have been
          * reserved anew.

@@ -77,7 +77,7 @@ static long reserve(void)
     return size;
 }
 
-TEST(reserve_is_released_once)
+TEST(F7_each_write_that_found_no_space_is_repeated)
 {
     struct space *s = space_new(suite_directory(), MIB);
 
@@ -87,7 +87,8 @@ TEST(reserve_is_released_once)
     ck_assert(space_release_reserve(s, "trying"));
     ck_assert_int_eq(reserve(), 0);
     ck_assert(space_is_low(s));
-    ck_assert(!space_release_reserve(s, "trying"));
+    /* A write of another thread may have failed before the release. */
+    ck_assert(space_release_reserve(s, "trying"));
     space_check(s); /* this disk has room for it again */
     ck_assert_int_eq(reserve(), MIB);
     ck_assert(!space_is_low(s));
@@ -269,7 +270,6 @@ TEST(F7_write_that_fails_while_the_reserve_is_made_is_repeated)
     space_check(s);
     ck_assert_int_eq(reserve(), 0);
     ck_assert(space_release_reserve(s, "trying"));
-    ck_assert(!space_release_reserve(s, "trying")); /* nothing was in its way */
     space_free(s);
 }
 
