@@ -62,6 +62,11 @@ enum statedb_status statedb_fail(struct statedb *db, const char *doing)
     int code = sqlite3_extended_errcode(db->writer);
     enum statedb_status st = statedb_status_of(code);
 
+    if (code == SQLITE_IOERR_SHMSIZE) {
+        return statedb_fail_with(
+            db, st, "cannot %s: the disk is full, so its -shm file cannot grow",
+            doing);
+    }
     if (code == SQLITE_IOERR_SHMMAP) {
         return statedb_fail_with(
             db, st,

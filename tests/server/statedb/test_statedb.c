@@ -970,6 +970,7 @@ static bool try_full(unsigned kind, long n, int code, const char *value)
     ck_assert_int_eq(st, failed ? STATEDB_FULL : STATEDB_OK);
     if (failed) {
         ck_assert_ptr_nonnull(strstr(statedb_error(db), path));
+        ck_assert_ptr_nonnull(strstr(statedb_error(db), "disk is full"));
         ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
     }
     changeset_free(c);
