@@ -41,6 +41,10 @@ fill_disk() {
     done
 }
 
+# The member is stopped meanwhile. Otherwise it could release its reserve, and the ballast would take
+# that space too: another_program_takes_the_reserve tests that case.
+fill_disk_at_once() { signal_pawld STOP "$1" && fill_disk "$1" && signal_pawld CONT "$1"; }
+
 clear_disk() { rm "$dir/$1.data/ballast" && sync -f "$dir/$1.data"; }
 free_mib() { sync -f "$dir/$1.data" && df -m --output=avail "$dir/$1.data" | tail -n 1; }
 take_snapshot() { btrfs -q subvolume snapshot -r "$dir/$1.data" "$dir/$1.data/.snapshot"; }
@@ -63,12 +67,14 @@ cat >"$dir/pawld" <<END
 #!/bin/bash
 trap 'kill -9 \$!; wait' TERM
 "$build/pawld" "\$@" &
+echo \$! >"$dir/\$2.pawld"
 wait \$! 2>/dev/null
 echo \$? >"$dir/\$2.status"
 END
 chmod +x "$dir/pawld"
 
 log_has() { grep -qiE "$1" "$dir/$2.log"; }
+signal_pawld() { kill -s "$1" "$(<"$dir/$2.pawld")"; }
 has_ended() { member_has_ended "$dir" "$1"; }
 crash() { cluster_kill "$dir" "$1" TERM && until_true has_ended "$1"; }
 start() { : >"$dir/$1.log" && member_restart "$dir" "$1"; }
@@ -126,7 +132,7 @@ own_data_fills_the_disk() {
 }
 
 another_program_fills_the_disk() {
-    must each fill_disk
+    must each fill_disk_at_once
     must each until_true log_has 'out of disk space'
     must until_true put_until_refused
     must delete_half
@@ -196,6 +202,26 @@ mount_is_read_only() {
 
 delete_or_end() { quietly pawlctl del absent --command-timeout 1s; has_ended "$1"; }
 
+reads_or_has_ended() { has_ended "$1" || quietly at "$1" pawlctl get absent --command-timeout 1s; }
+
+# The first start releases the reserve, and the next ballast takes it. On XFS the member then ends.
+# On other file systems it may still find the little space that it needs.
+another_program_takes_the_reserve() {
+    for _ in 1 2 3; do
+        must each crash
+        must fill_disk n1
+        must each start
+        must until_true reads_or_has_ended n1
+        if has_ended n1; then
+            must ends_with "$no_space" n1
+        fi
+    done
+    must crash n1
+    must clear_disk n1
+    must start n1
+    must each has_all_values
+}
+
 btrfs_snapshot_holds_the_reserve() {
     must take_snapshot n1
     must fill_disk n1
@@ -239,7 +265,7 @@ for fs in ${FILE_SYSTEMS:-ext4 xfs btrfs}; do
         mapfile -t names < <(seq -f n%g "$members")
         for scenario in ${SCENARIOS:-own_data_fills_the_disk another_program_fills_the_disk
             disk_without_a_reserve_fills reserve_returns_its_space mount_is_read_only
-            btrfs_snapshot_holds_the_reserve btrfs_files_were_copied}; do
+            another_program_takes_the_reserve btrfs_snapshot_holds_the_reserve btrfs_files_were_copied}; do
             [[ $fs == btrfs || $scenario != btrfs_* ]] || continue
             echo "$SECONDS s: $fs, cluster of $members: $scenario"
             check "$scenario" run "$scenario"
