@@ -239,7 +239,7 @@ static void send_append(struct raft *r, struct progress *p, size_t n,
 static bool needs_empty_append(const struct raft *r, const struct progress *p)
 {
     if (p->state == RAFT_PROGRESS_PROBE) {
-        return !p->probe_sent;
+        return !p->probe_sent || p->nudge;
     }
     return p->nudge || (p->next_index > log_last_index(&r->log) &&
                         p->commit_sent < r->commit_index);
@@ -371,6 +371,10 @@ void replication_append_response(struct raft *r, const struct raft_message *m)
  * a heartbeat interval, the append or its response may be lost. Send an empty
  * append then, or replication would stop (B12). Wait for the full interval,
  * since reads cause heartbeats at any time.
+ *
+ * The append may also be still on its way, because heartbeats overtake appends.
+ * So not even a probe is repeated with its entries: on a slow link, the copies
+ * would be queued faster than they are sent.
  */
 static void detect_lost_append(struct raft *r, struct progress *p)
 {
@@ -379,11 +383,8 @@ static void detect_lost_append(struct raft *r, struct progress *p)
         return;
     }
     p->moved_at = r->now;
-    if (p->state == RAFT_PROGRESS_PROBE) {
-        p->probe_sent = false;
-    } else {
-        p->nudge = p->window_n > 0;
-    }
+    p->nudge =
+        p->state == RAFT_PROGRESS_PROBE ? p->probe_sent : p->window_n > 0;
 }
 
 void replication_heartbeat_response(struct raft *r,
