@@ -61,14 +61,25 @@ void election_reset_timer(struct raft *r)
     r->election.timeout = n + (unsigned)rng_below(&r->rng, n);
 }
 
-/* Campaign after a part of half an election timeout. The part is random, so
- * that members rarely split the vote. */
+/* Campaign after a part of half the detector's wait. The part is random, so
+ * that members rarely split the vote. It is at least one tick, in which the
+ * other members suspect the leader too. */
 static void campaign_soon(struct raft *r)
 {
-    unsigned n = r->config.election_ticks;
+    unsigned half = (r->detector.wait + 1) / 2;
 
     r->election.timeout =
-        r->election.elapsed + 1 + (unsigned)rng_below(&r->rng, n / 2 + 1);
+        r->election.elapsed + 1 + (unsigned)rng_below(&r->rng, half);
+}
+
+/*
+ * Was the leader lost less than an election timeout ago? Then campaigns follow
+ * each other quickly. That ends, because the leader may be active after all.
+ */
+static bool is_failing_over(const struct raft *r)
+{
+    return r->election.lost_leader != 0 &&
+           r->now - r->election.lost_at < r->config.election_ticks;
 }
 
 /* Term and vote change together or not at all (A2). */
@@ -296,8 +307,7 @@ void election_campaign_sole_voter(struct raft *r)
  * Returns true if this campaign can be won only with the vote of the leader
  * that was just lost. Then the vote is split, or the other members have not
  * noticed the loss yet. The lost leader is not expected to respond, so the
- * campaign need not wait a whole timeout for it. This holds for one election
- * timeout only, because the leader may be active after all.
+ * campaign need not wait a whole timeout for it.
  */
 static bool needs_lost_leader(struct raft *r)
 {
@@ -305,8 +315,7 @@ static bool needs_lost_leader(struct raft *r)
     size_t i = config_find(raft_members(r), e->lost_leader);
     bool needs;
 
-    if (i == CONFIG_NOT_FOUND || !e->not_rejected[i] ||
-        r->now - e->lost_at >= r->config.election_ticks) {
+    if (!is_failing_over(r) || i == CONFIG_NOT_FOUND || !e->not_rejected[i]) {
         return false;
     }
     e->not_rejected[i] = false;
@@ -366,7 +375,18 @@ void election_stable(struct raft *r)
 /* ---- vote requests ------------------------------------------------------- */
 
 /*
- * Would we vote for the sender? The response changes no state here (9.6, A4). A
+ * The followers of a lost leader campaign at almost the same time. If a round
+ * trip is long, their pre-votes cross, both succeed, and the vote is split. So
+ * a member that grants such a pre-vote to a lower id ends its own campaign.
+ */
+static bool gives_way_to(const struct raft *r, raft_id rival)
+{
+    return r->role == RAFT_PRE_CANDIDATE && is_failing_over(r) &&
+           rival < r->config.id;
+}
+
+/*
+ * Would we vote for the sender? Term and vote do not change here (9.6, A4). A
  * rejection has our own term, so that a candidate with an older term updates
  * its own instead of repeating requests for an old term (A7).
  */
@@ -388,6 +408,9 @@ void election_pre_vote(struct raft *r, const struct raft_message *m)
      */
     if (response.term > 0) {
         raft_send(r, response, 0);
+    }
+    if (grant && gives_way_to(r, m->from)) {
+        election_become_follower(r, r->current_term, 0);
     }
 }
 
@@ -476,6 +499,21 @@ static bool waits_for_disk(const struct raft *r)
            !r->election.own_vote_counted;
 }
 
+/* Act as if the leader had been inactive for an election timeout: grant
+ * pre-votes, and campaign soon. Without pre-vote, a wrong suspicion would
+ * depose the leader, so nothing happens then. */
+static void suspect_leader(struct raft *r)
+{
+    ASSERT(r->role == RAFT_FOLLOWER && r->leader_id != 0);
+    if (r->no_pre_vote || !election_leader_is_active(r)) {
+        return;
+    }
+    r->election.lost_leader = r->leader_id;
+    r->election.lost_at = r->now;
+    r->election.elapsed = r->config.election_ticks;
+    campaign_soon(r);
+}
+
 void election_tick(struct raft *r)
 {
     if (r->role == RAFT_LEADER) {
@@ -484,6 +522,9 @@ void election_tick(struct raft *r)
     }
     if (r->election.elapsed < UINT32_MAX) {
         r->election.elapsed++;
+    }
+    if (detector_suspects(&r->detector, r->leader_id, r->now)) {
+        suspect_leader(r);
     }
     if (r->election.elapsed < r->election.timeout || waits_for_disk(r)) {
         return;
@@ -501,23 +542,25 @@ void election_tick(struct raft *r)
 
 void raft_report_unreachable(struct raft *r, raft_id id)
 {
-    unsigned n = r->config.election_ticks;
     struct progress *p = replication_progress(r, id);
 
     ASSERT(!r->ready_pending);
     if (p != NULL && id != r->config.id) {
         progress_forget_match(p, log_first_index(&r->log));
     }
-    if (r->role != RAFT_FOLLOWER || r->leader_id != id || id == 0 ||
-        r->no_pre_vote || r->election.elapsed >= n) {
-        return;
+    detector_forget(&r->detector, id);
+    if (r->role == RAFT_FOLLOWER && id != 0 && id == r->leader_id) {
+        suspect_leader(r);
     }
-    r->election.lost_leader = id;
-    r->election.lost_at = r->now;
-    /* Act as if the leader had been inactive for an election timeout. */
-    r->election.elapsed = n;
-    campaign_soon(r);
     check_all(r);
+}
+
+void raft_report_receiving(struct raft *r, raft_id id)
+{
+    ASSERT(!r->ready_pending);
+    if (id != 0 && id == r->leader_id) {
+        detector_received(&r->detector, id, true, r->now);
+    }
 }
 
 /* ---- leadership transfer ------------------------------------------------- */

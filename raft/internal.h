@@ -318,6 +318,34 @@ bool progress_matched(struct progress *p, raft_index match);
 bool progress_rejected(struct progress *p, raft_index rejected,
                        raft_index hint);
 
+/* ---- detector.c ---------------------------------------------------------- */
+
+/* All times are in ticks. */
+struct detector {
+    /* A follower suspects its leader after a silence of this length. */
+    unsigned wait;
+    unsigned wait_min, wait_max;
+    uint64_t confirmed_at; /* when wait last fell, or a silence justified it */
+    uint64_t memory;       /* wait falls by one after this time */
+    /*
+     * The member whose silence is being measured, or 0. It is the last leader,
+     * and stays so after it is suspected, until it sends a message or another
+     * leader does.
+     */
+    raft_id watched;
+    uint64_t received_at; /* its last message */
+};
+
+void detector_init(struct detector *d, const struct raft_options *o);
+/* A message has arrived. is_leader: this member now follows its sender. */
+void detector_received(struct detector *d, raft_id from, bool is_leader,
+                       uint64_t now);
+/* The connection to id is lost, so its silence shows nothing about the link. */
+void detector_forget(struct detector *d, raft_id id);
+/* Has this leader, which may be 0, been silent for the whole wait? */
+bool detector_suspects(const struct detector *d, raft_id leader, uint64_t now);
+void detector_tick(struct detector *d, uint64_t now);
+
 /* ---- struct raft --------------------------------------------------------- */
 
 /*
@@ -341,15 +369,15 @@ struct election {
     unsigned elapsed; /* ticks since the timer was reset */
     /*
      * The election timeout in ticks: in [election_ticks, 2 * election_ticks),
-     * unless the leader was reported as unreachable.
+     * unless the leader is suspected.
      */
     unsigned timeout;
     /*
-     * The leader that was reported as unreachable; 0 if there is none, or if
-     * there has been a leader since.
+     * The leader that is suspected, because it was silent or was reported as
+     * unreachable; 0 if there is none, or if there has been a leader since.
      */
     raft_id lost_leader;
-    uint64_t lost_at; /* tick of that report */
+    uint64_t lost_at; /* tick at which it was suspected */
     /* For each server of the configuration: 1 if it granted its vote. */
     uint8_t *granted;
     /* For each server: 0 if it rejected the vote request. */
@@ -452,6 +480,7 @@ struct raft {
     /* See raft_abstains(); 0: this member does not abstain. */
     raft_term abstain_term;
     struct election election;
+    struct detector detector;
 
     /* Leader: progress[i] belongs to servers[i] of the configuration. */
     struct progress *progress;

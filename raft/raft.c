@@ -103,6 +103,8 @@ struct raft *raft_new(const struct raft_options *options,
     ASSERT(options->id != 0);
     ASSERT(options->heartbeat_ticks > 0);
     ASSERT(options->heartbeat_ticks < options->election_ticks);
+    ASSERT(options->suspect_ticks == 0 ||
+           options->suspect_ticks > options->heartbeat_ticks);
     ASSERT(options->inflight_messages_max > 0);
     ASSERT(options->inflight_bytes_max > 0);
     r->config = *options;
@@ -111,6 +113,7 @@ struct raft *raft_new(const struct raft_options *options,
      * at the same time (A18).
      */
     rng_init(&r->rng, options->seed ^ (options->id * 0x9e3779b97f4a7c15U));
+    detector_init(&r->detector, options);
     load_log(r, start);
     load_state(r, start);
     election_reset_timer(r);
@@ -475,6 +478,7 @@ void raft_tick(struct raft *r)
     ASSERT(!r->ready_pending);
     r->now++;
     read_tick(r);
+    detector_tick(&r->detector, r->now);
     election_tick(r);
     check_all(r);
 }
@@ -707,6 +711,7 @@ enum raft_status raft_step(struct raft *r, const struct raft_message *m)
         }
         dispatch(r, m);
     }
+    detector_received(&r->detector, m->from, m->from == r->leader_id, r->now);
     check_all(r);
     return RAFT_OK;
 }
@@ -770,6 +775,11 @@ raft_id raft_leader(const struct raft *r)
 bool raft_has_active_leader(const struct raft *r)
 {
     return election_leader_is_active(r);
+}
+
+unsigned raft_suspect_ticks(const struct raft *r)
+{
+    return r->detector.wait;
 }
 
 raft_term raft_current_term(const struct raft *r)

@@ -335,6 +335,14 @@ struct raft_options {
     unsigned election_ticks;  /* timeouts are random in [n, 2n) */
     unsigned heartbeat_ticks; /* < election_ticks */
     /*
+     * A follower treats a leader that has been silent for this many ticks as
+     * unreachable: see raft_report_unreachable(). The wait grows by itself on a
+     * link that has shown longer silences, up to election_ticks. It must exceed
+     * heartbeat_ticks; three times that is a good value if the transport lets
+     * heartbeats overtake appends. 0 turns this off.
+     */
+    unsigned suspect_ticks;
+    /*
      * The most bytes of entry data in one APPEND_ENTRIES; a larger entry is
      * sent alone. The encoding adds to this: see raft_message_size().
      */
@@ -356,7 +364,7 @@ struct raft_options {
 /*
  * Set the values for production: an election after 10 ticks, a heartbeat every
  * tick; appends of 1 MiB; 256 appends or 16 MiB in flight; 64 MiB uncommitted;
- * disk_stall_ticks off.
+ * suspect_ticks and disk_stall_ticks off.
  */
 void raft_options_defaults(struct raft_options *o);
 
@@ -460,8 +468,8 @@ enum raft_status raft_read(struct raft *r, uint64_t context);
  * The connection to that member was lost.
  *
  * If that member is this follower's leader, the follower campaigns after a
- * random part of half an election timeout. This does not disturb a leader that
- * is still active: the pre-vote fails, since the other members receive its
+ * random part of half of raft_suspect_ticks(). This does not disturb a leader
+ * that is still active: the pre-vote fails, since the other members receive its
  * heartbeats. For one election timeout, a campaign that only the lost leader's
  * vote could still win, as after a split vote, is repeated after the same short
  * delay. A later message of the leader cancels all this, so report the loss
@@ -471,6 +479,12 @@ enum raft_status raft_read(struct raft *r, uint64_t context);
  * confirmed write. So match_index is forgotten, and the member is probed again.
  */
 void raft_report_unreachable(struct raft *r, raft_id id);
+/*
+ * Bytes of that member have arrived, perhaps only a part of a large message.
+ * So the member is not silent in the sense of suspect_ticks. The election
+ * timeout is not restarted: only whole messages of a leader do that.
+ */
+void raft_report_receiving(struct raft *r, raft_id id);
 /*
  * Report the begin or the end of a stall that the core cannot see, such as a
  * read of the state machine that hangs. It has the effects that are described
@@ -639,6 +653,11 @@ raft_id raft_leader(const struct raft *r); /* 0: unknown */
  * within the last election timeout.
  */
 bool raft_has_active_leader(const struct raft *r);
+/*
+ * The silence after which this member would now suspect its leader: from
+ * suspect_ticks to election_ticks, or election_ticks if that option is off.
+ */
+unsigned raft_suspect_ticks(const struct raft *r);
 raft_term raft_current_term(const struct raft *r);
 raft_id raft_voted_for(const struct raft *r);
 raft_index raft_commit_index(const struct raft *r);

@@ -1103,7 +1103,7 @@ void cluster_elect(struct cluster *c, raft_id id)
     cluster_settle(c);
     c->elected = id;
     for (unsigned i = 0; raft_role(s->raft) != RAFT_LEADER; i++) {
-        FAIL_IF(i > 100, "%llu can not be elected", (ull)id);
+        FAIL_IF(i > 500, "%llu can not be elected", (ull)id);
         for (raft_id other = 1; other <= c->n; other++) {
             /* Let the others forget their leader, but not campaign. */
             struct server *o = cluster_at(c, other);

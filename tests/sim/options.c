@@ -89,6 +89,8 @@ static void draw_pace(struct run_options *o, struct rng *g)
         c->election_ticks = (unsigned)log_between(g, 5, 120);
         c->heartbeat_ticks = (unsigned)between(g, 1, c->election_ticks / 4);
     }
+    /* Whole nodes always have pawld's value; this one is for the core alone. */
+    c->suspect_ticks = c->heartbeat_ticks * (unsigned)between(g, 2, 5);
     o->time_unit_us = o->tick_us * c->election_ticks / 10;
     c->disk_stall_ticks =
         rng_below(g, 2) ? 0 : (unsigned)between(g, 5, 5 * c->election_ticks);

@@ -1,0 +1,84 @@
+/*
+ * detector.c - the failure detector: for how long a follower waits for a silent
+ * leader before it suspects that leader. Pure; election.c acts on the result.
+ *
+ * There is one rule. The wait is twice the longest silence from which a leader
+ * has recently returned, at least suspect_ticks, and at most an election
+ * timeout. A false suspicion is such a silence, so it doubles the wait.
+ *
+ *     messages of the leader   |  |  |     |  |  |  |  |
+ *     silence in ticks           2  2   5    2  2  2  2 ...... the leader dies
+ *     wait in ticks              6  6  10   10 10 10 10 ......... suspected
+ *
+ * The wait only decides when a member campaigns, so no value of it is unsafe.
+ */
+#include "raft/internal.h"
+
+/*
+ * The wait falls by one tick after this number of heartbeat intervals in which
+ * no silence has confirmed it. So a link that loses one heartbeat in a hundred
+ * keeps its longer wait, and a single pause is forgotten within minutes.
+ */
+#define MEMORY_HEARTBEATS 200
+
+void detector_init(struct detector *d, const struct raft_options *o)
+{
+    bool is_off = o->suspect_ticks == 0 || o->suspect_ticks > o->election_ticks;
+
+    *d = (struct detector){
+        .wait_min = is_off ? o->election_ticks : o->suspect_ticks,
+        .wait_max = o->election_ticks,
+        .memory = (uint64_t)MEMORY_HEARTBEATS * o->heartbeat_ticks,
+    };
+    d->wait = d->wait_min;
+}
+
+/* The watched member has returned from a silence of this many ticks. */
+static void learn(struct detector *d, uint64_t silence, uint64_t now)
+{
+    /* After an election timeout the member had failed indeed: no wait would
+     * have been long enough. */
+    bool was_failure = silence >= d->wait_max;
+
+    if (!was_failure && 2 * silence >= d->wait) {
+        d->wait =
+            2 * silence < d->wait_max ? (unsigned)(2 * silence) : d->wait_max;
+        d->confirmed_at = now;
+    }
+}
+
+void detector_received(struct detector *d, raft_id from, bool is_leader,
+                       uint64_t now)
+{
+    ASSERT(from != 0 && now >= d->received_at);
+    if (from == d->watched) {
+        learn(d, now - d->received_at, now);
+        d->watched = 0;
+    }
+    if (is_leader) {
+        d->watched = from;
+        d->received_at = now;
+    }
+}
+
+void detector_forget(struct detector *d, raft_id id)
+{
+    if (d->watched == id) {
+        d->watched = 0;
+    }
+}
+
+bool detector_suspects(const struct detector *d, raft_id leader, uint64_t now)
+{
+    return leader != 0 && leader == d->watched &&
+           now - d->received_at >= d->wait;
+}
+
+void detector_tick(struct detector *d, uint64_t now)
+{
+    if (d->wait > d->wait_min && now - d->confirmed_at >= d->memory) {
+        d->wait--;
+        d->confirmed_at = now;
+    }
+    ASSERT(d->wait >= d->wait_min && d->wait <= d->wait_max);
+}

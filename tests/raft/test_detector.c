@@ -1,0 +1,194 @@
+/*
+ * test_detector.c - when a follower suspects a silent leader, and what follows.
+ */
+#include "proto/base/base.h"
+#include "tests/raft/single.h"
+#include "tests/suite.h"
+
+/* These are pawld's defaults, with a tick of 50 ms. */
+enum { HEARTBEAT = 2, SUSPECT = 6, ELECTION = 20, LEADER = 2 };
+
+static struct single s;
+
+static struct raft_options options(unsigned election_ticks)
+{
+    struct raft_options o;
+
+    raft_options_defaults(&o);
+    o.heartbeat_ticks = HEARTBEAT;
+    o.suspect_ticks = SUSPECT;
+    o.election_ticks = election_ticks;
+    return o;
+}
+
+static void receive(enum raft_message_type type, raft_id from, raft_term term)
+{
+    const struct raft_message m = {.type = type, .from = from, .term = term};
+
+    ck_assert_int_eq(single_step(&s, m), RAFT_OK);
+}
+
+static void heartbeat_after(unsigned ticks)
+{
+    single_tick(&s, ticks);
+    receive(RAFT_HEARTBEAT, LEADER, 1);
+}
+
+static void setup(void)
+{
+    const struct raft_options o = options(ELECTION);
+
+    single_begin(
+        &s, &(struct cluster_options){.n_voters = 3, .seed = 3, .config = &o});
+    heartbeat_after(0);
+    single_sync(&s);
+}
+
+static void teardown(void)
+{
+    single_end(&s);
+}
+
+static unsigned ticks_until_suspicion(void)
+{
+    unsigned n = 0;
+
+    for (; raft_has_active_leader(s.raft); n++) {
+        ck_assert_uint_le(n, ELECTION);
+        single_tick(&s, 1);
+    }
+    return n;
+}
+
+/* ---- the wait ------------------------------------------------------------ */
+
+static const struct {
+    const char *why;
+    unsigned silence, wait;
+} silences[] = {
+    {"a punctual heartbeat", HEARTBEAT, SUSPECT},
+    {"the phases of the ticks differ", HEARTBEAT + 1, SUSPECT},
+    {"a heartbeat was lost", 2 * HEARTBEAT, 4 * HEARTBEAT},
+    {"a false suspicion", SUSPECT, 2 * SUSPECT},
+    {"the wait ends at the election timeout", ELECTION - 1, ELECTION},
+    {"no wait would have been long enough", ELECTION, SUSPECT},
+};
+
+TEST(wait_is_twice_the_longest_silence, .runs = ARRAY_LENGTH(silences))
+{
+    heartbeat_after(silences[_i].silence);
+    heartbeat_after(HEARTBEAT);
+    ck_assert_msg(ticks_until_suspicion() == silences[_i].wait, "%s",
+                  silences[_i].why);
+}
+
+TEST(wait_falls_slowly_while_heartbeats_are_punctual)
+{
+    unsigned n_heartbeats = 0;
+
+    heartbeat_after(SUSPECT);
+    for (; raft_suspect_ticks(s.raft) > SUSPECT; n_heartbeats++) {
+        ck_assert_uint_lt(n_heartbeats, 2000);
+        heartbeat_after(HEARTBEAT);
+    }
+    ck_assert_uint_ge(n_heartbeats, 1000);
+    ck_assert_uint_eq(ticks_until_suspicion(), SUSPECT);
+}
+
+TEST(wait_stays_long_while_one_heartbeat_in_a_hundred_is_late)
+{
+    for (unsigned i = 0; i < 2000; i++) {
+        heartbeat_after(i % 100 == 0 ? SUSPECT : HEARTBEAT);
+        ck_assert_uint_eq(raft_suspect_ticks(s.raft), 2 * SUSPECT);
+    }
+}
+
+/* The old leader was only paused, and responds to its successor. */
+TEST(wait_grows_after_an_election_that_was_not_needed)
+{
+    unsigned silence = 0;
+
+    for (; raft_role(s.raft) == RAFT_FOLLOWER; silence++) {
+        single_tick(&s, 1);
+    }
+    receive(RAFT_PRE_VOTE_RESPONSE, 3, 2);
+    single_sync(&s);
+    receive(RAFT_REQUEST_VOTE_RESPONSE, 3, 2);
+    ck_assert_int_eq(raft_role(s.raft), RAFT_LEADER);
+    receive(RAFT_HEARTBEAT_RESPONSE, LEADER, 2);
+    ck_assert_uint_eq(raft_suspect_ticks(s.raft), 2 * silence);
+}
+
+TEST(restart_of_the_leaders_process_does_not_lengthen_the_wait)
+{
+    raft_report_unreachable(s.raft, LEADER);
+    heartbeat_after(2 * SUSPECT);
+    ck_assert_uint_eq(ticks_until_suspicion(), SUSPECT);
+}
+
+TEST(B13_parts_of_a_large_append_postpone_the_suspicion_but_not_the_timeout)
+{
+    unsigned n_ticks = 0;
+
+    for (; raft_has_active_leader(s.raft); n_ticks++) {
+        ck_assert_uint_le(n_ticks, ELECTION);
+        raft_report_receiving(s.raft, LEADER);
+        single_tick(&s, 1);
+    }
+    ck_assert_uint_eq(n_ticks, ELECTION);
+}
+
+/* ---- the election -------------------------------------------------------- */
+
+static struct cluster *three_with_leader_1(unsigned election_ticks,
+                                           uint64_t seed)
+{
+    const struct raft_options o = options(election_ticks);
+    struct cluster *c = cluster_new(
+        &(struct cluster_options){.n_voters = 3, .seed = seed, .config = &o});
+
+    cluster_elect(c, 1);
+    cluster_tick(c, 2 * HEARTBEAT);
+    return c;
+}
+
+static bool leads(struct cluster *c, raft_id id)
+{
+    return raft_role(cluster_at(c, id)->raft) == RAFT_LEADER;
+}
+
+/* Both followers tick at the same moment here. So in a third of the runs their
+ * pre-votes cross, as they do if a round trip is long. */
+TEST(silent_leader_is_replaced_in_one_term_whatever_the_election_timeout,
+     .runs = 20)
+{
+    struct cluster *c =
+        three_with_leader_1(_i % 2 ? ELECTION : 5 * ELECTION, (uint64_t)_i);
+    raft_term term = raft_current_term(cluster_at(c, 1)->raft);
+
+    cluster_partition(c, 1, true);
+    cluster_tick(c, SUSPECT + SUSPECT / 2);
+    ck_assert(leads(c, 2) || leads(c, 3));
+    ck_assert_uint_eq(raft_current_term(cluster_at(c, 2)->raft), term + 1);
+    cluster_free(c);
+}
+
+TEST(A12_one_follower_that_suspects_the_leader_causes_no_election)
+{
+    struct cluster *c = three_with_leader_1(ELECTION, 1);
+    raft_term term = raft_current_term(cluster_at(c, 1)->raft);
+
+    cluster_partition_link(c, 1, 3, true);
+    cluster_tick(c, 3 * ELECTION);
+    ck_assert(!raft_has_active_leader(cluster_at(c, 3)->raft));
+    cluster_heal(c);
+    cluster_tick(c, HEARTBEAT);
+    ck_assert_uint_eq(raft_leader(cluster_at(c, 3)->raft), 1);
+    ck_assert_uint_eq(raft_current_term(cluster_at(c, 3)->raft), term);
+    cluster_free(c);
+}
+
+int main(void)
+{
+    return suite_run(setup, teardown);
+}
