@@ -12,6 +12,10 @@
 
 #define ROUND_TRIP_MS 4000 /* time between measurements of the round trip */
 #define RECONNECT_MS 100
+/* A channel sends a ping when it has received nothing for PING_INTERVAL_MS, and
+ * closes its connection if the response takes PING_TIMEOUT_MS (deadline.h). */
+#define PING_INTERVAL_MS 2000
+#define PING_TIMEOUT_MS 4000
 /* The least time between two log lines about rejections. */
 #define REFUSED_LOG_MS 60000
 
@@ -95,7 +99,14 @@ struct link {
     /* log_other_key() has warned; reset when the Raft stream is up. */
     bool other_key_logged;
 
-    struct peer_stream raft, forward, lease;
+    /* The stream `raft` has all Raft messages except for the appends. It also
+     * stands for the whole link in log lines and metrics. */
+    struct peer_stream raft, appends, forward, lease;
+
+    /* When bytes last arrived on the other member's connection for appends. It
+     * is updated in each round. */
+    uint64_t appends_received_ms;
+
     struct batch_buffer forwards; /* Pawl__Peer__V1__Forward */
 
     /* Lease requests, which may overtake writes. */
@@ -129,7 +140,7 @@ struct inbound {
     LIST_ENTRY(inbound) entry; /* in link->inbounds */
     struct rpc_call *call;
     struct link *link; /* NULL until its Hello was accepted */
-    bool is_raft;      /* Peer.Raft */
+    enum { INBOUND_FORWARD, INBOUND_RAFT, INBOUND_APPENDS } kind;
 };
 
 /*
@@ -193,10 +204,9 @@ struct link *link_new(struct peers *p, raft_id id, const char *address);
 void inbound_leave(struct inbound *in);
 /* End the streams that the other member has opened, with that status. */
 void link_end_inbounds(struct link *k, enum status why);
-/* Open the Raft stream if needed, and send the messages. They are dropped if
- * the other member has not sent its Hello yet. n may be 0. */
-void link_send_batch(struct link *k, const struct raft_message **messages,
-                     size_t n);
+/* Open those of the two Raft streams that are closed, unless their last attempt
+ * began less than pause_ms ago. */
+void link_connect(struct link *k, uint64_t pause_ms);
 /* Send the collected items. Without a stream they are dropped. */
 void link_flush_forwards(struct link *k);
 void link_flush_replies(struct link *k);

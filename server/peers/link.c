@@ -1,7 +1,8 @@
 /*
- * link.c - the three streams that this member opens to another member: for
- * Raft, for forwarded requests, and for leases. A stream is opened when there
- * is something to send, and again after it is lost.
+ * link.c - the four streams that this member opens to another member: for
+ * appends, for the other Raft messages, for forwarded requests, and for leases.
+ * A stream is opened when there is something to send, and again after it is
+ * lost.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,8 +17,6 @@
 #include "server/peers/internal.h"
 #include "server/peers/trust.h"
 
-#define PING_INTERVAL_MS 2000
-#define PING_TIMEOUT_MS 4000
 /*
  * A rejection for an unknown key is logged only after this many attempts in a
  * row. At first, the other member may not know yet that this member has
@@ -292,6 +291,16 @@ static void on_hello(struct rpc_call *c, const ProtobufCMessage *m)
     }
 }
 
+static void on_appends_hello(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    struct peer_stream *s = rpc_call_context(c);
+
+    if (check_answer(c, (const Pawl__Peer__V1__Hello *)m)) {
+        s->up = true;
+        s->n_unknown = 0;
+    }
+}
+
 static void on_forward_reply(struct rpc_call *c, const ProtobufCMessage *m)
 {
     const Pawl__Peer__V1__ForwardReply *reply =
@@ -309,6 +318,11 @@ static void on_forward_reply(struct rpc_call *c, const ProtobufCMessage *m)
 
 static const struct rpc_call_events raft_events = {
     .on_message = on_hello,
+    .on_close = on_stream_close,
+};
+
+static const struct rpc_call_events appends_events = {
+    .on_message = on_appends_hello,
     .on_close = on_stream_close,
 };
 
@@ -357,6 +371,8 @@ static void open_streams(struct link *k, const char *address)
     k->lease.batch = &k->lease_forwards;
     stream_init(&k->raft, k, "/pawl.peer.v1.Peer/Raft",
                 &pawl__peer__v1__hello__descriptor);
+    stream_init(&k->appends, k, "/pawl.peer.v1.Peer/Raft",
+                &pawl__peer__v1__hello__descriptor);
     stream_init(&k->forward, k, "/pawl.peer.v1.Peer/Forward",
                 &pawl__peer__v1__forward_reply__descriptor);
     stream_init(&k->lease, k, "/pawl.peer.v1.Peer/Forward",
@@ -366,9 +382,11 @@ static void open_streams(struct link *k, const char *address)
 static void close_streams(struct link *k)
 {
     rpc_channel_free(k->raft.channel);
+    rpc_channel_free(k->appends.channel);
     rpc_channel_free(k->forward.channel);
     rpc_channel_free(k->lease.channel);
-    ASSERT(!k->raft.call && !k->forward.call && !k->lease.call);
+    ASSERT(k->raft.call == NULL && k->appends.call == NULL);
+    ASSERT(k->forward.call == NULL && k->lease.call == NULL);
     free(k->address);
 }
 
@@ -389,6 +407,7 @@ static void stream_reconnect(struct peer_stream *s)
 void link_reconnect(struct link *k)
 {
     stream_reconnect(&k->raft);
+    stream_reconnect(&k->appends);
     stream_reconnect(&k->forward);
     stream_reconnect(&k->lease);
 }
@@ -486,23 +505,42 @@ static void send_messages(struct rpc_call *call,
     }
 }
 
-void link_send_batch(struct link *k, const struct raft_message **messages,
-                     size_t n)
+/* Open one of the two Raft streams if needed, and send the messages. They are
+ * dropped if the other member has not sent its Hello yet. n may be 0. */
+static void send_batch(struct peer_stream *s,
+                       const struct raft_message **messages, size_t n)
 {
-    struct rpc_call *call = stream_get_call(&k->raft, &raft_events);
+    struct link *k = s->link;
+    bool is_for_appends = s == &k->appends;
+    struct rpc_call *call =
+        stream_get_call(s, is_for_appends ? &appends_events : &raft_events);
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
     Pawl__Peer__V1__Hello hello;
 
-    if (call != NULL && !k->raft.hello_sent) {
+    ASSERT(is_for_appends || s == &k->raft);
+    if (call != NULL && !s->hello_sent) {
         peers_hello(k->peers, k->id, &hello);
         batch.hello = &hello;
-        k->raft.hello_sent = true;
+        batch.is_for_appends = is_for_appends;
+        s->hello_sent = true;
         rpc_call_send(call, &batch.base);
     }
-    if (call != NULL && k->raft.up && n > 0) {
+    if (call != NULL && s->up && n > 0) {
         send_messages(call, messages, n);
     } else {
         k->n_unsent += n;
+    }
+}
+
+void link_connect(struct link *k, uint64_t pause_ms)
+{
+    uint64_t now_ms = clock_ms();
+
+    if (k->raft.call == NULL && now_ms - k->raft.opened_ms >= pause_ms) {
+        send_batch(&k->raft, NULL, 0);
+    }
+    if (k->appends.call == NULL && now_ms - k->appends.opened_ms >= pause_ms) {
+        send_batch(&k->appends, NULL, 0);
     }
 }
 
@@ -519,11 +557,11 @@ static size_t entry_bytes(const struct raft_message *m)
 /*
  * The messages are split into batches, because the receiver handles a batch
  * only when its last byte has arrived. If one batch held all entries that Raft
- * has in flight, a slow link would deliver no heartbeat until the whole batch
- * was sent (B13 in tests/hazards.txt).
+ * has in flight, a slow link would commit none of them until the whole batch
+ * was sent.
  */
-static void send_in_parts(struct link *k, const struct raft_message **messages,
-                          size_t n)
+static void send_in_parts(struct peer_stream *s,
+                          const struct raft_message **messages, size_t n)
 {
     while (n > 0) {
         size_t bytes = entry_bytes(messages[0]), part = 1;
@@ -531,7 +569,7 @@ static void send_in_parts(struct link *k, const struct raft_message **messages,
         while (part < n && bytes < BATCH_BYTES) {
             bytes += entry_bytes(messages[part++]);
         }
-        link_send_batch(k, messages, part);
+        send_batch(s, messages, part);
         messages += part;
         n -= part;
     }
@@ -552,6 +590,35 @@ static bool runs_twice(const struct peers *p)
     return false;
 }
 
+/*
+ * Only appends can be large. They have a connection of their own, so that a
+ * heartbeat, a vote or a response never waits behind entries (B13 in
+ * tests/hazards.txt). An empty append goes there too: if it overtook the
+ * others, the follower would reject it.
+ */
+static const struct peer_stream *stream_for(const struct link *k,
+                                            const struct raft_message *m)
+{
+    return m->type == RAFT_APPEND_ENTRIES ? &k->appends : &k->raft;
+}
+
+/* Send those of the messages that belong on s. list has room for n of them. */
+static void send_selected(struct peer_stream *s,
+                          const struct raft_message *messages, size_t n,
+                          const struct raft_message **list)
+{
+    const struct link *k = s->link;
+    size_t count = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        ASSERT(messages[i].from == k->peers->config.self);
+        if (messages[i].to == k->id && stream_for(k, &messages[i]) == s) {
+            list[count++] = &messages[i];
+        }
+    }
+    send_in_parts(s, list, count);
+}
+
 void peers_send(void *context, const struct raft_message *messages, size_t n)
 {
     struct peers *p = context;
@@ -563,15 +630,8 @@ void peers_send(void *context, const struct raft_message *messages, size_t n)
     arena_reset(&p->arena);
     list = arena_alloc(&p->arena, n * sizeof(*list));
     for (size_t i = 0; i < p->n_links; i++) {
-        size_t count = 0;
-
-        for (size_t j = 0; j < n; j++) {
-            ASSERT(messages[j].from == p->config.self);
-            if (messages[j].to == p->links[i]->id) {
-                list[count++] = &messages[j];
-            }
-        }
-        send_in_parts(p->links[i], list, count);
+        send_selected(&p->links[i]->raft, messages, n, list);
+        send_selected(&p->links[i]->appends, messages, n, list);
     }
 }
 

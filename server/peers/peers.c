@@ -79,7 +79,7 @@ bool peers_state_at(const struct peers *p, size_t i, struct peers_state *s)
 
 static bool answers(const struct link *k)
 {
-    return k->raft.up || k->forward.up || k->lease.up;
+    return k->raft.up || k->appends.up || k->forward.up || k->lease.up;
 }
 
 /* Make or update the link of a listed member. */
@@ -194,7 +194,7 @@ static void sweep(struct peers *p)
                  * Connect again, to find out whether this process is still
                  * rejected.
                  */
-                link_send_batch(k, NULL, 0);
+                link_connect(k, 0);
             }
             p->links[n++] = k;
         }
@@ -298,7 +298,7 @@ static void introduce_new_members(struct peers *p)
     for (size_t i = 0; sum != p->introduced && i < p->n_links; i++) {
         LIST_FOREACH(in, &p->links[i]->inbounds, entry)
         {
-            if (in->is_raft) {
+            if (in->kind == INBOUND_RAFT) {
                 peers_introduce_members(p, in->call, p->links[i]->id);
             }
         }
@@ -309,7 +309,7 @@ static void introduce_new_members(struct peers *p)
 /* ---- idle connections ---------------------------------------------------- */
 
 /*
- * Each member keeps a Raft connection to every other member, also between
+ * Each member keeps both Raft connections to every other member, also between
  * followers. So an election needs no new connection, whatever DNS or a firewall
  * does by then. And a member that was removed while it was down, and that no
  * leader connects to, learns of its removal from any member that it can connect
@@ -335,8 +335,25 @@ static void keep_connected(struct peers *p)
                 histogram_add(&k->round_trips, us);
             }
         }
-        if (k->raft.call == NULL && now_ms - k->raft.opened_ms >= pause_ms) {
-            link_send_batch(k, NULL, 0);
+        link_connect(k, pause_ms);
+    }
+}
+
+/*
+ * Any bytes on the connection for appends are a sign of life of their sender,
+ * even if they complete no message. A link that entries saturate also drops
+ * packets of heartbeats, but then the entries are arriving.
+ */
+static void notice_append_bytes(struct link *k)
+{
+    const struct inbound *in;
+
+    LIST_FOREACH(in, &k->inbounds, entry)
+    {
+        if (in->kind == INBOUND_APPENDS &&
+            rpc_call_received_ms(in->call) > k->appends_received_ms) {
+            k->appends_received_ms = rpc_call_received_ms(in->call);
+            raft_report_receiving(node_raft(k->peers->node), k->id);
         }
     }
 }
@@ -347,6 +364,7 @@ void peers_flush(struct peers *p)
     keep_connected(p);
     introduce_new_members(p);
     for (size_t i = 0; i < p->n_links; i++) {
+        notice_append_bytes(p->links[i]);
         link_flush_forwards(p->links[i]);
         if (p->links[i]->replies.n > 0) {
             link_flush_replies(p->links[i]);

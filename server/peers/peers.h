@@ -7,19 +7,20 @@
  *                                effects of the node (struct node_env)
  *     peers_flush()              once per round of the main loop
  *
- * There are three connections to each member: for Raft messages, for requests
- * that are forwarded to the leader, and for forwarded lease requests. So many
- * writes never delay a heartbeat or a keepalive. Each stream begins with a
+ * There are four connections to each member: for appends, for all other Raft
+ * messages, for requests that are forwarded to the leader, and for forwarded
+ * lease requests. So a heartbeat or a keepalive never waits behind data, in
+ * either direction. Each stream begins with a
  * Hello. A Hello is rejected if it comes from another cluster, is meant for
  * another member, or comes from a member that was removed or has lost its data
  * (A15, F6).
  *
- * The Raft connection is always open, between followers too. If it is lost, it
- * is opened again every reconnect_ms; every 100 ms while there are messages to
- * send; and at once when the other member connects. The other two are opened
- * for their first request. While a connection is down, Raft messages are
- * dropped. node_on_forward_unsent() reports the requests that certainly were
- * not sent.
+ * The two Raft connections are always open, between followers too. If one is
+ * lost, it is opened again every reconnect_ms; every 100 ms while there are
+ * messages to send; and at once when the other member connects. The other two
+ * are opened for their first request. While a connection is down, Raft messages
+ * are dropped. node_on_forward_unsent() reports the requests that certainly
+ * were not sent.
  *
  *     MEMBER --- not in the list, and removed ---> REMOVED
  *       |  ^                                          |

@@ -7,6 +7,7 @@
 
 #include "proto/base/url.h"
 #include "proto/rpc/rpc.h"
+#include "server/base/deadline.h"
 #include "server/base/logger.h"
 #include "server/node/level.h"
 #include "server/node/node.h"
@@ -130,7 +131,8 @@ static bool accept_hello(struct peers *p, struct inbound *in,
         return false;
     }
     LIST_INSERT_HEAD(&k->inbounds, in, entry);
-    k->raft.opened_ms = k->forward.opened_ms = k->lease.opened_ms = 0;
+    k->raft.opened_ms = k->appends.opened_ms = 0;
+    k->forward.opened_ms = k->lease.opened_ms = 0;
     return true;
 }
 
@@ -171,6 +173,21 @@ static void log_dropped(struct link *k, const struct raft_message *m,
     }
 }
 
+/*
+ * A heartbeat shows that its sender can lead only if appends arrive too. A path
+ * that drops large packets, for example, passes all heartbeats and no entry.
+ * The sender pings a connection that is idle, so a silent one is blocked. The
+ * limit is below the time after which the sender replaces that connection.
+ */
+static bool appends_can_arrive(const struct link *k)
+{
+    uint64_t limit_ms =
+        PING_INTERVAL_MS +
+        deadline_scaled_ms(PING_TIMEOUT_MS, k->peers->config.election_ms) / 2;
+
+    return clock_ms() - k->appends_received_ms < limit_ms;
+}
+
 static void take_message(struct peers *p, struct link *k,
                          ProtobufCBinaryData bytes)
 {
@@ -178,7 +195,9 @@ static void take_message(struct peers *p, struct link *k,
     struct raft_message m;
 
     if (raft_message_decode(&m, bytes.data, bytes.len) && m.from == k->id) {
-        st = node_step(p->node, &m);
+        bool is_ignored = m.type == RAFT_HEARTBEAT && !appends_can_arrive(k);
+
+        st = is_ignored ? RAFT_OK : node_step(p->node, &m);
     }
     if (st != RAFT_OK) {
         log_dropped(k, &m, st);
@@ -197,7 +216,9 @@ static void on_raft_batch(struct rpc_call *c, const ProtobufCMessage *m)
         if (!accept_hello(p, in, batch->hello)) {
             return;
         }
-        in->is_raft = true;
+        in->kind = batch->is_for_appends ? INBOUND_APPENDS : INBOUND_RAFT;
+        /* The two streams are opened together, and either may be first. */
+        in->link->appends_received_ms = clock_ms();
         peers_introduce_members(p, c, in->link->id);
     }
     for (size_t i = 0; i < batch->n_messages; i++) {
@@ -251,7 +272,7 @@ static void on_close(struct rpc_call *c)
      * afterwards, which restart the election timer. So the loss is reported
      * again.
      */
-    if (in->is_raft && !k->raft.up &&
+    if (in->kind != INBOUND_FORWARD && !k->raft.up &&
         raft_leader(node_raft(k->peers->node)) == k->id) {
         node_link_lost(k->peers->node, k->id);
     }

@@ -218,7 +218,7 @@ void network_limit(struct network *net, unsigned mbit)
     for (size_t i = 0; i < net->n; i++) {
         run_in(net->spaces[i],
                "/sbin/tc qdisc replace dev eth0 root tbf rate %umbit burst "
-               "64kb limit 8mb",
+               "64kb limit 128kb",
                mbit);
     }
     go_to(net->hub);

@@ -40,7 +40,7 @@ void network_cut_both(struct network *net, size_t a, size_t b, bool cut);
  */
 void network_cut_from_all(struct network *net, size_t i, bool cut);
 void network_heal(struct network *net);
-/* Limit the total rate at which each member sends. Packets wait in a queue. */
+/* Limit the total rate at which each member sends. */
 void network_limit(struct network *net, unsigned mbit);
 bool network_is_cut(const struct network *net, size_t from, size_t to);
 

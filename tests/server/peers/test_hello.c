@@ -20,7 +20,8 @@
 static struct fake_node me;      /* member 1 */
 static struct rpc_server *other; /* stands for member 2 */
 static char other_url[48];
-/* The calls and messages that member 2 has received. */
+/* The calls and messages that member 2 has received. The stream for appends is
+ * not counted as a call here, and is never their_stream. */
 static unsigned n_calls, n_messages;
 /* Member 2 rejects calls with this status, unless it is ST_OK. */
 static enum status other_refuses;
@@ -39,7 +40,7 @@ static void on_batch(struct rpc_call *c, const ProtobufCMessage *m)
     ck_assert_ptr_nonnull(batch->hello);
     ck_assert_uint_eq(batch->hello->from, 1);
     ck_assert_uint_eq(batch->hello->to, 2);
-    n_calls++;
+    n_calls += !batch->is_for_appends;
     n_messages += (unsigned)batch->n_messages;
     hello.cluster = CLUSTER;
     hello.from = 2;
@@ -47,7 +48,7 @@ static void on_batch(struct rpc_call *c, const ProtobufCMessage *m)
         rpc_call_fail_with(c, other_refuses, "a text for people");
     } else {
         rpc_call_send(c, &hello.base);
-        their_stream = c;
+        their_stream = batch->is_for_appends ? their_stream : c;
     }
 }
 
@@ -183,8 +184,8 @@ TEST(C11_member_that_applied_nothing_connects_to_members_in_its_log)
     until(refused == PEERS_REMOVED);
 }
 
-/* One open stream is enough: the other member ends it if it has a refusal to
- * report. */
+/* An open stream is not opened again: the other member ends it if it has a
+ * refusal to report. */
 TEST(connected_member_gets_no_second_connection)
 {
     uint64_t end_ms;

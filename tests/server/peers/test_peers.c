@@ -1,7 +1,7 @@
 /*
  * test_peers.c - requests that are forwarded to a leader while the connection
  * to it is down: they are sent again only if they certainly were not received.
- *
+ * Also: which callers are accepted, and what counts as a sign of life.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,6 +27,9 @@ static struct rpc_server *leader;
 static char leader_address[40];
 static bool leader_answers; /* with a Hello */
 static bool leader_omits_hello;
+static bool leader_accepts_raft;
+static unsigned n_appends, n_heartbeats;
+static unsigned n_before_heartbeat; /* appends before it */
 static unsigned n_hellos, n_proposals, n_others;
 static unsigned n_keepalives, n_before_keepalive; /* proposals before it */
 
@@ -112,10 +115,38 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
     }
 }
 
-static void on_refused_batch(struct rpc_call *c, const ProtobufCMessage *m)
+static void count_raft_message(ProtobufCBinaryData bytes)
 {
-    (void)m;
-    rpc_call_finish(c, GRPC_FAILED_PRECONDITION, "pawl: not on this one");
+    struct raft_message m;
+
+    ck_assert(raft_message_decode(&m, bytes.data, bytes.len));
+    n_appends += m.type == RAFT_APPEND_ENTRIES;
+    if (m.type == RAFT_HEARTBEAT) {
+        n_heartbeats++;
+        n_before_heartbeat = n_appends;
+    }
+    raft_message_release(&m);
+}
+
+static void on_raft_batch(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    const Pawl__Peer__V1__RaftBatch *batch =
+        (const Pawl__Peer__V1__RaftBatch *)m;
+    Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
+
+    if (!leader_accepts_raft) {
+        rpc_call_finish(c, GRPC_FAILED_PRECONDITION, "pawl: not on this one");
+        return;
+    }
+    if (batch->hello != NULL) {
+        hello.cluster = CLUSTER;
+        hello.from = LEADER;
+        hello.to = 1;
+        rpc_call_send(c, &hello.base);
+    }
+    for (size_t i = 0; i < batch->n_messages; i++) {
+        count_raft_message(batch->messages[i]);
+    }
 }
 
 static const struct rpc_method methods[] = {
@@ -123,7 +154,7 @@ static const struct rpc_method methods[] = {
         .path = "/pawl.peer.v1.Peer/Raft",
         .client_streams = true,
         .request = &pawl__peer__v1__raft_batch__descriptor,
-        .on_message = on_refused_batch,
+        .on_message = on_raft_batch,
     },
     {
         .path = "/pawl.peer.v1.Peer/Forward",
@@ -278,6 +309,7 @@ TEST(requests_that_waited_for_a_leader_are_sent_in_parts)
 static bool welcome, turned_away;
 static struct rpc_call *their_stream; /* as leader_calls() opened it */
 static uint64_t incarnation;          /* of the connecting process */
+static bool opens_appends;            /* their_stream is the one for appends */
 
 static void on_welcome(struct rpc_call *c, const ProtobufCMessage *m)
 {
@@ -307,6 +339,7 @@ static void say_hello(void)
     hello.version = 1;
     hello.incarnation = incarnation;
     batch.hello = &hello;
+    batch.is_for_appends = opens_appends;
     rpc_call_send(their_stream, &batch.base);
 }
 
@@ -530,6 +563,118 @@ TEST(A19_impossible_term_of_a_member_is_refused_and_logged_once)
     ck_assert_uint_eq(n_impossible, 1);
     rpc_channel_free(channel);
     rpc_server_free(server);
+}
+
+/* ---- signs of life ------------------------------------------------------- */
+
+TEST(B13_heartbeat_overtakes_appends)
+{
+    static uint8_t bytes[1000000];
+    const struct raft_entry entry = {.index = 1,
+                                     .term = TERM,
+                                     .type = RAFT_ENTRY_COMMAND,
+                                     .size = sizeof(bytes),
+                                     .data = bytes};
+    struct raft_message m = {
+        .type = RAFT_APPEND_ENTRIES, .from = 1, .to = LEADER, .term = TERM};
+
+    leader_accepts_raft = true;
+    wait_until(n_appends > 0 && peers_is_linked(me.peers, LEADER),
+               (peers_send(me.peers, &m, 1), round_without_time()));
+    m.entries = &entry;
+    m.n_entries = 1;
+    n_appends = 0;
+    for (int i = 0; i < 30; i++) {
+        peers_send(me.peers, &m, 1);
+    }
+    m = (struct raft_message){
+        .type = RAFT_HEARTBEAT, .from = 1, .to = LEADER, .term = TERM};
+    peers_send(me.peers, &m, 1);
+    wait_until(n_appends >= 30 && n_heartbeats == 1, round_without_time());
+    ck_assert_uint_lt(n_before_heartbeat, 20);
+}
+
+/* The leader has both of its Raft streams, each on its own connection. */
+struct two_streams {
+    struct rpc_server *servers[2];
+    struct rpc_channel *channels[2];
+    struct rpc_call *raft, *appends;
+};
+
+static void open_two_streams(struct two_streams *t)
+{
+    leader_accepts_raft = true;
+    for (int i = 0; i < 2; i++) {
+        welcome = false;
+        opens_appends = i == 1;
+        t->channels[i] = leader_calls(&t->servers[i]);
+        wait_until(welcome, round_without_time());
+        *(opens_appends ? &t->appends : &t->raft) = their_stream;
+    }
+}
+
+static void close_two_streams(struct two_streams *t)
+{
+    for (int i = 0; i < 2; i++) {
+        rpc_channel_free(t->channels[i]);
+        rpc_server_free(t->servers[i]);
+    }
+}
+
+/* Let ms pass, and send one batch. It has a heartbeat of that term, unless the
+ * term is 0. Returns when the member has had time to handle it: the test's
+ * clock advances only while nothing is left to do. */
+static void send_after(unsigned ms, struct rpc_call *stream, raft_term term)
+{
+    const struct raft_message m = {
+        .type = RAFT_HEARTBEAT, .from = LEADER, .to = 1, .term = term};
+    Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
+    ProtobufCBinaryData bytes = encode(&m);
+    uint64_t sent_ms;
+
+    test_clock_advance(ms);
+    batch.messages = &bytes;
+    batch.n_messages = term != 0;
+    rpc_call_send(stream, &batch.base);
+    rpc_loop_flush(me.loop);
+    sent_ms = clock_ms();
+    wait_until(clock_ms() > sent_ms, round_without_time());
+}
+
+TEST(B13_leader_is_not_suspected_while_its_connection_for_appends_delivers)
+{
+    struct two_streams t;
+
+    open_two_streams(&t);
+    hear_of_leader();
+    for (unsigned ms = 0; ms < 900; ms += me.config.tick_ms) {
+        send_after(me.config.tick_ms, t.appends, 0);
+        node_tick(me.node);
+        ck_assert(raft_has_active_leader(node_raft(me.node)));
+    }
+    hear_of_leader();
+    for (unsigned ms = 0; ms < 300; ms += me.config.tick_ms) {
+        ck_assert(raft_has_active_leader(node_raft(me.node)));
+        node_tick(me.node);
+    }
+    ck_assert(!raft_has_active_leader(node_raft(me.node)));
+    close_two_streams(&t);
+}
+
+/* Otherwise a leader whose large packets are dropped would stay for ever. */
+TEST(A14_heartbeats_do_not_count_while_the_connection_for_appends_is_silent)
+{
+    struct two_streams t;
+
+    open_two_streams(&t);
+    send_after(3000, t.raft, TERM);
+    ck_assert_uint_eq(raft_current_term(node_raft(me.node)), TERM);
+    send_after(1000, t.raft, TERM + 1);
+    ck_assert_uint_eq(raft_current_term(node_raft(me.node)), TERM);
+    send_after(0, t.appends, 0);
+    send_after(0, t.raft, TERM + 1);
+    ck_assert_uint_eq(raft_current_term(node_raft(me.node)), TERM + 1);
+    close_two_streams(&t);
 }
 
 int main(void)
