@@ -33,6 +33,15 @@
  * still syncs must keep its leadership (F9). */
 #define DISK_STALL_ELECTIONS 5
 
+/*
+ * A follower suspects a leader that is silent for this number of heartbeat
+ * intervals, unless the link has shown that it needs more. More frequent
+ * heartbeats do not shorten the wait below SUSPECT_MS_MIN, because TCP needs
+ * 200 ms to repeat a lost packet. Only a shorter election timeout does.
+ */
+#define SUSPECT_HEARTBEATS 3
+#define SUSPECT_MS_MIN 300u
+
 /* See config.log_stored_bytes. */
 #define LOG_STORED_BYTES ((size_t)8 << 20)
 /* The upper limit of config.state_bytes_max, which keeps the transactions of
@@ -108,6 +117,8 @@ static void configure_raft(const struct node_config *c, struct raft_options *rc)
     rc->seed = c->seed;
     rc->heartbeat_ticks = c->heartbeat_ms / c->tick_ms;
     rc->election_ticks = c->election_ms / c->tick_ms;
+    rc->suspect_ticks =
+        MAX(SUSPECT_HEARTBEATS * c->heartbeat_ms, SUSPECT_MS_MIN) / c->tick_ms;
     rc->disk_stall_ticks = c->disk_stall_elections * rc->election_ticks;
     rc->inflight_bytes_max = c->inflight_bytes_max;
     rc->uncommitted_bytes_max = c->unapplied_bytes_max;

@@ -118,9 +118,11 @@ static const struct flag flags[] = {
     FLAG(discovery_srv_name, "discovery-srv-name", "NAME", "",
          "suffix of the service in these records: _etcd-server-NAME._tcp"),
     FLAG(heartbeat_interval, "heartbeat-interval", "MS", "100",
-         "time between a leader's heartbeats"),
+         "time between a leader's heartbeats; three that are missing start an "
+         "election, or more on a link that has lost some before"),
     FLAG(election_timeout, "election-timeout", "MS", "1000",
-         "time without a heartbeat after which a follower starts an election"),
+         "the longest wait for a silent member; it also scales the limits for "
+         "slow disks and distant members"),
     FLAG(max_request_bytes, "max-request-bytes", "BYTES", "1572864",
          "maximum size of a client request"),
     FLAG(max_txn_ops, "max-txn-ops", "N", "128",

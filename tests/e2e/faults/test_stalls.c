@@ -234,6 +234,29 @@ TEST(A12_paused_leader_is_replaced_and_returns_without_an_election)
     cluster_free(cluster);
 }
 
+/* These flags are what installers set for etcd. A lock of 10 s is renewed
+ * after a third of its TTL, so two election timeouts would be too long. */
+TEST(paused_leader_is_replaced_long_before_an_election_timeout_of_5_s)
+{
+    struct member_status before;
+    size_t leader;
+    uint64_t ms, waited_ms;
+
+    cluster = cluster_up(&(struct cluster_config){
+        .n = 3, .heartbeat_ms = "250", .election_ms = "5000"});
+    cluster_settle(cluster);
+    waited_ms = cluster_waited_ms(cluster);
+    leader = cluster_leader(cluster);
+    before = step_status(cluster, (leader + 1) % 3);
+    cluster_pause(cluster, leader);
+    ms = until_replaced_ms((leader + 1) % 3, &before);
+    printf("the same with 250 and 5000 ms: writes pause for %" PRIu64 " ms\n",
+           ms);
+    cluster_assert_within(cluster, ms, 4000, waited_ms);
+    cluster_resume(cluster, leader);
+    cluster_free(cluster);
+}
+
 TEST(A12_paused_follower_returns_without_an_election)
 {
     size_t leader, other;
@@ -253,9 +276,8 @@ TEST(A12_paused_follower_returns_without_an_election)
 
 /* ---- floods -------------------------------------------------------------- */
 
-#define FLOODERS 48
-/* A heartbeat waits for one entry, which needs 84 ms on these links. */
-#define FLOOD_BYTES ((size_t)256 << 10)
+#define FLOODERS 12
+#define FLOOD_BYTES ((size_t)1 << 20)
 
 struct flood {
     size_t leader;
@@ -266,8 +288,8 @@ struct flood {
 static void *flood(void *context)
 {
     struct flood *f = context;
-    size_t turn = atomic_fetch_add(&f->started, 1);
-    struct client *client = step_connect(cluster, turn % 3);
+    size_t turn = atomic_fetch_add(&f->started, 1) % 2;
+    struct client *client = step_connect(cluster, (f->leader + 1 + turn) % 3);
     char *value = mem_alloc(FLOOD_BYTES + 1, 1);
 
     memset(value, 'v', FLOOD_BYTES);
@@ -283,7 +305,7 @@ static void *flood(void *context)
 }
 
 /*
- * Most writes go to the leader through a follower, over slow links; so do
+ * All writes go to the leader through both followers, over slow links; so do
  * the leader's heartbeats, and the log to both. Without priorities the queued
  * writes would delay heartbeats by seconds.
  */
@@ -306,7 +328,7 @@ TEST(B13_forwarded_writes_do_not_delay_heartbeats)
         ck_assert_int_eq(pthread_create(&threads[i], NULL, flood, &f), 0);
     }
     start_ms = clock_ms();
-    while (clock_ms() - start_ms < 3000 || atomic_load(&f.written) < 32) {
+    while (clock_ms() - start_ms < 3000 || atomic_load(&f.written) < 8) {
         ck_assert_uint_lt(clock_ms() - start_ms, PATIENCE_MS);
         short_pause();
     }
@@ -314,7 +336,7 @@ TEST(B13_forwarded_writes_do_not_delay_heartbeats)
     for (size_t i = 0; i < FLOODERS; i++) {
         ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
     }
-    printf("%u values written in %" PRIu64 " ms, %u refused\n",
+    printf("%u MB through the followers in %" PRIu64 " ms, %u refused\n",
            atomic_load(&f.written), clock_ms() - start_ms,
            atomic_load(&f.refused));
     ck_assert_uint_eq(step_status(cluster, f.leader).leader, before.leader);
