@@ -8,9 +8,17 @@
  * keeper, reads the states of the threads in /proc, advances the clock, and
  * interrupts all waits with a signal. The clock is never faster than the real
  * one, because the timers of TCP are real.
+ *
+ * A thread that spins stops the clock, so it hangs if it waits for a thread
+ * that waits for the clock. The keeper therefore counts the test's processor
+ * time, which a busy machine does not change. The test fails if it uses too
+ * much of it while the clock stands still and one wait with a deadline goes on.
+ * Work alone never fails a test, and neither does work beside a wait without a
+ * deadline.
  */
 #include <dirent.h>
 #include <errno.h>
+#include <inttypes.h>
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
@@ -30,13 +38,38 @@
 
 #define NEVER INT64_MAX
 #define STEP_MS_MAX 10
+#define CHECK_WORK_MS 100
 #define WAKE_SIGNAL SIGURG /* other programs, such as sh, ignore it */
+
+/* Sanitizers make the same work up to twenty times slower. */
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+#define IS_SANITIZED 1
+#elif defined(__has_feature)
+#if __has_feature(address_sanitizer) || __has_feature(thread_sanitizer)
+#define IS_SANITIZED 1
+#endif
+#endif
+#ifdef IS_SANITIZED
+#define STANDSTILL_MS_MAX 200000
+#else
+#define STANDSTILL_MS_MAX 10000
+#endif
 
 /* All processes of the test program share this memory. */
 static struct {
     _Atomic int64_t now_ms, deadline_ms; /* the earliest deadline of a wait */
+    /* The processor time of the test so far, and at the last advance. */
+    _Atomic int64_t work_ms, advanced_work_ms;
     pid_t program, keeper;
 } * shared;
+
+/* The limit for the waits of this process, in processor time. */
+static int64_t standstill_ms_max = STANDSTILL_MS_MAX;
+
+static int64_t ms_of(struct timespec t)
+{
+    return t.tv_sec * 1000 + (t.tv_nsec + 999999) / 1000000;
+}
 
 /* ---- the keeper ---------------------------------------------------------- */
 
@@ -54,15 +87,34 @@ static char *read_proc(pid_t thread, const char *name, char text[BUFSIZ])
     return text;
 }
 
+/* The sums over all threads of the test. */
+struct usage {
+    long switches;   /* context switches */
+    int64_t work_ms; /* processor time */
+};
+
+/* Returns 0 if the process has ended. */
+static int64_t work_ms_of(pid_t pid)
+{
+    struct timespec used = {0};
+    clockid_t id;
+
+    if (pid != shared->keeper && clock_getcpuclockid(pid, &id) == 0) {
+        (void)syscall(SYS_clock_gettime, id, &used);
+    }
+    return ms_of(used);
+}
+
 /* Send the signal, unless it is 0, to all threads of pid and its descendants.
- * Returns true if they all sleep. Their context switches are added to *sum. */
-static bool visit(pid_t pid, int signal, long *sum)
+ * Returns true if they all sleep. Their usage is added to *sum. */
+static bool visit(pid_t pid, int signal, struct usage *sum)
 {
     char text[BUFSIZ], *at;
     const struct dirent *entry;
     bool sleeps = true;
     DIR *threads;
 
+    sum->work_ms += work_ms_of(pid);
     snprintf(text, sizeof(text), "/proc/%d/task", pid);
     threads = opendir(text);
     while (threads != NULL && (entry = readdir(threads)) != NULL) {
@@ -73,7 +125,7 @@ static bool visit(pid_t pid, int signal, long *sum)
         }
         (void)tgkill(pid, thread, signal); /* it may have ended */
         at = strstr(read_proc(thread, "status", text), "ctxt_switches:");
-        *sum += at != NULL ? strtol(strchr(at, '\t'), NULL, 10) : 0;
+        sum->switches += at != NULL ? strtol(strchr(at, '\t'), NULL, 10) : 0;
         sleeps &= strstr(text, "(sleeping)") || strstr(text, "(zombie)");
         at = read_proc(thread, "children", text);
         while ((child = (pid_t)strtol(at, &at, 10)) > 0) {
@@ -83,29 +135,54 @@ static bool visit(pid_t pid, int signal, long *sum)
     return threads != NULL && closedir(threads) == 0 && sleeps;
 }
 
+static void wake_all(void)
+{
+    (void)visit(shared->program, WAKE_SIGNAL, &(struct usage){0});
+}
+
 void test_clock_advance(int64_t ms)
 {
+    shared->advanced_work_ms = shared->work_ms;
     shared->now_ms += ms;
     if (shared->now_ms >= shared->deadline_ms) {
         shared->deadline_ms = NEVER; /* each wait publishes its own again */
-        (void)visit(shared->program, WAKE_SIGNAL, &(long){0});
+        wake_all();
+    }
+}
+
+/* While the clock stands still, the waits are woken after each CHECK_WORK_MS,
+ * so that they call check_standstill(). */
+static void count_work(int64_t more_ms)
+{
+    int64_t before_ms = shared->work_ms - shared->advanced_work_ms;
+
+    shared->work_ms += more_ms;
+    if ((before_ms + more_ms) / CHECK_WORK_MS > before_ms / CHECK_WORK_MS) {
+        wake_all();
     }
 }
 
 /* One visit is not atomic. Two with the same sum show that no thread ran. */
 static void keep_time(void)
 {
+    int64_t last_work_ms = 0;
+
     shared->keeper = getpid();
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     for (int64_t pause_us = 0; getppid() == shared->program;) {
-        long before = 0, after = 0;
+        struct usage before = {0}, after = {0};
         bool sleeps = visit(shared->program, 0, &before);
         int64_t left_ms = shared->deadline_ms - shared->now_ms;
         int64_t step_ms = MAX(0, MIN(left_ms, STEP_MS_MAX));
 
+        /* The sum falls when a process ends, and jumps if the last visit has
+         * missed one. */
+        count_work(MAX(0, MIN(before.work_ms - last_work_ms, CHECK_WORK_MS)));
+        last_work_ms = before.work_ms;
         pause_us = sleeps ? 0 : MIN(2 * pause_us + 100, STEP_MS_MAX * 1000L);
         usleep((useconds_t)(sleeps ? step_ms * 1000 : pause_us));
-        if (sleeps && visit(shared->program, 0, &after) && after == before) {
+        if (sleeps && visit(shared->program, 0, &after) &&
+            after.switches == before.switches) {
             test_clock_advance(step_ms);
         }
     }
@@ -143,12 +220,34 @@ __attribute__((constructor)) static void start_clock(void)
     }
 }
 
-/* ---- in place of the C library ------------------------------------------- */
+/* ---- a clock that stands still ------------------------------------------- */
 
-static int64_t ms_of(struct timespec t)
+void test_clock_limit_standstill(int64_t work_ms)
 {
-    return t.tv_sec * 1000 + (t.tv_nsec + 999999) / 1000000;
+    standstill_ms_max = work_ms;
 }
+
+/* The caller has waited for the clock since the processor time began_work_ms.
+ */
+static void check_standstill(int64_t began_work_ms)
+{
+    int64_t work_ms = shared->work_ms;
+
+    if (work_ms - MAX(began_work_ms, shared->advanced_work_ms) <=
+        standstill_ms_max) {
+        return;
+    }
+    fprintf(stderr,
+            "the test clock stands still: thread %d waits for it, but the test "
+            "has used %" PRId64 " ms of processor time without a pause; a loop "
+            "that waits must sleep, as wait_until() does\n",
+            gettid(), standstill_ms_max);
+    /* The thread that spins may be in another process. Check gives each test a
+     * process group, unless CK_FORK is "no". */
+    kill(getpgrp() == getpgid(shared->program) ? getpid() : 0, SIGXCPU);
+}
+
+/* ---- in place of the C library ------------------------------------------- */
 
 /* Returns true if that time has come. Otherwise the clock will stop there. */
 static bool is_due(int64_t ms)
@@ -195,20 +294,24 @@ int timerfd_settime(int fd, int flags, const struct itimerspec *due,
     return (int)syscall(SYS_timerfd_settime, fd, flags, &real, old);
 }
 
-static void expire_if_due(int fd)
+/* Returns true if fd is a timer that has a deadline. */
+static bool expire_if_due(int fd)
 {
     struct itimerspec t;
+    bool has_deadline =
+        syscall(SYS_timerfd_gettime, fd, &t) == 0 && ms_of(t.it_interval) > 0;
 
-    if (syscall(SYS_timerfd_gettime, fd, &t) == 0 && ms_of(t.it_interval) > 0 &&
-        is_due(ms_of(t.it_interval))) {
+    if (has_deadline && is_due(ms_of(t.it_interval))) {
         t = (struct itimerspec){.it_value = t.it_interval};
         timerfd_settime(fd, TFD_TIMER_ABSTIME, &t, NULL);
     }
+    return has_deadline;
 }
 
 static int wait_for(struct pollfd *fds, nfds_t n_fds, int64_t ms)
 {
     int64_t end_ms = ms < 0 ? NEVER : shared->now_ms + ms;
+    int64_t began_work_ms = shared->work_ms;
     const struct timespec at_once = {0};
     sigset_t mask;
     int n;
@@ -216,8 +319,13 @@ static int wait_for(struct pollfd *fds, nfds_t n_fds, int64_t ms)
     pthread_sigmask(SIG_BLOCK, NULL, &mask);
     sigdelset(&mask, WAKE_SIGNAL);
     do {
+        bool has_deadline = end_ms != NEVER;
+
         for (nfds_t i = 0; i < n_fds; i++) {
-            expire_if_due(fds[i].fd);
+            has_deadline |= expire_if_due(fds[i].fd);
+        }
+        if (has_deadline) {
+            check_standstill(began_work_ms);
         }
         n = ppoll(fds, n_fds, is_due(end_ms) ? &at_once : NULL, &mask);
     } while (n < 0 && errno == EINTR);

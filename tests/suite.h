@@ -114,6 +114,13 @@ extern uint64_t patience_ms;
 /* Advance the clock at once, also while a process of the test is stopped. */
 void test_clock_advance(int64_t ms);
 
+/*
+ * A test ends with SIGXCPU if it uses 10 s of processor time (with sanitizers:
+ * 200 s) while the clock stands still and a thread waits for it. This function
+ * sets another limit. Call it before the test starts threads or processes.
+ */
+void test_clock_limit_standstill(int64_t work_ms);
+
 /* The clock_gettime() of clock.c, for a test that defines its own. */
 int test_clock_gettime(clockid_t id, struct timespec *out);
 
