@@ -227,10 +227,10 @@ TEST(reads_beyond_the_allowance_of_a_round_wait_for_the_next, .runs = 2)
         call_start(&q[i], KV "Range", &rq.base);
     }
     for (size_t i = 0; i < ARRAY_LENGTH(q); i++) {
-        while (!q[i].closed) {
+        wait_until(q[i].closed, {
             one_node_round();
             has_waited = has_waited || tasks_are_ready(tasks);
-        }
+        });
         ck_assert_int_eq(q[i].range->count, 2 - _i);
     }
     ck_assert(has_waited);

@@ -835,9 +835,7 @@ TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
     memset(value, 'v', VALUE_BYTES);
     open_stream_on(channel, &s, false);
     watch_from(&s, "a", "", 0);
-    while (s.n_responses == 0) {
-        slow_round();
-    }
+    wait_until(s.n_responses > 0, slow_round());
     for (int i = 0; i < N; i++) {
         put_bytes("a", (ProtobufCBinaryData){VALUE_BYTES, value});
         rpc_server_get_figures(one_node.server, &f);
@@ -845,14 +843,10 @@ TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
     }
     ck_assert_uint_gt(f.queued_bytes, 0); /* it really did not read */
     persist();
-    while (s.n_events < N) {
-        slow_round();
-    }
+    wait_until(s.n_events >= N, slow_round());
     ck_assert_int_eq(s.last_revision, 1 + N);
     one_node_put("a", "x", 0);
-    while (s.n_events == N) {
-        slow_round();
-    }
+    wait_until(s.n_events > N, slow_round());
     close_stream(&s);
     rpc_channel_free(channel);
     rpc_loop_free(slow_loop);
@@ -901,10 +895,9 @@ TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
         close_stream(&streams[i]);
     }
     one_node_put("a", "x", 0);
-    do {
-        one_node_round();
-        rpc_server_get_figures(one_node.server, &f);
-    } while (f.calls_now > 0);
+    one_node_round();
+    one_node_until(
+        (rpc_server_get_figures(one_node.server, &f), f.calls_now == 0));
 }
 
 /* ---- without a leader ---------------------------------------------------- */

@@ -293,18 +293,18 @@ TEST(requests_are_served_and_counted_while_the_log_cannot_be_written)
     ck_assert_int_eq(unlink(path), 0);
     ck_assert_int_eq(symlink("/dev/full", path), 0);
     audit_reopen(audit);
-    do {
+    wait_until(audit_figures(audit).lost >= 3, {
         users_call(&x, "/etcdserverpb.KV/Range", "anna", "{\"key\":<a/1>}");
         ck_assert_int_eq(x.code, GRPC_OK);
         one_node_round();
-    } while (audit_figures(audit).lost < 3);
+    });
     ck_assert_int_eq(unlink(path), 0);
     audit_reopen(audit);
     one_node_until(access(path, F_OK) == 0);
-    do {
+    wait_until(strstr(content(path), "a/2") != NULL, {
         users_call(&x, "/etcdserverpb.KV/Range", "anna", "{\"key\":<a/2>}");
         one_node_round();
-    } while (strstr(content(path), "a/2") == NULL);
+    });
     ck_assert_ptr_nonnull(strstr(content(path), "\"missing\":"));
 }
 

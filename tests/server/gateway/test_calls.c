@@ -200,12 +200,12 @@ TEST(large_message_of_a_stream_is_one_chunk, .runs = ARRAY_LENGTH(value_bytes))
     one_node_until(has_received(&c, "}\n\r\n"));
     dprintf(writer.fd,
             "POST /v3/kv/put HTTP/1.1\r\nContent-Length: %zu\r\n\r\n", size);
-    while (sent < size) {
+    wait_until(sent == size, {
         ssize_t n = send(writer.fd, put + sent, size - sent, MSG_DONTWAIT);
 
         sent += n > 0 ? (size_t)n : 0;
         one_node_round();
-    }
+    });
     one_node_until(has_received(&writer, "HTTP/1.1 200"));
     call("kv/deleterange", "{\"key\":\"YQ==\"}");
     one_node_until(has_gathered(c.fd, &all, "\"3\"}}]}}\n\r\n"));

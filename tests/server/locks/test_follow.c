@@ -282,10 +282,10 @@ TEST(slow_reader_gets_a_window_of_reports_and_later_the_rest)
     join_all();
     one_node_propose(&x,
                      DELETE_COMMAND(.key = ZERO_BYTE, .range_end = ZERO_BYTE));
-    while (api_round(one_node.api) || !x.done) {
+    wait_until(!api_round(one_node.api) && x.done, {
         node_round(one_node.node);
         fake_node_sync(&one_node);
-    }
+    });
     rpc_server_get_figures(one_node.server, &figures);
     ck_assert_uint_lt(figures.queued_bytes, 35000);
     wait_until(seen.states[KEYS - 1] == ENDED, one_node_pass_ms(50));

@@ -136,27 +136,27 @@ TEST(observer_ends_with_its_permission)
     ck_assert_ptr_eq(strstr(x.text, DENIED), x.text);
 }
 
+static size_t count_queued(const char *name)
+{
+    struct lock_state state;
+
+    lock_inspect(applier_locks(one_node.applier), slice_of_text(name), &state);
+    return state.queued;
+}
+
 TEST(waiter_leaves_the_queue_with_its_permission)
 {
     static struct call held, waits;
-    struct lock_state state;
-    struct slice name = {(const uint8_t *)"a/lock", 6};
 
     users_start(&held, ACQUIRE, "root", "{\"name\":<a/lock>,\"ttl\":60}");
     one_node_until(held.closed);
     ck_assert_int_eq(held.code, GRPC_OK);
     users_start(&waits, ACQUIRE, "anna", "{\"name\":<a/lock>,\"ttl\":60}");
-    do {
-        one_node_round();
-        lock_inspect(applier_locks(one_node.applier), name, &state);
-    } while (state.queued < 2);
+    one_node_until(count_queued("a/lock") == 2);
     users_apply(REVOKE_FROM_ANNA);
     one_node_until(waits.closed);
     ck_assert_ptr_eq(strstr(waits.text, DENIED), waits.text);
-    do {
-        one_node_round();
-        lock_inspect(applier_locks(one_node.applier), name, &state);
-    } while (state.queued > 1);
+    one_node_until(count_queued("a/lock") == 1);
 }
 
 /* ---- writes -------------------------------------------------------------- */

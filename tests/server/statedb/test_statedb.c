@@ -4,6 +4,7 @@
  * that prefix.
  */
 #include <pthread.h>
+#include <semaphore.h>
 #include <sqlite3.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -436,6 +437,10 @@ TEST(G3_the_wal_is_checkpointed_and_stays_bounded)
 
 static struct statedb *fetched_db;
 static atomic_bool fetches_end;
+/* Each write allows more fetches than it takes time for. So the threads pause
+ * only if SQLite makes the writer sleep, and then the clock can advance. */
+static sem_t fetches_allowed;
+#define FETCHES_PER_WRITE 500
 
 static void *keep_fetching(void *who)
 {
@@ -443,13 +448,20 @@ static void *keep_fetching(void *who)
     Mvccpb__KeyValue pair;
 
     arena_init(&arena);
-    while (!fetches_end) {
+    while (sem_wait(&fetches_allowed) == 0 && !fetches_end) {
         ASSERT(statedb_fetch(fetched_db, *(enum statedb_fetcher *)who, 2, 0,
                              &arena, &pair));
         arena_reset(&arena);
     }
     arena_release(&arena);
     return NULL;
+}
+
+static void allow_fetches(void)
+{
+    for (int i = 0; i < FETCHES_PER_WRITE; i++) {
+        ASSERT(sem_post(&fetches_allowed) == 0);
+    }
 }
 
 /* The fetches overlap, so the WAL has a reader at almost any time. */
@@ -465,8 +477,10 @@ TEST(G3_the_wal_restarts_while_several_threads_fetch)
         statedb_open(path, NULL, 1, 2, &fetched_db, error, sizeof(error)),
         STATEDB_OK);
     ck_assert_int_eq(statedb_set_wal_pages(fetched_db, 16), STATEDB_OK);
+    ck_assert_int_eq(sem_init(&fetches_allowed, 0, 0), 0);
     memset(value, 'x', sizeof(value) - 1);
     for (int i = 0; i < 40; i++) {
+        allow_fetches();
         state_machine_put(&m, "a", value, 0);
         ck_assert_int_eq(write_all(fetched_db), STATEDB_OK);
         for (size_t k = 0; i == 0 && k < ARRAY_LENGTH(who); k++) {
@@ -474,6 +488,7 @@ TEST(G3_the_wal_restarts_while_several_threads_fetch)
         }
     }
     fetches_end = true;
+    allow_fetches();
     for (size_t k = 0; k < ARRAY_LENGTH(who); k++) {
         pthread_join(threads[k], NULL);
     }
@@ -562,6 +577,9 @@ static void *write_in_a_thread(void *context)
     struct writing *w = context;
 
     for (size_t i = 0; i < ARRAY_LENGTH(w->changes); i++) {
+        /* The reader pauses after many fetches, and continues with this write.
+         */
+        (void)poll(NULL, 0, 1);
         if (statedb_write(w->db, &w->changes[i], 1) != STATEDB_OK) {
             return NULL;
         }
@@ -570,14 +588,28 @@ static void *write_in_a_thread(void *context)
     return w;
 }
 
+/* Fetch the newest row that is written. Returns true if it is the last one. */
+static bool fetch_newest(struct writing *w)
+{
+    Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
+    int done = atomic_load(&w->done);
+
+    if (done > 0) {
+        ck_assert(state_machine_fetch_statedb(w->db, 1 + done * 10, 0, &m.arena,
+                                              &pair));
+        ck_assert_uint_eq(pair.value.len, 50000);
+        arena_reset(&m.arena);
+    }
+    ck_assert_uint_gt(statedb_bytes(w->db), 0);
+    return done == (int)ARRAY_LENGTH(w->changes);
+}
+
 TEST(a_thread_fetches_while_the_state_thread_writes)
 {
     struct writing w = {.db = open_db()};
     char *value = mem_alloc(50001, 1);
-    Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
     pthread_t thread;
     void *result;
-    int done;
 
     memset(value, 'x', 50000);
     for (size_t i = 0; i < ARRAY_LENGTH(w.changes); i++) {
@@ -587,16 +619,7 @@ TEST(a_thread_fetches_while_the_state_thread_writes)
         w.changes[i] = applier_take_changes(m.applier);
     }
     ck_assert_int_eq(pthread_create(&thread, NULL, write_in_a_thread, &w), 0);
-    do {
-        done = atomic_load(&w.done);
-        if (done > 0) { /* the newest row that is said to be there */
-            ck_assert(state_machine_fetch_statedb(w.db, 1 + done * 10, 0,
-                                                  &m.arena, &pair));
-            ck_assert_uint_eq(pair.value.len, 50000);
-            arena_reset(&m.arena);
-        }
-        ck_assert_uint_gt(statedb_bytes(w.db), 0);
-    } while (done < (int)ARRAY_LENGTH(w.changes));
+    wait_until(fetch_newest(&w), (void)0);
     ck_assert_int_eq(pthread_join(thread, &result), 0);
     ck_assert_ptr_nonnull(result);
     for (size_t i = 0; i < ARRAY_LENGTH(w.changes); i++) {
