@@ -262,6 +262,7 @@ poke() { # FILE OFFSET FORMAT VALUE...: the format is that of Perl's pack
 delay_syncs() { poke "$1.disk" 0 L2 "$2" "$2"; }                     # NAME MS
 stall_syncs() { poke "$1.disk" 8 L "$2"; }                           # NAME 1|0
 stall_reads() { poke "$1.disk" 24 a16 "$2"; }                        # NAME THREAD; '' ends it
+stall_syncs_of() { stall_syncs "$1" 2 && stall_reads "$@"; }         # NAME THREAD
 read_waits() { [ "$(od -An -tu4 -j20 -N4 "$dir/$1.disk")" -gt 0 ]; } # NAME
 fail_reads() { poke "$1.disk" 40 QQ "$(stat -c %i "$2")" "$3"; }     # NAME FILE OFFSET
 

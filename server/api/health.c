@@ -7,6 +7,7 @@
 #include "etcd/health.pb-c.h"
 #include "server/api/services.h"
 #include "server/base/looptimer.h"
+#include "server/node/recovery.h"
 
 #define WATCH_MS 500 /* how often the status is checked for a Watch */
 
@@ -24,9 +25,10 @@ static Grpc__Health__V1__HealthCheckResponse health_of(const struct service *s)
 {
     Grpc__Health__V1__HealthCheckResponse rs =
         GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__INIT;
+    bool serves =
+        raft_leader(node_raft(s->node)) != 0 && !node_disk_is_stalled(s->node);
 
-    rs.status = raft_leader(node_raft(s->node)) != 0 ? STATUS(SERVING)
-                                                     : STATUS(NOT_SERVING);
+    rs.status = serves ? STATUS(SERVING) : STATUS(NOT_SERVING);
     return rs;
 }
 

@@ -1,37 +1,27 @@
 /*
- * diskread.c - a wrapper of pread(), and the list of the reads in progress.
+ * diskread.c - a wrapper of pread(), and reading ahead.
  */
 #include "server/base/diskread.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <pthread.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/queue.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "proto/base/base.h"
 #include "server/base/logger.h"
+#include "server/base/stall.h"
 #include "server/base/startup.h"
 
 /* Linux reads at most its readahead window for one advice. This is the default.
  */
 #define PREFETCH_STEP_BYTES (128 << 10)
 
-struct read {
-    TAILQ_ENTRY(read) link;
-    unsigned started; /* the value of `ticks` when the read began */
-};
-
-/* The state is global, because SQLite passes no context to a system call. The
- * mutex guards reads and ticks. */
-static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static TAILQ_HEAD(, read) reads = TAILQ_HEAD_INITIALIZER(reads);
-static unsigned ticks;
+/* This is global, because SQLite passes no context to a system call. */
 static _Thread_local int last_error;
 
 static void log_failure(int fd, off64_t offset)
@@ -46,20 +36,11 @@ static void log_failure(int fd, off64_t offset)
 
 ssize_t diskread_at(int fd, void *bytes, size_t size, off64_t offset)
 {
-    struct read r;
     ssize_t n;
-
-    pthread_mutex_lock(&mutex);
-    r.started = ticks;
-    TAILQ_INSERT_TAIL(&reads, &r, link);
-    pthread_mutex_unlock(&mutex);
 
     n = TEMP_FAILURE_RETRY(pread(fd, bytes, size, offset));
     last_error = n < 0 ? errno : 0;
-
-    pthread_mutex_lock(&mutex);
-    TAILQ_REMOVE(&reads, &r, link);
-    pthread_mutex_unlock(&mutex);
+    stall_timer_restart();
     if (n < 0) {
         log_failure(fd, offset);
         errno = last_error;
@@ -94,17 +75,6 @@ void diskread_prefetch(const char *path, uint64_t bytes_max)
                             POSIX_FADV_WILLNEED);
     }
     close(fd);
-}
-
-unsigned diskread_tick(void)
-{
-    unsigned age;
-
-    pthread_mutex_lock(&mutex);
-    ticks++;
-    age = TAILQ_EMPTY(&reads) ? 0 : ticks - TAILQ_FIRST(&reads)->started;
-    pthread_mutex_unlock(&mutex);
-    return age;
 }
 
 const char *diskread_error_or(const char *text)

@@ -1,9 +1,7 @@
 /*
- * diskread.h - notices reads that hang or fail. All reads of databases and
- * snapshots pass through this module, so no thread needs a check of its own.
- *
- * It measures single system calls, not jobs: a long job, or one that waits for
- * a lock, does not show a fault of the disk. Any thread.
+ * diskread.h - reports reads that fail, and counts each read as progress
+ * (stall.h). All reads of databases and snapshots pass through this module, so
+ * no thread needs a check of its own. Any thread.
  */
 #ifndef PAWL_DISKREAD_H
 #define PAWL_DISKREAD_H
@@ -23,12 +21,6 @@ void diskread_wrap_sqlite(void);
  * here would release SQLite's locks.
  */
 void diskread_prefetch(const char *path, uint64_t bytes_max);
-
-/*
- * Call this on each tick. Returns the age in ticks of the oldest read in
- * progress, or 0. With a clock, a paused process would blame its disk.
- */
-unsigned diskread_tick(void);
 
 /*
  * Returns the system's error text if the last read of this thread has failed,

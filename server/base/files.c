@@ -18,6 +18,7 @@
 
 #include "proto/base/base.h"
 #include "proto/base/fdwrite.h"
+#include "server/base/stall.h"
 
 bool files_exist(const char *path)
 {
@@ -46,6 +47,7 @@ int files_sync_directory(const char *path)
         close(fd);
     }
     free(directory);
+    stall_timer_restart();
     return error;
 }
 
@@ -160,6 +162,7 @@ int files_replace(const char *path, const char *bytes, size_t size)
     if (fd >= 0 && close(fd) != 0 && error == 0) {
         error = errno;
     }
+    stall_timer_restart();
     if (error == 0) {
         error = files_rename(fresh, path);
     }

@@ -16,6 +16,7 @@
 
 #include "proto/base/base.h"
 #include "server/base/logger.h"
+#include "server/base/stall.h"
 #include "server/base/startup.h"
 
 #define SLEEP_MS_MAX 50
@@ -113,8 +114,10 @@ static void sleep_ms(int ms)
 {
     const struct timespec t = {.tv_nsec = (long)ms * 1000000};
 
+    stall_timer_stop();
     /* A signal may end the sleep early, which is harmless. */
     (void)nanosleep(&t, NULL);
+    stall_timer_restart();
 }
 
 bool lockwait_retry(const char *path, int n)

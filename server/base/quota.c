@@ -12,14 +12,16 @@
 
 #include "proto/base/base.h"
 #include "server/base/logger.h"
+#include "server/base/stall.h"
 
 bool quota_is_no_space(int error)
 {
     return error == ENOSPC || error == EDQUOT;
 }
 
-static ssize_t map_error(ssize_t written)
+static ssize_t end_write(ssize_t written)
 {
+    stall_timer_restart();
     if (written < 0 && errno == EDQUOT) {
         errno = ENOSPC;
     }
@@ -28,18 +30,18 @@ static ssize_t map_error(ssize_t written)
 
 static ssize_t checked_write(int fd, const void *bytes, size_t size)
 {
-    return map_error(write(fd, bytes, size));
+    return end_write(write(fd, bytes, size));
 }
 
 static ssize_t checked_pwrite(int fd, const void *bytes, size_t size, off_t at)
 {
-    return map_error(pwrite(fd, bytes, size, at));
+    return end_write(pwrite(fd, bytes, size, at));
 }
 
 static ssize_t checked_pwrite64(int fd, const void *bytes, size_t size,
                                 off64_t at)
 {
-    return map_error(pwrite64(fd, bytes, size, at));
+    return end_write(pwrite64(fd, bytes, size, at));
 }
 
 /* If SQLite cannot create a file, it tries to read it, and reports only that

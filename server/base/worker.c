@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "server/base/logger.h"
+#include "server/base/stall.h"
 
 struct worker {
     struct worker_config config;
@@ -23,6 +24,7 @@ struct worker {
     bool stopping;
     int eventfd; /* wakes the main loop when done is not empty */
     struct event *event;
+    struct stall_timer *stall_timer; /* NULL unless config.uses_disk */
 };
 
 static bool is_owner(const struct worker *w)
@@ -48,7 +50,9 @@ static void run_batch(struct worker *w, struct job_list *jobs)
 
     ASSERT(!is_owner(w));
     ASSERT(!STAILQ_EMPTY(jobs));
+    stall_timer_restart();
     w->config.run(w->config.context, jobs);
+    stall_timer_stop();
     pthread_mutex_lock(&w->mutex);
     was_empty = STAILQ_EMPTY(&w->done);
     STAILQ_CONCAT(&w->done, jobs);
@@ -60,8 +64,15 @@ static void run_batch(struct worker *w, struct job_list *jobs)
 
 static bool run_background(struct worker *w)
 {
-    return w->config.background != NULL &&
-           w->config.background(w->config.context);
+    bool has_more;
+
+    if (w->config.background == NULL) {
+        return false;
+    }
+    stall_timer_restart();
+    has_more = w->config.background(w->config.context);
+    stall_timer_stop();
+    return has_more;
 }
 
 static void *worker_main(void *arg)
@@ -70,6 +81,7 @@ static void *worker_main(void *arg)
     struct job_list jobs = STAILQ_HEAD_INITIALIZER(jobs);
     bool more_in_background = false;
 
+    stall_timer_attach(w->stall_timer);
     pthread_mutex_lock(&w->mutex);
     for (;;) {
         if (!STAILQ_EMPTY(&w->todo)) {
@@ -127,6 +139,7 @@ struct worker *worker_new(struct event_base *base,
     ASSERT(config->run != NULL);
     w->config = *config;
     w->owner = pthread_self();
+    w->stall_timer = config->uses_disk ? stall_timer_new(config->name) : NULL;
     STAILQ_INIT(&w->todo);
     STAILQ_INIT(&w->done);
     pthread_mutex_init(&w->mutex, NULL);
@@ -174,6 +187,7 @@ void worker_free(struct worker *w)
     pthread_cond_signal(&w->wake);
     pthread_join(w->thread, NULL);
     run_done(w);
+    stall_timer_free(w->stall_timer);
     event_free(w->event);
     close(w->eventfd);
     pthread_cond_destroy(&w->wake);

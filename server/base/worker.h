@@ -28,6 +28,7 @@ STAILQ_HEAD(job_list, job);
 
 struct worker_config {
     const char *name; /* the thread's name, at most 15 characters */
+    bool uses_disk;   /* the jobs run under a stall timer (stall.h) */
     /* Worker thread: do all jobs of the list, as one batch. */
     void (*run)(void *context, const struct job_list *jobs);
     /*

@@ -9,8 +9,8 @@
 #include <time.h>
 
 #include "proto/base/url.h"
-#include "server/base/diskread.h"
 #include "server/base/logger.h"
+#include "server/base/stall.h"
 #include "server/node/compact.h"
 #include "server/node/level.h"
 #include "server/node/node.h"
@@ -521,13 +521,13 @@ bool daemon_round(struct daemon *d)
 
 enum peers_refusal daemon_tick(struct daemon *d)
 {
+    node_check_disk(d->node, stall_tick());
     node_set_out_of_space(
         d->node, capacity_is_exhausted(&d->capacity, d->service->is_at_quota));
     node_set_disk_load(
         d->node, capacity_disk_load(statedb_data_bytes(d->capacity.statedb),
                                     space_free_bytes(d->capacity.space),
                                     d->capacity.quota_bytes));
-    node_check_disk(d->node, diskread_tick());
     node_tick(d->node);
     quorum_tick(d->quorum);
     identify_tick(&d->start->identify);

@@ -13,6 +13,7 @@
 #include "server/base/deadline.h"
 #include "server/base/looptimer.h"
 #include "server/base/startup.h"
+#include "server/node/recovery.h"
 
 #define READ_MS 1500 /* a read that takes longer has failed */
 
@@ -62,6 +63,11 @@ static void probe_quorum(struct page_request *r,
 {
     struct probe *p = arena_alloc(rpc_call_arena(r->call), sizeof(*p));
 
+    /* The read might succeed from memory, but the member refuses writes. */
+    if (node_disk_is_stalled(r->service->node)) {
+        done(r, NODE_STALLED_TEXT);
+        return;
+    }
     p->request = r;
     p->read.done = on_read;
     p->done = done;

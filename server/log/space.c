@@ -18,6 +18,7 @@
 
 #include "proto/base/base.h"
 #include "server/base/logger.h"
+#include "server/base/stall.h"
 
 /* The reserve is at most the size of the file system divided by this number. */
 #define RESERVE_DIVISOR 8
@@ -148,6 +149,7 @@ static bool fill_file(struct space *s, uint64_t bytes, uint64_t beside_bytes)
     for (; error == 0 && from < to; from += PIECE_BYTES) {
         error = posix_fallocate(s->fd, (off_t)from,
                                 (off_t)MIN(to - from, PIECE_BYTES));
+        stall_timer_restart();
     }
     exit_if_unwritable(s, error);
     if (error != 0 || ftruncate(s->fd, (off_t)bytes) != 0) {

@@ -327,8 +327,11 @@ logthread_new(struct event_base *base, struct raft_store *store,
               void (*on_stable)(void *context, uint64_t batch), void *context)
 {
     struct logthread *t = mem_alloc(1, sizeof(*t));
-    struct worker_config config = {
-        .name = "log", .run = run, .background = run_background, .context = t};
+    struct worker_config config = {.name = "log",
+                                   .uses_disk = true,
+                                   .run = run,
+                                   .background = run_background,
+                                   .context = t};
 
     t->store = store;
     t->on_stable = on_stable;

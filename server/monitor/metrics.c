@@ -25,6 +25,7 @@
 #include "server/monitor/parts.h"
 #include "server/node/level.h"
 #include "server/node/proposal.h"
+#include "server/node/recovery.h"
 #include "server/node/reports/lag.h"
 #include "server/node/reports/memory.h"
 #include "server/peers/peers.h"
@@ -285,6 +286,8 @@ static void print_store(struct buffer *out, const struct service *s)
           "Older revisions were removed.", (double)kv_compacted(kv));
     gauge(out, "pawl_disk_free_bytes", "Free space where the data is.",
           (double)space_free_bytes(s->parts->space));
+    gauge(out, "pawl_disk_stalled", "1 while a job on the disk hangs.",
+          node_disk_is_stalled(s->node));
 }
 
 struct served {

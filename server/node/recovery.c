@@ -24,6 +24,8 @@
  * two transfers would interrupt each other. */
 #define PAUSE_ELECTIONS 4
 
+#define STALL_ADVICE "look for errors of the device in the kernel's log"
+
 struct node_recovery {
     raft_index incoming_index; /* see node_expect_snapshot() */
     raft_id source;            /* the member that is asked for a snapshot */
@@ -53,20 +55,31 @@ void node_expect_snapshot(struct node *n, raft_index index)
     n->recovery->incoming_index = index;
 }
 
-void node_check_disk(struct node *n, unsigned read_ticks)
+uint64_t node_disk_stall_ms(const struct node *n)
 {
-    uint64_t limit_ms =
-        (uint64_t)n->config.disk_stall_elections * n->config.election_ms;
-    bool read_hangs = limit_ms > 0 && read_ticks > limit_ms / n->config.tick_ms;
-    bool is_stalled;
+    return (uint64_t)n->config.disk_stall_elections * n->config.election_ms;
+}
 
-    raft_report_disk_stall(n->raft, read_hangs);
-    is_stalled = read_hangs || raft_disk_is_stalled(n->raft);
-    if (is_stalled && !n->recovery->is_disk_stalled) {
+void node_check_disk(struct node *n, struct stall longest)
+{
+    uint64_t limit_ms = node_disk_stall_ms(n);
+    bool job_hangs =
+        limit_ms > 0 && longest.ticks > limit_ms / n->config.tick_ms;
+    bool is_stalled, begins;
+
+    raft_report_disk_stall(n->raft, job_hangs);
+    is_stalled = job_hangs || raft_disk_is_stalled(n->raft);
+    begins = is_stalled && !n->recovery->is_disk_stalled;
+    if (begins && job_hangs) {
         log_line(LOG_ERROR,
-                 "the disk is stalled: a %s has not ended for %" PRIu64
-                 " ms; look for errors of the device in the kernel's log",
-                 read_hangs ? "read" : "write", limit_ms);
+                 "the disk is stalled: the %s thread has made no progress for "
+                 "%" PRIu64 " ms; " STALL_ADVICE,
+                 longest.thread_name, limit_ms);
+    } else if (begins) {
+        log_line(LOG_ERROR,
+                 "the disk is stalled: a write of the log has not ended for "
+                 "%" PRIu64 " ms; " STALL_ADVICE,
+                 limit_ms);
     } else if (!is_stalled && n->recovery->is_disk_stalled) {
         log_line(LOG_INFO, "the disk responds again");
     }

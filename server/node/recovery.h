@@ -5,6 +5,7 @@
 #ifndef PAWL_NODE_RECOVERY_H
 #define PAWL_NODE_RECOVERY_H
 
+#include "server/base/stall.h"
 #include "server/node/base.h"
 
 /* Returns true if this member has lost its log or its state, and has not yet
@@ -14,11 +15,14 @@ bool node_is_recovering(const struct node *n);
  * is applied, writes and reads end with ST_NOT_CAUGHT_UP. Pass 0 when the
  * transfer has ended. */
 void node_expect_snapshot(struct node *n, raft_index index);
-/* Call this on each tick, with the age of the oldest read from the disk that is
- * in progress. It logs the begin and the end of a stall. */
-void node_check_disk(struct node *n, unsigned read_ticks);
-/* Has a read, or a write of the log, lasted for disk_stall_elections? */
+/* Call this on each tick, with the result of stall_tick(). It logs the begin
+ * and the end of a stall. */
+void node_check_disk(struct node *n, struct stall longest);
+/* Has a job on the disk made no progress for disk_stall_elections, or has a
+ * write of the log taken that long? */
 bool node_disk_is_stalled(const struct node *n);
+/* The reason that clients get for it. */
+#define NODE_STALLED_TEXT "the disk of this member is stalled"
 /* Does the member need entries that this leader's log no longer has? */
 bool node_member_needs_snapshot(const struct node *n, raft_id id);
 /* Ask the member `source` to send a snapshot to the member `to`, or to this
@@ -31,6 +35,8 @@ void node_delegate_snapshot(struct node *n, raft_id source, raft_id to);
 /* Release it with free(). */
 struct node_recovery *node_recovery_new(uint64_t now_ms);
 
+/* The time without progress after which a disk is stalled; 0: no limit. */
+uint64_t node_disk_stall_ms(const struct node *n);
 /* Would a request have to wait for a snapshot, or for a disk that hangs? */
 bool node_cannot_apply(const struct node *n);
 void node_recovery_tick(struct node *n, uint64_t now_ms);

@@ -9,6 +9,7 @@
 #include "server/base/logger.h"
 #include "server/kv/cache.h"
 #include "server/node/internal.h"
+#include "server/node/recovery.h"
 #include "server/node/reports/space.h"
 #include "server/state/changeset.h"
 
@@ -124,9 +125,13 @@ bool node_state_delays_bulk(const struct node *n)
 
 bool node_state_is_stuck(const struct node *n)
 {
+    /* If the disk hangs, that is known before this time. */
+    uint64_t limit_ms = MAX(n->config.request_timeout_ms,
+                            node_disk_stall_ms(n) + n->config.election_ms);
+
     return (node_state_is_behind(n) || node_state_delays_bulk(n)) &&
-           n->state->n_writes > 0 &&
-           node_now_ms(n) - n->state->taken_ms >= n->config.request_timeout_ms;
+           n->state->n_writes > 0 && !node_disk_is_stalled(n) &&
+           node_now_ms(n) - n->state->taken_ms >= limit_ms;
 }
 
 /* ---- compacting the Raft log --------------------------------------------- */

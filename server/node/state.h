@@ -28,7 +28,8 @@ uint64_t node_expected_disk_bytes(const struct node *n);
  */
 void node_set_disk_low(struct node *n, bool is_low);
 /* Returns true if entries or bulk proposals wait for a write to state.db that
- * has taken longer than the request timeout. */
+ * has taken longer than the request timeout, although the disk is not stalled:
+ * it is full or slow, or the file is locked. */
 bool node_state_is_stuck(const struct node *n);
 
 /* Keep the log entries after index, up to a limit, because a member that is

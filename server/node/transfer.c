@@ -12,6 +12,7 @@
 #include "server/node/reports/lag.h"
 #include "server/node/reports/space.h"
 #include "server/node/reports/table.h"
+#include "server/node/state.h"
 #include "server/state/members.h"
 
 /* The following times are in election timeouts. */
@@ -254,7 +255,9 @@ void node_transfer_tick(struct node *n, uint64_t now_ms)
     } else if (!node_space_wants_transfer(n, now_ms)) {
         hand_over_by_priority(n, now_ms);
     } else if ((to = node_transfer_leadership(n)) != 0) {
-        log_line(LOG_WARN, "out of disk space: transferring leadership to %s",
+        log_line(LOG_WARN, "%s: transferring leadership to %s",
+                 node_state_is_stuck(n) ? "state.db accepts no writes"
+                                        : "out of disk space",
                  members_label(applier_member_set(n->applier), to).text);
         node_space_delay_transfer(n, in_elections(n, 2));
     }

@@ -22,6 +22,7 @@
 #include "server/backup/export.h"
 #include "server/base/logger.h"
 #include "server/node/read.h"
+#include "server/node/recovery.h"
 #include "server/node/state.h"
 #include "server/snapshot/internal.h"
 
@@ -30,6 +31,8 @@
  * snapshot thread during a step.
  */
 #define MEASURE_STEP_BYTES ((size_t)4 << 20)
+
+#define STALLED_TEXT "pawl: " NODE_STALLED_TEXT ": use another endpoint"
 
 struct backup {
     LIST_ENTRY(backup) link;
@@ -237,7 +240,6 @@ static void index_applied(struct node_read *r, enum status st)
     b->wanted = applier_index(node_applier(n));
     /* Write state.db now, because the copy must have that entry. */
     node_flush_state(n);
-    snapshots_wake(b->owner);
 }
 
 static void find_index(struct backup *b)
@@ -261,10 +263,14 @@ static void find_index(struct backup *b)
 void snapshots_send_backup(struct snapshots *s, struct rpc_call *c,
                            const char *version)
 {
-    struct budget *share =
-        budget_open_client(&s->backup_shares, NULL, rpc_call_peer(c));
+    struct budget *share;
     struct backup *b;
 
+    if (node_disk_is_stalled(s->parts.node)) {
+        rpc_call_fail_with(c, ST_BACKUP_FAILED, STALLED_TEXT);
+        return;
+    }
+    share = budget_open_client(&s->backup_shares, NULL, rpc_call_peer(c));
     if (s->stopping || budget_room(share) == 0) {
         budget_close(share);
         rpc_call_fail(c, s->stopping ? ST_STOPPED : ST_OVERLOADED);
@@ -281,6 +287,7 @@ void snapshots_send_backup(struct snapshots *s, struct rpc_call *c,
     b->hash = EVP_MD_CTX_new();
     rpc_call_set_context(c, b);
     LIST_INSERT_HEAD(&s->backups, b, link);
+    snapshots_wake(s); /* the tick runs until the backup is freed */
     if (b->hash == NULL ||
         EVP_DigestInit_ex(b->hash, EVP_sha256(), NULL) != 1) {
         fail(b, ST_BACKUP_FAILED, "pawl: SHA-256 is not available");
@@ -299,7 +306,6 @@ void snapshots_backup_closed(struct rpc_call *c)
                  " bytes: the client canceled it, or stopped reading",
                  rpc_call_peer(c), b->sent);
         detach_call(b);
-        snapshots_wake(b->owner);
     }
 }
 
@@ -323,7 +329,9 @@ bool snapshot_backup_tick(struct snapshots *s)
 
     for (b = LIST_FIRST(&s->backups); b != NULL; b = next) {
         next = LIST_NEXT(b, link);
-        if (b->call != NULL && b->copy != NULL && !b->job.is_busy) {
+        if (b->call != NULL && node_disk_is_stalled(s->parts.node)) {
+            fail(b, ST_BACKUP_FAILED, STALLED_TEXT);
+        } else if (b->call != NULL && b->copy != NULL && !b->job.is_busy) {
             take_next_step(b);
         } else if (b->call != NULL && b->copy == NULL && b->wanted != 0) {
             find_copy(b);

@@ -31,6 +31,7 @@
 #include "proto/rpc/rpc.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
+#include "server/base/stall.h"
 #include "server/node/node.h"
 #include "server/node/recovery.h"
 #include "server/peers/peers.h"
@@ -136,6 +137,7 @@ static void clean_up(struct file_job *j)
         in->loaded != NULL && applier_memory_bytes(in->loaded) >= TRIM_BYTES;
 
     close_file(in);
+    stall_timer_stop();
     applier_free(in->loaded);
     in->loaded = NULL;
     /* Each thread has its own heap, so the next snapshot may not reuse the
@@ -144,6 +146,7 @@ static void clean_up(struct file_job *j)
     if (is_large) {
         (void)malloc_trim(0);
     }
+    stall_timer_restart();
     if (in->is_useless) {
         snapshot_receive_drop(in->path);
     }

@@ -5,6 +5,7 @@
 #include "server/snapshot/internal.h"
 
 #include "proto/rpc/rpc.h"
+#include "server/base/stall.h"
 
 #define TICK_MS 10
 /* The rate limit is a token bucket that holds the bytes of a tenth of a second,
@@ -20,13 +21,15 @@ static void run_jobs(void *context, const struct job_list *jobs)
     {
         struct file_job *fj = (struct file_job *)j;
 
+        stall_timer_restart();
         fj->work(fj);
     }
 }
 
 void snapshots_start_thread(struct snapshots *s)
 {
-    const struct worker_config config = {.name = "snapshot", .run = run_jobs};
+    const struct worker_config config = {
+        .name = "snapshot", .uses_disk = true, .run = run_jobs};
 
     s->worker = worker_new(rpc_loop_base(s->parts.loop), &config);
 }

@@ -8,6 +8,7 @@
 
 #include "server/base/diskread.h"
 #include "server/base/lockwait.h"
+#include "server/base/stall.h"
 #include "server/statedb/internal.h"
 
 #define WAIT_STEP_US 200
@@ -105,6 +106,7 @@ void statedb_wait_for_fetches(const struct statedb *db)
 {
     unsigned seen[STATEDB_FETCHERS], waited_us = 0;
 
+    stall_timer_stop(); /* a fetch that hangs has a timer of its own */
     for (int i = 0; i < STATEDB_FETCHERS; i++) {
         seen[i] = db->fetchers[i].progress;
     }
@@ -115,6 +117,7 @@ void statedb_wait_for_fetches(const struct statedb *db)
             waited_us += WAIT_STEP_US;
         }
     }
+    stall_timer_restart();
 }
 
 static int step(const struct statedb *db, sqlite3_stmt *fetch)

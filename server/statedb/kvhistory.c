@@ -280,6 +280,7 @@ struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
         struct thread *t = &h->threads[i];
         const struct worker_config config = {
             .name = who == STATEDB_FOR_READS ? "history" : "values",
+            .uses_disk = true,
             .run = run,
             .context = t};
 

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/base/stall.h"
 #include "server/base/startup.h"
 #include "server/state/applier.h"
 #include "server/state/members.h"
@@ -290,6 +291,7 @@ enum statedb_status statedb_load(struct statedb *db, struct applier *a)
     }
     free(l.longs);
     startup_report("state.db is loaded; reading the Raft log");
+    stall_timer_stop(); /* applier_loaded() visits all keys */
     if (st == STATEDB_OK &&
         !applier_loaded(a, c.index, c.term, c.checksum, c.revision, c.digest)) {
         st = statedb_fail_with(db, STATEDB_CORRUPT,
@@ -298,6 +300,7 @@ enum statedb_status statedb_load(struct statedb *db, struct applier *a)
                                ", or the lease of a key is missing",
                                c.revision);
     }
+    stall_timer_restart();
     return st;
 }
 

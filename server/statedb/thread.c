@@ -12,6 +12,7 @@
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
 #include "server/base/slowlog.h"
+#include "server/base/stall.h"
 #include "server/base/worker.h"
 #include "server/state/changeset.h"
 
@@ -95,12 +96,14 @@ static bool wait_a_second(struct statethread *t)
 
     clock_gettime(CLOCK_MONOTONIC, &end);
     end.tv_sec += 1;
+    stall_timer_stop();
     pthread_mutex_lock(&t->mutex);
     while (!t->stopping &&
            pthread_cond_timedwait(&t->stop, &t->mutex, &end) != ETIMEDOUT) {
     }
     stopping = t->stopping;
     pthread_mutex_unlock(&t->mutex);
+    stall_timer_restart();
     return !stopping;
 }
 
@@ -178,6 +181,7 @@ static void run(void *context, const struct job_list *jobs)
         if (sj->changes == NULL) {
             write_gathered(t, n); /* earlier changes come before the call */
             n = 0;
+            stall_timer_restart();
             sj->call(sj->context, t->db);
             exit_if_damaged(t);
             continue;
@@ -226,7 +230,8 @@ struct statethread *statethread_new(struct event_base *base, struct statedb *db,
                                     void *context)
 {
     struct statethread *t = mem_alloc(1, sizeof(*t));
-    struct worker_config config = {.name = "state", .run = run, .context = t};
+    struct worker_config config = {
+        .name = "state", .uses_disk = true, .run = run, .context = t};
     pthread_condattr_t attributes;
 
     t->db = db;

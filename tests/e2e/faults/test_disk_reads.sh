@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# test_disk_reads.sh - a read that hangs is a stalled disk on each thread (F8), and a
-# read that fails starts a repair.
+# test_disk_reads.sh - a read or a sync that hangs is a stalled disk on each thread (F8),
+# and a read that fails starts a repair.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
@@ -17,13 +17,7 @@ until_true metric_is pawl_value_cache_bytes 0 || exit
 
 range() { at n1 ctl get cold --command-timeout 1s; }
 compare() { printf 'value("cold") = "x"\n\nput a b\n\n\n' | at n2 ctl txn; }
-backup() { # it ends when a read hangs, because a download has no deadline
-    pawlctl --endpoints "$(endpoint n1)" snapshot save "$dir/backup.db" &
-    until_true is_over $!
-    kill $!
-    wait $!
-} 2>&1
-is_over() { read_waits n1 || ! kill -0 "$1"; } # PID
+backup() { pawlctl --endpoints "$(endpoint n1)" snapshot save "$dir/backup.db" 2>&1; }
 scrub() { :; } # the member starts it
 request_hangs() {
     "$1" &>"$dir/request.out"
@@ -40,13 +34,30 @@ for row in values:compare history:range snapshot:backup state:scrub; do
     # If an entry waits for the read, n1 does not apply this grant.
     lease=$(at n2 ctl lease grant 600 | cut -d' ' -f2)
     check "$thread: a new lease is renewed" prints 600 at n2 ctl lease keep-alive --once "$lease"
-    check "$thread: the stall is logged" until_true logged n1 'the disk is stalled: a read'
+    check "$thread: the stall is logged" until_true logged n1 "disk is stalled: the $thread thread"
     check "$thread: the leader hands over" until_true metric_is etcd_server_is_leader 0
     check "$thread: doctor names it" until_true prints 'disk of n1 is stalled' at n2 ctl doctor
     check "$thread: n1 renews the lease too" prints 600 at n1 ctl lease keep-alive --once "$lease"
     stall_reads n1 ''
     check "$thread: the end is logged" until_true logged n1 'the disk responds again'
 done
+
+# ---- a sync of state.db hangs, while the log is written -----------------------
+until_true n1_takes_the_lead || exit
+: >"$dir/n1.log"
+stall_syncs_of n1 state
+until_true prints OK at n1 ctl put new key || exit
+check "sync: a backup goes on to the next member" quietly pawlctl \
+    --endpoints "$(endpoint n1),$(endpoint n2)" snapshot save "$dir/other.db"
+check "sync: the stall is logged" until_true logged n1 'disk is stalled: the state thread'
+check "sync: the leader hands over" until_true metric_is etcd_server_is_leader 0
+check "sync: the metric shows it" metric_is pawl_disk_stalled 1
+reason='disk of this member is stalled'
+check "sync: n1 is not ready" prints "$reason" curl -s "http://$(endpoint n1)/readyz"
+check "sync: n1 refuses a backup" prints "$reason" backup
+stall_reads n1 ''
+stall_syncs n1 0
+check "sync: the end is logged" until_true logged n1 'the disk responds again'
 
 # ---- reads that fail ----------------------------------------------------------
 # The page stays unreadable, so the repair must replace the file. Only a copy reads the

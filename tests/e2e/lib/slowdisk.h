@@ -10,11 +10,13 @@
 #include <stdatomic.h>
 
 #define SLOWDISK_ENV "PAWL_TEST_SLOWDISK"
+/* The syncs of stalled_thread hang, instead of its reads. */
+#define SLOWDISK_ONE_THREAD 2
 
 /* tests/lib.bash has the offsets of these fields. */
 struct slowdisk {
     atomic_uint min_ms, max_ms; /* added to each sync */
-    atomic_uint stalled;        /* not 0: all syncs hang */
+    atomic_uint stalled;        /* 1: all syncs hang; or SLOWDISK_ONE_THREAD */
     atomic_uint waiting;        /* syncs that a stall holds up now */
     atomic_uint syncs;          /* that ended */
     atomic_uint reads_waiting;  /* reads that a stall holds up now */

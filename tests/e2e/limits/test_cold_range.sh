@@ -24,7 +24,7 @@ stall_reads one history
 post kv/range '{"key":"'"$cold"'"}' -m 600 >"$dir/range" &
 range=$!
 check "the range waits for the disk" until_true read_waits one
-check "the member logs the stall" until_true grep -q 'stalled: a read' "$dir/one.log"
+check "the member logs the stall" until_true grep -q 'stalled: the history thread' "$dir/one.log"
 # All later entries wait for this one, so it must not wait for the range.
 check "an entry compares the same cold value" returns '"succeeded":true' kv/txn \
     '{"compare":[{"key":"'"$cold"'","target":"VALUE","value":"'"$value"'"}],

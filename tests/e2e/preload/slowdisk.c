@@ -41,6 +41,27 @@ static void pause_ms(unsigned ms)
     nanosleep(&ts, NULL);
 }
 
+static bool is_thread_stalled(void)
+{
+    char name[16];
+
+    return prctl(PR_GET_NAME, name) == 0 &&
+           strcmp(name, disk->stalled_thread) == 0;
+}
+
+static bool sync_hangs(void)
+{
+    unsigned stalled = atomic_load(&disk->stalled);
+
+    return stalled == SLOWDISK_ONE_THREAD ? is_thread_stalled() : stalled != 0;
+}
+
+static bool read_hangs(void)
+{
+    return is_thread_stalled() &&
+           atomic_load(&disk->stalled) != SLOWDISK_ONE_THREAD;
+}
+
 static void delay(void)
 {
     unsigned min = atomic_load(&disk->min_ms), max = atomic_load(&disk->max_ms);
@@ -50,7 +71,7 @@ static void delay(void)
         pause_ms(min + nth * 37u % (max - min + 1));
     }
     atomic_fetch_add(&disk->waiting, 1);
-    while (atomic_load(&disk->stalled) != 0) {
+    while (sync_hangs()) {
         pause_ms(1);
     }
     atomic_fetch_sub(&disk->waiting, 1);
@@ -74,14 +95,6 @@ int fdatasync(int fildes)
     return forward("fdatasync", fildes);
 }
 
-static bool is_thread_stalled(void)
-{
-    char name[16];
-
-    return prctl(PR_GET_NAME, name) == 0 &&
-           strcmp(name, disk->stalled_thread) == 0;
-}
-
 static bool has_bad_byte(int fd, size_t size, off_t offset)
 {
     struct stat st;
@@ -96,9 +109,9 @@ ssize_t pread(int fd, void *buf, size_t nbytes, off_t offset)
     typedef ssize_t reader(int, void *, size_t, off_t);
     reader *real = (reader *)(intptr_t)dlsym(RTLD_NEXT, "pread");
 
-    if (disk != NULL && is_thread_stalled()) {
+    if (disk != NULL && read_hangs()) {
         atomic_fetch_add(&disk->reads_waiting, 1);
-        while (is_thread_stalled()) {
+        while (read_hangs()) {
             pause_ms(1);
         }
         atomic_fetch_sub(&disk->reads_waiting, 1);

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "etcd/health.pb-c.h"
+#include "server/node/recovery.h"
 #include "tests/server/fixture/one_node.h"
 #include "tests/suite.h"
 
@@ -43,6 +44,14 @@ TEST(member_without_room_for_clients_is_serving)
 TEST(member_without_a_quorum_is_not_serving)
 {
     one_node_start(2); /* the other member does not run */
+    start_check("/grpc.health.v1.Health/Check", "");
+    ck_assert_int_eq(r.health->status, STATUS(NOT_SERVING));
+}
+
+TEST(F8_member_with_a_stalled_disk_is_not_serving)
+{
+    one_node_setup();
+    node_check_disk(one_node.node, (struct stall){1000, "state"});
     start_check("/grpc.health.v1.Health/Check", "");
     ck_assert_int_eq(r.health->status, STATUS(NOT_SERVING));
 }

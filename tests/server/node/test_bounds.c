@@ -4,6 +4,7 @@
  */
 #include <string.h>
 
+#include "server/node/recovery.h"
 #include "server/node/state.h"
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
@@ -92,6 +93,22 @@ TEST(F8_leader_with_a_stalled_file_refuses_forwarded_writes, .runs = 2)
     ck_assert_int_lt(n_applied, PUTS);
     check_bounds(leader);
     check_catching_up(leader, n_applied);
+}
+
+/* A stuck state.db is reported as a lack of space. */
+TEST(F8_stalled_disk_is_not_reported_as_full)
+{
+    raft_id follower = three_nodes_follower_of(leader);
+    struct node *n = w->members[follower - 1].node;
+
+    w->members[follower - 1].state_hangs = true;
+    ck_assert_int_eq(put_many_at(leader), PUTS);
+    three_nodes_pass_ms(w, 10000);
+    ck_assert(node_state_is_stuck(n));
+    node_check_disk(n, (struct stall){1000, "state"});
+    ck_assert(!node_state_is_stuck(n));
+    node_check_disk(n, (struct stall){0});
+    check_catching_up(follower, PUTS);
 }
 
 int main(void)
