@@ -213,7 +213,7 @@ void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start);
 /*
  * Send something that the application of the peer does not see, so that a proxy
  * does not close the connection as idle: a ping, one for all its streams. With
- * HTTP/1.1, send whatever translate returns. An empty DATA frame would not do:
+ * HTTP/1.1, nothing is sent. An empty DATA frame would not do:
  * Node, Rust's h2 and Envoy count those as an attack, and close the connection.
  */
 void h2_stream_touch(struct h2_stream *s);

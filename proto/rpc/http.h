@@ -44,11 +44,6 @@ struct rpc_http {
      */
     void (*on_start)(struct rpc_call *c);
     /*
-     * Called by rpc_call_touch(). It may start the response; then translate()
-     * follows.
-     */
-    void (*on_touch)(struct rpc_call *c);
-    /*
      * The call has ended. This callback must call rpc_http_respond(), or
      * rpc_http_end() if on_start() was called.
      */

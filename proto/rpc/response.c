@@ -129,10 +129,8 @@ void server_call_send_headers(struct rpc_call *c)
 
 void rpc_call_touch(struct rpc_call *c)
 {
-    if (c->http != NULL && !c->over) {
-        c->http->on_touch(c);
-    } else if (c->connection != NULL && !c->over &&
-               !c->stream.headers_submitted) {
+    if (c->http == NULL && c->connection != NULL && !c->over &&
+        !c->stream.headers_submitted) {
         server_call_send_headers(c);
     }
     h2_stream_touch(&c->stream);

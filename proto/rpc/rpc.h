@@ -545,7 +545,8 @@ uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
                                     struct slice tail, struct shared *shared);
 /*
  * Send something that the peer does not notice, so that no proxy ends an idle
- * call: the headers of the response, and a ping on its connection.
+ * call: the headers of a gRPC response, and a ping on its connection. HTTP/1.1
+ * has no such thing, so it gets nothing.
  */
 void rpc_call_touch(struct rpc_call *c);
 /* Bytes that are queued and not yet written: for back-pressure. */

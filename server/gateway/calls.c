@@ -424,40 +424,6 @@ void json_call_start(struct rpc_call *c)
     page_start_response(j->request, "application/json");
 }
 
-/*
- * Returns true if the client may be etcd3gw. Its version 2.1 tries to parse a
- * chunk of white space as JSON, and then its watch ends without an error. Its
- * user agent is only the name of its HTTP library.
- */
-static bool may_reject_space(const struct json_call *j)
-{
-    struct slice agent;
-
-    return rpc_call_metadata(j->call, "user-agent", &agent) &&
-           slice_begins_with(agent, slice_of_text("python-requests/"));
-}
-
-/*
- * Keeps an idle stream open by sending a space before its next line. An empty
- * line would be an error for clients that parse each line. A unary call gets
- * nothing: its HTTP status is not known yet, and 200 would report a lock as
- * acquired.
- */
-void json_call_touch(struct rpc_call *c)
-{
-    struct json_call *j = json_of(c);
-
-    if (!has_stream(j) || may_reject_space(j)) {
-        return;
-    }
-    if (!j->has_started) {
-        json_call_start(c);
-    }
-    if (!j->is_writing && j->text.size == 0) {
-        text_add(&j->text, " ");
-    }
-}
-
 void json_call_finish(struct rpc_call *c, enum grpc_code code, const char *text)
 {
     struct json_call *j = json_of(c);

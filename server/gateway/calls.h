@@ -19,7 +19,6 @@ void json_call_data(struct rpc_call *c, const uint8_t *data, size_t size);
 void json_call_end(struct rpc_call *c);
 void json_call_close(struct json_call *j);
 void json_call_start(struct rpc_call *c);
-void json_call_touch(struct rpc_call *c);
 void json_call_finish(struct rpc_call *c, enum grpc_code code,
                       const char *text);
 size_t json_call_translate(struct rpc_call *c, uint8_t *text, size_t size,

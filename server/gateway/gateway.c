@@ -130,7 +130,6 @@ static const struct rpc_http http = {
     .on_end = json_call_end,
     .on_close = on_close,
     .on_start = json_call_start,
-    .on_touch = json_call_touch,
     .on_finish = json_call_finish,
     .translate = json_call_translate,
 };

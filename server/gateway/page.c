@@ -25,7 +25,8 @@ static size_t make_headers(const struct page_request *r,
     size_t n = 5;
 
     headers[0] = (struct rpc_http_header){
-        "Access-Control-Allow-Headers", "accept, content-type, authorization"};
+        "Access-Control-Allow-Headers",
+        "accept, content-type, authorization, pawl-progress-ms"};
     headers[1] = (struct rpc_http_header){"Access-Control-Allow-Methods",
                                           "POST, GET, OPTIONS, PUT, DELETE"};
     headers[2] = (struct rpc_http_header){"Vary", "Origin"};

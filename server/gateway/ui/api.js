@@ -29,7 +29,7 @@ export class Failure extends Error {
 }
 
 async function send(url, options, signal) {
-  const headers = token ? {Authorization: token} : {};
+  const headers = {...options.headers, ...token && {Authorization: token}};
   let response;
   try {
     response = await fetch(url, {...options, headers, signal, cache: 'no-store'});
@@ -188,7 +188,8 @@ export async function* watch(key, end, revision, signal) {
   const message = {create_request: {
     key: btoa(key), range_end: end === undefined ? undefined : btoa(end),
     start_revision: revision}};
-  const response = await request(`${member || '..'}/v3/watch`, post(message), () => signal);
+  const headers = {'pawl-progress-ms': '20000'}; // a proxy would close a silent stream
+  const response = await request(`${member || '..'}/v3/watch`, {...post(message), headers}, () => signal);
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let parts = [];
   try {

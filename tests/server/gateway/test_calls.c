@@ -13,7 +13,6 @@
 #include "tests/suite.h"
 
 #define IDLE_MS 20000
-#define SPACE_CHUNK "1\r\n \r\n"
 #define WATCH "{\"create_request\":{\"key\":\"YQ==\"}}"
 
 struct client {
@@ -78,17 +77,22 @@ static void call(const char *path, const char *body)
     close(c.fd);
 }
 
-TEST(idle_watch_gets_spaces_and_then_its_event)
+static void expect_silence(struct client *c)
+{
+    c->size = 0;
+    one_node_pass_ms(2 * IDLE_MS);
+    one_node_settle();
+    (void)has_received(c, ""); /* only to fill c->text */
+    ck_assert_str_eq(c->text, "");
+}
+
+/* A client may use the silence to leave a member that is cut off. */
+TEST(idle_watch_gets_no_bytes_until_its_event)
 {
     struct client c = post("watch", WATCH);
 
     one_node_until(has_received(&c, "}\n\r\n"));
-    for (int i = 0; i < 2; i++) {
-        c.size = 0;
-        one_node_pass_ms(IDLE_MS);
-        one_node_until(has_received(&c, SPACE_CHUNK));
-        ck_assert_str_eq(c.text, SPACE_CHUNK);
-    }
+    expect_silence(&c);
     call("kv/put", "{\"key\":\"YQ==\"}");
     one_node_until(has_received(&c, "\"events\""));
     close(c.fd);
@@ -122,29 +126,24 @@ TEST(renew_and_follow_have_json_paths)
     close(follow.fd);
 }
 
-TEST(idle_watch_of_python_requests_gets_no_space)
+TEST(idle_watch_gets_the_heartbeats_that_it_asks_for)
 {
     struct client c = {.fd = open_connection()};
 
     dprintf(c.fd,
-            "POST /v3/watch HTTP/1.1\r\nUser-Agent: python-requests/2\r\n"
+            "POST /v3/watch HTTP/1.1\r\npawl-progress-ms: 100\r\n"
             "Content-Length: %zu\r\n\r\n" WATCH,
             strlen(WATCH));
-    one_node_until(has_received(&c, "}\n\r\n"));
-    one_node_pass_ms(IDLE_MS);
-    call("kv/put", "{\"key\":\"YQ==\"}");
-    one_node_until(has_received(&c, "\"events\""));
-    ck_assert(!has_received(&c, SPACE_CHUNK));
+    one_node_until(has_received(&c, "\"watch_id\":\"-1\""));
     close(c.fd);
 }
 
-TEST(observer_without_a_leader_gets_headers_and_a_space)
+TEST(observer_without_a_leader_gets_no_bytes)
 {
     struct client c = post("election/observe", "{\"name\":\"YQ==\"}");
 
     one_node_until(!LIST_EMPTY(&one_node.api->elections.observers));
-    one_node_pass_ms(IDLE_MS);
-    one_node_until(has_received(&c, "\r\n\r\n" SPACE_CHUNK));
+    expect_silence(&c);
     close(c.fd);
 }
 
