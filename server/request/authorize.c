@@ -335,7 +335,9 @@ static enum rpc_verdict postpone(struct authorizer *a, struct rpc_call *c,
 {
     enum status st = ST_NOT_CAUGHT_UP;
 
-    if (method_check_member(c) == ST_NO_LEADER) {
+    if (method_check_kind(c, m) == ST_NOT_SUPPORTED_FOR_LEARNER) {
+        st = ST_NOT_SUPPORTED_FOR_LEARNER; /* whatever the permissions are */
+    } else if (method_check_member(c) == ST_NO_LEADER) {
         st = ST_NO_LEADER;
     } else if (m != NULL) {
         return hold(a, c, method_is_serializable(m) ? st : ST_OK);

@@ -24,14 +24,21 @@ static bool is_range(const struct method *m)
     return m->rpc.request == &etcdserverpb__range_request__descriptor;
 }
 
+static bool is_stream(const struct method *m)
+{
+    return m->rpc.client_streams || m->rpc.server_streams;
+}
+
 static bool is_write(const struct method *m)
 {
     return m->kind == METHOD_WRITE || m->kind == METHOD_GUARDED;
 }
 
-static enum status check_kind(const struct method *m, struct rpc_call *c,
-                              bool serializable)
+enum status method_check_kind(struct rpc_call *c,
+                              const ProtobufCMessage *request)
 {
+    const struct method *m = (const struct method *)rpc_call_method(c);
+    bool serializable = request != NULL && method_is_serializable(request);
     const struct call_metadata *md = &caller_of(c)->metadata;
 
     if (!is_write(m) && md->has_fence) {
@@ -50,14 +57,22 @@ static enum status check_kind(const struct method *m, struct rpc_call *c,
         service_is_restricted(service_of(c))) {
         return ST_OK;
     }
-    return m->kind == METHOD_ANY_MEMBER ? ST_OK : method_check_member(c);
+    if (m->kind == METHOD_ANY_MEMBER) {
+        return ST_OK;
+    }
+    /* etcd's Go client repeats a unary call at another member after the error
+     * of a learner. But it opens a watch again only after UNAVAILABLE. */
+    if (is_stream(m) && service_is_joining(service_of(c))) {
+        return ST_NOT_CAUGHT_UP;
+    }
+    return method_check_member(c);
 }
 
 void method_dispatch(struct rpc_call *c, const ProtobufCMessage *request)
 {
     const struct method *m = (const struct method *)rpc_call_method(c);
     bool serializable = request != NULL && method_is_serializable(request);
-    enum status st = check_kind(m, c, serializable);
+    enum status st = method_check_kind(c, request);
 
     /* A write counts as not applied until its command is proposed. */
     if (is_write(m)) {

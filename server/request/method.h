@@ -74,6 +74,11 @@ void method_dispatch(struct rpc_call *c, const ProtobufCMessage *request);
 /* The on_open of each method with a stream of requests. */
 void method_dispatch_stream(struct rpc_call *c);
 
+/* The first check of method_dispatch(): do the metadata suit the kind of the
+ * method, and does this member serve it? request is NULL for a stream of
+ * requests. */
+enum status method_check_kind(struct rpc_call *c,
+                              const ProtobufCMessage *request);
 /* Returns true if the request is a range with the flag serializable. */
 bool method_is_serializable(const ProtobufCMessage *request);
 /*

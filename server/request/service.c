@@ -40,16 +40,25 @@ bool service_is_learner(const struct service *s)
 {
     const struct member *m = service_own_member(s);
 
-    /* Before the first entry is applied, the list of members is empty. Requests
-     * should wait then, and not be refused. */
-    return applier_member_set(s->applier)->n > 0 &&
-           (m == NULL || m->is_learner);
+    /* Before the first entry is applied, the list of members is empty, so the
+     * log decides. Requests to a founding member should wait then. */
+    if (applier_member_set(s->applier)->n == 0) {
+        return !node_is_voter(s->node, s->config.member_id);
+    }
+    return m == NULL || m->is_learner;
 }
 
 bool service_is_restricted(const struct service *s)
 {
     return service_is_learner(s) &&
            !(s->config.is_read_replica && service_own_member(s) != NULL);
+}
+
+bool service_is_joining(const struct service *s)
+{
+    const struct member *m = service_own_member(s);
+
+    return service_is_restricted(s) && (m == NULL || m->auto_promote);
 }
 
 enum status service_check_local(const struct service *s)

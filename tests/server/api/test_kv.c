@@ -753,7 +753,7 @@ TEST(D12_member_that_applied_nothing_serves_no_reads)
     call_wait(&local);
     call_wait(&now);
     ck_assert_int_eq(local.code, GRPC_UNAVAILABLE);
-    ck_assert_int_eq(now.code, GRPC_UNAVAILABLE);
+    ck_assert_str_eq(now.text, status_text(ST_NOT_SUPPORTED_FOR_LEARNER));
 }
 
 TEST(D12_member_that_lost_acknowledged_entries_serves_no_reads)

@@ -1,6 +1,7 @@
 /* test_service.c - limits of writes, and their error texts. */
 #include <string.h>
 
+#include "tests/server/faulty_vfs.h"
 #include "tests/server/fixture/one_node.h"
 #include "tests/suite.h"
 
@@ -192,6 +193,42 @@ TEST(max_txn_ops_limits_a_transaction_and_is_named)
                         : "etcdserver: too many operations in txn request: 3 "
                           "operations, at most 2: see --max-txn-ops");
     }
+}
+
+/* ---- members without a vote ---------------------------------------------- */
+
+static void expect_errors(enum status of_put, enum status of_watch)
+{
+    Etcdserverpb__WatchRequest rq = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    struct call put, watch;
+
+    start_put(&put, 1);
+    ck_assert_int_eq(call_wait(&put), status_code(of_put));
+    ck_assert_str_eq(put.text, status_text(of_put));
+    call_start(&watch, "/etcdserverpb.Watch/Watch", &rq.base);
+    ck_assert_int_eq(call_wait(&watch), status_code(of_watch));
+    ck_assert_str_eq(watch.text, status_text(of_watch));
+}
+
+/* After these errors, etcd's Go client goes to another member. */
+TEST(joining_member_refuses_writes_as_a_learner_and_watches_as_unavailable,
+     .no_fixture = true)
+{
+    faulty_vfs_install();
+    one_node_start_with_threads(&(struct raft_start){0});
+    expect_errors(ST_NOT_SUPPORTED_FOR_LEARNER, ST_NOT_CAUGHT_UP);
+    one_node_teardown();
+}
+
+TEST(WAT9_only_a_permanent_learner_refuses_watches_as_a_learner, .runs = 2)
+{
+    struct member *own = (struct member *)service_own_member(one_node.service);
+
+    own->is_learner = true;
+    own->auto_promote = _i == 1;
+    expect_errors(ST_NOT_SUPPORTED_FOR_LEARNER,
+                  own->auto_promote ? ST_NOT_CAUGHT_UP
+                                    : ST_NOT_SUPPORTED_FOR_LEARNER);
 }
 
 int main(void)
