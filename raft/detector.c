@@ -4,7 +4,9 @@
  *
  * There is one rule. The wait is twice the longest silence from which a leader
  * has recently returned, at least suspect_ticks, and at most an election
- * timeout. A false suspicion is such a silence, so it doubles the wait.
+ * timeout. A false suspicion is such a silence, so it doubles the wait. If it
+ * has caused an election, only the new leader gets a message from the old one,
+ * so only that member waits longer.
  *
  *     messages of the leader   |  |  |     |  |  |  |  |
  *     silence in ticks           2  2   5    2  2  2  2 ...... the leader dies
@@ -15,9 +17,10 @@
 #include "raft/internal.h"
 
 /*
- * The wait falls by one tick after this number of heartbeat intervals in which
- * no silence has confirmed it. So a link that loses one heartbeat in a hundred
- * keeps its longer wait, and a single pause is forgotten within minutes.
+ * The part of the wait above its minimum is halved after this number of
+ * heartbeat intervals in which no silence has confirmed it. So a link that
+ * loses one heartbeat in a hundred keeps its longer wait, and a single pause is
+ * forgotten after about a thousand heartbeats.
  */
 #define MEMORY_HEARTBEATS 200
 
@@ -77,7 +80,7 @@ bool detector_suspects(const struct detector *d, raft_id leader, uint64_t now)
 void detector_tick(struct detector *d, uint64_t now)
 {
     if (d->wait > d->wait_min && now - d->confirmed_at >= d->memory) {
-        d->wait--;
+        d->wait = d->wait_min + (d->wait - d->wait_min) / 2;
         d->confirmed_at = now;
     }
     ASSERT(d->wait >= d->wait_min && d->wait <= d->wait_max);

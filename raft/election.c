@@ -546,6 +546,7 @@ void raft_report_unreachable(struct raft *r, raft_id id)
 
     ASSERT(!r->ready_pending);
     if (p != NULL && id != r->config.id) {
+        progress_interrupted(p, log_last_index(&r->log), r->now);
         progress_forget_match(p, log_first_index(&r->log));
     }
     detector_forget(&r->detector, id);
@@ -557,10 +558,19 @@ void raft_report_unreachable(struct raft *r, raft_id id)
 
 void raft_report_receiving(struct raft *r, raft_id id)
 {
+    bool is_from_leader =
+        r->role == RAFT_FOLLOWER && id != 0 && id == r->leader_id;
+
     ASSERT(!r->ready_pending);
-    if (id != 0 && id == r->leader_id) {
-        detector_received(&r->detector, id, true, r->now);
+    if (!is_from_leader || r->election.elapsed < r->config.heartbeat_ticks) {
+        return;
     }
+    detector_received(&r->detector, id, true, r->now);
+    election_reset_timer(r);
+    /* The response counts for check quorum. Its round 0 confirms no read. */
+    raft_send(
+        r, (struct raft_message){.type = RAFT_HEARTBEAT_RESPONSE, .to = id}, 0);
+    check_all(r);
 }
 
 /* ---- leadership transfer ------------------------------------------------- */

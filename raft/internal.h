@@ -277,6 +277,13 @@ struct progress {
      * sent into an empty window.
      */
     uint64_t moved_at;
+    /*
+     * Its connection was lost while it lacked entries, and it has acknowledged
+     * none of them since. The next two fields are from the first such loss.
+     */
+    bool is_interrupted;
+    raft_index interrupted_match;
+    uint64_t interrupted_at;
     /* Newest round of heartbeats that it has confirmed (read.c). */
     uint64_t round_acked;
 
@@ -297,6 +304,8 @@ void progress_become_probe(struct progress *p, raft_index next_index);
  * and probe it again with a next_index of at least first.
  */
 void progress_forget_match(struct progress *p, raft_index first);
+/* The connection to the follower was lost; last is the leader's last index. */
+void progress_interrupted(struct progress *p, raft_index last, uint64_t now);
 /*
  * The caller reports the follower to the driver. Later it calls
  * progress_become_probe(), or sets retry_at.
@@ -326,7 +335,7 @@ struct detector {
     unsigned wait;
     unsigned wait_min, wait_max;
     uint64_t confirmed_at; /* when wait last fell, or a silence justified it */
-    uint64_t memory;       /* wait falls by one after this time */
+    uint64_t memory;       /* wait falls after this time */
     /*
      * The member whose silence is being measured, or 0. It is the last leader,
      * and stays so after it is suspected, until it sends a message or another

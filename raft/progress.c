@@ -76,8 +76,19 @@ void progress_forget_match(struct progress *p, raft_index first)
     }
 }
 
+void progress_interrupted(struct progress *p, raft_index last, uint64_t now)
+{
+    if (!p->is_interrupted && p->match_index < last &&
+        p->state != RAFT_PROGRESS_SNAPSHOT) {
+        p->is_interrupted = true;
+        p->interrupted_match = p->match_index;
+        p->interrupted_at = now;
+    }
+}
+
 void progress_become_snapshot(struct progress *p)
 {
+    p->is_interrupted = false; /* a snapshot may take any time */
     p->state = RAFT_PROGRESS_SNAPSHOT;
     p->probe_sent = false;
     p->nudge = false;
@@ -124,6 +135,9 @@ bool progress_matched(struct progress *p, raft_index match)
         return false; /* an outdated response */
     }
     p->match_index = match;
+    /* A lower index is progress too: the follower has lost entries, and is
+     * getting them again. */
+    p->is_interrupted = p->is_interrupted && match == p->interrupted_match;
     if (p->next_index <= match) {
         p->next_index = match + 1;
     }

@@ -777,11 +777,6 @@ bool raft_has_active_leader(const struct raft *r)
     return election_leader_is_active(r);
 }
 
-unsigned raft_suspect_ticks(const struct raft *r)
-{
-    return r->detector.wait;
-}
-
 raft_term raft_current_term(const struct raft *r)
 {
     return r->current_term;

@@ -468,21 +468,24 @@ enum raft_status raft_read(struct raft *r, uint64_t context);
  * The connection to that member was lost.
  *
  * If that member is this follower's leader, the follower campaigns after a
- * random part of half of raft_suspect_ticks(). This does not disturb a leader
- * that is still active: the pre-vote fails, since the other members receive its
- * heartbeats. For one election timeout, a campaign that only the lost leader's
- * vote could still win, as after a split vote, is repeated after the same short
- * delay. A later message of the leader cancels all this, so report the loss
- * again after its last message.
+ * random part of half the wait of suspect_ticks, or of half an election timeout
+ * if that is off. This does not disturb a leader that is still active: the
+ * pre-vote fails, since the other members receive its heartbeats. For one
+ * election timeout, a campaign that only the lost leader's vote could still
+ * win, as after a split vote, is repeated after the same short delay. A later
+ * message of the leader cancels all this, so report the loss again after its
+ * last message.
  *
  * On the leader: the member may have restarted with a disk that lost a
  * confirmed write. So match_index is forgotten, and the member is probed again.
+ * If it lacks entries and acknowledges none in the next three election
+ * timeouts, its responses to heartbeats no longer count for check quorum.
  */
 void raft_report_unreachable(struct raft *r, raft_id id);
 /*
- * Bytes of that member have arrived, perhaps only a part of a large message.
- * So the member is not silent in the sense of suspect_ticks. The election
- * timeout is not restarted: only whole messages of a leader do that.
+ * A part of a large message has arrived from that member. If it is the leader,
+ * and its heartbeat is overdue, this has the effect of a heartbeat: a link that
+ * entries saturate also loses packets of heartbeats.
  */
 void raft_report_receiving(struct raft *r, raft_id id);
 /*
@@ -653,11 +656,6 @@ raft_id raft_leader(const struct raft *r); /* 0: unknown */
  * within the last election timeout.
  */
 bool raft_has_active_leader(const struct raft *r);
-/*
- * The silence after which this member would now suspect its leader: from
- * suspect_ticks to election_ticks, or election_ticks if that option is off.
- */
-unsigned raft_suspect_ticks(const struct raft *r);
 raft_term raft_current_term(const struct raft *r);
 raft_id raft_voted_for(const struct raft *r);
 raft_index raft_commit_index(const struct raft *r);

@@ -9,6 +9,9 @@
  */
 #include "raft/internal.h"
 
+/* See appends_are_blocked(); in election timeouts. */
+#define BLOCKED_ELECTIONS 3
+
 /* ---- progress of the members --------------------------------------------- */
 
 struct progress *replication_progress(const struct raft *r, raft_id id)
@@ -105,15 +108,30 @@ raft_index replication_min_match_index(const struct raft *r)
     return lowest;
 }
 
+/*
+ * A response to a heartbeat does not show that appends get through, because
+ * heartbeats overtake them. A path that drops large packets, for example,
+ * passes every heartbeat and breaks the connection of the appends again and
+ * again. A leader that has only such followers could never commit. A link that
+ * is merely slow breaks no connection, so it may take any time.
+ */
+static bool appends_are_blocked(const struct raft *r, const struct progress *p)
+{
+    return p->is_interrupted &&
+           r->now - p->interrupted_at >=
+               (uint64_t)BLOCKED_ELECTIONS * r->config.election_ticks;
+}
+
 bool replication_quorum_is_active(const struct raft *r)
 {
     uint64_t *values = r->scratch, *spare = r->scratch + r->n_progress;
 
     for (size_t i = 0; i < r->n_progress; i++) {
         const struct progress *p = &r->progress[i];
+        bool responds = r->now - p->active_at < r->config.election_ticks;
 
-        values[i] = p->id == r->config.id ||
-                    r->now - p->active_at < r->config.election_ticks;
+        values[i] =
+            p->id == r->config.id || (responds && !appends_are_blocked(r, p));
     }
     return config_quorum_value(raft_members(r), values, spare) > 0;
 }

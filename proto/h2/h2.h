@@ -343,8 +343,6 @@ void h2_each_stream(const struct h2 *c,
 
 /* The time since the last bytes were received. */
 uint64_t h2_idle_ms(const struct h2 *c);
-/* When the last bytes were received, on clock_ms(). */
-uint64_t h2_received_ms(const struct h2 *c);
 /* Has anything arrived since that time, on clock_ms()? Also sends a ping, so
  * that a peer that is alive will respond. */
 bool h2_is_active_since(struct h2 *c, uint64_t ms);

@@ -20,11 +20,6 @@ uint64_t h2_idle_ms(const struct h2 *c)
     return clock_ms() - c->active_ms;
 }
 
-uint64_t h2_received_ms(const struct h2 *c)
-{
-    return c->active_ms;
-}
-
 void h2_probe(struct h2 *c)
 {
     if (!c->probed) { /* one ping for all calls of the connection */

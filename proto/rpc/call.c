@@ -158,11 +158,6 @@ bool rpc_call_is_alive(struct rpc_call *c)
     return c->stream.h2 != NULL && h2_is_active_since(c->stream.h2, before_ms);
 }
 
-uint64_t rpc_call_received_ms(const struct rpc_call *c)
-{
-    return c->stream.h2 != NULL ? h2_received_ms(c->stream.h2) : 0;
-}
-
 bool rpc_call_metadata(const struct rpc_call *c, const char *name,
                        struct slice *value)
 {

@@ -570,9 +570,6 @@ bool rpc_call_has_room(const struct rpc_call *c, size_t bytes_max, size_t size);
  * by the next time. False while the call waits for its connection.
  */
 bool rpc_call_is_alive(struct rpc_call *c);
-/* When the call's connection last received bytes, on clock_ms(); 0 without a
- * connection. */
-uint64_t rpc_call_received_ms(const struct rpc_call *c);
 
 /* A pointer for the owner of the call. Server: NULL until it is set. */
 void *rpc_call_context(const struct rpc_call *c);

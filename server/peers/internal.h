@@ -12,10 +12,6 @@
 
 #define ROUND_TRIP_MS 4000 /* time between measurements of the round trip */
 #define RECONNECT_MS 100
-/* A channel sends a ping when it has received nothing for PING_INTERVAL_MS, and
- * closes its connection if the response takes PING_TIMEOUT_MS (deadline.h). */
-#define PING_INTERVAL_MS 2000
-#define PING_TIMEOUT_MS 4000
 /* The least time between two log lines about rejections. */
 #define REFUSED_LOG_MS 60000
 
@@ -37,7 +33,6 @@ struct peer_stream {
     struct rpc_channel *channel;
     struct rpc_call *call; /* NULL while the stream is closed */
     uint64_t opened_ms;    /* when the last attempt to open it began */
-    uint64_t refused_ms;   /* when a refusal was logged last */
     unsigned n_unknown;    /* consecutive refusals because of an unknown key */
     bool hello_sent;       /* this member's Hello was sent */
     bool up;               /* the other member's Hello was received */
@@ -87,6 +82,7 @@ struct link {
      */
     uint64_t probed_ms;
 
+    uint64_t refused_ms; /* when a refusal on any stream was logged last */
     uint64_t dropped_ms; /* when an impossible message was last logged, or 0 */
     bool is_alive;       /* an inbound has answered the ping at probed_ms */
     /*
@@ -102,10 +98,6 @@ struct link {
     /* The stream `raft` has all Raft messages except for the appends. It also
      * stands for the whole link in log lines and metrics. */
     struct peer_stream raft, appends, forward, lease;
-
-    /* When bytes last arrived on the other member's connection for appends. It
-     * is updated in each round. */
-    uint64_t appends_received_ms;
 
     struct batch_buffer forwards; /* Pawl__Peer__V1__Forward */
 
@@ -139,8 +131,9 @@ struct peers {
 struct inbound {
     LIST_ENTRY(inbound) entry; /* in link->inbounds */
     struct rpc_call *call;
-    struct link *link; /* NULL until its Hello was accepted */
-    enum { INBOUND_FORWARD, INBOUND_RAFT, INBOUND_APPENDS } kind;
+    struct link *link;    /* NULL until its Hello was accepted */
+    bool is_raft;         /* Peer.Raft */
+    size_t partial_bytes; /* rpc_call_partial_bytes() in the last round */
 };
 
 /*

@@ -17,6 +17,8 @@
 #include "server/peers/internal.h"
 #include "server/peers/trust.h"
 
+#define PING_INTERVAL_MS 2000
+#define PING_TIMEOUT_MS 4000
 /*
  * A rejection for an unknown key is logged only after this many attempts in a
  * row. At first, the other member may not know yet that this member has
@@ -109,16 +111,28 @@ static void report_refusal(const struct peers_config *c, enum status why)
     }
 }
 
+/* The loss of the stream `raft` stands for the whole link. A leader also logs
+ * that of its appends if it comes first, because they alone may be blocked. */
+static bool is_loss_logged(const struct peer_stream *s, enum status why)
+{
+    const struct link *k = s->link;
+
+    if (s == &k->appends) {
+        return k->raft.up && why != ST_STOPPED &&
+               raft_role(node_raft(k->peers->node)) == RAFT_LEADER;
+    }
+    return s == &k->raft;
+}
+
 static void stream_closed(struct peer_stream *s, enum grpc_code code,
                           const char *text, enum status why)
 {
     uint64_t now_ms = clock_ms();
     bool is_unknown = why == ST_UNKNOWN_KEY && ++s->n_unknown >= UNKNOWN_MAX;
     bool refused = (code == GRPC_FAILED_PRECONDITION || is_unknown) &&
-                   now_ms - s->refused_ms >= REFUSED_LOG_MS;
-    /* A lost connection is logged only for the Raft stream, and not if this
-     * member has ended the stream. */
-    bool lost = s->up && s == &s->link->raft && code != GRPC_CANCELLED;
+                   now_ms - s->link->refused_ms >= REFUSED_LOG_MS;
+    /* A loss is not logged if this member has ended the stream. */
+    bool lost = s->up && code != GRPC_CANCELLED && is_loss_logged(s, why);
 
     /* The peer services are added only after the start. */
     if (code == GRPC_UNIMPLEMENTED) {
@@ -133,12 +147,13 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
     s->hello_sent = false;
     s->no_answer = !s->up;
     if (refused) {
-        s->refused_ms = now_ms;
+        s->link->refused_ms = now_ms;
     }
     if (lost && why == ST_STOPPED) {
         log_line(LOG_INFO, "member %s stopped", link_label(s->link).text);
     } else if (lost || refused) {
-        log_line(LOG_WARN, "connection to member %s at %s failed: %s: %s",
+        log_line(LOG_WARN, "connection %sto member %s at %s failed: %s: %s",
+                 lost && s == &s->link->appends ? "for entries " : "",
                  link_label(s->link).text, s->link->address,
                  grpc_code_name((int)code), text != NULL ? text : "");
     }
@@ -263,8 +278,8 @@ static bool check_answer(struct rpc_call *c, const Pawl__Peer__V1__Hello *h)
     if (fault == ST_OK) {
         return true;
     }
-    if (clock_ms() - s->refused_ms >= REFUSED_LOG_MS) {
-        s->refused_ms = clock_ms();
+    if (clock_ms() - k->refused_ms >= REFUSED_LOG_MS) {
+        k->refused_ms = clock_ms();
         log_line(LOG_WARN,
                  "the server at %s is not the expected member %s: %s; no "
                  "messages are sent to it",
@@ -521,7 +536,6 @@ static void send_batch(struct peer_stream *s,
     if (call != NULL && !s->hello_sent) {
         peers_hello(k->peers, k->id, &hello);
         batch.hello = &hello;
-        batch.is_for_appends = is_for_appends;
         s->hello_sent = true;
         rpc_call_send(call, &batch.base);
     }

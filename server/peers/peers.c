@@ -298,7 +298,7 @@ static void introduce_new_members(struct peers *p)
     for (size_t i = 0; sum != p->introduced && i < p->n_links; i++) {
         LIST_FOREACH(in, &p->links[i]->inbounds, entry)
         {
-            if (in->kind == INBOUND_RAFT) {
+            if (in->is_raft) {
                 peers_introduce_members(p, in->call, p->links[i]->id);
             }
         }
@@ -339,22 +339,20 @@ static void keep_connected(struct peers *p)
     }
 }
 
-/*
- * Any bytes on the connection for appends are a sign of life of their sender,
- * even if they complete no message. A link that entries saturate also drops
- * packets of heartbeats, but then the entries are arriving.
- */
-static void notice_append_bytes(struct link *k)
+/* A large append may need seconds on a slow link. Each part of it that arrives
+ * is a sign of life of its sender. */
+static void notice_partial_messages(struct link *k)
 {
-    const struct inbound *in;
+    struct inbound *in;
 
     LIST_FOREACH(in, &k->inbounds, entry)
     {
-        if (in->kind == INBOUND_APPENDS &&
-            rpc_call_received_ms(in->call) > k->appends_received_ms) {
-            k->appends_received_ms = rpc_call_received_ms(in->call);
+        size_t bytes = rpc_call_partial_bytes(in->call);
+
+        if (in->is_raft && bytes > in->partial_bytes) {
             raft_report_receiving(node_raft(k->peers->node), k->id);
         }
+        in->partial_bytes = bytes;
     }
 }
 
@@ -364,7 +362,7 @@ void peers_flush(struct peers *p)
     keep_connected(p);
     introduce_new_members(p);
     for (size_t i = 0; i < p->n_links; i++) {
-        notice_append_bytes(p->links[i]);
+        notice_partial_messages(p->links[i]);
         link_flush_forwards(p->links[i]);
         if (p->links[i]->replies.n > 0) {
             link_flush_replies(p->links[i]);

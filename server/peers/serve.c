@@ -7,7 +7,6 @@
 
 #include "proto/base/url.h"
 #include "proto/rpc/rpc.h"
-#include "server/base/deadline.h"
 #include "server/base/logger.h"
 #include "server/node/level.h"
 #include "server/node/node.h"
@@ -173,21 +172,6 @@ static void log_dropped(struct link *k, const struct raft_message *m,
     }
 }
 
-/*
- * A heartbeat shows that its sender can lead only if appends arrive too. A path
- * that drops large packets, for example, passes all heartbeats and no entry.
- * The sender pings a connection that is idle, so a silent one is blocked. The
- * limit is below the time after which the sender replaces that connection.
- */
-static bool appends_can_arrive(const struct link *k)
-{
-    uint64_t limit_ms =
-        PING_INTERVAL_MS +
-        deadline_scaled_ms(PING_TIMEOUT_MS, k->peers->config.election_ms) / 2;
-
-    return clock_ms() - k->appends_received_ms < limit_ms;
-}
-
 static void take_message(struct peers *p, struct link *k,
                          ProtobufCBinaryData bytes)
 {
@@ -195,9 +179,7 @@ static void take_message(struct peers *p, struct link *k,
     struct raft_message m;
 
     if (raft_message_decode(&m, bytes.data, bytes.len) && m.from == k->id) {
-        bool is_ignored = m.type == RAFT_HEARTBEAT && !appends_can_arrive(k);
-
-        st = is_ignored ? RAFT_OK : node_step(p->node, &m);
+        st = node_step(p->node, &m);
     }
     if (st != RAFT_OK) {
         log_dropped(k, &m, st);
@@ -216,9 +198,7 @@ static void on_raft_batch(struct rpc_call *c, const ProtobufCMessage *m)
         if (!accept_hello(p, in, batch->hello)) {
             return;
         }
-        in->kind = batch->is_for_appends ? INBOUND_APPENDS : INBOUND_RAFT;
-        /* The two streams are opened together, and either may be first. */
-        in->link->appends_received_ms = clock_ms();
+        in->is_raft = true;
         peers_introduce_members(p, c, in->link->id);
     }
     for (size_t i = 0; i < batch->n_messages; i++) {
@@ -272,7 +252,7 @@ static void on_close(struct rpc_call *c)
      * afterwards, which restart the election timer. So the loss is reported
      * again.
      */
-    if (in->kind != INBOUND_FORWARD && !k->raft.up &&
+    if (in->is_raft && !k->raft.up &&
         raft_leader(node_raft(k->peers->node)) == k->id) {
         node_link_lost(k->peers->node, k->id);
     }

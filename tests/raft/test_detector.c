@@ -2,6 +2,7 @@
  * test_detector.c - when a follower suspects a silent leader, and what follows.
  */
 #include "proto/base/base.h"
+#include "raft/internal.h" /* to read the wait */
 #include "tests/raft/single.h"
 #include "tests/suite.h"
 
@@ -87,11 +88,11 @@ TEST(wait_falls_slowly_while_heartbeats_are_punctual)
     unsigned n_heartbeats = 0;
 
     heartbeat_after(SUSPECT);
-    for (; raft_suspect_ticks(s.raft) > SUSPECT; n_heartbeats++) {
-        ck_assert_uint_lt(n_heartbeats, 2000);
+    for (; s.raft->detector.wait > SUSPECT; n_heartbeats++) {
+        ck_assert_uint_lt(n_heartbeats, 1000);
         heartbeat_after(HEARTBEAT);
     }
-    ck_assert_uint_ge(n_heartbeats, 1000);
+    ck_assert_uint_ge(n_heartbeats, 500);
     ck_assert_uint_eq(ticks_until_suspicion(), SUSPECT);
 }
 
@@ -99,7 +100,7 @@ TEST(wait_stays_long_while_one_heartbeat_in_a_hundred_is_late)
 {
     for (unsigned i = 0; i < 2000; i++) {
         heartbeat_after(i % 100 == 0 ? SUSPECT : HEARTBEAT);
-        ck_assert_uint_eq(raft_suspect_ticks(s.raft), 2 * SUSPECT);
+        ck_assert_uint_eq(s.raft->detector.wait, 2 * SUSPECT);
     }
 }
 
@@ -116,7 +117,7 @@ TEST(wait_grows_after_an_election_that_was_not_needed)
     receive(RAFT_REQUEST_VOTE_RESPONSE, 3, 2);
     ck_assert_int_eq(raft_role(s.raft), RAFT_LEADER);
     receive(RAFT_HEARTBEAT_RESPONSE, LEADER, 2);
-    ck_assert_uint_eq(raft_suspect_ticks(s.raft), 2 * silence);
+    ck_assert_uint_eq(s.raft->detector.wait, 2 * silence);
 }
 
 TEST(restart_of_the_leaders_process_does_not_lengthen_the_wait)
@@ -126,16 +127,21 @@ TEST(restart_of_the_leaders_process_does_not_lengthen_the_wait)
     ck_assert_uint_eq(ticks_until_suspicion(), SUSPECT);
 }
 
-TEST(B13_parts_of_a_large_append_postpone_the_suspicion_but_not_the_timeout)
+TEST(B13_part_of_a_large_append_replaces_an_overdue_heartbeat)
 {
-    unsigned n_ticks = 0;
-
-    for (; raft_has_active_leader(s.raft); n_ticks++) {
-        ck_assert_uint_le(n_ticks, ELECTION);
+    raft_report_receiving(s.raft, LEADER);
+    single_work(&s);
+    ck_assert_uint_eq(single_count(&s, RAFT_HEARTBEAT_RESPONSE), 0);
+    for (unsigned i = 0; i < 2 * ELECTION; i++) {
+        single_tick(&s, HEARTBEAT);
         raft_report_receiving(s.raft, LEADER);
-        single_tick(&s, 1);
+        single_work(&s);
+        ck_assert(raft_has_active_leader(s.raft));
+        ck_assert_uint_eq(
+            single_expect_sent(&s, RAFT_HEARTBEAT_RESPONSE, LEADER)->context,
+            0);
     }
-    ck_assert_uint_eq(n_ticks, ELECTION);
+    ck_assert_uint_eq(ticks_until_suspicion(), SUSPECT);
 }
 
 /* ---- the election -------------------------------------------------------- */
@@ -185,6 +191,42 @@ TEST(A12_one_follower_that_suspects_the_leader_causes_no_election)
     cluster_tick(c, HEARTBEAT);
     ck_assert_uint_eq(raft_leader(cluster_at(c, 3)->raft), 1);
     ck_assert_uint_eq(raft_current_term(cluster_at(c, 3)->raft), term);
+    cluster_free(c);
+}
+
+/* Heartbeats pass and appends do not. _i: the connections of the appends break,
+ * which they do not on a link that is only slow. */
+TEST(A14_leader_steps_down_if_its_appends_are_blocked, .runs = 2)
+{
+    struct cluster *c = three_with_leader_1(ELECTION, 1);
+    raft_term term = raft_current_term(cluster_at(c, 1)->raft);
+
+    c->dropped[RAFT_APPEND_ENTRIES] = true;
+    ck_assert_int_eq(cluster_propose(c, 1, "large", NULL), RAFT_OK);
+    for (raft_id id = 2; id <= 3; id++) {
+        cluster_tick(c, 4 * ELECTION);
+        ck_assert(leads(c, 1));
+        if (_i == 1) {
+            raft_report_unreachable(cluster_at(c, 1)->raft, id);
+        }
+    }
+    cluster_tick(c, 3 * ELECTION);
+    ck_assert_int_eq(leads(c, 1), _i == 0);
+    ck_assert_uint_eq(raft_current_term(cluster_at(c, 1)->raft), term);
+    cluster_free(c);
+}
+
+TEST(leader_stays_if_appends_get_through_after_broken_connections)
+{
+    struct cluster *c = three_with_leader_1(ELECTION, 1);
+
+    ck_assert_int_eq(cluster_propose(c, 1, "large", NULL), RAFT_OK);
+    raft_report_unreachable(cluster_at(c, 1)->raft, 2);
+    raft_report_unreachable(cluster_at(c, 1)->raft, 3);
+    for (unsigned i = 0; i < 5 * ELECTION; i++) {
+        cluster_tick(c, 1);
+        ck_assert(leads(c, 1));
+    }
     cluster_free(c);
 }
 

@@ -17,11 +17,12 @@
 
 #define CLUSTER 7
 
+#define RAFT_STREAMS 2 /* one for appends, one for the other messages */
+
 static struct fake_node me;      /* member 1 */
 static struct rpc_server *other; /* stands for member 2 */
 static char other_url[48];
-/* The calls and messages that member 2 has received. The stream for appends is
- * not counted as a call here, and is never their_stream. */
+/* The calls and messages that member 2 has received. */
 static unsigned n_calls, n_messages;
 /* Member 2 rejects calls with this status, unless it is ST_OK. */
 static enum status other_refuses;
@@ -40,7 +41,7 @@ static void on_batch(struct rpc_call *c, const ProtobufCMessage *m)
     ck_assert_ptr_nonnull(batch->hello);
     ck_assert_uint_eq(batch->hello->from, 1);
     ck_assert_uint_eq(batch->hello->to, 2);
-    n_calls += !batch->is_for_appends;
+    n_calls++;
     n_messages += (unsigned)batch->n_messages;
     hello.cluster = CLUSTER;
     hello.from = 2;
@@ -48,7 +49,7 @@ static void on_batch(struct rpc_call *c, const ProtobufCMessage *m)
         rpc_call_fail_with(c, other_refuses, "a text for people");
     } else {
         rpc_call_send(c, &hello.base);
-        their_stream = batch->is_for_appends ? their_stream : c;
+        their_stream = c;
     }
 }
 
@@ -191,12 +192,12 @@ TEST(connected_member_gets_no_second_connection)
     uint64_t end_ms;
 
     build_node(1);
-    until(n_calls == 1);
+    until(n_calls == RAFT_STREAMS);
     end_ms = clock_ms() + 300;
     while (clock_ms() < end_ms) {
         turn();
     }
-    ck_assert_uint_eq(n_calls, 1);
+    ck_assert_uint_eq(n_calls, RAFT_STREAMS);
     ck_assert_int_eq(refused, 0);
 }
 
@@ -213,11 +214,11 @@ TEST(member_is_connected_though_there_is_nothing_to_send)
 {
     build_node(1);
     hear_leader();
-    until(peers_is_linked(me.peers, 2));
+    until(n_calls == RAFT_STREAMS && peers_is_linked(me.peers, 2));
     ck_assert(raft_has_active_leader(node_raft(me.node)));
     ck_assert_uint_eq(n_messages, 0);
     other_hangs_up();
-    until(n_calls == 2 && peers_is_linked(me.peers, 2));
+    until(n_calls == RAFT_STREAMS + 1 && peers_is_linked(me.peers, 2));
 }
 
 /* The connected member may be removed too, and not know it. */
@@ -416,7 +417,7 @@ TEST(C11_member_not_at_its_listed_address_is_tried_at_its_hello_address)
     snprintf(other_url, sizeof(other_url), "http://127.0.0.1:1");
     build_node(1);
     call_saying(&x, 2, CLUSTER, there);
-    until(n_calls == 1);
+    until(n_calls == RAFT_STREAMS);
     keep_members(); /* as old as before */
     until(peers_is_linked(me.peers, 2));
     rpc_channel_free(x.channel);
@@ -444,11 +445,11 @@ TEST(connected_member_stays_connected_when_its_listed_address_changes)
         .id = 2, .name = name, .peer_urls = &urls, .n_peer_urls = 1};
 
     build_node(1);
-    until(peers_is_linked(me.peers, 2));
+    until(n_calls == RAFT_STREAMS && peers_is_linked(me.peers, 2));
     peers_set_members(me.peers, &moved, 1);
     turn();
     ck_assert(peers_is_linked(me.peers, 2));
-    ck_assert_uint_eq(n_calls, 1);
+    ck_assert_uint_eq(n_calls, RAFT_STREAMS);
 }
 
 /* An address is not wrong just because the first call to it failed. */
@@ -458,7 +459,7 @@ TEST(connected_member_is_not_tried_at_another_address)
 
     build_node(1);
     other_refuses = ST_NOT_A_MEMBER;
-    until(n_calls == 1);
+    until(n_calls == RAFT_STREAMS);
     other_refuses = ST_OK;
     until(peers_is_linked(me.peers, 2));
     n_calls = 0;

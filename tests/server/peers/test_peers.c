@@ -309,7 +309,6 @@ TEST(requests_that_waited_for_a_leader_are_sent_in_parts)
 static bool welcome, turned_away;
 static struct rpc_call *their_stream; /* as leader_calls() opened it */
 static uint64_t incarnation;          /* of the connecting process */
-static bool opens_appends;            /* their_stream is the one for appends */
 
 static void on_welcome(struct rpc_call *c, const ProtobufCMessage *m)
 {
@@ -339,7 +338,6 @@ static void say_hello(void)
     hello.version = 1;
     hello.incarnation = incarnation;
     batch.hello = &hello;
-    batch.is_for_appends = opens_appends;
     rpc_call_send(their_stream, &batch.base);
 }
 
@@ -594,87 +592,30 @@ TEST(B13_heartbeat_overtakes_appends)
     ck_assert_uint_lt(n_before_heartbeat, 20);
 }
 
-/* The leader has both of its Raft streams, each on its own connection. */
-struct two_streams {
-    struct rpc_server *servers[2];
-    struct rpc_channel *channels[2];
-    struct rpc_call *raft, *appends;
-};
-
-static void open_two_streams(struct two_streams *t)
+/* The bytes are not a valid Raft message, so only their arrival can count. They
+ * need several rounds, because they exceed the window of the connection. */
+TEST(B13_leader_is_not_suspected_while_a_large_append_arrives)
 {
-    leader_accepts_raft = true;
-    for (int i = 0; i < 2; i++) {
-        welcome = false;
-        opens_appends = i == 1;
-        t->channels[i] = leader_calls(&t->servers[i]);
-        wait_until(welcome, round_without_time());
-        *(opens_appends ? &t->appends : &t->raft) = their_stream;
-    }
-}
-
-static void close_two_streams(struct two_streams *t)
-{
-    for (int i = 0; i < 2; i++) {
-        rpc_channel_free(t->channels[i]);
-        rpc_server_free(t->servers[i]);
-    }
-}
-
-/* Let ms pass, and send one batch. It has a heartbeat of that term, unless the
- * term is 0. Returns when the member has had time to handle it: the test's
- * clock advances only while nothing is left to do. */
-static void send_after(unsigned ms, struct rpc_call *stream, raft_term term)
-{
-    const struct raft_message m = {
-        .type = RAFT_HEARTBEAT, .from = LEADER, .to = 1, .term = term};
+    static uint8_t bytes[2000000];
+    ProtobufCBinaryData message = {sizeof(bytes), bytes};
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
-    ProtobufCBinaryData bytes = encode(&m);
-    uint64_t sent_ms;
+    struct rpc_server *server;
+    struct rpc_channel *channel = leader_calls(&server);
 
-    test_clock_advance(ms);
-    batch.messages = &bytes;
-    batch.n_messages = term != 0;
-    rpc_call_send(stream, &batch.base);
-    rpc_loop_flush(me.loop);
-    sent_ms = clock_ms();
-    wait_until(clock_ms() > sent_ms, round_without_time());
-}
-
-TEST(B13_leader_is_not_suspected_while_its_connection_for_appends_delivers)
-{
-    struct two_streams t;
-
-    open_two_streams(&t);
+    leader_accepts_raft = true;
+    wait_until(welcome, round_without_time());
     hear_of_leader();
-    for (unsigned ms = 0; ms < 900; ms += me.config.tick_ms) {
-        send_after(me.config.tick_ms, t.appends, 0);
-        node_tick(me.node);
-        ck_assert(raft_has_active_leader(node_raft(me.node)));
-    }
-    hear_of_leader();
-    for (unsigned ms = 0; ms < 300; ms += me.config.tick_ms) {
-        ck_assert(raft_has_active_leader(node_raft(me.node)));
+    batch.messages = &message;
+    batch.n_messages = 1;
+    rpc_call_send(their_stream, &batch.base);
+    for (unsigned ms = 0; ms < 250; ms += me.config.tick_ms) {
         node_tick(me.node);
     }
-    ck_assert(!raft_has_active_leader(node_raft(me.node)));
-    close_two_streams(&t);
-}
-
-/* Otherwise a leader whose large packets are dropped would stay for ever. */
-TEST(A14_heartbeats_do_not_count_while_the_connection_for_appends_is_silent)
-{
-    struct two_streams t;
-
-    open_two_streams(&t);
-    send_after(3000, t.raft, TERM);
-    ck_assert_uint_eq(raft_current_term(node_raft(me.node)), TERM);
-    send_after(1000, t.raft, TERM + 1);
-    ck_assert_uint_eq(raft_current_term(node_raft(me.node)), TERM);
-    send_after(0, t.appends, 0);
-    send_after(0, t.raft, TERM + 1);
-    ck_assert_uint_eq(raft_current_term(node_raft(me.node)), TERM + 1);
-    close_two_streams(&t);
+    wait_until(rpc_call_queued(their_stream) == 0, round_without_time());
+    node_tick(me.node);
+    ck_assert(raft_has_active_leader(node_raft(me.node)));
+    rpc_channel_free(channel);
+    rpc_server_free(server);
 }
 
 int main(void)

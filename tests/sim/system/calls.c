@@ -20,7 +20,6 @@
 /* The time until pings detect that the other side is gone. */
 #define SILENCE_MIN_US 4000000
 #define SILENCE_MAX_US 6000000
-#define PING_MS 2000
 
 enum item_kind {
     ITEM_MESSAGE,
@@ -1107,17 +1106,14 @@ uint64_t rpc_call_deadline(const struct rpc_call *c)
     return 0;
 }
 
-/* Pings succeed whenever the link works. */
-/* Only pings count here, which arrive at fixed times while the peer is alive.
- */
-uint64_t rpc_call_received_ms(const struct rpc_call *c)
+/* A simulated message arrives as a whole. */
+size_t rpc_call_partial_bytes(const struct rpc_call *c)
 {
-    uint64_t now_ms = clock_ms();
-
-    return rpc_call_is_alive((struct rpc_call *)c) ? now_ms - now_ms % PING_MS
-                                                   : 0;
+    (void)c;
+    return 0;
 }
 
+/* Pings succeed whenever the link works. */
 bool rpc_call_is_alive(struct rpc_call *c)
 {
     const struct pair *pair = c->pair;
