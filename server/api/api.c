@@ -54,8 +54,6 @@ struct api *api_new(struct rpc_loop *loop, struct node *node,
         .loop = loop,
         .node = node,
         .applier = node_applier(node),
-        /* Start as if there were a leader, because one is expected soon. */
-        .leader_seen_ms = node_now_ms(node),
         .writes = &api->writes,
         .responses = &api->responses,
         .parts = &api->parts,
@@ -158,38 +156,39 @@ bool api_round(struct api *api)
     return waiters_round(api->waiters) || more;
 }
 
-/*
- * Without a leader, or with a disk that hangs, this member cannot renew a lease
- * or grant a lock. Then waiting calls fail, so that their clients try another
- * member before their leases expire.
- */
-static void fail_stalled_calls(struct api *api)
+/* Is a call open whose client takes silence for "nothing has changed"? */
+static bool has_trusting_calls(const struct api *api)
 {
-    struct service *s = &api->service;
-    const struct raft *raft = node_raft(s->node);
-    uint64_t now_ms = node_now_ms(s->node);
-    uint64_t stalled_ms = STALLED_ELECTIONS * (uint64_t)s->config.election_ms;
+    return keep_alives_need_current(&api->keep_alives) ||
+           elections_need_current(&api->elections) ||
+           waiters_need_current(api->waiters) ||
+           follow_streams_need_current(api->follows) ||
+           watch_streams_need_current(api->watches);
+}
 
-    if (raft_leader(raft) != 0) {
-        s->leader_seen_ms = now_ms;
+/*
+ * Keeps this member current while calls depend on that. If the member is stale,
+ * these calls fail, so that their clients try another member before their
+ * leases expire.
+ *
+ * A member that starts, or has no leader, needs a confirmation even without
+ * such calls. So it refuses the first call at once if the outage lasts.
+ */
+static void end_calls_if_stale(struct api *api)
+{
+    struct node *node = api->service.node;
+    enum status stale = node_check_stale(node);
+
+    if (has_trusting_calls(api) || !node_has_caught_up(node) ||
+        raft_leader(node_raft(node)) == 0) {
+        node_stay_current(node);
     }
-    if (applier_index(s->applier) >= api->committed) {
-        api->committed = raft_commit_index(raft);
-        api->caught_up_ms = now_ms;
-    }
-    if (service_is_leaderless(s)) {
-        keep_alives_fail_without_leader(&api->keep_alives);
-        elections_fail_without_leader(&api->elections);
+    if (stale != ST_OK) {
+        keep_alives_fail_stale(&api->keep_alives, stale);
+        elections_fail_stale(&api->elections, stale);
         waiters_fail_all(api->waiters);
-        follow_streams_fail_all(api->follows, ST_NO_LEADER);
-        watch_streams_fail_without_leader(api->watches);
-    } else if (now_ms - api->caught_up_ms >= stalled_ms) {
-        /*
-         * Fail the waiters, because this member applies no entries and so
-         * cannot grant a lock.
-         */
-        waiters_fail_all(api->waiters);
-        follow_streams_fail_all(api->follows, ST_NOT_CAUGHT_UP);
+        follow_streams_fail_all(api->follows, stale);
+        watch_streams_fail_stale(api->watches, stale);
     }
 }
 
@@ -213,7 +212,7 @@ static void touch_idle_calls(struct api *api)
 void api_tick(struct api *api)
 {
     publisher_tick(&api->publisher, &api->service);
-    fail_stalled_calls(api);
+    end_calls_if_stale(api);
     leader_moves_tick(&api->moves, &api->service);
     figures_tick(api->figures);
     storage_calls_tick(&api->storage);

@@ -56,13 +56,7 @@ struct api {
 
     /* The rest belongs to api.c. The times are those of node_now_ms(). */
     struct service_binding *bindings; /* one for each gRPC service */
-    /*
-     * committed is the commit index at the time caught_up_ms. At that time, the
-     * previous value of committed had been applied.
-     */
-    raft_index committed;
-    uint64_t caught_up_ms;
-    uint64_t touched_ms; /* see touch_idle_calls() */
+    uint64_t touched_ms;              /* see touch_idle_calls() */
 };
 
 /* config is copied. */

@@ -272,6 +272,7 @@ static void on_keep_alive(struct rpc_call *c, const ProtobufCMessage *m)
     k->stream = ks;
     k->revision = kv_revision(applier_kv(ks->service->applier));
     k->query.renew = true;
+    k->query.needs_current = ks->requires_leader;
     k->query.id = rq->id;
     k->query.done = keep_alive_done;
     TAILQ_INSERT_TAIL(&ks->list, k, link);
@@ -296,12 +297,17 @@ static void on_keep_alive_close(struct rpc_call *c)
     release_stream(rpc_call_context(c));
 }
 
-void keep_alives_fail_without_leader(struct keep_alives *all)
+bool keep_alives_need_current(const struct keep_alives *all)
+{
+    return !LIST_EMPTY(&all->leader_streams);
+}
+
+void keep_alives_fail_stale(struct keep_alives *all, enum status st)
 {
     struct keep_alive_stream *ks;
 
     while ((ks = LIST_FIRST(&all->leader_streams)) != NULL) {
-        fail_stream(ks, ST_NO_LEADER);
+        fail_stream(ks, st);
     }
 }
 
@@ -397,6 +403,8 @@ static void on_time_to_live(struct rpc_call *c, const void *m)
     t->context.cancel = cancel_time_to_live;
     t->call = c;
     t->query.id = rq->id;
+    /* The TTL is new, so the permission to see it must not be old. */
+    t->query.needs_current = auth_is_enabled(service_auth(c));
     t->query.read.give_up_ms = service_give_up_ms(c);
     t->query.done = time_to_live_done;
     rpc_call_set_context(c, t);

@@ -29,7 +29,9 @@ struct keep_alives {
 
 extern const struct method_table lease_service, renew_service;
 
-/* Ends the streams that require a leader, with an error. */
-void keep_alives_fail_without_leader(struct keep_alives *all);
+/* Is a stream open that requires a leader, and so a current member? */
+bool keep_alives_need_current(const struct keep_alives *all);
+/* Ends those streams with st, the result of node_check_stale(). */
+void keep_alives_fail_stale(struct keep_alives *all, enum status st);
 
 #endif

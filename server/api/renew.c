@@ -11,6 +11,7 @@
 #include "server/node/lease.h"
 #include "server/request/authorize.h"
 #include "server/request/caller.h"
+#include "server/request/read.h"
 
 /* A call of this size fits into BUDGET_OWN_BYTES. */
 #define LEASES_MAX 1000
@@ -158,6 +159,7 @@ static void start_next(struct renew_call *rc)
     r->result = &rc->ttls[rc->next];
     r->query.id = rc->request->leases[rc->next++];
     r->query.renew = may_renew(rc, r->query.id);
+    r->query.needs_current = true;
     r->query.read.give_up_ms = service_give_up_ms(rc->call);
     r->query.done = renewal_done;
     LIST_INSERT_HEAD(&rc->started, r, link);
@@ -189,7 +191,7 @@ static enum status check_renew(struct rpc_call *c, const void *m)
     return ST_OK;
 }
 
-static void on_renew(struct rpc_call *c, const void *m)
+static void start_call(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__RenewRequest *rq = m;
     struct renew_call *rc = arena_alloc(rpc_call_arena(c), sizeof(*rc));
@@ -211,6 +213,12 @@ static void on_renew(struct rpc_call *c, const void *m)
     while (can_start(rc)) {
         start_next(rc);
     }
+}
+
+/* The call waits as a whole, so that may_renew() has current permissions. */
+static void on_renew(struct rpc_call *c, const void *m)
+{
+    read_current(c, m, start_call);
 }
 
 static const struct method methods[] = {

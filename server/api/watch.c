@@ -68,7 +68,9 @@ struct watch_stream {
     int64_t next_id;
     size_t n_progress_requests; /* answered at the end of the round */
     struct looptimer *reports;  /* the timer of pawl-progress-ms; or NULL */
-    bool requires_leader;
+    /* The client has sent hasleader or pawl-progress-ms. So the stream reports
+     * progress only while this member is current, and ends if it is stale. */
+    bool needs_current;
 };
 
 /* An event is sent to many watches, so the header of their responses is encoded
@@ -87,11 +89,14 @@ struct watch_streams {
     /* The header of the last events that were sent. */
     struct packed_header header;
     LIST_HEAD(, watch_stream) streams;
+    size_t n_needing_current; /* among the streams */
     uint64_t checked_ms;
     /* A random seed for the hash of ids, so that clients cannot choose ids that
      * collide. */
     uint64_t seed;
     struct looptimer *progress; /* the timer that answers n_progress_requests */
+    /* Progress requests wait for this member to be current, if done is set. */
+    struct node_read until_current;
 };
 
 /* ---- responses ----------------------------------------------------------- */
@@ -451,6 +456,29 @@ static bool is_in_sync(const struct watch *w, int64_t revision)
            w->start <= revision;
 }
 
+static bool may_report_progress(const struct watch_stream *st)
+{
+    return !st->needs_current || node_is_current(st->owner->service->node);
+}
+
+static void on_current(struct node_read *r, enum status status)
+{
+    struct watch_streams *ws =
+        CONTAINER_OF(r, struct watch_streams, until_current);
+
+    (void)status; /* after an error, the requests wait again */
+    r->done = NULL;
+    looptimer_start(ws->progress, 0);
+}
+
+static void await_current(struct watch_streams *ws)
+{
+    if (ws->until_current.done == NULL) {
+        ws->until_current.done = on_current;
+        node_read_current(ws->service->node, &ws->until_current);
+    }
+}
+
 /* Responds to the progress requests of a stream, if all its watches are in
  * sync. The response follows all queued events, so its revision holds for the
  * whole stream. */
@@ -459,6 +487,10 @@ static void respond_progress(struct watch_stream *st)
     int64_t revision = revision_now(st->owner);
     size_t n = st->n_progress_requests;
 
+    if (!may_report_progress(st)) {
+        await_current(st->owner);
+        return;
+    }
     st->n_progress_requests = 0;
     for (struct watch *w = st->watches; w != NULL; w = w->hh.next) {
         if (!is_in_sync(w, revision)) {
@@ -581,7 +613,8 @@ static void report_stream(void *context)
     struct watch_stream *st = context;
     int64_t now = revision_now(st->owner), revision = now;
 
-    if (st->watches == NULL || rpc_call_queued(st->call) > 0) {
+    if (st->watches == NULL || rpc_call_queued(st->call) > 0 ||
+        !may_report_progress(st)) {
         return;
     }
     tasks_spend(node_tasks(st->owner->service->node), HASH_COUNT(st->watches));
@@ -614,10 +647,16 @@ static void start_reports(struct watch_stream *st)
 static void on_open(struct rpc_call *c, const void *m)
 {
     struct watch_streams *ws = service_state(c);
+    bool needs_current =
+        caller_of(c)->metadata.requires_leader || metadata_progress_ms(c) > 0;
     enum status status = service_check_local(ws->service);
     struct watch_stream *st;
 
     (void)m;
+    if (status == ST_OK && needs_current) {
+        node_stay_current(ws->service->node);
+        status = node_check_stale(ws->service->node);
+    }
     if (status != ST_OK) {
         rpc_call_fail(c, status);
         return;
@@ -626,7 +665,8 @@ static void on_open(struct rpc_call *c, const void *m)
     hub_stream_init(ws->hub, &st->hub_stream, rpc_call_memory(c));
     st->owner = ws;
     st->call = c;
-    st->requires_leader = caller_of(c)->metadata.requires_leader;
+    st->needs_current = needs_current;
+    ws->n_needing_current += needs_current;
     LIST_INSERT_HEAD(&ws->streams, st, link);
     rpc_call_set_context(c, st);
     start_reports(st);
@@ -642,6 +682,7 @@ static void stream_release(struct watch_stream *st)
     }
     looptimer_free(st->reports);
     LIST_REMOVE(st, link);
+    st->owner->n_needing_current -= st->needs_current;
 }
 
 static void on_close(struct rpc_call *c)
@@ -677,7 +718,8 @@ static void report_progress(struct watch *w, uint64_t now_ms)
     if (w->progress_ms > now_ms) {
         return;
     }
-    if (w->progress_ms > 0 && is_in_sync(w, revision_now(ws))) {
+    if (w->progress_ms > 0 && is_in_sync(w, revision_now(ws)) &&
+        may_report_progress(w->stream)) {
         send_progress(w->stream, w->id, revision_now(ws));
     }
     w->progress_ms = next_progress_ms(ws);
@@ -731,14 +773,19 @@ void watch_streams_tick(struct watch_streams *ws)
     }
 }
 
-void watch_streams_fail_without_leader(struct watch_streams *ws)
+bool watch_streams_need_current(const struct watch_streams *ws)
+{
+    return ws->n_needing_current > 0;
+}
+
+void watch_streams_fail_stale(struct watch_streams *ws, enum status status)
 {
     struct watch_stream *st, *next;
 
-    for (st = LIST_FIRST(&ws->streams); st != NULL; st = next) {
+    for (st = LIST_FIRST(&ws->streams); ws->n_needing_current > 0; st = next) {
         next = LIST_NEXT(st, link);
-        if (st->requires_leader) {
-            fail_stream(st, ST_NO_LEADER);
+        if (st->needs_current) {
+            fail_stream(st, status);
         }
     }
 }
@@ -788,6 +835,9 @@ void watch_streams_free(struct watch_streams *ws)
 
     while ((st = LIST_FIRST(&ws->streams)) != NULL) {
         fail_stream(st, ST_STOPPED);
+    }
+    if (ws->until_current.done != NULL) {
+        node_read_cancel(&ws->until_current);
     }
     looptimer_free(ws->progress);
     hub_free(ws->hub);

@@ -27,8 +27,11 @@ struct watch_streams *watch_streams_new(struct service *s,
 void watch_streams_free(struct watch_streams *ws); /* ends all streams */
 void watch_streams_tick(struct watch_streams *ws);
 void watch_streams_touch(struct watch_streams *ws); /* see rpc_call_touch() */
-/* Ends the streams that require a leader, with an error. */
-void watch_streams_fail_without_leader(struct watch_streams *ws);
+/* Is a stream open that requires a leader or has heartbeats? Such a stream
+ * needs a current member. */
+bool watch_streams_need_current(const struct watch_streams *ws);
+/* Ends those streams with st, the result of node_check_stale(). */
+void watch_streams_fail_stale(struct watch_streams *ws, enum status st);
 /* Call this after each change of permissions. It cancels the watches that are
  * no longer permitted. */
 void watch_streams_check(struct watch_streams *ws);

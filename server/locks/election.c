@@ -370,6 +370,7 @@ static void observer_free(struct observer *o)
         node_read_cancel(&o->read);
     }
     LIST_REMOVE(o, link);
+    o->owner->n_requiring_leader -= o->requires_leader;
     forget_packed_leader(o->owner);
     waiters_unobserve(&o->changes);
     free(o);
@@ -445,6 +446,7 @@ static void on_observe(struct rpc_call *c, const void *m)
     o->call = c;
     o->election = election_of(m);
     o->requires_leader = caller_of(c)->metadata.requires_leader;
+    o->owner->n_requiring_leader += o->requires_leader;
     o->create_revision = -1;
     LIST_INSERT_HEAD(&o->owner->observers, o, link);
     o->is_reading = true;
@@ -463,14 +465,19 @@ static void on_observe_closed(struct rpc_call *c)
     }
 }
 
-void elections_fail_without_leader(struct election_calls *es)
+bool elections_need_current(const struct election_calls *es)
+{
+    return es->n_requiring_leader > 0;
+}
+
+void elections_fail_stale(struct election_calls *es, enum status st)
 {
     struct observer *o, *next;
 
-    for (o = LIST_FIRST(&es->observers); o != NULL; o = next) {
+    for (o = LIST_FIRST(&es->observers); elections_need_current(es); o = next) {
         next = LIST_NEXT(o, link);
         if (o->requires_leader) {
-            observer_fail(o, ST_NO_LEADER);
+            observer_fail(o, st);
         }
     }
 }

@@ -353,7 +353,8 @@ static void send_heartbeat(void *context)
 {
     const struct follow_stream *f = context;
 
-    if (rpc_call_queued(f->call) == 0) {
+    if (rpc_call_queued(f->call) == 0 &&
+        node_is_current(f->owner->service->node)) {
         send_fields(f, (struct slice){0});
     }
 }
@@ -493,6 +494,11 @@ void follow_streams_tick(struct follow_streams *fs)
             set_ready(f, true);
         }
     }
+}
+
+bool follow_streams_need_current(const struct follow_streams *fs)
+{
+    return !LIST_EMPTY(&fs->all);
 }
 
 void follow_streams_fail_all(struct follow_streams *fs, enum status st)

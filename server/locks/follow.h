@@ -20,6 +20,8 @@ struct follow_streams *follow_streams_new(struct service *s);
 void follow_streams_free(struct follow_streams *fs);  /* ends all streams */
 bool follow_streams_round(struct follow_streams *fs); /* see api_round() */
 void follow_streams_tick(struct follow_streams *fs);
+/* Is any stream open? All of them need a current member. */
+bool follow_streams_need_current(const struct follow_streams *fs);
 void follow_streams_fail_all(struct follow_streams *fs, enum status st);
 
 #endif

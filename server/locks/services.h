@@ -13,12 +13,15 @@ extern const struct method_table lock_service, v3lock_service, election_service;
 struct election_calls {
     struct waiters *waiters;
     LIST_HEAD(, observer) observers;     /* the calls of Observe */
+    size_t n_requiring_leader;           /* among the observers */
     struct packed_leader *packed_leader; /* or NULL */
 };
 
 void elections_tick(struct election_calls *es);
 void elections_touch(struct election_calls *es); /* see rpc_call_touch() */
-/* Ends the calls of Observe that require a leader, with an error. */
-void elections_fail_without_leader(struct election_calls *es);
+/* Is a call of Observe open that requires a leader, and so a current member? */
+bool elections_need_current(const struct election_calls *es);
+/* Ends those calls with st, the result of node_check_stale(). */
+void elections_fail_stale(struct election_calls *es, enum status st);
 
 #endif

@@ -591,7 +591,11 @@ static void query_lease(struct waiter *w)
     }
     w->is_querying = true;
     w->query = (struct node_lease_query){
-        .renew = w->options.renew, .id = w->lease, .done = lease_query_done};
+        .id = w->lease,
+        .renew = w->options.renew,
+        .needs_current = true,
+        .done = lease_query_done,
+    };
     node_lease_query(node, &w->query);
 }
 
@@ -857,8 +861,13 @@ void waiters_tick(struct waiters *ws)
     }
 }
 
+bool waiters_need_current(const struct waiters *ws)
+{
+    return !LIST_EMPTY(&ws->all);
+}
+
 /*
- * The calls fail because their clients may find a leader at another member. If
+ * The calls fail because their clients may find a current member elsewhere. If
  * the client chose the lease itself, or sent a sequence, its key stays in the
  * queue. So it keeps its position when it continues at the other member.
  */

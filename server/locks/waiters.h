@@ -119,9 +119,9 @@ struct waiters *waiters_new(struct service *s);
 void waiters_free(struct waiters *ws);
 bool waiters_round(struct waiters *ws); /* see api_round() */
 void waiters_tick(struct waiters *ws);
-void waiters_touch(struct waiters *ws); /* see rpc_call_touch() */
-/* Ends all waits with an error. This is for a member that has had no leader for
- * a long time, or that does not apply committed entries. */
+void waiters_touch(struct waiters *ws);              /* see rpc_call_touch() */
+bool waiters_need_current(const struct waiters *ws); /* is there a waiter? */
+/* Ends all waits with an error, because this member is stale. */
 void waiters_fail_all(struct waiters *ws);
 
 #endif

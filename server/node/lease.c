@@ -9,6 +9,9 @@
  * lets expire. Applying the entries up to that index may take longer than a
  * TTL. So a renewal waits for these entries only if one of them may grant or
  * end its lease.
+ *
+ * A member that is not current cannot tell a holder that its lock was broken.
+ * So it must not keep the lease alive either: see needs_current.
  */
 #include "server/node/lease.h"
 
@@ -143,6 +146,22 @@ static void end_query(struct node_lease_query *q, enum status st, int64_t ttl_s,
     q->done(q, st, ttl_s, granted_ttl_s);
 }
 
+static bool must_await_current(const struct node_lease_query *q)
+{
+    return q->needs_current && !node_is_current(q->node);
+}
+
+/* End q with the leader's result, if this member may still pass that on. */
+static void complete_query(struct node_lease_query *q, int64_t ttl_s,
+                           int64_t granted_ttl_s)
+{
+    if (must_await_current(q)) {
+        q->sent_ms = 0; /* the next tick sends the query again */
+    } else {
+        end_query(q, ST_OK, ttl_s, granted_ttl_s);
+    }
+}
+
 /*
  * Returns true if the lease certainly still exists after the committed entry at
  * index. To find out, this looks at unapplied entries, for at most the work
@@ -190,7 +209,7 @@ static void renew(struct node *n, struct node_lease_query *q)
         q->awaits_log = true;
     } else if (applier_index(n->applier) >= q->index ||
                (is_renewed && keeps_lease(n, q->id, q->index))) {
-        end_query(q, ST_OK, is_renewed ? ttl_s : 0, ttl_s);
+        complete_query(q, is_renewed ? ttl_s : 0, ttl_s);
     } else {
         /*
          * Unapplied entries may end the lease, so do not respond yet. Retry on
@@ -213,8 +232,8 @@ static void on_leadership_confirmed(struct node_read *r, enum status st)
     } else if (q->renew) {
         renew(n, q);
     } else {
-        end_query(q, ST_OK, lease_remaining_s(ls, q->id, node_lease_now_ms(n)),
-                  lease_ttl_s(ls, q->id));
+        complete_query(q, lease_remaining_s(ls, q->id, node_lease_now_ms(n)),
+                       lease_ttl_s(ls, q->id));
     }
 }
 
@@ -243,11 +262,34 @@ static bool awaits_log(const struct node *n, struct node_lease_query *q)
     return q->awaits_log;
 }
 
+static void send_query(struct node *n, struct node_lease_query *q);
+
+static void on_current(struct node_read *r, enum status st)
+{
+    struct node_lease_query *q = CONTAINER_OF(r, struct node_lease_query, read);
+
+    q->reading = false;
+    if (st == ST_OK) {
+        send_query(q->node, q);
+    } else {
+        end_query(q, st, 0, 0);
+    }
+}
+
 static void send_query(struct node *n, struct node_lease_query *q)
 {
     raft_id leader = raft_leader(n->raft);
 
-    if (leader == 0 || q->reading || awaits_log(n, q)) {
+    if (q->reading) {
+        return;
+    }
+    if (must_await_current(q)) {
+        q->reading = true;
+        q->read.done = on_current;
+        node_read_current(n, &q->read);
+        return;
+    }
+    if (leader == 0 || awaits_log(n, q)) {
         return;
     }
     if (leader == n->config.id) {
@@ -270,6 +312,9 @@ void node_lease_query(struct node *n, struct node_lease_query *q)
     q->deadline_ms = node_now_ms(n) + n->config.request_timeout_ms;
     LIST_INSERT_HEAD(&n->leases->queries, q, link);
     HASH_ADD(hh, n->leases->by_request, request, sizeof(q->request), q);
+    if (q->needs_current) {
+        node_stay_current(n);
+    }
     send_query(n, q);
 }
 
@@ -335,7 +380,7 @@ void node_on_lease_result(struct node *n,
               q);
     if (q != NULL && q->origin == 0) {
         q->granted_index = item->granted_index;
-        end_query(q, ST_OK, item->ttl, item->granted_ttl);
+        complete_query(q, item->ttl, item->granted_ttl);
     }
 }
 

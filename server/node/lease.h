@@ -13,12 +13,15 @@
 /*
  * A request to renew a lease, or to get its remaining TTL. done() gets ST_OK
  * with the TTL in seconds. If the lease does not exist, that TTL is 0 for a
- * renewal, and -1 otherwise. The errors are ST_TIMEOUT and ST_NO_LEADER.
+ * renewal, and -1 otherwise. The errors are ST_TIMEOUT, ST_NO_LEADER and
+ * ST_NOT_CAUGHT_UP.
  */
 struct node_lease_query {
     /* The caller sets these fields, and read.give_up_ms. */
     int64_t id;
     bool renew; /* if false, get the remaining TTL */
+    /* The query is sent, and succeeds, only while this member is current. */
+    bool needs_current;
     void (*done)(struct node_lease_query *q, enum status st, int64_t ttl_s,
                  int64_t granted_ttl_s);
 
@@ -33,7 +36,7 @@ struct node_lease_query {
     LIST_ENTRY(node_lease_query) link;
     UT_hash_handle hh; /* in a hash table, by request number */
     struct node *node;
-    struct node_read read; /* confirms that this member leads */
+    struct node_read read; /* confirms that this member leads, or is current */
     bool reading;          /* that read is in progress */
     bool awaits_log; /* the renewal waits for the log: see LEASE_RENEWS_LATER */
     raft_index index; /* the first read index of a renewal, or 0 */

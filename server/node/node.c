@@ -388,6 +388,7 @@ static void send_report(struct node *n, uint64_t now_ms)
     Pawl__Peer__V1__Report report = PAWL__PEER__V1__REPORT__INIT;
 
     digests_report(n->digests, &report);
+    report.applied_index = applier_index(n->applier);
     report.is_disk_full = node_reports_full(n, n->config.id);
     report.memory_quota = n->config.memory_quota_bytes;
     report.compact_to = node_wanted_compaction(n);

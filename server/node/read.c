@@ -2,6 +2,9 @@
  * read.c - linearizable reads (6.4). All reads that arrived before a round
  * share one read index, and are completed when that index is applied. A read
  * with a minimum revision waits only until this member has the revision.
+ *
+ * Each read index that is reached also confirms that this member is current. If
+ * there are no reads, and a client depends on that, a probe requests an index.
  */
 #include "server/node/read.h"
 
@@ -9,6 +12,7 @@
 
 #include "server/node/internal.h"
 #include "server/node/recovery.h"
+#include "server/node/reports/table.h"
 
 /* A read index request may be lost, so it is repeated with a new number after
  * this time. A late response to the earlier request still counts. */
@@ -17,6 +21,9 @@
  * are collected for the next batch. */
 #define READ_BATCHES_MAX 2
 #define REVISION_WAIT_MS 1000
+/* A read index may need two round trips of an election timeout each. With this
+ * rate, the next one still arrives within CURRENT_ELECTIONS. */
+#define PROBES_PER_ELECTION 2
 
 LIST_HEAD(read_list, node_read);
 
@@ -29,16 +36,29 @@ struct read_batch {
     bool is_slow;      /* there was more than one request */
     bool confirmed;    /* the read index is known */
     raft_index index;
+    /* The batch never had reads. It is not repeated, and it does not count for
+     * READ_BATCHES_MAX, so it delays no read. */
+    bool is_probe;
+    /* The time of its first request + CURRENT_ELECTIONS, by node_boot_ms(). */
+    uint64_t expiry_ms;
+    raft_index applied_elsewhere; /* see confirms_current() */
     struct read_list reads;
 };
 
 struct node_reads {
     struct read_list unbatched;       /* reads that wait for the next batch */
     TAILQ_HEAD(, read_batch) batches; /* the oldest is first */
-    size_t n_unconfirmed; /* batches that still wait for their read index */
+    size_t n_unconfirmed; /* batches without a read index, except probes */
     uint64_t context;     /* the number of the last read index request */
-    struct read_list by_revision; /* see node_read_revision() */
-    bool has_caught_up;           /* see node_has_caught_up() */
+    struct read_list by_revision;   /* see node_read_revision() */
+    struct read_list until_current; /* see node_read_current() */
+
+    /* The following times are those of node_boot_ms(). */
+    /* The expiry of the newest batch that was reached; 0 before the first. */
+    uint64_t current_until_ms;
+    /* When this member becomes stale; 0 if nobody needs a confirmation. */
+    uint64_t stale_ms;
+    uint64_t probe_ms; /* no probe starts before this time */
 };
 
 struct node_reads *node_reads_new(uint64_t seed)
@@ -86,15 +106,127 @@ void node_read_cancel(struct node_read *r)
 
 bool node_has_caught_up(const struct node *n)
 {
-    return n->reads->has_caught_up;
+    return n->reads->current_until_ms != 0;
 }
 
 bool node_has_reads(const struct node *n)
 {
     return !LIST_EMPTY(&n->reads->unbatched) ||
            !TAILQ_EMPTY(&n->reads->batches) ||
-           !LIST_EMPTY(&n->reads->by_revision);
+           !LIST_EMPTY(&n->reads->by_revision) ||
+           !LIST_EMPTY(&n->reads->until_current);
 }
+
+/* ---- is this member current? --------------------------------------------- */
+
+static uint64_t current_ms(const struct node *n)
+{
+    return CURRENT_ELECTIONS * (uint64_t)n->config.election_ms;
+}
+
+static uint64_t probe_interval_ms(const struct node *n)
+{
+    return n->config.election_ms / PROBES_PER_ELECTION;
+}
+
+bool node_is_current(const struct node *n)
+{
+    return node_boot_ms(n) < n->reads->current_until_ms;
+}
+
+void node_stay_current(struct node *n)
+{
+    struct node_reads *rs = n->reads;
+    uint64_t expiry_ms = node_boot_ms(n) + current_ms(n);
+    bool is_due = expiry_ms >= rs->current_until_ms + probe_interval_ms(n);
+
+    if (is_due && rs->stale_ms == 0) {
+        rs->stale_ms = expiry_ms;
+    }
+}
+
+enum status node_check_stale(const struct node *n)
+{
+    if (n->reads->stale_ms == 0 || node_boot_ms(n) < n->reads->stale_ms) {
+        return ST_OK;
+    }
+    return raft_leader(n->raft) == 0 ? ST_NO_LEADER : ST_NOT_CAUGHT_UP;
+}
+
+void node_read_current(struct node *n, struct node_read *r)
+{
+    node_stay_current(n);
+    r->deadline_ms = node_now_ms(n) + n->config.request_timeout_ms;
+    LIST_INSERT_HEAD(&n->reads->until_current, r, link);
+}
+
+/* Returns the highest applied index that another voter has reported. Without
+ * the reports of a quorum it may be any index, so the result is UINT64_MAX. */
+static raft_index applied_elsewhere(const struct node *n)
+{
+    const struct raft_configuration *c = raft_configuration_now(n->raft);
+    size_t n_voters = 0, n_known = 0;
+    raft_index highest = 0;
+
+    for (size_t i = 0; i < c->n_servers; i++) {
+        raft_id id = c->servers[i].id;
+        const Pawl__Peer__V1__Report *report = node_current_report(n, id);
+
+        if (c->servers[i].role == RAFT_LEARNER) {
+            continue;
+        }
+        n_voters++;
+        n_known += report != NULL || id == n->config.id;
+        if (report != NULL && report->applied_index > highest) {
+            highest = report->applied_index;
+        }
+    }
+    return n_known > n_voters / 2 ? highest : UINT64_MAX;
+}
+
+/*
+ * Returns true if this member has reached the batch's read index. It has if it
+ * has applied that index. But all members may need many seconds for a large
+ * entry or a backlog, and meanwhile no client would be better off at another
+ * member. So it is enough to have the entries, and to keep up with the other
+ * voters. This does not hold for the first index after a start, because all
+ * members may still be replaying what they had applied before.
+ */
+static bool confirms_current(const struct node *n, const struct read_batch *b)
+{
+    raft_index applied = applier_index(n->applier);
+    bool has_entries = raft_commit_index(n->raft) >= b->index;
+    bool keeps_up = has_entries && applied >= b->applied_elsewhere;
+
+    return applied >= b->index || (keeps_up && node_has_caught_up(n));
+}
+
+static void notice_current(struct node *n)
+{
+    struct node_reads *rs = n->reads;
+    uint64_t before_ms = rs->current_until_ms;
+    const struct read_batch *b;
+
+    TAILQ_FOREACH(b, &rs->batches, link)
+    {
+        if (b->confirmed && b->expiry_ms > rs->current_until_ms &&
+            confirms_current(n, b)) {
+            rs->current_until_ms = b->expiry_ms;
+        }
+    }
+    if (rs->current_until_ms != before_ms && node_is_current(n)) {
+        struct read_list served = LIST_HEAD_INITIALIZER(served);
+
+        rs->stale_ms = 0;
+        /* The reads are collected first: a done() callback may wait again. */
+        while (!LIST_EMPTY(&rs->until_current)) {
+            move_read(LIST_FIRST(&rs->until_current), &served);
+        }
+        end_reads(&served, ST_OK);
+    }
+}
+
+/* ---- batches ------------------------------------------------------------- */
 
 /*
  * Remove and free a batch. Any reads that it still has will join the next
@@ -105,7 +237,7 @@ static void remove_batch(struct node_reads *rs, struct read_batch *b)
     while (!LIST_EMPTY(&b->reads)) {
         move_read(LIST_FIRST(&b->reads), &rs->unbatched);
     }
-    rs->n_unconfirmed -= !b->confirmed;
+    rs->n_unconfirmed -= !b->confirmed && !b->is_probe;
     TAILQ_REMOVE(&rs->batches, b, link);
     free(b);
     ASSERT(rs->n_unconfirmed <=
@@ -124,22 +256,32 @@ static bool ask(struct node *n)
 void node_reads_start(struct node *n)
 {
     struct node_reads *rs = n->reads;
+    bool takes_reads =
+        !LIST_EMPTY(&rs->unbatched) && rs->n_unconfirmed < READ_BATCHES_MAX;
+    bool needs_probe = rs->stale_ms != 0 && node_boot_ms(n) >= rs->probe_ms;
     struct read_batch *b;
+    uint64_t boot_ms;
 
-    if (LIST_EMPTY(&rs->unbatched) || rs->n_unconfirmed >= READ_BATCHES_MAX ||
-        !ask(n)) {
+    if (!(takes_reads || needs_probe) || !ask(n)) {
         return;
     }
+    /* The request leaves later in this round, so it is not older than this. */
+    boot_ms = node_boot_ms(n);
+    rs->probe_ms = boot_ms + probe_interval_ms(n);
     b = mem_alloc(1, sizeof(*b));
     b->context = rs->context;
     b->leader = raft_leader(n->raft);
     b->asked_ms = node_now_ms(n);
-    /* The batch takes over the whole list, whose first read points back to the
-     * list's head. */
-    b->reads = rs->unbatched;
-    LIST_FIRST(&b->reads)->link.le_prev = &LIST_FIRST(&b->reads);
-    LIST_INIT(&rs->unbatched);
-    rs->n_unconfirmed++;
+    b->expiry_ms = boot_ms + current_ms(n);
+    b->is_probe = !takes_reads;
+    if (takes_reads) {
+        /* The batch takes over the whole list, whose first read points back to
+         * the list's head. */
+        b->reads = rs->unbatched;
+        LIST_FIRST(&b->reads)->link.le_prev = &LIST_FIRST(&b->reads);
+        LIST_INIT(&rs->unbatched);
+        rs->n_unconfirmed++;
+    }
     TAILQ_INSERT_TAIL(&rs->batches, b, link);
 }
 
@@ -174,10 +316,14 @@ void node_read_result(struct node *n, const struct raft_read_result *result)
         if (result->ok) {
             b->confirmed = true;
             b->index = result->index;
-            n->reads->n_unconfirmed--;
+            b->applied_elsewhere = applied_elsewhere(n);
+            n->reads->n_unconfirmed -= !b->is_probe;
             serve_index(b);
         } else if (b->context == result->context) {
-            n->figures.failed_read_indexes += b->leader != raft_leader(n->raft);
+            if (b->leader != raft_leader(n->raft)) {
+                n->figures.failed_read_indexes += !b->is_probe;
+                n->reads->probe_ms = 0; /* ask the next leader at once */
+            }
             remove_batch(n->reads, b);
         }
     }
@@ -207,13 +353,13 @@ void node_reads_serve(struct node *n)
     raft_index applied = applier_index(n->applier);
     struct read_batch *b, *next;
 
+    notice_current(n);
     if (!applier_is_settled(n->applier)) {
         return;
     }
     for (b = TAILQ_FIRST(&n->reads->batches); b != NULL; b = next) {
         next = TAILQ_NEXT(b, link);
         if (b->confirmed && b->index <= applied) {
-            n->reads->has_caught_up = true;
             end_reads(&b->reads, ST_OK);
             remove_batch(n->reads, b);
         }
@@ -246,6 +392,33 @@ static bool expire_reads(struct node *n, struct read_list *list,
     return has_ended;
 }
 
+/* Has the batch expired without reads? One such batch is kept after a start,
+ * because any read index is enough for node_has_caught_up(). */
+static bool is_useless(const struct node *n, const struct read_batch *b)
+{
+    return b->confirmed && LIST_EMPTY(&b->reads) &&
+           b->expiry_ms <= node_boot_ms(n) &&
+           (node_has_caught_up(n) || b != TAILQ_FIRST(&n->reads->batches));
+}
+
+/* End the reads that wait in vain for this member to become current. */
+static void expire_until_current(struct node *n, uint64_t now_ms)
+{
+    struct read_list ended = LIST_HEAD_INITIALIZER(ended);
+    enum status stale = node_check_stale(n);
+    struct node_read *r, *next;
+
+    for (r = LIST_FIRST(&n->reads->until_current); r != NULL; r = next) {
+        next = LIST_NEXT(r, link);
+        if (stale != ST_OK || r->deadline_ms <= now_ms ||
+            node_gives_up(n, r, now_ms)) {
+            move_read(r, &ended);
+        }
+    }
+    end_reads(&ended,
+              raft_leader(n->raft) == 0 ? ST_NO_LEADER : ST_NOT_CAUGHT_UP);
+}
+
 void node_reads_tick(struct node *n, uint64_t now_ms)
 {
     struct read_batch *b, *next;
@@ -256,7 +429,10 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
             end_reads(&b->reads, ST_NOT_CAUGHT_UP);
         }
         (void)expire_reads(n, &b->reads, now_ms, true);
-        if (!b->confirmed && now_ms - b->asked_ms >= READ_RETRY_MS) {
+        if (is_useless(n, b)) {
+            remove_batch(n->reads, b);
+        } else if (!b->confirmed && !b->is_probe &&
+                   now_ms - b->asked_ms >= READ_RETRY_MS) {
             n->figures.slow_read_indexes += !b->is_slow;
             b->is_slow = true;
             b->asked_ms = now_ms;
@@ -270,6 +446,7 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
     n->figures.slow_read_indexes += expire_reads(
         n, &n->reads->unbatched, now_ms, raft_leader(n->raft) != 0);
     end_revision_reads(n, -1, now_ms, ST_NOT_CAUGHT_UP);
+    expire_until_current(n, now_ms);
 }
 
 void node_reads_stop(struct node *n)
@@ -281,4 +458,5 @@ void node_reads_stop(struct node *n)
     }
     end_reads(&n->reads->unbatched, ST_STOPPED);
     end_reads(&n->reads->by_revision, ST_STOPPED);
+    end_reads(&n->reads->until_current, ST_STOPPED);
 }

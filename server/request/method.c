@@ -110,6 +110,13 @@ bool method_is_serializable(const ProtobufCMessage *request)
            ((const Etcdserverpb__RangeRequest *)request)->serializable;
 }
 
+/*
+ * Calls are not refused as soon as the leader is lost, because a new one is
+ * normally elected soon. A client whose watch was at the killed leader opens it
+ * again here at once. If that were refused, the client would have to read all
+ * its keys again. etcd's followers, too, assume a leader for an election
+ * timeout.
+ */
 enum status method_check_member(struct rpc_call *c)
 {
     const struct service *s = service_of(c);
@@ -117,7 +124,8 @@ enum status method_check_member(struct rpc_call *c)
     if (service_is_restricted(s)) {
         return ST_NOT_SUPPORTED_FOR_LEARNER;
     }
-    if (caller_of(c)->metadata.requires_leader && service_is_leaderless(s)) {
+    if (caller_of(c)->metadata.requires_leader &&
+        node_check_stale(s->node) == ST_NO_LEADER) {
         return ST_NO_LEADER;
     }
     return ST_OK;

@@ -86,7 +86,7 @@ bool method_is_serializable(const ProtobufCMessage *request);
  *
  * ST_NOT_SUPPORTED_FOR_LEARNER  see service_is_restricted()
  * ST_NO_LEADER                  the call requires a leader, and
- *                               service_is_leaderless()
+ *                               node_check_stale() returns this status
  */
 enum status method_check_member(struct rpc_call *c);
 

@@ -59,6 +59,18 @@ void read_linearizable(struct rpc_call *c, const void *argument,
     node_read(service_of(c)->node, read_call_new(c, argument, serve));
 }
 
+void read_current(struct rpc_call *c, const void *argument,
+                  method_handler *serve)
+{
+    struct node *node = service_of(c)->node;
+
+    if (node_is_current(node)) {
+        serve(c, argument);
+    } else {
+        node_read_current(node, read_call_new(c, argument, serve));
+    }
+}
+
 void read_keys(struct rpc_call *c, enum read_mode mode, method_handler *serve)
 {
     const struct service *s = service_of(c);

@@ -1,8 +1,8 @@
 /*
  * read.h - decides when a call may read the state of this member. Main thread.
  *
- * read_linearizable() and read_keys() call serve() when that time has come,
- * which may be at once. If it does not come, they end the call with an error.
+ * The functions call serve() when that time has come, which may be at once. If
+ * it does not come, they end the call with an error.
  *
  * A large entry is applied in several steps, and between them the newest
  * key-value pairs show only a part of it. The state is "settled" when no entry
@@ -17,6 +17,10 @@
 /* Waits for a read index. serve() gets argument as its request. */
 void read_linearizable(struct rpc_call *c, const void *argument,
                        method_handler *serve);
+/* Waits until this member is current (server/node/read.h). The state need not
+ * be settled then. */
+void read_current(struct rpc_call *c, const void *argument,
+                  method_handler *serve);
 
 enum read_mode {
     READ_LINEARIZABLE,

@@ -21,21 +21,6 @@ const struct member *service_own_member(const struct service *s)
     return members_find(applier_member_set(s->applier), s->config.member_id);
 }
 
-/*
- * Calls are not refused as soon as the leader is lost, because a new one is
- * normally elected soon. A client whose watch was at the killed leader opens it
- * again here at once. If that were refused, the client would have to read all
- * its keys again. etcd's followers, too, assume a leader for an election
- * timeout.
- */
-bool service_is_leaderless(const struct service *s)
-{
-    uint64_t stalled_ms = STALLED_ELECTIONS * (uint64_t)s->config.election_ms;
-
-    return raft_leader(node_raft(s->node)) == 0 &&
-           node_now_ms(s->node) - s->leader_seen_ms >= stalled_ms;
-}
-
 bool service_is_learner(const struct service *s)
 {
     const struct member *m = service_own_member(s);

@@ -19,10 +19,6 @@
  * size. A lease needs about a quarter of it. */
 #define LEASE_SHARE_BYTES 1024
 
-/* Calls that wait for a long time fail after this many election timeouts
- * without progress. */
-#define STALLED_ELECTIONS 3
-
 struct audit;
 struct kvhistory;
 struct member_parts;
@@ -58,8 +54,6 @@ struct service {
     struct node *node;
     struct applier *applier;
     struct rpc_server *server; /* the client port; NULL before api_serve() */
-    /* The last tick at which there was a leader, by node_now_ms(). */
-    uint64_t leader_seen_ms;
     bool is_at_quota; /* the last write that adds data exceeded quota_bytes */
     /* The parts that any method may use, through their own headers. */
     struct tokens *tokens;            /* server/login/tokens.h */
@@ -101,8 +95,6 @@ static inline const struct auth *service_auth(const struct rpc_call *c)
 
 /* Returns NULL if this member is not in the configuration (yet). */
 const struct member *service_own_member(const struct service *s);
-/* Returns true if there was no leader for STALLED_ELECTIONS timeouts. */
-bool service_is_leaderless(const struct service *s);
 /* Returns true if this member has no vote, or is not a member (yet). */
 bool service_is_learner(const struct service *s);
 /* Returns true if this member serves only a few methods (CLU10), because it is
