@@ -11,6 +11,7 @@
 #include "server/locks/waiters.h"
 #include "server/node/apply.h"
 #include "server/peers/quorum.h"
+#include "server/request/heartbeat.h"
 
 #define TOUCH_MS 20000
 
@@ -64,6 +65,7 @@ struct api *api_new(struct rpc_loop *loop, struct node *node,
     if (s->tokens == NULL) {
         log_die("--auth-token: %s", error);
     }
+    s->heartbeats = heartbeats_new(s);
     responses_init(&api->responses, s);
     logins_init(&api->logins, s, c.login.bcrypt_cost);
     api->waiters = api->elections.waiters = waiters_new(s);
@@ -86,6 +88,8 @@ void api_free(struct api *api)
     figures_free(api->figures);
     cursors_release(&api->responses.cursors);
     follow_streams_free(api->follows);
+    heartbeats_free(api->service.heartbeats);
+    health_watches_stop(&api->health_watches);
     waiters_free(api->waiters);
     logins_release(&api->logins);
     tokens_free(api->service.tokens);
@@ -130,7 +134,7 @@ void api_serve(struct api *api, struct rpc_server *server)
         {&follow_service, api->follows},
         {&v3lock_service, api->waiters},
         {&election_service, &api->elections},
-        {&health_service, NULL},
+        {&health_service, &api->health_watches},
         {&watch_service, api->watches},
     };
     struct service *s = &api->service;
@@ -153,6 +157,7 @@ bool api_round(struct api *api)
     bool more = logins_round(&api->logins);
 
     more = follow_streams_round(api->follows) || more;
+    more = heartbeats_round(api->service.heartbeats) || more;
     return waiters_round(api->waiters) || more;
 }
 
@@ -213,6 +218,7 @@ void api_tick(struct api *api)
 {
     publisher_tick(&api->publisher, &api->service);
     end_calls_if_stale(api);
+    health_watches_tick(&api->health_watches, &api->service);
     leader_moves_tick(&api->moves, &api->service);
     figures_tick(api->figures);
     storage_calls_tick(&api->storage);

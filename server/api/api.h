@@ -10,6 +10,7 @@
 #define PAWL_API_API_H
 
 #include "server/api/auth.h"
+#include "server/api/health.h"
 #include "server/api/lease.h"
 #include "server/api/maintenance.h"
 #include "server/api/publish.h"
@@ -48,6 +49,7 @@ struct api {
     /* server/api/ */
     struct logins logins;
     struct keep_alives keep_alives;
+    struct health_watches health_watches;
     struct leader_moves moves;
     struct storage_calls storage;
     struct watch_config watch_config;

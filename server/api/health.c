@@ -1,34 +1,50 @@
 /*
  * health.c - grpc.health.v1.Health, for load balancers.
  *
- * The status is SERVING while this member has a leader, which needs a quorum.
- * Only the empty service name, which stands for the whole server, has a status.
+ * The status is SERVING while this member has a leader, is current, and its
+ * disk is not stalled. Only the empty service name, which stands for the whole
+ * server, has a status.
  */
-#include "etcd/health.pb-c.h"
-#include "server/api/services.h"
-#include "server/base/looptimer.h"
+#include "server/api/health.h"
+
+#include "server/node/read.h"
 #include "server/node/recovery.h"
 
-#define WATCH_MS 500 /* how often the status is checked for a Watch */
-
-/* A call of Watch. In the call's arena. */
-struct watch {
-    struct looptimer *timer;
+/* A call of Check that waits for the status. In the call's arena. */
+struct health_check {
+    struct call_context context; /* must be first, for casts */
+    struct node_read read;
     struct rpc_call *call;
-    bool known; /* the request has the empty service name */
-    Grpc__Health__V1__HealthCheckResponse__ServingStatus sent;
+};
+
+/* A call of Watch for the empty service name. In the call's arena. */
+struct health_watch {
+    LIST_ENTRY(health_watch) link;
+    struct rpc_call *call;
+    serving_status sent;
 };
 
 #define STATUS(x) GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__##x
 
-static Grpc__Health__V1__HealthCheckResponse health_of(const struct service *s)
+/* Returns UNKNOWN while the member waits for a confirmation that it is current.
+ * That status is never sent. */
+static serving_status find_status(const struct service *s)
+{
+    node_stay_current(s->node);
+    if (raft_leader(node_raft(s->node)) == 0 || node_disk_is_stalled(s->node) ||
+        node_check_stale(s->node) != ST_OK) {
+        return STATUS(NOT_SERVING);
+    }
+    return node_is_current(s->node) ? STATUS(SERVING) : STATUS(UNKNOWN);
+}
+
+static Grpc__Health__V1__HealthCheckResponse
+response_with(serving_status status)
 {
     Grpc__Health__V1__HealthCheckResponse rs =
         GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__INIT;
-    bool serves =
-        raft_leader(node_raft(s->node)) != 0 && !node_disk_is_stalled(s->node);
 
-    rs.status = serves ? STATUS(SERVING) : STATUS(NOT_SERVING);
+    rs.status = status;
     return rs;
 }
 
@@ -41,54 +57,117 @@ static enum status check_voter(struct rpc_call *c, const void *m)
                                                 : ST_OK;
 }
 
+/* ---- Check --------------------------------------------------------------- */
+
+static void reply(struct rpc_call *c, serving_status status)
+{
+    Grpc__Health__V1__HealthCheckResponse rs = response_with(status);
+
+    rpc_call_set_context(c, NULL);
+    rpc_call_reply(c, &rs.base);
+}
+
+static void on_current(struct node_read *r, enum status st)
+{
+    reply(CONTAINER_OF(r, struct health_check, read)->call,
+          st == ST_OK ? STATUS(SERVING) : STATUS(NOT_SERVING));
+}
+
+static void cancel_check(struct call_context *context)
+{
+    node_read_cancel(&((struct health_check *)context)->read);
+}
+
 static void on_check(struct rpc_call *c, const void *m)
 {
     const Grpc__Health__V1__HealthCheckRequest *rq = m;
-    Grpc__Health__V1__HealthCheckResponse rs = health_of(service_of(c));
+    serving_status status = find_status(service_of(c));
+    struct health_check *check;
 
     if (rq->service[0] != '\0') {
         rpc_call_finish(c, GRPC_NOT_FOUND, "unknown service");
-    } else {
-        rpc_call_reply(c, &rs.base);
+        return;
     }
+    if (status != STATUS(UNKNOWN)) {
+        reply(c, status);
+        return;
+    }
+    check = arena_alloc(rpc_call_arena(c), sizeof(*check));
+    check->context.cancel = cancel_check;
+    check->read.done = on_current;
+    check->call = c;
+    rpc_call_set_context(c, check);
+    node_read_current(service_of(c)->node, &check->read);
 }
 
 /* ---- Watch --------------------------------------------------------------- */
 
-/* Sends the status if it differs from the last one that was sent. */
-static void send_if_changed(void *context)
+static void send_status(struct rpc_call *c, serving_status status)
 {
-    struct watch *w = context;
-    Grpc__Health__V1__HealthCheckResponse rs = health_of(service_of(w->call));
+    Grpc__Health__V1__HealthCheckResponse rs = response_with(status);
 
-    if (!w->known) {
-        rs.status = STATUS(SERVICE_UNKNOWN);
-    }
-    if (rs.status != w->sent) {
-        w->sent = rs.status;
-        rpc_call_send(w->call, &rs.base);
+    rpc_call_send(c, &rs.base);
+}
+
+static void send_if_changed(struct health_watch *w, serving_status status)
+{
+    if (status != STATUS(UNKNOWN) && status != w->sent) {
+        w->sent = status;
+        send_status(w->call, status);
     }
 }
 
 static void on_watch(struct rpc_call *c, const void *m)
 {
     const Grpc__Health__V1__HealthCheckRequest *rq = m;
-    struct service *s = service_of(c);
-    struct watch *w = arena_alloc(rpc_call_arena(c), sizeof(*w));
+    struct health_watches *hw = service_state(c);
+    struct health_watch *w;
 
-    *w = (struct watch){.call = c, .known = rq->service[0] == '\0'};
-    w->timer = looptimer_new(rpc_loop_base(s->loop), send_if_changed, w);
+    if (rq->service[0] != '\0') {
+        send_status(c, STATUS(SERVICE_UNKNOWN)); /* the call stays open */
+        return;
+    }
+    w = arena_alloc(rpc_call_arena(c), sizeof(*w));
+    w->call = c;
+    LIST_INSERT_HEAD(&hw->all, w, link);
     rpc_call_set_context(c, w);
-    looptimer_repeat(w->timer, WATCH_MS);
-    send_if_changed(w);
+    send_if_changed(w, find_status(service_of(c)));
+    if (w->sent != hw->sent) {
+        hw->sent = STATUS(UNKNOWN);
+    }
 }
 
 static void on_watch_close(struct rpc_call *c)
 {
-    struct watch *w = rpc_call_context(c);
+    struct health_watch *w = rpc_call_context(c);
 
     if (w != NULL) {
-        looptimer_free(w->timer);
+        LIST_REMOVE(w, link);
+    }
+}
+
+void health_watches_tick(struct health_watches *hw, const struct service *s)
+{
+    serving_status status = LIST_EMPTY(&hw->all) ? hw->sent : find_status(s);
+    struct health_watch *w;
+
+    if (status == hw->sent) {
+        return;
+    }
+    hw->sent = status;
+    LIST_FOREACH(w, &hw->all, link)
+    {
+        send_if_changed(w, status);
+    }
+}
+
+void health_watches_stop(struct health_watches *hw)
+{
+    struct health_watch *w;
+
+    while ((w = LIST_FIRST(&hw->all)) != NULL) {
+        LIST_REMOVE(w, link);
+        rpc_call_fail(w->call, ST_STOPPED);
     }
 }
 

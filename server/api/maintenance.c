@@ -11,6 +11,7 @@
 #include "server/log/space.h"
 #include "server/monitor/figures.h"
 #include "server/monitor/parts.h"
+#include "server/node/read.h"
 #include "server/node/reports/memory.h"
 #include "server/node/transfer.h"
 #include "server/peers/quorum.h"
@@ -135,6 +136,8 @@ static void on_status(struct rpc_call *c, const void *m)
     struct arena *arena = rpc_call_arena(c);
 
     (void)m; /* has no fields */
+    /* The response does not wait, but a later one reports a stale member. */
+    node_stay_current(s->node);
     rs.header = service_header_now(c);
     rs.version = (char *)ETCD_VERSION; /* only read */
     rs.storageversion = (char *)SERVICE_STORAGE_VERSION;

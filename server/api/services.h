@@ -8,7 +8,7 @@
 #include "server/request/method.h"
 
 extern const struct method_table kv_service, guard_service, history_service,
-    cluster_service, health_service;
+    cluster_service;
 
 /* The check and the handler of Txn. They are in txn.c, and kv.c has their rows.
  */

@@ -21,6 +21,7 @@
 #include "server/base/looptimer.h"
 #include "server/node/lease.h"
 #include "server/request/caller.h"
+#include "server/request/heartbeat.h"
 #include "server/watch/hub.h"
 
 /* etcd's texts, which clients compare. */
@@ -67,7 +68,7 @@ struct watch_stream {
     struct watch *watches; /* by id */
     int64_t next_id;
     size_t n_progress_requests; /* answered at the end of the round */
-    struct looptimer *reports;  /* the timer of pawl-progress-ms; or NULL */
+    struct heartbeat heartbeat; /* for pawl-progress-ms */
     /* The client has sent hasleader or pawl-progress-ms. So the stream reports
      * progress only while this member is current, and ends if it is stale. */
     bool needs_current;
@@ -90,7 +91,10 @@ struct watch_streams {
     struct packed_header header;
     LIST_HEAD(, watch_stream) streams;
     size_t n_needing_current; /* among the streams */
-    uint64_t checked_ms;
+    /* A pass checks all streams, in steps. */
+    struct task checker;
+    struct watch_stream *next_to_check; /* NULL between the passes */
+    uint64_t checked_ms;                /* when the last pass began */
     /* A random seed for the hash of ids, so that clients cannot choose ids that
      * collide. */
     uint64_t seed;
@@ -608,22 +612,21 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
 /* Reports the revision up to which all watches of the stream have received
  * their events. If this member has not reached the start revision of a watch,
  * it reports nothing, so that the client switches to another member. */
-static void report_stream(void *context)
+static size_t send_heartbeat(struct heartbeat *h)
 {
-    struct watch_stream *st = context;
+    struct watch_stream *st = CONTAINER_OF(h, struct watch_stream, heartbeat);
+    size_t work = HASH_COUNT(st->watches);
     int64_t now = revision_now(st->owner), revision = now;
 
-    if (st->watches == NULL || rpc_call_queued(st->call) > 0 ||
-        !may_report_progress(st)) {
-        return;
+    if (st->watches == NULL || rpc_call_queued(st->call) > 0) {
+        return 0;
     }
-    tasks_spend(node_tasks(st->owner->service->node), HASH_COUNT(st->watches));
     for (struct watch *w = st->watches; w != NULL; w = w->hh.next) {
         if (w->is_compacted) {
             continue; /* A client of the JSON API may be unable to cancel it. */
         }
         if (w->start > now + 1) {
-            return;
+            return work;
         }
         if (w->watcher.state != WATCHER_CURRENT &&
             w->watcher.next <= revision) {
@@ -631,24 +634,15 @@ static void report_stream(void *context)
         }
     }
     send_progress(st, -1, revision);
-}
-
-static void start_reports(struct watch_stream *st)
-{
-    uint64_t ms = metadata_progress_ms(st->call);
-
-    if (ms > 0) {
-        st->reports = looptimer_new(rpc_loop_base(st->owner->service->loop),
-                                    report_stream, st);
-        looptimer_repeat(st->reports, ms);
-    }
+    return work;
 }
 
 static void on_open(struct rpc_call *c, const void *m)
 {
     struct watch_streams *ws = service_state(c);
+    uint64_t heartbeat_ms = metadata_progress_ms(c);
     bool needs_current =
-        caller_of(c)->metadata.requires_leader || metadata_progress_ms(c) > 0;
+        caller_of(c)->metadata.requires_leader || heartbeat_ms > 0;
     enum status status = service_check_local(ws->service);
     struct watch_stream *st;
 
@@ -669,7 +663,10 @@ static void on_open(struct rpc_call *c, const void *m)
     ws->n_needing_current += needs_current;
     LIST_INSERT_HEAD(&ws->streams, st, link);
     rpc_call_set_context(c, st);
-    start_reports(st);
+    if (heartbeat_ms > 0) {
+        st->heartbeat.send = send_heartbeat;
+        heartbeat_start(&st->heartbeat, c, heartbeat_ms);
+    }
 }
 
 static void stream_release(struct watch_stream *st)
@@ -680,7 +677,10 @@ static void stream_release(struct watch_stream *st)
     {
         watch_free(w);
     }
-    looptimer_free(st->reports);
+    heartbeat_stop(&st->heartbeat);
+    if (st->owner->next_to_check == st) {
+        st->owner->next_to_check = LIST_NEXT(st, link);
+    }
     LIST_REMOVE(st, link);
     st->owner->n_needing_current -= st->needs_current;
 }
@@ -751,18 +751,16 @@ struct watch_figures watch_streams_figures(const struct watch_streams *ws)
     return f;
 }
 
-void watch_streams_tick(struct watch_streams *ws)
+static size_t check_streams(struct task *t, size_t work_max)
 {
+    struct watch_streams *ws = CONTAINER_OF(t, struct watch_streams, checker);
     uint64_t now_ms = node_now_ms(ws->service->node);
     struct watch_stream *st;
+    size_t work = 0;
 
-    if (now_ms - ws->checked_ms < CHECK_MS &&
-        now_ms - ws->checked_ms < ws->config->progress_interval_ms / 10) {
-        return;
-    }
-    ws->checked_ms = now_ms;
-    LIST_FOREACH(st, &ws->streams, link)
-    {
+    while (work < work_max && (st = ws->next_to_check) != NULL) {
+        ws->next_to_check = LIST_NEXT(st, link);
+        work += 1 + HASH_COUNT(st->watches);
         /* Retry the stream, because other calls may have freed memory. */
         hub_resume(&st->hub_stream);
         for (struct watch *w = st->watches; w != NULL; w = w->hh.next) {
@@ -770,6 +768,22 @@ void watch_streams_tick(struct watch_streams *ws)
                 report_progress(w, now_ms);
             }
         }
+    }
+    if (ws->next_to_check != NULL) {
+        task_wake(node_tasks(ws->service->node), t);
+    }
+    return work;
+}
+
+void watch_streams_tick(struct watch_streams *ws)
+{
+    uint64_t now_ms = node_now_ms(ws->service->node);
+    uint64_t interval_ms = MIN(CHECK_MS, ws->config->progress_interval_ms / 10);
+
+    if (ws->next_to_check == NULL && now_ms - ws->checked_ms >= interval_ms) {
+        ws->checked_ms = now_ms;
+        ws->next_to_check = LIST_FIRST(&ws->streams);
+        task_wake(node_tasks(ws->service->node), &ws->checker);
     }
 }
 
@@ -822,6 +836,7 @@ struct watch_streams *watch_streams_new(struct service *s,
 
     ws->service = s;
     ws->config = c;
+    ws->checker.step = check_streams;
     ws->seed = random_u64();
     ws->hub = hub_new(&config);
     ws->progress =
@@ -839,6 +854,7 @@ void watch_streams_free(struct watch_streams *ws)
     if (ws->until_current.done != NULL) {
         node_read_cancel(&ws->until_current);
     }
+    task_stop(&ws->checker);
     looptimer_free(ws->progress);
     hub_free(ws->hub);
     free(ws);

@@ -284,6 +284,7 @@ struct observer {
     /* The observer waits until the client has read what was sent, or until a
      * value is fetched from disk. */
     bool is_paused;
+    LIST_ENTRY(observer) paused_link; /* if is_paused */
     /* The revisions of the last pair that was sent. create_revision is 0 after
      * a response without a leader, and -1 before the first response. */
     int64_t create_revision, mod_revision;
@@ -364,11 +365,22 @@ static bool send_to_observer(struct observer *o, struct leader_response *rs)
     return true;
 }
 
+static void set_paused(struct observer *o, bool is_paused)
+{
+    if (is_paused && !o->is_paused) {
+        LIST_INSERT_HEAD(&o->owner->paused, o, paused_link);
+    } else if (!is_paused && o->is_paused) {
+        LIST_REMOVE(o, paused_link);
+    }
+    o->is_paused = is_paused;
+}
+
 static void observer_free(struct observer *o)
 {
     if (o->is_reading) {
         node_read_cancel(&o->read);
     }
+    set_paused(o, false);
     LIST_REMOVE(o, link);
     o->owner->n_requiring_leader -= o->requires_leader;
     forget_packed_leader(o->owner);
@@ -394,7 +406,7 @@ static size_t send_leader(struct lock_observer *changes,
     size_t work = 2 + o->election.name.size / LOCK_SEARCH_UNIT_BYTES;
 
     (void)ls;
-    o->is_paused = !rpc_call_has_room(o->call, WINDOW_BYTES, 0);
+    set_paused(o, !rpc_call_has_room(o->call, WINDOW_BYTES, 0));
     if (o->is_paused) {
         return 1;
     }
@@ -407,14 +419,14 @@ static size_t send_leader(struct lock_observer *changes,
     if (leader.is_cold &&
         !kvhistory_get_cold(o->service->config.entry_history,
                             applier_kv(o->service->applier), &leader)) {
-        o->is_paused = true;
+        set_paused(o, true);
         return work;
     }
     make_response(&rs, o->service, &leader);
     if (!is_packed(o->owner, &rs.kv)) {
         work += (leader.key.size + leader.value.size) / WORK_UNIT_BYTES;
     }
-    o->is_paused = !send_to_observer(o, &rs);
+    set_paused(o, !send_to_observer(o, &rs));
     if (!o->is_paused) {
         o->create_revision = leader.create_revision;
         o->mod_revision = leader.mod_revision;
@@ -497,11 +509,9 @@ void elections_tick(struct election_calls *es)
     struct observer *o;
 
     forget_packed_leader(es);
-    LIST_FOREACH(o, &es->observers, link)
+    LIST_FOREACH(o, &es->paused, paused_link)
     {
-        if (o->is_paused) {
-            waiters_check_soon(&o->changes);
-        }
+        waiters_check_soon(&o->changes);
     }
 }
 

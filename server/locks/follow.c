@@ -15,11 +15,11 @@
 
 #include "pawl.pb-c.h"
 #include "proto/base/bytes.h"
-#include "server/base/looptimer.h"
 #include "server/kv/index.h"
 #include "server/kv/pack.h"
 #include "server/locks/waiters.h"
 #include "server/request/caller.h"
+#include "server/request/heartbeat.h"
 #include "server/request/read.h"
 
 /* One user may have this many streams of one block. The limit bounds the work
@@ -43,6 +43,8 @@ struct notice {
     uint8_t reason[];
 };
 
+TAILQ_HEAD(follow_queue, follow_stream);
+
 /* In the call's arena. */
 struct follow_stream {
     struct index_item item; /* must be first, for casts; its key is id */
@@ -51,27 +53,30 @@ struct follow_stream {
         uint64_t number; /* rises with each stream */
     } id;
     LIST_ENTRY(follow_stream) link;
-    TAILQ_ENTRY(follow_stream) ready_link;
+    struct follow_queue *queue; /* one of struct follow_streams, or NULL */
+    TAILQ_ENTRY(follow_stream) queue_link;
     struct follow_streams *owner;
     struct rpc_call *call;
     uint64_t user; /* auth_user_id(); 0 without authentication */
     struct node_read read;
     int64_t start_revision; /* 0 until the read index is reached */
-    struct looptimer *heartbeat;
+    struct heartbeat heartbeat;
     STAILQ_HEAD(, notice) notices;
     /* The list continues at this key of this lease; at lease 0 it is done. */
     int64_t next_lease;
     struct buffer next_key;
     enum status failure; /* if not ST_OK, the next turn ends the stream */
-    bool is_ready;       /* in the list follow_streams.ready */
-    bool has_recent_end; /* an entry has ended since the last tick */
+    uint64_t end_tick;   /* follow_streams.tick when an entry last ended */
 };
 
 struct follow_streams {
     struct service *service;
     LIST_HEAD(, follow_stream) all;
-    struct index *started; /* the streams with a start_revision, by id */
-    TAILQ_HEAD(, follow_stream) ready; /* they wait for a turn */
+    struct index *started;     /* the streams with a start_revision, by id */
+    struct follow_queue ready; /* they wait for a turn */
+    struct follow_queue gathering; /* their notices wait for the next tick */
+    struct follow_queue blocked; /* their clients had no room at their turns */
+    uint64_t tick;               /* counts the ticks, from 1 */
     uint64_t last_number;
 };
 
@@ -94,14 +99,24 @@ static struct follow_stream *first_in_block(const struct follow_streams *fs,
     return in_block(index_seek(fs->started, prefix, true, cursor), block);
 }
 
-static void set_ready(struct follow_stream *f, bool is_ready)
+/* Moves f to the end of another queue, or out of its queue if that is NULL. */
+static void set_queue(struct follow_stream *f, struct follow_queue *queue)
 {
-    if (is_ready && !f->is_ready) {
-        TAILQ_INSERT_TAIL(&f->owner->ready, f, ready_link);
-    } else if (!is_ready && f->is_ready) {
-        TAILQ_REMOVE(&f->owner->ready, f, ready_link);
+    if (f->queue == queue) {
+        return;
     }
-    f->is_ready = is_ready;
+    if (f->queue != NULL) {
+        TAILQ_REMOVE(f->queue, f, queue_link);
+    }
+    if (queue != NULL) {
+        TAILQ_INSERT_TAIL(queue, f, queue_link);
+    }
+    f->queue = queue;
+}
+
+static void set_ready(struct follow_stream *f)
+{
+    set_queue(f, &f->owner->ready);
 }
 
 static bool has_more(const struct follow_stream *f)
@@ -129,9 +144,9 @@ static void release(struct follow_stream *f)
     while (!STAILQ_EMPTY(&f->notices)) {
         drop_first_notice(f);
     }
-    set_ready(f, false);
+    set_queue(f, NULL);
     LIST_REMOVE(f, link);
-    looptimer_free(f->heartbeat);
+    heartbeat_stop(&f->heartbeat);
     buffer_release(&f->next_key);
     rpc_call_set_context(f->call, NULL);
 }
@@ -160,7 +175,7 @@ static bool may_see(const struct follow_stream *f, const struct lock_entry *e)
 static void fail_soon(struct follow_stream *f, enum status st)
 {
     f->failure = st;
-    set_ready(f, true);
+    set_ready(f);
 }
 
 static void add_notice(struct follow_stream *f, const struct lock_event *e)
@@ -181,10 +196,14 @@ static void add_notice(struct follow_stream *f, const struct lock_event *e)
     }
     /* Most ends are the client's own releases. Those that follow each other
      * closely wait for the next tick, and share one message. */
-    if (!e->has_ended || e->reason.size > 0 || !f->has_recent_end) {
-        set_ready(f, true);
+    if (!e->has_ended || e->reason.size > 0 || f->end_tick != f->owner->tick) {
+        set_ready(f);
+    } else if (f->queue == NULL) {
+        set_queue(f, &f->owner->gathering);
     }
-    f->has_recent_end |= e->has_ended;
+    if (e->has_ended) {
+        f->end_tick = f->owner->tick;
+    }
 }
 
 static void on_event(void *context, const struct lock_event *e)
@@ -325,13 +344,14 @@ static size_t take_turn(struct follow_stream *f)
     struct buffer out = {0};
     size_t work = 1, list_work = 0;
 
-    set_ready(f, false);
+    set_queue(f, NULL);
     if (f->failure != ST_OK) {
         fail(f, f->failure);
         return work;
     }
     if (!rpc_call_has_room(f->call, WINDOW_BYTES, 0)) {
-        return work; /* the next tick tries again */
+        set_queue(f, &f->owner->blocked);
+        return work;
     }
     while (work < TURN_WORK && !STAILQ_EMPTY(&f->notices)) {
         work += add_first_notice(f, &out);
@@ -339,7 +359,9 @@ static size_t take_turn(struct follow_stream *f)
     while (list_work < TURN_WORK && f->next_lease != 0) {
         list_work += list_next_key(f, &out);
     }
-    set_ready(f, has_more(f));
+    if (has_more(f)) {
+        set_ready(f);
+    }
     if (out.size > 0) {
         send_fields(f, slice_of_buffer(&out));
     }
@@ -349,14 +371,15 @@ static size_t take_turn(struct follow_stream *f)
 
 /* ---- the method ---------------------------------------------------------- */
 
-static void send_heartbeat(void *context)
+static size_t send_heartbeat(struct heartbeat *h)
 {
-    const struct follow_stream *f = context;
+    const struct follow_stream *f =
+        CONTAINER_OF(h, struct follow_stream, heartbeat);
 
-    if (rpc_call_queued(f->call) == 0 &&
-        node_is_current(f->owner->service->node)) {
+    if (rpc_call_queued(f->call) == 0) {
         send_fields(f, (struct slice){0});
     }
+    return 0;
 }
 
 /* The oldest stream gives way, because its connection may be dead. */
@@ -401,20 +424,25 @@ static void start(struct node_read *r, enum status st)
     f->start_revision = kv_revision(applier_kv(s->applier));
     ASSERT(f->start_revision > 0);
     f->next_lease = f->id.block << FOLLOW_BLOCK_SHIFT;
-    f->heartbeat = looptimer_new(rpc_loop_base(s->loop), send_heartbeat, f);
-    looptimer_repeat(f->heartbeat,
-                     heartbeat_ms > 0 ? heartbeat_ms : HEARTBEAT_MS);
-    set_ready(f, true);
+    f->heartbeat.send = send_heartbeat;
+    heartbeat_start(&f->heartbeat, f->call,
+                    heartbeat_ms > 0 ? heartbeat_ms : HEARTBEAT_MS);
+    set_ready(f);
 }
 
 static void on_follow(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__FollowRequest *rq = m;
     struct follow_stream *f = arena_alloc(rpc_call_arena(c), sizeof(*f));
+    enum status stale = node_check_stale(service_of(c)->node);
 
     if (rq->block < 1 || rq->block > INT64_MAX >> FOLLOW_BLOCK_SHIFT) {
         rpc_call_finish(c, GRPC_INVALID_ARGUMENT,
                         "pawl: the block must be from 1 to 2^39 - 1");
+        return;
+    }
+    if (stale != ST_OK) {
+        rpc_call_fail(c, stale);
         return;
     }
     f->owner = service_state(c);
@@ -453,7 +481,10 @@ struct follow_streams *follow_streams_new(struct service *s)
 
     fs->service = s;
     fs->started = index_new();
+    fs->tick = 1;
     TAILQ_INIT(&fs->ready);
+    TAILQ_INIT(&fs->gathering);
+    TAILQ_INIT(&fs->blocked);
     applier_listen_to_locks(s->applier,
                             (struct lock_listener){on_event, on_replaced, fs});
     return fs;
@@ -483,16 +514,18 @@ bool follow_streams_round(struct follow_streams *fs)
     return !TAILQ_EMPTY(&fs->ready);
 }
 
+/* A client may keep any number of streams blocked, so a tick retries only as
+ * many as one round can serve. */
 void follow_streams_tick(struct follow_streams *fs)
 {
-    struct follow_stream *f;
+    size_t retries_max = node_tasks(fs->service->node)->allowance;
 
-    LIST_FOREACH(f, &fs->all, link)
-    {
-        f->has_recent_end = false;
-        if (has_more(f)) {
-            set_ready(f, true);
-        }
+    fs->tick++;
+    while (!TAILQ_EMPTY(&fs->gathering)) {
+        set_ready(TAILQ_FIRST(&fs->gathering));
+    }
+    for (size_t i = 0; i < retries_max && !TAILQ_EMPTY(&fs->blocked); i++) {
+        set_ready(TAILQ_FIRST(&fs->blocked));
     }
 }
 

@@ -13,6 +13,7 @@ extern const struct method_table lock_service, v3lock_service, election_service;
 struct election_calls {
     struct waiters *waiters;
     LIST_HEAD(, observer) observers;     /* the calls of Observe */
+    LIST_HEAD(, observer) paused;        /* those that the next tick retries */
     size_t n_requiring_leader;           /* among the observers */
     struct packed_leader *packed_leader; /* or NULL */
 };

@@ -21,6 +21,7 @@
 #include "server/monitor/parts.h"
 #include "server/monitor/problems.h"
 #include "server/node/level.h"
+#include "server/node/read.h"
 #include "server/node/recovery.h"
 #include "server/node/reports/lag.h"
 #include "server/node/reports/table.h"
@@ -270,8 +271,10 @@ const char *figures_waits_for(const struct service *s, struct arena *arena)
     const char *snapshot = s->parts->snapshots != NULL
                                ? snapshots_progress(s->parts->snapshots, arena)
                                : NULL;
+    bool lags = service_check_local(s) != ST_OK ||
+                node_check_stale(s->node) == ST_NOT_CAUGHT_UP;
 
-    if (snapshot != NULL || service_check_local(s) == ST_OK) {
+    if (snapshot != NULL || !lags) {
         return snapshot;
     }
     return arena_printf(arena,

@@ -23,7 +23,8 @@ void figures_tick(struct member_figures *mf);
 Pawl__V1__FiguresResponse *figures_of_self(const struct member_figures *mf,
                                            struct arena *arena);
 /* Returns a text in the arena: what this member waits for before it can serve
- * reads, and its progress. Returns NULL if it needs nothing, or only a quorum.
+ * reads, and its progress. A stale member is included. Returns NULL if it needs
+ * nothing, or only a quorum.
  */
 const char *figures_waits_for(const struct service *s, struct arena *arena);
 /* On the leader: sets *entries to the number of log entries that another member

@@ -57,6 +57,7 @@ struct service {
     bool is_at_quota; /* the last write that adds data exceeded quota_bytes */
     /* The parts that any method may use, through their own headers. */
     struct tokens *tokens;            /* server/login/tokens.h */
+    struct heartbeats *heartbeats;    /* heartbeat.h */
     struct writes *writes;            /* write.h */
     struct responses *responses;      /* response.h */
     const struct member_parts *parts; /* server/monitor/parts.h */

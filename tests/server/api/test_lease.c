@@ -110,14 +110,6 @@ TEST(flood_of_keepalives_does_not_delay_another_stream, .no_fixture = true)
     one_node_teardown();
 }
 
-/* Make member 2 the leader. */
-static void receive_heartbeat(void)
-{
-    one_node_receive_heartbeat();
-    one_node_round();
-    ck_assert_uint_eq(raft_leader(node_raft(one_node.node)), 2);
-}
-
 TEST(hasleader_is_refused_after_a_long_time_without_a_leader,
      .setup = one_node_setup_without_leader)
 {
@@ -135,17 +127,14 @@ TEST(stream_with_hasleader_ends_after_a_long_time_without_a_leader,
 {
     struct call with, without;
 
-    receive_heartbeat();
+    one_node_confirm_current();
     open_keep_alive(&with, true);
     open_keep_alive(&without, false);
     keep_alive(&with, 1);
     one_node_settle();
-    while (raft_leader(node_raft(one_node.node)) != 0) {
-        one_node_pass_ms(50);
-    }
-    one_node_pass_ms(2500);
+    one_node_pass_ms(3400);
     ck_assert(!with.closed);
-    one_node_pass_ms(500);
+    one_node_pass_ms(100);
     one_node_until(with.closed);
     ck_assert_str_eq(with.text, "etcdserver: no leader");
     ck_assert(!without.closed);
@@ -284,7 +273,7 @@ TEST(keys_of_a_lease_include_all_acknowledged_writes,
     Pawl__Peer__V1__ForwardResult left = PAWL__PEER__V1__FORWARD_RESULT__INIT;
 
     ck_assert(applier_load_lease(one_node.applier, 1, 60, 1));
-    receive_heartbeat();
+    one_node_confirm_current();
     start_time_to_live(&a, 1);
     one_node_until(one_node.forwarded != 0);
     left.request = one_node.forwarded;

@@ -742,17 +742,20 @@ TEST(stream_with_progress_metadata_reports_what_its_watch_has_received)
 
     open_reporting_stream(&s);
     watch_from(&s, "a", "", 2);
-    one_node_until(s.n_responses >= 3);
+    wait_until(s.n_responses >= 3, one_node_pass_ms(50));
     ck_assert_mem_eq(s.text.data, "0 created @1\n-1 @1\n-1 @1\n", 25);
     one_node_put("b", "x", 0);
-    one_node_until(memcmp(s.text.data + s.text.size - 6, "-1 @2\n", 6) == 0);
+    wait_until(memcmp(s.text.data + s.text.size - 6, "-1 @2\n", 6) == 0,
+               one_node_pass_ms(50));
     close_stream(&s);
 }
 
-/* Input, output and timers, but no task: a watch that is behind stays so. */
+/* Input, output and heartbeats, but no task: a watch that is behind stays so.
+ */
 static void round_without_tasks(void)
 {
     event_base_loop(one_node.base, EVLOOP_NONBLOCK);
+    (void)api_round(one_node.api);
     rpc_loop_flush(one_node.loop);
 }
 
@@ -775,12 +778,14 @@ TEST(reported_progress_stays_below_the_unsent_events_of_a_watch)
     open_reporting_stream(&s);
     watch_from(&s, "a", "", 3);
     watch_from(&s, "b", "", 0); /* it is current */
-    wait_until(s.n_responses >= 4, round_without_tasks());
+    wait_until(s.n_responses == 2, round_without_tasks());
+    one_node.now_ms += 100;
+    wait_until(s.n_responses == 3, round_without_tasks());
     ck_assert_int_eq(s.n_events, 0);
     ck_assert(ends_with(&s, "-1 @2\n"));
     one_node_until(s.n_events == 1);
     n = s.n_responses;
-    one_node_until(s.n_responses > n);
+    wait_until(s.n_responses > n, one_node_pass_ms(50));
     ck_assert(ends_with(&s, "-1 @4\n"));
     close_stream(&s);
 }
@@ -794,10 +799,10 @@ TEST(member_that_lacks_revisions_before_a_watch_reports_nothing)
     watch_from(&s, "a", "", 3);
     open_reporting_stream(&other);
     watch_from(&other, "a", "", 0);
-    one_node_until(other.n_responses >= 4);
+    wait_until(other.n_responses >= 4, one_node_pass_ms(50));
     expect(&s, "0 created @1\n");
     one_node_put("b", "x", 0);
-    one_node_until(ends_with(&s, "-1 @2\n"));
+    wait_until(ends_with(&s, "-1 @2\n"), one_node_pass_ms(50));
     close_stream(&s);
     close_stream(&other);
 }
@@ -923,9 +928,9 @@ TEST(WAT9_stream_with_hasleader_ends_after_a_long_time_without_a_leader,
      .setup = one_node_setup_without_leader)
 {
     struct stream s, moved, without;
+    uint64_t end_ms = one_node.now_ms + 3500;
 
-    one_node_receive_heartbeat();
-    one_node_round();
+    one_node_confirm_current();
     open_stream_with(&s, true);
     open_stream(&without);
     watch_from(&s, "a", "", 0);
@@ -938,10 +943,10 @@ TEST(WAT9_stream_with_hasleader_ends_after_a_long_time_without_a_leader,
     open_stream_with(&moved, true); /* as after the death of its member */
     watch_from(&moved, "a", "", 0);
     expect(&moved, "0 created @1\n");
-    one_node_pass_ms(2500);
+    one_node_pass_ms((unsigned)(end_ms - one_node.now_ms) - 100);
     ck_assert(!s.closed);
     ck_assert(!moved.closed);
-    one_node_pass_ms(500);
+    one_node_pass_ms(100);
     one_node_until(s.closed && moved.closed);
     ck_assert_str_eq(s.reason, "etcdserver: no leader");
     ck_assert_str_eq(moved.reason, "etcdserver: no leader");
@@ -962,7 +967,7 @@ TEST(stream_with_progress_metadata_reports_beside_a_compacted_watch)
     open_reporting_stream(&s);
     watch_from(&s, "a", "", 2);
     watch_from(&s, "b", "", 5);
-    one_node_until(ends_with(&s, "-1 @4\n"));
+    wait_until(ends_with(&s, "-1 @4\n"), one_node_pass_ms(50));
     close_stream(&s);
 }
 

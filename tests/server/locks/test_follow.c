@@ -212,7 +212,7 @@ TEST(idle_stream_gets_heartbeats)
     call_metadata[0] = "pawl-progress-ms";
     call_metadata[1] = "100";
     follow_as(NULL);
-    one_node_until(stream.n_messages >= 3);
+    wait_until(stream.n_messages >= 3, one_node_pass_ms(50));
 }
 
 TEST(user_gets_only_its_own_leases_and_readable_queues, .no_fixture = true)

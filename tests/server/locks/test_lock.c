@@ -506,12 +506,10 @@ TEST(wait_fails_after_a_long_time_without_a_leader, .setup = setup_with_holder)
     struct call waiter;
 
     wait_after_holder(&waiter);
-    while (raft_leader(node_raft(one_node.node)) != 0) {
-        one_node_pass_ms(50);
-    }
-    one_node_pass_ms(2500);
+    one_node_confirm_current();
+    one_node_pass_ms(3400);
     ck_assert(!waiter.closed);
-    one_node_pass_ms(500);
+    one_node_pass_ms(100);
     ck_assert_int_eq(call_wait(&waiter), GRPC_UNAVAILABLE);
     ck_assert_str_eq(waiter.text, status_text(ST_TIMEOUT));
 }

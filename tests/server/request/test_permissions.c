@@ -260,6 +260,9 @@ static void setup_follower_without_auth(void)
     receive("{\"auth\":{\"user_grant_role\":"
             "{\"user\":\"root\",\"role\":\"root\"}}}");
     receive("{\"auth\":{\"user_add\":{\"name\":\"anna\"}}}");
+    /* The read index that a member requests after its start is lost. */
+    one_node_until(one_node.read_index != 0);
+    one_node.read_index = 0;
 }
 
 static void setup_follower(void)

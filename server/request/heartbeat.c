@@ -1,0 +1,212 @@
+/*
+ * heartbeat.c - each client has a schedule of its heartbeats, and one schedule
+ * has all clients. A turn sends one heartbeat. If the client's next one is due
+ * already, the client goes behind all others that are due.
+ */
+#include "server/request/heartbeat.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/base/bytes.h"
+#include "server/base/looptimer.h"
+#include "server/node/read.h"
+#include "server/request/caller.h"
+
+/* The units of work (task.h) for one message, which often needs a write to a
+ * socket of its own. */
+#define MESSAGE_WORK 8
+
+/* It exists while it has heartbeats. */
+struct heartbeat_client {
+    struct scheduled place;  /* must be first, for casts */
+    struct index_item named; /* its key is name */
+    char *name;
+    struct heartbeats *owner;
+    struct index *schedule; /* of struct heartbeat */
+};
+
+struct heartbeats {
+    struct service *service;
+    struct index *by_name, *schedule; /* of struct heartbeat_client */
+    uint64_t last_number;             /* see schedule_add() */
+    /* The timer only causes a round. It runs for timer_ms, unless that is 0. */
+    struct looptimer *timer;
+    uint64_t timer_ms;
+};
+
+/* ---- schedules ----------------------------------------------------------- */
+
+/* The key is the time and a rising number, both big-endian. So items with the
+ * same time keep the order in which they were added. */
+static void schedule_add(struct heartbeats *hs, struct index *schedule,
+                         struct scheduled *s, uint64_t due_ms)
+{
+    const uint64_t parts[] = {due_ms, ++hs->last_number};
+
+    for (size_t i = 0; i < sizeof(s->key); i++) {
+        s->key[i] = (uint8_t)(parts[i / 8] >> (56 - i % 8 * 8));
+    }
+    s->due_ms = due_ms;
+    s->item = (struct index_item){s->key, sizeof(s->key), .live = true};
+    index_insert(schedule, &s->item);
+}
+
+static void schedule_move(struct heartbeats *hs, struct index *schedule,
+                          struct scheduled *s, uint64_t due_ms)
+{
+    index_remove(schedule, &s->item);
+    schedule_add(hs, schedule, s, due_ms);
+}
+
+/* Returns NULL if the schedule is empty. */
+static struct scheduled *schedule_first(const struct index *schedule)
+{
+    struct index_cursor cursor;
+
+    return (struct scheduled *)index_seek(schedule, slice_of_text(""), true,
+                                          &cursor);
+}
+
+/* ---- all heartbeats ------------------------------------------------------ */
+
+static void on_timer(void *context)
+{
+    ((struct heartbeats *)context)->timer_ms = 0;
+}
+
+struct heartbeats *heartbeats_new(struct service *s)
+{
+    struct heartbeats *hs = mem_alloc(1, sizeof(*hs));
+
+    hs->service = s;
+    hs->by_name = index_new();
+    hs->schedule = index_new();
+    hs->timer = looptimer_new(rpc_loop_base(s->loop), on_timer, hs);
+    return hs;
+}
+
+void heartbeats_free(struct heartbeats *hs)
+{
+    ASSERT(index_count(hs->by_name) == 0);
+    looptimer_free(hs->timer);
+    index_free(hs->by_name, NULL);
+    index_free(hs->schedule, NULL);
+    free(hs);
+}
+
+/* Sends the client's first heartbeat if it is due. It may not be, if an earlier
+ * one was stopped. Returns the units of work. */
+static size_t take_turn(struct heartbeat_client *client, uint64_t now_ms)
+{
+    struct heartbeats *hs = client->owner;
+    struct heartbeat *h = (struct heartbeat *)schedule_first(client->schedule);
+    size_t work = MESSAGE_WORK;
+    uint64_t next_ms;
+
+    if (h->place.due_ms <= now_ms) {
+        if (node_is_current(hs->service->node)) {
+            work += h->send(h);
+        }
+        /* A delay does not add up, and missed heartbeats are not made up. */
+        next_ms = h->place.due_ms + h->interval_ms;
+        schedule_move(hs, client->schedule, &h->place,
+                      next_ms > now_ms ? next_ms : now_ms + h->interval_ms);
+    }
+    next_ms = schedule_first(client->schedule)->due_ms;
+    schedule_move(hs, hs->schedule, &client->place, MAX(next_ms, now_ms));
+    return work;
+}
+
+/* As in waiters_round(), the turns do not wait for bulk work. */
+bool heartbeats_round(struct heartbeats *hs)
+{
+    struct tasks *tasks = node_tasks(hs->service->node);
+    struct scheduled *first = schedule_first(hs->schedule);
+    size_t work = 0;
+    uint64_t now_ms;
+
+    if (first == NULL) {
+        return false;
+    }
+    now_ms = node_now_ms(hs->service->node);
+    while (first->due_ms <= now_ms && work < tasks->allowance) {
+        work += take_turn((struct heartbeat_client *)first, now_ms);
+        first = schedule_first(hs->schedule);
+    }
+    tasks_spend(tasks, work);
+    if (first->due_ms > now_ms && first->due_ms != hs->timer_ms) {
+        hs->timer_ms = first->due_ms;
+        looptimer_start(hs->timer, first->due_ms - now_ms);
+    }
+    return first->due_ms <= now_ms;
+}
+
+/* ---- one heartbeat ------------------------------------------------------- */
+
+/* Returns the user of the call, or else its address. The caller frees it. */
+static char *client_name(struct rpc_call *c)
+{
+    const char *user = caller_subject(c).user;
+    const char *peer = rpc_call_peer(c), *port = strrchr(peer, ':');
+    size_t size = port != NULL ? (size_t)(port - peer) : strlen(peer);
+
+    return user != NULL ? mem_printf("user %s", user)
+                        : mem_printf("%.*s", (int)size, peer);
+}
+
+/* Finds or creates the client, and gives it a turn at due_ms or earlier. */
+static struct heartbeat_client *open_client(struct rpc_call *c, uint64_t due_ms)
+{
+    struct heartbeats *hs = service_of(c)->heartbeats;
+    char *name = client_name(c);
+    struct index_item *found = index_find(hs->by_name, slice_of_text(name));
+    struct heartbeat_client *client;
+
+    if (found != NULL) {
+        free(name);
+        client = CONTAINER_OF(found, struct heartbeat_client, named);
+        if (due_ms < client->place.due_ms) {
+            schedule_move(hs, hs->schedule, &client->place, due_ms);
+        }
+        return client;
+    }
+    client = mem_alloc(1, sizeof(*client));
+    client->name = name;
+    client->named = (struct index_item){(const uint8_t *)name,
+                                        (uint32_t)strlen(name), .live = true};
+    client->owner = hs;
+    client->schedule = index_new();
+    index_insert(hs->by_name, &client->named);
+    schedule_add(hs, hs->schedule, &client->place, due_ms);
+    return client;
+}
+
+void heartbeat_start(struct heartbeat *h, struct rpc_call *c,
+                     uint64_t interval_ms)
+{
+    uint64_t due_ms = node_now_ms(service_of(c)->node) + interval_ms;
+
+    ASSERT(h->client == NULL && interval_ms > 0);
+    h->interval_ms = interval_ms;
+    h->client = open_client(c, due_ms);
+    schedule_add(h->client->owner, h->client->schedule, &h->place, due_ms);
+}
+
+void heartbeat_stop(struct heartbeat *h)
+{
+    struct heartbeat_client *client = h->client;
+
+    if (client == NULL) {
+        return;
+    }
+    h->client = NULL;
+    index_remove(client->schedule, &h->place.item);
+    if (index_count(client->schedule) == 0) {
+        index_remove(client->owner->schedule, &client->place.item);
+        index_remove(client->owner->by_name, &client->named);
+        index_free(client->schedule, NULL);
+        free(client->name);
+        free(client);
+    }
+}
