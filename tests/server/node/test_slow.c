@@ -62,17 +62,17 @@ TEST(read_index_without_a_response_is_slow_and_fails_with_its_leader)
 {
     struct three_nodes *w = three_nodes_new();
     struct fake_read read;
-    raft_id follower;
+    raft_id leader = three_nodes_elect(w);
+    raft_id follower = three_nodes_follower_of(leader);
 
-    three_nodes_elect(w);
-    follower = three_nodes_follower_of(three_nodes_leader_of(w, 1));
-    three_nodes_isolate(w, follower, true);
+    w->disconnected[follower][leader] = true; /* heartbeats still arrive */
     three_nodes_start_read(w, follower, &read);
     three_nodes_pass_ms(w, 400);
     ck_assert_uint_eq(figures_of(w, follower).slow_read_indexes, 0);
     three_nodes_pass_ms(w, 300);
     ck_assert_uint_eq(figures_of(w, follower).slow_read_indexes, 1);
     ck_assert_uint_eq(figures_of(w, follower).failed_read_indexes, 0);
+    three_nodes_isolate(w, follower, true);
     three_nodes_pass_ms(w, 3000);
     ck_assert_uint_eq(figures_of(w, follower).failed_read_indexes, 1);
     three_nodes_free(w);
