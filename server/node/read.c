@@ -56,9 +56,12 @@ struct node_reads {
     /* The following times are those of node_boot_ms(). */
     /* The expiry of the newest batch that was reached; 0 before the first. */
     uint64_t current_until_ms;
-    /* When this member becomes stale; 0 if nobody needs a confirmation. */
-    uint64_t stale_ms;
     uint64_t probe_ms; /* no probe starts before this time */
+
+    bool needs_confirmation; /* see node_stay_current() */
+    /* The ticks since it was set. With a clock, a process that was paused
+     * during a probe would be stale before it has tried again. */
+    uint64_t unconfirmed_ticks;
 };
 
 struct node_reads *node_reads_new(uint64_t seed)
@@ -140,14 +143,12 @@ void node_stay_current(struct node *n)
     uint64_t expiry_ms = node_boot_ms(n) + current_ms(n);
     bool is_due = expiry_ms >= rs->current_until_ms + probe_interval_ms(n);
 
-    if (is_due && rs->stale_ms == 0) {
-        rs->stale_ms = expiry_ms;
-    }
+    rs->needs_confirmation = rs->needs_confirmation || is_due;
 }
 
 enum status node_check_stale(const struct node *n)
 {
-    if (n->reads->stale_ms == 0 || node_boot_ms(n) < n->reads->stale_ms) {
+    if (n->reads->unconfirmed_ticks * n->config.tick_ms < current_ms(n)) {
         return ST_OK;
     }
     return raft_leader(n->raft) == 0 ? ST_NO_LEADER : ST_NOT_CAUGHT_UP;
@@ -217,7 +218,8 @@ static void notice_current(struct node *n)
     if (rs->current_until_ms != before_ms && node_is_current(n)) {
         struct read_list served = LIST_HEAD_INITIALIZER(served);
 
-        rs->stale_ms = 0;
+        rs->needs_confirmation = false;
+        rs->unconfirmed_ticks = 0;
         /* The reads are collected first: a done() callback may wait again. */
         while (!LIST_EMPTY(&rs->until_current)) {
             move_read(LIST_FIRST(&rs->until_current), &served);
@@ -258,7 +260,8 @@ void node_reads_start(struct node *n)
     struct node_reads *rs = n->reads;
     bool takes_reads =
         !LIST_EMPTY(&rs->unbatched) && rs->n_unconfirmed < READ_BATCHES_MAX;
-    bool needs_probe = rs->stale_ms != 0 && node_boot_ms(n) >= rs->probe_ms;
+    bool needs_probe =
+        rs->needs_confirmation && node_boot_ms(n) >= rs->probe_ms;
     struct read_batch *b;
     uint64_t boot_ms;
 
@@ -423,6 +426,7 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
 {
     struct read_batch *b, *next;
 
+    n->reads->unconfirmed_ticks += n->reads->needs_confirmation;
     for (b = TAILQ_FIRST(&n->reads->batches); b != NULL; b = next) {
         next = TAILQ_NEXT(b, link);
         if (b->confirmed && node_cannot_apply(n)) {

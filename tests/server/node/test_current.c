@@ -62,6 +62,18 @@ TEST(suspended_member_is_not_current_before_its_next_tick)
     ck_assert(!node_is_current(node_of(follower)));
 }
 
+TEST(member_that_is_suspended_during_a_probe_is_not_stale)
+{
+    three_nodes_pass_ms(w, 500);
+    node_stay_current(node_of(follower));
+    (void)node_round(node_of(follower));
+    w->members[follower - 1].slept_ms += 10000;
+    three_nodes_pass_tick(w);
+    ck_assert_int_eq(node_check_stale(node_of(follower)), ST_OK);
+    three_nodes_settle(w);
+    ck_assert(node_is_current(node_of(follower)));
+}
+
 TEST(failover_makes_only_the_old_leader_stale)
 {
     three_nodes_isolate(w, leader, true);
