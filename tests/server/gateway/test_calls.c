@@ -134,6 +134,8 @@ TEST(idle_watch_gets_the_heartbeats_that_it_asks_for)
             "POST /v3/watch HTTP/1.1\r\npawl-progress-ms: 100\r\n"
             "Content-Length: %zu\r\n\r\n" WATCH,
             strlen(WATCH));
+    one_node_until(has_received(&c, "\"created\""));
+    one_node_pass_ms(200);
     one_node_until(has_received(&c, "\"watch_id\":\"-1\""));
     close(c.fd);
 }
