@@ -234,6 +234,13 @@ static void show_node(const struct cluster_figures *f)
                  " commands refused for their mode, %" PRIu64 " by a guard\n",
                  f->attacks, f->attacks_refused, f->locks_broken,
                  f->joint_grants, f->modes_refused, f->guarded);
+    (void)printf("libraries: %" PRIu64 " reports (%" PRIu64
+                 " of breaks), %" PRIu64 " keys listed, %" PRIu64
+                 " grants and %" PRIu64 " losses by a report, %" PRIu64
+                 " silent streams, %" PRIu64 " renewals\n",
+                 f->reports, f->reported_breaks, f->listed_keys,
+                 f->reported_grants, f->reported_losses, f->silent_follows,
+                 f->renewals);
     follow_locks_show_figures("node", &f->locks_spec);
     (void)printf(
         "node: %" PRIu64 " membership changes requested: %" PRIu64

@@ -12,9 +12,11 @@
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/observe.h"
 
-/* How old the confirmation of a lease may be when a lock is granted, if its
- * client renews it: FRESH_MS of server/locks/waiters.c. */
+/* How old the confirmation of a lease may be when a lock is granted:
+ * FRESH_MS of server/locks/waiters.c. */
 #define FRESH_MS 1000
+
+#define UNKNOWN_LEASE 1 /* no client grants it */
 
 static uint64_t fresh_ms(const struct process *p)
 {
@@ -28,7 +30,7 @@ bool call_is_for(const struct op *op)
     return op->kind == OP_TXN || op->kind == OP_COMPACT ||
            op->kind == OP_ACQUIRE || op->kind == OP_PROCLAIM ||
            op->kind == OP_LEADER || op->kind == OP_INCREMENT ||
-           op->kind == OP_MONOTONIC ||
+           op->kind == OP_MONOTONIC || op->kind == OP_RENEW ||
            (op->kind == OP_RELEASE && op->service != LOCKS_PAWL);
 }
 
@@ -52,12 +54,11 @@ static void acquire(struct process *p, const struct op *op, struct ask *a,
     switch (op->service) {
     case LOCKS_PAWL:
         rq.name = text(arena, op->key);
-        /* An attempt that arrives after the response is still the same request.
-         */
-        rq.lease = op->is_lease_chosen ? 0 : op->lease;
-        rq.ttl = op->ttl_s;
-        rq.wait_ms = (int64_t)op->wait_ms;
+        rq.lease = op->lease;
         rq.try_only = op->try_only;
+        rq.queue_only = op->queue_only;
+        rq.campaign = op->campaign;
+        rq.value = text(arena, op->campaign ? op->value : "");
         rq.shared = op->mode == MODE_SHARED;
         rq.permits = rq.shared ? 0 : (int64_t)model_modes[op->mode].limit;
         calls_send_request(p, "/pawl.v1.Lock/Acquire", &rq.base, a);
@@ -110,6 +111,17 @@ static void proclaim(struct process *p, const struct op *op, struct ask *a,
     calls_send_request(p, "/v3electionpb.Election/Proclaim", &rq.base, a);
 }
 
+/* A library renews several leases in one call. Here one of them has ended. */
+static void renew(struct process *p, const struct op *op, struct ask *a)
+{
+    Pawl__V1__RenewRequest rq = PAWL__V1__RENEW_REQUEST__INIT;
+    int64_t leases[] = {UNKNOWN_LEASE, op->lease};
+
+    rq.leases = leases;
+    rq.n_leases = ARRAY_LENGTH(leases);
+    calls_send_request(p, "/pawl.v1.Lease/Renew", &rq.base, a);
+}
+
 static void guard(const struct op *op, struct ask *a, struct arena *arena)
 {
     struct rpc_metadata *m = arena_alloc(arena, 2 * sizeof *m);
@@ -151,11 +163,14 @@ void call_start(struct process *p, const struct op *op, struct ask *a,
         break;
     case OP_COMPACT:
         compact.revision = op->revision;
-        compact.physical = op->wait_ms > 0;
+        compact.physical = op->is_physical;
         calls_send_request(p, "/etcdserverpb.KV/Compact", &compact.base, a);
         break;
     case OP_ACQUIRE:
         acquire(p, op, a, arena);
+        break;
+    case OP_RENEW:
+        renew(p, op, a);
         break;
     case OP_PROCLAIM:
         proclaim(p, op, a, arena);
@@ -173,16 +188,25 @@ void call_start(struct process *p, const struct op *op, struct ask *a,
 
 /* The errors that can result from applying a command, or from waiting. */
 static const enum status results[] = {
-    ST_LEASE_NOT_FOUND,    ST_COMPACTED,
-    ST_FUTURE_REVISION,    ST_FENCED,
-    ST_LOCK_LOST,          ST_LOCK_KEY_TAKEN,
-    ST_MUTEX_EXPIRED,      ST_CANDIDATE_GONE,
-    ST_LOCK_WAIT_TIMEOUT,  ST_ELECTION_NOT_LEADER,
-    ST_ELECTION_NO_LEADER, ST_KEY_NOT_FOUND,
-    ST_LOCK_KEY_LEASE,     ST_LOCK_KEY_TWICE,
-    ST_SESSION_ENDED,      ST_OLD_SEQUENCE,
-    ST_RESPONSE_LOST,      ST_LOCK_MODE,
-    ST_SHARED_TOKEN,       ST_GUARDED,
+    ST_LEASE_NOT_FOUND,
+    ST_COMPACTED,
+    ST_FUTURE_REVISION,
+    ST_FENCED,
+    ST_LOCK_LOST,
+    ST_LOCK_KEY_TAKEN,
+    ST_MUTEX_EXPIRED,
+    ST_CANDIDATE_GONE,
+    ST_ELECTION_NOT_LEADER,
+    ST_ELECTION_NO_LEADER,
+    ST_KEY_NOT_FOUND,
+    ST_LOCK_KEY_LEASE,
+    ST_LOCK_KEY_TWICE,
+    ST_SESSION_ENDED,
+    ST_OLD_SEQUENCE,
+    ST_RESPONSE_LOST,
+    ST_LOCK_MODE,
+    ST_SHARED_TOKEN,
+    ST_GUARDED,
     ST_COMPARISON_FAILED,
 };
 
@@ -310,8 +334,6 @@ static void read_grant(struct process *p, const struct op *op,
         a->revision = rs->header->revision;
         a->acquired = rs->acquired;
         a->token = rs->token;
-        a->ttl_s = rs->ttl;
-        a->lease = rs->lease;
         break;
     case LOCKS_ETCD: /* the response has no token */
         lock = v3lockpb__lock_response__unpack(&arena->allocator, size, reply);
@@ -328,20 +350,19 @@ static void read_grant(struct process *p, const struct op *op,
         break;
     }
     if (a->acquired) {
-        elections_check_grant(p->cluster, p, op->key, a->token,
-                              op->ttl_s > 0 ? (uint64_t)a->ttl_s * 500
-                                            : fresh_ms(p));
+        elections_check_grant(p->cluster, p, op->key, a->token, fresh_ms(p));
     }
 }
 
-/* Every grant to a request with a sequence has the token of its one entry. */
+/* Every grant to a request with a sequence has the token of its one entry. So
+ * has every response to queue_only. */
 static void check_token(struct process *p, uint64_t attempt,
                         const struct op *op, const struct op_answer *a)
 {
     const struct model_outcome *m = outcome_of(p, attempt);
+    bool has_token = op->queue_only || (op->session != 0 && a->acquired);
 
-    if (op->session != 0 && a->acquired &&
-        (m == NULL || m->token != a->token)) {
+    if (has_token && (m == NULL || m->token != a->token)) {
         mismatch(p, op, "token", a->revision);
     }
 }
@@ -373,6 +394,22 @@ static void read_leader(struct process *p, const struct op *op,
 
     a->revision = rs->header->revision;
     elections_check_leader(p->cluster, op->key, rs);
+}
+
+static void read_renewal(struct process *p, const struct op *op,
+                         struct arena *arena, const uint8_t *reply, size_t size,
+                         struct op_answer *a)
+{
+    const Pawl__V1__RenewResponse *rs =
+        pawl__v1__renew_response__unpack(&arena->allocator, size, reply);
+
+    if (rs->n_ttls != 2 || rs->ttls[0] > 0 || rs->ttls[1] > op->ttl_s) {
+        mismatch(p, op, "TTL", rs->header->revision);
+        return;
+    }
+    a->ttl_s = rs->ttls[1];
+    a->unknown = a->ttl_s < 0;
+    p->cluster->figures.renewals++;
 }
 
 static void read_revision(const struct op *op, struct arena *arena,
@@ -482,6 +519,8 @@ struct op_answer call_answer(struct process *p, uint64_t attempt,
         check_token(p, attempt, &op, &a);
     } else if (op.kind == OP_PROCLAIM) {
         read_proclaim(p, attempt, &op, &arena, reply, size, &a);
+    } else if (op.kind == OP_RENEW) {
+        read_renewal(p, &op, &arena, reply, size, &a);
     } else if (op.kind == OP_LEADER) {
         read_leader(p, &op, &arena, reply, size, &a);
     } else {

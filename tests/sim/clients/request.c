@@ -268,8 +268,7 @@ static void start_release(struct request *rq, const struct op *op,
     release.key = text(op->key);
     release.token = op->token;
     release.revoke_lease = op->revoke_lease;
-    release.last_value =
-        text(op->attacks_queue ? "pawl-lock: broken by a client: why" : "");
+    release.last_value = text(op->attacks_queue ? BREAK_VALUE : "");
     cmd->change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE;
     cmd->lock_release = &release;
     propose(rq, cmd);

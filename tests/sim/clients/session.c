@@ -27,6 +27,7 @@ static const struct {
     [OP_GRANT] = {"grant", true, false},
     [OP_REVOKE] = {"revoke", true, false},
     [OP_KEEP_ALIVE] = {"keep-alive", false, true},
+    [OP_RENEW] = {"renew", false, true},
     [OP_TIME_TO_LIVE] = {"time-to-live", false, true},
     [OP_ACQUIRE] = {"acquire", true, true},
     [OP_RELEASE] = {"release", true, true},
@@ -67,8 +68,7 @@ static void start_attempt(struct cluster *c, uint64_t number)
     const struct session *s = session_of(c, op);
     unsigned to = draws(c, 70) ? s->hint : cluster_draw_place(c)->place;
     uint64_t attempt = cluster_attempt(c, number);
-    uint64_t client_timeout_us =
-        c->options.client_timeout_us + op->wait_ms * 1000;
+    uint64_t client_timeout_us = c->options.client_timeout_us;
 
     op->attempt = attempt;
     op->tries++;
@@ -141,9 +141,7 @@ static void use_session(struct cluster *c, struct op *op,
     }
 }
 
-/*
- * Most lock requests have a sequence, like those of pawl's clients. Clients of
- * etcd send no sequence.
+/* Most blocking requests for a lock have a sequence. Clients of etcd send none.
  */
 static void mostly_use_session(struct cluster *c, struct op *op)
 {
@@ -176,7 +174,7 @@ static void compact(struct cluster *c, unsigned k)
     struct op *op = op_new(c, k, OP_COMPACT);
 
     op->revision = c->revision_seen - (int64_t)cluster_between(c, 0, 50);
-    op->wait_ms = draws(c, 50); /* until it is removed from the disk */
+    op->is_physical = draws(c, 50);
     begin(c, op);
 }
 
@@ -234,9 +232,13 @@ static void grant(struct cluster *c, unsigned k)
 {
     struct op *op = op_new(c, k, OP_GRANT);
 
-    op->lease = c->sessions[k].role != 2 && draws(c, 50)
-                    ? own_lease(k)
-                    : 0x1000 + (int64_t)c->n_ops;
+    if (c->sessions[k].is_library) {
+        op->lease = engine_new_lease(c, k);
+    } else if (c->sessions[k].role != 2 && draws(c, 50)) {
+        op->lease = own_lease(k);
+    } else {
+        op->lease = 0x1000 + (int64_t)c->n_ops;
+    }
     op->ttl_s = (int64_t)cluster_between(c, 1, (uint64_t)c->options.ttl_max_s);
     begin(c, op);
 }
@@ -245,6 +247,7 @@ static void forget_lease(struct session *s)
 {
     s->lease = 0;
     s->holds = false;
+    s->wait.state = WAIT_NEW;
 }
 
 static void use_lease(struct cluster *c, unsigned k)
@@ -288,39 +291,52 @@ static enum model_mode draw_mode(struct cluster *c, unsigned lock)
     return (enum model_mode)(n % MODEL_MODES);
 }
 
-static void acquire(struct cluster *c, unsigned k)
+static unsigned draw_lock(struct cluster *c)
+{
+    return (unsigned)cluster_between(c, 1, c->options.n_locks);
+}
+
+/* A request for a random lock, with the client's lease. */
+static struct op *acquire_new(struct cluster *c, unsigned k)
 {
     struct session *s = &c->sessions[k];
     struct op *op = op_new(c, k, OP_ACQUIRE);
 
-    s->lock = (unsigned)cluster_between(c, 1, c->options.n_locks);
+    s->lock = draw_lock(c);
     (void)snprintf(op->key, sizeof op->key, "l/%u", s->lock);
+    (void)snprintf(op->value, sizeof op->value, "c%u", k);
     op->lease = s->lease;
-    if (s->lease == 0) {
-        op->lease = 0x1000 + (int64_t)c->n_ops;
-        op->ttl_s =
-            (int64_t)cluster_between(c, 1, (uint64_t)c->options.ttl_max_s);
-    }
-    if (s->lease != 0) { /* etcd's services expect that */
-        op->service = (enum lock_service)cluster_between(c, 0, 2);
-        (void)snprintf(op->value, sizeof op->value, "c%u", k);
-    }
+    return op;
+}
+
+static void acquire_and_block(struct cluster *c, unsigned k)
+{
+    struct op *op = acquire_new(c, k);
+
+    op->service = (enum lock_service)cluster_between(c, 0, 2);
     mostly_use_session(c, op);
-    if (op->session != 0 && op->service == LOCKS_PAWL && draws(c, 50)) {
-        op->lease = 0; /* each attempt comes with another id from its member */
-        op->ttl_s = s->ttl_s;
-    }
     if (op->service == LOCKS_PAWL) {
-        op->mode = draw_mode(c, s->lock);
+        op->mode = draw_mode(c, c->sessions[k].lock);
         op->try_only = draws(c, 30);
-        op->wait_ms = draws(c, 50) ? cluster_between(c, 1, 3000) : 0;
     }
     begin(c, op);
 }
 
-static unsigned draw_lock(struct cluster *c)
+static void acquire_as_library(struct cluster *c, unsigned k)
 {
-    return (unsigned)cluster_between(c, 1, c->options.n_locks);
+    struct session *s = &c->sessions[k];
+    struct op *op = acquire_new(c, k);
+    uint64_t wait_us = cluster_between(c, 0, 4 * c->options.client_timeout_us);
+
+    op->mode = draw_mode(c, s->lock);
+    op->campaign = op->mode == MODE_EXCLUSIVE && draws(c, 30);
+    op->try_only = draws(c, 20);
+    op->queue_only = !op->try_only;
+    s->wait = (struct lock_wait){.state = WAIT_SENT,
+                                 .mode = op->mode,
+                                 .give_up_us = cluster_now(c) + wait_us};
+    engine_start(c, k);
+    begin(c, op);
 }
 
 /* Add or remove a guard. Mostly the lock l/N guards the prefix g/N. */
@@ -489,6 +505,43 @@ static void attack_queue(struct cluster *c, unsigned k)
     begin(c, op);
 }
 
+static void think(struct cluster *c, unsigned k)
+{
+    cluster_put(c, EVENT_CLIENT, k, cluster_between(c, 0, c->options.think_us),
+                0, 0);
+}
+
+static bool is_waiting(const struct session *s)
+{
+    return s->wait.state == WAIT_QUEUED || s->wait.state == WAIT_GRANTED;
+}
+
+/* A library releases a lock, and gives up a wait, by revoking the lease. */
+static void revoke(struct cluster *c, unsigned k)
+{
+    struct op *op = op_new(c, k, OP_REVOKE);
+
+    op->lease = c->sessions[k].lease;
+    forget_lease(&c->sessions[k]);
+    begin(c, op);
+}
+
+/* The next step of a client that has a lease, and does not hold a lock. */
+static void seek_lock(struct cluster *c, unsigned k)
+{
+    const struct session *s = &c->sessions[k];
+
+    if (!s->is_library) {
+        acquire_and_block(c, k);
+    } else if (s->wait.state == WAIT_NEW) {
+        acquire_as_library(c, k);
+    } else if (is_waiting(s) && cluster_now(c) < s->wait.give_up_us) {
+        think(c, k);
+    } else {
+        revoke(c, k);
+    }
+}
+
 static void use_lock(struct cluster *c, unsigned k)
 {
     struct session *s = &c->sessions[k];
@@ -514,14 +567,12 @@ static void use_lock(struct cluster *c, unsigned k)
     if (s->holds && draw < 60) {
         write_guarded(c, k);
     } else if (s->holds && draw < 90) {
-        release(c, k);
-    } else if (s->holds) {
-        forget_lease(s); /* as if it had died */
-        acquire(c, k);
-    } else if (s->lease == 0 && draw < 65) {
+        (s->is_library ? revoke : release)(c, k);
+    } else if (s->holds || s->lease == 0) {
+        forget_lease(s); /* a holder acts as if it had died */
         grant(c, k);
     } else {
-        acquire(c, k);
+        seek_lock(c, k);
     }
 }
 
@@ -553,8 +604,10 @@ void session_begin(struct cluster *c, unsigned client)
     if (c->requests_over || s->op != 0 || volumes_use(c, client)) {
         return;
     }
-    /* A client notices the end of its lease only half of the time. */
-    if (s->lease != 0 && cluster_now(c) >= s->safe_until_us && draws(c, 50)) {
+    /* A client notices the end of its lease only half of the time. The clock
+     * does not end the wait of a library. */
+    if (s->lease != 0 && cluster_now(c) >= s->safe_until_us && !is_waiting(s) &&
+        draws(c, 50)) {
         forget_lease(s);
     }
     if (c->options.attacks_queues && draws(c, 20)) {
@@ -596,7 +649,7 @@ void session_keepalive(struct cluster *c, unsigned client)
     if (s->lease == 0 || s->keepalive != 0 || c->requests_over) {
         return;
     }
-    op = op_new(c, client, OP_KEEP_ALIVE);
+    op = op_new(c, client, s->is_library ? OP_RENEW : OP_KEEP_ALIVE);
     op->lease = s->lease;
     op->ttl_s = s->ttl_s;
     op->is_keepalive = true;
@@ -738,42 +791,79 @@ static void take_lease(struct cluster *c, const struct op *op, int64_t ttl_s)
     s->lease = op->lease;
     s->ttl_s = ttl_s;
     if (op->begin_us + shortest_us(c, ttl_s) > s->safe_until_us ||
-        op->kind != OP_KEEP_ALIVE) {
+        !op->is_keepalive) {
         s->safe_until_us = op->begin_us + shortest_us(c, ttl_s);
     }
     keepalive_later(c, op->client);
 }
 
-static void take_lock(struct cluster *c, struct op *op)
+/* From now on the client relies on its lock. */
+static void hold(struct cluster *c, unsigned client, enum lock_service service,
+                 enum model_mode mode, int64_t token)
 {
-    char key[2 * MODEL_KEY_SIZE];
-    struct session *s = session_of(c, op);
+    struct session *s = &c->sessions[client];
+    char name[16];
 
-    if (op->lease == 0) { /* the member has chosen one */
-        if (!op->answer.acquired) {
-            return;
-        }
-        op->lease = op->answer.lease;
-        op->is_lease_chosen = true;
-        forget_lease(s);
+    (void)snprintf(name, sizeof name, "l/%u", s->lock);
+    (void)snprintf(s->lock_key, sizeof s->lock_key, "%s/%" PRIx64, name,
+                   s->lease);
+    c->figures.grants_of_locks++;
+    follow_locks_granted(c->follow_locks, name, token);
+    s->holds = true;
+    s->service = service;
+    s->mode = mode;
+    s->token = token;
+    check_holders(c, client);
+}
+
+/* A library trusts a grant if the lease is valid for a third of its TTL. */
+static void trust_grant(struct cluster *c, unsigned client)
+{
+    struct session *s = &c->sessions[client];
+    uint64_t third_us = (uint64_t)s->ttl_s * 1000000 / 3;
+
+    if (s->wait.state == WAIT_GRANTED &&
+        cluster_now(c) + third_us <= s->safe_until_us) {
+        s->wait.state = WAIT_TRUSTED;
+        hold(c, client, LOCKS_PAWL, s->wait.mode, s->wait.token);
     }
-    if (op->ttl_s > 0) {
-        s->granted_index = 0;
-        take_lease(c, op, op->answer.ttl_s);
-    }
-    if (s->lease != op->lease || !op->answer.acquired) {
+}
+
+void session_take_reports(struct cluster *c, unsigned client)
+{
+    struct session *s = &c->sessions[client];
+    enum key_state state;
+
+    if (!is_waiting(s) && s->wait.state != WAIT_TRUSTED) {
         return;
     }
-    c->figures.grants_of_locks++;
-    follow_locks_granted(c->follow_locks, op->key, op->answer.token);
-    s->holds = true;
-    s->service = op->service;
-    s->mode = op->mode;
-    s->token = op->answer.token;
-    ASSERT((size_t)snprintf(key, sizeof key, "%s/%" PRIx64, op->key,
-                            op->lease) < sizeof s->lock_key);
-    memcpy(s->lock_key, key, sizeof s->lock_key);
-    check_holders(c, op->client);
+    state = engine_key_state(&s->engine, s->wait.token);
+    if (state == KEY_HAS_ENDED) {
+        c->figures.reported_losses += s->holds;
+        s->wait.state = WAIT_OVER;
+        s->holds = false;
+    } else if (state == KEY_IS_GRANTED && s->wait.state == WAIT_QUEUED) {
+        c->figures.reported_grants++;
+        s->wait.state = WAIT_GRANTED;
+    }
+    trust_grant(c, client);
+}
+
+static void take_lock(struct cluster *c, const struct op *op)
+{
+    struct session *s = session_of(c, op);
+    const struct op_answer *a = &op->answer;
+
+    if (s->lease != op->lease) {
+        return; /* the lease has ended meanwhile */
+    }
+    if (s->is_library && a->token != 0) {
+        s->wait.state = a->acquired ? WAIT_GRANTED : WAIT_QUEUED;
+        s->wait.token = a->token;
+        session_take_reports(c, op->client); /* they may have come first */
+    } else if (a->acquired) {
+        hold(c, op->client, op->service, op->mode, a->token);
+    }
 }
 
 /*
@@ -817,10 +907,20 @@ static void take_keepalive(struct cluster *c, const struct op *op)
     }
     if (op->answer.ttl_s > 0) {
         take_lease(c, op, op->answer.ttl_s);
+        trust_grant(c, op->client);
         check_holders(c, op->client);
     } else {
         check_gone(c, op);
         forget_lease(s);
+    }
+}
+
+/* The token of op was refused. A report may have brought a new one since. */
+static void take_refusal(struct session *s, const struct op *op)
+{
+    if (s->token == op->token) {
+        s->holds = false;
+        s->token = 0;
     }
 }
 
@@ -842,6 +942,7 @@ static void conclude(struct cluster *c, struct op *op)
         }
         break;
     case OP_KEEP_ALIVE:
+    case OP_RENEW:
         take_keepalive(c, op);
         break;
     case OP_ACQUIRE:
@@ -855,8 +956,7 @@ static void conclude(struct cluster *c, struct op *op)
     case OP_TXN:
     case OP_PROCLAIM:
         if (a->status == ST_FENCED || a->status == ST_ELECTION_NOT_LEADER) {
-            s->holds = false;
-            s->token = 0;
+            take_refusal(s, op);
             c->figures.fenced += a->status == ST_FENCED;
         } else if (a->status == ST_LEASE_NOT_FOUND && !op->attacks_queue) {
             forget_lease(s);
@@ -887,16 +987,15 @@ static void end(struct cluster *c, struct op *op, enum op_end how)
      * The client cannot tell whether it holds the lock, will get it, or will
      * lose it, so it gives everything up. etcd's Unlock has no token: without a
      * sequence, an earlier attempt may release the lock that the client
-     * acquires next.
+     * acquires next. A library revokes its lease in its next step.
      */
-    if ((how != OP_DONE &&
+    if ((how != OP_DONE && !s->is_library &&
          (op->kind == OP_ACQUIRE || op->kind == OP_RELEASE)) ||
         (op->kind == OP_RELEASE && op->service == LOCKS_ETCD &&
          op->session == 0 && op->tries > 1)) {
         forget_lease(s);
     }
-    cluster_put(c, EVENT_CLIENT, op->client,
-                cluster_between(c, 0, c->options.think_us), 0, 0);
+    think(c, op->client);
 }
 
 /*
@@ -911,7 +1010,7 @@ static void check_revision(struct cluster *c, const struct op *op)
                                (op->kind == OP_DELETE && a->count > 0));
 
     if (op->kind == OP_LOCAL_RANGE || op->kind == OP_OLD_RANGE ||
-        op->kind == OP_KEEP_ALIVE || op->kind == OP_TIME_TO_LIVE ||
+        op->is_keepalive || op->kind == OP_TIME_TO_LIVE ||
         (call_is_for(op) && a->status != ST_OK)) {
         return; /* the response has no revision, or an old one */
     }

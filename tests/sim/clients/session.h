@@ -4,6 +4,10 @@
  * lease alive. Clients retry as libpawl does: operations that certainly had no
  * effect, reads, and what is idempotent. A write with an unknown outcome is
  * repeated only if it has a sequence.
+ *
+ * Most clients of locks are libraries, which follow docs/lock-protocol.md (see
+ * also engine.h). The others wait in a blocking call, as curl and etcd's
+ * clients do.
  */
 #ifndef TESTS_SIM_SESSION_H
 #define TESTS_SIM_SESSION_H
@@ -11,6 +15,7 @@
 #include "proto/base/base.h"
 #include "proto/base/status.h"
 #include "raft/raft.h"
+#include "tests/sim/clients/engine.h"
 #include "tests/sim/model/model.h"
 
 struct cluster;
@@ -28,6 +33,7 @@ enum op_kind {
     OP_GRANT,
     OP_REVOKE,
     OP_KEEP_ALIVE,
+    OP_RENEW, /* the keepalive of a library */
     OP_TIME_TO_LIVE,
     OP_ACQUIRE,
     OP_RELEASE,
@@ -70,7 +76,6 @@ struct op_answer {
     bool acquired;
     bool changed; /* a transaction changed something */
     int64_t token;
-    int64_t lease;            /* of a lock of pawl */
     raft_index granted_index; /* of a lease */
 };
 
@@ -89,19 +94,18 @@ struct op {
     size_t key_padding;   /* extra bytes in the key of a put */
     size_t value_padding; /* extra bytes, for large values */
     int64_t lease, ttl_s, token;
-    bool is_lease_chosen; /* the request has lease 0; lease is from the response
-                           */
-    bool previous;        /* asks for the value replaced */
-    bool fenced;          /* by fence_key and token */
+    bool previous; /* asks for the value replaced */
+    bool fenced;   /* by fence_key and token */
     char fence_key[MODEL_KEY_SIZE];
-    bool try_only, revoke_lease;
+    bool try_only, queue_only, campaign; /* as in AcquireRequest */
+    bool revoke_lease;
     /* A put, delete or transaction of the keys KEY/<lease> of these leases; or
      * a release that breaks the lock of another client. */
     bool attacks_queue;
     int64_t queue_leases[QUEUE_LEASES];
     enum lock_service service;
     enum model_mode mode;
-    uint64_t wait_ms;
+    bool is_physical;  /* a compaction waits until the disk is changed */
     uint64_t txn_seed; /* see txn.h */
     int64_t revision;  /* asked for */
     /*
@@ -126,6 +130,28 @@ struct attempt {
     struct op_answer answer;
 };
 
+/*
+ * A library has a lease for each request for a lock, and revokes it at the end.
+ *
+ *     NEW ──► SENT ──► QUEUED ──► GRANTED ──► TRUSTED
+ *               └─────────┴──────────┴───────────┴──► OVER
+ */
+enum wait_state {
+    WAIT_NEW,     /* there is no lease, or it is not used yet */
+    WAIT_SENT,    /* Acquire has not returned a token */
+    WAIT_QUEUED,  /* the key waits */
+    WAIT_GRANTED, /* the grant may be old, so it waits for a renewal */
+    WAIT_TRUSTED, /* the client holds the lock */
+    WAIT_OVER,    /* the key has ended, or the client has given up */
+};
+
+struct lock_wait {
+    enum wait_state state;
+    enum model_mode mode;
+    int64_t token;       /* from WAIT_QUEUED on */
+    uint64_t give_up_us; /* the deadline of the wait */
+};
+
 struct session {
     uint64_t op, keepalive; /* under way; 0: none */
     unsigned hint;
@@ -138,8 +164,11 @@ struct session {
     enum lock_service service; /* that granted the lock */
     enum model_mode mode;
     char lock_key[MODEL_KEY_SIZE];
-    int64_t token; /* 0: it never had a lock */
-    bool holds;    /* it has not released the lock */
+    int64_t token;   /* 0: it never had a lock */
+    bool holds;      /* it has not released the lock */
+    bool is_library; /* only a library uses the next two fields */
+    struct lock_wait wait;
+    struct engine engine;
 };
 
 /* What an outside observer knows about a lease. */
@@ -157,6 +186,8 @@ void session_start(struct cluster *c, unsigned client, const struct op *like);
 void session_keepalive(struct cluster *c, unsigned client);
 /* The answer to an attempt arrives. */
 void session_answer(struct cluster *c, uint64_t attempt);
+/* A library has received reports, or the end of a list. */
+void session_take_reports(struct cluster *c, unsigned client);
 /* The client's timeout for this attempt has expired. */
 void session_timeout(struct cluster *c, uint64_t number, uint64_t attempt);
 /* The grant of a lease, or its expiry, was committed. */

@@ -33,64 +33,26 @@ static void send_request(struct watcher *w)
 
 /* ---- from the member ----------------------------------------------------- */
 
-static void add_message(struct watcher *w, size_t size, uint8_t *data)
-{
-    struct cluster *c = w->cluster;
-    uint64_t delay_us = cluster_between(c, 10, 2000);
-    struct watch_message *m;
-
-    if (cluster_chance(c, 50000)) { /* it reads slowly */
-        delay_us += cluster_between(c, 0, 500000);
-    }
-    if (w->n_inbox == w->room_inbox) {
-        w->room_inbox = 2 * w->room_inbox + 8;
-        w->inbox = raft_mem_realloc(w->inbox, w->room_inbox, sizeof *w->inbox);
-    }
-    m = &w->inbox[w->n_inbox++];
-    *m = (struct watch_message){cluster_now(c) + delay_us, size, data};
-    if (w->n_inbox > 1 && m[-1].at_us > m->at_us) {
-        m->at_us = m[-1].at_us;
-    }
-    wake_later(w, m->at_us - cluster_now(c), 0);
-}
-
 static uint8_t *take(struct ask *a, size_t size)
 {
-    uint8_t *data = raft_mem_alloc(size + 1, 1);
+    struct watcher *w = watcher_of(a);
 
-    add_message(watcher_of(a), size, data);
-    return data;
+    return inbox_add(&w->inbox, &w->cluster->processes[w->place], size);
 }
 
 static bool has_room(struct ask *a)
 {
-    struct watcher *w = watcher_of(a);
-    bool room = w->n_inbox < w->messages_max;
-
-    w->was_full = w->was_full || !room;
-    return room;
+    return inbox_has_room(&watcher_of(a)->inbox);
 }
 
-static void drop_messages(struct watcher *w, size_t kept)
-{
-    for (size_t i = kept; i < w->n_inbox; i++) {
-        raft_mem_free(w->inbox[i].data);
-    }
-    w->n_inbox = kept;
-}
-
-/* A part of what the member has sent is lost with the connection. */
 static void ended(struct ask *a, enum grpc_code code, const char *text,
                   const uint8_t *reply, size_t size)
 {
-    struct watcher *w = watcher_of(a);
-
     (void)code;
     (void)text;
     (void)reply;
     (void)size;
-    drop_messages(w, (size_t)cluster_between(w->cluster, 0, w->n_inbox));
-    add_message(w, 0, NULL);
+    inbox_end(&watcher_of(a)->inbox);
 }
 
 /* ---- responses ----------------------------------------------------------- */
@@ -172,9 +134,11 @@ static void on_progress(struct watcher *w,
     w->cluster->figures.progress++;
     for (size_t i = 0; i < w->n_watches; i++) {
         struct watch *x = &w->watches[i];
+        /* A response for the whole stream is about its running watches. */
+        bool is_meant =
+            rs->watch_id == -1 ? !x->is_compacted : rs->watch_id == x->id;
 
-        if (find(w, x->id) == x &&
-            (rs->watch_id == -1 || rs->watch_id == x->id)) {
+        if (find(w, x->id) == x && is_meant) {
             watch_check_progress(w->cluster, x, rs->header->revision);
         }
     }
@@ -206,7 +170,7 @@ static void on_response(struct watcher *w,
 
 static void stream_ended(struct watcher *w)
 {
-    drop_messages(w, 0);
+    inbox_clear(&w->inbox);
     for (size_t i = 0; i < w->n_watches; i++) {
         if (w->watches[i].state == WATCH_CANCELING &&
             !w->watches[i].is_compacted) {
@@ -215,7 +179,7 @@ static void stream_ended(struct watcher *w)
         watch_restart(&w->watches[i]);
     }
     w->state = WATCHER_IDLE;
-    w->was_full = w->is_useless = w->wants_progress = false;
+    w->is_useless = w->wants_progress = false;
     wake_later(w, cluster_between(w->cluster, 1000, 200000), 0);
 }
 
@@ -227,7 +191,7 @@ static void leave(struct watcher *w)
     }
 }
 
-static void take_message(struct watcher *w, const struct watch_message *m)
+static void take_message(struct watcher *w, const struct inbox_message *m)
 {
     Etcdserverpb__WatchResponse *rs;
     V3electionpb__LeaderResponse *leader;
@@ -248,20 +212,20 @@ static void take_message(struct watcher *w, const struct watch_message *m)
     arena_release(&arena);
 }
 
-static void read_message(struct watcher *w)
+static void read_message(struct watcher *w, const struct inbox_message *m)
 {
-    struct watch_message m = w->inbox[0];
-
-    w->n_inbox--;
-    memmove(w->inbox, w->inbox + 1, w->n_inbox * sizeof *w->inbox);
-    if (m.data == NULL) {
+    if (m->data == NULL) {
         stream_ended(w);
-        return;
+    } else if (w->state == WATCHER_OPEN && !w->is_useless) {
+        take_message(w, m);
     }
-    if (w->state == WATCHER_OPEN && !w->is_useless) {
-        take_message(w, &m);
-    }
-    raft_mem_free(m.data);
+    raft_mem_free(m->data);
+}
+
+/* The member waits until the client has read all messages. */
+static bool has_emptied_inbox(const struct watcher *w)
+{
+    return w->inbox.was_full && w->inbox.n == 0;
 }
 
 /* Let the client take a random action. */
@@ -295,13 +259,14 @@ static void do_something(struct watcher *w)
 void watcher_wake(struct cluster *c, const struct event *e)
 {
     struct watcher *w = &c->watchers[e->target];
+    struct inbox_message m;
 
-    while (w->n_inbox > 0 && w->inbox[0].at_us <= cluster_now(c)) {
-        read_message(w);
+    while (inbox_take(&w->inbox, &m)) {
+        read_message(w, &m);
     }
     if (w->is_useless || c->watches_over) {
         leave(w);
-    } else if (w->was_full && w->n_inbox == 0) {
+    } else if (has_emptied_inbox(w)) {
         send_request(w);
     }
     if (w->state == WATCHER_IDLE && !w->request_due && !c->watches_over) {
@@ -391,17 +356,15 @@ static void observe(struct watcher *w, struct process *p)
 
 static void open_stream(struct watcher *w, struct process *p)
 {
-    static const struct rpc_metadata leader = {"hasleader",
-                                               {(const uint8_t *)"true", 4}};
-
     w->state = WATCHER_OPEN;
     w->is_useless = p->damaged.diverged;
-    w->messages_max = (size_t)cluster_between(w->cluster, 1, 20);
+    stream_metadata_draw(w->cluster, &w->metadata);
+    w->inbox.messages_max = (size_t)cluster_between(w->cluster, 1, 20);
     w->ask = (struct ask){.done = ended,
                           .take = take,
                           .has_room = has_room,
-                          .metadata = &leader,
-                          .n_metadata = cluster_chance(w->cluster, 400000)};
+                          .metadata = w->metadata.items,
+                          .n_metadata = cluster_between(w->cluster, 0, 2)};
     if (w->n_watches == 0) {
         observe(w, p);
         return;
@@ -432,8 +395,8 @@ void watcher_request(struct process *p, uint64_t number)
         w->wants_progress = false;
         ask_for_progress(w);
     }
-    if (w->ask.call != NULL && w->was_full && w->n_inbox == 0) {
-        w->was_full = false;
+    if (w->ask.call != NULL && has_emptied_inbox(w)) {
+        w->inbox.was_full = false;
         calls_has_read_all(&w->ask);
     }
     process_wake(p);
@@ -459,6 +422,8 @@ void watchers_init(struct cluster *c)
         struct watcher *w = &c->watchers[i];
 
         w->cluster = c;
+        w->inbox = (struct inbox){
+            .cluster = c, .kind = EVENT_WATCH, .target = (unsigned)i};
         w->n_watches = (size_t)cluster_between(c, 0, WATCHES_MAX);
         (void)snprintf(w->observed.name, sizeof w->observed.name, "l/%u",
                        (unsigned)cluster_between(c, 1, c->options.n_locks));
@@ -472,8 +437,7 @@ void watchers_init(struct cluster *c)
 void watchers_release(struct cluster *c)
 {
     for (size_t i = 0; i < c->n_watchers; i++) {
-        drop_messages(&c->watchers[i], 0);
-        raft_mem_free(c->watchers[i].inbox);
+        inbox_clear(&c->watchers[i].inbox);
     }
 }
 

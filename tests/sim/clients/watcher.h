@@ -7,17 +7,12 @@
 #define TESTS_SIM_WATCHER_H
 
 #include "tests/sim/clients/elections.h"
+#include "tests/sim/clients/inbox.h"
 #include "tests/sim/clients/watch.h"
 #include "tests/sim/system/calls.h"
 
 #define WATCHERS_MAX 4
 #define WATCHES_MAX 4
-
-struct watch_message {
-    uint64_t at_us; /* when it arrives */
-    size_t size;
-    uint8_t *data; /* NULL: the stream has ended */
-};
 
 struct watcher {
     struct cluster *cluster;
@@ -28,10 +23,10 @@ struct watcher {
     size_t n_watches; /* 0: it observes an election */
     struct observed observed;
     uint64_t n_asked;
-    struct watch_message *inbox;
-    size_t n_inbox, room_inbox;
-    size_t messages_max; /* unread messages at which the member must pause */
-    bool was_full;
+    struct inbox inbox;
+    /* A stream has none of these, as with etcd's clients, or only hasleader, or
+     * both, as with pawl's libraries. */
+    struct stream_metadata metadata;
     bool wants_progress;
     bool is_useless; /* the member's state has diverged */
     bool request_due;

@@ -298,6 +298,7 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
     }
     compare(c, e, m, &result);
     elections_note(c, m, op != NULL && op->attacks_queue);
+    engines_note_commit(c);
     if (m->granted != 0) {
         session_granted(c, m->granted);
     }
@@ -377,6 +378,9 @@ static void tell_process(struct cluster *c, struct process *p,
     case EVENT_WATCH_REQUEST:
         watcher_request(p, e->value);
         break;
+    case EVENT_FOLLOW_REQUEST:
+        engine_request(p, e->value);
+        break;
     default:
         break;
     }
@@ -412,6 +416,8 @@ static void handle_at_process(struct cluster *c, struct event *e)
             refuse_request(c, p, e->attempt);
         } else if (e->kind == EVENT_WATCH_REQUEST) {
             watcher_refuse(c, e->value);
+        } else if (e->kind == EVENT_FOLLOW_REQUEST) {
+            engine_refuse(c, e->value);
         }
         return;
     }
@@ -434,6 +440,9 @@ static void handle(struct cluster *c, struct event *e)
         break;
     case EVENT_WATCH:
         watcher_wake(c, e);
+        break;
+    case EVENT_FOLLOW:
+        engine_wake(c, e);
         break;
     case EVENT_ANSWER:
         session_answer(c, e->attempt);
@@ -564,10 +573,7 @@ static bool leases_are_gone(const struct cluster *c)
     return c->model.n_leases == 0 && have_caught_up(c);
 }
 
-/*
- * No member may still work on an operation that its client has given up,
- * because a lock waiter's lease is renewed for as long as it waits.
- */
+/* A member may still work on an operation that its client has given up. */
 static bool no_op_is_open(const struct cluster *c)
 {
     for (unsigned i = 0; i < c->n_places; i++) {
@@ -809,6 +815,8 @@ static void check_liveness(struct cluster *c)
     }
     expect(c, bound_us, have_caught_up, "all members catch up");
     expect(c, bound_us, watchers_are_complete, "O9: watches get all events");
+    expect(c, bound_us, engines_are_complete, "O10: Follow reports all keys");
+    engines_end(c);
     watchers_end(c);
     expect(c, bound_us, watchers_are_gone, "watches end");
     run_until(c, cluster_now(c) + timeout_us, NULL);
@@ -1032,7 +1040,10 @@ struct cluster *cluster_new(const struct run_options *o)
     limits_draw(c);
     expect_founding(c);
     for (unsigned k = 0; k < o->n_clients; k++) {
-        c->sessions[k].role = (unsigned)cluster_between(c, 0, 3);
+        struct session *s = &c->sessions[k];
+
+        s->role = (unsigned)cluster_between(c, 0, 3);
+        s->is_library = s->role == 2 && cluster_chance(c, 600000);
     }
     return c;
 }
@@ -1052,6 +1063,7 @@ void cluster_free(struct cluster *c)
     applier_free(c->reference);
     follow_locks_free(c->follow_locks);
     watchers_release(c);
+    engines_release(c);
     arena_release(&c->arena);
     model_release(&c->model);
     oracle_release(&c->oracle);

@@ -51,6 +51,10 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     /* Grants beside another holder; commands that the rules of modes refused.
      */
     uint64_t joint_grants, modes_refused;
+    /* Of Lock/Follow: reports; keys in lists; streams that were silent. */
+    uint64_t reports, reported_breaks, listed_keys, silent_follows;
+    /* What libraries have learned from reports; their calls of Lease/Renew. */
+    uint64_t reported_grants, reported_losses, renewals;
     uint64_t guarded; /* writes that a guard refused */
     uint64_t watch_streams, events, fragments, progress, watches_compacted;
     /* Needed, sent, installed; found installed after a crash. */
@@ -123,6 +127,7 @@ struct cluster {
     struct lease_record *leases;
     size_t n_leases, room_leases;
     struct elections elections;
+    struct engines engines;
     struct volumes volumes;
     struct txn_part *parts; /* of transactions: see txn.h */
     size_t n_parts, room_parts;

@@ -1,0 +1,302 @@
+/*
+ * engine.c - the streams of Lock/Follow, and the client's rules for reports.
+ */
+#include "tests/sim/clients/engine.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "proto/base/array.h"
+#include "tests/sim/node/cluster.h"
+
+/* A client leaves a stream that is silent for this many heartbeat intervals. */
+#define SILENT_INTERVALS 3
+#define CHECK_SILENCE 1 /* the value of an EVENT_FOLLOW from that timer */
+
+/* It is the current stream of its engine until the client leaves it. */
+struct stream {
+    struct ask ask; /* must be first, for casts */
+    struct inbox inbox;
+    struct stream_metadata metadata;
+    unsigned number, client;
+    unsigned place;   /* of the member */
+    uint64_t read_us; /* when it was requested, or the last message was read */
+    /* The revisions of the last two heartbeats, the older one first; or 0. */
+    int64_t heartbeats[2];
+};
+
+static struct engine *engine_of(const struct stream *s)
+{
+    return &s->inbox.cluster->sessions[s->client].engine;
+}
+
+static bool is_current(const struct stream *s)
+{
+    return engine_of(s)->stream == s;
+}
+
+void engines_release(struct cluster *c)
+{
+    for (size_t i = 0; i < c->engines.n_streams; i++) {
+        inbox_clear(&c->engines.streams[i]->inbox);
+        free(c->engines.streams[i]);
+    }
+    free(c->engines.streams);
+    for (unsigned k = 0; k < c->options.n_clients; k++) {
+        reports_release(&c->sessions[k].engine.reports);
+    }
+}
+
+/* Neighbouring blocks show whether a list keeps to its own. */
+static int64_t block_of(unsigned client)
+{
+    return 1 + (int64_t)client;
+}
+
+void engines_note_commit(struct cluster *c)
+{
+    for (unsigned k = 0; k < c->options.n_clients; k++) {
+        struct reports *r = &c->sessions[k].engine.reports;
+
+        if (c->sessions[k].is_library) {
+            r->block = block_of(k);
+            reports_note_commit(r, &c->model);
+        }
+    }
+}
+
+int64_t engine_new_lease(const struct cluster *c, unsigned client)
+{
+    ASSERT(c->n_ops >> BLOCK_SHIFT == 0);
+    return block_of(client) << BLOCK_SHIFT | (int64_t)c->n_ops;
+}
+
+enum key_state engine_key_state(const struct engine *e, int64_t token)
+{
+    enum report report = reports_find(&e->reports, token);
+    bool is_not_listed = report == REPORT_NONE && token <= e->reports.listed;
+
+    return report == REPORT_ENDED || is_not_listed ? KEY_HAS_ENDED
+           : report == REPORT_HOLDS                ? KEY_IS_GRANTED
+                                                   : KEY_IS_AS_BEFORE;
+}
+
+/* ---- the client ---------------------------------------------------------- */
+
+static void send_request(const struct stream *s, uint64_t after_us)
+{
+    struct cluster *c = s->inbox.cluster;
+
+    cluster_put(c, EVENT_FOLLOW_REQUEST, s->place,
+                after_us + cluster_between(c, 10, 2000), s->number, 0);
+}
+
+static uint64_t silent_at_us(const struct stream *s)
+{
+    return s->read_us + SILENT_INTERVALS * s->metadata.progress_ms * 1000;
+}
+
+static void check_silence_later(const struct stream *s)
+{
+    struct cluster *c = s->inbox.cluster;
+
+    cluster_put(c, EVENT_FOLLOW, s->number, silent_at_us(s) - cluster_now(c),
+                CHECK_SILENCE, 0);
+}
+
+static void open_stream(struct cluster *c, unsigned client, unsigned place)
+{
+    struct engines *all = &c->engines;
+    struct stream *s = mem_alloc(1, sizeof *s);
+    uint64_t pause_us = cluster_between(c, 0, 4 * c->options.tick_us);
+
+    s->number = (unsigned)all->n_streams;
+    s->client = client;
+    s->place = place;
+    s->read_us = cluster_now(c) + pause_us;
+    s->inbox = (struct inbox){
+        .cluster = c,
+        .kind = EVENT_FOLLOW,
+        .target = s->number,
+        .messages_max = cluster_chance(c, 200000) ? 2 : SIZE_MAX,
+    };
+    stream_metadata_draw(c, &s->metadata);
+    ARRAY_PUSH(all->streams, all->n_streams, all->room_streams, s);
+    engine_of(s)->stream = s;
+    reports_begin(c, &engine_of(s)->reports);
+    send_request(s, pause_us);
+    check_silence_later(s);
+}
+
+void engine_start(struct cluster *c, unsigned client)
+{
+    if (c->sessions[client].engine.stream == NULL) {
+        open_stream(c, client, cluster_draw_place(c)->place);
+    }
+}
+
+static void leave(struct stream *s)
+{
+    engine_of(s)->stream = NULL;
+    if (s->ask.call != NULL) {
+        send_request(s, 0);
+    }
+}
+
+static void move_to_next_member(struct stream *s)
+{
+    struct cluster *c = s->inbox.cluster;
+    unsigned place = s->place;
+
+    do { /* there is always one */
+        place = (place + 1) % c->n_places;
+    } while (!c->processes[place].in_use);
+    leave(s);
+    open_stream(c, s->client, place);
+}
+
+/*
+ * Reports may wait for the member's next tick, for the rest of an entry, or for
+ * a client that reads slowly. Otherwise they must not fall two heartbeats
+ * behind.
+ */
+static void check_heartbeat(struct stream *s, const struct inbox_message *m,
+                            int64_t revision)
+{
+    struct cluster *c = s->inbox.cluster;
+    const struct reports *r = &engine_of(s)->reports;
+    const struct block_key *missing;
+
+    if (r->listed == 0 || m->is_within_entry || s->inbox.was_full) {
+        s->heartbeats[0] = s->heartbeats[1] = 0;
+        return;
+    }
+    missing = reports_missing(r, s->heartbeats[0], revision);
+    if (missing != NULL) {
+        oracle_fail(&c->oracle,
+                    "O10: Follow is at revision %" PRId64
+                    ", and has not reported that %s was granted at %" PRId64
+                    ", or has ended at %" PRId64,
+                    revision, missing->key, missing->granted, missing->ended);
+    }
+    s->heartbeats[0] = s->heartbeats[1];
+    s->heartbeats[1] = revision;
+}
+
+static void read_message(struct stream *s, const struct inbox_message *m)
+{
+    struct cluster *c = s->inbox.cluster;
+    Pawl__V1__FollowResponse *rs;
+    struct arena arena;
+
+    arena_init(&arena);
+    rs = pawl__v1__follow_response__unpack(&arena.allocator, m->size, m->data);
+    ASSERT(rs != NULL);
+    TRACE(c, "c%u follows: %zu reports, list %" PRId64 ", revision %" PRId64,
+          s->client, rs->n_reports, rs->listed_revision, rs->header->revision);
+    s->read_us = cluster_now(c);
+    reports_check(c, &engine_of(s)->reports, rs);
+    if (rs->n_reports == 0 && rs->listed_revision == 0) {
+        check_heartbeat(s, m, rs->header->revision);
+    } else {
+        session_take_reports(c, s->client);
+    }
+    arena_release(&arena);
+}
+
+void engine_wake(struct cluster *c, const struct event *e)
+{
+    struct stream *s = c->engines.streams[e->target];
+    struct inbox_message m;
+
+    while (is_current(s) && inbox_take(&s->inbox, &m)) {
+        if (m.data == NULL || m.has_diverged) {
+            move_to_next_member(s);
+        } else {
+            read_message(s, &m);
+        }
+        raft_mem_free(m.data);
+    }
+    if (!is_current(s)) {
+        inbox_clear(&s->inbox);
+    } else if (e->value == CHECK_SILENCE && cluster_now(c) < silent_at_us(s)) {
+        check_silence_later(s);
+    } else if (e->value == CHECK_SILENCE) {
+        c->figures.silent_follows++;
+        move_to_next_member(s);
+    }
+}
+
+/* ---- at the member ------------------------------------------------------- */
+
+static uint8_t *take(struct ask *a, size_t size)
+{
+    struct stream *s = (struct stream *)a;
+
+    return inbox_add(&s->inbox, &s->inbox.cluster->processes[s->place], size);
+}
+
+static bool has_room(struct ask *a)
+{
+    return inbox_has_room(&((struct stream *)a)->inbox);
+}
+
+static void ended(struct ask *a, enum grpc_code code, const char *text,
+                  const uint8_t *reply, size_t size)
+{
+    (void)code;
+    (void)text;
+    (void)reply;
+    (void)size;
+    inbox_end(&((struct stream *)a)->inbox);
+}
+
+void engine_request(struct process *p, uint64_t number)
+{
+    struct stream *s = p->cluster->engines.streams[number];
+    Pawl__V1__FollowRequest rq = PAWL__V1__FOLLOW_REQUEST__INIT;
+
+    if (is_current(s)) {
+        s->ask = (struct ask){.done = ended,
+                              .take = take,
+                              .has_room = has_room,
+                              .metadata = s->metadata.items,
+                              .n_metadata = ARRAY_LENGTH(s->metadata.items)};
+        rq.block = block_of(s->client);
+        calls_send_request(p, "/pawl.v1.Lock/Follow", &rq.base, &s->ask);
+    } else {
+        calls_cancel(&s->ask);
+    }
+    process_wake(p);
+}
+
+void engine_refuse(struct cluster *c, uint64_t number)
+{
+    inbox_end(&c->engines.streams[number]->inbox);
+}
+
+/* ---- the end of a run ---------------------------------------------------- */
+
+bool engines_are_complete(const struct cluster *c)
+{
+    int64_t now = c->model.revision;
+
+    for (unsigned k = 0; k < c->options.n_clients; k++) {
+        const struct engine *e = &c->sessions[k].engine;
+
+        if (e->stream != NULL && (e->reports.listed == 0 ||
+                                  reports_missing(&e->reports, now, now))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void engines_end(struct cluster *c)
+{
+    for (unsigned k = 0; k < c->options.n_clients; k++) {
+        if (c->sessions[k].engine.stream != NULL) {
+            leave(c->sessions[k].engine.stream);
+        }
+    }
+}
