@@ -45,6 +45,8 @@ enum event_kind {
     EVENT_FOLLOW_REQUEST, /* of such a client, arrives at a member */
     EVENT_SCRUB,          /* a member reads a few rows again */
     EVENT_ISOLATE,        /* isolate a member during a leadership transfer */
+    EVENT_PINGS_FAIL,     /* the connections of a frozen machine break */
+    EVENT_POWER_OFF,      /* a frozen machine turns out to be dead */
     EVENT_MOVE,           /* a machine is started at another address */
     EVENT_GIVE_UP, /* a member learns that a client is gone, or has waited long
                       enough */

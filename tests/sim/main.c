@@ -276,6 +276,16 @@ static void show_node(const struct cluster_figures *f)
                  " restarts on a full one, %" PRIu64
                  " filled by another program\n",
                  f->full_volumes, f->full_starts, f->ballasts);
+    (void)printf(
+        "outages: %" PRIu64 " thin links, %" PRIu64
+        " messages that overtook others there, %" PRIu64
+        " frozen machines (%" PRIu64 " dead); hanging batches: raft.db %" PRIu64
+        " writes and %" PRIu64 " reads, metadata %" PRIu64 ", state.db %" PRIu64
+        " writes and %" PRIu64 " reads, snapshots %" PRIu64 "\n",
+        f->thin_links, f->overtakes, f->freezes, f->dead_machines,
+        f->hangs[WORK_LOG_WRITE], f->hangs[WORK_LOG_READ],
+        f->hangs[WORK_METADATA], f->hangs[WORK_STATE_WRITE],
+        f->hangs[WORK_STATE_READ], f->hangs[WORK_SNAPSHOT]);
     (void)printf("network: %" PRIu64 " connections over a distance, %" PRIu64
                  " name lookups, %" PRIu64 " failed\n",
                  f->distant_connections, f->lookups, f->failed_lookups);

@@ -450,6 +450,34 @@ static void draw_cache(struct run_options *o)
     }
 }
 
+/* Other faults would interrupt most outages before their effects show. */
+static void keep_only_outages(struct run_options *o)
+{
+    o->kills = o->power_failures = o->stops = o->pauses = o->suspends = 0;
+    o->partitions = o->one_way = o->breaks = o->bad_disks = 0;
+    o->transfers = o->isolating_transfers = o->leader_fault_percent = 0;
+    o->response_fault_chance = o->stream_break = o->net.detour = 0;
+}
+
+/*
+ * An outage lasts long, so each kind occurs in only a quarter of the runs. The
+ * rules for lost disks assume that the news of a loss is not delayed for long.
+ */
+static void draw_outages(struct run_options *o)
+{
+    struct rng g;
+
+    rng_init(&g, o->seed ^ 0x6f757461676573);
+    o->hangs = rng_below(&g, 2) ? 0 : weight(&g);
+    if (o->wipes == 0) {
+        o->thin_links = rng_below(&g, 2) ? 0 : weight(&g);
+        o->freezes = rng_below(&g, 2) ? 0 : weight(&g);
+    }
+    if (o->hangs + o->thin_links + o->freezes > 0 && rng_below(&g, 3) == 0) {
+        keep_only_outages(o);
+    }
+}
+
 void options_draw_cluster(struct run_options *o, uint64_t seed)
 {
     static const unsigned sizes[] = {1, 2, 3, 3, 3, 3, 4, 5, 5, 6, 7};
@@ -517,6 +545,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     o->upgrade_percent = rng_below(&g, 3) ? 0 : (unsigned)between(&g, 50, 95);
     draw_limits(o);
     draw_cache(o);
+    draw_outages(o);
     o->has_priorities = seed % 4 == 1;
     volumes_draw(o);
 }
@@ -587,6 +616,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
     } else {
         (void)snprintf(
             text, size,
+            " hang=%u thin-link=%u freeze=%u"
             " stop=%u suspend=%u break=%u rot=%u misplace=%u "
             "lose=%u disjoint=%u diverge=%u wipe=%u drift=%u%% "
             "%smemory-quota=%" PRIu64 " backend-quota=%" PRIu64 " "
@@ -594,14 +624,14 @@ void options_show(const struct run_options *o, char *text, size_t size)
             " lookup=%" PRIu64 "ms lookup-failure=%u%%"
             " request=%ums isolate=%u "
             "stalls=%u volume=%" PRIu64 " upgrade=%u%%%s",
-            o->stops, o->suspends, o->breaks, o->rots, o->misplaced,
-            o->lost_writes, o->disjoint, o->divergences, o->wipes,
-            o->drift_percent, o->has_limits ? "limits " : "",
-            o->memory_quota_bytes, o->backend_quota_bytes, o->log_keep_entries,
-            o->n_places, o->change_every_us / 1000, o->slowdown,
-            o->lookup_us / 1000, o->lookup_failure / 10000,
-            o->request_timeout_ms, o->isolating_transfers,
-            o->disk_stall_elections, o->volume_bytes, o->upgrade_percent,
-            o->has_priorities ? " priorities" : "");
+            o->hangs, o->thin_links, o->freezes, o->stops, o->suspends,
+            o->breaks, o->rots, o->misplaced, o->lost_writes, o->disjoint,
+            o->divergences, o->wipes, o->drift_percent,
+            o->has_limits ? "limits " : "", o->memory_quota_bytes,
+            o->backend_quota_bytes, o->log_keep_entries, o->n_places,
+            o->change_every_us / 1000, o->slowdown, o->lookup_us / 1000,
+            o->lookup_failure / 10000, o->request_timeout_ms,
+            o->isolating_transfers, o->disk_stall_elections, o->volume_bytes,
+            o->upgrade_percent, o->has_priorities ? " priorities" : "");
     }
 }

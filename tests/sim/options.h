@@ -82,7 +82,8 @@ struct run_options {
     unsigned leader_fault_percent;
     /* For whole nodes only: */
     unsigned stops, suspends, breaks, wipes;
-    unsigned disk_stall_elections; /* as in server/node/node.h */
+    unsigned hangs, thin_links, freezes; /* see node/outages.h */
+    unsigned disk_stall_elections;       /* as in server/node/node.h */
     unsigned rots, misplaced, lost_writes, disjoint, divergences; /* damage */
     uint32_t start_crash; /* chance in a million that a start is interrupted */
     /*

@@ -475,6 +475,10 @@ static void handle(struct cluster *c, struct event *e)
     case EVENT_MOVE:
         machines_move(c, &c->processes[e->target], e->value);
         break;
+    case EVENT_PINGS_FAIL:
+    case EVENT_POWER_OFF:
+        outages_handle(c, e);
+        break;
     case EVENT_HEAL:
         net_heal(&c->net);
         break;
@@ -506,8 +510,8 @@ void cluster_run_until(struct cluster *c, uint64_t end_us,
 
 /*
  * Faults are over: the network and the disks work, and all processes run.
- * Pauses end by themselves. What waits for a process is then handled in its
- * order: a request before the news that its client has gone.
+ * Pauses and outages end by themselves. What waits for a process is then
+ * handled in its order: a request before the news that its client has gone.
  */
 static void end_faults(struct cluster *c)
 {
@@ -868,7 +872,7 @@ static void disturb_founding(struct cluster *c)
 
 bool cluster_run(struct cluster *c)
 {
-    char text[500];
+    char text[900];
 
     options_show(&c->options, text, sizeof text);
     TRACE(c, "%s", text);
@@ -894,7 +898,8 @@ bool cluster_run(struct cluster *c)
     if (c->options.fault_every_us > 0) {
         cluster_put(c, EVENT_FAULT, 0, c->options.fault_every_us, 0, 0);
     }
-    run_until(c, cluster_now(c) + c->options.length_us, NULL);
+    c->faults_end_us = cluster_now(c) + c->options.length_us;
+    run_until(c, c->faults_end_us, NULL);
     if (!c->oracle.failed) {
         check_liveness(c);
     }

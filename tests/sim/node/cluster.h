@@ -23,6 +23,7 @@
 #include "tests/sim/model/model.h"
 #include "tests/sim/net.h"
 #include "tests/sim/node/members.h"
+#include "tests/sim/node/outages.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/options.h"
 #include "tests/sim/spec/follow_identity.h"
@@ -35,6 +36,8 @@
 struct cluster_figures { /* uint64_t only: they are added up as an array */
     uint64_t kills, power_failures, stops, pauses, suspends, clocks, partitions,
         breaks, bad_disks, transfers, isolating_transfers, targeted_faults;
+    uint64_t hangs[DISK_WORKS]; /* batches, by their work */
+    uint64_t thin_links, overtakes, freezes, dead_machines;
     uint64_t elections, failed_starts, disk_deaths, disk_errors;
     uint64_t writes, reads, lease_ops, lock_ops, fenced, refused, unknown,
         expiries, grants_of_locks, proclaims, late_proclaims, observed, txns,
@@ -129,6 +132,7 @@ struct cluster {
     struct elections elections;
     struct engines engines;
     struct volumes volumes;
+    struct outages outages;
     struct txn_part *parts; /* of transactions: see txn.h */
     size_t n_parts, room_parts;
     struct watcher watchers[WATCHERS_MAX];
@@ -140,6 +144,7 @@ struct cluster {
     bool requests_over; /* clients begin nothing new */
     bool watches_over;  /* clients watch no more */
     raft_index faults_over_index;
+    uint64_t faults_end_us; /* as planned */
     struct cluster_figures figures;
 };
 

@@ -1,5 +1,6 @@
 /*
- * faults.c - faults of a cluster of whole nodes. Damaged data: damage.c.
+ * faults.c - faults of a cluster of whole nodes. See also damage.c and
+ * outages.c.
  */
 #include "tests/sim/node/faults.h"
 
@@ -200,6 +201,9 @@ enum fault {
     SUSPEND,
     CLOCK,
     BREAK,
+    HANG,
+    THIN_LINK,
+    FREEZE,
     WIPE,
     ROT,
     MISPLACE,
@@ -213,15 +217,27 @@ static enum fault draw_fault(struct cluster *c)
 {
     const struct run_options *o = &c->options;
     const unsigned weights[N_TROUBLES] = {
-        [KILL] = o->kills,         [POWER_CUT] = o->power_failures,
-        [PAUSE] = o->pauses,       [PARTITION] = o->partitions,
-        [ONE_WAY] = o->one_way,    [BAD_DISK] = o->bad_disks,
-        [TRANSFER] = o->transfers, [USURP] = o->isolating_transfers,
-        [STOP] = o->stops,         [SUSPEND] = o->suspends,
-        [CLOCK] = o->clocks,       [BREAK] = o->breaks,
-        [WIPE] = o->wipes,         [ROT] = o->rots,
-        [MISPLACE] = o->misplaced, [LOSE] = o->lost_writes,
-        [DISJOINT] = o->disjoint,  [DIVERGE] = o->divergences,
+        [KILL] = o->kills,
+        [POWER_CUT] = o->power_failures,
+        [PAUSE] = o->pauses,
+        [PARTITION] = o->partitions,
+        [ONE_WAY] = o->one_way,
+        [BAD_DISK] = o->bad_disks,
+        [TRANSFER] = o->transfers,
+        [USURP] = o->isolating_transfers,
+        [STOP] = o->stops,
+        [SUSPEND] = o->suspends,
+        [CLOCK] = o->clocks,
+        [BREAK] = o->breaks,
+        [HANG] = o->hangs,
+        [THIN_LINK] = o->thin_links,
+        [FREEZE] = o->freezes,
+        [WIPE] = o->wipes,
+        [ROT] = o->rots,
+        [MISPLACE] = o->misplaced,
+        [LOSE] = o->lost_writes,
+        [DISJOINT] = o->disjoint,
+        [DIVERGE] = o->divergences,
     };
     unsigned sum = 0, draw, which = 0;
 
@@ -276,6 +292,15 @@ void faults_inject(struct cluster *c)
         break;
     case BREAK:
         break_stream(c);
+        break;
+    case HANG:
+        outages_hang(c, p);
+        break;
+    case THIN_LINK:
+        outages_thin_link(c, p);
+        break;
+    case FREEZE:
+        outages_freeze(c, p);
         break;
     case WIPE:
         machines_wipe(c, p);

@@ -45,7 +45,7 @@ void volumes_draw(struct run_options *o)
     }
     o->volume_bytes = between(&g, 8, 12) * MIB;
     o->length_us /= 3;
-    o->bad_disks = 0;
+    o->bad_disks = o->hangs = 0;
     o->attacks_queues = false; /* their deletes include the bulk keys */
     o->ballast_percent = rng_below(&g, 2) ? 0 : (unsigned)between(&g, 1, 30);
     o->wal_pages = (unsigned)(o->volume_bytes / 8 / 4 / 4096); /* bounds.c */

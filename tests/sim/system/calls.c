@@ -31,7 +31,8 @@ enum item_kind {
 };
 
 struct item {
-    uint64_t number; /* of an unordered message; 0: in order */
+    uint64_t number;               /* of an unordered message; 0: in order */
+    uint64_t starts_us, leaves_us; /* the transmission of a message */
     uint64_t at_us;
     enum item_kind kind;
     enum grpc_code code;
@@ -56,6 +57,9 @@ struct pipe {
     size_t n, room;
     bool under_way; /* an event for the first ordered item exists */
     bool closed;    /* nothing more is put in */
+    /* A thin link transmits for this connection until then. Only the call that
+     * has sent last has the time. */
+    uint64_t busy_until_us;
 };
 
 enum { TO_SERVER, TO_CLIENT };
@@ -63,6 +67,7 @@ enum { TO_SERVER, TO_CLIENT };
 struct pair {
     size_t slot;
     uint64_t generation;
+    uint64_t connection; /* the number of the client's channel */
     const char *path;
     char address[32];   /* that was called */
     unsigned places[2]; /* of the server and of the client: the receivers */
@@ -85,6 +90,7 @@ struct rpc_loop {
 
 struct rpc_channel {
     struct process *process;
+    uint64_t number;
     char address[32];
     uint64_t connect_timeout_ms, pings_ms;
     bool is_connected; /* a call has received something, and none was lost */
@@ -245,12 +251,55 @@ static uint64_t draw_delay(struct calls *s)
                                  : delay_us;
 }
 
-/* Draw the arrival time of an item that is sent now. */
-static uint64_t draw_arrival(struct calls *s, const struct pair *pair)
+/* The earliest time at which an item can leave that is sent now. */
+static uint64_t open_us(const struct calls *s, const struct pair *pair)
 {
-    uint64_t now_us = cluster_now(s->cluster);
+    return MAX(cluster_now(s->cluster), pair->opens_us);
+}
 
-    return (now_us > pair->opens_us ? now_us : pair->opens_us) + draw_delay(s);
+/* Returns the direction in which a call uses the thin link to send, or to
+ * receive. Returns -1 if it does not use that link. */
+static int thin_direction(const struct calls *s, const struct pair *pair,
+                          bool receives)
+{
+    for (int k = 0; k < 2; k++) {
+        if (pair->places[k] == s->thin_link.place) {
+            return receives ? k : 1 - k;
+        }
+    }
+    return -1;
+}
+
+/* Set the times of the transmission of a message that is sent now. */
+static void transmit(struct calls *s, struct pair *pair, int direction,
+                     struct item *item)
+{
+    const struct thin_link *l = &s->thin_link;
+    bool receives = pair->places[direction] == l->place;
+    uint64_t start_us = open_us(s, pair), others_us = 0, n_sharing = 1, end_us;
+
+    item->starts_us = item->leaves_us = start_us;
+    if (start_us >= l->until_us || thin_direction(s, pair, receives) < 0) {
+        return;
+    }
+    for (size_t i = 0; i < s->n_pairs; i++) {
+        struct pair *other = s->pairs[i];
+        int k = other != NULL ? thin_direction(s, other, receives) : -1;
+
+        if (k >= 0 && other->connection == pair->connection) {
+            start_us = MAX(start_us, other->pipes[k].busy_until_us);
+            other->pipes[k].busy_until_us = 0;
+        } else if (k >= 0 && other->pipes[k].busy_until_us > open_us(s, pair)) {
+            others_us = MAX(others_us, other->pipes[k].busy_until_us);
+            n_sharing++;
+        }
+    }
+    end_us = start_us + item->size * n_sharing * 1000000 / l->bytes_per_s;
+    end_us = MIN(end_us, l->until_us);
+    s->cluster->figures.overtakes += end_us < others_us;
+    pair->pipes[direction].busy_until_us = end_us;
+    item->starts_us = start_us;
+    item->leaves_us = end_us;
 }
 
 /* Queue an item after all ordered items. */
@@ -292,7 +341,7 @@ static void put_alone(struct calls *s, struct pair *pair, struct item item)
         }
         s->n_duplicated++;
         ++*item.n_sharing;
-        item.at_us = cluster_now(s->cluster) + draw_delay(s);
+        item.at_us = item.leaves_us + draw_delay(s);
     }
 }
 
@@ -305,7 +354,7 @@ static void send_end(struct calls *s, struct pair *pair, int direction,
     if (pair->pipes[direction].closed) {
         return;
     }
-    item.at_us = draw_arrival(s, pair);
+    item.at_us = open_us(s, pair) + draw_delay(s);
     if (text != NULL) {
         item.size = strlen(text);
         item.data = raft_mem_alloc(item.size + 1, 1);
@@ -382,6 +431,26 @@ static void break_pair(struct calls *s, struct pair *pair)
     s->n_breaks++;
     lose(s, pair, TO_SERVER, is_slow(s, pair, TO_SERVER));
     lose(s, pair, TO_CLIENT, is_slow(s, pair, TO_CLIENT));
+}
+
+/* Both sides notice at once that their pings get no response. */
+static void fail_pings(struct calls *s, struct pair *pair)
+{
+    s->n_breaks++;
+    lose(s, pair, TO_SERVER, false);
+    lose(s, pair, TO_CLIENT, false);
+}
+
+void calls_fail_pings(struct calls *s, unsigned place)
+{
+    for (size_t i = 0; i < s->n_pairs; i++) {
+        struct pair *pair = s->pairs[i];
+
+        if (pair != NULL && (pair->places[TO_SERVER] == place ||
+                             pair->places[TO_CLIENT] == place)) {
+            fail_pings(s, pair);
+        }
+    }
 }
 
 bool calls_break_one(struct calls *s)
@@ -644,10 +713,8 @@ static bool gets_stuck(struct calls *s, struct pair *pair, int direction,
         schedule(s, pair, direction,
                  cluster_now(s->cluster) + draw(s, 50000, 300000), 0);
     }
-    if (rng_below(&s->rng, 32) == 0) { /* pings went unanswered */
-        s->n_breaks++;
-        lose(s, pair, TO_SERVER, false);
-        lose(s, pair, TO_CLIENT, false);
+    if (rng_below(&s->rng, 32) == 0) {
+        fail_pings(s, pair);
     }
     return true;
 }
@@ -877,6 +944,7 @@ struct rpc_channel *rpc_channel_new(struct rpc_loop *l,
     struct rpc_channel *ch = raft_mem_alloc(1, sizeof *ch);
 
     ch->process = l->process;
+    ch->number = ++calls_of(l->process)->generation;
     ch->connect_timeout_ms = config->connect_timeout_ms;
     ch->pings_ms =
         config->limits.ping_interval_ms + config->limits.ping_timeout_ms;
@@ -1043,6 +1111,7 @@ struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
 
     (void)metadata;
     (void)n_metadata;
+    pair->connection = ch->number;
     pair->path = path;
     memcpy(pair->address, ch->address, sizeof pair->address);
     pair->places[TO_SERVER] = calls_place_at(ch->address);
@@ -1106,14 +1175,29 @@ uint64_t rpc_call_deadline(const struct rpc_call *c)
     return 0;
 }
 
-/* A simulated message arrives as a whole. */
+/* A message arrives in parts only over a thin link. */
 size_t rpc_call_partial_bytes(const struct rpc_call *c)
 {
-    (void)c;
+    const struct calls *s = calls_of(c->process);
+    int direction = c->is_server ? TO_SERVER : TO_CLIENT;
+    uint64_t now_us = cluster_now(s->cluster);
+
+    if (c->pair == NULL || now_us >= s->thin_link.until_us ||
+        is_partitioned(s, c->pair, direction)) {
+        return 0;
+    }
+    for (size_t i = 0; i < c->pair->pipes[direction].n; i++) {
+        const struct item *x = &c->pair->pipes[direction].items[i];
+
+        if (x->starts_us <= now_us && now_us < x->leaves_us) {
+            return x->size * (now_us - x->starts_us) /
+                   (x->leaves_us - x->starts_us);
+        }
+    }
     return 0;
 }
 
-/* Pings succeed whenever the link works. */
+/* Pings succeed whenever the link works and the peer is not paused. */
 bool rpc_call_is_alive(struct rpc_call *c)
 {
     const struct pair *pair = c->pair;
@@ -1122,6 +1206,8 @@ bool rpc_call_is_alive(struct rpc_call *c)
         return !c->ask->is_gone;
     }
     return pair != NULL && pair->ends[TO_CLIENT] != NULL &&
+           pair->ends[TO_CLIENT]->process->paused_until_us <=
+               cluster_now(c->process->cluster) &&
            !c->process->cluster->net
                 .blocked[pair->places[TO_CLIENT]][pair->places[TO_SERVER]];
 }
@@ -1159,7 +1245,8 @@ static uint8_t *send_message(struct rpc_call *c, const ProtobufCMessage *m,
         return NULL;
     }
     s->n_items++;
-    item.at_us = draw_arrival(s, pair);
+    transmit(s, pair, direction, &item);
+    item.at_us = item.leaves_us + draw_delay(s);
     item.data = raft_mem_alloc(item.size + 1, 1);
     /* This function counts too, since the queued item may be dropped below. */
     item.n_sharing = raft_mem_alloc(1, sizeof(*item.n_sharing));
@@ -1327,21 +1414,34 @@ size_t rpc_call_queue_max(const struct rpc_call *c)
     return SIZE_MAX;
 }
 
-/* Only a partitioned link delays anything for long. */
+/* Messages are queued by a partition, a paused receiver, or a thin link. */
 size_t rpc_call_queued(const struct rpc_call *c)
 {
+    const struct calls *s = calls_of(c->process);
     const struct pair *pair = c->pair;
     int direction = c->is_server ? TO_CLIENT : TO_SERVER;
+    uint64_t now_us = cluster_now(s->cluster);
+    const struct process *receiver;
+    const struct pipe *p;
+    bool is_stuck;
     size_t bytes = 0;
 
     if (c->ask != NULL) {
         return rpc_call_has_room(c, 0, 0) ? 0 : SIZE_MAX;
     }
-    if (pair != NULL &&
-        c->process->cluster->net
-            .blocked[pair->places[1 - direction]][pair->places[direction]]) {
-        for (size_t i = 0; i < pair->pipes[direction].n; i++) {
-            bytes += pair->pipes[direction].items[i].size;
+    if (pair == NULL) {
+        return 0;
+    }
+    p = &pair->pipes[direction];
+    receiver = &s->cluster->processes[pair->places[direction]];
+    is_stuck = is_partitioned(s, pair, direction) ||
+               receiver->paused_until_us > now_us;
+    if (!is_stuck && now_us >= s->thin_link.until_us) {
+        return 0;
+    }
+    for (size_t i = 0; i < p->n; i++) {
+        if (is_stuck || p->items[i].leaves_us > now_us) {
+            bytes += p->items[i].size;
         }
     }
     return bytes;

@@ -47,12 +47,24 @@ struct ask {
     enum rpc_outcome outcome; /* likewise, as rpc_call_outcome() */
 };
 
+/*
+ * The link of one machine has a low rate in each direction, which its busy
+ * connections share evenly. A connection transmits one message after the other,
+ * for all its calls. So a small message overtakes a large one only on another
+ * connection. At until_us, all that still waits is transmitted at once.
+ */
+struct thin_link {
+    unsigned place;
+    uint64_t bytes_per_s, until_us;
+};
+
 struct calls {
     struct cluster *cluster;
     struct rng rng;
     uint32_t break_chance;   /* in a million messages */
     uint32_t corrupt_chance; /* in a million chunks of a snapshot */
-    struct pair **pairs;     /* NULL: free */
+    struct thin_link thin_link;
+    struct pair **pairs; /* NULL: free */
     size_t n_pairs;
     uint64_t generation;
     struct rpc_call *gone; /* freed when no handler uses them */
@@ -89,6 +101,8 @@ unsigned calls_place_at(const char *address);
 void calls_arrive(struct calls *s, const struct event *e);
 /* End the calls of a process that is gone without closing them. */
 void calls_end(struct calls *s, const struct process *p);
+/* Break all calls from and to this place, because pings got no response. */
+void calls_fail_pings(struct calls *s, unsigned place);
 /* Break a random open call. Returns false if no call is open. */
 bool calls_break_one(struct calls *s);
 

@@ -167,10 +167,12 @@ ssize_t __wrap_getrandom(void *to, size_t size, unsigned flags)
 static void start(struct worker *w)
 {
     if (!w->busy && (w->tidies || !STAILQ_EMPTY(&w->todo))) {
+        uint64_t hang_us = outages_hang_us(w->process, w->config.name);
+
         w->busy = true;
         STAILQ_CONCAT(&w->running, &w->todo);
-        put(w->process, EVENT_THREAD, process_draw_disk_time(w->process),
-            w->number);
+        put(w->process, EVENT_THREAD,
+            hang_us + process_draw_disk_time(w->process), w->number);
     }
 }
 
