@@ -460,6 +460,18 @@ TEST(A10_transfer_ends_after_an_election_timeout)
     ck_assert_int_eq(raft_propose(s.raft, "x", 1, &index), RAFT_OK);
 }
 
+TEST(A22_transfer_ends_with_the_leadership)
+{
+    raft_index index;
+
+    single_lead(&s);
+    ck_assert_int_eq(raft_propose(s.raft, "x", 1, &index), RAFT_OK);
+    ck_assert_int_eq(raft_transfer(s.raft, 2), RAFT_OK);
+    ck_assert_int_eq(heartbeat(3, raft_current_term(s.raft) + 1), RAFT_OK);
+    single_lead(&s);
+    ck_assert_int_eq(raft_propose(s.raft, "y", 1, &index), RAFT_OK);
+}
+
 TEST(transfer_waits_until_the_target_has_the_whole_log)
 {
     raft_index index;

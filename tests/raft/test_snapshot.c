@@ -120,7 +120,7 @@ TEST(matching_entries_are_kept_and_written_again)
  * A leader of term 3 has overwritten this server's entries after entry 3 of
  * term 2.
  */
-TEST(entries_after_a_conflict_are_dropped)
+TEST(D13_entries_after_a_conflict_are_dropped)
 {
     struct raft_snapshot snapshot = at(4, 3);
 
