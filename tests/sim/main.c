@@ -241,6 +241,9 @@ static void show_node(const struct cluster_figures *f)
                  f->reports, f->reported_breaks, f->listed_keys,
                  f->reported_grants, f->reported_losses, f->silent_follows,
                  f->renewals);
+    (void)printf("node: %" PRIu64 " signs of life, %" PRIu64
+                 " streams at a member that fell behind\n",
+                 f->signs_of_life, f->streams_behind);
     follow_locks_show_figures("node", &f->locks_spec);
     (void)printf(
         "node: %" PRIu64 " membership changes requested: %" PRIu64

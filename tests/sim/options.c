@@ -543,6 +543,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     o->fragment_bytes = (size_t)between(&g, 1, rng_below(&g, 2) ? 300 : 10000);
     o->attacks_queues = rng_below(&g, 3) == 0;
     o->upgrade_percent = rng_below(&g, 3) ? 0 : (unsigned)between(&g, 50, 95);
+    o->lock_client_percent = rng_below(&g, 4) ? 0 : 70;
     draw_limits(o);
     draw_cache(o);
     draw_outages(o);

@@ -113,7 +113,8 @@ struct run_options {
     unsigned bulk_keys;
     size_t bulk_key_bytes, bulk_value_bytes; /* at most */
     int64_t ttl_max_s;
-    unsigned n_keys, n_locks; /* few collide often */
+    unsigned n_keys, n_locks;     /* few collide often */
+    unsigned lock_client_percent; /* more than usual, so that queues are long */
     bool attacks_queues; /* clients write the keys of lock queues themselves */
     bool compacts_history;    /* clients compact the history */
     unsigned compact_keep_ms; /* automatic compaction; 0: never */

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "etcd/health.pb-c.h"
 #include "etcd/v3election.pb-c.h"
 #include "etcd/v3lock.pb-c.h"
 #include "pawl.pb-c.h"
@@ -31,6 +32,7 @@ bool call_is_for(const struct op *op)
            op->kind == OP_ACQUIRE || op->kind == OP_PROCLAIM ||
            op->kind == OP_LEADER || op->kind == OP_INCREMENT ||
            op->kind == OP_MONOTONIC || op->kind == OP_RENEW ||
+           op->kind == OP_HEALTH ||
            (op->kind == OP_RELEASE && op->service != LOCKS_PAWL);
 }
 
@@ -142,6 +144,8 @@ void call_start(struct process *p, const struct op *op, struct ask *a,
     Etcdserverpb__CompactionRequest compact =
         ETCDSERVERPB__COMPACTION_REQUEST__INIT;
     V3electionpb__LeaderRequest leader = V3ELECTIONPB__LEADER_REQUEST__INIT;
+    Grpc__Health__V1__HealthCheckRequest health =
+        GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
 
     if (op->fenced) {
         guard(op, a, arena);
@@ -171,6 +175,9 @@ void call_start(struct process *p, const struct op *op, struct ask *a,
         break;
     case OP_RENEW:
         renew(p, op, a);
+        break;
+    case OP_HEALTH:
+        calls_send_request(p, "/grpc.health.v1.Health/Check", &health.base, a);
         break;
     case OP_PROCLAIM:
         proclaim(p, op, a, arena);
@@ -410,6 +417,22 @@ static void read_renewal(struct process *p, const struct op *op,
     a->ttl_s = rs->ttls[1];
     a->unknown = a->ttl_s < 0;
     p->cluster->figures.renewals++;
+    if (a->ttl_s > 0) {
+        currency_check_sign(p, currency_behind_us(p), "a renewal");
+    }
+}
+
+static void read_health(struct process *p, struct arena *arena,
+                        const uint8_t *reply, size_t size)
+{
+    const Grpc__Health__V1__HealthCheckResponse *rs =
+        grpc__health__v1__health_check_response__unpack(&arena->allocator, size,
+                                                        reply);
+
+    if (rs->status ==
+        GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING) {
+        currency_check_sign(p, currency_behind_us(p), "the status SERVING");
+    }
 }
 
 static void read_revision(const struct op *op, struct arena *arena,
@@ -521,6 +544,8 @@ struct op_answer call_answer(struct process *p, uint64_t attempt,
         read_proclaim(p, attempt, &op, &arena, reply, size, &a);
     } else if (op.kind == OP_RENEW) {
         read_renewal(p, &op, &arena, reply, size, &a);
+    } else if (op.kind == OP_HEALTH) {
+        read_health(p, &arena, reply, size);
     } else if (op.kind == OP_LEADER) {
         read_leader(p, &op, &arena, reply, size, &a);
     } else {

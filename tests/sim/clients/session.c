@@ -33,6 +33,7 @@ static const struct {
     [OP_RELEASE] = {"release", true, true},
     [OP_PROCLAIM] = {"proclaim", true, false},
     [OP_LEADER] = {"leader", false, true},
+    [OP_HEALTH] = {"health check", false, true},
     [OP_TXN] = {"txn", true, false},
     [OP_COMPACT] = {"compaction", true, true},
     [OP_GUARD] = {"guard", true, false},
@@ -610,6 +611,10 @@ void session_begin(struct cluster *c, unsigned client)
         draws(c, 50)) {
         forget_lease(s);
     }
+    if (draws(c, 3)) {
+        begin(c, op_new(c, client, OP_HEALTH));
+        return;
+    }
     if (c->options.attacks_queues && draws(c, 20)) {
         (draws(c, 15) ? break_lock : attack_queue)(c, client);
         return;
@@ -1011,7 +1016,7 @@ static void check_revision(struct cluster *c, const struct op *op)
 
     if (op->kind == OP_LOCAL_RANGE || op->kind == OP_OLD_RANGE ||
         op->is_keepalive || op->kind == OP_TIME_TO_LIVE ||
-        (call_is_for(op) && a->status != ST_OK)) {
+        op->kind == OP_HEALTH || (call_is_for(op) && a->status != ST_OK)) {
         return; /* the response has no revision, or an old one */
     }
     if (a->revision < op->floor + changed) {
@@ -1045,6 +1050,7 @@ static void count(struct cluster *c, const struct op *op)
     case OP_LOCAL_RANGE:
     case OP_OLD_RANGE:
     case OP_MONOTONIC:
+    case OP_HEALTH:
         c->figures.reads++;
         break;
     default:

@@ -39,6 +39,7 @@ enum op_kind {
     OP_RELEASE,
     OP_PROCLAIM, /* as the current or a former leader */
     OP_LEADER,
+    OP_HEALTH,
     OP_TXN,
     OP_COMPACT,
     OP_GUARD,     /* key: the prefix; value: the lock, or empty to remove it */

@@ -129,9 +129,14 @@ static void on_canceled(struct watcher *w, struct watch *x,
 }
 
 static void on_progress(struct watcher *w,
-                        const Etcdserverpb__WatchResponse *rs)
+                        const Etcdserverpb__WatchResponse *rs,
+                        uint64_t behind_us)
 {
     w->cluster->figures.progress++;
+    if (w->ask.requires_leader) {
+        currency_check_sign(&w->cluster->processes[w->place], behind_us,
+                            "the progress of a watch");
+    }
     for (size_t i = 0; i < w->n_watches; i++) {
         struct watch *x = &w->watches[i];
         /* A response for the whole stream is about its running watches. */
@@ -145,7 +150,8 @@ static void on_progress(struct watcher *w,
 }
 
 static void on_response(struct watcher *w,
-                        const Etcdserverpb__WatchResponse *rs)
+                        const Etcdserverpb__WatchResponse *rs,
+                        uint64_t behind_us)
 {
     struct watch *x = find(w, rs->watch_id);
 
@@ -153,7 +159,7 @@ static void on_response(struct watcher *w,
         on_created(w, rs);
     } else if (rs->n_events == 0 &&
                (rs->watch_id == -1 || (x != NULL && !rs->canceled))) {
-        on_progress(w, rs);
+        on_progress(w, rs, behind_us);
     } else if (x == NULL) {
         oracle_fail(&w->cluster->oracle,
                     "H9: a response for watch %" PRId64
@@ -202,7 +208,7 @@ static void take_message(struct watcher *w, const struct inbox_message *m)
         rs = etcdserverpb__watch_response__unpack(&arena.allocator, m->size,
                                                   m->data);
         ASSERT(rs != NULL);
-        on_response(w, rs);
+        on_response(w, rs, m->behind_us);
     } else {
         leader = v3electionpb__leader_response__unpack(&arena.allocator,
                                                        m->size, m->data);

@@ -284,6 +284,7 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
             raft_mem_realloc(c->digests, c->room_digests, sizeof *c->digests);
     }
     c->digests[e->index] = applier_digest(c->reference);
+    index_times_reach(&c->commit_times, e->index, cluster_now(c));
     follow_locks_applied(c->follow_locks, c->reference, e, &result);
     if (c->level_index == 0 && result.level > LEVEL_MAX) {
         upgrades_check_first_use(c);
@@ -1048,6 +1049,9 @@ struct cluster *cluster_new(const struct run_options *o)
         struct session *s = &c->sessions[k];
 
         s->role = (unsigned)cluster_between(c, 0, 3);
+        if (cluster_chance(c, o->lock_client_percent * 10000)) {
+            s->role = 2;
+        }
         s->is_library = s->role == 2 && cluster_chance(c, 600000);
     }
     return c;
@@ -1075,6 +1079,7 @@ void cluster_free(struct cluster *c)
     calls_release(&c->calls);
     events_release(&c->events);
     raft_mem_free(c->digests);
+    index_times_release(&c->commit_times);
     raft_mem_free(c->ops);
     raft_mem_free(c->attempts);
     raft_mem_free(c->request_keys);

@@ -58,6 +58,8 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     uint64_t reports, reported_breaks, listed_keys, silent_follows;
     /* What libraries have learned from reports; their calls of Lease/Renew. */
     uint64_t reported_grants, reported_losses, renewals;
+    /* Signs that were checked; streams at a member that fell behind. */
+    uint64_t signs_of_life, streams_behind;
     uint64_t guarded; /* writes that a guard refused */
     uint64_t watch_streams, events, fragments, progress, watches_compacted;
     /* Needed, sent, installed; found installed after a crash. */
@@ -118,6 +120,7 @@ struct cluster {
     struct arena arena;
     uint64_t *digests; /* the reference's, by index */
     size_t room_digests;
+    struct index_times commit_times;
     raft_index level_index; /* the first entry of the next level; 0: none */
 
     struct session sessions[SESSIONS_MAX];

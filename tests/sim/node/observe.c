@@ -128,6 +128,7 @@ static void note_batch(struct process *p, const struct raft_ready *rd)
         .truncate_from = rd->truncate_from,
         .hard_state = rd->hard_state_changed ? &hard_state : NULL,
         .restore = rd->restore};
+    bool may_change_voters = rd->truncate_from != 0 || rd->restore != NULL;
 
     follow_raft_submit(o->raft_spec, p->id, rd);
     note_write(p, &p->submitted, &b);
@@ -138,7 +139,11 @@ static void note_batch(struct process *p, const struct raft_ready *rd)
         oracle_appends(o, p->id, &p->submitted, e->index);
         if (e->type == RAFT_ENTRY_CONFIG) {
             oracle_configures(o, &p->submitted, e, commit);
+            may_change_voters = true;
         }
+    }
+    if (may_change_voters) {
+        currency_doubt_reports(p, cluster_now(p->cluster));
     }
     bounds_note_log(p);
     if (rd->restore != NULL) {
@@ -345,6 +350,7 @@ void observe_state(struct process *p)
     raft_index applied = applier_index(p->applier);
     int64_t revision = kv_revision(applier_kv(p->applier));
 
+    index_times_reach(&p->applied_times, applied, cluster_now(c));
     if (applied == p->applied) {
         return;
     }

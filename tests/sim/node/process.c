@@ -169,6 +169,7 @@ void process_release(struct process *p)
     history_release(&p->maybe);
     history_release(&p->damaged.lost);
     raft_mem_free(p->saving);
+    index_times_release(&p->applied_times);
 }
 
 bool process_is_up(const struct process *p)
@@ -220,6 +221,7 @@ void process_pause(struct process *p, uint64_t until_us, bool clock_stops)
         return;
     }
     p->paused_until_us = until_us;
+    currency_doubt_reports(p, until_us);
     if (clock_stops) {
         process_set_clock(p, p->rate_ppm);
         if (until_us > p->since_us) {
@@ -394,6 +396,7 @@ void process_begin(struct process *p)
     p->led_term = 0;
     p->cache_misses = 0;
     p->applied = applier_index(p->applier);
+    p->applied_times.last = 0;
     p->revision = kv_revision(applier_kv(p->applier));
     p->snapshots_seen = (struct snapshots_figures){0};
     TRACE(p->cluster,
@@ -499,6 +502,7 @@ void process_tick(struct process *p)
         (void)node_transfer_leadership(p->node);
     }
     bounds_tick(p);
+    currency_tick(p);
     if (goes_on(p, verdict) && limits_tick(p)) {
         process_schedule_tick(p);
         process_wake(p);

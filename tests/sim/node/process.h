@@ -11,6 +11,7 @@
 #include "server/peers/key.h"
 #include "tests/sim/check/history.h"
 #include "tests/sim/disk/files.h"
+#include "tests/sim/node/currency.h"
 #include "tests/sim/node/limits.h"
 #include "tests/sim/node/volumes.h"
 
@@ -122,6 +123,8 @@ struct process {
     raft_index commit_index;  /* as last seen since this start */
     raft_index applied;
     int64_t revision;
+    struct index_times applied_times; /* since this start */
+    uint64_t reports_doubted_us;      /* see currency_doubt_reports() */
 };
 
 void process_init(struct process *p, unsigned place, struct cluster *c);

@@ -21,6 +21,7 @@ static struct rpc_call *call_new(struct process *p, const char *path,
     c->asks = p->asks;
     p->asks = c;
     a->call = c;
+    a->requires_leader = ask_metadata(c, "hasleader", &(struct slice){0});
     a->status = ST_OK;
     a->outcome = RPC_OUTCOME_NONE;
     arena_init(&c->arena);
@@ -129,6 +130,14 @@ void calls_has_read_all(struct ask *a)
 {
     if (a->call->method->on_sent != NULL) {
         a->call->method->on_sent(a->call);
+    }
+}
+
+void calls_each_ask(struct process *p,
+                    void (*visit)(struct process *p, struct ask *a))
+{
+    for (struct rpc_call *c = p->asks; c != NULL; c = c->asks) {
+        visit(p, c->ask);
     }
 }
 

@@ -32,6 +32,7 @@ enum item_kind {
 
 struct item {
     uint64_t number;               /* of an unordered message; 0: in order */
+    uint64_t sent_us;              /* of a message */
     uint64_t starts_us, leaves_us; /* the transmission of a message */
     uint64_t at_us;
     enum item_kind kind;
@@ -646,6 +647,7 @@ static void hand_over(struct calls *s, struct rpc_call *c,
     }
     switch (item->kind) {
     case ITEM_MESSAGE:
+        currency_note_arrival(c->process, item->sent_us);
         hand_message(c, item);
         break;
     case ITEM_HALF_CLOSE:
@@ -1245,6 +1247,7 @@ static uint8_t *send_message(struct rpc_call *c, const ProtobufCMessage *m,
         return NULL;
     }
     s->n_items++;
+    item.sent_us = cluster_now(s->cluster);
     transmit(s, pair, direction, &item);
     item.at_us = item.leaves_us + draw_delay(s);
     item.data = raft_mem_alloc(item.size + 1, 1);

@@ -43,6 +43,8 @@ struct ask {
      */
     uint8_t *(*take)(struct ask *a, size_t size);
     bool (*has_room)(struct ask *a);
+    bool requires_leader;     /* set at the start: metadata has hasleader */
+    unsigned ticks_behind;    /* see currency.h */
     enum status status;       /* during done(), as rpc_call_status() */
     enum rpc_outcome outcome; /* likewise, as rpc_call_outcome() */
 };
@@ -93,6 +95,10 @@ void calls_half_close(struct ask *a);
 void calls_has_read_all(struct ask *a);
 /* Cancel the call. done() is not called. */
 void calls_cancel(struct ask *a);
+
+/* Visit the open calls of clients to p. visit() must not end one. */
+void calls_each_ask(struct process *p,
+                    void (*visit)(struct process *p, struct ask *a));
 
 /* The place of the machine at this address or peer URL. */
 unsigned calls_place_at(const char *address);

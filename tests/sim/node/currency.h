@@ -1,0 +1,52 @@
+/*
+ * currency.h - E5: what a member vouches for is never older than the bound of
+ * docs/failures.md. The oracle sees when entries are committed and applied, and
+ * knows nothing of read indexes.
+ *
+ * A member is behind if an entry was committed more than 3 election timeouts
+ * ago, by the slowest clock, and the member
+ *
+ * - does not know of that commit, or
+ * - has not applied the entry, while each quorum has a voter that has been
+ *   ahead of the member for that time plus the age of a report.
+ *
+ * Such a member gives no sign of life. After 3 more election timeouts it has
+ * ended each stream whose client has sent hasleader.
+ */
+#ifndef TESTS_SIM_CURRENCY_H
+#define TESTS_SIM_CURRENCY_H
+
+#include "raft/raft.h"
+
+struct cluster;
+struct process;
+
+/* When each index was reached. */
+struct index_times {
+    uint64_t *us;    /* by index */
+    raft_index last; /* 0: none */
+    size_t room;
+};
+
+/* All indexes after the last one, up to this one, are reached now. */
+void index_times_reach(struct index_times *t, raft_index index,
+                       uint64_t now_us);
+void index_times_release(struct index_times *t);
+
+/* The reports that p has may be older than usual, or come from other voters,
+ * as of this time. */
+void currency_doubt_reports(struct process *p, uint64_t at_us);
+/* A message of another member arrives, which was sent at that time. */
+void currency_note_arrival(struct process *p, uint64_t sent_us);
+
+/* If p is behind, returns the age of the first entry that it has not applied.
+ * Otherwise returns 0. */
+uint64_t currency_behind_us(const struct process *p);
+/* p has given the sign of life `what`, with this result of
+ * currency_behind_us(). */
+void currency_check_sign(const struct process *p, uint64_t behind_us,
+                         const char *what);
+/* After a tick of p: check its streams. */
+void currency_tick(struct process *p);
+
+#endif
