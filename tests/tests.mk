@@ -97,7 +97,7 @@ SIM_WRAP := $(patsubst %,-Wl$(COMMA)--wrap=%,open close read write pread pwrite 
 	fsync fdatasync ftruncate fstat stat sync_file_range access rename unlink \
 	mkdir statvfs posix_fallocate flock clock_gettime getrandom pthread_cond_timedwait \
 	__open_2 __read_chk __pread_chk raft_store_write raft_store_fill)
-SIM_OWN := server/base/worker.c server/base/looptimer.c \
+SIM_OWN := server/base/worker.c server/base/looptimer.c server/base/stall.c \
 	$(wildcard proto/rpc/*.c proto/h2/*.c)
 SIM_A := $(B)/libsim.a
 $(SIM_A): $(call objects,$(filter-out $(SIM_OWN),$(SERVER_SRC) $(PROTO_SRC))) $(GEN_C:.c=.o)

@@ -12,6 +12,7 @@
 #include "server/node/state.h"
 #include "server/snapshot/internal.h"
 #include "tests/sim/node/cluster.h"
+#include "tests/sim/system/threads.h"
 
 /* As in server/node/state.c: the entries that the log keeps for a snapshot. */
 #define RETAIN_TAILS_MAX 10
@@ -195,6 +196,24 @@ static bool is_sole_voter(const struct process *p)
     return n < 2;
 }
 
+/* The limit of bounds_tick() holds for the work on any file. */
+static void check_hanging_batches(struct process *p)
+{
+    const struct run_options *o = &p->cluster->options;
+    unsigned limit = o->disk_stall_elections * o->raft.election_ticks;
+    bool is_overdue = limit > 0 && threads_longest_batch(p) > limit;
+
+    p->hung_ticks = is_overdue && process_leads(p) && !is_sole_voter(p)
+                        ? p->hung_ticks + 1
+                        : 0;
+    if (p->hung_ticks > 2 * o->raft.election_ticks) {
+        oracle_fail(&p->cluster->oracle,
+                    "F8: n%" PRIu64
+                    " leads on, and a batch has hung for %u ticks",
+                    p->id, threads_longest_batch(p));
+    }
+}
+
 /* F8: a leader whose disk hangs transfers its leadership, or steps down an
  * election timeout later. */
 void bounds_tick(struct process *p)
@@ -205,6 +224,7 @@ void bounds_tick(struct process *p)
                  have->hard_state.term != want->hard_state.term ||
                  have->hard_state.voted_for != want->hard_state.voted_for;
 
+    check_hanging_batches(p);
     p->stalled_ticks = waits && process_leads(p) && !is_sole_voter(p)
                            ? p->stalled_ticks + 1
                            : 0;

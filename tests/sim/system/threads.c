@@ -16,6 +16,7 @@
 
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
+#include "server/base/stall.h"
 #include "server/base/worker.h"
 #include "tests/sim/node/cluster.h"
 
@@ -26,9 +27,10 @@ struct worker {
     struct job_list todo;
     struct job_list running;
     bool busy;
-    bool ran;      /* the batch was run, and waits to be reported */
-    bool tidies;   /* more tidying is pending */
-    bool in_batch; /* stays set if a job calls log_die() */
+    bool ran;       /* the batch was run, and waits to be reported */
+    bool tidies;    /* more tidying is pending */
+    bool in_batch;  /* stays set if a job calls log_die() */
+    unsigned ticks; /* since the batch began, if it uses the disk */
 };
 
 struct looptimer {
@@ -170,6 +172,7 @@ static void start(struct worker *w)
         uint64_t hang_us = outages_hang_us(w->process, w->config.name);
 
         w->busy = true;
+        w->ticks = 0;
         STAILQ_CONCAT(&w->running, &w->todo);
         put(w->process, EVENT_THREAD,
             hang_us + process_draw_disk_time(w->process), w->number);
@@ -350,6 +353,49 @@ int __wrap_pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
     disk_set_faults(current->disk, &none);
     volumes_wait(current);
     return ETIMEDOUT;
+}
+
+/* ---- stall timers -------------------------------------------------------- */
+
+/* A batch makes all its progress at its end, so these two have nothing to do.
+ */
+void stall_timer_restart(void)
+{
+}
+
+void stall_timer_stop(void)
+{
+}
+
+static struct stall longest_batch(const struct process *p)
+{
+    struct stall longest = {0};
+
+    for (size_t i = 0; i < p->n_workers; i++) {
+        const struct worker *w = p->workers[i];
+
+        if (w != NULL && w->busy && w->ticks > longest.ticks) {
+            longest = (struct stall){w->ticks, w->config.name};
+        }
+    }
+    return longest;
+}
+
+struct stall stall_tick(void)
+{
+    for (size_t i = 0; i < current->n_workers; i++) {
+        struct worker *w = current->workers[i];
+
+        if (w != NULL && w->busy && w->config.uses_disk) {
+            w->ticks++;
+        }
+    }
+    return longest_batch(current);
+}
+
+unsigned threads_longest_batch(const struct process *p)
+{
+    return longest_batch(p).ticks;
 }
 
 /* ---- timers -------------------------------------------------------------- */
