@@ -52,8 +52,10 @@ static void propose_grant(struct rpc_call *c,
         return;
     }
     grant.id = rq->id != 0 ? rq->id : write_new_lease_id(s);
-    grant.ttl = write_clamp_ttl(s, rq->ttl);
     grant.is_session = reply == reply_open;
+    grant.ttl = !grant.is_session && metadata_wants_exact_ttl(c)
+                    ? MAX(rq->ttl, 1)
+                    : write_clamp_ttl(s, rq->ttl);
     write_command(c, COMMAND_WITH(LEASE_GRANT, lease_grant, &grant), reply);
 }
 

@@ -107,13 +107,19 @@ static void parse_sequence(struct call_metadata *m, struct rpc_call *c)
     }
 }
 
+static bool is_true(const struct rpc_call *c, const char *name)
+{
+    struct slice value;
+
+    return rpc_call_metadata(c, name, &value) && slice_is(value, "true");
+}
+
 void metadata_parse(struct call_metadata *m, struct rpc_call *c)
 {
     struct slice value;
 
     m->is_for_other_cluster = is_for_other_cluster(c);
-    m->requires_leader =
-        rpc_call_metadata(c, "hasleader", &value) && slice_is(value, "true");
+    m->requires_leader = is_true(c, "hasleader");
     m->has_min_revision = rpc_call_metadata(c, "pawl-min-revision", &value);
     m->min_revision = m->has_min_revision ? parse_number(value) : 0;
     parse_token(m, c);
@@ -139,4 +145,9 @@ uint64_t metadata_progress_ms(const struct rpc_call *c)
         return 0;
     }
     return MAX(ms, PROGRESS_MIN_MS);
+}
+
+bool metadata_wants_exact_ttl(const struct rpc_call *c)
+{
+    return is_true(c, "pawl-exact-ttl");
 }

@@ -42,5 +42,7 @@ char *metadata_session_text(struct rpc_call *c, const struct applied *grant);
 /* Returns pawl-progress-ms, the interval of a stream's heartbeats; or 0 if it
  * is absent or malformed. */
 uint64_t metadata_progress_ms(const struct rpc_call *c);
+/* Does the request have "pawl-exact-ttl: true"? */
+bool metadata_wants_exact_ttl(const struct rpc_call *c);
 
 #endif

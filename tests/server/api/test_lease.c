@@ -24,6 +24,37 @@ static void keep_alive(struct call *r, int64_t id)
                                 .base);
 }
 
+/* ---- LeaseGrant ---------------------------------------------------------- */
+
+static const struct {
+    const char *method, *exact;
+    int64_t asked_s, granted_s;
+} grants[] = {
+    {LEASE "LeaseGrant", NULL, 1, 2},
+    {LEASE "LeaseGrant", "false", 1, 2},
+    {LEASE "LeaseGrant", "true", 1, 1},
+    {LEASE "LeaseGrant", "true", -5, 1},
+    {LEASE "LeaseGrant", "true", 7, 7},
+    {"/pawl.v1.Session/Open", "true", 1, 2},
+};
+
+TEST(LEA2_ttl_is_raised_to_the_minimum_unless_it_must_be_exact,
+     .runs = ARRAY_LENGTH(grants))
+{
+    struct call r;
+
+    call_metadata[0] = grants[_i].exact != NULL ? "pawl-exact-ttl" : NULL;
+    call_metadata[1] = grants[_i].exact;
+    ck_assert_int_eq(
+        call_and_wait(&r, grants[_i].method,
+                      &ETCD_MESSAGE(LeaseGrantRequest, lease_grant_request,
+                                    .id = 1, .ttl = grants[_i].asked_s)
+                           .base),
+        GRPC_OK);
+    ck_assert_int_eq(lease_ttl_s(applier_leases(one_node.applier), 1),
+                     grants[_i].granted_s);
+}
+
 /* ---- LeaseKeepAlive ------------------------------------------------------ */
 
 TEST(LEA3_keepalive_responses_are_in_order)
