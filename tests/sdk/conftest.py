@@ -15,8 +15,8 @@ from proxy import Proxy
 class Network:
     """A proxy for each member. The drivers connect through them; pawlctl does not."""
 
-    def __init__(self, cluster):
-        self.proxies = [Proxy(member.address) for member in cluster.members]
+    def __init__(self, cluster, proxies_each=1):
+        self.proxies = [Proxy(member.address) for member in cluster.members * proxies_each]
         self.endpoints = ",".join(proxy.endpoint for proxy in self.proxies)
 
     def set(self, reset=True, **attributes):
@@ -37,11 +37,16 @@ class Network:
             proxy.forgotten = proxy.sockets.copy()
 
     def heal(self):
-        self.set(refuses=False, drops_responses=False)
+        self.set(refuses=False, drops_responses=False, status=None)
+
+    def count(self, *names):
+        """The number of requests with these names, or of all, that the proxies have read."""
+        return sum(not names or name in names for p in self.proxies for name in p.requests)
 
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "cluster: arguments of Cluster")
+    config.addinivalue_line("markers", "network: arguments of Network")
 
 
 @pytest.fixture
@@ -82,8 +87,9 @@ def cluster(new_cluster, request):
 
 
 @pytest.fixture
-def network(cluster, stack):
-    network = Network(cluster)
+def network(cluster, stack, request):
+    marker = request.node.get_closest_marker("network")
+    network = Network(cluster, **(marker.kwargs if marker else {}))
     for proxy in network.proxies:
         stack.callback(proxy.close)
     return network

@@ -44,7 +44,7 @@ class Driver:
 
     def trace(self, text):
         if self.verbose:
-            print(f"{time.monotonic() % 1000:8.3f} {self.name} {text}")
+            print(f"{time.monotonic() % 1000:8.3f} {self.name} {text[:300]}")
 
     def read(self):
         for line in self.process.stdout:

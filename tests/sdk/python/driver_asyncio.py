@@ -99,6 +99,10 @@ class Driver:
             case ["view", prefix]:
                 say("ok")
                 self.in_background(self.view(prefix))
+            case ["peek", prefix, milliseconds]:
+                async with client.view(prefix):
+                    await asyncio.sleep(int(milliseconds) / 1000)
+                say("ok")
             case ["stale"]:
                 protocol.say_stale(self.last_view)
             case ["register", key, value, *options]:

@@ -2,6 +2,7 @@
 
 import sys
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -108,6 +109,10 @@ class Driver:
             case ["view", prefix]:
                 say("ok")
                 in_background(lambda: self.view(prefix))
+            case ["peek", prefix, milliseconds]:
+                with client.view(prefix):
+                    time.sleep(int(milliseconds) / 1000)
+                say("ok")
             case ["stale"]:
                 protocol.say_stale(self.last_view)
             case ["register", key, value, *options]:
