@@ -46,16 +46,17 @@ static void propose_grant(struct rpc_call *c,
 {
     struct service *s = service_of(c);
     Pawl__Command__V1__LeaseGrant grant = PAWL__COMMAND__V1__LEASE_GRANT__INIT;
+    bool is_session = reply == reply_open;
+    bool is_exact = !is_session && metadata_wants_exact_ttl(c);
+    int64_t min_s = is_exact ? 1 : lease_usual_min_s(s->config.election_ms);
 
     if (rq->ttl > LEASE_TTL_MAX_S) {
         rpc_call_fail(c, ST_LEASE_TTL_TOO_LARGE);
         return;
     }
     grant.id = rq->id != 0 ? rq->id : write_new_lease_id(s);
-    grant.is_session = reply == reply_open;
-    grant.ttl = !grant.is_session && metadata_wants_exact_ttl(c)
-                    ? MAX(rq->ttl, 1)
-                    : write_clamp_ttl(s, rq->ttl);
+    grant.ttl = MAX(rq->ttl, min_s);
+    grant.is_session = is_session;
     write_command(c, COMMAND_WITH(LEASE_GRANT, lease_grant, &grant), reply);
 }
 

@@ -967,7 +967,10 @@ void waiter_start(struct waiters *ws, struct rpc_call *c,
 
     acquire.lease =
         options->lease != 0 ? options->lease : write_new_lease_id(s);
-    acquire.ttl = options->ttl_s > 0 ? write_clamp_ttl(s, options->ttl_s) : 0;
+    acquire.ttl =
+        options->ttl_s > 0
+            ? MAX(options->ttl_s, lease_usual_min_s(s->config.election_ms))
+            : 0;
     acquire.try_only = options->try_only;
     acquire.campaign = options->campaign;
     if (!admit_lock_acquire(c, cmd, bytes, &admission)) {

@@ -85,7 +85,7 @@ struct node_leases *node_leases_new(uint64_t seed)
 
 /*
  * Returns true if this member leads and its lease clock runs. notice_settled()
- * in node.c starts the clock. That function gives all leases extra time,
+ * in node.c starts the clock. That function gives the leases new time,
  * because no client could renew during the election. It is not enough that the
  * core has committed an entry of this term.
  */
@@ -228,7 +228,7 @@ static void on_leadership_confirmed(struct node_read *r, enum status st)
     q->reading = false;
     q->granted_index = lease_granted_index(ls, q->id);
     if (st != ST_OK || !has_lease_clock(n)) {
-        q->sent_ms = 0; /* the next tick sends the query again */
+        q->sent_ms = 0; /* the next tick sends the query again, at the latest */
     } else if (q->renew) {
         renew(n, q);
     } else {

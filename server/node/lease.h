@@ -65,7 +65,8 @@ void node_on_lease_query(struct node *n, raft_id from,
 /* The leader has responded to a query of this member. */
 void node_on_lease_result(struct node *n,
                           const Pawl__Peer__V1__ForwardResult *item);
-/* The leader or the term has changed: send all queries again. */
+/* The leader or the term has changed, or the lease clock has started: send all
+ * queries again. */
 void node_leases_resend(struct node *n);
 void node_leases_tick(struct node *n, uint64_t now_ms);
 /*

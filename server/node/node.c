@@ -255,6 +255,7 @@ static void notice_settled(struct node *n)
         node_count_inherited(n, false);
         leases_start_clock(applier_leases(n->applier), node_lease_now_ms(n),
                            n->config.election_ms, n->round->led_ms);
+        node_leases_resend(n); /* some queries have waited for the clock */
     }
 }
 

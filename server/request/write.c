@@ -274,13 +274,6 @@ void write_members(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
 
 /* ---- new leases ---------------------------------------------------------- */
 
-int64_t write_clamp_ttl(const struct service *s, int64_t ttl_s)
-{
-    int64_t minimum = (3 * (int64_t)s->config.election_ms / 2 + 999) / 1000;
-
-    return ttl_s < minimum ? minimum : ttl_s;
-}
-
 int64_t write_new_lease_id(const struct service *s)
 {
     int64_t id;

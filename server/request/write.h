@@ -84,8 +84,6 @@ void write_set_outcome(struct rpc_call *c, enum status st,
  */
 void write_set_failed(struct rpc_call *c);
 
-/* Returns ttl_s, or 1.5 election timeouts if that is longer (LEA2). */
-int64_t write_clamp_ttl(const struct service *s, int64_t ttl_s);
 /* Returns a random positive id that no lease has (LEA1). */
 int64_t write_new_lease_id(const struct service *s);
 

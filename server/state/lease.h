@@ -209,18 +209,22 @@ const struct lease_slot *leases_take_unstored_slot(struct leases *ls);
 
 /* ---- timed: the leader's clock ------------------------------------------- */
 
+/* Returns etcd's minimum TTL: 1.5 election timeouts, rounded up (LEA2). Only a
+ * grant with the metadata pawl-exact-ttl may get less. */
+int64_t lease_usual_min_s(uint64_t election_ms);
 /*
  * Start to age the leases. Call it when this member has become leader and has
  * applied all entries of earlier terms. Each lease gets its recorded remaining
- * TTL, or else its full TTL, plus extra_ms (LEA9). Leases expire only between
- * start and stop. The TTL of a lease that is granted meanwhile starts with the
- * next call that is given the time, because applying an entry reads no clock.
+ * TTL, or else its full TTL. It gets election_ms more (LEA9), unless its TTL is
+ * below the usual minimum. Leases expire only between start and stop. The TTL
+ * of a lease that is granted meanwhile starts with the next call that is given
+ * the time, because applying an entry reads no clock.
  *
  * previous_ms is how long the previous leader led. If leaders change often,
  * remaining TTLs are recorded early.
  */
-void leases_start_clock(struct leases *ls, uint64_t now_ms, uint64_t extra_ms,
-                        uint64_t previous_ms);
+void leases_start_clock(struct leases *ls, uint64_t now_ms,
+                        uint64_t election_ms, uint64_t previous_ms);
 void leases_stop_clock(struct leases *ls);
 /*
  * Handle a keepalive: the lease gets its full TTL from now on. Returns the

@@ -207,10 +207,19 @@ static void start_fresh(struct leases *ls, uint64_t now_ms)
     }
 }
 
+int64_t lease_usual_min_s(uint64_t election_ms)
+{
+    return (int64_t)((3 * election_ms / 2 + 999) / 1000);
+}
+
 static void start_lease(struct leases *ls, struct lease *l, uint64_t now_ms,
-                        uint64_t extra_ms)
+                        uint64_t election_ms)
 {
     uint64_t left_ms = ttl_ms(l);
+    /* The client of a shorter lease has asked for a quick successor. It has
+     * given up its lock anyway when the TTL has passed without a renewal. */
+    uint64_t extra_ms =
+        l->ttl_s >= lease_usual_min_s(election_ms) ? election_ms : 0;
 
     l->fresh = l->to_log = l->renewing = false;
     l->was_renewed = true;
@@ -226,8 +235,8 @@ static void start_lease(struct leases *ls, struct lease *l, uint64_t now_ms,
     heap_add(ls, l);
 }
 
-void leases_start_clock(struct leases *ls, uint64_t now_ms, uint64_t extra_ms,
-                        uint64_t previous_ms)
+void leases_start_clock(struct leases *ls, uint64_t now_ms,
+                        uint64_t election_ms, uint64_t previous_ms)
 {
     struct index_cursor cursor;
 
@@ -240,7 +249,7 @@ void leases_start_clock(struct leases *ls, uint64_t now_ms, uint64_t extra_ms,
     for (struct index_item *item =
              index_seek(ls->by_id, (struct slice){NULL, 0}, true, &cursor);
          item != NULL; item = index_next(&cursor)) {
-        start_lease(ls, (struct lease *)item, now_ms, extra_ms);
+        start_lease(ls, (struct lease *)item, now_ms, election_ms);
     }
 }
 

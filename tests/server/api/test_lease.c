@@ -30,12 +30,9 @@ static const struct {
     const char *method, *exact;
     int64_t asked_s, granted_s;
 } grants[] = {
-    {LEASE "LeaseGrant", NULL, 1, 2},
-    {LEASE "LeaseGrant", "false", 1, 2},
-    {LEASE "LeaseGrant", "true", 1, 1},
-    {LEASE "LeaseGrant", "true", -5, 1},
-    {LEASE "LeaseGrant", "true", 7, 7},
-    {"/pawl.v1.Session/Open", "true", 1, 2},
+    {LEASE "LeaseGrant", NULL, 1, 2},   {LEASE "LeaseGrant", "false", 1, 2},
+    {LEASE "LeaseGrant", "true", 1, 1}, {LEASE "LeaseGrant", "true", -5, 1},
+    {LEASE "LeaseGrant", "true", 7, 7}, {"/pawl.v1.Session/Open", "true", 1, 2},
 };
 
 TEST(LEA2_ttl_is_raised_to_the_minimum_unless_it_must_be_exact,
@@ -104,6 +101,27 @@ TEST(I4_lease_gets_a_new_ttl_after_a_slow_start_of_a_sole_member,
     one_node_until(r.n_messages == 1);
     ck_assert_int_eq(r.keep_alive->ttl, 2);
     ck_assert(lease_exists(applier_leases(one_node.applier), 1));
+    rpc_call_cancel(r.call);
+    one_node_teardown();
+}
+
+/* A lease of 1 s has no time to spare after an election. */
+TEST(renewal_at_a_new_leader_waits_for_no_tick, .no_fixture = true)
+{
+    struct call r;
+
+    one_node_start(1);
+    ck_assert(applier_load_lease(one_node.applier, 1, 1, 1));
+    while (raft_role(node_raft(one_node.node)) != RAFT_LEADER) {
+        one_node_pass_ms(50);
+        one_node.disk_hangs = one_node.batch > 1;
+    }
+    open_keep_alive(&r, false);
+    keep_alive(&r, 1);
+    one_node_until(node_newest_lease_query(one_node.node) != NULL);
+    one_node.disk_hangs = false;
+    one_node_until(r.n_messages == 1);
+    ck_assert_int_eq(r.keep_alive->ttl, 1);
     rpc_call_cancel(r.call);
     one_node_teardown();
 }

@@ -185,6 +185,20 @@ TEST(LEA9_a_new_leader_gives_the_full_ttl_and_more)
     ck_assert_uint_eq(expired(30000, &id), 1);
 }
 
+TEST(new_leader_gives_only_the_ttl_to_a_lease_below_the_usual_minimum)
+{
+    int64_t id;
+
+    grant(1, 1);
+    grant(2, 2);
+    leases_start_clock(ls, 0, 1000, 0);
+    ck_assert_uint_eq(expired(999, &id), 0);
+    ck_assert_uint_eq(expired(1000, &id), 1);
+    ck_assert_int_eq(id, 1);
+    ck_assert_uint_eq(expired(2999, &id), 0);
+    ck_assert_uint_eq(expired(3000, &id), 1);
+}
+
 TEST(LEA3_renewal_gives_the_full_ttl)
 {
     int64_t id;
