@@ -302,9 +302,9 @@ static void on_call_end(void *context, struct reply *reply)
 
     entry_lock(e);
     e->call = NULL;
-    e->pause_ms = reply->status == PAWL_OK ? 0
-                  : reply->may_pass        ? random_u64() % FAILURE_PAUSE_MAX_MS
-                                           : REFUSAL_PAUSE_MS;
+    e->pause_ms = reply->status == PAWL_OK || reply->has_left ? 0
+                  : reply->may_pass ? random_u64() % FAILURE_PAUSE_MAX_MS
+                                    : REFUSAL_PAUSE_MS;
     if (!e->is_stopped) {
         e->on_reply(e, reply);
         entry_wake(e);

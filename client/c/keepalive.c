@@ -149,7 +149,7 @@ static void step_renewer(struct entry *e)
         }
     }
     request.timeout_ms = ttl_ms * 2 / 3;
-    request.is_fast = true;
+    request.renewal_ms = ttl_ms / 3;
     request.prepare = choose_leases;
     request.convert = message_convert;
     if (request.timeout_ms < e->request.timeout_ms) {

@@ -55,7 +55,7 @@ enum pawl_status pawl_lease_keepalive(struct pawl *p, int64_t lease,
     const struct request r = {
         ETCD_REQUEST("Lease/LeaseKeepAlive", &m, lease_keep_alive),
         .retry = RETRY_IDEMPOTENT,
-        .is_fast = true,
+        .renewal_ms = p->call_timeout_ms / 3,
         .convert = renew_convert,
     };
 

@@ -168,7 +168,11 @@ static struct pawl *handle_new(struct endpoints endpoints)
     p->error = mem_strdup("");
     TAILQ_INIT(&p->parked);
     p->endpoints = endpoints;
-    p->connections = mem_alloc(endpoints.n, sizeof(*p->connections));
+    p->connections = mem_alloc(2 * endpoints.n, sizeof(*p->connections));
+    p->silences = mem_alloc(endpoints.n, sizeof(*p->silences));
+    for (size_t i = 0; i < endpoints.n; i++) {
+        silence_init(&p->silences[i], p, i);
+    }
     p->breakers = mem_alloc(endpoints.n, sizeof(*p->breakers));
     return p;
 }
@@ -295,6 +299,9 @@ struct pawl *pawl_clone(const struct pawl *p)
     clone->connect_timeout_ms = p->connect_timeout_ms;
     clone->call_timeout_ms = p->call_timeout_ms;
     memcpy(clone->breakers, p->breakers, endpoints.n * sizeof(*p->breakers));
+    for (size_t i = 0; i < endpoints.n; i++) {
+        clone->silences[i].round_trip_ms = p->silences[i].round_trip_ms;
+    }
     clone->current = p->current;
     clone->endpoints_agree = p->endpoints_agree;
     clone->token = p->token != NULL ? mem_strdup(p->token) : NULL;
@@ -307,9 +314,8 @@ struct pawl *pawl_clone(const struct pawl *p)
 void pawl_close_clone(struct pawl *p)
 {
     identity_stop_probes(p);
-    for (size_t i = 0; i < p->endpoints.n; i++) {
+    for (size_t i = 0; i < 2 * p->endpoints.n; i++) {
         rpc_channel_free(p->connections[i].channel);
-        rpc_channel_free(p->connections[i].bulk);
     }
     rpc_loop_free(p->loop);
     event_base_free(p->base);
@@ -322,6 +328,7 @@ void pawl_close_clone(struct pawl *p)
         free(p->common);
     }
     free(p->connections);
+    free(p->silences);
     free(p->breakers);
     free(p->token);
     free(p->error);

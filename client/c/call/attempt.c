@@ -1,11 +1,5 @@
 /*
  * attempt.c - one RPC at one endpoint. call.c decides what follows.
- *
- * A connection can be lost silently: a NAT or a load balancer dropped it from
- * its table, or a cable was pulled. So an attempt that can be repeated has an
- * idle timeout. After half of that time the attempt sends a ping; if nothing
- * arrives before the timeout, the attempt ends, and the next one uses a new
- * connection.
  */
 #include "client/c/call/internal.h"
 
@@ -20,35 +14,46 @@ static void set_timer(struct attempt *a, void (*fire)(struct timer *t),
     timer_set(a->p->base, &a->timer, due_ms);
 }
 
+/*
+ * Is the connection of an attempt that has timed out to be closed? Its other
+ * attempts and streams would end too, although they may have more time. So they
+ * keep the connection, unless it shows no sign of life.
+ */
+static bool is_suspect(const struct attempt *a)
+{
+    uint64_t idle_max_ms = pawl_scaled_ms(a->p, SILENCE_MS) - HEARTBEAT_MS;
+
+    return a->connection->n_attempts == 0 ||
+           rpc_channel_idle_ms(a->connection->channel) > idle_max_ms ||
+           silence_is_probe_overdue(&a->p->silences[a->endpoint]);
+}
+
 /* Records a timeout. A request that has only waited for a free stream casts no
  * doubt on its connection. */
-static void time_out(struct attempt *a, bool is_suspect)
+static void time_out(struct attempt *a)
 {
     if (a->request->is_bulk && !a->outcome.maybe_processed &&
-        rpc_channel_is_up(a->channel)) {
+        rpc_channel_is_up(a->connection->channel)) {
         a->outcome.code = GRPC_UNAVAILABLE;
         a->outcome.text = "too many watches for the server's limit of streams";
     } else {
         a->outcome.code = GRPC_DEADLINE_EXCEEDED;
         a->outcome.text = DEADLINE_TEXT;
-        a->p->connections[a->endpoint].is_suspect |= is_suspect;
+        a->connection->is_suspect |= !a->is_probe && is_suspect(a);
     }
 }
 
-/* Ends a silent stream, unless a large message is still arriving. Its
- * connection stays open for the other streams if that has had input, such as a
- * ping's response. */
+/* Ends a silent stream, unless a large message is still arriving. */
 static void on_silence(struct timer *t)
 {
     struct attempt *a = CONTAINER_OF(t, struct attempt, timer);
-    uint64_t limit_ms = pawl_scaled_ms(a->p, SILENCE_MS);
 
     if (rpc_call_partial_bytes(a->rpc) > a->partial_bytes) {
         a->partial_bytes = rpc_call_partial_bytes(a->rpc);
-        set_timer(a, on_silence, clock_ms() + limit_ms);
+        set_timer(a, on_silence, clock_ms() + pawl_scaled_ms(a->p, SILENCE_MS));
     } else if (!a->has_response || !a->p->is_etcd) {
         rpc_call_cancel(a->rpc);
-        time_out(a, rpc_channel_idle_ms(a->channel) > limit_ms - HEARTBEAT_MS);
+        time_out(a);
     }
 }
 
@@ -68,6 +73,10 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
                                       RPC_RETRY_NO};
         return;
     }
+    if (!a->has_response && r->is_stream) {
+        a->p->breakers[a->endpoint] = (struct breaker){0};
+    }
+    silence_end(a, !a->has_response);
     a->has_response = true;
     if (r->session != NULL &&
         rpc_call_metadata(rpc, "pawl-session", &session)) {
@@ -102,31 +111,15 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
                                   rpc_call_status(rpc),
                                   rpc_call_retry(rpc)};
     a->rpc = NULL;
-    a->p->connections[a->endpoint].n_attempts--;
-    if (strcmp(a->text, DEADLINE_TEXT) == 0) {
-        time_out(a, !a->is_probe);
+    a->connection->n_attempts--;
+    a->has_left = a->p->silences[a->endpoint].is_leaving;
+    silence_end(a, !a->has_response && outcome_error(&a->outcome) != ST_OK);
+    if (a->has_left) {
+        a->outcome.code = GRPC_DEADLINE_EXCEEDED;
+    } else if (strcmp(a->text, DEADLINE_TEXT) == 0) {
+        time_out(a);
     }
     attempt_pause(a, 0);
-}
-
-static void on_idle(struct timer *t)
-{
-    struct attempt *a = CONTAINER_OF(t, struct attempt, timer);
-
-    if (a->request->is_fast || !rpc_call_is_alive(a->rpc)) {
-        rpc_call_cancel(a->rpc);
-        time_out(a, true);
-    } else if (a->request->is_stream) {
-        set_timer(a, on_silence, a->start_ms + a->timeout_ms);
-    }
-}
-
-static void on_half_idle(struct timer *t)
-{
-    struct attempt *a = CONTAINER_OF(t, struct attempt, timer);
-
-    (void)rpc_call_is_alive(a->rpc); /* sends the ping */
-    set_timer(a, on_idle, clock_ms() + a->idle_timeout_ms / 2);
 }
 
 void attempt_start(struct attempt *a)
@@ -136,14 +129,13 @@ void attempt_start(struct attempt *a)
 
     pawl_prune(a->p);
     a->start_ms = clock_ms();
-    a->p->connections[a->endpoint].n_attempts++;
-    a->channel = pawl_channel(a->p, a->endpoint, r->is_bulk);
-    a->rpc = rpc_call_start(a->channel, r->path, r->response, a->metadata,
-                            a->n_metadata, r->is_stream ? 0 : a->timeout_ms,
-                            &events, a);
-    if (a->idle_timeout_ms > 0) {
-        set_timer(a, on_half_idle, a->start_ms + a->idle_timeout_ms / 2);
-    } else if (r->is_stream) {
+    a->connection = pawl_connection(a->p, a->endpoint, r->is_bulk);
+    a->connection->n_attempts++;
+    a->rpc = rpc_call_start(pawl_channel(a->p, a->endpoint, r->is_bulk),
+                            r->path, r->response, a->metadata, a->n_metadata,
+                            r->is_stream ? 0 : a->timeout_ms, &events, a);
+    silence_begin(a);
+    if (r->is_stream) {
         set_timer(a, on_silence, a->start_ms + a->timeout_ms);
     }
     rpc_call_send(a->rpc, r->message);

@@ -26,6 +26,10 @@
 #define PATIENT_MAX 64
 /* An attempt that fails after this time may have met a silent endpoint. */
 #define SLOW_MS 200
+/* An attempt to renew must outlast an election. The pause after it is at most
+ * this part of renewal_ms. */
+#define RENEWAL_MIN_MS 600
+#define RENEWAL_PAUSE_PART 8
 
 enum step { STEP_LOGIN, STEP_SESSION, STEP_REQUEST };
 
@@ -159,12 +163,14 @@ static void set_timeouts(const struct call *c, enum step step,
     if (ms <= attempt_min_ms(c)) {
         ms = attempt_min_ms(c) + 1;
     }
-    a->timeout_ms = retry_attempt_timeout_ms(
-        r->may_block ? RETRY_IF_NOT_APPLIED : r->retry, ms,
-        r->endpoint != NULL ? 1 : c->p->endpoints.n);
-    if (r->retry == RETRY_IDEMPOTENT && c->n_requests + 1 != r->attempts_max) {
-        a->idle_timeout_ms = retry_idle_timeout_ms(ms);
+    if (r->renewal_ms > 0) {
+        a->timeout_ms = MIN(ms, MAX(r->renewal_ms, RENEWAL_MIN_MS));
+    } else {
+        a->timeout_ms = retry_attempt_timeout_ms(
+            r->may_block ? RETRY_IF_NOT_APPLIED : r->retry, ms,
+            r->endpoint != NULL ? 1 : c->p->endpoints.n);
     }
+    a->may_leave = r->endpoint == NULL && c->n_requests + 1 != r->attempts_max;
 }
 
 /* Judges the attempt, and updates the breaker of its endpoint. */
@@ -222,6 +228,7 @@ static void record(struct call *c, enum step step, const struct attempt *a,
                       (v->cause == CAUSE_TOKEN && a->has_response);
     reply->is_refusal = !v->maybe_applied && !retry_has_no_response(v->status);
     reply->is_recorded = v->is_final;
+    reply->has_left = a->has_left;
     reply->maybe_applied |= step == STEP_REQUEST && v->maybe_applied;
     c->p->cause = v->cause;
     c->p->symptoms = symptoms_of(outcome_error(&a->outcome), text);
@@ -269,8 +276,11 @@ static bool back_off(struct call *c, enum step step, bool wait)
     if (remaining <= least || !has_attempts_left(c, step)) {
         return false;
     }
+    if (c->request->renewal_ms > 0) {
+        delay = MIN(delay, c->request->renewal_ms / RENEWAL_PAUSE_PART);
+    }
     least = MAX(least, remaining / 2);
-    c->pause_ms = MIN(delay, remaining - least);
+    c->pause_ms = c->attempt.has_left ? 0 : MIN(delay, remaining - least);
     if (n > 1) {
         c->endpoint =
             breaker_choose(c->p->breakers, n, c->endpoint, clock_ms());
@@ -348,7 +358,8 @@ static bool must_wait(const struct call *c)
 {
     const struct pawl *p = c->p;
 
-    return (p->token == NULL && p->n_logging_in > 0 && !c->request->is_fast) ||
+    return (p->token == NULL && p->n_logging_in > 0 &&
+            c->request->renewal_ms == 0) ||
            (is_limited(c->request) && p->n_patient >= PATIENT_MAX);
 }
 

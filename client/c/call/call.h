@@ -52,10 +52,6 @@ struct request {
     /* The server may respond as late as the deadline, so an attempt gets all of
      * the remaining time. */
     bool may_block;
-    /* The request is idempotent, and a healthy server responds at once. So it
-     * is repeated over a new connection after the idle timeout, even if pings
-     * get responses. */
-    bool is_fast;
     /* The call also goes on through refusals that may pass. */
     bool is_patient;
     /* The request opens a stream. The timeout applies until its first message,
@@ -68,7 +64,10 @@ struct request {
     const size_t *endpoint; /* the only endpoint to use; NULL: any */
     uint64_t timeout_ms;    /* 0: the handle's call timeout; or NO_DEADLINE */
     unsigned attempts_max;  /* 0: only the timeout limits the attempts */
-    const int *cancel_fd;   /* the call ends once it is readable; NULL: none */
+    /* Not 0 for a renewal, to which a healthy server responds at once: the
+     * limit for an attempt, even at a member that is not silent. */
+    uint64_t renewal_ms;
+    const int *cancel_fd; /* the call ends once it is readable; NULL: none */
     const struct rpc_metadata *metadata;
     size_t n_metadata;
     struct buffer *session; /* gets pawl-session of the response; or NULL */
@@ -104,6 +103,7 @@ struct reply {
     enum cause cause;
     bool may_pass;   /* a later call may succeed */
     bool is_refusal; /* a server has decided on the request */
+    bool has_left;   /* its member was silent */
 };
 
 /* Makes all attempts of a call. On failure pawl_error() has the text. */

@@ -85,39 +85,53 @@ void pawl_note_service(struct pawl *p, uint64_t failing_ms)
     }
 }
 
+struct connection *pawl_connection(const struct pawl *p, size_t endpoint,
+                                   bool is_bulk)
+{
+    return &p->connections[2 * endpoint + is_bulk];
+}
+
 struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint, bool is_bulk)
 {
-    struct connection *c = &p->connections[endpoint];
-    struct rpc_channel **channel = is_bulk ? &c->bulk : &c->channel;
+    struct connection *c = pawl_connection(p, endpoint, is_bulk);
     const char *url = p->endpoints.addresses[endpoint];
     struct rpc_channel_config config = {
         .address = endpoint_address(url),
         .tls = url_uses_tls(url) ? p->common->tls : NULL,
         .connect_timeout_ms = p->connect_timeout_ms,
+        .on_state = silence_on_state,
+        .context = &p->silences[endpoint],
     };
 
-    if (*channel == NULL) {
+    if (c->channel == NULL) {
         rpc_limits_defaults(&config.limits);
         config.limits.message_bytes_max = MESSAGE_BYTES_MAX;
         config.limits.has_large_window = true;
         config.limits.ping_interval_ms = PING_INTERVAL_MS;
         config.limits.ping_timeout_ms = pawl_scaled_ms(p, PING_TIMEOUT_MS);
         ASSERT(!url_uses_tls(url) || p->common->tls != NULL);
-        *channel = rpc_channel_new(p->loop, &config);
+        c->channel = rpc_channel_new(p->loop, &config);
     }
-    return *channel;
+    return c->channel;
+}
+
+static void prune(struct connection *c, bool is_needed)
+{
+    if (c->is_suspect || (c->n_attempts == 0 && !is_needed)) {
+        rpc_channel_free(c->channel);
+        *c = (struct connection){0};
+    }
 }
 
 void pawl_prune(struct pawl *p)
 {
     for (size_t i = 0; i < p->endpoints.n; i++) {
-        struct connection *c = &p->connections[i];
+        struct silence *s = &p->silences[i];
 
-        if (c->is_suspect || (c->n_attempts == 0 && i != p->current)) {
-            rpc_channel_free(c->channel);
-            rpc_channel_free(c->bulk);
-            *c = (struct connection){0};
-        }
+        silence_cancel_unneeded_probe(s);
+        prune(pawl_connection(p, i, false),
+              i == p->current || s->probe != NULL);
+        prune(pawl_connection(p, i, true), i == p->current);
     }
 }
 

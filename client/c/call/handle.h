@@ -12,6 +12,7 @@
 
 #include "client/c/call/listener.h"
 #include "client/c/call/retry.h"
+#include "proto/base/timers.h"
 #include "proto/tls/tls.h"
 
 /* ---- handle.c------------------------------------------------------------- */
@@ -44,9 +45,25 @@ struct common {
 };
 
 struct connection {
-    struct rpc_channel *channel, *bulk; /* NULL until they are needed */
-    size_t n_attempts;                  /* that use them now */
-    bool is_suspect; /* an attempt had no response, so none may follow it */
+    struct rpc_channel *channel; /* NULL until it is needed */
+    size_t n_attempts;           /* that use it now */
+    bool is_suspect;             /* it may be lost, so it is to be closed */
+};
+
+/* The state of silence.c for one endpoint. Times are by clock_ms(). */
+struct silence {
+    struct pawl *p;
+    size_t endpoint;
+    /* The attempts that wait for a response and may leave, the oldest first. */
+    TAILQ_HEAD(, attempt) waiting;
+    struct timer timer;     /* it is set while an attempt waits */
+    struct rpc_call *probe; /* NULL: none is in flight */
+    uint64_t probed_ms;     /* when the last probe began or ended */
+    unsigned n_probes;      /* since the last quick response to an attempt */
+    uint64_t round_trip_ms; /* 0: unknown */
+    /* The longest response time of a probe, and when it is forgotten. */
+    uint64_t slowest_ms, slowest_until_ms;
+    bool is_leaving; /* the attempts that end now do so because of silence */
 };
 
 struct pawl {
@@ -55,7 +72,8 @@ struct pawl {
     struct event_base *base;
     struct rpc_loop *loop;
     struct endpoints endpoints;
-    struct connection *connections; /* for each endpoint */
+    struct connection *connections; /* two for each endpoint */
+    struct silence *silences;       /* for each endpoint */
     struct attempt *probes;   /* for each endpoint; NULL: there are none */
     struct breaker *breakers; /* for each endpoint */
     size_t current;           /* endpoint of the last attempt */
@@ -94,7 +112,10 @@ bool pawl_note_header(struct pawl *p, struct pawl_header h);
 /* Notes that no server has served a call since failing_ms, a time of
  * clock_ms(); or with 0, that a server has served. */
 void pawl_note_service(struct pawl *p, uint64_t failing_ms);
-/* The channel to an endpoint; the handle owns it. */
+/* An endpoint has a second connection for requests with is_bulk (call.h). */
+struct connection *pawl_connection(const struct pawl *p, size_t endpoint,
+                                   bool is_bulk);
+/* The channel of that connection; the handle owns it. */
 struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint, bool is_bulk);
 /* Closes the suspect connections, and the unused ones except for that to the
  * current endpoint. A callback of rpc.h must not call this. */
@@ -109,6 +130,14 @@ void pawl_run_events(struct pawl *p, const bool *done, const int *cancel_fd);
  * the time of the request. Returns false if another login would be useless: see
  * retry_may_replace(). */
 bool login_again(struct pawl *p, unsigned n_tokens, unsigned *refusals);
+
+/* ---- silence.c ----------------------------------------------------------- */
+
+void silence_init(struct silence *s, struct pawl *p, size_t endpoint);
+/* A callback of rpc.h must not call this. */
+void silence_cancel_unneeded_probe(struct silence *s);
+/* The on_state() of the endpoint's channels. */
+void silence_on_state(void *silence, bool is_up, const char *reason);
 
 /* ---- identity.c ---------------------------------------------------------- */
 

@@ -6,7 +6,6 @@
 #define PAWL_CLIENT_CALL_INTERNAL_H
 
 #include "client/c/call/call.h"
-#include "proto/base/timers.h"
 
 /* ---- attempt.c ----------------------------------------------------------- */
 
@@ -16,17 +15,21 @@ struct attempt {
     size_t endpoint;
     struct rpc_metadata metadata[8];
     size_t n_metadata;
-    uint64_t timeout_ms, idle_timeout_ms; /* 0: none */
+    uint64_t timeout_ms; /* 0: none */
+    bool may_leave;      /* another attempt may follow, at any endpoint */
     bool is_probe; /* its timeout is too short to cast doubt on a connection */
     /* The event loop calls this at the end, outside the callbacks of rpc.h. */
     void (*on_end)(struct attempt *a);
-    struct rpc_channel *channel; /* valid while the RPC runs */
-    struct rpc_call *rpc;        /* NULL: the RPC is not running */
+    struct connection *connection;
+    struct rpc_call *rpc; /* NULL: the RPC is not running */
     struct timer timer;
     uint64_t start_ms;    /* by clock_ms() */
     size_t partial_bytes; /* of a stream, when its timer was set */
+    bool is_waiting;
+    TAILQ_ENTRY(attempt) link; /* in silence->waiting */
     /* These fields describe how the attempt has ended. */
     bool has_ended, has_response;
+    bool has_left;     /* its member was silent */
     bool is_cancelled; /* by attempt_stop() or take() */
     struct outcome outcome;
     char *text;   /* the memory of outcome.text; the caller frees it */
@@ -38,6 +41,14 @@ void attempt_start(struct attempt *a);
 void attempt_pause(struct attempt *a, uint64_t ms);
 /* Ends the RPC or the pause. on_end() is not called. */
 void attempt_stop(struct attempt *a);
+
+/* ---- silence.c ----------------------------------------------------------- */
+
+/* The attempt waits for its first response. If it may leave, it ends when its
+ * member turns out to be silent. */
+void silence_begin(struct attempt *a);
+void silence_end(struct attempt *a, bool has_response);
+bool silence_is_probe_overdue(const struct silence *s);
 
 /* ---- identity.c ---------------------------------------------------------- */
 

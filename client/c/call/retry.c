@@ -145,15 +145,6 @@ uint64_t retry_attempt_min_ms(bool is_write, uint64_t timeout_ms)
                                               : LAST_WRITE_MIN_MS;
 }
 
-uint64_t retry_idle_timeout_ms(uint64_t remaining_ms)
-{
-    if (remaining_ms == NO_DEADLINE || remaining_ms <= ATTEMPT_MIN_MS) {
-        return 0;
-    }
-    return remaining_ms / 3 > ATTEMPT_MIN_MS ? remaining_ms / 3
-                                             : ATTEMPT_MIN_MS;
-}
-
 uint64_t retry_attempt_timeout_ms(enum retry_class class, uint64_t remaining_ms,
                                   size_t n_endpoints)
 {

@@ -69,12 +69,6 @@ uint64_t retry_delay_ms(unsigned attempt, size_t n_endpoints, bool wait,
  * with less time would turn "not applied" into "maybe applied".
  */
 uint64_t retry_attempt_min_ms(bool is_write, uint64_t timeout_ms);
-/*
- * Returns how long an idempotent attempt waits while nothing arrives on its
- * connection, before it is repeated over a new connection. Returns 0 if it
- * waits until the deadline, because no time is left for another attempt.
- */
-uint64_t retry_idle_timeout_ms(uint64_t remaining_ms);
 /* Returns the part of the remaining time that one attempt gets; 0 means no
  * limit. */
 uint64_t retry_attempt_timeout_ms(enum retry_class class, uint64_t remaining_ms,
@@ -87,10 +81,13 @@ uint64_t retry_attempt_timeout_ms(enum retry_class class, uint64_t remaining_ms,
 struct breaker {
     uint32_t pause_ms; /* how long it stays open after the last failure */
     uint64_t open_until_ms;
+    uint64_t silent_until_ms; /* until then it is tried after all others */
 };
 
 /* Opens the breaker, because the endpoint could not serve a request. */
 void breaker_trip(struct breaker *b, uint64_t now_ms);
+/* Opens the breaker, because the endpoint is silent. */
+void breaker_mark_silent(struct breaker *b, uint64_t now_ms);
 /* Chooses which of n endpoints to try after the endpoint last has failed. If n
  * > 1, it is another endpoint. */
 size_t breaker_choose(const struct breaker *all, size_t n, size_t last,

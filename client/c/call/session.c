@@ -77,7 +77,7 @@ bool session_step(struct pawl *p, union step_message *m, struct request *r)
         *r = (struct request){
             ETCD_REQUEST("Lease/LeaseKeepAlive", &m->renew, lease_keep_alive),
             .retry = RETRY_IDEMPOTENT,
-            .is_fast = true,
+            .renewal_ms = p->call_timeout_ms / 3,
             .take = take_renewal,
             .context = s,
         };

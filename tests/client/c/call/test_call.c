@@ -384,14 +384,20 @@ TEST(unreachable_endpoint_is_skipped)
     close(fd);
 }
 
-TEST(unresponsive_endpoint_delays_a_write_by_the_connect_timeout)
+TEST(write_leaves_an_endpoint_that_does_not_connect)
 {
+    uint64_t start;
     char silent[32];
     int fd;
 
     silent_address(silent, &fd);
     reopen(silent, two.address, 60000);
+    p->session.is_unsupported = true;
+    ck_assert_int_eq(pawl_compare_endpoints(p), PAWL_OK);
+    p->connect_timeout_ms = CONNECT_TIMEOUT_MS;
+    start = clock_ms();
     ck_assert_int_eq(put("k", "v"), PAWL_OK); /* it was never sent there */
+    ck_assert_uint_eq(clock_ms() - start, 400);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 1);
     close(fd);
 }

@@ -284,13 +284,18 @@ TEST(read_leaves_time_for_another_endpoint_and_a_write_does_not)
         retry_attempt_timeout_ms(RETRY_IDEMPOTENT, NO_DEADLINE, 2), 0);
 }
 
-TEST(idle_timeout_is_a_third_of_the_time)
+TEST(silent_endpoint_is_tried_last_however_often_the_others_fail)
 {
-    ck_assert_uint_eq(retry_idle_timeout_ms(6000), 2000);
-    ck_assert_uint_eq(retry_idle_timeout_ms(600), 250);
-    ck_assert_uint_eq(retry_idle_timeout_ms(251), 250);
-    ck_assert_uint_eq(retry_idle_timeout_ms(250), 0);
-    ck_assert_uint_eq(retry_idle_timeout_ms(NO_DEADLINE), 0);
+    struct breaker all[3] = {0};
+
+    breaker_mark_silent(&all[0], 1000);
+    for (int i = 0; i < 10; i++) {
+        breaker_trip(&all[1], 1000);
+        breaker_trip(&all[2], 1000);
+    }
+    ck_assert_uint_eq(breaker_choose(all, 3, 1, 2999), 2);
+    ck_assert_uint_eq(breaker_choose(all, 3, 2, 2999), 1);
+    ck_assert_uint_eq(breaker_choose(all, 3, 2, 3000), 0);
 }
 
 TEST(last_attempt_of_a_write_gets_more_time_than_that_of_a_read)

@@ -1,0 +1,249 @@
+/*
+ * silence.c - tells a dead member from a busy one, and leaves the dead one.
+ * docs/lock-protocol.md has the rule.
+ *
+ *     the last input, or the
+ *     start of an attempt        probe                    silent
+ *     |--------- pause --------->|--------- wait -------->|
+ *
+ * The probe is a health check, not an HTTP/2 ping. A proxy would respond to a
+ * ping for a dead member, and etcd closes a connection that has many pings.
+ */
+#include "client/c/call/internal.h"
+
+#include "etcd/health.pb-c.h"
+
+#define PAUSE_MIN_MS 150
+#define PAUSE_DOUBLINGS_MAX 4
+#define WAIT_MIN_MS 250
+#define PROBE_MAX_MS 1500 /* a slower probe counts as this */
+#define RECENT_MS 10000   /* a slow probe lengthens the wait for this long */
+/* TCP, TLS and HTTP/2 each need a round trip before the probe's own. */
+#define CONNECT_ROUND_TRIPS 4
+/* A timer that is later than this shows that the client itself did not run. */
+#define LATE_MS 100
+
+/* ---- the times ----------------------------------------------------------- */
+
+/* A member that has never responded is taken to be as distant as the most
+ * distant one. Returns 0 if none has responded. */
+static uint64_t round_trip_ms(const struct silence *s)
+{
+    uint64_t longest_ms = 0;
+
+    if (s->round_trip_ms > 0) {
+        return s->round_trip_ms;
+    }
+    for (size_t i = 0; i < s->p->endpoints.n; i++) {
+        longest_ms = MAX(longest_ms, s->p->silences[i].round_trip_ms);
+    }
+    return longest_ms;
+}
+
+/* The round trip falls at once and rises slowly, so it follows the shortest
+ * recent response time. */
+static void note_round_trip(struct silence *s, uint64_t ms)
+{
+    if (s->round_trip_ms > 0) {
+        ms = MIN(ms, s->round_trip_ms + s->round_trip_ms / 8 + 1);
+    }
+    s->round_trip_ms = MAX(ms, 1);
+}
+
+static uint64_t slowest_probe_ms(const struct silence *s)
+{
+    return clock_ms() < s->slowest_until_ms ? s->slowest_ms : 0;
+}
+
+static void note_probe_time(struct silence *s, uint64_t ms)
+{
+    ms = MIN(ms, pawl_scaled_ms(s->p, PROBE_MAX_MS));
+    if (ms >= slowest_probe_ms(s)) {
+        s->slowest_ms = ms;
+        s->slowest_until_ms = clock_ms() + RECENT_MS;
+    }
+}
+
+/* When anything last arrived on that connection; 0 if it is not up. */
+static uint64_t input_ms(const struct silence *s, bool is_bulk)
+{
+    const struct rpc_channel *channel =
+        pawl_connection(s->p, s->endpoint, is_bulk)->channel;
+
+    return channel != NULL && rpc_channel_is_up(channel)
+               ? clock_ms() - rpc_channel_idle_ms(channel)
+               : 0;
+}
+
+static uint64_t first_pause_ms(const struct silence *s)
+{
+    return MAX(PAUSE_MIN_MS, 2 * round_trip_ms(s));
+}
+
+static uint64_t wait_ms(const struct silence *s)
+{
+    uint64_t round_trips = input_ms(s, false) > 0 ? 2 : CONNECT_ROUND_TRIPS;
+
+    return MAX(pawl_scaled_ms(s->p, WAIT_MIN_MS),
+               MAX(2 * slowest_probe_ms(s), round_trips * round_trip_ms(s)));
+}
+
+/*
+ * When the next probe is due, or the member is left. Without another endpoint,
+ * only a new connection can help, after a loss in a NAT or a load balancer.
+ * That is not urgent. Nor is a member left quickly while no distance is known.
+ */
+static uint64_t due_ms(const struct silence *s)
+{
+    bool is_urgent = s->p->endpoints.n > 1 && round_trip_ms(s) > 0;
+    uint64_t least_ms = is_urgent ? 0 : s->p->call_timeout_ms / 3;
+    uint64_t since_ms = MAX(s->probed_ms, TAILQ_FIRST(&s->waiting)->start_ms);
+
+    since_ms = MAX(since_ms, MAX(input_ms(s, false), input_ms(s, true)));
+    return since_ms + (s->probe != NULL ? MAX(wait_ms(s), least_ms)
+                                        : first_pause_ms(s) << s->n_probes);
+}
+
+static bool is_late(const struct timer *t)
+{
+    return clock_ms() > t->due_ms + LATE_MS;
+}
+
+/* ---- probes -------------------------------------------------------------- */
+
+/* Any end counts as a response, also an error. A probe that is cancelled would
+ * have taken at least this long. */
+static void on_probe_end(struct rpc_call *rpc, enum grpc_code code,
+                         const char *text, bool maybe_processed)
+{
+    struct silence *s = rpc_call_context(rpc);
+
+    (void)code;
+    (void)text;
+    (void)maybe_processed;
+    s->probe = NULL;
+    s->n_probes = MIN(s->n_probes + 1, PAUSE_DOUBLINGS_MAX);
+    if (!is_late(&s->timer)) {
+        note_probe_time(s, clock_ms() - s->probed_ms);
+    }
+    s->probed_ms = clock_ms();
+}
+
+static void send_probe(struct silence *s)
+{
+    static const struct rpc_call_events events = {NULL, on_probe_end};
+    static const Grpc__Health__V1__HealthCheckRequest request =
+        GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
+
+    s->probed_ms = clock_ms();
+    s->probe = rpc_call_start(
+        pawl_channel(s->p, s->endpoint, false), "/grpc.health.v1.Health/Check",
+        &grpc__health__v1__health_check_response__descriptor, NULL, 0, 0,
+        &events, s);
+    rpc_call_send(s->probe, &request.base);
+    rpc_call_half_close(s->probe);
+}
+
+/* Closing both connections ends all attempts and streams at the member. The
+ * probe ends too, so the next wait is twice as long: the member may be slow. */
+static void leave(struct silence *s)
+{
+    breaker_mark_silent(&s->p->breakers[s->endpoint], clock_ms());
+    pawl_connection(s->p, s->endpoint, false)->is_suspect = true;
+    pawl_connection(s->p, s->endpoint, true)->is_suspect = true;
+    s->is_leaving = true;
+    pawl_prune(s->p);
+    s->is_leaving = false;
+    s->n_probes = 0;
+}
+
+static void on_due(struct timer *t)
+{
+    struct silence *s = CONTAINER_OF(t, struct silence, timer);
+
+    if (s->probe != NULL && is_late(t)) {
+        s->probed_ms = clock_ms();
+    }
+    if (clock_ms() < due_ms(s)) {
+        timer_set(s->p->base, t, due_ms(s));
+    } else if (s->probe == NULL) {
+        send_probe(s);
+        timer_set(s->p->base, t, due_ms(s));
+    } else {
+        leave(s);
+    }
+}
+
+void silence_init(struct silence *s, struct pawl *p, size_t endpoint)
+{
+    *s = (struct silence){.p = p, .endpoint = endpoint, .timer.fire = on_due};
+    TAILQ_INIT(&s->waiting);
+}
+
+void silence_cancel_unneeded_probe(struct silence *s)
+{
+    if (s->probe != NULL && TAILQ_EMPTY(&s->waiting)) {
+        rpc_call_cancel(s->probe);
+    }
+}
+
+bool silence_is_probe_overdue(const struct silence *s)
+{
+    return s->probe != NULL && clock_ms() >= s->probed_ms + wait_ms(s);
+}
+
+/* ---- the attempts that wait ---------------------------------------------- */
+
+/* A write that must not be repeated can leave only until it is sent. */
+static bool must_stay(const struct attempt *a)
+{
+    return !a->may_leave || (a->request->retry != RETRY_IDEMPOTENT &&
+                             rpc_channel_is_up(a->connection->channel));
+}
+
+void silence_begin(struct attempt *a)
+{
+    struct silence *s = &a->p->silences[a->endpoint];
+
+    if (must_stay(a)) {
+        return;
+    }
+    a->is_waiting = true;
+    TAILQ_INSERT_TAIL(&s->waiting, a, link);
+    if (!s->timer.is_set) {
+        timer_set(a->p->base, &s->timer, due_ms(s));
+    }
+}
+
+void silence_end(struct attempt *a, bool has_response)
+{
+    struct silence *s = &a->p->silences[a->endpoint];
+    uint64_t ms = clock_ms() - a->start_ms;
+
+    if (has_response) {
+        note_round_trip(s, ms);
+        s->n_probes = ms < first_pause_ms(s) ? 0 : s->n_probes;
+    }
+    if (a->is_waiting) {
+        a->is_waiting = false;
+        TAILQ_REMOVE(&s->waiting, a, link);
+    }
+    if (TAILQ_EMPTY(&s->waiting)) {
+        timer_cancel(&s->timer);
+    }
+}
+
+void silence_on_state(void *silence, bool is_up, const char *reason)
+{
+    struct silence *s = silence;
+    struct attempt *next;
+
+    (void)reason;
+    for (struct attempt *a = TAILQ_FIRST(&s->waiting); is_up && a != NULL;
+         a = next) {
+        next = TAILQ_NEXT(a, link);
+        if (must_stay(a)) {
+            silence_end(a, false);
+        }
+    }
+}
