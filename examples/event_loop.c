@@ -42,7 +42,6 @@ static void on_wait_over(evutil_socket_t fd, short what, void *unused)
 
 int main(int argc, char **argv)
 {
-    struct pawl_lock_options wait = {.ttl_s = 10, .wait_ms = -1};
 
     base = event_base_new();
     event_add(evsignal_new(base, SIGTERM, on_end, "stopped"), NULL);
@@ -50,7 +49,7 @@ int main(int argc, char **argv)
               &(struct timeval){.tv_sec = 1});
     p = pawl_open(&(struct pawl_options){.endpoints = argv[1]}, NULL);
     if (argc != 2 || p == NULL ||
-        pawl_lock_hold_start(p, pawl_text("report"), &wait, &waiter)) {
+        pawl_lock_hold_start(p, pawl_text("report"), NULL, &waiter)) {
         errx(1, "usage: event_loop SERVERS");
     }
     event_base_once(base, pawl_waiter_fd(waiter), EV_READ, on_wait_over, NULL,

@@ -14,7 +14,7 @@ int main(int argc, char **argv)
 {
     struct pawl_options o = {.endpoints = argv[1]};
     struct pawl *p = argc == 3 ? pawl_open(&o, NULL) : NULL;
-    struct pawl_lock_options wait = {.ttl_s = 5, .wait_ms = -1};
+    struct pawl_lock_options wait = {.ttl_s = 5};
     struct pawl_hold *me;
 
     if (p == NULL || pawl_election_hold(p, pawl_text("service"),

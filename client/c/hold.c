@@ -18,7 +18,7 @@
 
 #include "proto/base/array.h"
 
-#define TTL_S 60
+#define TTL_S 10
 /* A request may outlast the wait by this time, to get its response. */
 #define GRACE_MS 1000
 /* The timeouts of the revoke after a failure, and of the search for a reason.
@@ -506,9 +506,8 @@ static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
     w->acquire.queue_only = !o.try_only;
     w->ttl_s = o.ttl_s > 0 ? o.ttl_s : TTL_S;
     w->delay_s = o.delay_s;
-    o.wait_ms = o.wait_ms != 0 ? o.wait_ms : p->call_timeout_ms;
     w->deadline_ms =
-        o.wait_ms < 0 ? NO_DEADLINE : clock_boot_ms() + (uint64_t)o.wait_ms;
+        o.wait_ms <= 0 ? NO_DEADLINE : clock_boot_ms() + (uint64_t)o.wait_ms;
     entry_unlock(&w->entry);
     return PAWL_OK;
 }

@@ -898,8 +898,8 @@ PAWL_API void pawl_watch_stop(struct pawl_watch *w);
  * Most programs need only pawl_lock_hold() and pawl_hold_release().
  */
 struct pawl_lock_options {
-    int64_t ttl_s;   /* 0: 60 */
-    int64_t wait_ms; /* 0: call_timeout_ms; -1: as long as it takes */
+    int64_t ttl_s;   /* 0: 10 */
+    int64_t wait_ms; /* 0 or -1: as long as it takes */
     bool try_only;   /* do not wait at all; wait_ms must be 0 */
     /*
      * The wait ends once this descriptor (a signalfd, an eventfd) is readable:
@@ -1128,7 +1128,7 @@ PAWL_API enum pawl_status pawl_lock_list(struct pawl *p,
  * NAME/ do not count, but etcd's clients take them for candidates.
  *
  *     st = pawl_election_hold(p, pawl_text("db"), pawl_text("host1:5432"),
- *                             &(struct pawl_lock_options){.wait_ms = -1}, &h);
+ *                             NULL, &h);
  *     ... lead until h->keepalive reports the loss
  *     pawl_hold_release(p, h);
  *

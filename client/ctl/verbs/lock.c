@@ -16,7 +16,6 @@
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/base.h"
 
-#define TTL_S 10
 #define LOST_TIMEOUT_MS 500
 /* The time that a response may take after --timeout has passed. */
 #define RESPONSE_MS 1000
@@ -170,7 +169,7 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
     const struct ctl_options *o = &ctl->options;
     uint64_t start_ms = clock_ms();
     struct pawl_lock_options options = {
-        .ttl_s = o->ttl_s > 0 ? o->ttl_s : TTL_S,
+        .ttl_s = o->ttl_s,
         .try_only = true,
         .cancel_fd = &ends,
         .shared = o->shared,

@@ -420,6 +420,22 @@ TEST(hold_has_a_new_lease)
     ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
 }
 
+TEST(lock_has_a_ttl_of_10_s_and_a_wait_without_an_end_by_default)
+{
+    struct pawl_waiter *w;
+    struct pawl_hold *h;
+
+    pawl_set_call_timeout(p, 100);
+    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), NULL, &h), PAWL_OK);
+    ck_assert_int_eq(h->lock->ttl_s, 10);
+    ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
+    one.held_by_other = true;
+    ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("n"), NULL, &w),
+                     PAWL_OK);
+    ck_assert(!fd_is_readable(pawl_waiter_fd(w), 500));
+    ck_assert_int_eq(pawl_waiter_finish(p, w, &h), PAWL_TIMEOUT);
+}
+
 TEST(J1_repeated_acquire_has_the_same_lease)
 {
     fake_respond_with(&one, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, NULL);

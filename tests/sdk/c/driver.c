@@ -346,7 +346,7 @@ static enum pawl_status release(void)
 
 static struct pawl_lock_options lock_options(const struct command *c)
 {
-    struct pawl_lock_options how = {
+    return (struct pawl_lock_options){
         .ttl_s = option(c, "ttl"),
         .delay_s = option(c, "delay"),
         .wait_ms = option(c, "timeout"),
@@ -354,11 +354,6 @@ static struct pawl_lock_options lock_options(const struct command *c)
         .shared = option(c, "shared") != 0,
         .permits = option(c, "permits"),
     };
-
-    if (!how.try_only && how.wait_ms == 0) {
-        how.wait_ms = -1;
-    }
-    return how;
 }
 
 static void do_lock(const struct command *c)
@@ -619,8 +614,8 @@ static void *lead(void *context)
 {
     const struct background *b = context;
     const struct command *c = &b->command;
-    const struct pawl_lock_options how = {
-        .ttl_s = option(c, "ttl"), .wait_ms = -1, .cancel_fd = &b->stop_fd};
+    const struct pawl_lock_options how = {.ttl_s = option(c, "ttl"),
+                                          .cancel_fd = &b->stop_fd};
     struct pawl *p = open_handle();
     bool is_lost = true;
 
