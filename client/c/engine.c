@@ -48,7 +48,9 @@ static void on_wake(evutil_socket_t fd, short what, void *context)
     pthread_mutex_lock(&g->mutex);
     run_steps(g);
     if (g->n_users == 0) {
-        entry_stop(g->renewer);
+        for (size_t i = 0; i < LEASE_GROUPS; i++) {
+            entry_stop(g->renewers[i]);
+        }
         entry_stop(g->follower);
         entry_stop(g->detector);
         run_steps(g);

@@ -15,6 +15,8 @@
 #include "client/c/internal.h"
 #include "proto/base/timers.h"
 
+#define LEASE_GROUPS 16 /* see keepalive.c */
+
 struct entry;
 
 struct entry_kind {
@@ -54,8 +56,9 @@ struct engine {
     bool has_ended;
     _Atomic bool has_failed; /* its endpoints differ, so each call fails */
     int64_t last_lease;      /* the id that was chosen last */
-    struct pawl_keepalive *leases;               /* a hash table */
-    struct entry *renewer, *follower, *detector; /* NULL until needed */
+    struct pawl_keepalive *leases; /* a hash table */
+    /* These entries are NULL until they are needed. */
+    struct entry *renewers[LEASE_GROUPS], *follower, *detector;
 };
 
 /* The last user ends the thread. NULL is fine. */

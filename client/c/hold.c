@@ -361,7 +361,7 @@ static void go_on_waiting(struct pawl_waiter *w)
     } else {
         if (w->is_granted && k->due_ms <= clock_boot_ms()) {
             /* The timer of the lease is late if the machine has slept. */
-            entry_wake(w->entry.engine->renewer);
+            keepalive_wake_renewer(k);
         }
         entry_wake_at(&w->entry, w->deadline_ms);
     }

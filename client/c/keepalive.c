@@ -1,6 +1,9 @@
 /*
- * keepalive.c - the leases of an engine, and the one entry that renews them
- * all.
+ * keepalive.c - the leases of an engine, and the entries that renew them.
+ *
+ * Leases whose TTLs differ by less than a factor of two form a group, and share
+ * a renewer. So a short TTL does not shorten the attempts for a long one, and
+ * does not wait for them.
  *
  * A lease is valid for one TTL from when its grant or renewal was sent. Its
  * loss is reported in time even if the engine does not get to run: each query
@@ -12,7 +15,9 @@
 #include <stdio.h>
 
 #define BATCH_MAX 1000
-#define RETRY_MS 250 /* after a renewal that was not confirmed */
+/* The pause after a renewal that was not confirmed: a part of the TTL. */
+#define RETRY_PART 20
+#define RETRY_MAX_MS 250
 #define EXPIRED_ERROR "the TTL passed without a successful renewal"
 
 struct renewer {
@@ -54,6 +59,21 @@ static void set_valid(struct pawl_keepalive *k, uint64_t sent_ms, int64_t ttl_s)
 
 /* ---- renewals ------------------------------------------------------------ */
 
+static struct entry **renewer_of(const struct pawl_keepalive *k)
+{
+    size_t group = 0;
+
+    while (group + 1 < LEASE_GROUPS && k->ttl_ms >> group >= 2000) {
+        group++;
+    }
+    return &k->entry.engine->renewers[group];
+}
+
+static bool renews(const struct renewer *r, const struct pawl_keepalive *k)
+{
+    return k->state == LEASE_RENEWING && *renewer_of(k) == &r->entry;
+}
+
 static int compare_due(const struct pawl_keepalive *a,
                        const struct pawl_keepalive *b)
 {
@@ -71,9 +91,11 @@ static void choose_leases(void *context)
     entry_lock(&r->entry);
     HASH_SORT(g->leases, compare_due);
     for (struct pawl_keepalive *k = g->leases; k != NULL; k = k->hh.next) {
+        if (!renews(r, k)) {
+            continue;
+        }
         k->place = 0;
-        if (n < n_max && k->state == LEASE_RENEWING &&
-            k->due_ms <= r->sent_ms + k->ttl_ms / 6) {
+        if (n < n_max && k->due_ms <= r->sent_ms + k->ttl_ms / 6) {
             r->leases[n++] = k->lease;
             k->place = n;
         }
@@ -95,12 +117,13 @@ static void take_ttl(const struct renewer *r, struct pawl_keepalive *k,
                     : k->place <= all->n_ttls ? all->ttls[k->place - 1]
                                               : -1;
 
+    k->place = 0; /* another TTL may move it to another group */
     if (ttl_s > 0) {
         set_valid(k, r->sent_ms, ttl_s);
     } else if (ttl_s == 0) {
         keepalive_end(k, PAWL_LOST, status_text(ST_LEASE_NOT_FOUND));
     } else {
-        k->due_ms = clock_boot_ms() + RETRY_MS;
+        k->due_ms = clock_boot_ms() + MIN(k->ttl_ms / RETRY_PART, RETRY_MAX_MS);
         entry_set_status(&k->entry, PAWL_OK,
                          "the server has not confirmed the renewal");
         entry_wake(&k->entry);
@@ -119,6 +142,8 @@ static void on_renewed(struct entry *e, struct reply *reply)
         if (reply->status == PAWL_OTHER_CLUSTER) {
             /* That cluster may give the lease's locks to other clients. */
             keepalive_end(k, reply->status, NULL);
+        } else if (!renews(r, k)) {
+            continue;
         } else if (reply->status == PAWL_OK && k->place > 0) {
             take_ttl(r, k, reply->result);
         } else if (reply->status != PAWL_OK && k->due_ms <= clock_boot_ms()) {
@@ -143,7 +168,7 @@ static void step_renewer(struct entry *e)
 
     for (struct pawl_keepalive *k = e->engine->leases; k != NULL;
          k = k->hh.next) {
-        if (k->state == LEASE_RENEWING) {
+        if (renews(r, k)) {
             due_ms = MIN(due_ms, k->due_ms);
             ttl_ms = MIN(ttl_ms, k->ttl_ms);
         }
@@ -152,15 +177,17 @@ static void step_renewer(struct entry *e)
     request.renewal_ms = ttl_ms / 3;
     request.prepare = choose_leases;
     request.convert = message_convert;
-    if (request.timeout_ms < e->request.timeout_ms) {
-        entry_cancel_call(e); /* a new, shorter lease cannot wait for it */
-    }
     if (e->call == NULL && due_ms <= clock_boot_ms()) {
         entry_call(e, &request, on_renewed);
     }
 }
 
 /* ---- one lease ----------------------------------------------------------- */
+
+void keepalive_wake_renewer(struct pawl_keepalive *k)
+{
+    entry_wake(*renewer_of(k));
+}
 
 static void step_lease(struct entry *e)
 {
@@ -172,11 +199,11 @@ static void step_lease(struct entry *e)
     if (k->state != LEASE_RENEWING) {
         return;
     }
-    if (e->engine->renewer == NULL) {
-        e->engine->renewer = entry_new(e->engine, NULL, &renewer);
+    if (*renewer_of(k) == NULL) {
+        *renewer_of(k) = entry_new(e->engine, NULL, &renewer);
     }
     if (now_ms >= k->due_ms) {
-        entry_wake(e->engine->renewer);
+        keepalive_wake_renewer(k);
     }
     if (now_ms >= e->ready_ms && k->is_relied_on) {
         keepalive_end(k, PAWL_LOST,
@@ -238,6 +265,8 @@ struct pawl_keepalive *keepalive_grant(struct entry *owner, int64_t ttl_s,
                                        int64_t delay_s, uint64_t timeout_ms,
                                        bool is_patient)
 {
+    static const struct rpc_metadata exact_ttl = {"pawl-exact-ttl",
+                                                  {(const uint8_t *)"true", 4}};
     struct pawl_keepalive *k = entry_new(owner->engine, owner, &kind);
 
     etcdserverpb__lease_grant_request__init(&k->grant);
@@ -252,6 +281,7 @@ struct pawl_keepalive *keepalive_grant(struct entry *owner, int64_t ttl_s,
                &(struct request){
                    ETCD_REQUEST("Lease/LeaseGrant", &k->grant, lease_grant),
                    .is_patient = is_patient, .timeout_ms = timeout_ms,
+                   .metadata = &exact_ttl, .n_metadata = 1,
                    .session = &k->session, .convert = message_convert},
                on_granted);
     return k;

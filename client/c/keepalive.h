@@ -46,6 +46,8 @@ struct pawl_keepalive {
 struct pawl_keepalive *keepalive_grant(struct entry *owner, int64_t ttl_s,
                                        int64_t delay_s, uint64_t timeout_ms,
                                        bool is_patient);
+/* Starts a renewal if one is due. */
+void keepalive_wake_renewer(struct pawl_keepalive *k);
 /* Stops the renewals. text is as for entry_set_status(). */
 void keepalive_end(struct pawl_keepalive *k, enum pawl_status st,
                    const char *text);

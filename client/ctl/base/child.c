@@ -29,6 +29,9 @@
 
 #define GRACE_MAX_MS 2000
 #define GRACE_PART 5 /* the grace time is a fifth of the TTL */
+/* It is shorter with a TTL of 1 s, whose renewal may need 0.8 s in a failover.
+ */
+#define GRACE_MIN_MS 100
 /* The time from the end of the command to print_notice(). */
 #define NOTICE_MS 1000
 
@@ -245,10 +248,9 @@ static bool run_until_end(struct child *c)
 
 static uint64_t grace_of(const struct pawl_lock_result *lock)
 {
-    uint64_t part =
-        (uint64_t)(lock->ttl_s > 0 ? lock->ttl_s : 1) * 1000 / GRACE_PART;
+    uint64_t part = (uint64_t)lock->ttl_s * 1000 / GRACE_PART;
 
-    return part < GRACE_MAX_MS ? part : GRACE_MAX_MS;
+    return lock->ttl_s > 1 ? MIN(part, GRACE_MAX_MS) : GRACE_MIN_MS;
 }
 
 /* Prints why the command has not ended by itself: the supervisor has killed it,
