@@ -298,15 +298,23 @@ void entry_wake_at(struct entry *e, uint64_t at_ms)
     }
 }
 
+static uint64_t pause_after(const struct reply *reply)
+{
+    if (reply->status == PAWL_OK || reply->has_left) {
+        return 0;
+    }
+    return reply->may_pass && reply->status != PAWL_DENIED
+               ? random_u64() % FAILURE_PAUSE_MAX_MS
+               : REFUSAL_PAUSE_MS;
+}
+
 static void on_call_end(void *context, struct reply *reply)
 {
     struct entry *e = context;
 
     entry_lock(e);
     e->call = NULL;
-    e->pause_ms = reply->status == PAWL_OK || reply->has_left ? 0
-                  : reply->may_pass ? random_u64() % FAILURE_PAUSE_MAX_MS
-                                    : REFUSAL_PAUSE_MS;
+    e->pause_ms = pause_after(reply);
     if (!e->is_stopped) {
         e->on_reply(e, reply);
         entry_wake(e);

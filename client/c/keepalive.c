@@ -150,7 +150,7 @@ static void on_renewed(struct entry *e, struct reply *reply)
             entry_set_status(&k->entry, PAWL_OK, NULL);
         }
     }
-    if (reply->status == PAWL_UNSUPPORTED && !r->is_etcd) {
+    if (reply->status == PAWL_UNSUPPORTED && !reply->may_pass && !r->is_etcd) {
         r->is_etcd = true;
         e->pause_ms = 0;
     }

@@ -152,11 +152,14 @@ static void end_as_denied(struct pawl_watch *w, const char *reason)
 static void take_cancel(struct pawl_watch *w,
                         const Etcdserverpb__WatchResponse *m)
 {
+    struct pawl *p = w->entry.engine->p;
     enum cause cause = cause_of_cancel_reason(m->cancel_reason);
     char text[PAWL_ERROR_BYTES];
 
     if (cause == CAUSE_TOKEN) {
-        if (!login_again(w->entry.engine->p, w->n_tokens, &w->token_refusals)) {
+        bool may_pass = w->has_begun && p->common->has_logged_in;
+
+        if (!login_again(p, w->n_tokens, &w->token_refusals) && !may_pass) {
             end(w, PAWL_DENIED, m->cancel_reason);
         }
     } else if (cause == CAUSE_PERMISSION) {
@@ -260,7 +263,8 @@ static void on_watch_reply(struct entry *e, struct reply *reply)
 
 static void on_detected(struct entry *e, struct reply *reply)
 {
-    e->engine->p->is_etcd = reply->status == PAWL_UNSUPPORTED;
+    e->engine->p->is_etcd =
+        reply->status == PAWL_UNSUPPORTED && !reply->may_pass;
     e->ready_ms = reply->may_pass ? 0 : READY_NOW;
 }
 

@@ -3,9 +3,16 @@
  */
 #include "client/c/call/internal.h"
 
+#include "proto/base/text.h"
+
 /* The text of a timeout in gRPC. proto/rpc adds details during a DNS lookup,
  * which a new connection would abandon. */
 #define DEADLINE_TEXT "context deadline exceeded"
+
+bool request_needs_pawl(const struct request *r)
+{
+    return text_begins_with(r->path, "/pawl.");
+}
 
 static void set_timer(struct attempt *a, void (*fire)(struct timer *t),
                       uint64_t due_ms)
@@ -78,8 +85,12 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
     }
     silence_end(a, !a->has_response);
     a->has_response = true;
+    if (request_needs_pawl(r)) {
+        a->p->common->is_pawl = true;
+    }
     if (r->session != NULL &&
         rpc_call_metadata(rpc, "pawl-session", &session)) {
+        a->p->common->is_pawl = true;
         r->session->size = 0;
         buffer_append(r->session, session.data, session.size);
     }

@@ -19,6 +19,7 @@
 #include <stdlib.h>
 
 #include "proto/base/bytes.h"
+#include "proto/base/text.h"
 
 #define CLOSE_SESSION_MS 500
 /* The most patient requests in flight. Thousands of waiters that start together
@@ -30,6 +31,8 @@
  * this part of renewal_ms. */
 #define RENEWAL_MIN_MS 600
 #define RENEWAL_PAUSE_PART 8
+/* proto/rpc has this text for a response above the limit, which stays so. */
+#define TOO_LARGE_TEXT "the response is larger than max"
 
 enum step { STEP_LOGIN, STEP_SESSION, STEP_REQUEST };
 
@@ -212,6 +215,33 @@ static struct retry_decision judge(struct call *c, enum step step,
 
 /* ---- what follows an attempt --------------------------------------------- */
 
+/*
+ * May a later attempt succeed? Once the handle has reached its cluster, an
+ * error without a name is that of a proxy. A login that was valid may be so
+ * again.
+ */
+static bool may_pass(const struct call *c, const struct attempt *a,
+                     const struct retry_decision *v)
+{
+    const struct common *common = c->p->common;
+    const struct outcome *o = &a->outcome;
+    bool has_name = o->retry != RPC_RETRY_NONE || outcome_error(o) != ST_OK;
+    bool may_be_etcd = v->status == PAWL_UNSUPPORTED && !common->is_pawl &&
+                       request_needs_pawl(a->request);
+    bool is_about_login = v->cause == CAUSE_TOKEN ||
+                          (c->step == STEP_LOGIN && v->status == PAWL_DENIED);
+
+    if (v->retry || retry_has_no_response(v->status) ||
+        cause_may_pass(outcome_error(o))) {
+        return true;
+    }
+    if (has_name) {
+        return is_about_login && (common->has_logged_in || a->has_response);
+    }
+    return common->cluster_id != 0 && !may_be_etcd &&
+           !text_begins_with(o->text, TOO_LARGE_TEXT);
+}
+
 /* Stores the outcome of the attempt as that of the call, until a later attempt
  * replaces it. If a server has decided on the request, its error text is passed
  * on unchanged. */
@@ -223,9 +253,7 @@ static void record(struct call *c, enum step step, const struct attempt *a,
 
     reply->status = v->status;
     reply->cause = step == STEP_REQUEST ? v->cause : CAUSE_NONE;
-    reply->may_pass = v->retry || retry_has_no_response(v->status) ||
-                      cause_may_pass(outcome_error(&a->outcome)) ||
-                      (v->cause == CAUSE_TOKEN && a->has_response);
+    reply->may_pass = v->status != PAWL_OK && may_pass(c, a, v);
     reply->is_refusal = !v->maybe_applied && !retry_has_no_response(v->status);
     reply->is_recorded = v->is_final;
     reply->has_left = a->has_left;
@@ -327,11 +355,15 @@ static bool goes_on(struct call *c, enum step step,
         (c->step_request.is_stream && c->attempt.has_response)) {
         return false;
     }
+    if (!v->retry && v->cause == CAUSE_TOKEN && !v->maybe_applied &&
+        login_again(c->p, c->n_tokens, &c->token_refusals)) {
+        return true;
+    }
     if (v->retry || (c->request->is_patient && c->reply.may_pass)) {
         return back_off(c, step, v->wait || !v->retry);
     }
     if (v->cause == CAUSE_TOKEN && !v->maybe_applied) {
-        return login_again(c->p, c->n_tokens, &c->token_refusals);
+        return false;
     }
     switch (step) {
     case STEP_LOGIN:

@@ -37,6 +37,8 @@ struct common {
     struct tls *tls;             /* NULL: no endpoint uses TLS */
     char *user, *password;       /* NULL: none */
     _Atomic uint64_t cluster_id; /* of the first response; 0: none yet */
+    _Atomic bool is_pawl;        /* a response has come from a pawld */
+    _Atomic bool has_logged_in;  /* the password was accepted once */
     _Atomic int64_t revision;    /* the highest one that was received */
     /* By clock_ms(): the last service, and the first failure after it, or 0. */
     _Atomic uint64_t served_ms, failing_ms;

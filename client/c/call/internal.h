@@ -36,6 +36,8 @@ struct attempt {
     void *result; /* from convert(); the caller frees it */
 };
 
+/* Does an etcd lack the method? */
+bool request_needs_pawl(const struct request *r);
 void attempt_start(struct attempt *a);
 /* Calls a->on_end() after ms, without an RPC. */
 void attempt_pause(struct attempt *a, uint64_t ms);

@@ -17,7 +17,10 @@ static void set_token(struct pawl *p, const char *token)
 
 static bool take_token(void *context, const ProtobufCMessage *m)
 {
-    set_token(context, ((const Etcdserverpb__AuthenticateResponse *)m)->token);
+    struct pawl *p = context;
+
+    p->common->has_logged_in = true;
+    set_token(p, ((const Etcdserverpb__AuthenticateResponse *)m)->token);
     return true;
 }
 
