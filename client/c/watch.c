@@ -35,8 +35,9 @@ struct pawl_watch {
     bool has_begun;  /* from now on it retries without a limit */
     int64_t created; /* the revision at which the stream began; 0: no stream */
     bool is_current;
-    int64_t current_ms; /* when it was last current, by clock_wall_ms() */
-    int64_t wanted;     /* the revision for a requested notification; 0: none */
+    int64_t current_ms;  /* when it was last current, by clock_wall_ms() */
+    uint64_t starved_ms; /* when it stops being current without a message */
+    int64_t wanted; /* the revision for a requested notification; 0: none */
     unsigned n_tokens, token_refusals; /* for login_again() */
     bool is_cancelled;                 /* take_events() has ended the stream */
     bool is_full;                      /* it has done so because of the queue */
@@ -201,6 +202,8 @@ static void set_current(struct pawl_watch *w)
 {
     w->is_current = true;
     w->current_ms = clock_wall_ms();
+    w->starved_ms =
+        clock_boot_ms() + pawl_scaled_ms(w->entry.engine->p, SILENCE_MS);
 }
 
 static bool take_events(void *context, const ProtobufCMessage *message)
@@ -460,12 +463,17 @@ bool pawl_watch_is_current(struct pawl_watch *w)
     return pawl_watch_stale_since(w) == 0;
 }
 
+/* The clock decides too: a stream stays open while a large message arrives, and
+ * the engine may not get to run. An etcd sends no heartbeats. */
 int64_t pawl_watch_stale_since(struct pawl_watch *w)
 {
+    bool is_starved;
     int64_t ms;
 
     entry_lock(&w->entry);
-    ms = w->is_current ? 0 : w->current_ms;
+    is_starved =
+        !w->entry.engine->p->is_etcd && clock_boot_ms() >= w->starved_ms;
+    ms = w->is_current && !is_starved ? 0 : w->current_ms;
     entry_unlock(&w->entry);
     return ms;
 }

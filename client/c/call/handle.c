@@ -155,7 +155,11 @@ void pawl_run_events(struct pawl *p, const bool *done, const int *cancel_fd)
     }
     rpc_loop_flush(p->loop);
     while (!*done && !is_cancelled) {
-        event_base_loop(p->base, EVLOOP_ONCE);
+        if (event_base_loop(p->base, EVLOOP_ONCE) < 0) {
+            /* The program has closed a descriptor of the library. No call would
+             * ever end, and no lease would be renewed. */
+            abort();
+        }
         rpc_loop_flush(p->loop);
     }
     event_free(cancel);
