@@ -56,6 +56,8 @@ struct engine {
     bool has_ended;
     _Atomic bool has_failed; /* its endpoints differ, so each call fails */
     int64_t last_lease;      /* the id that was chosen last */
+    /* The last message of a Follow stream whose list was complete. */
+    uint64_t followed_ms;
     struct pawl_keepalive *leases; /* a hash table */
     /* These entries are NULL until they are needed. */
     struct entry *renewers[LEASE_GROUPS], *follower, *detector;

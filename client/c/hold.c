@@ -99,6 +99,22 @@ static void store_report(struct engine *g, struct pawl_header header,
     }
 }
 
+/* Only evidence that was older than SILENCE_MS can have shortened a lease. */
+static void note_evidence(struct engine *g)
+{
+    uint64_t now_ms = clock_boot_ms();
+    bool was_old = g->followed_ms == 0 ||
+                   now_ms > g->followed_ms + pawl_scaled_ms(g->p, SILENCE_MS);
+
+    g->followed_ms = now_ms;
+    for (struct pawl_keepalive *k = g->leases; was_old && k != NULL;
+         k = k->hh.next) {
+        if (k->acquired_ms > 0) {
+            keepalive_update(k);
+        }
+    }
+}
+
 static bool take_reports(void *context, const ProtobufCMessage *message)
 {
     const Pawl__V1__FollowResponse *m = (const void *)message;
@@ -114,6 +130,9 @@ static bool take_reports(void *context, const ProtobufCMessage *message)
         for (struct pawl_keepalive *k = g->leases; k != NULL; k = k->hh.next) {
             entry_wake(k->entry.owner);
         }
+    }
+    if (f->listed != 0) {
+        note_evidence(g);
     }
     entry_unlock(&f->entry);
     return true;
@@ -300,6 +319,7 @@ static void on_acquired(struct entry *e, struct reply *reply)
     } else if (r != NULL) {
         w->lock = lock_result(r);
         w->is_granted = r->acquired;
+        w->hold.keepalive->acquired_ms = clock_boot_ms();
         start_following(e->engine);
     } else if (reply->status == PAWL_LOST || reply->cause == CAUSE_NO_LEASE) {
         keepalive_end(w->hold.keepalive, PAWL_LOST, NULL);

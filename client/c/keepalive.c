@@ -19,6 +19,8 @@
 #define RETRY_PART 20
 #define RETRY_MAX_MS 250
 #define EXPIRED_ERROR "the TTL passed without a successful renewal"
+#define NO_EVIDENCE_ERROR                                                      \
+    "no server has recently given evidence of the lock's key"
 
 struct renewer {
     struct entry entry;
@@ -41,20 +43,47 @@ void keepalive_end(struct pawl_keepalive *k, enum pawl_status st,
     }
 }
 
-static void set_valid(struct pawl_keepalive *k, uint64_t sent_ms, int64_t ttl_s)
+/* Why the lease is lost when ready_ms has passed. */
+static const char *expiry_reason(const struct pawl_keepalive *k)
 {
-    bool was_valid = pawl_keepalive_left_ms(k) > 0;
+    if (k->lacks_evidence && k->state == LEASE_RENEWING) {
+        return NO_EVIDENCE_ERROR;
+    }
+    return k->entry.error[0] != '\0' ? k->entry.error : EXPIRED_ERROR;
+}
 
+void keepalive_update(struct pawl_keepalive *k)
+{
+    const struct engine *g = k->entry.engine;
+    bool was_valid = pawl_keepalive_left_ms(k) > 0;
+    uint64_t until_ms = k->valid_ms;
+
+    if (k->state != LEASE_RENEWING) {
+        return;
+    }
+    if (k->acquired_ms > 0) {
+        uint64_t evidence_ms = MAX(k->acquired_ms, g->followed_ms);
+
+        until_ms = MIN(until_ms, evidence_ms + k->ttl_ms +
+                                     pawl_scaled_ms(g->p, SILENCE_MS));
+    }
     if (was_valid || !k->is_relied_on) {
-        k->ttl_ms = (uint64_t)MAX(ttl_s - k->delay_s, 1) * 1000;
-        k->due_ms = sent_ms + k->ttl_ms / 3;
-        entry_set_status(&k->entry, PAWL_OK, "");
-        was_valid = entry_set_ready(&k->entry, sent_ms + k->ttl_ms);
+        k->lacks_evidence = until_ms < k->valid_ms;
+        was_valid = entry_set_ready(&k->entry, until_ms);
     }
     if (!was_valid && k->is_relied_on) {
-        keepalive_end(k, PAWL_LOST, EXPIRED_ERROR);
+        keepalive_end(k, PAWL_LOST, expiry_reason(k));
     }
     entry_wake(&k->entry);
+}
+
+static void set_valid(struct pawl_keepalive *k, uint64_t sent_ms, int64_t ttl_s)
+{
+    k->ttl_ms = (uint64_t)MAX(ttl_s - k->delay_s, 1) * 1000;
+    k->due_ms = sent_ms + k->ttl_ms / 3;
+    k->valid_ms = sent_ms + k->ttl_ms;
+    entry_set_status(&k->entry, PAWL_OK, "");
+    keepalive_update(k);
 }
 
 /* ---- renewals ------------------------------------------------------------ */
@@ -206,8 +235,7 @@ static void step_lease(struct entry *e)
         keepalive_wake_renewer(k);
     }
     if (now_ms >= e->ready_ms && k->is_relied_on) {
-        keepalive_end(k, PAWL_LOST,
-                      e->error[0] != '\0' ? e->error : EXPIRED_ERROR);
+        keepalive_end(k, PAWL_LOST, expiry_reason(k));
     }
     entry_wake(e->owner);
     entry_wake_at(e, MIN(now_ms < k->due_ms ? k->due_ms : NO_DEADLINE,
@@ -361,12 +389,10 @@ enum pawl_status pawl_keepalive_status(struct pawl_keepalive *k)
 void pawl_keepalive_error(struct pawl_keepalive *k, char *text,
                           size_t text_bytes)
 {
-    bool is_lost = pawl_keepalive_left_ms(k) == 0;
-
-    entry_copy_error(&k->entry, text, text_bytes);
-    if (is_lost && text_bytes > 0 && text[0] == '\0') {
-        snprintf(text, text_bytes, EXPIRED_ERROR);
-    }
+    entry_lock(&k->entry);
+    snprintf(text, text_bytes, "%s",
+             pawl_keepalive_left_ms(k) > 0 ? k->entry.error : expiry_reason(k));
+    entry_unlock(&k->entry);
 }
 
 void pawl_keepalive_stop(struct pawl_keepalive *k)

@@ -17,7 +17,7 @@
 #define LEASE_COUNTER_BITS 24 /* the other bits of an id are its block */
 
 struct pawl_keepalive {
-    struct entry entry; /* ready_ms is the end of the lease's validity */
+    struct entry entry; /* ready_ms: valid_ms, or the end of the evidence */
     enum {
         LEASE_GRANTING,
         LEASE_RENEWING,
@@ -33,10 +33,13 @@ struct pawl_keepalive {
     uint64_t ttl_ms;   /* without delay_s */
     int64_t delay_s;   /* a part of the TTL that the holder must not rely on */
     uint64_t due_ms;   /* the time for the next renewal */
-    size_t place;      /* in the running renewal, from 1; 0: none */
-    bool is_relied_on; /* the lease is lost for good once it is not valid */
-    bool is_missing;   /* there is nothing to revoke */
-    bool may_pass;     /* in ENDED: another lease may succeed */
+    uint64_t valid_ms; /* the end of the lease's validity */
+    uint64_t acquired_ms;  /* when Acquire returned its key; 0: it has none */
+    size_t place;          /* in the running renewal, from 1; 0: none */
+    bool is_relied_on;     /* the lease is lost for good once it is not valid */
+    bool lacks_evidence;   /* ready_ms is before valid_ms */
+    bool is_missing;       /* there is nothing to revoke */
+    bool may_pass;         /* in ENDED: another lease may succeed */
     struct buffer session; /* the lease as a session; empty with an etcd */
     Etcdserverpb__LeaseGrantRequest grant;
     Etcdserverpb__LeaseRevokeRequest revoke;
@@ -46,6 +49,13 @@ struct pawl_keepalive {
 struct pawl_keepalive *keepalive_grant(struct entry *owner, int64_t ttl_s,
                                        int64_t delay_s, uint64_t timeout_ms,
                                        bool is_patient);
+/*
+ * Sets ready_ms again, after new evidence. A lease with the key of a lock
+ * counts as valid for at most its TTL + SILENCE_MS after the newest evidence of
+ * that key: acquired_ms, or the engine's followed_ms. Each renewal calls this
+ * too.
+ */
+void keepalive_update(struct pawl_keepalive *k);
 /* Starts a renewal if one is due. */
 void keepalive_wake_renewer(struct pawl_keepalive *k);
 /* Stops the renewals. text is as for entry_set_status(). */

@@ -977,8 +977,9 @@ PAWL_API enum pawl_status pawl_lock_break(struct pawl *p, struct pawl_bytes key,
  *         pawl_hold_release(p, h);
  *     }
  *
- * The lock is also lost when any client deletes its key, or when an endpoint
- * turns out to belong to another cluster. The next holder may have it by then.
+ * The lock is also lost when any client deletes its key, when no server has
+ * reported on locks for the TTL + 6 s, or when an endpoint turns out to belong
+ * to another cluster. The next holder may have it by then.
  *
  * The hold owns all that its fields point to.
  */
