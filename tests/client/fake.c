@@ -15,6 +15,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "etcd/health.pb-c.h"
 #include "etcd/rpc.pb-c.h"
 #include "pawl.pb-c.h"
 
@@ -590,6 +591,7 @@ static void on_follow(struct rpc_call *c, const ProtobufCMessage *m)
 
     (void)m;
     if (begin(c, FAKE_FOLLOW)) {
+        to.listed_revision = ((struct fake *)rpc_call_service(c))->lists_locks;
         rpc_call_send(c, &to.base);
     }
 }
@@ -674,7 +676,18 @@ static void on_auth_status(struct rpc_call *c, const ProtobufCMessage *m)
     rpc_call_reply(c, &to.base);
 }
 
+/* An error is a response too. */
+static void on_probe(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    (void)m;
+    if (begin(c, FAKE_PROBE)) {
+        rpc_call_finish(c, GRPC_UNAVAILABLE, "not serving");
+    }
+}
+
 static const struct rpc_method etcd_methods[] = {
+    UNARY("/grpc.health.v1.Health/Check",
+          grpc__health__v1__health_check_request, on_probe),
     UNARY("/etcdserverpb.Auth/AuthStatus", etcdserverpb__auth_status_request,
           on_auth_status),
     UNARY("/etcdserverpb.KV/Range", etcdserverpb__range_request, on_range),

@@ -30,6 +30,7 @@ enum fake_method {
     FAKE_OPEN,
     FAKE_WATCH,
     FAKE_FOLLOW,
+    FAKE_PROBE,
     FAKE_METHODS
 };
 
@@ -75,6 +76,7 @@ struct fake {
     char sequences[FAKE_BYTES];
     _Atomic bool has_sessions;     /* else Open is not implemented */
     _Atomic bool confirms_watches; /* with the response "created" */
+    _Atomic bool lists_locks; /* Follow completes its list, which is empty */
 
     /* the one pair that it stores */
     uint8_t key[FAKE_BYTES], value[FAKE_BYTES];

@@ -3,16 +3,9 @@
  */
 #include "client/c/call/internal.h"
 
-#include "proto/base/text.h"
-
 /* The text of a timeout in gRPC. proto/rpc adds details during a DNS lookup,
  * which a new connection would abandon. */
 #define DEADLINE_TEXT "context deadline exceeded"
-
-bool request_needs_pawl(const struct request *r)
-{
-    return text_begins_with(r->path, "/pawl.");
-}
 
 static void set_timer(struct attempt *a, void (*fire)(struct timer *t),
                       uint64_t due_ms)

@@ -64,6 +64,11 @@ struct call {
     uint64_t pause_ms; /* the pause that follows the attempt */
 };
 
+bool request_needs_pawl(const struct request *r)
+{
+    return text_begins_with(r->path, "/pawl.");
+}
+
 static bool is_write(const struct request *r)
 {
     return r->retry == RETRY_IF_NOT_APPLIED || r->has_effect;

@@ -7,6 +7,9 @@
 
 #include "client/c/call/call.h"
 
+/* Does an etcd lack the method? */
+bool request_needs_pawl(const struct request *r);
+
 /* ---- attempt.c ----------------------------------------------------------- */
 
 struct attempt {
@@ -36,8 +39,6 @@ struct attempt {
     void *result; /* from convert(); the caller frees it */
 };
 
-/* Does an etcd lack the method? */
-bool request_needs_pawl(const struct request *r);
 void attempt_start(struct attempt *a);
 /* Calls a->on_end() after ms, without an RPC. */
 void attempt_pause(struct attempt *a, uint64_t ms);

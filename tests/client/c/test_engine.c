@@ -138,6 +138,25 @@ TEST(other_input_does_not_hide_the_silence_of_a_stream)
     ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
 }
 
+/* Each stream gets one message, and the next stream follows after 6 s. */
+TEST(lock_is_lost_unless_follow_completes_its_list, .runs = 2)
+{
+    char text[PAWL_ERROR_BYTES];
+    struct pawl_hold *h;
+
+    one.lists_locks = _i == 1;
+    h = hold();
+    fake_set_ttl(&one, h->lock->ttl_s);
+    pass_time(15900, read_keys);
+    ck_assert_int_eq(pawl_keepalive_status(h->keepalive), PAWL_OK);
+    pass_time(100, read_keys);
+    pawl_keepalive_error(h->keepalive, text, sizeof(text));
+    ck_assert_int_eq(strstr(text, "evidence") == NULL, one.lists_locks);
+    pass_time(1000, read_keys);
+    ck_assert_int_eq(pawl_hold_release(p, h),
+                     one.lists_locks ? PAWL_OK : PAWL_LOST);
+}
+
 TEST(watch_whose_stream_does_not_begin_is_stale_despite_a_long_timeout)
 {
     struct pawl_watch *w;

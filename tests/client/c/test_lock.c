@@ -363,7 +363,7 @@ TEST(keepalive_survives_a_silently_lost_connection)
     pawl_close(single);
 }
 
-/* The server accepts the call and answers pings, but never responds. */
+/* The server accepts the call and answers probes, but never responds. */
 TEST(renewal_without_a_response_is_repeated_over_a_new_connection)
 {
     struct pawl *single = open_single();
@@ -488,6 +488,32 @@ TEST(wait_ends_if_the_stream_of_grants_is_denied)
     refuse(&one, FAKE_FOLLOW, ST_PERMISSION_DENIED);
     ck_assert_int_eq(hold_once(&(struct pawl_lock_options){.wait_ms = -1}),
                      PAWL_DENIED);
+}
+
+/* A proxy sends these codes without a name, for example if it has no route. */
+static const enum grpc_code of_proxy[] = {
+    GRPC_UNIMPLEMENTED, GRPC_PERMISSION_DENIED, GRPC_UNAUTHENTICATED,
+    GRPC_NOT_FOUND, GRPC_RESOURCE_EXHAUSTED};
+
+static void fail_twice(enum fake_method m, enum grpc_code code)
+{
+    fake_respond_with(&one, m, FAKE_FAIL, code, "from a proxy");
+    fake_respond_with(&two, m, FAKE_FAIL, code, "from a proxy");
+}
+
+TEST(error_without_a_name_ends_no_wait_and_no_watch,
+     .runs = ARRAY_LENGTH(of_proxy))
+{
+    const struct pawl_watch_options o = {.progress = true};
+    struct pawl_watch *w;
+
+    fail_twice(FAKE_GRANT, of_proxy[_i]);
+    fail_twice(FAKE_ACQUIRE, of_proxy[_i]);
+    ck_assert_int_eq(hold_once(NULL), PAWL_OK);
+    fail_twice(FAKE_WATCH, of_proxy[_i]);
+    ck_assert_int_eq(pawl_watch_start(p, pawl_text("a"), &o, &w), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_OK);
+    pawl_watch_stop(w);
 }
 
 static const struct pawl_lock_options without_effect[] = {
@@ -635,6 +661,19 @@ TEST(watch_with_large_unread_keys_is_not_current_without_a_stream)
     ck_assert(fd_is_readable(pawl_watch_fd(w), -1));
     wait_until(fake_calls(&one, FAKE_WATCH) > 0 || !pawl_watch_is_current(w),
                poll(NULL, 0, 1));
+    pawl_watch_stop(w);
+}
+
+TEST(watch_without_a_recent_message_is_not_current)
+{
+    const struct pawl_watch_options o = {.progress = true};
+    struct pawl_watch *w;
+
+    ck_assert_int_eq(pawl_watch_start(p, pawl_text("a"), &o, &w), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_OK);
+    ck_assert(pawl_watch_is_current(w));
+    forward_s = SILENCE_MS / 1000;
+    ck_assert(!pawl_watch_is_current(w));
     pawl_watch_stop(w);
 }
 

@@ -795,6 +795,21 @@ static void do_view(const struct command *c)
     last_view = watch(c, 0, follow);
 }
 
+static void do_peek(const struct command *c)
+{
+    const struct pawl_watch_options how = {.prefix = true,
+                                           .current_keys = true};
+    struct pawl_watch *w;
+    enum pawl_status st =
+        pawl_watch_start(handle, pawl_text(c->words[1]), &how, &w);
+
+    if (st == PAWL_OK && (st = pawl_watch_next(w, -1, NULL)) == PAWL_OK) {
+        (void)poll(NULL, 0, (int)number(c, 2));
+    }
+    pawl_watch_stop(w);
+    respond(st);
+}
+
 static void do_changes(const struct command *c)
 {
     (void)watch(c, number(c, 2) + 1, print_changes);
@@ -833,6 +848,7 @@ static const struct {
     {"resign", do_resign},
     {"observe", do_observe},
     {"view", do_view},
+    {"peek", do_peek},
     {"stale", do_stale},
     {"changes", do_changes},
     {"register", do_register},

@@ -394,6 +394,7 @@ TEST(write_leaves_an_endpoint_that_does_not_connect)
     reopen(silent, two.address, 60000);
     p->session.is_unsupported = true;
     ck_assert_int_eq(pawl_compare_endpoints(p), PAWL_OK);
+    pawl_connection(p, 0, false)->is_suspect = true;
     p->connect_timeout_ms = CONNECT_TIMEOUT_MS;
     start = clock_ms();
     ck_assert_int_eq(put("k", "v"), PAWL_OK); /* it was never sent there */
@@ -565,7 +566,7 @@ TEST(write_after_an_unanswered_write_uses_a_new_connection)
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 2);
 }
 
-/* The server answers pings all the time, so the read is slow and not lost. */
+/* The server answers probes all the time, so the read is slow and not lost. */
 TEST(slow_read_is_not_repeated)
 {
     pawl_set_call_timeout(p, 1500);

@@ -115,7 +115,7 @@ TEST(waiters_that_start_together_share_one_login)
     ck_assert_uint_eq(fake_calls(&f, FAKE_LOGIN), 1);
 }
 
-TEST(a_watch_ends_if_every_token_is_refused)
+TEST(a_watch_does_not_begin_if_every_token_is_refused)
 {
     struct pawl_watch *w;
 
@@ -123,6 +123,7 @@ TEST(a_watch_ends_if_every_token_is_refused)
         fake_respond_with(&f, FAKE_WATCH, FAKE_FAIL, GRPC_UNAUTHENTICATED,
                           INVALID);
     }
+    pawl_set_call_timeout(p, 100);
     ck_assert_int_eq(pawl_watch_start(p, pawl_text("k"), NULL, &w), PAWL_OK);
     ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_DENIED);
     pawl_watch_stop(w);
@@ -135,6 +136,22 @@ TEST(a_wrong_password_is_reported)
                       "password");
     ck_assert_int_eq(put(), PAWL_DENIED);
     ck_assert_uint_eq(fake_calls(&f, FAKE_PUT), 0);
+}
+
+TEST(a_failed_login_ends_a_wait_only_if_none_has_succeeded, .runs = 2)
+{
+    struct pawl_hold *h;
+
+    if (_i == 1) {
+        ck_assert_int_eq(put(), PAWL_OK);
+        fake_respond_with(&f, FAKE_GRANT, FAKE_FAIL, GRPC_UNAUTHENTICATED,
+                          INVALID);
+    }
+    fake_respond_with(&f, FAKE_LOGIN, FAKE_FAIL, status_code(ST_AUTH_FAILED),
+                      status_text(ST_AUTH_FAILED));
+    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("l"), NULL, &h),
+                     _i == 1 ? PAWL_OK : PAWL_DENIED);
+    ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
 }
 
 TEST(while_authentication_is_off_requests_have_no_token)
