@@ -689,7 +689,7 @@ static void do_observe(const struct command *c)
 
 struct view {
     struct pair {
-        char key[TEXT_BYTES], value[TEXT_BYTES];
+        char key[TEXT_BYTES], *value;
     } pairs[VIEW_KEYS_MAX];
     size_t n;
 };
@@ -707,13 +707,14 @@ static void apply_event(struct view *v, const struct pawl_event *e)
         i++;
     }
     if (i < v->n) {
+        free(v->pairs[i].value);
         v->pairs[i] = v->pairs[--v->n];
     }
     if (!e->deleted && v->n < VIEW_KEYS_MAX) {
         struct pair *p = &v->pairs[v->n++];
 
         snprintf(p->key, TEXT_BYTES, "%s", text_of(e->kv.key));
-        snprintf(p->value, TEXT_BYTES, "%s", text_of(e->kv.value));
+        p->value = strdup(text_of(e->kv.value));
     }
 }
 
@@ -738,7 +739,9 @@ static void *follow(void *context)
     enum pawl_status st;
 
     while ((st = pawl_watch_next(w, -1, &r)) == PAWL_OK) {
-        view.n = r->current_keys ? 0 : view.n;
+        while (r->current_keys && view.n > 0) {
+            free(view.pairs[--view.n].value);
+        }
         for (size_t i = 0; i < r->n_events; i++) {
             apply_event(&view, &r->events[i]);
         }
