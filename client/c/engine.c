@@ -46,6 +46,10 @@ static void on_wake(evutil_socket_t fd, short what, void *context)
 
     (void)what;
     pthread_mutex_lock(&g->mutex);
+    if (g->silent != NULL) {
+        silence_leave(g->silent);
+        g->silent = NULL;
+    }
     run_steps(g);
     if (g->n_users == 0) {
         for (size_t i = 0; i < LEASE_GROUPS; i++) {
@@ -128,6 +132,19 @@ void engine_release(struct engine *g)
 
 /* ---- entries ------------------------------------------------------------- */
 
+/* The engine's streams would notice the silence only after seconds. */
+static void on_silent(struct pawl *p, size_t endpoint)
+{
+    struct engine *g = p->engine;
+
+    if (g != NULL) {
+        pthread_mutex_lock(&g->mutex);
+        g->silent = &g->p->silences[endpoint];
+        (void)eventfd_write(g->wake_fd, 1); /* the counter is not full */
+        pthread_mutex_unlock(&g->mutex);
+    }
+}
+
 void *entry_open(struct pawl *p, const struct entry_kind *kind)
 {
     if (p->engine != NULL && p->engine->has_failed) {
@@ -139,6 +156,7 @@ void *entry_open(struct pawl *p, const struct entry_kind *kind)
         return NULL;
     }
     (void)pawl_succeed(p);
+    p->on_silent = on_silent;
     pthread_mutex_lock(&p->engine->mutex);
     p->engine->n_users++;
     p->engine->p->call_timeout_ms = p->call_timeout_ms;

@@ -53,6 +53,9 @@ struct engine {
     size_t n_users; /* the handle, and the entries of the program */
     TAILQ_HEAD(, entry) woken;
     int wake_fd; /* an eventfd */
+    /* The endpoint that a call of the program has just found silent, or NULL.
+     */
+    struct silence *silent;
     bool has_ended;
     _Atomic bool has_failed; /* its endpoints differ, so each call fails */
     int64_t last_lease;      /* the id that was chosen last */

@@ -71,6 +71,8 @@ struct silence {
 struct pawl {
     struct common *common;
     struct engine *engine; /* NULL until it is needed */
+    /* This is called when a call has left a silent endpoint; may be NULL. */
+    void (*on_silent)(struct pawl *p, size_t endpoint);
     struct event_base *base;
     struct rpc_loop *loop;
     struct endpoints endpoints;
@@ -136,7 +138,9 @@ bool login_again(struct pawl *p, unsigned n_tokens, unsigned *refusals);
 /* ---- silence.c ----------------------------------------------------------- */
 
 void silence_init(struct silence *s, struct pawl *p, size_t endpoint);
-/* A callback of rpc.h must not call this. */
+/* Ends all attempts at the endpoint, and tries it last. A callback of rpc.h
+ * must not call this function or the next. */
+void silence_leave(struct silence *s);
 void silence_cancel_unneeded_probe(struct silence *s);
 /* The on_state() of the endpoint's channels. */
 void silence_on_state(void *silence, bool is_up, const char *reason);

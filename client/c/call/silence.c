@@ -146,7 +146,7 @@ static void send_probe(struct silence *s)
 
 /* Closing both connections ends all attempts and streams at the member. The
  * probe ends too, so the next wait is twice as long: the member may be slow. */
-static void leave(struct silence *s)
+void silence_leave(struct silence *s)
 {
     breaker_mark_silent(&s->p->breakers[s->endpoint], clock_ms());
     pawl_connection(s->p, s->endpoint, false)->is_suspect = true;
@@ -170,7 +170,10 @@ static void on_due(struct timer *t)
         send_probe(s);
         timer_set(s->p->base, t, due_ms(s));
     } else {
-        leave(s);
+        silence_leave(s);
+        if (s->p->on_silent != NULL && s->p->endpoints.n > 1) {
+            s->p->on_silent(s->p, s->endpoint);
+        }
     }
 }
 

@@ -107,18 +107,23 @@ TEST(wait_in_which_the_client_did_not_run_is_repeated)
     ck_assert_uint_eq(time_put(), 200 + 400 + 250);
 }
 
-TEST(renewal_takes_the_streams_along)
+/* The engine has connections of its own. */
+TEST(renewal_or_call_of_the_program_takes_the_streams_along, .runs = 2)
 {
-    struct pawl_keepalive *k;
+    struct pawl_keepalive *k = NULL;
     struct pawl_watch *w;
     uint64_t start_ms = clock_ms();
 
     one.confirms_watches = true;
     ck_assert_int_eq(pawl_watch_start(p, pawl_text("a"), NULL, &w), PAWL_OK);
     fake_await_calls(&one, FAKE_RENEW, 1); /* it shows that this is no etcd */
-    fake_respond_with(&one, FAKE_RENEW, FAKE_HELD, GRPC_OK, NULL);
-    k = pawl_keepalive_start(p, 7, 1000);
-    fake_await_calls(&two, FAKE_RENEW, 1);
+    if (_i == 0) {
+        fake_respond_with(&one, FAKE_RENEW, FAKE_HELD, GRPC_OK, NULL);
+        k = pawl_keepalive_start(p, 7, 1000);
+    } else {
+        fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, NULL);
+        ck_assert_int_eq(put(), PAWL_OK);
+    }
     fake_await_calls(&two, FAKE_WATCH, 1);
     ck_assert_uint_eq(clock_ms() - start_ms, LEAVE_MS);
     pawl_keepalive_stop(k);
