@@ -19,7 +19,6 @@
 #include <stdlib.h>
 
 #include "proto/base/bytes.h"
-#include "proto/base/text.h"
 
 #define CLOSE_SESSION_MS 500
 /* The most patient requests in flight. Thousands of waiters that start together
@@ -63,11 +62,6 @@ struct call {
     char cluster_id[17], heartbeat_ms[24];
     uint64_t pause_ms; /* the pause that follows the attempt */
 };
-
-bool request_needs_pawl(const struct request *r)
-{
-    return text_begins_with(r->path, "/pawl.");
-}
 
 static bool is_write(const struct request *r)
 {

@@ -6,9 +6,13 @@
 #define PAWL_CLIENT_CALL_INTERNAL_H
 
 #include "client/c/call/call.h"
+#include "proto/base/text.h"
 
 /* Does an etcd lack the method? */
-bool request_needs_pawl(const struct request *r);
+static inline bool request_needs_pawl(const struct request *r)
+{
+    return text_begins_with(r->path, "/pawl.");
+}
 
 /* ---- attempt.c ----------------------------------------------------------- */
 
