@@ -81,8 +81,11 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 		}
 
 		out := new(T)
-		f := c.attempt(ctx, r.lane, min(limit, time.Until(r.deadline)), func(l *link, token *string) *failure {
-			return c.invoke(ctx, l, r.method, r.in, R(out), c.metadata(token, r.metadata...), min(limit, time.Until(r.deadline)))
+		f := c.attempt(ctx, r.lane, min(limit, time.Until(r.deadline)), func(bound context.Context, l *link, token *string) *failure {
+			if r.isOnce { // It stays at a silent member, because no other one may get it.
+				bound = ctx
+			}
+			return c.invoke(bound, l, r.method, r.in, R(out), c.metadata(token, r.metadata...), min(limit, time.Until(r.deadline)))
 		})
 		switch {
 		case f == nil:
@@ -100,7 +103,7 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 			return fail(because(f.kind, f.err))
 		}
 		// An attempt with almost no time left would probably end as "maybe applied".
-		pause := c.backoff(failures, limit)
+		pause := c.pauseAfter(f.err, failures, limit)
 		if time.Until(r.deadline) < pause+limit/8 {
 			c.noteUnserved(start, time.Until(r.deadline)+now()+limit/8) // The call counts with its whole timeout.
 			return fail(because(ErrUnavailable, f.err))
@@ -119,6 +122,14 @@ func (c *Client) backoff(failures int, limit time.Duration) time.Duration {
 		return 0
 	}
 	return rand.N(min(25*time.Millisecond<<round, limit/2) + 1)
+}
+
+// pauseAfter is like backoff, but has no pause after a silent member was left.
+func (c *Client) pauseAfter(err error, failures int, limit time.Duration) time.Duration {
+	if errors.Is(err, errSilent) {
+		return 0
+	}
+	return c.backoff(failures, limit)
 }
 
 // canPass reports whether a call that has failed may succeed later.
@@ -146,7 +157,8 @@ func (c *Client) persist(ctx context.Context, f func() error) error {
 
 // attempt connects and logs in within limit, and calls send. It moves the lane to
 // the next endpoint if that may do better. It returns nil for a success.
-func (c *Client) attempt(ctx context.Context, lane lane, limit time.Duration, send func(l *link, token *string) *failure) *failure {
+// The context of send also ends when the client leaves the member as silent.
+func (c *Client) attempt(ctx context.Context, lane lane, limit time.Duration, send func(context.Context, *link, *string) *failure) *failure {
 	start := now()
 	l, err := c.links.take(ctx, lane, limit)
 	if err != nil {
@@ -156,9 +168,11 @@ func (c *Client) attempt(ctx context.Context, lane lane, limit time.Duration, se
 		return &failure{err: err, kind: ErrNotApplied, outcome: outcomeNotApplied, mayRetry: true}
 	}
 	defer c.links.release(l)
-	token, f := c.login(ctx, lane, l, limit-(now()-start))
+	bound, cancel := joined(ctx, l.trust)
+	defer cancel()
+	token, f := c.login(bound, lane, l, limit-(now()-start))
 	if f == nil {
-		f = send(l, token)
+		f = send(bound, l, token)
 	}
 	switch {
 	case f == nil:
@@ -170,8 +184,11 @@ func (c *Client) attempt(ctx context.Context, lane lane, limit time.Duration, se
 		c.end(because(f.kind, f.err))
 	case ctx.Err() == context.Canceled: // The member is not at fault.
 	case f.mayRetry:
-		// A call that ends at a short deadline of the program does not count as silence.
-		c.links.leave(lane, l, f.isSilent && (lane != laneCalls || now()-start >= c.timeout/4))
+		if context.Cause(bound) == errSilent {
+			f.err = errSilent
+		}
+		// A short deadline of the program or a short TTL alone does not move the other lanes.
+		c.links.leave(lane, l, f.isTimeout && (now()-start >= c.timeout/4 || l.member.isSilent.Load()))
 		c.noteUnserved(start, now())
 		f.err = fmt.Errorf("%s: %w", c.links.endpoints[l.endpoint].url, f.err)
 	default:
@@ -236,7 +253,9 @@ func (c *Client) invoke(ctx context.Context, l *link, method string, in any, out
 		wasRepeated = wasRepeated || last != nil && !classify(last, nil).needsLogin
 		last = err
 	})
+	done := c.links.expect(l)
 	err := l.Invoke(ctx, method, in, out, grpc.Trailer(&trailer), grpc.Peer(&to), onFinish, anySize)
+	done(err == nil || len(trailer) > 0)
 	if err == nil {
 		return c.checkCluster(out)
 	}
@@ -278,7 +297,7 @@ type failure struct {
 	outcome    string
 	mayRetry   bool // Another member may serve the request, or this one later.
 	needsLogin bool
-	isSilent   bool // No response has come in time.
+	isTimeout  bool // No response has come in time.
 }
 
 // namesOfEtcd has the names for the texts of etcd, which sends none: see docs/reference/errors.md.
@@ -333,7 +352,7 @@ func classify(err error, trailer metadata.MD) *failure {
 		name = values[0]
 	}
 
-	f := &failure{err: serverError{code, name, text}, kind: ErrNotApplied, outcome: outcomeNotApplied, isSilent: code == codes.DeadlineExceeded}
+	f := &failure{err: serverError{code, name, text}, kind: ErrNotApplied, outcome: outcomeNotApplied, isTimeout: code == codes.DeadlineExceeded}
 	switch {
 	case name == "OTHER_CLUSTER":
 		f.kind = ErrOtherCluster

@@ -29,6 +29,7 @@ type reply struct {
 var (
 	success   = reply{}
 	hang      = reply{name: "hang"}
+	die       = reply{name: "die"} // The member responds to nothing until it is revived.
 	timedOut  = reply{codes.Unavailable, "TIMEOUT", outcomeUnknown}
 	noLeader  = reply{codes.Unavailable, "NO_LEADER", outcomeNotApplied}
 	denied    = reply{codes.PermissionDenied, "PERMISSION_DENIED", outcomeNotApplied}
@@ -41,16 +42,18 @@ var (
 type fake struct {
 	endpoints []string
 	open      reply
+	revive    chan struct{}
 
 	mu       sync.Mutex
 	script   []reply
 	sessions int
+	dead     string
 	first    string   // the member that got the first put, called "a"; the other one is "b"
 	puts     []string // for each attempt: member, session and sequence
 }
 
 func newFake(t *testing.T, script ...reply) *fake {
-	f := &fake{script: script}
+	f := &fake{script: script, revive: make(chan struct{})}
 	for range 2 {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -82,9 +85,19 @@ func (f *fake) serve(member string, s grpc.ServerStream) error {
 		}
 		f.puts = append(f.puts, strings.Join(slices.Concat([]string{name}, md["pawl-session"], md["pawl-sequence"]), "/"))
 	}
+	if r == die {
+		f.dead = member
+	}
+	isDead := f.dead == member
 	f.mu.Unlock()
+	if isDead {
+		select {
+		case <-f.revive:
+		case <-s.Context().Done():
+		}
+	}
 	switch r {
-	case success:
+	case success, die:
 		return s.SendMsg(out)
 	case hang:
 		<-s.Context().Done()
@@ -117,6 +130,13 @@ func (f *fake) wantPuts(t *testing.T, want string) {
 	if got := strings.Join(f.puts, " "); got != want {
 		t.Errorf("the attempts were %q, want %q", got, want)
 	}
+}
+
+// patient returns a context that ends after a minute. It has no deadline, which would shorten the attempts.
+func patient(t *testing.T) context.Context {
+	ctx, cancel := context.WithCancel(t.Context())
+	time.AfterFunc(time.Minute, cancel)
+	return ctx
 }
 
 // wantKind checks that err is of the wanted kind, and of no kind that contradicts it.

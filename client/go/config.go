@@ -110,7 +110,7 @@ func (cfg Config) endpoints() (endpoints []*endpoint, err error) {
 // Requests do not pass through its KV, so they would escape from a namespace.
 func endpointsOfEtcd(etcd *clientv3.Client) (endpoints []*endpoint, err error) {
 	for _, text := range etcd.Endpoints() {
-		endpoints = append(endpoints, &endpoint{url: text, dial: func(string) (*grpc.ClientConn, error) { return etcd.Dial(text) }})
+		endpoints = append(endpoints, &endpoint{url: text, dial: func(*link) (*grpc.ClientConn, error) { return etcd.Dial(text) }})
 	}
 	if len(endpoints) == 0 {
 		return nil, errors.New("the etcd client has no endpoints")

@@ -6,7 +6,9 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,11 +20,13 @@ import (
 // An endpoint is one of [Config.Endpoints], with its addresses.
 type endpoint struct {
 	url  string
-	host string // the name to resolve; if it is empty, dial ignores its argument
-	dial func(address string) (*grpc.ClientConn, error)
+	host string // the name to resolve; if it is empty, dial ignores the address
+	dial func(*link) (*grpc.ClientConn, error)
 
-	addresses atomic.Pointer[[]net.IPAddr] // from the last lookup that succeeded
-	first     atomic.Int64                 // the address with which the next search begins
+	first atomic.Int64 // the address with which the next search begins
+
+	mu      sync.Mutex
+	members []*member // from the last lookup that succeeded
 }
 
 // newEndpoint takes a result of endpointURL. secure is nil if there is no option for TLS.
@@ -33,8 +37,8 @@ func newEndpoint(text string, secure credentials.TransportCredentials) *endpoint
 	} else if secure == nil {
 		secure = credentials.NewTLS(nil)
 	}
-	dial := func(target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
-		return grpc.NewClient(target, append(options, grpc.WithTransportCredentials(secure), grpc.WithAuthority(filepath.Base(rest)))...)
+	dial := func(l *link, target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
+		return grpc.NewClient(target, append(options, grpc.WithTransportCredentials(tap{secure, l}), grpc.WithAuthority(filepath.Base(rest)))...)
 	}
 	e := &endpoint{url: text}
 	// gRPC obeys HTTPS_PROXY, and leaves the name to the proxy.
@@ -42,35 +46,87 @@ func newEndpoint(text string, secure credentials.TransportCredentials) *endpoint
 	switch {
 	case strings.HasPrefix(scheme, "unix"):
 		target := url.URL{Scheme: "unix", Path: rest}
-		e.dial = func(string) (*grpc.ClientConn, error) { return dial(target.String(), grpc.WithNoProxy()) }
+		e.dial = func(l *link) (*grpc.ClientConn, error) { return dial(l, target.String(), grpc.WithNoProxy()) }
 	case proxy != nil:
-		e.dial = func(string) (*grpc.ClientConn, error) { return dial("passthrough:///" + rest) }
+		e.dial = func(l *link) (*grpc.ClientConn, error) { return dial(l, "passthrough:///"+rest) }
 	default:
 		host, port, _ := net.SplitHostPort(rest)
 		e.host = host
-		e.dial = func(address string) (*grpc.ClientConn, error) {
-			return dial("passthrough:///"+url.PathEscape(net.JoinHostPort(address, port)), grpc.WithNoProxy())
+		e.dial = func(l *link) (*grpc.ClientConn, error) {
+			return dial(l, "passthrough:///"+url.PathEscape(net.JoinHostPort(l.member.address, port)), grpc.WithNoProxy())
 		}
 	}
 	return e
 }
 
-// resolve returns the addresses of e, or the last ones if the lookup fails or is
+// A tap shows a link each byte that arrives, because a large message may take long.
+type tap struct {
+	credentials.TransportCredentials
+	link *link
+}
+
+func (t tap) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	return t.TransportCredentials.ClientHandshake(ctx, authority, tappedConn{conn, t.link})
+}
+
+func (t tap) Clone() credentials.TransportCredentials { return t }
+
+type tappedConn struct {
+	net.Conn
+	link *link
+}
+
+func (c tappedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n > 0 {
+		c.link.received.Add(int64(n))
+		c.link.member.hear()
+	}
+	return n, err
+}
+
+func (e *endpoint) known() []*member {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.members
+}
+
+// setAddresses replaces the members of e, but keeps those whose address stays.
+func (e *endpoint) setAddresses(addresses []net.IPAddr) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	members := make([]*member, len(addresses))
+	for i, address := range addresses {
+		members[i] = &member{address: address.String()}
+		if j := slices.IndexFunc(e.members, func(m *member) bool { return m.address == members[i].address }); j >= 0 {
+			members[i] = e.members[j]
+		}
+	}
+	e.members = members
+}
+
+func (e *endpoint) isSilent() bool {
+	members := e.known()
+	return len(members) > 0 && !slices.ContainsFunc(members, func(m *member) bool { return !m.isSilent.Load() })
+}
+
+// resolve returns the members of e, or the last ones if the lookup fails or is
 // slow. The lookup outlasts ctx, so that a slow one serves the next search.
-func (e *endpoint) resolve(ctx context.Context) ([]net.IPAddr, error) {
+func (e *endpoint) resolve(ctx context.Context) ([]*member, error) {
 	if e.host == "" {
-		return []net.IPAddr{{}}, nil
+		e.setAddresses([]net.IPAddr{{}})
+		return e.known(), nil
 	}
 	done := make(chan error, 1)
 	go func() {
 		addresses, err := net.DefaultResolver.LookupIPAddr(context.Background(), e.host) // joins a lookup in progress
 		if err == nil {
-			e.addresses.Store(&addresses)
+			e.setAddresses(addresses)
 		}
 		done <- err
 	}()
 	var slow <-chan time.Time
-	if e.addresses.Load() != nil {
+	if e.known() != nil {
 		slow = time.After(staggerMax)
 	}
 	var err error
@@ -80,8 +136,8 @@ func (e *endpoint) resolve(ctx context.Context) ([]net.IPAddr, error) {
 	case <-ctx.Done():
 		err = &net.DNSError{Name: e.host, Err: "no response"}
 	}
-	if addresses := e.addresses.Load(); addresses != nil {
-		return *addresses, nil
+	if members := e.known(); members != nil {
+		return members, nil
 	}
 	return nil, err
 }

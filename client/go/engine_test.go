@@ -110,7 +110,7 @@ func TestSilenceClosesIdleLinksButNoAttempt(t *testing.T) {
 // The leader hangs, and another member refuses until the election is over.
 func TestARefusalIsRepeatedBesideASilentEndpoint(t *testing.T) {
 	hasRefused := false
-	_, err := race(2, 0, 0, func(i int) (*link, error) {
+	_, err := race([]int{0, 1}, 0, func(i int) (*link, error) {
 		switch {
 		case i == 0:
 			sleep(t.Context(), time.Minute)

@@ -108,7 +108,7 @@ func (c *Client) followLocks() {
 		if time.Since(start) > c.timeout {
 			failures = 0
 		}
-		sleep(c.ctx, c.backoff(failures, c.timeout/3))
+		sleep(c.ctx, c.pauseAfter(f.err, failures, c.timeout/3))
 	}
 }
 

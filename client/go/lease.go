@@ -17,6 +17,8 @@ const (
 	defaultTTL  = 10 * time.Second
 	counterBits = 24   // of the id of a lease; the others are the block
 	renewalsMax = 1000 // the leases in one call
+	// renewalLimitMin lets an attempt at a follower outlast an election.
+	renewalLimitMin = 600 * time.Millisecond
 	// inFlightMax limits the requests for locks, and the releases. If thousands ran
 	// at once on a slow machine, all of them would time out and be repeated.
 	inFlightMax = 64
@@ -89,6 +91,7 @@ func (ls *leases) nextID() int64 {
 func (c *Client) grant(ctx context.Context, ttl, delay time.Duration) (*lease, error) {
 	var sentAt time.Duration
 	r := request{method: pb.Lease_LeaseGrant_FullMethodName, prepare: stamp(&sentAt), deadline: time.Now().Add(c.timeout)}
+	r.metadata = []string{"pawl-exact-ttl", "true"}
 	for {
 		r.in = &pb.LeaseGrantRequest{ID: c.leases.nextID(), TTL: seconds(ttl) + seconds(delay)}
 		out, err := call[pb.LeaseGrantResponse](ctx, c, r)
@@ -258,17 +261,22 @@ func (ls *leases) plan() (due []*lease, wakeAt time.Duration) {
 	return due, ls.wakeAt
 }
 
+// renewalLimit returns the time for one attempt to renew l.
+func (l *lease) renewalLimit() time.Duration {
+	return max(min(l.ttl/3, l.client.timeout), renewalLimitMin)
+}
+
 // renew makes one attempt to renew some leases.
 func (c *Client) renew(batch []*lease) {
-	in, out, limit := &renewRequest{}, &renewResponse{}, c.timeout
+	in, out, limit := &renewRequest{}, &renewResponse{}, batch[0].renewalLimit()
 	for _, l := range batch {
 		in.Leases = append(in.Leases, l.id)
-		limit = min(limit, l.ttl/4)
+		limit = min(limit, l.renewalLimit())
 	}
 	var sentAt time.Duration
-	f := c.attempt(c.ctx, laneLeases, limit, func(l *link, token *string) *failure {
+	f := c.attempt(c.ctx, laneLeases, limit, func(ctx context.Context, l *link, token *string) *failure {
 		sentAt = now()
-		return c.invoke(c.ctx, l, "/pawl.v1.Lease/Renew", in, out, c.metadata(token), limit)
+		return c.invoke(ctx, l, "/pawl.v1.Lease/Renew", in, out, c.metadata(token), limit)
 	})
 
 	c.leases.mu.Lock()
@@ -277,8 +285,10 @@ func (c *Client) renew(batch []*lease) {
 	for i, l := range batch {
 		l.isRenewing = false
 		switch {
+		case f != nil && errors.Is(f.err, errSilent):
+			l.retryAt = t
 		case f != nil || i >= len(out.TTLs) || out.TTLs[i] < 0:
-			l.retryAt = t + min(limit/4, 250*time.Millisecond)
+			l.retryAt = t + min(l.ttl/40, 250*time.Millisecond)
 		case out.TTLs[i] == 0:
 			l.end(errLeaseGone)
 		default:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -28,9 +29,13 @@ const (
 // A link is a connection to one address of one endpoint.
 type link struct {
 	*grpc.ClientConn
-	endpoint, address int         // indexes
-	users             int         // its lane and the attempts on it; the last one closes it
-	stop              func() bool // detaches it from links.ctx
+	member            *member
+	trust             context.Context // that of the member when the link was made
+	connectTime       time.Duration
+	received          atomic.Int64 // bytes; stays 0 with Config.Etcd
+	endpoint, address int          // indexes
+	users             int          // its lane and the attempts on it; the last one closes it
+	stop              func() bool  // detaches it from links.ctx
 }
 
 // links has the connections of a client.
@@ -39,26 +44,29 @@ type links struct {
 	ctx       context.Context // Its end closes all connections.
 	close     context.CancelFunc
 
-	mu       sync.Mutex
-	current  [laneCount]*link
-	searches [laneCount]*search
-	first    int   // the endpoint with which the next search begins
-	left     *link // the link that has failed, until a search has ended
+	mu          sync.Mutex
+	current     [laneCount]*link
+	searches    [laneCount]*search
+	first       int           // the endpoint with which the next search begins
+	left        *link         // the link that has failed, until a search has ended
+	connectTime time.Duration // of the last link
 }
 
 // A search finds the next link of a lane, for all attempts that need it.
 type search struct {
-	start   time.Time
-	ctx     context.Context
-	cancel  context.CancelFunc
-	done    chan struct{}
-	err     error
-	earlier error // the error of the previous search, which a caller gets in place of a timeout
+	start    time.Time
+	limitMin time.Duration // No attempt ends it earlier.
+	ctx      context.Context
+	cancel   context.CancelFunc
+	done     chan struct{}
+	err      error
+	earlier  error // the error of the previous search, which a caller gets in place of a timeout
 }
 
 const (
 	searchPause    = 25 * time.Millisecond  // the least time between the searches of a lane
 	searchLimitMin = 2 * time.Second        // lets handshakes finish, however short the attempts are
+	retryPauseMin  = 20 * time.Millisecond  // after the first refusal of a member in a search
 	staggerMax     = 250 * time.Millisecond // the head start of an endpoint or address
 )
 
@@ -76,7 +84,7 @@ func (ls *links) take(ctx context.Context, lane lane, limit time.Duration) (*lin
 				return nil, s.err
 			}
 		case <-time.After(limit - time.Since(start)):
-			if time.Since(s.start) >= searchLimitMin {
+			if time.Since(s.start) >= s.limitMin {
 				s.cancel() // A stream may have begun this search, with a limit too long for a renewal.
 			}
 			return nil, cmp.Or(s.earlier, errors.New("no endpoint responds"))
@@ -105,7 +113,8 @@ func (ls *links) linkOrSearch(lane lane, limit time.Duration) (*link, *search) {
 		}
 	}
 	s := &search{start: time.Now().Add(pause), done: make(chan struct{}), earlier: earlier}
-	s.ctx, s.cancel = context.WithTimeout(ls.ctx, max(limit, searchLimitMin))
+	s.limitMin = max(searchLimitMin, 2*ls.connectTime)
+	s.ctx, s.cancel = context.WithTimeout(ls.ctx, max(limit, s.limitMin))
 	ls.searches[lane] = s
 	first, left := ls.first, ls.left
 	time.AfterFunc(pause, func() { ls.search(lane, s, first, left, limit) })
@@ -114,22 +123,24 @@ func (ls *links) linkOrSearch(lane lane, limit time.Duration) (*link, *search) {
 
 func (ls *links) search(lane lane, s *search, first int, left *link, limit time.Duration) {
 	defer s.cancel()
-	l, err := race(len(ls.endpoints), first, limit/3, func(i int) (*link, error) {
+	order := inTurn(ls.endpoints, first, (*endpoint).isSilent)
+	l, err := race(order, limit/3, func(i int) (*link, error) {
 		e := ls.endpoints[i]
-		addresses, err := e.resolve(s.ctx)
+		members, err := e.resolve(s.ctx)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", e.url, err)
 		}
-		return race(len(addresses), int(e.first.Load()), limit/3, func(j int) (*link, error) {
-			if left != nil && left.endpoint == i && left.address == j && len(ls.endpoints)*len(addresses) > 1 {
+		order := inTurn(members, int(e.first.Load()), func(m *member) bool { return m.isSilent.Load() })
+		return race(order, limit/3, func(j int) (*link, error) {
+			if left != nil && left.member == members[j] && len(ls.endpoints)*len(members) > 1 {
 				// The address that has just failed starts late, or it would win again if it is the nearest.
 				sleep(s.ctx, min(limit/3, time.Second))
 			}
-			conn, err := probe(s.ctx, e, addresses[j].String())
-			if err != nil {
+			l := &link{member: members[j], endpoint: i, address: j, users: 1}
+			if err := l.connect(s.ctx, e); err != nil {
 				return nil, fmt.Errorf("%s: %w", e.url, err)
 			}
-			return &link{ClientConn: conn, endpoint: i, address: j, users: 1}, nil
+			return l, nil
 		})
 	})
 	ls.mu.Lock()
@@ -137,16 +148,36 @@ func (ls *links) search(lane lane, s *search, first int, left *link, limit time.
 	ls.left = nil
 	if s.err = err; err == nil {
 		l.stop = context.AfterFunc(ls.ctx, func() { l.Close() })
+		m := l.member
+		if m.trust == nil {
+			m.trust, m.distrust = context.WithCancelCause(context.Background())
+		}
+		m.measure(l.connectTime)
+		l.trust, ls.connectTime = m.trust, l.connectTime
 		ls.current[lane], ls.first = l, l.endpoint
 		ls.endpoints[l.endpoint].first.Store(int64(l.address))
 	}
 	close(s.done)
 }
 
-// race returns the link of the first of n candidates that connects. They start
-// in turn, from first on and all within spread, and earlier after a failure. Those
+// inTurn returns the indexes of the candidates from first on, with the silent ones last.
+func inTurn[T any](candidates []T, first int, isSilent func(T) bool) []int {
+	var order, last []int
+	for i := range candidates {
+		if i = (first + i) % len(candidates); isSilent(candidates[i]) {
+			last = append(last, i)
+		} else {
+			order = append(order, i)
+		}
+	}
+	return append(order, last...)
+}
+
+// race returns the link of the first candidate that connects. They start
+// in the given order, all within spread, and earlier after a failure. Those
 // that fail try again until all have failed, so a silent one does not hold them up.
-func race(n, first int, spread time.Duration, connect func(int) (*link, error)) (*link, error) {
+func race(order []int, spread time.Duration, connect func(int) (*link, error)) (*link, error) {
+	n := len(order)
 	won, failed, over := make(chan *link), make(chan error, n), make(chan struct{})
 	defer close(over)
 	run := func(i int) {
@@ -154,9 +185,10 @@ func race(n, first int, spread time.Duration, connect func(int) (*link, error)) 
 		if err != nil {
 			failed <- err
 		}
-		for ; err != nil; l, err = connect(i) {
+		for pause := retryPauseMin; err != nil; l, err = connect(i) {
 			select {
-			case <-time.After(staggerMax):
+			case <-time.After(pause): // The first pauses are short, because an election ends soon.
+				pause = min(pause*3/2, staggerMax)
 			case <-over:
 				return
 			}
@@ -171,7 +203,7 @@ func race(n, first int, spread time.Duration, connect func(int) (*link, error)) 
 	for i := 0; len(errs) < n; i++ {
 		var next <-chan time.Time
 		if i < n {
-			go run((first + i) % n)
+			go run(order[i])
 			next = time.After(min(spread/time.Duration(n), staggerMax))
 		}
 		select {
@@ -185,12 +217,13 @@ func race(n, first int, spread time.Duration, connect func(int) (*link, error)) 
 	return nil, errors.Join(errs...)
 }
 
-// probe returns a connection that has passed a health check, or whose server does not
+// connect gives l a connection that has passed a health check, or whose server does not
 // offer one. A handshake would not do, since a proxy completes it for a dead member.
-func probe(ctx context.Context, e *endpoint, address string) (*grpc.ClientConn, error) {
-	conn, err := e.dial(address)
+func (l *link) connect(ctx context.Context, e *endpoint) error {
+	start := now()
+	conn, err := e.dial(l)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var trailer metadata.MD
 	out, err := grpc_health_v1.NewHealthClient(conn).Check(ctx, &grpc_health_v1.HealthCheckRequest{}, grpc.Trailer(&trailer))
@@ -201,12 +234,13 @@ func probe(ctx context.Context, e *endpoint, address string) (*grpc.ClientConn, 
 		if f := classify(err, trailer); f.mayRetry {
 			conn.Close()
 			if ctx.Err() != nil {
-				return nil, errors.New("no response")
+				return errors.New("no response")
 			}
-			return nil, f.err
+			return f.err
 		}
 	}
-	return conn, nil
+	l.ClientConn, l.connectTime = conn, now()-start
+	return nil
 }
 
 func (ls *links) release(l *link) {
@@ -221,19 +255,23 @@ func (l *link) dropUser() {
 	}
 }
 
-// leave moves a lane to the next endpoint after a failure on l. After silence the
-// other lanes leave that endpoint too, because a NAT may have forgotten them all.
+// leave moves a lane to the next endpoint after a failure on l. With allLanes the
+// other lanes leave that member too, because a NAT may have forgotten them all.
 // Attempts in flight go on: to repeat them would add to the load of a slow member.
-func (ls *links) leave(lane lane, l *link, isSilent bool) {
+func (ls *links) leave(lane lane, l *link, allLanes bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.current[lane] != l {
-		return
+	if ls.current[lane] == l {
+		ls.drop(l, allLanes)
 	}
+}
+
+// drop takes l from its lane. It needs ls.mu.
+func (ls *links) drop(l *link, allLanes bool) {
 	ls.first, ls.left = l.endpoint+1, l
 	ls.endpoints[l.endpoint].first.Store(int64(l.address + 1))
 	for i, other := range ls.current {
-		if other == l || isSilent && other != nil && other.endpoint == l.endpoint {
+		if other == l || allLanes && other != nil && other.member == l.member {
 			ls.current[i] = nil
 			other.dropUser()
 		}

@@ -21,8 +21,7 @@ type lockOptions struct {
 }
 
 // TTL sets for how long the lock outlives a holder that has died or cannot
-// reach the cluster. The default is 10 s. It is rounded up to whole seconds,
-// and to the minimum of the cluster.
+// reach the cluster. The default is 10 s. It is rounded up to whole seconds.
 func TTL(d time.Duration) LockOption { return func(o *lockOptions) { o.ttl = d } }
 
 // Delay keeps the lock taken for d after its TTL has passed. So the last

@@ -17,7 +17,7 @@ func (c *Client) silenceMax() time.Duration { return max(c.timeout, 300*time.Mil
 // stream runs one stream until it fails or ctx ends. send runs in a goroutine of its
 // own, and may ignore errors, because they also end the stream. receive must not block.
 func stream[T any, R response[T]](ctx context.Context, c *Client, lane lane, method string, send func(grpc.ClientStream), receive func(*T)) *failure {
-	return c.attempt(ctx, lane, c.timeout/3, func(l *link, token *string) *failure {
+	return c.attempt(ctx, lane, c.timeout/3, func(ctx context.Context, l *link, token *string) *failure {
 		interval := strconv.FormatInt(c.silenceMax().Milliseconds()/3, 10)
 		md := c.metadata(token, "hasleader", "true", "pawl-progress-ms", interval)
 		ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, md))
@@ -34,7 +34,7 @@ func stream[T any, R response[T]](ctx context.Context, c *Client, lane lane, met
 			out := new(T)
 			switch err := s.RecvMsg(out); {
 			case ctx.Err() != nil:
-				return &failure{err: errors.New("a stream is silent"), kind: ErrNotApplied, mayRetry: true, isSilent: true}
+				return &failure{err: errors.New("a stream is silent"), kind: ErrNotApplied, mayRetry: true, isTimeout: true}
 			case err == io.EOF:
 				return &failure{err: errors.New("a stream has ended"), kind: ErrNotApplied, mayRetry: true}
 			case err != nil:
@@ -44,6 +44,7 @@ func stream[T any, R response[T]](ctx context.Context, c *Client, lane lane, met
 				return f
 			}
 			silence.Reset(c.silenceMax())
+			l.member.hear()
 			c.noteServed()
 			receive(out)
 		}

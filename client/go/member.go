@@ -1,0 +1,186 @@
+package pawl
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/health/grpc_health_v1"
+)
+
+// A member is one address of an endpoint. Its fields tell a silent member from a busy
+// one: see "Leave a silent member" in docs/lock-protocol.md. The times are by now().
+type member struct {
+	address  string
+	heardAt  atomic.Int64 // when anything last arrived, on any connection
+	isSilent atomic.Bool  // It has missed a probe, and nothing has arrived since.
+
+	// links.mu guards the other fields.
+	trust        context.Context // ends with errSilent; nil until a link needs it
+	distrust     context.CancelCauseFunc
+	waiting      map[*link]int // the calls that wait for a response
+	waitingSince time.Duration
+	isMonitored  bool          // monitor runs.
+	roundTrip    time.Duration // the shortest recent time to connect or to respond
+	busyProbes   int           // the probes that it has answered since its last prompt response
+	slowestProbe time.Duration
+	slowestAt    time.Duration
+}
+
+const (
+	probePauseMin = 150 * time.Millisecond
+	probeWaitMin  = 250 * time.Millisecond
+	probeMemory   = 30 * time.Second // for how long a slow probe lengthens the wait
+	stepsPerWait  = 5
+	probeStepsMax = 8 * stepsPerWait // for which a late response is awaited
+)
+
+var errSilent = errors.New("the member is silent")
+
+func (m *member) hear() {
+	m.heardAt.Store(int64(now()))
+	m.isSilent.Store(false)
+}
+
+// measure records a response time. One slow response can only double the round trip.
+func (m *member) measure(d time.Duration) {
+	if m.roundTrip != 0 {
+		d = min(d, 2*m.roundTrip)
+	}
+	m.roundTrip = d
+}
+
+// probeAt returns when the next probe is due, if a call still waits then.
+func (m *member) probeAt() time.Duration {
+	quietSince := max(m.waitingSince, time.Duration(m.heardAt.Load()))
+	return quietSince + max(probePauseMin, 2*m.roundTrip)<<m.busyProbes
+}
+
+// probeWait returns the time within which the member must answer a probe.
+func (m *member) probeWait() time.Duration {
+	if now()-m.slowestAt > probeMemory {
+		m.slowestProbe = 0
+	}
+	return max(probeWaitMin, 2*m.slowestProbe, 2*m.roundTrip)
+}
+
+// expect records that a call waits on l, until the caller calls done.
+func (ls *links) expect(l *link) (done func(hasResponse bool)) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	m, start := l.member, now()
+	if len(m.waiting) == 0 {
+		m.waiting, m.waitingSince = map[*link]int{}, start
+	}
+	m.waiting[l]++
+	if !m.isMonitored {
+		m.isMonitored = true
+		go ls.monitor(m)
+	}
+	return func(hasResponse bool) {
+		ls.mu.Lock()
+		defer ls.mu.Unlock()
+		if m.waiting[l]--; m.waiting[l] == 0 {
+			delete(m.waiting, l)
+		}
+		if !hasResponse {
+			return
+		}
+		took := now() - start
+		m.hear()
+		m.measure(took)
+		if took < probePauseMin {
+			m.busyProbes = 0
+		}
+	}
+}
+
+// monitor sends the probes for a member, one at a time, for as long as calls wait there.
+func (ls *links) monitor(m *member) {
+	for {
+		l, d := ls.nextProbe(m)
+		if l != nil {
+			ls.probe(l, d)
+			ls.release(l)
+		} else if d == 0 || !sleep(ls.ctx, d) {
+			return
+		}
+	}
+}
+
+// nextProbe returns the link and the wait of a probe that is due. Otherwise it
+// returns the time until the next look, or 0 if no call waits.
+func (ls *links) nextProbe(m *member) (*link, time.Duration) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for l := range m.waiting {
+		if left := m.probeAt() - now(); left > 0 {
+			return nil, min(left, probePauseMin) // A prompt response may shorten the pause.
+		}
+		l.users++
+		return l, m.probeWait()
+	}
+	m.isMonitored = false
+	return nil, 0
+}
+
+// probe sends a probe, and leaves the member if nothing arrives for the time wait. It counts
+// that time in steps, and omits those that end late, because the process did not run then.
+func (ls *links) probe(l *link, wait time.Duration) {
+	ctx, cancel := context.WithCancel(ls.ctx)
+	defer cancel()
+	answered := make(chan struct{})
+	go func() {
+		// A member refuses an unknown service at once. For its own status it may ask the leader.
+		_, _ = grpc_health_v1.NewHealthClient(l).Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: "probe"})
+		close(answered)
+	}()
+	sentAt, step, hasLeft := now(), wait/stepsPerWait, false
+	for steps, quietSteps := 0, 0; steps < probeStepsMax; {
+		start := now()
+		select {
+		case <-answered:
+			ls.noteAnswer(l.member, min(now()-sentAt, time.Duration(steps+1)*step))
+			return
+		case <-time.After(step):
+		}
+		if now()-start < 2*step {
+			steps++
+			quietSteps++
+		}
+		if time.Duration(l.member.heardAt.Load()) > start {
+			quietSteps = 0
+		}
+		if quietSteps == stepsPerWait && !hasLeft {
+			hasLeft = true
+			ls.leaveSilent(l)
+		}
+	}
+}
+
+// noteAnswer records that m has answered a probe within the time took.
+func (ls *links) noteAnswer(m *member, took time.Duration) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	m.hear()
+	m.busyProbes++
+	if took > m.slowestProbe {
+		m.slowestProbe, m.slowestAt = took, now()
+	}
+}
+
+// leaveSilent moves all lanes away from the member of l and ends the attempts there,
+// unless the client has no other member.
+func (ls *links) leaveSilent(l *link) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	m := l.member
+	m.isSilent.Store(true)
+	if m.trust == nil || len(ls.endpoints) == 1 && len(ls.endpoints[0].known()) == 1 {
+		return
+	}
+	ls.drop(l, true)
+	m.distrust(errSilent)
+	m.trust = nil
+}

@@ -1,0 +1,74 @@
+package pawl
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// Without the probe, an attempt would take 20 minutes.
+func TestASilentMemberIsLeftWithAllLanes(t *testing.T) {
+	t.Parallel()
+	for _, usesEtcd := range []bool{false, true} {
+		f := newFake(t, die, success)
+		cfg := Config{Timeout: time.Hour}
+		if usesEtcd {
+			cfg.Etcd = f.etcd(t)
+		}
+		c := f.connect(t, cfg)
+		calls, err := c.links.take(t.Context(), laneCalls, time.Minute)
+		wantKind(t, err, nil)
+		_, err = c.Put(patient(t), "k", "v")
+		wantKind(t, err, nil)
+		f.wantPuts(t, "a/s/64 b/s/64")
+		if calls.trust.Err() == nil {
+			t.Error("the other attempts at the silent member go on")
+		}
+	}
+}
+
+func TestAWriteWithoutASequenceStaysAtASilentMember(t *testing.T) {
+	t.Parallel()
+	f := newFake(t, die)
+	f.open = noSpace
+	c := f.connect(t, Config{Timeout: time.Hour})
+	l, err := c.links.take(t.Context(), laneCalls, time.Minute)
+	wantKind(t, err, nil)
+	go func() {
+		<-l.trust.Done()
+		time.Sleep(100 * time.Millisecond) // The write would end now, which shows in no event.
+		close(f.revive)
+	}()
+	_, err = c.Put(patient(t), "k", "v")
+	wantKind(t, err, nil)
+	f.wantPuts(t, "a")
+}
+
+func TestProbesAdaptToABusyOrDistantMember(t *testing.T) {
+	const ms = time.Millisecond
+	ls, m := &links{}, &member{}
+	want := func(pause, wait time.Duration) {
+		t.Helper()
+		if got := m.probeAt() - time.Duration(m.heardAt.Load()); got != pause || m.probeWait() != wait {
+			t.Fatalf("the pause is %v and the wait is %v, want %v and %v", got, m.probeWait(), pause, wait)
+		}
+	}
+	m.measure(200 * ms)
+	want(400*ms, 400*ms)
+	m.measure(ms)
+	m.measure(time.Second)
+	want(150*ms, 250*ms)
+	ls.noteAnswer(m, ms)
+	want(300*ms, 250*ms)
+	ls.noteAnswer(m, time.Second)
+	want(600*ms, 2*time.Second)
+	m.slowestAt -= 2 * probeMemory
+	want(600*ms, 250*ms)
+}
+
+func TestSilentCandidatesAreTriedLast(t *testing.T) {
+	order := inTurn([]bool{false, true, false}, 1, func(isSilent bool) bool { return isSilent })
+	if !slices.Equal(order, []int{2, 0, 1}) {
+		t.Errorf("the order is %v", order)
+	}
+}
