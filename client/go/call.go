@@ -133,8 +133,9 @@ func (c *Client) pauseAfter(err error, failures int, limit time.Duration) time.D
 }
 
 // canPass reports whether a call that has failed may succeed later.
-func canPass(err error) bool {
-	return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrMaybeApplied) ||
+func (c *Client) canPass(err error) bool {
+	hasLostLogin := c.clusterID.Load() != 0 && isNamed(err, "INVALID_AUTH_TOKEN", "AUTH_OLD_REVISION", "AUTH_FAILED")
+	return hasLostLogin || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrMaybeApplied) ||
 		isNamed(err, "NO_SPACE", "CORRUPT", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED", "SESSION_ENDED")
 }
 
@@ -148,7 +149,7 @@ func (c *Client) persist(ctx context.Context, f func() error) error {
 			return context.Cause(c.ctx)
 		case ctx.Err() != nil:
 			return reason(ctx)
-		case !canPass(err):
+		case !c.canPass(err):
 			return err
 		}
 		sleep(ctx, c.backoff(failures, c.timeout/3))
@@ -242,10 +243,10 @@ func (c *Client) invoke(ctx context.Context, l *link, method string, in any, out
 	ctx, cancel := context.WithTimeout(metadata.NewOutgoingContext(ctx, md), limit)
 	defer cancel()
 	var (
-		trailer     metadata.MD
-		to          peer.Peer // stays empty if the request is not sent
-		last        error
-		wasRepeated bool
+		header, trailer metadata.MD
+		to              peer.Peer // stays empty if the request is not sent
+		last            error
+		wasRepeated     bool
 	)
 	// The interceptors of the program's etcd client may repeat the request, and
 	// return only the last error. That says nothing about the earlier attempts.
@@ -254,12 +255,15 @@ func (c *Client) invoke(ctx context.Context, l *link, method string, in any, out
 		last = err
 	})
 	done := c.links.expect(l)
-	err := l.Invoke(ctx, method, in, out, grpc.Trailer(&trailer), grpc.Peer(&to), onFinish, anySize)
+	err := l.Invoke(ctx, method, in, out, grpc.Header(&header), grpc.Trailer(&trailer), grpc.Peer(&to), onFinish, anySize)
 	done(err == nil || len(trailer) > 0)
 	if err == nil {
+		if isOwnMethod(method) || len(header.Get("pawl-session")) > 0 {
+			c.isPawl.Store(true)
+		}
 		return c.checkCluster(out)
 	}
-	f := classify(err, trailer)
+	f := c.classify(method, err, trailer)
 	if to.Addr == nil {
 		f.outcome = outcomeNotApplied
 	} else if wasRepeated && f.outcome == outcomeNotApplied {
@@ -273,6 +277,9 @@ var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
 // checkCluster keeps the cluster id of the first response, and compares the
 // others with it. A member does that too, but only if the request had the id.
 func (c *Client) checkCluster(out headed) *failure {
+	if out.GetHeader() == nil && c.clusterID.Load() != 0 {
+		return &failure{err: errors.New("a response lacks its header"), kind: ErrNotApplied, outcome: outcomeUnknown, mayRetry: true}
+	}
 	id := out.GetHeader().GetClusterId()
 	if id == 0 || c.clusterID.CompareAndSwap(0, id) || c.clusterID.Load() == id {
 		return nil
@@ -297,17 +304,19 @@ type failure struct {
 	outcome    string
 	mayRetry   bool // Another member may serve the request, or this one later.
 	needsLogin bool
+	isOfMember bool // It has a name of pawl or a text of etcd, so no proxy has made it.
 	isTimeout  bool // No response has come in time.
 }
 
 // namesOfEtcd has the names for the texts of etcd, which sends none: see docs/reference/errors.md.
 var namesOfEtcd = map[string]string{
-	rpctypes.ErrUserEmpty.Error():       "USER_EMPTY",
-	rpctypes.ErrAuthOldRevision.Error(): "AUTH_OLD_REVISION",
-	rpctypes.ErrAuthFailed.Error():      "AUTH_FAILED",
-	rpctypes.ErrAuthNotEnabled.Error():  "AUTH_NOT_ENABLED",
-	rpctypes.ErrLeaseNotFound.Error():   "LEASE_NOT_FOUND",
-	rpctypes.ErrCompacted.Error():       "COMPACTED",
+	rpctypes.ErrUserEmpty.Error():        "USER_EMPTY",
+	rpctypes.ErrAuthOldRevision.Error():  "AUTH_OLD_REVISION",
+	rpctypes.ErrInvalidAuthToken.Error(): "INVALID_AUTH_TOKEN",
+	rpctypes.ErrAuthFailed.Error():       "AUTH_FAILED",
+	rpctypes.ErrAuthNotEnabled.Error():   "AUTH_NOT_ENABLED",
+	rpctypes.ErrLeaseNotFound.Error():    "LEASE_NOT_FOUND",
+	rpctypes.ErrCompacted.Error():        "COMPACTED",
 
 	"etcdserver: rpc not supported for learner":                            "NOT_SUPPORTED_FOR_LEARNER",
 	"auth: authentication failed, password was given for no password user": "NO_PASSWORD_USER",
@@ -337,6 +346,19 @@ func (e serverError) Is(target error) bool {
 	return isEtcd && strings.HasPrefix(e.text, target.Error())
 }
 
+func isOwnMethod(method string) bool { return strings.HasPrefix(method, "/pawl.") }
+
+// classify interprets an error of a method. Once the cluster is known to serve that
+// method, only a member can refuse it for good: any other error is of a proxy, and may pass.
+func (c *Client) classify(method string, err error, trailer metadata.MD) *failure {
+	f := classify(err, trailer)
+	isServed := c.isPawl.Load() || c.clusterID.Load() != 0 && !isOwnMethod(method)
+	if isServed && !f.isOfMember {
+		f.kind, f.mayRetry, f.needsLogin = ErrNotApplied, true, false
+	}
+	return f
+}
+
 // classify interprets an error of gRPC. The result does not wrap it, because
 // clientv3 would replace an error that has a gRPC status.
 func classify(err error, trailer metadata.MD) *failure {
@@ -353,6 +375,7 @@ func classify(err error, trailer metadata.MD) *failure {
 	}
 
 	f := &failure{err: serverError{code, name, text}, kind: ErrNotApplied, outcome: outcomeNotApplied, isTimeout: code == codes.DeadlineExceeded}
+	f.isOfMember = name != "" || strings.HasPrefix(text, "etcdserver: ")
 	switch {
 	case name == "OTHER_CLUSTER":
 		f.kind = ErrOtherCluster
@@ -363,7 +386,7 @@ func classify(err error, trailer metadata.MD) *failure {
 	case code == codes.PermissionDenied, name == "AUTH_FAILED", name == "NO_PASSWORD_USER":
 		f.kind = ErrDenied
 	case code == codes.Unimplemented:
-		f.kind, f.err = ErrUnsupported, fmt.Errorf("the server is not pawl, or is behind etcd's proxy: %w", f.err)
+		f.kind, f.err = ErrUnsupported, fmt.Errorf("the server is not pawl, or a proxy does not pass the request on: %w", f.err)
 	case name == "BAD_FENCE":
 		f.kind, f.err = ErrUnsupported, errors.New("a proxy drops the metadata that protect a write: it must pass on all that begin with pawl-")
 	case name == "NOT_SUPPORTED_FOR_LEARNER":

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -172,6 +173,8 @@ func TestOutcomeOfAWrite(t *testing.T) {
 		"session ended, doubt": {success, []reply{timedOut, noSession, success}, ErrMaybeApplied, twice},
 		"other cluster":        {success, []reply{{codes.FailedPrecondition, "OTHER_CLUSTER", outcomeNotApplied}}, ErrOtherCluster, once},
 		"etcd":                 {reply{codes.Unimplemented, "unknown service", ""}, []reply{success}, ErrUnsupported, ""},
+		"404 of a proxy":       {success, []reply{{codes.Unimplemented, "404", ""}, success}, nil, twice},
+		"403 of a proxy":       {success, []reply{{codes.PermissionDenied, "403", ""}, success}, nil, twice},
 		"full":                 {noSpace, []reply{noLeader, success}, nil, "a b"},
 		"full, doubt":          {noSpace, []reply{timedOut, success}, ErrMaybeApplied, "a"},
 	} {
@@ -183,6 +186,30 @@ func TestOutcomeOfAWrite(t *testing.T) {
 			f.wantPuts(t, test.puts)
 		})
 	}
+}
+
+func TestOnlyAMemberEndsAnEntryOfAClientThatHasReachedIt(t *testing.T) {
+	const acquire = "/pawl.v1.Lock/Acquire"
+	c, notFound := idleClient(t), status.Error(codes.Unimplemented, "404")
+	wrongPassword := classify(rpctypes.ErrGRPCAuthFailed, nil).err
+	want := func(passes ...bool) {
+		t.Helper()
+		got := []bool{
+			c.classify(pb.KV_Range_FullMethodName, notFound, nil).mayRetry,
+			c.canPass(wrongPassword),
+			c.checkCluster(&pb.RangeResponse{}) != nil,
+			c.classify(acquire, notFound, nil).mayRetry,
+			c.classify(acquire, rpctypes.ErrGRPCPermissionDenied, nil).mayRetry,
+		}
+		if !slices.Equal(got, passes) {
+			t.Errorf("got %v, want %v", got, passes)
+		}
+	}
+	want(false, false, false, false, false)
+	c.clusterID.Store(1) // It may be etcd.
+	want(true, true, true, false, false)
+	c.isPawl.Store(true)
+	want(true, true, true, true, false)
 }
 
 func TestAHungMemberCostsOneAttempt(t *testing.T) {

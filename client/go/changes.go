@@ -84,7 +84,7 @@ func (c *Client) advance(ctx context.Context, cur *cursor, consume func([]*mvccp
 		switch {
 		case err == nil, errors.Is(err, ErrCompacted), errors.Is(err, errWatchEnded) && endedAt == cur.revision:
 			return err
-		case errors.Is(err, errWatchEnded): // The reason may be only that the login has ended.
+		case errors.Is(err, errWatchEnded): // The read shows whether a permission is missing.
 			endedAt = cur.revision
 		case cur.revision > before:
 			failures = 0

@@ -21,6 +21,7 @@ type Client struct {
 	ctx        context.Context // ends with ErrClosed or ErrOtherCluster
 	end        context.CancelCauseFunc
 	clusterID  atomic.Uint64 // 0 until the first response
+	isPawl     atomic.Bool   // A response has shown that the cluster is not etcd.
 	token      shared[string]
 	loggingIn  [laneCount]semaphore
 	session    shared[session]

@@ -102,7 +102,7 @@ func (c *Client) followLocks() {
 	for failures := 1; c.ctx.Err() == nil && c.leases.forgetReports(); failures++ {
 		start := time.Now()
 		f := stream(c.ctx, c, laneLeases, "/pawl.v1.Lock/Follow", send, c.leases.receive)
-		if !f.mayRetry && (f.kind == ErrDenied || f.kind == ErrUnsupported) {
+		if !f.mayRetry && f.kind == ErrDenied && !c.canPass(f.err) {
 			c.leases.failWaiters(because(f.kind, f.err))
 		}
 		if time.Since(start) > c.timeout {

@@ -144,7 +144,7 @@ func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (
 		case ctx.Err() != nil:
 			return nil, because(ErrNotAcquired, reason(ctx))
 		case err == errPlaceLost && time.Now().Before(w.deadline):
-		case err == errPlaceLost, canPass(err) && !o.request.TryOnly:
+		case err == errPlaceLost, c.canPass(err) && !o.request.TryOnly:
 			return nil, because(ErrNotAcquired, err)
 		default:
 			return nil, err
@@ -178,7 +178,7 @@ func (w *waiter) wait(ctx context.Context) (_ *Lock, err error) {
 			return w.awaitGrant(ctx)
 		case isNamed(err, "LOCK_LOST", "LEASE_NOT_FOUND"):
 			return nil, errPlaceLost
-		case !canPass(err) || ctx.Err() != nil || !time.Now().Before(w.deadline):
+		case !c.canPass(err) || ctx.Err() != nil || !time.Now().Before(w.deadline):
 			return nil, err
 		case time.Since(w.warnedAt) > c.timeout/2:
 			w.warnedAt = time.Now()

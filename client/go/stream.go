@@ -27,7 +27,7 @@ func stream[T any, R response[T]](ctx context.Context, c *Client, lane lane, met
 
 		s, err := l.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method, anySize)
 		if err != nil {
-			return classify(err, nil)
+			return c.classify(method, err, nil)
 		}
 		go send(s)
 		for {
@@ -38,7 +38,7 @@ func stream[T any, R response[T]](ctx context.Context, c *Client, lane lane, met
 			case err == io.EOF:
 				return &failure{err: errors.New("a stream has ended"), kind: ErrNotApplied, mayRetry: true}
 			case err != nil:
-				return classify(err, s.Trailer())
+				return c.classify(method, err, s.Trailer())
 			}
 			if f := c.checkCluster(R(out)); f != nil {
 				return f

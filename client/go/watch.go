@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 )
 
@@ -127,6 +129,9 @@ func (s *watchStream) receive(out *pb.WatchResponse) {
 		s.remove(s.created, errors.New(out.CancelReason))
 	case out.Canceled && out.CompactRevision != 0:
 		s.remove(out.WatchId, fmt.Errorf("%w: the changes before revision %d are gone", ErrCompacted, out.CompactRevision))
+	case out.Canceled && isAboutLogin(out.CancelReason):
+		s.hasRefused = true
+		s.remove(out.WatchId, errors.New(out.CancelReason))
 	case out.Canceled:
 		s.remove(out.WatchId, fmt.Errorf("%w: %s", errWatchEnded, out.CancelReason))
 	case out.WatchId == -1:
@@ -142,6 +147,11 @@ func (s *watchStream) receive(out *pb.WatchResponse) {
 		}
 		s.deliver(out.WatchId, b)
 	}
+}
+
+// isAboutLogin reports whether a watch was canceled because its token has become invalid.
+func isAboutLogin(reason string) bool {
+	return strings.Contains(reason, rpctypes.ErrInvalidAuthToken.Error()) || strings.Contains(reason, rpctypes.ErrAuthOldRevision.Error())
 }
 
 func (s *watchStream) deliver(id int64, b batch) {
