@@ -63,6 +63,20 @@ func TestReportsAndResponsesAgreeInEachOrder(t *testing.T) {
 	}
 }
 
+func TestALockNeedsEvidenceOfItsKey(t *testing.T) {
+	for _, listed := range []int64{0, 6} {
+		c := idleClient(t)
+		l := idleLease(c, 0, 0)
+		l.queued(&acquireResponse{Token: 7, Acquired: true})
+		l.hold()
+		l.place.queuedAt, c.leases.followedAt = now()-2*time.Hour, now()-2*time.Hour
+		c.leases.receive(&followResponse{ListedRevision: listed})
+		if isLost := l.err() == errNoEvidence; isLost != (listed == 0) {
+			t.Errorf("with the list at revision %d, the error is %v", listed, l.err())
+		}
+	}
+}
+
 func TestRenewalsGather(t *testing.T) {
 	c := idleClient(t)
 	wantDue := func(want ...*lease) {

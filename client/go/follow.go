@@ -15,6 +15,7 @@ type place struct {
 	key         string
 	token       int64 // 0 until Acquire has responded
 	holderToken int64
+	queuedAt    time.Duration // when Acquire has responded
 	isGranted   bool
 	isGone      bool // The key has ended, and explainLoss looks for the reason.
 }
@@ -40,16 +41,23 @@ func (l *lease) queued(out *acquireResponse) {
 	defer l.client.leases.mu.Unlock()
 	p := l.place
 	p.key, p.token, p.holderToken, p.isGranted = string(out.Key), out.Token, out.HolderToken, out.Acquired
+	p.queuedAt = now()
 	l.applyReport()
 }
 
-// hold returns the lock and starts its clock, if it is granted and the lease is
-// not about to end, as it may be after a pause or an outage.
+// evidentUntil returns when the newest evidence of the key of a lock becomes too
+// old. Renewals are none, because a break leaves the lease. It needs leases.mu.
+func (l *lease) evidentUntil() time.Duration {
+	return max(l.place.queuedAt, l.client.leases.followedAt) + l.ttl + l.client.silenceMax()
+}
+
+// hold returns the lock and starts its clock, if it is granted and neither the lease
+// nor the evidence is about to end, as they may be after a pause or an outage.
 func (l *lease) hold() (_ *Lock, isGranted bool) {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
 	p := l.place
-	if !p.isGranted || l.ctx.Err() != nil || l.validUntil()-now() < l.ttl/3 {
+	if !p.isGranted || l.ctx.Err() != nil || min(l.validUntil(), l.evidentUntil())-now() < l.ttl/3 {
 		return nil, p.isGranted
 	}
 	l.isTimed = true
@@ -139,7 +147,11 @@ func (ls *leases) receive(out *followResponse) {
 		ls.listed = out.ListedRevision
 		for _, l := range ls.byID {
 			l.applyReport()
+			l.changed.raise() // A grant may wait for this evidence.
 		}
+	}
+	if ls.listed != 0 {
+		ls.followedAt = now()
 	}
 }
 

@@ -38,6 +38,7 @@ type leases struct {
 	counter     int64         // of the last id
 	wakeAt      time.Duration // when renewLeases runs next
 	isFollowing bool          // followLocks runs.
+	followedAt  time.Duration // when a stream with a complete list has last sent a message
 	listed      int64         // the listed_revision of its stream, or 0
 }
 
@@ -63,9 +64,10 @@ type lease struct {
 }
 
 var (
-	errExpired   = fmt.Errorf("%w: no member has renewed its lease within the TTL", ErrLockLost)
-	errLeaseGone = fmt.Errorf("%w: its lease has expired or was revoked", ErrLockLost)
-	errKeyGone   = fmt.Errorf("%w: its key was deleted", ErrLockLost)
+	errExpired    = fmt.Errorf("%w: no member has renewed its lease within the TTL", ErrLockLost)
+	errLeaseGone  = fmt.Errorf("%w: its lease has expired or was revoked", ErrLockLost)
+	errNoEvidence = fmt.Errorf("%w: there is no recent evidence of its key, because no member reports on it", ErrLockLost)
+	errKeyGone    = fmt.Errorf("%w: its key was deleted", ErrLockLost)
 )
 
 // stamp returns a request.prepare that stores when the last attempt was sent.
@@ -122,7 +124,8 @@ func (c *Client) keep(id int64, ttl, sentAt time.Duration, letExpire bool) *leas
 	}
 	ls.unrevoked.Add(1)
 	context.AfterFunc(l.ctx, func() {
-		if !letExpire || context.Cause(l.ctx) != errExpired {
+		cause := context.Cause(l.ctx)
+		if isByClock := cause == errExpired || cause == errNoEvidence; !letExpire || !isByClock {
 			l.revokeErr = c.revoke(id)
 		}
 		ls.mu.Lock()
@@ -141,6 +144,8 @@ func (l *lease) check(t time.Duration) {
 	switch cause := context.Cause(l.client.ctx); {
 	case l.isTimed && t >= l.validUntil():
 		l.end(errExpired)
+	case l.isTimed && l.place != nil && t >= l.evidentUntil():
+		l.end(errNoEvidence)
 	case cause == ErrClosed:
 		l.end(ErrReleased)
 	case cause != nil:
@@ -238,6 +243,9 @@ func (ls *leases) plan() (due []*lease, wakeAt time.Duration) {
 			ls.wakeAt = min(ls.wakeAt, l.validUntil())
 		} else {
 			l.changed.raise()
+		}
+		if l.isTimed && l.place != nil {
+			ls.wakeAt = min(ls.wakeAt, l.evidentUntil())
 		}
 		if l.isRenewing {
 			continue
