@@ -92,6 +92,31 @@ func TestRenewalsGather(t *testing.T) {
 	wantDue()
 }
 
+func TestAShortTTLDoesNotLimitTheNextAttemptOfALongOne(t *testing.T) {
+	c := idleClient(t)
+	c.timeout = 5 * time.Second
+	short, long := idleLease(c, 1, time.Second), idleLease(c, 2, time.Second)
+	short.ttl = time.Second
+	if n := len(batches([]*lease{short, long})); n != 1 {
+		t.Errorf("the first attempt needs %d calls", n)
+	}
+	short.retryAt, long.retryAt = now(), now()
+	if n := len(batches([]*lease{short, long})); n != 2 {
+		t.Errorf("the second attempt has %d calls", n)
+	}
+}
+
+func TestARefusedWatchDoesNotInterruptTheOthers(t *testing.T) {
+	c := idleClient(t)
+	c.usesEtcd, c.timeout = true, time.Hour
+	old := &watchStream{watches: &c.watches, byID: map[int64]*watch{1: {batches: make(chan batch)}}, hasRefused: true, cancel: func() {}}
+	c.watches.stream = old
+	c.links.searches[laneWatches] = &search{} // It never ends.
+	if w := c.addWatch(span{}, 0); w.stream == old || len(old.byID) != 1 {
+		t.Error("the new watch has the old token, or has ended the old watch")
+	}
+}
+
 func TestProgressSkipsAWatchThatIsNotCreated(t *testing.T) {
 	w := &watch{batches: make(chan batch, batchesMax)}
 	s := &watchStream{watches: &watches{}, byID: map[int64]*watch{2: w}, created: 1}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -58,9 +59,9 @@ type lease struct {
 	// leases.mu guards the other fields.
 	renewedAt  time.Duration
 	retryAt    time.Duration // No renewal begins earlier.
-	isRenewing bool
-	isTimed    bool   // The clock can end it: see startClock.
-	place      *place // nil unless it belongs to a lock
+	isRenewing bool          // The other fields of the renewals do not change meanwhile.
+	isTimed    bool          // The clock can end it: see startClock.
+	place      *place        // nil unless it belongs to a lock
 }
 
 var (
@@ -217,7 +218,7 @@ func (c *Client) renewLeases() {
 		if hasEnded {
 			return
 		}
-		for batch := range slices.Chunk(due, renewalsMax) {
+		for _, batch := range batches(due) {
 			go c.renew(batch)
 		}
 		select {
@@ -272,6 +273,23 @@ func (ls *leases) plan() (due []*lease, wakeAt time.Duration) {
 // renewalLimit returns the time for one attempt to renew l.
 func (l *lease) renewalLimit() time.Duration {
 	return max(min(l.ttl/3, l.client.timeout), renewalLimitMin)
+}
+
+// batches divides leases into calls, and keeps their order. After a failed attempt a lease
+// shares a call only with those of a similar limit, so that a short TTL cannot starve it.
+func batches(due []*lease) (all [][]*lease) {
+	var groups [64][]*lease // Group 0 has not failed. The limits in another differ at most twofold.
+	for _, l := range due {
+		group := 0
+		if hasFailed := l.retryAt > l.renewedAt; hasFailed {
+			group = bits.Len64(uint64(l.renewalLimit()))
+		}
+		groups[group] = append(groups[group], l)
+	}
+	for _, group := range groups {
+		all = slices.AppendSeq(all, slices.Chunk(group, renewalsMax))
+	}
+	return all
 }
 
 // renew makes one attempt to renew some leases.

@@ -14,6 +14,26 @@ import (
 // silenceMax is the time of three heartbeats, after which a stream has failed.
 func (c *Client) silenceMax() time.Duration { return max(c.timeout, 300*time.Millisecond) }
 
+// progressBytes is more than the control frames that a proxy sends for a dead member.
+const progressBytes = 4096
+
+// awaitSilence returns when ctx ends, or no message of a stream has arrived for silenceMax.
+// A message of a watch may take longer, and a new stream would only begin it again.
+func (c *Client) awaitSilence(ctx context.Context, lane lane, l *link, arrived signal) {
+	for {
+		before := l.received.Load()
+		select {
+		case <-arrived:
+		case <-ctx.Done():
+			return
+		case <-time.After(c.silenceMax()):
+			if isReceiving := lane == laneWatches && l.received.Load()-before >= progressBytes; !isReceiving {
+				return
+			}
+		}
+	}
+}
+
 // stream runs one stream until it fails or ctx ends. send runs in a goroutine of its
 // own, and may ignore errors, because they also end the stream. receive must not block.
 func stream[T any, R response[T]](ctx context.Context, c *Client, lane lane, method string, send func(grpc.ClientStream), receive func(*T)) *failure {
@@ -22,8 +42,11 @@ func stream[T any, R response[T]](ctx context.Context, c *Client, lane lane, met
 		md := c.metadata(token, "hasleader", "true", "pawl-progress-ms", interval)
 		ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, md))
 		defer cancel()
-		silence := time.AfterFunc(c.silenceMax(), cancel)
-		defer silence.Stop()
+		arrived := newSignal()
+		go func() {
+			defer cancel()
+			c.awaitSilence(ctx, lane, l, arrived)
+		}()
 
 		s, err := l.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method, anySize)
 		if err != nil {
@@ -43,7 +66,7 @@ func stream[T any, R response[T]](ctx context.Context, c *Client, lane lane, met
 			if f := c.checkCluster(R(out)); f != nil {
 				return f
 			}
-			silence.Reset(c.silenceMax())
+			arrived.raise()
 			l.member.hear()
 			c.noteServed()
 			receive(out)

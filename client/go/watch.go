@@ -15,11 +15,11 @@ import (
 	"google.golang.org/grpc"
 )
 
-// watches puts all watches of a client on one stream. A watch ends with its
-// stream, and its cursor then adds another one.
+// watches puts all watches of a client on one stream, until that refuses one: see
+// addWatch. A watch ends with its stream, and its cursor then adds another one.
 type watches struct {
 	mu     sync.Mutex   // also guards all streams
-	stream *watchStream // nil while there is no watch
+	stream *watchStream // for new watches; nil while it would have none
 }
 
 type watchStream struct {
@@ -69,7 +69,7 @@ func (c *Client) addWatch(keys span, after int64) *watch {
 	defer ws.mu.Unlock()
 	// A stream keeps its first token, which may have expired. clientv3 hides its token, so that counts as changed.
 	if s := ws.stream; s != nil && s.hasRefused && (s.token != token || c.usesEtcd) {
-		s.removeAll(errAddAgain)
+		ws.stream = nil // Its watches go on, so that a refused one does not interrupt them.
 	}
 	if ws.stream == nil {
 		ctx, cancel := context.WithCancel(c.ctx)
@@ -177,7 +177,9 @@ func (s *watchStream) remove(id int64, err error) {
 	s.post(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}})
 	if len(s.byID) == 0 {
 		s.cancel()
-		s.watches.stream = nil
+		if s.watches.stream == s {
+			s.watches.stream = nil
+		}
 	}
 }
 
