@@ -166,6 +166,13 @@ func (d *driver) execute(ctx context.Context, command string, args []string) (an
 		d.next = func() { d.observe(ctx, args[0]) }
 	case "view":
 		failed(d.view(ctx, args[0]))
+	case "peek":
+		view, err := d.client.View(ctx, args[0])
+		if err != nil {
+			return "", err
+		}
+		time.Sleep(time.Duration(number(args[1])) * time.Millisecond)
+		view.Close()
 	case "stale":
 		if since := d.lastView.StaleSince(); !since.IsZero() {
 			return time.Since(since).Milliseconds(), nil
