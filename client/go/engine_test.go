@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -114,6 +115,26 @@ func TestARefusedWatchDoesNotInterruptTheOthers(t *testing.T) {
 	c.links.searches[laneWatches] = &search{} // It never ends.
 	if w := c.addWatch(span{}, 0); w.stream == old || len(old.byID) != 1 {
 		t.Error("the new watch has the old token, or has ended the old watch")
+	}
+}
+
+func TestALargeMessageOfAWatchIsNoSilence(t *testing.T) {
+	for lane, want := range map[lane]time.Duration{laneWatches: 4 * time.Second, laneLeases: time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			l, start, done := &link{}, time.Now(), make(chan struct{})
+			go func() {
+				defer close(done)
+				for range 4 {
+					time.Sleep(700 * time.Millisecond)
+					l.received.Add(progressBytes)
+				}
+			}()
+			(&Client{timeout: time.Second}).awaitSilence(t.Context(), lane, l, newSignal())
+			if got := time.Since(start); got != want {
+				t.Errorf("a stream of the lane %d has failed after %v, want %v", lane, got, want)
+			}
+			<-done
+		})
 	}
 }
 
