@@ -125,7 +125,7 @@ def put(client: pawl.aio.Client) -> Awaitable[int]:
         ([MISMATCH], pawl.OtherCluster, 1),
         (["drop", MISMATCH], pawl.MaybeApplied, 1),
         ([NO_METADATA], pawl.Unsupported, 1),
-        (["404"], pawl.Unsupported, 1),
+        (["404", "ok"], 7, 1),
         ([(8, "RESPONSE_DROPPED", "")], pawl.MaybeApplied, 1),
     ],
 )
@@ -177,6 +177,22 @@ def test_view_reads_again_if_its_watch_is_canceled() -> None:
             return await view.wait(after=1, timeout=20) is not None
 
     assert Member([]).serve(change, timeout=60) is True
+
+
+def test_loop_that_runs_out_of_memory_is_started_again() -> None:
+    async def renew(client: pawl.aio.Client) -> None:
+        errors, renewed = [MemoryError(), MemoryError()], asyncio.Event()
+
+        def notify() -> None:
+            if errors:
+                raise errors.pop()
+            if lease.time_left() > 400:
+                renewed.set()
+
+        lease = client._connection.leases.keep(Lease(1, 600, now() - 300, notify))
+        await asyncio.wait_for(renewed.wait(), 60)
+
+    assert Member([]).serve(renew, timeout=600) is None
 
 
 def test_renewal_does_not_wait_for_the_login_of_a_call() -> None:

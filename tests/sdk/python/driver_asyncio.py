@@ -145,6 +145,9 @@ class Driver:
             case ["cancel", thread]:
                 self.takes[thread].cancel()
                 say("ok")
+            case ["sabotage"]:
+                protocol.sabotage()
+                say("ok")
             case _:
                 raise ValueError(f"unknown command {words}")
 

@@ -152,6 +152,9 @@ class Driver:
             case ["drop", thread]:
                 in_background(lambda: self.drop(thread))
                 say("ok")
+            case ["sabotage"]:
+                client._thread.post(protocol.sabotage)
+                say("ok")
             case _:
                 raise ValueError(f"unknown command {words}")
 

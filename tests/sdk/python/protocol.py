@@ -1,5 +1,6 @@
 """What both drivers share: the words of commands and responses (see ../README.md)."""
 
+import asyncio
 import os
 import sys
 import threading
@@ -87,6 +88,13 @@ def say_census(
     threads = set(map(int, os.listdir("/proc/self/task"))) - own_threads
     held = sum(lock.is_held for lock in locks)
     say("ok", held, sum(bool(view.snapshot) for view in views), len(threads))
+
+
+def sabotage() -> None:
+    """Cancel the client's tasks, as a framework does that clears its event loop."""
+    for task in asyncio.all_tasks():
+        if task.get_name().startswith("pawl:"):
+            task.cancel()
 
 
 def failing_listener(state: bool) -> None:

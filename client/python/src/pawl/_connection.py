@@ -6,7 +6,7 @@ import itertools
 import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from contextlib import aclosing, asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any
 
@@ -14,6 +14,7 @@ from . import _errors as errors
 from ._base import log, now, time_limit
 from ._http import Channel, Code, Failure, Headers, Route, name_of
 from ._leases import Lease, Leases
+from ._members import Members
 from ._settings import Settings
 from ._types import Json, T
 from ._watches import Watches
@@ -23,15 +24,20 @@ Listener = Callable[[bool], object]
 _SLOTS = 64  # The slots of a session. A write uses the one with the number of its channel.
 _POOL = 8  # The channels for calls. The renewals and the two streams have their own.
 _SLOW = 0.05  # The seconds after which a cancelled attempt counts against its member.
+_RESTART_PAUSE = 0.1  # The seconds after which a loop that has died is started again.
+_BAD_LOGIN = ("AUTH_FAILED", "NO_PASSWORD_USER")
 _STALE_LOGIN = ("INVALID_AUTH_TOKEN", "AUTH_OLD_REVISION", "USER_EMPTY")
 _STALE_SESSION = ("SESSION_ENDED", "OLD_SEQUENCE", "REUSED_SEQUENCE")
 _PASSING = ("CORRUPT", "NO_SPACE", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED")
-_DENIED = ("PERMISSION_DENIED", "AUTH_FAILED", "NO_PASSWORD_USER", *_STALE_LOGIN)
+_DENIED = ("PERMISSION_DENIED", *_BAD_LOGIN, *_STALE_LOGIN)
 _FENCED = ("FENCED", "GUARDED", "SHARED_TOKEN")
+_BAD_REQUEST = (Code.INVALID_ARGUMENT, Code.RESOURCE_EXHAUSTED)
 
 
 def can_pass(error: errors.PawlError) -> bool:
-    """Return whether a wait goes on after this error."""
+    """Return whether an entry of the engine, such as a wait or a view, goes on after this error."""
+    if isinstance(error.__cause__, Failure) and error.__cause__.can_pass:
+        return True
     passing = errors.Unavailable | errors.MaybeApplied | errors.ResultLost
     return isinstance(error, passing) or name_of(error) in _PASSING
 
@@ -46,7 +52,7 @@ class _Session:
 class _Write:
     """What the attempts of one write have in common."""
 
-    fence: Headers | None = None
+    headers: Headers | None = None
     check: Callable[[], None] = lambda: None
     sequence: int = 0
     session: _Session | None = None
@@ -79,6 +85,40 @@ class Flag:
                 log.exception("a listener has failed")
 
 
+class Loop:
+    """A task of the engine. If an exception or a foreign cancellation ends it, it starts again."""
+
+    def __init__(
+        self, connection: "Connection", name: str, run: Callable[[], Coroutine[Any, Any, None]]
+    ) -> None:
+        self._connection, self._name, self._run = connection, name, run
+        self._is_stopped = False
+        self._start()
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        self.task.cancel()
+
+    def _start(self) -> None:
+        self.task = self._connection.spawn(self._run())
+        self.task.set_name(f"pawl: {self._name}")
+        self.task.add_done_callback(self._notice_end)
+
+    def _notice_end(self, task: asyncio.Task[None]) -> None:
+        error = asyncio.CancelledError() if task.cancelled() else task.exception()
+        if error and not self._is_stopped:  # An event loop that shuts down ends within the pause.
+            task.get_loop().call_later(_RESTART_PAUSE, self._restart, error)
+
+    def _restart(self, error: BaseException) -> None:
+        if self._is_stopped or self._connection.end:
+            return
+        try:
+            self._start()
+        except MemoryError:
+            self._notice_end(self.task)
+        log.error("the loop for %s has died, and is started again", self._name, exc_info=error)
+
+
 class Connection:
     """The state that all calls of a client share. It belongs to one event loop."""
 
@@ -88,11 +128,10 @@ class Connection:
         self.end: errors.NotApplied | None = None  # Why no call can be made any more.
         self.on_end: set[Callable[[], object]] = set()
         self._settings = settings
-        self._route = Route(settings.endpoints, 0)
-        self._search: asyncio.Task[None] | None = None
         self._served_at = self._warned_at = -math.inf
         self._is_closed = False
-        self._cluster_id = ""
+        self._cluster_id = ""  # It is empty until the cluster is reached.
+        self._is_pawl = False  # The cluster has responded as etcd would not.
         self._token: str | None = None  # Empty while authentication is off.
         self._session: _Session | None = None
         self._logging_in, self._opening = asyncio.Lock(), asyncio.Lock()
@@ -103,6 +142,7 @@ class Connection:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._revocations: set[asyncio.Task[None]] = set()
         self.listening, self.reachable = asyncio.Lock(), Flag(self)
+        self._members = Members(self, settings.endpoints)
         self.leases, self.watches = Leases(self), Watches(self)
 
     def new_channel(self) -> Channel:
@@ -119,7 +159,7 @@ class Connection:
         body: Json,
         *,
         is_write: bool = False,
-        fence: Headers | None = None,
+        headers: Headers | None = None,
         check: Callable[[], None] | None = None,
     ) -> Json:
         """Repeat a request until a member decides on it, or the timeout has passed.
@@ -127,7 +167,7 @@ class Connection:
         A request must be idempotent, unless it `is_write`. `check` runs before each attempt,
         and can end the call.
         """
-        write, last, channel, start = _Write(fence, check or self.check), None, None, now()
+        write, last, channel, start = _Write(headers, check or self.check), None, None, now()
         try:
             async with time_limit(self.timeout), self._calling:
                 channel = self._idle.pop()
@@ -144,10 +184,10 @@ class Connection:
                         token = await self._log_in(channel)
                         if is_write:
                             return await self._write(channel, path, body, token, write)
-                        return await self._post(channel, path, body, token)
+                        return await self._post(channel, path, body, token, headers)
                     except Failure as failure:
                         last = failure
-                        if not self._recover(failure, token, write):
+                        if not self._recover(failure, path, token, write):
                             raise self._error(failure, write) from failure
                     await self.back_off(attempts)
         except asyncio.TimeoutError:
@@ -164,13 +204,21 @@ class Connection:
 
     async def attempt(self, channel: Channel, path: str, body: Json, limit: float) -> Json:
         """Make one attempt of at most `limit` seconds, without a wait for other calls."""
-        async with self._logged_in(channel) as token:
+        async with self._logged_in(channel, path) as token:
             return await self._post(channel, path, body, token, limit=limit)
 
     async def stream(
-        self, channel: Channel, path: str, body: list[Json], receive: Callable[[Json], None]
+        self,
+        channel: Channel,
+        path: str,
+        body: list[Json],
+        receive: Callable[[Json], None],
+        heartbeat: float = math.inf,
     ) -> errors.PawlError | None:
-        """Pass on the messages of one stream until it fails. Return an error that cannot pass."""
+        """Pass on the messages of one stream until it fails. Return an error that cannot pass.
+
+        `heartbeat` shortens the seconds between two heartbeats.
+        """
 
         def accept(message: Json) -> None:
             self.check()
@@ -179,14 +227,15 @@ class Connection:
         if not channel.failures:
             channel.alive_at = now()
         try:
-            async with self._logged_in(channel) as token:
-                route, headers = self._route, self._headers(token)
-                headers["pawl-progress-ms"] = str(int(self.silence * 1000 / 3))
+            async with self._logged_in(channel, path) as token:
+                route, headers = self._members.route, self._headers(token)
+                headers["pawl-progress-ms"] = str(int(1000 * min(self.silence / 3, heartbeat)))
                 await channel.stream(route, path, body, headers, self.silence, accept)
         except errors.PawlError as error:
             channel.failures += 1
             self.warn(f"the stream {path} is interrupted", error, channel.alive_at)
-            return error if isinstance(error, errors.Denied | errors.Unsupported) else None
+            is_refusal = isinstance(error, errors.Denied | errors.Unsupported)
+            return error if is_refusal and not can_pass(error) else None
 
     async def persist(self, state: str, step: Callable[[], Awaitable[T]]) -> T:
         """Repeat `step` after each error that can pass, with a warning and a pause."""
@@ -206,12 +255,14 @@ class Connection:
             self._warned_at = now()
             log.warning("%s: %s", state, reason)
 
-    async def back_off(self, attempts: int, limit: float = math.inf) -> None:
-        """Sleep for a random time if each endpoint has had an attempt, and wait for the search."""
+    async def back_off(self, attempts: int) -> None:
+        """Sleep for a random time if each endpoint has had an attempt."""
         if rounds := attempts // len(self._settings.endpoints):
-            await asyncio.sleep(random.uniform(0, min(0.025 * 2 ** min(rounds, 5), limit)))
-        if self._search:
-            await asyncio.wait([self._search], timeout=min(limit, self.timeout))
+            await asyncio.sleep(random.uniform(0, 0.025 * 2 ** min(rounds, 5)))
+
+    def start_loop(self, name: str, run: Callable[[], Coroutine[Any, Any, None]]) -> Loop:
+        """Run `run()` in the background until it returns or is stopped, or the client ends."""
+        return Loop(self, name, run)
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run `work` in the background, at most until the client is closed."""
@@ -266,14 +317,14 @@ class Connection:
     # ---- one attempt
 
     @asynccontextmanager
-    async def _logged_in(self, channel: Channel) -> AsyncIterator[str | None]:
+    async def _logged_in(self, channel: Channel, path: str) -> AsyncIterator[str | None]:
         token = None
         try:
             yield (token := await self._log_in(channel))
         except Failure as failure:
-            if self._recover(failure, token, _Write()):
+            if self._recover(failure, path, token, _Write()):
                 raise errors.Unavailable(str(failure)) from failure
-            self._leave(failure.route)
+            self._members.leave(failure.route)
             raise self._error(failure, _Write()) from failure
 
     async def _log_in(self, channel: Channel) -> str | None:
@@ -313,7 +364,7 @@ class Connection:
         if not was_uncertain:  # A new session has no record of an earlier attempt.
             write.session = await self._open_session(channel, token)
             write.check()
-        headers = dict(write.fence or {})
+        headers = dict(write.headers or {})
         if write.session:
             headers["pawl-session"] = write.session.name
             headers["pawl-sequence"] = str(write.sequence)
@@ -321,7 +372,9 @@ class Connection:
         try:
             # Unlike etcd's paths, those below pawl/ refuse a request that has lost its headers.
             path = f"pawl/{path}" if headers else path
-            return await self._post(channel, path, body, token, headers)
+            return await self._post(
+                channel, path, body, token, headers, is_repeatable=bool(write.session)
+            )
         except Failure as failure:
             if failure.outcome == "failed":  # It is the result of all attempts.
                 write.is_uncertain = False
@@ -337,16 +390,20 @@ class Connection:
         token: str | None = None,
         headers: Headers | None = None,
         limit: float | None = None,
+        is_repeatable: bool = True,
     ) -> Json:
-        route, start = self._route, now()
+        route, start = self._members.route, now()
         headers = {**self._headers(token), **(headers or {})}
         try:
-            response = await channel.post(route, path, body, headers, limit or self.timeout / 3)
+            response = await channel.post(
+                route, path, body, headers, limit or self.timeout / 3, is_repeatable=is_repeatable
+            )
         except asyncio.CancelledError:
             # A caller with a short timeout of its own must also get away from a member that hangs.
             if now() - start > _SLOW:
-                self._leave(route)
+                self._members.leave(route)
             raise
+        self._is_pawl = self._is_pawl or path.startswith("pawl/") or channel.has_session
         return self._accept(route, response)
 
     def _headers(self, token: str | None) -> dict[str, str]:
@@ -371,18 +428,24 @@ class Connection:
         if not self.end and now() > max(since, self._served_at) + self.timeout * 0.9:
             self.reachable.set(False)
 
-    def _recover(self, failure: Failure, token: str | None, write: _Write) -> bool:
+    def _recover(self, failure: Failure, path: str, token: str | None, write: _Write) -> bool:
         """Prepare the next attempt, and return whether there should be one."""
         log.debug("an attempt has failed: %s", failure)
         if failure.name == "OTHER_CLUSTER":
             self.stop(errors.OtherCluster(f"{failure}; after a recovery, connect again"))
             return False
+        needs_pawl = path.startswith("pawl/") or bool(write.sequence)
+        may_be_etcd = failure.code == Code.UNIMPLEMENTED and needs_pawl and not self._is_pawl
+        if self._cluster_id and not may_be_etcd:
+            failure.can_pass = not failure.name or failure.name in _BAD_LOGIN
+            if not failure.name and failure.code not in _BAD_REQUEST:
+                failure.may_retry = True
         if failure.name and not failure.may_retry:  # A refusal shows that the member serves.
             self._served_at = now()
         if failure.outcome in ("failed", "applied", "comparison-failed"):
             return False
         if write.is_uncertain and not write.session:
-            self._leave(failure.route)
+            self._members.leave(failure.route)
             return False
         if token is not None and failure.name in _STALE_LOGIN:
             if self._token == token:
@@ -394,40 +457,11 @@ class Connection:
                 self.leases.forget(write.session.lease)
             return not write.is_uncertain
         if failure.may_retry or (write.is_uncertain and failure.outcome == "unknown"):
-            self._leave(failure.route)
+            self._members.leave(failure.route)
             return True
+        if not failure.name:  # The next call may find a proxy that works.
+            self._members.leave(failure.route)
         return False
-
-    def _leave(self, route: Route) -> None:
-        if self._route is route:  # Otherwise another call has moved on already.
-            self._route = Route(self._settings.endpoints, route.number + 1)
-            if len(self._settings.endpoints) > 1 and not self._search:
-                self._search = self.spawn(self._find_member(self._route.number))
-
-    async def _find_member(self, first: int) -> None:
-        """Probe all endpoints in quick succession, and use the first one that serves."""
-        urls, limit = self._settings.endpoints, self.timeout / 3
-
-        async def probe(number: int) -> Route:
-            await asyncio.sleep((number - first) * min(0.1, limit / 2 / len(urls)))
-            route, body = Route(urls, number), {"linearizable": True}
-            async with aclosing(Channel(self._settings)) as channel:
-                while True:
-                    try:
-                        headers = self._headers(self._token)
-                        await channel.post(route, "cluster/member/list", body, headers, limit)
-                        return route
-                    except Failure as failure:
-                        if not failure.may_retry:  # The caller's own attempt gets the error.
-                            return route
-                    await asyncio.sleep(random.uniform(0.1, 0.4))
-
-        probes = [self.spawn(probe(first + step)) for step in range(len(urls))]
-        done, _ = await asyncio.wait(probes, timeout=limit, return_when=asyncio.FIRST_COMPLETED)
-        for task in probes:
-            task.cancel()
-        self._search = None
-        self._route = next((task.result() for task in probes if task in done), self._route)
 
     def _error(self, failure: Failure, write: _Write) -> errors.PawlError:
         if write.session and failure.outcome in ("applied", "comparison-failed"):

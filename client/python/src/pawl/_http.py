@@ -7,7 +7,10 @@ HTTP_PROXY and .netrc unless it is asked to read them.
 import asyncio
 import io
 import json
+import math
 import socket
+import sys
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from enum import IntEnum
@@ -22,6 +25,8 @@ from ._settings import Settings
 from ._types import Json
 
 Headers = Mapping[str, str]
+
+_RECENT = 60  # The seconds for which a slow probe lengthens the wait.
 
 
 class Code(IntEnum):
@@ -75,6 +80,7 @@ class Failure(Exception):
         self.route, self.code, self.text, self.name = route, code, text, name
         self.outcome = outcome or ("not-applied" if code in _REFUSALS else "")
         self.may_retry = code in _TRANSIENT or name == "NOT_SUPPORTED_FOR_LEARNER"
+        self.can_pass = False  # It does not end an entry of the engine. The connection sets this.
 
 
 def name_of(error: Exception) -> str:
@@ -85,14 +91,63 @@ def code_of(error: Exception) -> int | None:
     return error.__cause__.code if isinstance(error.__cause__, Failure) else None
 
 
+class Member:
+    """What has arrived from one endpoint, and what waits for it. All times are in seconds."""
+
+    def __init__(self, url: str, on_wait: Callable[["Route"], None]) -> None:
+        self.url, self.on_wait = url, on_wait
+        self.attempts: set[Channel] = set()
+        self.heard_at = -math.inf  # When anything has last arrived.
+        self.is_silent = False
+        self.n_probes = 0  # Those that it has answered in a row, while something else has waited.
+        self.time_to_connect = 0.0  # That of the first connection.
+        self._response_times: deque[float] = deque(maxlen=16)
+        self._slowest_probe, self._slowest_at = 0.0, -math.inf
+
+    def hear(self) -> None:
+        self.heard_at, self.is_silent = now(), False
+
+    def note_response(self, duration: float, *, is_probe: bool) -> None:
+        self.hear()
+        self._response_times.append(duration)
+        is_busy = is_probe and self.waiting_since() < math.inf
+        self.n_probes = self.n_probes + 1 if is_busy else 0
+        if is_probe and duration > self._slowest_recent_probe():
+            self._slowest_probe, self._slowest_at = duration, now()
+
+    def waiting_since(self) -> float:
+        return min((channel.waiting_since for channel in self.attempts), default=math.inf)
+
+    def pause(self) -> float:
+        """Return the silence after which the first probe is due."""
+        return max(0.15, 2 * self._round_trip())
+
+    def wait(self) -> float:
+        """Return the time in which a probe must be answered. It may need a new connection."""
+        round_trips = 5 if self.url.startswith("https:") else 3
+        return max(0.25, 2 * self._slowest_recent_probe(), round_trips * self._round_trip())
+
+    def interrupt(self) -> None:
+        for channel in self.attempts:
+            channel.interrupt()
+
+    def _round_trip(self) -> float:
+        return min(self._response_times, default=self.time_to_connect)
+
+    def _slowest_recent_probe(self) -> float:
+        return self._slowest_probe if now() < self._slowest_at + _RECENT else 0
+
+
 class Route(AbstractResolver):
     """An endpoint that is in use until it fails. The next number selects the next endpoint.
 
     A route looks up its host name once, and each round begins with another of its addresses.
     """
 
-    def __init__(self, urls: list[str], number: int) -> None:
-        self.number, self.url, self._round = number, urls[number % len(urls)], number // len(urls)
+    def __init__(self, members: list[Member], number: int) -> None:
+        self.number, self._round = number, number // len(members)
+        self.member = members[number % len(members)]
+        self.url = self.member.url
         self._lookup: asyncio.Future[Any] | None = None
 
     async def resolve(self, host: str, port: int = 0, family: int = 0) -> list[Any]:
@@ -117,18 +172,42 @@ class Channel:
         self.number = number
         self.alive_at = 0.0  # When a stream has last had a message.
         self.failures = 0  # The streams that have failed since then.
+        self.waiting_since = math.inf  # When the attempt began. An open stream does not wait.
+        self.has_session = False  # The last response had a session, as a grant of pawl has.
         self._settings = settings
-        self._route = Route(settings.endpoints, 0)
+        self._route: Route | None = None
         self._session: aiohttp.ClientSession | None = None
         self._is_closed = False
+        self._task: asyncio.Task[Any] | None = None  # That of an attempt that may be interrupted.
+        self._is_connected = self._is_interrupted = False  # These describe the present attempt.
 
     async def post(
-        self, route: Route, path: str, body: Json, headers: Headers, limit: float
+        self,
+        route: Route,
+        path: str,
+        body: Json,
+        headers: Headers,
+        limit: float,
+        *,
+        is_repeatable: bool = True,
     ) -> Json:
         """Return the response to one request, within `limit` seconds."""
-        with self._failures():
+        with self._attempt(route, is_repeatable):
             async with time_limit(limit), await self._send(route, path, [body], headers) as reply:
-                return self._parse(await reply.read(), reply)
+                data = bytearray()
+                while piece := await reply.content.readany():
+                    route.member.hear()
+                    data += piece
+        self.has_session = "grpc-metadata-pawl-session" in reply.headers
+        return _parse(route, bytes(data), reply)
+
+    async def probe(self, route: Route, limit: float, keeps_connection: bool) -> None:
+        """Send the cheapest request that a member answers by itself. Any response counts."""
+        began, headers = now(), {} if keeps_connection else {"Connection": "close"}
+        with self._failures(route):
+            async with time_limit(limit), await self._request(route, "version", headers) as reply:
+                route.member.note_response(now() - began, is_probe=True)
+                await reply.read()
 
     async def stream(
         self,
@@ -140,9 +219,10 @@ class Channel:
         receive: Callable[[Json], None],
     ) -> NoReturn:
         """Pass on the messages of a stream. It fails after `limit` seconds of silence."""
-        with self._failures():
+        with self._attempt(route, is_repeatable=True):
             async with time_limit(limit / 3):
                 response = await self._send(route, path, body, headers)
+            self.waiting_since = math.inf
             async with response:
                 line = bytearray()  # aiohttp's readline() has a limit, and a message has none.
                 while True:
@@ -150,16 +230,22 @@ class Channel:
                         data = await response.content.readany()
                     if not data:
                         break
+                    route.member.hear()
                     *ends, rest = data.split(b"\n")
                     for end in ends:
-                        receive(self._parse(bytes(line + end), response))
+                        receive(_parse(route, bytes(line + end), response))
                         self.failures, self.alive_at = 0, now()
                         line.clear()
                         await asyncio.sleep(0)  # The consumers and the renewals get their turn.
                     line += rest
                 if response.status != 200:
-                    self._parse(bytes(line), response)
+                    _parse(route, bytes(line), response)
         raise Failure(route, Code.UNAVAILABLE, "the stream has ended")
+
+    def interrupt(self) -> None:
+        """Make the present attempt fail at once, if it can be repeated."""
+        if self._task and not self._is_interrupted:
+            self._is_interrupted = self._task.cancel()
 
     async def aclose(self) -> None:
         self._is_closed = True
@@ -169,59 +255,113 @@ class Channel:
     async def _send(
         self, route: Route, path: str, body: list[Json], headers: Headers
     ) -> aiohttp.ClientResponse:
+        text = "".join(map(json.dumps, body)).encode()
+        data = text if len(text) < 2**20 else io.BytesIO(text)  # aiohttp warns of large bytes.
+        response = await self._request(route, f"v3/{path}", headers, data)
+        route.member.note_response(now() - self.waiting_since, is_probe=False)
+        return response
+
+    async def _request(
+        self, route: Route, path: str, headers: Headers, data: bytes | io.BytesIO | None = None
+    ) -> aiohttp.ClientResponse:
         old_route, self._route = self._route, route
         if self._session and route is not old_route:
             await self._session.close()
         if self._is_closed:
             raise Failure(route, Code.FAILED_PRECONDITION, "the client is closed")
-        is_unix = route.url.startswith("unix://")
         if not self._session or self._session.closed:
             self._session = aiohttp.ClientSession(
-                connector=aiohttp.UnixConnector(route.url.removeprefix("unix://"))
-                if is_unix
-                else aiohttp.TCPConnector(ssl=self._settings.tls or True, resolver=route),
+                connector=self._new_connector(route),
                 headers={"Pawl-Client": "pawl-python", "Content-Type": "application/json"},
                 cookie_jar=aiohttp.DummyCookieJar(),
-                # This timeout precedes the attempt's, so its error proves that nothing was sent.
-                timeout=aiohttp.ClientTimeout(
-                    connect=self._settings.timeout * 0.3, ceil_threshold=float("inf")
-                ),
+                timeout=aiohttp.ClientTimeout(),  # None: each attempt has its own limit.
             )
-        url = f"{'http://localhost' if is_unix else route.url}/v3/{path}"
-        text = "".join(map(json.dumps, body)).encode()
-        data = text if len(text) < 2**20 else io.BytesIO(text)  # aiohttp warns of large bytes.
-        return await self._session.post(url, data=data, headers=headers, allow_redirects=False)
+        url = f"{'http://localhost' if route.url.startswith('unix://') else route.url}/{path}"
+        return await self._session.request(
+            "GET" if data is None else "POST",
+            url,
+            data=data,
+            headers=headers,
+            allow_redirects=False,
+        )
+
+    def _new_connector(self, route: Route) -> aiohttp.BaseConnector:
+        """Return a connector that notes when a request gets its connection."""
+        connector = (
+            aiohttp.UnixConnector(route.url.removeprefix("unix://"))
+            if route.url.startswith("unix://")
+            else aiohttp.TCPConnector(ssl=self._settings.tls or True, resolver=route)
+        )
+        plain_connect = connector.connect
+
+        async def connect(*arguments: Any, **options: Any) -> Any:
+            began = now()
+            connection = await plain_connect(*arguments, **options)
+            self._is_connected = True
+            route.member.time_to_connect = route.member.time_to_connect or now() - began
+            return connection
+
+        connector.connect = connect  # type: ignore[method-assign]
+        return connector
 
     @contextmanager
-    def _failures(self) -> Iterator[None]:
+    def _attempt(self, route: Route, is_repeatable: bool) -> Iterator[None]:
+        """Let the member know of the attempt, so that it is interrupted if the member is silent."""
+        task, earlier_cancels = asyncio.current_task(), 0
+        assert task
+        if sys.version_info >= (3, 11):
+            earlier_cancels = task.cancelling()
+        self._task, self._is_interrupted = task if is_repeatable else None, False
+        self.waiting_since = now()
+        with self._failures(route):
+            try:
+                route.member.attempts.add(self)
+                route.member.on_wait(route)
+                yield
+            except asyncio.CancelledError:
+                is_own_cancel = self._is_interrupted
+                if sys.version_info >= (3, 11) and is_own_cancel:
+                    is_own_cancel = task.uncancel() <= earlier_cancels
+                if is_own_cancel:
+                    raise TimeoutError("the member is silent") from None
+                raise
+            finally:
+                route.member.attempts.discard(self)
+
+    @contextmanager
+    def _failures(self, route: Route) -> Iterator[None]:
+        self._is_connected = False
         try:
             yield
-        except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
-            text = f"cannot connect: {str(error.__cause__ or error) or 'timed out'}"
-            raise Failure(self._route, Code.UNAVAILABLE, text, "not-applied") from None
         except (asyncio.TimeoutError, aiohttp.ClientError, OSError) as error:
-            text = f"the connection failed: {str(error) or 'no response in time'}"
-            raise Failure(self._route, Code.UNAVAILABLE, text) from None
+            if self._is_connected:
+                text = f"the connection failed: {str(error) or 'no response in time'}"
+                raise Failure(route, Code.UNAVAILABLE, text) from None
+            text = f"cannot connect: {str(error.__cause__ or '') or str(error) or 'timed out'}"
+            raise Failure(route, Code.UNAVAILABLE, text, "not-applied") from None
 
-    def _parse(self, data: bytes, response: aiohttp.ClientResponse) -> Json:
-        status = response.status
-        try:
-            message = json.loads(data)
-            result: Json = message.get("result", message)
-            if status == 200 and "header" in result:
-                return result
-            error = message["error"] if isinstance(message.get("error"), dict) else message
-            code, text = int(error["code"]), str(error["message"])
-        except (ValueError, LookupError, TypeError, AttributeError):
-            text = f"HTTP status {status}: {data[:200].decode(errors='replace').strip()}"
-            code, error = _CODES_OF_PROXIES.get(status, Code.UNAVAILABLE), {}
-        if status == 404 and text == "Not Found":  # It is the path that was not found.
-            code = Code.UNIMPLEMENTED
-        outcome = response.headers.get("grpc-metadata-pawl-outcome", "")
+
+def _parse(route: Route, data: bytes, response: aiohttp.ClientResponse) -> Json:
+    """Return the message, or raise its error. The page of a proxy gives an error without a name."""
+    status = response.status
+    try:
+        message = json.loads(data)
+        result: Json = message.get("result", message)
+        if status == 200 and isinstance(result.get("header"), dict):
+            return result
+        error = message["error"] if isinstance(message.get("error"), dict) else message
+        code, text = int(error["code"]), str(error["message"])
         names = (name for part, name in _NAMES_OF_ETCD.items() if part in text)
-        failure = Failure(self._route, code, text, outcome, error.get("name") or next(names, ""))
-        failure.may_retry = error.get("retry", failure.may_retry)
-        raise failure
+        name = error["name"] if error.get("name", "").isupper() else next(names, "")
+    except (ValueError, LookupError, TypeError, AttributeError):
+        text = f"HTTP status {status}: {data[:200].decode(errors='replace').strip()}"
+        code, name, error = _CODES_OF_PROXIES.get(status, Code.UNAVAILABLE), "", {}
+    if status == 404 and text == "Not Found":  # It is the path that was not found.
+        code = Code.UNIMPLEMENTED
+    outcome = response.headers.get("grpc-metadata-pawl-outcome", "")
+    failure = Failure(route, code, text, outcome, name)
+    failure.may_retry = error.get("retry", failure.may_retry)
+    raise failure
 
 
 _CODES_OF_PROXIES = {

@@ -128,7 +128,7 @@ class Mirror(Watch):
 
     async def read(self) -> None:
         self.pairs, self.revision = await read(self._connection, self.keys)
-        self.position, self._read_at = self.revision, time.time()
+        self.position, self._current_at = self.revision, time.time()
 
     async def advance(self, *, to_newest: bool = False) -> None:
         """Wait for the next revision, and apply it, or all that have arrived."""
@@ -140,6 +140,11 @@ class Mirror(Watch):
                     del self.pairs[pair.key]
             if not (to_newest and self._unread):
                 return
+
+    def read_again(self) -> None:
+        """Have the next `advance()` read the keys, since changes may have been dropped."""
+        self._unread.clear()
+        self.close({"canceled": True})
 
     async def _skip_gap(self, end: Json) -> None:
         await self._connection.persist("a view is not current", self.read)

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import itertools
 import math
+import random
 import secrets
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -15,12 +16,13 @@ from ._http import name_of
 from ._types import Json
 
 if TYPE_CHECKING:
-    from ._connection import Connection
+    from ._connection import Connection, Loop
 
 ENDED = "its lease has ended"
 UNLISTED = "its key was deleted while no member reported its changes"
 _BLOCK = 2**24  # The number of lease ids that one stream covers.
 _BATCH = 1000  # The most leases in one renewal.
+_ELECTION = 0.6  # The seconds that a renewal may need while the cluster replaces its leader.
 
 
 @dataclass
@@ -31,6 +33,7 @@ class Lease:
     notify: Callable[[], None] = lambda: None  # It runs after each change, and after the TTL.
     end: str = ""  # Why the lease, or the key of its lock, has ended.
     token: int = 0  # The fencing token of that key.
+    acquired_at: float = math.inf  # When Acquire has last returned that key.
     holder_token: int = 0  # It is 0 until the grant.
     reports: dict[int, Json] = field(default_factory=dict)  # The present stream's, by token.
     error: PawlError | None = None  # Why no reports can arrive.
@@ -49,17 +52,20 @@ class Leases:
         self._counter = itertools.count(secrets.randbelow(_BLOCK))
         self._leases: dict[int, Lease] = {}
         self._shortest_ttl = math.inf
-        self._timers: list[asyncio.Task[None]] = []
-        self._stream: asyncio.Task[None] | None = None
+        self._timers: list[Loop] = []
+        self._n_timeouts = 0  # The attempts to renew that have reached their limit, in a row.
+        self._stream: Loop | None = None
         self._listed = 0
+        self._reported_at = -math.inf  # The last message of a stream whose list is complete.
 
     async def grant(self, ttl: float, delay: float, notify: Callable[[], None]) -> Lease:
+        exact = {"pawl-exact-ttl": "true"}
         while True:
             lease = Lease(self._block * _BLOCK + next(self._counter) % _BLOCK, ttl, now(), notify)
             body = {"ID": str(lease.id), "TTL": math.ceil(ttl + delay)}
             try:
                 if lease.id not in self._leases:
-                    await self._connection.call("lease/grant", body)
+                    await self._connection.call("lease/grant", body, headers=exact)
                     return self.keep(lease)
             except NotApplied as error:
                 if name_of(error) != "LEASE_EXIST":
@@ -67,13 +73,14 @@ class Leases:
 
     def keep(self, lease: Lease) -> Lease:
         self._leases[lease.id] = lease
-        if (
-            lease.ttl < self._shortest_ttl
-        ):  # The loops restart, since they may wait beyond this TTL.
+        if lease.ttl < self._shortest_ttl:  # The loops restart: they may wait beyond this TTL.
             self._shortest_ttl = lease.ttl
-            for task in self._timers:
-                task.cancel()
-            self._timers = list(map(self._connection.spawn, (self._renew_all(), self._expire())))
+            for timer in self._timers:
+                timer.stop()
+            self._timers = [
+                self._connection.start_loop("the renewals", self._renew_all),
+                self._connection.start_loop("the expiries", self._expire),
+            ]
         return lease
 
     def forget(self, lease: Lease) -> None:
@@ -81,17 +88,24 @@ class Leases:
 
     def follow(self, lease: Lease, response: Json) -> None:
         """Keep `lease` up to date with the key that Acquire has returned."""
-        self._stream = self._stream or self._connection.spawn(self._follow())
-        lease.token, lease.error = int(response["token"]), None
+        self._stream = self._stream or self._connection.start_loop("the reports", self._follow)
+        if lease.token != int(response["token"]):  # A repeated Acquire may have made a new key.
+            lease.holder_token = 0
+        lease.token, lease.acquired_at, lease.error = int(response["token"]), now(), None
         if response.get("acquired"):
             lease.holder_token = int(response["holder_token"])
         self._apply_report(lease)
+
+    def evidence_left(self, lease: Lease) -> float:
+        """Return the seconds until the last evidence of its key is too old. Any thread may ask."""
+        newest = max(lease.acquired_at, self._reported_at)
+        return newest + lease.ttl + self._connection.silence - now()
 
     async def _expire(self) -> None:
         while not self._connection.end:
             pause = min(self._shortest_ttl / 3, 1)  # Timers stand still while the machine sleeps.
             for lease in list(self._leases.values()):
-                if (left := lease.time_left()) > 0:
+                if (left := min(lease.time_left(), self.evidence_left(lease))) > 0:
                     pause = min(pause, left)
                 else:
                     lease.notify()
@@ -102,23 +116,22 @@ class Leases:
             leases = [lease for lease in self._leases.values() if not lease.end]
             self._shortest_ttl = min((lease.ttl for lease in leases), default=math.inf)
             due_at = min((lease.renewed_at + lease.ttl / 3 for lease in leases), default=math.inf)
-            pause = min(self._shortest_ttl / 30, 0.3)
+            began, pause = now(), min(self._shortest_ttl / 30, 0.3)
             try:
                 if due_at <= now():
                     await self._renew([one for one in leases if one.time_left() < one.ttl * 5 / 6])
             except PawlError as error:
                 self._connection.warn("leases are not renewed", error, due_at)
-                await self._connection.back_off(1, self._shortest_ttl / 8)
-            await asyncio.sleep(max(pause, min(due_at - now(), 3 * pause)))
+                # An attempt that has waited for a silent member has had its pause.
+                await asyncio.sleep(began + random.uniform(pause / 2, 2 * pause) - now())
+            else:
+                await asyncio.sleep(max(pause, min(due_at - now(), 3 * pause)))
 
     async def _renew(self, leases: list[Lease]) -> None:
         leases.sort(key=Lease.time_left)
-        # A member that hangs must leave time for the others before a lease expires.
-        limit = min(self._shortest_ttl / 4, self._connection.timeout / 3)
         for start in range(0, len(leases), _BATCH):
             batch, sent = leases[start : start + _BATCH], now()
-            body = {"leases": [str(lease.id) for lease in batch]}
-            result = await self._connection.attempt(self._renewals, "pawl/lease/renew", body, limit)
+            result = await self._attempt(batch)
             for lease, ttl in zip(batch, map(int, result.get("ttls", ())), strict=False):
                 lease.notify()  # A late response must not bring a lock back.
                 if ttl > 0:
@@ -127,15 +140,36 @@ class Leases:
                     lease.end = lease.end or ENDED
                 lease.notify()
 
+    async def _attempt(self, batch: list[Lease]) -> Json:
+        """Leave time for another attempt within the shortest TTL, unless that starves the rest."""
+        shortest, longest = (
+            max(min(ttl, self._connection.timeout) / 3, _ELECTION)
+            for ttl in (self._shortest_ttl, max(lease.ttl for lease in batch))
+        )
+        began, limit = now(), min(shortest * 2**self._n_timeouts, longest)
+        body = {"leases": [str(lease.id) for lease in batch]}
+        try:
+            result = await self._connection.attempt(self._renewals, "pawl/lease/renew", body, limit)
+        except PawlError:
+            if limit < longest and now() - began >= limit:
+                self._n_timeouts += 1
+            raise
+        self._n_timeouts = 0
+        return result
+
     async def _follow(self) -> None:
         body = [{"block": str(self._block)}]
         while not self._connection.end:
-            error = await self._connection.stream(
-                self._reports, "pawl/lock/follow", body, self._receive
-            )
-            self._listed = 0
+            try:
+                error = await self._connection.stream(
+                    self._reports, "pawl/lock/follow", body, self._receive
+                )
+            finally:
+                self._listed = 0
+                for lease in self._leases.values():
+                    lease.reports = {}
             for lease in list(self._leases.values()):
-                lease.reports, lease.error = {}, error
+                lease.error = error
                 if error:
                     lease.notify()
             await self._connection.back_off(self._reports.failures)
@@ -148,6 +182,8 @@ class Leases:
                 changed.append(lease)
         if "listed_revision" in message:
             self._listed, changed = int(message["listed_revision"]), list(self._leases.values())
+        if self._listed:
+            self._reported_at = now()
         for lease in changed:
             self._apply_report(lease)
 

@@ -71,6 +71,9 @@ class Lock(Writer):
         self._ends: list[LockLost | None] = []
         self._ended = asyncio.Event()
         self._expiry = self._lost(f"no member has renewed its lease for {ttl:g} s")
+        self._no_evidence = self._lost(
+            f"no member has reported its key for {ttl + connection.silence:g} s"
+        )
         self._inside: asyncio.Task[Any] | None = None  # The task in `async with`.
         self._was_entered = False
         self._earlier_cancels = 0
@@ -185,6 +188,9 @@ class Lock(Writer):
         connection.leases.follow(lease, response)
         while not lease.end:
             check()
+            # While no reports arrive, only another Acquire can show a grant.
+            if connection.leases.evidence_left(lease) <= self._ttl / 3:
+                return
             # After a pause or an outage, a grant may be old. It then waits for a renewal.
             if lease.holder_token and lease.time_left() > self._ttl / 3:
                 self.key, self.holder_token = decode(response["key"]), lease.holder_token
@@ -211,7 +217,8 @@ class Lock(Writer):
     def _drop_lease(self) -> None:
         lease, self._lease = self._lease, None
         # The delay is for a holder that has lost contact: its lease must run out.
-        if lease and not (self._delay and self.loss is self._expiry):
+        has_lost_contact = self.loss in (self._expiry, self._no_evidence)
+        if lease and not (self._delay and has_lost_contact):
             self._revocation = self._connection.revoke(lease)
         elif lease:
             self._connection.leases.forget(lease)
@@ -249,6 +256,8 @@ class Lock(Writer):
                 self._end(self._expiry)
             elif reason := lease.end or self._connection.end:
                 self._end(self._lost(str(reason)))
+            elif self._connection.leases.evidence_left(lease) <= 0:
+                self._end(self._no_evidence)
 
     def _end(self, loss: LockLost | None) -> None:
         if not self._ends:
@@ -295,7 +304,9 @@ class Lock(Writer):
         check()
         fence = {"pawl-fence-key-bin": encode(self.key), "pawl-fence-token": str(self.token)}
         try:
-            return await self._connection.call(path, body, is_write=True, fence=fence, check=check)
+            return await self._connection.call(
+                path, body, is_write=True, headers=fence, check=check
+            )
         except PawlError as error:
             if name_of(error) == "FENCED":
                 self._end(self._lost(str(error)))

@@ -2,10 +2,11 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Generator
+from functools import partial
 from typing import Any
 
 from ._base import log, next_change
-from ._connection import Connection, Flag, Listener
+from ._connection import Connection, Flag, Listener, Loop
 from ._errors import NotApplied, OtherCluster, PawlError
 from ._http import name_of
 from ._keys import Mirror
@@ -26,7 +27,7 @@ class Registration:
         self._stored: KeyValue | None = None  # The key at that revision, if it exists.
         self._registered = Flag(connection)
         self._writing, self._changed = asyncio.Lock(), asyncio.Event()
-        self._tasks: list[asyncio.Task[None]] = []
+        self._loops: list[Loop] = []
         self._is_closed = False
 
     @property
@@ -57,7 +58,7 @@ class Registration:
         return self.__aenter__().__await__()
 
     async def __aenter__(self) -> "Registration":
-        if not self._tasks:
+        if not self._loops:
             self._connection.on_end.add(self._end)
             try:
                 await self._mirror.read()
@@ -66,8 +67,10 @@ class Registration:
             except BaseException:
                 self._end()
                 raise
-            steps = (self._follow, self._put_back)
-            self._tasks = [self._connection.spawn(self._repeat(step)) for step in steps]
+            self._loops = [
+                self._connection.start_loop("a registered key", partial(self._repeat, step))
+                for step in (self._follow, self._put_back)
+            ]
         return self
 
     async def __aexit__(self, *exception: object) -> None:
@@ -83,8 +86,12 @@ class Registration:
             self._end()
 
     async def _follow(self) -> None:
-        await self._mirror.advance()
-        self._learn(self._mirror.revision, self._mirror.pairs.get(self._key))
+        try:
+            await self._mirror.advance()
+            self._learn(self._mirror.revision, self._mirror.pairs.get(self._key))
+        except BaseException:
+            self._mirror.read_again()
+            raise
 
     async def _put_back(self) -> None:
         if self._lease.end:
@@ -135,7 +142,7 @@ class Registration:
         self._is_closed = True
         self._connection.on_end.discard(self._end)
         self._mirror.close()
-        for task in self._tasks:
-            task.cancel()
+        for loop in self._loops:
+            loop.stop()
         lease, self._lease = self._lease, Lease(0, self._lease.ttl, 0, end=ENDED)
         return self._connection.revoke(lease) if lease.id else None

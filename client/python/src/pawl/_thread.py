@@ -18,6 +18,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any
 
+from ._base import log
 from ._errors import MaybeApplied, NotApplied
 from ._types import T
 
@@ -165,7 +166,14 @@ class LoopThread:
             self._hub, tracer = id(current.parent), greenlet.gettrace()
             (tracer if isinstance(tracer, _Tracer) else _Tracer(greenlet)).swap(current)
         try:
-            self._loop.run_until_complete(self._serve())
+            serving = self._loop.create_task(self._serve())
+            while not serving.done():
+                try:
+                    self._loop.run_until_complete(serving)
+                except Exception:  # The event loop itself has failed, as with a MemoryError.
+                    time.sleep(0.1)
+                    with suppress(MemoryError):
+                        log.exception("the client's event loop has failed")
         finally:
             self._loop.close()
             self._running.release()

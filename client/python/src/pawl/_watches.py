@@ -5,17 +5,19 @@ import itertools
 import math
 import time
 from collections import deque
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from ._base import next_change
+from ._base import next_change, now
 from ._errors import Compacted, NotApplied, PawlError
 from ._types import Json, revision_of
 
 if TYPE_CHECKING:
-    from ._connection import Connection
+    from ._connection import Connection, Loop
 
 _BACKLOG = 100  # The unread revisions at which a watch leaves the stream, until they are read.
 _REOPEN_PAUSE = 0.05
+_HURRY = 1  # The seconds for which a stream that must catch up has quick heartbeats, at least.
 
 
 class Watch:
@@ -30,12 +32,12 @@ class Watch:
         self._unread: deque[list[Json]] = deque()
         self._end: Json | PawlError | None = None
         self._refusals = 0
-        self._read_at, self._stale_since = time.time(), 0.0
+        self._current_at, self._stale_since = time.time(), 0.0  # These are times of day.
 
     @property
     def stale_since(self) -> float:
         """The time of day at which the consumer was last current, or 0. Any thread may ask."""
-        last = max(self._read_at, self._watches.message_at)
+        last = self._current_at
         return self._stale_since or (last if time.time() - last > self._connection.silence else 0)
 
     async def probe(self) -> None:
@@ -68,7 +70,7 @@ class Watch:
     def close(self, end: Json | PawlError | None = None) -> None:
         """Leave the stream. `next()` acts on `end`, and enters the stream again."""
         self._end, self.created_at = end, math.inf
-        self._stale_since = self._stale_since or max(self._read_at, self._watches.message_at)
+        self._stale_since = self._stale_since or self._current_at
         self._watches.remove(self)
         self.changed.set()
 
@@ -84,8 +86,10 @@ class Watch:
             self.close()
         else:
             for revision, group in itertools.groupby(events, lambda one: one["kv"]["mod_revision"]):
-                self.position = int(revision)
                 self._unread.append(list(group))
+                self.position = int(revision)
+        if self.position >= self.created_at:
+            self._current_at = time.time()
         self.changed.set()
 
     async def _skip_gap(self, end: Json) -> None:
@@ -95,16 +99,23 @@ class Watch:
 
 
 class Watches:
-    """The JSON API cannot change the watches of an open stream, so a change reopens it."""
+    """The JSON API cannot change the watches of an open stream, so a change reopens it.
+
+    Constant changes must not starve the older watches. So if a stream ends before they have
+    caught up, the next one is *hurried*: it has quick heartbeats, and stays open until they have.
+    """
 
     def __init__(self, connection: "Connection") -> None:
-        self.message_at = 0.0  # The time of day of the last message.
         self._connection, self._channel = connection, connection.new_channel()
         self._watches: dict[int, Watch] = {}
         self._ids = itertools.count(1)
+        self._loop: Loop | None = None
+        # The rest describes the present stream.
+        self._opened_at = 0.0
         self._uncreated: deque[int] = deque()
-        self._outdated, self._settled = asyncio.Event(), asyncio.Event()
-        self._task: asyncio.Task[None] | None = None
+        self._is_hurried, self._has_caught_up = False, True
+        self._outdated = asyncio.Event()  # Its watches are not the wanted ones.
+        self._may_end = asyncio.Event()
         connection.on_end.add(self._close_all)
 
     def add(self, watch: Watch) -> None:
@@ -112,12 +123,17 @@ class Watches:
             watch.id = next(self._ids)
             self._watches[watch.id] = watch
             self._outdated.set()
-            self._task = self._task or self._connection.spawn(self._run())
+            self._loop = self._loop or self._connection.start_loop("the watches", self._run)
 
     def remove(self, watch: Watch) -> None:
         if self._watches.pop(watch.id, None):
             watch.id = 0
             self._outdated.set()
+            if self._is_hurried and not self._uncreated and not any(self._running()):
+                self._may_end.set()  # A stream without watches has no heartbeats.
+
+    def _running(self) -> Iterator[Watch]:
+        return (watch for watch in self._watches.values() if watch.created_at < math.inf)
 
     def _close_all(self, error: PawlError | None = None) -> None:
         for watch in list(self._watches.values()):
@@ -125,31 +141,64 @@ class Watches:
 
     async def _run(self) -> None:
         while self._watches:
-            self._outdated.clear()
-            self._uncreated, body = deque(self._watches), []
-            for watch in self._watches.values():
-                watch.created_at = math.inf
-                request = {**watch.keys, "watch_id": watch.id, "start_revision": watch.position + 1}
-                body.append({"create_request": request})
-            stream = self._connection.spawn(self._stream(body))
-            await next_change(self._settled)  # Constant changes must not starve a slow stream.
-            await asyncio.sleep(_REOPEN_PAUSE)
-            await self._outdated.wait()
-            stream.cancel()
+            stream = self._connection.spawn(self._stream(self._begin()))
+            stream.add_done_callback(self._notice_end)
+            try:
+                await self._may_end.wait()
+                await asyncio.sleep(_REOPEN_PAUSE)
+                if not self._outdated.is_set():
+                    await next_change(self._outdated, _HURRY if self._is_hurried else None)
+            finally:
+                stream.cancel()
             await asyncio.wait([stream])
+            if not stream.cancelled():
+                stream.result()  # An exception ends this loop too, which then starts again.
             await self._connection.back_off(self._channel.failures)
-        self._task = None
+        self._loop, self._has_caught_up = None, True
+
+    def _begin(self) -> list[Json]:
+        """Forget the previous stream, and return the requests of the next."""
+        self._is_hurried, self._has_caught_up = not self._has_caught_up, False
+        self._opened_at, self._uncreated = now(), deque(self._watches)
+        self._outdated.clear()
+        self._may_end.clear()
+        body = []
+        for watch in self._watches.values():
+            watch.created_at = math.inf
+            request = {**watch.keys, "watch_id": watch.id, "start_revision": watch.position + 1}
+            body.append({"create_request": request})
+        return body
 
     async def _stream(self, body: list[Json]) -> None:
-        self._close_all(await self._connection.stream(self._channel, "watch", body, self._receive))
-        self._settled.set()
+        heartbeat = _REOPEN_PAUSE if self._is_hurried else math.inf
+        self._close_all(
+            await self._connection.stream(self._channel, "watch", body, self._receive, heartbeat)
+        )
+
+    def _notice_end(self, stream: object) -> None:
+        self._may_end.set()
+        self._outdated.set()
 
     def _receive(self, message: Json) -> None:
-        self.message_at = time.time()
-        ids = [int(message.get("watch_id", 0))]
-        if message.get("created"):  # A refusal has no id.
-            ids = [self._uncreated.popleft()]
-            if not self._uncreated:
-                self._settled.set()
-        for watch in filter(None, map(self._watches.get, [*self._watches] if ids == [-1] else ids)):
-            watch.receive(message)
+        is_created, number = message.get("created"), int(message.get("watch_id", 0))
+        is_heartbeat = number == -1 and not is_created
+        if is_created:  # A refusal has no id.
+            number = self._uncreated.popleft()
+        if is_heartbeat:
+            for watch in list(self._running()):
+                watch.receive(message)
+        elif number in self._watches:
+            self._watches[number].receive(message)
+
+        if not self._has_caught_up and not self._uncreated:
+            self._has_caught_up = self._has_served(message, is_heartbeat)
+            if self._has_caught_up or not self._is_hurried:
+                self._may_end.set()
+
+    def _has_served(self, message: Json, is_heartbeat: bool) -> bool:
+        """Return whether the running watches have had their turn, with this message."""
+        if "events" in message:  # A long backlog must not starve the new watches either.
+            return now() > self._opened_at + _HURRY
+        if is_heartbeat:
+            return all(watch.position >= watch.created_at for watch in self._running())
+        return not any(self._running())

@@ -14,7 +14,7 @@ from typing import Any
 from . import _keys, _settings
 from . import _types as types
 from ._base import time_limit
-from ._connection import Connection, Listener
+from ._connection import Connection, Listener, Loop
 from ._errors import NotApplied, OtherCluster, PawlError
 from ._lock import Lock, default_owner
 from ._registration import Registration
@@ -213,7 +213,7 @@ class View:
         self._connection = connection
         self._mirror = _keys.Mirror(connection, types.prefix_range(prefix))
         self._snapshot: Snapshot | None = None
-        self._task: asyncio.Task[None] | None = None
+        self._loop: Loop | None = None
         self._changed = asyncio.Event()
         self._is_closed = False
         self._error: PawlError | None = None
@@ -252,8 +252,8 @@ class View:
     async def close(self) -> None:
         """Stop following the changes."""
         self._end()
-        if self._task:
-            await asyncio.wait([self._task])
+        if self._loop:
+            await asyncio.wait([self._loop.task])
 
     async def __aiter__(self) -> AsyncGenerator[Snapshot, None]:
         revision = -1
@@ -269,7 +269,7 @@ class View:
             await self._mirror.read()
             self._connection.check()
             self._snapshot = Snapshot(self._mirror.pairs, self._mirror.revision)
-            self._task = self._connection.spawn(self._follow())
+            self._loop = self._connection.start_loop("a view", self._follow)
             self._connection.on_end.add(self._end)
         return self
 
@@ -285,8 +285,9 @@ class View:
                 self._changed.clear()
         except PawlError as error:
             self._error = error
-        finally:
             self._end()
+        finally:
+            self._mirror.read_again()  # This matters only if the loop has died.
 
     def _end(self) -> None:
         if not self._is_closed and isinstance(self._connection.end, OtherCluster):
@@ -295,5 +296,5 @@ class View:
         self._mirror.close()
         self._connection.on_end.discard(self._end)
         self._changed.set()
-        if self._task:
-            self._task.cancel()
+        if self._loop:
+            self._loop.stop()

@@ -1,0 +1,85 @@
+"""The choice of a member: see "Leave a silent member" in docs/lock-protocol.md."""
+
+import asyncio
+import math
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from ._base import log, now
+from ._http import Failure, Member, Route
+
+if TYPE_CHECKING:
+    from ._connection import Connection
+
+_SLICES = 5  # The parts in which the wait for a probe is counted.
+
+
+class Members:
+    """All attempts use one route. It moves on after a failure, or when its member is silent."""
+
+    def __init__(self, connection: "Connection", urls: list[str]) -> None:
+        self._connection = connection
+        # With one endpoint, there is nothing that a probe could decide.
+        on_wait = self._watch if len(urls) > 1 else lambda _: None
+        self._members = [Member(url, on_wait) for url in urls]
+        self._channels = {member: connection.new_channel() for member in self._members}
+        self._probes: dict[Member, asyncio.Task[None]] = {}  # Those that are in flight.
+        self._watched: set[Member] = set()
+        self.route = Route(self._members, 0)
+
+    def leave(self, route: Route) -> None:
+        """Go on to the next member. A silent one is passed over until it answers a probe."""
+        if self.route is not route:  # Another call has moved on already.
+            return
+        numbers = range(route.number + 1, route.number + 1 + len(self._members))
+        routes = [Route(self._members, number) for number in numbers]
+        self.route = min(routes, key=lambda one: (one.member.is_silent, one.member in self._probes))
+        # Other machines may have died with this one. Their waits must not add up.
+        for other in routes:
+            if other.member.is_silent or (route.member.is_silent and other is not self.route):
+                self._probe(other, keeps_connection=False)
+
+    def _watch(self, route: Route) -> None:
+        if route.member not in self._watched:
+            self._watched.add(route.member)
+            self._connection.start_loop("the probes", lambda: self._probe_while_waiting(route))
+
+    async def _probe_while_waiting(self, route: Route) -> None:
+        member = route.member
+        while (since := member.waiting_since()) < math.inf:
+            pause = member.pause()
+            if (left := max(since, member.heard_at) + pause * 2**member.n_probes - now()) > 0:
+                await asyncio.sleep(min(left, pause))  # A response ends the doubling.
+                continue
+            route = self.route if self.route.member is member else route
+            if await self._responds(route):
+                continue
+            log.debug("%s is silent", member.url)
+            member.is_silent = True
+            if self.route.member is member:
+                self.leave(self.route)
+            member.interrupt()
+            await asyncio.sleep(pause)  # A write without a sequence may have stayed.
+        self._watched.remove(member)
+
+    async def _responds(self, route: Route) -> bool:
+        """Send a probe, and return whether anything arrives within the wait."""
+        member, began, waited = route.member, now(), 0.0
+        self._probe(route, keeps_connection=True)
+        while member.heard_at < began and waited < member.wait():
+            length, before = member.wait() / _SLICES, now()
+            await asyncio.sleep(length)
+            if now() - before < 2 * length:  # Otherwise this process or its loop did not run.
+                waited += now() - before
+        return member.heard_at >= began
+
+    def _probe(self, route: Route, *, keeps_connection: bool) -> None:
+        member, limit = route.member, self._connection.timeout / 3
+
+        async def run() -> None:
+            with suppress(Failure):
+                await self._channels[member].probe(route, limit, keeps_connection)
+
+        if member not in self._probes:
+            self._probes[member] = self._connection.spawn(run())
+            self._probes[member].add_done_callback(lambda _: self._probes.pop(member))
