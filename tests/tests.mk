@@ -320,7 +320,7 @@ check-sdk-quick: $(PROGRAMS) ## linters and own tests of the libraries for Pytho
 check-sdk: $(PROGRAMS) $(PAWL_SO) ## the same, then all libraries in the same scenarios with faults, and their planted bugs: a quarter of an hour
 	@B=$(B) tests/sdk/run quick scrambled mutants
 
-bench-sdk: $(PROGRAMS) $(PAWL_SO) ## increments and the passing on of a lock, for each library beside etcd's Go client
+bench-sdk: $(PROGRAMS) $(PAWL_SO) ## speed and failover times, for each library beside etcd's Go client
 	@B=$(B) tests/sdk/run bench
 
 check-ui: $(PROGRAMS) ## the page for operators in a browser (needs chromium and npm): a minute

@@ -60,9 +60,9 @@ class Driver:
         self.trace(f"> {command}")
         self.process.stdin.write(command + "\n")
 
-    def receive(self):
+    def receive(self, timeout_s=PATIENCE_S):
         """The next response: its words after "ok", or "error KIND" without the text."""
-        line, self.received_at = self.responses.get(timeout=PATIENCE_S)
+        line, self.received_at = self.responses.get(timeout=timeout_s)
         if line.startswith("error "):
             return " ".join(line.split()[:2])
         assert line == "ok" or line.startswith("ok "), line
