@@ -11,6 +11,7 @@ import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Deque;
+import java.util.LinkedList;
 import java.util.List;
 import java.util.Queue;
 import java.util.Set;
@@ -50,6 +51,7 @@ import pawl.View;
 public final class Driver {
   private static final PrintStream OUT = new PrintStream(System.out, true, UTF_8);
   private static final String OWN_THREAD = "driver";
+  private static final long FULL_HEAP_NANOS = TimeUnit.SECONDS.toNanos(7);
   private static final Set<Thread> EARLIER_THREADS = Thread.getAllStackTraces().keySet();
 
   private final Client client;
@@ -100,6 +102,7 @@ public final class Driver {
                   client.observe(
                       words[1],
                       now -> OUT.println("event leader " + now.map(Leader::text).orElse("-"))));
+      case "sabotage" -> fillHeap();
       case "view" -> inBackground(() -> view(words[1]));
       case "changes" ->
           inBackground(() -> client.changes(words[1], Long.parseLong(words[2]), Driver::print));
@@ -217,6 +220,20 @@ public final class Driver {
         OUT.println("event view " + now.revision() + pairs);
       }
     }
+  }
+
+  private static void fillHeap() {
+    List<byte[]> ballast = new LinkedList<>();
+    int size = 1 << 20;
+    for (long start = System.nanoTime(); System.nanoTime() - start < FULL_HEAP_NANOS; ) {
+      try {
+        ballast.add(new byte[size]);
+      } catch (OutOfMemoryError e) {
+        start = size > 0 ? System.nanoTime() : start; // The time counts when no gap is left.
+        size /= 16;
+      }
+    }
+    ballast.clear();
   }
 
   private static void print(Event event) {

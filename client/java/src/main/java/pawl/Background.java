@@ -1,12 +1,11 @@
 package pawl;
 
 import java.time.Duration;
-import java.util.ArrayDeque;
+import java.util.LinkedList;
 import java.util.Queue;
 import java.util.concurrent.Executor;
-import java.util.concurrent.Future;
-import java.util.concurrent.ScheduledThreadPoolExecutor;
-import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.Consumer;
 
 /** The timer of a client, and the threads that exist only while they have work. */
 final class Background {
@@ -15,12 +14,13 @@ final class Background {
   final Executor listeners = new Lane("pawl-listener", true);
   final Executor losses = new Lane("pawl-loss", false);
   final Executor repairs = new Lane("pawl-repair", true);
-  private final ScheduledThreadPoolExecutor timer =
-      new ScheduledThreadPoolExecutor(1, task -> daemon("pawl-timer", task));
+  private final Consumer<Throwable> onFault;
+  private final Timer timer;
 
-  Background() {
-    timer.setRemoveOnCancelPolicy(true);
-    timer.prestartCoreThread();
+  /** Starts the timer. {@code onFault} gets each error that the engine cannot outlast. */
+  Background(Consumer<Throwable> onFault) {
+    this.onFault = onFault;
+    timer = new Timer(this::guarded);
   }
 
   static Thread daemon(String name, Runnable task) {
@@ -29,15 +29,43 @@ final class Background {
     return thread;
   }
 
-  /** Runs a task in the timer's thread. The task must not block. */
-  Future<?> at(Deadline when, Runnable task) {
-    return timer.schedule(task, when.nanosLeft(), TimeUnit.NANOSECONDS);
+  /**
+   * Returns a task that throws nothing. It runs the step again after a lack of memory, which can
+   * pass. So a step must allocate first, and note afterwards that its work is done. Any other error
+   * is a fault. All background work of the engine runs in such a task.
+   */
+  Runnable guarded(Runnable step) {
+    return () -> {
+      for (boolean isRepeat = false; ; isRepeat = true) {
+        try {
+          LockSupport.parkNanos(isRepeat ? PATIENCE.toNanos() : 0);
+          runOrReportFault(step);
+          return;
+        } catch (OutOfMemoryError e) {
+          // Even a warning would need memory.
+        }
+      }
+    };
+  }
+
+  private void runOrReportFault(Runnable step) {
+    try {
+      step.run();
+    } catch (OutOfMemoryError e) {
+      throw e;
+    } catch (RuntimeException | Error e) {
+      onFault.accept(e);
+    }
+  }
+
+  /** Runs a guarded task in the timer's thread. The task must not block. */
+  Timer.Alarm at(Deadline when, Runnable task) {
+    return timer.at(when, guarded(task));
   }
 
   /** Lets the timer's thread end after its last task. */
   void close() {
-    timer.setKeepAliveTime(1, TimeUnit.SECONDS);
-    timer.allowCoreThreadTimeOut(true);
+    timer.close();
   }
 
   static boolean tryStart(Thread thread) {
@@ -67,7 +95,7 @@ final class Background {
 
   /** Runs tasks in turn. Unless it is serial, it adds a thread when a task blocks. */
   final class Lane implements Executor {
-    private final Queue<Runnable> tasks = new ArrayDeque<>();
+    private final Queue<Runnable> tasks = new LinkedList<>(); // A failed add leaves it intact.
     private final String name;
     private final boolean isSerial;
     private int threads;
@@ -78,22 +106,35 @@ final class Background {
       this.isSerial = isSerial;
     }
 
+    /** Adds a task, whose exceptions are logged. After an error, the task has not been added. */
     @Override
     public synchronized void execute(Runnable task) {
-      tasks.add(task);
-      if (threads == 0 && tryStart(daemon(name, this::drain))) {
-        threads++;
-      } else if (!isSupervised) {
-        supervise(null);
+      boolean hasNewThread = threads == 0 && tryAddThread();
+      if (!hasNewThread && !isSupervised) {
+        superviseLater(tasks.isEmpty() ? task : tasks.peek());
       }
+      tasks.add(task);
+    }
+
+    private boolean tryAddThread() {
+      boolean isStarted = tryStart(daemon(name, guarded(this::drain)));
+      threads += isStarted ? 1 : 0;
+      return isStarted;
+    }
+
+    private void superviseLater(Runnable next) {
+      at(Deadline.in(PATIENCE), () -> supervise(next));
+      isSupervised = true;
     }
 
     private synchronized void supervise(Runnable wasNext) {
       Runnable next = tasks.peek();
-      isSupervised = next != null && (threads == 0 || !isSerial);
-      if (isSupervised) {
-        threads += next == wasNext && tryStart(daemon(name, this::drain)) ? 1 : 0;
-        at(Deadline.in(PATIENCE), () -> supervise(next));
+      isSupervised = false;
+      if (next != null && (threads == 0 || !isSerial)) {
+        if (next == wasNext) {
+          tryAddThread();
+        }
+        superviseLater(next);
       }
     }
 

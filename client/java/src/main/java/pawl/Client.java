@@ -34,7 +34,11 @@ public final class Client extends KeyWriter implements AutoCloseable {
     follower = new Follower(leases);
     watches = new Watches(transport);
     session = new Session(leases);
-    transport.ended.thenAccept(error -> locks.forEach(lock -> lock.lose(error.get().getMessage())));
+    transport.ended.thenRun(transport.background.guarded(this::loseLocks));
+  }
+
+  private void loseLocks() {
+    locks.forEach(lock -> lock.lose(transport.ended.join().get().getMessage()));
   }
 
   /** Returns a key with its value, or nothing if it does not exist. */

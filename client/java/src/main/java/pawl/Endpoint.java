@@ -42,7 +42,7 @@ final class Endpoint {
   private void resolve() {
     try {
       addresses = List.of(InetAddress.getAllByName(host));
-    } catch (UnknownHostException e) {
+    } catch (UnknownHostException | OutOfMemoryError e) {
       // The last addresses may still work.
     }
   }

@@ -46,9 +46,10 @@ final class Feed extends Watch {
     backlogBytes = backlog.isEmpty() ? 0 : backlogBytes;
     events.forEach(event -> backlogBytes += size(event.child("kv")));
     backlog.add(() -> onEvents.accept(events));
+    position = revision; // The next step may fail, and must not repeat these events.
     if (backlogBytes > MAX_BACKLOG_BYTES && !isPaused) {
-      isPaused = true;
       backlog.add(() -> watches.add(this));
+      isPaused = true;
     }
   }
 

@@ -36,8 +36,8 @@ final class Follower {
     lease.place.grant = response.flag("acquired") ? response : null;
     decide(lease);
     if (!isStarted) {
-      isStarted = true;
       transport.repeat("pawl-follow", this::follow);
+      isStarted = true;
     }
   }
 

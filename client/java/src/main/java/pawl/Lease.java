@@ -1,7 +1,6 @@
 package pawl;
 
 import java.time.Duration;
-import java.util.concurrent.Future;
 import java.util.concurrent.locks.ReentrantLock;
 
 /** A lease that {@link Leases} renews, and the clock that tells how long it is valid. */
@@ -16,6 +15,9 @@ final class Lease {
   /** Whether a member has responded that the lease does not exist. */
   volatile boolean isGone;
 
+  /** Whether the renewals have ended. */
+  volatile boolean isStopped;
+
   volatile Deadline validUntil;
   volatile Deadline renewAt;
 
@@ -25,7 +27,7 @@ final class Lease {
   private final Leases leases;
   private final ReentrantLock revokeLock = new ReentrantLock();
   private boolean hasLapsed;
-  private Future<?> expiry;
+  private Timer.Alarm expiry;
 
   Lease(Leases leases, long id, Duration ttl, Deadline sentAt) {
     this.leases = leases;
@@ -54,19 +56,25 @@ final class Lease {
   }
 
   synchronized void renewed(Deadline sentAt) {
+    if (isStopped) {
+      return;
+    }
+    Deadline end = sentAt.plus(ttl);
+    Timer.Alarm next = leases.transport.background.at(end, () -> onChange.run());
     if (expiry != null) {
       hasLapsed |= validUntil.hasPassed();
-      expiry.cancel(false);
+      expiry.cancel();
     }
-    validUntil = sentAt.plus(ttl);
+    expiry = next;
+    validUntil = end;
     renewAt = sentAt.plus(ttl.dividedBy(3));
-    expiry = leases.transport.background.at(validUntil, () -> onChange.run());
   }
 
   /** Ends the renewals. */
   synchronized void stop() {
+    isStopped = true;
+    expiry.cancel();
     leases.byId.remove(id, this);
-    expiry.cancel(false);
   }
 
   void markGone() {

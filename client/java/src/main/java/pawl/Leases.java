@@ -61,6 +61,12 @@ final class Leases {
   }
 
   private void run() {
+    Runnable stopAll = transport.background.guarded(this::stopAll);
+    transport.background.guarded(this::renewUntilTheEnd).run();
+    stopAll.run();
+  }
+
+  private void renewUntilTheEnd() {
     while (!transport.ended.isDone()) {
       try {
         List<Lease> due = awaitDue();
@@ -71,6 +77,9 @@ final class Leases {
         // The client has ended, or the limit of an attempt has changed.
       }
     }
+  }
+
+  private void stopAll() {
     byId.values().forEach(lease -> lease.onChange.run());
     byId.values().forEach(Lease::stop);
   }
@@ -78,6 +87,7 @@ final class Leases {
   /** Waits until a lease is due. Returns those that are due soon, the most urgent first. */
   private synchronized List<Lease> awaitDue() throws InterruptedException {
     do {
+      byId.values().removeIf(lease -> lease.isStopped); // stop() may have lacked the memory.
       Duration shortest = transport.timeout;
       wakeAt = Deadline.in(Duration.ofDays(1));
       for (Lease lease : byId.values()) {

@@ -87,10 +87,21 @@ public final class Lock extends KeyWriter implements AutoCloseable {
    */
   public CompletableFuture<LockLostException> lost() {
     CompletableFuture<LockLostException> own = new CompletableFuture<>();
-    notice.thenApplyAsync(
-        why -> why == null ? own.cancel(false) : own.complete(new LockLostException(describe(why))),
-        notice.isDone() ? Runnable::run : client.transport.background.losses);
+    Background background = client.transport.background;
+    Runnable tell = background.guarded(() -> tell(own));
+    // A loss happens once, so each step up to the listener must outlast a lack of memory.
+    Runnable handOver = background.guarded(() -> background.losses.execute(tell));
+    notice.thenRun(notice.isDone() ? tell : handOver);
     return own;
+  }
+
+  private void tell(CompletableFuture<LockLostException> listener) {
+    String why = notice.join();
+    if (why == null) {
+      listener.cancel(false);
+    } else {
+      listener.complete(new LockLostException(describe(why)));
+    }
   }
 
   /** Changes the value of a leader, by a fenced write. The token stays. */
@@ -132,16 +143,19 @@ public final class Lock extends KeyWriter implements AutoCloseable {
 
   void lose(String reason) {
     if (ended.complete(reason)) {
-      lease.stop();
       notice.complete(reason);
+      lease.stop();
     }
   }
 
   private void loseAndAskWhy(String reason) {
+    Background background = client.transport.background;
+    Deadline end = Deadline.in(client.transport.timeout.dividedBy(3));
+    Runnable ask = background.guarded(() -> notice.complete(askForReason(end)));
+    Runnable handOver = background.guarded(() -> background.losses.execute(ask));
     if (ended.complete(reason)) {
+      handOver.run();
       lease.stop();
-      Deadline end = Deadline.in(client.transport.timeout.dividedBy(3));
-      notice.completeAsync(() -> askForReason(end), client.transport.background.losses);
     }
   }
 

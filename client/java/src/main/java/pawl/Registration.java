@@ -117,8 +117,8 @@ public final class Registration implements AutoCloseable {
       if (!isClosed && !client.isClosed) {
         signal.set(isRegistered);
         if (!isRepairing && !watch.isClosed && (stored == null || lease.isGone)) {
+          background.repairs.execute(background.guarded(this::putBack));
           isRepairing = true;
-          background.repairs.execute(this::putBack);
         }
       }
     }
@@ -141,9 +141,8 @@ public final class Registration implements AutoCloseable {
       } else {
         client.transport.warn("the key \"" + key + "\" is not put back yet", e);
       }
-    } finally {
-      background.at(Deadline.in(Transport.PAUSE), this::endRepair);
     }
+    background.at(Deadline.in(Transport.PAUSE), this::endRepair);
   }
 
   private void endRepair() {

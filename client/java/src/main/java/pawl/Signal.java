@@ -7,6 +7,9 @@ import java.util.function.Consumer;
 
 /** A condition that is true at first, and the listeners of its changes. */
 final class Signal {
+  /** The state that each listener has got last. A lack of memory may leave some of them behind. */
+  private final List<Boolean> told = new ArrayList<>();
+
   private final List<Consumer<Boolean>> listeners = new ArrayList<>();
   private final Executor executor;
   private boolean state = true;
@@ -16,16 +19,19 @@ final class Signal {
   }
 
   synchronized void listen(Consumer<Boolean> listener) {
+    told.add(true);
     listeners.add(listener);
-    if (!state) {
-      executor.execute(() -> listener.accept(false));
-    }
+    set(state);
   }
 
   synchronized void set(boolean now) {
-    if (state != now) {
-      state = now;
-      listeners.forEach(listener -> executor.execute(() -> listener.accept(now)));
+    state = now;
+    for (int i = 0; i < listeners.size(); i++) {
+      Consumer<Boolean> listener = listeners.get(i);
+      if (told.get(i) != now) {
+        executor.execute(() -> listener.accept(now));
+        told.set(i, now);
+      }
     }
   }
 }

@@ -9,7 +9,6 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.Future;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
@@ -40,7 +39,7 @@ final class Transport {
   /** A stream has failed if it has no message for this time. */
   final Duration maxSilence;
 
-  final Background background = new Background();
+  final Background background = new Background(this::endAfterFault);
   final Signal reachable;
   private final Endpoints endpoints;
   private final Json credentials;
@@ -190,7 +189,7 @@ final class Transport {
     boolean isSent = false;
     boolean isIdle = false;
     Connection connection = null;
-    Future<?> alarm = null;
+    Timer.Alarm alarm = null;
     try {
       connection = endpoints.take(call);
       alarm = background.at(call.attemptDeadline(), connection::close);
@@ -221,7 +220,7 @@ final class Transport {
       call.failure = Failure.of(e, isSent);
       return null;
     } finally {
-      if (alarm != null && alarm.cancel(false) && isIdle && !ended.isDone()) {
+      if (alarm != null && alarm.cancel() && isIdle && !ended.isDone()) {
         endpoints.giveBack(call, connection);
       } else if (connection != null && connection != call.stream) {
         connection.close();
@@ -262,16 +261,16 @@ final class Transport {
     call.headers.put("grpc-metadata-hasleader", "true");
     call.headers.put("pawl-progress-ms", Long.toString(maxSilence.toMillis() / 3));
     Json message = callInterruptibly(call);
-    streams.add(call);
     try {
+      streams.add(call);
       while (message.has("header") && !ended.isDone()) {
         noteService(true, null);
         receiver.accept(message);
-        Future<?> alarm = background.at(Deadline.in(maxSilence), call.stream::close);
+        Timer.Alarm alarm = background.at(Deadline.in(maxSilence), call.stream::close);
         try {
           message = Json.parse(call.stream.read(true)).child("result");
         } finally {
-          alarm.cancel(false);
+          alarm.cancel();
         }
       }
     } catch (IOException e) {
@@ -305,7 +304,7 @@ final class Transport {
             }
           }
         };
-    background.new Lane(name, true).execute(loop);
+    background.new Lane(name, true).execute(background.guarded(loop));
   }
 
   void warn(String text, Exception cause) {
@@ -350,6 +349,12 @@ final class Transport {
     if (ended.isDone()) {
       throw ended.join().get();
     }
+  }
+
+  private void endAfterFault(Throwable fault) {
+    String text = "the client has ended, because its background work has failed: " + fault;
+    end(() -> new NotAppliedException(text, fault));
+    Background.warn(text, fault);
   }
 
   /** Makes all watches and all later attempts fail. */

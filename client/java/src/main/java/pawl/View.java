@@ -21,6 +21,7 @@ public final class View implements AutoCloseable {
   private final Watches watches;
   private final Watch watch;
   private SortedMap<Bytes, KeyValue> entries;
+  private List<Json> unapplied; // the events of the revision, until the entries have all of them
   private long revision;
   private Snapshot snapshot; // a copy of the entries; null until it is asked for
   private RuntimeException error;
@@ -47,9 +48,18 @@ public final class View implements AutoCloseable {
   public Snapshot snapshot() {
     synchronized (monitor) {
       if (snapshot == null) {
+        completeRevision();
         snapshot = new Snapshot(revision, entries);
       }
       return snapshot;
+    }
+  }
+
+  /** A lack of memory may have interrupted an earlier call. It does no harm to repeat events. */
+  private void completeRevision() {
+    if (unapplied != null) {
+      Watch.update(entries, unapplied);
+      unapplied = null;
     }
   }
 
@@ -98,6 +108,7 @@ public final class View implements AutoCloseable {
     void reset(Snapshot all) {
       synchronized (monitor) {
         entries = new TreeMap<>(all.entries());
+        unapplied = null;
         revision = all.revision();
         snapshot = all;
         monitor.notifyAll();
@@ -107,10 +118,12 @@ public final class View implements AutoCloseable {
     @Override
     void apply(long changedAt, List<Json> events) {
       synchronized (monitor) {
-        Watch.update(entries, events);
+        completeRevision();
+        unapplied = events;
         revision = changedAt;
         snapshot = null;
         monitor.notifyAll();
+        completeRevision();
       }
     }
   }

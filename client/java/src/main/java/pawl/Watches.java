@@ -15,9 +15,11 @@ final class Watches {
   private static final Duration MIN_LIFE = Duration.ofMillis(50);
 
   private final Transport transport;
+  private final Background background;
   private final Map<Long, Watch> byId = new HashMap<>();
   private final Queue<Long> uncreated = new ArrayDeque<>();
   private long lastId;
+  private boolean isStarted;
   private Call call; // of the newest stream
   private Deadline reopenAt; // null until its first message
   private boolean isOutdated;
@@ -25,7 +27,8 @@ final class Watches {
 
   Watches(Transport transport) {
     this.transport = transport;
-    transport.ended.thenAccept(error -> failAll(error.get()));
+    background = transport.background;
+    transport.ended.thenRun(background.guarded(() -> failAll(transport.ended.join().get())));
   }
 
   /** Starts or resumes a watch after its position. The present stream does not have its new id. */
@@ -38,8 +41,9 @@ final class Watches {
       watch.createdAt = 0;
       watch.isPaused = false;
       reopen();
-      if (lastId == 1) {
+      if (!isStarted) {
         transport.repeat("pawl-watch", this::follow);
+        isStarted = true;
       }
     }
   }
@@ -49,10 +53,10 @@ final class Watches {
     Snapshot snapshot = Watch.read(transport, watch.range);
     synchronized (this) {
       if (!watch.isClosed) {
+        watch.reset(snapshot);
         watch.position = snapshot.revision();
         watch.readAt = Deadline.now();
         watch.staleSince = null;
-        watch.reset(snapshot);
         add(watch);
       }
     }
@@ -61,13 +65,15 @@ final class Watches {
   /** Starts a watch in the background, after a read that renews the login or names the error. */
   synchronized void restart(Watch watch, Deadline when) {
     markStale(watch);
+    background.at(when, () -> background.repairs.execute(background.guarded(() -> repair(watch))));
     watch.isPaused = true;
-    transport.background.at(when, () -> transport.background.repairs.execute(() -> repair(watch)));
   }
 
   private void repair(Watch watch) {
     try {
-      if (watch.needsEachChange) {
+      if (watch.isClosed) {
+        return;
+      } else if (watch.needsEachChange) {
         long now = transport.call("kv/range", watch.range.copy().with("limit", 1)).revision();
         // A watch that begins in the future would stop the heartbeats of the whole stream.
         watch.position = Math.min(watch.position, now);
@@ -76,11 +82,13 @@ final class Watches {
         load(watch);
       }
     } catch (PawlException e) {
-      if (e.canPass() && !watch.isClosed) {
+      if (e.canPass()) {
         restart(watch, Deadline.in(Transport.PAUSE));
       } else {
         fail(watch, e);
       }
+    } catch (OutOfMemoryError e) { // A range that never fits must not keep the thread.
+      restart(watch, Deadline.in(Transport.PAUSE));
     }
   }
 

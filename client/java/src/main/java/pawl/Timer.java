@@ -1,0 +1,95 @@
+package pawl;
+
+import java.util.TreeSet;
+import java.util.concurrent.TimeUnit;
+import java.util.function.UnaryOperator;
+
+/**
+ * Runs tasks at given times, in one thread. The JDK's scheduler does not fit: it needs memory to
+ * wait, so its thread dies when the heap is full.
+ */
+final class Timer {
+  /** A task that waits for its time. */
+  final class Alarm implements Comparable<Alarm> {
+    private final long number = ++alarmsMade;
+    private final Deadline when;
+    private final Runnable task;
+
+    private Alarm(Deadline when, Runnable task) {
+      this.when = when;
+      this.task = task;
+    }
+
+    /** Returns true if the task has not started, and now never will. */
+    boolean cancel() {
+      return remove(this);
+    }
+
+    @Override
+    public int compareTo(Alarm other) {
+      long nanos = when.nanoTime() - other.when.nanoTime();
+      return Long.signum(nanos != 0 ? nanos : number - other.number);
+    }
+  }
+
+  private final TreeSet<Alarm> alarms = new TreeSet<>();
+  private final Runnable loop;
+  private long alarmsMade;
+  private Alarm awaited; // The thread sleeps until its time, even if it is cancelled.
+  private boolean isRunning = true;
+  private boolean isClosed;
+
+  /** Starts the thread. The guard wraps its loop, which no task may end with an exception. */
+  Timer(UnaryOperator<Runnable> guard) {
+    loop = guard.apply(this::run);
+    Background.daemon("pawl-timer", loop).start();
+  }
+
+  synchronized Alarm at(Deadline when, Runnable task) {
+    Alarm alarm = new Alarm(when, task);
+    alarms.add(alarm);
+    if (!isRunning) {
+      isRunning = Background.tryStart(Background.daemon("pawl-timer", loop));
+    } else if (awaited == null || when.isBefore(awaited.when)) {
+      notifyAll();
+    }
+    return alarm;
+  }
+
+  /** Lets the thread end after its last task. A later task starts it again. */
+  synchronized void close() {
+    isClosed = true;
+    notifyAll();
+  }
+
+  private synchronized boolean remove(Alarm alarm) {
+    if (isClosed) {
+      notifyAll();
+    }
+    return alarms.remove(alarm);
+  }
+
+  private void run() {
+    for (Runnable task = takeOrEnd(); task != null; task = takeOrEnd()) {
+      task.run();
+    }
+  }
+
+  private synchronized Runnable takeOrEnd() {
+    while (!isClosed || !alarms.isEmpty()) {
+      awaited = alarms.isEmpty() ? null : alarms.first();
+      if (awaited != null && awaited.when.hasPassed()) {
+        alarms.remove(awaited);
+        return awaited.task;
+      }
+      try {
+        long nanos = awaited == null ? Long.MAX_VALUE : awaited.when.nanosLeft();
+        TimeUnit.NANOSECONDS.timedWait(this, nanos);
+      } catch (InterruptedException e) {
+        // Only close() ends the thread.
+      }
+    }
+    isRunning = false;
+    return null;
+  }
+}
