@@ -55,7 +55,10 @@ record Failure(
 
   /** Returns the failure for an error of etcd or of a proxy. */
   private static Failure unnamed(int code, String text, String outcome) {
-    var known = NAMES_OF_ETCD.keySet().stream().filter(text::contains).findAny();
+    var known =
+        NAMES_OF_ETCD.keySet().stream()
+            .filter(words -> text.startsWith("etcdserver: ") && text.contains(words))
+            .findAny();
     String name = known.map(NAMES_OF_ETCD::get).orElse("");
     boolean isTemporary =
         List.of(UNAVAILABLE, DEADLINE_EXCEEDED, CANCELLED).contains(code)
@@ -75,7 +78,8 @@ record Failure(
     try {
       Json error = Json.parse(body);
       error = error.child("error").has("message") ? error.child("error") : error; // of a stream
-      if (error.has("code") && error.has("message") && !error.text("message").equals("Not Found")) {
+      boolean hasGrpcCode = error.has("code") && error.number("code") <= UNAUTHENTICATED;
+      if (hasGrpcCode && error.has("message") && !error.text("message").equals("Not Found")) {
         String detail = error.has("detail") ? ": " + error.text("detail") : "";
         String text = error.text("message") + detail;
         int code = (int) error.number("code");
@@ -103,6 +107,11 @@ record Failure(
   /** Returns whether an attempt without a final outcome may have had an effect. */
   boolean mayBeApplied() {
     return outcome.isEmpty() ? !REFUSALS.contains(code) : !outcome.equals("not-applied");
+  }
+
+  /** Returns whether the request itself may be the cause, so that a quick retry is useless. */
+  boolean blamesRequest() {
+    return code == INVALID_ARGUMENT || code == RESOURCE_EXHAUSTED;
   }
 
   boolean needsLogin() {

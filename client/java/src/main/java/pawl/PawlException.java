@@ -9,6 +9,9 @@ public abstract class PawlException extends RuntimeException {
   /** The name of the server's error, from docs/reference/errors.md, or an empty string. */
   String name = "";
 
+  /** Whether the transport knows that the error can pass, whatever its type and name. */
+  boolean isPassing;
+
   PawlException(String message, Throwable cause) {
     super(message, cause);
   }
@@ -19,7 +22,8 @@ public abstract class PawlException extends RuntimeException {
 
   /** Returns whether a wait without an end goes on after this error. */
   boolean canPass() {
-    return this instanceof UnavailableException
+    return isPassing
+        || this instanceof UnavailableException
         || this instanceof ResultLostException
         || is("NO_SPACE", "CORRUPT", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED");
   }

@@ -28,6 +28,7 @@ final class Transport {
 
   static final int MAX_CALLS = 8;
   private static final String LOGIN = "auth/authenticate";
+  private static final String SESSION_OF_GRANT = "grpc-metadata-pawl-session";
   private static final long FIRST_PAUSE_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
 
   /** The limit of a call with all its attempts. */
@@ -50,6 +51,12 @@ final class Transport {
 
   /** It is null if a login is needed, and empty while authentication is off. */
   private final AtomicReference<String> authToken = new AtomicReference<>();
+
+  /** Whether a response has shown that the cluster is pawl, and not etcd. */
+  private volatile boolean isPawl;
+
+  /** Whether the credentials were accepted once. */
+  private volatile boolean hasLoggedIn;
 
   /** The start of the present series of failed attempts, or null after a response. */
   private Deadline failingSince;
@@ -96,7 +103,8 @@ final class Transport {
       String token = login(call);
       Deadline began = Deadline.now();
       Json response = attemptInTurn(call, token);
-      noteService(response != null || !call.failure.isTemporary(), began);
+      boolean isStray = response == null && call.failure.name().isEmpty() && hasReached(call);
+      noteService(response != null || !(isStray || call.failure.isTemporary()), began);
       if (response != null) {
         return response;
       }
@@ -117,6 +125,11 @@ final class Transport {
         authToken.compareAndSet(token, null);
       } else if (failure.isTemporary() || (call.isWrite() && failure.outcome().equals("unknown"))) {
         endpoints.leave(call);
+      } else if (isStray) {
+        endpoints.leave(call);
+        if (failure.blamesRequest()) {
+          throw passing(failure.toException());
+        }
       } else {
         throw failure.toException();
       }
@@ -130,10 +143,23 @@ final class Transport {
     }
   }
 
+  /**
+   * Returns whether the cluster is known to have the method of a call. An error without a name is
+   * then a stray one: it comes from a proxy or from the wrong server, and can pass.
+   */
+  private boolean hasReached(Call call) {
+    return call.path.startsWith("pawl/") ? isPawl : clusterId.get() != 0;
+  }
+
+  private static NotAppliedException passing(NotAppliedException error) {
+    error.isPassing = true;
+    return error;
+  }
+
   private NotAppliedException giveUp(Call call) {
     Failure last = call.failure;
     if (last != null && last.needsLogin()) {
-      return last.toException();
+      return passing(last.toException());
     }
     String text = "no member has served the request in time";
     Object where = call.route == null ? endpoints.all : call.route.endpoint();
@@ -207,6 +233,9 @@ final class Transport {
       }
       Json response = isStream ? message.child("result") : message;
       checkCluster(call, response);
+      if (call.path.startsWith("pawl/") || connection.headers.containsKey(SESSION_OF_GRANT)) {
+        isPawl = true;
+      }
       call.stream = isStream ? connection : null;
       return response;
     } catch (IOException | UnsupportedAddressTypeException e) {
@@ -242,12 +271,14 @@ final class Transport {
   }
 
   private void checkCluster(Call call, Json response) throws IOException {
-    String id = response.child("header").text("cluster_id");
-    if (id.isEmpty()) {
-      throw new IOException("the response has no cluster ID");
+    long id;
+    try {
+      id = Long.parseUnsignedLong(response.child("header").text("cluster_id"));
+    } catch (RuntimeException e) {
+      throw new IOException("the response has no cluster ID", e);
     }
-    clusterId.compareAndSet(0, Long.parseUnsignedLong(id));
-    if (clusterId.get() != Long.parseUnsignedLong(id)) {
+    clusterId.compareAndSet(0, id);
+    if (clusterId.get() != id) {
       call.isUncertain |= call.isWrite();
       end(() -> new OtherClusterException("the endpoints belong to different clusters"));
       checkOpen();
@@ -332,11 +363,13 @@ final class Transport {
       if (token == null) {
         token = retry(login).text("token");
         authToken.set(token);
+        hasLoggedIn = true;
       }
       return token;
     } catch (NotAppliedException e) {
       if (!e.is("AUTH_NOT_ENABLED")) {
-        throw e;
+        // A password that was right may become right again.
+        throw hasLoggedIn && e instanceof DeniedException ? passing(e) : e;
       }
       authToken.set("");
       return "";

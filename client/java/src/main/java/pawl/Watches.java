@@ -185,14 +185,10 @@ final class Watches {
       // The watch is closed, or will get this message again.
     } else if (!message.flag("canceled")) {
       watch.receive(message);
-    } else if (isCreated || !watch.needsEachChange) {
-      restart(watch, Deadline.in(Transport.PAUSE));
-    } else if (message.number("compact_revision") != 0) {
+    } else if (watch.needsEachChange && message.number("compact_revision") != 0) {
       fail(watch, new CompactedException(watch.position));
     } else {
-      fail(
-          watch,
-          new NotAppliedException("the watch has ended: " + message.text("cancel_reason"), null));
+      restart(watch, Deadline.in(Transport.PAUSE));
     }
     heardAt = Deadline.now();
   }

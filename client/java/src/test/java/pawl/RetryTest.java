@@ -40,6 +40,8 @@ class RetryTest {
   private static final Reply NO_METADATA = error(3, "BAD_FENCE", "");
   private static final Reply BAD_GATEWAY =
       exchange -> respond(exchange, 502, "<html>\n<p>\n</html>");
+  private static final Reply NO_ROUTE = exchange -> respond(exchange, 404, "no route");
+  private static final Reply FORBIDDEN = exchange -> respond(exchange, 403, "permission denied");
 
   private static void respond(HttpExchange exchange, int status, String body) throws IOException {
     exchange.sendResponseHeaders(status, body.length());
@@ -149,6 +151,7 @@ class RetryTest {
             MaybeAppliedException.class,
             BAD_GATEWAY,
             DENIED),
+        row("errors of a proxy that pass", null, NO_ROUTE, FORBIDDEN, OK),
         row("a recorded error", FencedException.class, DROP, FENCED),
         row(
             "the session ends after a lost response",
