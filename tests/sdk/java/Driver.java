@@ -102,6 +102,7 @@ public final class Driver {
                   client.observe(
                       words[1],
                       now -> OUT.println("event leader " + now.map(Leader::text).orElse("-"))));
+      case "peek" -> peek(words[1], Long.parseLong(words[2]));
       case "sabotage" -> fillHeap();
       case "view" -> inBackground(() -> view(words[1]));
       case "changes" ->
@@ -220,6 +221,12 @@ public final class Driver {
         OUT.println("event view " + now.revision() + pairs);
       }
     }
+  }
+
+  private void peek(String prefix, long millis) throws InterruptedException {
+    View view = client.view(prefix);
+    Thread.sleep(millis);
+    view.close();
   }
 
   private static void fillHeap() {

@@ -10,6 +10,7 @@ import java.io.InputStream;
 import java.net.Socket;
 import java.nio.ByteBuffer;
 import java.nio.channels.SocketChannel;
+import java.time.Duration;
 import java.util.Map;
 import java.util.TreeMap;
 
@@ -66,6 +67,11 @@ final class Connection {
     hasMoreChunks = "chunked".equalsIgnoreCase(headers.get("transfer-encoding"));
     bytesLeft = hasMoreChunks ? 0 : number(headers.getOrDefault("content-length", "-1"), 10);
     return (int) number(status.length > 1 ? status[1] : "", 10);
+  }
+
+  /** Makes later reads fail if no byte arrives for this time. A large message may take longer. */
+  void limitSilence(Duration limit) throws IOException {
+    socket.setSoTimeout((int) limit.toMillis());
   }
 
   /** Returns the next line of the body, or else all of it. At its end the result is empty. */

@@ -47,8 +47,8 @@ final class Follower {
       leases.byId.values().forEach(lease -> lease.place.reports.clear());
     }
     try {
-      Json request = new Json().with("block", leases.block);
-      transport.stream(transport.newCall("pawl/lock/follow", request), this::receive);
+      Call call = transport.newCall("pawl/lock/follow", new Json().with("block", leases.block));
+      transport.stream(call, transport.heartbeat, this::receive);
     } catch (NotAppliedException e) {
       for (Lease lease : leases.byId.values()) {
         lease.place.refusal = e.canPass() ? lease.place.refusal : e;

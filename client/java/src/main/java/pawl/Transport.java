@@ -37,8 +37,11 @@ final class Transport {
   /** Completes when no more calls are possible, with a source of the error that they get. */
   final CompletableFuture<Supplier<NotAppliedException>> ended = new CompletableFuture<>();
 
-  /** A stream has failed if it has no message for this time. */
+  /** A stream has failed if nothing arrives for this time. */
   final Duration maxSilence;
+
+  /** The usual interval of a stream's heartbeats. */
+  final Duration heartbeat;
 
   final Background background = new Background(this::endAfterFault);
   final Signal reachable;
@@ -66,6 +69,7 @@ final class Transport {
     endpoints = new Endpoints(all, tls, background.new Lane("pawl-lookup", false));
     reachable = new Signal(background.listeners);
     maxSilence = Duration.ofMillis(Math.max(300, timeout.toMillis()));
+    heartbeat = maxSilence.dividedBy(3);
     this.timeout = timeout;
     this.credentials = credentials;
   }
@@ -286,23 +290,19 @@ final class Transport {
   }
 
   /** Opens a stream, and passes on its messages until it fails, is silent, or is cancelled. */
-  void stream(Call call, Consumer<Json> receiver) throws InterruptedException {
+  void stream(Call call, Duration interval, Consumer<Json> receiver) throws InterruptedException {
     call.kind = Call.Kind.STREAM;
     call.isUrgent = true;
     call.headers.put("grpc-metadata-hasleader", "true");
-    call.headers.put("pawl-progress-ms", Long.toString(maxSilence.toMillis() / 3));
+    call.headers.put("pawl-progress-ms", Long.toString(interval.toMillis()));
     Json message = callInterruptibly(call);
     try {
       streams.add(call);
+      call.stream.limitSilence(maxSilence);
       while (message.has("header") && !ended.isDone()) {
         noteService(true, null);
         receiver.accept(message);
-        Timer.Alarm alarm = background.at(Deadline.in(maxSilence), call.stream::close);
-        try {
-          message = Json.parse(call.stream.read(true)).child("result");
-        } finally {
-          alarm.cancel();
-        }
+        message = Json.parse(call.stream.read(true)).child("result");
       }
     } catch (IOException e) {
       if (call.isCancelled) {

@@ -15,7 +15,7 @@ abstract class Watch {
   long id;
   long position; // the revision up to which it has all changes
   long createdAt; // the revision at which the present stream has created it, or 0
-  Deadline readAt = Deadline.now();
+  Deadline confirmedAt = Deadline.now(); // when it was last known to be current
   Instant staleSince; // null while it is current
   boolean isPaused;
   volatile boolean isClosed;
@@ -91,8 +91,20 @@ abstract class Watch {
   void advance(long revision) {
     if (createdAt != 0 && !isPaused) {
       position = Math.max(position, revision);
-      staleSince = position >= createdAt ? null : staleSince;
+      if (!isBehind()) {
+        confirm();
+      }
     }
+  }
+
+  /** Returns whether it runs, and may lack changes from before the start of its stream. */
+  boolean isBehind() {
+    return !isPaused && position < createdAt;
+  }
+
+  void confirm() {
+    confirmedAt = Deadline.now();
+    staleSince = null;
   }
 
   void receive(Json message) {

@@ -8,26 +8,35 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Queue;
+import java.util.concurrent.Executor;
 
-/** The one stream of all watches: docs/lock-protocol.md. Its monitor also guards their state. */
+/**
+ * The one stream of all watches: docs/lock-protocol.md. Its monitor also guards their state.
+ *
+ * <p>A new watch needs a new stream, so a series of them could starve the old watches. Therefore a
+ * stream that is replaced while a watch is behind is followed by a <i>catch-up stream</i>. That one
+ * has frequent heartbeats, and lasts until no watch is behind.
+ */
 final class Watches {
-  /** A stream lasts at least this long, so that a series of new watches does not starve the old. */
   private static final Duration MIN_LIFE = Duration.ofMillis(50);
+  private static final Duration CATCH_UP_HEARTBEAT = Duration.ofMillis(100);
 
   private final Transport transport;
   private final Background background;
+  private final Executor reads; // A large one must not delay the put back of a registered key.
   private final Map<Long, Watch> byId = new HashMap<>();
   private final Queue<Long> uncreated = new ArrayDeque<>();
   private long lastId;
   private boolean isStarted;
   private Call call; // of the newest stream
-  private Deadline reopenAt; // null until its first message
+  private Deadline openedAt; // when its first message arrived, or null
   private boolean isOutdated;
-  private Deadline heardAt = Deadline.now();
+  private boolean isCatchingUp;
 
   Watches(Transport transport) {
     this.transport = transport;
     background = transport.background;
+    reads = background.new Lane("pawl-read", true);
     transport.ended.thenRun(background.guarded(() -> failAll(transport.ended.join().get())));
   }
 
@@ -40,7 +49,9 @@ final class Watches {
       byId.put(watch.id = ++lastId, watch);
       watch.createdAt = 0;
       watch.isPaused = false;
-      reopen();
+      isOutdated = true;
+      notifyAll();
+      replaceIfDue();
       if (!isStarted) {
         transport.repeat("pawl-watch", this::follow);
         isStarted = true;
@@ -55,8 +66,7 @@ final class Watches {
       if (!watch.isClosed) {
         watch.reset(snapshot);
         watch.position = snapshot.revision();
-        watch.readAt = Deadline.now();
-        watch.staleSince = null;
+        watch.confirm();
         add(watch);
       }
     }
@@ -65,7 +75,7 @@ final class Watches {
   /** Starts a watch in the background, after a read that renews the login or names the error. */
   synchronized void restart(Watch watch, Deadline when) {
     markStale(watch);
-    background.at(when, () -> background.repairs.execute(background.guarded(() -> repair(watch))));
+    background.at(when, () -> reads.execute(background.guarded(() -> repair(watch))));
     watch.isPaused = true;
   }
 
@@ -95,14 +105,15 @@ final class Watches {
   synchronized void close(Watch watch) {
     markStale(watch);
     watch.isClosed = true;
-    if (byId.remove(watch.id) != null && byId.isEmpty()) {
-      reopen();
+    if (byId.remove(watch.id) != null) {
+      isOutdated |= byId.isEmpty();
+      replaceIfDue();
     }
   }
 
   /** Returns when a watch was last known to be current, or nothing if it is. */
   synchronized Optional<Instant> staleSince(Watch watch) {
-    if (heardAt.max(watch.readAt).plus(transport.maxSilence).hasPassed()) {
+    if (watch.confirmedAt.plus(transport.maxSilence).hasPassed()) {
       markStale(watch);
     }
     return Optional.ofNullable(watch.staleSince);
@@ -110,7 +121,7 @@ final class Watches {
 
   private void markStale(Watch watch) {
     if (watch.staleSince == null) {
-      watch.staleSince = Instant.now().plusNanos(heardAt.max(watch.readAt).nanosLeft());
+      watch.staleSince = Instant.now().plusNanos(watch.confirmedAt.nanosLeft());
     }
   }
 
@@ -124,18 +135,29 @@ final class Watches {
     notifyAll();
   }
 
-  private void reopen() {
-    isOutdated = true;
-    if (reopenAt != null) {
-      transport.background.at(reopenAt, call::cancelStream);
+  private synchronized void replaceIfDue() {
+    boolean isOldEnough = openedAt != null && openedAt.plus(MIN_LIFE).hasPassed();
+    if (isOldEnough && !call.isCancelled && (isCatchingUp ? !hasWatchBehind() : isOutdated)) {
+      isCatchingUp = !isCatchingUp && hasWatchBehind();
+      call.cancelStream();
     }
-    notifyAll();
+  }
+
+  private boolean hasWatchBehind() {
+    return !uncreated.isEmpty() || byId.values().stream().anyMatch(Watch::isBehind);
+  }
+
+  /** New watches do not wait for ever for one that cannot catch up. It has made some progress. */
+  private void replaceIfOverdue() {
+    if (isOutdated && openedAt.plus(transport.heartbeat).hasPassed()) {
+      call.cancelStream();
+    }
   }
 
   private void follow() throws InterruptedException {
     Call next = awaitRequest();
     try {
-      transport.stream(next, this::receive);
+      transport.stream(next, heartbeat(), this::receive);
     } catch (NotAppliedException e) {
       if (!e.canPass()) {
         failAll(e);
@@ -146,6 +168,10 @@ final class Watches {
         byId.values().stream().filter(watch -> !next.isCancelled).forEach(this::markStale);
       }
     }
+  }
+
+  private synchronized Duration heartbeat() {
+    return isCatchingUp ? CATCH_UP_HEARTBEAT : transport.heartbeat;
   }
 
   private synchronized Call awaitRequest() throws InterruptedException {
@@ -164,17 +190,15 @@ final class Watches {
       }
     }
     isOutdated = false;
-    reopenAt = null;
+    openedAt = null;
     call = new Call("watch", body.toString(), transport.timeout);
     return call;
   }
 
   private synchronized void receive(Json message) {
-    if (reopenAt == null) {
-      reopenAt = Deadline.in(MIN_LIFE);
-      if (isOutdated) {
-        reopen();
-      }
+    if (openedAt == null) {
+      openedAt = Deadline.now();
+      background.at(openedAt.plus(MIN_LIFE), this::replaceIfDue);
     }
     boolean isCreated = message.flag("created");
     long id = isCreated ? uncreated.remove() : message.number("watch_id");
@@ -190,6 +214,9 @@ final class Watches {
     } else {
       restart(watch, Deadline.in(Transport.PAUSE));
     }
-    heardAt = Deadline.now();
+    replaceIfDue();
+    if (message.has("events")) {
+      replaceIfOverdue();
+    }
   }
 }
