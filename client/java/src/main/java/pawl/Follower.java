@@ -18,12 +18,14 @@ final class Follower {
 
     private final Map<Long, Json> reports = new HashMap<>(); // by token
     private long token;
+    private volatile Deadline queuedAt; // when the response of Acquire arrived
   }
 
   private final Transport transport;
   private final Leases leases;
   private boolean isStarted;
   private long listed;
+  private volatile Deadline heardAt = Deadline.now(); // from a stream whose list is complete
 
   Follower(Leases leases) {
     this.leases = leases;
@@ -32,6 +34,7 @@ final class Follower {
 
   /** Takes the response of Acquire. */
   synchronized void queued(Lease lease, Json response) {
+    lease.place.queuedAt = Deadline.now();
     lease.place.token = response.number("token");
     lease.place.grant = response.flag("acquired") ? response : null;
     decide(lease);
@@ -39,6 +42,11 @@ final class Follower {
       transport.repeat("pawl-follow", this::follow);
       isStarted = true;
     }
+  }
+
+  /** Returns until when there is recent evidence of the key that a lease has queued. */
+  Deadline evidenceUntil(Lease lease) {
+    return lease.place.queuedAt.max(heardAt).plus(lease.ttl.plus(transport.maxSilence));
   }
 
   private void follow() throws InterruptedException {
@@ -69,6 +77,10 @@ final class Follower {
     if (message.number("listed_revision") != 0) {
       listed = message.number("listed_revision");
       leases.byId.values().forEach(this::decide);
+      heardAt = Deadline.now();
+      leases.byId.values().forEach(lease -> lease.onChange.run()); // A grant may wait for evidence.
+    } else if (listed != 0) {
+      heardAt = Deadline.now();
     }
   }
 

@@ -43,8 +43,16 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     token = queued.number("token");
     holderToken = lease.place.grant.number("holder_token");
     fence = Map.of("pawl-fence-key-bin", key.base64(), "pawl-fence-token", Long.toString(token));
-    lease.onChange = this::isHeld;
-    isHeld();
+    lease.onChange = this::review;
+    review();
+  }
+
+  /** Runs after each renewal. The lease has a timer for its own end, but not for the evidence. */
+  private void review() {
+    Deadline evidenceUntil = client.follower.evidenceUntil(lease);
+    if (isHeld() && evidenceUntil.isBefore(lease.validUntil)) {
+      client.transport.background.at(evidenceUntil, this::isHeld);
+    }
   }
 
   /** Returns the fencing token, which is higher for each new holder. */
@@ -76,6 +84,8 @@ public final class Lock extends KeyWriter implements AutoCloseable {
       lose("its lease has ended");
     } else if (!lease.isValid()) {
       lose("no member has confirmed a renewal within the TTL");
+    } else if (client.follower.evidenceUntil(lease).hasPassed()) {
+      lose("no member has recently confirmed that its key exists");
     }
     return !ended.isDone();
   }

@@ -82,14 +82,16 @@ final class Waiter {
     while (!lease.isGone && lease.place.end == null) {
       client.checkOpen();
       boolean isGranted = lease.place.grant != null;
-      if (isGranted && lease.beginToCount()) {
+      boolean hasEvidence =
+          client.follower.evidenceUntil(lease).nanosLeft() > lease.ttl.toNanos() / 3;
+      if (isGranted && hasEvidence && lease.beginToCount()) {
         return client.addLock(
             new Lock(client, name, lease, options, request.flag("campaign"), queued));
       }
       if (lease.place.refusal != null) {
         throw lease.place.refusal;
       }
-      // A grant whose lease is about to end by the clock needs a renewal first.
+      // A grant that is about to end by the clock needs a renewal or new evidence first.
       Deadline end = isGranted ? deadline.plus(transport.timeout) : deadline;
       if (!await(() -> changed.tryAcquire(end.nanosLeft(), TimeUnit.NANOSECONDS))) {
         break;
