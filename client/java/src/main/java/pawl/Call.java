@@ -25,6 +25,12 @@ final class Call {
   Deadline deadline;
   Duration attemptLimit;
 
+  /** The limit doubles after each attempt that has reached it, up to this one. */
+  final Duration maxAttemptLimit;
+
+  /** The bound of the pause between two attempts. */
+  Duration maxPause;
+
   /** Whether the call has a connection of its own, and so never waits for other calls. */
   boolean isUrgent;
 
@@ -34,8 +40,8 @@ final class Call {
   /** When the last attempt was sent. */
   Deadline sentAt;
 
-  /** The route of the last attempt, or null if it has found none. */
-  Endpoints.Route route;
+  /** The member of the last attempt, or null if it has found none. */
+  Member member;
 
   /** The failure of the last attempt, or null. */
   Failure failure;
@@ -49,7 +55,9 @@ final class Call {
     this.path = path;
     this.body = body;
     deadline = Deadline.in(timeout);
-    attemptLimit = timeout.dividedBy(3);
+    maxAttemptLimit = timeout.dividedBy(3);
+    attemptLimit = maxAttemptLimit;
+    maxPause = attemptLimit.dividedBy(2);
   }
 
   Call until(Deadline end) {
@@ -63,6 +71,16 @@ final class Call {
 
   Deadline attemptDeadline() {
     return Deadline.in(attemptLimit).min(deadline);
+  }
+
+  void lengthenAttempts() {
+    Duration doubled = attemptLimit.multipliedBy(2);
+    attemptLimit = doubled.compareTo(maxAttemptLimit) < 0 ? doubled : maxAttemptLimit;
+  }
+
+  /** Returns whether the last attempt went to a member that is silent now. */
+  boolean hasSilentMember() {
+    return member != null && member.isSilent();
   }
 
   /** Ends an open stream. Any thread may call it. */

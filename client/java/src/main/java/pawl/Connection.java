@@ -20,7 +20,7 @@ import java.util.TreeMap;
  * cannot drop its idle connections.
  */
 final class Connection {
-  final Endpoints.Route route;
+  final Member member;
 
   /** The headers of the last response. */
   final Map<String, String> headers = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
@@ -32,25 +32,30 @@ final class Connection {
   private boolean hasMoreChunks;
   private long bytesLeft; // of the chunk or body; negative if the body ends with the connection
 
-  Connection(Endpoints.Route route) throws IOException {
-    this.route = route;
+  Connection(Member member) throws IOException {
+    this.member = member;
     channel = SocketChannel.open();
   }
 
   /** Connects, unless that is done. */
   void connect(Tls tls) throws IOException {
     if (socket == null) {
-      channel.socket().connect(route.address());
+      Deadline began = Deadline.now();
+      channel.socket().connect(member.route.address());
+      member.noteConnect(began);
       channel.socket().setTcpNoDelay(true);
-      Endpoint endpoint = route.endpoint();
+      Endpoint endpoint = member.route.endpoint();
       socket = endpoint.usesTls ? tls.secure(channel.socket(), endpoint.host) : channel.socket();
+      if (endpoint.usesTls) {
+        member.noteArrival();
+      }
       in = new BufferedInputStream(socket.getInputStream());
     }
   }
 
   /** Sends a request, reads the headers of the response, and returns its status. */
   int post(String path, Map<String, String> metadata, String body) throws IOException {
-    StringBuilder request = new StringBuilder(route.endpoint().head("POST", path));
+    StringBuilder request = new StringBuilder(member.route.endpoint().head("POST", path));
     metadata.forEach((name, value) -> request.append(name + ": " + value + "\r\n"));
     request.append("Content-Length: " + body.getBytes(UTF_8).length + "\r\n\r\n").append(body);
     try {
@@ -103,6 +108,9 @@ final class Connection {
     if (size < 0 && bytesLeft > 0) {
       throw new EOFException("the response is incomplete");
     }
+    if (size > 0) {
+      member.noteArrival();
+    }
     bytesLeft -= unread.clear().limit(Math.max(0, size)).remaining();
     return size > 0;
   }
@@ -139,6 +147,7 @@ final class Connection {
 
   /** Closes the connection without a wait. Any thread may call it. */
   void close() {
+    member.end(this);
     try {
       channel.close();
     } catch (IOException e) {

@@ -1,15 +1,12 @@
 package pawl;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 import java.io.IOException;
+import java.net.InetAddress;
 import java.net.InetSocketAddress;
-import java.nio.ByteBuffer;
 import java.nio.channels.SelectionKey;
 import java.nio.channels.Selector;
-import java.nio.channels.SocketChannel;
-import java.nio.channels.UnsupportedAddressTypeException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -34,34 +31,39 @@ final class Endpoints {
 
   final List<Endpoint> all;
   final Tls tls;
+  private final Background background;
   private final Executor lookups;
   private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
   private final Deque<Connection> reserved = new ConcurrentLinkedDeque<>(); // for urgent calls
-  private final AtomicReference<Route> current = new AtomicReference<>(); // null after a failure
+  private final AtomicReference<Member> current = new AtomicReference<>(); // null after a failure
   private final ReentrantLock searchLock = new ReentrantLock();
-  private Route previous;
+  private final Map<Route, Member> members = new HashMap<>(); // of the last search
+  private Member previous;
+  private volatile boolean hasChoice;
+  private volatile boolean isClosed;
 
-  Endpoints(List<Endpoint> all, Tls tls, Executor lookups) {
+  Endpoints(List<Endpoint> all, Tls tls, Background background) {
     this.all = all;
     this.tls = tls;
-    this.lookups = lookups;
+    this.background = background;
+    lookups = background.new Lane("pawl-lookup", false);
   }
 
-  /** Sets the route of a call, and returns an idle or new connection for it. */
+  /** Sets the member of a call, and returns an idle or new connection for it. */
   Connection take(Call call) throws IOException, InterruptedException {
-    call.route = null; // If no socket can be opened, leave() must keep the present member.
-    Route route = current.get();
-    route = route != null ? route : search(call.attemptDeadline());
-    Connection connection = call.kind == Call.Kind.STREAM ? null : reuse(route, call.isUrgent);
-    connection = connection != null ? connection : new Connection(route);
-    call.route = route;
+    call.member = null; // If no socket can be opened, leave() must keep the present member.
+    Member member = current.get();
+    member = member != null ? member : search(call.attemptDeadline());
+    Connection connection = call.kind == Call.Kind.STREAM ? null : reuse(member, call.isUrgent);
+    connection = connection != null ? connection : new Connection(member);
+    call.member = member;
     return connection;
   }
 
-  private Connection reuse(Route route, boolean isUrgent) {
+  private Connection reuse(Member member, boolean isUrgent) {
     while (true) {
       Connection old = (isUrgent && !reserved.isEmpty() ? reserved : idle).poll();
-      if (old == null || (old.route.equals(route) && old.isReusable())) {
+      if (old == null || (old.member == member && old.isReusable())) {
         return old;
       }
       old.close();
@@ -78,21 +80,39 @@ final class Endpoints {
     }
   }
 
-  /** Makes the next attempt search for an address, unless another call has done that already. */
-  void leave(Call call) {
-    current.compareAndSet(call.route, null);
+  void close() {
+    isClosed = true;
+    closeIdle();
   }
 
-  private Route search(Deadline deadline) throws IOException, InterruptedException {
+  boolean isClosed() {
+    return isClosed;
+  }
+
+  /** Returns whether there is more than one address. Otherwise a probe could change nothing. */
+  boolean hasChoice() {
+    return hasChoice;
+  }
+
+  /** Makes the next attempt search for an address, unless another call has done that already. */
+  void leave(Member member) {
+    current.compareAndSet(member, null);
+  }
+
+  private Member search(Deadline deadline) throws IOException, InterruptedException {
     if (!searchLock.tryLock(deadline.nanosLeft(), NANOSECONDS)) {
       throw new IOException("no endpoint responds");
     }
     try {
       if (current.get() == null) {
-        List<Route> routes = resolve(deadline.nanosLeft() / 4);
-        Collections.rotate(routes, -1 - routes.indexOf(previous));
-        boolean needsRace = routes.size() > (previous == null ? MAX_UNPROBED : 1);
-        previous = needsRace ? race(routes, deadline) : routes.get(0);
+        List<Member> order = resolve(deadline.nanosLeft() / 4);
+        hasChoice = order.size() > 1;
+        Collections.rotate(order, -1 - order.indexOf(previous));
+        List<Member> silent = order.stream().filter(Member::isSilent).toList();
+        order.removeAll(silent);
+        order.addAll(silent);
+        boolean needsRace = order.size() > (previous == null ? MAX_UNPROBED : 1);
+        previous = needsRace ? race(order, deadline) : order.get(0);
         current.set(previous);
       }
       return previous;
@@ -101,39 +121,44 @@ final class Endpoints {
     }
   }
 
-  private List<Route> resolve(long nanos) throws IOException, InterruptedException {
+  private List<Member> resolve(long nanos) throws IOException, InterruptedException {
     Semaphore done = new Semaphore(0);
     all.forEach(endpoint -> endpoint.lookUp(lookups).thenRun(done::release));
     done.tryAcquire(all.size(), nanos, NANOSECONDS); // A slow lookup serves a later search.
-    List<Route> routes = new ArrayList<>();
+    List<Member> found = new ArrayList<>();
     for (Endpoint each : all) {
-      each.addresses.forEach(
-          ip -> routes.add(new Route(each, new InetSocketAddress(ip, each.port))));
+      for (InetAddress ip : each.addresses) {
+        Route route = new Route(each, new InetSocketAddress(ip, each.port));
+        found.add(members.computeIfAbsent(route, key -> new Member(key, this, background)));
+      }
     }
-    if (routes.isEmpty()) {
+    if (found.isEmpty()) {
       throw new IOException("no host name has an address");
     }
-    return routes;
+    members.values().retainAll(found);
+    return found;
   }
 
   /**
-   * Returns the first route that responds. The probes start in turn, within half of the time. While
-   * one of them is silent, those that have failed are repeated.
+   * Returns the first member that responds. The probes start in turn, within half of the time.
+   * While one of them is silent, those that have failed are repeated.
    */
-  private Route race(List<Route> routes, Deadline deadline) throws IOException {
-    long stagger = Math.min(MAX_STAGGER_NANOS, deadline.nanosLeft() / 2 / routes.size());
-    Map<Route, SocketChannel> probes = new HashMap<>();
+  private Member race(List<Member> order, Deadline deadline) throws IOException {
+    long stagger = Math.min(MAX_STAGGER_NANOS, deadline.nanosLeft() / 2 / order.size());
+    Map<Member, Probe> probes = new HashMap<>();
     Deadline next = Deadline.now();
     try (Selector selector = Selector.open()) {
       for (int turn = 0; !deadline.hasPassed() && !Thread.currentThread().isInterrupted(); ) {
         probes.values().removeIf(probe -> !probe.isOpen());
-        if (probes.isEmpty() && turn >= routes.size()) {
+        if (probes.isEmpty() && turn >= order.size()) {
           break;
         } else if (probes.isEmpty() || next.hasPassed()) {
-          Route route = routes.get(turn++ % routes.size());
-          if (!probes.containsKey(route)) {
-            probes.put(route, SocketChannel.open());
-            advance(probes.get(route).configureBlocking(false).register(selector, 0, route));
+          Member member = order.get(turn++ % order.size());
+          if (!probes.containsKey(member)) {
+            Probe probe = new Probe(member, tls);
+            probes.put(member, probe);
+            probe.advance();
+            probe.register(selector);
           }
           next = next.min(Deadline.now()).plus(Duration.ofNanos(stagger));
           continue;
@@ -141,39 +166,16 @@ final class Endpoints {
         selector.selectedKeys().clear();
         selector.select(Math.max(1, NANOSECONDS.toMillis(next.min(deadline).nanosLeft())));
         for (SelectionKey key : selector.selectedKeys()) {
-          if (advance(key)) {
-            return (Route) key.attachment();
+          Probe probe = (Probe) key.attachment();
+          if (probe.advance()) {
+            return probe.member;
           }
+          probe.register(selector);
         }
       }
       throw new IOException("no endpoint responds");
     } finally {
-      for (SocketChannel probe : probes.values()) {
-        probe.close();
-      }
+      probes.values().forEach(Probe::close);
     }
-  }
-
-  /** Returns whether a probe has a response. Even a member that hangs accepts connections. */
-  private boolean advance(SelectionKey key) throws IOException {
-    SocketChannel probe = (SocketChannel) key.channel();
-    Route route = (Route) key.attachment();
-    try {
-      if (!probe.isConnected()) {
-        if (probe.isConnectionPending() ? probe.finishConnect() : probe.connect(route.address())) {
-          Endpoint to = route.endpoint();
-          probe.write(
-              to.usesTls ? tls.hello(to) : UTF_8.encode(to.head("GET", "/version") + "\r\n"));
-        }
-        key.interestOps(probe.isConnected() ? SelectionKey.OP_READ : SelectionKey.OP_CONNECT);
-        return false;
-      } else if (probe.read(ByteBuffer.allocate(1)) > 0) {
-        return true;
-      }
-    } catch (IOException | UnsupportedAddressTypeException e) {
-      // The other probes go on.
-    }
-    probe.close();
-    return false;
   }
 }

@@ -2,6 +2,7 @@ package pawl;
 
 import java.security.SecureRandom;
 import java.time.Duration;
+import java.util.Collections;
 import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
@@ -12,6 +13,10 @@ import java.util.concurrent.atomic.AtomicInteger;
 /** Grants the leases of a client, and renews them together in one thread: docs/lock-protocol.md. */
 final class Leases {
   private static final int MAX_PER_CALL = 1000;
+
+  /** An attempt to renew outlasts an election, also if the TTL is 1 s. */
+  private static final Duration MIN_ATTEMPT = Duration.ofMillis(600);
+
   private static final SecureRandom RANDOM = new SecureRandom();
 
   final long block = RANDOM.nextLong(1, 1L << 39);
@@ -20,7 +25,7 @@ final class Leases {
   private final AtomicInteger counter = new AtomicInteger(RANDOM.nextInt());
   private final Thread renewer = Background.daemon("pawl-renew", this::run);
   private Deadline wakeAt = Deadline.now();
-  private Duration attemptLimit = Duration.ZERO;
+  private Duration shortest = Duration.ZERO; // of the TTLs and the timeout of a call
 
   Leases(Transport transport) {
     this.transport = transport;
@@ -35,6 +40,7 @@ final class Leases {
     while (true) {
       long id = block << 24 | counter.incrementAndGet() & 0xffffff;
       Call call = transport.newCall("lease/grant", new Json().with("ID", id).with("TTL", seconds));
+      call.headers.put("pawl-exact-ttl", "true");
       try {
         if (!byId.containsKey(id)) {
           transport.callInterruptibly(call.until(deadline));
@@ -52,7 +58,7 @@ final class Leases {
   synchronized Lease add(long id, Duration ttl, Deadline sentAt) {
     Lease lease = new Lease(this, id, ttl, sentAt);
     byId.put(id, lease);
-    if (ttl.dividedBy(3).compareTo(attemptLimit) < 0) {
+    if (ttl.compareTo(shortest) < 0) {
       renewer.interrupt(); // The present attempt may last too long for this TTL.
     } else if (lease.renewAt.isBefore(wakeAt)) {
       notifyAll();
@@ -88,13 +94,12 @@ final class Leases {
   private synchronized List<Lease> awaitDue() throws InterruptedException {
     do {
       byId.values().removeIf(lease -> lease.isStopped); // stop() may have lacked the memory.
-      Duration shortest = transport.timeout;
+      shortest = transport.timeout;
       wakeAt = Deadline.in(Duration.ofDays(1));
       for (Lease lease : byId.values()) {
         wakeAt = wakeAt.min(lease.renewAt);
         shortest = lease.ttl.compareTo(shortest) < 0 ? lease.ttl : shortest;
       }
-      attemptLimit = shortest.dividedBy(3);
       TimeUnit.NANOSECONDS.timedWait(this, wakeAt.nanosLeft());
     } while (!wakeAt.hasPassed());
     return byId.values().stream()
@@ -103,11 +108,18 @@ final class Leases {
         .toList();
   }
 
+  /** Returns the time, or that of three shortest attempts if that is longer. */
+  private static Duration limitOfCall(Duration time) {
+    return Collections.max(List.of(time, MIN_ATTEMPT.multipliedBy(3)));
+  }
+
   private void renew(List<Lease> batch) throws InterruptedException {
     List<Long> ids = batch.stream().map(lease -> lease.id).toList();
-    Call call = transport.newCall("pawl/lease/renew", new Json().withNumbers("leases", ids));
+    Json request = new Json().withNumbers("leases", ids);
+    Call call = new Call("pawl/lease/renew", request.toString(), limitOfCall(transport.timeout));
     call.isUrgent = true;
-    call.attemptLimit = attemptLimit;
+    call.attemptLimit = limitOfCall(shortest).dividedBy(3);
+    call.maxPause = shortest.dividedBy(20);
     List<Long> ttls = List.of();
     try {
       ttls = transport.callInterruptibly(call).numbers("ttls");
@@ -117,7 +129,7 @@ final class Leases {
     for (int i = 0; i < batch.size(); i++) {
       Lease lease = batch.get(i);
       if (i >= ttls.size() || ttls.get(i) < 0) {
-        lease.renewAt = Deadline.in(attemptLimit.dividedBy(4));
+        lease.renewAt = Deadline.in(shortest.dividedBy(12));
       } else if (ttls.get(i) == 0) {
         lease.markGone();
       } else {

@@ -66,7 +66,7 @@ final class Transport {
 
   /** Creates a transport. The credentials are the request of a login, or null. */
   Transport(List<Endpoint> all, Tls tls, Duration timeout, Json credentials) {
-    endpoints = new Endpoints(all, tls, background.new Lane("pawl-lookup", false));
+    endpoints = new Endpoints(all, tls, background);
     reachable = new Signal(background.listeners);
     maxSilence = Duration.ofMillis(Math.max(300, timeout.toMillis()));
     heartbeat = maxSilence.dividedBy(3);
@@ -128,9 +128,9 @@ final class Transport {
       if (credentials != null && failure.needsLogin()) {
         authToken.compareAndSet(token, null);
       } else if (failure.isTemporary() || (call.isWrite() && failure.outcome().equals("unknown"))) {
-        endpoints.leave(call);
+        endpoints.leave(call.member);
       } else if (isStray) {
-        endpoints.leave(call);
+        endpoints.leave(call.member);
         if (failure.blamesRequest()) {
           throw passing(failure.toException());
         }
@@ -138,7 +138,7 @@ final class Transport {
         throw failure.toException();
       }
       int round = failures / Math.min(endpoints.all.size(), 3);
-      long pause = round == 0 ? 0 : pauseNanos(round, call);
+      long pause = round == 0 || call.hasSilentMember() ? 0 : pauseNanos(round, call);
       // An attempt with almost no time left would needlessly end a write as "maybe applied".
       if (call.deadline.nanosLeft() - pause < call.attemptLimit.toNanos() / 4) {
         throw giveUp(call);
@@ -166,7 +166,7 @@ final class Transport {
       return passing(last.toException());
     }
     String text = "no member has served the request in time";
-    Object where = call.route == null ? endpoints.all : call.route.endpoint();
+    Object where = call.member == null ? endpoints.all : call.member.route.endpoint();
     return last == null
         ? new UnavailableException(text, null)
         : new UnavailableException(text + ": " + where + ": " + last.text(), last.cause());
@@ -174,8 +174,7 @@ final class Transport {
 
   /** Returns a random pause, whose bound doubles with each round through the endpoints. */
   private static long pauseNanos(int round, Call call) {
-    long bound =
-        Math.min(FIRST_PAUSE_NANOS << Math.min(round - 1, 5), call.attemptLimit.toNanos() / 2);
+    long bound = Math.min(FIRST_PAUSE_NANOS << Math.min(round - 1, 5), call.maxPause.toNanos());
     return ThreadLocalRandom.current().nextLong(bound + 1);
   }
 
@@ -223,10 +222,15 @@ final class Transport {
     try {
       connection = endpoints.take(call);
       alarm = background.at(call.attemptDeadline(), connection::close);
+      call.member.begin(connection);
       connection.connect(endpoints.tls);
+      if (call.kind == Call.Kind.PLAIN_WRITE) {
+        call.member.pin(connection);
+      }
       call.sentAt = Deadline.now();
       isSent = true;
       int status = connection.post("/v3/" + call.path, headers(call, token), call.body);
+      call.member.noteServed(call.sentAt);
       String body = connection.read(isStream);
       Json message = status == 200 ? Json.parse(body) : null;
       isIdle = !isStream;
@@ -253,11 +257,23 @@ final class Transport {
       call.failure = Failure.of(e, isSent);
       return null;
     } finally {
-      if (alarm != null && alarm.cancel() && isIdle && !ended.isDone()) {
-        endpoints.giveBack(call, connection);
-      } else if (connection != null && connection != call.stream) {
-        connection.close();
+      if (connection != null) {
+        endAttempt(call, connection, alarm != null && alarm.cancel(), isIdle);
       }
+    }
+  }
+
+  private void endAttempt(Call call, Connection connection, boolean isInTime, boolean isIdle) {
+    if (connection == call.stream) {
+      call.member.keepAsStream(connection);
+    } else if (isInTime && isIdle && !ended.isDone()) {
+      call.member.end(connection);
+      endpoints.giveBack(call, connection);
+    } else {
+      connection.close();
+    }
+    if (!isInTime) {
+      call.lengthenAttempts();
     }
   }
 
@@ -313,8 +329,10 @@ final class Transport {
       streams.remove(call);
       call.stream.close();
     }
-    endpoints.leave(call);
-    TimeUnit.NANOSECONDS.sleep(FIRST_PAUSE_NANOS); // The next stream may fail at once too.
+    endpoints.leave(call.member);
+    if (!call.hasSilentMember()) {
+      TimeUnit.NANOSECONDS.sleep(FIRST_PAUSE_NANOS); // The next stream may fail at once too.
+    }
   }
 
   /** Serves one stream from its start to its end. */
@@ -358,6 +376,7 @@ final class Transport {
     Call login = newCall(LOGIN, credentials).until(call.deadline);
     login.isUrgent = call.isUrgent;
     login.attemptLimit = call.attemptLimit;
+    login.maxPause = call.maxPause;
     try {
       token = authToken.get();
       if (token == null) {
@@ -394,7 +413,7 @@ final class Transport {
   void end(Supplier<NotAppliedException> error) {
     ended.complete(error);
     streams.forEach(Call::cancelStream);
-    endpoints.closeIdle();
+    endpoints.close();
     background.close();
   }
 }

@@ -1,0 +1,201 @@
+package pawl;
+
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+
+import java.io.IOException;
+import java.time.Duration;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+
+/**
+ * One address of an endpoint. It tells a silent member from a busy one, and closes the connections
+ * to a silent one: "Leave a silent member" in docs/lock-protocol.md. The timer drives its probe.
+ */
+final class Member {
+  private static final long MIN_QUIET_NANOS = MILLISECONDS.toNanos(150);
+  private static final long MIN_WAIT_NANOS = MILLISECONDS.toNanos(250);
+  private static final int MAX_DOUBLINGS = 6;
+
+  /** A probe needs two round trips, because it connects first. The third is a margin. */
+  private static final int ROUND_TRIPS_OF_WAIT = 3;
+
+  /** A probe stays open this long, because a late response lengthens the wait. */
+  private static final long MAX_PROBE_NANOS = MILLISECONDS.toNanos(5000);
+
+  private static final Duration POLL = Duration.ofMillis(10);
+
+  /** The rest of a longer time between two polls does not count, since the client did not run. */
+  private static final long MAX_POLL_NANOS = 3 * POLL.toNanos();
+
+  /** A measured time is recent for this long. */
+  private static final Duration RECENT = Duration.ofSeconds(30);
+
+  final Endpoints.Route route;
+  private final Endpoints endpoints;
+  private final Background background;
+  private final Set<Connection> waiting = new HashSet<>(); // for a response
+  private final Set<Connection> movable = new HashSet<>(); // attempts and streams
+
+  /** When anything last arrived, or when a request began to wait while no other one did. */
+  private volatile Deadline quietSince = Deadline.now();
+
+  private volatile boolean isSilent;
+  private boolean isWatched; // whether the timer will run watch()
+  private int doublings; // of the pause before a probe
+
+  private long roundTripNanos;
+  private Deadline roundTripUntil; // null until the first response
+  private long slowestProbeNanos;
+  private Deadline slowestProbeUntil = Deadline.now();
+
+  private Probe probe; // the one in flight, or null
+  private Deadline probedAt;
+  private Deadline polledAt;
+  private long probeNanos; // for how long the client has run since probedAt
+
+  Member(Endpoints.Route route, Endpoints endpoints, Background background) {
+    this.route = route;
+    this.endpoints = endpoints;
+    this.background = background;
+  }
+
+  /** Returns whether a probe is overdue. That ends with the probe, or when anything arrives. */
+  boolean isSilent() {
+    return isSilent;
+  }
+
+  /** Notes that an attempt waits on a connection, which is closed if the member is silent. */
+  synchronized void begin(Connection connection) {
+    if (waiting.isEmpty() && probe == null) {
+      quietSince = Deadline.now();
+    }
+    waiting.add(connection);
+    movable.add(connection);
+    if (!isWatched && endpoints.hasChoice()) {
+      background.at(Deadline.in(Duration.ofNanos(MIN_QUIET_NANOS)), this::watch);
+      isWatched = true;
+    }
+  }
+
+  /** Keeps a connection open even if the member is silent, for a write that cannot be repeated. */
+  synchronized void pin(Connection connection) {
+    movable.remove(connection);
+  }
+
+  /** Notes that a connection has become an open stream. It does not wait, but it can be moved. */
+  synchronized void keepAsStream(Connection connection) {
+    waiting.remove(connection);
+  }
+
+  /** Notes that a connection is idle or closed. */
+  synchronized void end(Connection connection) {
+    waiting.remove(connection);
+    movable.remove(connection);
+  }
+
+  void noteArrival() {
+    quietSince = Deadline.now();
+    isSilent = false;
+  }
+
+  /** Takes the time to connect. A proxy may be nearer than its member, so a response is better. */
+  synchronized void noteConnect(Deadline began) {
+    if (roundTripUntil == null) {
+      roundTripNanos = -began.nanosLeft();
+    }
+  }
+
+  /** Takes the time of a response to a call or to a probe. */
+  synchronized void noteResponse(Deadline sentAt) {
+    noteArrival();
+    long nanos = -sentAt.nanosLeft();
+    if (roundTripUntil == null || roundTripUntil.hasPassed() || nanos <= roundTripNanos) {
+      roundTripNanos = nanos;
+      roundTripUntil = Deadline.in(RECENT);
+    }
+  }
+
+  /** Takes the time of a response to a call. A prompt one shows that the member is not busy. */
+  synchronized void noteServed(Deadline sentAt) {
+    if (-sentAt.nanosLeft() < quietNanos()) {
+      doublings = 0;
+    }
+    noteResponse(sentAt);
+  }
+
+  private long quietNanos() {
+    return Math.max(MIN_QUIET_NANOS, 2 * roundTripNanos);
+  }
+
+  private long recentProbeNanos() {
+    return slowestProbeUntil.hasPassed() ? 0 : slowestProbeNanos;
+  }
+
+  private long waitNanos() {
+    long measured = Math.max(2 * recentProbeNanos(), ROUND_TRIPS_OF_WAIT * roundTripNanos);
+    return Math.max(MIN_WAIT_NANOS, measured);
+  }
+
+  private long nanosUntilProbe() {
+    return quietSince.nanosLeft() + (quietNanos() << doublings);
+  }
+
+  /** Runs in the timer's thread, again and again while a request or a probe waits. */
+  private synchronized void watch() {
+    if (probe == null && !waiting.isEmpty() && nanosUntilProbe() <= 0) {
+      startProbe();
+    }
+    if (probe != null) {
+      poll();
+    }
+    if (probe != null) {
+      background.at(Deadline.in(POLL), this::watch);
+    } else if (!waiting.isEmpty()) {
+      // A prompt response may shorten the pause meanwhile.
+      long nanos = Math.max(POLL.toNanos(), Math.min(nanosUntilProbe(), MIN_QUIET_NANOS));
+      background.at(Deadline.in(Duration.ofNanos(nanos)), this::watch);
+    } else {
+      isWatched = false;
+    }
+  }
+
+  private void startProbe() {
+    probedAt = Deadline.now();
+    polledAt = probedAt;
+    probeNanos = 0;
+    try {
+      probe = new Probe(this, endpoints.tls);
+    } catch (IOException e) {
+      // The process has no descriptor left, which shows nothing about the member.
+    }
+  }
+
+  private void poll() {
+    probeNanos += Math.min(-polledAt.nanosLeft(), MAX_POLL_NANOS);
+    polledAt = Deadline.now();
+    if (probe.advance()) {
+      if (probeNanos >= recentProbeNanos()) {
+        slowestProbeNanos = probeNanos;
+        slowestProbeUntil = Deadline.in(RECENT);
+      }
+      doublings = Math.min(doublings + 1, MAX_DOUBLINGS);
+      endProbe();
+    } else if (probeNanos >= waitNanos()) {
+      isSilent = quietSince.isBefore(probedAt);
+      if (isSilent) {
+        endpoints.leave(this);
+        List.copyOf(movable).forEach(Connection::close);
+      }
+      if (!isSilent || !probe.isOpen() || probeNanos >= MAX_PROBE_NANOS || endpoints.isClosed()) {
+        endProbe();
+      }
+    }
+  }
+
+  private void endProbe() {
+    probe.close();
+    probe = null;
+    isSilent = false;
+  }
+}
