@@ -135,8 +135,8 @@ public final class Registration implements AutoCloseable {
       } else {
         putIf(Compare.missing(key));
       }
-    } catch (PawlException e) {
-      if (e.is("LEASE_NOT_FOUND")) {
+    } catch (RuntimeException e) {
+      if (e instanceof PawlException error && error.is("LEASE_NOT_FOUND")) {
         lease.markGone();
       } else {
         client.transport.warn("the key \"" + key + "\" is not put back yet", e);

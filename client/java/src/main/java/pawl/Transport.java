@@ -305,8 +305,12 @@ final class Transport {
     }
   }
 
-  /** Opens a stream, and passes on its messages until it fails, is silent, or is cancelled. */
-  void stream(Call call, Duration interval, Consumer<Json> receiver) throws InterruptedException {
+  /**
+   * Opens a stream with heartbeats at an interval, and passes on its messages. Returns true when it
+   * is cancelled, and false when it has failed or is silent.
+   */
+  boolean stream(Call call, Duration interval, Consumer<Json> receiver)
+      throws InterruptedException {
     call.kind = Call.Kind.STREAM;
     call.isUrgent = true;
     call.headers.put("grpc-metadata-hasleader", "true");
@@ -322,7 +326,7 @@ final class Transport {
       }
     } catch (IOException e) {
       if (call.isCancelled) {
-        return;
+        return true;
       }
       endpoints.closeIdle();
     } finally {
@@ -333,6 +337,7 @@ final class Transport {
     if (!call.hasSilentMember()) {
       TimeUnit.NANOSECONDS.sleep(FIRST_PAUSE_NANOS); // The next stream may fail at once too.
     }
+    return false;
   }
 
   /** Serves one stream from its start to its end. */

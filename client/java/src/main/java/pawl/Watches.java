@@ -97,7 +97,8 @@ final class Watches {
       } else {
         fail(watch, e);
       }
-    } catch (OutOfMemoryError e) { // A range that never fits must not keep the thread.
+    } catch (RuntimeException | OutOfMemoryError e) { // The response is garbled, or too large.
+      Background.warn("the keys of a watch were not read", e);
       restart(watch, Deadline.in(Transport.PAUSE));
     }
   }
@@ -156,18 +157,23 @@ final class Watches {
 
   private void follow() throws InterruptedException {
     Call next = awaitRequest();
+    boolean isReplaced = false;
     try {
-      transport.stream(next, heartbeat(), this::receive);
+      isReplaced = transport.stream(next, heartbeat(), this::receive);
     } catch (NotAppliedException e) {
       if (!e.canPass()) {
         failAll(e);
       }
       throw e;
     } finally {
-      synchronized (this) {
-        byId.values().stream().filter(watch -> !next.isCancelled).forEach(this::markStale);
+      if (!isReplaced) {
+        markAllStale();
       }
     }
+  }
+
+  private synchronized void markAllStale() {
+    byId.values().forEach(this::markStale);
   }
 
   private synchronized Duration heartbeat() {
