@@ -174,6 +174,33 @@ class LockTest {
   }
 
   @Test
+  void lackOfMemoryPassesAndAnotherFaultEndsTheClient(Client client) throws Exception {
+    Background background = client.transport.background;
+    Lock lock = client.lock("l");
+    View view = client.view("c/");
+    CountDownLatch runs = new CountDownLatch(2);
+    background.at(
+        Deadline.now(),
+        () -> {
+          runs.countDown();
+          if (runs.getCount() > 0) {
+            throw new OutOfMemoryError();
+          }
+        });
+    runs.await();
+    lock.put("k", "v");
+
+    background.at(
+        Deadline.now(),
+        () -> {
+          throw new NoClassDefFoundError("on purpose");
+        });
+    assertTrue(lock.lost().get().getMessage().contains("on purpose"));
+    assertThrows(NotAppliedException.class, () -> view.awaitChange(view.snapshot()));
+    assertThrows(NotAppliedException.class, () -> client.get("k"));
+  }
+
+  @Test
   void fencedLockReportsALossAndCanBeLockedAgain(Client client) throws Exception {
     FencedLock lock = client.getLock("l");
     lock.lock();
