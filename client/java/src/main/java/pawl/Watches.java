@@ -21,6 +21,9 @@ final class Watches {
   private static final Duration MIN_LIFE = Duration.ofMillis(50);
   private static final Duration CATCH_UP_HEARTBEAT = Duration.ofMillis(100);
 
+  /** The reason of a cancel begins so if a permission is missing, or a login is invalid. */
+  private static final String DENIAL = "rpc error";
+
   private final Transport transport;
   private final Background background;
   private final Executor reads; // A large one must not delay the put back of a registered key.
@@ -209,16 +212,19 @@ final class Watches {
     boolean isCreated = message.flag("created");
     long id = isCreated ? uncreated.remove() : message.number("watch_id");
     Watch watch = byId.get(id);
+    String reason = message.text("cancel_reason");
     if (id == -1) {
       byId.values().forEach(each -> each.advance(message.revision()));
     } else if (watch == null || watch.isPaused) {
       // The watch is closed, or will get this message again.
     } else if (!message.flag("canceled")) {
       watch.receive(message);
-    } else if (watch.needsEachChange && message.number("compact_revision") != 0) {
+    } else if (isCreated || !watch.needsEachChange || reason.startsWith(DENIAL)) {
+      restart(watch, Deadline.in(Transport.PAUSE));
+    } else if (message.number("compact_revision") != 0) {
       fail(watch, new CompactedException(watch.position));
     } else {
-      restart(watch, Deadline.in(Transport.PAUSE));
+      fail(watch, new NotAppliedException("the watch has ended: " + reason, null));
     }
     replaceIfDue();
     if (message.has("events")) {
