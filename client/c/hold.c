@@ -377,7 +377,8 @@ static void go_on_waiting(struct pawl_waiter *w)
     } else if (w->is_granted && pawl_keepalive_left_ms(k) >= k->ttl_ms / 3) {
         begin_hold(w); /* with less time, the grant waits for a renewal */
     } else if (clock_boot_ms() >= w->deadline_ms) {
-        give_up(w, PAWL_NOT_ACQUIRED, status_text(ST_LOCK_WAIT_TIMEOUT));
+        give_up(w, PAWL_NOT_ACQUIRED,
+                "pawl: the lock was not free within the wait time");
     } else {
         if (w->is_granted && k->due_ms <= clock_boot_ms()) {
             /* The timer of the lease is late if the machine has slept. */

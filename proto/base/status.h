@@ -129,14 +129,13 @@ enum status_class {
     X(LOCK_LOST, FAILED_PRECONDITION, REFUSED,                                 \
       "pawl: the lease ended while waiting for the lock, or the key was "      \
       "removed from the queue")                                                \
-    X(LOCK_WAIT_TIMEOUT, DEADLINE_EXCEEDED, REFUSED,                           \
-      "pawl: the lock was not free within the wait time")                      \
+    X(LOCK_NEEDS_LEASE, INVALID_ARGUMENT, REFUSED,                             \
+      "pawl: a lock needs a lease: grant one first")                           \
     X(LOCK_KEY_TAKEN, FAILED_PRECONDITION, REFUSED,                            \
       "pawl: the lock's key for this lease exists, but is not attached to "    \
       "the "                                                                   \
       "lease: delete the key, or use another lease")                           \
-    X(BAD_LOCK_NAME, INVALID_ARGUMENT, REFUSED,                                \
-      "pawl: a lock needs a name, and a lease or a ttl")                       \
+    X(BAD_LOCK_NAME, INVALID_ARGUMENT, REFUSED, "pawl: a lock needs a name")   \
     X(NOT_APPLIED, FAILED_PRECONDITION, BUSY,                                  \
       "pawl: not applied: the command is not valid here")                      \
     X(NO_HELLO, FAILED_PRECONDITION, REFUSED,                                  \

@@ -35,10 +35,8 @@ static enum status check_acquire(struct rpc_call *c, const void *m)
     if (check_name(rq->name) != ST_OK) {
         return check_name(rq->name);
     }
-    if (rq->ttl < 0 || rq->wait_ms < 0 ||
-        (rq->lease == 0 &&
-         (rq->ttl == 0 || rq->keep_place || rq->queue_only))) {
-        return ST_BAD_LOCK_NAME;
+    if (rq->lease == 0) {
+        return ST_LOCK_NEEDS_LEASE;
     }
     if (rq->permits < 0 || rq->permits > LOCK_PERMITS_MAX ||
         (rq->shared && rq->permits != 0) ||
@@ -48,9 +46,6 @@ static enum status check_acquire(struct rpc_call *c, const void *m)
     if (rq->campaign && slice_begins_with(slice_of(rq->value),
                                           slice_of_text(LOCK_VALUE_PREFIX))) {
         return ST_BAD_LOCK_MODE;
-    }
-    if (rq->ttl > LEASE_TTL_MAX_S) {
-        return ST_LEASE_TTL_TOO_LARGE;
     }
     return service_check_size(c, rq->name.len + rq->value.len);
 }
@@ -90,12 +85,8 @@ static void on_acquire(struct rpc_call *c, const void *m)
                  &(struct waiter_options){
                      .name = slice_of(rq->name),
                      .lease = rq->lease,
-                     .ttl_s = rq->ttl,
-                     .wait_ms = rq->queue_only ? 0 : (uint64_t)rq->wait_ms,
                      .try_only = rq->try_only,
-                     .keep_place = rq->keep_place || rq->queue_only,
                      .queue_only = rq->queue_only,
-                     .renew = rq->ttl > 0,
                      /* A late duplicate must not undo a change of the value. */
                      .campaign = rq->campaign && !rq->queue_only,
                      .value = value,

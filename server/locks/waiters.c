@@ -8,37 +8,27 @@
  *
  *                applied            its key is
  *     PROPOSED ----------> WAITING  the holder's  CONFIRMING ----> granted
- *                           |   ^  -------------->    |
- *         the call ended,   |   | the key held the    | the call ended
- *         or wait_ms passed v   | lock already        |
- *                          LEAVING <------------------'
+ *         |                   |   ---------------->   |
+ *         '-------------------+-----------------------'
+ *                             | the call has ended
+ *                             v
+ *                          LEAVING
  *
  *     PROPOSED    LockAcquire is proposed. The call may have ended.
  *     WAITING     Its key waits for an older one. The call is open.
- *     CONFIRMING  The leader is asked for the lease, or to renew it, unless it
- *                 confirmed the lease a moment ago. A member that was stopped,
- *                 or lags, applies a grant late: the lease may have ended by
- *                 then, and another client may hold the lock. The call is open.
+ *     CONFIRMING  The leader is asked for the lease, unless it confirmed the
+ *                 lease a moment ago. A member that was stopped, or lags,
+ *                 applies a grant late: the lease may have ended by then, and
+ *                 another client may hold the lock. The call is open.
  *     LEAVING     LockRelease is proposed, or waits for the end of the alarm
- *                 CORRUPT. The call may have ended.
+ *                 CORRUPT. The call has ended.
  *
- * In LEAVING, the log decides whether the waiter left without the lock. If its
- * key became the holder's before the removal, a client that is still connected
- * gets the lock. If the client has disconnected, the key is removed all the
- * same; otherwise the lock would stay taken until the lease ends. One
- * exception: another call with the same lease has asked for the lock since.
- * That is the same client over a new connection.
+ * A key may become the holder's while its removal is under way. It is removed
+ * all the same; otherwise the lock would stay taken until the lease ends. One
+ * exception: another call with the same lease has asked for the lock too. That
+ * is the same client over a new connection.
  *
- * All attempts of a request with a sequence share one key, which the first one
- * has created. The later attempts are replayed and change nothing, so the store
- * does not show whether one of them has been granted the lock. That key is
- * therefore removed only while it waits. If it holds the lock, the client has
- * lost a response, and gets it by repeating the request.
- *
- * wait_ms counts from the start of the call. If the call has no response
- * OVERTIME_MS later, in any state, it fails as if the client had disconnected.
- *
- * With the option keep_place, the client removes the key itself. The waiter
+ * With the option queue_only, the client removes the key itself. The waiter
  * then ends where another one would go to LEAVING.
  */
 #include <stdlib.h>
@@ -51,8 +41,6 @@
 #include <uthash.h>
 
 #include "proto/base/bytes.h"
-#include "server/base/deadline.h"
-#include "server/base/looptimer.h"
 #include "server/locks/waiters.h"
 #include "server/node/apply.h"
 #include "server/node/lease.h"
@@ -64,15 +52,11 @@
 
 #define ETCD_TTL_S 60
 /*
- * If the client renews the lease itself, the leader's confirmation of the lease
- * allows a grant for this time, counted from when the query was sent. That
- * query takes two round trips on a follower, so the time is extended to at
- * least two election timeouts.
+ * The leader's confirmation of a lease allows a grant for this time, counted
+ * from when the query was sent. That query takes two round trips on a follower,
+ * so the time is extended to at least two election timeouts.
  */
 #define FRESH_MS 1000
-/* The time after wait_ms that is left for removing the key, or for a late
- * grant. */
-#define OVERTIME_MS 1000
 
 /*
  * A queue stores at most this many bytes of the key that blocks it
@@ -116,14 +100,11 @@ struct waiter {
     struct budget *memory;
     size_t bytes; /* bytes counted in that budget, in addition to the arena */
     uint64_t started_ms;
-    struct looptimer *timer; /* for wait_ms, then OVERTIME_MS; or NULL */
-    bool is_overtime;        /* wait_ms has passed */
 
     /* These fields are used in the states PROPOSED and LEAVING. */
     struct node_proposal proposal;
     /* What LockAcquire reserves of the client's shares. */
     struct admission admission;
-    Pawl__Command__V1__LockRelease release; /* the last proposed LockRelease */
     /* The alarm CORRUPT has refused the release. It is proposed again when the
      * alarm ends. */
     bool is_deferred;
@@ -131,7 +112,6 @@ struct waiter {
     /* The result of LockAcquire. */
     struct slice key;
     int64_t token, lease, ttl_s, queued_revision;
-    bool has_sequence;
     bool created_lease; /* the lease is revoked when the key is removed */
     /* No other call is known to wait for the key, so the key is removed even if
      * it holds the lock. */
@@ -145,7 +125,6 @@ struct waiter {
     uint64_t query_sent_ms; /* when the last lease query was sent */
     /* Until when the response to that query allows a grant. */
     uint64_t fresh_until_ms;
-    uint64_t renew_ms; /* when to renew the lease next, with options.renew */
 };
 
 /*
@@ -324,7 +303,7 @@ static void set_state(struct waiter *w, enum waiter_state state)
     ASSERT(w->key.size > 0 && w->token > 0); /* LockAcquire was applied */
     ASSERT(state != PROPOSED);
     if (state == WAITING) {
-        ASSERT(w->state == PROPOSED || w->state == LEAVING);
+        ASSERT(w->state == PROPOSED);
         ASSERT(w->changes.queue == NULL && !w->is_querying);
         waiters_observe(w->owner, w->options.name, &w->changes);
     } else if (state == CONFIRMING) {
@@ -333,7 +312,7 @@ static void set_state(struct waiter *w, enum waiter_state state)
         dequeue(w);
     }
     ASSERT((w->changes.queue != NULL) == (state != LEAVING));
-    ASSERT(w->call != NULL || state == LEAVING);
+    ASSERT((w->call == NULL) == (state == LEAVING));
     w->state = state;
     if (w->call != NULL) {
         /* check_waiter() marks the call as blocked again if it still waits. */
@@ -349,7 +328,6 @@ static void waiter_free(struct waiter *w)
     dequeue(w);
     admission_end(&w->admission, NULL);
     LIST_REMOVE(w, all);
-    looptimer_free(w->timer);
     arena_release(&w->arena);
     budget_subtract(w->memory, w->bytes);
     free(w);
@@ -406,16 +384,18 @@ static void respond(struct waiter *w, const struct waiter_outcome *o)
     w->options.respond(c, o);
 }
 
-/* Responds to a call with the option try_only that has found the lock held. */
+/* Responds to a call that has found the lock held, and must not wait. */
 static void respond_held(struct waiter *w)
 {
-    struct waiter_outcome o = {
-        .name = w->options.name,
-        .lease = w->lease,
-        .queued_revision = w->queued_revision,
-    };
+    struct waiter_outcome o = {.name = w->options.name, .lease = w->lease};
 
-    lock_inspect(the_locks(w->owner), w->options.name, &o.holder);
+    if (w->options.try_only) {
+        lock_inspect(the_locks(w->owner), w->options.name, &o.holder);
+    } else {
+        o.key = w->key;
+        o.token = w->token;
+        o.ttl_s = w->ttl_s;
+    }
     respond(w, &o);
 }
 
@@ -442,7 +422,7 @@ static void fail(struct waiter *w, enum status st, const char *text)
     if (w->call == NULL) {
         return;
     }
-    if (st == ST_LOCK_LOST || st == ST_LOCK_WAIT_TIMEOUT) {
+    if (st == ST_LOCK_LOST) {
         write_set_failed(w->call); /* the key is no longer in the queue */
     }
     respond(w, &(struct waiter_outcome){
@@ -452,105 +432,66 @@ static void fail(struct waiter *w, enum status st, const char *text)
 /* ---- leaving ------------------------------------------------------------- */
 
 static void leave(struct waiter *w);
-static void check_again(struct waiter *w);
 
 static void release_applied(struct node_proposal *p, enum status st,
                             const struct applied *result)
 {
     struct waiter *w = CONTAINER_OF(p, struct waiter, proposal);
-    bool holds = result != NULL && st == ST_OK && result->lock_release.holds;
 
     ASSERT(w->state == LEAVING);
     if (st == ST_CORRUPT) {
-        fail(w, st, NULL);
         w->is_deferred = true;
-    } else if (holds && w->call != NULL) {
-        /* The key became the holder's before the removal was applied. */
-        set_state(w, WAITING);
-        check_again(w);
-    } else if ((holds && w->owns_key && !w->release.abandoned) ||
-               (result == NULL && st == ST_TIMEOUT)) {
+    } else if (result == NULL && st == ST_TIMEOUT) {
         /*
-         * The client has disconnected meanwhile, or the proposal was lost, or a
-         * snapshot was installed. The removal is repeated, because otherwise a
-         * key without a waiter would become the holder. It is idempotent,
-         * because it has the key's token.
+         * The proposal was lost, or a snapshot was installed. The removal is
+         * repeated, because otherwise a key without a waiter would become the
+         * holder. It is idempotent, because it has the key's token.
          */
         leave(w);
     } else {
-        fail(w, result != NULL ? ST_LOCK_WAIT_TIMEOUT : st, NULL);
         waiter_free(w);
     }
 }
 
-/* Removes the waiter's key. The proposal has no deadline: it is repeated until
- * it is applied, or until this process ends. With keep_place, the key stays and
- * w is freed at once. */
+/* Removes the key of a waiter whose call has ended. The proposal has no
+ * deadline: it is repeated until it is applied, or until this process ends.
+ * With queue_only, the key stays and w is freed at once. */
 static void leave(struct waiter *w)
 {
+    Pawl__Command__V1__LockRelease release =
+        PAWL__COMMAND__V1__LOCK_RELEASE__INIT;
     Pawl__Command__V1__Command *cmd =
-        COMMAND_WITH(LOCK_RELEASE, lock_release, &w->release);
+        COMMAND_WITH(LOCK_RELEASE, lock_release, &release);
 
-    if (w->options.keep_place) {
-        if (w->call != NULL) {
-            respond(w, &(struct waiter_outcome){.key = w->key,
-                                                .token = w->token,
-                                                .lease = w->lease,
-                                                .ttl_s = w->ttl_s});
-        }
+    if (w->options.queue_only) {
         waiter_free(w);
         return;
     }
     set_state(w, LEAVING);
     w->is_deferred = false;
-    pawl__command__v1__lock_release__init(&w->release);
-    w->release.key = bytes_of(w->key);
-    w->release.token = w->token;
-    w->release.only_if_waiting = true;
-    w->release.abandoned = w->call == NULL && w->owns_key;
-    w->release.after_all_keys = w->options.after_all_keys;
-    w->release.revoke_lease = w->created_lease;
+    release.key = bytes_of(w->key);
+    release.token = w->token;
+    release.only_if_waiting = true;
+    release.abandoned = w->owns_key;
+    release.after_all_keys = w->options.after_all_keys;
+    release.revoke_lease = w->created_lease;
     cmd->by_member = true;
     w->proposal.is_bulk = false;
     w->proposal.done = release_applied;
     node_propose(w->owner->service->node, &w->proposal, cmd, &w->arena, true);
 }
 
-/*
- * This function is called when wait_ms has passed, and again after the
- * overtime. In CONFIRMING, the grant may still be sent during the overtime. In
- * PROPOSED and LEAVING, the result of the proposal decides what happens to the
- * key.
- */
-static void on_time_limit(void *context)
-{
-    struct waiter *w = context;
-
-    if (w->is_overtime) {
-        fail(w, ST_TIMEOUT, NULL);
-    } else {
-        w->is_overtime = true;
-        looptimer_start(
-            w->timer, deadline_scaled_ms(
-                          OVERTIME_MS, w->owner->service->config.election_ms));
-    }
-    if (w->state == WAITING || (w->state == CONFIRMING && w->call == NULL)) {
-        leave(w);
-    }
-}
-
 /* ---- the lease ----------------------------------------------------------- */
+
+static void check_again(struct waiter *w);
 
 /* The leader has confirmed that the lease existed at query_sent_ms. Sets the
  * time until which a grant may rely on that. */
 static void lease_confirmed(struct waiter *w)
 {
     uint64_t query_ms = 2 * (uint64_t)w->owner->service->config.election_ms;
-    uint64_t fresh_ms = query_ms > FRESH_MS ? query_ms : FRESH_MS;
 
-    w->fresh_until_ms =
-        w->query_sent_ms +
-        (w->options.renew ? (uint64_t)w->ttl_s * 1000 / 2 : fresh_ms);
+    w->fresh_until_ms = w->query_sent_ms + MAX(query_ms, FRESH_MS);
 }
 
 /* If the query has failed, waiters_tick() repeats it. A response about a later
@@ -562,37 +503,28 @@ static void lease_query_done(struct node_lease_query *q, enum status st,
     struct waiter *w = CONTAINER_OF(q, struct waiter, query);
     const struct leases *ls = applier_leases(w->owner->service->applier);
 
+    (void)ttl_s; /* always 0 for a lease of 1 s */
     (void)granted_ttl_s;
     ASSERT(w->is_querying);
     w->is_querying = false;
-    if (st == ST_OK && ttl_s > 0 &&
+    if (st == ST_OK && q->granted_index != 0 &&
         q->granted_index == lease_granted_index(ls, w->lease)) {
         lease_confirmed(w);
         check_again(w);
     }
 }
 
-/*
- * Asks the leader whether the lease exists, or renews it. A lease that was
- * granted for a waiting call is renewed only by this member. The renewals stop
- * when the client's connection does not respond, because otherwise a client
- * that has crashed could become the holder.
- */
+/* Asks the leader whether the lease exists. */
 static void query_lease(struct waiter *w)
 {
     struct node *node = w->owner->service->node;
 
-    ASSERT(w->state == WAITING || w->state == CONFIRMING);
+    ASSERT(w->state == CONFIRMING);
     ASSERT(w->call != NULL && !w->is_querying);
     w->query_sent_ms = node_boot_ms(node);
-    w->renew_ms = w->query_sent_ms + (uint64_t)w->ttl_s * 1000 / 3;
-    if (w->options.renew && !rpc_call_is_alive(w->call)) {
-        return;
-    }
     w->is_querying = true;
     w->query = (struct node_lease_query){
         .id = w->lease,
-        .renew = w->options.renew,
         .needs_current = true,
         .done = lease_query_done,
     };
@@ -616,17 +548,14 @@ static void check_waiter(struct waiter *w, const struct lock_state *ls)
     if (w->token >= ls->waiter_token ||
         (w->options.after_all_keys && is_blocked(w))) {
         rpc_call_set_blocked(w->call, true);
-        if (w->is_overtime || w->options.queue_only) {
-            leave(w);
-        }
         return;
     }
     set_state(w, CONFIRMING);
     if (node_boot_ms(w->owner->service->node) < w->fresh_until_ms) {
         grant(w, ls);
-    } else if (!w->is_querying && !w->options.renew) {
+    } else if (!w->is_querying) {
         query_lease(w);
-    } /* with options.renew, the next tick renews the lease */
+    }
 }
 
 /* Checks the waiter now if the state is settled, or else in a later turn. A
@@ -784,8 +713,7 @@ static void acquire_applied(struct node_proposal *p, enum status st,
                             const struct applied *result)
 {
     struct waiter *w = CONTAINER_OF(p, struct waiter, proposal);
-    bool is_lease_new =
-        st == ST_OK && result->lock_acquire.granted && !result->is_replay;
+    bool may_wait = !w->options.try_only && !w->options.queue_only;
 
     ASSERT(w->state == PROPOSED);
     admission_end(&w->admission, result);
@@ -797,23 +725,16 @@ static void acquire_applied(struct node_proposal *p, enum status st,
         waiter_free(w);
         return;
     }
-    /*
-     * If the command is a replay, the result has the lease of the first
-     * attempt.
-     */
-    w->lease = result->lock_acquire.lease;
     w->ttl_s = result->lock_acquire.ttl;
     w->token = result->lock_acquire.token;
     w->key = arena_copy_slice(&w->arena, result->lock_acquire.key);
     w->queued_revision = result->revision;
     w->created_lease = result->lock_acquire.granted;
-    w->owns_key = result->lock_acquire.created && !w->has_sequence;
-    if (is_lease_new || !w->options.renew) {
-        lease_confirmed(w);
-    }
-    if (w->options.try_only && !result->lock_acquire.acquired) {
+    w->owns_key = result->lock_acquire.created;
+    lease_confirmed(w);
+    if (!may_wait && !result->lock_acquire.acquired) {
         /*
-         * No key needs to be removed: if the command has found an existing key,
+         * No key needs to be removed: if a try has found an existing key,
          * another call with the same lease created it.
          */
         if (w->call != NULL) {
@@ -842,18 +763,13 @@ void waiters_touch(struct waiters *ws)
 
 void waiters_tick(struct waiters *ws)
 {
-    uint64_t now_ms = node_boot_ms(ws->service->node);
     bool is_frozen = applier_has_alarm(ws->service->applier,
                                        ETCDSERVERPB__ALARM_TYPE__CORRUPT);
     struct waiter *w, *next;
 
     for (w = LIST_FIRST(&ws->all); w != NULL; w = next) {
-        bool is_due =
-            w->state == CONFIRMING ||
-            (w->state == WAITING && w->options.renew && now_ms >= w->renew_ms);
-
         next = LIST_NEXT(w, all);
-        if (is_due && !w->is_querying) {
+        if (w->state == CONFIRMING && !w->is_querying) {
             query_lease(w);
         } else if (w->is_deferred && !is_frozen) {
             leave(w);
@@ -866,27 +782,16 @@ bool waiters_need_current(const struct waiters *ws)
     return !LIST_EMPTY(&ws->all);
 }
 
-/*
- * The calls fail because their clients may find a current member elsewhere. If
- * the client chose the lease itself, or sent a sequence, its key stays in the
- * queue. So it keeps its position when it continues at the other member.
- */
+/* The calls fail because their clients may find a current member elsewhere. A
+ * call in the state PROPOSED ends by the deadline of its proposal. */
 void waiters_fail_all(struct waiters *ws)
 {
     struct waiter *w, *next;
 
     for (w = LIST_FIRST(&ws->all); w != NULL; w = next) {
         next = LIST_NEXT(w, all);
-        if (w->state == PROPOSED) {
-            continue; /* Skip it: its proposal has a deadline of its own. */
-        }
-        fail(w, ST_TIMEOUT, NULL);
-        if (w->state == LEAVING) {
-            continue;
-        }
-        if (w->options.renew && (w->options.lease != 0 || w->has_sequence)) {
-            waiter_free(w);
-        } else {
+        if (w->state == WAITING || w->state == CONFIRMING) {
+            fail(w, ST_TIMEOUT, NULL);
             leave(w);
         }
     }
@@ -906,16 +811,10 @@ static struct waiter *waiter_new(struct waiters *ws, struct rpc_call *c,
     w->changes.is_waiter = true;
     w->call = c;
     w->options = *options;
-    w->has_sequence = caller_of(c)->metadata.has_sequence;
     o->name.data = arena_copy(&w->arena, o->name.data, o->name.size);
     o->value.data = arena_copy(&w->arena, o->value.data, o->value.size);
     w->query_sent_ms = node_boot_ms(ws->service->node);
     w->started_ms = clock_ms();
-    if (o->wait_ms > 0) {
-        w->timer =
-            looptimer_new(rpc_loop_base(ws->service->loop), on_time_limit, w);
-        looptimer_start(w->timer, o->wait_ms);
-    }
     LIST_INSERT_HEAD(&ws->all, w, all);
     return w;
 }
@@ -965,12 +864,11 @@ void waiter_start(struct waiters *ws, struct rpc_call *c,
     struct admission admission = {0};
     struct waiter *w;
 
-    acquire.lease =
-        options->lease != 0 ? options->lease : write_new_lease_id(s);
-    acquire.ttl =
-        options->ttl_s > 0
-            ? MAX(options->ttl_s, lease_usual_min_s(s->config.election_ms))
-            : 0;
+    acquire.lease = options->lease;
+    if (options->lease == 0) {
+        acquire.lease = write_new_lease_id(s);
+        acquire.ttl = MAX(ETCD_TTL_S, lease_usual_min_s(s->config.election_ms));
+    }
     acquire.try_only = options->try_only;
     acquire.campaign = options->campaign;
     if (!admit_lock_acquire(c, cmd, bytes, &admission)) {
@@ -1012,7 +910,6 @@ void waiter_start_as_etcd(struct waiters *ws, struct rpc_call *c,
         return;
     }
     o.after_all_keys = true;
-    o.ttl_s = o.lease == 0 ? ETCD_TTL_S : 0;
     waiter_start(ws, c, &o);
 }
 

@@ -25,8 +25,7 @@ struct waiters;
 struct waiter_outcome {
     enum status status;
     const char *text; /* more details than status_text(), or NULL */
-    /* Only the options try_only and keep_place can give ST_OK without the lock.
-     */
+    /* Only try_only and queue_only can give ST_OK without the lock. */
     bool acquired;
     struct slice name;
     struct slice key; /* key, token and ttl_s are set if the key stays */
@@ -34,22 +33,16 @@ struct waiter_outcome {
     int64_t lease, ttl_s;
     /* The store's revision after LockAcquire was applied. */
     int64_t queued_revision;
-    struct lock_state holder; /* the state of the lock; set only with ST_OK */
+    struct lock_state holder; /* set with a grant, and for try_only */
 };
 
 struct waiter_options {
     struct slice name; /* name and value are copied */
-    int64_t lease;     /* 0 chooses a new id */
-    /*
-     * If the lease does not exist, it is granted with this TTL. If the TTL is
-     * 0, the lease must exist.
-     */
-    int64_t ttl_s;
-    uint64_t wait_ms;    /* 0 waits until the call ends */
-    bool try_only;       /* do not wait */
-    bool keep_place;     /* the key stays in the queue when the call ends */
-    bool queue_only;     /* with keep_place: respond when the key is queued */
-    bool renew;          /* renew the lease while the call waits */
+    /* With 0, the server grants a lease of 60 s, and does not renew it while
+     * the call waits (LCK6, ELE8). */
+    int64_t lease;
+    bool try_only;       /* do not wait, and leave no key that waits */
+    bool queue_only;     /* do not wait; the key stays however the call ends */
     bool after_all_keys; /* etcd's rule: wait for all older keys below NAME/,
                             not only for those of the lock */
     bool campaign;       /* write value to the key, even if the key exists */
@@ -73,11 +66,8 @@ void waiters_each_waiting(const struct waiters *ws, waiter_visit *visit,
 /* Starts to wait. The on_close of the method must be waiter_closed(). */
 void waiter_start(struct waiters *ws, struct rpc_call *c,
                   const struct waiter_options *options);
-/*
- * As waiter_start(), for etcd's services: it checks the request and sets
- * after_all_keys. With lease 0, the server grants a lease of 60 s and does not
- * renew it while the call waits (LCK6, ELE8).
- */
+/* As waiter_start(), for etcd's services: it checks the request and sets
+ * after_all_keys. */
 void waiter_start_as_etcd(struct waiters *ws, struct rpc_call *c,
                           const struct waiter_options *options);
 void waiter_closed(struct rpc_call *c);

@@ -226,7 +226,9 @@ static void on_leadership_confirmed(struct node_read *r, enum status st)
     struct leases *ls = applier_leases(n->applier);
 
     q->reading = false;
-    q->granted_index = lease_granted_index(ls, q->id);
+    q->granted_index = lease_has_expired(ls, q->id, node_lease_now_ms(n))
+                           ? 0
+                           : lease_granted_index(ls, q->id);
     if (st != ST_OK || !has_lease_clock(n)) {
         q->sent_ms = 0; /* the next tick sends the query again, at the latest */
     } else if (q->renew) {

@@ -28,7 +28,8 @@ struct node_lease_query {
     /*
      * With ST_OK, this is the index of the entry that granted the lease, as the
      * leader knows it. A member that lags may still have an earlier lease with
-     * the same id.
+     * the same id. It is 0 if the lease has expired or does not exist. A
+     * remaining TTL of 0 does not show that, because it is rounded down.
      */
     raft_index granted_index;
 

@@ -11,7 +11,6 @@
 #define XXH_INLINE_ALL /* allows a hash state on the stack */
 #include <xxhash.h>
 
-#include "pawl.pb-c.h"
 #include "server/node/reports/memory.h"
 #include "server/node/state.h"
 #include "server/request/caller.h"
@@ -89,14 +88,7 @@ static uint64_t hash_request(const ProtobufCMessage *m)
 {
     const char *type = m->descriptor->name;
     struct hasher h = {.buffer = {hash_piece}};
-    Pawl__V1__AcquireRequest acquire;
 
-    /* The hash leaves out wait_ms, which may differ between attempts. */
-    if (m->descriptor == &pawl__v1__acquire_request__descriptor) {
-        acquire = *(const Pawl__V1__AcquireRequest *)m;
-        acquire.wait_ms = 0;
-        m = &acquire.base;
-    }
     /*
      * The name of the type is the seed of the hash, because a Proclaim and a
      * Resign may have the same encoding.
@@ -240,6 +232,17 @@ static bool check_connection_memory(struct rpc_call *c, size_t bytes)
     return true;
 }
 
+/* A slot cannot record the outcome of a wait. A request for a lock is
+ * idempotent by its lease instead. */
+static bool check_no_sequence(struct rpc_call *c)
+{
+    if (caller_of(c)->metadata.has_sequence) {
+        rpc_call_fail(c, ST_CANNOT_SEQUENCE);
+        return false;
+    }
+    return true;
+}
+
 /* ---- the order of the checks --------------------------------------------- */
 
 /* clang-format off */
@@ -258,7 +261,8 @@ bool admit_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
 bool admit_lock_acquire(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                         size_t bytes, struct admission *a)
 {
-    return add_metadata(c, cmd) &&
+    return check_no_sequence(c) &&
+           add_metadata(c, cmd) &&
            check_memory_quota(c) &&
            check_disk_quota(c) &&
            check_connection_memory(c, bytes) &&

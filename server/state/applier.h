@@ -55,7 +55,8 @@ struct applied {
      * a struct kv_pin. rq is from the arena. */
     struct kv_read prev_kvs;
     /* The response, by the kind of the command. Its memory is from the arena.
-     * The caller sets the headers. session.c must be able to replay it. */
+     * The caller sets the headers. session.c must be able to replay it,
+     * except for lock_acquire. */
     union {
         Etcdserverpb__PutResponse put;
         Etcdserverpb__DeleteRangeResponse delete_range;
@@ -71,16 +72,11 @@ struct applied {
             bool created;  /* the key is new */
             struct slice key;
             int64_t token, lease, ttl;
-            /* A replay does not set these two fields, nor queued and
-             * created. */
             struct slice holder;
             int64_t holder_token;
         } lock_acquire;
         struct {
             bool released;
-            /* Nothing was released: only_if_waiting was set, and the key holds
-             * the lock by now. */
-            bool holds;
         } lock_release;
         bool guard_changed;
         bool has_alarm;          /* the alarm is active, or was until now */
@@ -224,7 +220,8 @@ bool applier_is_compacted(const struct applier *a);
  *                     transaction that only reads
  * ST_GUARDED          it may write below a guarded prefix, and has no fence of
  *                     that prefix's lock; text names both
- * ST_BAD_LOCK_NAME    LockAcquire without a name or a lease id
+ * ST_BAD_LOCK_NAME    LockAcquire without a name
+ * ST_LOCK_NEEDS_LEASE LockAcquire without a lease id
  * ST_SESSION_ENDED, ST_OLD_SEQUENCE, ST_REUSED_SEQUENCE, ST_RESPONSE_LOST
  *                     for a command with a sequence: see session.c
  * ST_BAD_LOCK_MODE    a campaign whose value begins like a mode

@@ -249,6 +249,9 @@ bool lease_renewal_is_logged(const struct leases *ls, int64_t id);
  * exists. lease_expected_revoke() returns the highest such index, or 0. */
 void lease_expect_revoke(struct leases *ls, int64_t id, uint64_t index);
 uint64_t lease_expected_revoke(const struct leases *ls, int64_t id);
+/* Returns true if the clock runs, and the TTL of the lease has passed. It may
+ * wait for its revoke. */
+bool lease_has_expired(const struct leases *ls, int64_t id, uint64_t now_ms);
 /* Returns the remaining seconds, rounded down; or -1 if the lease does not
  * exist or the clock is stopped. */
 int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms);

@@ -209,8 +209,11 @@ static enum status check_acquire(const struct applier *a,
 {
     struct kv_change pair;
 
-    if (rq->name.len == 0 || rq->lease == 0) {
+    if (rq->name.len == 0) {
         return ST_BAD_LOCK_NAME;
+    }
+    if (rq->lease == 0) {
+        return ST_LOCK_NEEDS_LEASE;
     }
     if (lock_check_name(slice_of(rq->name)) != ST_OK) {
         return ST_LOCK_NAME_TOO_LONG;
@@ -222,13 +225,9 @@ static enum status check_acquire(const struct applier *a,
     if (rq->ttl > LEASE_TTL_MAX_S) {
         return ST_LEASE_TTL_TOO_LARGE;
     }
-    if (rq->ttl == 0 && !lease_exists(a->leases, rq->lease)) {
+    if ((rq->ttl == 0 && !lease_exists(a->leases, rq->lease)) ||
+        lease_is_orphaned(a->leases, rq->lease)) {
         return ST_LEASE_NOT_FOUND;
-    }
-    /* An orphaned lease cannot acquire a lock. If the request asked for its own
-     * lease, ST_LOCK_LOST makes the waiter continue with a new one. */
-    if (lease_is_orphaned(a->leases, rq->lease)) {
-        return rq->ttl != 0 ? ST_LOCK_LOST : ST_LEASE_NOT_FOUND;
     }
     if (!kv_get(a->kv, key, &pair)) {
         return ST_OK;
@@ -393,7 +392,6 @@ enum status command_lock_release(struct applier *a,
     }
     if (rq->only_if_waiting && is_granted(a, rq, arena) &&
         !(rq->abandoned && pair.mod_revision == pair.create_revision)) {
-        out->lock_release.holds = true;
         return ST_OK;
     }
     if (rq->last_value.len > 0) {

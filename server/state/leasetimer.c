@@ -314,6 +314,14 @@ uint64_t lease_expected_revoke(const struct leases *ls, int64_t id)
     return l != NULL ? l->expected_revoke : 0;
 }
 
+bool lease_has_expired(const struct leases *ls, int64_t id, uint64_t now_ms)
+{
+    const struct lease *l = lease_find(ls, id);
+
+    return l != NULL && ls->clock_runs && !l->fresh && !l->renewing &&
+           now_ms >= l->end_ms;
+}
+
 int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms)
 {
     const struct lease *l = lease_find(ls, id);

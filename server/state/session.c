@@ -15,8 +15,7 @@
  * A slot does not keep the response, which may have any size. The response is
  * built again from the repeated request and the history of the store.
  *
- * The outcome of a LockAcquire is its key in the queue, with its token. Whether
- * that key holds the lock by now is not recorded: waiters.c checks the queue.
+ * A LockAcquire has no sequence: admit.c refuses that.
  *
  * Invariants, which session_check() asserts: A command waits for its outcome to
  * be recorded only while its entry is partly applied. Each slot that its lease
@@ -70,13 +69,6 @@ static size_t summarize(const command *c, const struct applied *result,
         numbers[1] = result->lease_grant.ttl;
         numbers[2] = (int64_t)result->lease_grant.granted_index;
         return 3;
-    case CHANGE(LOCK_ACQUIRE):
-        numbers[0] = result->lock_acquire.lease;
-        numbers[1] = result->lock_acquire.ttl;
-        numbers[2] = result->lock_acquire.token;
-        numbers[3] = result->lock_acquire.acquired;
-        numbers[4] = result->lock_acquire.granted;
-        return 5;
     case CHANGE(LOCK_RELEASE):
         numbers[0] = result->lock_release.released;
         return 1;
@@ -227,16 +219,6 @@ static enum status replay_result(const struct applier *a, const command *c,
         out->lease_grant.id = numbers[0];
         out->lease_grant.ttl = numbers[1];
         out->lease_grant.granted_index = (raft_index)numbers[2];
-        return ST_OK;
-    case CHANGE(LOCK_ACQUIRE):
-        ASSERT(n == 5);
-        out->lock_acquire.lease = numbers[0];
-        out->lock_acquire.ttl = numbers[1];
-        out->lock_acquire.token = numbers[2];
-        out->lock_acquire.acquired = numbers[3] != 0;
-        out->lock_acquire.granted = numbers[4] != 0;
-        out->lock_acquire.key =
-            lock_key(slice_of(c->lock_acquire->name), numbers[0], arena);
         return ST_OK;
     case CHANGE(LOCK_RELEASE):
         ASSERT(n == 1);

@@ -578,7 +578,6 @@ static void on_acquire(struct rpc_call *c, const ProtobufCMessage *m)
     to.key = (ProtobufCBinaryData){(size_t)size, (uint8_t *)key};
     to.token = 17;
     to.lease = r->lease;
-    to.ttl = r->ttl;
     to.holder = (ProtobufCBinaryData){3, (uint8_t[]){'x', '/', '1'}};
     to.holder_token = 9;
     rpc_call_reply(c, &to.base);

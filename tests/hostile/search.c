@@ -805,6 +805,10 @@ void search_repeat(const struct attack *a, const char *directory)
     run.target = &run.members[0];
     start_cluster(directory, a->n_ranges > 0, a->n_ranges);
     fill_store();
+    for (size_t i = 0; i < a->n_block_leases; i++) {
+        grant((int64_t)((1U << 24) + i), 100000);
+        wait_for_calls(i + 1 < a->n_block_leases ? 100 : 0);
+    }
     if (a->has_cold_values) {
         make_values_cold();
     }

@@ -53,12 +53,10 @@ static void pack_nested_watch(size_t number, struct buffer *out)
     buffer_release(&create);
 }
 
-static void pack_acquire_with_new_lease(size_t number, struct buffer *out)
+static void pack_lock_without_lease(size_t number, struct buffer *out)
 {
     request_append_bytes(out, 1,
                          (struct slice){(uint8_t *)&number, sizeof(number)});
-    request_append_number(out, 2, 1 + number); /* lease */
-    request_append_number(out, 3, 3600);       /* ttl */
 }
 
 /* Each user is sorted before all earlier ones. */
@@ -76,7 +74,6 @@ static void pack_queue_only(size_t number, struct buffer *out)
 {
     request_append_bytes(out, 1, slice_of_text("k"));
     request_append_number(out, 2, (1U << 24) + number); /* lease */
-    request_append_number(out, 3, 3600);                /* ttl */
     request_append_number(out, 11, 1);                  /* queue_only */
 }
 
@@ -160,14 +157,15 @@ static const struct attack attacks[] = {
      "/pawl.v1.Lock/Check", "\n\10k/%06zu", 1, .n_requests = 1,
      .n_connections = 300, .round_work_max = SMALL_ROUND / 3},
     {{"locks that grant their leases", .n_keys = 1},
-     "/pawl.v1.Lock/Acquire", .pack = pack_acquire_with_new_lease,
+     "/v3lockpb.Lock/Lock", .pack = pack_lock_without_lease,
      .n_requests = 100, .n_connections = 40},
     {{"keepalives of a user with many ranges", .n_keys = 300, .n_leases = 1},
      "Lease/LeaseKeepAlive", "\10\1", 1, .n_requests = 5000,
      .n_connections = 1, .n_ranges = 300},
     {{"lists of one block", .n_keys = 1},
      "/pawl.v1.Lock/Follow", "\10\1", 1, .n_requests = 50, .n_connections = 40,
-     .does_not_read = true, .first = &waiters_of_one_block},
+     .does_not_read = true, .first = &waiters_of_one_block,
+     .n_block_leases = 2000},
     {{"waiting renewals", .n_keys = 1},
      "/pawl.v1.Lease/Renew", "\10\1", 1000, .n_requests = 20,
      .n_connections = 40, .lacks_quorum = true},

@@ -13,7 +13,7 @@ const grant = async () => (await call('lease/grant', {TTL: '600'})).ID;
 
 async function join(name, owner, mode) {
   await call('pawl/lock/acquire',
-    {name: encode(name), value: encode(owner), lease: await grant(), keep_place: true, wait_ms: 1, ...mode});
+    {name: encode(name), value: encode(owner), lease: await grant(), queue_only: true, ...mode});
 }
 
 async function fill() {

@@ -549,7 +549,8 @@ TEST(J2_wait_that_times_out_leaves_no_lease_or_is_maybe_applied)
 
     one.held_by_other = true;
     ck_assert_int_eq(hold_once(&o), PAWL_NOT_ACQUIRED);
-    ck_assert_str_eq(pawl_error(p), status_text(ST_LOCK_WAIT_TIMEOUT));
+    ck_assert_str_eq(pawl_error(p),
+                     "pawl: the lock was not free within the wait time");
     ck_assert_uint_eq(fake_calls(&one, FAKE_ACQUIRE), 1);
     ck_assert_int_eq(one.revoked, one.leases[0]);
     refuse(&one, FAKE_REVOKE, ST_PERMISSION_DENIED);

@@ -381,8 +381,13 @@ void call_acquire(struct call *call, struct client *c,
 
     rq.name = text_bytes(lock->name);
     rq.lease = lock->lease;
-    rq.ttl = lock->ttl_s;
-    rq.wait_ms = (int64_t)lock->wait_ms;
+    if (lock->ttl_s != 0) {
+        struct answer a = client_lease_grant(c, lock->lease, lock->ttl_s);
+
+        /* If the grant has failed, the Acquire reports that. */
+        rq.lease = a.code == GRPC_OK ? a.grant->id : lock->lease;
+        answer_release(&a);
+    }
     rq.try_only = lock->try_only;
     call_start(call, c, "/pawl.v1.Lock/Acquire", &rq.base,
                &pawl__v1__acquire_response__descriptor, NULL, 0);
@@ -390,10 +395,17 @@ void call_acquire(struct call *call, struct client *c,
 
 struct answer client_acquire(struct client *c, const struct lock_request *lock)
 {
-    struct call call;
+    for (;;) {
+        struct call call;
+        struct answer a;
 
-    call_acquire(&call, c, lock);
-    return finish(&call);
+        call_acquire(&call, c, lock);
+        a = finish(&call);
+        if (lock->ttl_s == 0 || a.code != status_code(ST_LEASE_NOT_FOUND)) {
+            return a;
+        }
+        answer_release(&a); /* its new lease has expired already */
+    }
 }
 
 struct answer client_release(struct client *c, const struct fence *held)

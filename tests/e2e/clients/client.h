@@ -115,8 +115,10 @@ struct answer client_lease_time_to_live(struct client *c, int64_t id);
 
 struct lock_request {
     const char *name;
-    int64_t lease, ttl_s;
-    uint64_t wait_ms;
+    int64_t lease;
+    /* If not 0, a lease with this TTL is granted first, unless it exists. If
+     * lease is 0, the server chooses its id. Nothing renews it. */
+    int64_t ttl_s;
     bool try_only;
 };
 

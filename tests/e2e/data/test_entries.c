@@ -155,7 +155,7 @@ static void wait_for_queue(struct call *call, int64_t n)
  */
 static void hand_a_lock_round(void)
 {
-    const struct lock_request lock = {.name = "lock", .ttl_s = 60};
+    const struct lock_request lock = {.name = "lock", .ttl_s = 3600};
     struct call calls[MEMBERS], gone;
     bool had[MEMBERS] = {false};
 
@@ -210,7 +210,7 @@ TEST(B11_each_command_is_one_log_entry)
         ck_assert_uint_eq(census.of_kind[PUT], 60 + MEMBERS);
         ck_assert_uint_eq(census.of_kind[ACQUIRE], MEMBERS + 1);
         ck_assert_uint_eq(census.of_kind[RELEASE], MEMBERS + 1);
-        ck_assert_uint_eq(census.of_kind[GRANT], MEMBERS);
+        ck_assert_uint_eq(census.of_kind[GRANT], 2 * MEMBERS + 1);
         /*
          * A new leader proposes again the revokes that the old leader had
          * proposed.
@@ -218,7 +218,7 @@ TEST(B11_each_command_is_one_log_entry)
         ck_assert_uint_ge(census.of_kind[REVOKE], MEMBERS);
         ck_assert_uint_lt(census.of_kind[REVOKE], 2 * MEMBERS);
         ck_assert_uint_eq(census.of_kind[PUBLISH], MEMBERS);
-        ck_assert_uint_eq(census.n_seen, 60 + 5 * MEMBERS + 2);
+        ck_assert_uint_eq(census.n_seen, 60 + 6 * MEMBERS + 3);
     }
 }
 

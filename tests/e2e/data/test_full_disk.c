@@ -250,7 +250,7 @@ static void assert_grows_nowhere(struct fixture *f)
 {
     struct client *client = client_new(cluster_address(f->c, 1));
     const struct lock_request lock = {
-        .name = "lock", .ttl_s = 60, .try_only = true};
+        .name = "lock", .lease = 78, .try_only = true};
     struct answer a = grant(f, 78);
 
     ck_assert_int_eq(a.code, GRPC_RESOURCE_EXHAUSTED);

@@ -54,7 +54,6 @@ static bool is_there(const char *key)
 
 static int64_t ttl_s; /* of LEASE */
 
-/* One entry creates lease and key, so the lease cannot expire between them. */
 static void grant(void)
 {
     const struct lock_request lock = {

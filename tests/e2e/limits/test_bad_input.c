@@ -167,7 +167,7 @@ TEST(invalid_arguments_return_the_error)
     a = client_acquire(client, &(struct lock_request){.name = "", .ttl_s = 5});
     assert_fails(&a, ST_BAD_LOCK_NAME);
     a = client_acquire(client, &(struct lock_request){.name = "l"});
-    assert_fails(&a, ST_BAD_LOCK_NAME);
+    assert_fails(&a, ST_LOCK_NEEDS_LEASE);
     a = client_get(client, "k", 0, false);
     ck_assert_uint_eq(a.range->n_kvs, 0);
     answer_release(&a);

@@ -14,6 +14,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "etcd/v3lock.pb-c.h"
 #include "proto/h2/grpc.h"
 #include "server/kv/pack.h"
 #include "tests/e2e/lib/cluster.h"
@@ -122,13 +123,12 @@ static void many_watches(struct buffer *b)
 /* Each waits for a lock, with a lease of its own. */
 static void many_sessions(struct buffer *b)
 {
-    Pawl__V1__AcquireRequest rq = PAWL__V1__ACQUIRE_REQUEST__INIT;
+    V3lockpb__LockRequest rq = V3LOCKPB__LOCK_REQUEST__INIT;
 
     rq.name = text_bytes("contended");
-    rq.ttl = 3600;
     wire_preface(b, WIRE_WINDOW_DEFAULT);
     for (uint32_t i = 0; i < 200; i++) {
-        wire_call(b, 2 * i + 1, "/pawl.v1.Lock/Acquire", NULL, 0);
+        wire_call(b, 2 * i + 1, "/v3lockpb.Lock/Lock", NULL, 0);
         put_message(b, 2 * i + 1, &rq.base, true);
     }
 }

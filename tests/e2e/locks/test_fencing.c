@@ -240,7 +240,7 @@ TEST(I7_waiter_with_an_expired_lease_fails_and_leaves_the_queue)
 
     do { /* the lease may expire before the call arrives */
         step_succeeds(client_lease_grant(clients[1], 6, 1));
-        start_waiting(&call, clients[1], 6, 0); /* without a TTL: not renewed */
+        start_waiting(&call, clients[1], 6, 0);
         ck_assert(call_wait(&call, PATIENCE_MS));
     } while (strstr(call.answer.text, status_text(ST_LEASE_NOT_FOUND)) != NULL);
     assert_failed(&call.answer, ST_LOCK_LOST);
@@ -256,8 +256,13 @@ TEST(I7_suspended_member_does_not_grant_a_lock_that_passed_on)
     struct call waiter;
 
     observer = leader;
-    start_waiting(&waiter, clients[sleeper], 6, 1);
-    wait_until(call_wait(&waiter, 0) || count_waiters() == 1, short_pause());
+    do { /* the lease may expire before the call arrives */
+        start_waiting(&waiter, clients[sleeper], 6, 1);
+        wait_until(call_wait(&waiter, 0) || count_waiters() == 1,
+                   short_pause());
+    } while (call_wait(&waiter, 0) &&
+             strstr(waiter.answer.text, status_text(ST_LEASE_NOT_FOUND)) !=
+                 NULL);
     cluster_pause(cluster, sleeper);
     ck_assert(release(clients[leader], &holder));
     next = acquire(clients[leader], 7, LONG_TTL_S);
@@ -265,20 +270,6 @@ TEST(I7_suspended_member_does_not_grant_a_lock_that_passed_on)
     ck_assert(call_wait(&waiter, PATIENCE_MS));
     assert_failed(&waiter.answer, ST_LOCK_LOST);
     ck_assert(release(clients[leader], &next));
-}
-
-TEST(acquire_fails_after_wait_ms_and_not_before)
-{
-    struct fence holder = acquire(clients[0], 5, LONG_TTL_S);
-    struct lock_request rq = {
-        .name = NAME, .lease = 6, .ttl_s = LONG_TTL_S, .wait_ms = 300};
-    uint64_t start_ms = clock_boot_ms(); /* the member's time */
-    struct answer a = client_acquire(clients[1], &rq);
-
-    assert_failed(&a, ST_LOCK_WAIT_TIMEOUT);
-    ck_assert_uint_ge(clock_boot_ms() - start_ms, 300);
-    wait_for_waiters(0);
-    ck_assert(is_held(&holder));
 }
 
 TEST(acquire_with_try_returns_at_once)
@@ -299,27 +290,6 @@ TEST(acquire_with_try_returns_at_once)
     ck_assert(a.acquire->acquired);
     ck_assert_int_gt(a.acquire->token, holder.token);
     answer_release(&a);
-}
-
-/* The server keeps the lease of such a call alive while the call waits. */
-TEST(wait_may_be_longer_than_the_ttl)
-{
-    struct fence holder = acquire(clients[0], 5, LONG_TTL_S), f;
-    struct call call;
-    struct answer put;
-    uint64_t released_ms;
-
-    start_waiting(&call, clients[1], 0, 1);
-    ck_assert(!call_wait(&call, 3000));
-    wait_for_waiters(1);
-    released_ms = clock_boot_ms();
-    ck_assert(release(clients[0], &holder));
-    f = granted(&call);
-    put = client_put(clients[2], "guarded", "after a long wait", 0, &f);
-    /* On a slow machine the lease may have ended at its proper time. */
-    ck_assert_msg(put.code == GRPC_OK || clock_boot_ms() - released_ms >= 500,
-                  "%s", put.text);
-    answer_release(&put);
 }
 
 /* ---- guarded writes ------------------------------------------------------ */

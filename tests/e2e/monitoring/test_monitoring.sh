@@ -36,7 +36,7 @@ call lock/lock '{"name":"bA==","lease":2}' &
 holder=$!
 until_true metrics 'sum("^pawl_locks_waiting") == 1'
 call election/campaign '{"name":"bA==","lease":3}' -H 'Grpc-Timeout: 2S'
-call pawl/lock/acquire '{"name":"bA==","lease":4,"wait_ms":2000}'
+call pawl/lock/acquire '{"name":"bA==","lease":4}' -H 'Grpc-Timeout: 2S'
 call lease/revoke '{"ID":1}'
 check "the waiter gets the lock" wait "$holder"
 for method in Lock Campaign Acquire; do

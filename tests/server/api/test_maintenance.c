@@ -37,7 +37,9 @@ static const struct {
      "{\"failure\":[{\"request_put\":{\"key\":<a>}}]}",
      {NO_SPACE, CORRUPT}},
     {"/etcdserverpb.Lease/LeaseGrant", "{\"TTL\":60}", {NO_SPACE, CORRUPT}},
-    {"/pawl.v1.Lock/Acquire", "{\"name\":<l>,\"ttl\":60}", {NO_SPACE, CORRUPT}},
+    {"/pawl.v1.Lock/Acquire",
+     "{\"name\":<l>,\"lease\":11}",
+     {NO_SPACE, CORRUPT}},
     {"/etcdserverpb.KV/DeleteRange", "{\"key\":<b>}", {"", CORRUPT}},
     {TXN,
      "{\"success\":[{\"request_delete_range\":{\"key\":<b>}}]}",
@@ -103,7 +105,7 @@ TEST(LIM2_write_that_would_exceed_the_quota_is_refused)
     expect(PUT, "{\"key\":<a>}", "");
     one_node.service->config.quota_bytes = 1;
     expect("/etcdserverpb.Lease/LeaseGrant", "{\"TTL\":60}", NO_SPACE);
-    expect("/pawl.v1.Lock/Acquire", "{\"name\":<l>,\"ttl\":60}", NO_SPACE);
+    expect("/pawl.v1.Lock/Acquire", "{\"name\":<l>,\"lease\":11}", NO_SPACE);
     expect("/etcdserverpb.KV/DeleteRange", "{\"key\":<a>}", "");
     free(put);
     free(txn);

@@ -158,8 +158,9 @@ static int64_t pawls_leader(const char *name)
 TEST(ordinary_key_neither_blocks_nor_leads_pawls_election, .runs = 2)
 {
     Pawl__V1__AcquireRequest rq =
-        ACQUIRE_REQUEST(.ttl = 60, .try_only = _i == 1, .campaign = true);
+        ACQUIRE_REQUEST(.lease = 1, .try_only = _i == 1, .campaign = true);
 
+    one_node_grant(1, 60);
     one_node_put("job/progress", "42", 0);
     ck_assert_int_eq(pawls_leader("job"), 0);
     start_acquire_with(&a, "job", rq);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "server/locks/waiters.h"
+#include "server/node/read.h"
 #include "tests/server/fixture/lockers.h"
 #include "tests/suite.h"
 
@@ -41,139 +42,71 @@ TEST(waiter_gets_the_lock_when_it_is_released)
     ck_assert_int_eq(inspect("job").token, waiter.token);
 }
 
-/* The lease may have expired while this machine slept. */
-TEST(grant_after_a_sleep_is_sent_when_the_lease_is_renewed)
+/* The lease may have expired while this machine slept. The remaining TTL of a
+ * lease of 1 s is reported as 0. */
+TEST(grant_after_a_sleep_is_sent_when_the_lease_is_confirmed, .runs = 2)
 {
     struct call holder, waiter;
     struct fake_write release;
 
     hold(&holder, "job");
-    start_acquire(&waiter, "job", 0);
+    one_node_grant(5, _i == 0 ? 60 : 1);
+    start_acquire(&waiter, "job", 5);
     one_node_until(queued("job") == 2);
+    one_node_pass_ms(100);
     one_node.slept_ms = 30000;
+    ck_assert(!node_is_current(one_node.node));
     propose_release(&release, &holder);
-    one_node_settle();
-    ck_assert_uint_eq(queued("job"), 1);
-    ck_assert(!waiter.closed);
-    one_node_pass_ms(50);
     one_node_until(waiter.closed);
     ck_assert(waiter.acquired);
+    ck_assert(node_is_current(one_node.node)); /* it has asked the leader */
 }
 
-/*
- * The release of the holder is in the log before the removal of the waiter. So
- * the waiter becomes the holder, gets a response, and keeps the lock.
+TEST(acquire_without_a_name_or_a_lease_has_its_own_error)
+{
+    struct call r;
+
+    one_node_grant(5, 60);
+    start_acquire(&r, "", 5);
+    ck_assert_int_eq(call_wait(&r), GRPC_INVALID_ARGUMENT);
+    ck_assert_str_eq(r.text, status_text(ST_BAD_LOCK_NAME));
+    start_acquire_with(&r, "job", ACQUIRE_REQUEST(.queue_only = true));
+    ck_assert_int_eq(call_wait(&r), GRPC_INVALID_ARGUMENT);
+    ck_assert_str_eq(r.text, status_text(ST_LOCK_NEEDS_LEASE));
+}
+
+/* The first call gets its response (0), or its client disconnects before (1).
  */
-TEST(waiter_granted_while_it_leaves_keeps_the_lock)
-{
-    struct call holder, waiter;
-    struct fake_write release;
-    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 60);
-    uint64_t batch;
-
-    rq.wait_ms = 1;
-    hold(&holder, "job");
-    start_acquire_with(&waiter, "job", rq);
-    one_node_until(queued("job") == 2);
-    one_node.disk_hangs = true;
-    propose_release(&release, &holder);
-    node_round(one_node.node);
-    batch = one_node.batch;
-    one_node_until(one_node.batch > batch); /* the wait has timed out */
-    one_node.disk_hangs = false;
-    ck_assert_int_eq(call_wait(&waiter), GRPC_OK);
-    ck_assert(waiter.acquired);
-    one_node_until(one_node.stable == one_node.batch);
-    one_node_pass_ms(500);
-    ck_assert_uint_eq(queued("job"), 1);
-    ck_assert_int_eq(inspect("job").token, waiter.token);
-    ck_assert(lease_exists(applier_leases(one_node.applier), waiter.lease));
-}
-
-TEST(waiter_that_times_out_leaves_no_key)
-{
-    struct call holder, waiter;
-    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 60);
-
-    rq.wait_ms = 1;
-    hold(&holder, "job");
-    start_acquire_with(&waiter, "job", rq);
-    one_node_until(waiter.closed);
-    ck_assert_str_eq(waiter.text, status_text(ST_LOCK_WAIT_TIMEOUT));
-    ck_assert_uint_eq(queued("job"), 1);
-    ck_assert_uint_eq(leases_count(applier_leases(one_node.applier)), 1);
-}
-
-/* The first call ends by its wait_ms (0), or its client disconnects (1). */
-TEST(waiter_with_keep_place_stays_before_later_waiters, .runs = 2)
+TEST(key_of_queue_only_stays_before_later_waiters, .runs = 2)
 {
     struct call holder, first, later;
     struct fake_write release;
-    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.lease = 7, .ttl = 60);
-    Pawl__V1__AcquireRequest plain = ACQUIRE_REQUEST(.ttl = 60);
-    size_t n = 1;
+    uint64_t batch;
 
-    rq.keep_place = true;
-    rq.wait_ms = _i == 0 ? 1 : 0;
+    one_node_grant(7, 60);
     hold(&holder, "job");
-    start_acquire_with(&first, "job", rq);
-    if (_i == 0) {
-        one_node_until(first.closed);
-        ck_assert_int_eq(first.code, GRPC_OK);
-        ck_assert(!first.acquired);
-    } else {
-        one_node_until(queued("job") == 2);
+    batch = one_node.batch;
+    one_node.disk_hangs = true;
+    start_acquire_with(&first, "job",
+                       ACQUIRE_REQUEST(.lease = 7, .queue_only = true));
+    one_node_until(one_node.batch > batch);
+    if (_i == 1) {
         rpc_call_cancel(first.call);
+        one_node_settle();
     }
-    one_node_until((waiters_oldest_ms(one_node.api->waiters, &n), n == 0));
-    start_acquire_with(&later, "job", plain);
+    one_node.disk_hangs = false;
+    if (_i == 0) {
+        ck_assert_int_eq(call_wait(&first), GRPC_OK);
+        ck_assert(!first.acquired);
+        ck_assert_int_eq(first.token, one_node_get("job/7").create_revision);
+    }
+    start_acquire(&later, "job", 0);
     one_node_until(queued("job") == 3);
     propose_release(&release, &holder);
     one_node_until(queued("job") == 2);
-    rq.wait_ms = rq.ttl = 0;
-    start_acquire_with(&first, "job", rq);
-    one_node_until(first.closed);
-    ck_assert(first.acquired);
+    ck_assert_int_eq(inspect("job").lease, 7);
     ck_assert(!later.closed);
     rpc_call_cancel(later.call);
-}
-
-/* The disk hangs while the acquire is proposed (0), or the removal (1). */
-TEST(wait_ends_in_time_while_its_proposal_is_not_applied, .runs = 2)
-{
-    struct call holder, waiter;
-    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 60);
-
-    rq.wait_ms = 100;
-    hold(&holder, "job");
-    one_node.disk_hangs = _i == 0;
-    start_acquire_with(&waiter, "job", rq);
-    one_node_until(one_node.disk_hangs || queued("job") == 2);
-    one_node.disk_hangs = true;
-    one_node_until(waiter.closed);
-    ck_assert_str_eq(waiter.text, status_text(ST_TIMEOUT));
-    one_node.disk_hangs = false;
-    one_node_put("after the acquire", "", 0);
-    one_node_until(queued("job") == 1);
-}
-
-/* Without a tick, the lease is not renewed. */
-TEST(wait_ends_in_time_while_its_lease_is_not_confirmed)
-{
-    struct call holder, waiter;
-    struct fake_write release;
-    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 60);
-
-    rq.wait_ms = 300;
-    hold(&holder, "job");
-    start_acquire_with(&waiter, "job", rq);
-    one_node_until(queued("job") == 2);
-    one_node.slept_ms = 30000;
-    propose_release(&release, &holder);
-    one_node_until(queued("job") == 1);
-    one_node_until(waiter.closed);
-    ck_assert(!waiter.acquired);
-    one_node_until(queued("job") == 0);
 }
 
 TEST(lock_below_another_lock_does_not_hold_it)
@@ -208,16 +141,14 @@ TEST(try_returns_at_once_while_another_call_waits_with_its_lease)
 TEST(lease_that_the_lock_did_not_grant_outlives_the_wait)
 {
     struct call holder, waiter;
-    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.lease = 5, .ttl = 60);
 
     one_node_grant(5, 60);
     one_node_put("mine", "", 5);
-    rq.wait_ms = 1;
     hold(&holder, "job");
-    start_acquire_with(&waiter, "job", rq);
-    one_node_until(waiter.closed);
-    ck_assert_str_eq(waiter.text, status_text(ST_LOCK_WAIT_TIMEOUT));
-    ck_assert_uint_eq(queued("job"), 1);
+    start_acquire(&waiter, "job", 5);
+    one_node_until(queued("job") == 2);
+    rpc_call_cancel(waiter.call);
+    one_node_until(queued("job") == 1);
     ck_assert(one_node_get("mine").version > 0);
     ck_assert(lease_exists(applier_leases(one_node.applier), 5));
 }
@@ -230,7 +161,7 @@ TEST(client_that_disconnects_while_its_acquire_is_proposed_leaves_no_key)
     uint64_t batch = one_node.batch;
 
     one_node.disk_hangs = true;
-    start_acquire(&gone, "job", 0);
+    start_lock(&gone, "job", 0);
     one_node_until(one_node.batch > batch);
     rpc_call_cancel(gone.call);
     one_node_settle();
@@ -246,9 +177,10 @@ TEST(waiter_counts_for_its_client_until_its_key_is_removed)
     static char name[LOCK_NAME_BYTES_MAX], owner[100000];
     const struct budget *memory = rpc_server_memory(one_node.server);
     struct call holder, gone;
-    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 60);
+    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.lease = 5);
     uint64_t batch;
 
+    one_node_grant(5, 60);
     memset(name, 'n', sizeof(name) - 1);
     hold(&holder, name);
     rq.value = (ProtobufCBinaryData){sizeof(owner), (uint8_t *)owner};
@@ -268,7 +200,7 @@ TEST(client_that_disconnects_while_it_waits_leaves_no_key)
     struct call holder, gone;
 
     hold(&holder, "job");
-    start_acquire(&gone, "job", 0);
+    start_lock(&gone, "job", 0);
     one_node_until(queued("job") == 2);
     rpc_call_cancel(gone.call);
     one_node_until(queued("job") == 1);
@@ -310,13 +242,12 @@ TEST(lock_of_a_disconnected_client_goes_to_the_next_waiter)
 {
     struct call holder, gone, next;
     struct fake_write release;
-    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.lease = 5, .ttl = 60);
 
+    one_node_grant(5, 60);
     hold(&holder, "job");
-    start_acquire_with(&gone, "job", rq);
+    start_acquire(&gone, "job", 5);
     one_node_until(queued("job") == 2);
-    rq.lease = 0;
-    start_acquire_with(&next, "job", rq);
+    start_acquire(&next, "job", 0);
     one_node_until(queued("job") == 3);
     one_node.disk_hangs = true;
     propose_release(&release, &holder);
@@ -325,7 +256,7 @@ TEST(lock_of_a_disconnected_client_goes_to_the_next_waiter)
     one_node.disk_hangs = false;
     one_node_until(next.closed);
     ck_assert(next.acquired);
-    ck_assert(!lease_exists(applier_leases(one_node.applier), 5));
+    ck_assert_uint_eq(queued("job"), 1);
 }
 
 /* The client lost its connection and repeats the call with the same lease. */
@@ -333,12 +264,12 @@ TEST(client_that_connects_again_keeps_the_lock)
 {
     struct call holder, gone, back;
     struct fake_write release;
-    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.lease = 5, .ttl = 60);
 
+    one_node_grant(5, 60);
     hold(&holder, "job");
-    start_acquire_with(&gone, "job", rq);
+    start_acquire(&gone, "job", 5);
     one_node_until(queued("job") == 2);
-    start_acquire_with(&back, "job", rq);
+    start_acquire(&back, "job", 5);
     one_node_until(one_node_get("job/5").version == 2);
     one_node.disk_hangs = true;
     propose_release(&release, &holder);
@@ -346,76 +277,10 @@ TEST(client_that_connects_again_keeps_the_lock)
     one_node_settle();
     one_node.disk_hangs = false;
     one_node_until(queued("job") == 1);
-    one_node_pass_ms(50); /* its lease is renewed first */
     one_node_until(back.closed);
     ck_assert(back.acquired);
     one_node_pass_ms(500);
     ck_assert_int_eq(inspect("job").token, back.token);
-}
-
-/*
- * The client's machine lost power, which closes no connection. If its lease
- * were renewed, the client would become the holder and block the lock until the
- * lease expires.
- */
-TEST(waiter_that_does_not_respond_leaves_the_queue)
-{
-    struct event_base *base = event_base_new();
-    struct rpc_loop *loop = rpc_loop_new(base);
-    struct rpc_channel_config config = {.address = one_node.address};
-    struct rpc_channel *channel = one_node.channel, *dead;
-    struct call holder, silent, waiter;
-    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 3600);
-
-    start_acquire_with(&holder, "job", rq);
-    one_node_until(holder.closed);
-    rpc_limits_defaults(&config.limits);
-    one_node.channel = rpc_channel_new(loop, &config);
-    rq.ttl = 10;
-    start_acquire_with(&silent, "job", rq);
-    one_node_until(({
-        event_base_loop(base, EVLOOP_NONBLOCK);
-        rpc_loop_flush(loop);
-        queued("job") == 2;
-    })); /* and its loop never runs again */
-    dead = one_node.channel;
-    one_node.channel = channel;
-    start_acquire_with(&waiter, "job", rq);
-    one_node_until(queued("job") == 3);
-    test_clock_advance(1); /* the last input of both is in the past */
-    one_node_pass_ms(60000);
-    ck_assert_uint_eq(queued("job"), 2);
-    ck_assert(!waiter.closed);
-    rpc_call_cancel(waiter.call);
-    rpc_channel_free(dead);
-    rpc_loop_free(loop);
-    event_base_free(base);
-}
-
-/* Acquire the lock "job", and put n waiters in its queue. */
-static void start_waiters(struct call *holder, struct call *waiters, size_t n)
-{
-    hold(holder, "job");
-    for (size_t i = 0; i < n; i++) {
-        start_acquire(&waiters[i], "job", 0);
-    }
-    one_node_until(queued("job") == n + 1);
-}
-
-/*
- * Many waiters on one connection, as with a proxy. If each of them caused a
- * ping, the client's HTTP/2 library would close the connection.
- */
-TEST(many_waiters_on_one_connection_keep_it)
-{
-    static struct call waiters[2000];
-    struct call holder;
-
-    start_waiters(&holder, waiters, ARRAY_LENGTH(waiters));
-    one_node_pass_ms(30000); /* all are renewed at once */
-    for (size_t i = 0; i < ARRAY_LENGTH(waiters); i++) {
-        ck_assert_msg(!waiters[i].closed, "%s", waiters[i].text);
-    }
 }
 
 /* The remaining waiters are checked once, not for each one that leaves. */
@@ -424,7 +289,11 @@ TEST(many_waiters_leave_in_one_step)
     static struct call waiters[5000];
     struct call holder;
 
-    start_waiters(&holder, waiters, ARRAY_LENGTH(waiters));
+    hold(&holder, "job");
+    for (size_t i = 0; i < ARRAY_LENGTH(waiters); i++) {
+        start_lock(&waiters[i], "job", 0);
+    }
+    one_node_until(queued("job") == ARRAY_LENGTH(waiters) + 1);
     for (size_t i = 0; i < ARRAY_LENGTH(waiters); i++) {
         rpc_call_cancel(waiters[i].call);
     }
@@ -436,25 +305,22 @@ TEST(many_waiters_leave_in_one_step)
 TEST(server_may_end_while_calls_wait)
 {
     struct call holder, waiting, leaving, proposed;
-    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.ttl = 60);
     uint64_t batch;
 
     hold(&holder, "job");
-    start_acquire_with(&waiting, "job", rq);
-    one_node_until(queued("job") == 2);
-    rq.wait_ms = 1;
-    start_acquire_with(&leaving, "job", rq);
+    start_lock(&waiting, "job", 0);
+    start_lock(&leaving, "job", 0);
     one_node_until(queued("job") == 3);
     one_node.disk_hangs = true;
     batch = one_node.batch;
-    one_node_until(one_node.batch > batch); /* the wait has timed out */
+    rpc_call_cancel(leaving.call);
+    one_node_until(one_node.batch > batch);
     batch = one_node.batch;
-    rq.wait_ms = 0;
-    start_acquire_with(&proposed, "job", rq);
+    start_lock(&proposed, "job", 0);
     one_node_until(one_node.batch > batch);
     rpc_channel_free(one_node.channel);
     one_node.channel = NULL;
-    ck_assert(waiting.closed && leaving.closed && proposed.closed);
+    ck_assert(waiting.closed && proposed.closed);
 }
 
 /* ---- a member in a partition --------------------------------------------- */
@@ -491,10 +357,8 @@ static void receive_acquire(void)
 
 static void wait_after_holder(struct call *waiter)
 {
-    Pawl__V1__AcquireRequest rq = ACQUIRE_REQUEST(.lease = 5, .ttl = 60);
-
     one_node_receive_heartbeat();
-    start_acquire_with(waiter, "job", rq);
+    start_acquire(waiter, "job", 5);
     one_node_until(one_node.forwarded != 0);
     receive_acquire();
     one_node_until(queued("job") == 2);
@@ -514,8 +378,8 @@ TEST(wait_fails_after_a_long_time_without_a_leader, .setup = setup_with_holder)
     ck_assert_str_eq(waiter.text, status_text(ST_TIMEOUT));
 }
 
-/* The waiter may be the holder already. It would hold the lock as long as the
- * disk hangs, because this member renews its lease. */
+/* The waiter may be the holder already, and would not learn that as long as the
+ * disk hangs. */
 TEST(wait_fails_if_nothing_is_applied_for_a_long_time,
      .setup = setup_with_holder)
 {
@@ -538,7 +402,7 @@ TEST(wait_fails_if_nothing_is_applied_for_a_long_time,
 
 #define CALLS 12
 #define STEPS 400
-#define NAMED_LEASES_MAX 200
+#define NAMED_LEASES_MAX 7
 
 /*
  * Clients connect and disconnect at any time, with or without a lease of their
@@ -573,20 +437,12 @@ static void start_client(struct client *k, uint64_t *state)
     k->name = names[random_below(state, ARRAY_LENGTH(names))];
     k->open = true;
     k->granted = false;
-    switch (random_below(state, 3)) {
-    case 0:
-        rq.ttl = 60;
-        break;
-    case 1:
-        rq.ttl = 60;
-        rq.lease = (int64_t)(100 + random_below(state, 4));
-        break;
-    default:
-        rq.lease = (int64_t)(1 + random_below(state, 3));
-        break;
+    if (random_below(state, 3) == 0) {
+        start_lock(&k->r, k->name, 0);
+        return;
     }
+    rq.lease = (int64_t)(1 + random_below(state, NAMED_LEASES_MAX));
     rq.try_only = random_below(state, 5) == 0;
-    rq.wait_ms = (int64_t)random_below(state, 3);
     start_acquire_with(&k->r, k->name, rq);
 }
 
@@ -686,7 +542,7 @@ TEST(random_clients_leave_no_keys, .runs = 40)
     uint64_t state = (uint64_t)_i + 1;
 
     memset(clients, 0, sizeof(clients));
-    for (int64_t lease = 1; lease <= 3; lease++) {
+    for (int64_t lease = 1; lease <= NAMED_LEASES_MAX; lease++) {
         one_node_grant(lease, 60);
     }
     for (int i = 0; i < STEPS; i++) {
@@ -716,14 +572,14 @@ TEST(random_clients_leave_no_keys, .runs = 40)
 /* The delete takes the holder's key in one round, the waiter's in the next. */
 TEST(waiter_gets_no_lock_between_the_steps_of_a_delete)
 {
-    Pawl__V1__AcquireRequest first = ACQUIRE_REQUEST(.lease = 1, .ttl = 60),
-                             second = ACQUIRE_REQUEST(.lease = 2, .ttl = 60);
     struct call holder, waiter;
     struct fake_write x;
 
-    start_acquire_with(&holder, "job", first);
+    one_node_grant(1, 60);
+    one_node_grant(2, 60);
+    start_acquire(&holder, "job", 1);
     one_node_until(holder.closed);
-    start_acquire_with(&waiter, "job", second);
+    start_acquire(&waiter, "job", 2);
     one_node_until(one_node_get("job/2").version > 0);
     node_tasks(one_node.node)->allowance = 1;
     one_node.in_steps = true;

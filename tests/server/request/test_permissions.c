@@ -148,10 +148,10 @@ TEST(waiter_leaves_the_queue_with_its_permission)
 {
     static struct call held, waits;
 
-    users_start(&held, ACQUIRE, "root", "{\"name\":<a/lock>,\"ttl\":60}");
+    users_start(&held, ACQUIRE, "root", "{\"name\":<a/lock>,\"lease\":12}");
     one_node_until(held.closed);
     ck_assert_int_eq(held.code, GRPC_OK);
-    users_start(&waits, ACQUIRE, "anna", "{\"name\":<a/lock>,\"ttl\":60}");
+    users_start(&waits, ACQUIRE, "anna", "{\"name\":<a/lock>,\"lease\":11}");
     one_node_until(count_queued("a/lock") == 2);
     users_apply(REVOKE_FROM_ANNA);
     one_node_until(waits.closed);

@@ -161,13 +161,9 @@ static const char *const every_write[][2] = {
     {LEASE "LeaseGrant", "{\"TTL\":500}"},
     {LEASE "LeaseRevoke", "{\"ID\":11}"},
     {"/pawl.v1.Session/Open", "{\"TTL\":500}"},
-    {LOCK "Acquire", "{\"name\":<a/pool>,\"ttl\":500,\"permits\":2}"},
-    {LOCK "Acquire", ACQUIRE},
     {LOCK "Release", "{" HELD ",\"token\":10}"},
     {LOCK "BreakLock", "{" HELD ",\"token\":10,\"reason\":\"hangs\"}"},
-    {"/v3lockpb.Lock/Lock", "{\"name\":<a/lock>}"},
     {"/v3lockpb.Lock/Unlock", "{" HELD "}"},
-    {"/v3electionpb.Election/Campaign", "{\"name\":<a/boss>,\"value\":<x>}"},
     {"/v3electionpb.Election/Proclaim", "{" LEADER ",\"value\":<x>}"},
     {"/v3electionpb.Election/Resign", "{" LEADER "}"},
     {"/pawl.v1.Guards/Add", "{\"prefix\":<g/>,\"lock\":<a/lock>}"},
@@ -196,6 +192,8 @@ static void check_listed(void *context, const struct rpc_method *m,
                          const struct rpc_method_figures *figures)
 {
     enum method_kind kind = ((const struct method *)m)->kind;
+    bool is_write = kind == METHOD_WRITE || kind == METHOD_GUARDED;
+    bool waits_for_lock = m->on_close == waiter_closed;
     bool is_listed = false;
 
     (void)context;
@@ -203,8 +201,7 @@ static void check_listed(void *context, const struct rpc_method *m,
     for (size_t i = 0; i < ARRAY_LENGTH(every_write); i++) {
         is_listed |= strcmp(every_write[i][0], m->path) == 0;
     }
-    ck_assert_msg(is_listed == (kind == METHOD_WRITE || kind == METHOD_GUARDED),
-                  "%s", m->path);
+    ck_assert_msg(is_listed == (is_write && !waits_for_lock), "%s", m->path);
 }
 
 TEST(table_has_every_method_that_accepts_a_sequence)
@@ -218,68 +215,17 @@ static bool has_key(const char *key)
                   &(struct kv_change){0});
 }
 
-TEST(J1_repeated_acquire_does_not_undo_a_break)
+TEST(request_for_a_lock_refuses_a_sequence)
 {
-    struct call x;
+    static const char *const methods[] = {LOCK "Acquire", "/v3lockpb.Lock/Lock",
+                                          "/v3electionpb.Election/Campaign"};
 
-    ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OK);
-    users_apply("{\"lock_release\":" RELEASE "}");
-    x = send_with("64", LOCK "Acquire", ACQUIRE);
-    ck_assert_status(x, ST_LOCK_LOST);
-    ck_assert_int_eq(x.outcome, RPC_OUTCOME_FAILED);
-    ck_assert(!has_key("a/lock/b"));
-}
+    for (size_t i = 0; i < ARRAY_LENGTH(methods); i++) {
+        struct call x = send_with("64", methods[i], ACQUIRE);
 
-TEST(J1_repeated_acquire_waits_for_the_key_of_the_first_attempt)
-{
-    const char *request = "{\"name\":<a/lock>,\"ttl\":500}";
-    struct call first, again;
-    size_t n = 0;
-
-    ck_assert_status(send_with("1", LOCK "Acquire", ACQUIRE), ST_OK);
-    call_metadata[3] = "2";
-    users_start(&first, LOCK "Acquire", NULL, request);
-    users_start(&again, LOCK "Acquire", NULL, request);
-    wait_until((waiters_oldest_ms(one_node.api->waiters, &n), n == 2),
-               one_node_pass_ms(50));
-    ck_assert_int_eq(revision(), 11);
-    users_apply("{\"lock_release\":" RELEASE "}");
-    wait_until(first.closed && again.closed, one_node_pass_ms(50));
-    ck_assert_status(first, ST_OK);
-    ck_assert_status(again, ST_OK);
-    ck_assert(have_same_response(&first, &again));
-}
-
-TEST(J1_lock_of_a_lost_call_stays_for_its_repetition)
-{
-    const char *const metadata[] = {"pawl-session", session, "pawl-sequence",
-                                    "64"};
-    uint64_t batch = one_node.batch;
-    struct call lost, later;
-
-    memcpy(call_metadata, metadata, sizeof(metadata));
-    one_node.disk_hangs = true;
-    users_start(&lost, LOCK "Acquire", NULL, ACQUIRE);
-    one_node_until(one_node.batch > batch);
-    rpc_call_cancel(lost.call);
-    /* The member gets this refused call after the cancellation. */
-    users_call(&later, KV "Range", NULL, "{" ALL_A "}");
-    ck_assert_status(later, ST_CANNOT_SEQUENCE);
-    one_node.disk_hangs = false;
-    one_node_until(has_key("a/lock/b"));
-    users_apply("{\"put\":{\"key\":<after the removal>}}");
-    ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OK);
-}
-
-TEST(refused_try_stays_refused)
-{
-    const char *request = "{\"name\":<a/lock>,\"lease\":12,\"try_only\":true}";
-
-    ck_assert_status(send_with("1", LOCK "Acquire", ACQUIRE), ST_OK);
-    ck_assert_status(send_with("2", LOCK "Acquire", request), ST_OK);
-    users_apply("{\"lock_release\":" RELEASE "}");
-    ck_assert_status(send_with("2", LOCK "Acquire", request), ST_OK);
-    ck_assert(!has_key("a/lock/c"));
+        ck_assert_status(x, ST_CANNOT_SEQUENCE);
+        ck_assert(!has_key("a/lock/b"));
+    }
 }
 
 TEST(grant_is_replayed_after_its_lease_has_ended)
@@ -294,7 +240,7 @@ TEST(grant_is_replayed_after_its_lease_has_ended)
 
 TEST(J1_guarded_write_is_replayed_after_its_lock_is_lost)
 {
-    ck_assert_status(send_with("1", LOCK "Acquire", ACQUIRE), ST_OK);
+    users_apply("{\"lock_acquire\":" ACQUIRE "}");
     call_metadata[4] = "pawl-fence-key-bin";
     call_metadata[5] = "a/lock/b";
     call_metadata[6] = "pawl-fence-token";
@@ -413,12 +359,9 @@ TEST(sequence_of_another_request_is_refused)
     /* Another method with the same bytes is another request. */
     ck_assert_status(send_with("1", KV "DeleteRange", "{\"key\":<b>}"),
                      ST_REUSED_SEQUENCE);
-    ck_assert_status(send_with("2", LOCK "Acquire", ACQUIRE), ST_OK);
-    ck_assert_status(
-        send_with("2", LOCK "Acquire", "{\"name\":<a/other>,\"lease\":11}"),
-        ST_REUSED_SEQUENCE);
+    ck_assert_status(send_with("2", KV "DeleteRange", "{\"key\":<b>}"), ST_OK);
     /* This holds even if the command is of the same kind. */
-    x = send_with("2", "/v3lockpb.Lock/Lock", ACQUIRE);
+    x = send_with("2", "/v3lockpb.Lock/Unlock", "{\"key\":<b>}");
     ck_assert_str_eq(x.text, status_text(ST_REUSED_SEQUENCE));
 }
 
@@ -438,22 +381,6 @@ TEST(J2_session_of_another_cluster_is_refused)
 {
     one_node.service->config.cluster_id = 0x9e3779b97f4a7c15;
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_SESSION_ENDED);
-}
-
-TEST(J1_late_acquire_does_not_take_a_released_lock)
-{
-    struct call first, again;
-
-    ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OK);
-    ck_assert_status(
-        send_with("64", LOCK "Acquire",
-                  "{\"name\":<a/lock>,\"lease\":11,\"wait_ms\":9}"),
-        ST_OK);
-    first = send_with("128", LOCK "Release", RELEASE);
-    again = send_with("128", LOCK "Release", RELEASE);
-    ck_assert(have_same_response(&first, &again));
-    ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OLD_SEQUENCE);
-    ck_assert(!has_key("a/lock/b"));
 }
 
 static const char *const malformed[][2] = {
@@ -559,7 +486,7 @@ static const char *const uses_of_a_lease[][2] = {
     {KV "Put", "{\"key\":<a/new>,\"lease\":78}"},
     {KV "Txn",
      "{\"success\":[{\"request_put\":{\"key\":<a/new>,\"lease\":78}}]}"},
-    {LOCK "Acquire", "{\"name\":<a/1>,\"lease\":78,\"ttl\":60}"},
+    {LOCK "Acquire", "{\"name\":<a/1>,\"lease\":78}"},
     {"/v3lockpb.Lock/Lock", "{\"name\":<a/2>,\"lease\":78}"},
     {"/v3electionpb.Election/Campaign", "{\"name\":<a/3>,\"lease\":78}"},
     {LEASE "LeaseKeepAlive", "{\"ID\":78}"},

@@ -33,7 +33,7 @@ static const struct {
     {KV "Put", "{\"lease\":11,\"key\":<", "/b>}", NAME},
     {KV "Txn", "{\"success\":[{\"request_put\":{\"lease\":11,\"key\":<",
      "/b>}}]}", NAME},
-    {"/pawl.v1.Lock/Acquire", "{\"ttl\":60,\"name\":<", ">}", NAME},
+    {"/pawl.v1.Lock/Acquire", "{\"lease\":11,\"name\":<", ">}", NAME},
     {"/pawl.v1.Lock/Check", "{\"name\":<", ">}", NAME},
     {"/pawl.v1.Election/Leader", "{\"name\":<", ">}", NAME},
     {"/pawl.v1.Election/Observe", "{\"name\":<", ">}", NAME},

@@ -164,7 +164,7 @@ TEST(LCK6_I7_lock_is_not_granted_without_a_live_lease)
     ck_assert_int_eq(state_machine_acquire(&m, "job", 5, 0, true),
                      ST_LEASE_NOT_FOUND);
     ck_assert_int_eq(state_machine_acquire(&m, "job", 0, 10, false),
-                     ST_BAD_LOCK_NAME);
+                     ST_LOCK_NEEDS_LEASE);
     ck_assert_int_eq(state_machine_acquire(&m, "", 5, 10, false),
                      ST_BAD_LOCK_NAME);
     ck_assert_int_eq(
@@ -647,11 +647,9 @@ TEST(a_waiter_that_gives_up_keeps_a_lock_it_got_meanwhile)
     acquire("job", 1);
     acquire("job", 2);
     state_machine_release_lock(&m, "job/1", 2, true, true);
-    ck_assert(m.out.lock_release.holds);
     ck_assert(!m.out.lock_release.released);
     ck_assert(lease_exists(state_machine_leases(&m), 1));
     state_machine_release_lock(&m, "job/2", 3, true, false);
-    ck_assert(!m.out.lock_release.holds);
     ck_assert(m.out.lock_release.released);
     ck_assert(lease_exists(state_machine_leases(&m), 2));
     ck_assert_uint_eq(inspect("job").queued, 1);
@@ -679,7 +677,6 @@ TEST(abandoned_lock_is_released_unless_its_lease_asked_again)
     ck_assert(acquire("job", 2));
     ck_assert(!m.out.lock_acquire.created);
     ck_assert(!abandon("job/2", 4));
-    ck_assert(m.out.lock_release.holds);
     ck_assert(is_holder("job/2", 4));
 }
 
@@ -765,7 +762,7 @@ TEST(I9_orphaned_leases_and_their_tokens_are_refused)
     ck_assert_int_eq(state_machine_acquire(&m, "job", 1, 0, false),
                      ST_LEASE_NOT_FOUND);
     ck_assert_int_eq(state_machine_acquire(&m, "job", 2, 10, false),
-                     ST_LOCK_LOST);
+                     ST_LEASE_NOT_FOUND);
     for (int64_t i = 1; i <= 2; i++) {
         const char *key = i == 1 ? "job/1" : "job/2";
 

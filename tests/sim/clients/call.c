@@ -361,15 +361,13 @@ static void read_grant(struct process *p, const struct op *op,
     }
 }
 
-/* Every grant to a request with a sequence has the token of its one entry. So
- * has every response to queue_only. */
+/* Every response to queue_only has the token of its entry. */
 static void check_token(struct process *p, uint64_t attempt,
                         const struct op *op, const struct op_answer *a)
 {
     const struct model_outcome *m = outcome_of(p, attempt);
-    bool has_token = op->queue_only || (op->session != 0 && a->acquired);
 
-    if (has_token && (m == NULL || m->token != a->token)) {
+    if (op->queue_only && (m == NULL || m->token != a->token)) {
         mismatch(p, op, "token", a->revision);
     }
 }

@@ -1,7 +1,7 @@
 /*
  * outcomes.h - writes with a sequence, and what a member claims about a write
- * that has failed (docs/exactly-once.md). Increments and most requests for
- * locks and elections have a sequence.
+ * that has failed (docs/exactly-once.md). Increments, and most releases and
+ * proclamations, have a sequence.
  */
 #ifndef TESTS_SIM_OUTCOMES_H
 #define TESTS_SIM_OUTCOMES_H

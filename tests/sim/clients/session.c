@@ -142,8 +142,7 @@ static void use_session(struct cluster *c, struct op *op,
     }
 }
 
-/* Most blocking requests for a lock have a sequence. Clients of etcd send none.
- */
+/* Most releases and proclamations have a sequence. */
 static void mostly_use_session(struct cluster *c, struct op *op)
 {
     if (draws(c, 70)) {
@@ -315,7 +314,6 @@ static void acquire_and_block(struct cluster *c, unsigned k)
     struct op *op = acquire_new(c, k);
 
     op->service = (enum lock_service)cluster_between(c, 0, 2);
-    mostly_use_session(c, op);
     if (op->service == LOCKS_PAWL) {
         op->mode = draw_mode(c, c->sessions[k].lock);
         op->try_only = draws(c, 30);
