@@ -57,7 +57,7 @@ static const struct {
 #define VERBS_MAX 128
 
 /* Returns verb n of all tables, or NULL after the last verb. */
-static const struct ctl_verb *verb_at(size_t n)
+const struct ctl_verb *ctl_verb_at(size_t n)
 {
     ASSERT(n < VERBS_MAX);
     for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
@@ -137,7 +137,7 @@ const struct ctl_verb *ctl_find_verb(const char *name, const char *subname)
 {
     const struct ctl_verb *v;
 
-    for (size_t i = 0; (v = verb_at(i)) != NULL; i++) {
+    for (size_t i = 0; (v = ctl_verb_at(i)) != NULL; i++) {
         if (strcmp(v->name, name) == 0 &&
             (v->subname == NULL ||
              (subname != NULL && strcmp(v->subname, subname) == 0))) {
@@ -154,7 +154,7 @@ static size_t list_words(const char *name, const char **words)
     const struct ctl_verb *v;
     size_t n = 0;
 
-    for (size_t i = 0; (v = verb_at(i)) != NULL; i++) {
+    for (size_t i = 0; (v = ctl_verb_at(i)) != NULL; i++) {
         if (name == NULL) {
             words[n++] = v->name;
         } else if (strcmp(v->name, name) == 0 && v->subname != NULL) {
@@ -241,10 +241,19 @@ static int complete(struct ctl *ctl, char **argv)
     const struct ctl_verb *verbs[VERBS_MAX];
     size_t n = 0;
 
-    while ((verbs[n] = verb_at(n)) != NULL) {
+    while ((verbs[n] = ctl_verb_at(n)) != NULL) {
         n++;
     }
     return ctl_complete(ctl, verbs, argv);
+}
+
+/* libpawl compares the endpoints only before a call that may go to any of them,
+ * but many verbs choose the endpoint. With --cluster, the request for the
+ * member list has compared them. */
+static bool needs_comparison(const struct ctl *ctl)
+{
+    return !ctl->verb->is_local && !ctl->verb->compares_endpoints &&
+           !ctl->options.cluster;
 }
 
 /* argv[0] is the last word of the verb. */
@@ -282,6 +291,9 @@ static int run_verb(struct ctl *ctl, const struct ctl_verb *v, int argc,
     }
     if (code == CTL_OK && !v->is_local) {
         code = ctl_open(ctl);
+    }
+    if (code == CTL_OK && needs_comparison(ctl)) {
+        code = ctl_finish(ctl, pawl_compare_endpoints(ctl->pawl));
     }
     if (code == CTL_OK && v->names_member) {
         code = ctl_find_member(ctl);

@@ -506,6 +506,7 @@ static void on_status(struct rpc_call *c, const ProtobufCMessage *m)
     (void)m;
     if (begin(c, FAKE_STATUS)) {
         to.header = &h;
+        h.cluster_id = f->cluster_id != 0 ? f->cluster_id : h.cluster_id;
         to.version = (char[]){"3.5.0"};
         to.leader = 2;
         if (f->no_leader != NULL) {

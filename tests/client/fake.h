@@ -105,7 +105,7 @@ struct fake {
     _Atomic bool lists_itself;   /* its address is in the member list */
     const char *no_leader;       /* NULL, or why: an error of Status */
     uint8_t snapshot_hash[32];   /* that ends the stream */
-    _Atomic uint64_t cluster_id; /* in the response to AuthStatus */
+    _Atomic uint64_t cluster_id; /* for AuthStatus and Status */
     bool without_hash;           /* it ends early */
     uint64_t snapshot_surplus;   /* bytes that it announces but lacks */
     size_t snapshot_zeros;       /* bytes that it sends before its data */

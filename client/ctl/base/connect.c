@@ -250,6 +250,9 @@ static void *run_asker(void *context)
 
     o.call_timeout_ms = (uint32_t)asker->timeout_ms;
     p = pawl_open(&o, error);
+    if (p != NULL) { /* The address may lead to another cluster by now. */
+        ctl_set_cluster(p, ctl_cluster(asker->ctl->pawl));
+    }
     /* The files for TLS may have become unreadable since ctl_open(). */
     a->error = p == NULL ? mem_strdup(error) : NULL;
     a->code = p == NULL ? PAWL_UNAVAILABLE : asker->ask(asker->ctl, p, a);

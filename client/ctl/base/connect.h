@@ -37,7 +37,8 @@ void ctl_note_error(struct ctl_answer *a, const struct pawl *p);
  * errors of that status, and returns true. */
 bool ctl_note_leaderless(struct ctl_answer *a);
 /* Calls ask for all endpoints of ctl->pawl at the same time, each in a thread.
- * The names of the endpoints are borrowed from ctl->pawl. */
+ * A pawld refuses the requests unless it is in the cluster of ctl->pawl, if
+ * that is known. The names of the endpoints are borrowed from ctl->pawl. */
 struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
                                ctl_ask *ask);
 void ctl_answers_release(struct ctl_answers *all);

@@ -89,7 +89,10 @@ struct ctl_verb {
     const char *expected;
     bool takes_command; /* the words after "--" are not arguments */
     bool is_local;      /* needs no connection */
-    bool names_member;  /* the first argument is a member: ctl->number */
+    /* run() reports endpoints of different clusters itself, after their states.
+     * No other verb runs with such endpoints. */
+    bool compares_endpoints;
+    bool names_member; /* the first argument is a member: ctl->number */
     size_t flags[CTL_FLAGS_MAX + 1]; /* the verb's own flags: CTL_FLAG() */
     int (*prepare)(struct ctl *ctl); /* checks, reads input; may be NULL */
     int (*run)(struct ctl *ctl);     /* NULL: ctl_run_method() */

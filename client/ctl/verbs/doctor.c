@@ -492,6 +492,6 @@ const struct ctl_verb ctl_doctor_verbs[] = {
      "certificates, open ports, clocks, versions and backups. One endpoint is\n"
      "enough, and no quorum is needed. It changes nothing. Exit code 4: there\n"
      "are warnings; 9: errors.\n",
-     .run = run_doctor},
+     .compares_endpoints = true, .run = run_doctor},
     {0},
 };

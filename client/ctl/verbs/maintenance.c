@@ -235,12 +235,14 @@ const struct ctl_verb ctl_endpoint_verbs[] = {
     {"endpoint", "status", "", "print the state of each endpoint",
      "Queries all of --endpoints at the same time. Exit code 5: one or more\n"
      "did not respond.\n",
-     .flags = {CTL_FLAG(cluster)}, .run = run_status},
+     .flags = {CTL_FLAG(cluster)}, .compares_endpoints = true,
+     .run = run_status},
     {"endpoint", "health", "", "check each endpoint, and the alarms",
      "Sends a linearizable read to each of --endpoints. To serve it, a member\n"
      "needs a leader and a quorum. While 'alarm list' shows an alarm, no\n"
      "endpoint is healthy. Exit code 5: one or more are unhealthy.\n",
-     .flags = {CTL_FLAG(cluster)}, .run = run_health},
+     .flags = {CTL_FLAG(cluster)}, .compares_endpoints = true,
+     .run = run_health},
     {0},
 };
 

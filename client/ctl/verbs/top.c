@@ -423,14 +423,6 @@ static int find_members(struct top *t)
     return code;
 }
 
-/* The address of a member may lead to another cluster by now. */
-static enum pawl_status ask_member(const struct ctl *ctl, struct pawl *p,
-                                   struct ctl_answer *a)
-{
-    ctl_set_cluster(p, ctl_cluster(ctl->pawl));
-    return ask(ctl, p, a);
-}
-
 static int next_round(struct top *t)
 {
     int code = ctl_open_members(t->ctl, t->members);
@@ -438,8 +430,8 @@ static int next_round(struct top *t)
     if (code == CTL_OK) {
         ctl_answers_release(&t->before);
         t->before = t->now;
-        t->now = ctl_ask_all(t->ctl, ctl_scaled_ms(t->ctl, ASK_TIMEOUT_MS),
-                             ask_member);
+        t->now =
+            ctl_ask_all(t->ctl, ctl_scaled_ms(t->ctl, ASK_TIMEOUT_MS), ask);
     }
     return code;
 }

@@ -90,6 +90,86 @@ TEST(unreadable_backup_does_not_replace_the_old_file)
     ck_assert_int_eq(rmdir(directory), 0); /* the new file is gone */
 }
 
+/* The arguments of each verb for which the least number of "1" is not valid. */
+static const char *const valid_arguments[][2] = {
+    {"lock-break", "1 --reason=r"},
+    {"revert", "1 --to=1"},
+    {"import", "- 1"},
+    {"register", "1 1 -- true"},
+    {"member add", "--peer-urls=http://h:1"},
+    {"member update", "1 --peer-urls=http://h:1"},
+    {"member replace", "1 --peer-urls=http://h:1"},
+    {"member scale", "1 --peer-urls=http://h{}:1 --if-running"},
+    {"snapshot save", "/dev/null"},
+    {"user add", "1:1"},
+    {"role grant-permission", "1 read 1"},
+};
+
+/* Runs the verb with valid arguments and these endpoints. */
+static int run_at(const struct ctl_verb *v, const char *endpoints)
+{
+    char name[64], line[256], *argv[16], *rest;
+    const char *arguments = &"1 1 1"[v->min > 0 ? 6 - 2 * v->min : 5];
+    size_t n = 0;
+
+    snprintf(name, sizeof(name), "%s%s%s", v->name, v->subname ? " " : "",
+             v->subname ? v->subname : "");
+    for (size_t i = 0; i < ARRAY_LENGTH(valid_arguments); i++) {
+        if (strcmp(name, valid_arguments[i][0]) == 0) {
+            arguments = valid_arguments[i][1];
+        }
+    }
+    snprintf(
+        line, sizeof(line),
+        "pawlctl --dial-timeout=1h --command-timeout=1h --endpoints=%s %s %s",
+        endpoints, name, arguments);
+    do {
+        argv[n] = strtok_r(n == 0 ? line : NULL, " ", &rest);
+    } while (argv[n++] != NULL);
+    return run(argv);
+}
+
+TEST(every_verb_fails_with_the_endpoints_of_two_clusters)
+{
+    static struct fake other;
+    const struct ctl_verb *v;
+    char both[80];
+
+    fake_start(&other);
+    fake.cluster_id = 1;
+    other.cluster_id = 2;
+    snprintf(both, sizeof(both), "%s,%s", fake.address, other.address);
+    for (size_t i = 0; (v = ctl_verb_at(i)) != NULL; i++) {
+        FILE *input = tmpfile();
+        int code;
+
+        fputs(strcmp(v->name, "import") == 0
+                  ? "[{\"key\":\"1\",\"value\":\"\"}]"
+              : strcmp(v->name, "txn") == 0 ? "\nget 1\n\n\n"
+                                            : "1\n1\n",
+              input);
+        rewind(input);
+        ck_assert_int_eq(dup2(fileno(input), STDIN_FILENO), STDIN_FILENO);
+        clearerr(stdin);
+        if (!v->is_local) {
+            code = run_at(v, both);
+            ck_assert_msg(code != CTL_OK &&
+                              (strstr(err, "different clusters") ||
+                               strstr(out, "different clusters")),
+                          "%s %s: %d, %s", v->name,
+                          v->subname ? v->subname : "", code, err);
+        }
+        fclose(input);
+    }
+    /* compare has its endpoints as arguments. */
+    ck_assert_int_ne(RUN(W("compare"), W("--dial-timeout=1h"),
+                         W("--command-timeout=1h"), both, fake.address),
+                     CTL_OK);
+    ck_assert_ptr_nonnull(strstr(err, "different clusters"));
+    ck_assert_uint_eq(fake_calls(&fake, FAKE_SNAPSHOT), 0);
+    fake_stop(&other);
+}
+
 TEST(input_that_is_too_large_is_rejected)
 {
     FILE *f = tmpfile();
