@@ -7,7 +7,7 @@
   <!-- A placeholder until the project has an address. README.md repeats it once. -->
   <groupId>invalid.pawl</groupId>
   <artifactId>pawl</artifactId>
-  <version>1.0.0</version>
+  <version>0.1.0</version>
 
   <name>pawl</name>
   <description>Fenced locks, elections and live configuration with pawl</description>

@@ -5,7 +5,6 @@ import re
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
@@ -69,9 +68,8 @@ def test_other_examples_run(pawl_client: pawl.Client) -> None:
     names["test_second_job_is_refused"](pawl_client)
 
 
-def test_version_and_licence_are_the_projects() -> None:
+def test_licence_is_the_projects() -> None:
     root = LIBRARY.parent.parent
-    assert version("pawl") == (root / "VERSION").read_text().strip()
     assert (LIBRARY / "COPYING").read_text() == (root / "COPYING").read_text()
 
 

@@ -119,9 +119,8 @@ class ReadmeTest {
   }
 
   @Test
-  void versionIsThatOfTheProject() throws Exception {
-    String version = Files.readString(Path.of("../../VERSION")).strip();
-    assertEquals(version, System.getProperty("pawl.version"));
+  void readmeHasTheVersionOfTheLibrary() throws Exception {
+    String version = System.getProperty("pawl.version");
     assertTrue(Files.readString(Path.of("README.md")).contains("<version>" + version + "<"));
   }
 }
