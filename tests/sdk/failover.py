@@ -176,14 +176,12 @@ def takeover(cluster, victim, holders, waiters):
 # own is the role of the clients' member, and victim that of the member that dies.
 Row = collections.namedtuple("Row", "function own victim title")
 ROWS = {
-    "pause": Row(pause, "follower", "follower", "pause of calls; their member dies"),
-    "pause-leader": Row(pause, "leader", "leader", "the same; it is the leader"),
-    "keep": Row(keep, "leader", "leader", "locks kept; their member, the leader, dies"),
+    "pause": Row(pause, "follower", "follower", "pause at a follower that dies"),
+    "pause-leader": Row(pause, "leader", "leader", "pause at a leader that dies"),
+    "keep": Row(keep, "leader", "leader", "locks kept at a leader that dies"),
     "keep-follower": Row(keep, "follower", "leader", "locks kept at a follower; the leader dies"),
-    "takeover": Row(takeover, "follower", None, "from a holder's death to the next grant"),
-    "takeover-leader": Row(
-        takeover, "leader", "leader", "the same; their member, the leader, dies too"
-    ),
+    "takeover": Row(takeover, "follower", None, "takeover from a dead holder"),
+    "takeover-leader": Row(takeover, "leader", "leader", "takeover at a leader that dies too"),
 }
 
 
