@@ -64,7 +64,7 @@ class MetadataFilter:
 class Requests:
     """Splits the requests of one connection into pieces, and appends their names to a list.
 
-    A name is the last word of the path in lower case ("put", "follow", "version"), or "ping".
+    A name is the last word of the path in lower case, such as "put", "follow" or "version".
     """
 
     def __init__(self, names):
@@ -92,11 +92,9 @@ class Requests:
             return
         self.pending += data
         for frame in take_frames(self.pending):
-            kind, flags, stream = struct.unpack_from(">BBI", frame, 3)
+            kind, _, stream = struct.unpack_from(">BBI", frame, 3)
             if kind == HEADERS_FRAME:
                 self.begin(stream, dict(self.decoder.decode(frame[FRAME_HEAD_BYTES:]))[":path"])
-            elif kind == PING_FRAME and not flags & ACK:
-                self.names.append("ping")
             yield self.name_of_stream[stream] if kind == DATA_FRAME else None, frame
 
 

@@ -10,11 +10,7 @@ from cluster import PATIENCE_S, until
 TIMEOUT_S = 5 * PATIENCE_S
 # An overloaded machine can delay a probe beyond its wait. The wait then doubles, so this is rare.
 FALSE_SUSPICIONS_MAX = 3
-
-
-def count_probes(network, name):
-    """Go's gRPC sends pings of its own, to measure the link."""
-    return network.count("version", "check", *["ping"] * (name == "c"))
+PROBES = ("version", "check")
 
 
 @pytest.mark.parametrize("role", ["follower", "leader"])
@@ -63,28 +59,28 @@ def test_new_client_passes_over_dead_machines(start, network):
 
 @pytest.mark.cluster(size=1)
 @pytest.mark.network(proxies_each=3)
-def test_busy_member_keeps_its_call_and_gets_few_probes(start, name, network):
+def test_busy_member_keeps_its_call_and_gets_few_probes(start, network):
     network.set(reads_requests=True)
     client = start(timeout_s=60)
     assert client("delete k") == "0"
-    n_probes = count_probes(network, name)
+    n_probes = network.count(*PROBES)
     network.set(reset=False, delays_s={"put": 5})
     assert client("put k v") == "ok"
     assert network.count("put") <= 1 + FALSE_SUSPICIONS_MAX
     # The pauses double from 150 ms on. Without that, there would be 33 probes.
-    assert 1 <= count_probes(network, name) - n_probes <= 7 * network.count("put")
+    assert 1 <= network.count(*PROBES) - n_probes <= 7 * network.count("put")
 
 
 @pytest.mark.cluster(size=1)
 @pytest.mark.network(proxies_each=3)
-def test_distant_member_gets_each_call_once_and_few_probes(start, name, network):
+def test_distant_member_gets_each_call_once_and_few_probes(start, network):
     n_calls = 40
     network.set(reads_requests=True, latency_s=0.15)
     client = start(timeout_s=60)
     for n in range(n_calls):
         assert client(f"put k {n}") == "ok"
     assert n_calls <= network.count("put") <= n_calls + FALSE_SUSPICIONS_MAX
-    assert count_probes(network, name) <= n_calls / 4
+    assert network.count(*PROBES) <= n_calls / 4
 
 
 @pytest.mark.cluster(size=1)
