@@ -231,16 +231,23 @@ public final class Driver {
 
   private static void fillHeap() {
     List<byte[]> ballast = new LinkedList<>();
-    int size = 1 << 20;
+    for (int size = 1 << 20; size > 0; size /= 32) {
+      fill(ballast, size);
+    }
     for (long start = System.nanoTime(); System.nanoTime() - start < FULL_HEAP_NANOS; ) {
-      try {
-        ballast.add(new byte[size]);
-      } catch (OutOfMemoryError e) {
-        start = size > 0 ? System.nanoTime() : start; // The time counts when no gap is left.
-        size /= 16;
-      }
+      fill(ballast, 0);
     }
     ballast.clear();
+  }
+
+  private static void fill(List<byte[]> ballast, int size) {
+    try {
+      while (true) {
+        ballast.add(new byte[size]);
+      }
+    } catch (OutOfMemoryError e) {
+      // No gap of this size is left.
+    }
   }
 
   private static void print(Event event) {
