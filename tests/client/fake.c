@@ -679,7 +679,9 @@ static void on_auth_status(struct rpc_call *c, const ProtobufCMessage *m)
 /* An error is a response too. */
 static void on_probe(struct rpc_call *c, const ProtobufCMessage *m)
 {
-    (void)m;
+    /* A real member may need a leader for the empty name. */
+    ck_assert_str_ne(((const Grpc__Health__V1__HealthCheckRequest *)m)->service,
+                     "");
     if (begin(c, FAKE_PROBE)) {
         rpc_call_finish(c, GRPC_UNAVAILABLE, "not serving");
     }

@@ -132,9 +132,12 @@ static void on_probe_end(struct rpc_call *rpc, enum grpc_code code,
 static void send_probe(struct silence *s)
 {
     static const struct rpc_call_events events = {NULL, on_probe_end};
-    static const Grpc__Health__V1__HealthCheckRequest request =
+    Grpc__Health__V1__HealthCheckRequest request =
         GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
 
+    /* A member refuses an unknown service at once. For its own status it may
+     * ask the leader, and would seem silent during an election. */
+    request.service = (char *)"probe";
     s->probed_ms = clock_ms();
     s->probe = rpc_call_start(
         pawl_channel(s->p, s->endpoint, false), "/grpc.health.v1.Health/Check",
