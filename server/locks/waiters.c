@@ -502,12 +502,13 @@ static void lease_query_done(struct node_lease_query *q, enum status st,
 {
     struct waiter *w = CONTAINER_OF(q, struct waiter, query);
     const struct leases *ls = applier_leases(w->owner->service->applier);
+    /* A grant relies on the lease for FRESH_MS, so a whole second must remain.
+     * A lease of 1 s never has that much, and would never get its grant. */
+    bool has_time_left = ttl_s > 0 || granted_ttl_s == 1;
 
-    (void)ttl_s; /* always 0 for a lease of 1 s */
-    (void)granted_ttl_s;
     ASSERT(w->is_querying);
     w->is_querying = false;
-    if (st == ST_OK && q->granted_index != 0 &&
+    if (st == ST_OK && has_time_left && q->granted_index != 0 &&
         q->granted_index == lease_granted_index(ls, w->lease)) {
         lease_confirmed(w);
         check_again(w);
