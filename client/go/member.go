@@ -32,6 +32,7 @@ const (
 	probePauseMin = 150 * time.Millisecond
 	probeWaitMin  = 250 * time.Millisecond
 	probeMemory   = 30 * time.Second // for how long a slow probe lengthens the wait
+	doublingsMax  = 4                // of the pause before a probe
 	stepsPerWait  = 5
 	probeStepsMax = 8 * stepsPerWait // for which a late response is awaited
 )
@@ -51,10 +52,13 @@ func (m *member) measure(d time.Duration) {
 	m.roundTrip = d
 }
 
+// firstPause returns the silence after which the first probe is due. A response within it is prompt.
+func (m *member) firstPause() time.Duration { return max(probePauseMin, 2*m.roundTrip) }
+
 // probeAt returns when the next probe is due, if a call still waits then.
 func (m *member) probeAt() time.Duration {
 	quietSince := max(m.waitingSince, time.Duration(m.heardAt.Load()))
-	return quietSince + max(probePauseMin, 2*m.roundTrip)<<m.busyProbes
+	return quietSince + m.firstPause()<<min(m.busyProbes, doublingsMax)
 }
 
 // probeWait returns the time within which the member must answer a probe.
@@ -89,10 +93,10 @@ func (ls *links) expect(l *link) (done func(hasResponse bool)) {
 		}
 		took := now() - start
 		m.hear()
-		m.measure(took)
-		if took < probePauseMin {
+		if took < m.firstPause() {
 			m.busyProbes = 0
 		}
+		m.measure(took)
 	}
 }
 

@@ -72,3 +72,19 @@ func TestSilentCandidatesAreTriedLast(t *testing.T) {
 		t.Errorf("the order is %v", order)
 	}
 }
+
+func TestThePauseHasALimitAndShrinksAgainAtADistantMember(t *testing.T) {
+	ls, m := &links{}, &member{roundTrip: time.Hour, isMonitored: true}
+	for range 100 {
+		ls.noteAnswer(m, time.Hour)
+	}
+	if pause := m.probeAt() - time.Duration(m.heardAt.Load()); pause != 32*time.Hour {
+		t.Errorf("the pause is %v", pause)
+	}
+	done := ls.expect(&link{member: m})
+	time.Sleep(probePauseMin) // This response would be slow for a near member.
+	done(true)
+	if m.busyProbes != 0 {
+		t.Error("a response within the round trip does not count as prompt")
+	}
+}
