@@ -11,6 +11,7 @@ import pytest
 from aiohttp import web
 
 import pawl
+from pawl import _http
 from pawl._base import now
 from pawl._leases import Lease
 from pawl.testing import Server
@@ -213,3 +214,16 @@ def test_renewal_does_not_wait_for_the_login_of_a_call() -> None:
         await asyncio.wait_for(renewed.wait(), 20)
 
     assert FirstLoginHangs([]).serve(renew, timeout=600) is None
+
+
+def test_only_a_prompt_response_ends_the_doubling_of_the_pause() -> None:
+    class Busy(_http.Member):
+        def waiting_since(self) -> float:
+            return 0
+
+    member = Busy("http://member", lambda _: None)
+    member.note_response(0.001, is_probe=True)
+    member.note_response(0.3, is_probe=False)
+    assert member.n_probes == 1
+    member.note_response(0.001, is_probe=False)
+    assert member.n_probes == 0

@@ -27,6 +27,7 @@ from ._types import Json
 Headers = Mapping[str, str]
 
 _RECENT = 60  # The seconds for which a slow probe lengthens the wait.
+_DOUBLINGS_MAX = 4  # Those of the pause before a probe.
 
 
 class Code(IntEnum):
@@ -99,7 +100,7 @@ class Member:
         self.attempts: set[Channel] = set()
         self.heard_at = -math.inf  # When anything has last arrived.
         self.is_silent = False
-        self.n_probes = 0  # Those that it has answered in a row, while something else has waited.
+        self.n_probes = 0  # Those answered while a call has waited, since a prompt response.
         self.time_to_connect = 0.0  # That of the first connection.
         self._response_times: deque[float] = deque(maxlen=16)
         self._slowest_probe, self._slowest_at = 0.0, -math.inf
@@ -110,8 +111,10 @@ class Member:
     def note_response(self, duration: float, *, is_probe: bool) -> None:
         self.hear()
         self._response_times.append(duration)
-        is_busy = is_probe and self.waiting_since() < math.inf
-        self.n_probes = self.n_probes + 1 if is_busy else 0
+        if is_probe and self.waiting_since() < math.inf:
+            self.n_probes = min(self.n_probes + 1, _DOUBLINGS_MAX)
+        elif not is_probe and duration < self.pause():
+            self.n_probes = 0
         if is_probe and duration > self._slowest_recent_probe():
             self._slowest_probe, self._slowest_at = duration, now()
 

@@ -49,7 +49,7 @@ class Members:
         while (since := member.waiting_since()) < math.inf:
             pause = member.pause()
             if (left := max(since, member.heard_at) + pause * 2**member.n_probes - now()) > 0:
-                await asyncio.sleep(min(left, pause))  # A response ends the doubling.
+                await asyncio.sleep(min(left, pause))  # A prompt response ends the doubling.
                 continue
             route = self.route if self.route.member is member else route
             if await self._responds(route):
