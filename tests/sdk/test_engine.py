@@ -137,6 +137,16 @@ def test_lock_is_lost_when_only_its_lease_has_evidence(start, cluster, network):
     until(lambda: cluster.queue("job") == [])
 
 
+def test_delay_follows_a_loss_of_evidence(start, cluster, network):
+    network.set(reads_requests=True, delays_s={"follow": math.inf})
+    client = start(timeout_s=3)
+    token = int(client("lock job ttl=6 delay=600"))
+    client.event("lost")
+    assert client("unlock") == "ok"
+    assert client.exit() == 0
+    assert cluster.queue("job") == [token]
+
+
 # In C and Go, a lack of memory ends the process.
 @pytest.mark.parametrize("name", [name for name in NAMES if name not in ("c", "go")])
 def test_loops_that_die_are_started_again_or_the_client_ends(start, cluster):

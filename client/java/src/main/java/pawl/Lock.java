@@ -14,6 +14,7 @@ import java.util.concurrent.CompletableFuture;
  */
 public final class Lock extends KeyWriter implements AutoCloseable {
   private static final String BREAK_PREFIX = "pawl-lock: ";
+  private static final String NO_EVIDENCE = "no member has recently confirmed that its key exists";
   private static final String DELETED = "its key was deleted, or its lease has ended";
 
   /** Completes with the reason when the lock ends. It never runs a callback of the program. */
@@ -85,7 +86,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     } else if (!lease.isValid()) {
       lose("no member has confirmed a renewal within the TTL");
     } else if (client.follower.evidenceUntil(lease).hasPassed()) {
-      lose("no member has recently confirmed that its key exists");
+      lose(NO_EVIDENCE);
     }
     return !ended.isDone();
   }
@@ -146,7 +147,8 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     if (ended.complete("it was released")) {
       notice.complete(null);
     }
-    if (!options.delay().isZero() && !lease.isValid()) {
+    boolean hasLostContact = !lease.isValid() || ended.join().equals(NO_EVIDENCE);
+    if (!options.delay().isZero() && hasLostContact) {
       lease.needsRevoke = false; // The delay protects the next holder from late requests.
     }
   }
