@@ -320,6 +320,7 @@ static void on_acquired(struct entry *e, struct reply *reply)
         w->lock = lock_result(r);
         w->is_granted = r->acquired;
         w->hold.keepalive->acquired_ms = clock_boot_ms();
+        keepalive_update(w->hold.keepalive);
         start_following(e->engine);
     } else if (reply->status == PAWL_LOST || reply->cause == CAUSE_NO_LEASE) {
         keepalive_end(w->hold.keepalive, PAWL_LOST, NULL);
@@ -351,6 +352,12 @@ static void replace_lease(struct pawl_waiter *w, struct pawl_keepalive *k)
     }
 }
 
+/* Is the evidence of the key nearly used up? Each renewal wakes the waiter. */
+static bool needs_evidence(const struct pawl_keepalive *k)
+{
+    return keepalive_evident_ms(k) < clock_boot_ms() + k->ttl_ms / 3;
+}
+
 static void go_on_waiting(struct pawl_waiter *w)
 {
     struct pawl_keepalive *k = w->hold.keepalive;
@@ -379,6 +386,11 @@ static void go_on_waiting(struct pawl_waiter *w)
     } else if (clock_boot_ms() >= w->deadline_ms) {
         give_up(w, PAWL_NOT_ACQUIRED,
                 "pawl: the lock was not free within the wait time");
+    } else if (needs_evidence(k)) {
+        /* While no reports arrive, only another Acquire can show a grant. */
+        pawl_free(w->lock);
+        w->lock = NULL;
+        entry_wake(&w->entry);
     } else {
         if (w->is_granted && k->due_ms <= clock_boot_ms()) {
             /* The timer of the lease is late if the machine has slept. */

@@ -52,9 +52,16 @@ static const char *expiry_reason(const struct pawl_keepalive *k)
     return k->entry.error[0] != '\0' ? k->entry.error : EXPIRED_ERROR;
 }
 
-void keepalive_update(struct pawl_keepalive *k)
+uint64_t keepalive_evident_ms(const struct pawl_keepalive *k)
 {
     const struct engine *g = k->entry.engine;
+
+    return MAX(k->acquired_ms, g->followed_ms) + k->ttl_ms +
+           pawl_scaled_ms(g->p, SILENCE_MS);
+}
+
+void keepalive_update(struct pawl_keepalive *k)
+{
     bool was_valid = pawl_keepalive_left_ms(k) > 0;
     uint64_t until_ms = k->valid_ms;
 
@@ -62,10 +69,7 @@ void keepalive_update(struct pawl_keepalive *k)
         return;
     }
     if (k->acquired_ms > 0) {
-        uint64_t evidence_ms = MAX(k->acquired_ms, g->followed_ms);
-
-        until_ms = MIN(until_ms, evidence_ms + k->ttl_ms +
-                                     pawl_scaled_ms(g->p, SILENCE_MS));
+        until_ms = MIN(until_ms, keepalive_evident_ms(k));
     }
     if (was_valid || !k->is_relied_on) {
         k->lacks_evidence = until_ms < k->valid_ms;

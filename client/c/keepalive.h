@@ -50,11 +50,12 @@ struct pawl_keepalive *keepalive_grant(struct entry *owner, int64_t ttl_s,
                                        int64_t delay_s, uint64_t timeout_ms,
                                        bool is_patient);
 /*
- * Sets ready_ms again, after new evidence. A lease with the key of a lock
- * counts as valid for at most its TTL + SILENCE_MS after the newest evidence of
- * that key: acquired_ms, or the engine's followed_ms. Each renewal calls this
- * too.
+ * Returns until when a lease with the key of a lock may count as valid: its
+ * TTL + SILENCE_MS after the newest evidence of that key, which is acquired_ms
+ * or the engine's followed_ms.
  */
+uint64_t keepalive_evident_ms(const struct pawl_keepalive *k);
+/* Sets ready_ms again, after new evidence. Each renewal calls this too. */
 void keepalive_update(struct pawl_keepalive *k);
 /* Starts a renewal if one is due. */
 void keepalive_wake_renewer(struct pawl_keepalive *k);

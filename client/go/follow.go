@@ -51,6 +51,13 @@ func (l *lease) evidentUntil() time.Duration {
 	return max(l.place.queuedAt, l.client.leases.followedAt) + l.ttl + l.client.silenceMax()
 }
 
+// needsEvidence reports whether l goes on, but the evidence of its key is nearly used up.
+func (l *lease) needsEvidence() bool {
+	l.client.leases.mu.Lock()
+	defer l.client.leases.mu.Unlock()
+	return l.ctx.Err() == nil && l.evidentUntil()-now() < l.ttl/3
+}
+
 // hold returns the lock and starts its clock, if it is granted and neither the lease
 // nor the evidence is about to end, as they may be after a pause or an outage.
 func (l *lease) hold() (_ *Lock, isGranted bool) {

@@ -160,26 +160,41 @@ type waiter struct {
 	lease              *lease // nil until it is granted
 }
 
-var errPlaceLost = errors.New("the place in the queue was lost")
+var (
+	errPlaceLost = errors.New("the place in the queue was lost")
+	errNoReports = errors.New("no reports arrive, so only another Acquire can show a grant")
+)
 
 // wait waits for the lock with one lease. If it fails, it revokes the lease, so
 // that a late copy of a request cannot take the lock.
 func (w *waiter) wait(ctx context.Context) (_ *Lock, err error) {
-	c := w.client
 	w.lease = nil
 	defer func() {
 		if err != nil && w.lease != nil {
 			w.lease.giveUp()
 		}
 	}()
-	for failures := len(c.links.endpoints); ; failures++ {
-		switch err = w.enqueue(ctx); {
-		case err == nil:
-			return w.awaitGrant(ctx)
-		case isNamed(err, "LOCK_LOST", "LEASE_NOT_FOUND"):
-			return nil, errPlaceLost
-		case !c.canPass(err) || ctx.Err() != nil || !time.Now().Before(w.deadline):
+	for {
+		if err := w.persist(ctx); err != nil {
 			return nil, err
+		}
+		if l, err := w.awaitGrant(ctx); err != errNoReports {
+			return l, err
+		}
+	}
+}
+
+// persist repeats enqueue after each error that can pass, until the deadline.
+func (w *waiter) persist(ctx context.Context) error {
+	c := w.client
+	for failures := len(c.links.endpoints); ; failures++ {
+		switch err := w.enqueue(ctx); {
+		case err == nil:
+			return nil
+		case isNamed(err, "LOCK_LOST", "LEASE_NOT_FOUND"):
+			return errPlaceLost
+		case !c.canPass(err) || ctx.Err() != nil || !time.Now().Before(w.deadline):
+			return err
 		case time.Since(w.warnedAt) > c.timeout/2:
 			w.warnedAt = time.Now()
 			slog.Warn("pawl: still waiting for a lock", "name", string(w.request.Name), "error", err)
@@ -218,6 +233,8 @@ func (w *waiter) awaitGrant(ctx context.Context) (*Lock, error) {
 			return l, nil
 		} else if !isGranted && timeout == nil {
 			return nil, fmt.Errorf("%w: the lock %q is taken", ErrNotAcquired, w.request.Name)
+		} else if w.lease.needsEvidence() { // Each renewal leads here.
+			return nil, errNoReports
 		}
 		select {
 		case <-w.lease.changed:

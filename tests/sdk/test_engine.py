@@ -147,6 +147,18 @@ def test_delay_follows_a_loss_of_evidence(start, cluster, network):
     assert cluster.queue("job") == [token]
 
 
+def test_waiter_gets_its_grant_without_any_report(start, cluster, network):
+    network.set(reads_requests=True, delays_s={"follow": math.inf})
+    holder, waiter = start(endpoints=cluster.endpoints), start(timeout_s=3)
+    assert holder("lock job ttl=600").isdigit()
+    waiter.send("lock job ttl=6")
+    until(lambda: len(cluster.queue("job")) == 2)
+    token = cluster.queue("job")[1]
+    until(lambda: network.count("acquire") > 1)  # a repeat must keep the place
+    assert holder("unlock") == "ok"
+    assert waiter.receive() == str(token)
+
+
 # In C and Go, a lack of memory ends the process.
 @pytest.mark.parametrize("name", [name for name in NAMES if name not in ("c", "go")])
 def test_loops_that_die_are_started_again_or_the_client_ends(start, cluster):

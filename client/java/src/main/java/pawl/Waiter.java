@@ -67,19 +67,8 @@ final class Waiter {
     Semaphore changed = new Semaphore(0);
     lease.onChange = changed::release;
     request.with("lease", lease.id);
-    Json queued;
-    try {
-      queued =
-          persist(
-              () -> transport.callInterruptibly(transport.newCall("pawl/lock/acquire", request)));
-    } catch (NotAppliedException e) {
-      if (e.is("LEASE_NOT_FOUND", "LOCK_LOST")) {
-        return null;
-      }
-      throw e;
-    }
-    client.follower.queued(lease, queued);
-    while (!lease.isGone && lease.place.end == null) {
+    Json queued = enqueue(lease);
+    while (queued != null && !lease.isGone && lease.place.end == null) {
       client.checkOpen();
       boolean isGranted = lease.place.grant != null;
       boolean hasEvidence =
@@ -91,13 +80,34 @@ final class Waiter {
       if (lease.place.refusal != null) {
         throw lease.place.refusal;
       }
-      // A grant that is about to end by the clock needs a renewal or new evidence first.
+      // While no reports arrive, only another Acquire can show a grant. Each renewal leads here.
+      if (!hasEvidence) {
+        queued = enqueue(lease);
+        continue;
+      }
+      // A grant that is about to end by the clock needs a renewal first.
       Deadline end = isGranted ? deadline.plus(transport.timeout) : deadline;
       if (!await(() -> changed.tryAcquire(end.nanosLeft(), TimeUnit.NANOSECONDS))) {
         break;
       }
     }
     return null;
+  }
+
+  /** Returns the response of Acquire, or null if the lease or its key is lost. */
+  private Json enqueue(Lease lease) throws InterruptedException {
+    try {
+      Json queued =
+          persist(
+              () -> transport.callInterruptibly(transport.newCall("pawl/lock/acquire", request)));
+      client.follower.queued(lease, queued);
+      return queued;
+    } catch (NotAppliedException e) {
+      if (e.is("LEASE_NOT_FOUND", "LOCK_LOST")) {
+        return null;
+      }
+      throw e;
+    }
   }
 
   /** Repeats a call after each error that can pass, until the deadline. */
