@@ -301,6 +301,7 @@ static void on_hello(struct rpc_call *c, const ProtobufCMessage *m)
         s->link->other_key_logged = false;
         s->link->failure[0] = '\0';
         s->link->twice_since_ms = 0;
+        s->link->appends.opened_ms = 0; /* it may be opened at once */
         log_line(LOG_INFO, "connected to member %s at %s",
                  link_label(s->link).text, s->link->address);
     }
@@ -527,8 +528,13 @@ static void send_batch(struct peer_stream *s,
 {
     struct link *k = s->link;
     bool is_for_appends = s == &k->appends;
-    struct rpc_call *call =
-        stream_get_call(s, is_for_appends ? &appends_events : &raft_events);
+    /* The stream for appends is opened only after the other one is up. So a
+     * member that is away, or that refuses this one, costs one TLS handshake
+     * for each attempt, and not two. */
+    bool may_use = !is_for_appends || k->raft.up || s->up;
+    const struct rpc_call_events *events =
+        is_for_appends ? &appends_events : &raft_events;
+    struct rpc_call *call = may_use ? stream_get_call(s, events) : NULL;
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
     Pawl__Peer__V1__Hello hello;
 

@@ -459,9 +459,9 @@ TEST(connected_member_is_not_tried_at_another_address)
 
     build_node(1);
     other_refuses = ST_NOT_A_MEMBER;
-    until(n_calls == RAFT_STREAMS);
+    until(n_calls == 1);
     other_refuses = ST_OK;
-    until(peers_is_linked(me.peers, 2));
+    until(n_calls == 1 + RAFT_STREAMS && peers_is_linked(me.peers, 2));
     n_calls = 0;
     call(&x, 2, CLUSTER);
     until(x.answered);
