@@ -266,11 +266,18 @@ static void add_certificates(const struct tls *tls, bool always,
     }
 }
 
+/* Returns NULL unless this member is receiving a snapshot. */
+static const char *snapshot_progress(const struct service *s,
+                                     struct arena *arena)
+{
+    return s->parts->snapshots != NULL
+               ? snapshots_progress(s->parts->snapshots, arena)
+               : NULL;
+}
+
 const char *figures_waits_for(const struct service *s, struct arena *arena)
 {
-    const char *snapshot = s->parts->snapshots != NULL
-                               ? snapshots_progress(s->parts->snapshots, arena)
-                               : NULL;
+    const char *snapshot = snapshot_progress(s, arena);
     bool lags = service_check_local(s) != ST_OK ||
                 node_check_stale(s->node) == ST_NOT_CAUGHT_UP;
 
@@ -295,6 +302,8 @@ static void add_condition(const struct member_figures *mf, struct arena *arena,
 
     if (awaited != NULL) {
         f->waits_for = (char *)(uintptr_t)awaited; /* only read */
+        f->is_only_stale = service_check_local(s) == ST_OK &&
+                           snapshot_progress(s, arena) == NULL;
     }
     if (f->clock_ms - mf->log_written_ms < LOG_WRITE_KEPT_MS) {
         f->log_write_ms = mf->log_write_ms;

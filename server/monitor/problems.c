@@ -248,13 +248,15 @@ static const Pawl__V1__FiguresResponse__Lag *lag_of(const struct checkup *c,
 static void check_lag(struct checkup *c, raft_id id, const figures *f)
 {
     const Pawl__V1__FiguresResponse__Lag *lag = lag_of(c, id);
+    bool is_far_behind =
+        lag != NULL && (lag->entries > LAG_ENTRIES_MAX || lag->ms > LAG_MS_MAX);
 
-    if (f->waits_for[0] != '\0') {
+    /* For a stale member, waiting does not help, and the leader knows more. */
+    if (f->waits_for[0] != '\0' && !(f->is_only_stale && is_far_behind)) {
         add(c, SEVERITY(WARNING), "lag", id,
             TEXT("%s is not ready: %s", name_of(c, id), f->waits_for),
             "Wait while these numbers rise. If they do not, read its log.");
-    } else if (lag != NULL &&
-               (lag->entries > LAG_ENTRIES_MAX || lag->ms > LAG_MS_MAX)) {
+    } else if (is_far_behind) {
         add(c, SEVERITY(WARNING), "lag", id,
             TEXT("%s lags by %" PRIu64 " s: it lacks %" PRIu64
                  " of the leader's entries",
