@@ -294,8 +294,8 @@ static const char *what_waits(const struct process *p)
     return p->requests != NULL ? "a request" : NULL;
 }
 
-/* Streams for messages, for requests, and for those about leases, to each of
- * the others; and a machine may ask all of them for its member id. */
+/* A member has four streams to each of the others (server/peers/peers.h), and a
+ * machine may ask all of them for its member id. */
 static bool has_calls_too_many(const struct cluster *c)
 {
     size_t n = 0, n_running = 0;
@@ -306,7 +306,7 @@ static bool has_calls_too_many(const struct cluster *c)
     for (size_t i = 0; i < c->calls.n_pairs; i++) {
         n += c->calls.pairs[i] != NULL;
     }
-    return n > 3 * n_running * c->n_places;
+    return n > 4 * n_running * c->n_places;
 }
 
 bool bounds_is_idle(const struct cluster *c)
