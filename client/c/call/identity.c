@@ -72,6 +72,32 @@ void identity_stop_probes(struct pawl *p)
     pawl_prune(p);
 }
 
+/* A request is sent only after the server has begun to speak HTTP/2. */
+static bool has_connected(const struct attempt *probe)
+{
+    return probe->has_response || probe->outcome.maybe_processed;
+}
+
+/*
+ * An endpoint that has not even completed its connection, while another one
+ * has, is tried last. The first call would otherwise wait for it a second time.
+ * A response is not required, because it needs a leader.
+ */
+static void avoid_silent_endpoints(struct pawl *p)
+{
+    bool is_any_connected = false;
+
+    for (size_t i = 0; i < p->endpoints.n; i++) {
+        is_any_connected = is_any_connected || has_connected(&p->probes[i]);
+    }
+    for (size_t i = 0; is_any_connected && i < p->endpoints.n; i++) {
+        if (p->probes[i].outcome.code == GRPC_DEADLINE_EXCEEDED &&
+            !has_connected(&p->probes[i])) {
+            breaker_mark_silent(&p->breakers[i], clock_ms());
+        }
+    }
+}
+
 static enum pawl_status compare(struct pawl *p)
 {
     struct pawl_header first = {0};
@@ -96,6 +122,7 @@ static enum pawl_status compare(struct pawl *p)
                              p->endpoints.addresses[i], h->cluster_id);
         }
     }
+    avoid_silent_endpoints(p);
     /* If the handle has another cluster already, its next request fails. */
     (void)pawl_note_header(p, first);
     return pawl_succeed(p);

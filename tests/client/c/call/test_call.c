@@ -384,7 +384,9 @@ TEST(unreachable_endpoint_is_skipped)
     close(fd);
 }
 
-TEST(write_leaves_an_endpoint_that_does_not_connect)
+/* In run 0 the comparison has just waited for the endpoint, so the write does
+ * not wait again. In run 1 the comparison was long ago. */
+TEST(write_leaves_an_endpoint_that_does_not_connect, .runs = 2)
 {
     uint64_t start;
     char silent[32];
@@ -394,11 +396,14 @@ TEST(write_leaves_an_endpoint_that_does_not_connect)
     reopen(silent, two.address, 60000);
     p->session.is_unsupported = true;
     ck_assert_int_eq(pawl_compare_endpoints(p), PAWL_OK);
+    if (_i == 1) {
+        p->breakers[0] = (struct breaker){0};
+    }
     pawl_connection(p, 0, false)->is_suspect = true;
     p->connect_timeout_ms = CONNECT_TIMEOUT_MS;
     start = clock_ms();
     ck_assert_int_eq(put("k", "v"), PAWL_OK); /* it was never sent there */
-    ck_assert_uint_eq(clock_ms() - start, 400);
+    ck_assert_uint_eq(clock_ms() - start, _i == 1 ? 400 : 0);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 1);
     close(fd);
 }
