@@ -27,6 +27,7 @@
     "here.\n"
 /* Installers look for this directory to learn whether a member has data. */
 #define MARKER_WAL "member/wal"
+#define ETCD_DATABASE "member/snap/db"
 #define COW_ADVICE                                                             \
     "deletes may not free a full disk: see \"File systems\" in "               \
     "docs/operating.md"
@@ -85,43 +86,73 @@ char *claim_lock(const char *path, bool create, int *fd)
                           : strerror(error));
 }
 
-static bool is_marked(const char *path)
+static char *cannot_list(const char *path, int error)
 {
-    char *marker = mem_printf("%s/" MARKER, path), byte;
-    size_t size;
-    bool is_file = files_read(marker, &byte, 1, &size) == 0;
+    return mem_printf("cannot list the data directory %s: %s", path,
+                      strerror(error));
+}
 
-    free(marker);
-    return is_file;
+/*
+ * Find data of etcd in path. The subdirectory "member" counts only by its
+ * contents, because the markers of pawl are there too. *name is as for
+ * files_find().
+ */
+static int find_etcd(const char *path, char **name)
+{
+    static const char *const none[] = {NULL};
+    /* These are found in the parent of a data directory, and in "member". */
+    static const char *const directories[] = {"*.etcd", "wal", NULL};
+    static const char *const logs[] = {"*.wal", NULL};
+    char *wal = mem_printf("%s/" MARKER_WAL, path);
+    char *database = mem_printf("%s/" ETCD_DATABASE, path);
+    int error = files_find(wal, logs, none, name);
+
+    if (*name != NULL || files_exist(database)) {
+        free(*name);
+        *name = mem_strdup("member");
+    } else if (error == 0) {
+        error = files_find(path, directories, none, name);
+    }
+    free(wal);
+    free(database);
+    return error;
+}
+
+char *claim_check_no_etcd(const char *path)
+{
+    char *name, *why = NULL;
+    int error = find_etcd(path, &name);
+
+    if (name != NULL) {
+        why = mem_printf(
+            "%s contains data of etcd (%s), which pawld does not use: to serve "
+            "that data, run 'pawld --restore-from FILE --data-dir NEW' with "
+            "a snapshot of etcd or its " ETCD_DATABASE ", as docs/recovery.md "
+            "describes; to start without it, move '%s' out of the directory",
+            path, name, name);
+    } else if (error != 0) {
+        why = cannot_list(path, error);
+    }
+    free(name);
+    return why;
 }
 
 char *claim_check_unused(const char *path, const char *const *allowed)
 {
-    /* These names are found in a data directory of etcd, in its parent, and in
-     * its subdirectory "member". The marker of pawl is in "member" too. */
-    static const char *const of_etcd[] = {"member", "*.etcd", "wal", NULL};
     static const char *const of_pawl[] = {
         "raft.db*", "state.db*", (RESTORE_DRAFT "*"), (METADATA_FILE "*"),
         "peerkey*", "addresses", "diverged*",         "rejected*",
         "snapshot", "*.pawl",    "level-*",           NULL};
-    char *name, *why = NULL;
-    int error = files_find(path, is_marked(path) ? of_etcd + 1 : of_etcd,
-                           allowed, &name);
+    char *name, *why = claim_check_no_etcd(path);
+    int error;
 
-    if (name != NULL) {
-        why = mem_printf("%s contains data of etcd (%s): keep it, and use "
-                         "another --data-dir. "
-                         "To move the data, save a snapshot of etcd and "
-                         "restore it with --restore-from, "
-                         "as docs/migrating.md describes",
-                         path, name);
-    } else if (error == 0) {
-        error = files_find(path, of_pawl, allowed, &name);
+    if (why != NULL) {
+        return why;
     }
+    error = files_find(path, of_pawl, allowed, &name);
     if (error != 0) {
-        why = mem_printf("cannot list the data directory %s: %s", path,
-                         strerror(error));
-    } else if (why == NULL && name != NULL) {
+        why = cannot_list(path, error);
+    } else if (name != NULL) {
         why = mem_printf("the data directory %s is not new, it contains %s: to "
                          "start the member whose data that is, put all of its "
                          "files back; for a new member, use another --data-dir "

@@ -26,6 +26,12 @@
 char *claim_lock(const char *path, bool create, int *fd);
 
 /*
+ * Check that path has no data of etcd. Beside the files of a member, such data
+ * means that somebody has restored it, and expects the member to serve it.
+ */
+char *claim_check_no_etcd(const char *path);
+
+/*
  * Check that path may become the directory of a new member. It must not have
  * data of etcd, nor a file of pawl, which may be all that is left of a member.
  * Files of other programs are ignored, and so are the names in allowed, a list

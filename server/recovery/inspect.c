@@ -84,7 +84,8 @@ struct finding inspect_names(struct datadir *d)
 {
     char *error;
 
-    if ((error = check_exists(d->raft_path, &d->has_log)) == NULL &&
+    if ((error = claim_check_no_etcd(d->path)) == NULL &&
+        (error = check_exists(d->raft_path, &d->has_log)) == NULL &&
         (error = check_exists(d->state_path, &d->has_state)) == NULL &&
         !d->has_state && (error = check_no_restore(d->path)) == NULL &&
         !d->has_log) {

@@ -231,18 +231,36 @@ TEST(F6_directory_that_is_not_empty_gets_no_new_member)
     }
 }
 
-TEST(data_of_etcd_is_refused_and_named)
-{
-    static const char *const names[] = {"member", "new.etcd", "wal"};
+static const char *const files_of_etcd[] = {
+    "member/snap/db", "member/wal/0-0.wal", "new.etcd/member/snap/db",
+    "wal/0-0.wal"};
 
-    for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
-        make_file(names[i]);
-        ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
-        ck_assert_ptr_nonnull(strstr(dir.error, "data of etcd"));
-        ck_assert_ptr_null(strstr(dir.error, "empty"));
-        datadir_release(&dir);
-        suite_cleanup();
-    }
+static void check_refusal_of_etcd(const char *name)
+{
+    char *parent = damaged_dir_path(name);
+
+    *strrchr(parent, '/') = '\0';
+    ck_assert_int_eq(files_make_directory(parent), 0);
+    free(parent);
+    make_file(name);
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_ptr_nonnull(strstr(dir.error, "data of etcd"));
+    ck_assert_ptr_nonnull(strstr(dir.error, "pawld --restore-from"));
+    ck_assert_ptr_null(strstr(dir.error, "empty"));
+    datadir_release(&dir);
+}
+
+TEST(data_of_etcd_is_refused_and_named, .runs = ARRAY_LENGTH(files_of_etcd))
+{
+    check_refusal_of_etcd(files_of_etcd[_i]);
+}
+
+/* A runbook for etcd has restored a snapshot into the directory. */
+TEST(data_of_etcd_is_refused_beside_a_member,
+     .runs = ARRAY_LENGTH(files_of_etcd))
+{
+    damaged_dir_make();
+    check_refusal_of_etcd(files_of_etcd[_i]);
 }
 
 /* k3s writes these two before the first start. */
