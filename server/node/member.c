@@ -8,11 +8,31 @@
 #include <stdlib.h>
 
 #include "server/base/logger.h"
+#include "server/node/append.h"
 #include "server/node/internal.h"
 #include "server/node/reports/learner.h"
 #include "server/state/membership.h"
 
 typedef Pawl__Command__V1__MemberChange member_change;
+
+/* The voters have this number of election timeouts to store a probe. */
+#define PROBE_ELECTIONS 2
+
+/*
+ * A probe is an empty entry that the leader appends when a change is requested.
+ * A voter that stores it has had a working link and disk after that request.
+ */
+struct node_probe {
+    raft_term term; /* 0: there is no probe */
+    raft_index index;
+    uint64_t deadline_ms;
+    uint64_t member, incarnation, request; /* as in its MemberChange */
+};
+
+struct node_probe *node_probe_new(void)
+{
+    return mem_alloc(1, sizeof(struct node_probe));
+}
 
 raft_id node_new_member_id(const struct node *n, char *const *peer_urls,
                            size_t n_peer_urls)
@@ -100,8 +120,8 @@ static enum status propose(struct node *n, const member_change *change)
     }
 }
 
-static enum status check_and_propose(struct node *n,
-                                     const member_change *change)
+/* Check a change by the messages that have arrived recently. */
+static enum status check(const struct node *n, const member_change *change)
 {
     const struct members *ms = applier_member_set(n->applier);
     bool *active = mem_alloc(ms->n, sizeof(*active));
@@ -117,6 +137,111 @@ static enum status check_and_propose(struct node *n,
     free(caught_up);
     if (!is_complete && (st == ST_UNHEALTHY || change->only_if_silent)) {
         return NODE_TRY_LATER;
+    }
+    return st;
+}
+
+/* ---- probes -------------------------------------------------------------- */
+
+static bool has_stored(const struct node *n, raft_id id, raft_index index)
+{
+    struct raft_progress p;
+
+    for (size_t i = 0; raft_progress_at(n->raft, i, &p); i++) {
+        if (p.id == id) {
+            return p.match_index >= index;
+        }
+    }
+    return false;
+}
+
+/*
+ * Would the leader and the voters that have stored this entry be a quorum after
+ * the change? Pass UINT64_MAX to ask that about the leader alone.
+ */
+static bool is_confirmed(const struct node *n, const member_change *change,
+                         raft_index index)
+{
+    const struct members *ms = applier_member_set(n->applier);
+    bool *active = mem_alloc(ms->n, sizeof(*active));
+    struct membership_view v = {
+        .leader = n->config.id, .members = ms, .active = active};
+    bool is_quorum;
+
+    for (size_t i = 0; i < ms->n; i++) {
+        raft_id id = ms->list[i].id;
+        /* The removal of an inactive voter would pass without a count. */
+        bool is_leaving = id == change->id;
+
+        active[i] =
+            id == n->config.id || is_leaving || has_stored(n, id, index);
+    }
+    is_quorum = membership_check(&v, change) == ST_OK;
+    free(active);
+    return is_quorum;
+}
+
+/* A promotion needs no probe: it adds a voter that has just caught up, so it
+ * keeps any quorum. */
+static bool needs_probe(const struct node *n, const member_change *change)
+{
+    bool may_cost_quorum =
+        change->kind == PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__ADD ||
+        change->kind == PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REMOVE;
+
+    return may_cost_quorum && !is_confirmed(n, change, UINT64_MAX);
+}
+
+static void begin_probe(struct node *n, const member_change *change)
+{
+    Pawl__Command__V1__Command empty = PAWL__COMMAND__V1__COMMAND__INIT;
+    raft_index index = node_append_own(n, &empty);
+
+    *n->probe = (struct node_probe){
+        .term = index != 0 ? raft_current_term(n->raft) : 0,
+        .index = index,
+        .deadline_ms =
+            node_now_ms(n) + (uint64_t)PROBE_ELECTIONS * n->config.election_ms,
+        .member = change->member,
+        .incarnation = change->incarnation,
+        .request = change->request,
+    };
+}
+
+/*
+ * A voter that has just died still counts as active for check(). So ask the
+ * voters now. The request is repeated on each tick while this function returns
+ * NODE_TRY_LATER. One probe runs at a time, and serves only its own request.
+ */
+static enum status confirm(struct node *n, const member_change *change)
+{
+    struct node_probe *p = n->probe;
+    bool exists = p->term == raft_current_term(n->raft);
+    bool is_running = exists && node_now_ms(n) < p->deadline_ms;
+    bool is_own = exists && p->member == change->member &&
+                  p->incarnation == change->incarnation &&
+                  p->request == change->request;
+
+    if (!is_own) {
+        if (!is_running) {
+            begin_probe(n, change);
+        }
+        return NODE_TRY_LATER;
+    }
+    if (is_running && !is_confirmed(n, change, p->index)) {
+        return NODE_TRY_LATER;
+    }
+    p->term = 0;
+    return is_running ? ST_OK : ST_UNHEALTHY;
+}
+
+static enum status check_and_propose(struct node *n,
+                                     const member_change *change)
+{
+    enum status st = check(n, change);
+
+    if (st == ST_OK && needs_probe(n, change)) {
+        st = confirm(n, change);
     }
     return st == ST_OK ? propose(n, change) : st;
 }

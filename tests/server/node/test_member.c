@@ -84,6 +84,64 @@ TEST(new_leader_waits_for_members_before_it_checks_a_change)
     three_nodes_free(w);
 }
 
+static void start_removal(struct three_nodes *w, raft_id at,
+                          struct fake_write *out, raft_id id)
+{
+    Pawl__Command__V1__MemberChange change =
+        PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
+
+    change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REMOVE;
+    change.id = id;
+    start_change(w, at, out, &change);
+}
+
+/* The bits of _i choose the failure, the member that gets the request, and the
+ * member to remove. */
+TEST(removal_is_refused_if_another_voter_has_just_failed, .runs = 8)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    raft_id failed = three_nodes_follower_of(leader);
+    raft_id other = three_nodes_other_follower_of(leader);
+    struct fake_write removal;
+
+    three_nodes_pass_ms(w, 500);
+    if (_i & 1) {
+        w->members[failed - 1].disk_hangs = true;
+    } else {
+        three_nodes_isolate(w, failed, true);
+    }
+    start_removal(w, _i & 2 ? other : leader, &removal,
+                  _i & 4 ? other : leader);
+    three_nodes_pass_ms(w, 3000);
+    ck_assert_int_eq(removal.done, 1);
+    ck_assert_int_eq(removal.st, ST_UNHEALTHY);
+    ck_assert_int_eq(three_nodes_put_at(w, other), ST_OK);
+    w->members[failed - 1].disk_hangs = false;
+    three_nodes_free(w);
+}
+
+/* A probe of a refused request must not delay the removal that mends the
+ * cluster for ever. */
+TEST(dead_voter_is_removed_after_a_refused_removal)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    raft_id dead = three_nodes_follower_of(leader);
+    struct fake_write wrong, right;
+
+    three_nodes_pass_ms(w, 500);
+    three_nodes_isolate(w, dead, true);
+    start_removal(w, leader, &wrong, three_nodes_other_follower_of(leader));
+    three_nodes_pass_ms(w, 100);
+    start_removal(w, leader, &right, dead);
+    three_nodes_pass_ms(w, 3000);
+    ck_assert_int_eq(wrong.st, ST_UNHEALTHY);
+    ck_assert_int_eq(right.done, 1);
+    ck_assert_int_eq(right.st, ST_OK);
+    three_nodes_free(w);
+}
+
 /* A server without data has the member's address, and requests to replace
  * it. */
 TEST(member_that_has_not_responded_yet_is_not_replaced)
