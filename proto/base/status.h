@@ -294,7 +294,10 @@ enum status_class {
       "auth: token signing attempted with verify-only key")                    \
     X(CALLER_NOT_FOUND, PERMISSION_DENIED, REFUSED,                            \
       "etcdserver: permission denied")                                         \
-    X(BACKUP_FAILED, UNAVAILABLE, BUSY, "pawl: the backup has failed")
+    X(BACKUP_FAILED, UNAVAILABLE, BUSY, "pawl: the backup has failed")         \
+    X(FILES_LOST, UNAVAILABLE, BUSY,                                           \
+      "pawl: not applied: the files of this member were deleted or moved: "    \
+      "see 'pawlctl doctor'")
 
 #define STATUS_ENUM(name, code, class, text) ST_##name,
 enum status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };

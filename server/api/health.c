@@ -31,7 +31,8 @@ struct health_watch {
 static serving_status find_status(const struct service *s)
 {
     node_stay_current(s->node);
-    if (raft_leader(node_raft(s->node)) == 0 || node_disk_is_stalled(s->node) ||
+    if (raft_leader(node_raft(s->node)) == 0 ||
+        node_disk_fault(s->node) != NULL ||
         node_check_stale(s->node) != ST_OK) {
         return STATUS(NOT_SERVING);
     }

@@ -126,16 +126,25 @@ static uint32_t env_wall_s(void *context)
     return (uint32_t)(clock_wall_ms() / 1000);
 }
 
+/* A member that has lost its files drops the batch. The core then never learns
+ * that it is synced, and so sends no acknowledgement and no vote. */
 static void env_log_append(void *context, const struct raft_ready *rd)
 {
-    logthread_append(((struct daemon *)context)->logthread, rd);
+    const struct daemon *d = context;
+
+    if (!d->scrub.has_lost_files) {
+        logthread_append(d->logthread, rd);
+    }
 }
 
 static void env_log_compact(void *context, raft_index index,
                             const struct raft_configuration *configuration)
 {
-    logthread_compact(((struct daemon *)context)->logthread, index,
-                      configuration);
+    const struct daemon *d = context;
+
+    if (!d->scrub.has_lost_files) { /* or else raft.db may lack that entry */
+        logthread_compact(d->logthread, index, configuration);
+    }
 }
 
 static void env_send(void *context, const struct raft_message *messages,
@@ -470,7 +479,10 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     d->history = build_history(d, STATEDB_FOR_READS, config->bounds.n_readers);
     d->entry_history = build_history(d, STATEDB_FOR_ENTRIES, 1);
     build_service(d);
-    d->scrub = (struct scrub){.data_dir = s->dir.path, .space = s->space};
+    d->scrub = (struct scrub){.data_dir = s->dir.path,
+                              .log_path = s->dir.raft_path,
+                              .space = s->space};
+    presence_record(&d->scrub.log_presence, s->dir.raft_path);
     d->capacity =
         (struct capacity){.node = d->node,
                           .config = &d->config.node,
@@ -521,6 +533,9 @@ bool daemon_round(struct daemon *d)
 
 enum peers_refusal daemon_tick(struct daemon *d)
 {
+    if (d->scrub.has_lost_files) {
+        node_set_files_lost(d->node);
+    }
     node_check_disk(d->node, stall_tick());
     node_set_out_of_space(
         d->node, capacity_is_exhausted(&d->capacity, d->service->is_at_quota));

@@ -62,10 +62,11 @@ static void probe_quorum(struct page_request *r,
                          void (*done)(struct page_request *r, const char *why))
 {
     struct probe *p = arena_alloc(rpc_call_arena(r->call), sizeof(*p));
+    const char *fault = node_disk_fault(r->service->node);
 
     /* The read might succeed from memory, but the member refuses writes. */
-    if (node_disk_is_stalled(r->service->node)) {
-        done(r, NODE_STALLED_TEXT);
+    if (fault != NULL) {
+        done(r, fault);
         return;
     }
     p->request = r;

@@ -308,6 +308,7 @@ static void add_condition(const struct member_figures *mf, struct arena *arena,
     if (f->clock_ms - mf->log_written_ms < LOG_WRITE_KEPT_MS) {
         f->log_write_ms = mf->log_write_ms;
     }
+    f->has_lost_files = node_has_lost_files(s->node);
     f->is_disk_stalled = node_disk_is_stalled(s->node);
     f->db_data_bytes = statedb_data_bytes(s->config.statedb);
     f->scrub_pass_s = (clock_ms() - MAX(scrubbed_ms, mf->started_ms)) / 1000;

@@ -274,7 +274,15 @@ static void check_lag(struct checkup *c, raft_id id, const figures *f)
 
 static void check_disk(struct checkup *c, raft_id id, const figures *f)
 {
-    if (f->is_disk_stalled) {
+    if (f->has_lost_files) {
+        add(c, SEVERITY(ERROR), "disk", id,
+            TEXT("The files of %s were deleted, moved or replaced: it refuses "
+                 "writes",
+                 name_of(c, id)),
+            "It still has its data open. Run 'pawlctl snapshot save --stale "
+            "FILE' against it before you stop it. Then see \"Deleted files\" "
+            "in docs/failures.md.");
+    } else if (f->is_disk_stalled) {
         add(c, SEVERITY(ERROR), "disk", id,
             TEXT("The disk of %s is stalled: a read or a write does not end",
                  name_of(c, id)),

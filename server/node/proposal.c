@@ -321,6 +321,9 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
          */
         return ST_REQUEST_TOO_LARGE;
     }
+    if (node_has_lost_files(n)) {
+        return ST_FILES_LOST;
+    }
     /*
      * Reject the proposal if this member cannot apply it in time. A member's
      * own command is exempt: it is proposed for its effect, so it does not

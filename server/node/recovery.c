@@ -34,6 +34,7 @@ struct node_recovery {
     uint64_t quiet_since_ms;   /* the time of the last progress or warning */
     bool abstained;            /* raft_abstains() at the last tick */
     bool is_disk_stalled;      /* the result of node_check_disk() */
+    bool has_lost_files;       /* see node_set_files_lost() */
 };
 
 struct node_recovery *node_recovery_new(uint64_t now_ms)
@@ -67,8 +68,11 @@ void node_check_disk(struct node *n, struct stall longest)
         limit_ms > 0 && longest.ticks > limit_ms / n->config.tick_ms;
     bool is_stalled, begins;
 
-    raft_report_disk_stall(n->raft, job_hangs);
-    is_stalled = job_hangs || raft_disk_is_stalled(n->raft);
+    /* For the core, lost files are a stall that never ends. But the disk works,
+     * so a backup is possible. */
+    raft_report_disk_stall(n->raft, job_hangs || node_has_lost_files(n));
+    is_stalled =
+        job_hangs || (raft_disk_is_stalled(n->raft) && !node_has_lost_files(n));
     begins = is_stalled && !n->recovery->is_disk_stalled;
     if (begins && job_hangs) {
         log_line(LOG_ERROR,
@@ -89,6 +93,24 @@ void node_check_disk(struct node *n, struct stall longest)
 bool node_disk_is_stalled(const struct node *n)
 {
     return n->recovery->is_disk_stalled;
+}
+
+void node_set_files_lost(struct node *n)
+{
+    n->recovery->has_lost_files = true;
+}
+
+bool node_has_lost_files(const struct node *n)
+{
+    return n->recovery->has_lost_files;
+}
+
+const char *node_disk_fault(const struct node *n)
+{
+    if (node_has_lost_files(n)) {
+        return NODE_LOST_FILES_TEXT;
+    }
+    return node_disk_is_stalled(n) ? NODE_STALLED_TEXT : NULL;
 }
 
 bool node_cannot_apply(const struct node *n)

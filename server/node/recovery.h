@@ -23,6 +23,14 @@ void node_check_disk(struct node *n, struct stall longest);
 bool node_disk_is_stalled(const struct node *n);
 /* The reason that clients get for it. */
 #define NODE_STALLED_TEXT "the disk of this member is stalled"
+/* The files of this member are no longer at their paths. From now on it refuses
+ * writes, and does not lead if another member can. The caller must not report
+ * any further batch as synced. May be repeated. */
+void node_set_files_lost(struct node *n);
+bool node_has_lost_files(const struct node *n);
+#define NODE_LOST_FILES_TEXT "the files of this member were deleted or moved"
+/* Returns one of these two texts if it applies, or else NULL. */
+const char *node_disk_fault(const struct node *n);
 /* Does the member need entries that this leader's log no longer has? */
 bool node_member_needs_snapshot(const struct node *n, raft_id id);
 /* Ask the member `source` to send a snapshot to the member `to`, or to this

@@ -4,6 +4,8 @@
  */
 #include "server/recovery/scrub.h"
 
+#include <stdlib.h>
+
 #include "server/base/logger.h"
 #include "server/recovery/notes.h"
 
@@ -32,11 +34,28 @@ static enum statedb_status shrink(const struct scrub *s, struct statedb *db)
     return st;
 }
 
-/* Runs on the state thread. If the file is locked, the next step tries
- * again. */
-static void check_state(void *context, struct statedb *db)
+/* The process continues, because its open files may be the only copy of the
+ * data. */
+static bool report_lost_file(const struct scrub *s, const struct statedb *db)
 {
-    const struct scrub *s = context;
+    char *path = presence_find_lost(&s->log_presence, s->log_path);
+
+    if (path == NULL && (path = statedb_find_lost_file(db)) == NULL) {
+        return false;
+    }
+    log_line(LOG_ERROR,
+             "%s was deleted, moved or replaced: this member refuses writes; "
+             "it still has its data open, so run 'pawlctl snapshot save "
+             "--stale FILE' against it before you stop it; then see \"Deleted "
+             "files\" in docs/failures.md",
+             path);
+    free(path);
+    return true;
+}
+
+/* If the file is locked, the next step tries again. */
+static void check_state(const struct scrub *s, struct statedb *db)
+{
     enum statedb_status st = statedb_scrub(db, STEP_ROWS);
 
     if (st == STATEDB_OK) {
@@ -54,18 +73,32 @@ static void check_state(void *context, struct statedb *db)
     }
 }
 
+/* Runs on the state thread. */
+static void check(void *context, struct statedb *db)
+{
+    struct scrub *s = context;
+
+    s->finds_loss = report_lost_file(s, db);
+    if (!s->finds_loss) {
+        check_state(s, db);
+    }
+}
+
 static void on_checked(void *context)
 {
-    ((struct scrub *)context)->is_running = false;
+    struct scrub *s = context;
+
+    s->is_running = false;
+    s->has_lost_files = s->finds_loss;
 }
 
 void scrub_step(struct scrub *s, struct logthread *log,
                 struct statethread *state, bool wants_room)
 {
-    if (!s->is_running) {
+    if (!s->is_running && !s->has_lost_files) {
         s->is_running = true;
         s->wants_room = wants_room;
         logthread_scrub(log);
-        statethread_call(state, check_state, on_checked, s);
+        statethread_call(state, check, on_checked, s);
     }
 }

@@ -2,18 +2,26 @@
  * scrub.h - checks the stored rows of a running member, a few in each step, so
  * that damage is found while the other members can still repair it. A step also
  * returns free pages of state.db to the file system. If state.db is damaged,
- * the process leaves a note for the next start, and exits. Main thread.
+ * the process leaves a note for the next start, and exits. Each step first
+ * checks that both databases are still at their paths. Main thread.
  */
 #ifndef PAWL_SCRUB_H
 #define PAWL_SCRUB_H
 
+#include "server/base/presence.h"
 #include "server/log/thread.h"
 #include "server/statedb/thread.h"
 
-/* The caller sets the first two fields, which are borrowed. */
+/* The caller sets the first three fields, which are borrowed, and records
+ * log_presence. */
 struct scrub {
-    const char *data_dir;
+    const char *data_dir, *log_path;
     struct space *space;
+    struct presence log_presence;
+    bool finds_loss; /* the state thread's result for the running step */
+    /* A file of a database was deleted, moved or replaced. This is logged, and
+     * is final: no further step runs. */
+    bool has_lost_files;
     bool is_running; /* the state thread is working on a step */
     bool wants_room; /* the argument of scrub_step() for that step */
 };

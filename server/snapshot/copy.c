@@ -22,10 +22,12 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "server/base/files.h"
 #include "server/base/logger.h"
+#include "server/node/recovery.h"
 #include "server/node/state.h"
 #include "server/snapshot/internal.h"
 #include "server/statedb/dump.h"
@@ -178,6 +180,45 @@ static void open_copy(struct file_job *j)
     }
 }
 
+/* Give the copy a file in the temporary directory. */
+static bool move_to_temporary_file(struct copy *c)
+{
+    const char *directory = getenv("TMPDIR");
+    char *path = mem_printf("%s/pawl-backup-XXXXXX",
+                            directory != NULL ? directory : "/tmp");
+    int fd = mkostemp(path, O_CLOEXEC);
+
+    if (fd < 0) {
+        free(path);
+        return false;
+    }
+    close(fd);
+    free(c->path);
+    c->path = path;
+    return true;
+}
+
+/*
+ * The directory of the copy may have been deleted, alone or with the data
+ * directory. In the second case, this process may lack the permission to create
+ * it again, and the backup may be the last chance to save the data.
+ */
+static bool prepare_file(struct copy *c, uint64_t bytes)
+{
+    const char *directory = c->owner->directory;
+    int error = files_make_directory(directory);
+
+    if (error == 0) {
+        return files_have_room(directory, bytes, c->error, sizeof(c->error));
+    }
+    if (c->may_be_temporary && move_to_temporary_file(c)) {
+        return files_have_room(c->path, bytes, c->error, sizeof(c->error));
+    }
+    snprintf(c->error, sizeof(c->error), "cannot create %s: %s", directory,
+             strerror(error));
+    return false;
+}
+
 /* Runs on the state thread. It copies only one step, so that writes to state.db
  * can run between the steps. */
 static void copy_step(void *context, struct statedb *db)
@@ -185,8 +226,7 @@ static void copy_step(void *context, struct statedb *db)
     struct copy *c = context;
 
     if (c->steps == NULL && !c->unwanted) {
-        c->step_ok = files_have_room(c->owner->directory, statedb_bytes(db),
-                                     c->error, sizeof(c->error)) &&
+        c->step_ok = prepare_file(c, statedb_bytes(db)) &&
                      (c->steps = statedb_copy_begin(db, c->path, c->error,
                                                     sizeof(c->error))) != NULL;
     } else if (!c->unwanted) {
@@ -237,6 +277,7 @@ static void copy_begin(struct snapshots *s, enum copy_use use)
     c->use = use;
     c->fd = -1;
     c->step_ok = true;
+    c->may_be_temporary = node_has_lost_files(s->parts.node);
     c->path = mem_printf("%s/outgoing.db", s->directory);
     s->copy = c;
     statethread_call(s->parts.statethread, copy_step, copy_stepped, c);

@@ -127,6 +127,7 @@ struct copy {
     /* Used by the state thread while COPYING. */
     struct statedb_copy *steps;
     bool step_ok, all_done;
+    bool may_be_temporary; /* path may change to the temporary directory */
 };
 
 /*

@@ -432,6 +432,8 @@ static void open_file(struct file_job *j)
     struct incoming *in = incoming_of(j);
     char ignored[SNAPSHOT_ERROR_BYTES];
 
+    /* The directory may have been deleted. The next call reports a failure. */
+    (void)files_make_directory(in->owner->directory);
     in->fd = snapshot_receive_open(in->path, &in->header,
                                    2 * in->owner->config.window_bytes,
                                    &in->stored, in->error, sizeof(in->error));
@@ -593,6 +595,8 @@ static void on_first(struct snapshots *s, struct rpc_call *c,
     }
     if (!raft_wants_snapshot(node_raft(s->parts.node), header.index)) {
         respond_installed(s, c, from); /* this member has that entry (D5) */
+    } else if (node_has_lost_files(s->parts.node)) {
+        refuse(s, c, from, GRPC_UNAVAILABLE, "pawl: " NODE_LOST_FILES_TEXT);
     } else if (s->stopping || s->incoming != NULL) {
         replace_stream(s);
         refuse(s, c, from, GRPC_UNAVAILABLE,

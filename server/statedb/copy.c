@@ -241,6 +241,11 @@ bool statedb_is_lost(const struct statedb *db)
     return db->gone;
 }
 
+char *statedb_find_lost_file(const struct statedb *db)
+{
+    return presence_find_lost(&db->presence, db->path);
+}
+
 void statedb_installed(struct statedb *db)
 {
     db->generation++;

@@ -25,6 +25,7 @@
 
 #include "proto/base/base.h"
 #include "raft/store/sql/sql.h"
+#include "server/base/presence.h"
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
 
@@ -177,6 +178,7 @@ struct pack {
 
 struct statedb {
     char *path;
+    struct presence presence; /* of the files that are open now */
     const char *vfs;
     uint64_t cluster_id, member_id;
     sqlite3 *writer;

@@ -503,6 +503,7 @@ enum statedb_status statedb_open_files(struct statedb *db)
         st = statedb_open_reader(db, &db->fetchers[i].next);
     }
     if (st == STATEDB_OK) {
+        presence_record(&db->presence, db->path);
         st = statedb_measure(db);
     }
     if (st == STATEDB_OK) {

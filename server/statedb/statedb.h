@@ -199,6 +199,8 @@ void statedb_copy_end(struct statedb_copy *c); /* NULL is fine */
  */
 enum statedb_status statedb_install(struct statedb *db, const char *path);
 bool statedb_is_lost(const struct statedb *db);
+/* Returns presence_find_lost() for state.db. State thread. */
+char *statedb_find_lost_file(const struct statedb *db);
 void statedb_installed(struct statedb *db);
 /* The number of snapshots installed since the file was opened. Main thread. */
 uint64_t statedb_generation(const struct statedb *db);

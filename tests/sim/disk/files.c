@@ -481,7 +481,10 @@ WRAP(int, stat, const char *path, struct stat *st)
     if (d == NULL) {
         return __real_stat(path, st);
     }
-    size = disk_stopped(d) ? -1 : disk_file_size(d, name);
+    if (disk_stopped(d)) {
+        return fail(SQLITE_IOERR);
+    }
+    size = disk_file_size(d, name);
     *st = (struct stat){.st_mode = S_IFREG, .st_size = size};
     return size >= 0 ? 0 : fail(SQLITE_CANTOPEN);
 }

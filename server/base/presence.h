@@ -1,0 +1,34 @@
+/*
+ * presence.h - are the files of an open database still at their paths?
+ *
+ * A process can write and sync a file that was deleted, moved or replaced, and
+ * no call fails. But the next start does not find that data. Any thread; the
+ * functions block.
+ */
+#ifndef PAWL_PRESENCE_H
+#define PAWL_PRESENCE_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+#define PRESENCE_FILES 2 /* the database and its WAL */
+
+/* No other file can get the inode of a file while that file is open. */
+struct presence {
+    struct presence_file {
+        bool is_known; /* false if stat() has failed; then it is not checked */
+        dev_t device;
+        ino_t inode;
+    } files[PRESENCE_FILES];
+};
+
+/* Record the files of the database at path. It and its WAL must be open. */
+void presence_record(struct presence *p, const char *path);
+/*
+ * Returns the path, from malloc, at which a recorded file is missing or another
+ * file lies. Returns NULL if there is none. An error of the disk proves
+ * nothing, so the result is NULL then too.
+ */
+char *presence_find_lost(const struct presence *p, const char *path);
+
+#endif
