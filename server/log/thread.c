@@ -5,6 +5,8 @@
  */
 #include "server/log/thread.h"
 
+#include <errno.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -41,6 +43,9 @@ struct logthread {
     void *context;
     uint64_t given_batch;  /* the newest appended batch; 0: none yet */
     uint64_t stable_batch; /* the newest batch passed to on_stable() */
+    /* A vote could not be saved, because the data directory is gone. No batch
+     * is reported as synced from then on. */
+    atomic_bool has_lost_directory;
 
     /* The remaining fields are used by the worker thread. */
     struct metadata metadata;
@@ -147,7 +152,15 @@ static void save_metadata(struct logthread *t, size_t n)
         space_release_reserve(t->space, "writing term and vote")) {
         error = metadata_write(t->data_dir, &t->metadata);
     }
-    if (error != 0) {
+    if (error == ENOENT || error == ENOTDIR) {
+        /* An exit would destroy the open files, which may be the only copy of
+         * the data. The scrub notices the loss too, and logs what to do. */
+        log_line(LOG_ERROR,
+                 "cannot write %s/" METADATA_FILE ": %s; this member "
+                 "acknowledges nothing until it is restarted",
+                 t->data_dir, strerror(error));
+        atomic_store(&t->has_lost_directory, true);
+    } else if (error != 0) {
         log_die(
             "cannot write %s/" METADATA_FILE ": %s; exiting, so that no "
             "vote is given that may be lost; fix the disk, then start again",
@@ -312,7 +325,7 @@ static void done(struct job *j)
 {
     struct log_job *lj = (struct log_job *)j;
 
-    if (lj->batch != 0) {
+    if (lj->batch != 0 && !atomic_load(&lj->owner->has_lost_directory)) {
         ASSERT(lj->batch > lj->owner->stable_batch);
         ASSERT(lj->batch <= lj->owner->given_batch);
         lj->owner->stable_batch = lj->batch;

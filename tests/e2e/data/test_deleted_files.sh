@@ -59,3 +59,19 @@ require "the loss is noticed" until_true has_noticed "${others[0]}"
 check "two such members make no quorum" \
     fails quietly at "${others[1]}" pawlctl put third 3 --command-timeout 2s
 check "the data of the second one is saved" backup_has "${others[0]}" "2 keys"
+cluster_stop "$dir"
+
+# The leader is killed at the same moment, so the others vote before they have noticed.
+cluster_up pawld m1 m2 m3
+until_true quietly ctl put first 1
+first=$(leader_name)
+mapfile -t others < <(printf '%s\n' m1 m2 m3 | grep -vx "$first")
+for name in "${others[@]}"; do
+    until_true at "$name" value_is first 1
+done
+rm -r "$dir"/m?.data
+kill -9 "$(<"$dir/$first.pid")"
+for name in "${others[@]}"; do
+    require "the loss is noticed" until_true has_noticed "$name"
+    check "an election does not end a member without a directory" backup_has "$name" "1 key"
+done
