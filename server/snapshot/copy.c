@@ -23,6 +23,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "server/base/files.h"
@@ -199,16 +200,16 @@ static bool move_to_temporary_file(struct copy *c)
 }
 
 /*
- * The directory of the copy may have been deleted, alone or with the data
- * directory. In the second case, this process may lack the permission to create
- * it again, and the backup may be the last chance to save the data.
+ * The directory of the copy may have been deleted. A missing data directory is
+ * not created, because the operator may be about to move the real one back. But
+ * a backup may then be the last chance to save the data.
  */
 static bool prepare_file(struct copy *c, uint64_t bytes)
 {
     const char *directory = c->owner->directory;
-    int error = files_make_directory(directory);
+    int error = mkdir(directory, 0700) == 0 ? 0 : errno;
 
-    if (error == 0) {
+    if (error == 0 || error == EEXIST) {
         return files_have_room(directory, bytes, c->error, sizeof(c->error));
     }
     if (c->may_be_temporary && move_to_temporary_file(c)) {

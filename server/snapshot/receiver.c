@@ -433,7 +433,7 @@ static void open_file(struct file_job *j)
     char ignored[SNAPSHOT_ERROR_BYTES];
 
     /* The directory may have been deleted. The next call reports a failure. */
-    (void)files_make_directory(in->owner->directory);
+    (void)mkdir(in->owner->directory, 0700);
     in->fd = snapshot_receive_open(in->path, &in->header,
                                    2 * in->owner->config.window_bytes,
                                    &in->stored, in->error, sizeof(in->error));

@@ -23,6 +23,8 @@ check "a write is refused" fails_with "deleted or moved" pawlctl put refused 1 -
 check "a read works" value_is first 1
 check "the log names the file and the command" logged one "one.data/raft.db was .*snapshot save"
 check "doctor reports it" fails_with "files of one were deleted" ctl doctor
+check "a backup works" backup_has one "1 key"
+check "it creates no data directory" test ! -e "$dir/one.data"
 member_stop "$dir" one
 mv "$dir/moved" "$dir/one.data"
 restart one
@@ -40,7 +42,6 @@ for file in raft.db raft.db-wal state.db state.db-wal; do
 done
 
 rm -r "$dir/one.data"
-touch "$dir/one.data" # so that the directory cannot be created again
 require "the loss is noticed" until_true has_noticed one
 check "a backup needs no data directory" backup_has one "2 keys"
 cluster_stop "$dir"
