@@ -92,53 +92,43 @@ static char *cannot_list(const char *path, int error)
                       strerror(error));
 }
 
-/*
- * Find data of etcd in path. The subdirectory "member" counts only by its
- * contents, because the markers of pawl are there too. *name is as for
- * files_find().
- */
-static int find_etcd(const char *path, char **name)
+static char *refuse_etcd(const char *path, const char *name)
+{
+    return mem_printf(
+        "%s contains data of etcd (%s), which pawld does not use: to serve "
+        "that data, run 'pawld --restore-from FILE --data-dir NEW' with "
+        "a snapshot of etcd or its " ETCD_DATABASE ", as docs/recovery.md "
+        "describes; to start without it, move '%s' out of the directory",
+        path, name, name);
+}
+
+/* The subdirectory "member" counts only by its contents, because the markers of
+ * pawl are there too. */
+char *claim_check_no_etcd(const char *path)
 {
     static const char *const none[] = {NULL};
-    /* These are found in the parent of a data directory, and in "member". */
-    static const char *const directories[] = {"*.etcd", "wal", NULL};
     static const char *const logs[] = {"*.wal", NULL};
     char *wal = mem_printf("%s/" MARKER_WAL, path);
     char *database = mem_printf("%s/" ETCD_DATABASE, path);
-    int error = files_find(wal, logs, none, name);
+    char *log, *why = NULL;
+    int error = files_find(wal, logs, none, &log);
 
-    if (*name != NULL || files_exist(database)) {
-        free(*name);
-        *name = mem_strdup("member");
-    } else if (error == 0) {
-        error = files_find(path, directories, none, name);
-    }
-    free(wal);
-    free(database);
-    return error;
-}
-
-char *claim_check_no_etcd(const char *path)
-{
-    char *name, *why = NULL;
-    int error = find_etcd(path, &name);
-
-    if (name != NULL) {
-        why = mem_printf(
-            "%s contains data of etcd (%s), which pawld does not use: to serve "
-            "that data, run 'pawld --restore-from FILE --data-dir NEW' with "
-            "a snapshot of etcd or its " ETCD_DATABASE ", as docs/recovery.md "
-            "describes; to start without it, move '%s' out of the directory",
-            path, name, name);
+    if (log != NULL || files_exist(database)) {
+        why = refuse_etcd(path, "member");
     } else if (error != 0) {
         why = cannot_list(path, error);
     }
-    free(name);
+    free(log);
+    free(wal);
+    free(database);
     return why;
 }
 
 char *claim_check_unused(const char *path, const char *const *allowed)
 {
+    /* These names are found in the parent of a data directory of etcd, and in
+     * its subdirectory "member". So --data-dir is probably wrong. */
+    static const char *const of_etcd[] = {"*.etcd", "wal", NULL};
     static const char *const of_pawl[] = {
         "raft.db*", "state.db*", (RESTORE_DRAFT "*"), (METADATA_FILE "*"),
         "peerkey*", "addresses", "diverged*",         "rejected*",
@@ -149,10 +139,15 @@ char *claim_check_unused(const char *path, const char *const *allowed)
     if (why != NULL) {
         return why;
     }
-    error = files_find(path, of_pawl, allowed, &name);
+    error = files_find(path, of_etcd, allowed, &name);
+    if (name != NULL) {
+        why = refuse_etcd(path, name);
+    } else if (error == 0) {
+        error = files_find(path, of_pawl, allowed, &name);
+    }
     if (error != 0) {
         why = cannot_list(path, error);
-    } else if (name != NULL) {
+    } else if (why == NULL && name != NULL) {
         why = mem_printf("the data directory %s is not new, it contains %s: to "
                          "start the member whose data that is, put all of its "
                          "files back; for a new member, use another --data-dir "

@@ -26,8 +26,9 @@
 char *claim_lock(const char *path, bool create, int *fd);
 
 /*
- * Check that path has no data of etcd. Beside the files of a member, such data
- * means that somebody has restored it, and expects the member to serve it.
+ * Check that path/member has no data of etcd. Beside the files of a member,
+ * such data means that somebody has restored it, and expects the member to
+ * serve it.
  */
 char *claim_check_no_etcd(const char *path);
 

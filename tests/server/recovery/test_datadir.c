@@ -231,6 +231,7 @@ TEST(F6_directory_that_is_not_empty_gets_no_new_member)
     }
 }
 
+#define N_IN_MEMBER 2 /* the first of these files */
 static const char *const files_of_etcd[] = {
     "member/snap/db", "member/wal/0-0.wal", "new.etcd/member/snap/db",
     "wal/0-0.wal"};
@@ -256,11 +257,17 @@ TEST(data_of_etcd_is_refused_and_named, .runs = ARRAY_LENGTH(files_of_etcd))
 }
 
 /* A runbook for etcd has restored a snapshot into the directory. */
-TEST(data_of_etcd_is_refused_beside_a_member,
-     .runs = ARRAY_LENGTH(files_of_etcd))
+TEST(data_of_etcd_is_refused_beside_a_member, .runs = N_IN_MEMBER)
 {
     damaged_dir_make();
     check_refusal_of_etcd(files_of_etcd[_i]);
+}
+
+TEST(saved_directory_of_etcd_does_not_stop_a_member)
+{
+    damaged_dir_make();
+    make_file("backup.etcd");
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
 }
 
 /* k3s writes these two before the first start. */
