@@ -33,8 +33,10 @@ N_PUTS = 6  # etcd's client takes the members in turns, so its first put may mis
 def uses(process, member):
     """Whether no member has more connections of the process. libpawl begins at a random one."""
     lines = subprocess.check_output(["ss", "-Htnp"], text=True).splitlines()
-    counts = collections.Counter(line.split()[4] for line in lines if f"pid={process.pid}," in line)
-    return counts[member.endpoint] == max(counts.values())
+    peers = [line.split()[4] for line in lines if f"pid={process.pid}," in line]
+    # Only the ports are compared, because Java's sockets have IPv4-mapped addresses.
+    counts = collections.Counter(int(peer.rpartition(":")[2]) for peer in peers)
+    return counts[member.address[1]] == max(counts.values())
 
 
 class Library:
