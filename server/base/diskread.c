@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <sqlite3.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -46,17 +45,6 @@ ssize_t diskread_at(int fd, void *bytes, size_t size, off64_t offset)
         errno = last_error;
     }
     return n;
-}
-
-void diskread_wrap_sqlite(void)
-{
-    sqlite3_vfs *vfs = sqlite3_vfs_find("unix");
-    sqlite3_syscall_ptr call = (sqlite3_syscall_ptr)diskread_at;
-
-    /* SQLite uses one of the two, depending on how it was built. Both names
-     * always exist, so the calls cannot fail. */
-    (void)vfs->xSetSystemCall(vfs, "pread", call);
-    (void)vfs->xSetSystemCall(vfs, "pread64", call);
 }
 
 void diskread_prefetch(const char *path, uint64_t bytes_max)

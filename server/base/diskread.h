@@ -11,8 +11,6 @@
 
 /* As pread(). A failure is logged, with the name of the file. */
 ssize_t diskread_at(int fd, void *bytes, size_t size, off64_t offset);
-/* Make SQLite use diskread_at(). Call this before the first file is opened. */
-void diskread_wrap_sqlite(void);
 
 /*
  * Ask the kernel to read the first bytes_max of a file into its page cache. The

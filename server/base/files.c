@@ -20,6 +20,11 @@
 #include "proto/base/fdwrite.h"
 #include "server/base/stall.h"
 
+bool files_is_no_space(int error)
+{
+    return error == ENOSPC || error == EDQUOT;
+}
+
 bool files_exist(const char *path)
 {
     struct stat st;

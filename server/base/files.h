@@ -13,6 +13,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
+/* Does this errno mean that the disk is full, or that a quota is exceeded? */
+bool files_is_no_space(int error);
+
 /* Returns true if path exists; false if it does not, or if the check fails. */
 bool files_exist(const char *path);
 /* As files_exist(), but returns an errno if the check fails. */

@@ -26,9 +26,9 @@
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
 #include "server/base/notifier.h"
-#include "server/base/quota.h"
 #include "server/base/ram.h"
 #include "server/base/slowlog.h"
+#include "server/base/sqlitehooks.h"
 #include "server/base/worker.h"
 #include "server/daemon/connections.h"
 #include "server/daemon/daemon.h"
@@ -881,8 +881,7 @@ static void configure_sqlite(void)
 {
     (void)sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 0); /* only for speed */
     (void)sqlite3_config(SQLITE_CONFIG_MULTITHREAD);
-    quota_wrap_sqlite();
-    diskread_wrap_sqlite();
+    sqlitehooks_install();
     lockwait_install();
     signal(SIGBUS, on_bus_error);
 }

@@ -11,8 +11,8 @@
 #include <string.h>
 
 #include "proto/base/array.h"
+#include "server/base/files.h"
 #include "server/base/logger.h"
-#include "server/base/quota.h"
 #include "server/base/slowlog.h"
 #include "server/base/worker.h"
 
@@ -148,7 +148,7 @@ static void save_metadata(struct logthread *t, size_t n)
     t->metadata.term = hs->term;
     t->metadata.voted_for = hs->voted_for;
     error = metadata_write(t->data_dir, &t->metadata);
-    if (quota_is_no_space(error) &&
+    if (files_is_no_space(error) &&
         space_release_reserve(t->space, "writing term and vote")) {
         error = metadata_write(t->data_dir, &t->metadata);
     }

@@ -11,7 +11,6 @@
 #include "proto/base/base.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
-#include "server/base/quota.h"
 #include "server/base/smallfile.h"
 #include "server/state/level.h"
 
@@ -40,7 +39,7 @@ void notes_write(const char *data_dir, enum note note, struct space *space)
     char *path = mem_printf("%s/%s", data_dir, names[note]);
     int error = files_replace(path, "", 0);
 
-    if (quota_is_no_space(error) && space != NULL &&
+    if (files_is_no_space(error) && space != NULL &&
         space_release_reserve(space, "marking a damaged file for repair")) {
         error = files_replace(path, "", 0);
     }

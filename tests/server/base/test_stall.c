@@ -12,7 +12,7 @@
 #include "server/base/diskread.h"
 #include "server/base/files.h"
 #include "server/base/lockwait.h"
-#include "server/base/quota.h"
+#include "server/base/sqlitehooks.h"
 #include "server/base/worker.h"
 #include "tests/suite.h"
 
@@ -123,7 +123,7 @@ TEST(F8_only_a_job_without_progress_is_a_stall, .runs = ARRAY_LENGTH(rows))
     struct stall longest;
 
     path = mem_printf("%s/file", suite_directory());
-    quota_wrap_sqlite();
+    sqlitehooks_install();
     lockwait_install();
     worker = worker_new(base, &config);
     worker_submit(worker, &job);

@@ -16,8 +16,8 @@
 #include <unistd.h>
 
 #include "raft/store/store.h"
-#include "server/base/quota.h"
 #include "server/base/smallfile.h"
+#include "server/base/sqlitehooks.h"
 #include "server/log/metadata.h"
 #include "server/snapshot/file.h"
 #include "server/state/changeset.h"
@@ -554,7 +554,7 @@ TEST(F7_quota_that_is_exceeded_is_a_full_disk)
     struct raft_store *log;
     bool refused[2] = {true, true};
 
-    quota_wrap_sqlite();
+    sqlitehooks_install();
     db = make_source();
     ck_assert_int_eq(raft_store_open(&options, &log, error, sizeof(error)),
                      RAFT_STORE_OK);
@@ -593,7 +593,7 @@ TEST(F1_other_write_errors_do_not_count_as_a_full_disk)
     struct statedb *db;
     struct changeset *c;
 
-    quota_wrap_sqlite();
+    sqlitehooks_install();
     db = make_source();
     state_machine_put(&m, "key", "value", 0);
     c = applier_take_changes(m.applier);

@@ -1,7 +1,7 @@
 /*
- * quota.c - wrappers of the system calls with which SQLite writes.
+ * sqlitehooks.c - the wrappers of SQLite's system calls.
  */
-#include "server/base/quota.h"
+#include "server/base/sqlitehooks.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -11,13 +11,10 @@
 #include <unistd.h>
 
 #include "proto/base/base.h"
+#include "server/base/diskread.h"
+#include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/base/stall.h"
-
-bool quota_is_no_space(int error)
-{
-    return error == ENOSPC || error == EDQUOT;
-}
 
 static ssize_t end_write(ssize_t written)
 {
@@ -50,7 +47,7 @@ static int checked_open(const char *path, int flags, int mode)
 {
     int fd = open(path, flags, (mode_t)mode), error = errno;
 
-    if (fd < 0 && quota_is_no_space(error)) {
+    if (fd < 0 && files_is_no_space(error)) {
         log_line(LOG_ERROR, "cannot create %s: %s; free some space or inodes",
                  path, strerror(error));
         errno = error;
@@ -58,17 +55,19 @@ static int checked_open(const char *path, int flags, int mode)
     return fd;
 }
 
-void quota_wrap_sqlite(void)
+void sqlitehooks_install(void)
 {
     /*
-     * Wrap all three writes: SQLite uses one of them, depending on how it was
-     * built.
+     * SQLite uses one of the reads and one of the writes, depending on how it
+     * was built.
      */
     static const struct {
         const char *name;
         sqlite3_syscall_ptr call;
     } calls[] = {
         {"open", (sqlite3_syscall_ptr)checked_open},
+        {"pread", (sqlite3_syscall_ptr)diskread_at},
+        {"pread64", (sqlite3_syscall_ptr)diskread_at},
         {"write", (sqlite3_syscall_ptr)checked_write},
         {"pwrite", (sqlite3_syscall_ptr)checked_pwrite},
         {"pwrite64", (sqlite3_syscall_ptr)checked_pwrite64},
