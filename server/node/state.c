@@ -21,9 +21,9 @@
 #define FEW_CHANGES_BYTES 50000
 #define FEW_CHANGES_DELAY_MS 2000
 
-/* During a snapshot transfer the log keeps additional entries: at most
- * RETAIN_TAILS_MAX times its usual tail, plus RETAIN_ENTRIES_MAX, and at most
- * config.log_retained_bytes. */
+/* For a snapshot transfer or a late checkpoint the log keeps additional
+ * entries: at most RETAIN_TAILS_MAX times its usual tail, plus
+ * RETAIN_ENTRIES_MAX, and at most config.log_retained_bytes. */
 #define RETAIN_TAILS_MAX 10
 #define RETAIN_ENTRIES_MAX 10000
 
@@ -48,6 +48,30 @@ struct node_state *node_state_new(const struct node *n)
     return s;
 }
 
+/* Go back from the index last by the given number of entries or bytes,
+ * whichever is reached first, and return that index. */
+static raft_index index_before(const struct node *n, raft_index last,
+                               size_t entries, size_t bytes)
+{
+    raft_index i = last;
+
+    for (; i >= raft_first_index(n->raft) && entries > 0 && bytes > 0; i--) {
+        size_t size = raft_entry_at(n->raft, i)->size;
+
+        entries--;
+        bytes -= size < bytes ? size : bytes;
+    }
+    return i;
+}
+
+/* The index after which the tail begins that log compaction keeps, once
+ * state.db has the entry `persisted`. */
+static raft_index index_before_tail(const struct node *n, raft_index persisted)
+{
+    return index_before(n, persisted, n->config.log_keep_entries,
+                        n->config.log_keep_bytes);
+}
+
 /* ---- writing state.db ---------------------------------------------------- */
 
 void node_flush_state(struct node *n)
@@ -58,6 +82,10 @@ void node_flush_state(struct node *n)
         return; /* Write nothing: the snapshot is newer than these changes. */
     }
     if ((c = applier_take_changes(n->applier)) != NULL) {
+        /* Without this checkpoint, the compaction after the write would have
+         * to wait: see needed_after(). */
+        c->needs_checkpoint =
+            index_before_tail(n, c->index) > n->state->checkpointed;
         n->state->taken_ms = node_now_ms(n);
         n->state->n_writes++;
         n->state->writing_bytes += c->bytes;
@@ -146,22 +174,6 @@ raft_index node_retained_index(const struct node *n)
     return n->state->retained_after;
 }
 
-/* Go back from the index last by the given number of entries or bytes,
- * whichever is reached first, and return that index. */
-static raft_index index_before(const struct node *n, raft_index last,
-                               size_t entries, size_t bytes)
-{
-    raft_index i = last;
-
-    for (; i >= raft_first_index(n->raft) && entries > 0 && bytes > 0; i--) {
-        size_t size = raft_entry_at(n->raft, i)->size;
-
-        entries--;
-        bytes -= size < bytes ? size : bytes;
-    }
-    return i;
-}
-
 bool node_is_nearly_caught_up(const struct node *n, raft_index match)
 {
     return match >= index_before(n, raft_commit_index(n->raft),
@@ -173,8 +185,7 @@ bool node_is_nearly_caught_up(const struct node *n, raft_index match)
  * The index up to which raft.db may be compacted beyond the log in memory, or 0
  * if that would remove little. Followers get their entries from memory, and a
  * short raft.db saves writes: see raft_store_postpone_checkpoints(). The
- * entries whose changes are only in the WAL of state.db stay, so that the log
- * can replace a damaged WAL.
+ * entries after the last checkpoint of state.db stay: see needed_after().
  */
 static raft_index index_for_disk(const struct node *n, raft_index persisted)
 {
@@ -191,15 +202,28 @@ static raft_index index_for_disk(const struct node *n, raft_index persisted)
 }
 
 /*
+ * The entries after this index are needed, even if they are older than the
+ * tail. A member that is receiving a snapshot needs those after it. This member
+ * needs those whose changes are only in the WAL of state.db, because SQLite
+ * drops all of a WAL that follows a damaged bit.
+ */
+static raft_index needed_after(const struct node_state *s)
+{
+    return s->retained_after != 0 ? MIN(s->retained_after, s->checkpointed)
+                                  : s->checkpointed;
+}
+
+/*
  * Compact the log up to what state.db has synced, and keep a tail. A member
- * that needs older entries gets a snapshot. During the transfer the log keeps
- * the entries after that snapshot, but only up to a limit, or a slow transfer
- * would fill the memory. Beyond the limit, the member needs a newer snapshot.
+ * that needs older entries gets a snapshot. The entries of needed_after() stay
+ * too, but only up to a limit. Otherwise a slow transfer would fill the memory,
+ * and so would a reader in another process that prevents checkpoints.
  */
 static void maybe_compact(struct node *n, raft_index persisted)
 {
     size_t keep = n->config.log_keep_entries, bytes = n->config.log_keep_bytes;
-    raft_index to = index_before(n, persisted, keep, bytes);
+    raft_index to = index_before_tail(n, persisted);
+    raft_index needed = needed_after(n->state);
     raft_index on_disk = index_for_disk(n, persisted);
 
     /*
@@ -215,10 +239,10 @@ static void maybe_compact(struct node *n, raft_index persisted)
         /* Without snapshots, keep all entries that any member still needs. */
         to = raft_min_match_index(n->raft);
     }
-    if (n->state->retained_after != 0 && n->state->retained_after < to) {
+    if (needed < to) {
         to = index_before(n, to, keep * RETAIN_TAILS_MAX + RETAIN_ENTRIES_MAX,
                           n->config.log_retained_bytes);
-        to = to > n->state->retained_after ? to : n->state->retained_after;
+        to = MAX(to, needed);
     }
     /*
      * Unless disk space is low or raft.db is compacted anyway, compact only if

@@ -120,6 +120,8 @@ struct changeset {
     STAILQ_HEAD(changeset_pages, changeset_page) pages;
     struct changeset_page *last;
     size_t bytes; /* total size of the rows */
+    /* state.db must be checkpointed after the write. The node sets this. */
+    bool needs_checkpoint;
 };
 
 /* A page holds only whole rows. A changeset grows by pages, so that nothing is

@@ -467,13 +467,15 @@ static bool write_all(struct statedb *db, struct changeset *const *changes,
 enum statedb_status statedb_write(struct statedb *db,
                                   struct changeset *const *changes, size_t n)
 {
+    bool needs_checkpoint = false;
     enum statedb_status st;
 
     if (n == 0) {
         return STATEDB_OK;
     }
-    for (size_t i = 1; i < n; i++) {
-        ASSERT(changes[i - 1]->index <= changes[i]->index);
+    for (size_t i = 0; i < n; i++) {
+        ASSERT(i == 0 || changes[i - 1]->index <= changes[i]->index);
+        needs_checkpoint |= changes[i]->needs_checkpoint;
     }
     db->committed.rows_sum = db->rows_sum;
     db->committed.origin_sum = db->origin_sum;
@@ -489,7 +491,7 @@ enum statedb_status statedb_write(struct statedb *db,
         return st;
     }
     db->is_removing = false;
-    if (db->wal_frames >= db->wal_pages) {
+    if (needs_checkpoint || db->wal_frames >= db->wal_pages) {
         st = statedb_checkpoint(db);
         if (st != STATEDB_OK) {
             return st;

@@ -358,6 +358,27 @@ TEST(D1_log_of_large_entries_is_shorter_on_disk_than_in_memory)
     three_nodes_log_keep_bytes = 1 << 20;
 }
 
+TEST(D9_log_is_not_compacted_beyond_the_last_checkpoint_of_the_state)
+{
+    struct three_nodes *w;
+    struct fake_node *f;
+
+    three_nodes_log_keep_entries = 10;
+    w = three_nodes_new();
+    f = &w->members[0];
+    three_nodes_elect(w);
+    put_many(w, 60);
+    ck_assert_uint_gt(f->compacted_to, 30);
+    f->checkpoints_fail = true;
+    put_many(w, 60);
+    ck_assert_uint_le(f->compacted_to, f->checkpointed);
+    f->checkpoints_fail = false;
+    put_many(w, 1);
+    ck_assert_uint_gt(f->compacted_to, 100);
+    three_nodes_free(w);
+    three_nodes_log_keep_entries = 5000;
+}
+
 /* Entries that change nothing are in the log too. They can only be removed
  * after state.db has recorded their index. */
 TEST(D1_log_of_entries_without_changes_is_compacted)

@@ -435,6 +435,26 @@ TEST(G3_the_wal_is_checkpointed_and_stays_bounded)
     statedb_close(db);
 }
 
+static void put_and_checkpoint(struct statedb *db)
+{
+    struct changeset *c;
+
+    state_machine_put(&m, "a", "x", 0);
+    c = applier_take_changes(m.applier);
+    c->needs_checkpoint = true;
+    ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
+    changeset_free(c);
+}
+
+TEST(D9_short_wal_is_checkpointed_if_a_changeset_needs_that)
+{
+    struct statedb *db = open_db();
+
+    put_and_checkpoint(db);
+    ck_assert_uint_eq(statedb_checkpointed_index(db), applier_index(m.applier));
+    statedb_close(db);
+}
+
 static struct statedb *fetched_db;
 static atomic_bool fetches_end;
 /* Each write allows more fetches than it takes time for. So the threads pause
