@@ -361,8 +361,9 @@ bool statedb_read_state(struct statedb *db, struct changeset *c);
 /* Read the table raft: completes db->origin, and sets db->origin_sum. */
 bool statedb_read_origin(struct statedb *db);
 /*
- * Copy the WAL into the file, as far as readers allow, so that the next write
- * restarts the WAL. A full disk is not an error; the WAL then stays as it is.
+ * Copy the WAL into the file, as far as readers allow, and restart the WAL if
+ * this connection has written to it. A full disk is not an error; the WAL then
+ * stays as it is.
  */
 enum statedb_status statedb_checkpoint(struct statedb *db);
 /* Update the numbers that statedb_bytes() and statedb_bytes_in_use() return. */

@@ -261,13 +261,35 @@ static int checkpoint(struct statedb *db)
     return lockwait_is_lock(code) ? SQLITE_OK : code;
 }
 
+/*
+ * Restart a checkpointed WAL, with a write that changes nothing. Until then its
+ * frames are valid. If one of them were damaged after a crash, SQLite would
+ * copy only the frames before it into the file again, and so overwrite intact
+ * pages with older ones. Returns a code of SQLite.
+ */
+static int restart_wal(struct statedb *db)
+{
+    int64_t version;
+    char sql[64];
+
+    if (!sql_get_int(db->writer, "PRAGMA user_version", &version)) {
+        return sqlite3_extended_errcode(db->writer);
+    }
+    snprintf(sql, sizeof(sql), "PRAGMA user_version = %d", (int)version);
+    return sqlite3_exec(db->writer, sql, NULL, NULL, NULL);
+}
+
 enum statedb_status statedb_checkpoint(struct statedb *db)
 {
+    bool has_written = db->wal_frames > 0;
     int code = checkpoint(db);
 
-    /* A checkpoint that finds the disk full counts as a success, because the
-     * data stays safe in SQLite's WAL. */
-    return code == SQLITE_OK || code == SQLITE_FULL
+    if (code == SQLITE_OK && has_written && db->wal_frames == 0) {
+        code = restart_wal(db);
+    }
+    /* A full disk or a lock counts as a success, because the data stays safe in
+     * SQLite's WAL. */
+    return code == SQLITE_OK || code == SQLITE_FULL || lockwait_is_lock(code)
                ? STATEDB_OK
                : statedb_fail(db, "checkpoint");
 }

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "raft/base.h"
+#include "server/base/files.h"
 #include "server/state/changeset.h"
 #include "server/statedb/dump.h"
 #include "server/statedb/statedb.h"
@@ -453,6 +454,44 @@ TEST(D9_short_wal_is_checkpointed_if_a_changeset_needs_that)
     put_and_checkpoint(db);
     ck_assert_uint_eq(statedb_checkpointed_index(db), applier_index(m.applier));
     statedb_close(db);
+}
+
+static void copy_as_after_a_crash(const char *suffix, const char *to)
+{
+    static char bytes[1 << 20];
+    char *from_path = mem_printf("%s%s", path, suffix);
+    char *to_path = mem_printf("%s%s", to, suffix);
+    size_t size;
+
+    ck_assert_int_eq(files_read(from_path, bytes, sizeof(bytes), &size), 0);
+    ck_assert_uint_lt(size, sizeof(bytes));
+    if (suffix[0] != '\0') {
+        bytes[size - 1] ^= 1; /* in the last frame of the WAL */
+    }
+    ck_assert_int_eq(files_replace(to_path, bytes, size), 0);
+    free(from_path);
+    free(to_path);
+}
+
+TEST(F2_damage_in_a_checkpointed_wal_does_not_change_the_file)
+{
+    char *copy = mem_printf("%s/crashed.db", suite_directory());
+    struct statedb *db = open_db();
+    struct applier *loaded = applier_new();
+
+    state_machine_put(&m, "a", "x", 0);
+    ck_assert_int_eq(write_all(db), STATEDB_OK);
+    put_and_checkpoint(db);
+    copy_as_after_a_crash("", copy);
+    copy_as_after_a_crash("-wal", copy);
+    statedb_close(db);
+    snprintf(path, sizeof(path), "%s", copy);
+    db = open_db();
+    ck_assert_int_eq(statedb_load(db, loaded), STATEDB_OK);
+    ck_assert_uint_eq(applier_index(loaded), applier_index(m.applier));
+    applier_free(loaded);
+    statedb_close(db);
+    free(copy);
 }
 
 static struct statedb *fetched_db;
