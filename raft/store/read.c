@@ -8,6 +8,7 @@
 #include "raft/base.h"
 
 #include "raft/store/internal.h"
+#include "raft/store/sql/file.h"
 
 /* ---- scans --------------------------------------------------------------- */
 
@@ -177,6 +178,15 @@ static enum raft_store_status load_entries(struct raft_store *s,
     return st == RAFT_STORE_OK ? store_finish_row(s, SQL_SCAN) : st;
 }
 
+static enum raft_store_status check_free_list(struct raft_store *s)
+{
+    int rc = sql_file_check_free_list(s->db);
+
+    return rc == SQLITE_OK
+               ? RAFT_STORE_OK
+               : store_fail_sqlite(s, rc, "use its list of free pages");
+}
+
 enum raft_store_status raft_store_load(struct raft_store *s,
                                        struct raft_store_content *out)
 {
@@ -192,6 +202,9 @@ enum raft_store_status raft_store_load(struct raft_store *s,
     out->first_prev_checksum = s->compacted.checksum;
     out->abstain_term = s->abstain_term;
     st = load_entries(s, out);
+    if (st == RAFT_STORE_OK) {
+        st = check_free_list(s);
+    }
     if (st == RAFT_STORE_OK && s->compacted.index > 0 &&
         !raft_configuration_decode(&out->configuration,
                                    s->compacted.configuration,
@@ -290,8 +303,11 @@ enum raft_store_status raft_store_scrub(struct raft_store *s, size_t n_max)
     (void)sqlite3_db_release_memory(s->db);
     if (s->scrubbed < s->compacted.index || s->scrubbed >= s->last_index) {
         s->scrubbed = s->compacted.index; /* start again at the first entry */
+        st = check_free_list(s);
     }
-    st = store_get_entry(s, s->scrubbed, &term, &checksum);
+    if (st == RAFT_STORE_OK) {
+        st = store_get_entry(s, s->scrubbed, &term, &checksum);
+    }
     return st == RAFT_STORE_OK ? scrub_rows(s, s->scrubbed, checksum, n_max)
                                : st;
 }

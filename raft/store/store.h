@@ -209,8 +209,8 @@ void raft_store_postpone_checkpoints(struct raft_store *s, bool is_on);
 
 /*
  * Read the next n_max entries from disk, at most 1 MiB, and check them. After
- * the last entry it continues with the first. Returns RAFT_STORE_CORRUPT if an
- * entry is damaged.
+ * the last entry it checks the list of free pages, and continues with the first
+ * entry. Returns RAFT_STORE_CORRUPT if it finds damage.
  */
 enum raft_store_status raft_store_scrub(struct raft_store *s, size_t n_max);
 

@@ -231,11 +231,16 @@ struct finding inspect_open_state(struct datadir *d)
 struct finding inspect_state_file(struct datadir *d)
 {
     struct finding f = inspect_open_state(d);
+    enum statedb_status st;
 
-    if (f.kind == FOUND_NOTHING && notes_have(d->path, NOTE_REWRITE_STATE)) {
-        f.kind = FOUND_STATE_UNWRITABLE;
+    if (f.kind != FOUND_NOTHING) {
+        return f;
     }
-    return f;
+    st = statedb_check_unused_pages(d->statedb);
+    if (st == STATEDB_CORRUPT || notes_have(d->path, NOTE_REWRITE_STATE)) {
+        return (struct finding){.kind = FOUND_STATE_UNWRITABLE};
+    }
+    return st == STATEDB_OK ? f : state_failure(st, statedb_error(d->statedb));
 }
 
 struct finding inspect_as_snapshot(const struct datadir *d,

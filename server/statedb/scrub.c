@@ -1,8 +1,11 @@
 /*
  * scrub.c - reads the revisions of state.db again in steps, and checks each
- * row. This finds damage, and gives a hash that members compare.
+ * row. This finds damage, and gives a hash that members compare. It also checks
+ * which pages count as unused.
  */
 
+#include "raft/store/sql/file.h"
+#include "server/base/diskread.h"
 #include "server/statedb/internal.h"
 
 /* A step ends after this many bytes, because writes wait for it. */
@@ -55,18 +58,74 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
     return STATEDB_OK;
 }
 
+/* ---- unused pages -------------------------------------------------------- */
+
+static enum statedb_status check_free_list(struct statedb *db)
+{
+    int code;
+
+    (void)sqlite3_db_release_memory(db->writer); /* so that the file is read */
+    code = sql_file_check_free_list(db->writer);
+    return code == SQLITE_OK
+               ? STATEDB_OK
+               : statedb_fail_with(
+                     db, statedb_status_of(code),
+                     "cannot use its list of free pages: %s (SQLite %d)",
+                     diskread_error_or(sqlite3_errstr(code)), code);
+}
+
+/* The size of the file; 0 if that is unknown, or if the WAL has pages that the
+ * file lacks. */
+static uint64_t checkpointed_bytes(struct statedb *db)
+{
+    sqlite3_file *file = NULL;
+    sqlite3_int64 size = 0;
+    int frames = 0, moved = 0;
+    bool is_known =
+        sqlite3_wal_checkpoint_v2(db->writer, NULL, SQLITE_CHECKPOINT_PASSIVE,
+                                  &frames, &moved) == SQLITE_OK &&
+        frames == moved &&
+        sqlite3_file_control(db->writer, "main", SQLITE_FCNTL_FILE_POINTER,
+                             &file) == SQLITE_OK &&
+        file->pMethods->xFileSize(file, &size) == SQLITE_OK;
+
+    return is_known ? (uint64_t)size : 0;
+}
+
+/* SQLite also takes the pages for unused that lie beyond the number of pages in
+ * the header of the file. */
+enum statedb_status statedb_check_unused_pages(struct statedb *db)
+{
+    if (checkpointed_bytes(db) > statedb_bytes(db)) {
+        return statedb_fail_with(db, STATEDB_CORRUPT,
+                                 "it has more pages than its header says");
+    }
+    return check_free_list(db);
+}
+
+/* ---- the scrub ----------------------------------------------------------- */
+
+static enum statedb_status begin_pass(struct statedb *db)
+{
+    enum statedb_status st = check_free_list(db);
+
+    if (st == STATEDB_OK &&
+        !sql_get_int(db->writer,
+                     "SELECT coalesce(max(mod_revision), 1) FROM revisions",
+                     &db->scrub.revision)) {
+        return statedb_fail(db, "check its revisions");
+    }
+    db->scrub_step_bytes = statedb_bytes_in_use(db) / PASS_STEPS_MAX;
+    return st;
+}
+
 enum statedb_status statedb_scrub(struct statedb *db, size_t n_max)
 {
     struct statedb_hash *pass = &db->scrub;
-    enum statedb_status st;
+    enum statedb_status st = pass->revision == 0 ? begin_pass(db) : STATEDB_OK;
 
-    if (pass->revision == 0) {
-        if (!sql_get_int(db->writer,
-                         "SELECT coalesce(max(mod_revision), 1) FROM revisions",
-                         &pass->revision)) {
-            return statedb_fail(db, "check its revisions");
-        }
-        db->scrub_step_bytes = statedb_bytes_in_use(db) / PASS_STEPS_MAX;
+    if (st != STATEDB_OK) {
+        return st;
     }
     pass->bytes = 0;
     do {

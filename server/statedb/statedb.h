@@ -65,6 +65,13 @@ enum statedb_status statedb_set_wal_pages(struct statedb *db, unsigned pages);
 enum statedb_status statedb_load(struct statedb *db, struct applier *a);
 
 /*
+ * Check SQLite's records of which pages are unused. STATEDB_CORRUPT means that
+ * a write could overwrite intact rows, so the file needs statedb_rewrite().
+ * Call this before the first write.
+ */
+enum statedb_status statedb_check_unused_pages(struct statedb *db);
+
+/*
  * Write changesets, in order, and sync. After a crash the file has all of them
  * or none, except that it may still have compacted revisions. State thread.
  * After STATEDB_FULL or STATEDB_LOCKED the file is as after a crash, and the
@@ -76,9 +83,10 @@ enum statedb_status statedb_write(struct statedb *db,
 
 /*
  * One step of the scrub, which looks for damage in the background: read and
- * check the next n_max revisions, or a megabyte of them. A pass ends with the
- * revision that was the newest at its start. In a large file a step reads more,
- * so that no pass has more than 43,200 steps. State thread.
+ * check the next n_max revisions, or a megabyte of them. A pass begins with the
+ * list of free pages, and ends with the revision that was the newest at its
+ * start. In a large file a step reads more, so that no pass has more than
+ * 43,200 steps. State thread.
  */
 enum statedb_status statedb_scrub(struct statedb *db, size_t n_max);
 /* The clock_ms() at the end of the last pass; 0: none has ended. Any thread. */

@@ -4,6 +4,7 @@
 #include "tests/server/damaged_dir.h"
 
 #include <check.h>
+#include <endian.h>
 #include <fcntl.h>
 #include <sqlite3.h>
 #include <stdlib.h>
@@ -106,6 +107,30 @@ void damaged_dir_break_page(const char *name, const char *table)
     int fd = open(path, O_RDWR | O_CLOEXEC);
 
     ck_assert_int_eq(pwrite(fd, first_free, sizeof(first_free), at), 2);
+    close(fd);
+    free(path);
+}
+
+void damaged_dir_free_pages(const char *name)
+{
+    damaged_dir_sql_in(name, "CREATE TABLE filler (bytes);"
+                             "INSERT INTO filler VALUES (zeroblob(50000));"
+                             "DROP TABLE filler");
+}
+
+/* The offsets are from SQLite's file format, "The Freelist". */
+void damaged_dir_break_free_list(const char *name, const char *table)
+{
+    char *path = damaged_dir_path(name);
+    uint32_t in_use =
+        htobe32((uint32_t)(last_page_offset(path, table) / 4096 + 1));
+    int fd = open(path, O_RDWR | O_CLOEXEC);
+    uint32_t trunk;
+
+    ck_assert_int_eq(pread(fd, &trunk, 4, 32), 4);
+    ck_assert_uint_ne(trunk, 0);
+    ck_assert_int_eq(
+        pwrite(fd, &in_use, 4, (off_t)(be32toh(trunk) - 1) * 4096 + 8), 4);
     close(fd);
     free(path);
 }

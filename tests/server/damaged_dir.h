@@ -31,6 +31,10 @@ bool damaged_dir_exists(const char *name);
 /* Damage the free list of the table's last page, which only an insert of a row
  * finds. The files must be closed. */
 void damaged_dir_break_page(const char *name, const char *table);
+/* Add free pages to a closed file. */
+void damaged_dir_free_pages(const char *name);
+/* Make the list of free pages name the table's last page, which is in use. */
+void damaged_dir_break_free_list(const char *name, const char *table);
 
 /* Start as main.c does, until a repair is needed. */
 enum datadir_status damaged_dir_start(struct datadir *d);

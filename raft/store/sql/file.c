@@ -1,10 +1,13 @@
 /*
- * file.c - the header of an SQLite file, and the frames of its WAL.
+ * file.c - the header and the free list of an SQLite file, and the frames of
+ * its WAL.
  */
 #include "raft/store/sql/file.h"
 
 #include <stdint.h>
 #include <string.h>
+
+#include "raft/store/sql/sql.h"
 
 /* These sizes and offsets are from SQLite's file format, "WAL Format". */
 #define HEADER_SIZE 32
@@ -31,6 +34,27 @@ bool sql_file_format_is_damaged(sqlite3 *db)
            file->pMethods != NULL &&
            file->pMethods->xRead(file, &format, 1, 18) == SQLITE_OK &&
            format > 2;
+}
+
+/* SQLite checks the free list together with this one small table. */
+static int check_free_list(sqlite3 *db)
+{
+    char verdict[8];
+
+    if (!sql_get_text(db, "PRAGMA main.quick_check(sqlite_schema)", verdict,
+                      sizeof(verdict))) {
+        return sqlite3_extended_errcode(db);
+    }
+    return strcmp(verdict, "ok") == 0 ? SQLITE_OK : SQLITE_CORRUPT;
+}
+
+/* Damage must show twice, because the check also calls it damage if a read has
+ * failed once. */
+int sql_file_check_free_list(sqlite3 *db)
+{
+    int rc = check_free_list(db);
+
+    return rc == SQLITE_CORRUPT ? check_free_list(db) : rc;
 }
 
 /*

@@ -17,6 +17,14 @@
 bool sql_file_format_is_damaged(sqlite3 *db);
 
 /*
+ * Check the list of free pages against the file's map of pages, which needs
+ * auto_vacuum. SQLite trusts that list, so with one wrong bit in it a write
+ * would overwrite a page that is in use. The time grows with the number of free
+ * pages. Returns an SQLite result code, which is SQLITE_CORRUPT for damage.
+ */
+int sql_file_check_free_list(sqlite3 *db);
+
+/*
  * Write the frames of the WAL again, and sync them. Call it after opening,
  * before the first write or checkpoint.
  *

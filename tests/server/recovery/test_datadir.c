@@ -6,6 +6,7 @@
 #include "server/state/changeset.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -699,6 +700,67 @@ TEST(F2_state_that_cannot_be_written_goes_into_a_new_file)
     ck_assert(!damaged_dir_exists("state.db.damaged-2"));
 }
 
+/* The last pages of the file then have this value, which a start skips. */
+static void put_long_value(void)
+{
+    static char value[50000];
+    struct changeset *c;
+
+    memset(value, 'x', sizeof(value) - 1);
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    state_machine_put(&machine, "long", value, 0);
+    c = applier_take_changes(machine.applier);
+    c->checksum = dir.log.entries[applier_index(machine.applier) - 1].checksum;
+    ck_assert_int_eq(statedb_write(dir.statedb, &c, 1), STATEDB_OK);
+    changeset_free(c);
+    datadir_release(&dir);
+}
+
+TEST(F2_state_whose_free_list_has_a_used_page_goes_into_a_new_file)
+{
+    make_state();
+    state_machine_release(&machine);
+    damaged_dir_free_pages("state.db");
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert(!damaged_dir_exists("state.db.damaged-1"));
+    datadir_release(&dir);
+    damaged_dir_break_free_list("state.db", "revisions");
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert(damaged_dir_exists("state.db.damaged-1"));
+    ck_assert_uint_eq(applier_index(dir.applier), 5);
+    ck_assert_int_eq(statedb_scrub(dir.statedb, 100), STATEDB_OK);
+}
+
+TEST(F2_scrub_finds_a_used_page_in_the_free_list)
+{
+    make_state();
+    state_machine_release(&machine);
+    damaged_dir_free_pages("state.db");
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(statedb_scrub(dir.statedb, 100), STATEDB_OK);
+    damaged_dir_break_free_list("state.db", "revisions");
+    ck_assert_int_eq(statedb_scrub(dir.statedb, 100), STATEDB_CORRUPT);
+}
+
+TEST(F2_state_whose_header_counts_too_few_pages_is_never_written)
+{
+    char *path = damaged_dir_path("state.db");
+    uint8_t count; /* the lowest byte of the number of pages */
+    int fd;
+
+    make_state();
+    put_long_value();
+    state_machine_release(&machine);
+    fd = open(path, O_RDWR | O_CLOEXEC);
+    ck_assert_int_eq(pread(fd, &count, 1, 31), 1);
+    count--;
+    ck_assert_int_eq(pwrite(fd, &count, 1, 31), 1);
+    close(fd);
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert(damaged_dir_exists("state.db.damaged-1"));
+    free(path);
+}
+
 TEST(D4_new_file_of_the_state_takes_its_place_after_a_crash)
 {
     make_unwritable_state();
@@ -754,6 +816,15 @@ static void repair_log(void)
     ck_assert_uint_eq(dir.log.hard_state.voted_for, 3);
     ck_assert(!abstains());
     datadir_release(&dir);
+}
+
+TEST(F2_log_whose_free_list_has_a_used_page_goes_into_a_new_file)
+{
+    damaged_dir_make();
+    damaged_dir_free_pages("raft.db");
+    damaged_dir_break_free_list("raft.db", "entry");
+    repair_log();
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
 }
 
 #define SPOIL_7 "UPDATE entry SET data = x'00' WHERE \"index\" = 7"
