@@ -483,6 +483,7 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
                               .log_path = s->dir.raft_path,
                               .space = s->space};
     presence_record(&d->scrub.log_presence, s->dir.raft_path);
+    scrub_resume(&d->scrub, s->dir.statedb);
     d->capacity =
         (struct capacity){.node = d->node,
                           .config = &d->config.node,
@@ -598,6 +599,9 @@ void daemon_stop(struct daemon *d, bool write)
     d->statethread = NULL;
     logthread_free(d->logthread);
     d->logthread = NULL;
+    if (write) {
+        scrub_stop(&d->scrub, d->start->dir.statedb);
+    }
 }
 
 void daemon_free(struct daemon *d)

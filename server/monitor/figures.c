@@ -52,7 +52,6 @@ struct member_figures {
     const struct waiters *waiters;
     struct link_state *links; /* to the other members */
     size_t n_links;
-    uint64_t started_ms;  /* by clock_ms() */
     uint64_t measured_ms; /* see MEASURE_MS */
     /*
      * These fields describe the last measurement before which the Raft log was
@@ -298,7 +297,6 @@ static void add_condition(const struct member_figures *mf, struct arena *arena,
     const struct service_ports *ports = &s->parts->ports;
     const struct member *self = s->config.self;
     const char *awaited = figures_waits_for(s, arena);
-    uint64_t scrubbed_ms = statedb_scrubbed_ms(s->config.statedb);
 
     if (awaited != NULL) {
         f->waits_for = (char *)(uintptr_t)awaited; /* only read */
@@ -311,7 +309,7 @@ static void add_condition(const struct member_figures *mf, struct arena *arena,
     f->has_lost_files = node_has_lost_files(s->node);
     f->is_disk_stalled = node_disk_is_stalled(s->node);
     f->db_data_bytes = statedb_data_bytes(s->config.statedb);
-    f->scrub_pass_s = (clock_ms() - MAX(scrubbed_ms, mf->started_ms)) / 1000;
+    f->scrub_pass_s = statedb_scrub_run_ms(s->config.statedb) / 1000;
     f->backup_time = mf->times.backup_s;
     f->admits_any_client = ports->admits_any_client;
     f->has_clear_text = ports->has_clear_text;
@@ -423,7 +421,6 @@ struct member_figures *figures_new(const struct service *s,
 
     mf->service = s;
     mf->waiters = waiters;
-    mf->started_ms = clock_ms();
     mf->times.start_s = clock_wall_ms() / 1000;
     return mf;
 }

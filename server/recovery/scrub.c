@@ -6,7 +6,9 @@
 
 #include <stdlib.h>
 
+#include "server/base/files.h"
 #include "server/base/logger.h"
+#include "server/base/smallfile.h"
 #include "server/recovery/notes.h"
 
 #define STEP_ROWS 500
@@ -14,6 +16,86 @@
  * needed, it does so up to URGENT_SHRINKS times. */
 #define SHRINK_PAGES STATEDB_PAGES_PER_MIB
 #define URGENT_SHRINKS 64
+
+#define PASS_KIND "pawl-scrub-1"
+/* A pass is saved at this interval. So a shorter pass causes no writes. */
+#define SAVE_EVERY_MS 60000
+
+/* ---- the saved pass ------------------------------------------------------ */
+
+enum { PASS_LAST, PASS_REVISION, PASS_SUB, PASS_RUN_MS, PASS_NUMBERS };
+
+static char *pass_path(const struct scrub *s)
+{
+    return mem_printf("%s/scrub", s->data_dir);
+}
+
+/* Errors are ignored, because without the file a pass only begins again. */
+static void save_pass(struct scrub *s, const struct statedb *db)
+{
+    struct statedb_scrub_pass p = statedb_scrub_pass(db);
+    const uint64_t n[PASS_NUMBERS] = {[PASS_LAST] = (uint64_t)p.last_revision,
+                                      [PASS_REVISION] =
+                                          (uint64_t)p.at.mod_revision,
+                                      [PASS_SUB] = (uint64_t)p.at.sub,
+                                      [PASS_RUN_MS] = p.run_ms};
+    char *path = pass_path(s);
+
+    (void)smallfile_write(path, PASS_KIND, n, PASS_NUMBERS);
+    s->is_saved = true;
+    s->saved_run_ms = p.run_ms;
+    free(path);
+}
+
+static void forget_pass(struct scrub *s)
+{
+    char *path = pass_path(s);
+
+    (void)files_remove(path); /* at worst a part is checked twice */
+    s->is_saved = false;
+    s->saved_run_ms = 0;
+    free(path);
+}
+
+void scrub_resume(struct scrub *s, struct statedb *db)
+{
+    char *path = pass_path(s);
+    uint64_t n[PASS_NUMBERS];
+
+    smallfile_remove_temporary(path);
+    if (smallfile_read(path, PASS_KIND, n, PASS_NUMBERS) == SMALLFILE_OK) {
+        const struct statedb_scrub_pass p = {
+            .last_revision = (int64_t)n[PASS_LAST],
+            .at = {(int64_t)n[PASS_REVISION], (int64_t)n[PASS_SUB]},
+            .run_ms = n[PASS_RUN_MS]};
+
+        s->is_saved = true;
+        s->saved_run_ms = p.run_ms;
+        statedb_resume_scrub(db, p);
+    }
+    free(path);
+}
+
+void scrub_stop(struct scrub *s, const struct statedb *db)
+{
+    if (!s->has_lost_files && statedb_scrub_pass(db).last_revision != 0) {
+        save_pass(s, db);
+    }
+}
+
+/* A pass that makes no progress is saved too, so that its time adds up to the
+ * warning of `pawlctl doctor`. */
+static void update_saved_pass(struct scrub *s, const struct statedb *db,
+                              bool has_ended)
+{
+    if (has_ended && s->is_saved) {
+        forget_pass(s);
+    } else if (statedb_scrub_run_ms(db) >= s->saved_run_ms + SAVE_EVERY_MS) {
+        save_pass(s, db);
+    }
+}
+
+/* ---- a step -------------------------------------------------------------- */
 
 /* While the disk is low, or has no room for a copy of state.db, the file gives
  * up all of its free pages. */
@@ -54,9 +136,11 @@ static bool report_lost_file(const struct scrub *s, const struct statedb *db)
 }
 
 /* If the file is locked, the next step tries again. */
-static void check_state(const struct scrub *s, struct statedb *db)
+static void check_state(struct scrub *s, struct statedb *db)
 {
     enum statedb_status st = statedb_scrub(db, STEP_ROWS);
+    bool has_ended =
+        st == STATEDB_OK && statedb_scrub_pass(db).last_revision == 0;
 
     if (st == STATEDB_OK) {
         st = shrink(s, db);
@@ -71,6 +155,7 @@ static void check_state(const struct scrub *s, struct statedb *db)
                 "logs what to do",
                 statedb_error(db));
     }
+    update_saved_pass(s, db, has_ended);
 }
 
 /* Runs on the state thread. */

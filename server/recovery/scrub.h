@@ -4,6 +4,10 @@
  * returns free pages of state.db to the file system. If state.db is damaged,
  * the process leaves a note for the next start, and exits. Each step first
  * checks that both databases are still at their paths. Main thread.
+ *
+ * A pass through state.db may take hours. So its progress is saved in the file
+ * DATA-DIR/scrub, and the next process continues it. raft.db needs no such
+ * file, because each start checks all of it.
  */
 #ifndef PAWL_SCRUB_H
 #define PAWL_SCRUB_H
@@ -22,9 +26,16 @@ struct scrub {
     /* A file of a database was deleted, moved or replaced. This is logged, and
      * is final: no further step runs. */
     bool has_lost_files;
-    bool is_running; /* the state thread is working on a step */
-    bool wants_room; /* the argument of scrub_step() for that step */
+    bool is_running;       /* the state thread is working on a step */
+    bool wants_room;       /* the argument of scrub_step() for that step */
+    bool is_saved;         /* the file has the current pass */
+    uint64_t saved_run_ms; /* for how long that pass had run then; or 0 */
 };
+
+/* Continue the saved pass, if there is one. Call this before the first step. */
+void scrub_resume(struct scrub *s, struct statedb *db);
+/* Save an unfinished pass. Call this after the state thread has ended. */
+void scrub_stop(struct scrub *s, const struct statedb *db);
 
 /* Begin a step on both threads, unless the last one is still running. If
  * wants_room is true, state.db shrinks as it does on a disk that is low. */

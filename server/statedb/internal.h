@@ -195,6 +195,8 @@ struct statedb {
     struct statedb_hash scrub; /* the position of the current scrub pass */
     uint64_t scrub_step_bytes; /* each step of that pass reads more than this */
     _Atomic uint64_t scrubbed_ms;
+    /* clock_ms() minus the time for which the pass has run; it may wrap. */
+    _Atomic uint64_t scrub_began_ms;
     uint64_t rows_sum; /* the sum of all rows' checksums, as in table checks */
     /* Revisions that write_all() has not inserted yet. */
     struct changeset_row waiting[REVISIONS_AT_ONCE];

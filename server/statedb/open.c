@@ -526,6 +526,7 @@ enum statedb_status statedb_open(const char *path, const char *vfs,
     db->cluster_id = cluster_id;
     db->member_id = member_id;
     db->wal_pages = WAL_PAGES;
+    db->scrub_began_ms = clock_ms();
     st = statedb_open_files(db);
     for (int i = 0; i < STATEDB_FETCHERS; i++) {
         db->fetchers[i].reader = db->fetchers[i].next;

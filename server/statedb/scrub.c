@@ -105,6 +105,11 @@ enum statedb_status statedb_check_unused_pages(struct statedb *db)
 
 /* ---- the scrub ----------------------------------------------------------- */
 
+static void size_steps(struct statedb *db)
+{
+    db->scrub_step_bytes = statedb_bytes_in_use(db) / PASS_STEPS_MAX;
+}
+
 static enum statedb_status begin_pass(struct statedb *db)
 {
     enum statedb_status st = check_free_list(db);
@@ -115,7 +120,7 @@ static enum statedb_status begin_pass(struct statedb *db)
                      &db->scrub.revision)) {
         return statedb_fail(db, "check its revisions");
     }
-    db->scrub_step_bytes = statedb_bytes_in_use(db) / PASS_STEPS_MAX;
+    size_steps(db);
     return st;
 }
 
@@ -135,6 +140,7 @@ enum statedb_status statedb_scrub(struct statedb *db, size_t n_max)
     if (pass->done) {
         *pass = (struct statedb_hash){0};
         atomic_store(&db->scrubbed_ms, clock_ms());
+        atomic_store(&db->scrub_began_ms, clock_ms());
     }
     return st;
 }
@@ -142,4 +148,26 @@ enum statedb_status statedb_scrub(struct statedb *db, size_t n_max)
 uint64_t statedb_scrubbed_ms(const struct statedb *db)
 {
     return atomic_load(&db->scrubbed_ms);
+}
+
+uint64_t statedb_scrub_run_ms(const struct statedb *db)
+{
+    /* The clock is read last, because a pass may end meanwhile. */
+    uint64_t began_ms = atomic_load(&db->scrub_began_ms);
+
+    return clock_ms() - began_ms;
+}
+
+struct statedb_scrub_pass statedb_scrub_pass(const struct statedb *db)
+{
+    return (struct statedb_scrub_pass){db->scrub.revision, db->scrub.at,
+                                       statedb_scrub_run_ms(db)};
+}
+
+void statedb_resume_scrub(struct statedb *db, struct statedb_scrub_pass pass)
+{
+    db->scrub =
+        (struct statedb_hash){.revision = pass.last_revision, .at = pass.at};
+    size_steps(db);
+    atomic_store(&db->scrub_began_ms, clock_ms() - pass.run_ms);
 }

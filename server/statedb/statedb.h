@@ -91,6 +91,20 @@ enum statedb_status statedb_write(struct statedb *db,
 enum statedb_status statedb_scrub(struct statedb *db, size_t n_max);
 /* The clock_ms() at the end of the last pass; 0: none has ended. Any thread. */
 uint64_t statedb_scrubbed_ms(const struct statedb *db);
+/* For how long the current pass has run, also in earlier processes. Any
+ * thread. */
+uint64_t statedb_scrub_run_ms(const struct statedb *db);
+
+/* What another process needs to continue a pass. */
+struct statedb_scrub_pass {
+    int64_t last_revision; /* it ends there; 0: it has not begun */
+    struct kv_place at;    /* it continues after this row */
+    uint64_t run_ms;       /* see statedb_scrub_run_ms() */
+};
+/* The current pass. State thread. */
+struct statedb_scrub_pass statedb_scrub_pass(const struct statedb *db);
+/* Call this before the state thread starts. */
+void statedb_resume_scrub(struct statedb *db, struct statedb_scrub_pass pass);
 
 /*
  * Computes the sum of the checksums of all revisions up to a given revision, in

@@ -1,0 +1,111 @@
+/*
+ * test_scrub.c - a pass of the scrub, and its time, continue after a restart.
+ */
+#include "server/recovery/scrub.h"
+
+#include "server/state/changeset.h"
+#include "tests/server/damaged_dir.h"
+#include "tests/server/fixture/state_machine.h"
+#include "tests/suite.h"
+
+#define PASS_STEPS 4 /* for the 1,750 revisions of setup() */
+#define MINUTE_MS 60000
+
+static struct event_base *base;
+static struct datadir dir;
+static struct logthread *log_thread;
+static struct statethread *state_thread;
+static struct scrub scrub;
+
+static void start(void)
+{
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    scrub = (struct scrub){.data_dir = suite_directory()};
+    scrub_resume(&scrub, dir.statedb);
+    log_thread = logthread_new(base, dir.store, NULL, NULL);
+    state_thread = statethread_new(base, dir.statedb, NULL, NULL);
+}
+
+static void stop(bool is_crash)
+{
+    statethread_free(state_thread);
+    logthread_free(log_thread);
+    if (!is_crash) {
+        scrub_stop(&scrub, dir.statedb);
+    }
+    datadir_release(&dir);
+}
+
+static void step(void)
+{
+    scrub_step(&scrub, log_thread, state_thread, false);
+    while (scrub.is_running) {
+        ck_assert_int_ge(event_base_loop(base, EVLOOP_ONCE), 0);
+    }
+}
+
+static void setup(void)
+{
+    struct state_machine m;
+    struct changeset *c;
+
+    base = event_base_new();
+    damaged_dir_make();
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    state_machine_init(&m, NULL, NULL);
+    for (int i = 0; i < 1750; i++) {
+        state_machine_put(&m, "key", "value", 0);
+    }
+    c = applier_take_changes(m.applier);
+    /* The state must be at an entry of the short log. */
+    c->index = DAMAGED_DIR_ENTRIES;
+    c->term = dir.log.entries[c->index - 1].term;
+    c->checksum = dir.log.entries[c->index - 1].checksum;
+    ck_assert_int_eq(statedb_write(dir.statedb, &c, 1), STATEDB_OK);
+    changeset_free(c);
+    state_machine_release(&m);
+    datadir_release(&dir);
+    start();
+}
+
+static void teardown(void)
+{
+    stop(true);
+    event_base_free(base);
+}
+
+/* The member stops cleanly after a second (_i 0), or crashes after a minute. */
+TEST(F2_pass_ends_although_the_member_restarts_after_each_step, .runs = 2)
+{
+    uint64_t life_ms = _i == 0 ? 1000 : MINUTE_MS;
+
+    for (uint64_t i = 1; i < PASS_STEPS; i++) {
+        test_clock_advance((int64_t)life_ms);
+        step();
+        ck_assert_uint_eq(statedb_scrubbed_ms(dir.statedb), 0);
+        stop(_i == 1);
+        start();
+        ck_assert_uint_ge(statedb_scrub_run_ms(dir.statedb), i * life_ms);
+        ck_assert_int_eq(statedb_scrub_pass(dir.statedb).last_revision, 1751);
+    }
+    step();
+    ck_assert_uint_ne(statedb_scrubbed_ms(dir.statedb), 0);
+    stop(_i == 1);
+    start();
+    ck_assert_uint_lt(statedb_scrub_run_ms(dir.statedb), life_ms);
+    ck_assert_int_eq(statedb_scrub_pass(dir.statedb).last_revision, 0);
+}
+
+TEST(short_pass_writes_no_file)
+{
+    for (int i = 0; i < 20 * PASS_STEPS; i++) {
+        test_clock_advance(1000);
+        step();
+        ck_assert(!damaged_dir_exists("scrub"));
+    }
+}
+
+int main(void)
+{
+    return suite_run(setup, teardown);
+}
