@@ -74,16 +74,10 @@ static inline size_t history_bytes(const struct key_history *p)
     return block_bytes(sizeof(*p) + (size_t)p->room * sizeof(p->change[0]));
 }
 
-/*
- * The most that a delete of this key uses in state.db. Pages are at least three
- * quarters full, and a row of more than a quarter of a page may take another
- * page.
- */
+/* The most that a delete of this key uses in state.db. */
 static inline size_t record_delete_row_bytes(const struct record *r)
 {
-    size_t row = (size_t)r->item.key_size + 48;
-
-    return row <= 1000 ? row * 4 / 3 : row + 4096;
+    return kv_row_bytes(r->item.key_size);
 }
 
 /* The most that a deleted key uses in memory or in state.db; 0 for a live key.

@@ -246,6 +246,17 @@ bool kv_is_trimmed(const struct kv *kv); /* nothing is left to remove */
  * the quota would reject the write that the next compaction needs.
  */
 uint64_t kv_quota_usage(const struct kv *kv, uint64_t bytes);
+/*
+ * The most that one revision uses in state.db, if its key and its short value
+ * have this size together. Pages are at least three quarters full, and a row of
+ * more than a quarter of a page may take another page.
+ */
+static inline size_t kv_row_bytes(size_t size)
+{
+    size_t row = size + 48;
+
+    return row <= 1000 ? row * 4 / 3 : row + 4096;
+}
 /* The most that state.db would grow if all keys were deleted. */
 size_t kv_tombstone_bytes(const struct kv *kv);
 

@@ -14,7 +14,8 @@
  *
  * A delete adds a row for each key, and frees space only after a compaction. So
  * the reserve grows with the keys: it always has the space to delete them all.
- * Changes that are not written yet do not count as free space.
+ * The space for changes that are not written yet, also for deletes, does not
+ * count as free.
  *
  * The file system does not report how much space a quota leaves. So at a start,
  * and after a refused write, this module tests for a quota by making the

@@ -30,13 +30,14 @@
 struct node_state {
     size_t n_writes;      /* writes that the state thread has not completed */
     size_t writing_bytes; /* the size of the changes of these writes */
-    uint64_t taken_ms;    /* when the last write began */
-    raft_index index;     /* see node_state_index() */
-    raft_index retained_after; /* see node_retain_log() */
-    raft_index checkpointed;   /* see node_persisted() */
-    raft_index stored_after;   /* raft.db is compacted at least up to here */
-    size_t inherited_bytes;    /* see node_count_inherited() */
-    bool disk_is_low;          /* see node_set_disk_low() */
+    size_t writing_extra_bytes; /* their changeset.extra_disk_bytes */
+    uint64_t taken_ms;          /* when the last write began */
+    raft_index index;           /* see node_state_index() */
+    raft_index retained_after;  /* see node_retain_log() */
+    raft_index checkpointed;    /* see node_persisted() */
+    raft_index stored_after;    /* raft.db is compacted at least up to here */
+    size_t inherited_bytes;     /* see node_count_inherited() */
+    bool disk_is_low;           /* see node_set_disk_low() */
 };
 
 struct node_state *node_state_new(const struct node *n)
@@ -89,6 +90,7 @@ void node_flush_state(struct node *n)
         n->state->taken_ms = node_now_ms(n);
         n->state->n_writes++;
         n->state->writing_bytes += c->bytes;
+        n->state->writing_extra_bytes += c->extra_disk_bytes;
         n->env.state_write(n->env.context, c);
     }
 }
@@ -269,7 +271,7 @@ void node_persisted(struct node *n, raft_index index, raft_index checkpointed)
         n->env.observer->persisted(n->env.context, index);
     }
     if (--n->state->n_writes == 0) {
-        n->state->writing_bytes = 0;
+        n->state->writing_bytes = n->state->writing_extra_bytes = 0;
     }
     n->state->index = index;
     n->state->checkpointed = checkpointed;
@@ -300,12 +302,17 @@ void node_count_inherited(struct node *n, bool has_inherited)
     }
 }
 
+size_t node_extra_disk_bytes(const struct node *n)
+{
+    return n->state->writing_extra_bytes + applier_extra_disk_bytes(n->applier);
+}
+
 /* An uncommitted entry counts twice, because it may still have to be written to
  * raft.db as well as to state.db. */
 uint64_t node_expected_disk_bytes(const struct node *n)
 {
     return n->state->inherited_bytes + n->state->writing_bytes +
-           node_unwritten_bytes(n) +
+           node_unwritten_bytes(n) + node_extra_disk_bytes(n) +
            2 * (uint64_t)raft_uncommitted_bytes(n->raft);
 }
 

@@ -22,6 +22,13 @@ size_t node_unwritten_bytes(const struct node *n);
 /* An estimate of how much the files will still grow for the present entries. */
 uint64_t node_expected_disk_bytes(const struct node *n);
 /*
+ * The part of that estimate by which the changes are larger in state.db than in
+ * memory. With it, a delete counts for as much as it takes from
+ * applier_delete_bytes(). Otherwise puts could use the space of a delete that
+ * is applied but not written.
+ */
+size_t node_extra_disk_bytes(const struct node *n);
+/*
  * Set whether disk space is low. While it is, the node keeps few changes
  * unwritten, and compacts its log at each chance. Low disk space also implies
  * node_set_out_of_space().

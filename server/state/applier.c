@@ -401,6 +401,11 @@ size_t applier_changes_bytes(const struct applier *a)
     return a->changes->bytes;
 }
 
+size_t applier_extra_disk_bytes(const struct applier *a)
+{
+    return a->changes->extra_disk_bytes;
+}
+
 void applier_persisted(struct applier *a, raft_index index)
 {
     size_t done = 0;

@@ -281,6 +281,9 @@ size_t applier_changes_bytes(const struct applier *a);
 size_t applier_memory_bytes(const struct applier *a);
 /* The most disk space that is needed to delete all keys and leases. */
 size_t applier_delete_bytes(const struct applier *a);
+/* How much more than applier_changes_bytes() those changes may use in
+ * state.db. */
+size_t applier_extra_disk_bytes(const struct applier *a);
 /* Report that state.db has everything up to index. Until then, old values are
  * kept in memory for reads. */
 void applier_persisted(struct applier *a, raft_index index);

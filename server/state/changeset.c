@@ -10,6 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "server/kv/cache.h"
+
 #define PAGE_BYTES ((size_t)64 << 10)
 
 #define FIELD(type, member)                                                    \
@@ -220,6 +222,14 @@ static uint8_t *take_room(struct changeset *c, size_t size)
     return page->data + page->size - size;
 }
 
+/* The most that a revision uses in state.db. A long value is not in its row. */
+static size_t disk_bytes(const struct kv_change *c)
+{
+    return c->value.size <= KV_SHORT_BYTES_MAX
+               ? kv_row_bytes(c->key.size + c->value.size)
+               : kv_row_bytes(c->key.size) + c->value.size;
+}
+
 uint64_t changeset_append(struct changeset *c, const struct changeset_row *row,
                           raft_index entry)
 {
@@ -229,6 +239,9 @@ uint64_t changeset_append(struct changeset *c, const struct changeset_row *row,
 
     for (size_t i = 0; i < n; i++) {
         size += padded(values[i].string.size);
+    }
+    if (row->kind == CHANGESET_KV) {
+        c->extra_disk_bytes += MAX(disk_bytes(&row->kv), size) - size;
     }
     start = take_room(c, size);
     at = write_number(start, row->kind);

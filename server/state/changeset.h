@@ -120,6 +120,8 @@ struct changeset {
     STAILQ_HEAD(changeset_pages, changeset_page) pages;
     struct changeset_page *last;
     size_t bytes; /* total size of the rows */
+    /* How much more than `bytes` the rows may use in state.db. */
+    size_t extra_disk_bytes;
     /* state.db must be checkpointed after the write. The node sets this. */
     bool needs_checkpoint;
 };

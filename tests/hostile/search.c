@@ -240,7 +240,8 @@ static size_t held_bytes(void)
         struct node *n = run.members[i].daemon->node;
         size_t uncommitted = 2 * raft_uncommitted_bytes(node_raft(n));
 
-        unwritten += 2 * (node_expected_disk_bytes(n) - uncommitted);
+        unwritten += 2 * (node_expected_disk_bytes(n) -
+                          node_extra_disk_bytes(n) - uncommitted);
     }
     return held > unwritten ? held - unwritten : 0;
 }
