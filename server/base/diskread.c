@@ -1,24 +1,17 @@
 /*
- * diskread.c - a wrapper of pread(), and reading ahead.
+ * diskread.c - a wrapper of pread().
  */
 #include "server/base/diskread.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "proto/base/base.h"
 #include "server/base/logger.h"
 #include "server/base/stall.h"
-#include "server/base/startup.h"
-
-/* Linux reads at most its readahead window for one advice. This is the default.
- */
-#define PREFETCH_STEP_BYTES (128 << 10)
 
 /* This is global, because SQLite passes no context to a system call. */
 static _Thread_local int last_error;
@@ -45,24 +38,6 @@ ssize_t diskread_at(int fd, void *bytes, size_t size, off64_t offset)
         errno = last_error;
     }
     return n;
-}
-
-void diskread_prefetch(const char *path, uint64_t bytes_max)
-{
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    struct stat st;
-    uint64_t end;
-
-    if (fd < 0) {
-        return;
-    }
-    end = fstat(fd, &st) == 0 ? MIN((uint64_t)st.st_size, bytes_max) : 0;
-    for (uint64_t at = 0; at < end; at += PREFETCH_STEP_BYTES) {
-        startup_report("reading its data: %d %%", (int)(at * 100 / end));
-        (void)posix_fadvise(fd, (off_t)at, PREFETCH_STEP_BYTES,
-                            POSIX_FADV_WILLNEED);
-    }
-    close(fd);
 }
 
 const char *diskread_error_or(const char *text)

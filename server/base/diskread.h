@@ -6,19 +6,10 @@
 #ifndef PAWL_DISKREAD_H
 #define PAWL_DISKREAD_H
 
-#include <stdint.h>
 #include <sys/types.h>
 
 /* As pread(). A failure is logged, with the name of the file. */
 ssize_t diskread_at(int fd, void *bytes, size_t size, off64_t offset);
-
-/*
- * Ask the kernel to read the first bytes_max of a file into its page cache. The
- * call waits while the queue of the disk is full. Errors are ignored, because
- * a later read finds them again. SQLite must not have the file open: closing it
- * here would release SQLite's locks.
- */
-void diskread_prefetch(const char *path, uint64_t bytes_max);
 
 /*
  * Returns the system's error text if the last read of this thread has failed,

@@ -21,7 +21,6 @@
 #include "server/audit/audit.h"
 #include "server/backup/restore.h"
 #include "server/base/deadline.h"
-#include "server/base/diskread.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
@@ -33,6 +32,7 @@
 #include "server/daemon/connections.h"
 #include "server/daemon/daemon.h"
 #include "server/daemon/peertls.h"
+#include "server/daemon/readahead.h"
 #include "server/daemon/start.h"
 #include "server/daemon/waiting.h"
 #include "server/gateway/gateway.h"
@@ -51,6 +51,9 @@
 #define CERTIFICATES_MS 1000
 /* A check that lasts for this many intervals is logged. */
 #define CERTIFICATES_LATE_TICKS 5
+/* At most this much of state.db, or a quarter of the memory, is read ahead. It
+ * is the largest size that etcd recommends, and etcd reads all of its file. */
+#define READAHEAD_BYTES_MAX ((uint64_t)8 << 30)
 
 /*
  * After the start has waited this long for other members, the service manager
@@ -89,6 +92,7 @@ struct pawld {
     struct audit *audit;     /* NULL: no --audit-log */
     struct event *hangup;    /* SIGHUP reopens the audit log */
     struct addressfile *addresses;
+    struct readahead *readahead;
     struct notifier *notifier;    /* NULL: no service manager */
     struct tls *tls;              /* for https:// URLs; or NULL */
     uint64_t expiry_warned_ms[2]; /* for tlsoptions_warn(): clients, members */
@@ -474,20 +478,6 @@ static void exit_unstarted(struct pawld *p, enum start_status status)
     exit(status == START_TOO_OLD ? EXIT_TOO_OLD : EXIT_BEYOND_REPAIR);
 }
 
-/*
- * After a reboot, the start and the first clients read state.db page by page,
- * in random order. A disk reads the same bytes much faster in their own order.
- * The limit bounds the delay of the start. It is the largest size that etcd
- * recommends, and etcd reads all of its file.
- */
-static void prefetch_state(const struct options *o)
-{
-    char *path = mem_printf("%s/state.db", o->data_dir);
-
-    diskread_prefetch(path, MIN(o->ram_bytes / 4, (uint64_t)8 << 30));
-    free(path);
-}
-
 /* Ends the process if the member cannot start. */
 static void start(struct pawld *p)
 {
@@ -502,7 +492,6 @@ static void start(struct pawld *p)
     };
     enum start_status status;
 
-    prefetch_state(&p->options);
     p->start = start_new(&config);
     status = wait_for_members(p);
     if (status == START_IDENTIFIED) {
@@ -586,6 +575,9 @@ static void begin(struct pawld *p)
     p->daemon = daemon_new(&config, p->start, p->clients);
     waiting_free(p->waiting);
     start_tls_reader(p);
+    p->readahead =
+        readahead_new(p->base, p->start->dir.state_path,
+                      MIN(p->options.ram_bytes / 4, READAHEAD_BYTES_MAX));
     p->holds_clients = splitbrain_is_waiting(&p->daemon->splitbrain);
     rpc_server_set_accepting(p->clients, !p->holds_clients);
     gateway_set_api(p->gateway, p->daemon->api);
@@ -765,6 +757,7 @@ static void shut_down(struct pawld *p)
     if (p->exit_status == EXIT_REMOVED) {
         start_note_removal(p->start);
     }
+    readahead_free(p->readahead);
     start_free(p->start);
     /* This thread may hang, so it ends after the data is written. */
     worker_free(p->tls_reader);
