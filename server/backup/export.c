@@ -298,6 +298,7 @@ enum statedb_status export_measure(struct exporter *e, size_t bytes_max)
         if (st != STATEDB_OK) {
             return st;
         }
+        statedb_dump_skip_values(e->dump);
         begin_pass(e);
     }
     e->work_bytes = 0;

@@ -6,8 +6,9 @@
  *     export_measure()   until export_size() is not 0
  *     export_read()      until that many bytes are read
  *
- * The file begins with its size, so the copy is read twice. Both times all rows
- * are checked. One thread at a time, which waits for the disk.
+ * The file begins with its size, so the rows are read twice. Long values are
+ * read and checked only the second time. One thread at a time, which waits for
+ * the disk.
  */
 #ifndef PAWL_EXPORT_H
 #define PAWL_EXPORT_H
@@ -25,7 +26,7 @@ void export_free(struct exporter *e); /* NULL is fine */
 /* After a status other than STATEDB_OK, only export_error() and export_free()
  * may be called. STATEDB_CORRUPT means that the copy is damaged. */
 
-/* Take one step of the first pass, which reads about bytes_max of the copy. */
+/* Take one step of the first pass, which covers about bytes_max of the copy. */
 enum statedb_status export_measure(struct exporter *e, size_t bytes_max);
 /* Returns the size of the backup without its SHA-256, or 0 if it is not known
  * yet. */

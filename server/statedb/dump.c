@@ -13,6 +13,7 @@ struct statedb_dump {
     struct statedb *db; /* db->writer is the read-only connection */
     enum table_id table;
     uint64_t sum; /* sum of the checksums of the rows so far */
+    bool skips_values;
 };
 
 /* Only a URI can mark a file as immutable. SQLite interprets %, ? and # in a
@@ -135,6 +136,18 @@ void statedb_dump_close(struct statedb_dump *d)
     }
 }
 
+void statedb_dump_skip_values(struct statedb_dump *d)
+{
+    d->skips_values = true;
+}
+
+static struct slice zeros(struct buffer *b, size_t size)
+{
+    b->size = 0;
+    buffer_reserve(b, size);
+    return (struct slice){memset(b->data, 0, size), size};
+}
+
 static enum statedb_status read_row(struct statedb_dump *d, sqlite3_stmt *q,
                                     struct changeset_row *row)
 {
@@ -146,9 +159,14 @@ static enum statedb_status read_row(struct statedb_dump *d, sqlite3_stmt *q,
                                  "the table %s contains an invalid row",
                                  t->name);
     }
-    return d->table == T_REVISIONS && statedb_has_parts(q)
-               ? statedb_read_next_value(d->db, statedb_long_value_of(q), row)
-               : STATEDB_OK;
+    if (d->table != T_REVISIONS || !statedb_has_parts(q)) {
+        return STATEDB_OK;
+    }
+    if (d->skips_values) {
+        row->kv.value = zeros(&d->db->value, (size_t)statedb_parts_of(q).size);
+        return STATEDB_OK;
+    }
+    return statedb_read_next_value(d->db, statedb_long_value_of(q), row);
 }
 
 enum statedb_status statedb_dump_next(struct statedb_dump *d,

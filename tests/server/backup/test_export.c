@@ -183,6 +183,17 @@ TEST(F2_damaged_copy_gives_no_backup)
     }
 }
 
+/* The first pass would find this damage if it read the value. */
+TEST(measuring_reads_no_long_value)
+{
+    struct exporter *e = export_new(path, false);
+
+    run_sql("DELETE FROM value_parts");
+    ck_assert_int_eq(export_measure(e, SIZE_MAX), STATEDB_OK);
+    ck_assert_uint_gt(export_size(e), 70000);
+    export_free(e);
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);
