@@ -3,6 +3,7 @@
 #
 # Each member has an image of its own, on a loop device. The script needs root.
 # FILE_SYSTEMS, MEMBERS and SCENARIOS select a part: see the end of this file.
+# The logs of a failed scenario are kept in the build directory, in check-disks/.
 # shellcheck disable=SC2317 # the scenarios are called by name
 set -u
 [ -n "${HAS_OWN_MOUNTS:-}" ] || HAS_OWN_MOUNTS=1 exec unshare --mount "$0"
@@ -54,6 +55,17 @@ delete_snapshot() {
         btrfs -q subvolume sync "$dir/$1.data" >/dev/null && sync -f "$dir/$1.data"
 }
 
+keep_logs() { # SCENARIO
+    local kept=$build/check-disks/$fs-$members-$1 name
+    mkdir -p "$kept"
+    for name in "${names[@]}"; do
+        cat "$dir/$name".{earlier,log} >"$kept/$name.log" 2>/dev/null
+        { df -k "$dir/$name.data" && ls -lsR "$dir/$name.data"; } >"$kept/$name.files"
+        [ "$fs" != btrfs ] || btrfs filesystem usage "$dir/$name.data" >>"$kept/$name.files"
+    done
+    echo "the logs are in $kept"
+}
+
 clean_up() {
     cluster_stop "$dir"
     umount --lazy "$dir"/*.data 2>/dev/null
@@ -77,7 +89,7 @@ log_has() { grep -qiE "$1" "$dir/$2.log"; }
 signal_pawld() { kill -s "$1" "$(<"$dir/$2.pawld")"; }
 has_ended() { member_has_ended "$dir" "$1"; }
 crash() { cluster_kill "$dir" "$1" TERM && until_true has_ended "$1"; }
-start() { : >"$dir/$1.log" && member_restart "$dir" "$1"; }
+start() { cat "$dir/$1.log" >>"$dir/$1.earlier" && : >"$dir/$1.log" && member_restart "$dir" "$1"; }
 add_flag() { echo "$1" >>"$dir/$2.command"; }
 
 ends_with() { # PATTERN NAME: the status is 1, and the log ends with the reason
@@ -268,7 +280,7 @@ for fs in ${FILE_SYSTEMS:-ext4 xfs btrfs}; do
             another_program_takes_the_reserve btrfs_snapshot_holds_the_reserve btrfs_files_were_copied}; do
             [[ $fs == btrfs || $scenario != btrfs_* ]] || continue
             echo "$SECONDS s: $fs, cluster of $members: $scenario"
-            check "$scenario" run "$scenario"
+            check "$scenario" run "$scenario" || keep_logs "$scenario"
             clean_up
         done
     done
