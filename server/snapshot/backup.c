@@ -32,6 +32,12 @@
  */
 #define MEASURE_STEP_BYTES ((size_t)4 << 20)
 
+/*
+ * The most chunks that one step of SENDING makes. The snapshot thread is idle
+ * until the main thread has taken them, so single chunks would be slower.
+ */
+#define STEP_CHUNKS 8
+
 #define STALLED_TEXT "pawl: " NODE_STALLED_TEXT ": use another endpoint"
 
 struct backup {
@@ -49,12 +55,11 @@ struct backup {
     struct exporter *exporter; /* converts `copy` to etcd's file format */
     uint64_t size; /* the size of the file without its hash; 0: not known yet */
     uint64_t sent, started_ms;
-    /* The job is one step of measuring, or reads and hashes one chunk. */
+    /* The job is one step of measuring, or reads and hashes some chunks. */
     struct file_job job;
     bool hash_failed;
     enum statedb_status status;
-    size_t chunk_size;
-    uint8_t *chunk;
+    struct buffer chunks;
     EVP_MD_CTX *hash;
 };
 
@@ -66,7 +71,7 @@ static void backup_free(struct backup *b)
     EVP_MD_CTX_free(b->hash);
     LIST_REMOVE(b, link);
     budget_subtract(b->share, 1);
-    free(b->chunk);
+    buffer_release(&b->chunks);
     free(b);
 }
 
@@ -144,12 +149,41 @@ static void measure(struct file_job *j)
     b->status = export_measure(b->exporter, MEASURE_STEP_BYTES);
 }
 
-static void read_chunk(struct file_job *j)
+static void read_chunks(struct file_job *j)
 {
     struct backup *b = backup_of(j);
 
-    b->status = export_read(b->exporter, b->chunk, b->chunk_size);
-    b->hash_failed |= EVP_DigestUpdate(b->hash, b->chunk, b->chunk_size) != 1;
+    b->status = export_read(b->exporter, b->chunks.data, b->chunks.size);
+    b->hash_failed |=
+        EVP_DigestUpdate(b->hash, b->chunks.data, b->chunks.size) != 1;
+}
+
+static void send_chunks(struct backup *b)
+{
+    for (size_t at = 0, size; at < b->chunks.size; at += size) {
+        size = snapshots_chunk_bytes(b->owner, b->chunks.size - at);
+        b->sent += size;
+        send_message(b, b->chunks.data + at, size);
+    }
+}
+
+/* The size of the next chunks for which the connection and the rate limit have
+ * room. All but the first must fit into a quarter of the window. */
+static size_t next_step_bytes(const struct backup *b)
+{
+    const struct snapshots *s = b->owner;
+    size_t window = s->config.window_bytes, size = 0;
+
+    for (int n = 0; n < STEP_CHUNKS; n++) {
+        size_t more = size + snapshots_chunk_bytes(s, b->size - b->sent - size);
+
+        if ((n > 0 && more > window / 4) || s->tokens < more ||
+            !rpc_call_has_room(b->call, window, more)) {
+            break;
+        }
+        size = more;
+    }
+    return size;
 }
 
 static void take_next_step(struct backup *b);
@@ -171,17 +205,15 @@ static void step_done(struct file_job *j)
     if (b->size == 0) {
         b->size = export_size(b->exporter);
     } else {
-        b->sent += b->chunk_size;
-        send_message(b, b->chunk, b->chunk_size);
+        send_chunks(b);
     }
     take_next_step(b);
 }
 
-/* Start the next job. A chunk is read only if the connection and the rate limit
- * have room for it. */
 static void take_next_step(struct backup *b)
 {
     struct snapshots *s = b->owner;
+    size_t size;
 
     if (b->size == 0) {
         snapshots_submit(s, &b->job, measure, step_done);
@@ -191,13 +223,15 @@ static void take_next_step(struct backup *b)
         finish(b);
         return;
     }
-    b->chunk_size = snapshots_chunk_bytes(s, b->size - b->sent);
-    if (s->tokens < b->chunk_size ||
-        !rpc_call_has_room(b->call, s->config.window_bytes, b->chunk_size)) {
+    size = next_step_bytes(b);
+    if (size == 0) {
         return; /* the tick tries again */
     }
-    s->tokens -= b->chunk_size;
-    snapshots_submit(s, &b->job, read_chunk, step_done);
+    s->tokens -= size;
+    b->chunks.size = 0;
+    buffer_reserve(&b->chunks, size);
+    b->chunks.size = size;
+    snapshots_submit(s, &b->job, read_chunks, step_done);
 }
 
 /* ---- the copy ------------------------------------------------------------ */
@@ -212,7 +246,6 @@ static void find_copy(struct backup *b)
         /* The first step opens the file. The thread runs its jobs in order, so
          * a later request cannot unlink the file before that. */
         b->exporter = export_new(b->copy->path, b->is_stale);
-        b->chunk = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
         take_next_step(b);
     } else if (failed) {
         /*

@@ -23,7 +23,7 @@
 /* A chunk is well below the size from which malloc() maps new pages for each
  * block. */
 #define SNAPSHOT_CHUNK_BYTES ((size_t)120 << 10)
-/* The number of concurrent backups is limited, because each has a chunk in
+/* The number of concurrent backups is limited, because each has chunks in
  * memory, and may keep a replaced copy on the disk. */
 #define SNAPSHOT_BACKUPS_MAX 8
 #define SNAPSHOT_ERROR_BYTES 512
