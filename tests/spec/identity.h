@@ -10,8 +10,10 @@
  *   - Keys and cluster ids are random, so none occurs twice.
  *   - A peer URL belongs to one machine, and a machine has one data directory.
  *     No copy of a data directory is started, except by set_back().
+ *   - All clusters have the same token, which is the worst case.
  *   - Servers follow the rules. There are no attackers.
- *   - For the properties 1 and 4: a machine's --initial-cluster only grows.
+ *   - For the properties 1 and 4: a machine's --initial-cluster only grows, and
+ *     no data directory returns.
  *
  * No rule reads --initial-cluster-state. So each server may try to found a
  * cluster, and to join one, in any order.
@@ -53,6 +55,7 @@ struct server {
     num key;
     num backup;      /* from which it was restored; 0: none */
     num cluster, id; /* of its log; cluster is 0 if it has no log */
+    bool has_data;   /* of clients */
     num stopped_by;  /* the cluster of the caller that has stopped it, or 0 */
     /* The machines of --initial-cluster, at its last start without a log. */
     set flags;
@@ -64,7 +67,7 @@ struct server {
 struct spec_member {
     num machine; /* at its peer URL */
     num key;     /* 0: not published yet */
-    bool is_founder, is_voter;
+    bool is_founder, is_voter, has_joined;
     /* These two are a record for the properties; no guard reads them. */
     bool has_lost_votes, has_second_key;
 };
@@ -73,13 +76,16 @@ struct spec_cluster {
     set flags; /* with which it was founded */
     num backup;
     bool is_forced, is_set_back;
-    set ids; /* of all members, including those that were removed */
+    bool has_data; /* one of its members has had data of clients */
+    set ids;       /* of all members, including those that were removed */
     struct spec_member
         members[MEMBERS]; /* a founder's id is its machine's number */
 };
 
 struct identity {
     struct server servers[MACHINES];
+    struct server aside[MACHINES]; /* a directory that is not in use */
+    bool has_returned;             /* such a directory is in use again */
     num n_clusters;
     struct spec_cluster
         clusters[CLUSTERS + 1]; /* from 1, in order of creation */
@@ -90,10 +96,13 @@ static inline bool is_recovered(const struct spec_cluster *c)
     return c->is_forced || c->backup != 0;
 }
 
-static inline bool has_machine(const struct spec_cluster *c, num machine)
+/* Has a member of c been on this machine? Only such a member has a key. */
+static inline bool has_been_on(const struct spec_cluster *c, num machine)
 {
     for (num id = 0; id < MEMBERS; id++) {
-        if ((c->ids & BIT(id)) && c->members[id].machine == machine) {
+        const struct spec_member *m = &c->members[id];
+
+        if (m->machine == machine && (m->is_founder || m->has_joined)) {
             return true;
         }
     }
@@ -111,7 +120,7 @@ static inline void lose_votes(struct identity *s, const struct server *v)
 {
     struct spec_member *m = &s->clusters[v->cluster].members[v->id];
 
-    m->has_lost_votes |= m->is_voter;
+    m->has_lost_votes |= m->is_voter && (m->key == 0 || m->key == v->key);
 }
 
 static inline void write_log(struct server *v, num cluster, num id)
@@ -133,12 +142,33 @@ static inline bool wipe(struct identity *s, num i, num new_key, num backup)
     return true;
 }
 
+/* Machine i puts its data directory aside, and gets the one that was there, or
+ * none. */
+static inline bool exchange(struct identity *s, num i)
+{
+    const struct server in_use = s->servers[i];
+
+    s->has_returned |= s->aside[i].key != 0;
+    s->servers[i] = s->aside[i];
+    s->aside[i] = in_use;
+    return true;
+}
+
+/* The member on machine i gets data of clients. */
+static inline bool store(struct identity *s, num i)
+{
+    s->servers[i].has_data = true;
+    s->clusters[s->servers[i].cluster].has_data = true;
+    return true;
+}
+
 /* A member's data directory is replaced by an old image of itself. The image
  * has the right key and ids, so no rule can reject it. */
 static inline bool set_back(struct identity *s, num i)
 {
     lose_votes(s, &s->servers[i]);
     s->clusters[s->servers[i].cluster].is_set_back = true;
+    s->servers[i].has_data = false;
     return true;
 }
 
@@ -279,12 +309,13 @@ static inline bool join(struct identity *s, num i, num j, num id)
 {
     struct server *v = &s->servers[i];
     const struct response *r = &v->round.from[j];
-    const struct spec_cluster *c = &s->clusters[r->cluster];
+    struct spec_cluster *c = &s->clusters[r->cluster];
 
     REQUIRE(v->round.kind == LINEARIZABLE); /* Joining, as are the next two */
     REQUIRE((c->ids & BIT(id)) && c->members[id].machine == i);
     REQUIRE(!(r->published & BIT(id)) || c->members[id].key == v->key);
     REQUIRE(v->backup == 0); /* J7: it would keep the restored data */
+    c->members[id].has_joined = true;
     write_log(v, r->cluster, id);
     return true;
 }
@@ -328,21 +359,20 @@ static inline bool promote(struct identity *s, num cluster, num id)
 
 /*
  * The member on machine i stops, because a member of another cluster calls it.
- * pawl stops in fewer cases: a member with data of clients needs more evidence.
- * Here a stopped member may go on acting, as it does after a crash that comes
- * before the file "rejected" is written.
+ * pawl stops in fewer cases: a member with data also needs a leader, and a
+ * caller with the secret. Here a stopped member may go on acting, as it does
+ * after a crash that comes before the file "rejected" is written.
  */
 static inline bool stop_for_cluster(struct identity *s, num i, num other)
 {
     struct server *v = &s->servers[i];
     const struct spec_cluster *own = &s->clusters[v->cluster];
 
-    REQUIRE(s->clusters[other].flags == own->flags); /* A second cluster */
+    /* A second cluster, as are the guards below. */
+    REQUIRE(!v->has_data || s->clusters[other].has_data);
+    REQUIRE(has_been_on(&s->clusters[other], i));
     REQUIRE(own->members[v->id].is_founder);
     REQUIRE(!is_recovered(own)); /* J8 */
-    /* J8: the caller sends the hash of its flags only to the machines in its
-     * configuration. */
-    REQUIRE(has_machine(&s->clusters[other], i));
     v->stopped_by = other;
     return true;
 }
@@ -387,7 +417,7 @@ static inline bool founders_agree(const struct identity *s, num i)
 {
     for (num k = s->servers[i].cluster + 1; k <= s->n_clusters; k++) {
         if (!s->clusters[k].is_forced && (s->clusters[k].flags & BIT(i)) &&
-            !asks_others(s, &s->clusters[k])) {
+            !asks_others(s, &s->clusters[k]) && !s->has_returned) {
             return false;
         }
     }
@@ -404,8 +434,12 @@ static inline bool keeps_its_votes(const struct identity *s, num i)
 {
     const struct spec_cluster *c = &s->clusters[s->servers[i].cluster];
     const struct spec_member *m = &c->members[s->servers[i].id];
+    /* Two directories may have joined as one learner. The check of keys on each
+     * connection rejects the one whose key was not published. */
+    bool is_rejected = s->has_returned && m->key != s->servers[i].key;
 
-    return c->is_set_back || (!m->has_lost_votes && !m->has_second_key);
+    return c->is_set_back ||
+           ((!m->has_lost_votes || is_rejected) && !m->has_second_key);
 }
 
 /* 3. All founders start from the same backup, and other members from none. */
@@ -418,10 +452,9 @@ static inline bool has_right_data(const struct identity *s, num i)
 }
 
 /*
- * 4. The real cluster is not stopped. A member stops only in three cases: a
- * disk of its cluster was set back; its cluster was founded with the flags of
- * the caller's older cluster; or the operator has added its machine to a forced
- * cluster. No other cluster stops a cluster that a recovery has created.
+ * 4. The real cluster is not stopped. A member stops only if a disk of its
+ * cluster was set back, or if its cluster was founded in the place of the
+ * caller's older one. No other cluster stops one that a recovery has created.
  * The caller's cluster is known to be older only where property 1 applies.
  */
 static inline bool is_stopped_rightly(const struct identity *s, num i)
@@ -429,6 +462,8 @@ static inline bool is_stopped_rightly(const struct identity *s, num i)
     const struct server *v = &s->servers[i];
     const struct spec_cluster *own = &s->clusters[v->cluster];
     const struct spec_cluster *caller = &s->clusters[v->stopped_by];
+    bool has_any_order = s->has_returned || own->is_set_back ||
+                         (!caller->is_forced && asks_others(s, caller));
 
     if (v->stopped_by == 0) {
         return true;
@@ -436,9 +471,17 @@ static inline bool is_stopped_rightly(const struct identity *s, num i)
     if (caller == own) {
         return own->is_set_back;
     }
-    return !is_recovered(own) && caller->flags == own->flags &&
-           (caller < own || (!caller->is_forced && asks_others(s, caller)) ||
-            (caller->is_forced && has_machine(caller, i)));
+    return !is_recovered(own) && (caller < own || has_any_order);
+}
+
+/* 5. A member with data of clients never stops for a cluster without any,
+ * whatever has happened to the data directories. */
+static inline bool data_prevails(const struct identity *s, num i)
+{
+    const struct server *v = &s->servers[i];
+
+    return v->stopped_by == 0 || !v->has_data ||
+           s->clusters[v->stopped_by].has_data;
 }
 
 #endif

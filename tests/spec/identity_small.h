@@ -24,6 +24,12 @@
 #ifndef SET_BACKS
 #define SET_BACKS 0
 #endif
+#ifndef EXCHANGES
+#define EXCHANGES 0
+#endif
+#ifndef STORES /* 1: members may get data of clients */
+#define STORES 0
+#endif
 #define FIRST_ADDED (GROWS ? MACHINES : FOUNDERS + LONER) /* a member id */
 /* WIPES counts for all machines together, and ADDS for all clusters. */
 #define MEMBERS (FIRST_ADDED + ADDS)
@@ -33,7 +39,7 @@ typedef uint8_t num, set;
 
 struct small {
     struct identity is;
-    num n_wipes, n_adds, n_forces, n_set_backs;
+    num n_wipes, n_adds, n_forces, n_set_backs, n_exchanges;
 };
 
 #define STATE struct small
@@ -53,11 +59,28 @@ static bool start_with(struct identity *s, num i, set flags)
 }
 
 /* The keys of a machine are numbered from 1. */
+static num newest_key(const struct identity *s, num i)
+{
+    return s->servers[i].key > s->aside[i].key ? s->servers[i].key
+                                               : s->aside[i].key;
+}
+
 static bool install(struct identity *s, num i, num backup)
 {
     set flags = s->servers[i].flags;
 
-    return wipe(s, i, s->servers[i].key + 1, backup) && start_with(s, i, flags);
+    return wipe(s, i, newest_key(s, i) + 1, backup) && start_with(s, i, flags);
+}
+
+/* The first exchange leaves the machine with an empty directory. */
+static bool exchange_and_start(struct identity *s, num i)
+{
+    exchange(s, i);
+    if (s->servers[i].key == 0) {
+        s->servers[i].flags = s->aside[i].flags;
+        return install(s, i, 0);
+    }
+    return s->servers[i].cluster != 0 || start_with(s, i, s->servers[i].flags);
 }
 
 static void start(STATE *s)
@@ -118,6 +141,9 @@ static void steps_with_log(const STATE *now, num i)
     if (now->n_set_backs < SET_BACKS) {
         TRY(++s->n_set_backs && set_back(&s->is, i), "n%d is set back", i + 1);
     }
+    if (STORES) {
+        TRY(store(&s->is, i), "n%d gets data of clients", i + 1);
+    }
     for (num k = 1; k <= now->is.n_clusters; k++) {
         if (k != now->is.servers[i].cluster) {
             TRY(stop_for_cluster(&s->is, i, k),
@@ -137,7 +163,7 @@ static void steps_of_cluster(const STATE *now, num k)
 
     for (num id = 0; id < MEMBERS; id++) {
         bool is_used = c->ids & BIT(id);
-        num newest_key = now->is.servers[c->members[id].machine].key;
+        num key_max = newest_key(&now->is, c->members[id].machine);
 
         for (num i = 0; i < MACHINES && now->n_adds < ADDS; i++) {
             if (is_used || id == FIRST_ADDED + now->n_adds) {
@@ -145,7 +171,7 @@ static void steps_of_cluster(const STATE *now, num k)
                     "cluster %d adds member %d at n%d", k, id + 1, i + 1);
             }
         }
-        for (num key = 1; is_used && key <= newest_key; key++) {
+        for (num key = 1; is_used && key <= key_max; key++) {
             TRY(publish(&s->is, k, id, key),
                 "cluster %d lists member %d with key %d", k, id + 1, key);
         }
@@ -167,6 +193,10 @@ static void steps(const STATE *now)
     }
     for (num k = 1; k <= now->is.n_clusters; k++) {
         steps_of_cluster(now, k);
+    }
+    for (num i = 0; i < MACHINES && now->n_exchanges < EXCHANGES; i++) {
+        TRY(++s->n_exchanges && exchange_and_start(&s->is, i),
+            "n%d exchanges its directory", i + 1);
     }
     for (num i = 0; i < MACHINES && now->n_wipes < WIPES; i++) {
         TRY(++s->n_wipes && install(&s->is, i, 0), "n%d is wiped", i + 1);
@@ -195,17 +225,22 @@ static const char *violation(const STATE *s)
         if (!is_stopped_rightly(&s->is, i)) {
             return "the real cluster is not stopped";
         }
+        if (!data_prevails(&s->is, i)) {
+            return "data is not stopped for an empty cluster";
+        }
     }
     return NULL;
 }
 
-/* No guard reads stopped_by, and only a creator uses the response "no data". */
+/* No guard reads stopped_by, only a creator uses the response "no data", and a
+ * directory that returns begins without a round. */
 static void reduce(STATE *s)
 {
     for (num i = 0; i < MACHINES; i++) {
         struct server *v = &s->is.servers[i];
 
         v->stopped_by = 0;
+        s->is.aside[i].round = (struct round){0};
         for (num j = 0; j < MACHINES && v->creator != i; j++) {
             if (v->round.from[j].cluster == 0) {
                 v->round.from[j] = (struct response){0};
