@@ -132,7 +132,8 @@ char *claim_check_unused(const char *path, const char *const *allowed)
     static const char *const of_pawl[] = {
         "raft.db*", "state.db*", (RESTORE_DRAFT "*"), (METADATA_FILE "*"),
         "peerkey*", "addresses", "diverged*",         "rejected*",
-        "snapshot", "*.pawl",    "level-*",           NULL};
+        "snapshot", "*.pawl",    "level-*",           "member",
+        NULL};
     char *name, *why = claim_check_no_etcd(path);
     int error;
 

@@ -19,6 +19,7 @@
 #include "server/backup/restore.h"
 #include "server/base/files.h"
 #include "server/join/founding.h"
+#include "server/recovery/claim.h"
 #include "tests/server/damaged_dir.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/fixture/state_machine.h"
@@ -230,6 +231,14 @@ TEST(F6_directory_that_is_not_empty_gets_no_new_member)
         datadir_release(&dir);
         suite_cleanup();
     }
+}
+
+/* 'rm *' leaves this subdirectory. */
+TEST(F6_marker_for_etcd_shows_that_a_member_has_lost_its_data)
+{
+    claim_mark(suite_directory());
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_msg(strstr(dir.error, "is not new") != NULL, "%s", dir.error);
 }
 
 #define N_IN_MEMBER 2 /* the first of these files */
