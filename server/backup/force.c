@@ -111,9 +111,9 @@ char *force_finish(const char *data_dir, struct founding_note *note)
     if (error == NULL) {
         log_line(LOG_WARN,
                  "--force-new-cluster: this member is the only one of the new "
-                 "cluster %" PRIx64 ". Empty the data directories of the "
-                 "others, and add them as new members. Start this member "
-                 "without the flag from now on",
+                 "cluster %" PRIx64 ". Add the others as new members with new "
+                 "data directories. Keep the old ones, which may have later "
+                 "writes. Start this member without the flag from now on",
                  note->cluster_id);
     }
     free(log);

@@ -145,9 +145,9 @@ static void advise_replacement(struct datadir *d, const struct finding *f)
 {
     (void)snprintf(d->error, sizeof(d->error),
                    "%.250s; the file '" METADATA_FILE "' is missing or damaged "
-                   "too, so this member does not know its votes. Move the data "
-                   "directory away and start with an empty one: the cluster "
-                   "replaces the member. If there is no other member, use "
+                   "too, so this member does not know its votes. Keep the data "
+                   "directory. If the others have a quorum, start with an "
+                   "empty one: they replace the member. If not, use "
                    "--restore-from with a backup or with its state.db",
                    f->text);
 }

@@ -255,7 +255,7 @@ struct finding inspect_as_snapshot(const struct datadir *d,
                                    configuration->size)) {
         return finding_make(FOUND_ERROR,
                             "state.db contains no valid configuration of the "
-                            "members: move the data directory away and replace "
+                            "members: keep the data directory, and replace "
                             "this member with 'pawlctl member replace'");
     }
     return NO_FINDING;
