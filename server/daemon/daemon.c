@@ -331,9 +331,11 @@ static void on_refused(void *context, enum peers_refusal why)
     }
 }
 
-static void on_hello(void *context, const Pawl__Peer__V1__Hello *h)
+static void on_hello(void *context, const Pawl__Peer__V1__Hello *h,
+                     const char *caller_address)
 {
-    splitbrain_on_hello(&((struct daemon *)context)->splitbrain, h);
+    splitbrain_on_hello(&((struct daemon *)context)->splitbrain, h,
+                        caller_address);
 }
 
 /* ---- building ------------------------------------------------------------ */
@@ -436,7 +438,8 @@ static void build_service(struct daemon *d)
                   .space = s->space,
                   .peers = d->peers,
                   .snapshots = d->snapshots,
-                  .ports = d->config.ports},
+                  .ports = d->config.ports,
+                  .foreign_server = s->identify.foreign_server},
     };
 
     d->quorum =

@@ -415,20 +415,20 @@ static void exit_removed(void)
 {
     log_line(LOG_ERROR,
              "this member was removed from its cluster; to join again, add a "
-             "new member with 'pawlctl member add' and start it with an empty "
-             "data directory and --initial-cluster-state existing");
+             "new member with 'pawlctl member add' and start it with another "
+             "--data-dir and --initial-cluster-state existing");
     exit(EXIT_REMOVED);
 }
 
 static void log_split_brain(const char *data_dir)
 {
     log_line(LOG_ERROR,
-             "this member belongs to a second cluster: a member of the real "
-             "one has connected to it. Its data directory was emptied or set "
-             "back. To join the real cluster, move %s away, and start with "
-             "--initial-cluster-state existing and all members in "
-             "--initial-cluster. If the other cluster is obsolete, stop its "
-             "members, remove the file %s/rejected, and start again",
+             "this member belongs to a second cluster: a caller has shown that "
+             "this server had other data before. Keep %s: it may have the only "
+             "copy of some writes. To join the caller's cluster, start with "
+             "another --data-dir, --initial-cluster-state existing, and its "
+             "members in --initial-cluster. To continue with this data "
+             "instead, stop those members and run 'rm %s/rejected'",
              data_dir, data_dir);
 }
 
@@ -612,8 +612,9 @@ static int report_refusal(const struct pawld *p, enum peers_refusal why)
         log_line(LOG_ERROR,
                  "this member had another data directory before: its votes and "
                  "acknowledged entries are missing in %s. Put the previous "
-                 "directory back; or move this one away and start again, then "
-                 "the member joins as a learner with a new id",
+                 "directory back. Or, if the others have a quorum, keep this "
+                 "one and start with another --data-dir: the member then joins "
+                 "as a learner with a new id",
                  p->options.data_dir);
         break;
     case PEERS_SPLIT_BRAIN:

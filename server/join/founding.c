@@ -99,6 +99,13 @@ uint64_t founding_make(struct founding *f, const struct member *voters,
     return random_u64() | 1;
 }
 
+uint64_t founding_token_hash(const char *token)
+{
+    char *const no_urls[] = {NULL};
+
+    return membership_new_id(no_urls, 0, token, 0);
+}
+
 void founding_add_token_key(struct founding *f)
 {
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;

@@ -40,6 +40,8 @@ struct founding {
 uint64_t founding_make(struct founding *f, const struct member *voters,
                        size_t n, struct cluster_identity identity,
                        int64_t revision);
+/* Returns the hash of an --initial-cluster-token, which is never 0. */
+uint64_t founding_token_hash(const char *token);
 /* Add the key that signs tokens, after founding_make() for restored data. A
  * backup does not contain that key, and all members need the same random
  * one. */

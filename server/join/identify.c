@@ -12,6 +12,7 @@
 #include "proto/base/url.h"
 #include "server/base/logger.h"
 #include "server/join/founding.h"
+#include "server/join/splitbrain.h"
 #include "server/node/member.h"
 #include "server/node/proposal.h"
 #include "server/node/read.h"
@@ -24,6 +25,9 @@
 #define ASK_ATTEMPTS 2
 #define REJOIN_ATTEMPTS 5
 #define INTRODUCTION_MS 1000
+/* The pause between two checks of the flags grows in these steps. */
+#define CHECK_STEP_MS 1000
+#define CHECK_MS_MAX 60000
 
 typedef Pawl__Peer__V1__IdentifyRequest request;
 typedef Pawl__Peer__V1__IdentifyResponse response;
@@ -183,7 +187,10 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
 {
     struct identify *s = rpc_call_service(c);
 
-    if (s->founder != NULL) {
+    if (s->founder != NULL && s->lost_cluster != 0) {
+        /* The caller must not count this server for a new cluster. */
+        rpc_call_fail_with(c, ST_NOT_CAUGHT_UP, s->lost_data);
+    } else if (s->founder != NULL) {
         respond_without_data(s, c, (const request *)m);
     } else if (s->node != NULL && applied_members(s)->n > 0) {
         serve_with_data(s, c, (const request *)m);
@@ -205,16 +212,48 @@ static void on_request_closed(struct rpc_call *c)
     }
 }
 
+/* A member calls this server before it runs. The members of an empty cluster
+ * are ignored: they call each founder before it has copied entry 1. */
+static void on_early_call(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    const Pawl__Peer__V1__Hello *h =
+        ((const Pawl__Peer__V1__RaftBatch *)m)->hello;
+    struct identify *s = rpc_call_service(c);
+    bool may_found_empty = s->founder != NULL && s->backup_hash == 0;
+
+    if (may_found_empty && h != NULL && h->has_data && s->lost_cluster == 0 &&
+        splitbrain_is_trace(h, s->options, s->founder)) {
+        s->lost_cluster = h->cluster;
+        (void)snprintf(
+            s->lost_data, sizeof(s->lost_data),
+            "%.64s has lost its data, because a member of cluster %" PRIx64
+            " at %.64s lists it. Put its data directory back, or add that "
+            "member to its --initial-cluster. For a new cluster, stop that "
+            "member and restart the founders",
+            s->founder->name, h->cluster, rpc_call_peer(c));
+    }
+    rpc_call_finish(c, GRPC_UNIMPLEMENTED, NULL);
+}
+
 void identify_serve(struct identify *s, struct rpc_server *server)
 {
-    static const struct rpc_method method = {
-        .path = PATH,
-        .request = &pawl__peer__v1__identify_request__descriptor,
-        .on_message = on_request,
-        .on_close = on_request_closed,
+    static const struct rpc_method methods[] = {
+        {
+            .path = PATH,
+            .request = &pawl__peer__v1__identify_request__descriptor,
+            .on_message = on_request,
+            .on_close = on_request_closed,
+        },
+        {
+            .path = PEERS_RAFT_PATH,
+            .client_streams = true,
+            .is_provisional = true, /* until peers_serve() */
+            .request = &pawl__peer__v1__raft_batch__descriptor,
+            .on_message = on_early_call,
+        },
     };
 
-    rpc_server_add(server, &method, 1, s);
+    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
 }
 
 /* ---- the client ---------------------------------------------------------- */
@@ -306,11 +345,11 @@ void identify_round_free(struct identify_round *r)
     free(r);
 }
 
-/* ---- the list of members for a running member ---------------------------- */
+/* ---- the requests of a running member ------------------------------------ */
 
 /* Use the list of the server with the highest applied index. A server that
  * lags, or was removed, may have old addresses. */
-static void use_responses(struct identify *s)
+static void use_newest_list(struct identify *s)
 {
     const response *newest = NULL;
     struct members list = {0};
@@ -332,18 +371,91 @@ static void use_responses(struct identify *s)
     members_release(&list);
 }
 
+/* Does the list of members lack this server of --initial-cluster? An empty list
+ * shows nothing. */
+static bool is_unlisted(const struct identify *s, const struct member *server)
+{
+    const struct members *ms = applied_members(s);
+    bool is_listed = strcmp(server->name, s->options->name) == 0;
+
+    for (size_t i = 0; i < ms->n; i++) {
+        for (size_t k = 0; k < server->n_peer_urls; k++) {
+            is_listed |= member_has_url(&ms->list[i], server->peer_urls[k]);
+        }
+    }
+    return ms->n > 0 && !is_listed;
+}
+
+static bool flags_name_others(const struct identify *s)
+{
+    for (size_t i = 0; i < s->options->n_founders; i++) {
+        if (is_unlisted(s, &s->options->founders[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void find_foreign_server(struct identify *s)
+{
+    bool was_found = s->foreign_server[0] != '\0';
+
+    s->foreign_server[0] = '\0';
+    for (size_t i = 0; i < s->round->n && s->foreign_server[0] == '\0'; i++) {
+        const struct identify_call *call = &s->round->calls[i];
+        const response *rs = call->response;
+
+        if (rs != NULL && rs->has_data &&
+            rs->cluster != s->options->cluster_id &&
+            is_unlisted(s, call->server)) {
+            (void)snprintf(s->foreign_server, sizeof(s->foreign_server),
+                           "%s (%s)", call->server->name, call->address);
+        }
+    }
+    if (!was_found && s->foreign_server[0] != '\0') {
+        log_line(LOG_WARN,
+                 "--initial-cluster names %s, which is in another cluster: the "
+                 "two share no keys and no locks. The flag counts only at the "
+                 "first start; see docs/members.md, \"Two clusters\"",
+                 s->foreign_server);
+    }
+}
+
+static bool is_round_due(const struct identify *s)
+{
+    uint64_t paused_ms = clock_ms() - s->asked_ms;
+
+    if (peers_needs_introduction(s->peers)) {
+        return paused_ms >= INTRODUCTION_MS;
+    }
+    /* One more round ends the warning after that server was added. */
+    return paused_ms >= s->check_ms &&
+           (flags_name_others(s) || s->foreign_server[0] != '\0');
+}
+
 void identify_tick(struct identify *s)
 {
     static const request rq = PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
     const struct options *o = s->options;
 
-    if (s->round != NULL && s->round->n_open == 0) {
-        use_responses(s);
+    if (s->round == NULL && is_round_due(s)) {
+        s->asked_ms = clock_ms();
+        s->check_ms = MIN(s->check_ms + CHECK_STEP_MS, CHECK_MS_MAX);
+        s->is_introduction = false;
+        s->round = identify_ask(s, o->founders, o->n_founders, o->name, &rq);
+    }
+    if (s->round == NULL) {
+        return;
+    }
+    /* The lists are used only in need, because an old address in the flags may
+     * belong to an attacker by now. */
+    s->is_introduction |= peers_needs_introduction(s->peers);
+    if (s->round->n_open == 0) {
+        if (s->is_introduction) {
+            use_newest_list(s);
+        }
+        find_foreign_server(s);
         identify_round_free(s->round);
         s->round = NULL;
-    } else if (s->round == NULL && clock_ms() >= s->next_ms &&
-               peers_needs_introduction(s->peers)) {
-        s->next_ms = clock_ms() + INTRODUCTION_MS;
-        s->round = identify_ask(s, o->founders, o->n_founders, o->name, &rq);
     }
 }

@@ -22,21 +22,34 @@ struct identify {
     const struct member *founder;
     uint64_t flags_hash, backup_hash; /* valid with founder; see peer.proto */
     uint64_t n_creates; /* responses to requests that had `creates` set */
-    struct node *node;  /* both are set once the member runs */
+    /* With founder: a member of this cluster has shown that this server has
+     * lost its data; or 0. The text tells the operator what to do. */
+    uint64_t lost_cluster;
+    char lost_data[384];
+    struct node *node; /* both are set once the member runs */
     struct peers *peers;
     /* The requests of identify_tick(); NULL: none. */
     struct identify_round *round;
-    uint64_t next_ms;
+    bool is_introduction; /* this member needs the lists of that round */
+    uint64_t asked_ms;    /* when the last round began */
+    uint64_t check_ms;    /* the pause before the next check of the flags */
+    /* A server of --initial-cluster that is not a member here, and that was in
+     * another cluster in the last round: "NAME (ADDRESS)". Or empty. */
+    char foreign_server[256];
 };
 
 /* s and all that it points to are borrowed. */
 void identify_serve(struct identify *s, struct rpc_server *server);
 /*
- * Call this on each tick of a running member. Its list of members may be empty,
- * or so old that it rejects a caller as unknown. Then the member asks the
- * servers of
- * --initial-cluster for their lists, once a second, until it is connected and
- * has a leader. The caller frees s->round at the end.
+ * Call this on each tick of a running member. It asks the servers of
+ * --initial-cluster for their cluster and its members, in two cases:
+ *
+ *   - Its list of members is empty, or so old that it rejects a caller as
+ *     unknown. It asks once a second, until it is connected and has a leader.
+ *   - One of these servers is not a member. It asks less and less often, and
+ *     warns if that server is in another cluster.
+ *
+ * The caller frees s->round at the end.
  */
 void identify_tick(struct identify *s);
 

@@ -184,9 +184,19 @@ static enum join_outcome judge_joining(struct joiner *j,
     for (size_t i = 0; i < r->n; i++) {
         const response *rs = r->calls[i].response;
 
-        if (rs != NULL && rs->has_data &&
-            (best == NULL || best->member == 0 ||
-             listed_key(rs, rs->member).size > 0)) {
+        if (rs == NULL || !rs->has_data) {
+            continue;
+        }
+        if (best != NULL && best->member != 0 && rs->member != 0 &&
+            best->cluster != rs->cluster) {
+            return report(out, JOIN_WAITING,
+                          "waiting to join: the clusters %" PRIx64
+                          " and %" PRIx64 " both list this server; name only "
+                          "the members of one in --initial-cluster",
+                          best->cluster, rs->cluster);
+        }
+        if (best == NULL || best->member == 0 ||
+            listed_key(rs, rs->member).size > 0) {
             best = rs;
         }
     }
@@ -216,7 +226,10 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
 {
     const struct join_config *c = &j->config;
     const struct cluster_identity identity = {
-        .flags_hash = j->flags_hash, .is_recovered = c->restored.revision != 0};
+        .flags_hash = j->flags_hash,
+        .token_hash =
+            founding_token_hash(c->identify->options->initial_cluster_token),
+        .is_recovered = c->restored.revision != 0};
 
     ASSERT(c->is_founder && c->self.id == j->founders.list[0].id);
     out->cluster_id =
@@ -244,7 +257,7 @@ static const char *find_obstacle(const struct joiner *j,
     }
     if (rs->has_data) {
         return "it runs with other data: restore the backup there too, or "
-               "empty this data directory to join its cluster";
+               "use another --data-dir here to join its cluster";
     }
     if (rs->flags_hash != j->flags_hash) {
         return "it has another --initial-cluster or token";
@@ -358,11 +371,19 @@ static enum join_outcome judge_founding(struct joiner *j,
 {
     const struct join_config *c = &j->config;
     struct findings f = examine(j, r);
+    uint64_t lost_cluster = c->identify->lost_cluster;
+    bool is_listed = f.own != NULL && !f.is_removed;
+    bool finds_none = !f.exists && !f.has_other;
 
-    if (f.own != NULL && !f.is_removed) {
+    if (lost_cluster != 0 &&
+        (finds_none || (is_listed && f.own->cluster != lost_cluster))) {
+        return report(out, JOIN_WAITING, "not founding a new cluster: %s",
+                      c->identify->lost_data);
+    }
+    if (is_listed) {
         return become(j, f.own, c->self.id, out);
     }
-    if (c->restored.revision != 0 || (!f.exists && !f.has_other)) {
+    if (c->restored.revision != 0 || finds_none) {
         return collect_keys(j, r, is_second, out);
     }
     if (f.is_removed && !f.has_successor) {
@@ -409,6 +430,7 @@ struct joiner *joiner_new(const struct join_config *config)
     config->identify->flags_hash = j->flags_hash;
     config->identify->backup_hash = config->restored.backup_hash;
     config->identify->founder = self;
+    config->identify->lost_cluster = 0;
     return j;
 }
 

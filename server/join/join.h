@@ -5,7 +5,9 @@
  *
  *     The server is a founding member, and
  *         no other one has data       the founder with the lowest id creates
- *                                     the cluster; the others wait for it
+ *                                     the cluster; the others wait for it.
+ *                                     None does once a caller has shown that a
+ *                                     founder has lost its data
  *         is listed with its key      it is that member
  *         is listed with another key  it continues as a joining member
  *         a cluster has other flags   it continues as a joining member

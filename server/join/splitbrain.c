@@ -1,37 +1,58 @@
 /*
- * splitbrain.c - recognises callers which prove that this member is in a second
- * cluster.
+ * splitbrain.c - recognises callers which prove that this server had other
+ * data before.
  */
 #include "server/join/splitbrain.h"
 
+#include <inttypes.h>
+
 #include "server/base/logger.h"
-#include "server/peers/peers.h"
-#include "server/state/members.h"
+#include "server/join/founding.h"
+#include "server/node/append.h"
 
-static bool is_from_client(const struct raft_entry *e, struct arena *arena)
+/* The members of the real cluster begin an attempt to connect after each
+ * election timeout. Clients wait for one more, which is enough unless the
+ * network is very slow. */
+#define WAIT_ELECTIONS 2
+
+bool splitbrain_is_trace(const Pawl__Peer__V1__Hello *h,
+                         const struct options *o, const struct member *self)
 {
-    const Pawl__Command__V1__Command *c;
-
-    if (e->type != RAFT_ENTRY_COMMAND) {
-        return e->type == RAFT_ENTRY_CONFIG && e->index > 1;
-    }
-    c = pawl__command__v1__command__unpack(&arena->allocator, e->size, e->data);
-    return c == NULL || !c->by_member;
+    return member_has_address(self, h->to_address) &&
+           h->token_hash == founding_token_hash(o->initial_cluster_token);
 }
 
-/* Has any client written to this cluster, or changed its members? The log is
- * searched, because the state machine may lag after a start. */
-static bool has_data(const struct raft *r)
+/* May this member have data of clients? The log is searched too, because the
+ * state machine may lag after a start, or may have been lost. */
+static bool has_data(const struct splitbrain *s)
 {
-    bool found = raft_first_index(r) > 1;
-    struct arena arena;
+    const struct raft *r = node_raft(s->node);
+    struct applier *a = node_applier(s->node);
+    bool found = kv_revision(applier_kv(a)) > 1 ||
+                 applier_index(a) + 1 < raft_first_index(r);
 
-    arena_init(&arena);
-    for (raft_index i = 1; !found && i <= raft_last_index(r); i++) {
-        found = is_from_client(raft_entry_at(r, i), &arena);
+    for (raft_index i = raft_first_index(r); !found && i <= raft_last_index(r);
+         i++) {
+        const struct raft_entry *e = raft_entry_at(r, i);
+
+        found = e->type == RAFT_ENTRY_COMMAND &&
+                !node_command_is_by_member(e->data, e->size);
     }
-    arena_release(&arena);
     return found;
+}
+
+static struct cluster_identity identity_of(const struct splitbrain *s)
+{
+    return members_identity(raft_configuration_now(node_raft(s->node)));
+}
+
+/* Has this member founded its cluster from nothing? Only then can that have
+ * happened in the place of a cluster with data. */
+static bool has_founded(const struct splitbrain *s)
+{
+    struct cluster_identity own = identity_of(s);
+
+    return s->founder != NULL && own.cookie != 0 && !own.is_recovered;
 }
 
 static bool is_known(const struct splitbrain *s, raft_id id)
@@ -48,8 +69,13 @@ static void on_read(struct node_read *r, enum status st)
 {
     struct splitbrain *s = (struct splitbrain *)r;
 
-    if (st == ST_OK) {
-        s->is_found |= !is_known(s, s->unknown);
+    if (st == ST_OK && !is_known(s, s->unknown)) {
+        log_line(LOG_ERROR,
+                 "member %" PRIx64 " of this cluster has connected, but the "
+                 "data here does not list it: this data was set back",
+                 s->unknown);
+        s->is_found = true;
+    } else if (st == ST_OK) {
         s->unknown = 0;
     } else if (st != ST_STOPPED) {
         /* Repeat the read, because the caller will not send another Hello. */
@@ -61,66 +87,86 @@ void splitbrain_init(struct splitbrain *s, struct splitbrain_config config,
                      const struct options *o, struct node *node,
                      unsigned tick_ms)
 {
-    /* The members of the real cluster begin an attempt to connect after each
-     * election timeout. Clients wait for one more election timeout, which is
-     * enough unless the network is very slow. A caller is trusted for as long
-     * as the slowest attempt may take. */
-    uint64_t wait_ms = 2 * (uint64_t)o->election_ms;
-    uint64_t trust_ms = o->election_ms + peers_attempt_ms(o->election_ms);
     const struct members of_flags = {.list = o->founders, .n = o->n_founders};
+    unsigned wait_ms = WAIT_ELECTIONS * o->election_ms;
 
     *s = (struct splitbrain){.read.done = on_read,
                              .config = config,
                              .node = node,
-                             .cluster_id = o->cluster_id,
-                             .is_founder =
-                                 members_find(&of_flags, o->member_id) != NULL};
-    /* Ticks are counted instead of time, because a stalled process accepts no
-     * connections. */
-    if (s->is_founder && !has_data(node_raft(node))) {
+                             .options = o,
+                             .founder = members_find(&of_flags, o->member_id)};
+    if (config.is_exposed && has_founded(s) && !has_data(s)) {
+        /* Ticks are counted instead of time, because a stalled process accepts
+         * no connections. */
         s->wait_ticks = wait_ms / tick_ms;
-        s->trust_ticks = trust_ms / tick_ms;
-    }
-    if (splitbrain_is_waiting(s)) {
         log_line(LOG_INFO,
                  "this founding member has no data: clients wait for %u ms, in "
                  "case members of an existing cluster connect to it",
-                 (unsigned)wait_ms);
+                 wait_ms);
     }
 }
 
 void splitbrain_tick(struct splitbrain *s)
 {
-    s->ticks++;
+    s->wait_ticks -= s->wait_ticks > 0 ? 1 : 0;
+    s->has_had_leader |= raft_has_active_leader(node_raft(s->node));
 }
 
-void splitbrain_on_hello(struct splitbrain *s, const Pawl__Peer__V1__Hello *h)
+/* If both sides have data, pawl cannot know which is the real one. A member
+ * that has had no leader has served no writes. It goes on, so that its own
+ * calls stop the side that does. */
+static bool yields_to(const struct splitbrain *s,
+                      const Pawl__Peer__V1__Hello *h)
 {
-    const struct raft *r = node_raft(s->node);
-    struct cluster_identity own = members_identity(raft_configuration_now(r));
+    return !has_data(s) ||
+           (h->has_data && s->config.authenticates && s->has_had_leader);
+}
 
-    if (own.flags_hash == 0 || h->flags_hash != own.flags_hash) {
-        return;
+static void check_other_cluster(struct splitbrain *s,
+                                const Pawl__Peer__V1__Hello *h,
+                                const char *caller_address)
+{
+    if (has_founded(s) && splitbrain_is_trace(h, s->options, s->founder) &&
+        yields_to(s, h)) {
+        log_line(LOG_ERROR,
+                 "member %" PRIx64 " of cluster %" PRIx64
+                 " has connected from %s, and lists this server as a member of "
+                 "that cluster; this data directory has %s",
+                 h->from, h->cluster, caller_address,
+                 has_data(s) ? "data of clients, and so has the caller"
+                             : "no data of clients");
+        s->is_found = true;
     }
-    /*
-     * Two clusters with the same flags mean that founders have lost their data.
-     */
-    if (h->cluster != s->cluster_id) {
-        s->is_found |= s->is_founder && !own.is_recovered &&
-                       (s->ticks < s->trust_ticks || !has_data(r) ||
-                        (s->config.authenticates && h->has_leader));
-    } else if (h->cookie == own.cookie && !is_known(s, h->from) &&
-               s->unknown == 0) {
-        /*
-         * The caller is unknown, so this member either lags or was set back to
-         * old data. A read index shows which.
-         */
+}
+
+/* If the caller is unknown, this member either lags or was set back to old
+ * data. A read index shows which. */
+static void check_own_cluster(struct splitbrain *s,
+                              const Pawl__Peer__V1__Hello *h)
+{
+    bool is_member = h->cookie != 0 && h->cookie == identity_of(s).cookie;
+
+    if (is_member && !is_known(s, h->from) && s->unknown == 0 &&
+        (h->has_data || !has_data(s))) {
         s->unknown = h->from;
         node_read(s->node, &s->read);
     }
 }
 
+void splitbrain_on_hello(struct splitbrain *s, const Pawl__Peer__V1__Hello *h,
+                         const char *caller_address)
+{
+    if (s->is_found) {
+        return;
+    }
+    if (h->cluster != s->options->cluster_id) {
+        check_other_cluster(s, h, caller_address);
+    } else {
+        check_own_cluster(s, h);
+    }
+}
+
 bool splitbrain_is_waiting(const struct splitbrain *s)
 {
-    return s->config.is_exposed && s->ticks < s->wait_ticks;
+    return s->wait_ticks > 0;
 }

@@ -314,6 +314,9 @@ static void add_condition(const struct member_figures *mf, struct arena *arena,
     f->admits_any_client = ports->admits_any_client;
     f->has_clear_text = ports->has_clear_text;
     f->admits_any_peer = ports->admits_any_peer;
+    if (s->parts->foreign_server != NULL) {
+        f->foreign_server = (char *)(uintptr_t)s->parts->foreign_server;
+    }
     add_clocks(mf, f);
     if (s->parts->peers != NULL) {
         add_links(mf, arena, f);

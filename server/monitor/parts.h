@@ -24,6 +24,8 @@ struct member_parts {
     struct peers *peers;
     struct snapshots *snapshots; /* if NULL, backups are refused */
     struct service_ports ports;
+    /* As in FiguresResponse. The text changes in place. May be NULL. */
+    const char *foreign_server;
 };
 
 #endif

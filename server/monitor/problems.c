@@ -184,6 +184,18 @@ static void check_members(struct checkup *c)
     }
 }
 
+static void check_flags(struct checkup *c, raft_id id, const figures *f)
+{
+    if (f->foreign_server[0] != '\0') {
+        add(c, SEVERITY(WARNING), "flags", id,
+            TEXT("The --initial-cluster of %s names %s, which is in another "
+                 "cluster",
+                 name_of(c, id), f->foreign_server),
+            "The two clusters share no keys and no locks. If that is intended, "
+            "correct the flag. If not, see docs/members.md, \"Two clusters\".");
+    }
+}
+
 static bool is_reached_by_any_member(const struct checkup *c, raft_id id)
 {
     for (size_t i = 0; i < c->n; i++) {
@@ -525,6 +537,7 @@ void problems_find(const struct service *s, struct backup_times times,
         const figures *f = c.reports[i]->figures;
 
         if (f != NULL) {
+            check_flags(&c, c.members[i].id, f);
             check_links(&c, c.members[i].id, f);
             check_space(&c, c.members[i].id, f);
             check_disk(&c, c.members[i].id, f);

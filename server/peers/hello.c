@@ -24,28 +24,46 @@ uint64_t peers_attempt_ms(unsigned election_ms)
     return ms > ATTEMPT_MS_MIN ? ms : ATTEMPT_MS_MIN;
 }
 
+/* Returns NULL if the member is not in the list. */
+static const char *listed_address(const struct peers *p, raft_id id)
+{
+    const struct link *k = peers_find_link(p, id);
+
+    return k != NULL && k->kind == LINK_MEMBER ? k->listed_address : NULL;
+}
+
+/* Add the fields that may stop the receiver (server/join/README.md). */
+static void add_evidence(const struct peers *p, raft_id to,
+                         const struct raft_configuration *c,
+                         Pawl__Peer__V1__Hello *h)
+{
+    struct cluster_identity own = members_identity(c);
+    const char *address = listed_address(p, to);
+
+    h->token_hash = own.token_hash;
+    h->cookie = own.cookie;
+    h->has_data = kv_revision(applier_kv(node_applier(p->node))) > 1;
+    /* A member without a key has never run, so its address may be a mistake. */
+    if (address != NULL && peers_key_of(p, to).size > 0) {
+        h->to_address = (char *)address; /* only read */
+    }
+}
+
 void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
 {
-    const struct raft *r = node_raft(p->node);
-    const struct raft_configuration *c = raft_configuration_now(r);
+    const struct raft_configuration *c =
+        raft_configuration_now(node_raft(p->node));
 
     pawl__peer__v1__hello__init(h);
     /*
-     * The identity of the cluster (flags_hash and cookie) is sent only
-     * between members of the current configuration. After --force-new-cluster,
-     * a member still calls the members that it has left, and so does a new
-     * member while it reads the old part of the log. They may be a healthy
-     * cluster, and would stop if they saw the identity in another cluster
-     * (server/join/splitbrain.h).
+     * After --force-new-cluster, a member still calls the members that it has
+     * left, and so does a new member while it reads the old part of the log.
+     * They may be a healthy cluster, which must not stop.
      */
     if (members_is_configured(c, to) &&
         members_is_configured(c, p->config.self)) {
-        struct cluster_identity own = members_identity(c);
-
-        h->flags_hash = own.flags_hash;
-        h->cookie = own.cookie;
+        add_evidence(p, to, c, h);
     }
-    h->has_leader = raft_has_active_leader(r);
     h->cluster = p->config.cluster_id;
     h->from = p->config.self;
     h->to = to;
@@ -70,14 +88,6 @@ void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to)
 }
 
 /* ---- reasons to reject a Hello ------------------------------------------- */
-
-/* Returns NULL if the member is not in the list. */
-static const char *listed_address(const struct peers *p, raft_id id)
-{
-    const struct link *k = peers_find_link(p, id);
-
-    return k != NULL && k->kind == LINK_MEMBER ? k->listed_address : NULL;
-}
 
 enum status peers_check_address(const struct peers *p, raft_id id,
                                 const struct rpc_call *c)

@@ -385,9 +385,9 @@ static void open_streams(struct link *k, const char *address)
     k->address = mem_strdup(address);
     k->forward.batch = &k->forwards;
     k->lease.batch = &k->lease_forwards;
-    stream_init(&k->raft, k, "/pawl.peer.v1.Peer/Raft",
+    stream_init(&k->raft, k, PEERS_RAFT_PATH,
                 &pawl__peer__v1__hello__descriptor);
-    stream_init(&k->appends, k, "/pawl.peer.v1.Peer/Raft",
+    stream_init(&k->appends, k, PEERS_RAFT_PATH,
                 &pawl__peer__v1__hello__descriptor);
     stream_init(&k->forward, k, "/pawl.peer.v1.Peer/Forward",
                 &pawl__peer__v1__forward_reply__descriptor);

@@ -46,6 +46,7 @@ struct member;
 struct node;
 struct trust;
 
+#define PEERS_RAFT_PATH "/pawl.peer.v1.Peer/Raft"
 #define PEERS_PROTOCOL_VERSION 1 /* Hello.version */
 /* The largest message between members. The limit does not depend on any
  * flag. */
@@ -113,9 +114,10 @@ struct peers_config {
     size_t queued_bytes_max;
 
     void (*on_refused)(void *context, enum peers_refusal why); /* may be NULL */
-    /* This is called with the Hello of each caller, even if it is rejected. h
-     * is borrowed. May be NULL. */
-    void (*on_hello)(void *context, const Pawl__Peer__V1__Hello *h);
+    /* This is called with the Hello of each caller, even if it is rejected.
+     * The arguments are borrowed. May be NULL. */
+    void (*on_hello)(void *context, const Pawl__Peer__V1__Hello *h,
+                     const char *caller_address);
     void *context;
 };
 

@@ -81,7 +81,7 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
     uint8_t key[PEER_KEY_BYTES];
 
     if (h != NULL && p->config.on_hello != NULL) {
-        p->config.on_hello(p->config.context, h);
+        p->config.on_hello(p->config.context, h, rpc_call_peer(c));
     }
     if (fault == ST_UNKNOWN_KEY) {
         /*
@@ -260,7 +260,7 @@ static void on_close(struct rpc_call *c)
 
 static const struct rpc_method methods[] = {
     {
-        .path = "/pawl.peer.v1.Peer/Raft",
+        .path = PEERS_RAFT_PATH,
         .client_streams = true,
         .request = &pawl__peer__v1__raft_batch__descriptor,
         .on_open = on_open,

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "proto/base/array.h"
-#include "proto/base/url.h"
+#include "server/state/members.h"
 
 struct seen {
     char *address;
@@ -86,19 +86,6 @@ void trust_note_server(struct trust *t, const char *address,
     memcpy(s->key, key, sizeof(key));
 }
 
-static bool has_address(const struct member *m, const char *wanted)
-{
-    bool found = false;
-
-    for (size_t i = 0; !found && i < m->n_peer_urls; i++) {
-        char *address = url_address(m->peer_urls[i]);
-
-        found = address != NULL && strcmp(address, wanted) == 0;
-        free(address);
-    }
-    return found;
-}
-
 void trust_keep_only(struct trust *t, const struct member *members, size_t n)
 {
     size_t n_kept = 0;
@@ -109,7 +96,7 @@ void trust_keep_only(struct trust *t, const struct member *members, size_t n)
     for (size_t i = 0; i < t->n; i++) {
         size_t k = 0;
 
-        while (k < n && !has_address(&members[k], t->seen[i].address)) {
+        while (k < n && !member_has_address(&members[k], t->seen[i].address)) {
             k++;
         }
         if (k < n) {

@@ -34,6 +34,19 @@ bool member_has_key(const struct member *m, struct slice key)
            memcmp(key.data, m->peer_key, key.size) == 0;
 }
 
+bool member_has_address(const struct member *m, const char *wanted)
+{
+    bool found = false;
+
+    for (size_t i = 0; !found && i < m->n_peer_urls; i++) {
+        char *address = url_address(m->peer_urls[i]);
+
+        found = address != NULL && strcmp(address, wanted) == 0;
+        free(address);
+    }
+    return found;
+}
+
 bool member_has_url(const struct member *m, const char *url)
 {
     for (size_t i = 0; i < m->n_peer_urls; i++) {
@@ -232,8 +245,8 @@ struct cluster_identity members_identity(const struct raft_configuration *c)
     arena_init(&arena);
     list = members_decode(c, &arena);
     if (list != NULL) {
-        identity = (struct cluster_identity){list->flags_hash, list->cookie,
-                                             list->is_recovered};
+        identity = (struct cluster_identity){list->flags_hash, list->token_hash,
+                                             list->cookie, list->is_recovered};
     }
     arena_release(&arena);
     return identity;
@@ -250,6 +263,7 @@ void members_add_identity(struct raft_configuration *c,
     size_t size;
 
     list.flags_hash = identity.flags_hash;
+    list.token_hash = identity.token_hash;
     list.cookie = identity.cookie;
     list.is_recovered = identity.is_recovered;
     size = pawl__command__v1__member_list__get_packed_size(&list);

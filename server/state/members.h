@@ -53,8 +53,9 @@ struct cluster_identity {
     /* The hash of --initial-cluster and its token. --force-new-cluster keeps
      * it. */
     uint64_t flags_hash;
-    uint64_t cookie;   /* a random number that only members know */
-    bool is_recovered; /* by a restore, or by --force-new-cluster */
+    uint64_t token_hash; /* of --initial-cluster-token alone */
+    uint64_t cookie;     /* a random number that only members know */
+    bool is_recovered;   /* by a restore, or by --force-new-cluster */
 };
 /* Returns all zero if c has no identity, as on a new member that has no
  * configuration yet. */
@@ -72,6 +73,8 @@ struct slice member_key(const struct member *m);
 /* Returns true if key is the peer key of m, and false if m has no key yet. */
 bool member_has_key(const struct member *m, struct slice key);
 bool member_has_url(const struct member *m, const char *url);
+/* Does one of the peer URLs of m have this host:port? */
+bool member_has_address(const struct member *m, const char *wanted);
 /* A key whose size is not PEER_KEY_BYTES is ignored. */
 void member_set_key(struct member *m, struct slice key);
 

@@ -116,25 +116,91 @@ TEST(F06_wiped_founding_members_without_data_stop, .first = 1, .runs = 2)
     cluster_free(c);
 }
 
-/* A member that was forgotten must not stop a cluster that is in use. */
-TEST(F06_wiped_founding_members_with_data_stop_only_for_a_quorum, .first = 1,
-     .runs = 2)
+/* The caller is a learner, and has no leader. */
+TEST(F06_any_former_member_with_the_secret_stops_founders_that_have_data)
 {
-    size_t n_founders = (size_t)_i;
+    begin(2, true);
+    found(1);
+    put(0);
+    (void)member_add(c, 0, 1, true);
+    start_from(1);
+    member_wait_for_revision(c, 1, 2);
+    cluster_stop(c, 1);
+    cluster_kill(c, 0);
+    member_wipe(c, 0);
+    found(1);
+    put(0);
+    start_from(1);
+    assert_founders_stop(1);
+    ck_assert(cluster_log_has(c, 0, "data of clients, and so has the caller"));
+    cluster_free(c);
+}
 
-    begin(2 * n_founders + 1, true);
-    found_twice(n_founders);
-    for (size_t i = 0; i < n_founders; i++) {
-        put(i);
-        cluster_stop(c, i); /* with data at its start, it does not wait */
-        member_found_with(c, i, n_founders, flags);
+/* The caller is gone before the other founder starts. _i: the founder that was
+ * called; only one of the two would create the cluster. */
+TEST(F06_call_of_a_former_member_prevents_the_founding, .runs = 2)
+{
+    size_t called = (size_t)_i, other = 1 - called;
+
+    begin(3, false);
+    found(2);
+    add_the_others(2);
+    put(2);
+    cluster_kill(c, 0);
+    cluster_kill(c, 1);
+    member_wipe(c, 0);
+    member_wipe(c, 1);
+    member_found_with(c, called, 2, flags);
+    step_wait_for_log(c, called, "not founding a new cluster");
+    cluster_kill(c, 2);
+    member_found_with(c, other, 2, flags);
+    step_wait_for_log(c, other, "has lost its data, because a member");
+    cluster_free(c);
+}
+
+static void move_directory(size_t i, bool is_return)
+{
+    char *aside = mem_printf("%s/aside%zu", cluster_dir(c), i);
+    const char *used = cluster_data_dir(c, i);
+
+    ck_assert_int_eq(is_return ? rename(aside, used) : rename(used, aside), 0);
+    free(aside);
+}
+
+/* All members start without their directories, which then return one after the
+ * other. _i: a client has written to the new cluster. */
+TEST(F06_directory_that_returns_stops_the_new_cluster_and_goes_on, .runs = 2)
+{
+    begin(3, true);
+    found(3);
+    put(0);
+    step_put(c, 0, "old", "1");
+    for (size_t i = 0; i < 3; i++) {
+        cluster_stop(c, i);
+        move_directory(i, false);
     }
-    member_join_with(c, n_founders, n_founders, flags);
-    step_wait_for_log(c, 0, status_text(ST_OTHER_CLUSTER));
-    member_assert_goes_on(c, 0);
-    start_from(n_founders + 1);
-    assert_founders_stop(n_founders);
-    put(n_founders);
+    found(3);
+    for (size_t i = 0; i < 3; i++) {
+        members_wait(c, i, 3);
+        if (_i == 1) {
+            put(i);
+        }
+    }
+    for (size_t i = 0; i < 3; i++) {
+        if (i == 0) {
+            cluster_stop(c, i);
+        }
+        member_wipe(c, i);
+        move_directory(i, true);
+        member_found_with(c, i, 3, flags);
+        for (size_t k = 1; i == 0 && k < 3; k++) {
+            ck_assert_int_eq(cluster_wait_exit(c, k), OTHER_DATA_STATUS);
+        }
+    }
+    for (size_t i = 0; i < 3; i++) {
+        put(i);
+        step_assert_value(c, i, "old", 0, "1");
+    }
     cluster_free(c);
 }
 

@@ -2,8 +2,10 @@
  * test_strangers.c - an attacker at the peer port: it knows all ids, and has no
  * key of a member. Each request is rejected, and the cluster does not notice.
  */
+#include <endian.h>
 #include <event2/event.h>
 #include <inttypes.h>
+#include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -313,8 +315,19 @@ TEST(rejected_request_for_entries_is_logged)
 
 #define OTHER_DATA_STATUS 4
 
-/* The Hello has all that a stranger can learn of a cluster with one founding
- * member, whose id is also the hash of the flags. */
+/* The token is the name of the cluster's directory. */
+static uint64_t token_hash(const struct cluster *c)
+{
+    const char *token = strrchr(cluster_dir(c), '/') + 1;
+    uint8_t digest[SHA_DIGEST_LENGTH];
+    uint64_t hash;
+
+    (void)SHA1((const uint8_t *)token, strlen(token), digest);
+    memcpy(&hash, digest, sizeof(hash));
+    return be64toh(hash);
+}
+
+/* The Hello has all that a stranger can learn or guess. */
 static enum status call_as_member(struct cluster *c, uint64_t cluster,
                                   uint64_t to)
 {
@@ -322,8 +335,9 @@ static enum status call_as_member(struct cluster *c, uint64_t cluster,
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
 
     hello.cluster = cluster;
-    hello.flags_hash = to;
-    hello.has_leader = true;
+    hello.token_hash = token_hash(c);
+    hello.to_address = (char *)cluster_peer_address(c, 0);
+    hello.has_data = true;
     hello.from = 0xbad;
     hello.to = to;
     hello.version = 1;

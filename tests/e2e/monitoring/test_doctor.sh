@@ -54,6 +54,17 @@ member_start "$dir" pawld a "http://$PAWLCTL_ENDPOINTS" "http://127.0.0.1:${port
 finds error start 'is starting: waiting for'
 cluster_stop "$dir"
 
+# ---- two members that ran before they were configured ---------------------------
+for i in 0 2; do
+    echo "c$i=http://127.0.0.1:${ports[i + 1]}" >"$dir/members"
+    member_start "$dir" pawld "c$i" "http://127.0.0.1:${ports[i]}" "http://127.0.0.1:${ports[i + 1]}"
+    until_true pawlctl --endpoints "127.0.0.1:${ports[i]}" put a b >>"$dir/put.log" 2>&1
+done
+restart_only_with c0 "--initial-cluster=c0=http://127.0.0.1:${ports[1]},$(cat "$dir/members")"
+finds warning flags 'of c0 names c2 .*, which is in another cluster'
+check "the log has it too" until_true grep -q 'warn.*--initial-cluster names c2' "$dir/c0.log"
+cluster_stop "$dir"
+
 # ---- a healthy cluster, of which one endpoint is given --------------------------
 cluster_up "$dir/member" n1 n2 n3
 use_endpoints n1

@@ -20,8 +20,9 @@ struct other {
     bool is_up, has_data, reports_removal;
     bool has_other_flags;
     uint64_t backup_hash;
-    uint8_t key;    /* each byte of its own; with data: of that of member */
-    raft_id member; /* with data: it has the caller's URL */
+    uint8_t key;      /* each byte of its own; with data: of that of member */
+    uint64_t cluster; /* with data: is added to CLUSTER */
+    raft_id member;   /* with data: it has the caller's URL */
     unsigned n_asked, n_rejoins;
     /* Called after each response; may be NULL. */
     void (*after)(struct other *o);
@@ -34,7 +35,8 @@ static struct other others[2];
 static struct member founders[3];
 static char *urls[3];
 static struct founding entries; /* of the others' logs */
-static const struct options options = {.election_ms = 1000};
+static const struct options options = {
+    .election_ms = 1000, .initial_cluster_token = (char *)"token"};
 static struct identify identify;
 static struct join_config config;
 static struct joiner *joiner;
@@ -59,7 +61,7 @@ static void on_identify(struct rpc_call *c, const ProtobufCMessage *m)
     }
     memset(key, o->key, sizeof(key));
     rs.key = (ProtobufCBinaryData){o->key != 0 ? sizeof(key) : 0, key};
-    rs.cluster = o->has_data ? CLUSTER : 0;
+    rs.cluster = o->has_data ? CLUSTER + o->cluster : 0;
     rs.flags_hash = identify.flags_hash + o->has_other_flags;
     rs.backup_hash = o->backup_hash;
     rs.member = o->has_data ? o->member : o->id;
@@ -365,6 +367,30 @@ TEST(F6_founder_that_has_seen_its_cluster_creates_no_second_one)
     others[0].after = lose_data;
     ck_assert_int_eq(run(), JOIN_WAITING);
     ck_assert_int_eq(run(), JOIN_WAITING);
+}
+
+TEST(F6_founder_that_a_member_has_called_enters_only_that_cluster)
+{
+    prepare(1);
+    joiner = joiner_new(&config);
+    identify.lost_cluster = CLUSTER + 1;
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    assert_text("not founding a new cluster");
+    give_data(&others[0], 1, OWN_KEY);
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    others[0].cluster = 1;
+    ck_assert_int_eq(run(), JOIN_DONE);
+}
+
+TEST(server_that_two_clusters_list_joins_neither)
+{
+    prepare(1);
+    config.is_founder = false;
+    give_data(&others[0], 12, 0);
+    give_data(&others[1], 13, 0);
+    others[1].cluster = 1;
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    assert_text("both list this server");
 }
 
 int main(void)

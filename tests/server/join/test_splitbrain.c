@@ -1,35 +1,144 @@
-/* test_splitbrain.c - how long the first clients of a new cluster wait. */
+/* test_splitbrain.c - which callers stop a member, and how long the first
+ * clients of a new cluster wait. */
 #include "server/join/splitbrain.h"
 
-#include "tests/server/fixture/three_nodes.h"
+#include "proto/base/bytes.h"
+#include "server/base/logger.h"
+#include "server/join/founding.h"
+#include "tests/server/fixture/fake_node.h"
 #include "tests/suite.h"
 
 #define TICK_MS 50
+#define CLUSTER 7
+#define COOKIE 6
+
+/* All false: a founder without data, with a leader and a secret, is called by a
+ * member of another cluster that has data and lists it. */
+struct situation {
+    const char *why;
+    bool stops;
+    bool has_data, lacks_leader, lacks_secret, is_recovered, has_joined;
+    bool caller_is_empty, has_other_token, has_other_address;
+    bool was_set_back; /* the caller is an unknown member of its cluster */
+};
+
+static struct fake_node me;
+static struct splitbrain splitbrain;
+static char *urls[] = {(char *)"http://10.0.0.1:2380"};
+static struct member voters[] = {
+    {.id = 1, .name = (char *)"n1", .peer_urls = urls, .n_peer_urls = 1},
+    {.id = 2, .name = (char *)"n2", .peer_urls = urls, .n_peer_urls = 1},
+};
+static struct options options;
+
+static void settle(void)
+{
+    do {
+        node_round(me.node);
+    } while (fake_node_sync(&me));
+}
+
+/* The data is a put in the log. Without a leader, it is never applied. */
+static void start(const struct situation *x)
+{
+    Pawl__Command__V1__Command put = PAWL__COMMAND__V1__COMMAND__INIT;
+    struct raft_start log;
+    struct raft_entry entries[2];
+    struct buffer configuration = {0};
+    struct slice command;
+
+    fake_node_init(&me, 1);
+    log = fake_node_first_log(&me.arena, NULL, 1);
+    founding_encode(voters, x->lacks_leader ? 2 : 1,
+                    (struct cluster_identity){.cookie = COOKIE,
+                                              .is_recovered = x->is_recovered},
+                    &configuration);
+    entries[0] = log.entries[0];
+    entries[0].data = configuration.data;
+    entries[0].size = configuration.size;
+    put.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
+    put.put = &PUT_REQUEST(.key = text_bytes("k"));
+    command = arena_pack(&me.arena, &put.base);
+    entries[1] = (struct raft_entry){.index = 2,
+                                     .term = 1,
+                                     .type = RAFT_ENTRY_COMMAND,
+                                     .size = command.size,
+                                     .data = command.data};
+    log.entries = entries;
+    log.n_entries = x->has_data ? 2 : 1;
+    fake_node_start(&me, &log);
+    buffer_release(&configuration);
+    settle();
+    options = (struct options){.cluster_id = CLUSTER,
+                               .member_id = 1,
+                               .founders = &voters[x->has_joined],
+                               .n_founders = 1,
+                               .initial_cluster_token = (char *)"ours",
+                               .election_ms = 1000};
+    splitbrain_init(&splitbrain,
+                    (struct splitbrain_config){
+                        .is_exposed = true, .authenticates = !x->lacks_secret},
+                    &options, me.node, TICK_MS);
+}
+
+static void teardown(void)
+{
+    fake_node_release(&me);
+}
+
+static const struct situation situations[] = {
+    {"an empty founder", .stops = true},
+    {"it has nothing to lose", .stops = true, .lacks_leader = true,
+     .lacks_secret = true, .caller_is_empty = true},
+    {"both have data", .stops = true, .has_data = true},
+    {"the caller is empty", .has_data = true, .caller_is_empty = true},
+    {"the caller may be a stranger", .has_data = true, .lacks_secret = true},
+    {"it has served no writes", .has_data = true, .lacks_leader = true},
+    {"an operator has recovered it", .is_recovered = true},
+    {"it has founded nothing", .has_joined = true},
+    {"a new cluster was intended", .has_other_token = true},
+    {"the call is for another server", .has_other_address = true},
+    {"it was set back", .stops = true, .was_set_back = true, .has_data = true},
+    {"the newer member is empty", .was_set_back = true, .has_data = true,
+     .caller_is_empty = true},
+};
+
+TEST(F06_caller_stops_a_member_only_with_enough_evidence,
+     .runs = ARRAY_LENGTH(situations))
+{
+    const struct situation *x = &situations[_i];
+    Pawl__Peer__V1__Hello h = PAWL__PEER__V1__HELLO__INIT;
+
+    start(x);
+    splitbrain_tick(&splitbrain);
+    h.cluster = x->was_set_back ? CLUSTER : CLUSTER + 1;
+    h.cookie = x->was_set_back ? COOKIE : COOKIE + 1;
+    h.from = 9;
+    h.has_data = !x->caller_is_empty;
+    h.token_hash = founding_token_hash(x->has_other_token ? "other" : "ours");
+    h.to_address =
+        (char *)(x->has_other_address ? "10.0.0.2:2380" : "10.0.0.1:2380");
+    splitbrain_on_hello(&splitbrain, &h, "10.0.0.9:1234");
+    settle();
+    ck_assert_msg(splitbrain.is_found == x->stops, "%s", x->why);
+}
 
 /* A member of the real cluster calls every second, and pawlctl waits for 5 s.
  */
 TEST(F06_first_clients_wait_for_a_caller_but_not_until_their_timeout)
 {
-    struct three_nodes *w = three_nodes_new();
-    struct member self = {.id = 1};
-    const struct options o = {.member_id = 1,
-                              .founders = &self,
-                              .n_founders = 1,
-                              .election_ms = 1000};
-    struct splitbrain s;
     unsigned waited_ms = 0;
 
-    splitbrain_init(&s, (struct splitbrain_config){.is_exposed = true}, &o,
-                    w->members[0].node, TICK_MS);
-    for (; splitbrain_is_waiting(&s); waited_ms += TICK_MS) {
-        splitbrain_tick(&s);
+    start(&(struct situation){0});
+    for (; splitbrain_is_waiting(&splitbrain); waited_ms += TICK_MS) {
+        splitbrain_tick(&splitbrain);
     }
     ck_assert_uint_gt(waited_ms, 1000);
     ck_assert_uint_le(waited_ms, 2500);
-    three_nodes_free(w);
 }
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    logger_set_level(LOG_ERROR);
+    return suite_run(NULL, teardown);
 }

@@ -161,7 +161,7 @@ TEST(J8_identity_is_sent_only_by_a_member_of_the_configuration, .runs = 2)
         {.id = 1, .name = (char *)"", .peer_urls = urls, .n_peer_urls = 1},
         {.id = 2, .name = (char *)"", .peer_urls = urls, .n_peer_urls = 1},
     };
-    const struct cluster_identity identity = {.flags_hash = 5, .cookie = 6};
+    const struct cluster_identity identity = {.token_hash = 5, .cookie = 6};
     struct raft_start log = fake_node_first_log(&me.arena, NULL, 2);
     struct raft_entry entry = log.entries[0];
     struct buffer configuration = {0};
@@ -174,8 +174,23 @@ TEST(J8_identity_is_sent_only_by_a_member_of_the_configuration, .runs = 2)
     log.entries = &entry;
     start_node(&log);
     peers_hello(me.peers, 2, &hello);
-    ck_assert_uint_eq(hello.flags_hash, _i == 1 ? identity.flags_hash : 0);
+    ck_assert_uint_eq(hello.token_hash, _i == 1 ? identity.token_hash : 0);
     ck_assert_uint_eq(hello.cookie, _i == 1 ? identity.cookie : 0);
+}
+
+/* The address may be a mistake in 'member add', and belong to a member of an
+ * unrelated cluster. */
+TEST(F6_address_is_named_only_for_a_member_with_a_key)
+{
+    struct member two = {.id = 2, .peer_key = {1}};
+    Pawl__Peer__V1__Hello hello;
+
+    build_node(1);
+    peers_hello(me.peers, 2, &hello);
+    ck_assert_str_eq(hello.to_address, "");
+    peers_bootstrap(me.peers, &two, 1);
+    peers_hello(me.peers, 2, &hello);
+    ck_assert_str_eq(hello.to_address, other_url + strlen("http://"));
 }
 
 TEST(C11_member_that_applied_nothing_connects_to_members_in_its_log)
