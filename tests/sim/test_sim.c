@@ -375,6 +375,8 @@ TEST(sample_with_an_operator_has_every_kind_of_incident, .tags = "slow")
         {&sum.total_losses, 1},
         {&sum.second_clusters, 1},
         {&sum.rejections, 1},
+        {&sum.returns, 3},
+        {&sum.calls_to_empty, 1},
         {&sum.rollbacks, 1},
         {&sum.founders_set_back, 1},
         {&sum.forks, 1},

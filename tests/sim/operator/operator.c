@@ -4,6 +4,7 @@
  */
 #include <inttypes.h>
 
+#include "tests/sim/operator/directories.h"
 #include "tests/sim/operator/guide.h"
 #include "tests/sim/operator/pawld.h"
 #include "tests/sim/operator/users.h"
@@ -238,7 +239,7 @@ static void start_machines(struct site *s, unsigned set)
 
 /* The wiped machines start while the survivors are down, so they may create a
  * cluster and accept writes. Only a cluster secret lets the survivors stop that
- * cluster afterwards, and only if they have a leader. */
+ * cluster afterwards. */
 static void start_unnoticed(struct site *s, unsigned wiped, unsigned survivors)
 {
     FOR_MACHINES (m, s, survivors) {
@@ -250,8 +251,7 @@ static void start_unnoticed(struct site *s, unsigned wiped, unsigned survivors)
     (void)site_wait(s, OBSERVATION_US, NULL);
     start_machines(s, survivors);
     (void)site_wait(s, OBSERVATION_US, NULL);
-    s->allows_second_cluster =
-        !s->has_secret || set_size(survivors) < quorum_of(wiped | survivors);
+    s->allows_second_cluster = !s->has_secret || survivors == 0;
 }
 
 /* Any set of members is installed again, and started with its old flags. */
@@ -290,6 +290,13 @@ static void wipe(struct site *s)
     s->allows_second_cluster = false;
     FOR_MACHINES (m, s, old & ~s->members) {
         guide_rejoin(s, m, old);
+    }
+}
+
+static void shuffle_directories(struct site *s)
+{
+    if (!directories_shuffle(s)) {
+        restore(s, 0);
     }
 }
 
@@ -405,6 +412,9 @@ bool site_run(struct site *s)
         wipe,
         wipe,
         wipe,
+        shuffle_directories,
+        shuffle_directories,
+        shuffle_directories,
         roll_back,
         set_back_founders,
     };

@@ -257,6 +257,7 @@ void pawld_wipe(struct machine *m)
     TRACE(m->site->cluster, "n%u gets an empty disk", m->number);
     process_clean(m->process);
     m->is_new = true;
+    m->is_rejected = false;
     m->revision = 0;
 }
 
@@ -288,21 +289,75 @@ void pawld_take_image(struct machine *m)
     m->image = disk_clone(m->process->disk, rng_next(&m->site->cluster->rng));
 }
 
+/* Returns the disk that m had. */
+static struct disk *replace_disk(struct machine *m, struct disk *disk)
+{
+    struct process *p = m->process;
+    struct disk *old = p->disk;
+    char name[8];
+
+    ASSERT(!process_is_running(p));
+    files_unmount(old);
+    p->disk = disk;
+    (void)snprintf(name, sizeof name, "n%u", m->number);
+    files_mount(disk, name, p->root);
+    return old;
+}
+
 void pawld_set_back(struct machine *m)
 {
     struct process *p = m->process;
-    char name[8];
 
     pawld_disable(m, false);
     TRACE(p->cluster, "the disk of n%u is set back to its copy", m->number);
     lineage_note_rollback(m->site);
-    files_unmount(p->disk);
-    disk_free(p->disk);
-    p->disk = m->image;
+    disk_free(replace_disk(m, m->image));
     m->image = NULL;
-    (void)snprintf(name, sizeof name, "n%u", m->number);
-    files_mount(p->disk, name, p->root);
     follow_identity_set_back(p);
+}
+
+static struct disk *empty_disk(struct cluster *c)
+{
+    return disk_new(rng_next(&c->rng), c->options.sector_size);
+}
+
+void pawld_exchange(struct machine *m, struct data_directory *other)
+{
+    struct cluster *c = m->site->cluster;
+    struct data_directory next = *other;
+
+    TRACE(c, "n%u puts its directory aside, and gets %s", m->number,
+          next.disk != NULL ? "the one that was there" : "an empty one");
+    if (next.disk == NULL) {
+        next = (struct data_directory){.disk = empty_disk(c), .is_new = true};
+    }
+    *other = (struct data_directory){replace_disk(m, next.disk), m->is_new,
+                                     m->is_rejected, m->revision};
+    m->is_new = next.is_new;
+    m->is_rejected = next.is_rejected;
+    m->revision = next.revision;
+    follow_identity_exchange(m->process);
+}
+
+void pawld_swap_disks(struct machine *a, struct machine *b)
+{
+    struct disk *of_a;
+
+    pawld_disable(a, true);
+    pawld_disable(b, true);
+    TRACE(a->site->cluster, "n%u and n%u swap their disks", a->number,
+          b->number);
+    /* An empty disk stands in, because a disk is mounted only once. */
+    of_a = replace_disk(a, empty_disk(a->site->cluster));
+    disk_free(replace_disk(a, replace_disk(b, of_a)));
+}
+
+void pawld_remove_rejection(struct machine *m)
+{
+    threads_enter(m->process);
+    ASSERT(notes_remove(m->process->root, NOTE_REJECTED) == NULL);
+    threads_enter(NULL);
+    m->is_rejected = false;
 }
 
 bool pawld_serves(const struct machine *m)
@@ -328,6 +383,7 @@ static void tick(struct machine *m)
         process_schedule_tick(p);
         return;
     }
+    m->is_rejected |= refusal == PEERS_SPLIT_BRAIN;
     m->site->figures.rejections += refusal != PEERS_REMOVED;
     note_exit(m, refusal == PEERS_REMOVED ? "it was removed"
                                           : "another member rejects it");

@@ -30,6 +30,21 @@ void pawld_take_image(struct machine *m);
 /* Replace the machine's disk by m->image, and leave pawld disabled. */
 void pawld_set_back(struct machine *m);
 
+/* A data directory that is not in use. Zero-initialised, it is an empty one. */
+struct data_directory {
+    struct disk *disk;        /* its owner frees it */
+    bool is_new, is_rejected; /* as in struct machine, as is revision */
+    int64_t revision;
+};
+
+/* Exchange the directory of m, which must be down, with *other. */
+void pawld_exchange(struct machine *m, struct data_directory *other);
+/* Stop both machines with SIGTERM, and give each the disk of the other. Swap
+ * them again before any other step. */
+void pawld_swap_disks(struct machine *a, struct machine *b);
+/* Remove the file "rejected", if m has it. m must be down. */
+void pawld_remove_rejection(struct machine *m);
+
 /* Would it accept a connection of a client? */
 bool pawld_serves(const struct machine *m);
 /* The cluster id of the running member, or 0 if it has not started. */

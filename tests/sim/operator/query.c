@@ -15,7 +15,10 @@ struct machine *query_draw_machine(struct site *s, unsigned set)
     unsigned serving = 0;
 
     FOR_MACHINES (m, s, set) {
-        serving |= pawld_serves(m) ? set_of(m) : 0;
+        bool is_avoided =
+            s->avoids_other_clusters && pawld_cluster_id(m) != s->cluster_id;
+
+        serving |= pawld_serves(m) && !is_avoided ? set_of(m) : 0;
     }
     return serving != 0 ? site_draw_machine(s, serving) : NULL;
 }
@@ -87,6 +90,7 @@ void query_send(struct query *q, struct machine *m, const char *path,
     q->cluster_id = pawld_cluster_id(m);
     q->type = type;
     q->status = ST_OK;
+    m->site->has_written_elsewhere |= !query_is_of_real_cluster(q);
     pawld_run(m, send_request, &(struct sending){q, path, request});
 }
 

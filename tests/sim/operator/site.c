@@ -262,5 +262,8 @@ void site_show_figures(const struct site_figures *f)
                  f->writes, f->lost_writes, f->checked_writes, f->grants,
                  f->kept_grants, f->lost_grants, f->moved_grants,
                  f->old_tokens_refused);
+    (void)printf("operator: %" PRIu64 " directories returned, %" PRIu64
+                 " swapped, %" PRIu64 " empty ones called by a member\n",
+                 f->returns, f->swaps, f->calls_to_empty);
     follow_locks_show_figures("operator", &f->locks_spec);
 }

@@ -30,8 +30,9 @@ struct site_figures { /* uint64_t only: they are added up as an array */
     uint64_t crashes, partitions, interrupted_starts;
     uint64_t unfinished_changes, added_with_old_flags, wrong_forces;
     uint64_t joins_with_shared_flags;
-    uint64_t second_clusters; /* beside the real one */
-    uint64_t rejections;      /* processes that ended for another cluster */
+    uint64_t returns, swaps, calls_to_empty; /* see directories.h */
+    uint64_t second_clusters;                /* beside the real one */
+    uint64_t rejections; /* processes that ended for another cluster */
     uint64_t forks; /* entries with the index and term of another history */
     uint64_t writes, lost_writes, checked_writes, grants;
     /* The grants that a client relied on during a recovery. */
@@ -54,6 +55,7 @@ struct machine {
     bool is_enabled; /* a service manager starts pawld whenever it has ended */
     /* Its data is new, restored or forced, and no member has run on it yet. */
     bool is_new;
+    bool is_rejected;   /* its disk has the file "rejected" */
     raft_term led_term; /* the last term in which this process was leader */
     int64_t revision;   /* the highest that was applied on this disk */
     struct disk *image; /* an old copy of its disk; NULL: none */
@@ -88,6 +90,9 @@ struct site {
     bool allows_second_cluster;
     /* A disk was set back. Only lineage.h is checked until the next restore. */
     bool is_rolled_back;
+    struct shuffle *shuffle;    /* during directories_shuffle(); else NULL */
+    bool avoids_other_clusters; /* clients use only the real cluster */
+    bool has_written_elsewhere; /* a client has used another cluster */
 
     struct backup_file backups[BACKUPS_MAX];
     unsigned n_backups;

@@ -8,8 +8,8 @@
  *   - wipe(), when a server shows a new key.
  *   - create(), copy_founding() and join(), when the member first runs. A first
  *     log that a crash has lost was never seen by another server.
- *   - add(), publish() and promote(), before a member that has applied them
- *     sends a message.
+ *   - store(), add(), publish() and promote(), before a member that has applied
+ * them sends a message.
  *
  * A response is recorded when its request arrives. The follower does not read
  * the real response, so a wrong one shows as a decision that is not allowed.
@@ -320,6 +320,11 @@ void follow_identity_set_back(struct process *p)
     STEP(p, set_back(&f->spec, p->place));
 }
 
+void follow_identity_exchange(struct process *p)
+{
+    STEP(p, exchange(&p->cluster->identity->spec, p->place));
+}
+
 /* ---- a running member ---------------------------------------------------- */
 
 static void note_member(struct identity_follower *f, struct process *p,
@@ -347,6 +352,10 @@ static void note_members(struct identity_follower *f, struct process *p)
     const struct members *ms = applier_member_set(p->applier);
     raft_index applied = applier_index(p->applier);
 
+    if (!f->spec.servers[p->place].has_data &&
+        kv_revision(applier_kv(p->applier)) > 1) {
+        STEP(p, store(&f->spec, p->place));
+    }
     if (applied == f->machines[p->place].applied ||
         applied < f->clusters[f->spec.servers[p->place].cluster].founded_at) {
         return;

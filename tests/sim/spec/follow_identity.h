@@ -28,6 +28,8 @@ void follow_identity_start_step(struct process *p);
 void follow_identity_run(struct process *p, bool is_forced);
 /* The disk of p was replaced by an old image. */
 void follow_identity_set_back(struct process *p);
+/* The disk of p was exchanged with the one that its machine keeps aside. */
+void follow_identity_exchange(struct process *p);
 /* Take the steps that the applied members of p show, and note whether it has
  * decided to stop. p may be down. */
 void follow_identity_look(struct process *p);

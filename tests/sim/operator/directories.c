@@ -1,0 +1,308 @@
+/*
+ * directories.c - random steps with data directories, and the oracle R5, which
+ * is checked after each event.
+ */
+#include "tests/sim/operator/directories.h"
+
+#include <inttypes.h>
+
+#include "tests/sim/operator/pawld.h"
+
+#define STEPS_MAX 12
+/* In this time a running member has called each machine that runs, even if its
+ * old connection to that machine was dead. */
+#define CALL_US (8 * SECOND_US)
+#define NEVER UINT64_MAX
+
+/* What the oracle knows of a directory. */
+struct label {
+    bool is_real;    /* a member had it before the first step */
+    bool was_called; /* by a member with the real data, while it had none */
+};
+
+struct slot {
+    struct label label;
+    struct data_directory aside;
+    struct label aside_label;
+    uint64_t incarnation; /* of the process to which the times belong */
+    uint64_t started_us, led_us, had_data_us; /* the first time; or NEVER */
+};
+
+struct shuffle {
+    struct site *site;
+    unsigned members;
+    struct slot slots[MACHINES];
+    bool has_asked;        /* for a new cluster */
+    bool may_have_changed; /* the members of the real cluster */
+};
+
+static struct slot *slot_of(struct shuffle *x, const struct machine *m)
+{
+    return &x->slots[m->number - 1];
+}
+
+/* ---- the oracle ---------------------------------------------------------- */
+
+static bool runs_in_real_cluster(const struct machine *m)
+{
+    return pawld_cluster_id(m) == m->site->cluster_id;
+}
+
+static bool runs_as_founder(const struct machine *m)
+{
+    const struct options *o = &m->process->flags;
+    const struct members of_flags = {.list = o->founders, .n = o->n_founders};
+
+    return members_find(&of_flags, o->member_id) != NULL;
+}
+
+static void note_times(struct slot *at, const struct machine *m)
+{
+    const struct process *p = m->process;
+    uint64_t now_us = cluster_now(p->cluster);
+
+    if (!process_is_running(p) || at->incarnation != p->incarnation) {
+        at->incarnation = p->incarnation;
+        at->started_us = at->led_us = at->had_data_us = NEVER;
+        /* A server that still waits for its first log keeps no note of a call.
+         * To start it again is a new request of the operator. */
+        at->label.was_called &= !m->is_new;
+    }
+    if (process_is_running(p)) {
+        at->started_us = MIN(at->started_us, now_us);
+    }
+    if (process_is_up(p) && raft_has_active_leader(node_raft(p->node))) {
+        at->led_us = MIN(at->led_us, now_us);
+    }
+    if (runs_in_real_cluster(m) && kv_revision(applier_kv(p->applier)) > 1) {
+        at->had_data_us = MIN(at->had_data_us, now_us);
+    }
+}
+
+/* Has a member with the real data run for CALL_US since that time? */
+static bool was_called_since(struct shuffle *x, uint64_t since_us)
+{
+    uint64_t now_us = cluster_now(x->site->cluster);
+
+    FOR_MACHINES (m, x->site, x->members) {
+        const struct slot *at = slot_of(x, m);
+        uint64_t from_us = MAX(since_us, at->had_data_us);
+
+        if (at->label.is_real && from_us != NEVER &&
+            now_us > from_us + CALL_US) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void check_machine(struct shuffle *x, const struct machine *m)
+{
+    struct site *s = x->site;
+    struct slot *at = slot_of(x, m);
+    bool is_empty = m->is_new || !s->has_written_elsewhere;
+
+    if (at->label.is_real && m->is_rejected && !s->has_written_elsewhere) {
+        SITE_FAIL(s, "R5: n%u has the data, and stops for an empty cluster",
+                  m->number);
+    }
+    if (is_empty && !at->label.was_called && !at->label.is_real &&
+        !runs_in_real_cluster(m) && was_called_since(x, at->started_us)) {
+        at->label.was_called = true;
+        s->figures.calls_to_empty++;
+    }
+    if (!pawld_serves(m) || runs_in_real_cluster(m)) {
+        return;
+    }
+    if (!x->has_asked) {
+        SITE_FAIL(s, "R5: n%u serves a new cluster that nobody has asked for",
+                  m->number);
+    } else if (runs_as_founder(m) &&
+               (at->label.was_called ||
+                (s->has_secret && was_called_since(x, at->led_us)))) {
+        SITE_FAIL(s,
+                  "R5: n%u serves cluster %" PRIx64
+                  " after a member with the real data has called it",
+                  m->number, pawld_cluster_id(m));
+    }
+}
+
+static bool check(struct site *s)
+{
+    struct shuffle *x = s->shuffle;
+
+    FOR_MACHINES (m, s, x->members) {
+        note_times(slot_of(x, m), m);
+    }
+    FOR_MACHINES (m, s, x->members) {
+        check_machine(x, m);
+    }
+    return false;
+}
+
+/* Record what the directories and flags now allow. */
+static void note_requests(struct shuffle *x)
+{
+    unsigned empty = 0, real = 0;
+
+    FOR_MACHINES (m, x->site, x->members) {
+        empty |= m->is_new ? set_of(m) : 0;
+        real |= m->is_enabled && slot_of(x, m)->label.is_real ? set_of(m) : 0;
+    }
+    FOR_MACHINES (m, x->site, empty) {
+        x->has_asked |=
+            m->is_enabled && !m->joins && (m->initial_cluster & ~empty) == 0;
+        x->may_have_changed |=
+            m->is_enabled && 2 * set_size(real) > set_size(x->members);
+    }
+}
+
+/* The request is noted first, because a single founder starts at once. */
+static void start(struct shuffle *x, struct machine *m)
+{
+    m->is_enabled = true;
+    note_requests(x);
+    pawld_enable(m);
+}
+
+static void let_run(struct shuffle *x, uint64_t us)
+{
+    (void)site_wait(x->site, us, check);
+}
+
+/* ---- the steps ----------------------------------------------------------- */
+
+static void exchange(struct shuffle *x, struct machine *m)
+{
+    struct slot *at = slot_of(x, m);
+    struct label label;
+
+    pawld_disable(m, site_one_in(x->site, 2));
+    note_times(at, m);
+    label = at->label;
+    x->site->figures.returns += at->aside_label.is_real;
+    pawld_exchange(m, &at->aside);
+    at->label = at->aside_label;
+    at->aside_label = label;
+}
+
+static void wipe(struct shuffle *x, struct machine *m)
+{
+    pawld_wipe(m);
+    slot_of(x, m)->label = (struct label){0};
+}
+
+/* Two members start with each other's directories. Both must refuse that. */
+static void swap(struct shuffle *x, struct machine *a, struct machine *b)
+{
+    if (a == b || !process_is_up(a->process) || !process_is_up(b->process) ||
+        !slot_of(x, a)->label.is_real || !slot_of(x, b)->label.is_real) {
+        return;
+    }
+    x->site->figures.swaps++;
+    pawld_swap_disks(a, b);
+    pawld_enable(a);
+    pawld_enable(b);
+    if (process_is_up(a->process) || process_is_up(b->process)) {
+        SITE_FAIL(x->site, "R5: n%u or n%u runs with the other's directory",
+                  a->number, b->number);
+    }
+    pawld_swap_disks(a, b);
+    start(x, b);
+}
+
+static void take_step(struct shuffle *x)
+{
+    struct site *s = x->site;
+    struct machine *m = site_draw_machine(s, x->members);
+
+    switch (site_between(s, 0, 9)) {
+    case 0:
+        wipe(x, m);
+        break;
+    case 1:
+        swap(x, m, site_draw_machine(s, x->members));
+        break;
+    case 2:
+    case 3:
+        pawld_disable(m, site_one_in(s, 2));
+        return;
+    case 4:
+        break;
+    default:
+        exchange(x, m);
+    }
+    start(x, m);
+}
+
+/* Most runs begin as after a wrong --data-dir: many members start empty. */
+static void put_many_aside(struct shuffle *x)
+{
+    struct site *s = x->site;
+    unsigned set = 0;
+
+    FOR_MACHINES (m, s, x->members) {
+        if (!site_one_in(s, m->joins ? 2 : 8)) {
+            exchange(x, m);
+            set |= set_of(m);
+        } else if (site_one_in(s, 2)) {
+            pawld_disable(m, false);
+        }
+    }
+    FOR_MACHINES (m, s, set) {
+        start(x, m);
+    }
+}
+
+/* Returns false if a real directory was destroyed. */
+static bool return_all(struct shuffle *x)
+{
+    bool has_all = true;
+
+    FOR_MACHINES (m, x->site, x->members) {
+        struct slot *at = slot_of(x, m);
+
+        pawld_disable(m, false);
+        if (at->aside_label.is_real) {
+            exchange(x, m);
+        }
+        has_all &= at->label.is_real;
+        disk_free(at->aside.disk);
+    }
+    return has_all;
+}
+
+bool directories_shuffle(struct site *s)
+{
+    struct shuffle x = {.site = s, .members = s->members};
+    bool is_intact;
+
+    TRACE(s->cluster, "the operator begins to shuffle the directories");
+    FOR_MACHINES (m, s, x.members) {
+        slot_of(&x, m)->label.is_real = true;
+    }
+    s->shuffle = &x;
+    s->members = 0; /* they may exit */
+    s->allows_second_cluster = true;
+    s->has_written_elsewhere = false;
+    s->avoids_other_clusters = site_one_in(s, 2);
+    if (!site_one_in(s, 4)) {
+        put_many_aside(&x);
+        let_run(&x, site_between(s, 0, 2 * CALL_US));
+    }
+    for (uint64_t n = site_between(s, 1, STEPS_MAX);
+         n > 0 && !site_has_failed(s); n--) {
+        take_step(&x);
+        let_run(&x, site_between(s, 0,
+                                 site_one_in(s, 2) ? SECOND_US : 2 * CALL_US));
+    }
+    is_intact = return_all(&x) && !x.may_have_changed;
+    s->shuffle = NULL;
+    s->members = x.members;
+    s->allows_second_cluster = s->avoids_other_clusters = false;
+    FOR_MACHINES (m, s, is_intact ? x.members : 0) {
+        pawld_remove_rejection(m);
+        pawld_enable(m);
+    }
+    return is_intact;
+}

@@ -1,0 +1,22 @@
+/*
+ * directories.h - an operator who wipes the data directories of the members,
+ * puts them aside, swaps them and returns them, in any order.
+ *
+ * R5  No member serves an empty store, or lower tokens, in the place of one
+ *     that had data, unless the operator has asked for a new cluster: by
+ *     starting a founder whose flags name only machines without data. Even
+ *     then a founder does not serve after a member with the real data has
+ *     called it; if it has data itself, that needs a secret. A member with the
+ *     real data never stops for a cluster without data.
+ */
+#ifndef TESTS_SIM_DIRECTORIES_H
+#define TESTS_SIM_DIRECTORIES_H
+
+#include "tests/sim/operator/site.h"
+
+/* The cluster must be healthy. Returns true if all members have their data
+ * again, and are started. Otherwise all are down, and the cluster needs a
+ * restore: a directory was destroyed, or its member may have been replaced. */
+bool directories_shuffle(struct site *s);
+
+#endif
