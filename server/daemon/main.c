@@ -895,6 +895,26 @@ static int restore(struct options *o)
     return 0;
 }
 
+/* The directory is not locked, because its member may be waiting in it. */
+static int request_init(struct options *o)
+{
+    static const char *const of_waiting_member[] = {"peerkey*", NULL};
+    char *error = claim_check_unused(o->data_dir, of_waiting_member);
+
+    if (error == NULL) {
+        error = notes_write_init(o->data_dir);
+    }
+    if (error != NULL) {
+        log_die("--init: %s", error);
+    }
+    log_line(LOG_INFO,
+             "the member in %s will create a new, empty cluster, once all "
+             "founding members run and none of them has data",
+             o->data_dir);
+    options_release(o);
+    return 0;
+}
+
 int main(int argc, char **argv)
 {
     struct pawld p = {.start_time = time(NULL)};
@@ -919,6 +939,9 @@ int main(int argc, char **argv)
     event_set_log_callback(on_libevent_message);
     if (p.options.restore_from != NULL) {
         return restore(&p.options);
+    }
+    if (p.options.is_init) {
+        return request_init(&p.options);
     }
     signal(SIGPIPE, SIG_IGN);
     raise_file_limit();

@@ -167,6 +167,8 @@ static char *plan_from_flags(const struct start *s, struct join_config *c)
     c->n_servers = o->n_founders;
     c->self = start_describe_self(s);
     c->is_founder = !o->join_existing;
+    c->waits_for_init = o->waits_for_init;
+    c->has_init = s->has_init;
     if (o->member_id == 0 || (c->is_founder && !founders_have_own_urls(o))) {
         return mem_printf("the peer URLs of %s in --initial-cluster differ "
                           "from --initial-advertise-peer-urls %s: they must be "
@@ -190,7 +192,8 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
     if (error != NULL) {
         return error;
     }
-    if (founders->n == 1 && o->n_founders > 1) {
+    /* The other members would create a second cluster, unless they wait. */
+    if (founders->n == 1 && o->n_founders > 1 && !o->waits_for_init) {
         return mem_printf("--initial-cluster lists %zu members, but %s was "
                           "restored as a cluster of one. Restore each member "
                           "with this --initial-cluster; or start one without "
@@ -476,7 +479,8 @@ static enum start_status open_directory(struct start *s)
     }
     s->space = space_new(o->data_dir, o->disk_reserve_bytes);
     snapshots_clean(o->data_dir, space_is_low(s->space));
-    if (!end_founding(s) || !save_key(s)) {
+    if (!succeeds(s, notes_remove_init(o->data_dir)) || !end_founding(s) ||
+        !save_key(s)) {
         return START_FAILED;
     }
     return use_directory(s, load_directory(s));
@@ -511,12 +515,31 @@ static enum start_status ask_other_members(struct start *s, char *cluster)
                : fail(s, "the SRV records of --discovery-srv are not valid");
 }
 
+/* The start begins again after `pawld --init`, because a joiner that has seen
+ * an earlier cluster never creates one. */
+static enum start_status begin_with_init(struct start *s)
+{
+    log_line(LOG_INFO, "'pawld --init' has asked for a new cluster");
+    joiner_free(s->joiner);
+    s->joiner = NULL;
+    s->has_init = true;
+    s->state = STATE_LOOKING;
+    return inspect_directory(s);
+}
+
 enum start_status start_step(struct start *s)
 {
+    const struct options *o = s->config.options;
+    /* A restore needs no other request. */
+    bool awaits_init = s->state == STATE_ASKING && o->waits_for_init &&
+                       s->note.revision == 0 && !s->has_init;
     char *cluster = discovery_take_change(s->discovery);
 
     if (cluster != NULL) {
         return ask_other_members(s, cluster);
+    }
+    if (awaits_init && notes_have_init(o->data_dir)) {
+        return begin_with_init(s);
     }
     switch (s->state) {
     case STATE_LOOKING:

@@ -68,6 +68,15 @@ report(struct join_result *out, enum join_outcome outcome, const char *format,
     return outcome;
 }
 
+static enum join_outcome wait_for_init(struct join_result *out)
+{
+    return report(out, JOIN_WAITING,
+                  "waiting for the operator: no member has data. If there was "
+                  "a cluster, bring its data back or restore a backup. To "
+                  "create a new, empty cluster, run 'pawld --init' for the "
+                  "data directory of one member");
+}
+
 static void show_waiting(struct joiner *j, const char *text)
 {
     uint64_t pause_ms = strcmp(text, j->logged) == 0 ? LOG_MS : LOG_MS_MIN;
@@ -92,6 +101,16 @@ static struct slice listed_key(const response *rs, raft_id id)
         }
     }
     return (struct slice){0};
+}
+
+static bool have_all_responded(const struct identify_round *r)
+{
+    for (size_t i = 0; i < r->n; i++) {
+        if (r->calls[i].response == NULL) {
+            return false;
+        }
+    }
+    return true;
 }
 
 /* Is the response from a cluster of which this server may be a founder? */
@@ -204,6 +223,9 @@ static enum join_outcome judge_joining(struct joiner *j,
         /* The machines of an old cluster may be wiped one after the other. */
         j->request.linearizable = !j->may_found;
         j->unlisted_ms = 0;
+        if (j->config.waits_for_init && have_all_responded(r)) {
+            return wait_for_init(out);
+        }
         return report(
             out, JOIN_WAITING, "waiting for the members of the cluster: %s: %s",
             r->calls[0].address,
@@ -222,6 +244,13 @@ static enum join_outcome judge_joining(struct joiner *j,
 
 /* ---- a founding member --------------------------------------------------- */
 
+static bool is_creator(const struct joiner *j)
+{
+    return j->config.waits_for_init
+               ? j->config.has_init
+               : j->config.self.id == j->founders.list[0].id;
+}
+
 static enum join_outcome create(struct joiner *j, struct join_result *out)
 {
     const struct join_config *c = &j->config;
@@ -231,7 +260,7 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
             founding_token_hash(c->identify->options->initial_cluster_token),
         .is_recovered = c->restored.revision != 0};
 
-    ASSERT(c->is_founder && c->self.id == j->founders.list[0].id);
+    ASSERT(c->is_founder && is_creator(j));
     out->cluster_id =
         founding_make(&out->founding, j->founders.list, j->founders.n, identity,
                       c->restored.keeps_revisions ? 0 : c->restored.revision);
@@ -294,7 +323,6 @@ static enum join_outcome collect_keys(struct joiner *j,
                                       bool is_second, struct join_result *out)
 {
     const struct identify_call *missing = NULL;
-    const struct member *creator = &j->founders.list[0];
     size_t n_ready = 0;
 
     for (size_t i = 0; i < j->founders.n; i++) {
@@ -321,10 +349,13 @@ static enum join_outcome collect_keys(struct joiner *j,
                       n_ready, j->founders.n - 1, missing->server->name,
                       missing->address, find_obstacle(j, missing));
     }
-    if (creator->id != j->config.self.id) {
-        return report(out, JOIN_WAITING,
-                      "waiting for founding member %s to create the cluster",
-                      creator->name);
+    if (!is_creator(j)) {
+        return j->config.waits_for_init
+                   ? wait_for_init(out)
+                   : report(
+                         out, JOIN_WAITING,
+                         "waiting for founding member %s to create the cluster",
+                         j->founders.list[0].name);
     }
     if (is_second) {
         return create(j, out);
@@ -472,7 +503,8 @@ enum join_outcome joiner_step(struct joiner *j, struct join_result *out)
     struct identify_round *r = j->round;
     enum join_outcome outcome;
 
-    if (j->config.n_servers == 1) {
+    /* A single founder that is not the creator has rounds without calls. */
+    if (j->config.n_servers == 1 && is_creator(j)) {
         return create(j, out);
     }
     if (r == NULL) {

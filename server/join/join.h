@@ -32,6 +32,9 @@ struct join_config {
     size_t n_servers;
     struct member self; /* id and name are as in servers */
     bool is_founder;
+    /* With waits_for_init, the creator is not the founder with the lowest id,
+     * but the one that has_init: the operator has run `pawld --init` for it. */
+    bool waits_for_init, has_init;
     struct founding_note restored; /* its revision is 0 without a restore */
 };
 

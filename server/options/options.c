@@ -104,9 +104,15 @@ static const struct flag flags[] = {
     FLAG(initial_cluster, "initial-cluster", "NAME=URL,...", NULL,
          "all founding members, or the members of the cluster to join "
          "(default: only this member)"),
-    FLAG(initial_cluster_state, "initial-cluster-state", "new|existing", "new",
+    FLAG(initial_cluster_state, "initial-cluster-state", "new|wait|existing",
+         "new",
          "new: join the cluster of the other members, or create one if none of "
-         "them has data; existing: only join; ignored if the member has data"),
+         "them has data; wait: the same, but create one only after --init; "
+         "existing: only join; ignored if the member has data"),
+    SWITCH(init, "init",
+           "ask the member of --data-dir, which has --initial-cluster-state "
+           "wait and no data, to create a new, empty cluster; then exit. It "
+           "may run already"),
     FLAG(initial_cluster_token, "initial-cluster-token", "TOKEN",
          "pawl-cluster",
          "part of the member ids: distinguishes a new cluster from an older "
@@ -246,7 +252,7 @@ static const struct flag flags[] = {
          "flag that differs "
          "from the file. Both are errors if they are about security; so is an "
          "ignored "
-         "--restore-from or --force-new-cluster"),
+         "--restore-from, --force-new-cluster or --init"),
 };
 
 #define N_FLAGS ARRAY_LENGTH(flags)
@@ -691,7 +697,7 @@ static bool ignore_flag(const struct flag *f, const char *value)
         "only --config-file counts, which does not have this value";
 
     if (unknown_is_about_security(f->name) || f == find("restore-from") ||
-        f == find("force-new-cluster")) {
+        f == find("force-new-cluster") || f == find("init")) {
         return report_bad(f->name, value, why);
     }
     report_line(LOG_WARN, "--%s '%s' has no effect: %s", f->name, value, why);

@@ -35,7 +35,7 @@ struct options {
     char *quota_backend_bytes, *quota_memory_bytes, *value_cache_bytes;
     char *read_replica, *leader_priority;
     char *force_new_cluster, *restore_from, *bump_revision, *keep_revisions;
-    char *salvage, *accept_loss;
+    char *salvage, *accept_loss, *init;
     char *core_dumps;
     char *cert_file, *key_file; /* NULL: none */
     char *client_cert_auth, *trusted_ca_file, *client_cert_allowed_hostname;
@@ -82,6 +82,8 @@ struct options {
     /* --initial-advertise-peer-urls was set by the user. */
     bool peer_urls_given;
     bool join_existing;    /* --initial-cluster-state existing */
+    bool waits_for_init;   /* --initial-cluster-state wait */
+    bool is_init;          /* --init */
     bool force;            /* --force-new-cluster */
     bool is_read_replica;  /* --read-replica */
     bool dumpable;         /* --core-dumps */

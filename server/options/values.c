@@ -446,6 +446,10 @@ static bool check_restore(const struct options *o)
                report_bad("bump-revision", o->bump_revision,
                           "needs --restore-from");
     }
+    if (o->is_init) {
+        return report_bad("init", o->init,
+                          "use either this flag or --restore-from");
+    }
     if (!founders_have_own_urls(o)) {
         return report_bad("initial-cluster", o->initial_cluster,
                           "must have the URLs of "
@@ -490,14 +494,17 @@ bool values_parse(struct options *o)
                           "expected debug, info, warn or error");
     }
     o->join_existing = strcmp(o->initial_cluster_state, "existing") == 0;
-    if (!o->join_existing && strcmp(o->initial_cluster_state, "new") != 0) {
+    o->waits_for_init = strcmp(o->initial_cluster_state, "wait") == 0;
+    if (!o->join_existing && !o->waits_for_init &&
+        strcmp(o->initial_cluster_state, "new") != 0) {
         return report_bad("initial-cluster-state", o->initial_cluster_state,
-                          "expected new or existing");
+                          "expected new, wait or existing");
     }
     if (!gonumber_parse_switch("force-new-cluster", o->force_new_cluster,
                                &o->force) ||
         !gonumber_parse_switch("keep-revisions", o->keep_revisions,
                                &o->keeps_revisions) ||
+        !gonumber_parse_switch("init", o->init, &o->is_init) ||
         !gonumber_parse_switch("salvage", o->salvage, &o->salvages) ||
         !gonumber_parse_switch("accept-loss", o->accept_loss,
                                &o->accepts_loss) ||

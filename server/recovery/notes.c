@@ -15,6 +15,7 @@
 #include "server/state/level.h"
 
 #define FOUNDING_KIND "pawl-founding-1"
+#define INIT_NOTE "init"
 
 static const char *const names[] = {
     [NOTE_REWRITE_LOG] = "raft.db.rewrite",
@@ -95,6 +96,31 @@ bool notes_have_level(const char *data_dir, unsigned level)
 
     free(path);
     return exists;
+}
+
+char *notes_write_init(const char *data_dir)
+{
+    char *path = mem_printf("%s/" INIT_NOTE, data_dir);
+
+    return describe(files_replace(path, "", 0), "write", path);
+}
+
+/* Unlike notes_have(), this leaves a temporary file, which `pawld --init` may
+ * be about to rename. */
+bool notes_have_init(const char *data_dir)
+{
+    char *path = mem_printf("%s/" INIT_NOTE, data_dir);
+    bool exists = files_exist(path);
+
+    free(path);
+    return exists;
+}
+
+char *notes_remove_init(const char *data_dir)
+{
+    char *path = mem_printf("%s/" INIT_NOTE, data_dir);
+
+    return describe(files_exist(path) ? files_remove(path) : 0, "remove", path);
 }
 
 char *notes_write_founding(const char *data_dir, struct founding_note note)

@@ -38,6 +38,16 @@ char *notes_remove(const char *data_dir, enum note note);
 int notes_write_level(const char *data_dir, unsigned level);
 bool notes_have_level(const char *data_dir, unsigned level);
 
+/*
+ * The file "init" is the request of `pawld --init` for a new cluster. It is in
+ * the data directory, so a request never outlives the data that it has led to.
+ * Another process may write it while the member waits. notes_write_init() and
+ * notes_remove_init() return NULL, or an error from malloc.
+ */
+char *notes_write_init(const char *data_dir);
+bool notes_have_init(const char *data_dir);
+char *notes_remove_init(const char *data_dir);
+
 /* The file "founding" records an unfinished first start, restore or
  * --force-new-cluster. server/join/founding.h has the order of the steps. */
 #define FOUNDING_NOTE "founding"

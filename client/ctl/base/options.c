@@ -373,8 +373,8 @@ static const struct ctl_flag verb_flags[] = {
      .help = "the user needs a client certificate instead"},
     {"if-not-exists", NULL, &a_switch, CTL_FLAG(if_not_exists),
      .help = "if the name exists, change nothing and succeed"},
-    {"if-running", NULL, &a_switch, CTL_FLAG(if_running),
-     .help = "if no member runs, change nothing and succeed"},
+    {"deployed", "FILE", &a_text, CTL_FLAG(deployed),
+     .help = "has the number of servers that are deployed now"},
     {"detail", NULL, &a_switch, CTL_FLAG(detail),
      .help = "print the permissions of the roles"},
 };

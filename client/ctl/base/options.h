@@ -78,7 +78,8 @@ struct ctl_options {
     bool interactive; /* txn */
     /* member */
     const char *peer_urls; /* NULL: not given */
-    bool learner, auto_promote, if_running;
+    bool learner, auto_promote;
+    const char *deployed;
     bool cluster; /* all members instead of the endpoints */
     /* user */
     bool ask; /* ask for a password on the terminal */

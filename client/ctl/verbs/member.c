@@ -1,9 +1,11 @@
 /*
- * member.c - member add, remove, update, promote, replace, scale, list.
+ * member.c - member add, remove, update, promote, replace, scale, can-stop,
+ * list.
  */
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/base.h"
+#include <errno.h>
 #include <inttypes.h>
 
 #define RESPONSE_TIMEOUT_MS 1000 /* for the status of each member */
@@ -225,47 +227,76 @@ static int scale_with_quorum(struct ctl *ctl)
     return code;
 }
 
-/* Asks for the status, and a member without a leader also for its list. */
-static enum pawl_status ask_leaderless(const struct ctl *ctl, struct pawl *p,
-                                       struct ctl_answer *a)
+static struct ctl_answers ask_all_for_status(const struct ctl *ctl)
 {
-    enum pawl_status st = ctl_ask_status(ctl, p, a);
+    return ctl_ask_all(ctl, ctl_scaled_ms(ctl, RUNNING_TIMEOUT_MS),
+                       ctl_ask_status);
+}
 
-    if (st == PAWL_OK && a->status->leader == 0) {
-        /* After a failure the list stays NULL. */
-        (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", NULL, &a->members);
+static bool has_leader(const struct ctl_answer *a)
+{
+    return a->status != NULL && a->status->leader != 0;
+}
+
+static bool any_has_leader(const struct ctl_answers *all)
+{
+    bool found = false;
+
+    for (size_t i = 0; i < all->n; i++) {
+        found |= has_leader(&all->list[i]);
     }
-    return st;
+    return found;
+}
+
+/* Reads the number of --deployed. If the file does not exist, nothing is
+ * deployed yet, and *n stays. */
+static int read_deployed(struct ctl *ctl, int64_t *n)
+{
+    const char *path = ctl->options.deployed;
+    FILE *file = fopen(path, "r");
+    char text[32];
+    bool is_number;
+
+    if (file == NULL) {
+        return errno == ENOENT ? CTL_OK
+                               : ctl_error(ctl, "cannot read %s: %s", path,
+                                           strerror(errno));
+    }
+    is_number =
+        fscanf(file, "%31s", text) == 1 && ctl_parse_int(text, 0, SCALE_MAX, n);
+    (void)fclose(file); /* it was only read */
+    return is_number ? CTL_OK : ctl_error(ctl, "%s has no number", path);
 }
 
 /*
  * A deployment runs this before each change, and the change may be the one that
- * repairs the cluster. So a quorum is needed only if the members must change.
- * A server that refuses this client counts as running.
+ * repairs the cluster. So a quorum is needed only if the number of servers
+ * changes. Silence proves nothing: the members may be down, and have data.
  */
-static int scale_if_running(struct ctl *ctl)
+static int scale_deployed(struct ctl *ctl)
 {
-    struct ctl_answers all = ctl_ask_all(
-        ctl, ctl_scaled_ms(ctl, RUNNING_TIMEOUT_MS), ask_leaderless);
-    const Etcdserverpb__MemberListResponse *stale = NULL;
-    bool is_running = false, has_leader = false;
-    int code = CTL_OK;
+    int64_t deployed = ctl->number;
+    int code = read_deployed(ctl, &deployed);
+    struct ctl_answers all;
 
-    for (size_t i = 0; i < all.n; i++) {
-        const struct ctl_answer *a = &all.list[i];
-
-        is_running |=
-            a->status != NULL || (a->symptoms & ~(1U << SYMPTOM_STARTING)) != 0;
-        has_leader |= a->status != NULL && a->status->leader != 0;
-        stale = a->members != NULL ? a->members : stale;
+    if (code != CTL_OK) {
+        return code;
     }
-    if (!is_running) {
-        fprintf(ctl->err, "No member runs, so nothing is changed: %s\n",
-                all.list[0].error);
-    } else if (stale != NULL && !has_leader) {
-        code = scale_all(ctl, stale);
-    } else {
+    all = ask_all_for_status(ctl);
+    if (any_has_leader(&all)) {
         code = scale_with_quorum(ctl);
+    } else if (deployed == ctl->number) {
+        fprintf(ctl->err, "No leader is found, and the number of servers "
+                          "stays, so nothing is changed.\n");
+    } else {
+        code = ctl_error(ctl,
+                         "the change from %" PRId64 " to %" PRId64
+                         " members needs a quorum, but no leader is found: "
+                         "keep %" PRId64 " until 'pawlctl doctor' shows one. "
+                         "%s: %s",
+                         deployed, ctl->number, deployed, all.list[0].endpoint,
+                         all.list[0].error != NULL ? all.list[0].error
+                                                   : "it has no leader");
     }
     ctl_answers_release(&all);
     return code;
@@ -273,8 +304,74 @@ static int scale_if_running(struct ctl *ctl)
 
 static int run_scale(struct ctl *ctl)
 {
-    return ctl->options.if_running ? scale_if_running(ctl)
-                                   : scale_with_quorum(ctl);
+    return ctl->options.deployed != NULL ? scale_deployed(ctl)
+                                         : scale_with_quorum(ctl);
+}
+
+static bool follows_a_leader(const struct ctl_answers *all, uint64_t id)
+{
+    bool found = false;
+
+    for (size_t i = 0; i < all->n; i++) {
+        const struct ctl_answer *a = &all->list[i];
+
+        found |= has_leader(a) && a->status->header != NULL &&
+                 a->status->header->member_id == id;
+    }
+    return found;
+}
+
+static int check_quorum_without(struct ctl *ctl, const char *name,
+                                const Etcdserverpb__MemberListResponse *r,
+                                const struct ctl_answers *all)
+{
+    size_t n_voters = 0, n_others = 0, n_needed;
+    bool is_voter = false;
+
+    for (size_t i = 0; i < r->n_members; i++) {
+        const Etcdserverpb__Member *m = r->members[i];
+        bool is_named = strcmp(m->name, name) == 0;
+
+        if (!m->islearner) {
+            n_voters++;
+            is_voter |= is_named;
+            n_others += !is_named && follows_a_leader(all, m->id);
+        }
+    }
+    if (!is_voter) {
+        fprintf(ctl->out, "No voter has the name %s.\n", name);
+        return CTL_OK;
+    }
+    /* One or two voters can never spare one, so it is enough that all run. */
+    n_needed = MIN(n_voters / 2 + 1, n_voters - 1);
+    if (n_others < n_needed) {
+        return ctl_error(ctl,
+                         "the quorum needs %s: only %zu of the other %zu "
+                         "voters respond and have a leader. Bring them back "
+                         "first; 'pawlctl doctor' shows which",
+                         name, n_others, n_voters - 1);
+    }
+    fprintf(ctl->out, "%s can stop: %zu other voters run.\n", name, n_others);
+    return CTL_OK;
+}
+
+static int run_can_stop(struct ctl *ctl)
+{
+    struct ctl_answers all = ask_all_for_status(ctl);
+    Etcdserverpb__MemberListResponse *r = NULL;
+    int code = CTL_OK;
+
+    if (any_has_leader(&all)) {
+        code = ctl_finish(ctl, ctl_list_members(ctl->pawl, &r));
+    } else {
+        fprintf(ctl->out, "No leader is found, so no quorum can be lost.\n");
+    }
+    if (r != NULL) {
+        code = check_quorum_without(ctl, ctl->arguments[0], r, &all);
+    }
+    pawl_free(r);
+    ctl_answers_release(&all);
+    return code;
 }
 
 static void print_members(struct ctl *ctl,
@@ -354,11 +451,18 @@ const struct ctl_verb ctl_member_verbs[] = {
      "a StatefulSet. --peer-urls is one URL, with {} in place of the number.\n"
      "Adds the members 0 to N-1 that are missing, and removes those with "
      "higher\n"
-     "numbers. Members with other URLs stay. If it fails, run it again.\n",
+     "numbers. Members with other URLs stay. If it fails, run it again.\n"
+     "With --deployed, it needs no quorum if FILE has N or does not exist.\n",
      .min = 1, .max = 1, .expected = "the number of members",
      .prepare = check_scale,
-     .flags = {CTL_FLAG(peer_urls), CTL_FLAG(learner), CTL_FLAG(if_running)},
+     .flags = {CTL_FLAG(peer_urls), CTL_FLAG(learner), CTL_FLAG(deployed)},
      .run = run_scale},
+    {"member", "can-stop", "NAME", "check that the quorum can spare a member",
+     "Fails if the cluster has a quorum, and would lose it without NAME.\n"
+     "--endpoints must have all voters. With one or two voters, it only\n"
+     "checks that the other one runs.\n",
+     .min = 1, .max = 1, .expected = "the name of a member",
+     .run = run_can_stop},
     {"member", "list", "", "print the members, and which respond",
      "The status is 'unreachable' if a member does not respond at its client\n"
      "URL within a second. Without a quorum, it prints the list of one "

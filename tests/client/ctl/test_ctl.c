@@ -99,7 +99,7 @@ static const char *const valid_arguments[][2] = {
     {"member add", "--peer-urls=http://h:1"},
     {"member update", "1 --peer-urls=http://h:1"},
     {"member replace", "1 --peer-urls=http://h:1"},
-    {"member scale", "1 --peer-urls=http://h{}:1 --if-running"},
+    {"member scale", "1 --peer-urls=http://h{}:1 --deployed=/nonexistent"},
     {"snapshot save", "/dev/null"},
     {"user add", "1:1"},
     {"role grant-permission", "1 read 1"},

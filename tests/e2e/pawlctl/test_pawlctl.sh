@@ -247,10 +247,13 @@ scale 1 --peer-urls http://127.0.0.10:1
 check "it refuses a URL without a place for the number" test $? = 2
 scale 1
 check "it removes the higher numbers" has_numbers 0
-check "with --if-running, it succeeds if no member runs" scale 2 --if-running --endpoints 127.0.0.1:1
-scale 2 --if-running --endpoints "https://${PAWLCTL_ENDPOINTS%%,*}" --command-timeout 0.1s
-check "it fails if a server refuses the client" test $? != 0
-scale 2 --if-running --endpoints "127.0.0.1:1,$PAWLCTL_ENDPOINTS"
+deployed=(--deployed "$dir/deployed")
+check "with --deployed, a first deployment needs no member" scale 2 "${deployed[@]}" --endpoints 127.0.0.1:1
+echo 2 >"$dir/deployed"
+check "neither does one that keeps the number" scale 2 "${deployed[@]}" --endpoints 127.0.0.1:1
+scale 3 "${deployed[@]}" --endpoints 127.0.0.1:1
+check "another number is refused if no member responds" logged scale 'from 2 to 3 members needs a quorum'
+scale 2 "${deployed[@]}" --endpoints "127.0.0.1:1,$PAWLCTL_ENDPOINTS"
 check "it changes a cluster that runs" has_numbers 0 1
 scale 0 --learner
 voter=$(cut -d, -f1 "$dir/members" | cut -d= -f2)

@@ -1,0 +1,103 @@
+#!/usr/bin/env bash
+# test_init.sh - members with --initial-cluster-state wait create a cluster once for each
+# `pawld --init`. They are also the cluster for `pawlctl member can-stop`.
+cd "$(dirname "$0")/../../.." || exit
+. tests/lib.bash
+test_begin
+cluster_state='wait'
+
+init() { pawld --init --data-dir "$dir/$1.data"; } # NAME
+
+all_wait() { # NAME...
+    local name
+    for name; do
+        until_true at "$name" prints 'pawld --init' http /readyz || return
+    done
+}
+
+wipe() { # NAME...
+    local name
+    for name; do
+        member_stop "$dir" "$name"
+        rm -r "$dir/$name.data"
+    done
+}
+
+start() { # NAME...
+    local name
+    for name; do
+        member_restart "$dir" "$name"
+    done
+}
+
+serves() { until_true quietly cluster_is_listed && until_true is_healthy; }
+can_stop() { ctl member can-stop "$1"; }
+
+cluster_start "$dir" pawld n1 n2 n3
+use_endpoints "$(<"$dir/endpoints")"
+require "members without data wait, and name the command" all_wait n1 n2 n3
+check "a directory that does not exist is refused" fails_with "$dir/typo.data" init typo
+
+# One of the two does not have the lowest id.
+for asked in n1 n2; do
+    check "$asked is asked while it runs" quietly init $asked
+    require "there is a cluster" serves
+    check "$asked has used up the request" test ! -e "$dir/$asked.data/init"
+    check "a member with data refuses another one" fails_with "is not new" init $asked
+    wipe n1 n2 n3
+    start n1 n2 n3
+    require "after the loss of all data, the members wait again" all_wait n1 n2 n3
+done
+
+# Without a quorum, n1 sees the old cluster, but cannot join it.
+quietly init n1
+serves
+wipe n1 n2
+start n1 n2
+until_true at n1 prints 'members of the cluster' http /readyz
+wipe n3
+start n3
+require "a member that has seen the old cluster waits too" all_wait n1 n2 n3
+quietly init n1
+require "it creates a cluster on request" serves
+
+wipe n1 n2 n3
+for name in n1 n2 n3; do
+    mkdir "$dir/$name.data"
+    quietly init $name
+done
+start n1 n2 n3
+require "three requests before the start create one cluster" serves
+quietly ctl put colour blue
+
+wipe n3
+mkdir "$dir/n3.data"
+quietly init n3
+start n3
+require "a member that is asked joins if the others have data" serves
+check "it has their data" at n3 value_is colour blue
+until_true fails prints ', true' ctl member list # n3 votes
+
+check "one of three voters can stop" prints "n3 can stop" can_stop n3
+member_stop "$dir" n1
+until_true quietly ctl put colour red
+check "a second one cannot" until_true fails_with "the quorum needs n3" can_stop n3
+check "the one that is down can" until_true prints "n1 can stop" can_stop n1
+quietly ctl snapshot save "$dir/backup.db"
+member_stop "$dir" n2
+check "without a quorum, any can" until_true prints "no quorum can be lost" can_stop n3
+
+rm -r "$dir"/{n1,n2}.data
+wipe n3
+peer_url=$(cut -d, -f1 "$dir/members" | cut -d= -f2)
+quietly pawld --restore-from "$dir/backup.db" --data-dir "$dir/n1.data" --name n1 \
+    --initial-advertise-peer-urls "$peer_url" --initial-cluster-token "${dir##*/}"
+start n1
+check "a member that was restored alone needs no request" until_true at n1 value_is colour red
+
+mkdir "$dir/alone"
+cluster_start "$dir/alone" pawld single
+use_endpoints alone
+check "a single member waits too" until_true prints 'pawld --init' http /readyz
+quietly init alone/single
+check "it creates its cluster on request" until_true is_healthy
