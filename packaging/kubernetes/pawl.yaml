@@ -30,6 +30,9 @@ metadata:
     app.kubernetes.io/instance: "pawl"
 data:
   members: pawl-0=http://pawl-0.pawl-members.pawl.svc:2380,pawl-1=http://pawl-1.pawl-members.pawl.svc:2380,pawl-2=http://pawl-2.pawl-members.pawl.svc:2380
+  # Only the chart's hook reads these two: before a change, they have the old numbers.
+  replicas: "3"
+  readReplicas: "0"
 ---
 # Clients use this Service. It has the voters that are ready.
 apiVersion: v1
@@ -85,6 +88,8 @@ spec:
   podManagementPolicy: Parallel
   # The next pod of an update stops when DNS no longer has the old address of this one.
   minReadySeconds: 40
+  # A rolling update does not look at the quorum: see "Upgrades" in docs/kubernetes.md.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels:
       app.kubernetes.io/name: pawl
@@ -156,6 +161,7 @@ spec:
             - --listen-metrics-urls=http://0.0.0.0:2381 # probes have no certificate
             - --cluster-secret-file=/etc/pawl/cluster/secret
             - --initial-cluster=$(MEMBERS)
+            - --initial-cluster-state=wait # only `pawld --init` creates a cluster
             - --cert-file=/etc/pawl/tls/tls.crt
             - --key-file=/etc/pawl/tls/tls.key
             - --trusted-ca-file=/etc/pawl/tls/ca.crt

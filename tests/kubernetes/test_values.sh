@@ -30,9 +30,13 @@ users.app.raed={/a}                         raed
 users.root.read={/a}                        must not list root
 users.app.read={/a},tls.enabled=false       needs tls.enabled
 metrics.rules=true                          needs metrics.podMonitor
-restore.file=a.db,backup.claim=b            needs replicas=1
-restore.file=a.db,replicas=1                needs restore.claim
+restore.file=a.db                           needs restore.claim
+restore.file=a.db,backup.claim=b            is only for
 END
+
+render
+check "a plain render asks for no cluster" objects Job 'map(.metadata.name) == ["pawl-scale"]'
+check "it has no claim that a tool could prune" objects PersistentVolumeClaim '. == []'
 
 render --set 'tls.issuerRef.name=ca,users.app.read={/a}'
 check "cert-manager fills the Secrets of members and users" \

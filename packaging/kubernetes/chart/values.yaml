@@ -58,7 +58,7 @@ backup:
   keep: 7
 
 restore:
-  # A backup from which the first member starts. It needs replicas=1 and an empty volume.
+  # A backup from which `helm install` creates the cluster. Upgrades and plain renders refuse it.
   file: ""
   # The volume claim that has the file. The default is backup.claim.
   claim: ""
@@ -73,6 +73,10 @@ metrics:
   labels: {}
   # A ConfigMap with the label grafana_dashboard, for Grafana's sidecar.
   dashboard: false
+
+# How the pods of voters get new values: RollingUpdate, or OnDelete, with which you delete each
+# pod yourself. The default is RollingUpdate with Helm, and OnDelete in a plain render.
+updateStrategy: ""
 
 # A pod is ready when the leader has found its new address. The other members may get the
 # old one from DNS for 30 s, and the next pod must not stop before that.

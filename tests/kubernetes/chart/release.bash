@@ -10,7 +10,7 @@ namespace=$(basename "${0#*/test_}" .sh)-$$
 chart=pawl-$(cat VERSION).tgz
 # The pods of all tests must fit on two cores.
 small=resources.requests.cpu=1m,resources.requests.memory=16Mi
-export HELM_NAMESPACE=$namespace PAWLCTL_COMMAND_TIMEOUT=1m
+export HELM_NAMESPACE=$namespace
 ln -s "$PWD"/{docs,packaging} "$dir"
 cd "$dir" || exit
 helm package packaging/kubernetes/chart &>package.log
@@ -26,6 +26,7 @@ clean_up() {
         k get pods,pvc,jobs
         k logs -l app.kubernetes.io/name=pawl --all-containers --prefix --ignore-errors --tail 8
     fi
+    reconnect 2>/dev/null
     kubectl delete namespace "$namespace" --wait=false
 }
 
@@ -50,8 +51,9 @@ eventually() {
 follow_the_document() { # HEADING [N]
     local commands
     commands=$(guide kubernetes.md "$@" |
-        sed "/create namespace/d; s/-n pawl/-n $namespace/; s/\.pawl\.svc/.$namespace.svc/g")
-    bash -eo pipefail -c "$commands"
+        sed "/create namespace/d; s/-n pawl/-n $namespace/; s/\.pawl\.svc/.$namespace.svc/g
+            s,namespaces/pawl,namespaces/$namespace,")
+    bash -c "$commands"
 }
 
 # ---- the release -----------------------------------------------------------------------
@@ -62,6 +64,11 @@ install() { # FLAG...
 
 upgrade() { # FLAG...
     helm upgrade pawl "$chart" --timeout 10m --reuse-values "$@" >helm.log
+}
+
+# With --wait, Helm 4 may report an error while the objects are still being deleted.
+uninstall() {
+    helm uninstall pawl && eventually has_pods 0 .
 }
 
 # Writes the files of a user's certificate to the directory USER.
@@ -79,7 +86,7 @@ url_of() { # POD
 }
 
 ctl_as() { # USER COMMAND...: through the Service
-    pawlctl --cacert "$1/ca.crt" --cert "$1/tls.crt" --key "$1/tls.key" \
+    pawlctl --cacert "$1/ca.crt" --cert "$1/tls.crt" --key "$1/tls.key" --command-timeout 1m \
         --endpoints "https://pawl.$namespace.svc:2379" "${@:2}"
 }
 
@@ -119,6 +126,37 @@ settles() { # VOTERS [LEARNERS]
 # kubectl may wait for ever for the deletion of a pod that was created again.
 lose_volumes() { # POD...
     k delete pvc "${@/#/data-}" --wait=false && k delete pod "$@" --wait=false
+}
+
+# Prints a line for each member, which changes if its pod is replaced.
+pod_ids() {
+    k get pods -l pawl/member -o json | jq -r '.items[].metadata | "\(.uid) \(.deletionTimestamp)"'
+}
+
+waits_for_init() { # POD
+    curl -sm 5 "http://$1.pawl-members.$namespace.svc:2381/readyz" | grep -q 'pawld --init'
+}
+
+# A pod reports this only after all others have responded that they have no data either.
+all_wait_for_init() {
+    local pod
+    for pod in pawl-{0,1,2}; do
+        eventually waits_for_init $pod || return
+    done
+}
+
+# No other pod reaches these pods, until `reconnect` or until they get a new address.
+disconnect() { # POD...
+    local pod addresses=
+    for pod; do
+        addresses+=${addresses:+,}$(k get pod "$pod" -o 'jsonpath={.status.podIP}')
+    done
+    nft "table inet $namespace { chain pods { type filter hook forward priority -10;
+        ip saddr { $addresses } drop; ip daddr { $addresses } drop; }; }"
+}
+
+reconnect() {
+    nft delete table inet "$namespace"
 }
 
 # The node gets N units of a resource, and prints the value with which a member needs one.

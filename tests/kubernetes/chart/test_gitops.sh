@@ -7,13 +7,21 @@ objects() { # HOOK: Argo CD's annotation; "" for the objects that are not hooks
         objects.json
 }
 
+hook_has_ended() {
+    k get job pawl-scale -o 'jsonpath={.status.conditions[*].type}' | grep -E 'Complete|Failed'
+}
+
 sync() { # VALUES
     helm template pawl "$chart" --set "$small,createSecrets=false,$1" |
         k patch --local -f - --type merge -p '{}' -o json >objects.json &&
+        k delete job pawl-scale --ignore-not-found &&
         objects Sync | k create -f - &&
-        k wait --for condition=complete --timeout 5m job/pawl-scale &&
-        k delete job pawl-scale &&
+        eventually hook_has_ended && grep -q Complete eventually.log &&
         objects "" | k apply -f -
+}
+
+evict() { # POD
+    POD=$1 follow_the_document GitOps
 }
 
 pawlctl cert all "pawl.$namespace.svc" "*.pawl-members.$namespace.svc" >cert.log
@@ -24,9 +32,25 @@ fetch_user root
 
 step "the hook lets the first sync pass" sync 'extraArgs={--typo}'
 step "pawld refuses the flag" pod_is pawl-0 'Error|CrashLoop'
+check "another number is refused while no member responds" fails sync replicas=1
 step "the hook lets the next sync pass" sync replicas=3
-step "the pods are deleted" follow_the_document "Wrong values"
+step "the pods are deleted" follow_the_document Upgrades
+step "they wait for the operator" all_wait_for_init
+step "the operator asks for a cluster" follow_the_document "How a cluster is created"
 step "there are three voters" settles 3
+
+ids=$(pod_ids)
+disconnect pawl-0
+step "a voter is cut off" eventually has_ready_pods 2
+check "the hook refuses a rolling update" fails sync updateStrategy=RollingUpdate,podLabels.team=shop
+check "its log shows why" prints_line 'quorum needs pawl-2' k logs job/pawl-scale -c step-3
+step "without it, new values are applied" sync podLabels.team=shop
+check "a voter of the quorum cannot be evicted" fails_with "disruption budget" evict pawl-2
+check "no pod was replaced" [ "$(pod_ids)" = "$ids" ]
+reconnect
+step "the voter is back" settles 3
+step "a pod is evicted" eventually evict pawl-2
+step "it has the new values" eventually prints_line 'pawl-2 +1/1' k get pods -l team=shop
 
 start_writers
 step "the numbers are raised" sync replicas=5,readReplicas=1

@@ -16,9 +16,15 @@ mkdir root
 cp ca.crt root
 cp root.crt root/tls.crt
 cp root.key root/tls.key
+step "the pods wait for the operator" all_wait_for_init
+step "the operator asks for a cluster" follow_the_document "How a cluster is created"
 step "there are three voters" settles 3
 step "a certificate is renewed" follow_the_document "Without Helm" 2
 check "the pods use the new one" eventually serves_the_certificate
+k delete -f pawl.yaml
+k delete pvc --all
+step "the manifest is applied again, without the volumes" k apply -f pawl.yaml
+check "the pods wait again" all_wait_for_init
 k delete -f pawl.yaml
 
 step "a release with another name is installed without TLS" \

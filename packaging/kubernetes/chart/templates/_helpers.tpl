@@ -31,11 +31,39 @@ labels:
   {{- include "pawl.labels" (first .) | nindent 2 }}
 {{- end }}
 
-{{/* The numbers of wanted and of ready pods that a StatefulSet has now, as JSON. Both are 0 in
-     a plain render, so only hooks and checks may use them. The argument is as above. */}}
-{{- define "pawl.pods" -}}
-{{- $set := lookup "apps/v1" "StatefulSet" (first .).Release.Namespace (print (include "pawl.name" (first .)) (last .)) }}
-{{- dict "wanted" (dig "spec" "replicas" 0 $set) "ready" (dig "status" "readyReplicas" 0 $set) | toJson }}
+{{/* "true" if Helm itself installs or upgrades, and empty in a plain render. In a plain render,
+     `lookup` returns nothing, not even an empty list. */}}
+{{- define "pawl.isLive" -}}
+{{ if lookup "v1" "PersistentVolumeClaim" .Release.Namespace "" }}true{{ end }}
+{{- end }}
+
+{{/* "true" for a `helm install` that finds no volume claim of an earlier release with its name. */}}
+{{- define "pawl.isFirstInstall" -}}
+{{- $claims := lookup "v1" "PersistentVolumeClaim" .Release.Namespace "" }}
+{{- $isFirst := and .Release.IsInstall $claims }}
+{{- range $claims.items }}
+{{- if regexMatch (printf "^data-%s-(replica-)?[0-9]+$" (include "pawl.name" $)) .metadata.name }}
+{{- $isFirst = false }}
+{{- end }}
+{{- end }}
+{{- if $isFirst }}true{{ end }}
+{{- end }}
+
+{{/* How the pods of voters are replaced. A rolling update begins with the last pod, even if the
+     quorum needs it. So it is the default only where statefulsets.yaml can check that first. */}}
+{{- define "pawl.updateStrategy" -}}
+{{ .Values.updateStrategy | default (ternary "OnDelete" "RollingUpdate" (empty (include "pawl.isLive" .))) }}
+{{- end }}
+
+{{/* The spec of a member's volume claim. */}}
+{{- define "pawl.claim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .Values.storage.className }}
+storageClassName: {{ quote . }}
+{{- end }}
+resources:
+  requests:
+    storage: {{ .Values.storage.size }}
 {{- end }}
 
 {{/* The metadata of a hook. The argument is (list $ END-OF-ITS-NAME EVENTS). */}}
@@ -97,10 +125,11 @@ securityContext:
 {{- $top := first . }}
 {{- $name := include "pawl.name" $top }}
 {{- $isBackup := eq (index . 1) "backup" }}
+{{- $isScale := eq (index . 1) "scale" }}
 {{- $commands := last . }}
 {{- $endpoints := list }}
 {{- /* Before the members change, any of the 9 possible voters may be the one that runs. */}}
-{{- range until (ternary 9 (int $top.Values.replicas) (eq (index . 1) "scale")) }}
+{{- range until (ternary 9 (int $top.Values.replicas) $isScale) }}
 {{- $endpoints = append $endpoints (printf "%s://%s-%d.%s:2379" (include "pawl.scheme" $top) $name . (include "pawl.domain" $top)) }}
 {{- end }}
 {{- include "pawl.pod" (initial .) }}
@@ -113,11 +142,10 @@ securityContext:
   {{- end }}
     - name: step-{{ add1 $i }}
       {{- include "pawl.container" $top | nindent 6 }}
-      command: [/usr/bin/pawlctl]
+      command: [/usr/bin/pawlctl, --command-timeout=1m]
       args: {{ toJson $words }}
       env:
         - {name: PAWLCTL_ENDPOINTS, value: {{ join "," $endpoints | quote }}}
-        - {name: PAWLCTL_COMMAND_TIMEOUT, value: 1m}
         {{- if $top.Values.tls.enabled }}
         - {name: PAWLCTL_CACERT, value: /etc/pawl/user/ca.crt}
         - {name: PAWLCTL_CERT, value: /etc/pawl/user/tls.crt}
@@ -132,6 +160,8 @@ securityContext:
         {{- end }}
         {{- if $isBackup }}
         - {name: backups, mountPath: /backups}
+        {{- else if $isScale }}
+        - {name: deployed, mountPath: /deployed, readOnly: true}
         {{- end }}
   {{- end }}
   volumes:
@@ -142,5 +172,8 @@ securityContext:
     {{- if $isBackup }}
     - name: backups
       persistentVolumeClaim: {claimName: {{ quote $top.Values.backup.claim }}}
+    {{- else if $isScale }}
+    - name: deployed
+      configMap: {name: {{ $name }}-members, optional: true}
     {{- end }}
 {{- end }}

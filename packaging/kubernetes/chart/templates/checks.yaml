@@ -1,6 +1,6 @@
 {{- /* The rules for values that values.schema.json cannot explain. This file creates no object. */}}
 {{- $name := include "pawl.name" . }}
-{{- $isServing := (include "pawl.pods" (list . "") | fromJson).ready }}
+{{- $voters := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if gt (len $name) 36 }}
 {{- fail (printf "the name %s has more than 36 characters: choose a shorter name for the release" $name) }}
 {{- end }}
@@ -13,20 +13,20 @@
 {{- if and .Values.metrics.rules (not .Values.metrics.podMonitor) }}
 {{- fail "metrics.rules needs metrics.podMonitor, which sets the labels that the rules select" }}
 {{- end }}
+{{- if and .Release.IsUpgrade (not $voters) (lookup "batch/v1" "Job" .Release.Namespace (print $name "-init")) }}
+{{- fail (printf "the install has failed, and an upgrade cannot finish it. `kubectl -n %s describe pods -l job-name=%s-init` shows why. Then see \"Remove a cluster\" in docs/kubernetes.md, and install again" .Release.Namespace $name) }}
+{{- end }}
 {{- if .Values.restore.file }}
-{{- if $isServing }}
-{{- fail "restore.file must be empty, because this release has a cluster already. To replace its data by a backup, uninstall the release and delete its volume claims first" }}
-{{- end }}
-{{- if or (ne (int .Values.replicas) 1) .Values.readReplicas }}
-{{- fail "restore.file needs replicas=1 and readReplicas=0. When that member is ready, add the others by an upgrade with an empty restore.file" }}
-{{- end }}
 {{- if not (or .Values.restore.claim .Values.backup.claim) }}
 {{- fail "restore.file needs restore.claim or backup.claim: the volume claim that has the file" }}
+{{- end }}
+{{- if not (include "pawl.isFirstInstall" .) }}
+{{- fail "restore.file is only for `helm install`, and only if no volume claims of the release exist. To keep the data, add --set restore.file= to the command. To replace it, see \"Start from a backup\" in docs/kubernetes.md" }}
 {{- end }}
 {{- end }}
 
 {{- /* A removed member never starts again, so a new member must not get its volume. */}}
-{{- with and $isServing (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")) }}
+{{- with and (dig "status" "readyReplicas" 0 $voters) (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")) }}
 {{- range untilStep (len (splitList "," .data.members)) (int $.Values.replicas) 1 }}
 {{- $claim := printf "data-%s-%d" $name . }}
 {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}

@@ -3,55 +3,49 @@
 {{- $urls := printf "--peer-urls=http://%s%%s-{}.%s:2380" $name (include "pawl.domain" .) }}
 {{- $voters := list "member" "scale" (toString .Values.replicas) (printf $urls "") }}
 {{- $replicas := list "member" "scale" (toString .Values.readReplicas) (printf $urls "-replica") "--learner" }}
-{{- $pods := include "pawl.pods" (list . "") | fromJson }}
-{{- $before := list $pods.wanted (include "pawl.pods" (list . "-replica") | fromJson).wanted }}
+{{- $scale := list (append $voters "--deployed=/deployed/replicas") (append $replicas "--deployed=/deployed/readReplicas") }}
+{{- $hooks := dict "pre-rollback" $scale }}
+{{- /* A rollback, like a sync of Argo CD, has no render that could check the quorum. */}}
+{{- if eq (include "pawl.updateStrategy" .) "RollingUpdate" }}
+{{- $canStop := list "member" "can-stop" (printf "%s-%d" $name (sub .Values.replicas 1)) }}
+{{- $_ := set $hooks "pre-rollback" (append $scale $canStop) }}
+{{- end }}
+{{- with (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")).data }}
+{{- $isSame := and (eq .replicas (toString $.Values.replicas)) (eq .readReplicas (toString $.Values.readReplicas)) }}
 {{- /* If only some pods are ready, an interrupted hook may have removed the other members. */}}
-{{- $isSame := and (eq (toJson $before) (toJson (list .Values.replicas .Values.readReplicas))) (has $pods.ready (list 0.0 $pods.wanted)) }}
-{{- $flags := ternary (list "--if-running") list (empty $pods.ready) }}
+{{- $ready := dig "status" "readyReplicas" 0 (lookup "apps/v1" "StatefulSet" $.Release.Namespace $name) }}
+{{- if not (and $isSame (has (toString $ready) (list "0" .replicas))) }}
+{{- $_ := set $hooks "pre-upgrade" $scale }}
+{{- end }}
+{{- end }}
+{{- range $event, $commands := $hooks }}
 ---
 # The members change before the pods do: a voter must be removed while it still counts for
 # the quorum, and a new pod becomes ready only after its member was added.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "pawl.hook" (list . "-scale" (ternary "pre-rollback" "pre-rollback,pre-upgrade" $isSame)) | nindent 2 }}
+  {{- include "pawl.hook" (list $ "-scale" $event) | nindent 2 }}
     argocd.argoproj.io/hook: Sync
     argocd.argoproj.io/sync-wave: "-1"
 spec:
-  backoffLimit: 3
+  backoffLimit: 2
   # The job must not change the members after Helm has given up, by default after 5 minutes.
   activeDeadlineSeconds: 270
   template:
-    {{- include "pawl.commands" (list . "scale" (list (concat $voters $flags) (concat $replicas $flags))) | nindent 4 }}
-
-{{- if and $pods.wanted (not $pods.ready) }}
----
-# No voter is ready, so a rolling update would wait for its first pod for ever. This hook has
-# the name of the voters' StatefulSet, so Helm deletes that with its pods. The claims stay.
-apiVersion: apps/v1
-kind: StatefulSet
-metadata:
-  {{- include "pawl.hook" (list . "" "pre-upgrade") | nindent 2 }}
-    helm.sh/hook-weight: "1"
-spec:
-  replicas: 0
-  selector:
-    matchLabels: {{- include "pawl.selector" (list . "none") | nindent 6 }}
-  template: {{- include "pawl.pod" (list . "none") | nindent 4 }}
-      containers:
-        - name: none
-          {{- include "pawl.container" . | nindent 10 }}
+    {{- include "pawl.commands" (list $ "scale" $commands) | nindent 4 }}
 {{- end }}
 
-{{- if .Values.readReplicas }}
-{{- $pod := include "pawl.commands" (list . "add-replicas" (list $replicas)) }}
+{{- $additions := concat (ternary list (list $voters) (empty .Values.restore.file)) (ternary list (list $replicas) (empty .Values.readReplicas)) }}
+{{- if $additions }}
+{{- $pod := include "pawl.commands" (list . "add-members" $additions) }}
 ---
-# This job adds the read replicas of a new cluster. A hook would run only after their pods
-# are ready. A job cannot be changed, so its name depends on its pod.
+# This job adds the read replicas of a new cluster, and after a restore the other voters. A hook
+# would run only after their pods are ready. A job cannot be changed, so its name depends on its pod.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "pawl.metadata" (list . (print "-add-replicas-" (sha256sum $pod | trunc 8))) | nindent 2 }}
+  {{- include "pawl.metadata" (list . (print "-add-members-" (sha256sum $pod | trunc 8))) | nindent 2 }}
 spec:
   backoffLimit: 20
   template: {{- $pod | nindent 4 }}

@@ -11,3 +11,6 @@ metadata:
   {{- include "pawl.metadata" (list . "-members") | nindent 2 }}
 data:
   members: {{ join "," $members }}
+  # Only the chart's hook reads these two: before a change, they have the old numbers.
+  replicas: {{ quote .Values.replicas }}
+  readReplicas: {{ quote .Values.readReplicas }}
