@@ -885,6 +885,9 @@ static int restore(struct options *o)
     int lock; /* the lock is held until the process ends */
     char *error = claim_lock(o->data_dir, true, &lock);
 
+    if (error == NULL) {
+        error = claim_check_writable(o->data_dir, lock);
+    }
     if (error != NULL) {
         log_die("%s", error);
     }

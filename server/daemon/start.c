@@ -95,8 +95,10 @@ void start_note_removal(struct start *s)
 
 static bool lock_dir(struct start *s, bool create)
 {
-    return succeeds(
-        s, claim_lock(s->config.options->data_dir, create, &s->dir_fd));
+    const char *path = s->config.options->data_dir;
+
+    return succeeds(s, claim_lock(path, create, &s->dir_fd)) &&
+           succeeds(s, claim_check_writable(path, s->dir_fd));
 }
 
 /* ---- the member id ------------------------------------------------------- */

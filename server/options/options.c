@@ -533,14 +533,29 @@ static bool is_switch(const char *name)
 }
 
 /*
+ * etcd's container image has no entry point, so a command that was written for
+ * it begins with the name of the program. pawl's image has pawld as its entry
+ * point, and gets that name as its first argument.
+ */
+static bool is_program_name(const char *word)
+{
+    const char *slash = strrchr(word, '/');
+    const char *name = slash != NULL ? slash + 1 : word;
+
+    return word[0] != '-' &&
+           (strcmp(name, "etcd") == 0 || strcmp(name, "pawld") == 0);
+}
+
+/*
  * Read argv as Go's flag package does: -name or --name, with the value after
  * '=' or in the next argument. A switch takes a value only after '='.
  */
 static enum options_result read_flags(struct options *o, int argc, char **argv)
 {
     enum options_result result = OPTIONS_RUN;
+    int first = argc > 1 && is_program_name(argv[1]) ? 2 : 1;
 
-    for (int i = 1; i < argc; i++) {
+    for (int i = first; i < argc; i++) {
         const char *text = argv[i];
         size_t dashes = strspn(text, "-");
         const char *equals = strchr(text, '=');

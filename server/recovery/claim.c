@@ -63,15 +63,30 @@ static void disable_copy_on_write(int dir_fd, const char *path)
     close(state_fd);
 }
 
+/* A container engine creates a volume for root, and the image has another
+ * user. So the error for a missing permission names that user. */
+static char *describe_failure(const char *action, const char *path, int error)
+{
+    unsigned user = geteuid(), group = getegid();
+
+    if (error != EACCES) {
+        return mem_printf("cannot %s the data directory %s: %s", action, path,
+                          strerror(error));
+    }
+    return mem_printf("cannot %s the data directory %s: %s; pawld runs as user "
+                      "%u: give it the directory or its volume with 'chown -R "
+                      "%u:%u', or run pawld as the owner",
+                      action, path, strerror(error), user, user, group);
+}
+
 char *claim_lock(const char *path, bool create, int *fd)
 {
     int error = create ? files_make_directory(path) : 0;
 
     *fd = error == 0 ? open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
     if (*fd < 0) {
-        return mem_printf("cannot %s the data directory %s: %s",
-                          error != 0 ? "create" : "open", path,
-                          strerror(error != 0 ? error : errno));
+        return error != 0 ? describe_failure("create", path, error)
+                          : describe_failure("open", path, errno);
     }
     if (flock(*fd, LOCK_EX | LOCK_NB) == 0) {
         disable_copy_on_write(*fd, path);
@@ -84,6 +99,14 @@ char *claim_lock(const char *path, bool create, int *fd)
                       error == EWOULDBLOCK
                           ? "another process uses it; is another pawld running?"
                           : strerror(error));
+}
+
+char *claim_check_writable(const char *path, int fd)
+{
+    bool is_denied =
+        faccessat(fd, ".", W_OK, AT_EACCESS) != 0 && errno == EACCES;
+
+    return is_denied ? describe_failure("write to", path, EACCES) : NULL;
 }
 
 static char *cannot_list(const char *path, int error)

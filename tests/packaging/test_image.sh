@@ -83,6 +83,9 @@ done
 for program in etcd /usr/local/bin/etcd; do
     check "$program is pawld" grep -q '^pawld' <(contained n1 $program --version)
 done
+check "a command for etcd's image may begin with etcd" \
+    grep -q '^pawld' <(contained n1 "$(instruction ENTRYPOINT | jq -r '.[0]')" etcd --version)
+check "a health check for etcd's image passes" until_true run n1 etcdctl endpoint health
 check "a put" run n1 pawlctl --command-timeout 1m put colour blue
 check "a get by host name" run n1 pawlctl --endpoints n3:2379 get colour
 check "it has the value" grep -qx blue "$dir/client.log"

@@ -49,6 +49,22 @@ TEST(no_flags_give_a_cluster_of_one_member)
     options_release(&o);
 }
 
+static const char *const first_words[] = {"etcd", "/usr/local/bin/etcd",
+                                          "pawld"};
+
+TEST(name_of_the_program_may_come_before_the_flags,
+     .runs = ARRAY_LENGTH(first_words))
+{
+    struct options o;
+
+    ck_assert_int_eq(PARSE(&o, first_words[_i], "--name=a", ), OPTIONS_RUN);
+    ck_assert_str_eq(o.name, "a");
+    options_release(&o);
+    ck_assert_int_eq(PARSE(&o, "--data-dir=/var/lib/etcd", ), OPTIONS_RUN);
+    ck_assert_str_eq(o.data_dir, "/var/lib/etcd");
+    options_release(&o);
+}
+
 TEST(ids_are_the_same_on_every_member)
 {
     struct options a, b;
