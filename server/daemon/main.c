@@ -184,6 +184,31 @@ static void listen_to_signals(struct pawld *p)
 
 /* ---- ports --------------------------------------------------------------- */
 
+/* Debian's /etc/hosts maps the machine's own name to 127.0.1.1. Other machines
+ * resolve that name to another address, on which nothing listens then. */
+static void warn_if_name_is_loopback(const char *address, const char *flag)
+{
+    char *host = url_host(address);
+    bool is_public_name = url_socket_path(address) == NULL &&
+                          !url_is_ip_address(host) &&
+                          strstr(host, "localhost") == NULL;
+    struct addrinfo *ai;
+
+    if (is_public_name && net_is_loopback(address) &&
+        net_resolve(address, NET_LISTEN, &ai) == 0) {
+        char resolved[NET_NAME_BYTES];
+
+        net_format(resolved, ai->ai_addr);
+        log_line(LOG_WARN,
+                 "--%s: %s resolves to the loopback address %s, so other "
+                 "machines cannot connect; use this machine's IP address or "
+                 "0.0.0.0, or correct /etc/hosts",
+                 flag, address, resolved);
+        net_free(ai);
+    }
+    free(host);
+}
+
 /* urls may be NULL. The peer port uses TLS even on http:// URLs. */
 static void listen_on(const struct pawld *p, struct rpc_server *server,
                       const char *urls, const char *flag)
@@ -206,6 +231,7 @@ static void listen_on(const struct pawld *p, struct rpc_server *server,
             log_die("cannot listen on %s: %s; to use another address, set --%s",
                     address, strerror(error), flag);
         }
+        warn_if_name_is_loopback(address, flag);
         free(address);
     }
     url_list_free(list, n);
