@@ -207,6 +207,53 @@ static bool parse_list(struct options *o, bool is_first_start)
     return !is_first_start || check_for_first_start(o);
 }
 
+/* The kernel chooses a free port for this URL. */
+#define URL_OF_ANY_PORT "http://127.0.0.1:0"
+
+static bool is_alone(const struct options *o)
+{
+    bool lists_others =
+        o->cluster_given && strchr(o->initial_cluster, ',') != NULL;
+
+    return !lists_others && !o->join_existing && o->discovery_srv[0] == '\0';
+}
+
+/* Replace the URL that begins at (*text)[start], if it is a Unix socket and the
+ * only URL of the text. Returns true if it was replaced. */
+static bool replace_socket(char **text, size_t start)
+{
+    char *old = *text;
+
+    if (url_socket_path(old + start) == NULL || strchr(old, ',') != NULL) {
+        return false;
+    }
+    *text = mem_printf("%.*s" URL_OF_ANY_PORT, (int)start, old);
+    free(old);
+    return true;
+}
+
+void founders_replace_peer_sockets(struct options *o)
+{
+    const char *equals =
+        o->cluster_given ? strchr(o->initial_cluster, '=') : NULL;
+    bool is_replaced;
+
+    if (!is_alone(o)) {
+        return;
+    }
+    is_replaced = replace_socket(&o->listen_peer_urls, 0);
+    is_replaced |= replace_socket(&o->initial_advertise_peer_urls, 0);
+    if (equals != NULL) {
+        is_replaced |= replace_socket(
+            &o->initial_cluster, (size_t)(equals + 1 - o->initial_cluster));
+    }
+    if (is_replaced) {
+        report_line(LOG_WARN,
+                    "the peer URL is a Unix socket: using " URL_OF_ANY_PORT
+                    " in its place, so no other member can connect");
+    }
+}
+
 bool founders_parse(struct options *o)
 {
     bool is_first_start = o->restore_from != NULL || !has_data(o);

@@ -7,6 +7,13 @@
 #include "server/options/options.h"
 
 /*
+ * Test suites give a single etcd a Unix socket as its peer URL, so that it
+ * needs no fixed port. Members do not use Unix sockets. So if the flags
+ * describe a member that is alone, this replaces such a URL by a free port on
+ * loopback. Call it before the URLs are checked.
+ */
+void founders_replace_peer_sockets(struct options *o);
+/*
  * Sets founders and member_id. Returns false after reporting an error.
  * If the data directory has data, the list need not contain this member; then
  * member_id is 0.

@@ -281,9 +281,9 @@ static bool check_url(const char *flag, const char *url, enum url_use use)
         "expected URLs of the form http://host:port, separated by commas";
 
     if (url_socket_path(url) != NULL) {
-        why = use == FOR_CLIENTS
-                  ? "a Unix socket needs " URL_PATH_RULE
-                  : "members do not use Unix sockets: use http://host:port";
+        why = use == FOR_CLIENTS ? "a Unix socket needs " URL_PATH_RULE
+                                 : "only a member that is alone may have a "
+                                   "Unix socket: use http://host:port";
     }
     free(address);
     return ok || report_bad(flag, url, why);
@@ -519,6 +519,7 @@ bool values_parse(struct options *o)
         !parse_auth(o)) {
         return false;
     }
+    founders_replace_peer_sockets(o);
     return check_name(o->name) &&
            check_urls("listen-client-urls", &o->listen_client_urls,
                       FOR_CLIENTS) &&
