@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/ctl/abbreviations.h"
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
 #include "client/ctl/completion.h"
@@ -38,20 +39,26 @@ static const struct {
     {ctl_program_verbs, "this program"},
 };
 
-/* Commands that people know from other tools, with what to run instead. */
+/* Commands that people know from other tools, with advice on what to run
+ * instead. */
 static const struct {
-    const char *words, *instead;
+    const char *words, *advice;
 } substitutes[] = {
-    {"snapshot restore", "pawld --restore-from FILE"},
-    {"restore", "pawld --restore-from FILE"},
-    {"backup", "pawlctl snapshot save FILE"},
-    {"status", "pawlctl endpoint status"},
-    {"health", "pawlctl endpoint health"},
-    {"unfreeze", "pawlctl alarm disarm"},
-    {"set", "pawlctl put KEY VALUE"},
-    {"ls", "pawlctl get --prefix --keys-only PREFIX"},
-    {"rm", "pawlctl del KEY"},
-    {"delete", "pawlctl del KEY"},
+    {"snapshot restore", "use 'pawld --restore-from FILE'"},
+    {"restore", "use 'pawld --restore-from FILE'"},
+    {"backup", "use 'pawlctl snapshot save FILE'"},
+    {"status", "use 'pawlctl endpoint status'"},
+    {"health", "use 'pawlctl endpoint health'"},
+    {"unfreeze", "use 'pawlctl alarm disarm'"},
+    {"set", "use 'pawlctl put KEY VALUE'"},
+    {"ls", "use 'pawlctl get --prefix --keys-only PREFIX'"},
+    {"rm", "use 'pawlctl del KEY'"},
+    {"delete", "use 'pawlctl del KEY'"},
+    {"check", "use 'pawlctl doctor', or etcd's own etcdctl for a load test"},
+    {"make-mirror", "use 'pawlctl export' and 'import', or etcd's own etcdctl"},
+    {"downgrade", "restart each member with the older pawld instead"},
+    {"migrate", "pawl has no store for the v2 API"},
+    {"options", "use 'pawlctl --help'"},
 };
 
 #define VERBS_MAX 128
@@ -191,46 +198,48 @@ static int unknown_subverb(struct ctl *ctl, const char *name, const char *word,
     return asked ? CTL_OK : CTL_USAGE;
 }
 
-static int unknown_verb(struct ctl *ctl, char **words_given)
+static int unknown_verb(struct ctl *ctl, struct ctl_words w)
 {
     const char *words[VERBS_MAX];
-    size_t n = list_words(words_given[0], words);
+    size_t n = list_words(w.name, words);
     const char *nearest;
     char given[CTL_NAME_BYTES];
 
-    ctl_verb_name(&(struct ctl_verb){.name = words_given[0],
-                                     .subname = n > 0 ? words_given[1] : NULL},
-                  given);
+    ctl_verb_name(
+        &(struct ctl_verb){.name = w.name, .subname = n > 0 ? w.subname : NULL},
+        given);
     for (size_t i = 0; i < ARRAY_LENGTH(substitutes); i++) {
         if (strcmp(substitutes[i].words, given) == 0) {
-            return ctl_usage(ctl, NULL, "unknown command '%s'; use '%s'", given,
-                             substitutes[i].instead);
+            return ctl_usage(ctl, NULL, "unknown command '%s'; %s", given,
+                             substitutes[i].advice);
         }
     }
     if (n > 0) {
-        return unknown_subverb(ctl, words_given[0], words_given[1], words, n);
+        return unknown_subverb(ctl, w.name, w.subname, words, n);
     }
     n = list_words(NULL, words);
-    nearest = ctl_nearest(words_given[0], words, n);
+    nearest = ctl_nearest(w.name, words, n);
     if (nearest != NULL) {
         return ctl_usage(ctl, NULL, "unknown command '%s'; did you mean '%s'?",
-                         words_given[0], nearest);
+                         w.name, nearest);
     }
-    return ctl_usage(ctl, NULL, "unknown command '%s'", words_given[0]);
+    return ctl_usage(ctl, NULL, "unknown command '%s'", w.name);
 }
 
 static int help_verb(struct ctl *ctl, char **words)
 {
     const struct ctl_verb *v;
-    char *group[] = {words[0], (char[]){"--help"}};
+    struct ctl_words w;
 
     if (words[0] == NULL) {
         print_help(ctl->out);
         return CTL_OK;
     }
-    v = ctl_find_verb(words[0], words[1]);
+    w = ctl_expand_abbreviations(words[0], words[1]);
+    v = ctl_find_verb(w.name, w.subname);
     if (v == NULL) {
-        return unknown_verb(ctl, words[1] == NULL ? group : words);
+        w.subname = w.subname != NULL ? w.subname : "--help";
+        return unknown_verb(ctl, w);
     }
     print_verb_help(ctl->out, v);
     return CTL_OK;
@@ -311,8 +320,8 @@ static int run_verb(struct ctl *ctl, const struct ctl_verb *v, int argc,
 int ctl_main(struct ctl *ctl, int argc, char **argv)
 {
     const struct ctl_verb *v;
+    struct ctl_words w;
     char **words;
-    bool is_help;
     int skip;
 
     *ctl = (struct ctl){.out = ctl->out, .err = ctl->err, .argv = argv};
@@ -328,16 +337,20 @@ int ctl_main(struct ctl *ctl, int argc, char **argv)
         return CTL_USAGE;
     }
     words = ctl->arguments;
-    is_help = words[0] != NULL && strcmp(words[0], "help") == 0;
-    if (is_help || ctl->options.help) {
-        return help_verb(ctl, words + is_help);
-    }
     if (words[0] == NULL) {
-        return ctl_usage(ctl, NULL, "no command given");
+        return ctl->options.help ? help_verb(ctl, words)
+                                 : ctl_usage(ctl, NULL, "no command given");
     }
-    v = ctl_find_verb(words[0], words[1]);
+    w = ctl_expand_abbreviations(words[0], words[1]);
+    if (strcmp(w.name, "help") == 0) {
+        return help_verb(ctl, words + 1);
+    }
+    if (ctl->options.help) {
+        return help_verb(ctl, words);
+    }
+    v = ctl_find_verb(w.name, w.subname);
     if (v == NULL) {
-        return unknown_verb(ctl, words);
+        return unknown_verb(ctl, w);
     }
     skip = v->subname != NULL;
     return run_verb(ctl, v, ctl->n - skip, words + skip);

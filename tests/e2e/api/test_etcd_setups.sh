@@ -1,0 +1,60 @@
+#!/usr/bin/env bash
+# test_etcd_setups.sh - scripts, flags and volumes that were made for etcd either work, or
+# get a message that says what to do.
+cd "$(dirname "$0")/../../.." || exit
+. tests/lib.bash
+test_begin
+cd "$dir" || exit
+
+# ---- the commands of etcdctl ----------------------------------------------------
+# The help of a command, or the advice on what replaces it, is the same for its abbreviation.
+is_known() { # WORD...
+    local whole
+    whole=$(pawlctl "$@" --help 2>&1) || [[ $whole == *"unknown command '"*"'; "[!d]* ]] || return
+    prints_exactly "$whole" pawlctl "${@:1:$#-1}" "${!#:0:-1}" --help
+}
+n_commands=0
+while read -ra words; do
+    n_commands=$((n_commands + 1))
+    # "de" is ambiguous, help has no help, and pawlctl has no completion for PowerShell.
+    [[ ${words[*]} =~ ^(del|help|completion\ powershell)$ ]] || check "${words[*]}" is_known "${words[@]}"
+done < <(etcdctl --help | sed -nE '/^COMMANDS/,/^OPTIONS/s/^\t([a-z -]+)\t.*/\1/p')
+check "help" exits_with 0 'usage: pawlctl compaction' pawlctl hel compact
+check "etcdctl has listed its commands" test "$n_commands" -gt 40
+
+# ---- a Unix socket as the peer URL ----------------------------------------------
+for name in one two; do
+    server_start $name pawld --data-dir "$dir/$name.data" --listen-peer-urls unix://peer.sock:0 \
+        --listen-client-urls "unix://$name.sock:0"
+done
+server_start three pawld --data-dir "$dir/three.data" --listen-client-urls unix://three.sock:0 \
+    --listen-peer-urls unix://p:1 --initial-advertise-peer-urls unix://p:1 \
+    --initial-cluster default=unix://p:1
+for name in one two three; do
+    check "$name serves" until_true quietly at "unix://$name.sock:0" pawlctl put k v
+done
+restart three
+check "it has its data after a restart" until_true at unix://three.sock:0 value_is k v
+
+# ---- a host name that resolves to loopback --------------------------------------
+mapfile -t ports < <(free_ports 2)
+preload resolver
+printf 127.0.1.1 >own.dns
+server_start own "$dir/member" --name own --data-dir "$dir/own.data" \
+    --listen-peer-urls "http://own.test:${ports[0]}" --listen-client-urls "http://localhost:${ports[1]}"
+until_true logged own 'started: member'
+check "the log names the address" logged own 'listen-peer-urls: own.test.* loopback address 127.0.1.1'
+check "localhost gets no such warning" fails logged own 'listen-client-urls: localhost'
+
+# ---- a volume of another user ---------------------------------------------------
+as_user=()
+[ "$(id -u)" != 0 ] || as_user=(setpriv --reuid 65532 --regid 65532 --clear-groups)
+chmod 755 .
+cp "$build/pawld" .
+mkdir -m 555 volume
+mkdir -m 777 sockets
+for data in volume volume/new; do
+    check "$data: the error says what to do" exits_with 1 "directory $data: Permission denied*chown -R" \
+        timeout 120 "${as_user[@]}" ./pawld --data-dir $data \
+        --listen-client-urls unix://sockets/client --listen-peer-urls http://127.0.0.1:0
+done
