@@ -127,17 +127,37 @@ static enum status check_changes(struct rpc_call *c, const void *m)
 
 /* ---- RevisionAt ---------------------------------------------------------- */
 
-static void fail_as_compacted(struct rpc_call *c, int64_t oldest, time_t time_s)
+/* The clocks of members may differ by this much, without a refusal. */
+#define CLOCK_AHEAD_S_MAX 60
+
+static const char *format_time(struct rpc_call *c, time_t time_s)
 {
     char text[32];
     struct tm utc;
 
     strftime(text, sizeof(text), "%FT%TZ", gmtime_r(&time_s, &utc));
+    return arena_printf(rpc_call_arena(c), "%s", text);
+}
+
+static void fail_as_compacted(struct rpc_call *c, int64_t oldest, time_t time_s)
+{
     service_fail(c, ST_COMPACTED,
                  arena_printf(rpc_call_arena(c),
                               "pawl: that time has been compacted: the oldest "
                               "available time is %s (revision %" PRId64 ")",
-                              text, oldest));
+                              format_time(c, time_s), oldest));
+}
+
+/* Times never go back. So after a clock was ahead, all later revisions have its
+ * time, although some of them may be from before the requested time. */
+static void fail_as_ahead(struct rpc_call *c, int64_t revision, time_t time_s)
+{
+    service_fail(c, ST_COMPACTED,
+                 arena_printf(rpc_call_arena(c),
+                              "pawl: the times of the revisions from %" PRId64
+                              " on are not known: a clock was wrong, and their "
+                              "time %s is in the future; give a revision",
+                              revision, format_time(c, time_s)));
 }
 
 static void on_revision_at(struct rpc_call *c, const void *m)
@@ -149,9 +169,15 @@ static void on_revision_at(struct rpc_call *c, const void *m)
     Pawl__V1__RevisionAtResponse rs = PAWL__V1__REVISION_AT_RESPONSE__INIT;
     int64_t oldest = kv_compacted(kv);
     int64_t found = stamps_revision_at_time(stamps, oldest, rq->time);
+    int64_t next_s =
+        found < kv_revision(kv) ? stamps_find(stamps, found + 1).time_s : 0;
 
     if (found < oldest) {
         fail_as_compacted(c, oldest, stamps_find(stamps, oldest).time_s);
+        return;
+    }
+    if (next_s > clock_wall_ms() / 1000 + CLOCK_AHEAD_S_MAX) {
+        fail_as_ahead(c, found + 1, next_s);
         return;
     }
     rs.header = service_header(c, kv_revision(kv));

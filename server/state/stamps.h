@@ -18,7 +18,7 @@ struct stamps;
 struct stamp {
     int64_t revision; /* the first revision with this stamp */
     /* The leader's wall clock, since 1970. For information only: it may be
-     * wrong, and may go back. 0: unknown. */
+     * wrong, but it never goes back. 0: unknown. */
     int64_t time_s;
     /* The cluster's uptime: the total time for which it has had a leader. It
      * never goes back, and it is never faster than real time. */
@@ -40,8 +40,7 @@ struct stamp stamps_find(const struct stamps *s, int64_t revision);
 /*
  * Returns the newest revision that was written at or before time_s, or
  * INT64_MAX if no revision was written later. Revisions below oldest are not
- * searched, so a result below oldest is not exact. If a clock went back,
- * several revisions may fit, and the result is one of them.
+ * searched, so a result below oldest is not exact.
  */
 int64_t stamps_revision_at_time(const struct stamps *s, int64_t oldest,
                                 int64_t time_s);

@@ -134,6 +134,25 @@ TEST(time_maps_to_the_last_revision_written_until_then)
                      "time is 1970-01-01T00:03:20Z (revision 12)");
 }
 
+TEST(writes_with_a_clock_that_is_behind_do_not_mislead_the_search)
+{
+    for (one_node.wall_s = 1; one_node.wall_s < 9; one_node.wall_s++) {
+        call(PUT, "anna", "{\"key\":<a/other>}");
+    }
+    ck_assert_str_eq(AT(299), "12 200");
+    ck_assert_str_eq(AT(400), "22 400");
+}
+
+TEST(search_among_the_times_of_a_clock_that_was_ahead_is_refused)
+{
+    one_node.wall_s = UINT32_MAX;
+    call(PUT, "anna", "{\"key\":<a/other>}");
+    one_node.wall_s = 500;
+    call(PUT, "anna", "{\"key\":<a/other>}");
+    ck_assert_str_eq(AT(299), "12 200");
+    ck_assert_ptr_nonnull(strstr(AT(500), "from 15 on are not known"));
+}
+
 TEST(an_expiry_has_a_time_and_no_user)
 {
     users_apply("{\"lease_grant\":{\"id\":1,\"ttl\":2}}");

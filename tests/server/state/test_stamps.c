@@ -67,6 +67,7 @@ static void write_at_random(void)
     ck_assert_int_eq(state_machine_command(&m, &c), ST_OK);
     if (state_machine_revision(&m) > before) {
         written[before + 1] = now;
+        written[before + 1].time_s = MAX(now.time_s, written[before].time_s);
     }
 }
 
