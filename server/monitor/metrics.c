@@ -442,6 +442,38 @@ static void print_started(void *out, const struct rpc_method *m,
                 f->started);
 }
 
+struct request_counts {
+    uint64_t unary, stream;
+};
+
+static void count_requests(void *context, const struct rpc_method *m,
+                           const struct rpc_method_figures *f)
+{
+    struct request_counts *n = context;
+
+    if (m->client_streams || m->server_streams) {
+        n->stream += f->started;
+    } else {
+        n->unary += f->started;
+    }
+}
+
+static void print_requests(struct buffer *out, const struct rpc_server *clients)
+{
+    struct request_counts n = {0};
+
+    rpc_server_each_method(clients, count_requests, &n);
+    describe(out, "etcd_server_client_requests_total", "counter",
+             "Requests received; the version is always unknown. Labels: "
+             "client_api_version, type.");
+    text_printf(out,
+                "etcd_server_client_requests_total{client_api_version="
+                "\"unknown\",type=\"unary\"} %" PRIu64 "\n"
+                "etcd_server_client_requests_total{client_api_version="
+                "\"unknown\",type=\"stream\"} %" PRIu64 "\n",
+                n.unary, n.stream);
+}
+
 /* Codes that a method has never returned are left out. OK and Unavailable are
  * always printed, so that the rates of requests and of failures begin at 0 and
  * not with a gap. */
@@ -548,11 +580,11 @@ static void print_network(struct buffer *out, const struct service *s)
             "Bytes received from clients.", f.traffic.received);
     counter(out, "etcd_network_client_grpc_sent_bytes_total",
             "Bytes sent to clients.", f.traffic.sent);
-    counter(out, "etcd_network_peer_received_bytes_total",
-            "Bytes received from other members.",
+    counter(out, "pawl_peer_received_bytes_total",
+            "All bytes received from other members, including snapshots.",
             members.traffic.received + channels.received);
-    counter(out, "etcd_network_peer_sent_bytes_total",
-            "Bytes sent to other members.",
+    counter(out, "pawl_peer_sent_bytes_total",
+            "All bytes sent to other members, including snapshots.",
             members.traffic.sent + channels.sent);
     gauge(out, "pawl_client_connections", "Connections of clients.",
           (double)f.connections_now);
@@ -561,6 +593,7 @@ static void print_network(struct buffer *out, const struct service *s)
             "Connections that were closed because there were too many.",
             f.refused + f.evicted);
     print_client_memory(out, clients, &f);
+    print_requests(out, clients);
     describe(
         out, "grpc_server_started_total", "counter",
         "Requests received. Labels: grpc_service, grpc_method, grpc_type.");
@@ -599,6 +632,23 @@ static void print_peers(struct buffer *out, const struct service *s)
                     "etcd_network_peer_sent_failures_total{To=\"%" PRIx64
                     "\"} %" PRIu64 "\n",
                     p.id, p.n_unsent);
+    }
+    describe(out, "etcd_network_peer_sent_bytes_total", "counter",
+             "Bytes of Raft messages sent to another member. Label: To.");
+    for (size_t i = 0; peers_state_at(s->parts->peers, i, &p); i++) {
+        text_printf(out,
+                    "etcd_network_peer_sent_bytes_total{To=\"%" PRIx64
+                    "\"} %" PRIu64 "\n",
+                    p.id, p.sent_bytes);
+    }
+    describe(
+        out, "etcd_network_peer_received_bytes_total", "counter",
+        "Bytes of Raft messages received from another member. Label: From.");
+    for (size_t i = 0; peers_state_at(s->parts->peers, i, &p); i++) {
+        text_printf(out,
+                    "etcd_network_peer_received_bytes_total{From=\"%" PRIx64
+                    "\"} %" PRIu64 "\n",
+                    p.id, p.received_bytes);
     }
     describe(out, name, "histogram",
              "From a ping to another member to its response. Label: To.");

@@ -74,7 +74,7 @@ struct link {
 
     uint64_t timed_ms; /* when round_trips was updated last */
     struct histogram round_trips;
-    uint64_t n_unsent; /* see struct peers_state */
+    uint64_t n_unsent, sent_bytes, received_bytes; /* see struct peers_state */
 
     /*
      * When the inbounds were last pinged. They are pinged if another process

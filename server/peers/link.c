@@ -499,7 +499,7 @@ void link_free(struct link *k, enum status why)
  * protobuf-c, so that the data of the entries is copied only once, from the log
  * into the call's buffer.
  */
-static void send_messages(struct rpc_call *call,
+static void send_messages(struct link *k, struct rpc_call *call,
                           const struct raft_message **messages, size_t n)
 {
     uint8_t length[VARINT_BYTES_MAX], *out;
@@ -518,6 +518,7 @@ static void send_messages(struct rpc_call *call,
         out += pack_varint(out, size);
         raft_message_encode(messages[i], out);
         out += size;
+        k->sent_bytes += size;
     }
 }
 
@@ -546,7 +547,7 @@ static void send_batch(struct peer_stream *s,
         rpc_call_send(call, &batch.base);
     }
     if (call != NULL && s->up && n > 0) {
-        send_messages(call, messages, n);
+        send_messages(k, call, messages, n);
     } else {
         k->n_unsent += n;
     }

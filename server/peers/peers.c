@@ -70,6 +70,8 @@ bool peers_state_at(const struct peers *p, size_t i, struct peers_state *s)
             .failure = k->failure,
             .round_trips = &k->round_trips,
             .n_unsent = k->n_unsent,
+            .sent_bytes = k->sent_bytes,
+            .received_bytes = k->received_bytes,
         };
     }
     return k != NULL;

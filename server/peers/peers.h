@@ -189,6 +189,7 @@ struct peers_state {
     /* The round trips of a ping that is sent every few seconds. */
     const struct histogram *round_trips;
     uint64_t n_unsent; /* Raft messages dropped while the connection was down */
+    uint64_t sent_bytes, received_bytes; /* the sizes of the Raft messages */
 };
 /* Describe the link with index i. Returns false if there is no such link. */
 bool peers_state_at(const struct peers *p, size_t i, struct peers_state *s);

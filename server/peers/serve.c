@@ -178,6 +178,7 @@ static void take_message(struct peers *p, struct link *k,
     enum raft_status st = RAFT_BAD_MESSAGE;
     struct raft_message m;
 
+    k->received_bytes += bytes.len;
     if (raft_message_decode(&m, bytes.data, bytes.len) && m.from == k->id) {
         st = node_step(p->node, &m);
     }

@@ -24,7 +24,8 @@ server_start prometheus prometheus --config.file="$dir/prometheus.yml" \
 # The panel for the age of the newest backup needs a backup.
 until_true quietly ctl snapshot save "$dir/backup.db"
 
-# What the panels of etcd's own dashboard show (contrib/mixin/ in its repository).
+# What the panels of etcd's own dashboard show (contrib/mixin/ in its repository). The last
+# three are from other widely used dashboards.
 etcd_queries() {
     sed "s/^/etcd's dashboard\t/" <<'END'
 sum(etcd_server_has_leader)
@@ -46,6 +47,9 @@ etcd_server_proposals_pending
 rate(etcd_server_proposals_committed_total[1m]) > 0
 rate(etcd_server_proposals_applied_total[1m]) > 0
 changes(etcd_server_leader_changes_seen_total[1d])
+rate(etcd_network_peer_received_bytes_total{From!=""}[1m]) > 0
+rate(etcd_network_peer_sent_bytes_total{To!=""}[1m]) > 0
+etcd_server_client_requests_total{type="unary"} > 0
 END
 }
 
