@@ -259,6 +259,15 @@ poke() { # FILE OFFSET FORMAT VALUE...: the format is that of Perl's pack
         "$dir/$1" "${@:2}"
 }
 
+# with_clock DATE COMMAND...: the wall clock of the command begins at that date.
+with_clock() {
+    local file=$BASHPID.clock
+    truncate -s 64 "$dir/$file"
+    poke "$file" 0 q $(($(date -d "$1" +%s) - EPOCHSECONDS))
+    PAWL_TEST_WALLCLOCK=$dir/$file LD_PRELOAD=$build/tests/e2e/preload/wallclock.so \
+        ASAN_OPTIONS=verify_asan_link_order=0 "${@:2}"
+}
+
 delay_syncs() { poke "$1.disk" 0 L2 "$2" "$2"; }                     # NAME MS
 stall_syncs() { poke "$1.disk" 8 L "$2"; }                           # NAME 1|0
 stall_reads() { poke "$1.disk" 24 a16 "$2"; }                        # NAME THREAD; '' ends it

@@ -202,11 +202,15 @@ static int print_notice(struct child *c, int wait_ms)
         return wait_ms >= 0 && wait_ms < left_ms ? wait_ms : left_ms;
     }
     if (c->notice_ms != 0) {
+        bool flag_helps = c->keepalive != NULL && c->ending_signal == 0;
+
         c->notice_ms = 0;
         fprintf(c->ctl->err,
                 "The command has ended; waiting for the processes that it has "
-                "started, such as pid %d\n",
-                (int)ctl_supervisor_example(&c->supervisor));
+                "started, such as pid %d%s\n",
+                (int)ctl_supervisor_example(&c->supervisor),
+                flag_helps ? "; with --leave-daemons they do not keep the lock"
+                           : "");
         fflush(c->ctl->err);
     }
     return wait_ms;
@@ -320,9 +324,15 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
         .keepalive = hold->keepalive,
         .grace_ms = grace_of(hold->lock),
     };
-    int code, lost_fd = pawl_keepalive_fd(hold->keepalive);
+    struct ctl_command command = {
+        .words = words,
+        .input = -1,
+        .lock_end = pawl_keepalive_fd(hold->keepalive),
+        .waits_for_all = !ctl->options.leave_daemons,
+    };
+    int code;
 
-    if (lost_fd < 0) {
+    if (command.lock_end < 0) {
         ctl_error(ctl, "%s: %s", words[0], strerror(EMFILE));
         return 126;
     }
@@ -331,7 +341,8 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
            ctl_keep(ctl, mem_printf("%" PRId64, hold->lock->token)), 1);
     setenv("PAWL_HOLDER_TOKEN",
            ctl_keep(ctl, mem_printf("%" PRId64, hold->lock->holder_token)), 1);
-    code = run(&c, &(struct ctl_command){words, environ, -1, lost_fd});
+    command.variables = environ; /* setenv() may have moved it */
+    code = run(&c, &command);
     if (c.interrupted || (c.ending_signal == SIGINT && code == 128 + SIGINT)) {
         raise(SIGINT);
     }
@@ -341,7 +352,9 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
 int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input)
 {
     struct child c = {.ctl = ctl};
-    int code = run(&c, &(struct ctl_command){words, variables, input, -1});
+    const struct ctl_command command = {
+        .words = words, .variables = variables, .input = input, .lock_end = -1};
+    int code = run(&c, &command);
 
     if (c.ending_signal != 0) {
         raise(c.ending_signal);

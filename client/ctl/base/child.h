@@ -26,7 +26,8 @@ void ctl_child_unblock(void);
 /*
  * Runs a command under a lock, with PAWL_LOCK_KEY, PAWL_FENCING_TOKEN and
  * PAWL_HOLDER_TOKEN in its environment, and forwards signals to it. It returns
- * when the command and all its descendants have ended. If the lease is not
+ * when the command and all its descendants have ended; with --leave-daemons,
+ * the descendants may go on. If the lease is not
  * renewed, they get SIGTERM shortly before it expires, and SIGKILL when it
  * does. They also get SIGKILL if pawlctl is killed.
  *

@@ -72,7 +72,9 @@ struct ctl_options {
     int64_t token;     /* for lock-check; 0: none */
     bool shared;
     int64_t permits, delay_s; /* 0: not given */
-    const char *reason;       /* for lock-break; NULL: not given */
+    int64_t period_s;         /* --once-per; 0: not given */
+    bool leave_daemons;
+    const char *reason; /* for lock-break; NULL: not given */
     bool listen;
     bool once, keys;
     bool interactive; /* txn */

@@ -6,7 +6,8 @@
  * The supervisor is a subreaper (prctl(2)): a descendant whose parent has ended
  * becomes its child, also if that descendant has a session of its own. So the
  * command's whole process tree has ended exactly when the supervisor has no
- * child. Only then does pawlctl release the lock.
+ * child. Only then does pawlctl release the lock, unless it has
+ * --leave-daemons.
  *
  * No process may outlive the lock, and pawlctl cannot make sure of that alone:
  * it can be killed, or stopped. The supervisor kills the tree when
@@ -191,8 +192,8 @@ struct supervision {
     pid_t command;
     pid_t job;       /* the process group of pawlctl */
     bool is_running; /* the command runs; later its pid may be reused */
-    /* Whether to wait for the processes that the command leaves behind. That is
-     * needed under a lock, and after a signal that ends pawlctl. */
+    /* Whether to wait for the processes that the command leaves behind. It is
+     * always true after a signal that ends pawlctl. */
     bool waits_for_all;
 };
 
@@ -397,7 +398,7 @@ static void run(const struct ctl_command *c, char **argv, int socket, int gate)
             .command = pid,
             .job = job,
             .is_running = true,
-            .waits_for_all = c->lock_end >= 0,
+            .waits_for_all = c->waits_for_all,
         });
     }
     _exit(0);

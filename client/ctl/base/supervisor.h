@@ -14,6 +14,8 @@ struct ctl_command {
     char **variables; /* its environment; ends with NULL */
     int input;        /* its standard input; -1: that of pawlctl */
     int lock_end;     /* readable once its lock is lost; -1: it has no lock */
+    /* Also wait for the processes that the command leaves behind. */
+    bool waits_for_all;
 };
 
 struct ctl_supervisor {

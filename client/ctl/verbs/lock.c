@@ -13,6 +13,7 @@
 #include "client/c/call/thread.h"
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
+#include "client/ctl/base/period.h"
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/base.h"
 
@@ -252,6 +253,7 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
 {
     struct pawl_hold *hold;
     struct notice notice = {.ctl = ctl, .name = name};
+    int64_t start_s = clock_wall_ms() / 1000;
     enum pawl_status st;
     int code, ends;
 
@@ -269,8 +271,13 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
                    : ctl_fail(ctl, st);
     }
     notice_stop(&notice);
-    code = command[0] != NULL ? ctl_child_run_locked(ctl, hold, command)
-                              : await_signal(ctl, hold);
+    if (command[0] == NULL) {
+        code = await_signal(ctl, hold);
+    } else if (ctl->options.period_s != 0) {
+        code = ctl_period_run_once(ctl, hold, name, start_s, command);
+    } else {
+        code = ctl_child_run_locked(ctl, hold, command);
+    }
     release_lock(ctl, hold, code == CTL_LOST);
     if (command[0] != NULL) {
         ctl_child_unblock();
@@ -280,6 +287,15 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
 
 static int prepare_lock(struct ctl *ctl)
 {
+    bool has_period = ctl->options.period_s != 0;
+
+    if (has_period && ctl->arguments[1] == NULL) {
+        return ctl_usage(ctl, ctl->verb, "--once-per needs a COMMAND");
+    }
+    if (has_period && (ctl->options.shared || ctl->options.permits != 0)) {
+        return ctl_usage(ctl, ctl->verb,
+                         "--once-per excludes --shared and --permits");
+    }
     if (ctl->options.try_only && ctl->options.wait_ms >= 0) {
         return ctl_usage(ctl, ctl->verb, "--try excludes --timeout");
     }
@@ -485,7 +501,12 @@ const struct ctl_verb ctl_lock_verbs[] = {
      "the endpoints and the flags for TLS, but not --user and --password.\n\n"
      "The lock is released when COMMAND and all processes that it has started\n"
      "have ended, daemons included. SIGINT, SIGTERM, SIGHUP and SIGQUIT are\n"
-     "forwarded to all of them; SIGUSR1, SIGUSR2 and SIGWINCH to COMMAND.\n\n"
+     "forwarded to all of them; SIGUSR1, SIGUSR2 and SIGWINCH to COMMAND.\n"
+     "With --leave-daemons, it is released when COMMAND itself has ended, and\n"
+     "what COMMAND has left, such as gpg-agent, runs on without the lock.\n\n"
+     "With --once-per, COMMAND is skipped, with exit code 0, if it has\n"
+     "succeeded in this period. Periods are counted from 1970 in UTC, by the\n"
+     "clock of this machine. The key NAME.succeeded has the last success.\n\n"
      "If the lease cannot be renewed, the command gets SIGTERM while the lock\n"
      "is still held. When the lease ends, when the lock's key is deleted, or\n"
      "when pawlctl is killed, the command and all its children get SIGKILL.\n"
@@ -508,7 +529,8 @@ const struct ctl_verb ctl_lock_verbs[] = {
      .prepare = prepare_lock,
      .flags = {CTL_FLAG(ttl_s), CTL_FLAG(wait_ms), CTL_FLAG(try_only),
                CTL_FLAG(quiet), CTL_FLAG(owner), CTL_FLAG(shared),
-               CTL_FLAG(permits), CTL_FLAG(delay_s)},
+               CTL_FLAG(permits), CTL_FLAG(delay_s), CTL_FLAG(period_s),
+               CTL_FLAG(leave_daemons)},
      .run = run_lock},
     {"unlock", NULL, "KEY TOKEN", "release a lock",
      "KEY and TOKEN are the two lines that 'pawlctl lock' prints.\n"
@@ -562,7 +584,7 @@ const struct ctl_verb ctl_lock_verbs[] = {
      .takes_command = true, .prepare = prepare_elect,
      .flags = {CTL_FLAG(listen), CTL_FLAG(print_value_only), CTL_FLAG(ttl_s),
                CTL_FLAG(wait_ms), CTL_FLAG(try_only), CTL_FLAG(quiet),
-               CTL_FLAG(delay_s)},
+               CTL_FLAG(delay_s), CTL_FLAG(leave_daemons)},
      .run = run_elect},
     {0},
 };

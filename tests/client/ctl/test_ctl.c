@@ -840,10 +840,11 @@ TEST(daemon_that_keeps_the_lock_is_named)
                       W(DAEMON "exit 3"));
     FILE *f = fdopen(fd, "r");
     pid_t daemon = read_pid(fd);
-    char expected[40];
+    char expected[60];
 
     ck_assert_int_gt(daemon, 0);
-    snprintf(expected, sizeof(expected), "such as pid %d\n", daemon);
+    snprintf(expected, sizeof(expected), "such as pid %d; with --leave-daemons",
+             daemon);
     ck_assert_next_line(f, expected);
     ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 0);
     ck_assert_int_eq(kill(daemon, SIGKILL), 0);

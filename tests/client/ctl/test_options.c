@@ -253,6 +253,8 @@ static const struct {
     {"pawlctl lock job sh -c date", "write -- before COMMAND"},
     {"pawlctl watch k sh -c date", "write -- before COMMAND"},
     {"pawlctl lock job --ttl", "needs a value\nusage: "},
+    {"pawlctl lock n --once-per 1h", "--once-per needs a COMMAND"},
+    {"pawlctl lock n --once-per 1h --shared true", "--once-per excludes"},
     {"pawlctl lock n --ttl=0", "is not a duration"},
     {"pawlctl lock n --", "lock: no command after --"},
     {"pawlctl unlock k", "the key and the fencing token"},

@@ -1,0 +1,19 @@
+/*
+ * period.h - `lock --once-per`: a command runs unless it has succeeded in the
+ * same period. Main thread.
+ */
+#ifndef PAWL_CTL_PERIOD_H
+#define PAWL_CTL_PERIOD_H
+
+#include "client/ctl/base/ctl.h"
+
+/*
+ * Like ctl_child_run_locked(), but returns CTL_OK without a run if the command
+ * has succeeded in the period of start_s, or in the next one. name is the name
+ * of the lock. start_s is the wall clock before the wait for the lock, in
+ * seconds since 1970.
+ */
+int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
+                        const char *name, int64_t start_s, char **words);
+
+#endif
