@@ -341,6 +341,14 @@ check-s3: $(PROGRAMS) ## the guide to encrypted backups, with an S3 server (need
 	@scripts/deps --e2e age rclone
 	@B=$(B) tests/s3/test_backups.sh
 
+RECIPE_TESTS := $(wildcard tests/recipes/test_*.sh)
+check-recipes: $(PROGRAMS) $(B)/tests/e2e/preload/wallclock.so
+check-recipes: ## the recipes for PostgreSQL, S3, cron and nginx, with frozen holders (needs Go, Maven and micromamba): five minutes
+	@scripts/deps curl jq libpostgresql-jdbc-java nginx postgresql procps python3-venv rclone
+	@tests/recipes/build
+	@for test in $(RECIPE_TESTS); do B=$(B) scripts/run-test $(B)/$$test.log $$test; done
+	@scripts/count-tests $(RECIPE_TESTS:%=$(B)/%.log)
+
 check-platforms: ## `make check` in a bare Debian 12 and 13, with gcc and clang, and on arm64 (needs root); PLATFORMS=arm64: some
 	@tests/platforms/run $(PLATFORMS)
 
@@ -405,7 +413,7 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much
 .PHONY: bench bench-programs bench-sdk build-asan build-tsan check check-asan \
 	check-clients check-crowd check-differential check-disks check-e2e check-exports check-fuzz \
 	check-headers check-kubernetes check-large check-layers check-mutants check-platforms \
-	check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
+	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
 	check-sim check-spec check-surface check-syntax check-tsan check-ui check-units check-words \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards picture replay-fuzz \
 	check-findings search test-programs unit-programs \

@@ -34,6 +34,7 @@ nav:
   - Use:
       - docs/tutorial.md
       - docs/locks.md
+      - docs/fencing.md
       - client/python/README.md
       - client/go/README.md
       - client/java/README.md

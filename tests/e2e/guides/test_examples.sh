@@ -397,6 +397,7 @@ rm "$dir"/recipes/install.md:* # tests/packaging/test_deb.sh runs those for Debi
 rm "$dir"/recipes/{locks,lock-protocol,migrating}.md:* # tests/clients runs them
 rm "$dir"/recipes/two-sites.md:* # the tests of sites/ run them
 rm "$dir"/recipes/operating.md:\ Encrypted* # make check-s3 runs them
+rm "$dir"/recipes/{fencing.md:,recipes.md:\ A\ prefix}* # make check-recipes runs them
 rm "$dir"/recipes/operating.md:\ File* # make check-disks runs it
 rm "$dir"/recipes/tinylock.md:* # test_tinylock.sh runs them
 rm "$dir"/recipes/monitoring.md:* # test_guides.sh runs them

@@ -1,0 +1,31 @@
+#!/bin/sh
+# render-nginx.sh PREFIX FILE - write the configuration of nginx, and reload nginx.
+#
+# Each value below PREFIX is the HOST:PORT of a server. Other values are left out, so that
+# nobody can add directives with a key. FILE is an absolute path. See docs/recipes.md.
+set -eu
+prefix=$1 file=$2
+
+# This is not a part of the pipe below, which would hide a failure of pawlctl.
+values=$(pawlctl get "$prefix" --prefix --print-value-only)
+servers=$(printf '%s\n' "$values" | sed -nE 's/^[][A-Za-z0-9.:-]+:[0-9]+$/        server &;/p')
+
+cat >"$file.new" <<END
+events {}
+http {
+    upstream web {
+$servers
+    }
+    server {
+        listen 80;
+        location / { proxy_pass http://web; }
+    }
+}
+END
+
+if nginx -t -q -c "$file.new"; then
+    mv "$file.new" "$file"
+    nginx -c "$file" -s reload
+else
+    echo "render-nginx.sh: nginx rejects $file.new, so $file stays as it is" >&2
+fi
