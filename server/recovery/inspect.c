@@ -365,13 +365,18 @@ bool inspect_log_has_applied(const struct datadir *d,
                 applier_term(d->applier));
 }
 
-/* An intact raft.db may still be an old copy, or may have lost its last writes.
- * Only a newer "metadata" or state.db can show that. */
-static struct finding find_lost_writes(const struct datadir *d,
-                                       const struct raft_store_content *log)
+static struct last_applied last_applied(const struct datadir *d)
 {
-    raft_index applied = applier_index(d->applier);
+    return (struct last_applied){.index = applier_index(d->applier),
+                                 .term = applier_term(d->applier),
+                                 .checksum = applier_checksum(d->applier),
+                                 .is_snapshot = state_is_snapshot(d)};
+}
 
+struct finding inspect_lost_writes(const struct datadir *d,
+                                   const struct raft_store_content *log,
+                                   struct last_applied applied)
+{
     if (!d->config.force && metadata_is_newer(&d->metadata, &log->hard_state)) {
         return finding_make(FOUND_LOG_DAMAGED,
                             "the term in raft.db is %" PRIu64
@@ -382,12 +387,12 @@ static struct finding find_lost_writes(const struct datadir *d,
     }
     /* An entry is synced in the log before it is applied. So only a snapshot
      * may be ahead of the log: see raft_start.snapshot. */
-    if (applied > inspect_last_index(log) && !state_is_snapshot(d)) {
+    if (applied.index > inspect_last_index(log) && !applied.is_snapshot) {
         return finding_make(
             FOUND_LOG_DAMAGED,
             "state.db is at entry %" PRIu64 ", but raft.db has only entries "
             "%" PRIu64 " to %" PRIu64 ": one of the two files is an old copy",
-            applied, log->first_prev_index + 1, inspect_last_index(log));
+            applied.index, log->first_prev_index + 1, inspect_last_index(log));
     }
     return NO_FINDING;
 }
@@ -411,24 +416,29 @@ struct finding inspect_entries(struct datadir *d)
             "%s can be read but not written: it has damaged pages",
             d->raft_path);
     }
-    return find_lost_writes(d, &d->log);
+    return inspect_lost_writes(d, &d->log, last_applied(d));
 }
 
 /* The entries of one history must not be applied to the state of another one.
  * So the last applied entry must have the same checksum in both files, unless
  * the state is a snapshot that replaces an entry of another term. */
-struct finding inspect_histories(struct datadir *d)
+bool inspect_histories_differ(const struct raft_store_content *log,
+                              struct last_applied applied)
 {
-    raft_index applied = applier_index(d->applier);
     const struct raft_entry *e;
 
-    if (applied <= d->log.first_prev_index ||
-        applied > inspect_last_index(&d->log)) {
-        return NO_FINDING;
+    if (applied.index <= log->first_prev_index ||
+        applied.index > inspect_last_index(log)) {
+        return false;
     }
-    e = &d->log.entries[applied - d->log.first_prev_index - 1];
-    if (e->checksum == applier_checksum(d->applier) ||
-        (state_is_snapshot(d) && e->term != applier_term(d->applier))) {
+    e = &log->entries[applied.index - log->first_prev_index - 1];
+    return e->checksum != applied.checksum &&
+           !(applied.is_snapshot && e->term != applied.term);
+}
+
+struct finding inspect_histories(struct datadir *d)
+{
+    if (!inspect_histories_differ(&d->log, last_applied(d))) {
         return NO_FINDING;
     }
     return finding_make(FOUND_ERROR,
@@ -436,7 +446,7 @@ struct finding inspect_histories(struct datadir *d)
                         "%" PRIu64 ": one of the two files is a copy from "
                         "another time. Move state.db away, and the member "
                         "builds it again",
-                        d->state_path, applied);
+                        d->state_path, applier_index(d->applier));
 }
 
 struct finding inspect_compaction(struct datadir *d)
@@ -473,7 +483,8 @@ struct finding inspect_salvage(struct datadir *d)
                                  sizeof(why))) {
         return finding_make(FOUND_ERROR, "%s", why);
     }
-    lost = s->has_end ? find_lost_writes(d, &s->log) : NO_FINDING;
+    lost = s->has_end ? inspect_lost_writes(d, &s->log, last_applied(d))
+                      : NO_FINDING;
     if (lost.kind != FOUND_NOTHING) {
         raft_store_salvage_give_up(s);
         f = lost;
