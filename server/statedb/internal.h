@@ -12,6 +12,9 @@
  *     open.c      schema and settings; opens and closes the file
  *     load.c      loads the whole file into an applier
  *     dump.c      reads all rows, for a backup or a restore
+ *     pages.c     reads a damaged file without SQLite
+ *     remains.c   finds the intact rows in such a file, for a salvage
+ *     position.c  finds its applied index, and the sum of its checksums
  *     copy.c      copies the file for a snapshot; installs a snapshot
  *     owner.c     reads and changes the ids in a closed file
  */
@@ -268,6 +271,8 @@ int64_t statedb_state_checksum(const struct changeset *c, uint64_t rows_sum,
 
 /* ---- long values: parts.c ------------------------------------------------ */
 
+/* The size of the next part, if this many bytes of the value are left. */
+size_t statedb_next_part_bytes(size_t left);
 /*
  * Bind the value columns of q, which inserts row; the fields of row are bound
  * from place on. A long value is inserted into value_parts here.

@@ -1,0 +1,599 @@
+/*
+ * remains.c - turns the records of pages.h into rows, and checks each of them.
+ */
+#include "server/statedb/remains.h"
+
+#include <xxhash.h>
+
+#include "proto/base/array.h"
+#include "proto/base/bytes.h"
+#include "server/statedb/internal.h"
+#include "server/statedb/reader.h"
+
+_Static_assert(PAGES_BYTES == STATEDB_PAGE_BYTES, "pages.c has another size");
+
+/* The search for a wrong byte leaves out longer records, because its time grows
+ * with the square of the size. */
+#define CORRECTED_BYTES_MAX 1024
+/* No request has a longer value. */
+#define VALUE_BYTES_MAX (INT64_C(1) << 30)
+
+#define PARTS_ROOT 5
+
+/*
+ * How SQLite stores each table. With auto-vacuum the root pages never move, and
+ * follow the order of the schema in open.c. So the stored schema is not needed.
+ */
+static const struct layout {
+    uint32_t root;
+    bool has_rowid; /* the first column is NULL, and the rowid has its value */
+} layouts[T_COUNT] = {
+    [T_REVISIONS] = {4, false}, [T_STAMPS] = {6, true},
+    [T_LEASES] = {7, true},     [T_LEASE_TIMES] = {8, true},
+    [T_SLOTS] = {9, false},     [T_AUTH] = {10, false},
+    [T_MEMBERS] = {11, false},  [T_REMOVED] = {12, false},
+    [T_ALARMS] = {13, false},   [T_GUARDS] = {14, false},
+    [T_LEVELS] = {15, true},
+};
+
+/* The column of each field of a member. In all other tables, the columns have
+ * the order of the fields. */
+static const int member_columns[] = {0, 1, 5, 6, 2, 3, 4, 7};
+
+struct part_place {
+    int64_t id;
+    struct cell cell;
+    enum found_by found_by;
+};
+
+#define COMPARE(a, b) (((a) > (b)) - ((a) < (b)))
+
+int row_key_compare(const struct row_key *a, const struct row_key *b)
+{
+    if (a->kind != b->kind) {
+        return COMPARE(a->kind, b->kind);
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(a->numbers); i++) {
+        if (a->numbers[i] != b->numbers[i]) {
+            return COMPARE(a->numbers[i], b->numbers[i]);
+        }
+    }
+    return slice_compare(a->name, b->name);
+}
+
+/* Returns T_COUNT if no table has rows of this kind. */
+static enum table_id table_of(enum changeset_kind kind)
+{
+    enum table_id t = 0;
+
+    while (t < T_COUNT && statedb_tables[t].kind != kind) {
+        t++;
+    }
+    return t;
+}
+
+const char *remains_table_name(enum changeset_kind kind)
+{
+    enum table_id t = table_of(kind);
+
+    return t < T_COUNT ? statedb_tables[t].name : NULL;
+}
+
+/* ---- one row ------------------------------------------------------------- */
+
+struct stored_row {
+    enum table_id table;
+    const struct pages_record *record;
+    /* The results of is_intact(). */
+    struct changeset_row row; /* without a long value */
+    uint64_t checksum;
+    bool has_parts;
+    struct parts parts;
+};
+
+uint64_t remains_hex(struct slice text)
+{
+    char digits[17] = "";
+
+    if (text.size == sizeof(digits) - 1) {
+        memcpy(digits, text.data, text.size);
+    }
+    return strtoull(digits, NULL, 16);
+}
+
+static void set_fields(struct stored_row *s)
+{
+    const struct table *t = &statedb_tables[s->table];
+    const struct changeset_field *fields = changeset_fields(t->kind);
+    struct changeset_value values[CHANGESET_FIELDS_MAX] = {0};
+
+    for (int i = 0; i < t->n_columns; i++) {
+        const struct pages_column *c =
+            &s->record->columns[s->table == T_MEMBERS ? member_columns[i] : i];
+
+        values[i].number = fields[i].type == FIELD_ID
+                               ? (int64_t)remains_hex(c->string)
+                               : c->number;
+        values[i].string = c->string;
+    }
+    if (layouts[s->table].has_rowid) {
+        values[0].number = s->record->rowid;
+    }
+    changeset_set_values(&s->row, t->kind, values);
+    if (s->table == T_ALARMS) {
+        s->row.alarm.is_active = true; /* only active alarms are stored */
+    }
+}
+
+/* Is the decoded record a row of s->table, with the right checksum? A long
+ * value is not checked here. */
+static bool is_intact(void *stored_row)
+{
+    struct stored_row *s = stored_row;
+    int n = statedb_tables[s->table].n_columns;
+    int n_stored = n + 1 + (s->table == T_REVISIONS ? PART_COLUMNS : 0);
+    const struct pages_column *rest = &s->record->columns[n];
+
+    if (s->record->n_columns != (size_t)n_stored) {
+        return false;
+    }
+    set_fields(s);
+    s->checksum = (uint64_t)rest[0].number;
+    s->has_parts = s->table == T_REVISIONS && !rest[1].is_null;
+    if (!s->has_parts) {
+        return rest[0].number == statedb_row_checksum(s->table, &s->row);
+    }
+    s->parts = (struct parts){rest[1].number, rest[2].number, rest[3].number};
+    return rest[4].number == statedb_head_checksum(&s->row, s->parts) &&
+           s->parts.size > 0 && s->parts.size <= VALUE_BYTES_MAX;
+}
+
+/* A false match among 255 * CORRECTED_BYTES_MAX tries has a chance of 2^-46. */
+bool remains_correct_one_byte(struct pages_record *record,
+                              bool (*is_right)(void *context), void *context)
+{
+    size_t size = record->bytes.size;
+
+    for (size_t i = 0; size <= CORRECTED_BYTES_MAX && i < size; i++) {
+        for (int step = 1; step < 256; step++) {
+            record->bytes.data[i]++;
+            if (pages_decode(record) && is_right(context)) {
+                return true;
+            }
+        }
+        record->bytes.data[i]++; /* now the byte is as before */
+    }
+    (void)pages_decode(record); /* the caller knows that it is not right */
+    return false;
+}
+
+/*
+ * The rule "one wrong byte": a row that the tree leads to is corrected if one
+ * other byte makes its checksum right. For example, one bit turns the user
+ * "alice" into "alicd". Without the rule she would be lost.
+ */
+static bool read_row(struct remains_reader *reader, struct cell cell,
+                     enum found_by found_by, struct stored_row *s)
+{
+    s->record = &reader->record;
+    if (!pages_read(reader->pages, cell, &reader->record)) {
+        return false;
+    }
+    return (pages_decode(&reader->record) && is_intact(s)) ||
+           (found_by == FOUND_BY_TREE &&
+            remains_correct_one_byte(&reader->record, is_intact, s));
+}
+
+static bool read_again(const struct remnant *r, struct stored_row *s)
+{
+    s->table = table_of(r->key.kind);
+    return read_row(r->file->reader, r->cell, r->found_by, s);
+}
+
+/* ---- long values --------------------------------------------------------- */
+
+static bool read_part(struct remains_reader *reader, struct cell cell)
+{
+    struct pages_record *r = &reader->part;
+
+    return cell.has_rowid && pages_read(reader->pages, cell, r) &&
+           pages_decode(r) && r->n_columns == 2 && r->columns[0].is_null &&
+           r->columns[1].string.size > 0;
+}
+
+static int compare_parts(const void *a, const void *b)
+{
+    const struct part_place *x = a, *y = b;
+
+    return x->id != y->id ? COMPARE(x->id, y->id)
+                          : COMPARE(x->found_by, y->found_by);
+}
+
+/* Returns the part with this id that is most likely to be current, or NULL. */
+static const struct part_place *find_part(const struct remains_reader *reader,
+                                          int64_t id)
+{
+    size_t low = 0, high = reader->n_parts;
+
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+
+        if (reader->parts[middle].id < id) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low < reader->n_parts && reader->parts[low].id == id
+               ? &reader->parts[low]
+               : NULL;
+}
+
+static void fill(struct buffer *b, size_t size, uint8_t byte)
+{
+    b->size = 0;
+    buffer_reserve(b, size);
+    memset(b->data, byte, size);
+    b->size = size;
+}
+
+/* Read reader->value as well as possible. A missing part becomes doubtful
+ * zeros, so that the parts after it keep their places. */
+static void read_value(struct remains_reader *reader, struct parts parts)
+{
+    const struct pages_record *r = &reader->part;
+    size_t size = (size_t)parts.size;
+    uint64_t id = (uint64_t)parts.first;
+
+    fill(&reader->value, size, 0);
+    fill(&reader->doubts, size, true);
+    for (size_t at = 0, n; at < size; at += n, id++) {
+        const struct part_place *place = find_part(reader, (int64_t)id);
+        struct slice part;
+
+        if (place == NULL || !read_part(reader, place->cell)) {
+            n = statedb_next_part_bytes(size - at);
+            continue;
+        }
+        part = r->columns[1].string;
+        n = MIN(part.size, size - at);
+        memcpy(reader->value.data + at, part.data, n);
+        memcpy(reader->doubts.data + at,
+               r->doubts.data + (part.data - r->bytes.data), n);
+    }
+}
+
+static uint64_t checksum_with(struct changeset_row row, struct slice value)
+{
+    row.kv.value = value;
+    return (uint64_t)statedb_row_checksum(T_REVISIONS, &row);
+}
+
+/* The rule "one wrong byte", for the checksum that covers a long value. */
+static bool differ_in_at_most_one_byte(uint64_t a, uint64_t b)
+{
+    int n = 0;
+
+    for (uint64_t bits = a ^ b; bits != 0; bits >>= 8) {
+        n += (bits & 0xff) != 0;
+    }
+    return n <= 1;
+}
+
+static void check_long_value(struct remnant *r)
+{
+    struct remains_reader *reader = r->file->reader;
+    struct stored_row s;
+    uint64_t checksum;
+
+    if (read_again(r, &s) && s.has_parts) {
+        read_value(reader, s.parts);
+        checksum = checksum_with(s.row, slice_of_buffer(&reader->value));
+        if (differ_in_at_most_one_byte(checksum, r->checksum)) {
+            r->checksum = checksum;
+            r->lacks_value = false;
+        }
+    }
+}
+
+/* The byte that most copies have without doubt. The first one wins a tie. */
+static uint8_t vote(struct remains_reader *const *copies, size_t n, size_t at)
+{
+    uint8_t winner = copies[0]->value.data[at];
+    size_t most = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        uint8_t byte = copies[i]->value.data[at];
+        size_t votes = 0;
+
+        for (size_t k = 0; k < n && !copies[i]->doubts.data[at]; k++) {
+            votes += !copies[k]->doubts.data[at] &&
+                     copies[k]->value.data[at] == byte;
+        }
+        winner = votes > most ? byte : winner;
+        most = MAX(most, votes);
+    }
+    return winner;
+}
+
+/*
+ * The rule "vote on a value": if no member has a long value intact, they vote
+ * on each byte, and the checksum decides whether the result is right. For
+ * example, each of three members has lost another page of one value of 1 MB.
+ * Each copy gets one turn to win the ties.
+ */
+static bool piece_together(const struct remnant *const *copies, size_t n,
+                           const struct stored_row *wanted)
+{
+    struct remains_reader **readers = mem_alloc(2 * n, sizeof(readers[0]));
+    struct buffer result = {0};
+    size_t n_read = 0;
+    bool is_right = false;
+
+    for (size_t i = 0; i < n; i++) {
+        struct stored_row s = *wanted;
+
+        if ((i == 0 || read_again(copies[i], &s)) && s.has_parts &&
+            s.parts.size == wanted->parts.size) {
+            readers[n_read++] = copies[i]->file->reader;
+            read_value(copies[i]->file->reader, s.parts);
+        }
+    }
+    /* With the list twice in a row, each turn can begin at another copy. */
+    memcpy(readers + n_read, readers, n_read * sizeof(readers[0]));
+    fill(&result, (size_t)wanted->parts.size, 0);
+    for (size_t first = 0; first < n_read && !is_right; first++) {
+        for (size_t at = 0; at < result.size; at++) {
+            result.data[at] = vote(readers + first, n_read, at);
+        }
+        is_right = checksum_with(wanted->row, slice_of_buffer(&result)) ==
+                   copies[0]->checksum;
+    }
+    memcpy(readers[0]->value.data, result.data, result.size);
+    buffer_release(&result);
+    free(readers);
+    return is_right;
+}
+
+enum remains_result remains_read(const struct remnant *const *copies, size_t n,
+                                 struct changeset_row *row)
+{
+    const struct remnant *r = copies[0];
+    struct remains_reader *reader = r->file->reader;
+    struct stored_row s;
+
+    for (size_t i = 1; i < n; i++) {
+        ASSERT(copies[i]->file != r->file); /* each needs its own buffers */
+    }
+    if (!read_again(r, &s)) {
+        return REMAINS_UNREADABLE;
+    }
+    *row = s.row;
+    if (!s.has_parts) {
+        return s.checksum == r->checksum ? REMAINS_OK : REMAINS_UNREADABLE;
+    }
+    if (!r->lacks_value) {
+        read_value(reader, s.parts);
+    } else if (!piece_together(copies, n, &s)) {
+        return REMAINS_LOST_VALUE;
+    }
+    row->kv.value = slice_of_buffer(&reader->value);
+    return checksum_with(*row, row->kv.value) == r->checksum
+               ? REMAINS_OK
+               : REMAINS_UNREADABLE;
+}
+
+/* ---- finding the rows ---------------------------------------------------- */
+
+struct walk {
+    struct remains *file;
+    enum table_id table;
+    /* The gap that would begin here. Its end is not known yet. */
+    struct gap gap;
+    bool is_in_gap;
+    enum found_by stray; /* how a stray cell counts */
+};
+
+static struct row_key key_of(struct arena *names, const struct stored_row *s)
+{
+    const struct changeset_field *fields = changeset_fields(s->row.kind);
+    struct changeset_value values[CHANGESET_FIELDS_MAX];
+    struct row_key key = {.kind = s->row.kind};
+
+    (void)changeset_get_values(&s->row, values);
+    for (int i = 0; i < statedb_tables[s->table].n_key; i++) {
+        if (fields[i].type == FIELD_NUMBER) {
+            key.numbers[i] = values[i].number;
+        } else if (fields[i].type == FIELD_ID) {
+            /* Ids are stored as text, whose order is the unsigned one. */
+            key.numbers[i] = values[i].number ^ INT64_MIN;
+        } else {
+            key.name = arena_copy_slice(names, values[i].string);
+        }
+    }
+    return key;
+}
+
+static struct row_key add_row(struct remains *file, const struct stored_row *s,
+                              struct cell cell, enum found_by found_by)
+{
+    struct remnant r = {.key = key_of(&file->reader->names, s),
+                        .checksum = s->checksum,
+                        .file = file,
+                        .cell = cell,
+                        .found_by = found_by};
+
+    if (s->table == T_REVISIONS) {
+        r.is_delete = s->row.kv.deleted;
+        r.lacks_value = s->has_parts; /* until check_long_value() */
+        r.key_hash = XXH3_64bits(s->row.kv.key.data, s->row.kv.key.size);
+    }
+    ARRAY_PUSH(file->rows, file->n_rows, file->reader->rows_capacity, r);
+    return r.key;
+}
+
+/* Returns false if the cell is not a part. */
+static bool add_part(struct remains_reader *reader, struct cell cell,
+                     enum found_by found_by)
+{
+    if (!read_part(reader, cell)) {
+        return false;
+    }
+    ARRAY_PUSH(reader->parts, reader->n_parts, reader->parts_capacity,
+               (struct part_place){reader->part.rowid, cell, found_by});
+    return true;
+}
+
+static void begin_gap(void *context)
+{
+    struct walk *w = context;
+
+    w->is_in_gap = true;
+}
+
+/* before is NULL at the end of the table. */
+static void end_gap(struct walk *w, const struct row_key *before)
+{
+    struct remains *file = w->file;
+
+    if (w->is_in_gap) {
+        w->gap.is_at_end = before == NULL;
+        w->gap.before = before != NULL
+                            ? *before
+                            : (struct row_key){.kind = w->gap.after.kind};
+        ARRAY_PUSH(file->gaps, file->n_gaps, file->reader->gaps_capacity,
+                   w->gap);
+    }
+    w->is_in_gap = false;
+}
+
+static void take_listed_row(void *context, struct cell cell, bool is_page_sound)
+{
+    enum found_by by = is_page_sound ? FOUND_BY_TREE : FOUND_BY_DAMAGED_PAGE;
+    struct walk *w = context;
+    struct stored_row s = {.table = w->table};
+    struct row_key key;
+
+    if (!read_row(w->file->reader, cell, by, &s)) {
+        begin_gap(w);
+        return;
+    }
+    key = add_row(w->file, &s, cell, by);
+    if (is_page_sound) {
+        end_gap(w, &key);
+        w->gap = (struct gap){.after = key};
+    }
+}
+
+static void take_listed_part(void *context, struct cell cell,
+                             bool is_page_sound)
+{
+    struct walk *w = context;
+
+    (void)add_part(w->file->reader, cell,
+                   is_page_sound ? FOUND_BY_TREE : FOUND_BY_DAMAGED_PAGE);
+}
+
+static bool take_stray_row(void *context, struct cell cell)
+{
+    struct walk *w = context;
+    struct stored_row s = {.table = w->table};
+
+    if (layouts[w->table].has_rowid != cell.has_rowid ||
+        !read_row(w->file->reader, cell, FOUND_BY_SEARCH, &s)) {
+        return false;
+    }
+    (void)add_row(w->file, &s, cell, w->stray);
+    return true;
+}
+
+static bool take_stray_part(void *context, struct cell cell)
+{
+    struct walk *w = context;
+
+    return add_part(w->file->reader, cell, w->stray);
+}
+
+/* The table of this cell is unknown. But a checksum includes the name of the
+ * table, so at most one table fits. */
+static bool take_any_stray(void *context, struct cell cell)
+{
+    struct walk *w = context;
+
+    for (w->table = 0; w->table < T_COUNT; w->table++) {
+        if (take_stray_row(w, cell)) {
+            return true;
+        }
+    }
+    return take_stray_part(w, cell);
+}
+
+static void find_rows(struct remains *file)
+{
+    struct pages *pages = file->reader->pages;
+    struct walk w;
+    struct pages_visitor v = {take_listed_row, take_stray_row, begin_gap, &w};
+
+    for (enum table_id t = 0; t < T_COUNT; t++) {
+        w = (struct walk){
+            .file = file,
+            .table = t,
+            .stray = FOUND_BY_SEARCH,
+            .gap = {.after.kind = statedb_tables[t].kind, .is_at_start = true}};
+        pages_walk(pages, layouts[t].root, &v);
+        end_gap(&w, NULL);
+    }
+    /* Parts need no gaps: a missing part shows in the checksum of its value. */
+    v = (struct pages_visitor){take_listed_part, take_stray_part, begin_gap,
+                               &w};
+    pages_walk(pages, PARTS_ROOT, &v);
+    v.stray = take_any_stray;
+    w.stray = FOUND_BY_DAMAGED_PAGE;
+    pages_scan(pages, &v);
+}
+
+struct remains *remains_open(int fd, int wal_fd, uint32_t n_frames)
+{
+    struct remains *file = mem_alloc(1, sizeof(*file));
+    struct remains_reader *reader = mem_alloc(1, sizeof(*reader));
+
+    file->fd = fd;
+    file->reader = reader;
+    reader->pages = pages_open(fd, wal_fd, n_frames);
+    arena_init(&reader->names);
+    position_collect(reader);
+    find_rows(file);
+    if (reader->n_parts > 0) {
+        qsort(reader->parts, reader->n_parts, sizeof(reader->parts[0]),
+              compare_parts);
+    }
+    for (size_t i = 0; i < file->n_rows; i++) {
+        if (file->rows[i].lacks_value) {
+            check_long_value(&file->rows[i]);
+        }
+    }
+    return file;
+}
+
+void remains_close(struct remains *r)
+{
+    struct remains_reader *reader = r->reader;
+
+    for (enum single_table t = 0; t < SINGLE_COUNT; t++) {
+        for (size_t i = 0; i < reader->singles[t].n; i++) {
+            pages_record_release(&reader->singles[t].records[i]);
+        }
+        free(reader->singles[t].records);
+    }
+    pages_close(reader->pages);
+    arena_release(&reader->names);
+    pages_record_release(&reader->record);
+    pages_record_release(&reader->part);
+    buffer_release(&reader->value);
+    buffer_release(&reader->doubts);
+    free(reader->parts);
+    free(reader);
+    free(r->rows);
+    free(r->gaps);
+    free(r);
+}
