@@ -1,60 +1,59 @@
 /*
- * merge.h - copies the rows of a damaged state.db, the base, into a new file,
- * and completes them from the files of other members. README.md, "Salvage", has
- * the rules. Main thread; it blocks, and ends the process if a write fails.
+ * merge.h - chooses the rows of a salvage: those of one damaged state.db, the
+ * base, and for its gaps the rows of all files. Nothing is read or written.
+ *
+ *     merge_init()     once, with all files
+ *     merge_choose()   for each base that is tried
+ *
+ * Main thread.
  */
 #ifndef PAWL_MERGE_H
 #define PAWL_MERGE_H
 
-#include <uthash.h>
+#include "server/statedb/remains.h"
 
-#include "server/statedb/dump.h"
-
-struct merge_source {
-    char *path;
-    struct statedb_dump *dump;
-    bool can_be_base;       /* its tables state and checks are intact */
-    struct changeset state; /* without rows; zero unless can_be_base */
+/* All intact rows that have one primary key. */
+struct row_group {
+    /* The copies that are most likely to be current come first. */
+    const struct remnant **copies;
+    size_t n_copies;
+    /* For a revision: a compaction at this revision or later removes it, as
+     * far as the files show. INT64_MAX: it stays. */
+    int64_t obsolete_at;
+    const struct remnant *chosen; /* NULL: the result has no such row */
 };
 
-/* A row of the base that is intact in no file. */
-struct hole {
-    UT_hash_handle hh; /* by found.checksum */
-    struct found_row
-        found;        /* of its strings, only the key of a revision is valid */
-    const char *name; /* the first string of the row, printable */
-    /* The other fields are for a revision. */
-    bool is_confirmed; /* its key is known to be right */
-    bool has_older;    /* another row may be an older version of the real key */
-    bool has_twin;     /* another row has the same key and version */
-};
-
-/* The caller sets the first three fields, which are borrowed. */
+/* The caller reads the fields, and changes none. */
 struct merge {
-    const struct merge_source *base;
-    struct statedb *db; /* an empty file */
-    struct arena *arena;
-    struct hole *holes; /* a result; the caller calls HASH_CLEAR() */
+    struct row_group *groups; /* ascending by key */
+    size_t n_groups;
 
-    const struct merge_source *source; /* the file that is being read */
-    struct copied *copied;
-    struct changeset *rows; /* rows that are not written yet */
-    uint64_t missing_sum;   /* of the checksums of the rows that db lacks */
-    unsigned damaged_kinds; /* of the base: see statedb_dump_salvage() */
-    bool is_guessing, has_auth_state;
+    const struct remains *base;
+    /* That of the base. If its position is lost, this has only the highest
+     * revision of its rows. */
+    struct changeset state;
+
+    struct remains *const *files;
+    size_t n_files;
+    const struct remnant **sorted; /* the groups point into this array */
+    uint64_t missing_sum; /* the recorded sum, less that of the chosen rows */
 };
+
+/* files is borrowed until merge_release(). */
+void merge_init(struct merge *m, struct remains *const *files, size_t n);
+void merge_release(struct merge *m);
 
 /*
- * Returns NULL if db has exactly the rows of the base, except for m->holes.
- * Otherwise returns the reason, from the arena. A hole among the revisions gets
- * a long value of zeros. That value is cold, so each use of it can be noticed.
+ * Set `chosen` in each group. Returns true if the result is proven: the rows
+ * are exactly those that the base had, although long values may be lost.
+ * Otherwise rows may be missing or old, and m->base->gaps tells where damage is
+ * visible.
  */
-const char *merge_rows(struct merge *m, const struct merge_source *sources,
-                       size_t n);
+bool merge_choose(struct merge *m, const struct remains *base);
 
-/* Returns an empty changeset with the index and revision of the base. */
-struct changeset *merge_new_rows(const struct merge *m);
-/* Write rows to m->db, and free them. */
-void merge_write(struct merge *m, struct changeset *rows);
+/* Fill an array of MERGE_TABLES_MAX with one gap for each whole table. Returns
+ * their number. */
+#define MERGE_TABLES_MAX CHANGESET_LEVEL
+size_t merge_whole_tables(struct gap *gaps);
 
 #endif

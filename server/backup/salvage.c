@@ -1,409 +1,282 @@
 /*
- * salvage.c - tries each state file as the base, the newest first:
+ * salvage.c - tries each view of each state file as the base, the newest first,
+ * and keeps the best result.
  *
- *     merge.h ─► load ─► apply the Raft logs ─► delete the keys that are lost
+ *     state.db ── remains.h ──► merge.h ──┐
+ *                                         ├─► draft.h ──► the report
+ *     raft.db ───── logs.h ───────────────┘
  */
 #include "server/backup/salvage.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <libgen.h>
-#include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "proto/base/array.h"
 #include "proto/base/url.h"
-#include "server/backup/merge.h"
+#include "server/backup/draft.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
-#include "server/kv/cache.h"
 #include "server/recovery/claim.h"
-#include "server/recovery/inspect.h"
 
-struct member_log {
-    struct raft_store_content content; /* its entries may be damaged */
-    raft_id member;                    /* 0 if the end of the log is unknown */
-    raft_term term;                    /* of the last intact entry */
+/* A state file, with some of the frames of its WAL. */
+struct view {
+    const char *name;
+    struct remains *file;
+    struct member_log *log; /* of the same directory */
+    bool is_newest;         /* it has all committed frames */
+    bool has_bad_frame;
 };
 
 struct salvage {
     const char *path;
-    uint64_t cluster_id;
-    struct merge_source *states; /* the newest first */
-    struct member_log *logs;     /* the most up-to-date first (§3.6.1) */
-    size_t n_states, n_logs;
-    raft_index applied; /* a member has applied the entries up to this one */
-
-    /* The attempt with one base. */
     struct arena arena;
+    uint64_t cluster_id; /* 0 until a file has shown it */
+    int *fds;            /* of all open files */
+    size_t n_fds;
+    struct view *views;
+    struct remains **files; /* one for each view, in the order of reading */
+    size_t n_views, n_files;
+    struct logs logs;
+    struct member_log *log; /* of the directory that is being read */
     struct merge merge;
-    struct applier *applier;
-    const char **losses;
-    size_t n_losses;
-    size_t n_old; /* the holes that are only history */
+    raft_index known_index; /* see struct draft */
+    int64_t known_revision;
 };
-
-#define ADD_LOSS(s, ...)                                                       \
-    ARRAY_APPEND((s)->losses, (s)->n_losses,                                   \
-                 arena_printf(&(s)->arena, __VA_ARGS__))
 
 /* ---- the sources --------------------------------------------------------- */
 
 static void check_cluster(struct salvage *s, const char *path, uint64_t id)
 {
-    if (s->cluster_id != 0 && s->cluster_id != id) {
-        log_die("salvage: %s belongs to another cluster than the files before "
-                "it: move the wrong files away",
+    if (id != 0 && s->cluster_id != 0 && s->cluster_id != id) {
+        log_die("salvage: %s belongs to another cluster than the other files: "
+                "move the wrong files away",
                 path);
     }
-    s->cluster_id = id;
+    s->cluster_id = id != 0 ? id : s->cluster_id;
 }
 
+/* Returns -1 if the file does not exist. */
+static int open_file(struct salvage *s, const char *path)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+
+    if (fd >= 0) {
+        ARRAY_APPEND(s->fds, s->n_fds, fd);
+    } else if (errno != ENOENT) {
+        log_die("salvage: cannot open %s: %s", path, strerror(errno));
+    }
+    return fd;
+}
+
+/*
+ * The rule "views of a WAL": a file is read with all committed frames of its
+ * WAL, with those before the first bad one, and with none. For example, a bit
+ * is wrong in a frame that a later frame replaces; then the first view is
+ * intact. After an incomplete write, the second one is.
+ */
 static void add_state(void *context, const char *path)
 {
     struct salvage *s = context;
-    struct merge_source f = {.path = mem_strdup(path)};
-    size_t place = 0;
+    int fd = open_file(s, path);
+    int wal_fd = open_file(s, arena_printf(&s->arena, "%s-wal", path));
+    struct wal_survey wal = pages_survey_wal(wal_fd);
+    const uint32_t n_frames[] = {wal.n_committed, wal.n_valid, 0};
 
-    if (statedb_dump_open(path, false, &f.dump, &f.state) == STATEDB_OK) {
-        check_cluster(s, path, statedb_dump_cluster_id(f.dump));
-        f.can_be_base = true;
-    } else {
-        log_line(LOG_WARN, "salvage: %s", statedb_dump_error(f.dump));
+    for (size_t i = 0; fd >= 0 && i < ARRAY_LENGTH(n_frames); i++) {
+        struct view v = {.log = s->log,
+                         .is_newest = i == 0,
+                         .has_bad_frame =
+                             wal.has_bad_frame || wal.is_truncated};
+
+        if (i > 0 && n_frames[i] == n_frames[i - 1]) {
+            continue;
+        }
+        v.name = wal.n_committed == 0
+                     ? arena_printf(&s->arena, "%s", path)
+                     : arena_printf(&s->arena,
+                                    "%s with %" PRIu32 " frames of its WAL",
+                                    path, n_frames[i]);
+        log_line(LOG_INFO, "salvage: reading %s", v.name);
+        v.file = remains_open(fd, wal_fd, n_frames[i]);
+        ARRAY_APPEND(s->views, s->n_views, v);
+        ARRAY_APPEND(s->files, s->n_files, v.file);
     }
-    for (size_t i = 0; i < s->n_states; i++) {
-        place += s->states[i].state.index >= f.state.index;
-    }
-    s->applied = MAX(s->applied, f.state.index);
-    ARRAY_INSERT(s->states, s->n_states, place, f);
 }
 
-static bool ends_after(const struct member_log *log, raft_term term,
-                       raft_index index)
+/* The lock shows that no member runs there. It is not kept, because a directory
+ * may be listed twice, for two of its files. */
+static void add_directory(struct salvage *s, const char *directory)
 {
-    return log->term != term ? log->term > term
-                             : inspect_last_index(&log->content) > index;
-}
-
-static void insert_log(struct salvage *s, struct raft_store_content c,
-                       raft_id member)
-{
-    struct member_log log = {c, member, c.first_prev_term};
-    uint64_t checksum = c.first_prev_checksum;
-    size_t place = 0;
-    bool is_intact = true;
-
-    for (size_t i = 0; i < c.n_entries; i++) {
-        const struct raft_entry *e = &c.entries[i];
-
-        is_intact = raft_entry_checksum(checksum, e) == e->checksum;
-        log.term = is_intact ? e->term : log.term;
-        checksum = e->checksum;
-    }
-    /* The log has lost its end earlier, or its last term is unknown. */
-    if (log.term < (is_intact ? c.abstain_term : c.hard_state.term)) {
-        log.member = 0;
-    }
-    for (size_t i = 0; i < s->n_logs; i++) {
-        place += ends_after(&s->logs[i], log.term, inspect_last_index(&c));
-    }
-    s->applied = MAX(s->applied, c.first_prev_index);
-    ARRAY_INSERT(s->logs, s->n_logs, place, log);
-}
-
-/* The log is first opened as at a start, which notices a damaged WAL. */
-static void add_log(struct salvage *s, const char *directory)
-{
-    struct datadir d = {.path = mem_strdup(directory),
-                        .raft_path = mem_printf("%s/raft.db", directory)};
-    struct raft_store_options options;
-    struct raft_store_salvage read;
-    struct finding f;
-    bool opens;
     int lock;
     char *error = claim_lock(directory, false, &lock);
 
     if (error != NULL) {
         log_die("salvage: %s", error);
     }
-    (void)inspect_metadata(&d); /* raft.db has the ids too */
-    f = inspect_log_file(&d);
-    opens = d.store != NULL;
-    if (opens) {
-        check_cluster(s, d.raft_path, d.cluster_id);
-    } else if (f.kind == FOUND_ERROR) {
-        log_die("salvage: %s; use a copy of this directory", f.text);
-    }
-    raft_store_close(d.store);
-    d.store = NULL;
-    options = inspect_log_options(&d);
-    if (raft_store_salvage_read(&options, opens, &read, f.text,
-                                sizeof(f.text))) {
-        read.has_end &= !metadata_is_newer(&d.metadata, &read.log.hard_state);
-        insert_log(s, read.log, read.has_end ? d.member_id : 0);
-    }
-    if (f.text[0] != '\0') {
-        log_line(LOG_WARN, "salvage: %s", f.text);
-    }
-    datadir_release(&d);
+    s->log = logs_add(&s->logs, directory,
+                      arena_printf(&s->arena, "%s.log", s->path));
+    check_cluster(s, directory, s->log->dir.cluster_id);
     close(lock);
 }
 
-static void add_source(struct salvage *s, char *path)
+static void add_source(struct salvage *s, const char *path)
 {
     static const char *const names[] = {"state.db", "state.db.damaged-*[0-9]",
                                         NULL};
-    int error = files_each(path, names, add_state, s);
+    struct stat st;
+    int error = stat(path, &st) == 0 ? 0 : errno;
 
-    if (error == ENOTDIR) {
+    if (error == 0 && S_ISDIR(st.st_mode)) {
+        add_directory(s, path);
+        error = files_each(path, names, add_state, s);
+    } else if (error == 0) {
+        add_directory(s, dirname(arena_printf(&s->arena, "%s", path)));
         add_state(s, path);
-    } else if (error != 0) {
+    }
+    if (error != 0) {
         log_die("salvage: cannot read %s: %s", path, strerror(error));
     }
-    add_log(s, error == 0 ? path : dirname(path));
 }
 
-/* ---- the writes that only the logs have ---------------------------------- */
-
-/* Returns the entry whose checksum continues the applied ones, or NULL. */
-static const struct raft_entry *next_entry(const struct salvage *s)
+/* Each file shows how far the cluster has come, even if it is of no use as a
+ * base. A result that ends earlier has lost writes. */
+static void examine_view(struct salvage *s, const struct view *v)
 {
-    for (size_t i = 0; i < s->n_logs; i++) {
-        const struct raft_store_content *c = &s->logs[i].content;
-        raft_index place = applier_index(s->applier) - c->first_prev_index;
-        const struct raft_entry *e =
-            place < c->n_entries ? &c->entries[place] : NULL;
+    const struct position *p = &v->file->position;
 
-        if (e != NULL && raft_entry_checksum(applier_checksum(s->applier), e) ==
-                             e->checksum) {
-            return e;
+    remains_find_position(v->file, s->files, s->n_files, v->log->dir.cluster_id,
+                          v->log->dir.member_id);
+    check_cluster(s, v->name, p->cluster_id);
+    log_compare(v->log,
+                (struct last_applied){p->state.index, p->state.term,
+                                      p->state.checksum, p->is_snapshot});
+    s->known_index = MAX(s->known_index, p->state.index);
+    for (size_t i = 0; i < v->file->n_rows; i++) {
+        const struct remnant *r = &v->file->rows[i];
+
+        if (r->key.kind == CHANGESET_KV) {
+            s->known_revision = MAX(s->known_revision, r->key.numbers[0]);
         }
     }
-    return NULL;
-}
-
-/* A batch_reader that fails for a lost value. */
-static bool fetch(void *context, int64_t sub, struct arena *arena,
-                  Mvccpb__KeyValue *pair)
-{
-    const struct merge *m = context;
-
-    for (const struct hole *h = m->holes; h != NULL; h = h->hh.next) {
-        const struct changeset_row *row = &h->found.row;
-
-        if (row->kind == CHANGESET_KV &&
-            row->kv.mod_revision == pair->mod_revision && row->kv.sub == sub) {
-            return false;
-        }
-    }
-    return statedb_fetch(m->db, STATEDB_FOR_ENTRIES, pair->mod_revision, sub,
-                         arena, pair);
-}
-
-/* Returns false if e is NULL, or needs a lost value or a newer version. */
-static bool apply_entry(struct salvage *s, const struct raft_entry *e)
-{
-    struct kv *kv = applier_kv(s->applier);
-    struct applied out;
-    struct batch b;
-    bool ok = e != NULL;
-
-    while (ok && !applier_step(s->applier, e, SIZE_MAX, &s->arena, &out)) {
-        batch_init(&b);
-        kv_add_wanted(kv, &b);
-        ok = kv_is_waiting(kv) &&
-             batch_fetch(&b, fetch, &s->merge, &(size_t){0});
-        if (ok) {
-            kv_supply_wanted(kv, &b);
-        }
-        batch_release(&b);
-    }
-    return ok;
-}
-
-/* Is the hole the newest revision of its key? */
-static bool is_current(const struct salvage *s, const struct hole *h)
-{
-    const struct changeset_row *row = &h->found.row;
-    struct kv_change now;
-
-    return row->kind == CHANGESET_KV &&
-           kv_get(applier_kv(s->applier), row->kv.key, &now) &&
-           now.mod_revision == row->kv.mod_revision;
-}
-
-/* Entries must have the same outcomes as in the old cluster. So none is applied
- * if it could depend on a hole without fetching it. */
-static bool can_apply(const struct salvage *s)
-{
-    for (const struct hole *h = s->merge.holes; h != NULL; h = h->hh.next) {
-        const struct changeset_row *row = &h->found.row;
-
-        if ((row->kind != CHANGESET_KV && row->kind != CHANGESET_STAMP) ||
-            (is_current(s, h) &&
-             lock_is_entry(row->kv.key, row->kv.lease, NULL))) {
-            return false;
-        }
-    }
-    return true;
-}
-
-/* All entries of the most up-to-date log are applied, because any of them may
- * have been acknowledged. */
-static void apply_logs(struct salvage *s)
-{
-    struct applier *a = s->applier;
-    bool ok = can_apply(s);
-
-    applier_set_self(a, UINT64_MAX, 0); /* no response is needed */
-    applier_limit_level(a, LEVEL_MAX);
-    while (ok) {
-        ok = apply_entry(s, next_entry(s));
-    }
-    if (s->n_logs > 0 &&
-        ends_after(&s->logs[0], applier_term(a), applier_index(a))) {
-        ADD_LOSS(s,
-                 "the writes after revision %" PRId64 ": entry %" PRIu64
-                 " of the Raft log is damaged, or may need a lost row",
-                 kv_revision(applier_kv(a)), applier_index(a) + 1);
-    }
-}
-
-/* ---- the losses ---------------------------------------------------------- */
-
-/* Any half of the voters has each acknowledged entry. */
-static void check_voters(struct salvage *s)
-{
-    size_t n, n_voters = 0, n_complete = 0;
-    const struct member *members = applier_members(s->applier, &n);
-
-    for (size_t i = 0; i < n; i++) {
-        bool is_complete = false;
-
-        for (size_t k = 0; k < s->n_logs; k++) {
-            is_complete |= s->logs[k].member == members[i].id;
-        }
-        n_voters += !members[i].is_learner;
-        n_complete += !members[i].is_learner && is_complete;
-    }
-    if (2 * n_complete < n_voters) {
-        ADD_LOSS(s,
-                 "any writes after revision %" PRId64
-                 ": the end of raft.db is known for only %zu of %zu voters",
-                 kv_revision(applier_kv(s->applier)), n_complete, n_voters);
-    }
-}
-
-/* Write the applied changes, and one revision that deletes the lost keys. */
-static void write_result(struct salvage *s)
-{
-    struct changeset *c = applier_take_changes(s->applier);
-    struct changeset_row row = {.kind = CHANGESET_KV, .kv.deleted = true};
-
-    c = c != NULL ? c : merge_new_rows(&s->merge);
-    row.kv.mod_revision = c->revision + 1;
-    for (const struct hole *h = s->merge.holes; h != NULL; h = h->hh.next) {
-        if (is_current(s, h)) {
-            ADD_LOSS(s, "the key \"%s\"%s", h->name,
-                     h->is_confirmed ? "" : "; this name may be damaged too");
-            row.kv.key = h->found.row.kv.key;
-            (void)changeset_append(c, &row, 0);
-            row.kv.sub++;
-            c->revision = row.kv.mod_revision;
-        } else if (!h->is_confirmed && h->found.row.kind != CHANGESET_STAMP) {
-            ADD_LOSS(
-                s,
-                "the row \"%s\" of the table %s; this name may be damaged too",
-                h->name, h->found.table);
-        } else {
-            s->n_old++;
-        }
-    }
-    merge_write(&s->merge, c);
 }
 
 /* ---- the attempts -------------------------------------------------------- */
 
-/* Returns NULL, or the reason why this base is of no use. */
-static const char *build(struct salvage *s)
+static int compare_newest_first(const void *a, const void *b)
 {
-    const char *error = merge_rows(&s->merge, s->states, s->n_states);
+    raft_index x = ((const struct view *)a)->file->position.state.index;
+    raft_index y = ((const struct view *)b)->file->position.state.index;
 
-    if (error != NULL) {
-        return error;
-    }
-    if (statedb_load(s->merge.db, s->applier) != STATEDB_OK) {
-        return statedb_error(s->merge.db);
-    }
-    apply_logs(s);
-    if (applier_index(s->applier) < s->applied) {
-        return "it is too old for the Raft logs";
-    }
-    check_voters(s);
-    write_result(s);
-    return NULL;
+    return (x < y) - (x > y);
 }
 
-/* Returns the number of losses, or SIZE_MAX if this base is of no use. */
-static size_t try_base(struct salvage *s, const struct merge_source *base)
+/* Returns false, and writes nothing, if the view is of no use as a base. */
+static bool try_base(struct salvage *s, const struct view *v, struct draft *d)
 {
-    const char *error;
-    char why[512];
-
-    arena_reset(&s->arena);
-    s->n_losses = s->n_old = 0;
-    s->merge = (struct merge){.base = base, .arena = &s->arena};
-    s->applier = applier_new();
-    /* SQLite discards a leftover WAL when it creates the file. */
-    files_remove_unsynced(s->path);
-    if (statedb_open(s->path, NULL, s->cluster_id, 0, &s->merge.db, why,
-                     sizeof(why)) != STATEDB_OK) {
-        log_die("salvage: %s", why);
+    *d = (struct draft){.path = s->path,
+                        .merge = &s->merge,
+                        .logs = &s->logs,
+                        .is_proven = merge_choose(&s->merge, v->file),
+                        .may_be_mixed = v->has_bad_frame,
+                        .known_index = s->known_index,
+                        .known_revision = s->known_revision};
+    /* A checkpoint may have copied newer pages into an older view. */
+    if (!d->is_proven && !v->is_newest) {
+        return false;
     }
-    log_line(LOG_INFO, "salvage: starting from %s, at entry %" PRIu64,
-             base->path, base->state.index);
-    error = build(s);
-    if (error != NULL) {
-        log_line(LOG_WARN, "salvage: %s: %s", base->path, error);
-    }
-    HASH_CLEAR(hh, s->merge.holes);
-    statedb_close(s->merge.db);
-    applier_free(s->applier);
-    return error != NULL ? SIZE_MAX : s->n_losses;
+    log_line(LOG_INFO, "salvage: starting from %s, whose rows are %s", v->name,
+             d->is_proven ? "proven" : "not proven");
+    draft_write(d);
+    return true;
 }
 
-static void use_best_base(struct salvage *s)
+/*
+ * The rule "newest result": the result with the most writes is best, even if it
+ * is not proven. For example, an old file is intact, but the logs do not reach
+ * back to it, and the newest file lacks only one page.
+ */
+static bool is_better(const struct draft *a, const struct draft *b)
 {
-    const struct merge_source *best = NULL;
-    size_t fewest = SIZE_MAX;
-
-    for (size_t i = 0; i < s->n_states && fewest > 0; i++) {
-        size_t n =
-            s->states[i].can_be_base ? try_base(s, &s->states[i]) : SIZE_MAX;
-
-        best = n < fewest ? &s->states[i] : best;
-        fewest = MIN(n, fewest);
+    if (a->revision != b->revision) {
+        return a->revision > b->revision;
     }
-    if (best == NULL ||
-        (best != s->merge.base && try_base(s, best) == SIZE_MAX)) {
-        log_die("salvage: the files are too damaged to tell what is lost: add "
-                "the data directories of other members, or restore a backup");
+    if (a->index != b->index) {
+        return a->index > b->index;
     }
+    return a->is_proven != b->is_proven ? a->is_proven
+                                        : a->n_losses < b->n_losses;
 }
 
-static void report(const struct salvage *s, bool accepts_loss)
+static bool has_first_entry(const struct logs *logs)
 {
-    if (s->n_old > 0) {
+    size_t n;
+
+    free(logs_continue(logs, 0, 0, &n));
+    return n > 0;
+}
+
+/*
+ * The rule "empty base": the state before the first entry is proven too. For
+ * example, state.db is destroyed, but the log was never compacted.
+ */
+static struct draft write_best_draft(struct salvage *s)
+{
+    struct remains nothing = {
+        .has_position = true,
+        .position.state = {.revision = 1, .compacted = -1}};
+    const struct view empty = {.name = "an empty state", .file = &nothing};
+    const struct view *best_view = NULL, *written = NULL;
+    struct draft best = {0}, d;
+
+    if (s->n_views > 0) {
+        qsort(s->views, s->n_views, sizeof(s->views[0]), compare_newest_first);
+    }
+    for (size_t i = 0; i <= s->n_views; i++) {
+        const struct view *v = i < s->n_views ? &s->views[i] : &empty;
+
+        if (v == &empty && best_view != NULL && !has_first_entry(&s->logs)) {
+            break;
+        }
+        if (!try_base(s, v, &d)) {
+            continue;
+        }
+        written = v;
+        if (best_view == NULL || is_better(&d, &best)) {
+            draft_release(&best);
+            best = d;
+            best_view = v;
+        } else {
+            draft_release(&d);
+        }
+        if (best.n_losses == 0) {
+            break;
+        }
+    }
+    ASSERT(best_view != NULL); /* the empty state is always of use */
+    if (best_view != written) {
+        draft_release(&best);
+        (void)try_base(s, best_view, &best); /* it was of use before */
+    }
+    return best;
+}
+
+static void report(const struct draft *d, bool accepts_loss)
+{
+    if (d->n_old_values > 0) {
         log_line(LOG_WARN,
-                 "salvage: damaged rows of the history: %zu; the history is "
+                 "salvage: damaged values of the history: %zu; the history is "
                  "compacted",
-                 s->n_old);
+                 d->n_old_values);
     }
-    for (size_t i = 0; i < s->n_losses; i++) {
-        log_line(LOG_ERROR, "salvage: lost: %s", s->losses[i]);
+    for (size_t i = 0; i < d->n_losses; i++) {
+        log_line(LOG_ERROR, "salvage: lost: %s", d->losses[i]);
         logger_flush(); /* a full logger drops lines */
     }
-    if (s->n_losses == 0) {
+    if (d->n_losses == 0) {
         log_line(LOG_INFO, "salvage: no current data is lost");
     } else if (!accepts_loss) {
         log_die(
@@ -412,9 +285,26 @@ static void report(const struct salvage *s, bool accepts_loss)
     }
 }
 
+static void release(struct salvage *s)
+{
+    merge_release(&s->merge);
+    logs_release(&s->logs);
+    for (size_t i = 0; i < s->n_files; i++) {
+        remains_close(s->files[i]);
+    }
+    for (size_t i = 0; i < s->n_fds; i++) {
+        close(s->fds[i]);
+    }
+    free(s->fds);
+    free(s->files);
+    free(s->views);
+    arena_release(&s->arena);
+}
+
 void salvage_to(const char *sources, bool accepts_loss, const char *path)
 {
-    struct salvage s = {.path = path, .applied = 1};
+    struct salvage s = {.path = path};
+    struct draft best;
     size_t n;
     char **list = url_list(sources, &n);
 
@@ -422,18 +312,16 @@ void salvage_to(const char *sources, bool accepts_loss, const char *path)
     for (size_t i = 0; i < n; i++) {
         add_source(&s, list[i]);
     }
-    use_best_base(&s);
-    report(&s, accepts_loss);
-    for (size_t i = 0; i < s.n_states; i++) {
-        statedb_dump_close(s.states[i].dump);
-        free(s.states[i].path);
+    for (size_t i = 0; i < s.n_views; i++) {
+        examine_view(&s, &s.views[i]);
     }
-    for (size_t i = 0; i < s.n_logs; i++) {
-        raft_store_content_release(&s.logs[i].content);
+    merge_init(&s.merge, s.files, s.n_files);
+    best = write_best_draft(&s);
+    if (best.index == 0 && s.merge.n_groups == 0) {
+        log_die("salvage: no row is intact in %s: restore a backup", sources);
     }
-    free(s.states);
-    free(s.logs);
-    free(s.losses);
-    arena_release(&s.arena);
+    report(&best, accepts_loss);
+    draft_release(&best);
+    release(&s);
     url_list_free(list, n);
 }

@@ -1,7 +1,7 @@
 /*
  * salvage.h - --salvage: makes one intact state.db from the damaged files of
- * one or more members. rebuild.h then restores it like any other. README.md has
- * the rules. Main thread; it blocks.
+ * one or more members. rebuild.h then restores it like any other. README.md
+ * lists the rules. Main thread; it blocks.
  */
 #ifndef PAWL_BACKUP_SALVAGE_H
 #define PAWL_BACKUP_SALVAGE_H
@@ -14,7 +14,7 @@
  * so the caller must compact them all.
  *
  * Each loss is logged. The process ends if there is a loss and accepts_loss is
- * false, or if it is unknown what is lost.
+ * false, or if no row is intact. The sources are never changed.
  */
 void salvage_to(const char *sources, bool accepts_loss, const char *path);
 

@@ -37,35 +37,6 @@ enum statedb_status statedb_dump_next(struct statedb_dump *d,
  * right size, which is checked. */
 void statedb_dump_skip_values(struct statedb_dump *d);
 
-/* These two numbers are valid if statedb_dump_open() has succeeded. */
-uint64_t statedb_dump_cluster_id(const struct statedb_dump *d);
-uint64_t statedb_dump_sum(const struct statedb_dump *d); /* of all checksums */
-
-/* A row of a file that may be damaged. id and checksum do not depend on the
- * member, or on the layout of its file. */
-struct found_row {
-    struct changeset_row row;
-    enum row_damage {
-        ROW_INTACT,
-        ROW_VALUE_DAMAGED, /* only the long value is wrong */
-        ROW_DAMAGED,       /* any field may be wrong */
-    } damage;
-    const char *table;
-    uint64_t id;       /* a hash of the table and the primary key */
-    uint64_t checksum; /* as the file has it, if the row is damaged */
-};
-/* The row is valid during the call. */
-typedef void found_row_visit(void *context, const struct found_row *found);
-
-/*
- * Visit each row that can still be read, also if statedb_dump_open() has
- * failed. Rows may be missing or repeated, and revisions may be above that of
- * the file. The result has the bit 1 << kind for each table that has shown
- * damage.
- */
-unsigned statedb_dump_salvage(struct statedb_dump *d, found_row_visit *visit,
-                              void *context);
-
 /* One line about the last failure. */
 const char *statedb_dump_error(const struct statedb_dump *d);
 

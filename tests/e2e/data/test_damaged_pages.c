@@ -264,6 +264,8 @@ TEST(F2_single_node_that_cannot_be_repaired_stays_down)
     put_keys(c, 0, N_KEYS);
     cluster_stop(c, 0);
     ck_assert_int_eq(sqlite3_open(log_file, &db), SQLITE_OK);
+    /* Keep the WAL, as pawld does: without it the end of the log is unknown. */
+    sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
     ck_assert_int_eq(sqlite3_exec(db, "DELETE FROM entry WHERE \"index\" = 1",
                                   NULL, NULL, NULL),
                      SQLITE_OK);

@@ -1,0 +1,283 @@
+/*
+ * logs.c - reads each log with the code of a start, and joins their entries.
+ */
+#include "server/backup/logs.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "proto/base/array.h"
+#include "server/base/files.h"
+#include "server/base/logger.h"
+#include "server/statedb/pages.h"
+
+#define COPY_BYTES (16 * PAGES_BYTES)
+
+/* ---- one log ------------------------------------------------------------- */
+
+static void distrust_end(struct member_log *log, const char *reason)
+{
+    /* The errors of the store begin with the path of the temporary copy. */
+    size_t n = strlen(log->dir.raft_path);
+    bool has_path = strncmp(reason, log->dir.raft_path, n) == 0;
+
+    if (log->is_complete) {
+        log_line(LOG_WARN, "salvage: %s: the log may have lost its end: %s%s",
+                 log->dir.path, has_path ? "raft.db" : "",
+                 has_path ? reason + n : reason);
+    }
+    log->is_complete = false;
+}
+
+/* A missing file is not copied. Unreadable sectors become zeros. */
+static void copy_file(const char *from, const char *to)
+{
+    int in = open(from, O_RDONLY | O_CLOEXEC), out;
+    uint8_t bytes[COPY_BYTES];
+    struct stat st;
+    bool ok;
+
+    if (in < 0 && errno == ENOENT) {
+        files_remove_unsynced(to); /* an earlier salvage may have left it */
+        return;
+    }
+    ok = in >= 0 && fstat(in, &st) == 0 &&
+         (out = open(to, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600)) >= 0;
+    for (off_t at = 0; ok && at < st.st_size; at += COPY_BYTES) {
+        size_t size = (size_t)MIN(st.st_size - at, COPY_BYTES);
+
+        pages_read_bytes(in, bytes, size, (uint64_t)at);
+        errno = ENOSPC; /* the cause of a short write */
+        ok = write(out, bytes, size) == (ssize_t)size;
+    }
+    if (!ok || close(out) != 0) {
+        log_die("salvage: cannot copy %s to %s: %s", from, to, strerror(errno));
+    }
+    close(in);
+}
+
+/*
+ * The rule "whole WAL". A crash can leave a WAL that is empty, or that ends
+ * with an incomplete write, so a start accepts that. But damage can look the
+ * same, so a salvage does not promise that such a log is complete. For example,
+ * raft.db was copied without raft.db-wal.
+ *
+ * Returns NULL, or the reason for the doubt.
+ */
+static const char *doubt_wal(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    struct wal_survey w = pages_survey_wal(fd);
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    if (!w.has_header || w.is_truncated) {
+        return "raft.db-wal is missing, truncated or without a header";
+    }
+    return w.n_valid < w.n_frames
+               ? "raft.db-wal ends with an incomplete or damaged write"
+               : NULL;
+}
+
+/* Open the copy as a start does, which also finds the ids. */
+static void read_copy(struct member_log *log)
+{
+    struct datadir *d = &log->dir;
+    struct raft_store_options options;
+    struct finding f;
+    bool opens;
+
+    d->config.wal_pages = 1;   /* nothing is written, so no space is needed */
+    (void)inspect_metadata(d); /* raft.db has the ids too */
+    f = inspect_log_file(d);
+    opens = d->store != NULL;
+    raft_store_close(d->store);
+    d->store = NULL;
+    options = inspect_log_options(d);
+    if (!opens) {
+        distrust_end(log, f.text);
+    }
+    if (!raft_store_salvage_read(&options, opens, &log->read, f.text,
+                                 sizeof(f.text))) {
+        log->read = (struct raft_store_salvage){0};
+        distrust_end(log, f.text);
+    }
+    if (!log->read.has_end) {
+        distrust_end(log, "the row with its last index is damaged");
+    }
+}
+
+/* Logs are compared by the term of their last entry, so it must be known. */
+static void find_last_term(struct member_log *log)
+{
+    const struct raft_store_content *c = &log->read.log;
+    uint64_t before = c->first_prev_checksum;
+    bool is_last_intact = true;
+
+    log->last_term = c->first_prev_term;
+    for (size_t i = 0; i < c->n_entries; i++) {
+        const struct raft_entry *e = &c->entries[i];
+
+        is_last_intact = raft_entry_checksum(before, e) == e->checksum;
+        log->last_term = is_last_intact ? e->term : log->last_term;
+        before = e->checksum;
+    }
+    /* No entry has a higher term than the member, or a lower term than the
+     * entry before it. */
+    if (!is_last_intact && log->last_term < c->hard_state.term) {
+        distrust_end(log, "the term of its last entry is unknown");
+    }
+    /* See rule 2 in server/recovery/README.md. */
+    if (log->last_term < c->abstain_term) {
+        distrust_end(log, "it was repaired, and has not caught up since");
+    }
+}
+
+static bool ends_after(const struct member_log *log, raft_term term,
+                       raft_index index)
+{
+    return log->last_term != term ? log->last_term > term
+                                  : inspect_last_index(&log->read.log) > index;
+}
+
+struct member_log *logs_add(struct logs *logs, const char *directory,
+                            const char *scratch)
+{
+    struct member_log *log = mem_alloc(1, sizeof(*log));
+    char *path = mem_printf("%s/raft.db", directory);
+    char *wal = mem_printf("%s-wal", path);
+    char *scratch_wal = mem_printf("%s-wal", scratch);
+    const char *doubt;
+    size_t place = 0;
+
+    log->dir.path = mem_strdup(directory);
+    log->dir.raft_path = mem_strdup(scratch);
+    log->is_complete = true;
+    copy_file(path, scratch);
+    copy_file(wal, scratch_wal);
+    doubt = doubt_wal(scratch_wal);
+    read_copy(log);
+    if (doubt != NULL) {
+        distrust_end(log, doubt);
+    }
+    find_last_term(log);
+    log_compare(log, (struct last_applied){0}); /* with "metadata" alone */
+    for (size_t i = 0; i < logs->n; i++) {
+        place += ends_after(logs->list[i], log->last_term,
+                            inspect_last_index(&log->read.log));
+    }
+    ARRAY_INSERT(logs->list, logs->n, place, log);
+    files_remove_unsynced(scratch_wal);
+    files_remove_unsynced(scratch);
+    free(scratch_wal);
+    free(wal);
+    free(path);
+    return log;
+}
+
+/* Is it certain that the log has the right checksum at this index? */
+static bool is_verified(const struct member_log *log, raft_index index)
+{
+    return log->read.has_end && index >= log->read.wanted;
+}
+
+void log_compare(struct member_log *log, struct last_applied applied)
+{
+    struct finding f = inspect_lost_writes(&log->dir, &log->read.log, applied);
+
+    if (f.kind != FOUND_NOTHING) {
+        distrust_end(log, f.text);
+    }
+    if (is_verified(log, applied.index) &&
+        inspect_histories_differ(&log->read.log, applied)) {
+        distrust_end(log, "state.db has another history, so one of the two "
+                          "files is a copy from another time");
+    }
+}
+
+void logs_release(struct logs *logs)
+{
+    for (size_t i = 0; i < logs->n; i++) {
+        raft_store_content_release(&logs->list[i]->read.log);
+        datadir_release(&logs->list[i]->dir);
+        free(logs->list[i]);
+    }
+    free(logs->list);
+}
+
+/* ---- all logs ------------------------------------------------------------ */
+
+/* Returns NULL if the log has no entry there. */
+static const struct raft_entry *entry_at(const struct member_log *log,
+                                         raft_index index)
+{
+    const struct raft_store_content *c = &log->read.log;
+
+    return index > c->first_prev_index && index <= inspect_last_index(c)
+               ? &c->entries[index - c->first_prev_index - 1]
+               : NULL;
+}
+
+/*
+ * The rule "final entry": an entry counts only if no later leader is known to
+ * have replaced it. For example, entry 9 of the newest log is damaged, and the
+ * log of a former leader has another entry 9, which was never committed.
+ */
+static bool is_final(const struct logs *logs, const struct member_log *from,
+                     const struct raft_entry *e)
+{
+    const struct member_log *newest = logs->list[0];
+    const struct raft_entry *same = entry_at(newest, e->index);
+    bool is_committed = e->index <= from->read.log.hard_state.commit;
+    bool is_of_last_leader = e->term >= newest->last_term;
+    bool is_in_newest = same != NULL && is_verified(newest, e->index) &&
+                        same->checksum == e->checksum;
+
+    return is_committed || is_of_last_leader || is_in_newest;
+}
+
+const struct raft_entry **logs_continue(const struct logs *logs,
+                                        raft_index index, uint64_t checksum,
+                                        size_t *n)
+{
+    const struct raft_entry **chain = NULL;
+    size_t n_found = 0, capacity = 0;
+
+    *n = 0;
+    for (size_t i = 0; i < logs->n;) {
+        const struct raft_entry *e = entry_at(logs->list[i], index + 1);
+
+        if (e == NULL || raft_entry_checksum(checksum, e) != e->checksum) {
+            i++;
+            continue;
+        }
+        ASSERT(e->index == index + 1);
+        ARRAY_PUSH(chain, n_found, capacity, e);
+        /* The checksum of a final entry confirms all entries before it. */
+        *n = is_final(logs, logs->list[i], e) ? n_found : *n;
+        index = e->index;
+        checksum = e->checksum;
+        i = 0;
+    }
+    return chain;
+}
+
+bool logs_end_after(const struct logs *logs, raft_term term, raft_index index)
+{
+    return logs->n > 0 && ends_after(logs->list[0], term, index);
+}
+
+bool logs_have_all_of(const struct logs *logs, raft_id member)
+{
+    for (size_t i = 0; i < logs->n; i++) {
+        if (logs->list[i]->is_complete &&
+            logs->list[i]->dir.member_id == member) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,55 @@
+/*
+ * logs.h - the Raft logs of the members, for a salvage: which entries follow a
+ * state, and whether the logs have all that was acknowledged.
+ *
+ *     logs_add()        for each data directory
+ *     log_compare()     with each state.db of that directory
+ *     logs_continue() and the other questions
+ *
+ * Main thread; it blocks, and ends the process if a file cannot be copied.
+ */
+#ifndef PAWL_BACKUP_LOGS_H
+#define PAWL_BACKUP_LOGS_H
+
+#include "server/recovery/inspect.h"
+
+/* The caller reads the ids of `dir`, which are 0 if they are unknown. */
+struct member_log {
+    struct datadir dir;
+    struct raft_store_salvage read; /* its entries may be damaged */
+    raft_term last_term;            /* of the last intact entry */
+    /* The log ends with the last entry that its member has acknowledged. */
+    bool is_complete;
+};
+
+/* All zero is the empty list. */
+struct logs {
+    struct member_log **list; /* the most up-to-date first (§3.6.1) */
+    size_t n;
+};
+
+/*
+ * Read the log of a data directory, which may have none. SQLite changes a file
+ * when it opens it, so the log is read from a temporary copy at the path
+ * scratch. The result belongs to logs.
+ */
+struct member_log *logs_add(struct logs *logs, const char *directory,
+                            const char *scratch);
+/* Clear is_complete if a state.db of the member shows that writes are lost. */
+void log_compare(struct member_log *log, struct last_applied applied);
+void logs_release(struct logs *logs);
+
+/*
+ * The entries that follow the entry with this index and checksum, as far as
+ * they are intact in any log. The caller frees the array; the entries belong to
+ * logs.
+ */
+const struct raft_entry **logs_continue(const struct logs *logs,
+                                        raft_index index, uint64_t checksum,
+                                        size_t *n);
+/* Does a log end after this entry, or in a later term? */
+bool logs_end_after(const struct logs *logs, raft_term term, raft_index index);
+/* Is one of the logs a complete log of this member? */
+bool logs_have_all_of(const struct logs *logs, raft_id member);
+
+#endif
