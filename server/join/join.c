@@ -420,7 +420,9 @@ static enum join_outcome judge_founding(struct joiner *j,
     if (f.is_removed && !f.has_successor) {
         return JOIN_REMOVED;
     }
-    j->may_found &= !f.exists;
+    /* A founder that cannot be the creator must be able to return here: the
+     * cluster may be lost too, and another founder may get `pawld --init`. */
+    j->may_found &= !f.exists || (c->waits_for_init && !c->has_init);
     j->request.linearizable = true;
     return ask_all(j);
 }

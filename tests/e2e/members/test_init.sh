@@ -49,17 +49,20 @@ for asked in n1 n2; do
     require "after the loss of all data, the members wait again" all_wait n1 n2 n3
 done
 
-# Without a quorum, n1 sees the old cluster, but cannot join it.
+# Without a quorum, n1 and n2 see the old cluster, but cannot join it.
 quietly init n1
 serves
-wipe n1 n2
-start n1 n2
-until_true at n1 prints 'members of the cluster' http /readyz
-wipe n3
-start n3
-require "a member that has seen the old cluster waits too" all_wait n1 n2 n3
-quietly init n1
-require "it creates a cluster on request" serves
+for asked in n1 n3; do
+    wipe n1 n2
+    start n1 n2
+    until_true logged n1 'members of the cluster'
+    until_true logged n2 'members of the cluster'
+    wipe n3
+    start n3
+    require "members that have seen the old cluster wait too" all_wait n1 n2 n3
+    quietly init $asked
+    require "$asked creates a cluster on request" serves
+done
 
 wipe n1 n2 n3
 for name in n1 n2 n3; do
