@@ -258,7 +258,7 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
         .flags_hash = j->flags_hash,
         .token_hash =
             founding_token_hash(c->identify->options->initial_cluster_token),
-        .is_recovered = c->restored.revision != 0};
+        .is_requested = c->restored.revision != 0 || c->has_init};
 
     ASSERT(c->is_founder && is_creator(j));
     out->cluster_id =

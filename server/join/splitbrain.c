@@ -46,13 +46,13 @@ static struct cluster_identity identity_of(const struct splitbrain *s)
     return members_identity(raft_configuration_now(node_raft(s->node)));
 }
 
-/* Has this member founded its cluster from nothing? Only then can that have
- * happened in the place of a cluster with data. */
+/* Has this member founded its cluster from nothing, and without a request of
+ * the operator? Only then can that have happened by mistake. */
 static bool has_founded(const struct splitbrain *s)
 {
     struct cluster_identity own = identity_of(s);
 
-    return s->founder != NULL && own.cookie != 0 && !own.is_recovered;
+    return s->founder != NULL && own.cookie != 0 && !own.is_requested;
 }
 
 static bool is_known(const struct splitbrain *s, raft_id id)

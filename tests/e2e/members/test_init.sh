@@ -64,6 +64,24 @@ for asked in n1 n3; do
     require "$asked creates a cluster on request" serves
 done
 
+# The operator has given up the old cluster, so its directory must not stop the new one.
+quietly ctl put colour old
+until_true at n3 value_is colour old
+member_stop "$dir" n3
+mv "$dir/n3.data" "$dir/old"
+wipe n1 n2
+start n1 n2 n3
+all_wait n1 n2 n3
+quietly init n1
+serves
+member_stop "$dir" n3
+mv "$dir/n3.data" "$dir/new"
+mv "$dir/old" "$dir/n3.data"
+start n3
+require "the old member calls" until_true logged n3 'no quorum.*cluster'
+check "a cluster that was requested goes on" quietly at n1 ctl put colour new
+check "none of its members is marked" test ! -e "$dir/n1.data/rejected" -a ! -e "$dir/n2.data/rejected"
+
 wipe n1 n2 n3
 for name in n1 n2 n3; do
     mkdir "$dir/$name.data"

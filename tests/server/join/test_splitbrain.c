@@ -17,7 +17,7 @@
 struct situation {
     const char *why;
     bool stops;
-    bool has_data, lacks_leader, lacks_secret, is_recovered, has_joined;
+    bool has_data, lacks_leader, lacks_secret, is_requested, has_joined;
     bool caller_is_empty, has_other_token, has_other_address;
     bool was_set_back; /* the caller is an unknown member of its cluster */
 };
@@ -51,7 +51,7 @@ static void start(const struct situation *x)
     log = fake_node_first_log(&me.arena, NULL, 1);
     founding_encode(voters, x->lacks_leader ? 2 : 1,
                     (struct cluster_identity){.cookie = COOKIE,
-                                              .is_recovered = x->is_recovered},
+                                              .is_requested = x->is_requested},
                     &configuration);
     entries[0] = log.entries[0];
     entries[0].data = configuration.data;
@@ -94,7 +94,7 @@ static const struct situation situations[] = {
     {"the caller is empty", .has_data = true, .caller_is_empty = true},
     {"the caller may be a stranger", .has_data = true, .lacks_secret = true},
     {"it has served no writes", .has_data = true, .lacks_leader = true},
-    {"an operator has recovered it", .is_recovered = true},
+    {"an operator has recovered it", .is_requested = true},
     {"it has founded nothing", .has_joined = true},
     {"a new cluster was intended", .has_other_token = true},
     {"the call is for another server", .has_other_address = true},
