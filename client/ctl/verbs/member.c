@@ -355,14 +355,30 @@ static int check_quorum_without(struct ctl *ctl, const char *name,
     return CTL_OK;
 }
 
+/* Returns the answer of a server that runs, but refuses this client; or NULL.
+ */
+static const struct ctl_answer *find_refusal(const struct ctl_answers *all)
+{
+    for (size_t i = 0; i < all->n; i++) {
+        if ((all->list[i].symptoms & ~(1U << SYMPTOM_STARTING)) != 0) {
+            return &all->list[i];
+        }
+    }
+    return NULL;
+}
+
 static int run_can_stop(struct ctl *ctl)
 {
     struct ctl_answers all = ask_all_for_status(ctl);
+    const struct ctl_answer *refusal = find_refusal(&all);
     Etcdserverpb__MemberListResponse *r = NULL;
     int code = CTL_OK;
 
     if (any_has_leader(&all)) {
         code = ctl_finish(ctl, ctl_list_members(ctl->pawl, &r));
+    } else if (refusal != NULL) {
+        code = ctl_error(ctl, "it is unknown whether there is a quorum: %s: %s",
+                         refusal->endpoint, refusal->error);
     } else {
         fprintf(ctl->out, "No leader is found, so no quorum can be lost.\n");
     }

@@ -100,6 +100,8 @@ check "it has their data" at n3 value_is colour blue
 until_true fails prints ', true' ctl member list # n3 votes
 
 check "one of three voters can stop" prints "n3 can stop" can_stop n3
+check "a client that is refused does not guess" fails_with "it is unknown" \
+    at "https://$(endpoint n1 | sed 's|.*//||')" can_stop n3
 member_stop "$dir" n1
 until_true quietly ctl put colour red
 check "a second one cannot" until_true fails_with "the quorum needs n3" can_stop n3
