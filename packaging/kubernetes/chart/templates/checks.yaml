@@ -13,7 +13,7 @@
 {{- if and .Values.metrics.rules (not .Values.metrics.podMonitor) }}
 {{- fail "metrics.rules needs metrics.podMonitor, which sets the labels that the rules select" }}
 {{- end }}
-{{- if and .Release.IsUpgrade (not $voters) (lookup "batch/v1" "Job" .Release.Namespace (print $name "-init")) }}
+{{- if and .Release.IsUpgrade (not $voters) (not (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members"))) (lookup "batch/v1" "Job" .Release.Namespace (print $name "-init")) }}
 {{- fail (printf "the install has failed, and an upgrade cannot finish it. `kubectl -n %s describe pods -l job-name=%s-init` shows why. Then see \"Remove a cluster\" in docs/kubernetes.md, and install again" .Release.Namespace $name) }}
 {{- end }}
 {{- if .Values.restore.file }}
