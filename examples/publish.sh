@@ -7,11 +7,11 @@ set -eu
 directory=$1 store=$2 key=$3 version=$PAWL_FENCING_TOKEN
 
 previous=$(pawlctl get "$key" --print-value-only)
-if [ "$previous" = "$version" ]; then
-    echo "publish.sh: version $version is published already, and must not change" >&2
+if [ "${previous:-0}" -ge "$version" ]; then
+    echo "publish.sh: version $previous is published already, so $version must not change" >&2
     exit 1
 fi
-rclone copy "$directory" "$store/$version"
+rclone sync "$directory" "$store/$version"
 pawlctl put "$key" "$version" --fenced >/dev/null
 
 # Tokens only rise, so a version before the previous one is never published again. That is

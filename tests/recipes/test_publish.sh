@@ -41,7 +41,7 @@ program=$(changed "$examples/publish.sh" 's/ --fenced//')
 check "without the fenced put, the old holder publishes" overtake pawlctl put older
 # shellcheck disable=SC2016 # it is the text of the script
 program=$(changed "$examples/publish.sh" 's/=\$PAWL_FENCING_TOKEN/=1/')
-check "without the token in the name, the old holder replaces files" overtake rclone copy older
+check "without the token in the name, the old holder replaces files" overtake rclone sync older
 
 # ---- the recipe ------------------------------------------------------------------
 program=$examples/publish.sh
@@ -52,7 +52,7 @@ check "the commands of the guide" quietly bash -c "$(guide fencing.md 'Many obje
 check "a reader gets their files" reader_gets first
 
 for store in "$dir/shared" s3:my-bucket/reports; do
-    for command in 'rclone copy' 'pawlctl put' 'rclone lsf'; do
+    for command in 'rclone sync' 'pawlctl put' 'rclone lsf'; do
         check "$store, frozen before $command: readers get the files of the next holder" \
             overtake "${command% *}" "${command#* }" new
     done
