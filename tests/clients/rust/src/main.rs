@@ -93,7 +93,10 @@ async fn until_answered<T, F: Future<Output = std::result::Result<T, Error>>>(mu
 }
 
 async fn grant(ttl: i64) -> i64 {
-    let client = connect().await;
+    grant_with(&connect().await, ttl).await
+}
+
+async fn grant_with(client: &Client, ttl: i64) -> i64 {
     until_answered(|| {
         let mut client = client.clone();
         async move { client.lease_grant(ttl, None).await }
@@ -351,12 +354,11 @@ async fn watches_continue() -> Outcome {
 }
 
 /// Returns the highest number of holders that it saw.
-async fn take_turns(holders: Arc<AtomicI32>, kills: bool) -> i32 {
+async fn take_turns(client: Client, holders: Arc<AtomicI32>, kills: bool) -> i32 {
     let mut most = 0;
-    let client = connect().await;
     for turn in 0..5 {
         // With its lease a repeated call finds its place again.
-        let lease = grant(600).await;
+        let lease = grant_with(&client, 600).await;
         let lock = until_answered(|| {
             let mut client = client.clone();
             let options = LockOptions::new().with_lease(lease);
@@ -381,8 +383,16 @@ async fn take_turns(holders: Arc<AtomicI32>, kills: bool) -> i32 {
 
 async fn lock_stays_exclusive() -> Outcome {
     let holders = Arc::new(AtomicI32::new(0));
-    let tasks: Vec<_> = (0..4)
-        .map(|number| tokio::spawn(take_turns(holders.clone(), number == 0)))
+    // All clients log in before the leader dies. A new client sends its login to the
+    // endpoint that is ready first, and a refused connection is faster than a handshake.
+    let mut clients = Vec::new();
+    for _ in 0..4 {
+        clients.push(connect().await);
+    }
+    let tasks: Vec<_> = clients
+        .into_iter()
+        .enumerate()
+        .map(|(number, client)| tokio::spawn(take_turns(client, holders.clone(), number == 0)))
         .collect();
     for task in tasks {
         assert_eq!(task.await?, 1);
