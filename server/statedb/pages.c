@@ -428,6 +428,14 @@ static struct cell cell_at(const struct tree_page *t, size_t start)
                          t->type == TYPE_TABLE_LEAF};
 }
 
+/* Child i of a sound interior page. i may be the number of cells, because the
+ * last child is in the header. */
+static uint32_t child_at(const struct tree_page *t, size_t i)
+{
+    ASSERT(is_interior(t) && i <= count_cells(t));
+    return load32(t->bytes + (i < count_cells(t) ? cell_start(t, i) : 8));
+}
+
 /* Returns the end of the cell at start, or 0 if it is outside the page. */
 static size_t cell_end(const struct tree_page *t, size_t start)
 {
@@ -524,6 +532,21 @@ static void search_page(const struct tree_page *t,
     }
 }
 
+/* The pointer map cannot show that a wrong pointer leads to a sibling. */
+static bool has_child_twice(const struct tree_page *t)
+{
+    for (size_t i = 1; is_interior(t) && i <= count_cells(t); i++) {
+        uint32_t child = child_at(t, i);
+
+        for (size_t k = 0; k < i; k++) {
+            if (child_at(t, k) == child) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 /* A wrong pointer may lead to a free page, or to a page of another parent. The
  * pointer map shows that, unless it is damaged too. */
 static bool may_be_child(const struct pages *p, uint32_t page, uint32_t parent)
@@ -536,9 +559,9 @@ static void walk_page(struct pages *p, uint32_t page, int depth,
                       const struct pages_visitor *v);
 
 static void walk_child(struct pages *p, const struct tree_page *parent,
-                       size_t pointer, int depth, const struct pages_visitor *v)
+                       size_t i, int depth, const struct pages_visitor *v)
 {
-    uint32_t child = load32(parent->bytes + pointer);
+    uint32_t child = child_at(parent, i);
 
     if (depth < DEPTH_MAX && may_be_child(p, child, parent->number)) {
         walk_page(p, child, depth + 1, v);
@@ -561,19 +584,23 @@ static void walk_page(struct pages *p, uint32_t page, int depth,
     if (!sound) {
         v->gap(v->context);
         search_page(&t, v);
+    } else if (has_child_twice(&t)) {
+        /* No cell is lost, so a search would find only old rows. */
+        v->gap(v->context);
+        sound = false;
     }
     for (size_t i = 0; i < count_cells(&t); i++) {
         size_t start = cell_start(&t, i);
 
         if (sound && is_interior(&t)) {
-            walk_child(p, &t, start, depth, v);
+            walk_child(p, &t, i, depth, v);
         }
         if (start != 0 && t.type != TYPE_TABLE_INTERIOR) {
             v->listed(v->context, cell_at(&t, start), sound);
         }
     }
     if (sound && is_interior(&t)) {
-        walk_child(p, &t, 8, depth, v); /* the last child is in the header */
+        walk_child(p, &t, count_cells(&t), depth, v);
     }
 }
 

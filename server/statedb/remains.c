@@ -391,7 +391,8 @@ struct walk {
     /* The gap that would begin here. Its end is not known yet. */
     struct gap gap;
     bool is_in_gap;
-    enum found_by stray; /* how a stray cell counts */
+    bool is_out_of_order; /* a key was not above the key before it */
+    enum found_by stray;  /* how a stray cell counts */
 };
 
 static struct row_key key_of(struct arena *names, const struct stored_row *s)
@@ -480,6 +481,8 @@ static void take_listed_row(void *context, struct cell cell, bool is_page_sound)
     }
     key = add_row(w->file, &s, cell, by);
     if (is_page_sound) {
+        w->is_out_of_order |=
+            !w->gap.is_at_start && row_key_compare(&key, &w->gap.after) <= 0;
         end_gap(w, &key);
         w->gap = (struct gap){.after = key};
     }
@@ -528,24 +531,37 @@ static bool take_any_stray(void *context, struct cell cell)
     return take_stray_part(w, cell);
 }
 
+/* If the keys are out of order, a pointer has led to a wrong page. Then rows
+ * may be missing anywhere, so the whole table is one gap. */
+static void walk_table(struct remains *file, enum table_id t)
+{
+    const struct gap from_start = {.after.kind = statedb_tables[t].kind,
+                                   .is_at_start = true};
+    const size_t n_gaps_before = file->n_gaps;
+    struct walk w = {
+        .file = file, .table = t, .stray = FOUND_BY_SEARCH, .gap = from_start};
+
+    pages_walk(file->reader->pages, layouts[t].root,
+               &(struct pages_visitor){take_listed_row, take_stray_row,
+                                       begin_gap, &w});
+    if (w.is_out_of_order) {
+        file->n_gaps = n_gaps_before;
+        w.gap = from_start;
+        begin_gap(&w);
+    }
+    end_gap(&w, NULL);
+}
+
 static void find_rows(struct remains *file)
 {
     struct pages *pages = file->reader->pages;
-    struct walk w;
-    struct pages_visitor v = {take_listed_row, take_stray_row, begin_gap, &w};
+    struct walk w = {.file = file, .stray = FOUND_BY_SEARCH};
+    struct pages_visitor v = {take_listed_part, take_stray_part, begin_gap, &w};
 
     for (enum table_id t = 0; t < T_COUNT; t++) {
-        w = (struct walk){
-            .file = file,
-            .table = t,
-            .stray = FOUND_BY_SEARCH,
-            .gap = {.after.kind = statedb_tables[t].kind, .is_at_start = true}};
-        pages_walk(pages, layouts[t].root, &v);
-        end_gap(&w, NULL);
+        walk_table(file, t);
     }
     /* Parts need no gaps: a missing part shows in the checksum of its value. */
-    v = (struct pages_visitor){take_listed_part, take_stray_part, begin_gap,
-                               &w};
     pages_walk(pages, PARTS_ROOT, &v);
     v.stray = take_any_stray;
     w.stray = FOUND_BY_DAMAGED_PAGE;

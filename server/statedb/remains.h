@@ -64,7 +64,7 @@ struct position {
 struct remains {
     int fd;               /* is the same for all views of one file */
     struct remnant *rows; /* in no order; a row may be there several times */
-    struct gap *gaps;
+    struct gap *gaps;     /* they do not overlap */
     size_t n_rows, n_gaps;
     bool has_position;
     struct position position; /* zero unless has_position */

@@ -6,6 +6,7 @@
  * different part ids. The last writes are only in the logs. SEED and TRIALS in
  * the environment choose the random damage.
  */
+#include <endian.h>
 #include <fcntl.h>
 #include <sqlite3.h>
 #include <stdio.h>
@@ -809,6 +810,83 @@ TEST(F2_user_that_may_have_been_removed_is_named)
     lose_page(1, root_of("auth"));
     ck_assert_uint_eq(
         assert_loss("1,2", "the proof that the user \"alice\" is current"), 0);
+}
+
+/* SQLite's numbers are big-endian. */
+static size_t number_at(const struct buffer *file, size_t at, size_t size)
+{
+    size_t number = 0;
+
+    for (size_t i = 0; i < size; i++) {
+        number = number << 8 | file->data[at + i];
+    }
+    return number;
+}
+
+#define PAGE_AT(page) (((page)-1) * PAGES_BYTES)
+#define MAP_ENTRY_AT(page) (PAGE_AT(2) + ((page)-3) * 5)
+#define MAP_FREE 2
+#define TYPE_INDEX_INTERIOR 2
+#define TYPE_INDEX_LEAF 10
+
+/* The offset in the file of pointer i of an interior page. */
+static size_t pointer_at(const struct buffer *file, size_t page, size_t i)
+{
+    ck_assert_uint_eq(file->data[PAGE_AT(page)], TYPE_INDEX_INTERIOR);
+    ck_assert_uint_lt(i, number_at(file, PAGE_AT(page) + 3, 2));
+    return PAGE_AT(page) + number_at(file, PAGE_AT(page) + 12 + 2 * i, 2);
+}
+
+static size_t child_of(const struct buffer *file, size_t page, size_t i)
+{
+    return number_at(file, pointer_at(file, page, i), 4);
+}
+
+static size_t free_leaf(const struct buffer *file)
+{
+    for (size_t page = 3; PAGE_AT(page) < file->size; page++) {
+        if (file->data[MAP_ENTRY_AT(page)] == MAP_FREE &&
+            file->data[PAGE_AT(page)] == TYPE_INDEX_LEAF &&
+            memmem(file->data + PAGE_AT(page), PAGES_BYTES, "gone", 4)) {
+            return page;
+        }
+    }
+    ck_abort_msg("no leaf of the revisions is free");
+}
+
+/* A restore needs no stamps, but without them the other rows have no proof. */
+static void prevent_proof(void)
+{
+    (void)sql("1/state.db", "UPDATE stamps SET checksum = 0");
+}
+
+/* The pointer leads to a sibling, or to a free page whose entry in the pointer
+ * map is lost. */
+TEST(F2_wrong_pointer_hides_no_row, .runs = 2)
+{
+    const bool leads_to_sibling = _i == 0;
+    struct buffer b;
+    size_t parent, wrong, n_different;
+
+    make_cluster((struct shape){1, .has_free_pages = !leads_to_sibling});
+    prevent_proof();
+    b = load("1/state.db");
+    parent = root_of("revisions");
+    while (b.data[PAGE_AT(child_of(&b, parent, 0))] != TYPE_INDEX_LEAF) {
+        parent = child_of(&b, parent, 0);
+    }
+    wrong = leads_to_sibling ? child_of(&b, parent, 2) : free_leaf(&b);
+    overwrite("1/state.db", pointer_at(&b, parent, 0),
+              &(uint32_t){htobe32((uint32_t)wrong)}, 4);
+    if (!leads_to_sibling) {
+        overwrite("1/state.db", MAP_ENTRY_AT(wrong), "", 1);
+    }
+    buffer_release(&b);
+    n_different = assert_loss("1", "any changes in the revisions 1 to");
+    /* No key is missing or old, but those of the free page may be back. */
+    ck_assert_int_eq((int64_t)n_different,
+                     sql("new.db", "SELECT count(*) FROM revisions WHERE "
+                                   "CAST(key AS TEXT) LIKE 'gone%'"));
 }
 
 /* One of the three views of the file is intact. */
