@@ -33,7 +33,9 @@ struct writer {
     /* These are used only without a proof. */
     struct guards guards;
     struct {
-        bool has_rows, has_state, has_root, is_enabled;
+        bool has_rows, has_root;
+        bool was_certainly_off;
+        bool is_enabled; /* in the result */
         uint64_t revision;
     } auth;
 };
@@ -154,7 +156,13 @@ static void delete_lost_keys(struct writer *w)
 
 /* ---- rows without a proof ------------------------------------------------ */
 
-static void note_auth(struct writer *w, const struct auth_record *r)
+static bool is_guess(const struct writer *w, const struct remnant *r)
+{
+    return r->file != w->draft->merge->base || r->found_by != FOUND_BY_TREE;
+}
+
+static void note_auth(struct writer *w, const struct auth_record *r,
+                      bool is_certain)
 {
     ProtobufCAllocator *allocator = &w->arena.allocator;
     const Pawl__Command__V1__AuthState *state = NULL;
@@ -169,8 +177,7 @@ static void note_auth(struct writer *w, const struct auth_record *r)
                                                     r->data.data);
     }
     if (state != NULL) {
-        w->auth.has_state = true;
-        w->auth.is_enabled = state->enabled;
+        w->auth.was_certainly_off = is_certain && !state->enabled;
         w->auth.revision = MAX(w->auth.revision, state->revision);
     }
     if (user != NULL) {
@@ -183,16 +190,16 @@ static void note_auth(struct writer *w, const struct auth_record *r)
 }
 
 /*
- * The rule "closed if possible": if it is unknown whether authentication was
- * on, it is turned on. But without the user root nobody could manage the
- * cluster, so then it is off. The report says which. The new cluster creates
- * the key that signs tokens.
+ * The rule "closed if possible": authentication is turned on unless it was
+ * certainly off. For example, only an old file says that it was off. But
+ * without the user root nobody could manage the cluster, so then it is off. The
+ * report says which. The new cluster creates the key that signs tokens.
  */
 static void add_auth_state(struct writer *w)
 {
     Pawl__Command__V1__AuthState m = PAWL__COMMAND__V1__AUTH_STATE__INIT;
     struct changeset_row row = {CHANGESET_AUTH, .auth.kind = AUTH_RECORD_STATE};
-    bool may_have_been_on = w->auth.is_enabled || !w->auth.has_state;
+    bool may_have_been_on = !w->auth.was_certainly_off;
 
     if (!w->auth.has_rows) {
         return;
@@ -217,25 +224,24 @@ static void add_auth_state(struct writer *w)
 static bool admit_unproven(struct writer *w, const struct remnant *r,
                            const struct changeset_row *row)
 {
-    bool is_guess =
-        r->file != w->draft->merge->base || r->found_by != FOUND_BY_TREE;
-
+    if (row->kind == CHANGESET_AUTH) {
+        note_auth(w, &row->auth, !is_guess(w, r));
+        if (row->auth.kind == AUTH_RECORD_STATE) {
+            return false; /* see add_auth_state() */
+        }
+    }
     if (row->kind == CHANGESET_GUARD &&
         guards_add(&w->guards, &row->guard) != ST_OK) {
         ADD_LOSS(w, "%s, which overlaps a guard of another time",
                  describe(w, &r->key));
         return false;
     }
-    if (is_guess &&
+    if (is_guess(w, r) &&
         (row->kind == CHANGESET_AUTH || row->kind == CHANGESET_GUARD)) {
         ADD_LOSS(w,
                  "the proof that %s is current: it is restored, but may have "
                  "been changed or removed",
                  describe(w, &r->key));
-    }
-    if (row->kind == CHANGESET_AUTH) {
-        note_auth(w, &row->auth);
-        return row->auth.kind != AUTH_RECORD_STATE; /* see add_auth_state() */
     }
     return true;
 }

@@ -346,6 +346,9 @@ static bool fill_to_sum(struct merge *m, const struct gap *gaps, size_t n_gaps)
  * been there. The report then names the gaps. For example, the only member has
  * lost a sector, and the rows in the rest of that page are kept.
  *
+ * The rows that a damaged page of the base still lists come first, because
+ * another file may be much older.
+ *
  * A put that is known to be obsolete is left out. A delete is not, because the
  * base may still have the put before it.
  */
@@ -355,9 +358,12 @@ static void fill_without_proof(struct merge *m)
         struct span s = span_of(m, &m->base->gaps[i]);
 
         for (struct row_group *g = s.begin; g != s.end; g++) {
-            accept(m, g,
-                   (struct offer){NULL, FOUND_BY_SEARCH,
-                                  .omits_obsolete = !g->copies[0]->is_delete});
+            bool omits_obsolete = !g->copies[0]->is_delete;
+
+            accept(
+                m, g,
+                (struct offer){m->base, FOUND_BY_DAMAGED_PAGE, omits_obsolete});
+            accept(m, g, (struct offer){NULL, FOUND_BY_SEARCH, omits_obsolete});
         }
     }
 }

@@ -889,6 +889,37 @@ TEST(F2_wrong_pointer_hides_no_row, .runs = 2)
                                    "CAST(key AS TEXT) LIKE 'gone%'"));
 }
 
+/* Keep the state after this many entries as an older file of member 1. */
+static void keep_old_state(size_t applied)
+{
+    write_state(1, applied, false);
+    copy_file("1/state.db", "1/state.db.damaged-1");
+    undo_damage(1);
+}
+
+/* In the old file, authentication is off, and the user root has no role yet. */
+TEST(F2_old_file_does_not_turn_authentication_off, .runs = 2)
+{
+    struct applier *a = applier_new();
+    struct applied out;
+    size_t n = 0;
+
+    make_cluster(one);
+    while (auth_find_user(applier_auth(a), AUTH_ROOT) == NULL) {
+        applier_apply(a, &entries[n++], &model.arena, &out);
+    }
+    applier_free(a);
+    keep_old_state(n);
+    prevent_proof();
+    if (_i == 0) { /* all rows stay intact */
+        flip_bit("1/state.db", PAGE_AT(root_of("auth")) + 7, 0);
+    } else {
+        (void)sql("1/state.db",
+                  "UPDATE auth SET record = x'00' WHERE kind = 1");
+    }
+    ck_assert_uint_eq(assert_loss("1", "authentication is on"), 0);
+}
+
 /* One of the three views of the file is intact. */
 TEST(F2_damage_in_the_wal_of_the_state_loses_nothing, .runs = 3)
 {
