@@ -547,6 +547,51 @@ static bool has_child_twice(const struct tree_page *t)
     return false;
 }
 
+/*
+ * Read the page t->number, and offer its cells as strays. Returns true if it is
+ * a sound page of a tree.
+ *
+ * An overflow page is never searched, because a client chooses its bytes. It
+ * cannot begin with the type of a page, since it begins with a page number.
+ */
+static bool scan_page(struct pages *p, struct tree_page *t,
+                      const struct pages_visitor *v)
+{
+    read_page(p, t->number, t->bytes);
+    if (p->info[t->number].use != USE_CHILD && !is_type(t->bytes[0])) {
+        return false;
+    }
+    if (!find_type(t)) {
+        search_page(t, v);
+        return false;
+    }
+    for (size_t i = 0; t->type != TYPE_TABLE_INTERIOR && i < count_cells(t);
+         i++) {
+        (void)v->stray(v->context, cell_at(t, cell_start(t, i)));
+    }
+    return true;
+}
+
+/* If a sound page points to a free page, either the pointer or the map is
+ * wrong. So the rows there may be current, but pages_scan() would leave them
+ * out. */
+static void scan_if_free(struct pages *p, uint32_t page, int depth,
+                         const struct pages_visitor *v)
+{
+    struct tree_page t = {.number = page};
+
+    if (depth > DEPTH_MAX || !exists(p, page) || p->info[page].is_reached ||
+        p->info[page].use != USE_FREE) {
+        return;
+    }
+    p->info[page].is_reached = true;
+    if (scan_page(p, &t, v) && is_interior(&t)) {
+        for (size_t i = 0; i <= count_cells(&t); i++) {
+            scan_if_free(p, child_at(&t, i), depth + 1, v);
+        }
+    }
+}
+
 /* A wrong pointer may lead to a free page, or to a page of another parent. The
  * pointer map shows that, unless it is damaged too. */
 static bool may_be_child(const struct pages *p, uint32_t page, uint32_t parent)
@@ -567,6 +612,7 @@ static void walk_child(struct pages *p, const struct tree_page *parent,
         walk_page(p, child, depth + 1, v);
     } else {
         v->gap(v->context);
+        scan_if_free(p, child, depth + 1, v);
     }
 }
 
@@ -613,33 +659,11 @@ void pages_walk(struct pages *p, uint32_t root, const struct pages_visitor *v)
     }
 }
 
-/*
- * An overflow page is never searched, because a client chooses its bytes. It
- * cannot begin with the type of a page, since it begins with a page number.
- */
-static void scan_page(struct pages *p, uint32_t page,
-                      const struct pages_visitor *v)
-{
-    struct tree_page t = {.number = page};
-
-    read_page(p, page, t.bytes);
-    if (p->info[page].use != USE_CHILD && !is_type(t.bytes[0])) {
-        return;
-    }
-    if (!find_type(&t)) {
-        search_page(&t, v);
-    } else if (t.type != TYPE_TABLE_INTERIOR) {
-        for (size_t i = 0; i < count_cells(&t); i++) {
-            (void)v->stray(v->context, cell_at(&t, cell_start(&t, i)));
-        }
-    }
-}
-
 void pages_scan(struct pages *p, const struct pages_visitor *v)
 {
     for (uint32_t page = MAP_FIRST_PAGE; page <= p->n_pages; page++) {
         if (!p->info[page].is_reached && p->info[page].use != USE_FREE) {
-            scan_page(p, page, v);
+            (void)scan_page(p, &(struct tree_page){.number = page}, v);
         }
     }
 }

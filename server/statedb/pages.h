@@ -66,9 +66,9 @@ struct pages_visitor {
      */
     void (*listed)(void *context, struct cell cell, bool is_page_sound);
     /*
-     * A cell that no pointer leads to. It may be what is left of a row that was
-     * deleted or replaced. Returns true if it is a row, so that its bytes are
-     * not searched for further cells: a client may have chosen them.
+     * A cell that no trusted pointer leads to. It may be what is left of a row
+     * that was deleted or replaced. Returns true if it is a row, so that its
+     * bytes are not searched for further cells: a client may have chosen them.
      */
     bool (*stray)(void *context, struct cell cell);
     /* Rows may be missing at this point of a walk. */

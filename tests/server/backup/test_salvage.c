@@ -920,6 +920,23 @@ TEST(F2_old_file_does_not_turn_authentication_off, .runs = 2)
     ck_assert_uint_eq(assert_loss("1", "authentication is on"), 0);
 }
 
+/* The map is as after a lost write: all pages below the roots are free. */
+TEST(F2_wrong_pointer_map_loses_nothing)
+{
+    const uint8_t entry[5] = {MAP_FREE};
+    struct buffer b;
+
+    make_cluster(one);
+    b = load("1/state.db");
+    for (size_t page = 3; PAGE_AT(page) < b.size; page++) {
+        if (b.data[MAP_ENTRY_AT(page)] >= MAP_FREE) {
+            overwrite("1/state.db", MAP_ENTRY_AT(page), entry, sizeof(entry));
+        }
+    }
+    buffer_release(&b);
+    assert_complete("1");
+}
+
 /* One of the three views of the file is intact. */
 TEST(F2_damage_in_the_wal_of_the_state_loses_nothing, .runs = 3)
 {
