@@ -264,6 +264,24 @@ static struct draft write_best_draft(struct salvage *s)
     return best;
 }
 
+/* Such a file may have tables or writes that this version cannot see, even if
+ * it is not the base. It is not refused, because the number may be damaged. */
+static void name_other_versions(const struct salvage *s, struct draft *d)
+{
+    for (size_t i = 0; i < s->n_views; i++) {
+        const struct view *v = &s->views[i];
+
+        if (v->is_newest && v->file->has_other_version) {
+            ARRAY_APPEND(d->losses, d->n_losses,
+                         mem_printf("any data that this version of pawl cannot "
+                                    "read: %s has schema version %" PRIu32
+                                    ". Unless that number is damaged, use the "
+                                    "version that wrote the file",
+                                    v->name, v->file->version));
+        }
+    }
+}
+
 static void report(const struct draft *d, bool accepts_loss)
 {
     if (d->n_old_values > 0) {
@@ -320,6 +338,7 @@ void salvage_to(const char *sources, bool accepts_loss, const char *path)
     if (best.index == 0 && s.merge.n_groups == 0) {
         log_die("salvage: no row is intact in %s: restore a backup", sources);
     }
+    name_other_versions(&s, &best);
     report(&best, accepts_loss);
     draft_release(&best);
     release(&s);

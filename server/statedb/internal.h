@@ -32,6 +32,10 @@
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
 
+/* The header of the file has these two numbers. */
+#define APPLICATION_ID 0x7061776c /* "pawl" */
+#define SCHEMA_VERSION 11
+
 /*
  * Revisions are inserted sixteen at a time where possible, because starting a
  * statement costs as much as adding a row. The statements use OR FAIL, because

@@ -9,8 +9,6 @@
 #include "raft/store/sql/file.h"
 #include "server/statedb/internal.h"
 
-#define APPLICATION_ID 0x7061776c /* "pawl" */
-#define SCHEMA_VERSION 11
 #define WAL_BYTES_KEPT "67108864"
 #define WAL_PAGES (8 * STATEDB_PAGES_PER_MIB)
 /* The smallest transaction changes about half of this number of pages. */

@@ -290,6 +290,15 @@ void pages_close(struct pages *p)
     free(p);
 }
 
+struct pages_header pages_read_header(const struct pages *p)
+{
+    uint8_t bytes[PAGES_BYTES];
+
+    read_page(p, 1, bytes);
+    return (struct pages_header){.application_id = load32(bytes + 68),
+                                 .user_version = load32(bytes + 60)};
+}
+
 /* ---- cells --------------------------------------------------------------- */
 
 /* The offsets are within the page. */

@@ -2,7 +2,7 @@
  * pages.h - reads the records of a damaged SQLite file without SQLite, which
  * gives up at the first bad page. The format is that of "Database File Format"
  * in SQLite's documents, with auto-vacuum and with pages of PAGES_BYTES. The
- * header of the file and its schema are not read.
+ * header of the file and its schema are not needed.
  *
  *     pages_open()
  *     pages_walk()    once for each table: its cells, in the order of the keys
@@ -50,6 +50,13 @@ struct pages; /* opaque */
  * the survey has found. The descriptors are borrowed until pages_close(). */
 struct pages *pages_open(int fd, int wal_fd, uint32_t n_frames);
 void pages_close(struct pages *p);
+
+/* The values of these two pragmas. They may be damaged. */
+struct pages_header {
+    uint32_t application_id, user_version;
+};
+
+struct pages_header pages_read_header(const struct pages *p);
 
 /* The place of a record. */
 struct cell {

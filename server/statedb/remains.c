@@ -572,10 +572,15 @@ struct remains *remains_open(int fd, int wal_fd, uint32_t n_frames)
 {
     struct remains *file = mem_alloc(1, sizeof(*file));
     struct remains_reader *reader = mem_alloc(1, sizeof(*reader));
+    struct pages_header header;
 
     file->fd = fd;
     file->reader = reader;
     reader->pages = pages_open(fd, wal_fd, n_frames);
+    header = pages_read_header(reader->pages);
+    file->version = header.user_version;
+    file->has_other_version = header.application_id == APPLICATION_ID &&
+                              header.user_version != SCHEMA_VERSION;
     arena_init(&reader->names);
     position_collect(reader);
     find_rows(file);

@@ -68,6 +68,9 @@ struct remains {
     size_t n_rows, n_gaps;
     bool has_position;
     struct position position; /* zero unless has_position */
+    /* The header is that of a state.db, but with another schema version. */
+    bool has_other_version;
+    uint32_t version;
 
     struct remains_reader *reader; /* private */
 };

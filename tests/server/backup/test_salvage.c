@@ -937,6 +937,13 @@ TEST(F2_wrong_pointer_map_loses_nothing)
     assert_complete("1");
 }
 
+TEST(F2_other_schema_version_is_reported)
+{
+    make_cluster(one);
+    overwrite("1/state.db", 60, &(uint32_t){htobe32(1000)}, 4);
+    ck_assert_uint_eq(assert_loss("1", "has schema version 1000"), 0);
+}
+
 /* One of the three views of the file is intact. */
 TEST(F2_damage_in_the_wal_of_the_state_loses_nothing, .runs = 3)
 {
