@@ -455,8 +455,9 @@ static void report_later_writes(struct writer *w, const char *reason)
 
 /*
  * The rule "enough logs": each acknowledged entry is in the logs of a majority
- * of the voters. So it is in one of these logs if they are a majority too, or
- * are one of two. For example, one log of three may lack the last writes.
+ * of the voters. So it is in one of these logs if they are a majority too.
+ * For example, one log of three may lack the last writes. So may one log of
+ * two: the other voter may have removed this one, and continued alone.
  */
 static void check_voters(struct writer *w, const struct applier *a)
 {
@@ -468,7 +469,7 @@ static void check_voters(struct writer *w, const struct applier *a)
         n_complete += !members[i].is_learner &&
                       logs_have_all_of(w->draft->logs, members[i].id);
     }
-    if (n_complete < (n_voters == 2 ? 1 : n_voters / 2 + 1)) {
+    if (n_complete < n_voters / 2 + 1) {
         report_later_writes(
             w, arena_printf(&w->arena,
                             "the end of raft.db is known for only %zu of %zu "

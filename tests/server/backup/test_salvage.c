@@ -1034,6 +1034,12 @@ TEST(F2_log_of_a_minority_needs_consent)
     (void)assert_loss("1,1", "only 1 of 3 voters");
 }
 
+TEST(F2_log_of_one_of_two_voters_needs_consent)
+{
+    make_cluster((struct shape){2, .lag = 0});
+    (void)assert_loss("2", "only 1 of 2 voters");
+}
+
 /* This raft.db is intact, but state.db has applied more. */
 TEST(F2_log_that_is_older_than_its_state_has_lost_writes)
 {
