@@ -61,6 +61,7 @@ struct page_info {
     uint32_t frame;  /* the newest frame with this page, from 1; 0: none */
     uint32_t parent; /* by the pointer map */
     uint32_t next_overflow; /* by the pointer map; 0: none */
+    uint32_t chain;         /* the last chain that has used this page */
     uint8_t use;            /* enum page_use */
     bool is_reached;
 };
@@ -69,6 +70,7 @@ struct pages {
     int fd, wal_fd;
     uint32_t n_pages;
     struct page_info *info; /* by page number, which counts from 1 */
+    uint32_t chain;         /* counts the overflow chains that were read */
     uint32_t cached;        /* the page in cache; 0: none */
     uint8_t cache[PAGES_BYTES];
 };
@@ -693,27 +695,34 @@ static void append(struct pages_record *r, const uint8_t *bytes, size_t size,
 /*
  * Each overflow page begins with the number of the next one. If the pointer map
  * disagrees, the page is doubtful, and the chain continues as the map has it.
+ *
+ * Returns false if the chain ends too early, or has a loop. So the memory
+ * depends on pages that exist, and not on a size that a client may have chosen.
  */
-static void append_overflow(struct pages *p, uint32_t page, size_t size,
+static bool append_overflow(struct pages *p, uint32_t page, size_t size,
                             struct pages_record *r)
 {
     uint8_t bytes[PAGES_BYTES];
 
+    p->chain++;
     while (r->bytes.size < size) {
         size_t left = size - r->bytes.size;
-        uint32_t by_map = exists(p, page) ? p->info[page].next_overflow : 0;
-        uint32_t next;
-        bool is_doubtful;
+        uint32_t next, by_map;
 
+        if (!exists(p, page) || p->info[page].chain == p->chain) {
+            return false;
+        }
+        p->info[page].chain = p->chain;
         read_page(p, page, bytes);
         next = load32(bytes);
-        is_doubtful = !exists(p, page) || next != by_map;
-        append(r, bytes + 4, MIN(left, OVERFLOW_BYTES), is_doubtful);
+        by_map = p->info[page].next_overflow;
+        append(r, bytes + 4, MIN(left, OVERFLOW_BYTES), next != by_map);
         if (by_map != 0 && !(exists(p, next) && p->info[next].parent == page)) {
             next = by_map;
         }
         page = next;
     }
+    return true;
 }
 
 bool pages_read(struct pages *p, struct cell cell, struct pages_record *r)
@@ -729,14 +738,14 @@ bool pages_read(struct pages *p, struct cell cell, struct pages_record *r)
         return false;
     }
     /* Random bytes often look like a huge record, which is not worth a read. */
-    if (l.local_size < l.size && (l.size / PAGES_BYTES > p->n_pages ||
-                                  !has_valid_header(p->cache, &l))) {
+    if (l.local_size < l.size && !has_valid_header(p->cache, &l)) {
         return false;
     }
     r->rowid = (int64_t)l.rowid;
     append(r, p->cache + l.start, l.local_size, false);
-    if (l.local_size < l.size) {
-        append_overflow(p, load32(p->cache + l.end - 4), l.size, r);
+    if (l.local_size < l.size &&
+        !append_overflow(p, load32(p->cache + l.end - 4), l.size, r)) {
+        return false;
     }
     ASSERT(r->bytes.size == l.size && r->doubts.size == l.size);
     return true;

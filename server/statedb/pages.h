@@ -103,7 +103,8 @@ struct pages_record {
     } columns[PAGES_COLUMNS_MAX];
 };
 
-/* Read rowid, bytes and doubts. Returns false if there is no such cell. */
+/* Read rowid, bytes and doubts. Returns false if there is no such cell, or if
+ * the chain of its overflow pages is broken. */
 bool pages_read(struct pages *p, struct cell cell, struct pages_record *r);
 /* Split r->bytes into columns. Returns false if they are not a record. */
 bool pages_decode(struct pages_record *r);

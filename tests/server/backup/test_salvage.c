@@ -944,6 +944,33 @@ TEST(F2_other_schema_version_is_reported)
     ck_assert_uint_eq(assert_loss("1", "has schema version 1000"), 0);
 }
 
+/* A client's value can look like this cell. Its first overflow page is page 4,
+ * which ends the chain, or leads to itself. */
+TEST(F2_false_cell_takes_no_more_memory_than_its_chain, .runs = 2)
+{
+    /* The size 2^26, the rowid 1, and a header with one blob. */
+    const uint8_t start[] = {0xa0, 0x80, 0x80, 0, 1, 5, 0xc0, 0x80, 0x80, 2};
+    const size_t pointer = 5 + 489; /* after the local part of the record */
+    struct pages_record r = {0};
+    struct pages *p;
+    int fd;
+
+    ck_assert_int_eq(chdir(suite_directory()), 0);
+    state_machine_init(&model, NULL, NULL); /* for teardown() */
+    overwrite("sparse", PAGE_AT(3), start, sizeof(start));
+    overwrite("sparse", PAGE_AT(3) + pointer, &(uint32_t){htobe32(4)}, 4);
+    overwrite("sparse", PAGE_AT(4), &(uint32_t){htobe32(_i == 0 ? 0 : 4)}, 4);
+    ck_assert_int_eq(truncate("sparse", 1 << 27), 0);
+    fd = open("sparse", O_RDONLY);
+    p = pages_open(fd, -1, 0);
+    ck_assert(!pages_read(p, (struct cell){3, 0, true}, &r));
+    ck_assert_uint_gt(r.bytes.capacity, PAGES_BYTES);
+    ck_assert_uint_lt(r.bytes.capacity, 8 * PAGES_BYTES);
+    pages_record_release(&r);
+    pages_close(p);
+    close(fd);
+}
+
 /* One of the three views of the file is intact. */
 TEST(F2_damage_in_the_wal_of_the_state_loses_nothing, .runs = 3)
 {
