@@ -355,6 +355,32 @@ static void copy_group(struct writer *w, const struct row_group *g)
     }
 }
 
+static bool is_guessed_guard(const struct writer *w, const struct remnant *r)
+{
+    return r->key.kind == CHANGESET_GUARD && is_guess(w, r);
+}
+
+/* Guessed guards come last, because the first of two that overlap is kept. */
+static void copy_chosen_rows(struct writer *w)
+{
+    const struct merge *m = w->draft->merge;
+
+    for (size_t i = 0; i < m->n_groups; i++) {
+        const struct row_group *g = &m->groups[i];
+
+        if (g->chosen != NULL && !is_guessed_guard(w, g->chosen)) {
+            copy_group(w, g);
+        }
+    }
+    for (size_t i = 0; i < m->n_groups; i++) {
+        const struct row_group *g = &m->groups[i];
+
+        if (g->chosen != NULL && is_guessed_guard(w, g->chosen)) {
+            copy_group(w, g);
+        }
+    }
+}
+
 /* ---- the writes that only the logs have ---------------------------------- */
 
 /* A batch_reader that fails for a lost value. */
@@ -519,11 +545,7 @@ void draft_write(struct draft *d)
     d->index = m->state.index;
     d->revision = m->state.revision;
     begin_rows(&w, &m->state);
-    for (size_t i = 0; i < m->n_groups; i++) {
-        if (m->groups[i].chosen != NULL) {
-            copy_group(&w, &m->groups[i]);
-        }
-    }
+    copy_chosen_rows(&w);
     if (d->is_proven) {
         flush_rows(&w);
         replay(&w);

@@ -971,6 +971,31 @@ TEST(F2_false_cell_takes_no_more_memory_than_its_chain, .runs = 2)
     close(fd);
 }
 
+static void set_guard(const char *prefix, const char *lock)
+{
+    ck_assert_int_eq(run(GUARD_COMMAND(.prefix = text_bytes(prefix),
+                                       .lock = text_bytes(lock))),
+                     ST_OK);
+}
+
+/* The old guard "a/" falls into the gap that the guard "A/" leaves. */
+TEST(F2_guessed_guard_does_not_replace_a_certain_one)
+{
+    make_cluster(one);
+    set_guard("a/", "lock");
+    keep_old_state(n_entries);
+    set_guard("a/", "");
+    set_guard("a/b/", "lock");
+    set_guard("A/", "lock");
+    write_state(1, n_entries, false);
+    (void)sql("1/state.db", "UPDATE guards SET lock = x'0000' "
+                            "WHERE prefix = CAST('A/' AS BLOB)");
+    (void)assert_loss("1", "the guard \"a/\", which overlaps");
+    ck_assert_int_eq(sql("new.db", "SELECT count(*) FROM guards "
+                                   "WHERE prefix = CAST('a/b/' AS BLOB)"),
+                     1);
+}
+
 /* One of the three views of the file is intact. */
 TEST(F2_damage_in_the_wal_of_the_state_loses_nothing, .runs = 3)
 {
