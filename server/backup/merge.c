@@ -135,16 +135,26 @@ struct offer {
 /*
  * The rule "value of another member": a revision is the same on all members. So
  * if the base has lost the long value of a revision, another copy is used.
+ *
+ * Returns r, or a copy of the same row that has its value.
  */
 static const struct remnant *with_value(const struct row_group *g,
                                         const struct remnant *r)
 {
-    for (size_t i = 0; r->lacks_value && i < g->n_copies; i++) {
+    if (!r->lacks_value) {
+        return r;
+    }
+    ASSERT(r->key.kind == CHANGESET_KV);
+    for (size_t i = 0; i < g->n_copies; i++) {
         const struct remnant *other = g->copies[i];
+        /* The damage may be in the checksum of r, and not in its value. So a
+         * copy that a tree leads to needs no equal checksum. */
         bool is_same_row =
             other->checksum == r->checksum || other->found_by == FOUND_BY_TREE;
 
-        r = is_same_row && !other->lacks_value ? other : r;
+        if (is_same_row && !other->lacks_value) {
+            return other;
+        }
     }
     return r;
 }
@@ -299,6 +309,36 @@ static bool next_guess(struct fillings *gaps, size_t n, uint64_t *sum)
     return false;
 }
 
+/* Returns true if a combination has the wanted sum. Each `tried` then shows its
+ * filling. */
+static bool find_guess(struct fillings *gaps, size_t n, uint64_t wanted)
+{
+    uint64_t sum = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        ASSERT(gaps[i].tried == 0);
+        sum += gaps[i].list[0].sum;
+    }
+    for (int tries = 1; sum != wanted; tries++) {
+        if (tries == TRIES_MAX || !next_guess(gaps, n, &sum)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void accept_guess(struct merge *m, const struct fillings *f)
+{
+    bool adds_no_row = f->tried == f->n - 1;
+
+    if (adds_no_row) {
+        return;
+    }
+    for (struct row_group *g = f->span.begin; g != f->span.end; g++) {
+        accept(m, g, f->list[f->tried].offer);
+    }
+}
+
 /*
  * The rule "filled gap": each gap is filled with the rows that one file has
  * there, or all files, or none, until the sum is right. For example, the base
@@ -312,33 +352,29 @@ static bool fill_to_sum(struct merge *m, const struct gap *gaps, size_t n_gaps)
 {
     struct fillings *open = mem_alloc(n_gaps + 1, sizeof(open[0]));
     size_t n = 0;
-    uint64_t sum = 0;
+    bool is_found;
 
     for (size_t i = 0; i < n_gaps; i++) {
-        open[n] = fillings_of(m, &gaps[i]);
-        sum += open[n].list[0].sum;
-        if (open[n].n > 1) {
-            n++;
-        } else {
-            free(open[n].list); /* no file has a row for this gap */
-        }
-    }
-    for (int tries = 1; tries < TRIES_MAX && sum != m->missing_sum &&
-                        next_guess(open, n, &sum);) {
-        tries++;
-    }
-    for (bool is_right = sum == m->missing_sum; n > 0; n--) {
-        const struct fillings *f = &open[n - 1];
-        const struct filling *guess = &f->list[f->tried];
+        struct fillings f = fillings_of(m, &gaps[i]);
 
-        for (struct row_group *g = f->span.begin;
-             is_right && guess->sum != 0 && g != f->span.end; g++) {
-            accept(m, g, guess->offer);
+        if (f.n > 1) {
+            open[n++] = f;
+        } else {
+            free(f.list); /* no file has a row for this gap */
         }
-        free(f->list);
+    }
+    is_found = find_guess(open, n, m->missing_sum);
+    if (is_found) {
+        for (size_t i = 0; i < n; i++) {
+            accept_guess(m, &open[i]);
+        }
+        ASSERT(m->missing_sum == 0); /* no row is in two gaps */
+    }
+    for (size_t i = 0; i < n; i++) {
+        free(open[i].list);
     }
     free(open);
-    return m->missing_sum == 0;
+    return is_found;
 }
 
 /*

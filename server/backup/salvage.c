@@ -38,8 +38,9 @@ struct salvage {
     int *fds;            /* of all open files */
     size_t n_fds;
     struct view *views;
-    struct remains **files; /* one for each view, in the order of reading */
+    struct remains **files; /* of the views, in the order of reading */
     size_t n_views, n_files;
+    struct remains empty; /* see order_bases() */
     struct logs logs;
     struct member_log *log; /* of the directory that is being read */
     struct merge merge;
@@ -220,47 +221,59 @@ static bool has_first_entry(const struct logs *logs)
 }
 
 /*
- * The rule "empty base": the state before the first entry is proven too. For
- * example, state.db is destroyed, but the log was never compacted.
+ * Put the views in the order in which they are tried.
+ *
+ * The rule "empty base": the state before the first entry is proven too, and is
+ * the last view. For example, state.db is destroyed, but the log was never
+ * compacted.
  */
+static void order_bases(struct salvage *s)
+{
+    if (s->n_views == 0 || has_first_entry(&s->logs)) {
+        s->empty = (struct remains){
+            .has_position = true,
+            .position.state = {.revision = 1, .compacted = -1}};
+        ARRAY_APPEND(
+            s->views, s->n_views,
+            (struct view){.name = "an empty state", .file = &s->empty});
+    }
+    qsort(s->views, s->n_files, sizeof(s->views[0]), compare_newest_first);
+}
+
+/* All drafts are written to one path, to save space. So the best one is written
+ * again if a worse one has replaced it. */
 static struct draft write_best_draft(struct salvage *s)
 {
-    struct remains nothing = {
-        .has_position = true,
-        .position.state = {.revision = 1, .compacted = -1}};
-    const struct view empty = {.name = "an empty state", .file = &nothing};
-    const struct view *best_view = NULL, *written = NULL;
-    struct draft best = {0}, d;
+    const struct view *best_base = NULL;
+    struct draft best = {0};
+    bool is_best_on_disk = false;
 
-    if (s->n_views > 0) {
-        qsort(s->views, s->n_views, sizeof(s->views[0]), compare_newest_first);
-    }
-    for (size_t i = 0; i <= s->n_views; i++) {
-        const struct view *v = i < s->n_views ? &s->views[i] : &empty;
+    for (size_t i = 0; i < s->n_views; i++) {
+        struct draft d;
 
-        if (v == &empty && best_view != NULL && !has_first_entry(&s->logs)) {
-            break;
-        }
-        if (!try_base(s, v, &d)) {
+        if (!try_base(s, &s->views[i], &d)) {
             continue;
         }
-        written = v;
-        if (best_view == NULL || is_better(&d, &best)) {
-            draft_release(&best);
-            best = d;
-            best_view = v;
-        } else {
+        if (best_base != NULL && !is_better(&d, &best)) {
             draft_release(&d);
+            is_best_on_disk = false;
+            continue;
         }
+        draft_release(&best);
+        best = d;
+        best_base = &s->views[i];
+        is_best_on_disk = true;
         if (best.n_losses == 0) {
             break;
         }
     }
-    ASSERT(best_view != NULL); /* the empty state is always of use */
-    if (best_view != written) {
+    /* The newest view of a file is always of use, and so is the empty state. */
+    ASSERT(best_base != NULL);
+    if (!is_best_on_disk) {
         draft_release(&best);
-        (void)try_base(s, best_view, &best); /* it was of use before */
+        is_best_on_disk = try_base(s, best_base, &best);
     }
+    ASSERT(is_best_on_disk);
     return best;
 }
 
@@ -334,6 +347,7 @@ void salvage_to(const char *sources, bool accepts_loss, const char *path)
         examine_view(&s, &s.views[i]);
     }
     merge_init(&s.merge, s.files, s.n_files);
+    order_bases(&s);
     best = write_best_draft(&s);
     if (best.index == 0 && s.merge.n_groups == 0) {
         log_die("salvage: no row is intact in %s: restore a backup", sources);

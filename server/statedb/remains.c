@@ -296,17 +296,20 @@ static void check_long_value(struct remnant *r)
     }
 }
 
-/* The byte that most copies have without doubt. The first one wins a tie. */
-static uint8_t vote(struct remains_reader *const *copies, size_t n, size_t at)
+/* The byte that most copies have without doubt. A tie goes to copies[favorite],
+ * or else to the next copy after it. */
+static uint8_t vote(struct remains_reader *const *copies, size_t n,
+                    size_t favorite, size_t at)
 {
-    uint8_t winner = copies[0]->value.data[at];
+    uint8_t winner = copies[favorite]->value.data[at];
     size_t most = 0;
 
     for (size_t i = 0; i < n; i++) {
-        uint8_t byte = copies[i]->value.data[at];
+        const struct remains_reader *copy = copies[(favorite + i) % n];
+        uint8_t byte = copy->value.data[at];
         size_t votes = 0;
 
-        for (size_t k = 0; k < n && !copies[i]->doubts.data[at]; k++) {
+        for (size_t k = 0; k < n && !copy->doubts.data[at]; k++) {
             votes += !copies[k]->doubts.data[at] &&
                      copies[k]->value.data[at] == byte;
         }
@@ -316,42 +319,59 @@ static uint8_t vote(struct remains_reader *const *copies, size_t n, size_t at)
     return winner;
 }
 
+/* Read the long value of r into its reader. Returns false unless it has this
+ * size. */
+static bool read_value_of_size(const struct remnant *r, int64_t size)
+{
+    struct stored_row s;
+
+    if (!read_again(r, &s) || !s.has_parts || s.parts.size != size) {
+        return false;
+    }
+    read_value(r->file->reader, s.parts);
+    return true;
+}
+
 /*
  * The rule "vote on a value": if no member has a long value intact, they vote
  * on each byte, and the checksum decides whether the result is right. For
  * example, each of three members has lost another page of one value of 1 MB.
  * Each copy gets one turn to win the ties.
+ *
+ * wanted is the row of copies[0]. If the result is true, the reader of that
+ * copy has the right value.
  */
 static bool piece_together(const struct remnant *const *copies, size_t n,
                            const struct stored_row *wanted)
 {
-    struct remains_reader **readers = mem_alloc(2 * n, sizeof(readers[0]));
+    struct remains_reader *own = copies[0]->file->reader;
+    struct remains_reader **voters = mem_alloc(n, sizeof(voters[0]));
     struct buffer result = {0};
-    size_t n_read = 0;
+    size_t n_voters = 0;
     bool is_right = false;
 
-    for (size_t i = 0; i < n; i++) {
-        struct stored_row s = *wanted;
-
-        if ((i == 0 || read_again(copies[i], &s)) && s.has_parts &&
-            s.parts.size == wanted->parts.size) {
-            readers[n_read++] = copies[i]->file->reader;
-            read_value(copies[i]->file->reader, s.parts);
+    ASSERT(wanted->has_parts && wanted->record == &own->record);
+    read_value(own, wanted->parts);
+    voters[n_voters++] = own;
+    for (size_t i = 1; i < n; i++) {
+        if (read_value_of_size(copies[i], wanted->parts.size)) {
+            voters[n_voters++] = copies[i]->file->reader;
+            ASSERT(copies[i]->file->reader->value.size == own->value.size);
         }
     }
-    /* With the list twice in a row, each turn can begin at another copy. */
-    memcpy(readers + n_read, readers, n_read * sizeof(readers[0]));
-    fill(&result, (size_t)wanted->parts.size, 0);
-    for (size_t first = 0; first < n_read && !is_right; first++) {
+    fill(&result, own->value.size, 0);
+    for (size_t favorite = 0; favorite < n_voters && !is_right; favorite++) {
         for (size_t at = 0; at < result.size; at++) {
-            result.data[at] = vote(readers + first, n_read, at);
+            result.data[at] = vote(voters, n_voters, favorite, at);
         }
         is_right = checksum_with(wanted->row, slice_of_buffer(&result)) ==
                    copies[0]->checksum;
     }
-    memcpy(readers[0]->value.data, result.data, result.size);
+    if (is_right) {
+        memcpy(own->value.data, result.data, result.size);
+    }
     buffer_release(&result);
-    free(readers);
+    free(voters);
     return is_right;
 }
 
