@@ -77,6 +77,19 @@ def test_entries_outlast_a_login_that_is_invalid_for_a_while(start, cluster, net
     check_entries(client, holder, cluster)
 
 
+def test_changes_outlast_a_login_that_ends_on_an_open_stream(start, cluster):
+    cluster.enable_users()
+    client = start(environment={"PAWLCTL_USER": "app:app"})
+    assert client(f"changes app/config/ {cluster.revision()}") == "ok"
+    assert client("put app/config/k before") == "ok"
+    until(lambda: client.all_events("change"))
+    # The password stays the same, but the member cancels the watch.
+    cluster.ctl("user", "passwd", "app", "--interactive=false", text="app\n")
+    assert client("put app/config/k after") == "ok"
+    until(lambda: client.all_events("failed") or len(client.all_events("change")) == 2)
+    assert client.all_events("failed") == []
+
+
 def peek_for(client, seconds):
     end = time.monotonic() + seconds
     while time.monotonic() < end:

@@ -20,6 +20,11 @@ _REOPEN_PAUSE = 0.05
 _HURRY = 1  # The seconds for which a stream that must catch up has quick heartbeats, at least.
 
 
+def _is_refusal(end: Json) -> bool:
+    """A running watch is refused too, if its login has ended or its permission is gone."""
+    return bool(end.get("created")) or end.get("cancel_reason", "").startswith("rpc error")
+
+
 class Watch:
     """The changes of a range of keys after `position`, for one consumer."""
 
@@ -53,7 +58,7 @@ class Watch:
             end, self._end = self._end, None
             if isinstance(end, PawlError):
                 raise end
-            elif end and end.get("created"):
+            elif end and _is_refusal(end):
                 self._refusals += 1
                 self._connection.warn("a watch is refused", end.get("cancel_reason"))
                 await self._connection.back_off(self._refusals)
