@@ -38,8 +38,9 @@ static void adopt(const char *path, const struct options *o)
 static void begin(const char *data_dir, const char *draft)
 {
     static const char *const ends[] = {"-wal", "-shm", "-journal"};
-    static const char *const before[] = {RESTORE_DRAFT ".new", NULL};
-    static const char *const begun[] = {RESTORE_DRAFT "*", NULL};
+    /* The marker for etcd may stay: a restore is the answer to lost data. */
+    static const char *const before[] = {RESTORE_DRAFT ".new", "member", NULL};
+    static const char *const begun[] = {RESTORE_DRAFT "*", "member", NULL};
     char *why =
         claim_check_unused(data_dir, files_exist(draft) ? begun : before);
     int error;
