@@ -212,7 +212,7 @@ static bool prepare_file(struct copy *c, uint64_t bytes)
     if (error == 0 || error == EEXIST) {
         return files_have_room(directory, bytes, c->error, sizeof(c->error));
     }
-    if (c->may_be_temporary && move_to_temporary_file(c)) {
+    if (c->is_after_loss && move_to_temporary_file(c)) {
         return files_have_room(c->path, bytes, c->error, sizeof(c->error));
     }
     snprintf(c->error, sizeof(c->error), "cannot create %s: %s", directory,
@@ -278,7 +278,7 @@ static void copy_begin(struct snapshots *s, enum copy_use use)
     c->use = use;
     c->fd = -1;
     c->step_ok = true;
-    c->may_be_temporary = node_has_lost_files(s->parts.node);
+    c->is_after_loss = node_has_lost_files(s->parts.node);
     c->path = mem_printf("%s/outgoing.db", s->directory);
     s->copy = c;
     statethread_call(s->parts.statethread, copy_step, copy_stepped, c);
@@ -294,7 +294,11 @@ static bool is_recent_enough(const struct copy *c)
 static bool is_usable_for(const struct copy *c, raft_index from,
                           enum copy_use use)
 {
-    if (use == COPY_FOR_MEMBERS && c->use != COPY_FOR_MEMBERS) {
+    bool was_lost_with_the_directory =
+        node_has_lost_files(c->owner->parts.node) && !c->is_after_loss;
+
+    if (was_lost_with_the_directory ||
+        (use == COPY_FOR_MEMBERS && c->use != COPY_FOR_MEMBERS)) {
         return false;
     }
     return from != 0 ? c->header.index >= from : is_recent_enough(c);

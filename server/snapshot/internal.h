@@ -127,7 +127,9 @@ struct copy {
     /* Used by the state thread while COPYING. */
     struct statedb_copy *steps;
     bool step_ok, all_done;
-    bool may_be_temporary; /* path may change to the temporary directory */
+    /* The member had lost its files when this copy began. So path may change
+     * to the temporary directory. */
+    bool is_after_loss;
 };
 
 /*
