@@ -302,6 +302,9 @@ static void write_state(raft_id id, size_t applied, bool has_crashed)
         if (i % 20 == 0 || i + 1 == applied) {
             /* Member 3 has not removed its compacted rows yet. */
             (void)applier_work(a, id == 3 ? 0 : 1000);
+            if (i + 1 == applied) { /* a checkpoint would empty the WAL */
+                ck_assert_int_eq(statedb_set_wal_pages(db, 200), STATEDB_OK);
+            }
             c = applier_take_changes(a);
             ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
             applier_persisted(a, c->index);
