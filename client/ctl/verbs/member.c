@@ -473,7 +473,7 @@ const struct ctl_verb ctl_member_verbs[] = {
      .prepare = check_scale,
      .flags = {CTL_FLAG(peer_urls), CTL_FLAG(learner), CTL_FLAG(deployed)},
      .run = run_scale},
-    {"member", "can-stop", "NAME", "check that the quorum can spare a member",
+    {"member", "can-stop", "NAME", "check that a quorum stays without it",
      "Fails if the cluster has a quorum, and would lose it without NAME.\n"
      "--endpoints must have all voters. With one or two voters, it only\n"
      "checks that the other one runs.\n",
