@@ -194,9 +194,14 @@ static bool needs_probe(const struct node *n, const member_change *change)
 
 static void begin_probe(struct node *n, const member_change *change)
 {
-    Pawl__Command__V1__Command empty = PAWL__COMMAND__V1__COMMAND__INIT;
-    raft_index index = node_append_own(n, &empty);
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__LeaseCheckpoint of_no_lease =
+        PAWL__COMMAND__V1__LEASE_CHECKPOINT__INIT;
+    raft_index index;
 
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_CHECKPOINT;
+    cmd.lease_checkpoint = &of_no_lease;
+    index = node_append_own(n, &cmd);
     *n->probe = (struct node_probe){
         .term = index != 0 ? raft_current_term(n->raft) : 0,
         .index = index,

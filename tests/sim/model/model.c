@@ -743,9 +743,6 @@ static void apply_change(struct model *m, const command *c,
         out->is_own = c->request == 0; /* automatic */
         apply_compact(m, c->compact, out);
         break;
-    case PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET:
-        out->is_own = c->by_member; /* a probe before a member change */
-        break;
     default:
         break;
     }
