@@ -83,13 +83,17 @@ enum where { FIRST_LEAF, LAST_LEAF, ROOT, FREE_LIST };
 static const struct page_damage {
     const char *file, *table;
     enum where where;
-    const char *logged; /* by the second start */
+    const char *logged; /* by the start that repairs it */
 } damages[] = {
     {"raft.db", "entry", LAST_LEAF, "raft.db is repaired"},
     {"raft.db", "entry", ROOT, "raft.db is repaired"},
-    {"raft.db", "entry", FREE_LIST, "raft.db is repaired"},
     {"state.db", "revisions", LAST_LEAF, "its rows are copied to a new file"},
     {"state.db", "revisions", ROOT, "its rows are copied to a new file"},
+};
+
+/* The start finds this damage itself. */
+static const struct page_damage free_lists[] = {
+    {"raft.db", "entry", FREE_LIST, "raft.db is repaired"},
     {"state.db", "revisions", FREE_LIST, "its rows are copied to a new file"},
 };
 
@@ -203,6 +207,26 @@ TEST(F2_single_node_repairs_damage_detected_by_a_write,
     ck_assert(cluster_log_has(c, 0, w->logged));
     assert_holds(c, n);
     put_keys(c, n, 100);
+    cluster_free(c);
+}
+
+/* Each kind of damage runs with one member, and with three. */
+TEST(F2_damaged_free_list_is_repaired_before_the_first_write,
+     .runs = 2 * ARRAY_LENGTH(free_lists))
+{
+    const struct page_damage *w = &free_lists[_i / 2];
+    struct cluster *c = up(_i % 2 == 0 ? 1 : 3);
+
+    put_keys(c, 0, N_KEYS);
+    cluster_settle(c);
+    cluster_stop(c, 0);
+    wear_out(c, 0, w);
+    cluster_start(c, 0);
+    cluster_settle(c);
+    ck_assert(cluster_log_has(c, 0, w->logged));
+    put_keys(c, N_KEYS, 100);
+    cluster_settle(c);
+    assert_holds(c, N_KEYS + 100);
     cluster_free(c);
 }
 
