@@ -14,6 +14,7 @@ examples=(
     'kubernetes.md: Install 3'
     'lock-protocol.md: curl'
     'operating.md: Unix sockets'
+    'recipes.md: A prefix as a configuration file'
     'recipes.md: Leader election for any service'
     'tinylock.md: Run it'
     'tutorial.md: Quick start'
@@ -59,7 +60,8 @@ END
 
 paste() { # BLOCK FAILING: succeeds if the shell goes on after the block
     : >"$dir/home/steps"
-    env -i -C "$dir/home" HOME="$dir/home" PATH=/nonexistent FAILING="$2" FILE=a "$BASH" -c \
+    # The limit ends a block that loops for ever.
+    timeout 300 env -i -C "$dir/home" HOME="$dir/home" PATH=/nonexistent FAILING="$2" FILE=a "$BASH" -c \
         "$(<"$dir/stubs.bash")"$'\n'"$(<"$dir/blocks/$1")"$'\nwait; exit 77' </dev/null >/dev/null
     [ $? = 77 ] || ! echo "the shell has ended"
 }
