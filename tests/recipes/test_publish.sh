@@ -40,8 +40,9 @@ store=$dir/unfenced
 program=$(changed "$examples/publish.sh" 's/ --fenced//')
 check "without the fenced put, the old holder publishes" overtake pawlctl put older
 # shellcheck disable=SC2016 # it is the text of the script
-program=$(changed "$examples/publish.sh" 's/=\$PAWL_FENCING_TOKEN/=1/')
+program=$(changed "$examples/publish.sh" 's/=\$PAWL_FENCING_TOKEN/=1000/')
 check "without the token in the name, the old holder replaces files" overtake rclone sync older
+quietly ctl del reports/current # real tokens are lower
 
 # ---- the recipe ------------------------------------------------------------------
 program=$examples/publish.sh
