@@ -97,7 +97,7 @@ PAWL_RAFT_SO := $(B)/$(RAFT_SONAME)
 PROGRAMS := $(B)/pawld $(B)/pawlctl
 LIBRARIES := $(PAWL_A) $(PAWL_SO) $(PAWL_RAFT_A) $(PAWL_RAFT_SO)
 
-all: $(PROGRAMS) $(LIBRARIES) ## pawld, pawlctl, libpawl, libpawl-raft
+all: $(PROGRAMS) $(LIBRARIES) ## build pawld, pawlctl, libpawl and libpawl-raft; the same as `make`
 
 include scripts/rules.mk
 
@@ -140,7 +140,7 @@ include tests/tests.mk
 include packaging/packaging.mk
 
 # ---- tools -------------------------------------------------------------------
-demo: ## three servers, a killed leader, a lock with its token
+demo: ## start three members, take a lock, kill the leader
 	@scripts/demo
 
 deps: ## install the packages that are missing (Debian)
@@ -208,7 +208,7 @@ write_pc = sed -e 's|@PREFIX@|$(PREFIX)|' -e 's|@LIBDIR@|$(LIBDIR)|' \
 	-e 's|@INCLUDEDIR@|$(INCLUDEDIR)|' -e 's|@VERSION@|$(4)|' \
 	-e 's|@REQUIRES@|$(3)|' $(2)/$(1).pc.in >$(DESTDIR)$(LIBDIR)/pkgconfig/$(1).pc
 
-install: all ## to DESTDIR, under PREFIX (/usr/local)
+install: all ## install them below PREFIX (/usr/local), in DESTDIR
 	$(INSTALL) -d $(addprefix $(DESTDIR),$(BINDIR) $(LIBDIR)/pkgconfig $(INSTALLED_DIRS) \
 		$(MANDIR)/man1 $(MANDIR)/man3 $(MANDIR)/man8)
 	$(INSTALL) -m 755 $(PROGRAMS) $(DESTDIR)$(BINDIR)
@@ -239,19 +239,19 @@ uninstall: ## remove the files that `make install` has created
 dist: ## build/pawl-VERSION.tar.gz, with configure (needs autoconf)
 	@scripts/dist
 
-distcheck: ## build, test, install and uninstall that tarball
+distcheck: ## build, test, install and uninstall the tarball of `make dist`
 	@scripts/distcheck
 
 clean: ## remove everything that was built
 	rm -rf $(OUT_PREFIX)build
 
-distclean: clean ## also remove what configure has written
+distclean: clean ## `make clean`, and remove what configure has written
 	rm -rf $(addprefix $(OUT_PREFIX),config.mk config.log config.status autom4te.cache \
 		compile_commands.json $(if $(OUT_PREFIX),Makefile))
 
+HELP := scripts/help Makefile tests/tests.mk packaging/packaging.mk
 help: ## this list
-	@sed -n 's/^\([a-z0-9_.-]*\):.*## /\1	/p' Makefile tests/tests.mk \
-		packaging/packaging.mk | expand -t 23
+	@$(HELP)
 
 .PHONY: all clean compile_commands.json demo deps dist distcheck distclean format help \
 	install lines lint print-cppflags reference site surface tinylock uninstall FORCE

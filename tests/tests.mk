@@ -156,7 +156,7 @@ $(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
 # Every test runs, even if another one fails. count-tests then adds up the results, and
 # fails if a test has failed. The checks of the sources do not depend on a sanitizer.
 check: check-units $(if $(ONLY)$(SAN),,check-layers check-exports check-headers \
-	check-rules check-reference check-surface check-words)
+	check-rules check-reference check-surface check-words check-help)
 check: ## unit tests, layers, headers: minutes; DIR=server/kv: the tests of one folder
 	@$(call require_tests,$(TESTS))scripts/count-tests $(addsuffix .log,$(call selected,$(TESTS)))
 
@@ -220,6 +220,9 @@ check-surface: check-reference $(PAWL_SO) ## the build has the public names of t
 
 check-rules: ## each rule of etcd that is cited is in docs/etcd-behaviour.md
 	@scripts/check-rules
+
+check-help: # each target that has a text is in a group of `make help`
+	@$(HELP) >/dev/null
 
 WORDS_MAX := 80000
 check-words: ## the documents outside docs/reference/ have at most WORDS_MAX words
@@ -317,7 +320,7 @@ check-clients: $(PROGRAMS) ## etcd's clients in several languages, and Kubernete
 check-sdk-quick: $(PROGRAMS) ## linters and own tests of the libraries for Python, Go and Java; LANGUAGES="go java": some
 	@B=$(B) tests/sdk/run quick
 
-check-sdk: $(PROGRAMS) $(PAWL_SO) ## the same, then all libraries in the same scenarios with faults, and their planted bugs: a quarter of an hour
+check-sdk: $(PROGRAMS) $(PAWL_SO) ## all four client libraries in the same scenarios with faults, and their planted bugs: a quarter of an hour
 	@B=$(B) tests/sdk/run quick scrambled mutants
 
 bench-sdk: $(PROGRAMS) $(PAWL_SO) ## speed and failover times, for each library beside etcd's Go client
@@ -412,7 +415,7 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much
 
 .PHONY: bench bench-programs bench-sdk build-asan build-tsan check check-asan \
 	check-clients check-crowd check-differential check-disks check-e2e check-exports check-fuzz \
-	check-headers check-kubernetes check-large check-layers check-mutants check-platforms \
+	check-headers check-help check-kubernetes check-large check-layers check-mutants check-platforms \
 	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
 	check-sim check-spec check-surface check-syntax check-tsan check-ui check-units check-words \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards picture replay-fuzz \
