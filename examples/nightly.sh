@@ -9,7 +9,7 @@ out=$(mktemp -d)
 trap 'rm -r "$out"' EXIT
 
 # The DELETE makes the job idempotent: another holder may have failed after its commit.
-psql --quiet -v ON_ERROR_STOP=1 -v day="$(date -u +%F)" \
+psql --quiet -v ON_ERROR_STOP=1 -v day="${PAWL_PERIOD%T*}" \
     -v token="$PAWL_FENCING_TOKEN" -v holder_token="$PAWL_HOLDER_TOKEN" >/dev/null <<'END'
 BEGIN;
 SELECT fence('report', :token, :holder_token);
@@ -18,5 +18,6 @@ INSERT INTO reports VALUES (:'day');
 COMMIT;
 END
 
+# This read needs no fence, because an old holder cannot publish what it has read.
 psql --csv -c 'TABLE reports' >"$out/reports.csv"
 "$(dirname "$0")/publish.sh" "$out" s3:my-bucket/reports reports/current

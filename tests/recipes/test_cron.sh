@@ -59,12 +59,12 @@ done
 version=$(ctl get reports/current --print-value-only)
 thaw_holder
 check "one of them has run the job" prints_line '^a [bc]$' xargs -a runs
-check "the table has one row" test "$(rows | wc -w)" = 1
+check "the table has one row, for this period" prints_exactly 2031-05-08 rows
 check "the old holder has published nothing" value_is reports/current "$version"
 check "the bucket has the table" prints_exactly "text"$'\n'"$(rows)" published
 
 # ---- without --once-per ----------------------------------------------------------
 : >runs
 read -ra line <<<"${line[*]/--once-per/--try --ttl}"
-three_machines 2031-05-09
+PAWL_PERIOD=2031-05-09T00:00:00Z three_machines 2031-05-09
 check "with --try alone, the job runs on each machine" runs_were 'a b c'

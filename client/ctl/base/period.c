@@ -9,11 +9,22 @@
  */
 #include "client/ctl/base/period.h"
 
+#include <stdlib.h>
 #include <time.h>
 
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
 #include "proto/base/base.h"
+
+/* Returns for example "2031-05-06T02:00:00Z". ctl owns the text. */
+static const char *time_text(struct ctl *ctl, time_t seconds)
+{
+    char text[32];
+    struct tm utc;
+
+    strftime(text, sizeof(text), "%FT%TZ", gmtime_r(&seconds, &utc));
+    return ctl_keep(ctl, mem_printf("%s", text));
+}
 
 /* Sets *text to the value of the key, or to NULL if the key is missing. */
 static int read_success(struct ctl *ctl, const char *key, const char **text)
@@ -37,12 +48,10 @@ static int write_success(struct ctl *ctl, const struct pawl_hold *hold,
     const struct pawl_fence fence = {.key = hold->lock->key,
                                      .token = hold->lock->token};
     const struct pawl_put_options options = {.fence = &fence};
-    enum pawl_status st;
-    char text[32];
-    struct tm utc;
+    enum pawl_status st =
+        pawl_put(ctl->pawl, pawl_text(key), pawl_text(time_text(ctl, start_s)),
+                 &options, NULL);
 
-    strftime(text, sizeof(text), "%FT%TZ", gmtime_r(&start_s, &utc));
-    st = pawl_put(ctl->pawl, pawl_text(key), pawl_text(text), &options, NULL);
     if (st != PAWL_OK) {
         ctl_error(ctl,
                   "the command has succeeded, but may run again in this "
@@ -90,6 +99,9 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
         }
         return CTL_OK;
     }
+    /* After a long wait for the lock, the clock may show a later period than
+     * the one for which this run counts. */
+    setenv("PAWL_PERIOD", time_text(ctl, start_s - start_s % period_s), 1);
     code = ctl_child_run_locked(ctl, hold, words);
     return code == CTL_OK ? write_success(ctl, hold, key, start_s) : code;
 }

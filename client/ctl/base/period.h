@@ -11,7 +11,7 @@
  * Like ctl_child_run_locked(), but returns CTL_OK without a run if the command
  * has succeeded in the period of start_s, or in the next one. name is the name
  * of the lock. start_s is the wall clock before the wait for the lock, in
- * seconds since 1970.
+ * seconds since 1970. The command gets the start of that period in PAWL_PERIOD.
  */
 int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
                         const char *name, int64_t start_s, char **words);

@@ -18,6 +18,9 @@ hourly() {
 }
 runs_are() { prints_exactly "$1" xargs -a runs; }
 
+check "the command gets the start of its period" exits_with 4 2031-05-06T02:00:00Z \
+    with_clock '2031-05-06 02:17:00 UTC' pawlctl --command-timeout 100s \
+    lock job --ttl 1h --once-per 1h -- sh -c 'echo $PAWL_PERIOD >&2; exit 4'
 check "a failure has the exit code of the command" exits_with 3 '' hourly 02:00:00 'exit 3'
 check "the next machine tries again" exits_with 0 '' hourly 02:00:04
 check "the third one skips the command" exits_with 0 'run of 2031-05-06T02:' hourly 02:50:00
