@@ -25,6 +25,17 @@ static size_t n_tests;
  */
 static char root[240], directory[256];
 
+static SRunner *runner;
+static time_t started_at; /* of the first test, on the real clock */
+
+/* Returns Check's limit for one test. set_limits() has set the variable. */
+static long timeout_s(void)
+{
+    const char *text = getenv("CK_DEFAULT_TIMEOUT");
+
+    return text != NULL ? strtol(text, NULL, 10) : 0;
+}
+
 /* Constructors run in no defined order, so the list is sorted by line. */
 void suite_add(TTest test, struct test_options (*options)(void))
 {
@@ -53,6 +64,21 @@ static int row_step(int n_rows)
     return rows_max > 0 ? (n_rows + rows_max - 1) / rows_max : 1;
 }
 
+/*
+ * A bug that hangs one test often hangs many, and Check prints its results only
+ * at the end. So after a failure, a program that has already run for half of
+ * the time limit of one test starts no further test. This function runs in the
+ * process of a test, which has a copy of the runner's results.
+ */
+static void give_up_after_hang(void)
+{
+    bool has_run_long = time(NULL) - started_at >= timeout_s() / 2;
+
+    if (has_run_long && srunner_ntests_failed(runner) > 0) {
+        ck_abort_msg("not run, because an earlier test has failed");
+    }
+}
+
 /* Each test is a test case of Check, so that CK_RUN_CASE can select it. */
 static TCase *case_of(const TTest *test, struct test_options o,
                       void (*setup)(void), void (*teardown)(void))
@@ -60,7 +86,8 @@ static TCase *case_of(const TTest *test, struct test_options o,
     TCase *tc = tcase_create(test->name);
     int end = o.first + (o.runs > 0 ? (int)o.runs : 1);
 
-    tcase_add_checked_fixture(tc, NULL, suite_cleanup); /* runs last */
+    /* This setup runs first, and this teardown last. */
+    tcase_add_checked_fixture(tc, give_up_after_hang, suite_cleanup);
     if (!o.no_fixture) {
         tcase_add_checked_fixture(tc, o.setup != NULL ? o.setup : setup,
                                   o.teardown != NULL ? o.teardown : teardown);
@@ -111,7 +138,6 @@ static void create_root(void)
 int suite_run(void (*setup)(void), void (*teardown)(void))
 {
     Suite *suite = suite_create(program_invocation_short_name);
-    SRunner *runner = srunner_create(suite);
     const char *only = getenv("CK_RUN_CASE");
     bool has_failed;
 
@@ -122,6 +148,8 @@ int suite_run(void (*setup)(void), void (*teardown)(void))
         }
     }
     create_root();
+    runner = srunner_create(suite);
+    started_at = time(NULL);
     srunner_run_all(runner, CK_ENV);
     has_failed = srunner_ntests_failed(runner) > 0;
     if (!suite_remove_tree(root)) {
@@ -169,7 +197,7 @@ bool suite_remove_tree(const char *path)
 
 uint64_t patience_ms = 120000;
 
-/* Check's default limit for a test is 4 s. */
+/* Check's default limit for a test is 4 s. `make check` sets its own. */
 __attribute__((constructor)) static void set_limits(void)
 {
     const char *text = getenv("PATIENCE_S");
