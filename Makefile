@@ -16,6 +16,12 @@
 export OUT_PREFIX :=
 -include $(OUT_PREFIX)config.mk
 
+# These goals use all processors, unless the command line has its own -j. The tests wait for
+# a part of their time, so there is one more job than processors.
+ifeq ($(MAKELEVEL) $(words $(MAKECMDGOALS)),0 1)
+MAKEFLAGS += $(if $(filter check check-asan check-tsan,$(MAKECMDGOALS)),-j$(shell expr $$(nproc) + 1))
+endif
+
 PREFIX ?= /usr/local
 BINDIR ?= $(PREFIX)/bin
 LIBDIR ?= $(PREFIX)/lib
@@ -146,7 +152,7 @@ demo: ## start three members, take a lock, kill the leader
 deps: ## install the packages that are missing (Debian)
 	@scripts/deps --all
 
-reference: $(PROGRAMS) ## write docs/reference/ and the lists of the man pages again
+reference: $(B)/plain/pawld $(B)/pawlctl ## write docs/reference/ and the lists of the man pages again
 	@B=$(B) scripts/reference
 
 surface: reference $(PAWL_SO) ## write tests/releases/surface.txt again, after a change of what 1.x promises

@@ -45,8 +45,11 @@ struct test_options {
     void (*before_runs)(void), (*after_runs)(void);
     /* The test passes only if its process ends with this signal or status. */
     int signal, exit_status;
-    const char *tags; /* for CK_INCLUDE_TAGS and CK_EXCLUDE_TAGS */
-    double timeout_s; /* replaces the default of 20 minutes */
+    /* For CK_INCLUDE_TAGS and CK_EXCLUDE_TAGS. `make check` omits "search": a
+     * test that tries many seeds or faults; and "slow": a test that takes
+     * minutes with sanitizers, which omit it too. */
+    const char *tags;
+    double timeout_s; /* replaces the default; see tests/README.md */
 };
 
 /*

@@ -67,7 +67,15 @@ $(B)/slow/%.o: %.c $(B)/flags
 
 $(B)/slow/%.o: EXTRA_CFLAGS = -DPAWL_SLOW_ASSERTS
 $(B)/tests/%.o: EXTRA_CFLAGS = $(CHECK_CFLAGS)
+# The optimiser would need four times as long for a file of tests, whose own code runs briefly.
+$(TESTS:=.o): EXTRA_CFLAGS = $(CHECK_CFLAGS) -O0
 $(RAFT_SLOW_A): $(RAFT_SRC:%.c=$(B)/slow/%.o)
+
+# scripts/reference needs only the help of pawld. This copy saves the minutes that link-time
+# optimisation takes.
+$(B)/plain/pawld: $(B)/server/daemon/main.o $(SERVER_A) $(RAFT_A) $(PROTO_A)
+	@mkdir -p $(@D)
+	$(LINK)
 
 # Tests of upgrades need a pawld with one more level: see tests/next_release.h.
 $(B)/tests/next/main.o: EXTRA_CFLAGS = -Dthis_release=next_release
@@ -153,12 +161,15 @@ $(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
 	$(LINK) $(CTL_LIBS)
 
 # ---- checks -----------------------------------------------------------------
+# All of hostile/ is a search, so it runs only if ALL or DIR asks for it.
+UNIT_TESTS := $(filter-out $(if $(ALL)$(ONLY),,$(call tests_of,hostile)),$(call selected,$(TESTS)))
+
 # Every test runs, even if another one fails. count-tests then adds up the results, and
 # fails if a test has failed. The checks of the sources do not depend on a sanitizer.
 check: check-units $(if $(ONLY)$(SAN),,check-layers check-exports check-headers \
 	check-rules check-reference check-surface check-words check-help)
-check: ## unit tests, layers, headers: minutes; DIR=server/kv: the tests of one folder
-	@$(call require_tests,$(TESTS))scripts/count-tests $(addsuffix .log,$(call selected,$(TESTS)))
+check: ## build and run the unit tests: five minutes; DIR=server/kv: one folder; ALL=1: also the searches
+	@$(call require_tests,$(TESTS))scripts/count-tests $(addsuffix .log,$(UNIT_TESTS))
 
 check-release: ## every long check once, with fixed seeds and one table; CHECKS="deb ui": some; CONTINUE=1
 	@scripts/check-release
@@ -166,7 +177,16 @@ check-release: ## every long check once, with fixed seeds and one table; CHECKS=
 test-programs: unit-programs $(SIM) $(E2E_PROGRAMS) $(B)/tinylock ## only build the tests
 unit-programs: $(TESTS)
 
-check-units: $(addsuffix .ran,$(call selected,$(TESTS))) # also for `make coverage`
+check-units: $(addsuffix .ran,$(UNIT_TESTS)) # also for `make coverage`
+
+# The tests with the tags "search" and "slow" run only with ALL=1. Each other test takes
+# seconds, so it hangs if it takes minutes. A wait gives up first, because it can print its
+# condition. Sanitizers make a test up to twenty times slower, and select their own tags.
+ifeq ($(SAN)$(ALL),)
+check-units: export CK_EXCLUDE_TAGS ?= search slow
+check-units: export PATIENCE_S ?= 90
+check-units: export CK_DEFAULT_TIMEOUT ?= 110
+endif
 
 %.ran: %
 	@scripts/run-test $<.log $<
@@ -212,7 +232,7 @@ SERVER_OBJ := $(call objects,$(SERVER_SRC) server/daemon/main.c)
 check-exports: $(PAWL_RAFT_A) $(PAWL_RAFT_SO) $(SERVER_OBJ) ## the names of libpawl-raft have its prefix, and pawld uses no others
 	@CC='$(CC)' scripts/check-exports $(PAWL_RAFT_A) $(PAWL_RAFT_SO) '$(RAFT_HEADERS)' $(SERVER_OBJ)
 
-check-reference: $(PROGRAMS) ## docs/reference/ and the man pages are current
+check-reference: $(B)/plain/pawld $(B)/pawlctl ## docs/reference/ and the man pages are current
 	@B=$(B) scripts/reference --check
 
 check-surface: check-reference $(PAWL_SO) ## the build has the public names of tests/releases/surface.txt

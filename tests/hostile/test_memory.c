@@ -384,7 +384,7 @@ static void start_member(void)
 }
 
 TEST(J6_memory_for_slow_clients_is_counted_and_limited,
-     .runs = ARRAY_LENGTH(shapes), .timeout_s = 1200)
+     .runs = ARRAY_LENGTH(shapes))
 {
     shape = &shapes[_i];
     for (size_t i = 0; i < LONG_KEY; i++) {

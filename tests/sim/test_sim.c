@@ -22,7 +22,7 @@ static struct core_cluster *run(uint64_t seed)
     return w;
 }
 
-TEST(invariants_hold_under_faults, .runs = 8)
+TEST(invariants_hold_under_faults, .runs = 8, .tags = "search")
 {
     for (uint64_t i = 0; i < SEEDS_A_TEST; i++) {
         core_free(run((uint64_t)_i * SEEDS_A_TEST + i));
@@ -124,7 +124,7 @@ static struct cluster *run_cluster(uint64_t seed)
     return c;
 }
 
-TEST(invariants_of_whole_nodes_hold_under_faults, .runs = 6)
+TEST(invariants_of_whole_nodes_hold_under_faults, .runs = 6, .tags = "search")
 {
     for (uint64_t i = 0; i < 5; i++) {
         cluster_free(run_cluster((uint64_t)_i * 5 + i));

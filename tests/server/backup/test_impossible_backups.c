@@ -405,7 +405,8 @@ TEST(valid_rows_are_restored)
     }
 }
 
-TEST(J7_every_backup_that_a_restore_accepts_gives_a_working_state)
+TEST(J7_every_backup_that_a_restore_accepts_gives_a_working_state,
+     .tags = "search")
 {
     const char *seed = getenv("PAWL_SEED"), *runs = getenv("PAWL_RUNS");
     uint64_t n = runs != NULL ? strtoull(runs, NULL, 0) : RUNS;

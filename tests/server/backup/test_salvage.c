@@ -1308,7 +1308,7 @@ static const struct {
 /* Each member gets the damage. SEED=n TRIALS=25 repeats the trials of the
  * cluster n. */
 TEST(F2_random_damage_never_gives_an_untrue_report,
-     .runs = 2 * ARRAY_LENGTH(kinds))
+     .runs = 2 * ARRAY_LENGTH(kinds), .tags = "search")
 {
     size_t n = _i % 2 == 0 ? 1 : 3, kind = (size_t)_i / 2;
     unsigned trials = setting("TRIALS", 3), n_complete = 0;

@@ -1001,7 +1001,7 @@ TEST(G5_kill_at_any_write_leaves_data_and_index_consistent)
                              .code = SQLITE_IOERR_WRITE});
 }
 
-TEST(G7_every_failing_call_is_reported_or_harmless)
+TEST(G7_every_failing_call_is_reported_or_harmless, .tags = "search")
 {
     static const struct fault faults[] = {
         {.kinds = FAULT_WRITE, .code = SQLITE_FULL},

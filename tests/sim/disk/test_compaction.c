@@ -293,7 +293,8 @@ static bool save(struct state *s, raft_index index)
  * compact the log up to it. After a power failure at any time, the log has all
  * entries after the state.
  */
-TEST(D1_G4_log_and_state_are_complete_after_a_crash_during_compaction)
+TEST(D1_G4_log_and_state_are_complete_after_a_crash_during_compaction,
+     .tags = "search")
 {
     bool stopped = true;
 

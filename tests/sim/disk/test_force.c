@@ -104,8 +104,20 @@ static bool is_forced(struct disk *disk)
     return forced;
 }
 
+TEST(force_that_has_ended_survives_a_power_failure)
+{
+    struct disk *member = make_member();
+    struct disk *disk = start(member, UINT32_MAX);
+
+    ck_assert(!disk_stopped(disk));
+    disk_restart(disk, true);
+    ck_assert(is_forced(disk));
+    disk_free(member);
+}
+
 /* If _i is 1, the power fails too. */
-TEST(J08_force_that_is_interrupted_anywhere_is_all_or_nothing, .runs = 2)
+TEST(J08_force_that_is_interrupted_anywhere_is_all_or_nothing, .runs = 2,
+     .tags = "search")
 {
     struct disk *member = make_member();
     bool was_stopped = true, forced = false;

@@ -280,7 +280,7 @@ static raft_index defragment(struct life *l)
     return synced;
 }
 
-TEST(G5_power_failure_during_packing_changes_no_value)
+TEST(G5_power_failure_during_packing_changes_no_value, .tags = "search")
 {
     struct disk *sparse = new_sparse_disk();
     bool stopped = true;
