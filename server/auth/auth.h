@@ -165,6 +165,8 @@ enum status auth_apply(struct auth *a, struct auth_subject who,
                        const Pawl__Command__V1__AuthChange *change,
                        struct arena *arena, struct auth_record **records,
                        size_t *n_records);
+/* Returns true if the change adds a user, a role, or a grant to either. */
+bool auth_change_adds(const Pawl__Command__V1__AuthChange *change);
 
 /*
  * Load a record into a new struct auth: first the state, then all roles, then

@@ -3,6 +3,7 @@
  * finds every reason to refuse before it changes anything, and notes the
  * records that it changed.
  */
+#include <limits.h>
 #include <string.h>
 
 #include "proto/base/bytes.h"
@@ -279,40 +280,46 @@ static enum status enable(struct changed *c,
     return ST_OK;
 }
 
+/* The two switches below have no default, so that the build fails if one of
+ * them lacks a kind of change. protobuf-c adds INT_MAX to each enum. */
+#pragma GCC diagnostic error "-Wswitch"
+#define CHANGE(name) PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_##name
+
 static enum status change_one(struct changed *c,
                               const Pawl__Command__V1__AuthChange *change)
 {
     switch (change->change_case) {
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ENABLE:
+    case CHANGE(ENABLE):
         return enable(c, change->enable);
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_DISABLE:
+    case CHANGE(DISABLE):
         c->auth->enabled = false;
         return ST_OK;
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_USER_ADD:
+    case CHANGE(USER_ADD):
         return add_user(c, change->user_add);
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_USER_DELETE:
+    case CHANGE(USER_DELETE):
         return delete_user(c, change->user_delete);
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_USER_CHANGE_PASSWORD:
+    case CHANGE(USER_CHANGE_PASSWORD):
         return change_password(c, change->user_change_password);
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_USER_GRANT_ROLE:
+    case CHANGE(USER_GRANT_ROLE):
         return grant_role(c, change->user_grant_role);
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_USER_REVOKE_ROLE:
+    case CHANGE(USER_REVOKE_ROLE):
         return revoke_role(c, change->user_revoke_role);
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_ADD:
+    case CHANGE(ROLE_ADD):
         return add_role(c, change->role_add);
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_DELETE:
+    case CHANGE(ROLE_DELETE):
         return delete_role(c, change->role_delete);
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_GRANT_PERMISSION:
+    case CHANGE(ROLE_GRANT_PERMISSION):
         return grant_permission(c, change->role_grant_permission);
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_REVOKE_PERMISSION:
+    case CHANGE(ROLE_REVOKE_PERMISSION):
         return revoke_permission(c, change->role_revoke_permission);
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_TOKEN_KEY:
+    case CHANGE(TOKEN_KEY):
         auth_set_token_key(c->auth, slice_of(change->token_key));
         return ST_OK;
-    default:
-        /* A kind of change that only a later version knows. */
-        return ST_NOT_APPLIED;
+    case CHANGE(_NOT_SET): /* a kind that only a later version has */
+    case INT_MAX:
+        break;
     }
+    return ST_NOT_APPLIED;
 }
 
 enum status auth_apply(struct auth *a, struct auth_subject who,
@@ -324,8 +331,7 @@ enum status auth_apply(struct auth *a, struct auth_subject who,
     uint64_t revision = a->revision;
     bool was_enabled = a->enabled;
     /* Only a restore proposes a token key, so it needs no permission. */
-    bool is_token_key =
-        change->change_case == PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_TOKEN_KEY;
+    bool is_token_key = change->change_case == CHANGE(TOKEN_KEY);
     enum status st = is_token_key ? ST_OK : auth_check_root(a, who);
 
     if (st == ST_OK) {
@@ -341,4 +347,27 @@ enum status auth_apply(struct auth *a, struct auth_subject who,
     *records = c.records;
     *n_records = c.n;
     return st;
+}
+
+bool auth_change_adds(const Pawl__Command__V1__AuthChange *change)
+{
+    switch (change->change_case) {
+    case CHANGE(USER_ADD):
+    case CHANGE(USER_GRANT_ROLE):
+    case CHANGE(ROLE_ADD):
+    case CHANGE(ROLE_GRANT_PERMISSION):
+        return true;
+    case CHANGE(ENABLE):
+    case CHANGE(DISABLE):
+    case CHANGE(USER_DELETE):
+    case CHANGE(USER_CHANGE_PASSWORD):
+    case CHANGE(USER_REVOKE_ROLE):
+    case CHANGE(ROLE_DELETE):
+    case CHANGE(ROLE_REVOKE_PERMISSION):
+    case CHANGE(TOKEN_KEY):
+    case CHANGE(_NOT_SET):
+    case INT_MAX:
+        break;
+    }
+    return false;
 }

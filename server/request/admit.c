@@ -128,22 +128,6 @@ static bool add_metadata(struct rpc_call *c, Pawl__Command__V1__Command *cmd)
 
 /* ---- the shares of the client -------------------------------------------- */
 
-/*
- * Returns the id of the lease that cmd grants if that lease does not exist yet.
- * Returns 0 for a command that never grants a lease.
- */
-static int64_t lease_to_grant(const Pawl__Command__V1__Command *cmd)
-{
-    switch (cmd->change_case) {
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT:
-        return cmd->lease_grant->id;
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE:
-        return cmd->lock_acquire->ttl != 0 ? cmd->lock_acquire->lease : 0;
-    default:
-        return 0;
-    }
-}
-
 static bool refuse_lease(struct rpc_call *c)
 {
     const struct service *s = service_of(c);
@@ -172,7 +156,7 @@ static bool reserve_leases(struct rpc_call *c,
     const char *user;
     size_t n, n_needed;
 
-    a->lease = lease_to_grant(cmd);
+    a->lease = command_lease_to_grant(cmd);
     a->is_acquire =
         cmd->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE;
     if (q != NULL &&

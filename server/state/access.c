@@ -1,7 +1,7 @@
 /*
- * access.c - the table of messages, and a function for each kind that touches
- * keys. A command that is not in the table needs the role root, and is not
- * checked against guarded prefixes. The request of a method must be in it.
+ * access.c - the table of requests, the policies of commands, and a function
+ * for each kind of message that touches keys. The request of each method must
+ * be in the table.
  */
 #include "server/state/access.h"
 
@@ -315,11 +315,28 @@ static void on_alarm(struct walk *w, const void *m)
 
 /* ---- the table ----------------------------------------------------------- */
 
+struct access_policy {
+    enum access_rule rule;
+    /* Lists the accesses of a message. Set only for ACCESS_KEYS. */
+    void (*each)(struct walk *w, const void *m);
+};
+
+const struct access_policy access_anybody = {ACCESS_ANYBODY, NULL};
+const struct access_policy access_user = {ACCESS_USER, NULL};
+const struct access_policy access_root = {ACCESS_ROOT, NULL};
+const struct access_policy access_unchecked = {ACCESS_UNCHECKED, NULL};
+const struct access_policy access_put = {ACCESS_KEYS, on_put};
+const struct access_policy access_delete_range = {ACCESS_KEYS, on_delete_range};
+const struct access_policy access_txn = {ACCESS_KEYS, on_txn};
+const struct access_policy access_lease_revoke = {ACCESS_KEYS, on_revoke};
+const struct access_policy access_lock_acquire = {ACCESS_KEYS, on_acquire};
+const struct access_policy access_lock_release = {ACCESS_KEYS, on_release};
+const struct access_policy access_alarm = {ACCESS_KEYS, on_alarm};
+
+/* The type of a request, and the two fields of its policy. */
 struct row {
     const ProtobufCMessageDescriptor *type;
     enum access_rule rule;
-
-    /* Lists the accesses of a message. Set only for ACCESS_KEYS. */
     void (*each)(struct walk *w, const void *m);
 };
 
@@ -327,7 +344,6 @@ struct row {
 #define LOCK(name) &v3lockpb__##name##__descriptor
 #define ELECTION(name) &v3electionpb__##name##__descriptor
 #define PAWL(name) &pawl__v1__##name##__descriptor
-#define COMMAND(name) &pawl__command__v1__##name##__descriptor
 
 static const struct row rows[] = {
     {ETCD(range_request), ACCESS_KEYS, on_range},
@@ -404,43 +420,51 @@ static const struct row rows[] = {
     {ETCD(auth_role_delete_request), ACCESS_ROOT, NULL},
     {ETCD(auth_role_grant_permission_request), ACCESS_ROOT, NULL},
     {ETCD(auth_role_revoke_permission_request), ACCESS_ROOT, NULL},
-
-    /* Commands that are not requests themselves. */
-    {COMMAND(lease_grant), ACCESS_USER, NULL},
-    {COMMAND(lease_revoke), ACCESS_KEYS, on_revoke},
-    {COMMAND(lock_acquire), ACCESS_KEYS, on_acquire},
-    {COMMAND(lock_release), ACCESS_KEYS, on_release},
-    {COMMAND(compact), ACCESS_ROOT, NULL},
-    {COMMAND(guard_change), ACCESS_ROOT, NULL},
-    {COMMAND(login), ACCESS_ANYBODY, NULL},
 };
 
-static const struct row *find_row(const ProtobufCMessageDescriptor *type)
+static struct access_policy policy_of(const ProtobufCMessageDescriptor *type)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
         if (rows[i].type == type) {
-            return &rows[i];
+            return (struct access_policy){rows[i].rule, rows[i].each};
         }
     }
-    return NULL;
+    return (struct access_policy){ACCESS_UNKNOWN, NULL};
+}
+
+/* Returns the message in the oneof of c. All its members are pointers to
+ * messages, so c->put stands for any of them. */
+static const void *change_of(const Pawl__Command__V1__Command *c)
+{
+    return c->put;
+}
+
+static enum status walk_message(struct access_policy policy, const void *m,
+                                access_fn *fn, void *context)
+{
+    struct walk w = {fn, context, ST_OK};
+
+    if (policy.each != NULL) {
+        policy.each(&w, m);
+    }
+    return w.status;
 }
 
 enum access_rule access_rule(const ProtobufCMessageDescriptor *type)
 {
-    const struct row *row = find_row(type);
-
-    return row != NULL ? row->rule : ACCESS_UNKNOWN;
+    return policy_of(type).rule;
 }
 
 enum status access_each(const ProtobufCMessage *m, access_fn *fn, void *context)
 {
-    struct walk w = {fn, context, ST_OK};
-    const struct row *row = find_row(m->descriptor);
+    return walk_message(policy_of(m->descriptor), m, fn, context);
+}
 
-    if (row != NULL && row->each != NULL) {
-        row->each(&w, m);
-    }
-    return w.status;
+enum status access_each_of_command(const struct access_policy *policy,
+                                   const Pawl__Command__V1__Command *c,
+                                   access_fn *fn, void *context)
+{
+    return walk_message(*policy, change_of(c), fn, context);
 }
 
 /* ---- decisions ----------------------------------------------------------- */
@@ -520,23 +544,22 @@ static enum status check_one(void *context, const struct access *a)
                                       a->range_end, a->kind);
 }
 
-enum status access_check(const struct access_state *s, struct auth_subject who,
-                         const ProtobufCMessage *m)
+static enum status check_message(const struct access_state *s,
+                                 struct auth_subject who,
+                                 struct access_policy policy, const void *m)
 {
     struct decision d = {s, who};
     enum status st;
 
-    if (!auth_is_enabled(s->auth)) {
-        return ST_OK;
-    }
-    switch (access_rule(m->descriptor)) {
+    switch (policy.rule) {
     case ACCESS_ANYBODY:
+    case ACCESS_UNCHECKED:
         return ST_OK;
     case ACCESS_USER:
         return auth_check_user(s->auth, who);
     case ACCESS_KEYS:
         st = auth_check_user(s->auth, who);
-        return st == ST_OK ? access_each(m, check_one, &d) : st;
+        return st == ST_OK ? walk_message(policy, m, check_one, &d) : st;
     case ACCESS_ROOT:
     case ACCESS_UNKNOWN:
         break;
@@ -544,17 +567,24 @@ enum status access_check(const struct access_state *s, struct auth_subject who,
     return auth_check_root(s->auth, who);
 }
 
+enum status access_check(const struct access_state *s, struct auth_subject who,
+                         const ProtobufCMessage *m)
+{
+    if (!auth_is_enabled(s->auth)) {
+        return ST_OK;
+    }
+    return check_message(s, who, policy_of(m->descriptor), m);
+}
+
 enum status access_check_command(const struct access_state *s,
+                                 const struct access_policy *policy,
                                  const Pawl__Command__V1__Command *c)
 {
     const struct auth_subject who = {c->user, c->auth_revision};
     enum status st = ST_OK;
 
     if (c->by_member || !auth_is_enabled(s->auth) ||
-        c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET ||
-        c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH) {
-        /* A member's own command is always permitted. The applier rejects an
-         * empty command, and auth_apply() checks a change of users. */
+        policy->rule == ACCESS_UNCHECKED) {
         return ST_OK;
     }
     /*
@@ -565,9 +595,5 @@ enum status access_check_command(const struct access_state *s,
         st = auth_check(s->auth, who, slice_of(c->fence->key),
                         (struct slice){NULL, 0}, AUTH_READ);
     }
-    /*
-     * c->put stands for any kind of command: all members of the union are
-     * pointers to messages.
-     */
-    return st == ST_OK ? access_check(s, who, &c->put->base) : st;
+    return st == ST_OK ? check_message(s, who, *policy, change_of(c)) : st;
 }

@@ -1,7 +1,7 @@
 /*
  * access.h - which keys a request reads and writes, and whether its user may do
- * that. One table (access.c) decides this for all requests of clients and all
- * commands of the log.
+ * that. The table in access.c decides this for the requests of clients. The row
+ * of a command (commandtable.h) names one of the policies below.
  *
  * It is deterministic, so all members make the same decision about a command.
  */
@@ -31,6 +31,8 @@ enum access_rule {
     ACCESS_USER,    /* any user */
     ACCESS_KEYS,    /* a user that is permitted all its accesses */
     ACCESS_ROOT,
+    /* Only for commands: anybody, and its fencing token needs no permission. */
+    ACCESS_UNCHECKED,
 };
 enum access_rule access_rule(const ProtobufCMessageDescriptor *type);
 
@@ -49,12 +51,30 @@ struct access_state {
  * auth_check() and auth_check_root(). */
 enum status access_check(const struct access_state *s, struct auth_subject who,
                          const ProtobufCMessage *m);
+
+/* ---- commands ------------------------------------------------------------ */
+
+/* The rule for a kind of command, and the function that lists its accesses. */
+struct access_policy;
+
+/* These are for commands that access no key. Each has the rule of its name. */
+extern const struct access_policy access_anybody, access_user, access_root,
+    access_unchecked;
+/* Each of these is only for the command whose name it has. */
+extern const struct access_policy access_put, access_delete_range, access_txn,
+    access_lease_revoke, access_lock_acquire, access_lock_release, access_alarm;
+
+/* As access_each(), for a command with this policy. */
+enum status access_each_of_command(const struct access_policy *policy,
+                                   const Pawl__Command__V1__Command *c,
+                                   access_fn *fn, void *context);
 /*
  * As access_check(), for a command and its fencing token. A command that a
  * member proposed itself is always permitted. session.c decides who may use a
  * session.
  */
 enum status access_check_command(const struct access_state *s,
+                                 const struct access_policy *policy,
                                  const Pawl__Command__V1__Command *c);
 
 #endif

@@ -1,7 +1,7 @@
 /*
- * alarm.c - the alarms that clients activate, and the commands that they
- * refuse. The alarm that a full member raises by itself is not part of the
- * replicated state: server/node/reports/space.c.
+ * alarm.c - the alarms that clients activate. command.c rejects commands while
+ * one is active. The alarm that a full member raises by itself is not part of
+ * the replicated state: server/node/reports/space.c.
  */
 #include <string.h>
 
@@ -61,12 +61,14 @@ bool applier_load_alarm(struct applier *a, struct alarm alarm)
     return is_known(alarm) && set_alarm(a, alarm, true);
 }
 
-void command_alarm(struct applier *a, const Etcdserverpb__AlarmRequest *rq,
-                   struct applied *out)
+enum status command_alarm(struct applier *a, const command *c,
+                          struct arena *arena, struct applied *out)
 {
+    const Etcdserverpb__AlarmRequest *rq = c->alarm;
     struct alarm x = {rq->memberid, rq->alarm};
     struct changeset_row row = {.kind = CHANGESET_ALARM};
 
+    (void)arena;
     row.alarm.member = x.member;
     row.alarm.type = x.type;
     row.alarm.is_active =
@@ -76,58 +78,5 @@ void command_alarm(struct applier *a, const Etcdserverpb__AlarmRequest *rq,
         out->has_alarm = true;
         applier_note(a, &row);
     }
-}
-
-/* ---- commands that alarms reject ----------------------------------------- */
-
-bool command_adds_data(const Pawl__Command__V1__Command *c)
-{
-    switch (c->change_case) {
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_PUT:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE:
-        return true;
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
-        return txn_has_put(c->txn);
-    default:
-        return false;
-    }
-}
-
-static bool changes_data(const Pawl__Command__V1__Command *c)
-{
-    switch (c->change_case) {
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT:
-        return true;
-    default:
-        return command_adds_data(c);
-    }
-}
-
-/*
- * Alarms do not reject the commands that members propose themselves, because
- * members rely on them. Three such commands are exceptions, because they would
- * change the keys or their history: CORRUPT rejects them, and the member
- * proposes them again later. Two of the three are checked here: the removal of
- * a waiter, and automatic compaction. command_lease_revoke() checks the expiry
- * of a lease.
- */
-enum status alarms_check(const struct applier *a,
-                         const Pawl__Command__V1__Command *c)
-{
-    bool is_repeated =
-        c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE ||
-        c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT;
-
-    if (a->n_alarms == 0 || (c->by_member && !is_repeated)) {
-        return ST_OK;
-    }
-    if (applier_has_alarm(a, ETCDSERVERPB__ALARM_TYPE__CORRUPT)) {
-        return changes_data(c) ? ST_CORRUPT : ST_OK;
-    }
-    return command_adds_data(c) ? ST_NO_SPACE : ST_OK;
+    return ST_OK;
 }

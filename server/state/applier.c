@@ -162,16 +162,23 @@ const struct members *applier_member_set(const struct applier *a)
 
 /* ---- applying ------------------------------------------------------------ */
 
+/* Returns NULL if the entry is not a command, or is malformed. */
+static const command *decode(const struct raft_entry *e, struct arena *arena)
+{
+    if (e->type != RAFT_ENTRY_COMMAND) {
+        return NULL;
+    }
+    return pawl__command__v1__command__unpack(&arena->allocator, e->size,
+                                              e->data);
+}
+
 /* Begin an entry. Returns false if it cannot begin, because it needs a higher
  * level than this applier supports, or values that are only on disk. */
 static bool first_step(struct applier *a, const struct raft_entry *e,
                        size_t work_max, struct arena *arena,
                        struct applied *out)
 {
-    const Pawl__Command__V1__Command *c =
-        e->type == RAFT_ENTRY_COMMAND ? pawl__command__v1__command__unpack(
-                                            &arena->allocator, e->size, e->data)
-                                      : NULL;
+    const command *c = decode(e, arena);
 
     ASSERT(e->term >= a->term);
     *out = (struct applied){.work = 1 + e->size / WORK_UNIT_BYTES,
@@ -180,8 +187,12 @@ static bool first_step(struct applier *a, const struct raft_entry *e,
         return false;
     }
     if (c != NULL && a->wanted_index != e->index) {
+        const struct command_kind *kind = command_kind_of(c);
+
         a->wanted_index = e->index;
-        out->work += command_want_values(a, c);
+        if (kind->want_values != NULL) {
+            out->work += kind->want_values(a->kv, c);
+        }
         previous_want(a->kv, c);
     }
     if (kv_is_waiting(a->kv)) {
@@ -267,6 +278,49 @@ void applier_apply(struct applier *a, const struct raft_entry *e,
 bool applier_is_settled(const struct applier *a)
 {
     return !kv_is_writing(a->kv);
+}
+
+/* ---- committed entries that are not applied yet -------------------------- */
+
+raft_index applier_foreseen(const struct applier *a)
+{
+    return a->foreseen > a->index ? a->foreseen : a->index;
+}
+
+/*
+ * Mark the lease that c may end. Returns false if it may concern any lease.
+ * Keepalives wait even for a command that will be rejected, which only delays
+ * them.
+ */
+static bool foresee_command(struct applier *a, const command *c,
+                            raft_index index)
+{
+    const struct command_kind *kind = command_kind_of(c);
+
+    if (c->level > a->level_max) {
+        return false; /* its effect is unknown */
+    }
+    return kind->foresee == NULL || kind->foresee(a->leases, c, index);
+}
+
+void applier_foresee(struct applier *a, const struct raft_entry *e)
+{
+    const command *c;
+    struct arena arena;
+
+    ASSERT(e->index == applier_foreseen(a) + 1);
+    arena_init(&arena);
+    c = decode(e, &arena);
+    if (c == NULL || foresee_command(a, c, e->index)) {
+        a->foreseen = e->index;
+    }
+    arena_release(&arena);
+}
+
+bool applier_keeps_lease(const struct applier *a, int64_t id, raft_index index)
+{
+    return applier_foreseen(a) >= index && lease_exists(a->leases, id) &&
+           lease_expected_revoke(a->leases, id) <= a->index;
 }
 
 /* ---- background work ----------------------------------------------------- */

@@ -55,8 +55,8 @@ struct applied {
      * a struct kv_pin. rq is from the arena. */
     struct kv_read prev_kvs;
     /* The response, by the kind of the command. Its memory is from the arena.
-     * The caller sets the headers. session.c must be able to replay it,
-     * except for lock_acquire. */
+     * The caller sets the headers. A repeated request gets it from the column
+     * `replay` of commandtable.h. */
     union {
         Etcdserverpb__PutResponse put;
         Etcdserverpb__DeleteRangeResponse delete_range;
@@ -167,6 +167,12 @@ bool applier_has_alarm(const struct applier *a, Etcdserverpb__AlarmType type);
 /* Returns true for a put, a transaction with a put, a lease grant and a lock
  * request. A quota and the alarm NOSPACE reject these commands. */
 bool command_adds_data(const Pawl__Command__V1__Command *c);
+/* Returns false for the commands that are accepted even with a full disk,
+ * because they free space or must not wait. */
+bool command_uses_space(const Pawl__Command__V1__Command *c);
+/* Returns the id of the lease that c grants if that lease does not exist yet,
+ * or 0 if c grants none. */
+int64_t command_lease_to_grant(const Pawl__Command__V1__Command *c);
 
 /* Estimate what the command would cost now, beyond its own size: see
  * txn_cost(). */

@@ -1,7 +1,13 @@
 /*
  * internal.h - the state of the applier, and the functions that its files
- * share. Calls go one way: applier.c calls command.c, which calls
- * leasecommand.c, session.c, alarm.c and level.c. All of them call note.c.
+ * share. Calls go one way:
+ *
+ *     applier.c                                    the steps of an entry
+ *     command.c                                    the checks of a command
+ *     session.c, level.c, previous.c
+ *     commandtable.c                               a row for each kind
+ *     keycommand.c, admincommand.c, leasecommand.c, alarm.c
+ *     note.c                                       records the changes
  */
 #ifndef PAWL_STATE_INTERNAL_H
 #define PAWL_STATE_INTERNAL_H
@@ -9,6 +15,7 @@
 #include "proto/base/bytes.h"
 #include "server/state/applier.h"
 #include "server/state/changeset.h"
+#include "server/state/commandtable.h"
 #include "server/state/members.h"
 
 /* A changeset that was taken and is not persisted yet, with the revision of the
@@ -79,43 +86,44 @@ enum status command_refuse(const char *why, struct arena *arena,
 
 /* ---- alarm.c ------------------------------------------------------------- */
 
-void command_alarm(struct applier *a, const Etcdserverpb__AlarmRequest *rq,
-                   struct applied *out);
-/* Returns ST_CORRUPT or ST_NO_SPACE if an alarm rejects the command. */
-enum status alarms_check(const struct applier *a,
-                         const Pawl__Command__V1__Command *c);
+command_apply_fn command_alarm;
 
 /* ---- command.c ----------------------------------------------------------- */
 
-/* Request the stored values that c may need, as txn_want_values() does. */
-size_t command_want_values(struct applier *a,
-                           const Pawl__Command__V1__Command *c);
 /* Check and execute a command. c is NULL if the entry could not be decoded. */
 void command_apply(struct applier *a, const Pawl__Command__V1__Command *c,
                    struct arena *arena, struct applied *out);
+
+/* ---- keycommand.c -------------------------------------------------------- */
+
+command_apply_fn command_put, command_delete_range, command_txn,
+    command_compact, command_skip_revisions;
+command_want_values_fn command_want_values_of_put, command_want_values_of_txn;
+command_want_previous_fn command_want_previous_of_put,
+    command_want_previous_of_delete, command_want_previous_of_txn;
+command_summarize_fn command_summarize_delete, command_summarize_txn;
+command_replay_fn command_replay_put, command_replay_delete, command_replay_txn;
+
+/* ---- admincommand.c ------------------------------------------------------ */
+
+command_apply_fn command_auth, command_login, command_guard,
+    command_member_publish;
+command_summarize_fn command_summarize_guard;
+command_replay_fn command_replay_guard;
+/* Returns the text of the error st, with the prefix and the lock of g. */
+const char *command_describe_guard(enum status st, const struct guard *g,
+                                   struct arena *arena);
 void configuration_apply(struct applier *a, const struct raft_entry *e,
                          struct arena *arena, struct applied *out);
 
 /* ---- leasecommand.c ------------------------------------------------------ */
 
-/* user is the auth_user_id() of the command's user, who owns a lease that the
- * command creates. */
-enum status command_lease_grant(struct applier *a, uint64_t user,
-                                const Pawl__Command__V1__LeaseGrant *rq,
-                                struct applied *out);
-enum status command_lease_revoke(struct applier *a,
-                                 const Pawl__Command__V1__LeaseRevoke *rq,
-                                 struct arena *arena, struct applied *out);
-enum status
-command_lease_checkpoint(struct applier *a,
-                         const Pawl__Command__V1__LeaseCheckpoint *rq,
-                         struct arena *arena, struct applied *out);
-enum status command_lock_acquire(struct applier *a, uint64_t user,
-                                 const Pawl__Command__V1__LockAcquire *rq,
-                                 struct arena *arena, struct applied *out);
-enum status command_lock_release(struct applier *a,
-                                 const Pawl__Command__V1__LockRelease *rq,
-                                 struct arena *arena, struct applied *out);
+command_apply_fn command_lease_grant, command_lease_revoke,
+    command_lease_checkpoint, command_lock_acquire, command_lock_release;
+command_summarize_fn command_summarize_grant, command_summarize_release;
+command_replay_fn command_replay_grant, command_replay_release;
+command_foresee_fn command_foresee_revoke, command_foresee_release,
+    command_foresee_orphans;
 /* Delete keys of a->revoking until the step is full. The lease ends with its
  * last key. */
 void command_continue_revoke(struct applier *a);
@@ -141,11 +149,6 @@ bool session_admit(struct applier *a, const Pawl__Command__V1__Command *c,
  * revision_before is the revision of the store before the entry. */
 void session_record(struct applier *a, int64_t revision_before,
                     struct arena *arena, struct applied *out);
-/*
- * Add the removal of a lease's slots to the changeset. Call it just before the
- * lease ends.
- */
-void session_end(struct applier *a, int64_t lease);
 /* Add the changed slots to the changeset, just before it is taken. */
 void sessions_store(struct applier *a);
 /* Assert the invariants of the session of this lease. */

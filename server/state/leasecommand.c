@@ -1,6 +1,7 @@
 /*
  * leasecommand.c - the commands about leases and locks: a lock is a key that is
- * attached to a lease.
+ * attached to a lease. commandtable.h describes the job of each command's
+ * function.
  */
 #include <stdlib.h>
 
@@ -60,6 +61,20 @@ static void record_end(struct applier *a, int64_t id, uint64_t end_ms)
     }
 }
 
+/* Add the removal of a lease's slots (session.c) to the changeset. */
+static void note_removed_slots(struct applier *a, int64_t lease)
+{
+    struct changeset_row row = {.kind = CHANGESET_SLOT_REMOVED};
+
+    row.slot.lease = lease;
+    for (uint64_t used = lease_used_slots(a->leases, lease); used != 0;
+         used >>= 1, row.slot.slot++) {
+        if ((used & 1) != 0) {
+            applier_note(a, &row);
+        }
+    }
+}
+
 /* The keys are deleted in byte order (REV5). */
 void command_continue_revoke(struct applier *a)
 {
@@ -80,7 +95,7 @@ void command_continue_revoke(struct applier *a)
     } while (n > REVOKED_KEYS);
     applier_note_keys(a); /* detaches the keys from the lease */
     record_end(a, a->revoking, 0);
-    session_end(a, a->revoking);
+    note_removed_slots(a, a->revoking);
     st = lease_revoke(a->leases, a->revoking);
     ASSERT(st == ST_OK);
     a->figures.leases_revoked++;
@@ -96,13 +111,15 @@ static void revoke(struct applier *a, int64_t id)
     command_continue_revoke(a);
 }
 
-enum status command_lease_grant(struct applier *a, uint64_t user,
-                                const Pawl__Command__V1__LeaseGrant *rq,
-                                struct applied *out)
+enum status command_lease_grant(struct applier *a, const command *c,
+                                struct arena *arena, struct applied *out)
 {
-    enum status st =
-        grant(a, rq->id, rq->ttl, (struct lease_owner){user, rq->is_session});
+    const Pawl__Command__V1__LeaseGrant *rq = c->lease_grant;
+    const struct lease_owner owner = {auth_user_id(a->auth, c->user),
+                                      rq->is_session};
+    enum status st = grant(a, rq->id, rq->ttl, owner);
 
+    (void)arena;
     if (st == ST_OK) {
         out->lease_grant.id = rq->id;
         out->lease_grant.ttl = lease_ttl_s(a->leases, rq->id);
@@ -119,10 +136,11 @@ enum status command_lease_grant(struct applier *a, uint64_t user,
  * than the leader that proposed it (I1). Nor does an expiry end a new lease
  * that got the same id after the leader found the old one expired.
  */
-enum status command_lease_revoke(struct applier *a,
-                                 const Pawl__Command__V1__LeaseRevoke *rq,
+enum status command_lease_revoke(struct applier *a, const command *c,
                                  struct arena *arena, struct applied *out)
 {
+    const Pawl__Command__V1__LeaseRevoke *rq = c->lease_revoke;
+
     if (rq->expiry_term != 0 && rq->expiry_term != a->term) {
         out->text = arena_printf(
             arena,
@@ -152,11 +170,10 @@ enum status command_lease_revoke(struct applier *a,
 
 /* Apply a checkpoint. It skips leases that were revoked, or granted again,
  * after the leader proposed it. */
-enum status
-command_lease_checkpoint(struct applier *a,
-                         const Pawl__Command__V1__LeaseCheckpoint *rq,
-                         struct arena *arena, struct applied *out)
+enum status command_lease_checkpoint(struct applier *a, const command *c,
+                                     struct arena *arena, struct applied *out)
 {
+    const Pawl__Command__V1__LeaseCheckpoint *rq = c->lease_checkpoint;
     uint64_t time_ms = leases_time(a->leases);
 
     if (rq->n_remaining != rq->n_ids || rq->time > LEASE_TIME_MAX_MS) {
@@ -302,10 +319,10 @@ static void answer_acquire(const struct applier *a, struct slice name,
     }
 }
 
-enum status command_lock_acquire(struct applier *a, uint64_t user,
-                                 const Pawl__Command__V1__LockAcquire *rq,
+enum status command_lock_acquire(struct applier *a, const command *c,
                                  struct arena *arena, struct applied *out)
 {
+    const Pawl__Command__V1__LockAcquire *rq = c->lock_acquire;
     struct slice name = slice_of(rq->name);
     struct slice key = lock_key(name, rq->lease, arena);
     enum status st = check_acquire(a, rq, key);
@@ -318,6 +335,8 @@ enum status command_lock_acquire(struct applier *a, uint64_t user,
     if (!rq->try_only || kv_get(a->kv, key, &pair) ||
         lock_has_room(a->locks, name, mode_of(rq))) {
         if (!lease_exists(a->leases, rq->lease)) {
+            uint64_t user = auth_user_id(a->auth, c->user);
+
             st = grant(a, rq->lease, rq->ttl,
                        (struct lease_owner){.user = user});
             /*
@@ -375,10 +394,10 @@ static void write_reason(struct applier *a,
     ASSERT(st == ST_OK);
 }
 
-enum status command_lock_release(struct applier *a,
-                                 const Pawl__Command__V1__LockRelease *rq,
+enum status command_lock_release(struct applier *a, const command *c,
                                  struct arena *arena, struct applied *out)
 {
+    const Pawl__Command__V1__LockRelease *rq = c->lock_release;
     struct slice key = slice_of(rq->key);
     struct kv_change pair;
 
@@ -406,57 +425,65 @@ enum status command_lock_release(struct applier *a,
     return ST_OK;
 }
 
+/* ---- repeated requests --------------------------------------------------- */
+
+void command_summarize_grant(const struct applied *result, struct summary *s)
+{
+    s->numbers[0] = result->lease_grant.id;
+    s->numbers[1] = result->lease_grant.ttl;
+    s->numbers[2] = (int64_t)result->lease_grant.granted_index;
+    s->n = 3;
+}
+
+enum status command_replay_grant(const struct replay *r, struct applied *out)
+{
+    ASSERT(r->n_numbers == 3);
+    out->lease_grant.id = r->numbers[0];
+    out->lease_grant.ttl = r->numbers[1];
+    out->lease_grant.granted_index = (raft_index)r->numbers[2];
+    return ST_OK;
+}
+
+void command_summarize_release(const struct applied *result, struct summary *s)
+{
+    s->numbers[0] = result->lock_release.released;
+    s->n = 1;
+}
+
+enum status command_replay_release(const struct replay *r, struct applied *out)
+{
+    ASSERT(r->n_numbers == 1);
+    out->lock_release.released = r->numbers[0] != 0;
+    return ST_OK;
+}
+
 /* ---- committed entries that are not applied yet -------------------------- */
 
-raft_index applier_foreseen(const struct applier *a)
+bool command_foresee_revoke(struct leases *leases, const command *c,
+                            raft_index index)
 {
-    return a->foreseen > a->index ? a->foreseen : a->index;
+    lease_expect_revoke(leases, c->lease_revoke->id, index);
+    return true;
 }
 
-/*
- * Keepalives wait for a command that may end their lease, even if the command
- * will be rejected. That only delays them, so this function does not check for
- * it.
- */
-void applier_foresee(struct applier *a, const struct raft_entry *e)
+bool command_foresee_release(struct leases *leases, const command *c,
+                             raft_index index)
 {
-    const Pawl__Command__V1__Command *c = NULL;
-    struct arena arena;
+    const Pawl__Command__V1__LockRelease *rq = c->lock_release;
 
-    ASSERT(e->index == applier_foreseen(a) + 1);
-    a->foreseen = e->index;
-    arena_init(&arena);
-    if (e->type == RAFT_ENTRY_COMMAND) {
-        c = pawl__command__v1__command__unpack(&arena.allocator, e->size,
-                                               e->data);
+    if (rq->revoke_lease) {
+        lease_expect_revoke(leases, lock_lease_of_key(slice_of(rq->key)),
+                            index);
     }
-    if (c != NULL && c->level > a->level_max) {
-        a->foreseen--; /* stop before a command whose effect is unknown */
-        c = NULL;
-    }
-    switch (c != NULL ? c->change_case
-                      : PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET) {
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE:
-        lease_expect_revoke(a->leases, c->lease_revoke->id, e->index);
-        break;
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE:
-        if (c->lock_release->revoke_lease) {
-            lease_expect_revoke(
-                a->leases, lock_lease_of_key(slice_of(c->lock_release->key)),
-                e->index);
-        }
-        break;
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS:
-        a->foreseen--; /* stop here: this command orphans every lease */
-        break;
-    default:
-        break;
-    }
-    arena_release(&arena);
+    return true;
 }
 
-bool applier_keeps_lease(const struct applier *a, int64_t id, raft_index index)
+/* A command that orphans the leases concerns all of them. */
+bool command_foresee_orphans(struct leases *leases, const command *c,
+                             raft_index index)
 {
-    return applier_foreseen(a) >= index && lease_exists(a->leases, id) &&
-           lease_expected_revoke(a->leases, id) <= a->index;
+    (void)leases;
+    (void)c;
+    (void)index;
+    return false;
 }

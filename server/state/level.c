@@ -5,35 +5,9 @@
 
 #include "server/state/internal.h"
 
-/* A new kind of command must be listed here before it can be proposed. */
-static unsigned level_of(const Pawl__Command__V1__Command *c)
+static unsigned level_of(const command *c)
 {
-    unsigned level = 0;
-
-    switch (c->change_case) {
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_PUT:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_CHECKPOINT:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LOGIN:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET:
-        level = LEVEL_FIRST;
-        break;
-    default:
-        break;
-    }
-    ASSERT(level != 0);
-    return level;
+    return command_kind_of(c)->level(c);
 }
 
 const struct release this_release = {.level = LEVEL_MAX, .level_of = level_of};

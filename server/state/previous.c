@@ -6,6 +6,7 @@
 #include "proto/base/bytes.h"
 #include "server/base/task.h"
 #include "server/kv/cache.h"
+#include "server/state/commandtable.h"
 
 /*
  * The most bytes of later entries that are inspected. An old value is about as
@@ -13,56 +14,16 @@
  */
 #define AHEAD_BYTES ((size_t)512 << 10)
 
-static void want_deleted(struct kv *kv,
-                         const Etcdserverpb__DeleteRangeRequest *rq)
+void previous_want(struct kv *kv, const command *c)
 {
-    if (rq->range_end.len == 0) {
-        kv_want_previous(kv, slice_of(rq->key));
-    }
-}
+    const struct command_kind *kind;
 
-/*
- * The comparisons are not evaluated yet, so this function requests the values
- * for both lists of operations.
- */
-static void want_of_txn(struct kv *kv, const Etcdserverpb__TxnRequest *rq)
-{
-    for (size_t i = 0; i < rq->n_success + rq->n_failure; i++) {
-        const Etcdserverpb__RequestOp *op = txn_operation(rq, i);
-
-        switch (op->request_case) {
-        case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT:
-            kv_want_previous(kv, slice_of(op->request_put->key));
-            break;
-        case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE:
-            want_deleted(kv, op->request_delete_range);
-            break;
-        case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN:
-            want_of_txn(kv, op->request_txn);
-            break;
-        default:
-            break;
-        }
-    }
-}
-
-void previous_want(struct kv *kv, const Pawl__Command__V1__Command *c)
-{
     if (c == NULL || !kv_has_previous_watchers(kv)) {
         return;
     }
-    switch (c->change_case) {
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_PUT:
-        kv_want_previous(kv, slice_of(c->put->key));
-        break;
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE:
-        want_deleted(kv, c->delete_range);
-        break;
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
-        want_of_txn(kv, c->txn);
-        break;
-    default:
-        break;
+    kind = command_kind_of(c);
+    if (kind->want_previous != NULL) {
+        kind->want_previous(kv, c);
     }
 }
 

@@ -26,14 +26,6 @@
 
 #include "server/state/internal.h"
 
-/* The most numbers in a recorded outcome. A transaction with TXN_OPS_MAX
- * deletes fits. */
-#define NUMBERS_MAX 160
-
-#define CHANGE(name) PAWL__COMMAND__V1__COMMAND__CHANGE_##name
-
-typedef Pawl__Command__V1__Command command;
-
 /* The hash of a request includes the kind of the command, so that a collision
  * cannot replay the outcome of another kind. */
 static uint64_t hash_of(const command *c)
@@ -50,35 +42,6 @@ static enum status without_response(const struct applied *result)
 }
 
 /* ---- recording ----------------------------------------------------------- */
-
-/* Store the numbers that replay() needs for a command that has succeeded.
- * Returns how many are needed, which may be more than NUMBERS_MAX. */
-static size_t summarize(const command *c, const struct applied *result,
-                        int64_t revision_before, int64_t numbers[NUMBERS_MAX])
-{
-    switch (c->change_case) {
-    case CHANGE(DELETE_RANGE):
-        numbers[0] = result->delete_range.deleted;
-        return 1;
-    case CHANGE(TXN):
-        numbers[0] = revision_before;
-        return 1 + txn_summarize(&result->txn.response, numbers + 1,
-                                 NUMBERS_MAX - 1);
-    case CHANGE(LEASE_GRANT):
-        numbers[0] = result->lease_grant.id;
-        numbers[1] = result->lease_grant.ttl;
-        numbers[2] = (int64_t)result->lease_grant.granted_index;
-        return 3;
-    case CHANGE(LOCK_RELEASE):
-        numbers[0] = result->lock_release.released;
-        return 1;
-    case CHANGE(GUARD):
-        numbers[0] = result->guard_changed;
-        return 1;
-    default:
-        return 0;
-    }
-}
 
 static struct slice pack_outcome(int64_t *numbers, size_t n,
                                  struct arena *arena)
@@ -106,20 +69,25 @@ void session_record(struct applier *a, int64_t revision_before,
                     struct arena *arena, struct applied *out)
 {
     const command *c = a->sequenced;
-    int64_t numbers[NUMBERS_MAX];
-    size_t n =
-        out->status == ST_OK ? summarize(c, out, revision_before, numbers) : 0;
+    const struct command_kind *kind = command_kind_of(c);
+    struct summary summary; /* not zeroed, because it is large */
     struct lease_slot s = {
         .lease = c->sequence->lease,
         .slot = c->sequence->number % LEASE_SLOTS,
         .sequence = c->sequence->number,
         .request_hash = hash_of(c),
-        .status = n <= NUMBERS_MAX ? out->status : without_response(out),
+        .status = out->status,
         .revision = out->revision,
     };
 
-    if (n > 0 && n <= NUMBERS_MAX) {
-        s.outcome = pack_outcome(numbers, n, arena);
+    if (out->status == ST_OK && kind->summarize != NULL) {
+        summary.revision_before = revision_before;
+        kind->summarize(out, &summary);
+        if (summary.n <= SUMMARY_NUMBERS_MAX) {
+            s.outcome = pack_outcome(summary.numbers, summary.n, arena);
+        } else {
+            s.status = without_response(out);
+        }
     }
     /*
      * This fails if the command has revoked the lease of its own session. Then
@@ -145,93 +113,7 @@ void sessions_store(struct applier *a)
     }
 }
 
-void session_end(struct applier *a, int64_t lease)
-{
-    struct changeset_row row = {.kind = CHANGESET_SLOT_REMOVED};
-
-    row.slot.lease = lease;
-    for (uint64_t used = lease_used_slots(a->leases, lease); used != 0;
-         used >>= 1, row.slot.slot++) {
-        if ((used & 1) != 0) {
-            applier_note(a, &row);
-        }
-    }
-}
-
 /* ---- replaying ----------------------------------------------------------- */
-
-/* Make out read the previous pairs of a replayed put or delete, from the
- * revision before it. */
-static enum status read_previous(const struct applier *a, struct applied *out)
-{
-    out->prev_kvs.revision = out->revision - 1;
-    out->prev_kvs.sub = KV_WHOLE_REVISION;
-    return out->prev_kvs.revision < kv_compacted(a->kv) ? ST_COMPACTED : ST_OK;
-}
-
-static enum status replay_put(const struct applier *a,
-                              const Etcdserverpb__PutRequest *rq,
-                              struct arena *arena, struct applied *out)
-{
-    etcdserverpb__put_response__init(&out->put);
-    if (!rq->prev_kv) {
-        return ST_OK;
-    }
-    txn_read_replaced(rq, arena, &out->prev_kvs);
-    return read_previous(a, out);
-}
-
-static enum status replay_delete(const struct applier *a,
-                                 const Etcdserverpb__DeleteRangeRequest *rq,
-                                 int64_t deleted, struct arena *arena,
-                                 struct applied *out)
-{
-    etcdserverpb__delete_range_response__init(&out->delete_range);
-    out->delete_range.deleted = deleted;
-    if (!rq->prev_kv || deleted == 0) {
-        return ST_OK;
-    }
-    txn_read_deleted(rq, arena, &out->prev_kvs);
-    return read_previous(a, out);
-}
-
-/* Rebuild the result of a successful command from the numbers of
- * summarize(). */
-static enum status replay_result(const struct applier *a, const command *c,
-                                 const int64_t *numbers, size_t n,
-                                 struct arena *arena, struct applied *out)
-{
-    switch (c->change_case) {
-    case CHANGE(PUT):
-        return replay_put(a, c->put, arena, out);
-    case CHANGE(DELETE_RANGE):
-        ASSERT(n == 1);
-        return replay_delete(a, c->delete_range, numbers[0], arena, out);
-    case CHANGE(TXN):
-        ASSERT(n >= 2);
-        out->has_failed_comparison = numbers[1] == 0;
-        return txn_replay(a->kv, c->txn,
-                          &(struct txn_summary){numbers[0], out->revision,
-                                                numbers + 1, n - 1},
-                          arena, &out->txn);
-    case CHANGE(LEASE_GRANT):
-        ASSERT(n == 3);
-        out->lease_grant.id = numbers[0];
-        out->lease_grant.ttl = numbers[1];
-        out->lease_grant.granted_index = (raft_index)numbers[2];
-        return ST_OK;
-    case CHANGE(LOCK_RELEASE):
-        ASSERT(n == 1);
-        out->lock_release.released = numbers[0] != 0;
-        return ST_OK;
-    case CHANGE(GUARD):
-        ASSERT(n == 1);
-        out->guard_changed = numbers[0] != 0;
-        return ST_OK;
-    default:
-        return ST_OK;
-    }
-}
 
 static enum status replay(const struct applier *a, const command *c,
                           const struct lease_slot *last, struct arena *arena,
@@ -239,13 +121,16 @@ static enum status replay(const struct applier *a, const command *c,
 {
     const Pawl__Command__V1__Outcome *m = pawl__command__v1__outcome__unpack(
         &arena->allocator, last->outcome.size, last->outcome.data);
+    const struct command_kind *kind = command_kind_of(c);
     enum status st = last->status;
 
     ASSERT(m != NULL);
     out->is_replay = true;
     out->revision = last->revision;
-    if (st == ST_OK) {
-        st = replay_result(a, c, m->numbers, m->n_numbers, arena, out);
+    if (st == ST_OK && kind->replay != NULL) {
+        const struct replay r = {a, c, m->numbers, m->n_numbers, arena};
+
+        st = kind->replay(&r, out);
         st = st == ST_COMPACTED ? without_response(out) : st;
     }
     if (st == ST_RESPONSE_LOST) {

@@ -60,46 +60,6 @@ bool node_majority_has_space(const struct node *n)
     return 2 * n_with_space > n_voters;
 }
 
-static bool adds_to_auth(const Pawl__Command__V1__AuthChange *c)
-{
-    switch (c->change_case) {
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_USER_ADD:
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_USER_GRANT_ROLE:
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_ADD:
-    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_GRANT_PERMISSION:
-        return true;
-    default:
-        return false;
-    }
-}
-
-/* Returns false for the commands that are accepted even with a full disk,
- * because they free space or must not wait. */
-static bool uses_space(const Pawl__Command__V1__Command *c)
-{
-    switch (c->change_case) {
-    case PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_LOGIN:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM:
-        return false;
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH:
-        return adds_to_auth(c->auth);
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD:
-        /* The removal of a guard is accepted. With a full disk no lock is
-         * granted, so the guarded keys could not be deleted otherwise. */
-        return c->guard->lock.len > 0;
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
-        return txn_has_put(c->txn);
-    default:
-        return true;
-    }
-}
-
 /* The member that received a write has checked the memory quota already. The
  * leader checks it again, because many writes may have passed that check before
  * the first of them was applied. */
@@ -115,8 +75,8 @@ bool node_rejects_for_space(struct node *n, const uint8_t *data, size_t size)
     }
     arena_init(&arena);
     c = pawl__command__v1__command__unpack(&arena.allocator, size, data);
-    rejects =
-        c != NULL && (is_disk_full ? uses_space(c) : command_adds_data(c));
+    rejects = c != NULL &&
+              (is_disk_full ? command_uses_space(c) : command_adds_data(c));
     arena_release(&arena);
     return rejects;
 }

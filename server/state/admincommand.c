@@ -1,0 +1,195 @@
+/*
+ * admincommand.c - the commands about users, guards and members, and the
+ * entries that change the configuration. commandtable.h describes the job of
+ * each command's function.
+ */
+#include <string.h>
+
+#include "server/state/internal.h"
+
+/* ---- users and roles ----------------------------------------------------- */
+
+enum status command_auth(struct applier *a, const command *c,
+                         struct arena *arena, struct applied *out)
+{
+    const struct auth_subject who = {c->user, c->auth_revision};
+    struct auth_record *records;
+    size_t n, n_users, n_roles;
+    enum status st = auth_apply(a->auth, who, c->auth, arena, &records, &n);
+
+    /* A change may visit or move all users and roles. */
+    (void)auth_users(a->auth, &n_users);
+    (void)auth_roles(a->auth, &n_roles);
+    out->work += n > 0 ? n_users + n_roles : 0;
+    for (size_t i = 0; i < n; i++) {
+        applier_note(a, &(struct changeset_row){.kind = CHANGESET_AUTH,
+                                                .auth = records[i]});
+    }
+    out->permissions_changed = n > 0;
+    return st;
+}
+
+enum status command_login(struct applier *a, const command *c,
+                          struct arena *arena, struct applied *out)
+{
+    (void)a;
+    (void)arena;
+    out->login_revision = c->login->auth_revision;
+    return ST_OK;
+}
+
+/* ---- guards -------------------------------------------------------------- */
+
+const char *command_describe_guard(enum status st, const struct guard *g,
+                                   struct arena *arena)
+{
+    return arena_printf(arena, "%s: prefix \"%s\", lock \"%s\"",
+                        status_text(st), arena_printable(arena, g->prefix),
+                        arena_printable(arena, g->lock));
+}
+
+enum status command_guard(struct applier *a, const command *c,
+                          struct arena *arena, struct applied *out)
+{
+    const Pawl__Command__V1__GuardChange *rq = c->guard;
+    const struct guard g = {slice_of(rq->prefix), slice_of(rq->lock)};
+    const struct guard *old = guards_find_overlap(&a->guards, g.prefix);
+    enum status st = ST_OK;
+
+    if (g.lock.size == 0) {
+        out->guard_changed = guards_remove(&a->guards, g.prefix);
+    } else if (old == NULL || !slice_equal(old->prefix, g.prefix) ||
+               !slice_equal(old->lock, g.lock)) {
+        st = guards_add(&a->guards, &g);
+        out->guard_changed = st == ST_OK;
+    }
+    if (st == ST_GUARD_OVERLAP) {
+        ASSERT(old != NULL);
+        out->text = command_describe_guard(st, old, arena);
+    }
+    if (out->guard_changed) {
+        applier_note(
+            a, &(struct changeset_row){.kind = CHANGESET_GUARD, .guard = g});
+    }
+    return st;
+}
+
+void command_summarize_guard(const struct applied *result, struct summary *s)
+{
+    s->numbers[0] = result->guard_changed;
+    s->n = 1;
+}
+
+enum status command_replay_guard(const struct replay *r, struct applied *out)
+{
+    ASSERT(r->n_numbers == 1);
+    out->guard_changed = r->numbers[0] != 0;
+    return ST_OK;
+}
+
+/* ---- members ------------------------------------------------------------- */
+
+static void note_member(struct applier *a, const struct member *m,
+                        struct arena *arena)
+{
+    struct changeset_row row = {.kind = CHANGESET_MEMBER};
+
+    row.member.id = m->id;
+    row.member.is_learner = m->is_learner;
+    row.member.auto_promote = m->auto_promote;
+    row.member.replaces = m->replaces;
+    row.member.peer_key = member_key(m);
+    row.member.name = slice_of_text(m->name);
+    row.member.peer_urls = urls_join(m->peer_urls, m->n_peer_urls, arena);
+    row.member.client_urls = urls_join(m->client_urls, m->n_client_urls, arena);
+    applier_note(a, &row);
+}
+
+/*
+ * Returns true if a member publishes another peer key than before. Its first
+ * key is final (F6). The only member of a cluster is exempt: it may have lost
+ * its key files, and no other member could replace it.
+ */
+static bool has_other_key(const struct applier *a, const struct member *known,
+                          const Pawl__Command__V1__MemberPublish *rq)
+{
+    struct slice key = member_key(known);
+
+    return a->members.n > 1 && key.size > 0 &&
+           rq->peer_key.len == PEER_KEY_BYTES &&
+           memcmp(key.data, rq->peer_key.data, key.size) != 0;
+}
+
+enum status command_member_publish(struct applier *a, const command *c,
+                                   struct arena *arena, struct applied *out)
+{
+    const Pawl__Command__V1__MemberPublish *rq = c->member_publish;
+    struct member *known = members_find(&a->members, rq->id);
+    struct member m;
+
+    if (known == NULL) {
+        out->text = arena_printf(arena, "pawl: not applied: no member %llx",
+                                 (unsigned long long)rq->id);
+        return ST_NOT_APPLIED;
+    }
+    if (has_other_key(a, known, rq)) {
+        out->text = arena_printf(arena,
+                                 "pawl: not applied: member %llx has another "
+                                 "key",
+                                 (unsigned long long)rq->id);
+        return ST_NOT_APPLIED;
+    }
+    m = *known;
+    m.name = rq->name;
+    member_set_key(&m, slice_of(rq->peer_key));
+    m.client_urls = rq->client_urls;
+    m.n_client_urls = rq->n_client_urls;
+    members_put(&a->members, &m);
+    note_member(a, members_find(&a->members, rq->id), arena);
+    return ST_OK;
+}
+
+static void note_members(struct applier *a, struct arena *arena)
+{
+    applier_note(a, &(struct changeset_row){.kind = CHANGESET_MEMBERS_CLEARED});
+    for (size_t i = 0; i < a->members.n; i++) {
+        note_member(a, &a->members.list[i], arena);
+    }
+    for (size_t i = 0; i < a->members.n_removed; i++) {
+        struct changeset_row row = {.kind = CHANGESET_MEMBER_REMOVED};
+
+        row.member.id = a->members.removed[i];
+        applier_note(a, &row);
+    }
+}
+
+void configuration_apply(struct applier *a, const struct raft_entry *e,
+                         struct arena *arena, struct applied *out)
+{
+    const Pawl__Command__V1__MemberList *list;
+    struct raft_configuration c;
+
+    if (!raft_configuration_decode(&c, e->data, e->size)) {
+        return; /* cannot happen: the Raft core has decoded it before */
+    }
+    /* If the list cannot be decoded, new members get no addresses. That result
+     * is the same on all members. */
+    list = members_decode(&c, arena);
+    members_update(&a->members, &c, list);
+    /* state.db stores the configuration, so that a new log can be started from
+     * a copy of it. This row is not in the digest; the member rows that follow
+     * are. */
+    (void)changeset_append(
+        a->changes,
+        &(struct changeset_row){.kind = CHANGESET_CONFIGURATION,
+                                .configuration = {e->data, e->size}},
+        0);
+    note_members(a, arena);
+    if (list != NULL && list->change != NULL) {
+        out->member = list->change->member;
+        out->incarnation = list->change->incarnation;
+        out->request = list->change->request;
+        out->half_done = raft_configuration_is_joint(&c);
+    }
+    raft_configuration_release(&c);
+}

@@ -1,0 +1,279 @@
+/*
+ * keycommand.c - the commands about keys and their history. commandtable.h
+ * describes the job of each function.
+ */
+#include "server/kv/cache.h"
+#include "server/kv/index.h"
+#include "server/state/internal.h"
+
+/* ---- applying ------------------------------------------------------------ */
+
+/* Check the rules for a put that the key-value store does not check: those of
+ * leases and of lock queues. */
+static enum status check_put(const struct applier *a,
+                             const Etcdserverpb__PutRequest *rq)
+{
+    struct kv_change pair;
+    int64_t lease = rq->ignore_lease && kv_get(a->kv, slice_of(rq->key), &pair)
+                        ? pair.lease
+                        : rq->lease;
+
+    if (lease != 0 && (!lease_exists(a->leases, lease) ||
+                       lease_is_orphaned(a->leases, lease))) {
+        return ST_LEASE_NOT_FOUND; /* PUT1, PUT2 */
+    }
+    return lock_check_put(a->kv, rq);
+}
+
+enum status command_put(struct applier *a, const command *c,
+                        struct arena *arena, struct applied *out)
+{
+    const Etcdserverpb__PutRequest *rq = c->put;
+    enum status st = kv_check_put(rq);
+
+    etcdserverpb__put_response__init(&out->put);
+    if (st == ST_OK) {
+        st = check_put(a, rq);
+    }
+    if (st != ST_OK) {
+        return st;
+    }
+    if (rq->prev_kv && kv_is_cold(a->kv, slice_of(rq->key))) {
+        /*
+         * The revision before the put: the new one is not counted until
+         * kv_end().
+         */
+        out->prev_kvs.revision = kv_revision(a->kv);
+        out->prev_kvs.sub = KV_WHOLE_REVISION;
+        txn_read_replaced(rq, arena, &out->prev_kvs);
+    }
+    return kv_put(a->kv, rq, arena, &out->put);
+}
+
+enum status command_delete_range(struct applier *a, const command *c,
+                                 struct arena *arena, struct applied *out)
+{
+    const Etcdserverpb__DeleteRangeRequest *rq = c->delete_range;
+    enum status st;
+
+    etcdserverpb__delete_range_response__init(&out->delete_range);
+    st = kv_delete_range(a->kv, rq, arena, &out->delete_range);
+    if (rq->prev_kv && out->delete_range.deleted > 0 &&
+        out->delete_range.n_prev_kvs == 0) {
+        /*
+         * The revision before the delete: the new one is not counted until
+         * kv_end().
+         */
+        out->prev_kvs.revision = kv_revision(a->kv);
+        out->prev_kvs.sub = KV_WHOLE_REVISION;
+        txn_read_deleted(rq, arena, &out->prev_kvs);
+    }
+    return st;
+}
+
+struct txn_context {
+    struct applier *applier;
+    struct arena *arena;
+    /* The names of the locks in which the transaction puts an entry; NULL until
+     * the first one. */
+    struct index *locks;
+};
+
+/* Check one put of a transaction. All its puts have the same revision, which is
+ * the token of a lock entry. So it may put only one entry for each lock. */
+static enum status check_put_of_txn(void *context,
+                                    const Etcdserverpb__PutRequest *rq)
+{
+    struct txn_context *t = context;
+    enum status st = check_put(t->applier, rq);
+    struct index_item *item;
+    struct slice name;
+
+    if (st != ST_OK || !lock_is_entry(slice_of(rq->key), rq->lease, &name)) {
+        return st;
+    }
+    if (t->locks == NULL) {
+        t->locks = index_new();
+    }
+    name.size++; /* Include the slash, because the index allows no empty key. */
+    if (index_find(t->locks, name) != NULL) {
+        return ST_LOCK_KEY_TWICE;
+    }
+    item = arena_alloc(t->arena, sizeof(*item));
+    *item = (struct index_item){name.data, (uint32_t)name.size, .live = true};
+    index_insert(t->locks, item);
+    return ST_OK;
+}
+
+enum status command_txn(struct applier *a, const command *c,
+                        struct arena *arena, struct applied *out)
+{
+    struct txn_context context = {.applier = a, .arena = arena};
+    const struct txn t = {
+        .kv = a->kv,
+        .arena = arena,
+        .is_awaited = a->self == 0 || (out->member == a->self &&
+                                       out->incarnation == a->incarnation),
+        .writes = true,
+        .context = &context,
+        .check_put = check_put_of_txn,
+        .compared_max = TXN_COMPARED_KEYS_MAX,
+        .read_work_max = KV_QUICK_WORK,
+    };
+    enum status st = txn_execute(&t, c->txn, &out->txn);
+
+    index_free(context.locks, NULL);
+    out->has_failed_comparison = st == ST_OK && !out->txn.response.succeeded;
+    a->txn = out->txn.rest != NULL ? &out->txn : NULL;
+    out->work += txn_work(&out->txn);
+    return st;
+}
+
+enum status command_compact(struct applier *a, const command *c,
+                            struct arena *arena, struct applied *out)
+{
+    (void)arena;
+    (void)out;
+    return kv_compact(a->kv, c->compact->revision);
+}
+
+enum status command_skip_revisions(struct applier *a, const command *c,
+                                   struct arena *arena, struct applied *out)
+{
+    const Pawl__Command__V1__SkipRevisions *rq = c->skip_revisions;
+    int64_t least = kv_revision(a->kv) + (rq->n_min > 0 ? rq->n_min : 1);
+
+    (void)arena;
+    (void)out;
+    kv_skip_to(a->kv, rq->revision > least ? rq->revision : least);
+    /* The new revision gets a stamp, so that a search by time finds all earlier
+     * times compacted. The recovery may have lost their writes. */
+    applier_stamp_revision(a, kv_revision(a->kv), 0);
+    command_orphan_leases(a);
+    return ST_OK;
+}
+
+/* ---- the values that a command may need ---------------------------------- */
+
+size_t command_want_values_of_put(struct kv *kv, const command *c)
+{
+    txn_want_value_of_put(kv, c->put);
+    return 0;
+}
+
+size_t command_want_values_of_txn(struct kv *kv, const command *c)
+{
+    return txn_want_values(kv, c->txn);
+}
+
+static void want_deleted(struct kv *kv,
+                         const Etcdserverpb__DeleteRangeRequest *rq)
+{
+    if (rq->range_end.len == 0) {
+        kv_want_previous(kv, slice_of(rq->key));
+    }
+}
+
+/*
+ * The comparisons are not evaluated yet, so this function requests the values
+ * for both lists of operations.
+ */
+static void want_of_txn(struct kv *kv, const Etcdserverpb__TxnRequest *rq)
+{
+    for (size_t i = 0; i < rq->n_success + rq->n_failure; i++) {
+        const Etcdserverpb__RequestOp *op = txn_operation(rq, i);
+
+        switch (op->request_case) {
+        case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT:
+            kv_want_previous(kv, slice_of(op->request_put->key));
+            break;
+        case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE:
+            want_deleted(kv, op->request_delete_range);
+            break;
+        case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN:
+            want_of_txn(kv, op->request_txn);
+            break;
+        default:
+            break;
+        }
+    }
+}
+
+void command_want_previous_of_put(struct kv *kv, const command *c)
+{
+    kv_want_previous(kv, slice_of(c->put->key));
+}
+
+void command_want_previous_of_delete(struct kv *kv, const command *c)
+{
+    want_deleted(kv, c->delete_range);
+}
+
+void command_want_previous_of_txn(struct kv *kv, const command *c)
+{
+    want_of_txn(kv, c->txn);
+}
+
+/* ---- repeated requests --------------------------------------------------- */
+
+/* Make out read the previous pairs of a replayed put or delete, from the
+ * revision before it. */
+static enum status read_previous(const struct applier *a, struct applied *out)
+{
+    out->prev_kvs.revision = out->revision - 1;
+    out->prev_kvs.sub = KV_WHOLE_REVISION;
+    return out->prev_kvs.revision < kv_compacted(a->kv) ? ST_COMPACTED : ST_OK;
+}
+
+enum status command_replay_put(const struct replay *r, struct applied *out)
+{
+    const Etcdserverpb__PutRequest *rq = r->command->put;
+
+    etcdserverpb__put_response__init(&out->put);
+    if (!rq->prev_kv) {
+        return ST_OK;
+    }
+    txn_read_replaced(rq, r->arena, &out->prev_kvs);
+    return read_previous(r->applier, out);
+}
+
+void command_summarize_delete(const struct applied *result, struct summary *s)
+{
+    s->numbers[0] = result->delete_range.deleted;
+    s->n = 1;
+}
+
+enum status command_replay_delete(const struct replay *r, struct applied *out)
+{
+    const Etcdserverpb__DeleteRangeRequest *rq = r->command->delete_range;
+
+    ASSERT(r->n_numbers == 1);
+    etcdserverpb__delete_range_response__init(&out->delete_range);
+    out->delete_range.deleted = r->numbers[0];
+    if (!rq->prev_kv || out->delete_range.deleted == 0) {
+        return ST_OK;
+    }
+    txn_read_deleted(rq, r->arena, &out->prev_kvs);
+    return read_previous(r->applier, out);
+}
+
+/* The first number is the revision before the transaction. The others are those
+ * of txn_summarize(), which begin with whether the comparisons held. */
+void command_summarize_txn(const struct applied *result, struct summary *s)
+{
+    s->numbers[0] = s->revision_before;
+    s->n = 1 + txn_summarize(&result->txn.response, s->numbers + 1,
+                             SUMMARY_NUMBERS_MAX - 1);
+}
+
+enum status command_replay_txn(const struct replay *r, struct applied *out)
+{
+    ASSERT(r->n_numbers >= 2);
+    out->has_failed_comparison = r->numbers[1] == 0;
+    return txn_replay(r->applier->kv, r->command->txn,
+                      &(struct txn_summary){.revision_before = r->numbers[0],
+                                            .revision_after = out->revision,
+                                            .numbers = r->numbers + 1,
+                                            .n_numbers = r->n_numbers - 1},
+                      r->arena, &out->txn);
+}
