@@ -125,7 +125,7 @@ void api_serve(struct api *api, struct rpc_server *server)
         {&guard_service, NULL},
         {&history_service, NULL},
         {&lease_service, &api->keep_alives},
-        {&renew_service, &api->keep_alives},
+        {&pawl_lease_service, &api->keep_alives},
         {&cluster_service, NULL},
         {&figures_service, api->figures},
         {&maintenance_service, &api->moves},

@@ -1,5 +1,6 @@
 /*
- * lease.c - etcdserverpb.Lease, and pawl.v1.Session.
+ * lease.c - etcdserverpb.Lease, and pawl.v1.Session. pawl.v1.Lease is in
+ * pawllease.c.
  */
 #include "server/api/lease.h"
 

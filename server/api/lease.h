@@ -27,7 +27,7 @@ struct keep_alives {
     size_t n_started; /* keepalives of all streams that the node is serving */
 };
 
-extern const struct method_table lease_service, renew_service;
+extern const struct method_table lease_service, pawl_lease_service;
 
 /* Is a stream open that requires a leader, and so a current member? */
 bool keep_alives_need_current(const struct keep_alives *all);

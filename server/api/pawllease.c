@@ -1,6 +1,8 @@
 /*
- * renew.c - pawl.v1.Lease: one call renews many leases. Each lease has its own
- * query to the node, so it cannot fail the others, or delay them for long.
+ * pawllease.c - pawl.v1.Lease. etcd's service of that name is in lease.c.
+ *
+ * One call of Renew renews many leases. Each lease has its own query to the
+ * node, so it cannot fail the others, or delay them for long.
  */
 #include <stdlib.h>
 
@@ -226,4 +228,4 @@ static const struct method methods[] = {
            check_renew, on_renew),
 };
 
-const struct method_table renew_service = {methods, ARRAY_LENGTH(methods)};
+const struct method_table pawl_lease_service = {methods, ARRAY_LENGTH(methods)};

@@ -1,5 +1,5 @@
 /*
- * test_renew.c - one call renews many leases.
+ * test_pawllease.c - pawl.v1.Lease: one call renews many leases.
  */
 #include <stdio.h>
 
