@@ -8,7 +8,7 @@
 
 #include "server/api/api.h"
 #include "server/base/startup.h"
-#include "server/gateway/calls.h"
+#include "server/gateway/jsoncall.h"
 
 struct gateway {
     struct api *api; /* NULL until the member has started */

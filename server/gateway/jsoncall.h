@@ -1,9 +1,9 @@
 /*
- * calls.h - etcd's JSON API: a request of HTTP/1.1 becomes the call of a gRPC
- * method. The paths are in the table of calls.c. Main thread.
+ * jsoncall.h - etcd's JSON API: a request of HTTP/1.1 becomes the call of a
+ * gRPC method. The paths are in the table of jsoncall.c. Main thread.
  */
-#ifndef PAWL_GATEWAY_CALLS_H
-#define PAWL_GATEWAY_CALLS_H
+#ifndef PAWL_GATEWAY_JSONCALL_H
+#define PAWL_GATEWAY_JSONCALL_H
 
 #include "server/gateway/page.h"
 

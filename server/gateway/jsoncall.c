@@ -1,12 +1,12 @@
 /*
- * calls.c - etcd's JSON API.
+ * jsoncall.c - etcd's JSON API.
  *
  * The body of a request is one JSON object, or for methods with a stream of
  * requests any number of them, each of which is passed on when it is complete.
  * A response is one object; each message of a stream is a line
  * {"result":...}, and an error that ends the stream is a line {"error":...}.
  */
-#include "server/gateway/calls.h"
+#include "server/gateway/jsoncall.h"
 
 #include <stdlib.h>
 #include <string.h>

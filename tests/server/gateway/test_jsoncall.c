@@ -1,4 +1,5 @@
-/* test_calls.c - the bytes of the JSON API: idle calls, chunks, slow clients.
+/*
+ * test_jsoncall.c - the JSON API: its paths, idle calls, chunks, slow clients.
  */
 #include <arpa/inet.h>
 #include <stdio.h>
