@@ -267,6 +267,25 @@ bool json_call_has_path(const char *path)
     return path_in_api(path) != NULL;
 }
 
+/* Returns the gRPC path of the method of p. */
+static const char *method_of(const struct path *p, struct arena *arena)
+{
+    return arena_printf(arena, "/%s/%s", p->service->name, p->method);
+}
+
+bool json_call_has_method(const char *method)
+{
+    struct arena arena;
+    bool is_found = false;
+
+    arena_init(&arena);
+    for (size_t i = 0; i < ARRAY_LENGTH(paths) && !is_found; i++) {
+        is_found = strcmp(method_of(&paths[i], &arena), method) == 0;
+    }
+    arena_release(&arena);
+    return is_found;
+}
+
 static const struct path *find_path(const char *path)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(paths); i++) {
@@ -282,7 +301,6 @@ void json_call_open(struct page_request *r)
     struct arena *arena = rpc_call_arena(r->call);
     const struct path *path = find_path(r->path);
     struct json_call *j;
-    const char *method;
 
     if (path == NULL) {
         respond_with_error(r, 404, GRPC_NOT_FOUND, "Not Found");
@@ -300,8 +318,7 @@ void json_call_open(struct page_request *r)
                                                                  path->method);
     ASSERT(j->method != NULL);
     r->json = j;
-    method = arena_printf(arena, "/%s/%s", path->service->name, path->method);
-    if (rpc_http_call(r->call, method)) {
+    if (rpc_http_call(r->call, method_of(path, arena))) {
         return;
     }
     rpc_call_set_outcome(r->call, RPC_OUTCOME_NOT_APPLIED);

@@ -10,6 +10,7 @@
 
 #include "proto/rpc/server.h"
 #include "server/gateway/gateway.h"
+#include "server/gateway/jsoncall.h"
 #include "tests/server/fixture/one_node.h"
 #include "tests/suite.h"
 
@@ -113,6 +114,49 @@ TEST(stream_for_nginx_begins_after_the_body_and_forbids_buffering)
     one_node_until(has_received(&c, "\"created\""));
     ck_assert(has_received(&c, "X-Accel-Buffering: no\r\n"));
     close(c.fd);
+}
+
+/* The libraries for Python and Java can call only methods that have a path.
+ * These methods have none on purpose. */
+static const char *const methods_without_path[] = {
+    /* Only pawlctl calls these two. Scripts have etcd's cluster/member/add. */
+    "/pawl.v1.Cluster/Add",
+    "/pawl.v1.Cluster/Replace",
+    /* The page for operators gets the figures from ClusterFigures. */
+    "/pawl.v1.Maintenance/Figures",
+};
+
+static void check_json_path(void *n_exempt, const struct rpc_method *m,
+                            const struct rpc_method_figures *f)
+{
+    bool is_exempt = false;
+
+    (void)f;
+    if (strncmp(m->path, "/pawl.v1.", strlen("/pawl.v1.")) != 0) {
+        return;
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(methods_without_path); i++) {
+        is_exempt |= strcmp(methods_without_path[i], m->path) == 0;
+    }
+    if (is_exempt) {
+        ck_assert_msg(!json_call_has_method(m->path),
+                      "%s has a path: remove it from methods_without_path[]",
+                      m->path);
+        (*(size_t *)n_exempt)++;
+    } else {
+        ck_assert_msg(json_call_has_method(m->path),
+                      "%s needs a row in paths[] of server/gateway/jsoncall.c",
+                      m->path);
+    }
+}
+
+/* The server lists the methods, so a new service needs no change here. */
+TEST(every_method_of_pawl_v1_has_a_json_path)
+{
+    size_t n_exempt = 0;
+
+    rpc_server_each_method(one_node.server, check_json_path, &n_exempt);
+    ck_assert_uint_eq(n_exempt, ARRAY_LENGTH(methods_without_path));
 }
 
 TEST(renew_and_follow_have_json_paths)
