@@ -161,8 +161,9 @@ bool api_round(struct api *api)
     return waiters_round(api->waiters) || more;
 }
 
-/* Is a call open whose client takes silence for "nothing has changed"? */
-static bool has_trusting_calls(const struct api *api)
+/* Returns true if a call is open whose client concludes from its silence that
+ * nothing has changed. That is right only at a current member (node/read.h). */
+static bool calls_need_current(const struct api *api)
 {
     return keep_alives_need_current(&api->keep_alives) ||
            elections_need_current(&api->elections) ||
@@ -183,9 +184,10 @@ static void end_calls_if_stale(struct api *api)
 {
     struct node *node = api->service.node;
     enum status stale = node_check_stale(node);
+    bool is_starting = !node_has_caught_up(node);
+    bool has_leader = raft_leader(node_raft(node)) != 0;
 
-    if (has_trusting_calls(api) || !node_has_caught_up(node) ||
-        raft_leader(node_raft(node)) == 0) {
+    if (calls_need_current(api) || is_starting || !has_leader) {
         node_stay_current(node);
     }
     if (stale != ST_OK) {

@@ -21,7 +21,7 @@ struct health_check {
 struct health_watch {
     LIST_ENTRY(health_watch) link;
     struct rpc_call *call;
-    serving_status sent;
+    serving_status sent; /* the last status, or UNKNOWN before the first */
 };
 
 #define STATUS(x) GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__##x
@@ -30,9 +30,10 @@ struct health_watch {
  * That status is never sent. */
 static serving_status find_status(const struct service *s)
 {
+    bool has_leader = raft_leader(node_raft(s->node)) != 0;
+
     node_stay_current(s->node);
-    if (raft_leader(node_raft(s->node)) == 0 ||
-        node_disk_fault(s->node) != NULL ||
+    if (!has_leader || node_disk_fault(s->node) != NULL ||
         node_check_stale(s->node) != ST_OK) {
         return STATUS(NOT_SERVING);
     }
@@ -45,6 +46,7 @@ response_with(serving_status status)
     Grpc__Health__V1__HealthCheckResponse rs =
         GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__INIT;
 
+    ASSERT(status != STATUS(UNKNOWN));
     rs.status = status;
     return rs;
 }
@@ -133,7 +135,7 @@ static void on_watch(struct rpc_call *c, const void *m)
     LIST_INSERT_HEAD(&hw->all, w, link);
     rpc_call_set_context(c, w);
     send_if_changed(w, find_status(service_of(c)));
-    if (w->sent != hw->sent) {
+    if (w->sent != hw->sent) { /* the calls no longer have the same status */
         hw->sent = STATUS(UNKNOWN);
     }
 }
@@ -149,9 +151,14 @@ static void on_watch_close(struct rpc_call *c)
 
 void health_watches_tick(struct health_watches *hw, const struct service *s)
 {
-    serving_status status = LIST_EMPTY(&hw->all) ? hw->sent : find_status(s);
+    serving_status status;
     struct health_watch *w;
 
+    /* find_status() keeps the member current, which is not free. */
+    if (LIST_EMPTY(&hw->all)) {
+        return;
+    }
+    status = find_status(s);
     if (status == hw->sent) {
         return;
     }

@@ -127,7 +127,8 @@ static enum status check_changes(struct rpc_call *c, const void *m)
 
 /* ---- RevisionAt ---------------------------------------------------------- */
 
-/* The clocks of members may differ by this much, without a refusal. */
+/* The time of a revision counts as wrong if it is further than this ahead of
+ * this member's clock. */
 #define CLOCK_AHEAD_S_MAX 60
 
 static const char *format_time(struct rpc_call *c, time_t time_s)
@@ -169,16 +170,18 @@ static void on_revision_at(struct rpc_call *c, const void *m)
     Pawl__V1__RevisionAtResponse rs = PAWL__V1__REVISION_AT_RESPONSE__INIT;
     int64_t oldest = kv_compacted(kv);
     int64_t found = stamps_revision_at_time(stamps, oldest, rq->time);
-    int64_t next_s =
-        found < kv_revision(kv) ? stamps_find(stamps, found + 1).time_s : 0;
 
     if (found < oldest) {
         fail_as_compacted(c, oldest, stamps_find(stamps, oldest).time_s);
         return;
     }
-    if (next_s > clock_wall_ms() / 1000 + CLOCK_AHEAD_S_MAX) {
-        fail_as_ahead(c, found + 1, next_s);
-        return;
+    if (found < kv_revision(kv)) {
+        int64_t next_s = stamps_find(stamps, found + 1).time_s;
+
+        if (next_s > clock_wall_ms() / 1000 + CLOCK_AHEAD_S_MAX) {
+            fail_as_ahead(c, found + 1, next_s);
+            return;
+        }
     }
     rs.header = service_header(c, kv_revision(kv));
     rs.revision = found < kv_revision(kv) ? found : kv_revision(kv);

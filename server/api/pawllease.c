@@ -2,7 +2,14 @@
  * pawllease.c - pawl.v1.Lease. etcd's service of that name is in lease.c.
  *
  * One call of Renew renews many leases. Each lease has its own query to the
- * node, so it cannot fail the others, or delay them for long.
+ * node, so it cannot fail the others, or delay them for long. The queries are
+ * started in the order of the request, as far as the limits of lease.h allow.
+ * The call ends in one of these ways:
+ *
+ * - All queries have succeeded. It responds.
+ * - A query fails, or none ends for STALL_MS, after another one has succeeded.
+ *   It responds with the results that it has.
+ * - A query fails before any has succeeded. The call fails with that status.
  */
 #include <stdlib.h>
 
@@ -17,35 +24,46 @@
 
 /* A call of this size fits into BUDGET_OWN_BYTES. */
 #define LEASES_MAX 1000
+/* The TTL in the response for a lease that may or may not have been renewed. */
 #define NOT_CONFIRMED (-1)
 /* A call that has some results responds if it gets no more for this time. */
-#define REST_MS 200
+#define STALL_MS 200
 
+/* The query for one lease, while the node serves it. */
 struct renewal {
     struct node_lease_query query; /* must be first, for casts */
     LIST_ENTRY(renewal) link;
     struct renew_call *owner;
-    int64_t *result;
+    int64_t *result; /* its element of owner->ttls */
 };
 
-/* In the call's arena. */
+/* A call of Renew. In the call's arena. */
 struct renew_call {
     struct call_context context; /* must be first, for casts */
     struct rpc_call *call;
     const Pawl__V1__RenewRequest *request;
-    struct keep_alives *all;
-    int64_t *ttls;
+    struct keep_alives *all; /* its n_started includes ours */
+    int64_t
+        *ttls;   /* in seconds, for each lease of the request; 0: it is gone */
     size_t next; /* the first lease that is not started */
     LIST_HEAD(, renewal) started;
-    size_t n_started;
-    struct task starter;
-    struct looptimer *rest; /* NULL until the first result */
-    bool has_new_result;    /* since the timer last fired */
-    bool has_refusal;
+    size_t n_started;    /* the length of that list */
+    struct task starter; /* starts more queries when earlier ones have ended */
+    bool has_result;     /* a query has succeeded */
+    struct looptimer *stall_timer; /* runs if has_result; otherwise NULL */
+    bool has_new_result;           /* since that timer last fired */
+    bool has_refusal;              /* the audit log has a refusal of the call */
 };
+
+static bool has_unstarted(const struct renew_call *rc)
+{
+    return rc->next < rc->request->n_leases;
+}
 
 static void renewal_free(struct renewal *r)
 {
+    ASSERT(r->owner->n_started > 0);
+    ASSERT(r->owner->all->n_started >= r->owner->n_started);
     LIST_REMOVE(r, link);
     r->owner->n_started--;
     r->owner->all->n_started--;
@@ -53,6 +71,7 @@ static void renewal_free(struct renewal *r)
     free(r);
 }
 
+/* Stops all work of the call. Each way in which a call ends runs this once. */
 static void cancel(struct call_context *context)
 {
     struct renew_call *rc = (struct renew_call *)context;
@@ -63,8 +82,9 @@ static void cancel(struct call_context *context)
         node_lease_cancel(&r->query);
         renewal_free(r);
     }
+    ASSERT(rc->n_started == 0);
     task_stop(&rc->starter);
-    looptimer_free(rc->rest);
+    looptimer_free(rc->stall_timer);
     rpc_call_set_context(rc->call, NULL);
 }
 
@@ -82,26 +102,29 @@ static void respond(struct renew_call *rc)
 static void respond_if_stalled(void *context)
 {
     struct renew_call *rc = context;
+    /* Without a started query, the call waits only for its own task. */
+    bool is_stalled = !rc->has_new_result && rc->n_started > 0;
 
-    if (rc->has_new_result || rc->n_started == 0) {
-        rc->has_new_result = false;
-    } else {
+    rc->has_new_result = false;
+    if (is_stalled) {
         respond(rc);
     }
 }
 
-static void wait_for_rest(struct renew_call *rc)
+/* Continues a call after a query has succeeded that was not its last one. */
+static void wait_for_more(struct renew_call *rc)
 {
     const struct service *s = service_of(rc->call);
 
-    rc->has_new_result = true;
-    if (rc->rest == NULL) {
-        rc->rest =
+    if (!rc->has_result) {
+        ASSERT(rc->stall_timer == NULL);
+        rc->stall_timer =
             looptimer_new(rpc_loop_base(s->loop), respond_if_stalled, rc);
-        looptimer_repeat(rc->rest,
-                         deadline_scaled_ms(REST_MS, s->config.election_ms));
+        looptimer_repeat(rc->stall_timer,
+                         deadline_scaled_ms(STALL_MS, s->config.election_ms));
     }
-    if (rc->next < rc->request->n_leases) {
+    rc->has_result = rc->has_new_result = true;
+    if (has_unstarted(rc)) {
         task_wake(node_tasks(s->node), &rc->starter);
     }
 }
@@ -111,23 +134,27 @@ static void renewal_done(struct node_lease_query *q, enum status st,
 {
     struct renewal *r = (struct renewal *)q;
     struct renew_call *rc = r->owner;
+    bool is_complete;
 
-    if (st == ST_OK && (q->renew || granted_ttl_s == 0)) {
-        *r->result = q->renew ? ttl_s : 0;
+    if (st == ST_OK && q->renew) {
+        *r->result = ttl_s;
+    } else if (st == ST_OK && granted_ttl_s == 0) {
+        *r->result = 0; /* a lease that the user may not renew is gone */
     }
     renewal_free(r);
-    if (st != ST_OK && rc->rest == NULL) {
+    is_complete = rc->n_started == 0 && !has_unstarted(rc);
+    if (st != ST_OK && !rc->has_result) {
         cancel(&rc->context);
         rpc_call_fail(rc->call, st);
-    } else if (st != ST_OK ||
-               (rc->n_started == 0 && rc->next == rc->request->n_leases)) {
+    } else if (st != ST_OK || is_complete) {
         respond(rc);
     } else {
-        wait_for_rest(rc);
+        wait_for_more(rc);
     }
 }
 
-/* The audit log gets the first refusal of a call. */
+/* Checks the permission for one lease, as for a keepalive. The audit log gets
+ * the first refusal of a call. */
 static bool may_renew(struct renew_call *rc, int64_t lease)
 {
     Etcdserverpb__LeaseKeepAliveRequest rq =
@@ -143,12 +170,21 @@ static bool may_renew(struct renew_call *rc, int64_t lease)
     return st == ST_OK;
 }
 
+/* The first few queries of a call always start. Further ones need room at the
+ * node, and in the memory of the client: see lease.h. */
 static bool can_start(const struct renew_call *rc)
 {
-    return rc->next < rc->request->n_leases &&
-           (rc->n_started < OWN_KEEP_ALIVES ||
-            (rc->n_started + rc->all->n_started < STARTED_KEEP_ALIVES_MAX &&
-             budget_allows(rpc_call_memory(rc->call), BUDGET_OWN_BYTES)));
+    bool node_has_room =
+        rc->n_started + rc->all->n_started < STARTED_KEEP_ALIVES_MAX;
+
+    if (!has_unstarted(rc)) {
+        return false;
+    }
+    if (rc->n_started < OWN_KEEP_ALIVES) {
+        return true;
+    }
+    return node_has_room &&
+           budget_allows(rpc_call_memory(rc->call), BUDGET_OWN_BYTES);
 }
 
 /* Without the permission, the query only finds out whether the lease exists. */
@@ -156,6 +192,7 @@ static void start_next(struct renew_call *rc)
 {
     struct renewal *r = mem_alloc(1, sizeof(*r));
 
+    ASSERT(has_unstarted(rc));
     (void)rpc_call_hold(rc->call, sizeof(*r)); /* can_start() has decided */
     r->owner = rc;
     r->result = &rc->ttls[rc->next];

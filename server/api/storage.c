@@ -324,9 +324,9 @@ static void await_defragment(struct storage_call *t)
 {
     Etcdserverpb__DefragmentResponse rs =
         ETCDSERVERPB__DEFRAGMENT_RESPONSE__INIT;
+    bool is_packed = !statethread_is_packing(t->service->parts->statethread);
 
-    if (!statethread_is_packing(t->service->parts->statethread) ||
-        clock_ms() >= t->end_ms) {
+    if (is_packed || clock_ms() >= t->end_ms) {
         rpc_call_reply(call_end(t), &rs.base);
     }
 }
@@ -342,10 +342,15 @@ static void start_defragment(struct storage_call *t)
 static void on_defragment(struct rpc_call *c, const void *m)
 {
     uint64_t deadline_ms = rpc_call_deadline(c);
+    uint64_t end_ms = UINT64_MAX;
 
     (void)m; /* has no fields */
-    call_new(c, start_defragment)->end_ms =
-        deadline_ms > 0 ? clock_ms() / 4 + deadline_ms / 4 * 3 : UINT64_MAX;
+    if (deadline_ms > 0) {
+        /* This is now + (deadline - now) * 3/4, also if the deadline is past.
+         */
+        end_ms = clock_ms() / 4 + deadline_ms / 4 * 3;
+    }
+    call_new(c, start_defragment)->end_ms = end_ms;
 }
 
 static const struct method methods[] = {

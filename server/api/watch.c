@@ -99,8 +99,9 @@ struct watch_streams {
      * collide. */
     uint64_t seed;
     struct looptimer *progress; /* the timer that answers n_progress_requests */
-    /* Progress requests wait for this member to be current, if done is set. */
+    /* Progress requests wait with this read until the member is current. */
     struct node_read until_current;
+    bool awaits_current; /* that read is in progress */
 };
 
 /* ---- responses ----------------------------------------------------------- */
@@ -471,13 +472,15 @@ static void on_current(struct node_read *r, enum status status)
         CONTAINER_OF(r, struct watch_streams, until_current);
 
     (void)status; /* after an error, the requests wait again */
-    r->done = NULL;
+    ASSERT(ws->awaits_current);
+    ws->awaits_current = false;
     looptimer_start(ws->progress, 0);
 }
 
 static void await_current(struct watch_streams *ws)
 {
-    if (ws->until_current.done == NULL) {
+    if (!ws->awaits_current) {
+        ws->awaits_current = true;
         ws->until_current.done = on_current;
         node_read_current(ws->service->node, &ws->until_current);
     }
@@ -617,20 +620,22 @@ static size_t send_heartbeat(struct heartbeat *h)
     struct watch_stream *st = CONTAINER_OF(h, struct watch_stream, heartbeat);
     size_t work = HASH_COUNT(st->watches);
     int64_t now = revision_now(st->owner), revision = now;
+    bool is_sending = rpc_call_queued(st->call) > 0;
 
-    if (st->watches == NULL || rpc_call_queued(st->call) > 0) {
+    if (st->watches == NULL || is_sending) {
         return 0;
     }
     for (struct watch *w = st->watches; w != NULL; w = w->hh.next) {
+        bool is_behind = w->watcher.state != WATCHER_CURRENT;
+
         if (w->is_compacted) {
             continue; /* A client of the JSON API may be unable to cancel it. */
         }
         if (w->start > now + 1) {
             return work;
         }
-        if (w->watcher.state != WATCHER_CURRENT &&
-            w->watcher.next <= revision) {
-            revision = w->watcher.next - 1;
+        if (is_behind) {
+            revision = MIN(revision, w->watcher.next - 1);
         }
     }
     send_progress(st, -1, revision);
@@ -682,7 +687,10 @@ static void stream_release(struct watch_stream *st)
         st->owner->next_to_check = LIST_NEXT(st, link);
     }
     LIST_REMOVE(st, link);
-    st->owner->n_needing_current -= st->needs_current;
+    if (st->needs_current) {
+        ASSERT(st->owner->n_needing_current > 0);
+        st->owner->n_needing_current--;
+    }
 }
 
 static void on_close(struct rpc_call *c)
@@ -797,6 +805,7 @@ void watch_streams_fail_stale(struct watch_streams *ws, enum status status)
     struct watch_stream *st, *next;
 
     for (st = LIST_FIRST(&ws->streams); ws->n_needing_current > 0; st = next) {
+        ASSERT(st != NULL); /* the count says that such a stream follows */
         next = LIST_NEXT(st, link);
         if (st->needs_current) {
             fail_stream(st, status);
@@ -851,7 +860,7 @@ void watch_streams_free(struct watch_streams *ws)
     while ((st = LIST_FIRST(&ws->streams)) != NULL) {
         fail_stream(st, ST_STOPPED);
     }
-    if (ws->until_current.done != NULL) {
+    if (ws->awaits_current) {
         node_read_cancel(&ws->until_current);
     }
     task_stop(&ws->checker);
