@@ -188,6 +188,12 @@ static struct kv_change find_leader(const struct service *s, struct election e)
     return found ? pair : (struct kv_change){0};
 }
 
+/* Returns false for the result of find_leader() if there is no leader. */
+static bool is_leader(const struct kv_change *pair)
+{
+    return pair->create_revision != 0;
+}
+
 /* The LeaderResponse of both services has the same encoding. */
 struct leader_response {
     V3electionpb__LeaderResponse response;
@@ -202,7 +208,7 @@ static void make_response(struct leader_response *rs, const struct service *s,
     mvccpb__key_value__init(&rs->kv);
     service_fill_header(s, &rs->header, kv_revision(applier_kv(s->applier)));
     rs->response.header = &rs->header;
-    rs->response.kv = leader->create_revision != 0 ? &rs->kv : NULL;
+    rs->response.kv = is_leader(leader) ? &rs->kv : NULL;
     rs->kv.key = bytes_of(leader->key);
     rs->kv.value = bytes_of(leader->value);
     rs->kv.create_revision = leader->create_revision;
@@ -249,7 +255,7 @@ static void serve_leader(struct rpc_call *c, const void *m)
     struct kv_change leader = find_leader(s, e);
     struct leader_response rs;
 
-    if (leader.create_revision == 0 && e.is_etcd) {
+    if (!is_leader(&leader) && e.is_etcd) {
         service_fail(c, ST_ELECTION_NO_LEADER, NULL);
         return;
     }
@@ -382,7 +388,10 @@ static void observer_free(struct observer *o)
     }
     set_paused(o, false);
     LIST_REMOVE(o, link);
-    o->owner->n_requiring_leader -= o->requires_leader;
+    if (o->requires_leader) {
+        ASSERT(o->owner->n_requiring_leader > 0);
+        o->owner->n_requiring_leader--;
+    }
     forget_packed_leader(o->owner);
     waiters_unobserve(&o->changes);
     free(o);
@@ -395,6 +404,15 @@ static void observer_fail(struct observer *o, enum status st)
     rpc_call_set_context(c, NULL);
     observer_free(o);
     rpc_call_fail(c, st);
+}
+
+/* Returns true if the observer must get this result of find_leader(). */
+static bool is_news(const struct observer *o, const struct kv_change *leader)
+{
+    bool is_sent = leader->create_revision == o->create_revision &&
+                   leader->mod_revision == o->mod_revision;
+
+    return !is_sent && (is_leader(leader) || !o->election.is_etcd);
 }
 
 static size_t send_leader(struct lock_observer *changes,
@@ -411,9 +429,7 @@ static size_t send_leader(struct lock_observer *changes,
         return 1;
     }
     leader = find_leader(o->service, o->election);
-    if ((leader.create_revision == 0 && o->election.is_etcd) ||
-        (leader.create_revision == o->create_revision &&
-         leader.mod_revision == o->mod_revision)) {
+    if (!is_news(o, &leader)) {
         return work;
     }
     if (leader.is_cold &&
@@ -487,6 +503,7 @@ void elections_fail_stale(struct election_calls *es, enum status st)
     struct observer *o, *next;
 
     for (o = LIST_FIRST(&es->observers); elections_need_current(es); o = next) {
+        ASSERT(o != NULL); /* the count says that such an observer follows */
         next = LIST_NEXT(o, link);
         if (o->requires_leader) {
             observer_fail(o, st);

@@ -1,10 +1,22 @@
 /*
  * follow.c - pawl.v1.Lock/Follow.
  *
- * After its read index, a stream collects the grants and ends of its block as
- * notices. In its turns it sends them, and lists the entries that exist. A turn
- * reads the present state of an entry, so no report is older than an earlier
- * one, and the list needs no fixed revision.
+ * A stream follows one block of lease ids (follow.h). It starts when its read
+ * index is applied, and then sends two kinds of reports:
+ *
+ * - the list: one report for each lock entry that the leases of the block have
+ * - notices: one report for each grant or end of such an entry since the start
+ *
+ * The state machine only queues the notices. A stream sends reports in its
+ * turns, each of which does a limited amount of work. A turn reads the present
+ * state of an entry, so no report is older than an earlier one, and the list
+ * needs no fixed revision.
+ *
+ * A stream with something to send is in one of three queues:
+ *
+ *     ready      it gets a turn as soon as a round has work left
+ *     gathering  its notices are not urgent; the next tick makes it ready
+ *     blocked    its client had no room at its turn; a tick makes it ready
  *
  * A stream that would miss a notice fails. Its client then gets a new list.
  */
@@ -36,16 +48,16 @@
 /* A grant or an end that is not sent yet. */
 struct notice {
     STAILQ_ENTRY(notice) link;
-    uint64_t lock_number;
+    uint64_t lock_number; /* with token and lease, it identifies the entry */
     int64_t token, lease;
     bool has_ended;
     size_t reason_size;
-    uint8_t reason[];
+    uint8_t reason[]; /* see struct lock_event */
 };
 
 TAILQ_HEAD(follow_queue, follow_stream);
 
-/* In the call's arena. */
+/* A call of Follow. In the call's arena. */
 struct follow_stream {
     struct index_item item; /* must be first, for casts; its key is id */
     struct {
@@ -59,10 +71,13 @@ struct follow_stream {
     struct rpc_call *call;
     uint64_t user; /* auth_user_id(); 0 without authentication */
     struct node_read read;
-    int64_t start_revision; /* 0 until the read index is reached */
+    bool is_reading;        /* that read is in progress */
+    bool is_started;        /* it has succeeded, and item is in the index */
+    int64_t start_revision; /* the revision of the store at the start */
     struct heartbeat heartbeat;
     STAILQ_HEAD(, notice) notices;
-    /* The list continues at this key of this lease; at lease 0 it is done. */
+    /* While is_listing, the list continues at this key of this lease. */
+    bool is_listing;
     int64_t next_lease;
     struct buffer next_key;
     enum status failure; /* if not ST_OK, the next turn ends the stream */
@@ -72,12 +87,12 @@ struct follow_stream {
 struct follow_streams {
     struct service *service;
     LIST_HEAD(, follow_stream) all;
-    struct index *started;     /* the streams with a start_revision, by id */
-    struct follow_queue ready; /* they wait for a turn */
-    struct follow_queue gathering; /* their notices wait for the next tick */
-    struct follow_queue blocked; /* their clients had no room at their turns */
-    uint64_t tick;               /* counts the ticks, from 1 */
-    uint64_t last_number;
+    /* The started streams. Those of one block are neighbours, in no useful
+     * order, because the key is in the byte order of the machine. */
+    struct index *started;
+    struct follow_queue ready, gathering, blocked;
+    uint64_t tick;        /* counts the ticks, from 1 */
+    uint64_t last_number; /* the id.number of the newest stream */
 };
 
 /* ---- streams ------------------------------------------------------------- */
@@ -121,13 +136,14 @@ static void set_ready(struct follow_stream *f)
 
 static bool has_more(const struct follow_stream *f)
 {
-    return f->next_lease != 0 || !STAILQ_EMPTY(&f->notices);
+    return f->is_listing || !STAILQ_EMPTY(&f->notices);
 }
 
 static void drop_first_notice(struct follow_stream *f)
 {
     struct notice *n = STAILQ_FIRST(&f->notices);
 
+    ASSERT(n != NULL);
     STAILQ_REMOVE_HEAD(&f->notices, link);
     rpc_call_drop(f->call, sizeof(*n) + n->reason_size);
     free(n);
@@ -135,10 +151,10 @@ static void drop_first_notice(struct follow_stream *f)
 
 static void release(struct follow_stream *f)
 {
-    if (f->start_revision != 0) {
+    if (f->is_started) {
         index_remove(f->owner->started, &f->item);
     }
-    if (f->read.done != NULL) {
+    if (f->is_reading) {
         node_read_cancel(&f->read);
     }
     while (!STAILQ_EMPTY(&f->notices)) {
@@ -164,16 +180,22 @@ static bool may_see(const struct follow_stream *f, const struct lock_entry *e)
 {
     const struct leases *leases = applier_leases(f->owner->service->applier);
     struct slice name;
+    bool is_own;
 
-    return !auth_is_enabled(service_auth(f->call)) ||
-           (f->user != 0 && lease_owner(leases, e->lease).user == f->user) ||
+    if (!auth_is_enabled(service_auth(f->call))) {
+        return true;
+    }
+    is_own = f->user != 0 && lease_owner(leases, e->lease).user == f->user;
+    return is_own ||
            (lock_name_of_key(e->key, &name) && waiters_may_read(f->call, name));
 }
 
 /* ---- notices: these functions run inside the state machine --------------- */
 
+/* The stream cannot end at once, because the caller walks over the streams. */
 static void fail_soon(struct follow_stream *f, enum status st)
 {
+    ASSERT(st != ST_OK);
     f->failure = st;
     set_ready(f);
 }
@@ -181,7 +203,12 @@ static void fail_soon(struct follow_stream *f, enum status st)
 static void add_notice(struct follow_stream *f, const struct lock_event *e)
 {
     struct notice *n = mem_alloc(1, sizeof(*n) + e->reason.size);
+    /* Most ends are the client's own releases. Those that follow each other
+     * closely wait for the next tick, and share one message. */
+    bool is_plain_end = e->has_ended && e->reason.size == 0;
+    bool can_wait = is_plain_end && f->end_tick == f->owner->tick;
 
+    ASSERT(f->is_started);
     n->lock_number = e->entry.lock_number;
     n->token = e->entry.token;
     n->lease = e->entry.lease;
@@ -194,9 +221,7 @@ static void add_notice(struct follow_stream *f, const struct lock_event *e)
     if (!rpc_call_hold(f->call, sizeof(*n) + n->reason_size)) {
         fail_soon(f, ST_OVER_SHARE);
     }
-    /* Most ends are the client's own releases. Those that follow each other
-     * closely wait for the next tick, and share one message. */
-    if (!e->has_ended || e->reason.size > 0 || f->end_tick != f->owner->tick) {
+    if (!can_wait) {
         set_ready(f);
     } else if (f->queue == NULL) {
         set_queue(f, &f->owner->gathering);
@@ -214,13 +239,15 @@ static void on_event(void *context, const struct lock_event *e)
 
     for (struct follow_stream *f = first_in_block(fs, block, &cursor);
          f != NULL; f = in_block(index_next(&cursor), block)) {
-        /* add_entry() checks the permission for a grant. */
+        /* The permission for an end is checked now, while its key is known.
+         * add_entry() checks the permission for a grant. */
         if (f->failure == ST_OK && (!e->has_ended || may_see(f, &e->entry))) {
             add_notice(f, e);
         }
     }
 }
 
+/* A snapshot has replaced the state, so each stream may have missed notices. */
 static void on_replaced(void *context)
 {
     struct follow_streams *fs = context;
@@ -228,7 +255,7 @@ static void on_replaced(void *context)
 
     LIST_FOREACH(f, &fs->all, link)
     {
-        if (f->start_revision != 0) {
+        if (f->is_started) {
             fail_soon(f, ST_NOT_CAUGHT_UP);
         }
     }
@@ -236,6 +263,8 @@ static void on_replaced(void *context)
 
 /* ---- turns: these functions return their units of work ------------------- */
 
+/* Appends the report of an existing entry. If a recovery has orphaned its
+ * lease (state/lease.h), it is reported as ended. */
 static size_t add_entry(const struct follow_stream *f,
                         const struct lock_entry *e, struct buffer *out)
 {
@@ -287,17 +316,19 @@ static void list_next_lease(struct follow_stream *f, struct buffer *out)
 {
     const struct leases *leases = applier_leases(f->owner->service->applier);
     Pawl__V1__FollowResponse end = PAWL__V1__FOLLOW_RESPONSE__INIT;
+    bool has_lease =
+        f->next_lease < INT64_MAX &&
+        leases_ids_from(leases, f->next_lease + 1, &f->next_lease, 1) > 0;
 
     f->next_key.size = 0;
-    if (f->next_lease == INT64_MAX ||
-        leases_ids_from(leases, f->next_lease + 1, &f->next_lease, 1) == 0 ||
-        f->next_lease >> FOLLOW_BLOCK_SHIFT != f->id.block) {
-        f->next_lease = 0;
+    if (!has_lease || f->next_lease >> FOLLOW_BLOCK_SHIFT != f->id.block) {
+        f->is_listing = false;
         end.listed_revision = f->start_revision;
         pack_fields(out, &end.base);
     }
 }
 
+/* Advances the list by one key, and reports that key if it is a lock entry. */
 static size_t list_next_key(struct follow_stream *f, struct buffer *out)
 {
     struct applier *applier = f->owner->service->applier;
@@ -305,6 +336,7 @@ static size_t list_next_key(struct follow_stream *f, struct buffer *out)
     struct kv_change pair;
     struct lock_entry e;
 
+    ASSERT(f->is_listing);
     if (lease_keys_from(applier_leases(applier), f->next_lease,
                         slice_of_buffer(&f->next_key), &key, 1) == 0) {
         list_next_lease(f, out);
@@ -312,7 +344,7 @@ static size_t list_next_key(struct follow_stream *f, struct buffer *out)
     }
     f->next_key.size = 0;
     buffer_append(&f->next_key, key.data, key.size);
-    buffer_append(&f->next_key, "", 1);
+    buffer_append(&f->next_key, "", 1); /* the first possible key after it */
     if (lock_is_entry(key, f->next_lease, &name) &&
         kv_get(applier_kv(applier), key, &pair) &&
         lock_seek_entry(applier_locks(applier), name, pair.create_revision,
@@ -344,6 +376,7 @@ static size_t take_turn(struct follow_stream *f)
     struct buffer out = {0};
     size_t work = 1, list_work = 0;
 
+    ASSERT(f->is_started);
     set_queue(f, NULL);
     if (f->failure != ST_OK) {
         fail(f, f->failure);
@@ -356,7 +389,7 @@ static size_t take_turn(struct follow_stream *f)
     while (work < TURN_WORK && !STAILQ_EMPTY(&f->notices)) {
         work += add_first_notice(f, &out);
     }
-    while (list_work < TURN_WORK && f->next_lease != 0) {
+    while (list_work < TURN_WORK && f->is_listing) {
         list_work += list_next_key(f, &out);
     }
     if (has_more(f)) {
@@ -382,7 +415,8 @@ static size_t send_heartbeat(struct heartbeat *h)
     return 0;
 }
 
-/* The oldest stream gives way, because its connection may be dead. */
+/* Keeps the streams of one user and block within SAME_STREAMS_MAX. The oldest
+ * one is ended, because its connection may be dead. */
 static void make_room_for(const struct follow_stream *newest)
 {
     int64_t block = newest->id.block;
@@ -393,8 +427,12 @@ static void make_room_for(const struct follow_stream *newest)
     for (struct follow_stream *f =
              first_in_block(newest->owner, block, &cursor);
          f != NULL; f = in_block(index_next(&cursor), block)) {
-        if (f->user == newest->user) {
-            oldest = n++ == 0 || f->id.number < oldest->id.number ? f : oldest;
+        if (f->user != newest->user) {
+            continue;
+        }
+        n++;
+        if (oldest == NULL || f->id.number < oldest->id.number) {
+            oldest = f;
         }
     }
     if (n >= SAME_STREAMS_MAX) {
@@ -411,7 +449,8 @@ static void start(struct node_read *r, enum status st)
     const char *user = caller_subject(f->call).user;
     uint64_t heartbeat_ms = metadata_progress_ms(f->call);
 
-    f->read.done = NULL;
+    ASSERT(f->is_reading && !f->is_started);
+    f->is_reading = false;
     if (st != ST_OK) {
         fail(f, st);
         return;
@@ -421,8 +460,9 @@ static void start(struct node_read *r, enum status st)
     f->item = (struct index_item){(const uint8_t *)&f->id, sizeof(f->id),
                                   .live = true};
     index_insert(f->owner->started, &f->item);
+    f->is_started = f->is_listing = true;
     f->start_revision = kv_revision(applier_kv(s->applier));
-    ASSERT(f->start_revision > 0);
+    ASSERT(f->start_revision > 0); /* listed_revision marks the list's end */
     f->next_lease = f->id.block << FOLLOW_BLOCK_SHIFT;
     f->heartbeat.send = send_heartbeat;
     heartbeat_start(&f->heartbeat, f->call,
@@ -453,6 +493,7 @@ static void on_follow(struct rpc_call *c, const void *m)
     buffer_count_in(&f->next_key, rpc_call_memory(c));
     LIST_INSERT_HEAD(&f->owner->all, f, link);
     rpc_call_set_context(c, f);
+    f->is_reading = true;
     f->read.done = start;
     f->read.give_up_ms = service_give_up_ms(c);
     node_read(service_of(c)->node, &f->read);
@@ -494,6 +535,7 @@ void follow_streams_free(struct follow_streams *fs)
 {
     follow_streams_fail_all(fs, ST_STOPPED);
     applier_listen_to_locks(fs->service->applier, (struct lock_listener){0});
+    ASSERT(index_count(fs->started) == 0);
     index_free(fs->started, NULL);
     free(fs);
 }

@@ -28,6 +28,22 @@ static enum status check_name(ProtobufCBinaryData name)
     return name.len == 0 ? ST_BAD_LOCK_NAME : lock_check_name(slice_of(name));
 }
 
+/* A campaign is exclusive, and its value must not look like a mode. */
+static bool has_valid_mode(const Pawl__V1__AcquireRequest *rq)
+{
+    bool has_two_modes = rq->shared && rq->permits != 0;
+
+    if (rq->permits < 0 || rq->permits > LOCK_PERMITS_MAX || has_two_modes) {
+        return false;
+    }
+    if (!rq->campaign) {
+        return true;
+    }
+    return mode_of(rq) == LOCK_EXCLUSIVE &&
+           !slice_begins_with(slice_of(rq->value),
+                              slice_of_text(LOCK_VALUE_PREFIX));
+}
+
 static enum status check_acquire(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__AcquireRequest *rq = m;
@@ -38,13 +54,7 @@ static enum status check_acquire(struct rpc_call *c, const void *m)
     if (rq->lease == 0) {
         return ST_LOCK_NEEDS_LEASE;
     }
-    if (rq->permits < 0 || rq->permits > LOCK_PERMITS_MAX ||
-        (rq->shared && rq->permits != 0) ||
-        (rq->campaign && mode_of(rq) != LOCK_EXCLUSIVE)) {
-        return ST_BAD_LOCK_MODE;
-    }
-    if (rq->campaign && slice_begins_with(slice_of(rq->value),
-                                          slice_of_text(LOCK_VALUE_PREFIX))) {
+    if (!has_valid_mode(rq)) {
         return ST_BAD_LOCK_MODE;
     }
     return service_check_size(c, rq->name.len + rq->value.len);

@@ -505,11 +505,12 @@ static void lease_query_done(struct node_lease_query *q, enum status st,
     /* A grant relies on the lease for FRESH_MS, so a whole second must remain.
      * A lease of 1 s never has that much, and would never get its grant. */
     bool has_time_left = ttl_s > 0 || granted_ttl_s == 1;
+    bool is_same_lease = st == ST_OK && q->granted_index != 0 &&
+                         q->granted_index == lease_granted_index(ls, w->lease);
 
     ASSERT(w->is_querying);
     w->is_querying = false;
-    if (st == ST_OK && has_time_left && q->granted_index != 0 &&
-        q->granted_index == lease_granted_index(ls, w->lease)) {
+    if (is_same_lease && has_time_left) {
         lease_confirmed(w);
         check_again(w);
     }
@@ -662,12 +663,15 @@ static void check_all(struct waiters *ws)
 static bool is_relevant(const struct lock_queue *q,
                         const struct kv_change *change)
 {
+    bool may_end_blocker =
+        change->deleted && q->blocker.size > 0 &&
+        slice_begins_with(change->key, slice_of_buffer(&q->blocker));
     struct slice name;
 
-    return q->n_others > 0 ||
-           (change->deleted && q->blocker.size > 0 &&
-            slice_begins_with(change->key, slice_of_buffer(&q->blocker))) ||
-           (lock_lost_entry(change, &name) && name.size == q->name_size);
+    if (q->n_others > 0 || may_end_blocker) {
+        return true;
+    }
+    return lock_lost_entry(change, &name) && name.size == q->name_size;
 }
 
 /* Finds the queues whose names are prefixes of the changed key, and schedules
@@ -820,23 +824,32 @@ static struct waiter *waiter_new(struct waiters *ws, struct rpc_call *c,
     return w;
 }
 
+/* Returns for how long the oldest waiting key has waited at least, or 0. Its
+ * time is rounded down to seconds, so one second is subtracted. */
+static uint64_t oldest_key_ms(const struct waiters *ws)
+{
+    int64_t since_s = locks_waiting_since_s(the_locks(ws));
+    int64_t waited_s = since_s > 0 ? time(NULL) - since_s - 1 : 0;
+
+    return waited_s > 0 ? (uint64_t)waited_s * 1000 : 0;
+}
+
 uint64_t waiters_oldest_ms(const struct waiters *ws, size_t *n)
 {
     const struct waiter *w;
     uint64_t now_ms = clock_ms(), oldest_ms = now_ms;
-    /* A key may wait without a call. Its time is rounded down to seconds. */
-    int64_t since_s = locks_waiting_since_s(the_locks(ws));
-    int64_t key_s = since_s > 0 ? time(NULL) - since_s - 1 : 0;
+    uint64_t key_ms = oldest_key_ms(ws);
 
     *n = 0;
     LIST_FOREACH(w, &ws->all, all)
     {
         if (w->state == WAITING || w->state == CONFIRMING) {
-            oldest_ms = w->started_ms < oldest_ms ? w->started_ms : oldest_ms;
+            oldest_ms = MIN(oldest_ms, w->started_ms);
             (*n)++;
         }
     }
-    return MAX(now_ms - oldest_ms, key_s > 0 ? (uint64_t)key_s * 1000 : 0);
+    /* With queue_only, a key waits without a call. */
+    return MAX(now_ms - oldest_ms, key_ms);
 }
 
 void waiters_each_waiting(const struct waiters *ws, waiter_visit *visit,
@@ -945,7 +958,10 @@ void waiters_free(struct waiters *ws)
     struct waiter *w;
 
     while ((w = LIST_FIRST(&ws->all)) != NULL) {
-        if (w->state == PROPOSED || (w->state == LEAVING && !w->is_deferred)) {
+        bool has_proposal =
+            w->state == PROPOSED || (w->state == LEAVING && !w->is_deferred);
+
+        if (has_proposal) {
             node_cancel_proposal(ws->service->node, &w->proposal);
         }
         fail(w, ST_STOPPED, NULL);
