@@ -154,7 +154,7 @@ static bool reserve_leases(struct rpc_call *c,
     struct leases *leases = applier_leases(s->applier);
     const Pawl__Command__V1__Sequence *q = cmd->sequence;
     const char *user;
-    size_t n, n_needed;
+    size_t n, n_needed; /* a lease and a new slot each count as one lease */
 
     a->lease = command_lease_to_grant(cmd);
     a->is_acquire =
@@ -262,8 +262,10 @@ bool admit_member_change(struct rpc_call *c, struct admission *a)
 void admission_end(struct admission *a, const struct applied *result)
 {
     if (result != NULL && !result->is_replay) {
-        if (a->lease != 0 && result->status == ST_OK &&
-            (!a->is_acquire || result->lock_acquire.granted)) {
+        bool has_granted = a->lease != 0 && result->status == ST_OK &&
+                           (!a->is_acquire || result->lock_acquire.granted);
+
+        if (has_granted) {
             lease_claim_assign(a->room, a->lease, 0);
         }
         if (a->slot != 0 && result->is_recorded) {

@@ -233,7 +233,11 @@ static void read_index_reached(struct node_read *r, enum status st)
         g->refusal = st;
     }
     if (g->refusal == ST_OK) {
-        if (g->who.user != NULL || !auth_is_enabled(service_auth(h->call))) {
+        /* is_known() had only the older permissions, so decide again. */
+        bool is_known_now =
+            g->who.user != NULL || !auth_is_enabled(service_auth(h->call));
+
+        if (is_known_now) {
             rpc_call_admit(h->call);
         }
         rpc_call_pass(h->call);
@@ -361,13 +365,18 @@ static void refuse_other_cluster(const struct service *s, struct rpc_call *c)
                      s->config.cluster_id));
 }
 
+/* Returns true if the caller has logged in, or need not. Its connection is then
+ * no longer a stranger: see rpc_call_admit(). */
 static bool is_known(void *context, struct rpc_call *c)
 {
+    bool is_health_check = rpc_call_method(c)->request ==
+                           &grpc__health__v1__health_check_request__descriptor;
     struct caller *g;
 
-    if (rpc_call_method(c)->request ==
-        &grpc__health__v1__health_check_request__descriptor) {
-        return false; /* so a full member responds, and closes no client */
+    /* A health check stays a stranger. So a member that has its maximum of
+     * clients still responds to it, and closes no client for it. */
+    if (is_health_check) {
+        return false;
     }
     if (!auth_is_enabled(service_auth(c))) {
         return has_permissions(context);
@@ -407,7 +416,22 @@ static enum rpc_verdict decide(void *context, struct rpc_call *c,
     return st == ST_OK ? RPC_PASS : hold(a, c, st);
 }
 
-/* A write that is still in progress is recorded later, by write.c. */
+/* Returns true if the audit log gets a line for a call that ends with code. */
+static bool is_recorded_at_end(struct rpc_call *c, enum grpc_code code)
+{
+    const struct rpc_method *m = rpc_call_method(c);
+    bool is_accepted_keepalive =
+        code == GRPC_OK && m->request == &pawl__v1__renew_request__descriptor;
+    /* decide_message() has recorded the requests of a stream. */
+    bool has_one_request = !m->client_streams && rpc_call_request(c) != NULL;
+
+    if (is_accepted_keepalive || caller_of(c)->metadata.is_for_other_cluster) {
+        return false;
+    }
+    /* A write that is still in progress is recorded later, by write.c. */
+    return has_one_request && !write_is_sent(c);
+}
+
 static void on_end(void *context, struct rpc_call *c, enum grpc_code code,
                    const char *text)
 {
@@ -417,13 +441,7 @@ static void on_end(void *context, struct rpc_call *c, enum grpc_code code,
     if (g->held != NULL) {
         node_read_cancel(g->held);
     }
-    if (code == GRPC_OK &&
-        rpc_call_method(c)->request == &pawl__v1__renew_request__descriptor) {
-        return; /* The audit log leaves out accepted keepalives. */
-    }
-    if (a->service->config.audit != NULL && !g->metadata.is_for_other_cluster &&
-        !rpc_call_method(c)->client_streams && rpc_call_request(c) != NULL &&
-        !write_is_sent(c)) {
+    if (a->service->config.audit != NULL && is_recorded_at_end(c, code)) {
         record(c, rpc_call_request(c), code, text);
     }
 }

@@ -1,10 +1,15 @@
 /*
- * heartbeat.c - each client has a schedule of its heartbeats, and one schedule
- * has all clients. A turn sends one heartbeat. If the client's next one is due
- * already, the client goes behind all others that are due.
+ * heartbeat.c - sends heartbeats when they are due, and lets clients take
+ * turns.
+ *
+ * A schedule is an index that is ordered by time. Each client has a schedule of
+ * its heartbeats, and one more schedule has all clients. A turn of a client
+ * sends one heartbeat. If its next one is due already, the client moves after
+ * all others that are due.
  */
 #include "server/request/heartbeat.h"
 
+#include <endian.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,11 +22,12 @@
  * socket of its own. */
 #define MESSAGE_WORK 8
 
-/* It exists while it has heartbeats. */
+/* A user or an address. It exists only while its schedule is not empty. */
 struct heartbeat_client {
-    struct scheduled place;  /* must be first, for casts */
-    struct index_item named; /* its key is name */
-    char *name;
+    /* The time of its next turn. This must be first, for casts. */
+    struct scheduled place;
+    struct index_item named; /* in heartbeats.by_name; its key is name */
+    char *name;              /* see client_name() */
     struct heartbeats *owner;
     struct index *schedule; /* of struct heartbeat */
 };
@@ -30,9 +36,10 @@ struct heartbeats {
     struct service *service;
     struct index *by_name, *schedule; /* of struct heartbeat_client */
     uint64_t last_number;             /* see schedule_add() */
-    /* The timer only causes a round. It runs for timer_ms, unless that is 0. */
+    /* The timer only wakes the main loop, which calls heartbeats_round(). */
     struct looptimer *timer;
-    uint64_t timer_ms;
+    bool is_timer_running;
+    uint64_t timer_due_ms; /* if it is running: when it fires */
 };
 
 /* ---- schedules ----------------------------------------------------------- */
@@ -42,11 +49,11 @@ struct heartbeats {
 static void schedule_add(struct heartbeats *hs, struct index *schedule,
                          struct scheduled *s, uint64_t due_ms)
 {
-    const uint64_t parts[] = {due_ms, ++hs->last_number};
+    const uint64_t number = ++hs->last_number;
+    const uint64_t parts[] = {htobe64(due_ms), htobe64(number)};
 
-    for (size_t i = 0; i < sizeof(s->key); i++) {
-        s->key[i] = (uint8_t)(parts[i / 8] >> (56 - i % 8 * 8));
-    }
+    _Static_assert(sizeof(parts) == sizeof(s->key), "the key has both parts");
+    memcpy(s->key, parts, sizeof(s->key));
     s->due_ms = due_ms;
     s->item = (struct index_item){s->key, sizeof(s->key), .live = true};
     index_insert(schedule, &s->item);
@@ -72,7 +79,19 @@ static struct scheduled *schedule_first(const struct index *schedule)
 
 static void on_timer(void *context)
 {
-    ((struct heartbeats *)context)->timer_ms = 0;
+    ((struct heartbeats *)context)->is_timer_running = false;
+}
+
+static void wake_at(struct heartbeats *hs, uint64_t due_ms, uint64_t now_ms)
+{
+    bool is_set = hs->is_timer_running && hs->timer_due_ms == due_ms;
+
+    ASSERT(due_ms > now_ms);
+    if (!is_set) {
+        hs->is_timer_running = true;
+        hs->timer_due_ms = due_ms;
+        looptimer_start(hs->timer, due_ms - now_ms);
+    }
 }
 
 struct heartbeats *heartbeats_new(struct service *s)
@@ -89,6 +108,7 @@ struct heartbeats *heartbeats_new(struct service *s)
 void heartbeats_free(struct heartbeats *hs)
 {
     ASSERT(index_count(hs->by_name) == 0);
+    ASSERT(index_count(hs->schedule) == 0);
     looptimer_free(hs->timer);
     index_free(hs->by_name, NULL);
     index_free(hs->schedule, NULL);
@@ -104,11 +124,13 @@ static size_t take_turn(struct heartbeat_client *client, uint64_t now_ms)
     size_t work = MESSAGE_WORK;
     uint64_t next_ms;
 
+    ASSERT(h != NULL && h->client == client);
     if (h->place.due_ms <= now_ms) {
         if (node_is_current(hs->service->node)) {
             work += h->send(h);
         }
-        /* A delay does not add up, and missed heartbeats are not made up. */
+        /* The interval counts from the due time, so that delays do not add up.
+         * Heartbeats that were missed altogether are not sent later. */
         next_ms = h->place.due_ms + h->interval_ms;
         schedule_move(hs, client->schedule, &h->place,
                       next_ms > now_ms ? next_ms : now_ms + h->interval_ms);
@@ -135,11 +157,11 @@ bool heartbeats_round(struct heartbeats *hs)
         first = schedule_first(hs->schedule);
     }
     tasks_spend(tasks, work);
-    if (first->due_ms > now_ms && first->due_ms != hs->timer_ms) {
-        hs->timer_ms = first->due_ms;
-        looptimer_start(hs->timer, first->due_ms - now_ms);
+    if (first->due_ms <= now_ms) {
+        return true;
     }
-    return first->due_ms <= now_ms;
+    wake_at(hs, first->due_ms, now_ms);
+    return false;
 }
 
 /* ---- one heartbeat ------------------------------------------------------- */
@@ -148,7 +170,8 @@ bool heartbeats_round(struct heartbeats *hs)
 static char *client_name(struct rpc_call *c)
 {
     const char *user = caller_subject(c).user;
-    const char *peer = rpc_call_peer(c), *port = strrchr(peer, ':');
+    const char *peer = rpc_call_peer(c);
+    const char *port = strrchr(peer, ':');
     size_t size = port != NULL ? (size_t)(port - peer) : strlen(peer);
 
     return user != NULL ? mem_printf("user %s", user)
@@ -188,6 +211,7 @@ void heartbeat_start(struct heartbeat *h, struct rpc_call *c,
     uint64_t due_ms = node_now_ms(service_of(c)->node) + interval_ms;
 
     ASSERT(h->client == NULL && interval_ms > 0);
+    ASSERT(h->send != NULL);
     h->interval_ms = interval_ms;
     h->client = open_client(c, due_ms);
     schedule_add(h->client->owner, h->client->schedule, &h->place, due_ms);

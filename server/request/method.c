@@ -40,6 +40,10 @@ enum status method_check_kind(struct rpc_call *c,
     const struct method *m = (const struct method *)rpc_call_method(c);
     bool serializable = request != NULL && method_is_serializable(request);
     const struct call_metadata *md = &caller_of(c)->metadata;
+    /* A learner serves a Range that needs no read index (CLU10), but not a
+     * RangeStream (RST4). */
+    bool is_local_range = is_range(m) && !m->rpc.server_streams &&
+                          (serializable || md->has_min_revision);
 
     if (!is_write(m) && md->has_fence) {
         return ST_CANNOT_FENCE;
@@ -50,11 +54,7 @@ enum status method_check_kind(struct rpc_call *c,
     if (m->kind == METHOD_GUARDED && !md->has_fence && !md->has_sequence) {
         return ST_BAD_FENCE;
     }
-    /* A learner serves a Range that needs no read index (CLU10), but not a
-     * RangeStream (RST4). */
-    if (is_range(m) && !m->rpc.server_streams &&
-        (serializable || md->has_min_revision) &&
-        service_is_restricted(service_of(c))) {
+    if (is_local_range && service_is_restricted(service_of(c))) {
         return ST_OK;
     }
     if (m->kind == METHOD_ANY_MEMBER) {

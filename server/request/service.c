@@ -35,8 +35,10 @@ bool service_is_learner(const struct service *s)
 
 bool service_is_restricted(const struct service *s)
 {
-    return service_is_learner(s) &&
-           !(s->config.is_read_replica && service_own_member(s) != NULL);
+    bool serves_as_replica =
+        s->config.is_read_replica && service_own_member(s) != NULL;
+
+    return service_is_learner(s) && !serves_as_replica;
 }
 
 bool service_is_joining(const struct service *s)

@@ -101,8 +101,8 @@ bool service_is_learner(const struct service *s);
 /* Returns true if this member serves only a few methods (CLU10), because it is
  * a learner and not a read replica. */
 bool service_is_restricted(const struct service *s);
-/* Returns true if it is restricted, and was not added to stay a learner or
- * does not know that yet. */
+/* Returns true if this member is restricted, but may soon be a voter: it will
+ * be promoted automatically, or is not in its own list of members yet. */
 bool service_is_joining(const struct service *s);
 /*
  * Checks whether this member may serve serializable reads from its own state.
