@@ -170,6 +170,12 @@ static void move(struct cache *c, struct cached *v, enum cached_state state)
     enter(c, v, state);
 }
 
+/* Returns true if the value of r must never be evicted: see kv_set_stays(). */
+static bool must_stay(const struct cache *c, const struct record *r)
+{
+    return c->stays != NULL && c->stays(record_key(r), r->lease);
+}
+
 void value_attach(struct kv *kv, struct record *r, uint8_t *value, size_t size)
 {
     struct cache *c = kv->cache;
@@ -179,11 +185,12 @@ void value_attach(struct kv *kv, struct record *r, uint8_t *value, size_t size)
     r->value = value;
     r->value_size = size & VALUE_BYTES_MAX;
     r->is_cold = false;
-    if ((v = cached_of(r)) != NULL) {
+    v = cached_of(r);
+    if (v != NULL) {
         v->record = r;
         v->state = STAYS;
     }
-    if (v == NULL || (c->stays != NULL && c->stays(record_key(r), r->lease))) {
+    if (v == NULL || must_stay(c, r)) {
         kv->owned_bytes += value_bytes(r);
     } else {
         enter(c, v, r->mod_revision > kv->persisted ? UNSAVED : SAVED);
@@ -317,9 +324,10 @@ static void take_fetched(struct kv *kv, struct batch *b)
     b->has_fetched = false;
     while ((pair = batch_next_fetched(b, &at, &sub)) != NULL) {
         struct record *r = find_cold(kv, slice_of(pair->key));
+        bool is_newest =
+            r != NULL && r->mod_revision == pair->mod_revision && r->sub == sub;
 
-        if (r == NULL || r->mod_revision != pair->mod_revision ||
-            r->sub != sub) {
+        if (!is_newest) {
             continue;
         }
         kv->cache->misses++;
@@ -398,9 +406,9 @@ bool kv_has_previous_watchers(const struct kv *kv)
 void kv_want_previous(struct kv *kv, struct slice key)
 {
     struct record *r = find_cold(kv, key);
+    bool has_room = kv->cache->previous_bytes < PREVIOUS_BYTES_MAX;
 
-    if (r != NULL && !r->is_wanted &&
-        kv->cache->previous_bytes < PREVIOUS_BYTES_MAX) {
+    if (r != NULL && !r->is_wanted && has_room) {
         kv->cache->previous_bytes += value_fetch_bytes(r);
         cache_want(kv, r);
     }

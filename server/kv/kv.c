@@ -247,14 +247,19 @@ static struct record *record_write(struct kv *kv, struct record *r,
 /* Returns false if no write can have produced this loaded change. */
 static bool is_possible(const struct kv_change *c)
 {
-    if (c->key.size == 0 || c->mod_revision < 2 || c->sub < 0 ||
-        c->sub >= KV_WHOLE_REVISION ||
-        (c->is_cold && c->cold_size <= KV_SHORT_BYTES_MAX)) {
+    /* The first write has the revision 2. */
+    bool has_position =
+        c->mod_revision >= 2 && c->sub >= 0 && c->sub < KV_WHOLE_REVISION;
+    bool is_short_and_cold = c->is_cold && c->cold_size <= KV_SHORT_BYTES_MAX;
+
+    if (c->key.size == 0 || !has_position || is_short_and_cold) {
         return false;
     }
-    return c->deleted ? c->lease == 0 && !c->is_cold
-                      : c->version > 0 && c->create_revision > 0 &&
-                            c->create_revision <= c->mod_revision;
+    if (c->deleted) {
+        return c->lease == 0 && !c->is_cold;
+    }
+    return c->version > 0 && c->create_revision > 0 &&
+           c->create_revision <= c->mod_revision;
 }
 
 struct record *kv_load(struct kv *kv, const struct kv_change *change)

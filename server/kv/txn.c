@@ -38,8 +38,8 @@ struct txn_execution {
     struct txn txn;
     struct kv *kv;
 
-    /* left: the operations not yet executed. last: where check() appends. */
-    struct operation *left, **last;
+    struct operation *left;  /* the operations that are not executed yet */
+    struct operation **last; /* the link at which check() appends to them */
 
     /* Where the next deferred read is appended. */
     struct txn_deferred **deferred;
@@ -133,12 +133,12 @@ static bool is_about_existence(const Etcdserverpb__Compare *c)
  * comparison needs to visit only the keys that have changed since R. */
 static int64_t changes_since(const Etcdserverpb__Compare *c)
 {
-    return c->target == COMPARE(COMPARE_TARGET__MOD) &&
-                   c->result == COMPARE(COMPARE_RESULT__LESS) &&
-                   c->target_union_case ==
-                       ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION
-               ? c->mod_revision
-               : 0;
+    bool is_mod_less = c->target == COMPARE(COMPARE_TARGET__MOD) &&
+                       c->result == COMPARE(COMPARE_RESULT__LESS);
+    bool has_revision = c->target_union_case ==
+                        ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
+
+    return is_mod_less && has_revision ? c->mod_revision : 0;
 }
 
 static bool may_compare(const struct txn_execution *x)
@@ -157,7 +157,7 @@ static bool may_compare(const struct txn_execution *x)
 static bool holds(struct txn_execution *x, const Etcdserverpb__Compare *c)
 {
     const struct kv *kv = x->kv;
-    size_t step = 1;
+    bool counts_each_key = true;
     struct interval i = interval_of(c->key, c->range_end);
     struct index_cursor cursor;
     const struct record *r;
@@ -172,10 +172,10 @@ static bool holds(struct txn_execution *x, const Etcdserverpb__Compare *c)
     if (changes_since(c) > 0 && holds_for(x, c, r)) {
         cursor.since = changes_since(c);
         x->n_compared += 1 + interval_count(kv, &i) / SINCE_KEYS;
-        step = 0;
+        counts_each_key = false;
     }
     while (r != NULL && may_compare(x) && holds_for(x, c, r)) {
-        x->n_compared += step;
+        x->n_compared += counts_each_key ? 1 : 0;
         r = interval_next(&i, &cursor);
     }
     return r == NULL;
@@ -261,7 +261,7 @@ static void add_value(struct value_search *s, struct record *r)
     }
     ARRAY_PUSH(s->found, s->n_found, s->found_capacity, r);
     s->bytes += bytes;
-    s->largest_bytes = bytes > s->largest_bytes ? bytes : s->largest_bytes;
+    s->largest_bytes = MAX(s->largest_bytes, bytes);
     if (s->bytes - s->largest_bytes > TXN_VALUE_BYTES_MAX) {
         s->status = ST_VALUES_TOO_LARGE;
     }
@@ -601,11 +601,17 @@ static void execute_delete(struct txn_execution *x,
     }
 }
 
+/* Only a transaction that writes is divided into steps. */
+static bool must_pause(const struct txn_execution *x)
+{
+    return x->txn.writes && kv_step_is_full(x->kv);
+}
+
 void txn_continue(struct txn_result *out)
 {
     struct txn_execution *x = out->rest;
 
-    while (x->left != NULL && !(x->txn.writes && kv_step_is_full(x->kv))) {
+    while (x->left != NULL && !must_pause(x)) {
         const struct operation *op = x->left;
 
         x->left = op->next;
@@ -614,6 +620,8 @@ void txn_continue(struct txn_result *out)
         } else if (op->request->request_case == OP(PUT)) {
             execute_put(x, op->request->request_put, op->response);
         } else {
+            /* check() has refused all other kinds. */
+            ASSERT(op->request->request_case == OP(DELETE_RANGE));
             execute_delete(x, op->request->request_delete_range, op->response);
         }
     }
@@ -666,8 +674,9 @@ size_t txn_cost_of_put(const struct kv *kv, const Etcdserverpb__PutRequest *rq)
 {
     const struct record *r = record_find(kv, slice_of(rq->key));
     size_t bytes = value_fetch_bytes(r);
+    bool copies_short_value = rq->ignore_value && r != NULL && bytes == 0;
 
-    if (bytes == 0 && r != NULL && rq->ignore_value) {
+    if (copies_short_value) {
         return r->value_size;
     }
     return bytes > rq->value.len ? bytes - rq->value.len : 0;
