@@ -241,7 +241,9 @@ uint64_t changeset_append(struct changeset *c, const struct changeset_row *row,
         size += padded(values[i].string.size);
     }
     if (row->kind == CHANGESET_KV) {
-        c->extra_disk_bytes += MAX(disk_bytes(&row->kv), size) - size;
+        size_t on_disk = disk_bytes(&row->kv);
+
+        c->extra_disk_bytes += on_disk > size ? on_disk - size : 0;
     }
     start = take_room(c, size);
     at = write_number(start, row->kind);

@@ -400,6 +400,7 @@ enum status command_lock_release(struct applier *a, const command *c,
     const Pawl__Command__V1__LockRelease *rq = c->lock_release;
     struct slice key = slice_of(rq->key);
     struct kv_change pair;
+    bool is_unwanted;
 
     if (!kv_get(a->kv, key, &pair) || pair.create_revision != rq->token ||
         !lock_is_entry(key, pair.lease, NULL)) {
@@ -409,8 +410,10 @@ enum status command_lock_release(struct applier *a, const command *c,
          */
         return ST_OK;
     }
-    if (rq->only_if_waiting && is_granted(a, rq, arena) &&
-        !(rq->abandoned && pair.mod_revision == pair.create_revision)) {
+    /* An abandoned entry is removed even if it holds the lock, unless a second
+     * LockAcquire has written it again: see enqueue(). */
+    is_unwanted = rq->abandoned && pair.mod_revision == pair.create_revision;
+    if (rq->only_if_waiting && !is_unwanted && is_granted(a, rq, arena)) {
         return ST_OK;
     }
     if (rq->last_value.len > 0) {

@@ -317,9 +317,9 @@ uint64_t lease_expected_revoke(const struct leases *ls, int64_t id)
 bool lease_has_expired(const struct leases *ls, int64_t id, uint64_t now_ms)
 {
     const struct lease *l = lease_find(ls, id);
+    bool is_aging = l != NULL && ls->clock_runs && !l->fresh && !l->renewing;
 
-    return l != NULL && ls->clock_runs && !l->fresh && !l->renewing &&
-           now_ms >= l->end_ms;
+    return is_aging && now_ms >= l->end_ms;
 }
 
 int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms)

@@ -335,27 +335,35 @@ static struct lock_entry describe_entry(const struct entry *e, bool holds)
     };
 }
 
-/* Report the grant of e if deletion is NULL, or else its end. */
-static void notify(const struct locks *l, const struct entry *e,
-                   const struct kv_change *deletion)
+static void notify(const struct locks *l, const struct lock_event *event)
 {
-    struct lock_event event = {.entry = describe_entry(e, deletion == NULL),
-                               .has_ended = deletion != NULL};
-
-    /* A break writes its reason in the revision of the delete. */
-    if (deletion != NULL &&
-        deletion->replaced.mod_revision == deletion->mod_revision) {
-        struct slice value = deletion->replaced.value;
-
-        if (slice_take_prefix(&value, LOCK_VALUE_PREFIX)) {
-            event.reason = value;
-        }
-    }
     if (l->listener.on_event != NULL) {
-        l->listener.on_event(l->listener.context, &event);
+        l->listener.on_event(l->listener.context, event);
     }
 }
 
+static void notify_grant(const struct locks *l, const struct entry *e)
+{
+    notify(l, &(struct lock_event){.entry = describe_entry(e, true)});
+}
+
+static void notify_end(const struct locks *l, const struct entry *e,
+                       const struct kv_change *deletion)
+{
+    struct lock_event event = {.entry = describe_entry(e, false),
+                               .has_ended = true};
+    struct slice value = deletion->replaced.value;
+    /* A break writes its reason in the revision of the delete. */
+    bool may_be_break =
+        deletion->replaced.mod_revision == deletion->mod_revision;
+
+    if (may_be_break && slice_take_prefix(&value, LOCK_VALUE_PREFIX)) {
+        event.reason = value;
+    }
+    notify(l, &event);
+}
+
+/* Remove e from the list of waiters, if it is in that list. */
 static void stop_waiting(struct locks *l, struct entry *e)
 {
     if (e->prev != NULL) {
@@ -374,6 +382,7 @@ static void admit(struct locks *l, struct lock *lock, int64_t token,
 {
     struct index_cursor cursor;
     struct entry *e = seek_entry(l, lock, token, lease, &cursor);
+    /* Without a waiter, e is new, and the listener gets no event for it. */
     bool has_waited = lock->first_waiter != NULL;
 
     while (e != NULL && has_room(lock, e->mode)) {
@@ -383,7 +392,7 @@ static void admit(struct locks *l, struct lock *lock, int64_t token,
         l->n_holders++;
         stop_waiting(l, e);
         if (has_waited) {
-            notify(l, e, NULL);
+            notify_grant(l, e);
         }
         e = entry_of(lock, index_next(&cursor));
     }
@@ -425,7 +434,7 @@ static struct lock *insert(struct locks *l, const struct kv_change *c,
     e->key_size = c->key.size;
     memcpy(e->key, c->key.data, c->key.size);
     index_insert(l->entries, &e->item);
-    DL_APPEND(l->waiting, e);
+    DL_APPEND(l->waiting, e); /* until admit() makes it a holder */
     l->key_bytes += c->key.size;
     lock->n_entries++;
     return lock;
@@ -468,7 +477,7 @@ static void drop(struct locks *l, const struct kv_change *c, struct slice name,
         l->n_holders--;
     }
     stop_waiting(l, entry_of(lock, item));
-    notify(l, entry_of(lock, item), c);
+    notify_end(l, entry_of(lock, item), c);
     l->key_bytes -= c->key.size;
     index_remove(l->entries, item);
     free(item);

@@ -1,5 +1,6 @@
 /*
- * previous.c - see previous.h.
+ * previous.c - requests the cold values that entries replace, for watchers with
+ * prev_kv. The row of each command (commandtable.h) names these values.
  */
 #include "server/state/previous.h"
 
