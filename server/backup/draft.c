@@ -1,6 +1,11 @@
 /*
- * draft.c - writes the chosen rows. Only if they are proven, the entries of the
- * logs are applied to them. Last, the keys whose values are lost are deleted.
+ * draft.c - writes a new state.db from the rows that merge.h has chosen, and
+ * lists what it lacks. draft_write(), at the end of this file, has the steps:
+ *
+ *     1. copy the chosen rows
+ *     2. if they are proven, apply the later entries of the logs;
+ *        if not, decide about authentication, and name the gaps
+ *     3. delete the keys whose newest values are lost
  */
 #include "server/backup/draft.h"
 
@@ -13,7 +18,10 @@
 #include "server/base/logger.h"
 #include "server/kv/cache.h"
 
+/* Rows are written when this many bytes of them are in memory. */
 #define TRANSACTION_BYTES ((size_t)16 << 20)
+/* arena_printable() shows at most this many bytes. */
+#define PRINTABLE_BYTES_MAX 64
 
 /* A revision that is intact except for its long value. */
 struct lost_value {
@@ -28,15 +36,17 @@ struct writer {
     struct changeset *rows;   /* rows that are not written yet */
     struct lost_value **lost; /* in the order of the revisions */
     size_t n_lost, lost_capacity;
-    struct lost_value *current; /* those that are the newest of their keys */
+    /* A hash table of the lost values that are the newest of their keys. */
+    struct lost_value *current;
 
-    /* These are used only without a proof. */
+    /* These are used only without a proof. They describe the copied rows. */
     struct guards guards;
     struct {
-        bool has_rows, has_root;
-        bool was_certainly_off;
-        bool is_enabled; /* in the result */
-        uint64_t revision;
+        bool has_rows;
+        bool has_root;          /* the user root exists, with the role root */
+        bool was_certainly_off; /* the base itself has this setting */
+        bool is_enabled;        /* in the result */
+        uint64_t revision;      /* the highest one that a row mentions */
     } auth;
 };
 
@@ -44,34 +54,41 @@ struct writer {
     ARRAY_APPEND((w)->draft->losses, (w)->draft->n_losses,                     \
                  mem_printf(__VA_ARGS__))
 
-/* As arena_printable(), which shows only the first 64 bytes. */
+/* A report must have the whole name of what is lost. So a long name is halved
+ * until arena_printable() shows all of each piece. */
 static const char *whole_printable(struct arena *a, struct slice s)
 {
-    struct slice front = {s.data, s.size / 2};
+    struct slice front, back;
 
-    if (s.size <= 64) {
+    if (s.size <= PRINTABLE_BYTES_MAX) {
         return arena_printable(a, s);
     }
-    return arena_printf(
-        a, "%s%s", whole_printable(a, front),
-        whole_printable(
-            a, (struct slice){s.data + front.size, s.size - front.size}));
+    front = (struct slice){s.data, s.size / 2};
+    back = (struct slice){s.data + front.size, s.size - front.size};
+    return arena_printf(a, "%s%s", whole_printable(a, front),
+                        whole_printable(a, back));
 }
 
+/* The name of a row in the report. A lease or a level has only a number. */
 static const char *describe(struct writer *w, const struct row_key *key)
 {
-    const char *what = key->kind == CHANGESET_GUARD          ? "guard"
-                       : key->numbers[0] == AUTH_RECORD_ROLE ? "role"
-                                                             : "user";
+    struct arena *a = &w->arena;
+    const char *name = whole_printable(a, key->name);
 
-    if (key->kind != CHANGESET_GUARD && key->kind != CHANGESET_AUTH) {
-        return arena_printf(&w->arena, "%" PRIx64, (uint64_t)key->numbers[0]);
+    if (key->kind == CHANGESET_GUARD) {
+        return arena_printf(a, "the guard \"%s\"", name);
     }
-    if (key->kind == CHANGESET_AUTH && key->numbers[0] == AUTH_RECORD_STATE) {
+    if (key->kind != CHANGESET_AUTH) {
+        return arena_printf(a, "%" PRIx64, (uint64_t)key->numbers[0]);
+    }
+    switch (key->numbers[0]) {
+    case AUTH_RECORD_STATE:
         return "the setting of authentication";
+    case AUTH_RECORD_ROLE:
+        return arena_printf(a, "the role \"%s\"", name);
+    default:
+        return arena_printf(a, "the user \"%s\"", name);
     }
-    return arena_printf(&w->arena, "the %s \"%s\"", what,
-                        whole_printable(&w->arena, key->name));
 }
 
 /* ---- writing ------------------------------------------------------------- */
@@ -121,8 +138,15 @@ static void note_change(struct writer *w, struct slice key)
     }
 }
 
-/* The row gets a long value of zeros. Such a value is cold, so an entry cannot
- * use it without fetch(). */
+/*
+ * The row gets the shortest long value, of zeros, in place of the lost one. A
+ * long value is not loaded into memory (kv/cache.h), so an entry cannot use it
+ * without fetch(), which refuses.
+ *
+ * The wrong size cannot change the outcome of an entry either. A transaction
+ * whose values exceed their limit with this size has also exceeded it with the
+ * real size, and any other transaction fetches its values.
+ */
 static void add_lost_value(struct writer *w, struct kv_change *kv)
 {
     static const uint8_t zeros[KV_SHORT_BYTES_MAX + 1];
@@ -156,36 +180,52 @@ static void delete_lost_keys(struct writer *w)
 
 /* ---- rows without a proof ------------------------------------------------ */
 
+/* Only a row that the tree of the base leads to is certainly current. */
 static bool is_guess(const struct writer *w, const struct remnant *r)
 {
     return r->file != w->draft->merge->base || r->found_by != FOUND_BY_TREE;
 }
 
-static void note_auth(struct writer *w, const struct auth_record *r,
-                      bool is_certain)
+/* A record that does not parse is ignored here. The restore checks all rows. */
+static void note_auth_state(struct writer *w, const struct auth_record *r,
+                            bool is_certain)
 {
-    ProtobufCAllocator *allocator = &w->arena.allocator;
-    const Pawl__Command__V1__AuthState *state = NULL;
-    const Pawl__Command__V1__AuthUser *user = NULL;
+    const Pawl__Command__V1__AuthState *state =
+        pawl__command__v1__auth_state__unpack(&w->arena.allocator, r->data.size,
+                                              r->data.data);
 
-    w->auth.has_rows = true;
-    if (r->kind == AUTH_RECORD_STATE) {
-        state = pawl__command__v1__auth_state__unpack(allocator, r->data.size,
-                                                      r->data.data);
-    } else if (r->kind == AUTH_RECORD_USER) {
-        user = pawl__command__v1__auth_user__unpack(allocator, r->data.size,
-                                                    r->data.data);
-    }
     if (state != NULL) {
         w->auth.was_certainly_off = is_certain && !state->enabled;
         w->auth.revision = MAX(w->auth.revision, state->revision);
     }
-    if (user != NULL) {
-        w->auth.revision = MAX(w->auth.revision, user->since);
+}
+
+static void note_user(struct writer *w, const struct auth_record *r)
+{
+    const Pawl__Command__V1__AuthUser *user =
+        pawl__command__v1__auth_user__unpack(&w->arena.allocator, r->data.size,
+                                             r->data.data);
+
+    if (user == NULL) {
+        return;
+    }
+    w->auth.revision = MAX(w->auth.revision, user->since);
+    if (slice_is(r->name, AUTH_ROOT)) {
         for (size_t i = 0; i < user->n_roles; i++) {
-            w->auth.has_root |= slice_is(r->name, AUTH_ROOT) &&
-                                strcmp(user->roles[i], AUTH_ROOT) == 0;
+            w->auth.has_root |= strcmp(user->roles[i], AUTH_ROOT) == 0;
         }
+    }
+}
+
+/* Collect what add_auth_state() needs. */
+static void note_auth(struct writer *w, const struct auth_record *r,
+                      bool is_certain)
+{
+    w->auth.has_rows = true;
+    if (r->kind == AUTH_RECORD_STATE) {
+        note_auth_state(w, r, is_certain);
+    } else if (r->kind == AUTH_RECORD_USER) {
+        note_user(w, r);
     }
 }
 
@@ -204,7 +244,8 @@ static void add_auth_state(struct writer *w)
     if (!w->auth.has_rows) {
         return;
     }
-    m.enabled = w->auth.is_enabled = may_have_been_on && w->auth.has_root;
+    w->auth.is_enabled = may_have_been_on && w->auth.has_root;
+    m.enabled = w->auth.is_enabled;
     m.revision = MAX(w->auth.revision, 1); /* or else users could not log in */
     row.auth.data = arena_pack(&w->arena, &m.base);
     add_row(w, &row);
@@ -224,6 +265,10 @@ static void add_auth_state(struct writer *w)
 static bool admit_unproven(struct writer *w, const struct remnant *r,
                            const struct changeset_row *row)
 {
+    bool is_permission =
+        row->kind == CHANGESET_AUTH || row->kind == CHANGESET_GUARD;
+
+    ASSERT(!w->draft->is_proven);
     if (row->kind == CHANGESET_AUTH) {
         note_auth(w, &row->auth, !is_guess(w, r));
         if (row->auth.kind == AUTH_RECORD_STATE) {
@@ -236,8 +281,7 @@ static bool admit_unproven(struct writer *w, const struct remnant *r,
                  describe(w, &r->key));
         return false;
     }
-    if (is_guess(w, r) &&
-        (row->kind == CHANGESET_AUTH || row->kind == CHANGESET_GUARD)) {
+    if (is_permission && is_guess(w, r)) {
         ADD_LOSS(w,
                  "the proof that %s is current: it is restored, but may have "
                  "been changed or removed",
@@ -246,26 +290,33 @@ static bool admit_unproven(struct writer *w, const struct remnant *r,
     return true;
 }
 
-/* Gaps in the other tables are not named, because a restore needs none of their
- * rows. */
+/* The revisions at both ends count as lost too, since each may have had more
+ * changes. */
+static void report_gap_in_revisions(struct writer *w, const struct gap *gap)
+{
+    int64_t revision = w->draft->revision;
+    int64_t last =
+        gap->is_at_end ? revision : MIN(revision, gap->before.numbers[0]);
+    int64_t first = gap->is_at_start ? 1 : MIN(last, gap->after.numbers[0]);
+
+    ADD_LOSS(w,
+             "any changes in the revisions %" PRId64 " to %" PRId64
+             ": their keys may be missing, and a key with a mod revision up to "
+             "%" PRId64 " may be out of date or may have been deleted",
+             first, last, last);
+}
+
+/* A gap is named only in a table whose rows a restore needs. */
 static void report_gap(struct writer *w, const struct gap *gap)
 {
     const char *from =
         gap->is_at_start ? "the start" : describe(w, &gap->after);
     const char *to = gap->is_at_end ? "the end" : describe(w, &gap->before);
-    int64_t revision = w->draft->revision;
-    int64_t last =
-        gap->is_at_end ? revision : MIN(revision, gap->before.numbers[0]);
 
+    ASSERT(gap->after.kind == gap->before.kind); /* a gap is in one table */
     switch (gap->after.kind) {
     case CHANGESET_KV:
-        ADD_LOSS(w,
-                 "any changes in the revisions %" PRId64 " to %" PRId64
-                 ": their keys may be missing, and a key with a mod revision "
-                 "up to %" PRId64
-                 " may be out of date or may have been deleted",
-                 gap->is_at_start ? 1 : MIN(last, gap->after.numbers[0]), last,
-                 last);
+        report_gap_in_revisions(w, gap);
         break;
     case CHANGESET_AUTH:
         ADD_LOSS(w,
@@ -310,23 +361,35 @@ static void report_gaps(struct writer *w)
 
 /* ---- the chosen rows ----------------------------------------------------- */
 
-/* Read the chosen row, with one copy of each other file for its value. */
+/* The views of one file count as the same file. */
+static bool has_copy_from(const struct remnant *const *copies, size_t n,
+                          const struct remains *file)
+{
+    for (size_t i = 0; i < n; i++) {
+        if (copies[i]->file->fd == file->fd) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Read the chosen row. If it lacks its value, each other file gets one vote on
+ * that value. */
 static enum remains_result read_chosen(const struct row_group *g,
                                        struct changeset_row *row)
 {
     const struct remnant **copies = mem_alloc(g->n_copies, sizeof(copies[0]));
     enum remains_result result;
-    size_t n = 1;
+    size_t n = 0;
 
-    copies[0] = g->chosen;
-    for (size_t i = 0; g->chosen->lacks_value && i < g->n_copies; i++) {
-        bool is_new_file = true;
-
-        for (size_t k = 0; k < n; k++) {
-            is_new_file &= copies[k]->file->fd != g->copies[i]->file->fd;
-        }
-        if (is_new_file) {
-            copies[n++] = g->copies[i];
+    ASSERT(g->chosen != NULL);
+    copies[n++] = g->chosen;
+    if (g->chosen->lacks_value) {
+        for (size_t i = 0; i < g->n_copies; i++) {
+            if (!has_copy_from(copies, n, g->copies[i]->file)) {
+                ASSERT(n < g->n_copies); /* the chosen row is a copy too */
+                copies[n++] = g->copies[i];
+            }
         }
     }
     result = remains_read(copies, n, row);
@@ -400,25 +463,40 @@ static bool fetch(void *context, int64_t sub, struct arena *arena,
                          arena, pair);
 }
 
+/* Give the store the next long values that an entry waits for. Returns false if
+ * one of them is lost. */
+static bool supply_values(struct writer *w, struct kv *kv)
+{
+    struct batch b;
+    size_t work = 0;
+    bool is_fetched;
+
+    batch_init(&b);
+    kv_add_wanted(kv, &b);
+    is_fetched = batch_fetch(&b, fetch, w, &work);
+    if (is_fetched) {
+        kv_supply_wanted(kv, &b);
+    }
+    batch_release(&b);
+    return is_fetched;
+}
+
 /* Returns false if the entry needs a lost value, or a newer version of pawl. */
 static bool apply_entry(struct writer *w, struct applier *a,
                         const struct raft_entry *e)
 {
     struct kv *kv = applier_kv(a);
     struct applied out;
-    struct batch b;
-    bool ok = true;
 
-    while (ok && !applier_step(a, e, SIZE_MAX, &w->arena, &out)) {
-        batch_init(&b);
-        kv_add_wanted(kv, &b);
-        ok = kv_is_waiting(kv) && batch_fetch(&b, fetch, w, &(size_t){0});
-        if (ok) {
-            kv_supply_wanted(kv, &b);
+    /* The work has no limit, so a step fails for only these two reasons. */
+    while (!applier_step(a, e, SIZE_MAX, &w->arena, &out)) {
+        bool needs_newer_version = !kv_is_waiting(kv);
+
+        if (needs_newer_version || !supply_values(w, kv)) {
+            return false;
         }
-        batch_release(&b);
     }
-    return ok;
+    return true;
 }
 
 /* The value of a lock entry has its mode, and is used without fetch(). */
@@ -432,6 +510,26 @@ static bool lacks_value_of_lock(const struct writer *w)
     return false;
 }
 
+/* Write what the applied entries have changed. */
+static void write_changes(struct writer *w, struct applier *a)
+{
+    struct changeset *changes = applier_take_changes(a);
+    struct changeset_place at = {0};
+    struct changeset_row row;
+
+    if (changes == NULL) {
+        return;
+    }
+    while (changeset_next(changes, &at, &row)) {
+        if (row.kind == CHANGESET_KV) {
+            note_change(w, row.kv.key);
+        }
+    }
+    changeset_free(w->rows); /* it is empty: the copied rows are written */
+    w->rows = changes;
+    flush_rows(w);
+}
+
 /*
  * The rule "same state": an entry is applied only to the very state to which
  * the old cluster has applied it, or its outcome could differ. For example, a
@@ -442,33 +540,24 @@ static bool lacks_value_of_lock(const struct writer *w)
  */
 static void apply_logs(struct writer *w, struct applier *a)
 {
+    const struct raft_entry **entries;
     size_t n;
-    const struct raft_entry **entries = logs_continue(
-        w->draft->logs, applier_index(a), applier_checksum(a), &n);
-    struct changeset_place at = {0};
-    struct changeset_row row;
-    struct changeset *changes;
-    bool ok = !lacks_value_of_lock(w);
 
     ASSERT(w->draft->is_proven);
-    applier_set_self(a, UINT64_MAX, 0); /* no response is needed */
+    /* No member has this id, so the applier prepares no responses. */
+    applier_set_self(a, UINT64_MAX, 0);
     applier_limit_level(a, LEVEL_MAX);
-    for (size_t i = 0; ok && i < n; i++) {
-        ok = apply_entry(w, a, entries[i]);
-    }
-    free(entries);
-    changes = applier_take_changes(a);
-    if (changes == NULL) {
-        return;
-    }
-    while (changeset_next(changes, &at, &row)) {
-        if (row.kind == CHANGESET_KV) {
-            note_change(w, row.kv.key);
+    entries = logs_continue(w->draft->logs, applier_index(a),
+                            applier_checksum(a), &n);
+    if (!lacks_value_of_lock(w)) {
+        for (size_t i = 0; i < n; i++) {
+            if (!apply_entry(w, a, entries[i])) {
+                break; /* replay() reports the loss */
+            }
         }
     }
-    changeset_free(w->rows);
-    w->rows = changes;
-    flush_rows(w);
+    free(entries);
+    write_changes(w, a);
 }
 
 static void report_later_writes(struct writer *w, const char *reason)
@@ -491,9 +580,13 @@ static void check_voters(struct writer *w, const struct applier *a)
     const struct member *members = applier_members(a, &n);
 
     for (size_t i = 0; i < n; i++) {
-        n_voters += !members[i].is_learner;
-        n_complete += !members[i].is_learner &&
-                      logs_have_all_of(w->draft->logs, members[i].id);
+        if (members[i].is_learner) {
+            continue;
+        }
+        n_voters++;
+        if (logs_have_all_of(w->draft->logs, members[i].id)) {
+            n_complete++;
+        }
     }
     if (n_complete < n_voters / 2 + 1) {
         report_later_writes(
@@ -504,13 +597,25 @@ static void check_voters(struct writer *w, const struct applier *a)
     }
 }
 
+/* Does any file show later writes? term is that of the last applied entry. */
+static bool lacks_known_writes(const struct draft *d, raft_term term)
+{
+    bool is_behind_a_state =
+        d->index < d->known_index || d->revision < d->known_revision;
+
+    return is_behind_a_state || logs_end_after(d->logs, term, d->index);
+}
+
+/* Continue the proven rows with the logs, and report if writes may be lost. */
 static void replay(struct writer *w)
 {
     struct draft *d = w->draft;
     struct applier *a = applier_new();
+    /* The empty state is not loaded, because begin_rows() has given its file
+     * the index 1. */
+    bool is_empty = d->index == 0;
 
-    /* An empty state is not loaded, because its file has the index 1. */
-    if (d->index > 0 && statedb_load(w->db, a) != STATEDB_OK) {
+    if (!is_empty && statedb_load(w->db, a) != STATEDB_OK) {
         report_later_writes(w, statedb_error(w->db));
         applier_free(a);
         return;
@@ -518,8 +623,7 @@ static void replay(struct writer *w)
     apply_logs(w, a);
     d->index = applier_index(a);
     d->revision = kv_revision(applier_kv(a));
-    if (d->index < d->known_index || d->revision < d->known_revision ||
-        logs_end_after(d->logs, applier_term(a), d->index)) {
+    if (lacks_known_writes(d, applier_term(a))) {
         report_later_writes(w, "the next entry of the Raft log is missing or "
                                "damaged, or may need a lost value");
     } else {

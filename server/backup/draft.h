@@ -17,18 +17,20 @@ struct draft {
     const struct logs *logs;
     bool is_proven;    /* the result of merge_choose() */
     bool may_be_mixed; /* the base may have pages of different times */
-    /* The files show that the cluster has reached these two. */
+    /* The highest applied index and the highest revision in any state file. */
     raft_index known_index;
     int64_t known_revision;
 
-    /* The results. Without a proof, index may be 0: it is unknown. */
+    /* The results: the last applied entry, its revision, and the losses. index
+     * is 0 if the base has lost its position, or if no entry was applied. */
     raft_index index;
     int64_t revision;
-    char **losses; /* each one continues the word "lost: " */
+    char **losses; /* the lines of the report, without their start "lost: " */
     size_t n_losses;
     size_t n_old_values; /* lost values that were only history */
 };
 
+/* Write the file, and set the results, which must be zero before. */
 void draft_write(struct draft *d);
 /* Free the results. The file stays. */
 void draft_release(struct draft *d);

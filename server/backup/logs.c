@@ -1,5 +1,8 @@
 /*
  * logs.c - reads each log with the code of a start, and joins their entries.
+ *
+ * The checksum of an entry includes that of the entry before it. So an entry
+ * that fits continues the same history, whichever log it is taken from.
  */
 #include "server/backup/logs.h"
 
@@ -14,10 +17,15 @@
 #include "server/base/logger.h"
 #include "server/statedb/pages.h"
 
+_Static_assert(PAGES_BYTES == RAFT_STORE_PAGE_SIZE,
+               "pages.h cannot read the WAL of raft.db");
+
 #define COPY_BYTES (16 * PAGES_BYTES)
 
 /* ---- one log ------------------------------------------------------------- */
 
+/* Note that the log may lack acknowledged entries. Only the first reason is
+ * logged. */
 static void distrust_end(struct member_log *log, const char *reason)
 {
     /* The errors of the store begin with the path of the temporary copy. */
@@ -32,29 +40,60 @@ static void distrust_end(struct member_log *log, const char *reason)
     log->is_complete = false;
 }
 
-/* A missing file is not copied. Unreadable sectors become zeros. */
-static void copy_file(const char *from, const char *to)
+/* Unreadable sectors become zeros. Returns 0, or an errno. */
+static int copy_bytes(int in, int out)
 {
-    int in = open(from, O_RDONLY | O_CLOEXEC), out;
     uint8_t bytes[COPY_BYTES];
     struct stat st;
-    bool ok;
+
+    if (fstat(in, &st) != 0) {
+        return errno;
+    }
+    for (off_t at = 0; at < st.st_size; at += COPY_BYTES) {
+        size_t size = (size_t)MIN(st.st_size - at, COPY_BYTES);
+        ssize_t written;
+
+        pages_read_bytes(in, bytes, size, (uint64_t)at);
+        written = write(out, bytes, size);
+        if (written < 0) {
+            return errno;
+        }
+        if ((size_t)written < size) {
+            return ENOSPC;
+        }
+    }
+    return 0;
+}
+
+/* Returns 0, or an errno. */
+static int copy_to_path(int in, const char *to)
+{
+    int out = open(to, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    int error;
+
+    if (out < 0) {
+        return errno;
+    }
+    error = copy_bytes(in, out);
+    if (close(out) != 0 && error == 0) {
+        error = errno;
+    }
+    return error;
+}
+
+/* If the file is missing, so is its copy. */
+static void copy_file(const char *from, const char *to)
+{
+    int in = open(from, O_RDONLY | O_CLOEXEC);
+    int error;
 
     if (in < 0 && errno == ENOENT) {
         files_remove_unsynced(to); /* an earlier salvage may have left it */
         return;
     }
-    ok = in >= 0 && fstat(in, &st) == 0 &&
-         (out = open(to, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600)) >= 0;
-    for (off_t at = 0; ok && at < st.st_size; at += COPY_BYTES) {
-        size_t size = (size_t)MIN(st.st_size - at, COPY_BYTES);
-
-        pages_read_bytes(in, bytes, size, (uint64_t)at);
-        errno = ENOSPC; /* the cause of a short write */
-        ok = write(out, bytes, size) == (ssize_t)size;
-    }
-    if (!ok || close(out) != 0) {
-        log_die("salvage: cannot copy %s to %s: %s", from, to, strerror(errno));
+    error = in < 0 ? errno : copy_to_path(in, to);
+    if (error != 0) {
+        log_die("salvage: cannot copy %s to %s: %s", from, to, strerror(error));
     }
     close(in);
 }
@@ -78,9 +117,10 @@ static const char *doubt_wal(const char *path)
     if (!w.has_header || w.is_truncated) {
         return "raft.db-wal is missing, truncated or without a header";
     }
-    return w.n_valid < w.n_frames
-               ? "raft.db-wal ends with an incomplete or damaged write"
-               : NULL;
+    if (w.n_valid < w.n_frames) {
+        return "raft.db-wal ends with an incomplete or damaged write";
+    }
+    return NULL;
 }
 
 /* Open the copy as a start does, which also finds the ids. */
@@ -116,19 +156,22 @@ static void find_last_term(struct member_log *log)
 {
     const struct raft_store_content *c = &log->read.log;
     uint64_t before = c->first_prev_checksum;
-    bool is_last_intact = true;
+    bool is_last_intact = true, is_term_known;
 
     log->last_term = c->first_prev_term;
     for (size_t i = 0; i < c->n_entries; i++) {
         const struct raft_entry *e = &c->entries[i];
 
         is_last_intact = raft_entry_checksum(before, e) == e->checksum;
-        log->last_term = is_last_intact ? e->term : log->last_term;
+        if (is_last_intact) {
+            log->last_term = e->term;
+        }
         before = e->checksum;
     }
-    /* No entry has a higher term than the member, or a lower term than the
-     * entry before it. */
-    if (!is_last_intact && log->last_term < c->hard_state.term) {
+    /* The term of a damaged last entry lies between that of the last intact
+     * entry and that of the member. So it is known if these two are equal. */
+    is_term_known = is_last_intact || log->last_term >= c->hard_state.term;
+    if (!is_term_known) {
         distrust_end(log, "the term of its last entry is unknown");
     }
     /* See rule 2 in server/recovery/README.md. */
@@ -137,11 +180,26 @@ static void find_last_term(struct member_log *log)
     }
 }
 
+/* Is the log more up to date than one that ends with this entry (§3.6.1)? */
 static bool ends_after(const struct member_log *log, raft_term term,
                        raft_index index)
 {
-    return log->last_term != term ? log->last_term > term
-                                  : inspect_last_index(&log->read.log) > index;
+    if (log->last_term != term) {
+        return log->last_term > term;
+    }
+    return inspect_last_index(&log->read.log) > index;
+}
+
+static void insert_in_order(struct logs *logs, struct member_log *log)
+{
+    raft_index last_index = inspect_last_index(&log->read.log);
+    size_t place = 0;
+
+    while (place < logs->n &&
+           ends_after(logs->list[place], log->last_term, last_index)) {
+        place++;
+    }
+    ARRAY_INSERT(logs->list, logs->n, place, log);
 }
 
 struct member_log *logs_add(struct logs *logs, const char *directory,
@@ -152,25 +210,21 @@ struct member_log *logs_add(struct logs *logs, const char *directory,
     char *wal = mem_printf("%s-wal", path);
     char *scratch_wal = mem_printf("%s-wal", scratch);
     const char *doubt;
-    size_t place = 0;
 
     log->dir.path = mem_strdup(directory);
     log->dir.raft_path = mem_strdup(scratch);
     log->is_complete = true;
     copy_file(path, scratch);
     copy_file(wal, scratch_wal);
-    doubt = doubt_wal(scratch_wal);
+    doubt = doubt_wal(scratch_wal); /* before SQLite changes the copy */
     read_copy(log);
     if (doubt != NULL) {
         distrust_end(log, doubt);
     }
     find_last_term(log);
-    log_compare(log, (struct last_applied){0}); /* with "metadata" alone */
-    for (size_t i = 0; i < logs->n; i++) {
-        place += ends_after(logs->list[i], log->last_term,
-                            inspect_last_index(&log->read.log));
-    }
-    ARRAY_INSERT(logs->list, logs->n, place, log);
+    /* The file "metadata" may show lost writes, even without a state.db. */
+    log_compare(log, (struct last_applied){0});
+    insert_in_order(logs, log);
     files_remove_unsynced(scratch_wal);
     files_remove_unsynced(scratch);
     free(scratch_wal);
@@ -217,9 +271,10 @@ static const struct raft_entry *entry_at(const struct member_log *log,
 {
     const struct raft_store_content *c = &log->read.log;
 
-    return index > c->first_prev_index && index <= inspect_last_index(c)
-               ? &c->entries[index - c->first_prev_index - 1]
-               : NULL;
+    if (index <= c->first_prev_index || index > inspect_last_index(c)) {
+        return NULL;
+    }
+    return &c->entries[index - c->first_prev_index - 1];
 }
 
 /*
@@ -240,28 +295,42 @@ static bool is_final(const struct logs *logs, const struct member_log *from,
     return is_committed || is_of_last_leader || is_in_newest;
 }
 
+/* Returns the most up-to-date log that has an intact entry after the entry with
+ * this index and checksum, or NULL. */
+static const struct member_log *
+log_that_continues(const struct logs *logs, raft_index index, uint64_t checksum)
+{
+    for (size_t i = 0; i < logs->n; i++) {
+        const struct raft_entry *e = entry_at(logs->list[i], index + 1);
+
+        if (e != NULL && raft_entry_checksum(checksum, e) == e->checksum) {
+            return logs->list[i];
+        }
+    }
+    return NULL;
+}
+
 const struct raft_entry **logs_continue(const struct logs *logs,
                                         raft_index index, uint64_t checksum,
                                         size_t *n)
 {
+    const struct member_log *log = log_that_continues(logs, index, checksum);
     const struct raft_entry **chain = NULL;
     size_t n_found = 0, capacity = 0;
 
     *n = 0;
-    for (size_t i = 0; i < logs->n;) {
-        const struct raft_entry *e = entry_at(logs->list[i], index + 1);
+    while (log != NULL) {
+        const struct raft_entry *e = entry_at(log, index + 1);
 
-        if (e == NULL || raft_entry_checksum(checksum, e) != e->checksum) {
-            i++;
-            continue;
-        }
-        ASSERT(e->index == index + 1);
+        /* The store's salvage gives even a damaged entry its right index. */
+        ASSERT(e != NULL && e->index == index + 1);
         ARRAY_PUSH(chain, n_found, capacity, e);
         /* The checksum of a final entry confirms all entries before it. */
-        *n = is_final(logs, logs->list[i], e) ? n_found : *n;
+        if (is_final(logs, log, e)) {
+            *n = n_found;
+        }
         index = e->index;
-        checksum = e->checksum;
-        i = 0;
+        log = log_that_continues(logs, index, e->checksum);
     }
     return chain;
 }

@@ -13,7 +13,8 @@
 
 #include "server/recovery/inspect.h"
 
-/* The caller reads the ids of `dir`, which are 0 if they are unknown. */
+/* What is left of the log of one member. The caller reads only the ids in
+ * `dir`, which are 0 if no file has shown them. */
 struct member_log {
     struct datadir dir;
     struct raft_store_salvage read; /* its entries may be damaged */
@@ -41,8 +42,8 @@ void logs_release(struct logs *logs);
 
 /*
  * The entries that follow the entry with this index and checksum, as far as
- * they are intact in any log. The caller frees the array; the entries belong to
- * logs.
+ * they are intact in any log, and no later leader may have replaced them. *n
+ * gets their number. The caller frees the array; the entries belong to logs.
  */
 const struct raft_entry **logs_continue(const struct logs *logs,
                                         raft_index index, uint64_t checksum,

@@ -5,29 +5,45 @@
  * A union of all rows would be wrong. Members stop at different entries, and
  * remove compacted rows at different times, and a damaged page has old rows
  * among the current ones. So a union could bring back a deleted key.
+ *
+ * merge_choose(), at the end of this file, has the steps:
+ *
+ *     1. take the rows that the base certainly had     take_certain_rows()
+ *     2. search for rows that complete the sum         fill_to_sum()
+ *     3. if there are none, take all plausible rows    fill_without_proof()
+ *     4. search for rows that step 3 took wrongly      drop_to_sum()
  */
 #include "server/backup/merge.h"
 
 #include "proto/base/array.h"
 
-/* The number of sums that are tried. The chance that one of them is right by
- * accident is 2^-44. */
+/* A search tries at most TRIES_MAX sums of 64 bits. So the chance that one of
+ * them is right by accident is 2^-44. */
 #define TRIES_BITS 20
 #define TRIES_MAX (1 << TRIES_BITS)
 
+/* The result is -1, 0 or 1, for qsort(). */
 #define COMPARE(a, b) (((a) > (b)) - ((a) < (b)))
 
 static const struct row_key *key_of(const struct row_group *g)
 {
+    ASSERT(g->n_copies > 0);
     return &g->copies[0]->key;
 }
 
-/* Returns 0 for a row that belongs to no revision. */
+/* Does the row belong to a revision that is higher than this one? */
+static bool is_after_revision(const struct row_key *key, int64_t revision)
+{
+    bool has_revision =
+        key->kind == CHANGESET_KV || key->kind == CHANGESET_STAMP;
+
+    return has_revision && key->numbers[0] > revision;
+}
+
 static int64_t revision_of(const struct row_key *key)
 {
-    return key->kind == CHANGESET_KV || key->kind == CHANGESET_STAMP
-               ? key->numbers[0]
-               : 0;
+    ASSERT(key->kind == CHANGESET_KV || key->kind == CHANGESET_STAMP);
+    return key->numbers[0];
 }
 
 /*
@@ -42,6 +58,8 @@ static bool is_shared_history(const struct merge *m, const struct row_key *key)
 
 /* ---- the groups ---------------------------------------------------------- */
 
+/* Orders by key. Among the copies of one row, the most certain way of finding
+ * comes first, and then the file that has applied the most entries. */
 static int compare_copies(const void *a, const void *b)
 {
     const struct remnant *x = *(const struct remnant *const *)a;
@@ -51,18 +69,21 @@ static int compare_copies(const void *a, const void *b)
     if (order != 0) {
         return order;
     }
-    return x->found_by != y->found_by ? COMPARE(x->found_by, y->found_by)
-                                      : COMPARE(y->file->position.state.index,
-                                                x->file->position.state.index);
+    if (x->found_by != y->found_by) {
+        return COMPARE(x->found_by, y->found_by);
+    }
+    return COMPARE(y->file->position.state.index,
+                   x->file->position.state.index);
 }
 
+/* Puts the changes of one client key next to each other, the oldest first. */
 static int compare_by_changed_key(const void *a, const void *b)
 {
     const struct row_group *x = *(struct row_group *const *)a;
     const struct row_group *y = *(struct row_group *const *)b;
     int order = COMPARE(x->copies[0]->key_hash, y->copies[0]->key_hash);
 
-    return order != 0 ? order : COMPARE(x, y);
+    return order != 0 ? order : row_key_compare(key_of(x), key_of(y));
 }
 
 /* A put becomes obsolete with the next change of its key, and a delete with the
@@ -80,40 +101,61 @@ static void find_obsolete_rows(struct merge *m)
     qsort(list, n, sizeof(list[0]), compare_by_changed_key);
     for (size_t i = 0; i < n; i++) {
         const struct remnant *r = list[i]->copies[0];
+        bool is_changed_again =
+            i + 1 < n && list[i + 1]->copies[0]->key_hash == r->key_hash;
 
         if (r->is_delete) {
+            /* A false row may have any revision, so this must not overflow. */
             list[i]->obsolete_at = MIN(revision_of(&r->key), INT64_MAX - 1) + 1;
-        } else if (i + 1 < n &&
-                   list[i + 1]->copies[0]->key_hash == r->key_hash) {
+        } else if (is_changed_again) {
             list[i]->obsolete_at = revision_of(key_of(list[i + 1]));
         }
     }
     free(list);
 }
 
-void merge_init(struct merge *m, struct remains *const *files, size_t n)
+/* Fill m->sorted with the rows of all files. Returns their number. */
+static size_t sort_rows(struct merge *m)
 {
     size_t n_rows = 0, capacity = 0;
 
-    *m = (struct merge){.files = files, .n_files = n};
-    for (size_t i = 0; i < n; i++) {
-        for (size_t k = 0; k < files[i]->n_rows; k++) {
-            ARRAY_PUSH(m->sorted, n_rows, capacity, &files[i]->rows[k]);
+    for (size_t i = 0; i < m->n_files; i++) {
+        const struct remains *file = m->files[i];
+
+        for (size_t k = 0; k < file->n_rows; k++) {
+            ARRAY_PUSH(m->sorted, n_rows, capacity, &file->rows[k]);
         }
     }
     if (n_rows > 0) {
         qsort(m->sorted, n_rows, sizeof(m->sorted[0]), compare_copies);
     }
-    capacity = 0;
+    return n_rows;
+}
+
+static void group_rows(struct merge *m, size_t n_rows)
+{
+    size_t capacity = 0;
+
     for (size_t i = 0; i < n_rows; i++) {
-        if (i == 0 ||
-            row_key_compare(&m->sorted[i - 1]->key, &m->sorted[i]->key) != 0) {
+        bool begins_group = i == 0 || row_key_compare(&m->sorted[i - 1]->key,
+                                                      &m->sorted[i]->key) != 0;
+
+        if (begins_group) {
             ARRAY_PUSH(m->groups, m->n_groups, capacity,
                        (struct row_group){.copies = &m->sorted[i],
                                           .obsolete_at = INT64_MAX});
         }
         m->groups[m->n_groups - 1].n_copies++;
     }
+}
+
+void merge_init(struct merge *m, struct remains *const *files, size_t n)
+{
+    size_t n_rows;
+
+    *m = (struct merge){.files = files, .n_files = n};
+    n_rows = sort_rows(m);
+    group_rows(m, n_rows);
     find_obsolete_rows(m);
 }
 
@@ -125,9 +167,11 @@ void merge_release(struct merge *m)
 
 /* ---- offers -------------------------------------------------------------- */
 
-/* A choice of rows, for one gap. */
+#define ANY_FILE NULL
+
+/* An offer is a filter that selects at most one copy from each group. */
 struct offer {
-    const struct remains *file; /* the source; NULL: any */
+    const struct remains *file; /* the source, or ANY_FILE */
     enum found_by found_by;     /* the least certain way that is accepted */
     bool omits_obsolete;        /* as if the compaction had been finished */
 };
@@ -164,17 +208,18 @@ static const struct remnant *offered(const struct merge *m,
                                      const struct row_group *g, struct offer o)
 {
     /* This also leaves out the unfinished revisions of the base itself. */
-    bool is_too_new = revision_of(key_of(g)) > m->state.revision;
+    bool is_too_new = is_after_revision(key_of(g), m->state.revision);
+    bool is_omitted = o.omits_obsolete && g->obsolete_at <= m->state.compacted;
 
-    if (g->chosen != NULL || is_too_new ||
-        (o.omits_obsolete && g->obsolete_at <= m->state.compacted)) {
+    if (g->chosen != NULL || is_too_new || is_omitted) {
         return NULL;
     }
     for (size_t i = 0; i < g->n_copies; i++) {
         const struct remnant *r = g->copies[i];
+        bool is_from_source = o.file == ANY_FILE || r->file == o.file;
+        bool is_certain_enough = r->found_by <= o.found_by;
 
-        if ((o.file == NULL || r->file == o.file) &&
-            r->found_by <= o.found_by) {
+        if (is_from_source && is_certain_enough) {
             return with_value(g, r);
         }
     }
@@ -186,6 +231,7 @@ static void accept(struct merge *m, struct row_group *g, struct offer o)
     const struct remnant *r = offered(m, g, o);
 
     if (r != NULL) {
+        ASSERT(g->chosen == NULL); /* or else the sum would count it twice */
         g->chosen = r;
         m->missing_sum -= r->checksum;
     }
@@ -210,6 +256,7 @@ static bool is_after_gap(const struct row_key *key, const struct gap *gap)
                           : row_key_compare(key, &gap->before) >= 0;
 }
 
+/* The groups whose keys lie in the gap. */
 static struct span span_of(const struct merge *m, const struct gap *gap)
 {
     size_t low = 0, high = m->n_groups;
@@ -229,6 +276,7 @@ static struct span span_of(const struct merge *m, const struct gap *gap)
     while (high < m->n_groups && !is_after_gap(key_of(&m->groups[high]), gap)) {
         high++;
     }
+    ASSERT(low <= high && high <= m->n_groups);
     return (struct span){m->groups + low, m->groups + high};
 }
 
@@ -247,34 +295,49 @@ size_t merge_whole_tables(struct gap *gaps)
     return n;
 }
 
-/* The different ways to fill one gap. The last one adds no row. */
+/* One way to fill a gap. */
+struct filling {
+    struct offer offer;
+    uint64_t sum; /* of the checksums of the rows that the offer adds */
+};
+
+/* All ways to fill one gap. Their sums differ. The last one adds no row. */
 struct fillings {
     struct span span;
-    struct filling {
-        struct offer offer;
-        uint64_t sum;
-    } * list;
+    struct filling *list;
     size_t n, tried; /* list[tried] is the present guess */
 };
 
+/* Add the offer, unless it has no rows, or the rows of an earlier offer. */
 static void add_filling(const struct merge *m, struct fillings *f,
                         struct offer o)
 {
     uint64_t sum = 0;
-    bool is_new;
 
     for (const struct row_group *g = f->span.begin; g != f->span.end; g++) {
         const struct remnant *r = offered(m, g, o);
 
-        sum += r != NULL ? r->checksum : 0;
+        if (r != NULL) {
+            sum += r->checksum;
+        }
     }
-    is_new = sum != 0;
+    if (sum == 0) {
+        return;
+    }
     for (size_t i = 0; i < f->n; i++) {
-        is_new &= f->list[i].sum != sum;
+        if (f->list[i].sum == sum) {
+            return;
+        }
     }
-    if (is_new) {
-        ARRAY_APPEND(f->list, f->n, (struct filling){o, sum});
-    }
+    ARRAY_APPEND(f->list, f->n, (struct filling){o, sum});
+}
+
+/* The base may or may not have finished its compaction within this gap. */
+static void add_fillings_from(const struct merge *m, struct fillings *f,
+                              const struct remains *file, enum found_by by)
+{
+    add_filling(m, f, (struct offer){file, by, .omits_obsolete = true});
+    add_filling(m, f, (struct offer){file, by, .omits_obsolete = false});
 }
 
 /* The most likely filling is the first. */
@@ -283,11 +346,9 @@ static struct fillings fillings_of(const struct merge *m, const struct gap *gap)
     struct fillings f = {.span = span_of(m, gap)};
 
     for (enum found_by by = FOUND_BY_TREE; by <= FOUND_BY_SEARCH; by++) {
-        for (size_t i = 0; i <= m->n_files; i++) {
-            const struct remains *file = i == 0 ? NULL : m->files[i - 1];
-
-            add_filling(m, &f, (struct offer){file, by, true});
-            add_filling(m, &f, (struct offer){file, by, false});
+        add_fillings_from(m, &f, ANY_FILE, by);
+        for (size_t i = 0; i < m->n_files; i++) {
+            add_fillings_from(m, &f, m->files[i], by);
         }
     }
     ARRAY_APPEND(f.list, f.n, (struct filling){.sum = 0});
@@ -299,6 +360,7 @@ static struct fillings fillings_of(const struct merge *m, const struct gap *gap)
 static bool next_guess(struct fillings *gaps, size_t n, uint64_t *sum)
 {
     for (struct fillings *f = gaps; f < gaps + n; f++) {
+        ASSERT(f->tried < f->n);
         *sum -= f->list[f->tried].sum;
         f->tried = (f->tried + 1) % f->n;
         *sum += f->list[f->tried].sum;
@@ -356,11 +418,12 @@ static bool fill_to_sum(struct merge *m, const struct gap *gaps, size_t n_gaps)
 
     for (size_t i = 0; i < n_gaps; i++) {
         struct fillings f = fillings_of(m, &gaps[i]);
+        bool has_rows = f.n > 1; /* besides the filling that adds no row */
 
-        if (f.n > 1) {
+        if (has_rows) {
             open[n++] = f;
         } else {
-            free(f.list); /* no file has a row for this gap */
+            free(f.list);
         }
     }
     is_found = find_guess(open, n, m->missing_sum);
@@ -368,7 +431,9 @@ static bool fill_to_sum(struct merge *m, const struct gap *gaps, size_t n_gaps)
         for (size_t i = 0; i < n; i++) {
             accept_guess(m, &open[i]);
         }
-        ASSERT(m->missing_sum == 0); /* no row is in two gaps */
+        /* No row is in two gaps, whatever the damage: see walk_table() in
+         * remains.c. So each accepted filling has the sum that was tried. */
+        ASSERT(m->missing_sum == 0);
     }
     for (size_t i = 0; i < n; i++) {
         free(open[i].list);
@@ -395,13 +460,41 @@ static void fill_without_proof(struct merge *m)
 
         for (struct row_group *g = s.begin; g != s.end; g++) {
             bool omits_obsolete = !g->copies[0]->is_delete;
+            const struct offer own = {m->base, FOUND_BY_DAMAGED_PAGE,
+                                      omits_obsolete};
+            const struct offer any = {ANY_FILE, FOUND_BY_SEARCH,
+                                      omits_obsolete};
 
-            accept(
-                m, g,
-                (struct offer){m->base, FOUND_BY_DAMAGED_PAGE, omits_obsolete});
-            accept(m, g, (struct offer){NULL, FOUND_BY_SEARCH, omits_obsolete});
+            accept(m, g, own);
+            accept(m, g, any);
         }
     }
+}
+
+/*
+ * Drop the chosen rows of some of the n groups, so that missing_sum becomes 0.
+ * The first group is tried with and without its row, and so are all others.
+ *
+ * Returns false, and changes nothing, if no subset fits.
+ */
+static bool drop_subset(struct row_group *const *groups, size_t n,
+                        uint64_t missing_sum)
+{
+    if (missing_sum == 0) {
+        return true;
+    }
+    if (n == 0) {
+        return false;
+    }
+    if (drop_subset(groups + 1, n - 1, missing_sum)) {
+        return true;
+    }
+    if (drop_subset(groups + 1, n - 1,
+                    missing_sum + groups[0]->chosen->checksum)) {
+        groups[0]->chosen = NULL;
+        return true;
+    }
+    return false;
 }
 
 /*
@@ -414,33 +507,21 @@ static void fill_without_proof(struct merge *m)
  */
 static bool drop_to_sum(struct merge *m)
 {
-    struct row_group *doubtful[TRIES_BITS];
-    uint64_t missing_sum = m->missing_sum;
-    unsigned n = 0, dropped = 0; /* a set of bits */
+    struct row_group *doubtful[TRIES_BITS]; /* they have TRIES_MAX subsets */
+    size_t n = 0;
 
-    for (size_t i = 0; i < m->n_groups && n < TRIES_BITS; i++) {
+    ASSERT(m->base->has_position);
+    for (size_t i = 0; i < m->n_groups && n < ARRAY_LENGTH(doubtful); i++) {
         const struct remnant *r = m->groups[i].chosen;
+        bool may_be_old = r != NULL && r->found_by == FOUND_BY_SEARCH &&
+                          !is_shared_history(m, &r->key);
 
-        if (r != NULL && r->found_by == FOUND_BY_SEARCH &&
-            !is_shared_history(m, &r->key)) {
+        if (may_be_old) {
             doubtful[n++] = &m->groups[i];
         }
     }
-    /* The subsets are in the order of a Gray code: each step changes one row.
-     */
-    for (unsigned step = 1; missing_sum != 0 && step < 1u << n; step++) {
-        unsigned i = (unsigned)__builtin_ctz(step);
-        uint64_t checksum = doubtful[i]->chosen->checksum;
-
-        dropped ^= 1u << i;
-        missing_sum += (dropped & 1u << i) != 0 ? checksum : -checksum;
-    }
-    if (missing_sum != 0) {
+    if (!drop_subset(doubtful, n, m->missing_sum)) {
         return false;
-    }
-    for (unsigned i = 0; i < n; i++) {
-        doubtful[i]->chosen =
-            (dropped & 1u << i) != 0 ? NULL : doubtful[i]->chosen;
     }
     m->missing_sum = 0;
     return true;
@@ -448,47 +529,65 @@ static bool drop_to_sum(struct merge *m)
 
 /* ---- the choice ---------------------------------------------------------- */
 
+/* The state of a base that has lost its position. All of its history counts as
+ * compacted, so that the rule "shared history" adds nothing. */
 static struct changeset guess_state(const struct remains *base)
 {
     struct changeset state = {.revision = 1};
 
     for (size_t i = 0; i < base->n_rows; i++) {
-        state.revision = MAX(state.revision, revision_of(&base->rows[i].key));
+        if (is_after_revision(&base->rows[i].key, state.revision)) {
+            state.revision = revision_of(&base->rows[i].key);
+        }
     }
     state.compacted = state.revision;
     return state;
 }
 
+/* This replaces the choice for an earlier base. */
 static void take_certain_rows(struct merge *m)
 {
+    const struct offer own = {.file = m->base, .found_by = FOUND_BY_TREE};
+    const struct offer any = {.file = ANY_FILE, .found_by = FOUND_BY_TREE};
+
     for (size_t i = 0; i < m->n_groups; i++) {
         struct row_group *g = &m->groups[i];
 
         g->chosen = NULL;
-        accept(m, g, (struct offer){m->base, FOUND_BY_TREE, false});
+        accept(m, g, own);
         if (is_shared_history(m, key_of(g))) {
-            accept(m, g, (struct offer){NULL, FOUND_BY_TREE, false});
+            accept(m, g, any);
         }
     }
 }
 
-bool merge_choose(struct merge *m, const struct remains *base)
+/* Returns false, and changes nothing, if no added rows give the right sum. */
+static bool complete_with_proof(struct merge *m)
 {
     struct gap tables[MERGE_TABLES_MAX];
-    bool is_proven;
+    size_t n_tables = merge_whole_tables(tables);
+
+    ASSERT(m->base->has_position);
+    if (m->missing_sum == 0) {
+        return true;
+    }
+    /* A lost write leaves no visible gap, so whole tables are tried too. */
+    return fill_to_sum(m, m->base->gaps, m->base->n_gaps) ||
+           fill_to_sum(m, tables, n_tables);
+}
+
+bool merge_choose(struct merge *m, const struct remains *base)
+{
+    /* The recorded sum is part of the position. */
+    bool can_be_proven = base->has_position;
 
     m->base = base;
     m->state = base->has_position ? base->position.state : guess_state(base);
     m->missing_sum = base->position.rows_sum;
     take_certain_rows(m);
-    /* A lost write leaves no visible gap, so whole tables are tried too. */
-    is_proven =
-        base->has_position &&
-        (m->missing_sum == 0 || fill_to_sum(m, base->gaps, base->n_gaps) ||
-         fill_to_sum(m, tables, merge_whole_tables(tables)));
-    if (!is_proven) {
-        fill_without_proof(m);
-        is_proven = base->has_position && drop_to_sum(m);
+    if (can_be_proven && complete_with_proof(m)) {
+        return true;
     }
-    return is_proven;
+    fill_without_proof(m);
+    return can_be_proven && drop_to_sum(m);
 }

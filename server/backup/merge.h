@@ -1,6 +1,7 @@
 /*
- * merge.h - chooses the rows of a salvage: those of one damaged state.db, the
- * base, and for its gaps the rows of all files. Nothing is read or written.
+ * merge.h - chooses the rows of a salvage. One damaged state.db is the "base".
+ * The result has its rows, and rows of any file where the base has lost some.
+ * Nothing is read or written.
  *
  *     merge_init()     once, with all files
  *     merge_choose()   for each base that is tried
@@ -16,7 +17,7 @@
 struct row_group {
     /* The copies that are most likely to be current come first. */
     const struct remnant **copies;
-    size_t n_copies;
+    size_t n_copies; /* at least 1 */
     /* For a revision: a compaction at this revision or later removes it, as
      * far as the files show. INT64_MAX: it stays. */
     int64_t obsolete_at;
@@ -28,15 +29,17 @@ struct merge {
     struct row_group *groups; /* ascending by key */
     size_t n_groups;
 
-    const struct remains *base;
-    /* That of the base. If its position is lost, this has only the highest
-     * revision of its rows. */
+    const struct remains *base; /* of the last merge_choose() */
+    /* The applied index and the revisions of the base. If its position is lost,
+     * the index is 0, and the revision is the highest one of its rows. */
     struct changeset state;
 
     struct remains *const *files;
     size_t n_files;
     const struct remnant **sorted; /* the groups point into this array */
-    uint64_t missing_sum; /* the recorded sum, less that of the chosen rows */
+    /* The sum of checksums that the base has recorded, less the checksums of
+     * the chosen rows, modulo 2^64. It is 0 when the choice is right. */
+    uint64_t missing_sum;
 };
 
 /* files is borrowed until merge_release(). */

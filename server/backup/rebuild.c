@@ -180,8 +180,8 @@ static void track_lease(struct rebuild *r, const struct kv_change *c)
         k = mem_alloc(1, sizeof(*k) + c->key.size);
         k->lease = c->lease;
         k->size = c->key.size;
-        if (k->size >
-            0) { /* an empty key, which is refused later, may be NULL */
+        /* An empty key, which is refused later, may be NULL. */
+        if (k->size > 0) {
             memcpy(k->key, c->key.data, k->size);
         }
         HASH_ADD_KEYPTR(hh, r->leased_keys, k->key, (unsigned)k->size, k);

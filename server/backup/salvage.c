@@ -1,6 +1,9 @@
 /*
- * salvage.c - tries each view of each state file as the base, the newest first,
- * and keeps the best result.
+ * salvage.c - reads the files, makes a draft from each possible base, and keeps
+ * the best draft.
+ *
+ * A "view" is a state file together with some of the frames of its WAL. Each
+ * view is tried as the base of merge.h, the newest first.
  *
  *     state.db ── remains.h ──► merge.h ──┐
  *                                         ├─► draft.h ──► the report
@@ -27,8 +30,8 @@ struct view {
     const char *name;
     struct remains *file;
     struct member_log *log; /* of the same directory */
-    bool is_newest;         /* it has all committed frames */
-    bool has_bad_frame;
+    bool has_all_commits;   /* it has all committed frames of the WAL */
+    bool has_damaged_wal;   /* so its pages may be of different times */
 };
 
 struct salvage {
@@ -37,10 +40,12 @@ struct salvage {
     uint64_t cluster_id; /* 0 until a file has shown it */
     int *fds;            /* of all open files */
     size_t n_fds;
+    /* There is one view for each of `files`. order_bases() sorts the views, and
+     * may add one for `empty`. */
     struct view *views;
-    struct remains **files; /* of the views, in the order of reading */
+    struct remains **files; /* in the order of reading */
     size_t n_views, n_files;
-    struct remains empty; /* see order_bases() */
+    struct remains empty;
     struct logs logs;
     struct member_log *log; /* of the directory that is being read */
     struct merge merge;
@@ -50,14 +55,20 @@ struct salvage {
 
 /* ---- the sources --------------------------------------------------------- */
 
+/* id is 0 if the file at path is too damaged to show its cluster. */
 static void check_cluster(struct salvage *s, const char *path, uint64_t id)
 {
-    if (id != 0 && s->cluster_id != 0 && s->cluster_id != id) {
+    if (id == 0) {
+        return;
+    }
+    if (s->cluster_id == 0) {
+        s->cluster_id = id;
+    }
+    if (s->cluster_id != id) {
         log_die("salvage: %s belongs to another cluster than the other files: "
                 "move the wrong files away",
                 path);
     }
-    s->cluster_id = id != 0 ? id : s->cluster_id;
 }
 
 /* Returns -1 if the file does not exist. */
@@ -73,6 +84,35 @@ static int open_file(struct salvage *s, const char *path)
     return fd;
 }
 
+/* A state file and its WAL, both open. */
+struct state_file {
+    const char *path;
+    int fd, wal_fd; /* wal_fd is -1 if there is no WAL */
+    struct wal_survey wal;
+};
+
+static void add_view(struct salvage *s, const struct state_file *f,
+                     uint32_t n_frames)
+{
+    struct view v = {.log = s->log,
+                     .has_all_commits = n_frames == f->wal.n_committed,
+                     .has_damaged_wal =
+                         f->wal.has_bad_frame || f->wal.is_truncated};
+
+    ASSERT(s->log != NULL && n_frames <= f->wal.n_committed);
+    if (f->wal.n_committed == 0) {
+        v.name = arena_printf(&s->arena, "%s", f->path);
+    } else {
+        v.name =
+            arena_printf(&s->arena, "%s with %" PRIu32 " frames of its WAL",
+                         f->path, n_frames);
+    }
+    log_line(LOG_INFO, "salvage: reading %s", v.name);
+    v.file = remains_open(f->fd, f->wal_fd, n_frames);
+    ARRAY_APPEND(s->views, s->n_views, v);
+    ARRAY_APPEND(s->files, s->n_files, v.file);
+}
+
 /*
  * The rule "views of a WAL": a file is read with all committed frames of its
  * WAL, with those before the first bad one, and with none. For example, a bit
@@ -82,29 +122,20 @@ static int open_file(struct salvage *s, const char *path)
 static void add_state(void *context, const char *path)
 {
     struct salvage *s = context;
-    int fd = open_file(s, path);
-    int wal_fd = open_file(s, arena_printf(&s->arena, "%s-wal", path));
-    struct wal_survey wal = pages_survey_wal(wal_fd);
-    const uint32_t n_frames[] = {wal.n_committed, wal.n_valid, 0};
+    struct state_file f = {.path = path};
 
-    for (size_t i = 0; fd >= 0 && i < ARRAY_LENGTH(n_frames); i++) {
-        struct view v = {.log = s->log,
-                         .is_newest = i == 0,
-                         .has_bad_frame =
-                             wal.has_bad_frame || wal.is_truncated};
-
-        if (i > 0 && n_frames[i] == n_frames[i - 1]) {
-            continue;
-        }
-        v.name = wal.n_committed == 0
-                     ? arena_printf(&s->arena, "%s", path)
-                     : arena_printf(&s->arena,
-                                    "%s with %" PRIu32 " frames of its WAL",
-                                    path, n_frames[i]);
-        log_line(LOG_INFO, "salvage: reading %s", v.name);
-        v.file = remains_open(fd, wal_fd, n_frames[i]);
-        ARRAY_APPEND(s->views, s->n_views, v);
-        ARRAY_APPEND(s->files, s->n_files, v.file);
+    f.fd = open_file(s, path);
+    if (f.fd < 0) {
+        return;
+    }
+    f.wal_fd = open_file(s, arena_printf(&s->arena, "%s-wal", path));
+    f.wal = pages_survey_wal(f.wal_fd);
+    add_view(s, &f, f.wal.n_committed);
+    if (f.wal.n_valid < f.wal.n_committed) {
+        add_view(s, &f, f.wal.n_valid);
+    }
+    if (f.wal.n_valid > 0) {
+        add_view(s, &f, 0);
     }
 }
 
@@ -124,6 +155,7 @@ static void add_directory(struct salvage *s, const char *directory)
     close(lock);
 }
 
+/* path is a data directory, or one state file in it. */
 static void add_source(struct salvage *s, const char *path)
 {
     static const char *const names[] = {"state.db", "state.db.damaged-*[0-9]",
@@ -172,25 +204,31 @@ static int compare_newest_first(const void *a, const void *b)
     raft_index x = ((const struct view *)a)->file->position.state.index;
     raft_index y = ((const struct view *)b)->file->position.state.index;
 
-    return (x < y) - (x > y);
+    if (x == y) {
+        return 0;
+    }
+    return x > y ? -1 : 1;
 }
 
 /* Returns false, and writes nothing, if the view is of no use as a base. */
 static bool try_base(struct salvage *s, const struct view *v, struct draft *d)
 {
-    *d = (struct draft){.path = s->path,
-                        .merge = &s->merge,
-                        .logs = &s->logs,
-                        .is_proven = merge_choose(&s->merge, v->file),
-                        .may_be_mixed = v->has_bad_frame,
-                        .known_index = s->known_index,
-                        .known_revision = s->known_revision};
-    /* A checkpoint may have copied newer pages into an older view. */
-    if (!d->is_proven && !v->is_newest) {
+    bool is_proven = merge_choose(&s->merge, v->file);
+
+    /* A view without the last commits needs a proof, because a checkpoint may
+     * have copied some of their pages into the file. */
+    if (!is_proven && !v->has_all_commits) {
         return false;
     }
     log_line(LOG_INFO, "salvage: starting from %s, whose rows are %s", v->name,
-             d->is_proven ? "proven" : "not proven");
+             is_proven ? "proven" : "not proven");
+    *d = (struct draft){.path = s->path,
+                        .merge = &s->merge,
+                        .logs = &s->logs,
+                        .is_proven = is_proven,
+                        .may_be_mixed = v->has_damaged_wal,
+                        .known_index = s->known_index,
+                        .known_revision = s->known_revision};
     draft_write(d);
     return true;
 }
@@ -208,10 +246,13 @@ static bool is_better(const struct draft *a, const struct draft *b)
     if (a->index != b->index) {
         return a->index > b->index;
     }
-    return a->is_proven != b->is_proven ? a->is_proven
-                                        : a->n_losses < b->n_losses;
+    if (a->is_proven != b->is_proven) {
+        return a->is_proven;
+    }
+    return a->n_losses < b->n_losses;
 }
 
+/* Does a log still have entry 1? It follows the index 0 with the checksum 0. */
 static bool has_first_entry(const struct logs *logs)
 {
     size_t n;
@@ -229,7 +270,12 @@ static bool has_first_entry(const struct logs *logs)
  */
 static void order_bases(struct salvage *s)
 {
-    if (s->n_views == 0 || has_first_entry(&s->logs)) {
+    ASSERT(s->n_views == s->n_files);
+    if (s->n_files > 0) {
+        qsort(s->views, s->n_views, sizeof(s->views[0]), compare_newest_first);
+    }
+    if (s->n_files == 0 || has_first_entry(&s->logs)) {
+        /* These are the revisions of a new store. */
         s->empty = (struct remains){
             .has_position = true,
             .position.state = {.revision = 1, .compacted = -1}};
@@ -237,7 +283,6 @@ static void order_bases(struct salvage *s)
             s->views, s->n_views,
             (struct view){.name = "an empty state", .file = &s->empty});
     }
-    qsort(s->views, s->n_files, sizeof(s->views[0]), compare_newest_first);
 }
 
 /* All drafts are written to one path, to save space. So the best one is written
@@ -267,7 +312,8 @@ static struct draft write_best_draft(struct salvage *s)
             break;
         }
     }
-    /* The newest view of a file is always of use, and so is the empty state. */
+    /* Each file has a view with all commits, which is always of use. If there
+     * is no file, there is the empty state, which is always proven. */
     ASSERT(best_base != NULL);
     if (!is_best_on_disk) {
         draft_release(&best);
@@ -277,14 +323,15 @@ static struct draft write_best_draft(struct salvage *s)
     return best;
 }
 
-/* Such a file may have tables or writes that this version cannot see, even if
- * it is not the base. It is not refused, because the number may be damaged. */
+/* A file with another schema version may have tables or writes that this
+ * program cannot see, even if it is not the base. The file is not refused,
+ * because the version number may be damaged. */
 static void name_other_versions(const struct salvage *s, struct draft *d)
 {
     for (size_t i = 0; i < s->n_views; i++) {
         const struct view *v = &s->views[i];
 
-        if (v->is_newest && v->file->has_other_version) {
+        if (v->has_all_commits && v->file->has_other_version) {
             ARRAY_APPEND(d->losses, d->n_losses,
                          mem_printf("any data that this version of pawl cannot "
                                     "read: %s has schema version %" PRIu32
@@ -336,6 +383,7 @@ void salvage_to(const char *sources, bool accepts_loss, const char *path)
 {
     struct salvage s = {.path = path};
     struct draft best;
+    bool has_no_data;
     size_t n;
     char **list = url_list(sources, &n);
 
@@ -349,7 +397,8 @@ void salvage_to(const char *sources, bool accepts_loss, const char *path)
     merge_init(&s.merge, s.files, s.n_files);
     order_bases(&s);
     best = write_best_draft(&s);
-    if (best.index == 0 && s.merge.n_groups == 0) {
+    has_no_data = best.index == 0 && s.merge.n_groups == 0;
+    if (has_no_data) {
         log_die("salvage: no row is intact in %s: restore a backup", sources);
     }
     name_other_versions(&s, &best);
