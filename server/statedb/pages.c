@@ -7,10 +7,16 @@
  *     page   | header | offsets |  unused  | cell | free block | cell |
  *     cell   | child page | size | rowid | record ... | first overflow page |
  *
+ * A record that is too long for its page continues in a chain of overflow
+ * pages.
+ *
  * SQLite does not erase what it deletes. So free pages, free blocks and unused
  * space have old rows, whose checksums are right. The pointer map tells which
  * pages are free. It also has the parent of each page, so it is a second copy
  * of each pointer between pages.
+ *
+ * Any number in the file may be wrong. So the assertions here are only about
+ * what this code has checked or computed itself.
  */
 #include "server/statedb/pages.h"
 
@@ -23,17 +29,47 @@
 
 #define SECTOR_BYTES 512
 
+#define PAGE_NUMBER_BYTES 4
+
+/* Each name that ends with _AT is the offset of a field, in bytes. */
+#define FILE_USER_VERSION_AT 60
+#define FILE_APPLICATION_ID_AT 68
+
+/* The magic number tells the byte order of the checksums. */
+#define WAL_MAGIC_LITTLE_ENDIAN 0x377f0682
+#define WAL_MAGIC_BIG_ENDIAN 0x377f0683
+#define WAL_SALTS_AT 16
+#define WAL_CHECKSUM_AT 24
 #define WAL_HEADER_BYTES 32
-#define WAL_MAGIC 0x377f0682 /* plus 1 if the checksums are big-endian */
+#define SALTS_BYTES 8
+
+/* The header of a frame begins with the number of its page. */
+#define FRAME_COMMIT_AT 4 /* not 0 in the last frame of a transaction */
+#define FRAME_SALTS_AT 8
+#define FRAME_CHECKSUM_AT 16
 #define FRAME_HEADER_BYTES 24
 #define FRAME_BYTES (FRAME_HEADER_BYTES + PAGES_BYTES)
 
+/* The header of a page in a tree begins with its type. */
+#define TREE_FREE_BLOCK_AT 1 /* the offset of the first free block, or 0 */
+#define TREE_N_CELLS_AT 3
+#define TREE_CELLS_START_AT 5
+#define TREE_FRAGMENTS_AT 7  /* bytes in holes too small for a free block */
+#define TREE_LAST_CHILD_AT 8 /* only in an interior page */
+#define LEAF_HEADER_BYTES 8
+#define INTERIOR_HEADER_BYTES 12
+#define OFFSET_BYTES 2
+/* This is also the smallest size of a free block. */
+#define CELL_BYTES_MIN 4
+
+/* An entry of the pointer map has the use of a page, and then its parent. */
 #define MAP_ENTRY_BYTES 5
 #define MAP_FIRST_PAGE 2
 /* A page of the pointer map describes the pages up to the next such page. */
 #define MAP_DISTANCE (PAGES_BYTES / MAP_ENTRY_BYTES + 1)
 
-#define OVERFLOW_BYTES (PAGES_BYTES - 4)
+#define OVERFLOW_BYTES (PAGES_BYTES - PAGE_NUMBER_BYTES)
+
 /* These limits are far above what pawl writes. They bound the work and the
  * memory that a wrong number can cause. */
 #define PAGE_NUMBER_MAX (UINT32_C(1) << 26)
@@ -47,7 +83,16 @@ enum page_type {
     TYPE_TABLE_LEAF = 13,
 };
 
-/* The use of a page, by the pointer map. */
+/* The header of a record has a "serial type" for each column. The types 1 to 6
+ * are integers. pawl does not use the other types that are not named here. */
+enum serial_type {
+    SERIAL_NULL = 0,
+    SERIAL_ZERO = 8,
+    SERIAL_ONE = 9,
+    SERIAL_FIRST_STRING = 12, /* from here on, the type also has the size */
+};
+
+/* The use of a page, as the pointer map encodes it. */
 enum page_use {
     USE_UNKNOWN, /* the entry of the map is damaged */
     USE_ROOT,
@@ -85,15 +130,20 @@ static uint32_t load32(const uint8_t *b)
     return load16(b) << 16 | load16(b + 2);
 }
 
-/* Advance *at past one of SQLite's varints, unless it does not end in time. */
+/* Read one of SQLite's varints, and advance *at. Returns false if the varint
+ * does not end within s. */
 static bool take_varint(struct slice s, size_t *at, uint64_t *value)
 {
     *value = 0;
-    for (int i = 0; *at < s.size; i++) {
+    for (int n = 1; *at < s.size; n++) {
         uint8_t byte = s.data[(*at)++];
 
-        *value = i == 8 ? *value << 8 | byte : *value << 7 | (byte & 0x7f);
-        if (i == 8 || byte < 0x80) {
+        if (n == 9) { /* this byte is always the last one, and has 8 bits */
+            *value = *value << 8 | byte;
+            return true;
+        }
+        *value = *value << 7 | (byte & 0x7f);
+        if (byte < 0x80) {
             return true;
         }
     }
@@ -112,6 +162,7 @@ void pages_read_bytes(int fd, uint8_t *bytes, size_t size, uint64_t offset)
     if (diskread_at(fd, bytes, size, (off64_t)offset) == (ssize_t)size) {
         return;
     }
+    /* Read each sector on its own, so that a bad one costs no other. */
     memset(bytes, 0, size);
     for (size_t at = 0, n; at < size; at += n) {
         n = MIN(size - at, SECTOR_BYTES - (offset + at) % SECTOR_BYTES);
@@ -123,19 +174,14 @@ void pages_read_bytes(int fd, uint8_t *bytes, size_t size, uint64_t offset)
 
 /* ---- the WAL ------------------------------------------------------------- */
 
-/*
- * The offsets of the fields, in bytes:
- *
- *     header   0 magic ... 16 salts  24 checksum
- *     frame    0 page  4 not 0 in a commit  8 salts  16 checksum  24 the page
- */
-
+/* Frames count from 1. */
 static uint64_t frame_offset(uint32_t frame)
 {
     ASSERT(frame > 0);
     return WAL_HEADER_BYTES + (uint64_t)(frame - 1) * FRAME_BYTES;
 }
 
+/* SQLite's running checksum of a WAL: see "Checksum Algorithm". */
 struct wal_sum {
     bool is_big_endian;
     uint32_t first, second;
@@ -143,6 +189,7 @@ struct wal_sum {
 
 static void add_to_sum(struct wal_sum *s, const uint8_t *bytes, size_t size)
 {
+    ASSERT(size % 8 == 0);
     for (size_t at = 0; at < size; at += 8) {
         uint32_t w[2];
 
@@ -165,16 +212,42 @@ static bool check_sum(struct wal_sum *s, const uint8_t *stored)
     return ok;
 }
 
-/* The salts tell the frames since the last restart of the WAL from older ones.
- * If the header is damaged, they are taken from frame 2, which is in another
- * sector. */
+/* Start the sum with the header of the WAL. Returns false if it is damaged. */
+static bool check_wal_header(struct wal_sum *s, const uint8_t *header)
+{
+    uint32_t magic = load32(header);
+    bool has_magic =
+        magic == WAL_MAGIC_LITTLE_ENDIAN || magic == WAL_MAGIC_BIG_ENDIAN;
+
+    *s = (struct wal_sum){.is_big_endian = magic == WAL_MAGIC_BIG_ENDIAN};
+    add_to_sum(s, header, WAL_CHECKSUM_AT);
+    return check_sum(s, header + WAL_CHECKSUM_AT) && has_magic;
+}
+
+/* Continue the sum with a frame. Returns false if its checksum is wrong. */
+static bool check_frame(struct wal_sum *s, const uint8_t *frame)
+{
+    add_to_sum(s, frame, FRAME_SALTS_AT);
+    add_to_sum(s, frame + FRAME_HEADER_BYTES, PAGES_BYTES);
+    return check_sum(s, frame + FRAME_CHECKSUM_AT);
+}
+
+/* The salts are two numbers that change with each restart of the WAL. A frame
+ * with other salts than the header is left over from before the restart. */
+static bool is_current_frame(const uint8_t *frame, const uint8_t *salts)
+{
+    bool has_page = load32(frame) != 0;
+
+    return has_page && memcmp(frame + FRAME_SALTS_AT, salts, SALTS_BYTES) == 0;
+}
+
 struct wal_survey pages_survey_wal(int wal_fd)
 {
     uint64_t size = size_of_file(wal_fd);
     uint8_t header[WAL_HEADER_BYTES], frame[FRAME_BYTES];
+    uint8_t *salts = header + WAL_SALTS_AT;
     struct wal_survey w = {0};
-    struct wal_sum sum = {0};
-    uint8_t *salts = header + 16;
+    struct wal_sum sum;
     bool are_all_good;
 
     if (size < WAL_HEADER_BYTES) {
@@ -182,28 +255,27 @@ struct wal_survey pages_survey_wal(int wal_fd)
     }
     w.is_truncated = (size - WAL_HEADER_BYTES) % FRAME_BYTES != 0;
     pages_read_bytes(wal_fd, header, sizeof(header), 0);
-    sum.is_big_endian = load32(header) == WAL_MAGIC + 1;
-    add_to_sum(&sum, header, 24);
-    w.has_header =
-        check_sum(&sum, header + 24) && (load32(header) | 1) == WAL_MAGIC + 1;
+    w.has_header = check_wal_header(&sum, header);
     if (!w.has_header) {
-        pages_read_bytes(wal_fd, salts, 8, frame_offset(2) + 8);
+        /* Frame 2 has the salts too, and is in another sector. */
+        pages_read_bytes(wal_fd, salts, SALTS_BYTES,
+                         frame_offset(2) + FRAME_SALTS_AT);
     }
     are_all_good = w.has_header;
-    for (uint32_t i = 1; frame_offset(i + 1) <= size; i++) {
+    for (uint32_t i = 1; frame_offset(i) + FRAME_BYTES <= size; i++) {
         pages_read_bytes(wal_fd, frame, sizeof(frame), frame_offset(i));
-        add_to_sum(&sum, frame, 8);
-        add_to_sum(&sum, frame + FRAME_HEADER_BYTES, PAGES_BYTES);
-        are_all_good &= check_sum(&sum, frame + 16);
-        if (memcmp(frame + 8, salts, 8) != 0 || load32(frame) == 0) {
-            are_all_good = false;
+        are_all_good &= check_frame(&sum, frame);
+        if (!is_current_frame(frame, salts)) {
+            are_all_good = false; /* it is damage if a current frame follows */
             continue;
         }
         w.n_frames = i;
         w.has_bad_frame = !are_all_good;
-        if (load32(frame + 4) != 0) { /* the last frame of a transaction */
+        if (load32(frame + FRAME_COMMIT_AT) != 0) {
             w.n_committed = i;
-            w.n_valid = are_all_good ? i : w.n_valid;
+            if (are_all_good) {
+                w.n_valid = i;
+            }
         }
     }
     ASSERT(w.n_valid <= w.n_committed && w.n_committed <= w.n_frames);
@@ -232,18 +304,27 @@ static void read_page(const struct pages *p, uint32_t page, uint8_t *bytes)
 }
 
 /* Random bytes are hardly ever a valid entry, because its parent must fit. */
+static bool is_valid_map_entry(const struct pages *p, uint8_t use,
+                               uint32_t parent)
+{
+    if (use == USE_ROOT || use == USE_FREE) {
+        return parent == 0;
+    }
+    return use <= USE_CHILD && exists(p, parent);
+}
+
 static void take_map_entry(struct pages *p, uint32_t page, const uint8_t *entry)
 {
+    uint8_t use = entry[0];
     uint32_t parent = load32(entry + 1);
-    bool is_valid = entry[0] == USE_ROOT || entry[0] == USE_FREE
-                        ? parent == 0
-                        : entry[0] <= USE_CHILD && exists(p, parent);
 
-    if (is_valid) {
-        p->info[page].use = entry[0];
-        p->info[page].parent = parent;
+    ASSERT(exists(p, page));
+    if (!is_valid_map_entry(p, use, parent)) {
+        return;
     }
-    if (is_valid && entry[0] == USE_LATER_OVERFLOW) {
+    p->info[page].use = use;
+    p->info[page].parent = parent;
+    if (use == USE_LATER_OVERFLOW) { /* its parent is the page before it */
         p->info[parent].next_overflow = page;
     }
 }
@@ -275,11 +356,13 @@ struct pages *pages_open(int fd, int wal_fd, uint32_t n_frames)
     p->n_pages = (uint32_t)MIN(n_in_file + n_frames, PAGE_NUMBER_MAX);
     p->info = mem_alloc((size_t)p->n_pages + 1, sizeof(p->info[0]));
     for (uint32_t i = 1; i <= n_frames; i++) {
-        uint8_t page[4];
+        uint8_t number[PAGE_NUMBER_BYTES];
+        uint32_t page;
 
-        pages_read_bytes(wal_fd, page, sizeof(page), frame_offset(i));
-        if (exists(p, load32(page))) {
-            p->info[load32(page)].frame = i;
+        pages_read_bytes(wal_fd, number, sizeof(number), frame_offset(i));
+        page = load32(number);
+        if (exists(p, page)) {
+            p->info[page].frame = i;
         }
     }
     read_pointer_map(p);
@@ -297,8 +380,9 @@ struct pages_header pages_read_header(const struct pages *p)
     uint8_t bytes[PAGES_BYTES];
 
     read_page(p, 1, bytes);
-    return (struct pages_header){.application_id = load32(bytes + 68),
-                                 .user_version = load32(bytes + 60)};
+    return (struct pages_header){
+        .application_id = load32(bytes + FILE_APPLICATION_ID_AT),
+        .user_version = load32(bytes + FILE_USER_VERSION_AT)};
 }
 
 /* ---- cells --------------------------------------------------------------- */
@@ -312,7 +396,13 @@ struct cell_layout {
     size_t end;        /* of the cell */
 };
 
-/* The formula is from "Cell Payload Overflow Pages". */
+static bool has_overflow(const struct cell_layout *l)
+{
+    return l->local_size < l->size;
+}
+
+/* The number of bytes of a record that stay in its cell. The formula is from
+ * "Cell Payload Overflow Pages". */
 static size_t local_size(size_t size, bool has_rowid)
 {
     const size_t least = (PAGES_BYTES - 12) * 32 / 255 - 23;
@@ -335,13 +425,19 @@ static bool measure_cell(const uint8_t *page, struct cell cell,
     uint64_t size;
 
     *l = (struct cell_layout){.start = cell.offset};
-    if (!take_varint(bytes, &l->start, &size) || size > RECORD_BYTES_MAX ||
-        (cell.has_rowid && !take_varint(bytes, &l->start, &l->rowid))) {
+    if (!take_varint(bytes, &l->start, &size) || size > RECORD_BYTES_MAX) {
+        return false;
+    }
+    if (cell.has_rowid && !take_varint(bytes, &l->start, &l->rowid)) {
         return false;
     }
     l->size = (size_t)size;
     l->local_size = local_size(l->size, cell.has_rowid);
-    l->end = l->start + l->local_size + (l->local_size < l->size ? 4 : 0);
+    ASSERT(l->local_size <= l->size);
+    l->end = l->start + l->local_size;
+    if (has_overflow(l)) {
+        l->end += PAGE_NUMBER_BYTES; /* of the first overflow page */
+    }
     return l->end <= PAGES_BYTES;
 }
 
@@ -351,54 +447,63 @@ static uint64_t column_size(uint64_t type)
 {
     static const uint64_t sizes[] = {0, 1, 2, 3, 4, 6, 8, UINT64_MAX, 0, 0};
 
-    return type >= 12                   ? (type - 12) / 2
-           : type < ARRAY_LENGTH(sizes) ? sizes[type]
-                                        : UINT64_MAX;
+    if (type >= SERIAL_FIRST_STRING) {
+        return (type - SERIAL_FIRST_STRING) / 2;
+    }
+    return type < ARRAY_LENGTH(sizes) ? sizes[type] : UINT64_MAX;
 }
 
-/*
- * Read the serial types from the header at the start of a record. Returns their
- * number, or 0 unless the header and the columns have exactly record_size.
- */
-static size_t read_types(struct slice start, size_t record_size,
-                         uint64_t *types, size_t *header_size)
-{
-    uint64_t total;
-    size_t n = 0, at = 0;
+/* A record begins with the size of its header, and then has the types. */
+struct record_header {
+    size_t size; /* the first column begins here */
+    size_t n_columns;
+    uint64_t types[PAGES_COLUMNS_MAX];
+};
 
-    if (!take_varint(start, &at, &total) || total > start.size) {
-        return 0;
+/*
+ * Read the header from the first bytes of a record. Returns false unless it has
+ * a column, and it and its columns have exactly record_size.
+ */
+static bool read_record_header(struct slice start, size_t record_size,
+                               struct record_header *h)
+{
+    uint64_t header_size, columns_size = 0;
+    size_t at = 0;
+
+    if (!take_varint(start, &at, &header_size) || header_size > start.size) {
+        return false;
     }
-    start.size = *header_size = (size_t)total;
-    for (; at < start.size; n++) {
-        if (n == PAGES_COLUMNS_MAX || !take_varint(start, &at, &types[n]) ||
-            column_size(types[n]) > record_size) {
-            return 0;
+    h->size = (size_t)header_size;
+    h->n_columns = 0;
+    while (at < h->size && h->n_columns < PAGES_COLUMNS_MAX) {
+        uint64_t type;
+
+        /* The limit for each column keeps their sum from overflowing. */
+        if (!take_varint((struct slice){start.data, h->size}, &at, &type) ||
+            column_size(type) > record_size) {
+            return false;
         }
-        total += column_size(types[n]);
+        h->types[h->n_columns++] = type;
+        columns_size += column_size(type);
     }
-    return total == record_size ? n : 0;
+    return h->n_columns > 0 && at == h->size &&
+           h->size + columns_size == record_size;
 }
 
 static bool has_valid_header(const uint8_t *page, const struct cell_layout *l)
 {
-    uint64_t types[PAGES_COLUMNS_MAX];
+    struct record_header h;
 
-    return read_types((struct slice){page + l->start, l->local_size}, l->size,
-                      types, &(size_t){0}) > 0;
+    ASSERT(l->start + l->local_size <= PAGES_BYTES); /* see measure_cell() */
+    return read_record_header((struct slice){page + l->start, l->local_size},
+                              l->size, &h);
 }
 
 /* ---- the structure of a page --------------------------------------------- */
 
-/*
- * The offsets in the header of a page, in bytes:
- *
- *     0 type  1 first free block  3 number of cells  5 start of the cells
- *     7 bytes in fragments  8 last child, in an interior page
- */
 struct tree_page {
     uint32_t number;
-    enum page_type type;
+    enum page_type type; /* see find_type(); it may differ from bytes[0] */
     uint8_t bytes[PAGES_BYTES];
     uint8_t is_taken[PAGES_BYTES]; /* for each byte; see is_sound() */
 };
@@ -414,53 +519,80 @@ static bool is_interior(const struct tree_page *t)
     return t->type == TYPE_INDEX_INTERIOR || t->type == TYPE_TABLE_INTERIOR;
 }
 
+/* The interior pages of a table with rowids have only children and rowids. */
+static bool has_records(const struct tree_page *t)
+{
+    return t->type != TYPE_TABLE_INTERIOR;
+}
+
 static size_t header_size(const struct tree_page *t)
 {
-    return is_interior(t) ? 12 : 8;
+    return is_interior(t) ? INTERIOR_HEADER_BYTES : LEAF_HEADER_BYTES;
 }
 
+/* The result is limited, so that all offsets of cells are within the page. */
 static size_t count_cells(const struct tree_page *t)
 {
-    return MIN(load16(t->bytes + 3), (PAGES_BYTES - header_size(t)) / 2);
+    return MIN(load16(t->bytes + TREE_N_CELLS_AT),
+               (PAGES_BYTES - header_size(t)) / OFFSET_BYTES);
 }
 
-/* Returns the offset of cell i, or 0 if the cell would be outside the page. */
+/* The offset of cell i. It may be impossible, unless the page is sound. */
 static size_t cell_start(const struct tree_page *t, size_t i)
 {
-    size_t start = load16(t->bytes + header_size(t) + 2 * i);
-
-    return start + 4 <= PAGES_BYTES ? start : 0;
+    ASSERT(i < count_cells(t));
+    return load16(t->bytes + header_size(t) + OFFSET_BYTES * i);
 }
 
+static bool is_possible_start(size_t start)
+{
+    return start > 0 && start + CELL_BYTES_MIN <= PAGES_BYTES;
+}
+
+/* In an interior page, a cell begins with the number of its child. */
 static struct cell cell_at(const struct tree_page *t, size_t start)
 {
-    return (struct cell){t->number,
-                         (uint16_t)(start + (is_interior(t) ? 4 : 0)),
-                         t->type == TYPE_TABLE_LEAF};
+    size_t offset = is_interior(t) ? start + PAGE_NUMBER_BYTES : start;
+
+    ASSERT(has_records(t) && is_possible_start(start));
+    return (struct cell){.page = t->number,
+                         .offset = (uint16_t)offset,
+                         .has_rowid = t->type == TYPE_TABLE_LEAF};
 }
 
 /* Child i of a sound interior page. i may be the number of cells, because the
  * last child is in the header. */
 static uint32_t child_at(const struct tree_page *t, size_t i)
 {
-    ASSERT(is_interior(t) && i <= count_cells(t));
-    return load32(t->bytes + (i < count_cells(t) ? cell_start(t, i) : 8));
+    size_t at = i == count_cells(t) ? TREE_LAST_CHILD_AT : cell_start(t, i);
+
+    ASSERT(is_interior(t) && is_possible_start(at));
+    return load32(t->bytes + at);
 }
 
-/* Returns the end of the cell at start, or 0 if it is outside the page. */
-static size_t cell_end(const struct tree_page *t, size_t start)
+/* Returns false if no cell can begin at start, or if it would not end within
+ * the page. */
+static bool find_cell_end(const struct tree_page *t, size_t start, size_t *end)
 {
-    const struct slice bytes = {t->bytes, PAGES_BYTES};
     struct cell_layout l;
-    size_t at = start + 4;
 
-    if (t->type == TYPE_TABLE_INTERIOR) { /* a child and a rowid; no record */
-        return take_varint(bytes, &at, &l.rowid) ? at : 0;
+    if (!is_possible_start(start)) {
+        return false;
     }
-    return measure_cell(t->bytes, cell_at(t, start), &l) ? l.end : 0;
+    if (!has_records(t)) {
+        *end = start + PAGE_NUMBER_BYTES;
+        return take_varint((struct slice){t->bytes, PAGES_BYTES}, end,
+                           &l.rowid);
+    }
+    if (!measure_cell(t->bytes, cell_at(t, start), &l)) {
+        return false;
+    }
+    *end = l.end;
+    return true;
 }
 
-/* Returns false if the range is empty, outside the page, or already taken. */
+/* Mark the bytes from start up to end as used, and add them to *n_taken.
+ * Returns false if the range is empty, outside the page, or already taken. */
 static bool take_range(struct tree_page *t, size_t start, size_t end,
                        size_t *n_taken)
 {
@@ -473,31 +605,50 @@ static bool take_range(struct tree_page *t, size_t start, size_t end,
     return true;
 }
 
+static bool take_cells(struct tree_page *t, size_t *n_taken)
+{
+    for (size_t i = 0; i < count_cells(t); i++) {
+        size_t start = cell_start(t, i), end;
+
+        if (!find_cell_end(t, start, &end) ||
+            !take_range(t, start, end, n_taken)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* A free block begins with the offset of the next one, and its own size. A loop
+ * in this list fails at the block that is taken twice. */
+static bool take_free_blocks(struct tree_page *t, size_t *n_taken)
+{
+    for (size_t at = load16(t->bytes + TREE_FREE_BLOCK_AT); at != 0;
+         at = load16(t->bytes + at)) {
+        if (!is_possible_start(at) ||
+            !take_range(t, at, at + load16(t->bytes + at + OFFSET_BYTES),
+                        n_taken)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /*
  * A page is sound if each of its bytes has exactly one use. For example, if a
  * wrong bit lowers the number of cells, the bytes of the last cells have none.
  */
 static bool is_sound(struct tree_page *t)
 {
-    size_t first_cell = load16(t->bytes + 5);
-    size_t n_taken = t->bytes[7]; /* fragments, too small for a free block */
-    bool ok;
+    size_t offsets_end = header_size(t) + OFFSET_BYTES * count_cells(t);
+    size_t cells_start = load16(t->bytes + TREE_CELLS_START_AT);
+    size_t n_taken = t->bytes[TREE_FRAGMENTS_AT];
 
     memset(t->is_taken, 0, sizeof(t->is_taken));
-    ok = header_size(t) + 2 * count_cells(t) <= first_cell &&
-         take_range(t, 0, first_cell, &n_taken);
-    for (size_t i = 0; ok && i < count_cells(t); i++) {
-        size_t start = cell_start(t, i);
-
-        ok = take_range(t, start, cell_end(t, start), &n_taken);
+    if (offsets_end > cells_start || !take_range(t, 0, cells_start, &n_taken)) {
+        return false;
     }
-    /* A free block begins with the offset of the next one, and its own size. */
-    for (size_t at = load16(t->bytes + 1); ok && at != 0;) {
-        ok = at + 4 <= PAGES_BYTES &&
-             take_range(t, at, at + load16(t->bytes + at + 2), &n_taken);
-        at = ok ? load16(t->bytes + at) : 0;
-    }
-    return ok && n_taken == PAGES_BYTES;
+    return take_cells(t, &n_taken) && take_free_blocks(t, &n_taken) &&
+           n_taken == PAGES_BYTES;
 }
 
 /* Set t->type, and return true if the page is sound. The type may be damaged
@@ -513,22 +664,29 @@ static bool find_type(struct tree_page *t)
             return true;
         }
     }
+    /* If the stored type is garbage, assume a leaf without rowids. */
     t->type = is_type(types[0]) ? (enum page_type)types[0] : TYPE_INDEX_LEAF;
     return false;
 }
 
 /* ---- finding cells ------------------------------------------------------- */
 
-/* Returns the end of the cell if the visitor takes it for a row, or else 0. */
-static size_t try_cell(const struct tree_page *t, size_t offset, bool has_rowid,
-                       const struct pages_visitor *v)
+/* Offer the bytes at offset as a stray cell. If the visitor takes them for a
+ * row, the result is true, and *end is the end of the cell. */
+static bool try_cell(const struct tree_page *t, size_t offset, bool has_rowid,
+                     const struct pages_visitor *v, size_t *end)
 {
     const struct cell cell = {t->number, (uint16_t)offset, has_rowid};
     struct cell_layout l;
-    bool is_row = measure_cell(t->bytes, cell, &l) &&
-                  has_valid_header(t->bytes, &l) && v->stray(v->context, cell);
+    bool looks_like_cell =
+        measure_cell(t->bytes, cell, &l) && has_valid_header(t->bytes, &l);
 
-    return is_row ? l.end : 0;
+    if (!looks_like_cell || !v->stray(v->context, cell)) {
+        return false;
+    }
+    ASSERT(l.end > offset); /* so the search advances */
+    *end = l.end;
+    return true;
 }
 
 /* The offsets of a damaged page may be lost, so try each possible offset. */
@@ -536,17 +694,19 @@ static void search_page(const struct tree_page *t,
                         const struct pages_visitor *v)
 {
     for (size_t offset = 0; offset < PAGES_BYTES;) {
-        size_t end = try_cell(t, offset, false, v);
+        size_t end;
+        bool is_row = try_cell(t, offset, false, v, &end) ||
+                      try_cell(t, offset, true, v, &end);
 
-        end = end != 0 ? end : try_cell(t, offset, true, v);
-        offset = end != 0 ? end : offset + 1;
+        offset = is_row ? end : offset + 1;
     }
 }
 
-/* The pointer map cannot show that a wrong pointer leads to a sibling. */
+/* Do two pointers of a sound interior page lead to one child? The pointer map
+ * cannot show this damage, because the child does have this parent. */
 static bool has_child_twice(const struct tree_page *t)
 {
-    for (size_t i = 1; is_interior(t) && i <= count_cells(t); i++) {
+    for (size_t i = 1; i <= count_cells(t); i++) {
         uint32_t child = child_at(t, i);
 
         for (size_t k = 0; k < i; k++) {
@@ -568,19 +728,32 @@ static bool has_child_twice(const struct tree_page *t)
 static bool scan_page(struct pages *p, struct tree_page *t,
                       const struct pages_visitor *v)
 {
+    bool may_be_in_tree;
+
+    ASSERT(exists(p, t->number));
     read_page(p, t->number, t->bytes);
-    if (p->info[t->number].use != USE_CHILD && !is_type(t->bytes[0])) {
+    may_be_in_tree =
+        p->info[t->number].use == USE_CHILD || is_type(t->bytes[0]);
+    if (!may_be_in_tree) {
         return false;
     }
     if (!find_type(t)) {
         search_page(t, v);
         return false;
     }
-    for (size_t i = 0; t->type != TYPE_TABLE_INTERIOR && i < count_cells(t);
-         i++) {
-        (void)v->stray(v->context, cell_at(t, cell_start(t, i)));
+    if (has_records(t)) {
+        for (size_t i = 0; i < count_cells(t); i++) {
+            /* The page is sound, so nothing depends on the answer. */
+            (void)v->stray(v->context, cell_at(t, cell_start(t, i)));
+        }
     }
     return true;
+}
+
+/* Is this a page of the file that no walk has visited yet? */
+static bool is_unreached(const struct pages *p, uint32_t page)
+{
+    return exists(p, page) && !p->info[page].is_reached;
 }
 
 /* If a sound page points to a free page, either the pointer or the map is
@@ -591,7 +764,7 @@ static void scan_if_free(struct pages *p, uint32_t page, int depth,
 {
     struct tree_page t = {.number = page};
 
-    if (depth > DEPTH_MAX || !exists(p, page) || p->info[page].is_reached ||
+    if (depth > DEPTH_MAX || !is_unreached(p, page) ||
         p->info[page].use != USE_FREE) {
         return;
     }
@@ -607,8 +780,10 @@ static void scan_if_free(struct pages *p, uint32_t page, int depth,
  * pointer map shows that, unless it is damaged too. */
 static bool may_be_child(const struct pages *p, uint32_t page, uint32_t parent)
 {
-    return exists(p, page) && !p->info[page].is_reached &&
-           (p->info[page].use == USE_UNKNOWN || p->info[page].parent == parent);
+    if (!is_unreached(p, page)) {
+        return false;
+    }
+    return p->info[page].use == USE_UNKNOWN || p->info[page].parent == parent;
 }
 
 static void walk_page(struct pages *p, uint32_t page, int depth,
@@ -627,43 +802,65 @@ static void walk_child(struct pages *p, const struct tree_page *parent,
     }
 }
 
+static void list_cell(const struct tree_page *t, size_t i, bool is_page_sound,
+                      const struct pages_visitor *v)
+{
+    size_t start = cell_start(t, i);
+
+    if (has_records(t) && is_possible_start(start)) {
+        v->listed(v->context, cell_at(t, start), is_page_sound);
+    }
+}
+
+/* The children of a damaged page are left to pages_scan(), because their order
+ * is not certain. */
+static void list_damaged_page(const struct tree_page *t,
+                              const struct pages_visitor *v)
+{
+    for (size_t i = 0; i < count_cells(t); i++) {
+        list_cell(t, i, false, v);
+    }
+}
+
+/* The keys of child i come before the key of cell i. */
+static void walk_sound_page(struct pages *p, const struct tree_page *t,
+                            int depth, const struct pages_visitor *v)
+{
+    for (size_t i = 0; i < count_cells(t); i++) {
+        if (is_interior(t)) {
+            walk_child(p, t, i, depth, v);
+        }
+        list_cell(t, i, true, v);
+    }
+    if (is_interior(t)) {
+        walk_child(p, t, count_cells(t), depth, v);
+    }
+}
+
 static void walk_page(struct pages *p, uint32_t page, int depth,
                       const struct pages_visitor *v)
 {
     struct tree_page t = {.number = page};
-    bool sound;
 
+    ASSERT(is_unreached(p, page) && depth <= DEPTH_MAX);
     p->info[page].is_reached = true;
     read_page(p, page, t.bytes);
-    sound = find_type(&t);
-    /* The children of a damaged page are left to pages_scan(), because their
-     * order is not certain. */
-    if (!sound) {
+    if (!find_type(&t)) {
         v->gap(v->context);
         search_page(&t, v);
-    } else if (has_child_twice(&t)) {
+        list_damaged_page(&t, v);
+    } else if (is_interior(&t) && has_child_twice(&t)) {
         /* No cell is lost, so a search would find only old rows. */
         v->gap(v->context);
-        sound = false;
-    }
-    for (size_t i = 0; i < count_cells(&t); i++) {
-        size_t start = cell_start(&t, i);
-
-        if (sound && is_interior(&t)) {
-            walk_child(p, &t, i, depth, v);
-        }
-        if (start != 0 && t.type != TYPE_TABLE_INTERIOR) {
-            v->listed(v->context, cell_at(&t, start), sound);
-        }
-    }
-    if (sound && is_interior(&t)) {
-        walk_child(p, &t, count_cells(&t), depth, v);
+        list_damaged_page(&t, v);
+    } else {
+        walk_sound_page(p, &t, depth, v);
     }
 }
 
 void pages_walk(struct pages *p, uint32_t root, const struct pages_visitor *v)
 {
-    if (exists(p, root) && !p->info[root].is_reached) {
+    if (is_unreached(p, root)) {
         walk_page(p, root, 0, v);
     } else {
         v->gap(v->context);
@@ -692,9 +889,22 @@ static void append(struct pages_record *r, const uint8_t *bytes, size_t size,
     }
 }
 
+/* The page that follows an overflow page, which itself names stored_next. If
+ * the pointer map does not confirm that, and has another page, the map wins. */
+static uint32_t next_in_chain(const struct pages *p, uint32_t page,
+                              uint32_t stored_next)
+{
+    uint32_t by_map = p->info[page].next_overflow;
+    bool is_confirmed =
+        exists(p, stored_next) && p->info[stored_next].parent == page;
+
+    return is_confirmed || by_map == 0 ? stored_next : by_map;
+}
+
 /*
- * Each overflow page begins with the number of the next one. If the pointer map
- * disagrees, the page is doubtful, and the chain continues as the map has it.
+ * Continue r until it has this size, with the chain that begins at page. Each
+ * overflow page begins with the number of the next one. If the pointer map
+ * disagrees with that number, the bytes of the page are doubtful.
  *
  * Returns false if the chain ends too early, or has a loop. So the memory
  * depends on pages that exist, and not on a size that a client may have chosen.
@@ -707,20 +917,18 @@ static bool append_overflow(struct pages *p, uint32_t page, size_t size,
     p->chain++;
     while (r->bytes.size < size) {
         size_t left = size - r->bytes.size;
-        uint32_t next, by_map;
+        bool is_loop = exists(p, page) && p->info[page].chain == p->chain;
+        uint32_t next;
 
-        if (!exists(p, page) || p->info[page].chain == p->chain) {
+        if (!exists(p, page) || is_loop) {
             return false;
         }
         p->info[page].chain = p->chain;
         read_page(p, page, bytes);
         next = load32(bytes);
-        by_map = p->info[page].next_overflow;
-        append(r, bytes + 4, MIN(left, OVERFLOW_BYTES), next != by_map);
-        if (by_map != 0 && !(exists(p, next) && p->info[next].parent == page)) {
-            next = by_map;
-        }
-        page = next;
+        append(r, bytes + PAGE_NUMBER_BYTES, MIN(left, OVERFLOW_BYTES),
+               next != p->info[page].next_overflow);
+        page = next_in_chain(p, page, next);
     }
     return true;
 }
@@ -738,14 +946,17 @@ bool pages_read(struct pages *p, struct cell cell, struct pages_record *r)
         return false;
     }
     /* Random bytes often look like a huge record, which is not worth a read. */
-    if (l.local_size < l.size && !has_valid_header(p->cache, &l)) {
+    if (has_overflow(&l) && !has_valid_header(p->cache, &l)) {
         return false;
     }
     r->rowid = (int64_t)l.rowid;
     append(r, p->cache + l.start, l.local_size, false);
-    if (l.local_size < l.size &&
-        !append_overflow(p, load32(p->cache + l.end - 4), l.size, r)) {
-        return false;
+    if (has_overflow(&l)) {
+        uint32_t first = load32(p->cache + l.end - PAGE_NUMBER_BYTES);
+
+        if (!append_overflow(p, first, l.size, r)) {
+            return false;
+        }
     }
     ASSERT(r->bytes.size == l.size && r->doubts.size == l.size);
     return true;
@@ -756,12 +967,18 @@ static struct pages_column decode_column(uint64_t type, const uint8_t *bytes)
     size_t size = (size_t)column_size(type);
     uint64_t number;
 
-    if (type >= 12) {
+    if (type >= SERIAL_FIRST_STRING) {
         return (struct pages_column){.string = {bytes, size}};
     }
-    if (size == 0) { /* the types 0, 8 and 9 are NULL, 0 and 1 */
-        return (struct pages_column){.is_null = type == 0, .number = type == 9};
+    if (type == SERIAL_NULL) {
+        return (struct pages_column){.is_null = true};
     }
+    if (type == SERIAL_ZERO || type == SERIAL_ONE) {
+        return (struct pages_column){.number = type == SERIAL_ONE ? 1 : 0};
+    }
+    /* read_record_header() has refused all other types but the integers. They
+     * are signed and big-endian. */
+    ASSERT(size >= 1 && size <= sizeof(number));
     number = bytes[0] >= 0x80 ? UINT64_MAX : 0;
     for (size_t i = 0; i < size; i++) {
         number = number << 8 | bytes[i];
@@ -772,16 +989,22 @@ static struct pages_column decode_column(uint64_t type, const uint8_t *bytes)
 bool pages_decode(struct pages_record *r)
 {
     const struct slice bytes = {r->bytes.data, r->bytes.size};
-    uint64_t types[PAGES_COLUMNS_MAX];
-    size_t at = 0;
+    struct record_header h;
+    size_t at;
 
-    r->n_columns = read_types(bytes, bytes.size, types, &at);
-    for (size_t i = 0; i < r->n_columns; i++) {
-        r->columns[i] = decode_column(types[i], bytes.data + at);
-        at += (size_t)column_size(types[i]);
+    r->n_columns = 0;
+    if (!read_record_header(bytes, bytes.size, &h)) {
+        return false;
     }
-    ASSERT(r->n_columns == 0 || at == bytes.size);
-    return r->n_columns > 0;
+    r->n_columns = h.n_columns;
+    at = h.size;
+    for (size_t i = 0; i < h.n_columns; i++) {
+        r->columns[i] = decode_column(h.types[i], bytes.data + at);
+        at += (size_t)column_size(h.types[i]);
+    }
+    ASSERT(at ==
+           bytes.size); /* read_record_header() has added the same sizes */
+    return true;
 }
 
 void pages_record_release(struct pages_record *r)

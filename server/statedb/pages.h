@@ -26,39 +26,47 @@
 void pages_read_bytes(int fd, uint8_t *bytes, size_t size, uint64_t offset);
 
 /*
- * What a WAL has. Each number counts frames from its start. Frames from before
- * the last restart of the WAL do not count.
+ * The frames of a WAL. A frame holds one page, and a "commit" is the last frame
+ * of a transaction. Each number counts frames from the start of the WAL. Frames
+ * from before its last restart do not count.
  *
  *     | good  good  commit | BAD  good  commit | good |  old frames
  *                      n_valid           n_committed  n_frames
  */
 struct wal_survey {
-    uint32_t n_valid; /* SQLite uses only these */
-    uint32_t n_committed;
+    /* Up to the last commit before any bad frame. SQLite uses only these. */
+    uint32_t n_valid;
+    uint32_t n_committed; /* up to the last commit */
     uint32_t n_frames;
     bool has_header;    /* the header exists, and has the right checksum */
     bool has_bad_frame; /* one of n_frames has a wrong checksum */
     bool is_truncated;  /* the file ends within a frame */
 };
 
-/* wal_fd is -1 if there is no WAL. */
+/* Read the whole WAL, and count its frames. If the file has no WAL, pass -1 as
+ * wal_fd; all fields of the result are zero then. */
 struct wal_survey pages_survey_wal(int wal_fd);
 
 struct pages; /* opaque */
 
-/* Show the file with the first n_frames of its WAL, which must not be more than
- * the survey has found. The descriptors are borrowed until pages_close(). */
+/*
+ * Open the file as if the first n_frames of its WAL had been copied into it.
+ * n_frames must be at most the number that pages_survey_wal() has found. The
+ * descriptors are borrowed until pages_close().
+ */
 struct pages *pages_open(int fd, int wal_fd, uint32_t n_frames);
 void pages_close(struct pages *p);
 
-/* The values of these two pragmas. They may be damaged. */
+/* The two numbers in the header of the file that tell its format. They may be
+ * damaged. */
 struct pages_header {
     uint32_t application_id, user_version;
 };
 
 struct pages_header pages_read_header(const struct pages *p);
 
-/* The place of a record. */
+/* A record is the encoded columns of one row. A cell is the place in a page
+ * where a record begins. */
 struct cell {
     uint32_t page;
     uint16_t offset; /* of the record's size, in the page */
@@ -83,6 +91,8 @@ struct pages_visitor {
     void *context;
 };
 
+/* Visit the tree with this root page. No page is visited twice, not even by a
+ * later walk or scan. */
 void pages_walk(struct pages *p, uint32_t root, const struct pages_visitor *v);
 /* Calls only stray(). It leaves out free pages and overflow pages. */
 void pages_scan(struct pages *p, const struct pages_visitor *v);

@@ -5,6 +5,9 @@
  * These numbers are in three tables, each with one row in a page of its own.
  * The row of `checks` has one checksum for all three. So a guess for a damaged
  * row needs no trust: only the right guess gives that checksum.
+ *
+ * A "candidate" is a record that may be the row of one of these tables. A
+ * "guess" is one candidate for each table.
  */
 #include "proto/base/array.h"
 #include "server/statedb/internal.h"
@@ -52,11 +55,14 @@ static void take_cell(void *context, struct cell cell, bool is_page_sound)
     struct collection *c = context;
     struct candidates *list = &c->reader->singles[c->table];
     struct pages_record r = {0};
-    bool is_read = list->n < CANDIDATES_MAX && cell.has_rowid &&
-                   pages_read(c->reader->pages, cell, &r);
-    bool fits = is_read && pages_decode(&r) &&
-                r.n_columns == tables[c->table].n_columns;
+    bool is_read, fits;
 
+    if (list->n == CANDIDATES_MAX || !cell.has_rowid) {
+        return;
+    }
+    is_read = pages_read(c->reader->pages, cell, &r);
+    fits = is_read && pages_decode(&r) &&
+           r.n_columns == tables[c->table].n_columns;
     if (fits || (is_read && is_page_sound)) {
         ARRAY_APPEND(list->records, list->n, r);
     } else {
@@ -116,14 +122,16 @@ static bool try_origin(const struct guess *g, struct statedb_origin origin)
                          .rows_sum = (uint64_t)checks[CHECKS_ROWS].number};
     int64_t origin_sum =
         statedb_origin_checksum(&origin, raft[RAFT_CONFIGURATION].string);
+    bool is_newest;
 
     if (statedb_state_checksum(&p.state, p.rows_sum, origin_sum) !=
         checks[CHECKS_STATE].number) {
         return false;
     }
     p.is_snapshot = origin.installed_index == p.state.index;
-    if (!g->file->has_position ||
-        p.state.index > g->file->position.state.index) {
+    is_newest =
+        !g->file->has_position || p.state.index > g->file->position.state.index;
+    if (is_newest) {
         g->file->position = p;
         g->file->has_position = true;
     }
@@ -136,7 +144,8 @@ static bool try_guess(void *guess)
 {
     const struct guess *g = guess;
     const struct pages_column *state = g->rows[SINGLE_STATE]->columns;
-    struct statedb_origin stored, own;
+    const struct pages_column *raft = g->rows[SINGLE_RAFT]->columns;
+    struct statedb_origin stored, with_own_ids, without_snapshot;
 
     for (enum single_table t = 0; t < SINGLE_COUNT; t++) {
         if (g->rows[t]->n_columns != tables[t].n_columns) {
@@ -144,14 +153,15 @@ static bool try_guess(void *guess)
         }
     }
     stored = (struct statedb_origin){
-        remains_hex(state[STATE_CLUSTER_ID].string),
-        remains_hex(state[STATE_MEMBER_ID].string),
-        (raft_index)g->rows[SINGLE_RAFT]->columns[RAFT_INSTALLED_INDEX].number};
-    own = (struct statedb_origin){g->cluster_id, g->member_id,
-                                  stored.installed_index};
-    return try_origin(g, stored) || try_origin(g, own) ||
-           try_origin(
-               g, (struct statedb_origin){own.cluster_id, own.member_id, 0});
+        .cluster_id = remains_hex(state[STATE_CLUSTER_ID].string),
+        .member_id = remains_hex(state[STATE_MEMBER_ID].string),
+        .installed_index = (raft_index)raft[RAFT_INSTALLED_INDEX].number};
+    with_own_ids = (struct statedb_origin){g->cluster_id, g->member_id,
+                                           stored.installed_index};
+    without_snapshot = (struct statedb_origin){g->cluster_id, g->member_id,
+                                               .installed_index = 0};
+    return try_origin(g, stored) || try_origin(g, with_own_ids) ||
+           try_origin(g, without_snapshot);
 }
 
 /*
@@ -170,9 +180,12 @@ static void try_candidates(struct guess *g, enum single_table t,
     }
     for (size_t i = 0; i < n_files; i++) {
         struct candidates *list = &files[i]->reader->singles[t];
-        bool may_lend = t != SINGLE_CHECKS || files[i] == g->file;
 
-        for (size_t k = 0; may_lend && k < list->n; k++) {
+        /* The row of `checks` is the proof, so it must be the file's own. */
+        if (t == SINGLE_CHECKS && files[i] != g->file) {
+            continue;
+        }
+        for (size_t k = 0; k < list->n; k++) {
             g->rows[t] = &list->records[k];
             try_candidates(g, t + 1, files, n_files);
         }

@@ -15,6 +15,7 @@ struct candidates {
     size_t n;
 };
 
+/* The private part of struct remains. */
 struct remains_reader {
     struct pages *pages;
     struct arena names;       /* of the keys of the rows */
@@ -23,13 +24,16 @@ struct remains_reader {
     struct candidates singles[SINGLE_COUNT];
     /* These have the strings of the last row that was read. */
     struct pages_record record, part;
-    struct buffer value, doubts; /* as in struct pages_record */
+    /* The last long value that was read. For each of its bytes, doubts has 1 if
+     * that byte is missing or its page shows damage, and otherwise 0. */
+    struct buffer value, doubts;
 };
 
 /* Add the records that may be the rows of the tables with one row. */
 void position_collect(struct remains_reader *reader);
 
-/* The number in a text column that has hexadecimal digits. */
+/* The number in a text column of 16 hexadecimal digits. Any other text gives a
+ * wrong number, which the checksum of its row refuses. */
 uint64_t remains_hex(struct slice text);
 
 /*

@@ -1,5 +1,9 @@
 /*
  * remains.c - turns the records of pages.h into rows, and checks each of them.
+ *
+ * remains_open() walks the tree of each table, and then scans the pages that no
+ * tree leads to. Last it checks the long values. A long value is not in the row
+ * of its revision, but in consecutive "parts" of another table (parts.c).
  */
 #include "server/statedb/remains.h"
 
@@ -18,7 +22,7 @@ _Static_assert(PAGES_BYTES == STATEDB_PAGE_BYTES, "pages.c has another size");
 /* No request has a longer value. */
 #define VALUE_BYTES_MAX (INT64_C(1) << 30)
 
-#define PARTS_ROOT 5
+#define PARTS_ROOT 5 /* the root page of the table value_parts */
 
 /*
  * How SQLite stores each table. With auto-vacuum the root pages never move, and
@@ -40,12 +44,29 @@ static const struct layout {
  * the order of the fields. */
 static const int member_columns[] = {0, 1, 5, 6, 2, 3, 4, 7};
 
+/* These columns follow the fields of a row. Only a revision has more than the
+ * first one. They are NULL unless its value is long. */
+enum {
+    AFTER_CHECKSUM,
+    AFTER_FIRST_PART,
+    AFTER_LAST_PART,
+    AFTER_VALUE_SIZE,
+    AFTER_HEAD_CHECKSUM,
+};
+_Static_assert(AFTER_HEAD_CHECKSUM == PART_COLUMNS, "the schema has changed");
+_Static_assert(REVISION_COLUMNS + PART_COLUMNS <= PAGES_COLUMNS_MAX,
+               "pages.h cannot decode a revision");
+
+/* The columns of value_parts. The id is the rowid, so it is stored as NULL. */
+enum { PART_ID, PART_BYTES, PART_N_COLUMNS };
+
 struct part_place {
     int64_t id;
     struct cell cell;
     enum found_by found_by;
 };
 
+/* The result is -1, 0 or 1, for qsort(). */
 #define COMPARE(a, b) (((a) > (b)) - ((a) < (b)))
 
 int row_key_compare(const struct row_key *a, const struct row_key *b)
@@ -81,6 +102,7 @@ const char *remains_table_name(enum changeset_kind kind)
 
 /* ---- one row ------------------------------------------------------------- */
 
+/* A record that is read as a row of one table. */
 struct stored_row {
     enum table_id table;
     const struct pages_record *record;
@@ -101,15 +123,17 @@ uint64_t remains_hex(struct slice text)
     return strtoull(digits, NULL, 16);
 }
 
+/* Fill s->row from the columns of the record. */
 static void set_fields(struct stored_row *s)
 {
     const struct table *t = &statedb_tables[s->table];
     const struct changeset_field *fields = changeset_fields(t->kind);
     struct changeset_value values[CHANGESET_FIELDS_MAX] = {0};
 
+    ASSERT((size_t)t->n_columns < s->record->n_columns); /* see is_intact() */
     for (int i = 0; i < t->n_columns; i++) {
-        const struct pages_column *c =
-            &s->record->columns[s->table == T_MEMBERS ? member_columns[i] : i];
+        int column = s->table == T_MEMBERS ? member_columns[i] : i;
+        const struct pages_column *c = &s->record->columns[column];
 
         values[i].number = fields[i].type == FIELD_ID
                                ? (int64_t)remains_hex(c->string)
@@ -130,40 +154,48 @@ static void set_fields(struct stored_row *s)
 static bool is_intact(void *stored_row)
 {
     struct stored_row *s = stored_row;
-    int n = statedb_tables[s->table].n_columns;
-    int n_stored = n + 1 + (s->table == T_REVISIONS ? PART_COLUMNS : 0);
-    const struct pages_column *rest = &s->record->columns[n];
+    bool is_revision = s->table == T_REVISIONS;
+    int n_fields = statedb_tables[s->table].n_columns;
+    int n_stored = n_fields + 1 + (is_revision ? PART_COLUMNS : 0);
+    const struct pages_column *after = &s->record->columns[n_fields];
+    bool has_possible_size;
 
     if (s->record->n_columns != (size_t)n_stored) {
         return false;
     }
     set_fields(s);
-    s->checksum = (uint64_t)rest[0].number;
-    s->has_parts = s->table == T_REVISIONS && !rest[1].is_null;
+    s->checksum = (uint64_t)after[AFTER_CHECKSUM].number;
+    s->has_parts = is_revision && !after[AFTER_FIRST_PART].is_null;
     if (!s->has_parts) {
-        return rest[0].number == statedb_row_checksum(s->table, &s->row);
+        return s->checksum == (uint64_t)statedb_row_checksum(s->table, &s->row);
     }
-    s->parts = (struct parts){rest[1].number, rest[2].number, rest[3].number};
-    return rest[4].number == statedb_head_checksum(&s->row, s->parts) &&
-           s->parts.size > 0 && s->parts.size <= VALUE_BYTES_MAX;
+    s->parts = (struct parts){.first = after[AFTER_FIRST_PART].number,
+                              .last = after[AFTER_LAST_PART].number,
+                              .size = after[AFTER_VALUE_SIZE].number};
+    has_possible_size = s->parts.size > 0 && s->parts.size <= VALUE_BYTES_MAX;
+    return has_possible_size && after[AFTER_HEAD_CHECKSUM].number ==
+                                    statedb_head_checksum(&s->row, s->parts);
 }
 
 /* A false match among 255 * CORRECTED_BYTES_MAX tries has a chance of 2^-46. */
 bool remains_correct_one_byte(struct pages_record *record,
                               bool (*is_right)(void *context), void *context)
 {
-    size_t size = record->bytes.size;
+    if (record->bytes.size > CORRECTED_BYTES_MAX) {
+        return false;
+    }
+    for (size_t i = 0; i < record->bytes.size; i++) {
+        const uint8_t stored = record->bytes.data[i];
 
-    for (size_t i = 0; size <= CORRECTED_BYTES_MAX && i < size; i++) {
-        for (int step = 1; step < 256; step++) {
-            record->bytes.data[i]++;
+        for (int step = 1; step <= UINT8_MAX; step++) {
+            record->bytes.data[i] = (uint8_t)(stored + step);
             if (pages_decode(record) && is_right(context)) {
                 return true;
             }
         }
-        record->bytes.data[i]++; /* now the byte is as before */
+        record->bytes.data[i] = stored;
     }
-    (void)pages_decode(record); /* the caller knows that it is not right */
+    (void)pages_decode(record); /* the columns become as before too */
     return false;
 }
 
@@ -179,26 +211,34 @@ static bool read_row(struct remains_reader *reader, struct cell cell,
     if (!pages_read(reader->pages, cell, &reader->record)) {
         return false;
     }
-    return (pages_decode(&reader->record) && is_intact(s)) ||
-           (found_by == FOUND_BY_TREE &&
-            remains_correct_one_byte(&reader->record, is_intact, s));
+    if (pages_decode(&reader->record) && is_intact(s)) {
+        return true;
+    }
+    return found_by == FOUND_BY_TREE &&
+           remains_correct_one_byte(&reader->record, is_intact, s);
 }
 
+/* Returns false only if the disk returns other bytes than before. */
 static bool read_again(const struct remnant *r, struct stored_row *s)
 {
     s->table = table_of(r->key.kind);
+    ASSERT(s->table < T_COUNT); /* the row was found as a row of this table */
     return read_row(r->file->reader, r->cell, r->found_by, s);
 }
 
 /* ---- long values --------------------------------------------------------- */
 
+/* Read a cell into reader->part. Returns false unless it has the shape of a
+ * part. A part has no checksum of its own. */
 static bool read_part(struct remains_reader *reader, struct cell cell)
 {
     struct pages_record *r = &reader->part;
+    bool is_record =
+        cell.has_rowid && pages_read(reader->pages, cell, r) && pages_decode(r);
 
-    return cell.has_rowid && pages_read(reader->pages, cell, r) &&
-           pages_decode(r) && r->n_columns == 2 && r->columns[0].is_null &&
-           r->columns[1].string.size > 0;
+    return is_record && r->n_columns == PART_N_COLUMNS &&
+           r->columns[PART_ID].is_null &&
+           r->columns[PART_BYTES].string.size > 0;
 }
 
 static int compare_parts(const void *a, const void *b)
@@ -224,9 +264,10 @@ static const struct part_place *find_part(const struct remains_reader *reader,
             high = middle;
         }
     }
-    return low < reader->n_parts && reader->parts[low].id == id
-               ? &reader->parts[low]
-               : NULL;
+    if (low == reader->n_parts || reader->parts[low].id != id) {
+        return NULL;
+    }
+    return &reader->parts[low];
 }
 
 static void fill(struct buffer *b, size_t size, uint8_t byte)
@@ -237,29 +278,44 @@ static void fill(struct buffer *b, size_t size, uint8_t byte)
     b->size = size;
 }
 
-/* Read reader->value as well as possible. A missing part becomes doubtful
- * zeros, so that the parts after it keep their places. */
+/*
+ * Copy the part with this id into reader->value, from the offset `at` on.
+ * Returns its size. A missing part stays doubtful zeros. It has the size with
+ * which it was written, so that the parts after it keep their places.
+ */
+static size_t copy_part(struct remains_reader *reader, int64_t id, size_t at)
+{
+    const struct part_place *place = find_part(reader, id);
+    const struct pages_record *r = &reader->part;
+    size_t left = reader->value.size - at, size, start;
+    struct slice part;
+
+    if (place == NULL || !read_part(reader, place->cell)) {
+        return statedb_next_part_bytes(left);
+    }
+    part = r->columns[PART_BYTES].string;
+    start = (size_t)(part.data - r->bytes.data);
+    size = MIN(part.size, left);
+    memcpy(reader->value.data + at, part.data, size);
+    memcpy(reader->doubts.data + at, r->doubts.data + start, size);
+    return size;
+}
+
+/* Fill reader->value and reader->doubts as well as possible. */
 static void read_value(struct remains_reader *reader, struct parts parts)
 {
-    const struct pages_record *r = &reader->part;
     size_t size = (size_t)parts.size;
-    uint64_t id = (uint64_t)parts.first;
+    uint64_t id = (uint64_t)parts.first; /* unsigned, so that it may overflow */
 
+    /* is_intact() has refused any other size. */
+    ASSERT(parts.size > 0 && parts.size <= VALUE_BYTES_MAX);
     fill(&reader->value, size, 0);
     fill(&reader->doubts, size, true);
-    for (size_t at = 0, n; at < size; at += n, id++) {
-        const struct part_place *place = find_part(reader, (int64_t)id);
-        struct slice part;
+    for (size_t at = 0; at < size; id++) {
+        size_t part_size = copy_part(reader, (int64_t)id, at);
 
-        if (place == NULL || !read_part(reader, place->cell)) {
-            n = statedb_next_part_bytes(size - at);
-            continue;
-        }
-        part = r->columns[1].string;
-        n = MIN(part.size, size - at);
-        memcpy(reader->value.data + at, part.data, n);
-        memcpy(reader->doubts.data + at,
-               r->doubts.data + (part.data - r->bytes.data), n);
+        ASSERT(part_size > 0);
+        at += part_size;
     }
 }
 
@@ -280,24 +336,41 @@ static bool differ_in_at_most_one_byte(uint64_t a, uint64_t b)
     return n <= 1;
 }
 
+/* Clear r->lacks_value if the file has the whole value. */
 static void check_long_value(struct remnant *r)
 {
     struct remains_reader *reader = r->file->reader;
     struct stored_row s;
     uint64_t checksum;
 
-    if (read_again(r, &s) && s.has_parts) {
-        read_value(reader, s.parts);
-        checksum = checksum_with(s.row, slice_of_buffer(&reader->value));
-        if (differ_in_at_most_one_byte(checksum, r->checksum)) {
-            r->checksum = checksum;
-            r->lacks_value = false;
-        }
+    ASSERT(r->key.kind == CHANGESET_KV && r->lacks_value);
+    if (!read_again(r, &s) || !s.has_parts) {
+        return;
+    }
+    read_value(reader, s.parts);
+    checksum = checksum_with(s.row, slice_of_buffer(&reader->value));
+    if (differ_in_at_most_one_byte(checksum, r->checksum)) {
+        r->checksum = checksum;
+        r->lacks_value = false;
     }
 }
 
-/* The byte that most copies have without doubt. A tie goes to copies[favorite],
- * or else to the next copy after it. */
+/* The number of copies that have this byte at this offset, without doubt. */
+static size_t count_votes(struct remains_reader *const *copies, size_t n,
+                          size_t at, uint8_t byte)
+{
+    size_t votes = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        if (!copies[i]->doubts.data[at] && copies[i]->value.data[at] == byte) {
+            votes++;
+        }
+    }
+    return votes;
+}
+
+/* Returns the byte with the most votes. A tie goes to copies[favorite], or else
+ * to the next copy after it. */
 static uint8_t vote(struct remains_reader *const *copies, size_t n,
                     size_t favorite, size_t at)
 {
@@ -307,14 +380,13 @@ static uint8_t vote(struct remains_reader *const *copies, size_t n,
     for (size_t i = 0; i < n; i++) {
         const struct remains_reader *copy = copies[(favorite + i) % n];
         uint8_t byte = copy->value.data[at];
-        size_t votes = 0;
+        bool is_doubtful = copy->doubts.data[at] != 0;
+        size_t votes = is_doubtful ? 0 : count_votes(copies, n, at, byte);
 
-        for (size_t k = 0; k < n && !copy->doubts.data[at]; k++) {
-            votes += !copies[k]->doubts.data[at] &&
-                     copies[k]->value.data[at] == byte;
+        if (votes > most) {
+            winner = byte;
+            most = votes;
         }
-        winner = votes > most ? byte : winner;
-        most = MAX(most, votes);
     }
     return winner;
 }
@@ -382,6 +454,7 @@ enum remains_result remains_read(const struct remnant *const *copies, size_t n,
     struct remains_reader *reader = r->file->reader;
     struct stored_row s;
 
+    ASSERT(n > 0);
     for (size_t i = 1; i < n; i++) {
         ASSERT(copies[i]->file != r->file); /* each needs its own buffers */
     }
@@ -405,14 +478,15 @@ enum remains_result remains_read(const struct remnant *const *copies, size_t n,
 
 /* ---- finding the rows ---------------------------------------------------- */
 
+/* The context of the visitors below. */
 struct walk {
     struct remains *file;
     enum table_id table;
     /* The gap that would begin here. Its end is not known yet. */
     struct gap gap;
-    bool is_in_gap;
+    bool is_in_gap;       /* damage was seen since the last certain row */
     bool is_out_of_order; /* a key was not above the key before it */
-    enum found_by stray;  /* how a stray cell counts */
+    enum found_by stray;  /* the found_by that a stray cell gets */
 };
 
 static struct row_key key_of(struct arena *names, const struct stored_row *s)
@@ -421,12 +495,15 @@ static struct row_key key_of(struct arena *names, const struct stored_row *s)
     struct changeset_value values[CHANGESET_FIELDS_MAX];
     struct row_key key = {.kind = s->row.kind};
 
+    ASSERT((size_t)statedb_tables[s->table].n_key <= ARRAY_LENGTH(key.numbers));
     (void)changeset_get_values(&s->row, values);
     for (int i = 0; i < statedb_tables[s->table].n_key; i++) {
         if (fields[i].type == FIELD_NUMBER) {
             key.numbers[i] = values[i].number;
         } else if (fields[i].type == FIELD_ID) {
-            /* Ids are stored as text, whose order is the unsigned one. */
+            /* Ids are stored as text, so SQLite orders them as unsigned
+             * numbers. With the sign bit inverted, signed numbers have that
+             * order. */
             key.numbers[i] = values[i].number ^ INT64_MIN;
         } else {
             key.name = arena_copy_slice(names, values[i].string);
@@ -472,20 +549,35 @@ static void begin_gap(void *context)
     w->is_in_gap = true;
 }
 
-/* before is NULL at the end of the table. */
+/* If a gap is open, end it before this key. NULL means the end of the table. */
 static void end_gap(struct walk *w, const struct row_key *before)
 {
     struct remains *file = w->file;
 
-    if (w->is_in_gap) {
-        w->gap.is_at_end = before == NULL;
-        w->gap.before = before != NULL
-                            ? *before
-                            : (struct row_key){.kind = w->gap.after.kind};
-        ARRAY_PUSH(file->gaps, file->n_gaps, file->reader->gaps_capacity,
-                   w->gap);
+    if (!w->is_in_gap) {
+        return;
     }
+    if (before != NULL) {
+        w->gap.before = *before;
+    } else {
+        w->gap.before = (struct row_key){.kind = w->gap.after.kind};
+        w->gap.is_at_end = true;
+    }
+    ARRAY_PUSH(file->gaps, file->n_gaps, file->reader->gaps_capacity, w->gap);
     w->is_in_gap = false;
+}
+
+/* Only a row of a sound page is certainly in its place, so only such a row can
+ * be the bound of a gap. */
+static void pass_certain_row(struct walk *w, struct row_key key)
+{
+    bool is_first = w->gap.is_at_start;
+
+    if (!is_first && row_key_compare(&key, &w->gap.after) <= 0) {
+        w->is_out_of_order = true;
+    }
+    end_gap(w, &key);
+    w->gap = (struct gap){.after = key};
 }
 
 static void take_listed_row(void *context, struct cell cell, bool is_page_sound)
@@ -501,10 +593,7 @@ static void take_listed_row(void *context, struct cell cell, bool is_page_sound)
     }
     key = add_row(w->file, &s, cell, by);
     if (is_page_sound) {
-        w->is_out_of_order |=
-            !w->gap.is_at_start && row_key_compare(&key, &w->gap.after) <= 0;
-        end_gap(w, &key);
-        w->gap = (struct gap){.after = key};
+        pass_certain_row(w, key);
     }
 }
 
@@ -513,6 +602,7 @@ static void take_listed_part(void *context, struct cell cell,
 {
     struct walk *w = context;
 
+    /* A missing part shows in the checksum of its value. */
     (void)add_part(w->file->reader, cell,
                    is_page_sound ? FOUND_BY_TREE : FOUND_BY_DAMAGED_PAGE);
 }
@@ -522,6 +612,7 @@ static bool take_stray_row(void *context, struct cell cell)
     struct walk *w = context;
     struct stored_row s = {.table = w->table};
 
+    /* A stray cell is read as FOUND_BY_SEARCH, so that it is not corrected. */
     if (layouts[w->table].has_rowid != cell.has_rowid ||
         !read_row(w->file->reader, cell, FOUND_BY_SEARCH, &s)) {
         return false;
@@ -552,7 +643,8 @@ static bool take_any_stray(void *context, struct cell cell)
 }
 
 /* If the keys are out of order, a pointer has led to a wrong page. Then rows
- * may be missing anywhere, so the whole table is one gap. */
+ * may be missing anywhere, so the whole table is one gap. Otherwise the bounds
+ * of the gaps ascend. So gaps never overlap, which merge.c relies on. */
 static void walk_table(struct remains *file, enum table_id t)
 {
     const struct gap from_start = {.after.kind = statedb_tables[t].kind,
@@ -572,20 +664,32 @@ static void walk_table(struct remains *file, enum table_id t)
     end_gap(&w, NULL);
 }
 
+/* The gaps of this table are not recorded. */
+static void walk_parts(struct remains *file)
+{
+    struct walk w = {.file = file, .stray = FOUND_BY_SEARCH};
+
+    pages_walk(file->reader->pages, PARTS_ROOT,
+               &(struct pages_visitor){take_listed_part, take_stray_part,
+                                       begin_gap, &w});
+}
+
+/* A page in use that no walk has reached is usually below a damaged page. */
+static void scan_other_pages(struct remains *file)
+{
+    struct walk w = {.file = file, .stray = FOUND_BY_DAMAGED_PAGE};
+
+    pages_scan(file->reader->pages,
+               &(struct pages_visitor){.stray = take_any_stray, .context = &w});
+}
+
 static void find_rows(struct remains *file)
 {
-    struct pages *pages = file->reader->pages;
-    struct walk w = {.file = file, .stray = FOUND_BY_SEARCH};
-    struct pages_visitor v = {take_listed_part, take_stray_part, begin_gap, &w};
-
     for (enum table_id t = 0; t < T_COUNT; t++) {
         walk_table(file, t);
     }
-    /* Parts need no gaps: a missing part shows in the checksum of its value. */
-    pages_walk(pages, PARTS_ROOT, &v);
-    v.stray = take_any_stray;
-    w.stray = FOUND_BY_DAMAGED_PAGE;
-    pages_scan(pages, &v);
+    walk_parts(file);
+    scan_other_pages(file);
 }
 
 struct remains *remains_open(int fd, int wal_fd, uint32_t n_frames)

@@ -32,7 +32,8 @@ enum found_by {
     FOUND_BY_SEARCH,       /* it is in a damaged page, and has no offset */
 };
 
-/* An intact row. Its fields stay on the disk. */
+/* A remnant is the place of one intact row in one file. The values of the row
+ * stay on the disk. */
 struct remnant {
     struct row_key key;
     uint64_t checksum; /* is the same on all members */
@@ -52,7 +53,8 @@ struct gap {
     bool is_at_start, is_at_end; /* then that key has only a kind */
 };
 
-/* What the tables state, raft and checks say. One checksum covers them. */
+/* The position of a file is the entry up to which it has applied the log. It is
+ * stored in the tables state, raft and checks. One checksum covers them. */
 struct position {
     struct changeset state; /* without rows */
     uint64_t cluster_id;
@@ -62,7 +64,9 @@ struct position {
 
 /* The caller reads the fields, and changes none. */
 struct remains {
-    int fd;               /* is the same for all views of one file */
+    /* If a file is opened several times, with different numbers of frames, all
+     * results have the same fd. */
+    int fd;
     struct remnant *rows; /* in no order; a row may be there several times */
     struct gap *gaps;     /* they do not overlap */
     size_t n_rows, n_gaps;
