@@ -11,6 +11,7 @@
 #include "server/base/stall.h"
 #include "server/statedb/internal.h"
 
+/* statedb_wait_for_fetches() polls at this interval, up to this total time. */
 #define WAIT_STEP_US 200
 #define WAIT_US_MAX 200000
 
@@ -111,7 +112,10 @@ void statedb_wait_for_fetches(const struct statedb *db)
         seen[i] = db->fetchers[i].progress;
     }
     for (int i = 0; i < STATEDB_FETCHERS; i++) {
-        while (seen[i] % 2 == 1 && seen[i] == db->fetchers[i].progress &&
+        bool was_fetching = seen[i] % 2 == 1;
+
+        /* A later fetch of the same thread is not waited for. */
+        while (was_fetching && seen[i] == db->fetchers[i].progress &&
                waited_us < WAIT_US_MAX) {
             (void)usleep(WAIT_STEP_US); /* a shorter sleep is harmless */
             waited_us += WAIT_STEP_US;

@@ -1,5 +1,6 @@
 /*
- * kvhistory.c - see kvhistory.h.
+ * kvhistory.c - queues the batches of readers, and lends them to the history
+ * threads. These are the states of a batch:
  *
  *     IDLE --> WAITING --> LENT --> IDLE, and on_fetched()
  *                 ^----------'      the job has ended before this batch
@@ -28,7 +29,7 @@
  */
 #define JOB_PAIRS 16
 #define JOB_WORK 256
-#define LANES 64
+#define LANES 64 /* see struct queue */
 
 TAILQ_HEAD(lane, history_batch);
 
@@ -47,8 +48,8 @@ struct thread {
     enum statedb_fetcher who;
     struct queue *queue;
     struct worker *worker;
-    /* Closes a replaced file. closing.done is NULL while the job is idle. */
-    struct job closing;
+    struct job closing; /* closes a replaced file */
+    bool is_closing;    /* that job is submitted, and not done */
 
     /* statedb_generation() when closing was last submitted. */
     uint64_t generation;
@@ -137,11 +138,15 @@ static void fetch_lent(struct thread *t)
 static void close_replaced(const struct thread *t)
 {
     const struct kvhistory *h = t->history;
-    enum statedb_fetcher who = t->who;
+    bool is_last_for_reads = (size_t)t->who + 1 == h->n_threads;
 
-    do {
-        statedb_close_replaced(h->db, who++);
-    } while (who >= h->n_threads && who < STATEDB_READERS);
+    statedb_close_replaced(h->db, t->who);
+    if (is_last_for_reads) {
+        for (enum statedb_fetcher who = t->who + 1; who < STATEDB_READERS;
+             who++) {
+            statedb_close_replaced(h->db, who);
+        }
+    }
 }
 
 static void run(void *context, const struct job_list *jobs)
@@ -179,6 +184,7 @@ static void enqueue(struct history_batch *b, bool is_first)
 
 static void dequeue(struct history_batch *b)
 {
+    ASSERT(b->state == WAITING && b->queue->n_batches > 0);
     b->queue->n_batches--;
     TAILQ_REMOVE(lane_of(b), b, link);
 }
@@ -189,14 +195,17 @@ static void start_job(struct thread *t, size_t n)
     struct queue *q = t->queue;
     size_t n_pairs = 0;
 
+    ASSERT(t->n_lent == 0 && n > 0);
     while (t->n_lent < n && n_pairs < JOB_PAIRS && q->n_batches > 0) {
         struct history_batch *b;
 
         q->turn = (q->turn + 1) % LANES;
-        if ((b = TAILQ_FIRST(&q->lanes[q->turn])) != NULL) {
+        b = TAILQ_FIRST(&q->lanes[q->turn]);
+        if (b != NULL) {
             dequeue(b);
             b->state = LENT;
             t->lent[t->n_lent++] = b;
+            /* Each batch counts at least once, so t->lent cannot overflow. */
             n_pairs += MAX(batch_count(&b->pairs), 1);
         }
     }
@@ -209,7 +218,9 @@ static size_t count_idle(const struct kvhistory *h, const struct queue *q)
     size_t n = 0;
 
     for (size_t i = 0; i < h->n_threads; i++) {
-        n += h->threads[i].queue == q && h->threads[i].n_lent == 0;
+        if (h->threads[i].queue == q && h->threads[i].n_lent == 0) {
+            n++;
+        }
     }
     return n;
 }
@@ -235,9 +246,11 @@ static void job_done(struct job *j)
     struct thread *t = CONTAINER_OF(j, struct thread, job);
     struct kvhistory *h = t->history;
 
-    /* The batches that the job did not reach are next in turn again. */
-    for (size_t i = t->n_lent; i-- > t->n_fetched;) {
-        struct history_batch *b = t->lent[i];
+    ASSERT(t->n_fetched <= t->n_lent);
+    /* The batches that the job did not reach are next in turn again. They go
+     * back in reverse order, so that they keep their order. */
+    for (size_t end = t->n_lent; end > t->n_fetched; end--) {
+        struct history_batch *b = t->lent[end - 1];
 
         enqueue(b, true);
         t->queue->turn = (b->client + LANES - 1) % LANES;
@@ -259,6 +272,11 @@ static void job_done(struct job *j)
     if (t->queue->n_batches > 0) {
         task_wake(h->tasks, &h->starter);
     }
+}
+
+static void closed(struct job *j)
+{
+    CONTAINER_OF(j, struct thread, closing)->is_closing = false;
 }
 
 struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
@@ -286,8 +304,10 @@ struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
 
         t->history = h;
         t->who = (enum statedb_fetcher)(who + i);
+        /* Every fourth thread serves large batches, from the second one on. */
         t->queue = i % 4 == 1 ? &h->large : &h->small;
         t->job.done = job_done;
+        t->closing.done = closed;
         t->worker = worker_new(base, &config);
     }
     return h;
@@ -300,19 +320,14 @@ void kvhistory_set_on_damage(struct kvhistory *h,
     h->damage_context = context;
 }
 
-static void closed(struct job *j)
-{
-    j->done = NULL;
-}
-
 void kvhistory_close_replaced(struct kvhistory *h)
 {
     uint64_t generation = statedb_generation(h->db);
 
     for (struct thread *t = h->threads; t < h->threads + h->n_threads; t++) {
-        if (t->generation != generation && t->closing.done == NULL) {
+        if (t->generation != generation && !t->is_closing) {
             t->generation = generation;
-            t->closing.done = closed;
+            t->is_closing = true;
             worker_submit(t->worker, &t->closing);
         }
     }
@@ -375,11 +390,11 @@ void history_batch_free(struct history_batch *b)
 void history_batch_fetch(struct history_batch *b)
 {
     struct kvhistory *h = b->history;
+    bool is_large = batch_count(&b->pairs) > SMALL_PAIRS_MAX;
+    bool has_thread_for_large = h->n_threads > 1;
 
     ASSERT(b->state == IDLE && b->error == NULL && b->on_fetched != NULL);
-    b->queue = batch_count(&b->pairs) > SMALL_PAIRS_MAX && h->n_threads > 1
-                   ? &h->large
-                   : &h->small;
+    b->queue = is_large && has_thread_for_large ? &h->large : &h->small;
     enqueue(b, false);
     if (count_idle(h, b->queue) > 0) {
         task_wake(h->tasks, &h->starter);

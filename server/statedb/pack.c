@@ -27,21 +27,23 @@
 #define VALUE_BYTES_MAX (16 * (int64_t)STATEDB_PAGE_BYTES)
 
 struct step {
-    struct arena strings;
+    struct arena strings; /* of the rows */
     struct changeset_row *rows;
     size_t n_rows, capacity;
-    uint64_t bytes;
+    uint64_t bytes;      /* the approximate size of the rows */
     struct kv_place end; /* the next step continues after this row */
     bool is_last;        /* the pass has no more rows in this table */
 };
 
 static struct kv_place place_of(const struct changeset_row *row)
 {
+    ASSERT(row->kind == CHANGESET_KV || row->kind == CHANGESET_STAMP);
     return row->kind == CHANGESET_KV
                ? (struct kv_place){row->kv.mod_revision, row->kv.sub}
                : (struct kv_place){row->stamp.revision, 0};
 }
 
+/* Copy a string of the current row, which SQLite reuses for the next row. */
 static void keep_string(struct step *s, struct slice *string)
 {
     string->data = arena_copy(&s->strings, string->data, string->size);
@@ -71,7 +73,7 @@ static enum statedb_status take_row(struct statedb *db, sqlite3_stmt *q,
         keep_string(s, &row.kv.key);
         keep_string(s, &row.kv.value);
     } else {
-        return STATEDB_OK;
+        return STATEDB_OK; /* a large value stays where it is */
     }
     ARRAY_PUSH(s->rows, s->n_rows, s->capacity, row);
     return st;
@@ -94,46 +96,65 @@ static enum statedb_status read_rows(struct statedb *db, struct step *s)
         st = take_row(db, q, s);
     }
     s->is_last = s->bytes < bytes_max;
-    return sqlite3_reset(q) == SQLITE_OK && ok
-               ? st
-               : statedb_fail(db, "read the rows to pack");
+    if (sqlite3_reset(q) != SQLITE_OK || !ok) {
+        return statedb_fail(db, "read the rows to pack");
+    }
+    return st;
 }
 
-/* The transaction stays open unless it is worth a commit. */
+/* Write the rows again, and commit if that was worth it. Otherwise the
+ * transaction stays open, and the caller rolls it back. */
 static enum statedb_status move_rows(struct statedb *db, struct step *s)
 {
-    uint64_t sum = db->rows_sum, before, after;
-    size_t n = s->n_rows;
+    uint64_t sum = db->rows_sum, bytes_before, bytes_after;
+    size_t n_moved = s->n_rows;
+    bool has_gained, is_being_copied;
 
-    if (!statedb_read_bytes_in_use(db, &before) ||
-        !statedb_write_again(db, s->rows, &n) ||
-        !statedb_read_bytes_in_use(db, &after)) {
+    if (!statedb_read_bytes_in_use(db, &bytes_before) ||
+        !statedb_write_again(db, s->rows, &n_moved) ||
+        !statedb_read_bytes_in_use(db, &bytes_after)) {
         return statedb_fail(db, "pack its pages");
     }
+    /* The sum changes if a row that was read could not be found by its key. */
     if (db->rows_sum != sum) {
         return statedb_fail_with(db, STATEDB_CORRUPT,
                                  "the rows of the table %s are out of order",
                                  statedb_tables[db->pack.table].name);
     }
-    if (n < s->n_rows) {
-        s->end = place_of(&s->rows[n - 1]);
+    if (n_moved < s->n_rows) { /* the transaction became full */
+        s->end = place_of(&s->rows[n_moved - 1]);
         s->is_last = false;
     }
+    has_gained = bytes_after + s->bytes / GAIN_DIVISOR < bytes_before;
     /* After a rollback, SQLite would restart each open copy. */
-    if ((after + s->bytes / GAIN_DIVISOR < before || db->n_copies > 0) &&
-        !sql_run(db->q[Q_COMMIT])) {
+    is_being_copied = db->n_copies > 0;
+    if ((has_gained || is_being_copied) && !sql_run(db->q[Q_COMMIT])) {
         return statedb_fail(db, "pack its pages");
     }
     return STATEDB_OK;
 }
 
+/* Set where the pass continues after a step. */
+static void advance_pass(struct pack *p, const struct step *s)
+{
+    if (!s->is_last) {
+        p->at = s->end;
+    } else if (p->table == T_REVISIONS) {
+        p->table = T_STAMPS;
+        p->at = (struct kv_place){0};
+    } else {
+        p->is_running = false;
+    }
+}
+
 static enum statedb_status pack_next_rows(struct statedb *db)
 {
-    struct pack *p = &db->pack;
     struct step s = {0};
     uint64_t sum = db->rows_sum;
     enum statedb_status st;
+    bool is_uncommitted;
 
+    ASSERT(db->pack.table == T_REVISIONS || db->pack.table == T_STAMPS);
     if (!statedb_begin(db)) {
         return statedb_fail(db, "pack its pages");
     }
@@ -143,25 +164,23 @@ static enum statedb_status pack_next_rows(struct statedb *db)
     if (st == STATEDB_OK) {
         st = move_rows(db, &s);
     }
-    if (sqlite3_get_autocommit(db->writer) == 0 &&
-        !sql_execute(db->writer, "ROLLBACK")) {
+    is_uncommitted = sqlite3_get_autocommit(db->writer) == 0;
+    if (is_uncommitted && !sql_execute(db->writer, "ROLLBACK")) {
         st = statedb_fail_with(db, STATEDB_IO, "cannot roll back: %s",
                                sqlite3_errmsg(db->writer));
     }
-    db->rows_sum = sum;
+    db->rows_sum = sum; /* a failure may have left it half changed */
     arena_release(&s.strings);
     free(s.rows);
     if (st != STATEDB_OK) {
         return st;
     }
-    p->at = s.is_last ? (struct kv_place){0} : s.end;
-    if (s.is_last) {
-        p->is_running = p->table == T_REVISIONS;
-        p->table = T_STAMPS;
-    }
+    advance_pass(&db->pack, &s);
     return statedb_measure(db);
 }
 
+/* This clears is_due and has_holes. Revisions that are added during the pass
+ * are not part of it, so it ends. */
 static enum statedb_status begin_pass(struct statedb *db)
 {
     struct changeset state;
@@ -181,10 +200,12 @@ enum statedb_status statedb_pack(struct statedb *db,
 {
     struct pack *p = &db->pack;
     enum statedb_status st = STATEDB_OK;
+    /* A lasting lack of space repeats STATEDB_PACK. That is ignored during a
+     * defragmentation, which would otherwise never end. */
+    bool is_accepted = request == STATEDB_DEFRAGMENT ||
+                       (request == STATEDB_PACK && !p->shrinks);
 
-    /* A lasting lack of space must not keep a defragmentation from ending. */
-    if (request == STATEDB_DEFRAGMENT ||
-        (request == STATEDB_PACK && !p->shrinks)) {
+    if (is_accepted) {
         p->is_due = p->has_holes;
         p->shrinks = request == STATEDB_DEFRAGMENT;
     }

@@ -139,9 +139,12 @@ static int step_to_part(sqlite3_stmt *q, int64_t id)
     int code;
 
     if (sqlite3_stmt_busy(q)) {
+        bool is_next, has_failed;
+
         code = sqlite3_step(q);
-        if (code == SQLITE_ROW ? sqlite3_column_int64(q, 0) == id
-                               : code != SQLITE_DONE) {
+        is_next = code == SQLITE_ROW && sqlite3_column_int64(q, 0) == id;
+        has_failed = code != SQLITE_ROW && code != SQLITE_DONE;
+        if (is_next || has_failed) {
             return code;
         }
         (void)sqlite3_reset(q); /* cannot fail after a successful step */

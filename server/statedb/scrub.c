@@ -74,29 +74,38 @@ static enum statedb_status check_free_list(struct statedb *db)
                      diskread_error_or(sqlite3_errstr(code)), code);
 }
 
-/* The size of the file; 0 if that is unknown, or if the WAL has pages that the
- * file lacks. */
-static uint64_t checkpointed_bytes(struct statedb *db)
+/* Checkpoint, and set *bytes to the size of the file. Returns false if that is
+ * unknown, or if the WAL still has pages that the file lacks. */
+static bool measure_checkpointed_file(struct statedb *db, uint64_t *bytes)
 {
     sqlite3_file *file = NULL;
     sqlite3_int64 size = 0;
     int frames = 0, moved = 0;
-    bool is_known =
-        sqlite3_wal_checkpoint_v2(db->writer, NULL, SQLITE_CHECKPOINT_PASSIVE,
-                                  &frames, &moved) == SQLITE_OK &&
-        frames == moved &&
-        sqlite3_file_control(db->writer, "main", SQLITE_FCNTL_FILE_POINTER,
-                             &file) == SQLITE_OK &&
-        file->pMethods->xFileSize(file, &size) == SQLITE_OK;
+    int code = sqlite3_wal_checkpoint_v2(
+        db->writer, NULL, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved);
 
-    return is_known ? (uint64_t)size : 0;
+    if (code != SQLITE_OK || frames != moved) {
+        return false;
+    }
+    code = sqlite3_file_control(db->writer, "main", SQLITE_FCNTL_FILE_POINTER,
+                                &file);
+    if (code != SQLITE_OK ||
+        file->pMethods->xFileSize(file, &size) != SQLITE_OK) {
+        return false;
+    }
+    *bytes = (uint64_t)size;
+    return true;
 }
 
-/* SQLite also takes the pages for unused that lie beyond the number of pages in
- * the header of the file. */
+/* SQLite overwrites two kinds of pages: those in the free list, and those
+ * beyond the number of pages in the header of the file. So both must be right.
+ */
 enum statedb_status statedb_check_unused_pages(struct statedb *db)
 {
-    if (checkpointed_bytes(db) > statedb_bytes(db)) {
+    uint64_t file_bytes;
+
+    if (measure_checkpointed_file(db, &file_bytes) &&
+        file_bytes > statedb_bytes(db)) {
         return statedb_fail_with(db, STATEDB_CORRUPT,
                                  "it has more pages than its header says");
     }
@@ -105,6 +114,7 @@ enum statedb_status statedb_check_unused_pages(struct statedb *db)
 
 /* ---- the scrub ----------------------------------------------------------- */
 
+/* A large file gets larger steps, so that a pass ends within PASS_STEPS_MAX. */
 static void size_steps(struct statedb *db)
 {
     db->scrub_step_bytes = statedb_bytes_in_use(db) / PASS_STEPS_MAX;
@@ -127,7 +137,8 @@ static enum statedb_status begin_pass(struct statedb *db)
 enum statedb_status statedb_scrub(struct statedb *db, size_t n_max)
 {
     struct statedb_hash *pass = &db->scrub;
-    enum statedb_status st = pass->revision == 0 ? begin_pass(db) : STATEDB_OK;
+    bool has_begun = pass->revision != 0;
+    enum statedb_status st = has_begun ? STATEDB_OK : begin_pass(db);
 
     if (st != STATEDB_OK) {
         return st;

@@ -350,22 +350,29 @@ static bool split_removal_if_full(struct statedb *db, const struct changeset *c)
            (commit_state(db, c) && statedb_begin(db));
 }
 
+/* row is a revision or a stamp. */
+static bool remove_to_pack(struct statedb *db, const struct changeset_row *row)
+{
+    if (row->kind == CHANGESET_STAMP) {
+        return remove_row(db, T_STAMPS, row);
+    }
+    ASSERT(row->kind == CHANGESET_KV);
+    return remove_revision(
+        db, (struct kv_place){row->kv.mod_revision, row->kv.sub});
+}
+
 bool statedb_write_again(struct statedb *db, const struct changeset_row *rows,
                          size_t *n)
 {
+    size_t n_removed = 0;
     bool ok = true;
-    size_t i;
 
-    for (i = 0; ok && i < *n && !is_transaction_full(db); i++) {
-        ok =
-            rows[i].kind == CHANGESET_STAMP
-                ? remove_row(db, T_STAMPS, &rows[i])
-                : remove_revision(db, (struct kv_place){rows[i].kv.mod_revision,
-                                                        rows[i].kv.sub});
+    while (ok && n_removed < *n && !is_transaction_full(db)) {
+        ok = remove_to_pack(db, &rows[n_removed++]);
     }
-    *n = i;
+    *n = n_removed;
     db->n_waiting = 0;
-    for (i = 0; ok && i < *n; i++) {
+    for (size_t i = 0; ok && i < n_removed; i++) {
         ok = rows[i].kind == CHANGESET_STAMP ? add_row(db, T_STAMPS, &rows[i])
                                              : write_kv(db, &rows[i]);
     }
