@@ -17,6 +17,8 @@
 /* Checkpoints are postponed only while the log is at most this many times as
  * large as the usual WAL. That bounds the time for which a write waits. */
 #define SHORT_LOG_WALS 4
+/* store_shorten_wal() truncates a WAL of this many times the usual size. */
+#define OVERSIZED_WALS 3
 
 static int count_frames(void *context, sqlite3 *db, const char *name, int n)
 {
@@ -372,7 +374,8 @@ enum raft_store_status store_shorten_wal(struct raft_store *s)
     sqlite3_int64 size;
     enum raft_store_status st = wal_file(s, &file, &size);
 
-    if (st != RAFT_STORE_OK || size / WAL_FRAME_SIZE / 3 < s->wal_pages) {
+    if (st != RAFT_STORE_OK ||
+        size / WAL_FRAME_SIZE < OVERSIZED_WALS * (sqlite3_int64)s->wal_pages) {
         return st;
     }
     st = move_wal(s, SQLITE_CHECKPOINT_TRUNCATE, &(int){0});
@@ -389,7 +392,8 @@ void raft_store_postpone_checkpoints(struct raft_store *s, bool is_on)
 static enum raft_store_status can_postpone(struct raft_store *s, bool *can)
 {
     struct raft_store_figures f;
-    int64_t n_all, n_free, n_new;
+    int64_t n_all, n_free, n_only_in_wal;
+    bool is_log_short;
     enum raft_store_status st;
 
     if ((st = store_query_number(s, "PRAGMA page_count", &n_all)) ||
@@ -397,25 +401,29 @@ static enum raft_store_status can_postpone(struct raft_store *s, bool *can)
         return st;
     }
     raft_store_get_figures(s, &f);
-    n_new = n_all - (int64_t)(f.database_bytes / RAFT_STORE_PAGE_SIZE);
-    *can = n_all - n_free <= SHORT_LOG_WALS * (int64_t)s->wal_pages &&
-           n_new < s->wal_pages;
+    is_log_short = n_all - n_free <= SHORT_LOG_WALS * (int64_t)s->wal_pages;
+    n_only_in_wal = n_all - (int64_t)(f.database_bytes / RAFT_STORE_PAGE_SIZE);
+    *can = is_log_short && n_only_in_wal < s->wal_pages;
     return RAFT_STORE_OK;
 }
 
 enum raft_store_status store_checkpoint_at(struct raft_store *s,
                                            unsigned n_frames)
 {
-    enum raft_store_status st = RAFT_STORE_OK;
-    bool waits = s->wal_frames < n_frames;
+    bool may_grow = s->wal_frames / RAFT_STORE_LONG_WAL < s->wal_pages;
 
-    if (!waits && s->postpones &&
-        s->wal_frames / RAFT_STORE_LONG_WAL < s->wal_pages) {
-        st = can_postpone(s, &waits);
+    if (s->wal_frames < n_frames) {
+        return RAFT_STORE_OK;
     }
-    return st != RAFT_STORE_OK || waits
-               ? st
-               : move_wal(s, SQLITE_CHECKPOINT_PASSIVE, &(int){0});
+    if (s->postpones && may_grow) {
+        bool is_postponed = false;
+        enum raft_store_status st = can_postpone(s, &is_postponed);
+
+        if (st != RAFT_STORE_OK || is_postponed) {
+            return st;
+        }
+    }
+    return move_wal(s, SQLITE_CHECKPOINT_PASSIVE, &(int){0});
 }
 
 enum raft_store_status raft_store_checkpoint(struct raft_store *s, bool force)

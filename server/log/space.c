@@ -85,7 +85,9 @@ static bool open_file(struct space *s)
 {
     if (s->fd < 0) {
         s->fd = open(s->path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-        exit_if_unwritable(s, s->fd < 0 ? errno : 0);
+        if (s->fd < 0) {
+            exit_if_unwritable(s, errno);
+        }
     }
     return s->fd >= 0;
 }
@@ -103,19 +105,26 @@ static void empty_file(struct space *s)
     }
 }
 
-/* The free space beyond before_bytes, measured now. */
+/* The free space now. A failed measurement counts as no space. */
+static uint64_t measure_free_bytes(struct space *s)
+{
+    uint64_t free_bytes, all_bytes;
+
+    return measure(s, &free_bytes, &all_bytes) ? free_bytes : 0;
+}
+
+/* By how much the free space has grown since it was before_bytes. */
 static uint64_t gained_bytes(struct space *s, uint64_t before_bytes)
 {
-    uint64_t free_bytes = 0, all_bytes;
+    uint64_t free_bytes = measure_free_bytes(s);
 
-    (void)measure(s, &free_bytes, &all_bytes); /* a failure counts as no gain */
-    return free_bytes - MIN(free_bytes, before_bytes);
+    return free_bytes > before_bytes ? free_bytes - before_bytes : 0;
 }
 
 /* Release the reserve, and log an error if less than half of it became free. */
 static void release_file(struct space *s)
 {
-    uint64_t held = s->held_bytes, before = gained_bytes(s, 0), gained;
+    uint64_t held = s->held_bytes, before = measure_free_bytes(s), gained;
 
     empty_file(s);
     gained = gained_bytes(s, before);

@@ -31,6 +31,8 @@
  */
 #define BUSY_BYTES_PER_MS 8000
 #define PLENTY_BYTES ((uint64_t)2 << 30)
+/* The rate is an average over at least this time. */
+#define RATE_INTERVAL_MS 1000
 
 struct logthread {
     struct worker *worker;
@@ -183,18 +185,26 @@ static void note_growth(struct logthread *t, size_t n)
     }
 }
 
-static void plan_checkpoints(struct logthread *t)
+static void measure_rate(struct logthread *t)
 {
     uint64_t ms = clock_ms() - t->rate_since_ms;
 
-    if (ms >= 1000) {
+    if (ms >= RATE_INTERVAL_MS) {
         t->is_busy = t->rate_bytes / ms >= BUSY_BYTES_PER_MS;
         t->rate_bytes = 0;
         t->rate_since_ms += ms;
     }
-    raft_store_postpone_checkpoints(
-        t->store, t->is_busy && !space_is_low(t->space) &&
-                      space_free_bytes(t->space) >= PLENTY_BYTES);
+}
+
+/* Postponed checkpoints save writes, but the longer WAL needs disk space. */
+static void plan_checkpoints(struct logthread *t)
+{
+    bool has_plenty_of_space =
+        !space_is_low(t->space) && space_free_bytes(t->space) >= PLENTY_BYTES;
+
+    measure_rate(t);
+    raft_store_postpone_checkpoints(t->store,
+                                    t->is_busy && has_plenty_of_space);
 }
 
 static void write_batches(struct logthread *t, size_t n)

@@ -9,6 +9,11 @@
 
 #include "raft/store/sql/sql.h"
 
+/* The header of a database has a "write version" at this offset. SQLite only
+ * reads a file whose version is higher than that of the WAL mode. */
+#define WRITE_VERSION_OFFSET 18
+#define WRITE_VERSION_WAL 2
+
 /* These sizes and offsets are from SQLite's file format, "WAL Format". */
 #define HEADER_SIZE 32
 #define HEADER_PAGE_SIZE 8
@@ -16,6 +21,7 @@
 #define FRAME_HEADER_SIZE 24
 #define FRAME_SALT 8
 #define SALT_SIZE 8
+#define PAGE_SIZE_MIN 512
 #define PAGE_SIZE_MAX 65536
 
 static size_t load_be32(const uint8_t *b)
@@ -26,14 +32,18 @@ static size_t load_be32(const uint8_t *b)
 bool sql_file_format_is_damaged(sqlite3 *db)
 {
     sqlite3_file *file = NULL;
-    uint8_t format = 0;
+    uint8_t version = 0;
+    int rc;
 
-    return sqlite3_db_readonly(db, "main") == 1 &&
-           sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &file) ==
-               SQLITE_OK &&
-           file->pMethods != NULL &&
-           file->pMethods->xRead(file, &format, 1, 18) == SQLITE_OK &&
-           format > 2;
+    if (sqlite3_db_readonly(db, "main") != 1) {
+        return false;
+    }
+    rc = sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &file);
+    if (rc != SQLITE_OK || file->pMethods == NULL) {
+        return false;
+    }
+    rc = file->pMethods->xRead(file, &version, 1, WRITE_VERSION_OFFSET);
+    return rc == SQLITE_OK && version > WRITE_VERSION_WAL;
 }
 
 /* SQLite checks the free list together with this one small table. */
@@ -70,7 +80,8 @@ static int write_frames(sqlite3_file *file, sqlite3_int64 size)
     int frame_size = (int)(page_size + FRAME_HEADER_SIZE);
     uint8_t *frame;
 
-    if (rc != SQLITE_OK || page_size < 512 || page_size > PAGE_SIZE_MAX) {
+    if (rc != SQLITE_OK || page_size < PAGE_SIZE_MIN ||
+        page_size > PAGE_SIZE_MAX) {
         return rc; /* no valid header: SQLite will ignore the frames */
     }
     frame = sqlite3_malloc(frame_size);
@@ -105,8 +116,10 @@ static int write_wal_again(sqlite3 *db)
         return rc; /* there is no WAL yet */
     }
     rc = file->pMethods->xFileSize(file, &size);
-    return rc != SQLITE_OK || size < HEADER_SIZE ? rc
-                                                 : write_frames(file, size);
+    if (rc != SQLITE_OK || size < HEADER_SIZE) {
+        return rc;
+    }
+    return write_frames(file, size);
 }
 
 int sql_file_write_wal_again(sqlite3 *db)
