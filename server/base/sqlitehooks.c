@@ -16,6 +16,7 @@
 #include "server/base/logger.h"
 #include "server/base/stall.h"
 
+/* Count a write as progress, and report an exceeded quota as a full disk. */
 static ssize_t end_write(ssize_t written)
 {
     stall_timer_restart();

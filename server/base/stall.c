@@ -69,13 +69,15 @@ void stall_timer_stop(void)
 static unsigned advance(struct stall_timer *t)
 {
     int ticks = atomic_load(&t->ticks);
-    int next = MIN(ticks, INT_MAX - 1) + 1;
+    int next = ticks < INT_MAX ? ticks + 1 : INT_MAX;
+    bool is_advanced;
 
-    if (ticks == STOPPED ||
-        !atomic_compare_exchange_strong(&t->ticks, &ticks, next)) {
+    if (ticks == STOPPED) {
         return 0;
     }
-    return (unsigned)next;
+    ASSERT(ticks >= 0);
+    is_advanced = atomic_compare_exchange_strong(&t->ticks, &ticks, next);
+    return is_advanced ? (unsigned)next : 0;
 }
 
 struct stall stall_tick(void)

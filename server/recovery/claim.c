@@ -32,6 +32,35 @@
     "deletes may not free a full disk: see \"File systems\" in "               \
     "docs/operating.md"
 
+/* Returns false, and sets errno, if the directory cannot get the attribute. */
+static bool set_no_copy_on_write(int dir_fd)
+{
+    int flags = 0;
+
+    if (ioctl(dir_fd, FS_IOC_GETFLAGS, &flags) != 0) {
+        return false;
+    }
+    if ((flags & FS_NOCOW_FL) != 0) {
+        return true;
+    }
+    flags |= FS_NOCOW_FL;
+    return ioctl(dir_fd, FS_IOC_SETFLAGS, &flags) == 0;
+}
+
+/* Returns false also if state.db is missing, or its attributes are unknown. */
+static bool state_uses_copy_on_write(int dir_fd)
+{
+    int fd = openat(dir_fd, "state.db", O_RDONLY | O_CLOEXEC), flags = 0;
+    bool has_flags;
+
+    if (fd < 0) {
+        return false;
+    }
+    has_flags = ioctl(fd, FS_IOC_GETFLAGS, &flags) == 0;
+    close(fd);
+    return has_flags && (flags & FS_NOCOW_FL) == 0;
+}
+
 /*
  * btrfs writes each change to new blocks, and frees an old extent only when all
  * of it is replaced. So a compaction would use space instead of freeing it. New
@@ -41,26 +70,19 @@
 static void disable_copy_on_write(int dir_fd, const char *path)
 {
     struct statfs fs;
-    int flags = 0, state_fd;
+    bool is_btrfs =
+        fstatfs(dir_fd, &fs) == 0 && (uint32_t)fs.f_type == BTRFS_SUPER_MAGIC;
 
-    if (fstatfs(dir_fd, &fs) != 0 || (uint32_t)fs.f_type != BTRFS_SUPER_MAGIC) {
+    if (!is_btrfs) {
         return;
     }
-    if (ioctl(dir_fd, FS_IOC_GETFLAGS, &flags) != 0 ||
-        (!(flags & FS_NOCOW_FL) &&
-         ioctl(dir_fd, FS_IOC_SETFLAGS, &(int){flags | FS_NOCOW_FL}) != 0)) {
+    if (!set_no_copy_on_write(dir_fd)) {
         log_line(LOG_WARN, "%s: cannot turn off copy-on-write: %s; " COW_ADVICE,
                  path, strerror(errno));
     }
-    state_fd = openat(dir_fd, "state.db", O_RDONLY | O_CLOEXEC);
-    if (state_fd < 0) {
-        return;
-    }
-    if (ioctl(state_fd, FS_IOC_GETFLAGS, &flags) == 0 &&
-        !(flags & FS_NOCOW_FL)) {
+    if (state_uses_copy_on_write(dir_fd)) {
         log_line(LOG_WARN, "%s/state.db uses copy-on-write; " COW_ADVICE, path);
     }
-    close(state_fd);
 }
 
 /* A container engine creates a volume for root, and the image has another

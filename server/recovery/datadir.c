@@ -152,13 +152,21 @@ static void advise_replacement(struct datadir *d, const struct finding *f)
                    f->text);
 }
 
+/* Does the repair of this rule need data that nobody has? */
+static bool lacks_source(const struct datadir *d, const struct rule *rule)
+{
+    if (rule->needs_others && !can_ask_others(d)) {
+        return true;
+    }
+    return rule->needs_other_copy && inspect_state_is_only_copy(d);
+}
+
 static enum datadir_status decide(struct datadir *d, struct finding f)
 {
     const struct rule *rule = &rules[f.kind];
 
     ASSERT((size_t)f.kind < ARRAY_LENGTH(rules));
-    if ((rule->needs_others && !can_ask_others(d)) ||
-        (rule->needs_other_copy && inspect_state_is_only_copy(d))) {
+    if (lacks_source(d, rule)) {
         advise_restore(d, &f);
         return DATADIR_BEYOND_REPAIR;
     }

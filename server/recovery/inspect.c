@@ -80,18 +80,30 @@ static char *check_no_leftovers(const char *data_dir)
                : claim_check_unused(data_dir, is_first_start ? keys : none);
 }
 
+/* Sets d->has_log and d->has_state. Returns NULL, or an error from malloc. */
+static char *check_names(struct datadir *d)
+{
+    char *error = claim_check_no_etcd(d->path);
+
+    if (error == NULL) {
+        error = check_exists(d->raft_path, &d->has_log);
+    }
+    if (error == NULL) {
+        error = check_exists(d->state_path, &d->has_state);
+    }
+    if (error != NULL || d->has_state) {
+        return error;
+    }
+    error = check_no_restore(d->path);
+    if (error != NULL || d->has_log) {
+        return error;
+    }
+    return check_no_leftovers(d->path);
+}
+
 struct finding inspect_names(struct datadir *d)
 {
-    char *error;
-
-    if ((error = claim_check_no_etcd(d->path)) == NULL &&
-        (error = check_exists(d->raft_path, &d->has_log)) == NULL &&
-        (error = check_exists(d->state_path, &d->has_state)) == NULL &&
-        !d->has_state && (error = check_no_restore(d->path)) == NULL &&
-        !d->has_log) {
-        error = check_no_leftovers(d->path);
-    }
-    return finding_of_error(error);
+    return finding_of_error(check_names(d));
 }
 
 /* ---- the identity -------------------------------------------------------- */
@@ -330,17 +342,14 @@ static void find_others(struct datadir *d, const struct raft_store_content *log)
     }
 }
 
-bool inspect_state_is_only_copy(const struct datadir *d)
+/* The number of members in the newest configuration of an intact log. */
+static size_t count_members(const struct raft_store_content *log)
 {
-    struct raft_store_content log = {0};
-    struct raft_configuration c;
-    bool is_compacted = d->store != NULL &&
-                        raft_store_load(d->store, &log) == RAFT_STORE_OK &&
-                        log.first_prev_index > 0;
-    size_t n_members = log.configuration.n_servers;
+    size_t n_members = log->configuration.n_servers;
 
-    for (size_t i = 0; is_compacted && i < log.n_entries; i++) {
-        const struct raft_entry *e = &log.entries[i];
+    for (size_t i = 0; i < log->n_entries; i++) {
+        const struct raft_entry *e = &log->entries[i];
+        struct raft_configuration c;
 
         if (e->type == RAFT_ENTRY_CONFIG &&
             raft_configuration_decode(&c, e->data, e->size)) {
@@ -348,8 +357,22 @@ bool inspect_state_is_only_copy(const struct datadir *d)
             raft_configuration_release(&c);
         }
     }
+    return n_members;
+}
+
+bool inspect_state_is_only_copy(const struct datadir *d)
+{
+    struct raft_store_content log = {0};
+    bool is_log_intact =
+        d->store != NULL && raft_store_load(d->store, &log) == RAFT_STORE_OK;
+    bool is_only_copy = false;
+
+    /* A log that was never compacted can rebuild the state. */
+    if (is_log_intact && log.first_prev_index > 0) {
+        is_only_copy = d->config.force || count_members(&log) == 1;
+    }
     raft_store_content_release(&log);
-    return is_compacted && (n_members == 1 || d->config.force);
+    return is_only_copy;
 }
 
 /* ---- the log, compared with the other files ------------------------------ */
@@ -426,14 +449,15 @@ bool inspect_histories_differ(const struct raft_store_content *log,
                               struct last_applied applied)
 {
     const struct raft_entry *e;
+    bool is_replaced;
 
     if (applied.index <= log->first_prev_index ||
         applied.index > inspect_last_index(log)) {
         return false;
     }
     e = &log->entries[applied.index - log->first_prev_index - 1];
-    return e->checksum != applied.checksum &&
-           !(applied.is_snapshot && e->term != applied.term);
+    is_replaced = applied.is_snapshot && e->term != applied.term;
+    return e->checksum != applied.checksum && !is_replaced;
 }
 
 struct finding inspect_histories(struct datadir *d)

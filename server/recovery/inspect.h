@@ -47,9 +47,9 @@ struct last_applied {
 };
 
 /*
- * The start and the salvage judge a log with these two. An intact raft.db may
- * still be an old copy, or may have lost its last writes. Only a newer
- * d->metadata or state.db can show that.
+ * An intact raft.db may still be an old copy, or may have lost its last writes.
+ * Only a newer d->metadata or state.db can show that. The start and the salvage
+ * both compare these files with the next two functions.
  */
 struct finding inspect_lost_writes(const struct datadir *d,
                                    const struct raft_store_content *log,

@@ -23,7 +23,13 @@
 
 /* ---- the saved pass ------------------------------------------------------ */
 
+/* The numbers in the file: the fields of struct statedb_scrub_pass. */
 enum { PASS_LAST, PASS_REVISION, PASS_SUB, PASS_RUN_MS, PASS_NUMBERS };
+
+static bool is_within_pass(const struct statedb *db)
+{
+    return statedb_scrub_pass(db).last_revision != 0;
+}
 
 static char *pass_path(const struct scrub *s)
 {
@@ -78,7 +84,7 @@ void scrub_resume(struct scrub *s, struct statedb *db)
 
 void scrub_stop(struct scrub *s, const struct statedb *db)
 {
-    if (!s->has_lost_files && statedb_scrub_pass(db).last_revision != 0) {
+    if (!s->has_lost_files && is_within_pass(db)) {
         save_pass(s, db);
     }
 }
@@ -116,13 +122,17 @@ static enum statedb_status shrink(const struct scrub *s, struct statedb *db)
     return st;
 }
 
-/* The process continues, because its open files may be the only copy of the
+/* Returns true, and logs it, if a file of a database is no longer at its path.
+ * The process continues, because its open files may be the only copy of the
  * data. */
 static bool report_lost_file(const struct scrub *s, const struct statedb *db)
 {
     char *path = presence_find_lost(&s->log_presence, s->log_path);
 
-    if (path == NULL && (path = statedb_find_lost_file(db)) == NULL) {
+    if (path == NULL) {
+        path = statedb_find_lost_file(db);
+    }
+    if (path == NULL) {
         return false;
     }
     log_line(LOG_ERROR,
@@ -139,8 +149,7 @@ static bool report_lost_file(const struct scrub *s, const struct statedb *db)
 static void check_state(struct scrub *s, struct statedb *db)
 {
     enum statedb_status st = statedb_scrub(db, STEP_ROWS);
-    bool has_ended =
-        st == STATEDB_OK && statedb_scrub_pass(db).last_revision == 0;
+    bool has_ended = st == STATEDB_OK && !is_within_pass(db);
 
     if (st == STATEDB_OK) {
         st = shrink(s, db);

@@ -175,13 +175,16 @@ static size_t next_step_bytes(const struct backup *b)
     size_t window = s->config.window_bytes, size = 0;
 
     for (int n = 0; n < STEP_CHUNKS; n++) {
-        size_t more = size + snapshots_chunk_bytes(s, b->size - b->sent - size);
+        uint64_t left = b->size - b->sent - size;
+        size_t with_next = size + snapshots_chunk_bytes(s, left);
+        bool is_small_enough = n == 0 || with_next <= window / 4;
+        bool is_within_rate = with_next <= s->tokens;
 
-        if ((n > 0 && more > window / 4) || s->tokens < more ||
-            !rpc_call_has_room(b->call, window, more)) {
+        if (!is_small_enough || !is_within_rate ||
+            !rpc_call_has_room(b->call, window, with_next)) {
             break;
         }
-        size = more;
+        size = with_next;
     }
     return size;
 }
@@ -356,18 +359,28 @@ static void exporter_closed(struct file_job *j)
     backup_free(backup_of(j));
 }
 
+/* Continue a backup whose call is still open, if it waits for the tick. */
+static void continue_backup(struct backup *b)
+{
+    bool has_copy = b->copy != NULL, has_index = b->wanted != 0;
+
+    if (node_disk_is_stalled(b->owner->parts.node)) {
+        fail(b, ST_BACKUP_FAILED, STALLED_TEXT);
+    } else if (has_copy && !b->job.is_busy) {
+        take_next_step(b);
+    } else if (!has_copy && has_index) {
+        find_copy(b);
+    }
+}
+
 bool snapshot_backup_tick(struct snapshots *s)
 {
     struct backup *b, *next;
 
     for (b = LIST_FIRST(&s->backups); b != NULL; b = next) {
         next = LIST_NEXT(b, link);
-        if (b->call != NULL && node_disk_is_stalled(s->parts.node)) {
-            fail(b, ST_BACKUP_FAILED, STALLED_TEXT);
-        } else if (b->call != NULL && b->copy != NULL && !b->job.is_busy) {
-            take_next_step(b);
-        } else if (b->call != NULL && b->copy == NULL && b->wanted != 0) {
-            find_copy(b);
+        if (b->call != NULL) {
+            continue_backup(b); /* this may end the call */
         }
         if (b->call == NULL && !b->job.is_busy) {
             snapshots_submit(s, &b->job, close_exporter, exporter_closed);

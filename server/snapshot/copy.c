@@ -139,11 +139,12 @@ static bool describe(struct copy *c)
 {
     bool is_described =
         snapshot_describe(c->path, &c->header, c->error, sizeof(c->error));
+    /* After a failed sync, damage in the copy says nothing about state.db. */
+    bool has_failed_to_sync = c->header.size == 0;
     char why[SNAPSHOT_ERROR_BYTES];
     enum statedb_status st;
 
-    /* After a failed sync, damage in the copy says nothing about state.db. */
-    if (c->header.size == 0) {
+    if (has_failed_to_sync) {
         return false;
     }
     /*
@@ -200,9 +201,12 @@ static bool move_to_temporary_file(struct copy *c)
 }
 
 /*
- * The directory of the copy may have been deleted. A missing data directory is
- * not created, because the operator may be about to move the real one back. But
- * a backup may then be the last chance to save the data.
+ * Make sure that c->path is in a directory with room for this many bytes.
+ *
+ * The directory of the copy may have been deleted, and is then created again. A
+ * missing data directory is not, because the operator may be about to move the
+ * real one back. But a backup may then be the last chance to save the data, so
+ * the copy goes to the temporary directory.
  */
 static bool prepare_file(struct copy *c, uint64_t bytes)
 {
@@ -227,9 +231,11 @@ static void copy_step(void *context, struct statedb *db)
     struct copy *c = context;
 
     if (c->steps == NULL && !c->unwanted) {
-        c->step_ok = prepare_file(c, statedb_bytes(db)) &&
-                     (c->steps = statedb_copy_begin(db, c->path, c->error,
-                                                    sizeof(c->error))) != NULL;
+        if (prepare_file(c, statedb_bytes(db))) {
+            c->steps =
+                statedb_copy_begin(db, c->path, c->error, sizeof(c->error));
+        }
+        c->step_ok = c->steps != NULL;
     } else if (!c->unwanted) {
         c->step_ok =
             files_have_room(c->path, 0, c->error, sizeof(c->error)) &&

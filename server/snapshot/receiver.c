@@ -392,12 +392,15 @@ static void process_next(struct incoming *in)
     }
 }
 
+/* Subtract the size of the file from the bytes at context, at most to 0. */
 static void subtract_size(void *context, const char *path)
 {
     uint64_t *bytes = context;
     struct stat st;
 
-    *bytes -= stat(path, &st) == 0 ? MIN(*bytes, (uint64_t)st.st_size) : 0;
+    if (stat(path, &st) == 0) {
+        *bytes -= MIN(*bytes, (uint64_t)st.st_size);
+    }
 }
 
 static void remove_kept(void *context, const char *path)
@@ -417,11 +420,12 @@ static void make_room(const struct incoming *in)
     static const char *const kept[] = {"state.db.damaged-*", NULL};
     char *copy = mem_strdup(in->owner->directory), *data_dir = dirname(copy);
     char ignored[SNAPSHOT_ERROR_BYTES];
-    uint64_t bytes = in->header.size;
+    uint64_t needed = in->header.size; /* besides the space of the kept files */
+    bool is_listed = files_each(data_dir, kept, subtract_size, &needed) == 0;
+    bool would_fit = needed == 0 || files_have_room(data_dir, needed, ignored,
+                                                    sizeof(ignored));
 
-    if (files_each(data_dir, kept, subtract_size, &bytes) == 0 &&
-        (bytes == 0 ||
-         files_have_room(data_dir, bytes, ignored, sizeof(ignored)))) {
+    if (is_listed && would_fit) {
         (void)files_each(data_dir, kept, remove_kept, NULL);
     }
     free(copy);
