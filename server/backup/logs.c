@@ -295,19 +295,35 @@ static bool is_final(const struct logs *logs, const struct member_log *from,
     return is_committed || is_of_last_leader || is_in_newest;
 }
 
-/* Returns the most up-to-date log that has an intact entry after the entry with
- * this index and checksum, or NULL. */
+/*
+ * Returns a log that has an intact entry after the entry with this index and
+ * checksum, or NULL.
+ *
+ * The rule "verified entry": an entry that the end of its log confirms is
+ * preferred, if it is final. For example, a disk has lost a write, so one log
+ * has an outdated page, whose entries fit those before them. Otherwise the most
+ * up-to-date log is used.
+ */
 static const struct member_log *
 log_that_continues(const struct logs *logs, raft_index index, uint64_t checksum)
 {
-    for (size_t i = 0; i < logs->n; i++) {
-        const struct raft_entry *e = entry_at(logs->list[i], index + 1);
+    const struct member_log *first = NULL;
 
-        if (e != NULL && raft_entry_checksum(checksum, e) == e->checksum) {
-            return logs->list[i];
+    for (size_t i = 0; i < logs->n; i++) {
+        const struct member_log *log = logs->list[i];
+        const struct raft_entry *e = entry_at(log, index + 1);
+
+        if (e == NULL || raft_entry_checksum(checksum, e) != e->checksum) {
+            continue;
+        }
+        if (is_verified(log, e->index) && is_final(logs, log, e)) {
+            return log;
+        }
+        if (first == NULL) {
+            first = log;
         }
     }
-    return NULL;
+    return first;
 }
 
 const struct raft_entry **logs_continue(const struct logs *logs,

@@ -1166,6 +1166,55 @@ TEST(F2_entry_of_a_former_leader_does_not_replace_a_damaged_one)
     ck_assert_uint_eq(assert_loss("1,2", "lost: any writes after"), 0);
 }
 
+/* Record in the log of member 1 that all of its entries are committed. */
+static void commit_whole_log(void)
+{
+    const struct raft_store_options o = {.path = "1/raft.db",
+                                         .cluster_id = CLUSTER,
+                                         .member_id = 1,
+                                         .wal_pages = 40};
+    const struct raft_hard_state h = {.term = entries[n_entries - 1].term,
+                                      .commit = n_entries};
+    const struct raft_store_batch b = {.hard_state = &h};
+    struct raft_store *store;
+
+    ck_assert_int_eq(raft_store_open(&o, &store, error, sizeof(error)), 0);
+    ck_assert_int_eq(raft_store_write(store, &b, 1), RAFT_STORE_OK);
+    raft_store_close(store);
+}
+
+/* Give the log of member 1 the row of another log that begins at index. */
+static void copy_log_row(const char *from, raft_index index)
+{
+    const char *text = TEXT("ATTACH '%s' AS other; REPLACE INTO main.entry "
+                            "SELECT * FROM other.entry WHERE \"index\" = %d",
+                            from, (int)index);
+    sqlite3 *db;
+
+    ck_assert_int_eq(sqlite3_open("1/raft.db", &db), SQLITE_OK);
+    sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
+    ck_assert_int_eq(sqlite3_exec(db, text, NULL, NULL, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_changes(db), 1);
+    ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
+}
+
+/* The disk of member 1 has lost the write that replaced the entries of a former
+ * leader. They fit the entries before them, and are below the commit index. */
+TEST(F2_outdated_page_of_a_log_does_not_replace_intact_entries)
+{
+    size_t place;
+
+    make_cluster(three);
+    place = n_entries - ONLY_IN_LOG;
+    write_log(2, other_history(place), n_entries - 35, n_entries, true);
+    write_log(1, entries, n_entries - 35, n_entries, true);
+    commit_whole_log();
+    copy_log_row("2/raft.db", place + 1);
+    write_log(2, entries, n_entries - 35, n_entries - 1, true);
+    write_log(3, entries, n_entries - 35, n_entries - 1, true);
+    assert_complete("1,2,3");
+}
+
 TEST(F2_log_of_another_history_is_not_complete)
 {
     size_t applied;
