@@ -144,7 +144,7 @@ static void add_state(void *context, const char *path)
 static void add_directory(struct salvage *s, const char *directory)
 {
     int lock;
-    char *error = claim_lock(directory, false, &lock);
+    char *error = claim_lock_to_read(directory, &lock);
 
     if (error != NULL) {
         log_die("salvage: %s", error);

@@ -101,17 +101,15 @@ static char *describe_failure(const char *action, const char *path, int error)
                       action, path, strerror(error), user, user, group);
 }
 
-char *claim_lock(const char *path, bool create, int *fd)
+char *claim_lock_to_read(const char *path, int *fd)
 {
-    int error = create ? files_make_directory(path) : 0;
+    int error;
 
-    *fd = error == 0 ? open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    *fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (*fd < 0) {
-        return error != 0 ? describe_failure("create", path, error)
-                          : describe_failure("open", path, errno);
+        return describe_failure("open", path, errno);
     }
     if (flock(*fd, LOCK_EX | LOCK_NB) == 0) {
-        disable_copy_on_write(*fd, path);
         return NULL;
     }
     error = errno;
@@ -121,6 +119,22 @@ char *claim_lock(const char *path, bool create, int *fd)
                       error == EWOULDBLOCK
                           ? "another process uses it; is another pawld running?"
                           : strerror(error));
+}
+
+char *claim_lock(const char *path, bool create, int *fd)
+{
+    int error = create ? files_make_directory(path) : 0;
+    char *why;
+
+    if (error != 0) {
+        *fd = -1;
+        return describe_failure("create", path, error);
+    }
+    why = claim_lock_to_read(path, fd);
+    if (why == NULL) {
+        disable_copy_on_write(*fd, path);
+    }
+    return why;
 }
 
 char *claim_check_writable(const char *path, int fd)

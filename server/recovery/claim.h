@@ -24,6 +24,8 @@
  * On btrfs, this also turns off copy-on-write for new files in the directory.
  */
 char *claim_lock(const char *path, bool create, int *fd);
+/* Take the same lock, but create and change nothing. */
+char *claim_lock_to_read(const char *path, int *fd);
 /* Check that this user has the permission to create files in the directory. fd
  * is from claim_lock(). */
 char *claim_check_writable(const char *path, int fd);

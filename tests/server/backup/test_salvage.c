@@ -8,9 +8,11 @@
  */
 #include <endian.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -1233,6 +1235,26 @@ TEST(F2_whole_log_replaces_the_state)
     files_remove_unsynced("1/raft.db");
     files_remove_unsynced("1/raft.db-wal");
     ck_assert(!salvage("1", true));
+}
+
+/* ---- the sources --------------------------------------------------------- */
+
+/* Each directory of this program seems to be on btrfs. */
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
+int fstatfs(int fd, struct statfs *out)
+{
+    (void)fd;
+    *out = (struct statfs){.f_type = BTRFS_SUPER_MAGIC};
+    return 0;
+}
+
+/* An attempt to turn it off would log a warning: either it fails, or state.db
+ * was written before it. */
+TEST(F2_salvage_does_not_turn_off_copy_on_write_for_its_sources)
+{
+    make_cluster(one);
+    assert_complete("1");
+    REQUIRE(!logged("copy-on-write"), "the source");
 }
 
 /* ---- random damage ------------------------------------------------------- */
