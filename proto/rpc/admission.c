@@ -9,8 +9,13 @@
  *
  * Strangers have a budget of their own, so they do not reduce any share. A part
  * of the limit is reserved for them, and they may borrow what clients do not
- * use. With a small fixed pool, thousands of clients that reconnect at once
+ * use. With a small fixed budget, thousands of clients that reconnect at once
  * would close each other's handshakes.
+ *
+ * While clients and strangers together exceed the limit, these are closed:
+ *
+ *     1. old strangers, until the strangers use only their reserved part;
+ *     2. large clients, which are those that use more than RESERVED_BYTES.
  */
 #include <malloc.h>
 #include <stdlib.h>
@@ -26,15 +31,27 @@
 #define MEASURE_MS 100
 #define MEASURE_MS_MIN 10
 /*
- * A search for large connections visits all clients. It frees this much extra
- * for each, or every read of a full server would need another search.
+ * A search for large clients visits all clients. It frees this much extra for
+ * each, the slack, or every read of a full server would need another search.
  */
 #define SLACK_BYTES 1024
+/* The stranger to close is chosen from this many of the oldest. */
 #define STRANGERS_SEARCHED 256
+/*
+ * Free memory is returned to the system when the strangers' use has fallen by
+ * this part of the limit.
+ */
+#define RETURNED_PART 4
+
+/* The part of a number of bytes or connections that is kept for strangers. */
+static size_t strangers_part(size_t whole)
+{
+    return whole / STRANGERS_PART;
+}
 
 size_t rpc_connections_max(size_t memory_bytes)
 {
-    return (memory_bytes - memory_bytes / STRANGERS_PART) / RESERVED_BYTES;
+    return (memory_bytes - strangers_part(memory_bytes)) / RESERVED_BYTES;
 }
 
 /* ---- the connection to close --------------------------------------------- */
@@ -60,13 +77,16 @@ struct client_link *server_oldest_stranger(const struct rpc_server *s,
 
     TAILQ_FOREACH(connection, &s->main->all_strangers, stranger_link)
     {
+        ASSERT(connection->is_stranger);
         if (!of_any_port && connection->server != s) {
             continue;
         }
         if (clients_count_at_address(&connection->client) > FEW_STRANGERS) {
             return &connection->client;
         }
-        oldest = oldest != NULL ? oldest : &connection->client;
+        if (oldest == NULL) {
+            oldest = &connection->client;
+        }
         if (++n == STRANGERS_SEARCHED) {
             break;
         }
@@ -74,18 +94,28 @@ struct client_link *server_oldest_stranger(const struct rpc_server *s,
     return oldest;
 }
 
-/* The first client above RESERVED_BYTES, from c on; or NULL. */
-static struct server_connection *find_large(struct server_connection *c)
+static bool is_large_client(const struct server_connection *c)
 {
-    while (c != NULL &&
-           (c->is_stranger || c->client.memory->used <= RESERVED_BYTES)) {
-        c = TAILQ_NEXT(c, link);
-    }
-    return c;
+    return !c->is_stranger && c->client.memory->used > RESERVED_BYTES;
 }
 
+static bool has_large_client(const struct rpc_server *s)
+{
+    const struct server_connection *c;
+
+    TAILQ_FOREACH(c, &s->connections, link)
+    {
+        if (is_large_client(c)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A large client, with the sizes by which it is sorted. */
 struct large {
-    size_t owner_bytes, bytes;
+    size_t owner_bytes; /* of all connections of its user or address */
+    size_t bytes;       /* of this connection */
     struct client_link *link;
 };
 
@@ -99,25 +129,32 @@ static int compare_large(const void *left, const void *right)
     return (a->bytes > b->bytes) - (a->bytes < b->bytes);
 }
 
+/* The memory of clients and strangers together. The limit is for this sum. */
 static size_t used_bytes(const struct rpc_server *s)
 {
-    return s->clients.memory->used + s->pool->used;
+    return s->clients.memory->used + s->stranger_memory->used;
 }
 
 /* The largest connection of the largest address or user is closed first. */
-static void close_large_clients(struct rpc_server *s, size_t slack)
+static void close_large_clients(struct rpc_server *s, size_t slack_bytes)
 {
     struct large *all = mem_alloc(s->clients.n + 1, sizeof(*all));
-    struct server_connection *c = TAILQ_FIRST(&s->connections);
+    struct server_connection *c;
     size_t n = 0;
 
-    for (; (c = find_large(c)) != NULL; c = TAILQ_NEXT(c, link)) {
-        all[n++] = (struct large){clients_owner_bytes(&c->client),
-                                  c->client.memory->used, &c->client};
+    TAILQ_FOREACH(c, &s->connections, link)
+    {
+        if (is_large_client(c)) {
+            ASSERT(n < s->clients.n);
+            all[n++] = (struct large){clients_owner_bytes(&c->client),
+                                      c->client.memory->used, &c->client};
+        }
     }
-    qsort(all, n, sizeof(*all), compare_large);
-    while (n > 0 && used_bytes(s) + slack > s->clients.memory->max) {
-        s->figures.out_of_memory += server_evict(all[--n].link);
+    qsort(all, n, sizeof(*all), compare_large); /* the largest is last */
+    while (n > 0 && used_bytes(s) + slack_bytes > s->clients.memory->max) {
+        n--;
+        (void)server_evict(all[n].link); /* it fails only for NULL */
+        s->figures.out_of_memory++;
     }
     free(all);
     s->lowest_bytes = used_bytes(s);
@@ -144,27 +181,53 @@ static void measure(struct rpc_server *s)
     }
 }
 
+static bool exceeds_limit(const struct rpc_server *s)
+{
+    return used_bytes(s) > s->clients.memory->max;
+}
+
+/* Take back what the strangers have borrowed, as far as the limit needs it. */
+static void close_old_strangers(struct rpc_server *s)
+{
+    size_t reserved_bytes = strangers_part(s->clients.memory->max);
+
+    while (exceeds_limit(s) && s->stranger_memory->used > reserved_bytes) {
+        if (!server_evict(server_oldest_stranger(s, true))) {
+            return;
+        }
+        s->figures.out_of_memory++;
+    }
+}
+
 void server_keep_limit(void *server)
 {
     struct rpc_server *s = ((struct rpc_server *)server)->main;
-    size_t max = s->clients.memory->max, slack = s->clients.n * SLACK_BYTES;
+    size_t limit_bytes = s->clients.memory->max;
+    size_t slack_bytes = s->clients.n * SLACK_BYTES;
+    bool has_grown;
 
-    /* A full pool refuses no request: its oldest connection is closed. */
-    s->pool->max = max + max / STRANGERS_PART;
+    /*
+     * A full budget refuses requests, but old strangers are to be closed for
+     * new ones instead. So their budget is larger than the limit, which is
+     * reached first. The owner of the server may change the limit at any time.
+     */
+    s->stranger_memory->max = limit_bytes + strangers_part(limit_bytes);
     s->lowest_bytes = MIN(s->lowest_bytes, used_bytes(s));
-    if (used_bytes(s) <= max) {
+    if (!exceeds_limit(s)) {
         return;
     }
     measure(s); /* sockets may have become empty */
-    while (used_bytes(s) > max && s->pool->used > max / STRANGERS_PART &&
-           server_evict(server_oldest_stranger(s, true))) {
-        s->figures.out_of_memory++;
-    }
-    if (used_bytes(s) > MAX(max, s->lowest_bytes + slack)) {
-        close_large_clients(s, slack);
+    close_old_strangers(s);
+    /*
+     * The last search may have found too few large clients to reach the limit.
+     * Another one is worth its time only after the use has grown by the slack.
+     */
+    has_grown = used_bytes(s) > s->lowest_bytes + slack_bytes;
+    if (exceeds_limit(s) && has_grown) {
+        close_large_clients(s, slack_bytes);
     }
     /* The large blocks of clients cannot reuse the small ones of strangers. */
-    server_return_memory(s, s->pool, max / 4);
+    server_return_memory(s, s->stranger_memory, limit_bytes / RETURNED_PART);
 }
 
 void server_on_measure(struct timer *t)
@@ -183,39 +246,59 @@ bool server_make_room_for_stranger(struct rpc_server *s)
     size_t max = s->limits.connections_max;
 
     if (!s->limits.limits_strangers) {
-        max += max / STRANGERS_PART + 1;
+        /*
+         * A server that is full of clients must still accept a stranger. Only
+         * its first call shows whether a client may be closed for it.
+         */
+        max += strangers_part(max) + 1;
     }
     return s->figures.connections_now < max ||
            server_evict(server_oldest_stranger(s, false));
 }
 
+/* Returns false if no client may be closed for this new connection. */
+static bool close_client_for(const struct server_connection *connection)
+{
+    const struct rpc_server *s = connection->server;
+    struct sockaddr_in6 address = clients_address(&connection->client);
+    bool has_same_address;
+    struct client_link *l = clients_choose_to_evict(
+        &s->clients, (const struct sockaddr *)&address, &has_same_address);
+
+    if (l == NULL) {
+        return false;
+    }
+    /* Otherwise an address would keep closing its own connections. */
+    if (has_same_address &&
+        clock_ms() - l->idle_since_ms < s->limits.own_idle_ms) {
+        return false;
+    }
+    return server_evict(l);
+}
+
 /*
- * Returns false if no client can be closed for the new one. The searches visit
- * all clients, so a refused connection must not repeat them with each call.
+ * Returns true if the server has a place and memory for one more client, or has
+ * closed a client for it. The searches visit all clients, so a refused
+ * connection must not repeat them with each call.
  */
 static bool make_room_for_client(struct server_connection *connection)
 {
     const struct rpc_server *s = connection->server;
-    struct sockaddr_in6 address = clients_address(&connection->client);
-    bool is_full = s->clients.n >= s->limits.connections_max, own;
-    struct client_link *l;
+    bool has_place = s->clients.n < s->limits.connections_max;
+    bool has_memory = !server_lacks_memory(s);
 
     if (clock_ms() < connection->next_search_ms) {
-        return !is_full && !server_lacks_memory(s);
+        return has_place && has_memory;
     }
     connection->next_search_ms = clock_ms() + s->limits.own_idle_ms;
-    /* Writes outlive their connections, so there may be nothing to close. */
-    if (server_lacks_memory(s) &&
-        find_large(TAILQ_FIRST(&s->connections)) == NULL) {
+    /*
+     * server_keep_limit() will free memory if there is a large client. But
+     * writes outlive their connections, so there may be nothing to close.
+     */
+    if (!has_memory && !has_large_client(s)) {
         return false;
     }
-    if (!is_full) {
-        return true;
-    }
-    l = clients_choose_to_evict(&s->clients, (const struct sockaddr *)&address,
-                                &own);
-    return !(own && clock_ms() - l->idle_since_ms < s->limits.own_idle_ms) &&
-           server_evict(l);
+    return has_place || close_client_for(connection);
 }
 
 void rpc_call_admit(struct rpc_call *c)
@@ -231,17 +314,26 @@ void rpc_call_admit(struct rpc_call *c)
     }
 }
 
-bool server_admit_if_known(struct rpc_call *c)
+bool server_should_admit(struct rpc_call *c)
 {
-    struct rpc_server *s = c->connection->server;
+    const struct rpc_server *s = c->connection->server;
+    bool knows_every_caller =
+        s->interceptor == NULL || s->interceptor->is_known == NULL;
 
-    if (s->limits.limits_strangers ||
-        (s->interceptor != NULL && s->interceptor->is_known != NULL &&
-         !s->interceptor->is_known(s->interceptor_context, c))) {
-        return true;
+    /* With limits_strangers, a method decides, and calls rpc_call_admit(). */
+    if (!c->connection->is_stranger || s->limits.limits_strangers) {
+        return false;
     }
+    return knows_every_caller ||
+           s->interceptor->is_known(s->interceptor_context, c);
+}
+
+bool server_admit(struct rpc_call *c)
+{
+    ASSERT(c->connection->is_stranger);
     if (!make_room_for_client(c->connection)) {
-        s->figures.refused++;
+        c->connection->was_refused = true;
+        c->connection->server->figures.refused++;
         return false;
     }
     rpc_call_admit(c);

@@ -155,6 +155,17 @@ static void keep_metadata(struct rpc_call *c, struct slice name,
     c->metadata = m;
 }
 
+/* Returns ST_OK if this version has no error of that name. */
+static enum status find_status(struct slice name)
+{
+    for (enum status st = ST_OK; st < STATUS_COUNT; st++) {
+        if (slice_is(name, status_name(st))) {
+            return st;
+        }
+    }
+    return ST_OK;
+}
+
 static void on_header(struct h2_stream *stream, struct slice name,
                       struct slice value)
 {
@@ -170,8 +181,10 @@ static void on_header(struct h2_stream *stream, struct slice name,
     } else if (SLICE_IS(name, "grpc-message") && c->text == NULL) {
         c->text = decode_text(c, value);
     } else if (SLICE_IS(name, "pawl-error")) {
-        for (enum status st = ST_OK; st < STATUS_COUNT; st++) {
-            c->status = slice_is(value, status_name(st)) ? st : c->status;
+        enum status st = find_status(value);
+
+        if (st != ST_OK) {
+            c->status = st;
         }
     } else if (SLICE_IS(name, "pawl-detail")) {
         c->detail = decode_text(c, value);
@@ -569,11 +582,18 @@ static bool try_next_address(struct rpc_channel *ch)
 static char *rotate(const struct rpc_channel *ch, const char *addresses)
 {
     const char *untried = dns_cache_find(ch->loop->untried, ch->config.address);
-    const char *at = addresses;
+    size_t first_bytes; /* of untried; spaces separate the addresses */
 
-    while (untried != NULL && (at = strchr(at, ' ')) != NULL) {
-        if (strncmp(++at, untried, strcspn(untried, " ")) == 0) {
-            return mem_printf("%s %.*s", at, (int)(at - 1 - addresses),
+    if (untried == NULL) {
+        return mem_strdup(addresses);
+    }
+    first_bytes = strcspn(untried, " ");
+    for (const char *space = strchr(addresses, ' '); space != NULL;
+         space = strchr(space + 1, ' ')) {
+        const char *rest = space + 1;
+
+        if (strncmp(rest, untried, first_bytes) == 0) {
+            return mem_printf("%s %.*s", rest, (int)(space - addresses),
                               addresses);
         }
     }
@@ -584,7 +604,8 @@ static void use_addresses(struct rpc_channel *ch, const char *addresses)
 {
     ch->resolving = false;
     forget_addresses(ch);
-    ch->addresses = ch->next = rotate(ch, addresses);
+    ch->addresses = rotate(ch, addresses);
+    ch->next = ch->addresses;
     if (!try_next_address(ch)) {
         fail_soon(ch, 0);
     }

@@ -218,10 +218,14 @@ static struct client *hold_client(struct clients *cs,
     return c;
 }
 
+/* Count one connection less. The address is freed with its last connection. */
 static void drop_client(struct clients *cs, struct client *c)
 {
+    ASSERT(c->n > 0);
+    ASSERT(cs->n >= c->n);
     cs->n--;
-    if (--c->n == 0) {
+    c->n--;
+    if (c->n == 0) {
         HASH_DEL(cs->by_address, c);
         budget_close(c->memory);
         free(c);

@@ -340,7 +340,7 @@ static void open_call(struct rpc_call *c)
     if (c->deadline_ms != 0) {
         call_set_deadline(c, c->deadline_ms);
     }
-    if (c->connection->is_stranger && !server_admit_if_known(c)) {
+    if (server_should_admit(c) && !server_admit(c)) {
         /* Only after this text does etcd's Go client repeat a write. */
         call_abort(c, GRPC_UNAVAILABLE, "there is no connection available");
     } else if (m->client_streams && may_pass(c, NULL)) {
@@ -523,8 +523,10 @@ static void refuse_size(struct rpc_call *c, size_t size)
     const char *text = arena_printf(&c->arena, "%s (%zu vs. %zu)",
                                     status_text(ST_MESSAGE_TOO_LARGE), size,
                                     c->message_bytes_max);
+    bool is_limit_of_strangers =
+        c->message_bytes_max == RPC_STRANGER_MESSAGE_BYTES;
 
-    if (c->message_bytes_max == RPC_STRANGER_MESSAGE_BYTES) {
+    if (is_limit_of_strangers) {
         rpc_call_report_refused(c, text);
     }
     abort_with(c, ST_MESSAGE_TOO_LARGE, text);

@@ -126,6 +126,17 @@ static void end_if_incomplete(void *context, struct h2_stream *stream)
 }
 
 /*
+ * Is the connection closed unless it is admitted within client_timeout_ms?
+ * Other strangers may stay: a client may connect long before its first call.
+ */
+static bool has_admission_deadline(const struct server_connection *connection)
+{
+    return connection->is_stranger &&
+           (connection->server->limits.limits_strangers ||
+            connection->was_refused);
+}
+
+/*
  * The sweep is a periodic check that ends stalled calls and old strangers, and
  * returns free memory. It runs twice in client_timeout_ms, while there are
  * connections.
@@ -140,14 +151,15 @@ static void on_sweep(struct timer *t)
         next = TAILQ_NEXT(connection, link);
         h2_reset_stalled(connection->h2);
         h2_each_stream(connection->h2, end_if_incomplete, NULL);
-        if (connection->is_stranger &&
-            (s->limits.limits_strangers || connection->next_search_ms != 0) &&
-            ++connection->n_sweeps > SWEEPS_PER_TIMEOUT) {
-            h2_evict(connection->h2);
+        if (has_admission_deadline(connection)) {
+            connection->n_sweeps++;
+            if (connection->n_sweeps > SWEEPS_PER_TIMEOUT) {
+                h2_evict(connection->h2);
+            }
         }
     }
     server_return_memory(s, s->clients.memory, TRIM_BYTES);
-    server_return_memory(s, s->main->pool, TRIM_BYTES);
+    server_return_memory(s, s->main->stranger_memory, TRIM_BYTES);
     if (!TAILQ_EMPTY(&s->connections)) {
         set_sweep(s);
     }
@@ -221,7 +233,7 @@ static void on_accept(struct evconnlistener *ev, evutil_socket_t fd,
     (void)size;
     server_accept(l->server, fd, address, l->tls);
     if (l->server->figures.connections % ACCEPTS_PER_ROUND == 0) {
-        pause_accepting(l, 0);
+        pause_accepting(l, 0); /* until the next round */
     }
 }
 
@@ -292,8 +304,9 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
     s->events.on_lost = on_lost;
     s->memory = budget_open(NULL, NULL);
     s->memory->max = MEMORY_BYTES;
-    s->pool = budget_open(NULL, NULL);
-    rpc_server_share_limit(s, s);
+    s->stranger_memory = budget_open(NULL, NULL);
+    s->strangers.memory = s->stranger_memory;
+    s->main = s;
     s->clients.memory = limits->memory != NULL ? limits->memory : s->memory;
     s->accept_pause.fire = on_accept_pause;
     s->sweep.fire = on_sweep;
@@ -309,9 +322,11 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
 
 void rpc_server_share_limit(struct rpc_server *s, struct rpc_server *other)
 {
-    ASSERT(s->loop == other->loop && s->figures.connections == 0);
+    ASSERT(s->loop == other->loop);
+    ASSERT(s->figures.connections == 0);
+    ASSERT(other->main == other);
     s->main = other;
-    s->strangers.memory = other->pool;
+    s->strangers.memory = other->stranger_memory;
 }
 
 /* The listener takes over fd. path is copied, and may be NULL. */
@@ -454,7 +469,7 @@ void rpc_server_free(struct rpc_server *s)
         remove_connection(connection);
     }
     budget_close(s->memory);
-    budget_close(s->pool);
+    budget_close(s->stranger_memory);
     server_free_methods(s);
     free(s);
 }
@@ -464,7 +479,7 @@ void rpc_server_get_figures(const struct rpc_server *s, struct rpc_figures *f)
     const struct server_connection *connection;
 
     *f = s->figures;
-    f->memory_bytes = s->clients.memory->used + s->pool->used;
+    f->memory_bytes = s->clients.memory->used + s->stranger_memory->used;
     TAILQ_FOREACH(connection, &s->connections, link)
     {
         f->queued_bytes += h2_queued(connection->h2);
@@ -473,15 +488,19 @@ void rpc_server_get_figures(const struct rpc_server *s, struct rpc_figures *f)
 
 size_t rpc_server_largest_client(const struct rpc_server *s, char *name)
 {
-    return clients_largest(
-        s->strangers.n > s->clients.n ? &s->strangers : &s->clients, name);
+    bool are_strangers_more = s->strangers.n > s->clients.n;
+
+    return clients_largest(are_strangers_more ? &s->strangers : &s->clients,
+                           name);
 }
 
 size_t rpc_server_largest_memory(const struct rpc_server *s, char *name)
 {
+    bool strangers_use_more =
+        s->stranger_memory->used > s->clients.memory->used;
+
     return clients_largest_memory(
-        s->pool->used > s->clients.memory->used ? &s->strangers : &s->clients,
-        name);
+        strangers_use_more ? &s->strangers : &s->clients, name);
 }
 
 void rpc_server_set_refused(struct rpc_server *s,

@@ -45,7 +45,8 @@ struct server_connection {
     bool is_stranger; /* until rpc_call_admit() */
     /* How many periodic checks (on_sweep()) found it a stranger. */
     unsigned n_sweeps;
-    /* When a refused stranger may search for room again; 0: never refused. */
+    bool was_refused; /* server_admit() has found no room for it */
+    /* When a stranger may search for room again, by clock_ms(). */
     uint64_t next_search_ms;
     struct rpc_server *server;
     struct h2 *h2;
@@ -70,10 +71,11 @@ struct rpc_server {
      */
     struct rpc_server *main;
     TAILQ_HEAD(, server_connection) all_strangers; /* the oldest is first */
-    struct budget *pool;                           /* their memory */
-    struct timer measure;
-    uint64_t measured_ms;
-    size_t lowest_bytes; /* in use since the last search for large clients */
+    struct budget *stranger_memory;
+    struct timer measure; /* for server_on_measure() */
+    uint64_t measured_ms; /* when the sockets were last measured */
+    /* The least memory in use since the last search for large clients. */
+    size_t lowest_bytes;
     struct timer sweep;
     struct rpc_figures figures;
     struct timer accept_pause;
@@ -127,14 +129,17 @@ struct client_link *server_oldest_stranger(const struct rpc_server *s,
 void server_return_memory(struct rpc_server *s, struct budget *b, size_t bytes);
 /* Close connections until clients and strangers fit into the memory limit. */
 void server_keep_limit(void *server);
+/* Measure the buffers of the sockets, keep the limit, and set t again. */
 void server_on_measure(struct timer *t);
 /* Returns false if the server is full, and has no stranger to close. */
 bool server_make_room_for_stranger(struct rpc_server *s);
+/* Do the headers of c show that a stranger is a known caller? */
+bool server_should_admit(struct rpc_call *c);
 /*
- * A stranger has sent the headers of c. This may close another connection.
- * Returns false if the caller is known, but the server has no room for it.
+ * Make the connection of c a client. This may close another connection. Returns
+ * false if the server has no room; the connection then stays a stranger.
  */
-bool server_admit_if_known(struct rpc_call *c);
+bool server_admit(struct rpc_call *c);
 
 /* ---- share.c ------------------------------------------------------------- */
 

@@ -77,10 +77,12 @@ bool server_refuses_at_once(const struct server_connection *connection)
 {
     char text[SHARE_TEXT_BYTES];
 
-    if (budget_allows(connection->client.memory, 1) ||
-        (connection->n_calls < FEW_CALLS &&
-         !server_lacks_memory(connection->server))) {
+    if (budget_allows(connection->client.memory, 1)) {
         return false;
+    }
+    if (connection->n_calls < FEW_CALLS &&
+        !server_lacks_memory(connection->server)) {
+        return false; /* the call gets an error with a text */
     }
     report_over_share(connection, text);
     return true;
