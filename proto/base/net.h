@@ -64,6 +64,7 @@ void net_set_timeout(evutil_socket_t fd, uint64_t ms);
  * The data in flight is not limited.
  */
 void net_limit_unsent(evutil_socket_t fd);
+/* Does the kernel hold output that it has not sent yet? */
 bool net_has_unsent(evutil_socket_t fd);
 /* Make close() reset the connection, so that the kernel keeps no output. */
 void net_discard_at_close(evutil_socket_t fd);

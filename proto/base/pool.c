@@ -34,7 +34,8 @@ void *pool_alloc(struct pool *p, size_t size)
     if (size > LARGEST) {
         ASSERT(size <= SIZE_MAX - sizeof(*b));
         b = malloc(sizeof(*b) + size);
-    } else if ((b = p->free[class]) != NULL) {
+    } else if (p->free[class] != NULL) {
+        b = p->free[class];
         p->free[class] = b->next;
         p->kept_bytes -= sizeof(*b) + class * STEP;
         __builtin_prefetch(b->next);

@@ -315,9 +315,11 @@ static bool continue_handshake(struct h2 *c, bool ok)
     return false;
 }
 
+/* Read the socket once, and pass the input on. This may free c. */
 static void read_input(struct h2 *c)
 {
     uint8_t *data = c->loop->read_buffer;
+    bool is_end_of_input;
     ssize_t n;
 
     if (c->held.size > 0 && c->state == H2_OPEN &&
@@ -326,16 +328,18 @@ static void read_input(struct h2 *c)
         return;
     }
     n = h2_read(c);
+    is_end_of_input = n < 0 && errno == 0;
     if (n >= 0) {
         h2_count_memory(c);
-    } else if (errno == 0 && c->state == H2_LINGER && net_has_unsent(c->fd)) {
+    } else if (is_end_of_input && c->state == H2_LINGER &&
+               net_has_unsent(c->fd)) {
         event_del(c->readable); /* the peer may read until the timer fires */
         return;
     }
     if (c->state == H2_HANDSHAKE && !continue_handshake(c, n >= 0)) {
         return;
     }
-    if (n < 0 && errno == 0 && c->http1 != NULL && c->state == H2_OPEN &&
+    if (is_end_of_input && c->http1 != NULL && c->state == H2_OPEN &&
         c->config.http1->end_input(c)) {
         return;
     }

@@ -116,7 +116,9 @@ static void pass_header(struct h2 *c)
     if (h->name.size == 6 && memcmp(h->name.data, "expect", 6) == 0) {
         h->continues = h->parser.http_minor > 0;
     }
-    h->has_length |= slice_is(slice_of_buffer(&h->name), "content-length");
+    if (slice_is(slice_of_buffer(&h->name), "content-length")) {
+        h->has_length = true;
+    }
     h->name.size = 0;
     h->value.size = 0;
     h->in_value = false;
@@ -490,6 +492,7 @@ static bool end_input(struct h2 *c)
     struct http1 *h = c->http1;
 
     if (h->stream == NULL && (c->rest.size > 0 || net_has_unsent(c->fd))) {
+        /* The last response is complete, but a part of it is not sent yet. */
         c->closing = true;
         h2_mark_dirty(c);
     } else if (h->stream == NULL || !h->stream->remote_ended) {

@@ -155,15 +155,25 @@ void h2_loop_flush(struct h2_loop *l)
     l->busy = false;
 }
 
+/*
+ * The list begins with the connections that have may_fill, and each of these is
+ * measured. An idle connection goes to the end when it was measured, so the
+ * next call continues with other ones.
+ */
 void h2_loop_measure_sockets(struct h2_loop *l)
 {
-    struct h2 *last = TAILQ_LAST(&l->all, h2_list);
-    struct h2 *c = NULL, *next = TAILQ_FIRST(&l->all);
+    /* The loop reorders the list, so its original end is remembered. */
+    const struct h2 *last = TAILQ_LAST(&l->all, h2_list);
+    struct h2 *next = TAILQ_FIRST(&l->all);
+    size_t n_idle = 0;
 
-    for (size_t n_idle = 0; c != last && n_idle < IDLE_SOCKETS;) {
-        c = next;
-        next = TAILQ_NEXT(c, loop_link);
-        n_idle += !c->may_fill;
+    while (next != NULL && n_idle < IDLE_SOCKETS) {
+        struct h2 *c = next;
+
+        next = c != last ? TAILQ_NEXT(c, loop_link) : NULL;
+        if (!c->may_fill) {
+            n_idle++;
+        }
         c->may_fill = false;
         h2_measure_socket(c); /* may set it again, and move c to the front */
         if (!c->may_fill) {

@@ -27,34 +27,46 @@ void h2_mark_dirty(struct h2 *c)
     h2_enqueue(c, &c->loop->dirty);
 }
 
-void h2_count_memory(struct h2 *c)
+static void ask_kernel_for_socket_bytes(struct h2 *c)
 {
-    size_t overhead;
-
-    /* Most small requests and responses need no system call. */
-    if (c->config.counts_socket &&
-        c->socket_bytes + c->unmeasured_bytes >= OWN_READ_BYTES) {
+    if (c->config.counts_socket) {
         c->socket_bytes = net_buffered_bytes(c->fd);
         c->unmeasured_bytes = 0;
     }
-    if (!c->may_fill &&
-        (c->socket_bytes > 0 || c->paused || c->held.size > 0)) {
+}
+
+/* Count the memory, with the socket's buffers as they were last measured. */
+static void count_memory(struct h2 *c)
+{
+    bool is_unread = c->paused || c->held.size > 0;
+    size_t tls_bytes = c->tls != NULL ? tls_session_bytes(c->tls) : 0;
+    size_t overhead = c->socket_bytes + tls_bytes;
+
+    if (!c->may_fill && (c->socket_bytes > 0 || is_unread)) {
+        /* From now on, each h2_loop_measure_sockets() measures this socket. */
         c->may_fill = true;
         TAILQ_REMOVE(&c->loop->all, c, loop_link);
         TAILQ_INSERT_HEAD(&c->loop->all, c, loop_link);
     }
-    overhead =
-        c->socket_bytes + (c->tls != NULL ? tls_session_bytes(c->tls) : 0);
     c->config.memory->overhead = overhead;
     budget_count(c->config.memory, &c->counted,
                  sizeof(*c) + 2 * sizeof(struct event) + c->session_bytes +
                      overhead);
 }
 
+void h2_count_memory(struct h2 *c)
+{
+    /* Most small requests and responses need no system call. */
+    if (c->socket_bytes + c->unmeasured_bytes >= OWN_READ_BYTES) {
+        ask_kernel_for_socket_bytes(c);
+    }
+    count_memory(c);
+}
+
 void h2_measure_socket(struct h2 *c)
 {
-    c->unmeasured_bytes = OWN_READ_BYTES;
-    h2_count_memory(c);
+    ask_kernel_for_socket_bytes(c);
+    count_memory(c);
 }
 
 /* ---- input --------------------------------------------------------------- */
@@ -137,14 +149,14 @@ static ssize_t tls_socket_read(struct h2 *c)
  */
 static ssize_t handshake_read(struct h2 *c)
 {
-    uint64_t *used_us =
-        &c->loop
-             ->handshakes_us[c->config.shares_input][c->config.is_one_of_many];
+    uint64_t *of_port = c->loop->handshakes_us[c->config.shares_input];
+    uint64_t *used_us = &of_port[c->config.is_one_of_many];
     uint64_t start_us;
     ssize_t n;
     int error;
 
     if (*used_us >= HANDSHAKES_US) {
+        /* The input that stays in the socket must be counted. */
         if (c->socket_bytes == 0) {
             h2_measure_socket(c);
         }
@@ -271,12 +283,15 @@ void h2_shut_down_tls(struct h2 *c)
 
 void h2_linger(struct h2 *c)
 {
+    uint64_t linger_ms;
+
     h2_shut_down_tls(c);
     (void)shutdown(c->fd, SHUT_WR);
     c->state = H2_LINGER;
     event_add(c->readable, NULL);
     timer_cancel(&c->timer);
-    timer_set(c->loop->base, &c->timer,
-              clock_ms() + (net_has_unsent(c->fd) ? c->config.client_timeout_ms
-                                                  : c->config.handshake_ms));
+    /* A peer that still has output to read gets more time. */
+    linger_ms = net_has_unsent(c->fd) ? c->config.client_timeout_ms
+                                      : c->config.handshake_ms;
+    timer_set(c->loop->base, &c->timer, clock_ms() + linger_ms);
 }

@@ -402,6 +402,7 @@ void tls_read_files(struct tls *t)
     }
 }
 
+/* Begin to use what tls_read_files() has loaded, if anything. */
 static void use_next(struct tls *t)
 {
     if (t->next.ctx != NULL) {

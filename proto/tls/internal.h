@@ -59,8 +59,8 @@ struct tls {
     bool owner_reads; /* see tls_leave_reading_to_owner() */
 
     /* tls_read_files() writes only the following fields. */
-    struct contents
-        next; /* not in use yet; next.ctx is NULL if there is none */
+    /* What was read, but is not in use yet; next.ctx is NULL if nothing is. */
+    struct contents next;
     /* The stamps of the files when they were last loaded. */
     struct stamp stamps[N_FILES];
     /* The last reported error; set while the files cannot be used. */

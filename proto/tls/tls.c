@@ -33,7 +33,11 @@ struct tls_session {
     bool has_unknown_ca;
     char *peer_name;
     char *error;
-    int64_t bytes; /* what OpenSSL has allocated in calls for this session */
+    /*
+     * What OpenSSL has allocated in calls for this session. It may be negative,
+     * because such a call may also free memory that sessions share.
+     */
+    int64_t bytes;
 };
 
 /* ---- OpenSSL's memory ---------------------------------------------------- */
@@ -44,6 +48,17 @@ struct tls_session {
  * that each of its calls makes.
  */
 static _Thread_local int64_t allocated;
+
+/* What OpenSSL allocates or frees between these two calls counts for s. */
+static void begin_counting(struct tls_session *s)
+{
+    s->bytes -= allocated;
+}
+
+static void end_counting(struct tls_session *s)
+{
+    s->bytes += allocated;
+}
 
 static int64_t block_bytes(void *block)
 {
@@ -158,7 +173,7 @@ static struct tls_session *new_session(struct tls *t, bool is_client)
     pthread_mutex_lock(t->mutex);
     tls_reload_changed_files(t);
     s->owner = t;
-    s->bytes -= allocated;
+    begin_counting(s);
     s->ssl =
         SSL_new(is_client && t->used.client_ctx != NULL ? t->used.client_ctx
                                                         : t->used.ctx);
@@ -170,7 +185,7 @@ static struct tls_session *new_session(struct tls *t, bool is_client)
     SSL_set_bio(s->ssl, bio, bio);
     SSL_set_app_data(s->ssl, s);
     SSL_set_info_callback(s->ssl, on_alert);
-    s->bytes += allocated;
+    end_counting(s);
     return s;
 }
 
@@ -317,9 +332,9 @@ static bool continue_handshake(struct tls_session *s)
     int n;
 
     clear_errors();
-    s->bytes -= allocated;
+    begin_counting(s);
     n = SSL_do_handshake(s->ssl);
-    s->bytes += allocated;
+    end_counting(s);
     if (n != 1) {
         return check_result(s, n);
     }
@@ -404,10 +419,10 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
      */
     while (s->is_open && (s->in.size > 0 || SSL_pending(s->ssl) > 0)) {
         clear_errors();
-        s->bytes -= allocated;
+        begin_counting(s);
         n = SSL_read(s->ssl, (char *)data + n_data,
                      (int)(size + TLS_RECORD_BYTES - n_data));
-        s->bytes += allocated;
+        end_counting(s);
         if (n <= 0) {
             return check_result(s, n) ? (ssize_t)n_data : -1;
         }
@@ -426,9 +441,9 @@ void tls_encrypt(struct tls_session *s, const void *data, size_t size,
 
         /* Leave room for the headers of the records. */
         buffer_reserve(&s->out, size + size / 256 + 64);
-        s->bytes -= allocated;
+        begin_counting(s);
         n = SSL_write(s->ssl, data, (int)size);
-        s->bytes += allocated;
+        end_counting(s);
         /*
          * A short write is an error, because writing to a buffer never blocks.
          */
