@@ -391,6 +391,17 @@ struct pawl_put_result {
     const struct pawl_kv *prev_kv; /* NULL: not requested, or no such key */
 };
 
+/*
+ * Stores value under key, and creates the key if it does not exist. Without
+ * lease or ignore_lease, the key is detached from its previous lease. Key and
+ * value are borrowed for the call.
+ *
+ * PAWL_INVALID    the key is empty
+ * PAWL_NOT_FOUND  the lease does not exist; or the key does not, and
+ *                 ignore_value or ignore_lease is set
+ * PAWL_FENCED     see struct pawl_fence
+ * PAWL_LIMIT      the request is too large, or the cluster has no space left
+ */
 PAWL_API enum pawl_status pawl_put(struct pawl *p, struct pawl_bytes key,
                                    struct pawl_bytes value,
                                    const struct pawl_put_options *options,
@@ -400,18 +411,26 @@ struct pawl_delete_options {
     struct pawl_bytes end; /* as in pawl_get_options */
     bool prefix;
     bool from_key;
-    bool prev_kv; /* return the deleted pairs */
-    const struct pawl_fence *fence;
+    bool prev_kv;                   /* return the deleted pairs */
+    const struct pawl_fence *fence; /* NULL: not guarded */
     uint64_t reserved[8];
 };
 
 struct pawl_delete_result {
     struct pawl_header header;
-    int64_t deleted;
+    int64_t deleted;                /* the number of keys */
     const struct pawl_kv *prev_kvs; /* n_prev_kvs of them */
     size_t n_prev_kvs;
 };
 
+/*
+ * Deletes the key, or all keys of the range that the options name, in one
+ * revision. A missing key is not an error: deleted is 0 then, and the revision
+ * does not change. The key is borrowed for the call.
+ *
+ * PAWL_INVALID  more than one of end, prefix and from_key is set
+ * PAWL_FENCED   see struct pawl_fence
+ */
 PAWL_API enum pawl_status pawl_delete(struct pawl *p, struct pawl_bytes key,
                                       const struct pawl_delete_options *options,
                                       struct pawl_delete_result **result);
