@@ -32,14 +32,19 @@ static bool is_suspect(const struct attempt *a)
  * doubt on its connection. */
 static void time_out(struct attempt *a)
 {
-    if (a->request->is_bulk && !a->outcome.maybe_processed &&
-        rpc_channel_is_up(a->connection->channel)) {
+    bool has_waited_for_stream = a->request->is_bulk &&
+                                 !a->outcome.maybe_processed &&
+                                 rpc_channel_is_up(a->connection->channel);
+
+    if (has_waited_for_stream) {
         a->outcome.code = GRPC_UNAVAILABLE;
         a->outcome.text = "too many watches for the server's limit of streams";
     } else {
         a->outcome.code = GRPC_DEADLINE_EXCEEDED;
         a->outcome.text = DEADLINE_TEXT;
-        a->connection->is_suspect |= !a->is_probe && is_suspect(a);
+        if (!a->is_probe && is_suspect(a)) {
+            a->connection->is_suspect = true;
+        }
     }
 }
 
@@ -47,13 +52,49 @@ static void time_out(struct attempt *a)
 static void on_silence(struct timer *t)
 {
     struct attempt *a = CONTAINER_OF(t, struct attempt, timer);
+    /* An etcd confirms a watch, but sends no heartbeats after that. */
+    bool expects_message = !a->has_response || !a->p->is_etcd;
 
     if (rpc_call_partial_bytes(a->rpc) > a->partial_bytes) {
         a->partial_bytes = rpc_call_partial_bytes(a->rpc);
         set_timer(a, on_silence, clock_ms() + pawl_scaled_ms(a->p, SILENCE_MS));
-    } else if (!a->has_response || !a->p->is_etcd) {
+    } else if (expects_message) {
         rpc_call_cancel(a->rpc);
         time_out(a);
+    }
+}
+
+/* Ends the attempt as a pawld of another cluster would. */
+static void reject_other_cluster(struct attempt *a)
+{
+    rpc_call_cancel(a->rpc); /* on_close() sets an outcome, which is replaced */
+    a->outcome = (struct outcome){
+        .code = status_code(ST_OTHER_CLUSTER),
+        .text = status_text(ST_OTHER_CLUSTER),
+        .maybe_processed = true,
+        .claim = RPC_OUTCOME_UNKNOWN,
+        .error = ST_OTHER_CLUSTER,
+        .retry = RPC_RETRY_NO,
+    };
+}
+
+/* Notes what a message shows about its endpoint and the cluster. */
+static void note_response(struct attempt *a)
+{
+    const struct request *r = a->request;
+    bool is_first = !a->has_response;
+
+    /* Other requests close the breaker at their end, but a stream lasts. */
+    if (is_first && r->is_stream) {
+        a->p->breakers[a->endpoint] = (struct breaker){0};
+    }
+    silence_end(a, is_first);
+    a->has_response = true;
+    if (request_needs_pawl(r)) {
+        a->p->common->is_pawl = true;
+    }
+    if (r->is_stream || r->may_block) {
+        pawl_note_served(a->p);
     }
 }
 
@@ -63,24 +104,13 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
     const struct request *r = a->request;
     struct slice session;
 
+    ASSERT(a->rpc == rpc);
+    /* A request for one endpoint may ask any cluster. */
     if (r->endpoint == NULL && !pawl_note_header(a->p, header_of(m))) {
-        rpc_call_cancel(rpc);
-        a->outcome = (struct outcome){status_code(ST_OTHER_CLUSTER),
-                                      status_text(ST_OTHER_CLUSTER),
-                                      true,
-                                      RPC_OUTCOME_UNKNOWN,
-                                      ST_OTHER_CLUSTER,
-                                      RPC_RETRY_NO};
+        reject_other_cluster(a);
         return;
     }
-    if (!a->has_response && r->is_stream) {
-        a->p->breakers[a->endpoint] = (struct breaker){0};
-    }
-    silence_end(a, !a->has_response);
-    a->has_response = true;
-    if (request_needs_pawl(r)) {
-        a->p->common->is_pawl = true;
-    }
+    note_response(a);
     if (r->session != NULL &&
         rpc_call_metadata(rpc, "pawl-session", &session)) {
         a->p->common->is_pawl = true;
@@ -90,9 +120,6 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
     if (r->is_stream) {
         a->partial_bytes = 0;
         set_timer(a, on_silence, clock_ms() + pawl_scaled_ms(a->p, SILENCE_MS));
-    }
-    if (r->is_stream || r->may_block) {
-        pawl_note_service(a->p, 0);
     }
     if (r->take != NULL && !r->take(r->context, m)) {
         a->is_cancelled = true;
@@ -106,24 +133,29 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
                      const char *text, bool maybe_processed)
 {
     struct attempt *a = rpc_call_context(rpc);
+    bool is_error_of_server;
 
     a->text = mem_strdup(text != NULL ? text : "");
-    a->outcome = (struct outcome){code,
-                                  a->text,
-                                  maybe_processed,
-                                  rpc_call_outcome(rpc),
-                                  rpc_call_status(rpc),
-                                  rpc_call_retry(rpc)};
+    a->outcome = (struct outcome){
+        .code = code,
+        .text = a->text,
+        .maybe_processed = maybe_processed,
+        .claim = rpc_call_outcome(rpc),
+        .error = rpc_call_status(rpc),
+        .retry = rpc_call_retry(rpc),
+    };
     a->rpc = NULL;
+    ASSERT(a->connection->n_attempts > 0);
     a->connection->n_attempts--;
     a->has_left = a->p->silences[a->endpoint].is_leaving;
-    silence_end(a, !a->has_response && outcome_error(&a->outcome) != ST_OK);
+    is_error_of_server = outcome_error(&a->outcome) != ST_OK;
+    silence_end(a, is_error_of_server && !a->has_response);
     if (a->has_left) {
         a->outcome.code = GRPC_DEADLINE_EXCEEDED;
     } else if (strcmp(a->text, DEADLINE_TEXT) == 0) {
         time_out(a);
     }
-    attempt_pause(a, 0);
+    attempt_pause(a, 0); /* on_end() must run outside the callbacks of rpc.h */
 }
 
 void attempt_start(struct attempt *a)
@@ -131,6 +163,7 @@ void attempt_start(struct attempt *a)
     static const struct rpc_call_events events = {on_message, on_close};
     const struct request *r = a->request;
 
+    ASSERT(a->rpc == NULL);
     pawl_prune(a->p);
     a->start_ms = clock_ms();
     a->connection = pawl_connection(a->p, a->endpoint, r->is_bulk);
@@ -140,6 +173,7 @@ void attempt_start(struct attempt *a)
                             r->is_stream ? 0 : a->timeout_ms, &events, a);
     silence_begin(a);
     if (r->is_stream) {
+        /* Its timeout lasts only until the first message: the RPC has none. */
         set_timer(a, on_silence, a->start_ms + a->timeout_ms);
     }
     rpc_call_send(a->rpc, r->message);

@@ -34,8 +34,10 @@ static bool is_better(const struct breaker *a, const struct breaker *b,
     bool a_is_silent = a->silent_until_ms > now_ms;
     bool b_is_silent = b->silent_until_ms > now_ms;
 
-    return a_is_silent != b_is_silent ? b_is_silent
-                                      : a->open_until_ms < b->open_until_ms;
+    if (a_is_silent != b_is_silent) {
+        return !a_is_silent;
+    }
+    return a->open_until_ms < b->open_until_ms;
 }
 
 size_t breaker_choose(const struct breaker *all, size_t n, size_t last,

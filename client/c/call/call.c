@@ -51,7 +51,9 @@ struct call {
     struct failures failures;
     struct reply reply;
     void (*on_reply)(void *context, struct reply *reply); /* NULL: it blocks */
-    bool is_parked, is_cancelled, has_ended;
+    bool is_parked;    /* it waits for its turn: see must_wait() */
+    bool is_cancelled; /* by call_interrupt() */
+    bool has_ended;
     TAILQ_ENTRY(call) link; /* in p->parked */
     /* These fields describe the present attempt or pause. */
     struct attempt attempt;
@@ -66,6 +68,11 @@ struct call {
 static bool is_write(const struct request *r)
 {
     return r->retry == RETRY_IF_NOT_APPLIED || r->has_effect;
+}
+
+static bool has_sequence(const struct call *c)
+{
+    return c->sequence[0] != '\0';
 }
 
 static uint64_t remaining_ms(const struct call *c)
@@ -100,7 +107,8 @@ static enum step next_step(struct call *c, union step_message *m,
     c->needs_session = false;
     *r = *c->request;
     if (r->sequence != SEQUENCE_NONE && c->p->session.lease != 0) {
-        if (c->sequence[0] == '\0') {
+        /* All attempts in one session have the same sequence. */
+        if (!has_sequence(c)) {
             snprintf(c->sequence, sizeof(c->sequence), "%" PRIu64,
                      session_next_sequence(c->p));
         }
@@ -115,11 +123,12 @@ static void set_metadata(struct call *c, enum step step, struct attempt *a)
     struct rpc_metadata *md = a->metadata;
     size_t n;
 
+    /* At most four items are added, because a stream has no sequence. */
     ASSERT(a->request->n_metadata + 4 <= ARRAY_LENGTH(a->metadata));
     for (n = 0; n < a->request->n_metadata; n++) {
         md[n] = a->request->metadata[n];
     }
-    if (step == STEP_REQUEST && c->sequence[0] != '\0') {
+    if (step == STEP_REQUEST && has_sequence(c)) {
         md[n++] = (struct rpc_metadata){"pawl-session",
                                         slice_of_text(c->p->session.text)};
         md[n++] =
@@ -133,7 +142,7 @@ static void set_metadata(struct call *c, enum step step, struct attempt *a)
         md[n++] = (struct rpc_metadata){"pawl-progress-ms",
                                         slice_of_text(c->heartbeat_ms)};
     }
-    if (c->p->token != NULL && c->p->token[0] != '\0') {
+    if (text_is_set(c->p->token)) {
         md[n++] = (struct rpc_metadata){"token", slice_of_text(c->p->token)};
     }
     if (c->p->common->cluster_id != 0) {
@@ -149,6 +158,8 @@ static void set_timeouts(const struct call *c, enum step step,
                          struct attempt *a)
 {
     const struct request *r = a->request;
+    bool is_pinned = r->endpoint != NULL;
+    bool is_last_attempt = c->n_requests + 1 == r->attempts_max;
     uint64_t ms = remaining_ms(c);
 
     if (step != STEP_REQUEST && ms > c->p->call_timeout_ms) {
@@ -168,47 +179,72 @@ static void set_timeouts(const struct call *c, enum step step,
     if (r->renewal_ms > 0) {
         a->timeout_ms = MIN(ms, MAX(r->renewal_ms, RENEWAL_MIN_MS));
     } else {
+        /* A request that may block gets all the time, as if it had no retry. */
+        enum retry_class class = r->may_block ? RETRY_IF_NOT_APPLIED : r->retry;
+
         a->timeout_ms = retry_attempt_timeout_ms(
-            r->may_block ? RETRY_IF_NOT_APPLIED : r->retry, ms,
-            r->endpoint != NULL ? 1 : c->p->endpoints.n);
+            class, ms, is_pinned ? 1 : c->p->endpoints.n);
     }
-    a->may_leave = r->endpoint == NULL && c->n_requests + 1 != r->attempts_max;
+    a->may_leave = !is_pinned && !is_last_attempt;
 }
 
-/* Judges the attempt, and updates the breaker of its endpoint. */
-static struct retry_decision judge(struct call *c, enum step step,
-                                   struct attempt *a)
+/* Turns a success that lacks what the request needs into an error. */
+static void check_success(enum step step, struct attempt *a)
 {
-    const struct request *r = a->request;
-    struct retry_decision v;
+    bool needs_response = a->request->convert != NULL || step != STEP_REQUEST;
 
-    if (a->outcome.code == GRPC_OK && r->is_stream) {
+    if (a->outcome.code != GRPC_OK) {
+        return;
+    }
+    if (a->request->is_stream) {
         a->outcome.code = GRPC_UNAVAILABLE;
         a->outcome.text = "the server ended the stream";
-    }
-    if (a->outcome.code == GRPC_OK && !a->has_response &&
-        (r->convert != NULL || step != STEP_REQUEST)) {
+    } else if (needs_response && !a->has_response) {
         a->outcome.code = GRPC_INTERNAL;
         a->outcome.text = "the server ended the call without a response";
     }
+}
+
+/* Notes what the attempt shows about its endpoint and about the cluster. An
+ * attempt that the client itself has cancelled shows no failure. */
+static void note_health(const struct attempt *a, const struct retry_decision *v)
+{
+    struct breaker *b = &a->p->breakers[a->endpoint];
+    bool is_decided = !v->retry && !v->maybe_applied;
+
+    if (is_decided) {
+        *b = (struct breaker){0};
+    }
+    if (a->is_cancelled) {
+        return;
+    }
+    if (!is_decided && (v->retry || is_write(a->request))) {
+        breaker_trip(b, clock_ms());
+    }
+    if (retry_has_no_response(v->status)) {
+        pawl_note_unserved(a->p, a->start_ms);
+    } else {
+        pawl_note_served(a->p);
+    }
+}
+
+/* Decides what the attempt has shown, and counts it if it has failed. */
+static struct retry_decision judge(struct call *c, enum step step,
+                                   struct attempt *a)
+{
+    struct retry_decision v;
+
+    check_success(step, a);
     /* The trailer pawl-outcome has a meaning only for writes. */
     if (step != STEP_REQUEST || !is_write(c->request)) {
         a->outcome.claim = RPC_OUTCOME_NONE;
     }
-    v = retry_decide(r->retry, &a->outcome);
+    v = retry_decide(a->request->retry, &a->outcome);
     if (v.status != PAWL_OK) {
         c->n_attempts++;
         failures_add(&c->failures, a->endpoint, &a->outcome);
     }
-    if (!v.retry && !v.maybe_applied) {
-        c->p->breakers[a->endpoint] = (struct breaker){0};
-    } else if (!a->is_cancelled && (v.retry || is_write(r))) {
-        breaker_trip(&c->p->breakers[a->endpoint], clock_ms());
-    }
-    if (!a->is_cancelled) {
-        pawl_note_service(c->p,
-                          retry_has_no_response(v.status) ? a->start_ms : 0);
-    }
+    note_health(a, &v);
     return v;
 }
 
@@ -249,6 +285,8 @@ static void record(struct call *c, enum step step, const struct attempt *a,
 {
     struct reply *reply = &c->reply;
     const char *text = a->outcome.text;
+    bool is_decided_read =
+        !is_write(c->request) && !retry_has_no_response(v->status);
 
     reply->status = v->status;
     reply->cause = step == STEP_REQUEST ? v->cause : CAUSE_NONE;
@@ -261,8 +299,7 @@ static void record(struct call *c, enum step step, const struct attempt *a,
     c->p->symptoms = symptoms_of(outcome_error(&a->outcome), text);
     if (v->status == PAWL_OK) {
         (void)pawl_succeed(c->p);
-    } else if (reply->is_refusal ||
-               (!is_write(c->request) && !retry_has_no_response(v->status))) {
+    } else if (reply->is_refusal || is_decided_read) {
         (void)pawl_fail(c->p, v->status, "%s",
                         text[0] != '\0' ? text
                                         : grpc_code_name((int)a->outcome.code));
@@ -289,31 +326,52 @@ static bool has_attempts_left(const struct call *c, enum step step)
                : clock_ms() - c->start_ms < c->p->call_timeout_ms;
 }
 
+/* The backoff leaves half of the remaining time, and enough for an attempt. */
+static uint64_t backoff_ms(const struct call *c, size_t n_endpoints, bool wait,
+                           uint64_t remaining)
+{
+    uint64_t delay =
+        retry_delay_ms(c->n_attempts, n_endpoints, wait, random_u64());
+    uint64_t kept = MAX(attempt_min_ms(c), remaining / 2);
+
+    ASSERT(kept <= remaining);
+    if (c->attempt.has_left) {
+        return 0; /* the wait for the silent member was pause enough */
+    }
+    if (c->request->renewal_ms > 0) {
+        delay = MIN(delay, c->request->renewal_ms / RENEWAL_PAUSE_PART);
+    }
+    return MIN(delay, remaining - kept);
+}
+
+static bool may_have_met_silence(const struct attempt *a)
+{
+    return outcome_error(&a->outcome) == ST_OK &&
+           clock_ms() - a->start_ms >= SLOW_MS;
+}
+
 /* Chooses the backoff and the next endpoint. Returns false if the
  * call must end instead. */
 static bool back_off(struct call *c, enum step step, bool wait)
 {
     bool is_pinned = step == STEP_REQUEST && c->request->endpoint != NULL;
     size_t n = is_pinned ? 1 : c->p->endpoints.n;
-    uint64_t remaining = remaining_ms(c), least = attempt_min_ms(c);
-    uint64_t delay = retry_delay_ms(c->n_attempts, n, wait, random_u64());
+    uint64_t remaining = remaining_ms(c);
 
-    c->n_requests += step == STEP_REQUEST;
-    c->token_refusals = c->session_refusals = 0;
-    if (remaining <= least || !has_attempts_left(c, step)) {
+    if (step == STEP_REQUEST) {
+        c->n_requests++;
+    }
+    c->token_refusals = 0;
+    c->session_refusals = 0;
+    if (remaining <= attempt_min_ms(c) || !has_attempts_left(c, step)) {
         return false;
     }
-    if (c->request->renewal_ms > 0) {
-        delay = MIN(delay, c->request->renewal_ms / RENEWAL_PAUSE_PART);
-    }
-    least = MAX(least, remaining / 2);
-    c->pause_ms = c->attempt.has_left ? 0 : MIN(delay, remaining - least);
+    c->pause_ms = backoff_ms(c, n, wait, remaining);
     if (n > 1) {
         c->endpoint =
             breaker_choose(c->p->breakers, n, c->endpoint, clock_ms());
     }
-    if (n > FEW_ENDPOINTS && outcome_error(&c->attempt.outcome) == ST_OK &&
-        clock_ms() - c->attempt.start_ms >= SLOW_MS) {
+    if (n > FEW_ENDPOINTS && may_have_met_silence(&c->attempt)) {
         identity_start_probes(c->p, c->p->connect_timeout_ms);
     }
     return true;
@@ -350,18 +408,25 @@ static bool replace_session(struct call *c, const struct retry_decision *v)
 static bool goes_on(struct call *c, enum step step,
                     const struct retry_decision *v)
 {
-    if (c->request->no_retry || v->is_final ||
-        (c->step_request.is_stream && c->attempt.has_response)) {
+    bool has_stream_begun =
+        c->step_request.is_stream && c->attempt.has_response;
+    bool is_token_refused = v->cause == CAUSE_TOKEN && !v->maybe_applied;
+    bool outlasts_refusal = c->request->is_patient && c->reply.may_pass;
+
+    if (c->request->no_retry || v->is_final || has_stream_begun) {
         return false;
     }
-    if (!v->retry && v->cause == CAUSE_TOKEN && !v->maybe_applied &&
+    if (v->retry) {
+        return back_off(c, step, v->wait);
+    }
+    if (is_token_refused &&
         login_again(c->p, c->n_tokens, &c->token_refusals)) {
         return true;
     }
-    if (v->retry || (c->request->is_patient && c->reply.may_pass)) {
-        return back_off(c, step, v->wait || !v->retry);
+    if (outlasts_refusal) {
+        return back_off(c, step, true);
     }
-    if (v->cause == CAUSE_TOKEN && !v->maybe_applied) {
+    if (is_token_refused) {
         return false;
     }
     switch (step) {
@@ -373,27 +438,53 @@ static bool goes_on(struct call *c, enum step step,
     case STEP_REQUEST:
         break;
     }
-    return c->sequence[0] != '\0' && replace_session(c, v);
+    return has_sequence(c) && replace_session(c, v);
 }
 
 /* ---- the loop ------------------------------------------------------------ */
 
+/* Do the attempts of the request count for PATIENT_MAX? */
 static bool is_limited(const struct request *r)
 {
     return r->is_patient && !r->is_stream;
 }
 
-/* A login is costly for the server, so calls share one. A renewal never waits.
- */
+/* Must the call be parked before its next attempt? A login is costly for the
+ * server, so calls share one. A renewal never waits. */
 static bool must_wait(const struct call *c)
 {
     const struct pawl *p = c->p;
+    bool is_login_running = p->token == NULL && p->n_logging_in > 0;
+    bool is_renewal = c->request->renewal_ms > 0;
+    bool lacks_room = is_limited(c->request) && p->n_patient >= PATIENT_MAX;
 
-    return (p->token == NULL && p->n_logging_in > 0 &&
-            c->request->renewal_ms == 0) ||
-           (is_limited(c->request) && p->n_patient >= PATIENT_MAX);
+    return (is_login_running && !is_renewal) || lacks_room;
 }
 
+/* These two count the running attempts for must_wait(). */
+static void count_attempt_start(struct call *c)
+{
+    if (c->step == STEP_LOGIN) {
+        c->p->n_logging_in++;
+    }
+    if (is_limited(c->request)) {
+        c->p->n_patient++;
+    }
+}
+
+static void count_attempt_end(struct call *c)
+{
+    if (c->step == STEP_LOGIN) {
+        ASSERT(c->p->n_logging_in > 0);
+        c->p->n_logging_in--;
+    }
+    if (is_limited(c->request)) {
+        ASSERT(c->p->n_patient > 0);
+        c->p->n_patient--;
+    }
+}
+
+/* Wakes the first parked call. That one wakes the next when it has started. */
 static void wake_parked(struct pawl *p)
 {
     struct call *c = TAILQ_FIRST(&p->parked);
@@ -407,8 +498,9 @@ static void wake_parked(struct pawl *p)
  * refusal of a later attempt does not prove that the write was not applied. */
 static void settle(struct pawl *p, const struct request *r, struct reply *reply)
 {
-    if (reply->maybe_applied && r->done_if != CAUSE_NONE &&
-        reply->cause == r->done_if) {
+    bool shows_done = r->done_if != CAUSE_NONE && reply->cause == r->done_if;
+
+    if (reply->maybe_applied && shows_done) {
         reply->status = pawl_succeed(p);
         reply->result = result_new(sizeof(struct pawl_header));
     } else if (!is_write(r) || reply->status == PAWL_OK) {
@@ -425,6 +517,8 @@ static void settle(struct pawl *p, const struct request *r, struct reply *reply)
 
 static void end(struct call *c)
 {
+    ASSERT(!c->has_ended);
+    ASSERT(!c->is_parked);
     c->has_ended = true;
     failures_release(&c->failures);
     settle(c->p, c->request, &c->reply);
@@ -457,8 +551,7 @@ static void on_attempt_end(struct attempt *a)
     struct retry_decision v = judge(c, c->step, a);
     bool again;
 
-    c->p->n_logging_in -= c->step == STEP_LOGIN;
-    c->p->n_patient -= is_limited(c->request);
+    count_attempt_end(c);
     wake_parked(c->p);
     record(c, c->step, a, &v);
     result_give(a->result, v.status == PAWL_OK ? &c->reply.result : NULL);
@@ -492,8 +585,7 @@ static void start_attempt(struct call *c)
     c->step = next_step(c, &c->step_message, &c->step_request);
     c->n_tokens = c->p->n_tokens;
     c->pause_ms = 0;
-    c->p->n_logging_in += c->step == STEP_LOGIN;
-    c->p->n_patient += is_limited(c->request);
+    count_attempt_start(c);
     if (c->n_attempts == 0) {
         c->endpoint = first_endpoint(c->p);
     }
@@ -559,7 +651,8 @@ struct call *call_begin(struct pawl *p, const struct request *r,
 {
     struct call *c = mem_alloc(1, sizeof(*c));
 
-    ASSERT(r->sequence == SEQUENCE_NONE && r->timeout_ms != NO_DEADLINE);
+    ASSERT(r->sequence == SEQUENCE_NONE);
+    ASSERT(r->timeout_ms != NO_DEADLINE);
     *c = (struct call){.p = p, .request = r, .on_reply = on_reply};
     begin(c, delay_ms);
     return c;
@@ -569,7 +662,7 @@ void call_interrupt(struct call *c)
 {
     c->is_cancelled = true;
     attempt_stop(&c->attempt);
-    c->attempt.on_end(&c->attempt);
+    c->attempt.on_end(&c->attempt); /* of an attempt or a pause; it ends c */
 }
 
 void call_send_more(struct call *c, const ProtobufCMessage *m)

@@ -5,6 +5,7 @@
 
 #include "proto/base/text.h"
 
+/* An error with PAWL_OK, or without a row, gets the status of its gRPC code. */
 static const struct known_error known_errors[STATUS_COUNT] = {
     [ST_STARTING] = {PAWL_UNAVAILABLE, CAUSE_BUSY},
     [ST_NOT_CAUGHT_UP] = {PAWL_UNAVAILABLE, CAUSE_BUSY},
@@ -71,6 +72,7 @@ bool cause_may_pass(enum status error)
 
 enum status cause_parse_etcd_text(const char *text)
 {
+    /* pawl's own errors are recognised only by their names. */
     if (text == NULL || text_begins_with(text, "pawl: ")) {
         return ST_OK;
     }
@@ -115,9 +117,13 @@ unsigned symptoms_of(enum status error, const char *text)
 {
     unsigned set = symptoms[error];
 
-    for (unsigned s = 0; error == ST_OK && text != NULL && s < N_SYMPTOMS;
-         s++) {
-        set |= phrases[s] != NULL && strstr(text, phrases[s]) ? 1U << s : 0;
+    if (error != ST_OK || text == NULL) {
+        return set;
+    }
+    for (unsigned s = 0; s < N_SYMPTOMS; s++) {
+        if (phrases[s] != NULL && strstr(text, phrases[s]) != NULL) {
+            set |= 1U << s;
+        }
     }
     return set;
 }

@@ -55,32 +55,42 @@ bool pawl_note_header(struct pawl *p, struct pawl_header h)
     int64_t known = c->revision;
     uint64_t no_id = 0;
 
+    /* The first id stays, whichever thread has received it. */
     atomic_compare_exchange_strong(&c->cluster_id, &no_id, h.cluster_id);
     if (h.cluster_id != 0 && h.cluster_id != c->cluster_id) {
         return false;
     }
-    while (known < h.revision &&
-           !atomic_compare_exchange_weak(&c->revision, &known, h.revision)) {
+    while (known < h.revision) {
+        /* If another thread was faster, known gets its revision. */
+        if (atomic_compare_exchange_weak(&c->revision, &known, h.revision)) {
+            break;
+        }
     }
     return true;
 }
 
-void pawl_note_service(struct pawl *p, uint64_t failing_ms)
+void pawl_note_served(struct pawl *p)
 {
     struct common *c = p->common;
-    uint64_t now_ms = clock_ms();
 
-    if (failing_ms == 0) {
-        c->served_ms = now_ms;
-        c->failing_ms = 0;
-        listener_set(c->listeners, &c->reachable, true);
-        return;
-    }
-    atomic_compare_exchange_strong(&c->failing_ms, &(uint64_t){0}, failing_ms);
-    failing_ms = c->failing_ms;
-    /* A call ends when it has no time for another attempt. */
-    if (now_ms + retry_attempt_min_ms(true, p->call_timeout_ms) >=
-        MAX(failing_ms, c->served_ms) + p->call_timeout_ms) {
+    c->served_ms = clock_ms();
+    c->failing_ms = 0;
+    listener_set(c->listeners, &c->reachable, true);
+}
+
+void pawl_note_unserved(struct pawl *p, uint64_t start_ms)
+{
+    struct common *c = p->common;
+    uint64_t none = 0, since_ms;
+    /* A call ends this much before its timeout: see retry_attempt_min_ms(). */
+    uint64_t early_ms = retry_attempt_min_ms(true, p->call_timeout_ms);
+
+    /* Only the first failure is kept. It may have begun before the last
+     * service. */
+    atomic_compare_exchange_strong(&c->failing_ms, &none, start_ms);
+    since_ms = c->failing_ms;
+    since_ms = MAX(since_ms, c->served_ms);
+    if (clock_ms() + early_ms >= since_ms + p->call_timeout_ms) {
         listener_set(c->listeners, &c->reachable, false);
     }
 }
@@ -88,7 +98,8 @@ void pawl_note_service(struct pawl *p, uint64_t failing_ms)
 struct connection *pawl_connection(const struct pawl *p, size_t endpoint,
                                    bool is_bulk)
 {
-    return &p->connections[2 * endpoint + is_bulk];
+    ASSERT(endpoint < p->endpoints.n);
+    return &p->connections[2 * endpoint + (is_bulk ? 1 : 0)];
 }
 
 struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint, bool is_bulk)
@@ -117,7 +128,10 @@ struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint, bool is_bulk)
 
 static void prune(struct connection *c, bool is_needed)
 {
-    if (c->is_suspect || (c->n_attempts == 0 && !is_needed)) {
+    bool is_unused = c->n_attempts == 0 && !is_needed;
+
+    if (c->is_suspect || is_unused) {
+        /* This calls on_close() for each attempt on the connection. */
         rpc_channel_free(c->channel);
         *c = (struct connection){0};
     }

@@ -15,7 +15,7 @@
 #include "proto/base/timers.h"
 #include "proto/tls/tls.h"
 
-/* ---- handle.c------------------------------------------------------------- */
+/* ---- handle.c ------------------------------------------------------------ */
 
 #define CONNECT_TIMEOUT_MS 2000 /* the default */
 
@@ -40,10 +40,11 @@ struct common {
     _Atomic bool is_pawl;        /* a response has come from a pawld */
     _Atomic bool has_logged_in;  /* the password was accepted once */
     _Atomic int64_t revision;    /* the highest one that was received */
-    /* By clock_ms(): the last service, and the first failure after it, or 0. */
-    _Atomic uint64_t served_ms, failing_ms;
+    /* These times are by clock_ms(). */
+    _Atomic uint64_t served_ms;  /* when a server last decided on a request */
+    _Atomic uint64_t failing_ms; /* the first failed attempt since; 0: none */
     struct listeners *listeners;
-    struct listener reachable;
+    struct listener reachable; /* for pawl_on_connection() */
 };
 
 struct connection {
@@ -85,8 +86,9 @@ struct pawl {
     _Atomic uint32_t call_timeout_ms;
     /* Calls that wait for another call's login, or for room; see call.c. */
     TAILQ_HEAD(, call) parked;
-    size_t n_logging_in, n_patient; /* running attempts of these two kinds */
-    unsigned n_tokens;              /* how many were received */
+    size_t n_logging_in; /* running attempts of a login */
+    size_t n_patient;    /* running attempts that count for PATIENT_MAX */
+    unsigned n_tokens;   /* how many were received */
     /* The user's token. "": authentication is off; NULL: a login is needed. */
     char *token;
     uint64_t login_ms; /* when the last login was sent; clock_boot_ms() */
@@ -113,9 +115,11 @@ uint64_t pawl_scaled_ms(const struct pawl *p, uint64_t ms);
  * another cluster: etcd ignores the id in a request, and a proxy may drop it.
  */
 bool pawl_note_header(struct pawl *p, struct pawl_header h);
-/* Notes that no server has served a call since failing_ms, a time of
- * clock_ms(); or with 0, that a server has served. */
-void pawl_note_service(struct pawl *p, uint64_t failing_ms);
+/* Notes that a server has decided on a request: the cluster is reachable. */
+void pawl_note_served(struct pawl *p);
+/* Notes that no server has decided on an attempt that began at start_ms, a time
+ * of clock_ms(). After a call timeout of this, the cluster is unreachable. */
+void pawl_note_unserved(struct pawl *p, uint64_t start_ms);
 /* An endpoint has a second connection for requests with is_bulk (call.h). */
 struct connection *pawl_connection(const struct pawl *p, size_t endpoint,
                                    bool is_bulk);
@@ -141,6 +145,7 @@ void silence_init(struct silence *s, struct pawl *p, size_t endpoint);
 /* Ends all attempts at the endpoint, and tries it last. A callback of rpc.h
  * must not call this function or the next. */
 void silence_leave(struct silence *s);
+/* Cancels the probe if no attempt waits any more. */
 void silence_cancel_unneeded_probe(struct silence *s);
 /* The on_state() of the endpoint's channels. */
 void silence_on_state(void *silence, bool is_up, const char *reason);

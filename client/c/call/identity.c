@@ -6,6 +6,10 @@
  * id from all of them at once. An endpoint that is down cannot be compared
  * then. So each later request carries the id, and a pawld of another cluster
  * rejects it. That also covers a single name that leads to another cluster.
+ *
+ * These requests are the probes. With more than FEW_ENDPOINTS they also find
+ * the endpoints that respond: a probe opens its breaker, and a response closes
+ * it.
  */
 #include "client/c/call/internal.h"
 
@@ -21,10 +25,21 @@
 static void on_probe_end(struct attempt *a)
 {
     /* The error of a server also shows that the endpoint is not silent. */
-    if (a->p->endpoints.n > FEW_ENDPOINTS &&
-        (a->has_response || outcome_error(&a->outcome) != ST_OK)) {
+    bool has_responded = a->has_response || outcome_error(&a->outcome) != ST_OK;
+
+    if (a->p->endpoints.n > FEW_ENDPOINTS && has_responded) {
         a->p->breakers[a->endpoint].open_until_ms = 0;
     }
+}
+
+static bool is_any_probe_running(const struct pawl *p)
+{
+    for (size_t i = 0; p->probes != NULL && i < p->endpoints.n; i++) {
+        if (!p->probes[i].has_ended) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* The probes are AuthStatus requests, because that method needs no login. */
@@ -32,17 +47,17 @@ void identity_start_probes(struct pawl *p, uint64_t timeout_ms)
 {
     static const Etcdserverpb__AuthStatusRequest m =
         ETCDSERVERPB__AUTH_STATUS_REQUEST__INIT;
-    static const size_t pinned; /* a response does not bind the handle */
+    /* A request with an endpoint does not bind the handle to the cluster that
+     * responds. The number is not read, because each attempt has its own. */
+    static const size_t pinned = 0;
     static const struct request request = {
         ETCD_REQUEST("Auth/AuthStatus", &m, auth_status),
         .endpoint = &pinned,
         .convert = header_convert,
     };
 
-    for (size_t i = 0; p->probes != NULL && i < p->endpoints.n; i++) {
-        if (!p->probes[i].has_ended) {
-            return;
-        }
+    if (is_any_probe_running(p)) {
+        return;
     }
     identity_stop_probes(p);
     p->probes = mem_alloc(p->endpoints.n, sizeof(*p->probes));
@@ -90,7 +105,10 @@ static void avoid_silent_endpoints(struct pawl *p)
     for (size_t i = 0; i < p->endpoints.n; i++) {
         is_any_connected = is_any_connected || has_connected(&p->probes[i]);
     }
-    for (size_t i = 0; is_any_connected && i < p->endpoints.n; i++) {
+    if (!is_any_connected) {
+        return;
+    }
+    for (size_t i = 0; i < p->endpoints.n; i++) {
         if (p->probes[i].outcome.code == GRPC_DEADLINE_EXCEEDED &&
             !has_connected(&p->probes[i])) {
             breaker_mark_silent(&p->breakers[i], clock_ms());
@@ -110,11 +128,13 @@ static enum pawl_status compare(struct pawl *p)
 
         pawl_run_events(p, &p->probes[i].has_ended, NULL);
         h = p->probes[i].result;
-        if (h != NULL && first.cluster_id == 0) {
+        if (h == NULL) {
+            continue; /* the probe has failed */
+        }
+        if (first.cluster_id == 0) {
             first.cluster_id = h->cluster_id;
             first_address = p->endpoints.addresses[i];
-        } else if (h != NULL && h->cluster_id != 0 &&
-                   h->cluster_id != first.cluster_id) {
+        } else if (h->cluster_id != 0 && h->cluster_id != first.cluster_id) {
             return pawl_fail(p, PAWL_OTHER_CLUSTER,
                              "the endpoints belong to different clusters: %s "
                              "to %" PRIx64 ", %s to %" PRIx64,

@@ -16,6 +16,7 @@ static inline bool request_needs_pawl(const struct request *r)
 
 /* ---- attempt.c ----------------------------------------------------------- */
 
+/* One RPC, or the pause before one. The caller sets the fields up to on_end. */
 struct attempt {
     struct pawl *p;
     const struct request *request;
@@ -27,13 +28,14 @@ struct attempt {
     bool is_probe; /* its timeout is too short to cast doubt on a connection */
     /* The event loop calls this at the end, outside the callbacks of rpc.h. */
     void (*on_end)(struct attempt *a);
+    /* These fields describe the running attempt. */
     struct connection *connection;
     struct rpc_call *rpc; /* NULL: the RPC is not running */
     struct timer timer;
     uint64_t start_ms;    /* by clock_ms() */
     size_t partial_bytes; /* of a stream, when its timer was set */
-    bool is_waiting;
-    TAILQ_ENTRY(attempt) link; /* in silence->waiting */
+    bool is_waiting;      /* it is in silence->waiting */
+    TAILQ_ENTRY(attempt) link;
     /* These fields describe how the attempt has ended. */
     bool has_ended, has_response;
     bool has_left;     /* its member was silent */
@@ -43,6 +45,7 @@ struct attempt {
     void *result; /* from convert(); the caller frees it */
 };
 
+/* Sends the request. a->on_end() is never called before this returns. */
 void attempt_start(struct attempt *a);
 /* Calls a->on_end() after ms, without an RPC. */
 void attempt_pause(struct attempt *a, uint64_t ms);
@@ -54,7 +57,10 @@ void attempt_stop(struct attempt *a);
 /* The attempt waits for its first response. If it may leave, it ends when its
  * member turns out to be silent. */
 void silence_begin(struct attempt *a);
-void silence_end(struct attempt *a, bool has_response);
+/* The attempt waits no longer; this may be repeated. If the member has just
+ * responded to it for the first time, that measures the round trip. */
+void silence_end(struct attempt *a, bool is_first_response);
+/* Has a probe been in flight for so long that the member counts as silent? */
 bool silence_is_probe_overdue(const struct silence *s);
 
 /* ---- identity.c ---------------------------------------------------------- */
@@ -81,6 +87,7 @@ bool login_step(struct pawl *p, union step_message *m, struct request *r);
 /* To be called when a server has decided on the login. Returns false if it has
  * refused the login. */
 bool login_step_done(struct pawl *p, const struct retry_decision *v);
+
 /* ---- session.c ----------------------------------------------------------- */
 
 /* Returns true if the session must be opened or renewed before a write. *r then

@@ -5,17 +5,20 @@
 
 #include "proto/base/array.h"
 
+/* A new state that the function of a listener has yet to get. */
+struct change {
+    struct listener *listener; /* it has a function */
+    bool state;
+};
+
 struct listeners {
-    pthread_mutex_t mutex;
+    pthread_mutex_t mutex; /* also for the fields of each struct listener */
     pthread_cond_t changed;
-    pthread_t thread;
+    pthread_t thread; /* it is started for the first function */
     bool has_thread, is_stopping;
-    struct change {
-        struct listener *listener;
-        bool state;
-    } * queue;
+    struct change *queue; /* the oldest is first */
     size_t n;
-    const struct listener *running;
+    const struct listener *running; /* its function runs now; NULL: none */
 };
 
 struct listeners *listeners_new(void)
@@ -27,6 +30,7 @@ struct listeners *listeners_new(void)
     return all;
 }
 
+/* Unlocks the mutex, and wakes each thread that waits for a change. */
 static void unlock(struct listeners *all)
 {
     pthread_cond_broadcast(&all->changed);
@@ -47,12 +51,14 @@ void listeners_free(struct listeners *all)
     free(all);
 }
 
+/* The function runs without the mutex, so that it may call the library. */
 static void report_first(struct listeners *all)
 {
     struct change c = all->queue[0];
     pawl_listener *function = c.listener->function;
     void *context = c.listener->context;
 
+    ASSERT(function != NULL);
     ARRAY_REMOVE(all->queue, all->n, 0);
     all->running = c.listener;
     unlock(all);
@@ -78,6 +84,23 @@ static void *run(void *context)
     return NULL;
 }
 
+static void queue_change(struct listeners *all, struct listener *l, bool state)
+{
+    if (l->function != NULL) {
+        ARRAY_APPEND(all->queue, all->n, (struct change){l, state});
+        pthread_cond_broadcast(&all->changed);
+    }
+}
+
+static void drop_changes(struct listeners *all, const struct listener *l)
+{
+    for (size_t i = all->n; i > 0; i--) {
+        if (all->queue[i - 1].listener == l) {
+            ARRAY_REMOVE(all->queue, all->n, i - 1);
+        }
+    }
+}
+
 bool listener_attach(struct listeners *all, struct listener *l,
                      pawl_listener *function, void *context)
 {
@@ -87,19 +110,15 @@ bool listener_attach(struct listeners *all, struct listener *l,
     while (all->running == l && !pthread_equal(all->thread, pthread_self())) {
         pthread_cond_wait(&all->changed, &all->mutex);
     }
-    for (size_t i = all->n; i-- > 0;) {
-        if (all->queue[i].listener == l) {
-            ARRAY_REMOVE(all->queue, all->n, i);
-        }
-    }
+    drop_changes(all, l);
     if (function != NULL && !all->has_thread) {
         all->has_thread = pawl_start_thread(&all->thread, run, all);
     }
     ok = function == NULL || all->has_thread;
     l->function = ok ? function : NULL;
     l->context = context;
-    if (l->function != NULL && l->is_false) {
-        ARRAY_APPEND(all->queue, all->n, (struct change){l, false});
+    if (l->is_false) {
+        queue_change(all, l, false); /* a new function assumes true */
     }
     unlock(all);
     return ok;
@@ -107,10 +126,12 @@ bool listener_attach(struct listeners *all, struct listener *l,
 
 void listener_set(struct listeners *all, struct listener *l, bool state)
 {
+    bool old_state;
+
     pthread_mutex_lock(&all->mutex);
-    if (l->is_false == state && l->function != NULL) {
-        ARRAY_APPEND(all->queue, all->n, (struct change){l, state});
-        pthread_cond_broadcast(&all->changed);
+    old_state = !l->is_false;
+    if (state != old_state) {
+        queue_change(all, l, state);
     }
     l->is_false = !state;
     pthread_mutex_unlock(&all->mutex);
@@ -119,7 +140,7 @@ void listener_set(struct listeners *all, struct listener *l, bool state)
 void listener_fail(struct listeners *all, struct listener *l)
 {
     pthread_mutex_lock(&all->mutex);
-    l->is_false = false;
-    unlock(all);
-    listener_set(all, l, false);
+    queue_change(all, l, false);
+    l->is_false = true;
+    pthread_mutex_unlock(&all->mutex);
 }

@@ -11,8 +11,11 @@
 static void set_token(struct pawl *p, const char *token)
 {
     free(p->token);
-    p->n_tokens += token != NULL;
-    p->token = token != NULL ? mem_strdup(token) : NULL;
+    p->token = NULL;
+    if (token != NULL) {
+        p->token = mem_strdup(token);
+        p->n_tokens++;
+    }
 }
 
 static bool take_token(void *context, const ProtobufCMessage *m)

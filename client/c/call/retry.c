@@ -92,6 +92,7 @@ struct retry_decision retry_decide(enum retry_class class,
         .is_final = o->claim >= RPC_OUTCOME_FAILED,
         .wait = known.cause == CAUSE_BUSY,
     };
+    bool is_unavailable;
 
     if (o->code == GRPC_OK) {
         return (struct retry_decision){0};
@@ -102,9 +103,8 @@ struct retry_decision retry_decide(enum retry_class class,
         v.status = PAWL_COMPARE_FAILED;
     }
     v.maybe_applied = may_be_applied(o, &v);
-    v.retry =
-        v.wait || ((v.status == PAWL_UNAVAILABLE || v.status == PAWL_TIMEOUT) &&
-                   v.cause != CAUSE_UNHEALTHY);
+    is_unavailable = v.status == PAWL_UNAVAILABLE || v.status == PAWL_TIMEOUT;
+    v.retry = v.wait || (is_unavailable && v.cause != CAUSE_UNHEALTHY);
     if (v.is_final || o->retry == RPC_RETRY_NO ||
         (class == RETRY_IF_NOT_APPLIED && v.maybe_applied)) {
         v.retry = false;

@@ -13,6 +13,7 @@
 
 #include "etcd/health.pb-c.h"
 
+/* The pause doubles with each probe that gets a response. */
 #define PAUSE_MIN_MS 150
 #define PAUSE_DOUBLINGS_MAX 4
 #define WAIT_MIN_MS 250
@@ -64,14 +65,21 @@ static void note_probe_time(struct silence *s, uint64_t ms)
     }
 }
 
-/* When anything last arrived on that connection; 0 if it is not up. */
-static uint64_t input_ms(const struct silence *s, bool is_bulk)
+static bool is_connected(const struct silence *s, bool is_bulk)
 {
     const struct rpc_channel *channel =
         pawl_connection(s->p, s->endpoint, is_bulk)->channel;
 
-    return channel != NULL && rpc_channel_is_up(channel)
-               ? clock_ms() - rpc_channel_idle_ms(channel)
+    return channel != NULL && rpc_channel_is_up(channel);
+}
+
+/* When anything last arrived on that connection; 0 if it is not up. */
+static uint64_t input_ms(const struct silence *s, bool is_bulk)
+{
+    const struct connection *c = pawl_connection(s->p, s->endpoint, is_bulk);
+
+    return is_connected(s, is_bulk)
+               ? clock_ms() - rpc_channel_idle_ms(c->channel)
                : 0;
 }
 
@@ -80,9 +88,10 @@ static uint64_t first_pause_ms(const struct silence *s)
     return MAX(PAUSE_MIN_MS, 2 * round_trip_ms(s));
 }
 
+/* How long a probe may take before its member counts as silent. */
 static uint64_t wait_ms(const struct silence *s)
 {
-    uint64_t round_trips = input_ms(s, false) > 0 ? 2 : CONNECT_ROUND_TRIPS;
+    uint64_t round_trips = is_connected(s, false) ? 2 : CONNECT_ROUND_TRIPS;
 
     return MAX(pawl_scaled_ms(s->p, WAIT_MIN_MS),
                MAX(2 * slowest_probe_ms(s), round_trips * round_trip_ms(s)));
@@ -97,11 +106,16 @@ static uint64_t due_ms(const struct silence *s)
 {
     bool is_urgent = s->p->endpoints.n > 1 && round_trip_ms(s) > 0;
     uint64_t least_ms = is_urgent ? 0 : s->p->call_timeout_ms / 3;
-    uint64_t since_ms = MAX(s->probed_ms, TAILQ_FIRST(&s->waiting)->start_ms);
+    const struct attempt *oldest = TAILQ_FIRST(&s->waiting);
+    uint64_t since_ms = MAX(input_ms(s, false), input_ms(s, true));
 
-    since_ms = MAX(since_ms, MAX(input_ms(s, false), input_ms(s, true)));
-    return since_ms + (s->probe != NULL ? MAX(wait_ms(s), least_ms)
-                                        : first_pause_ms(s) << s->n_probes);
+    ASSERT(oldest != NULL);
+    ASSERT(s->n_probes <= PAUSE_DOUBLINGS_MAX);
+    since_ms = MAX(since_ms, MAX(s->probed_ms, oldest->start_ms));
+    if (s->probe != NULL) {
+        return since_ms + MAX(wait_ms(s), least_ms);
+    }
+    return since_ms + (first_pause_ms(s) << s->n_probes);
 }
 
 static bool is_late(const struct timer *t)
@@ -138,6 +152,7 @@ static void send_probe(struct silence *s)
     /* A member refuses an unknown service at once. For its own status it may
      * ask the leader, and would seem silent during an election. */
     request.service = (char *)"probe";
+    ASSERT(s->probe == NULL);
     s->probed_ms = clock_ms();
     s->probe = rpc_call_start(
         pawl_channel(s->p, s->endpoint, false), "/grpc.health.v1.Health/Check",
@@ -165,10 +180,11 @@ static void on_due(struct timer *t)
     struct silence *s = CONTAINER_OF(t, struct silence, timer);
 
     if (s->probe != NULL && is_late(t)) {
+        /* The response may be in the socket, so the wait starts again. */
         s->probed_ms = clock_ms();
     }
     if (clock_ms() < due_ms(s)) {
-        timer_set(s->p->base, t, due_ms(s));
+        timer_set(s->p->base, t, due_ms(s)); /* input has moved the time */
     } else if (s->probe == NULL) {
         send_probe(s);
         timer_set(s->p->base, t, due_ms(s));
@@ -214,6 +230,7 @@ void silence_begin(struct attempt *a)
     if (must_stay(a)) {
         return;
     }
+    ASSERT(!a->is_waiting);
     a->is_waiting = true;
     TAILQ_INSERT_TAIL(&s->waiting, a, link);
     if (!s->timer.is_set) {
@@ -221,14 +238,16 @@ void silence_begin(struct attempt *a)
     }
 }
 
-void silence_end(struct attempt *a, bool has_response)
+void silence_end(struct attempt *a, bool is_first_response)
 {
     struct silence *s = &a->p->silences[a->endpoint];
     uint64_t ms = clock_ms() - a->start_ms;
 
-    if (has_response) {
+    if (is_first_response) {
         note_round_trip(s, ms);
-        s->n_probes = ms < first_pause_ms(s) ? 0 : s->n_probes;
+        if (ms < first_pause_ms(s)) {
+            s->n_probes = 0; /* the member is no longer busy */
+        }
     }
     if (a->is_waiting) {
         a->is_waiting = false;
@@ -245,8 +264,11 @@ void silence_on_state(void *silence, bool is_up, const char *reason)
     struct attempt *next;
 
     (void)reason;
-    for (struct attempt *a = TAILQ_FIRST(&s->waiting); is_up && a != NULL;
-         a = next) {
+    if (!is_up) {
+        return;
+    }
+    /* The requests that have waited for this connection are sent now. */
+    for (struct attempt *a = TAILQ_FIRST(&s->waiting); a != NULL; a = next) {
         next = TAILQ_NEXT(a, link);
         if (must_stay(a)) {
             silence_end(a, false);
