@@ -70,13 +70,15 @@ static bool take(void *context, const ProtobufCMessage *m)
     struct observer *o = context;
     struct pawl_leader_result *leader = leader_convert(m);
     const struct pawl_kv *kv = &leader->kv;
+    bool is_vacant = kv->create_revision == 0;
+    bool is_new_leader = kv->create_revision > o->create_revision;
+    bool is_new_value = kv->create_revision == o->create_revision &&
+                        kv->mod_revision > o->mod_revision;
 
-    if (kv->create_revision == 0 && o->reports_vacancy && !o->is_vacant) {
+    if (is_vacant && o->reports_vacancy && !o->is_vacant) {
         o->is_vacant = true;
         o->is_over = !o->on_leader(o->context, leader);
-    } else if (kv->create_revision > o->create_revision ||
-               (kv->create_revision == o->create_revision &&
-                kv->mod_revision > o->mod_revision)) {
+    } else if (is_new_leader || is_new_value) {
         o->create_revision = kv->create_revision;
         o->mod_revision = kv->mod_revision;
         o->is_vacant = false;

@@ -13,8 +13,14 @@
 #define FAILURE_PAUSE_MAX_MS 100
 #define REFUSAL_PAUSE_MS 250
 
+static void wake_thread(struct engine *g)
+{
+    (void)eventfd_write(g->wake_fd, 1); /* only a full counter would fail */
+}
+
 static void free_entry(struct entry *e)
 {
+    ASSERT(e->is_stopped);
     entry_cancel_call(e);
     timer_cancel(&e->timer);
     if (e->kind->release != NULL) {
@@ -30,8 +36,10 @@ static void run_steps(struct engine *g)
     struct entry *e;
 
     while ((e = TAILQ_FIRST(&g->woken)) != NULL) {
+        ASSERT(e->is_woken);
         TAILQ_REMOVE(&g->woken, e, link);
         if (e->is_stopped) {
+            /* is_woken stays set, so that nothing queues e again meanwhile. */
             free_entry(e);
         } else {
             e->is_woken = false;
@@ -40,9 +48,19 @@ static void run_steps(struct engine *g)
     }
 }
 
+static void stop_own_entries(struct engine *g)
+{
+    for (size_t i = 0; i < LEASE_GROUPS; i++) {
+        entry_stop(g->renewers[i]);
+    }
+    entry_stop(g->follower);
+    entry_stop(g->detector);
+}
+
 static void on_wake(evutil_socket_t fd, short what, void *context)
 {
     struct engine *g = context;
+    eventfd_t n_wakes;
 
     (void)what;
     pthread_mutex_lock(&g->mutex);
@@ -52,15 +70,12 @@ static void on_wake(evutil_socket_t fd, short what, void *context)
     }
     run_steps(g);
     if (g->n_users == 0) {
-        for (size_t i = 0; i < LEASE_GROUPS; i++) {
-            entry_stop(g->renewers[i]);
-        }
-        entry_stop(g->follower);
-        entry_stop(g->detector);
+        stop_own_entries(g);
         run_steps(g);
         g->has_ended = true;
     }
-    (void)eventfd_read(fd, &(eventfd_t){0}); /* it is readable */
+    /* The counter is cleared last, because the steps may have raised it. */
+    (void)eventfd_read(fd, &n_wakes); /* it is readable */
     pthread_mutex_unlock(&g->mutex);
 }
 
@@ -70,8 +85,9 @@ static void *run_engine(void *context)
     struct event *wake =
         event_new(g->p->base, g->wake_fd, EV_READ | EV_PERSIST, on_wake, g);
 
-    g->has_failed =
-        !g->p->endpoints_agree && pawl_compare_endpoints(g->p) != PAWL_OK;
+    if (!g->p->endpoints_agree) {
+        g->has_failed = pawl_compare_endpoints(g->p) != PAWL_OK;
+    }
     event_add(wake, NULL);
     pawl_run_events(g->p, &g->has_ended, NULL);
     event_free(wake);
@@ -101,8 +117,8 @@ static struct engine *engine_new(const struct pawl *p)
     pthread_mutexattr_destroy(&recursive);
     TAILQ_INIT(&g->woken);
     g->n_users = 1;
-    /* The id is positive, and its block is not 0. */
-    g->last_lease = (int64_t)(random_u64() >> 1) | INT64_C(1) << 62;
+    /* The shift makes the id positive, and bit 62 keeps its block above 0. */
+    g->last_lease = (int64_t)(random_u64() >> 1) | (INT64_C(1) << 62);
     g->p = pawl_clone(p);
     g->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (g->p == NULL || g->wake_fd < 0 ||
@@ -121,10 +137,12 @@ void engine_release(struct engine *g)
         return;
     }
     pthread_mutex_lock(&g->mutex);
-    is_last = --g->n_users == 0;
+    ASSERT(g->n_users > 0);
+    g->n_users--;
+    is_last = g->n_users == 0;
     pthread_mutex_unlock(&g->mutex);
     if (is_last) {
-        (void)eventfd_write(g->wake_fd, 1); /* the counter is not full */
+        wake_thread(g);
         pthread_join(g->thread, NULL);
         engine_free(g);
     }
@@ -132,7 +150,9 @@ void engine_release(struct engine *g)
 
 /* ---- entries ------------------------------------------------------------- */
 
-/* The engine's streams would notice the silence only after seconds. */
+/* Passes on to the engine that a call of the program has left a silent
+ * endpoint. The engine's streams would notice the silence only after seconds.
+ */
 static void on_silent(struct pawl *p, size_t endpoint)
 {
     struct engine *g = p->engine;
@@ -140,7 +160,7 @@ static void on_silent(struct pawl *p, size_t endpoint)
     if (g != NULL) {
         pthread_mutex_lock(&g->mutex);
         g->silent = &g->p->silences[endpoint];
-        (void)eventfd_write(g->wake_fd, 1); /* the counter is not full */
+        wake_thread(g);
         pthread_mutex_unlock(&g->mutex);
     }
 }
@@ -151,7 +171,10 @@ void *entry_open(struct pawl *p, const struct entry_kind *kind)
         engine_release(p->engine); /* a new one compares the endpoints again */
         p->engine = NULL;
     }
-    if (p->engine == NULL && (p->engine = engine_new(p)) == NULL) {
+    if (p->engine == NULL) {
+        p->engine = engine_new(p);
+    }
+    if (p->engine == NULL) {
         (void)pawl_fail(p, PAWL_LIMIT, RESOURCES_ERROR);
         return NULL;
     }
@@ -190,7 +213,7 @@ int entry_fd(struct entry *e)
     entry_lock(e);
     if (e->fd < 0) {
         e->fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
-        (void)entry_set_ready(e, e->ready_ms);
+        entry_set_ready(e, e->ready_ms); /* starts the new timer */
     }
     fd = e->fd;
     entry_unlock(e);
@@ -218,9 +241,16 @@ void *entry_new(struct engine *g, struct entry *owner,
 {
     struct entry *e = result_new(kind->size);
 
+    ASSERT(kind->size >= sizeof(*e));
     *e = (struct entry){
-        kind,    g, owner, .timer.fire = on_due, .error = mem_strdup(""),
-        .fd = -1};
+        .kind = kind,
+        .engine = g,
+        .owner = owner,
+        .timer.fire = on_due,
+        .error = mem_strdup(""),
+        .ready_ms = READY_NEVER,
+        .fd = -1,
+    };
     pthread_cond_init(&e->changed, NULL);
     entry_wake(e);
     return e;
@@ -252,7 +282,7 @@ void entry_wake(struct entry *e)
         return;
     }
     if (TAILQ_EMPTY(&e->engine->woken)) {
-        (void)eventfd_write(e->engine->wake_fd, 1); /* it is not full */
+        wake_thread(e->engine);
     }
     e->is_woken = true;
     TAILQ_INSERT_TAIL(&e->engine->woken, e, link);
@@ -263,35 +293,52 @@ static struct timespec timespec_of(uint64_t ms)
     return (struct timespec){(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
 }
 
-bool entry_set_ready(struct entry *e, uint64_t at_ms)
+bool entry_postpone_ready(struct entry *e, uint64_t at_ms)
 {
     struct itimerspec due = {.it_value = timespec_of(at_ms)}, old;
 
     e->ready_ms = at_ms;
     pthread_cond_broadcast(&e->changed);
     entry_wake(e->owner);
-    return e->fd < 0 ||
-           (timerfd_settime(e->fd, TFD_TIMER_ABSTIME, &due, &old) == 0 &&
-            (old.it_value.tv_sec != 0 || old.it_value.tv_nsec != 0));
+    if (e->fd < 0) {
+        return true;
+    }
+    if (timerfd_settime(e->fd, TFD_TIMER_ABSTIME, &due, &old) != 0) {
+        return false;
+    }
+    /* old has the time that was left, which is 0 if the timer has fired. */
+    return old.it_value.tv_sec != 0 || old.it_value.tv_nsec != 0;
+}
+
+void entry_set_ready(struct entry *e, uint64_t at_ms)
+{
+    (void)entry_postpone_ready(e, at_ms); /* it may have been ready before */
+}
+
+bool entry_is_ready(const struct entry *e)
+{
+    return e->ready_ms == READY_NOW;
 }
 
 bool entry_await(struct entry *e, int64_t ms)
 {
     struct timespec end = timespec_of(clock_ms() + (uint64_t)MAX(ms, 0));
     pthread_mutex_t *mutex = &e->engine->mutex;
-    int error = 0;
+    bool has_time = ms != 0;
 
-    while (e->ready_ms != READY_NOW && ms != 0 && error == 0) {
-        error = ms < 0 ? pthread_cond_wait(&e->changed, mutex)
-                       : pthread_cond_clockwait(&e->changed, mutex,
-                                                CLOCK_MONOTONIC, &end);
+    while (!entry_is_ready(e) && has_time) {
+        int error = ms < 0 ? pthread_cond_wait(&e->changed, mutex)
+                           : pthread_cond_clockwait(&e->changed, mutex,
+                                                    CLOCK_MONOTONIC, &end);
+
+        has_time = error == 0;
     }
-    return e->ready_ms == READY_NOW;
+    return entry_is_ready(e);
 }
 
 void entry_set_status(struct entry *e, enum pawl_status st, const char *text)
 {
-    char *old = e->error;
+    char *old = e->error; /* it is freed last, because text may point to it */
 
     e->status = st;
     e->error = mem_strdup(text != NULL ? text : e->engine->p->error);
@@ -311,19 +358,21 @@ void entry_wake_at(struct entry *e, uint64_t at_ms)
 
     timer_cancel(&e->timer);
     if (at_ms != NO_DEADLINE) {
-        timer_set(e->engine->p->base, &e->timer,
-                  clock_ms() + (at_ms > now_ms ? at_ms - now_ms : 0));
+        uint64_t left_ms = at_ms > now_ms ? at_ms - now_ms : 0;
+
+        /* Timers use clock_ms(), which stops while the machine sleeps. */
+        timer_set(e->engine->p->base, &e->timer, clock_ms() + left_ms);
     }
 }
 
 static uint64_t pause_after(const struct reply *reply)
 {
+    bool is_refused = !reply->may_pass || reply->status == PAWL_DENIED;
+
     if (reply->status == PAWL_OK || reply->has_left) {
         return 0;
     }
-    return reply->may_pass && reply->status != PAWL_DENIED
-               ? random_u64() % FAILURE_PAUSE_MAX_MS
-               : REFUSAL_PAUSE_MS;
+    return is_refused ? REFUSAL_PAUSE_MS : random_u64() % FAILURE_PAUSE_MAX_MS;
 }
 
 static void on_call_end(void *context, struct reply *reply)
@@ -331,6 +380,7 @@ static void on_call_end(void *context, struct reply *reply)
     struct entry *e = context;
 
     entry_lock(e);
+    ASSERT(e->call != NULL);
     e->call = NULL;
     e->pause_ms = pause_after(reply);
     if (!e->is_stopped) {
@@ -355,5 +405,6 @@ void entry_cancel_call(struct entry *e)
     if (e->call != NULL) {
         call_interrupt(e->call);
     }
+    ASSERT(e->call == NULL);
     e->pause_ms = 0;
 }

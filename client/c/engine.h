@@ -5,6 +5,13 @@
  * entry has a function step(), which looks at its state and starts the next
  * call. Whoever changes that state wakes the entry.
  *
+ * An entry may own others, as a hold owns its lease. It is woken when they
+ * change, and stops them when it is freed.
+ *
+ * An entry is *ready* when it has something for the program: a grant, an event
+ * or the loss of a lease. The program waits for that with entry_await(), or on
+ * a descriptor. A lease is set to become ready at a future time, its expiry.
+ *
  * One recursive mutex protects all entries. The engine holds it during step()
  * and on_reply(), but never during input or output. The prepare() and take() of
  * a request must lock it themselves. Times are by clock_boot_ms().
@@ -17,12 +24,21 @@
 
 #define LEASE_GROUPS 16 /* see keepalive.c */
 
+/* The two values of ready_ms that are not a future time. A timerfd reads them
+ * in the same way: 0 stops it, and 1 ms has always passed. */
+#define READY_NEVER 0
+#define READY_NOW 1
+
+#define WAIT_FOREVER (-1) /* for entry_await() */
+
 struct entry;
 
 struct entry_kind {
     size_t size; /* of a struct that begins with a struct entry */
+    /* A step may also run when nothing has changed. */
     void (*step)(struct entry *e);
-    void (*release)(struct entry *e); /* may be NULL */
+    /* Frees what the entry owns, after its call has ended. May be NULL. */
+    void (*release)(struct entry *e);
 };
 
 struct entry {
@@ -30,40 +46,45 @@ struct entry {
     struct engine *engine;
     struct entry *owner;     /* NULL: the program or the engine */
     TAILQ_ENTRY(entry) link; /* in engine->woken */
-    bool is_woken, is_stopped;
-    struct timer timer;
-    /* The running call, or NULL; and the pause before the next one. */
-    struct call *call;
+    bool is_woken;           /* it is in engine->woken, or is being freed */
+    bool is_stopped;         /* it gets no further step or reply */
+    struct timer timer;      /* for entry_wake_at() */
+    /* An entry has at most one call at a time. */
+    struct call *call; /* NULL: none is running */
     struct request request;
     void (*on_reply)(struct entry *e, struct reply *reply);
-    uint64_t pause_ms;
+    uint64_t pause_ms; /* the pause before the next call */
     /* What the program sees. */
     enum pawl_status status;
-    char *error;
-    unsigned symptoms;
-    uint64_t ready_ms; /* when fd becomes readable; 0: never */
+    char *error;       /* never NULL; with PAWL_OK, a failure that may pass */
+    unsigned symptoms; /* of that error; see cause.h */
+    uint64_t ready_ms; /* when the entry becomes ready, and fd readable */
     int fd;            /* a timerfd; -1 until the program asks for it */
-    pthread_cond_t changed;
+    pthread_cond_t changed; /* signalled when ready_ms is set */
 };
 
 struct engine {
     struct pawl *p; /* a clone, which only the thread uses */
     pthread_t thread;
     pthread_mutex_t mutex;
-    size_t n_users; /* the handle, and the entries of the program */
-    TAILQ_HEAD(, entry) woken;
-    int wake_fd; /* an eventfd */
+    size_t n_users;            /* the handle, and the entries of the program */
+    TAILQ_HEAD(, entry) woken; /* the entries that wait for their step */
+    int wake_fd; /* an eventfd that makes the thread look at these fields */
     /* The endpoint that a call of the program has just found silent, or NULL.
      */
     struct silence *silent;
-    bool has_ended;
+    bool has_ended;          /* the thread leaves its loop */
     _Atomic bool has_failed; /* its endpoints differ, so each call fails */
-    int64_t last_lease;      /* the id that was chosen last */
-    /* The last message of a Follow stream whose list was complete. */
+    /* The lease id that was chosen last. All ids have the same block. */
+    int64_t last_lease;
+    /* When the last message arrived on a Follow stream whose list was complete;
+     * 0: never. */
     uint64_t followed_ms;
     struct pawl_keepalive *leases; /* a hash table */
-    /* These entries are NULL until they are needed. */
-    struct entry *renewers[LEASE_GROUPS], *follower, *detector;
+    /* The engine's own entries, which are NULL until they are needed. */
+    struct entry *renewers[LEASE_GROUPS]; /* keepalive.c */
+    struct entry *follower;               /* hold.c */
+    struct entry *detector;               /* watch.c */
 };
 
 /* The last user ends the thread. NULL is fine. */
@@ -74,6 +95,7 @@ void engine_release(struct engine *g);
 /* Returns a new entry, with the mutex locked. Returns NULL and fails p with
  * PAWL_LIMIT if the engine cannot be started. */
 void *entry_open(struct pawl *p, const struct entry_kind *kind);
+/* Stops an entry of entry_open(). The last one may end the engine. */
 void entry_close(struct entry *e);
 void entry_lock(const struct entry *e);
 void entry_unlock(const struct entry *e);
@@ -90,12 +112,15 @@ void *entry_new(struct engine *g, struct entry *owner,
 void entry_stop(void *entry);
 void entry_wake(struct entry *e);
 void entry_close_fd(struct entry *e);
-/* Sets ready_ms, and wakes the owner. Returns false if the timer of the
- * descriptor was not running. */
-bool entry_set_ready(struct entry *e, uint64_t at_ms);
-#define READY_NOW 1
-/* Waits for READY_NOW, or without a limit if ms is -1. Returns false after ms.
- */
+/* Sets ready_ms, and wakes the owner. */
+void entry_set_ready(struct entry *e, uint64_t at_ms);
+/* As entry_set_ready(), for an entry that was to become ready in the future.
+ * Returns false if that was too late: the descriptor has been readable. */
+bool entry_postpone_ready(struct entry *e, uint64_t at_ms);
+/* Is ready_ms READY_NOW? A time that has passed does not count. */
+bool entry_is_ready(const struct entry *e);
+/* Waits for entry_is_ready(), and returns false if ms pass first. A negative ms
+ * has no limit. Unless ms is 0, the mutex must be locked exactly once. */
 bool entry_await(struct entry *e, int64_t ms);
 /* Sets the outcome. With text NULL, it is that of the call that has just ended.
  */

@@ -30,10 +30,11 @@ static enum pawl_status explain_unsupported(struct pawl *p, enum pawl_status st)
  * The text is borrowed from kv, which may be NULL. */
 static const char *break_reason(const struct pawl_kv *kv)
 {
-    return kv != NULL && slice_begins_with(slice_from(kv->value),
-                                           slice_of_text(BROKEN_PREFIX))
-               ? (const char *)kv->value.data + strlen(VALUE_PREFIX)
-               : "";
+    bool is_break =
+        kv != NULL &&
+        slice_begins_with(slice_from(kv->value), slice_of_text(BROKEN_PREFIX));
+
+    return is_break ? (const char *)kv->value.data + strlen(VALUE_PREFIX) : "";
 }
 
 void *history_convert(const void *m)

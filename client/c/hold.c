@@ -5,9 +5,17 @@
  *        |            '---- it was lost --------^ ^
  *        '---- a refusal, the deadline, a cancel -'
  *
- * WAITING grants a lease, queues its key, and starts again if either ends.
- * LEAVING revokes the lease, so a delayed request cannot take the lock again.
- * One further entry, the follower, receives the reports for all keys.
+ * A waiter is the entry of one lock, from the request until the release.
+ *
+ * WAITING    grants a lease, queues its key, and starts again if either ends
+ * HOLDING    lasts until the program releases the lock, also after a loss
+ * RELEASING  deletes the key
+ * LEAVING    revokes the lease, so a delayed request cannot take the lock again
+ * OVER       the status of the entry has the outcome
+ *
+ * One further entry, the follower, keeps the stream Lock/Follow open. It
+ * receives the reports, which are the grants and the ends of the keys of all
+ * waiters.
  */
 #include "client/c/keepalive.h"
 
@@ -29,6 +37,7 @@
  */
 #define NO_DESCRIPTOR_MS 100
 
+/* The parts of a LockReport (pawl.proto) that a waiter needs. */
 struct report {
     struct pawl_header header;
     int64_t token, holder_token;
@@ -41,15 +50,17 @@ struct pawl_waiter {
     enum { WAITING, HOLDING, RELEASING, LEAVING, OVER } state;
     struct pawl_hold hold; /* its keepalive is the present lease, or NULL */
     int64_t ttl_s, delay_s;
-    uint64_t deadline_ms;
-    /* If not 0, the program ends the wait or the hold, with this timeout. */
-    uint64_t end_timeout_ms;
+    uint64_t deadline_ms;    /* the end of the wait, or NO_DEADLINE */
+    bool is_ending;          /* the program ends the wait or the hold */
+    uint64_t end_timeout_ms; /* the timeout for each call that this needs */
+    /* The messages, which a running call borrows. */
     Pawl__V1__AcquireRequest acquire;
     Pawl__V1__ReleaseRequest release;
     Pawl__V1__ChangesRequest changes;
     /* These fields describe the key of the present lease. */
     struct pawl_lock_result *lock; /* NULL until Acquire has returned */
-    bool may_exist, is_granted;
+    bool may_exist;                /* an Acquire may have put the key */
+    bool is_granted; /* a server has reported that the key holds the lock */
     struct report *reports; /* of the present stream, the oldest first */
     size_t n_reports;
 };
@@ -57,7 +68,9 @@ struct pawl_waiter {
 struct follower {
     struct entry entry;
     Pawl__V1__FollowRequest message;
-    int64_t listed; /* the listed_revision of the present stream, or 0 */
+    /* The present stream has reported each key that existed at this revision.
+     * It is 0 until that list is complete. */
+    int64_t listed_revision;
 };
 
 static void step_waiter(struct entry *e);
@@ -66,6 +79,7 @@ static void step_waiter(struct entry *e);
 static void give_up(struct pawl_waiter *w, enum pawl_status st,
                     const char *text)
 {
+    ASSERT(w->state == WAITING || w->state == HOLDING);
     entry_set_status(&w->entry, st, text);
     w->state = LEAVING;
     entry_wake(&w->entry);
@@ -77,11 +91,13 @@ static void give_up(struct pawl_waiter *w, enum pawl_status st,
 static struct pawl_waiter *waiter_of(const struct pawl_keepalive *k)
 {
     struct entry *e = k != NULL ? k->entry.owner : NULL;
+    bool is_waiter = e != NULL && e->kind->step == step_waiter;
 
-    return e != NULL && e->kind->step == step_waiter ? (struct pawl_waiter *)e
-                                                     : NULL;
+    return is_waiter ? (struct pawl_waiter *)e : NULL;
 }
 
+/* A report may arrive before the response of Acquire, so it is stored until
+ * check_key() can compare its token. */
 static void store_report(struct engine *g, struct pawl_header header,
                          const Pawl__V1__LockReport *r)
 {
@@ -90,16 +106,26 @@ static void store_report(struct engine *g, struct pawl_header header,
 
     HASH_FIND(hh, g->leases, &r->lease, sizeof(r->lease), k);
     w = waiter_of(k);
-    if (w != NULL && (w->lock == NULL || w->lock->token == r->token)) {
-        ARRAY_APPEND(w->reports, w->n_reports,
-                     (struct report){
-                         header, r->token, r->holder_token, r->holds, r->ended,
-                         r->ended ? result_bytes(w, r->reason).data : ""});
-        entry_wake(&w->entry);
+    if (w == NULL) {
+        return;
     }
+    if (w->lock != NULL && w->lock->token != r->token) {
+        return; /* a duplicate of Acquire has put this key, after a break */
+    }
+    ARRAY_APPEND(w->reports, w->n_reports,
+                 (struct report){
+                     .header = header,
+                     .token = r->token,
+                     .holder_token = r->holder_token,
+                     .holds = r->holds,
+                     .ended = r->ended,
+                     .reason = r->ended ? result_bytes(w, r->reason).data : "",
+                 });
+    entry_wake(&w->entry);
 }
 
-/* Only evidence that was older than SILENCE_MS can have shortened a lease. */
+/* Each message after the list is evidence that the keys still exist. Only
+ * evidence that was older than SILENCE_MS can have shortened a lease. */
 static void note_evidence(struct engine *g)
 {
     uint64_t now_ms = clock_boot_ms();
@@ -107,9 +133,11 @@ static void note_evidence(struct engine *g)
                    now_ms > g->followed_ms + pawl_scaled_ms(g->p, SILENCE_MS);
 
     g->followed_ms = now_ms;
-    for (struct pawl_keepalive *k = g->leases; was_old && k != NULL;
-         k = k->hh.next) {
-        if (k->acquired_ms > 0) {
+    if (!was_old) {
+        return;
+    }
+    for (struct pawl_keepalive *k = g->leases; k != NULL; k = k->hh.next) {
+        if (k->has_lock_key) {
             keepalive_update(k);
         }
     }
@@ -126,23 +154,29 @@ static bool take_reports(void *context, const ProtobufCMessage *message)
         store_report(g, header_of(message), m->reports[i]);
     }
     if (m->listed_revision != 0) {
-        f->listed = m->listed_revision;
+        f->listed_revision = m->listed_revision;
+        /* Each waiter checks now whether the list lacks its key. */
         for (struct pawl_keepalive *k = g->leases; k != NULL; k = k->hh.next) {
             entry_wake(k->entry.owner);
         }
     }
-    if (f->listed != 0) {
+    if (f->listed_revision != 0) {
         note_evidence(g);
     }
     entry_unlock(&f->entry);
     return true;
 }
 
+static bool waits_for_report(const struct pawl_waiter *w)
+{
+    return w->state == WAITING && w->lock != NULL && !w->is_granted;
+}
+
 /* The end of a stream ends no lock. But if the stream is refused, a waiter
  * would never get its grant. */
 static void on_follow_end(struct entry *e, struct reply *reply)
 {
-    ((struct follower *)e)->listed = 0;
+    ((struct follower *)e)->listed_revision = 0;
     for (struct pawl_keepalive *k = e->engine->leases; k != NULL;
          k = k->hh.next) {
         struct pawl_waiter *w = waiter_of(k);
@@ -153,8 +187,7 @@ static void on_follow_end(struct entry *e, struct reply *reply)
         w->n_reports = 0;
         if (reply->status == PAWL_OTHER_CLUSTER) {
             keepalive_end(k, reply->status, NULL);
-        } else if (!reply->may_pass && w->state == WAITING && w->lock != NULL &&
-                   !w->is_granted) {
+        } else if (!reply->may_pass && waits_for_report(w)) {
             give_up(w, reply->status, NULL);
         }
     }
@@ -189,6 +222,7 @@ static void start_following(struct engine *g)
 
 /* ---- the key of a waiter or holder --------------------------------------- */
 
+/* reason is "broken by ...", or "" if the key was simply deleted. */
 static void lose_key(struct pawl_waiter *w, const char *reason)
 {
     char text[PAWL_ERROR_BYTES];
@@ -205,44 +239,65 @@ static void lose_key(struct pawl_waiter *w, const char *reason)
 static void on_last_change(struct entry *e, struct reply *reply)
 {
     const struct pawl_history_result *r = reply->result;
+    bool has_change = r != NULL && r->n_changes > 0;
 
-    lose_key((struct pawl_waiter *)e,
-             r != NULL && r->n_changes > 0 ? r->changes[0].reason : "");
+    lose_key((struct pawl_waiter *)e, has_change ? r->changes[0].reason : "");
 }
 
-/* Applies the newest report for the key. If the key has ended while no stream
- * was open, only its history has the reason. */
+/* The key has ended while no stream was open, so only its history has the
+ * reason. */
+static void ask_why_key_ended(struct pawl_waiter *w)
+{
+    pawl__v1__changes_request__init(&w->changes);
+    w->changes.key = bytes_to(w->lock->key);
+    w->changes.limit = 1;
+    entry_call(&w->entry,
+               &(struct request){REQUEST("/pawl.v1.History/Changes",
+                                         &w->changes, pawl__v1, changes),
+                                 .timeout_ms = REASON_MS,
+                                 .convert = history_convert},
+               on_last_change);
+}
+
+/* Returns NULL if the present stream has not reported the waiter's key. */
+static const struct report *newest_report(const struct pawl_waiter *w)
+{
+    for (size_t i = w->n_reports; i > 0; i--) {
+        if (w->reports[i - 1].token == w->lock->token) {
+            return &w->reports[i - 1];
+        }
+    }
+    return NULL;
+}
+
+/* Finds out from the reports whether the key was granted or has ended. */
 static void check_key(struct pawl_waiter *w)
 {
     const struct follower *f = (struct follower *)w->entry.engine->follower;
-    const struct report *r = NULL;
+    const struct report *r = newest_report(w);
 
-    for (size_t i = 0; i < w->n_reports; i++) {
-        r = w->reports[i].token == w->lock->token ? &w->reports[i] : r;
-    }
-    if (r != NULL && r->ended) {
+    ASSERT(f != NULL); /* on_acquired() has started it */
+    if (r == NULL) {
+        /* A token is the revision that has created the key. So the list would
+         * have had this key if it still existed. */
+        if (w->lock->token <= f->listed_revision) {
+            ask_why_key_ended(w);
+        }
+    } else if (r->ended) {
         lose_key(w, r->reason);
-    } else if (r != NULL && r->holds && !w->is_granted) {
+    } else if (r->holds && !w->is_granted) {
         w->is_granted = true;
         w->lock->header = r->header; /* after the last holder's writes */
         w->lock->holder_token = r->holder_token;
-    } else if (r == NULL && w->lock->token <= f->listed) {
-        pawl__v1__changes_request__init(&w->changes);
-        w->changes.key = bytes_to(w->lock->key);
-        w->changes.limit = 1;
-        entry_call(&w->entry,
-                   &(struct request){REQUEST("/pawl.v1.History/Changes",
-                                             &w->changes, pawl__v1, changes),
-                                     .timeout_ms = REASON_MS,
-                                     .convert = history_convert},
-                   on_last_change);
     }
 }
 
+/* Frees the lease, and all that describes its key. Nothing is revoked. */
 static void forget_lease(struct entry *e)
 {
     struct pawl_waiter *w = (struct pawl_waiter *)e;
 
+    ASSERT(e->call == NULL);
     entry_stop(w->hold.keepalive);
     pawl_free(w->lock);
     free(w->reports);
@@ -250,19 +305,22 @@ static void forget_lease(struct entry *e)
     w->lock = NULL;
     w->reports = NULL;
     w->n_reports = 0;
-    w->may_exist = w->is_granted = false;
+    w->may_exist = false;
+    w->is_granted = false;
 }
 
 /* ---- waiting ------------------------------------------------------------- */
 
+/* The timeout of a grant or an Acquire: the rest of the wait and the grace, but
+ * at most the call timeout. */
 static uint64_t request_timeout_ms(const struct pawl_waiter *w)
 {
     const struct pawl *p = w->entry.engine->p;
     uint64_t now_ms = clock_boot_ms();
     uint64_t left_ms = w->deadline_ms > now_ms ? w->deadline_ms - now_ms : 0;
 
-    left_ms = MIN(left_ms, p->call_timeout_ms) + pawl_scaled_ms(p, GRACE_MS);
-    return MIN(left_ms, p->call_timeout_ms);
+    left_ms = MIN(left_ms, p->call_timeout_ms); /* or the sum could overflow */
+    return MIN(left_ms + pawl_scaled_ms(p, GRACE_MS), p->call_timeout_ms);
 }
 
 static uint64_t cleanup_timeout_ms(const struct pawl_waiter *w)
@@ -270,15 +328,17 @@ static uint64_t cleanup_timeout_ms(const struct pawl_waiter *w)
     const struct pawl *p = w->entry.engine->p;
 
     return MIN(pawl_scaled_ms(p, CLEANUP_MS),
-               w->end_timeout_ms > 0 ? w->end_timeout_ms : p->call_timeout_ms);
+               w->is_ending ? w->end_timeout_ms : p->call_timeout_ms);
 }
 
-/* Does the wait go on after this failure? A try only replaces its lease. */
+/* Does the wait go on after this failure? A try goes on only after the loss of
+ * its lease, which it replaces. */
 static bool waits_on(const struct pawl_waiter *w, enum pawl_status st,
                      bool may_pass)
 {
-    return may_pass && (st == PAWL_LOST || !w->acquire.try_only) &&
-           clock_boot_ms() < w->deadline_ms;
+    bool ends_try = w->acquire.try_only && st != PAWL_LOST;
+
+    return may_pass && !ends_try && clock_boot_ms() < w->deadline_ms;
 }
 
 static struct pawl_lock_result *
@@ -304,24 +364,38 @@ static enum pawl_status lock_not_acquired(struct pawl *p, bool is_campaign,
                      r->holder_token);
 }
 
+/* The response of Acquire has the key, and is evidence that it exists. */
+static void take_key(struct pawl_waiter *w, const Pawl__V1__AcquireResponse *r)
+{
+    struct pawl_keepalive *k = w->hold.keepalive;
+
+    ASSERT(w->lock == NULL);
+    w->lock = lock_result(r);
+    w->is_granted = r->acquired;
+    k->has_lock_key = true;
+    k->acquired_ms = clock_boot_ms();
+    keepalive_update(k);
+    start_following(w->entry.engine);
+}
+
 static void on_acquired(struct entry *e, struct reply *reply)
 {
     struct pawl_waiter *w = (struct pawl_waiter *)e;
-    const Pawl__V1__AcquireResponse *r = reply->result;
+    const Pawl__V1__AcquireResponse *r = reply->result; /* NULL: a failure */
+    bool has_key = r != NULL && r->token != 0;
+    bool is_failed_try = r != NULL && !r->acquired && w->acquire.try_only;
 
-    w->may_exist |= reply->maybe_applied || (r != NULL && r->token != 0);
+    if (has_key || reply->maybe_applied) {
+        w->may_exist = true;
+    }
     if (w->state != WAITING) {
         return;
     }
-    if (r != NULL && !r->acquired && w->acquire.try_only) {
+    if (is_failed_try) {
         give_up(w, lock_not_acquired(e->engine->p, w->acquire.campaign, r),
                 NULL);
     } else if (r != NULL) {
-        w->lock = lock_result(r);
-        w->is_granted = r->acquired;
-        w->hold.keepalive->acquired_ms = clock_boot_ms();
-        keepalive_update(w->hold.keepalive);
-        start_following(e->engine);
+        take_key(w, r);
     } else if (reply->status == PAWL_LOST || reply->cause == CAUSE_NO_LEASE) {
         keepalive_end(w->hold.keepalive, PAWL_LOST, NULL);
     } else if (!waits_on(w, reply->status, reply->may_pass)) {
@@ -329,19 +403,36 @@ static void on_acquired(struct entry *e, struct reply *reply)
     }
 }
 
+static void send_acquire(struct pawl_waiter *w, const struct pawl_keepalive *k)
+{
+    w->acquire.lease = k->lease;
+    entry_call(&w->entry,
+               &(struct request){REQUEST("/pawl.v1.Lock/Acquire", &w->acquire,
+                                         pawl__v1, acquire),
+                                 .is_patient = !w->acquire.try_only,
+                                 .timeout_ms = request_timeout_ms(w),
+                                 .convert = message_convert},
+               on_acquired);
+}
+
 static void begin_hold(struct pawl_waiter *w)
 {
+    ASSERT(w->state == WAITING);
+    ASSERT(w->is_granted);
     w->state = HOLDING;
     w->hold.keepalive->is_relied_on = true;
     w->lock->ttl_s = (int64_t)w->hold.keepalive->ttl_ms / 1000;
     w->lock->delay_s = w->delay_s;
     w->hold.lock = w->lock;
     w->hold.fence = (struct pawl_fence){w->lock->key, w->lock->token};
-    (void)entry_set_ready(&w->entry, READY_NOW);
+    entry_set_ready(&w->entry, READY_NOW);
 }
 
+/* The lease has ended. Unless that ends the wait, the lease is revoked and
+ * forgotten, so that a later step grants a new one. */
 static void replace_lease(struct pawl_waiter *w, struct pawl_keepalive *k)
 {
+    ASSERT(k->state >= LEASE_ENDED);
     if (k->state == LEASE_ENDED && !waits_on(w, k->entry.status, k->may_pass)) {
         give_up(w, k->entry.status, k->entry.error);
         w->entry.symptoms = k->entry.symptoms;
@@ -358,31 +449,15 @@ static bool needs_evidence(const struct pawl_keepalive *k)
     return keepalive_evident_ms(k) < clock_boot_ms() + k->ttl_ms / 3;
 }
 
-static void go_on_waiting(struct pawl_waiter *w)
+/* The key is in the queue, and its lease is being renewed. */
+static void wait_for_grant(struct pawl_waiter *w, struct pawl_keepalive *k)
 {
-    struct pawl_keepalive *k = w->hold.keepalive;
-    bool is_patient = !w->acquire.try_only;
+    /* A grant may be old. With little time left, it waits for a renewal. */
+    bool trusts_grant =
+        w->is_granted && pawl_keepalive_left_ms(k) >= k->ttl_ms / 3;
 
-    if (w->end_timeout_ms > 0) {
-        give_up(w, PAWL_TIMEOUT, "interrupted");
-    } else if (k == NULL) {
-        w->hold.keepalive = keepalive_grant(&w->entry, w->ttl_s, w->delay_s,
-                                            request_timeout_ms(w), is_patient);
-    } else if (w->entry.call != NULL || k->state == LEASE_GRANTING) {
-        return;
-    } else if (k->state != LEASE_RENEWING) {
-        replace_lease(w, k);
-    } else if (w->lock == NULL) {
-        w->acquire.lease = k->lease;
-        entry_call(&w->entry,
-                   &(struct request){REQUEST("/pawl.v1.Lock/Acquire",
-                                             &w->acquire, pawl__v1, acquire),
-                                     .is_patient = is_patient,
-                                     .timeout_ms = request_timeout_ms(w),
-                                     .convert = message_convert},
-                   on_acquired);
-    } else if (w->is_granted && pawl_keepalive_left_ms(k) >= k->ttl_ms / 3) {
-        begin_hold(w); /* with less time, the grant waits for a renewal */
+    if (trusts_grant) {
+        begin_hold(w);
     } else if (clock_boot_ms() >= w->deadline_ms) {
         give_up(w, PAWL_NOT_ACQUIRED,
                 "pawl: the lock was not free within the wait time");
@@ -400,13 +475,52 @@ static void go_on_waiting(struct pawl_waiter *w)
     }
 }
 
+/* Gets the first thing that the waiter lacks: a lease, a key, or the grant. */
+static void go_on_waiting(struct pawl_waiter *w)
+{
+    struct pawl_keepalive *k = w->hold.keepalive;
+    bool is_patient = !w->acquire.try_only;
+
+    if (w->is_ending) {
+        give_up(w, PAWL_TIMEOUT, "interrupted");
+    } else if (k == NULL) {
+        w->hold.keepalive = keepalive_grant(&w->entry, w->ttl_s, w->delay_s,
+                                            request_timeout_ms(w), is_patient);
+    } else if (w->entry.call != NULL || k->state == LEASE_GRANTING) {
+        return; /* the reply wakes the waiter */
+    } else if (k->state != LEASE_RENEWING) {
+        replace_lease(w, k);
+    } else if (w->lock == NULL) {
+        send_acquire(w, k);
+    } else {
+        wait_for_grant(w, k);
+    }
+}
+
 /* ---- leaving ------------------------------------------------------------- */
 
 static void on_released(struct entry *e, struct reply *reply)
 {
+    struct pawl_waiter *w = (struct pawl_waiter *)e;
+
+    ASSERT(w->state == RELEASING);
     entry_set_status(e, reply->status, NULL);
-    ((struct pawl_waiter *)e)->state =
-        reply->status == PAWL_OK ? LEAVING : OVER;
+    w->state = reply->status == PAWL_OK ? LEAVING : OVER;
+}
+
+static void end_lost_hold(struct pawl_waiter *w)
+{
+    char why[PAWL_ERROR_BYTES];
+
+    pawl_keepalive_error(w->hold.keepalive, why, sizeof(why));
+    give_up(
+        w,
+        pawl_fail(w->entry.engine->p, PAWL_LOST, "the lock is lost: %s", why),
+        NULL);
+    w->may_exist = false; /* a failed revoke must not hide the loss */
+    if (w->delay_s > 0) {
+        w->state = OVER; /* a revoke would skip the lock-delay */
+    }
 }
 
 /* The lock is released before the lease is revoked, because the revoke may be
@@ -414,17 +528,11 @@ static void on_released(struct entry *e, struct reply *reply)
  * the lease. */
 static void end_hold(struct pawl_waiter *w)
 {
-    char why[PAWL_ERROR_BYTES];
-
+    ASSERT(w->state == HOLDING);
+    ASSERT(w->lock != NULL);
     entry_cancel_call(&w->entry);
     if (pawl_keepalive_status(w->hold.keepalive) == PAWL_LOST) {
-        pawl_keepalive_error(w->hold.keepalive, why, sizeof(why));
-        give_up(w,
-                pawl_fail(w->entry.engine->p, PAWL_LOST, "the lock is lost: %s",
-                          why),
-                NULL);
-        w->may_exist = false;
-        w->state = w->delay_s > 0 ? OVER : LEAVING; /* the delay must pass */
+        end_lost_hold(w);
         return;
     }
     w->state = RELEASING;
@@ -440,48 +548,57 @@ static void end_hold(struct pawl_waiter *w)
                on_released);
 }
 
+/* The revoke has failed, so the key may stay until its lease expires. */
+static void report_lease_left(struct pawl_waiter *w)
+{
+    struct entry *e = &w->entry;
+    enum pawl_status st =
+        pawl_fail(e->engine->p, PAWL_MAYBE_APPLIED,
+                  "maybe applied: %s; its lease may be left: %s",
+                  e->status == PAWL_OK ? "the lock is released" : e->error,
+                  w->hold.keepalive->entry.error);
+
+    entry_set_status(e, st, NULL);
+}
+
 static void leave(struct pawl_waiter *w)
 {
     struct pawl_keepalive *k = w->hold.keepalive;
     struct entry *e = &w->entry;
     bool is_released = e->status == PAWL_OK;
+    uint64_t timeout_ms =
+        is_released ? w->end_timeout_ms : cleanup_timeout_ms(w);
+    bool has_revoke_failed;
 
     entry_cancel_call(e);
-    if (k != NULL &&
-        !keepalive_revoke(k, is_released ? w->end_timeout_ms
-                                         : cleanup_timeout_ms(w))) {
-        return;
+    if (k != NULL && !keepalive_revoke(k, timeout_ms)) {
+        return; /* the lease wakes the waiter when the revoke has ended */
     }
     w->state = OVER;
-    if (k != NULL && k->entry.status != PAWL_OK && w->may_exist &&
-        e->status != PAWL_OTHER_CLUSTER) {
-        entry_set_status(
-            e,
-            pawl_fail(e->engine->p, PAWL_MAYBE_APPLIED,
-                      "maybe applied: %s; its lease may be left: %s",
-                      is_released ? "the lock is released" : e->error,
-                      k->entry.error),
-            NULL);
+    has_revoke_failed = k != NULL && k->entry.status != PAWL_OK;
+    if (has_revoke_failed && w->may_exist && e->status != PAWL_OTHER_CLUSTER) {
+        report_lease_left(w);
     }
 }
 
 static void step_waiter(struct entry *e)
 {
     struct pawl_waiter *w = (struct pawl_waiter *)e;
+    bool has_live_key =
+        w->lock != NULL && w->hold.keepalive->state == LEASE_RENEWING;
 
-    if (w->lock != NULL && e->call == NULL &&
-        w->hold.keepalive->state == LEASE_RENEWING) {
+    if (has_live_key && e->call == NULL) {
         check_key(w);
     }
     if (w->state == WAITING) {
         go_on_waiting(w);
-    } else if (w->state == HOLDING && w->end_timeout_ms > 0) {
+    } else if (w->state == HOLDING && w->is_ending) {
         end_hold(w);
     } else if (w->state == LEAVING) {
         leave(w);
     }
-    if (w->state == OVER && e->ready_ms != READY_NOW) {
-        (void)entry_set_ready(e, READY_NOW);
+    if (w->state == OVER && !entry_is_ready(e)) {
+        entry_set_ready(e, READY_NOW);
     }
 }
 
@@ -524,10 +641,11 @@ static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
     if (error != NULL) {
         return pawl_fail(p, PAWL_INVALID, "%s", error);
     }
-    w = *waiter = entry_open(p, &kind);
+    w = entry_open(p, &kind);
     if (w == NULL) {
         return PAWL_LIMIT;
     }
+    *waiter = w;
     pawl__v1__acquire_request__init(&w->acquire);
     w->acquire.name = bytes_to(result_bytes(w, bytes_to(name)));
     w->acquire.value =
@@ -579,9 +697,10 @@ static enum pawl_status finish(struct pawl *p, struct pawl_waiter *w)
 {
     enum pawl_status st;
 
+    w->is_ending = true;
     w->end_timeout_ms = p->call_timeout_ms;
     entry_wake(&w->entry);
-    (void)entry_await(&w->entry, -1); /* each call has a timeout */
+    (void)entry_await(&w->entry, WAIT_FOREVER); /* each call has a timeout */
     st = entry_report(p, &w->entry);
     entry_unlock(&w->entry);
     entry_close(&w->entry);
@@ -597,9 +716,24 @@ enum pawl_status pawl_waiter_finish(struct pawl *p, struct pawl_waiter *w,
         return finish(p, w);
     }
     entry_close_fd(&w->entry);
-    w->entry.ready_ms = 0;
+    w->entry.ready_ms = READY_NEVER; /* until the release is over */
     entry_unlock(&w->entry);
     return pawl_succeed(p);
+}
+
+/* Waits until the wait is over, or until cancel_fd is readable. */
+static void wait_or_cancel(struct pawl_waiter *w, int cancel_fd)
+{
+    enum { CANCEL, WAITER };
+    struct pollfd fds[] = {
+        [CANCEL] = {cancel_fd, POLLIN, 0}, [WAITER] = {-1, POLLIN, 0}};
+
+    while (!pawl_waiter_wait(w, 0) && fds[CANCEL].revents == 0) {
+        fds[WAITER].fd = pawl_waiter_fd(w);
+        /* After a signal, the loop polls again. */
+        (void)poll(fds, ARRAY_LENGTH(fds),
+                   fds[WAITER].fd >= 0 ? -1 : NO_DESCRIPTOR_MS);
+    }
 }
 
 static enum pawl_status wait_for(struct pawl *p, struct pawl_bytes name,
@@ -607,23 +741,23 @@ static enum pawl_status wait_for(struct pawl *p, struct pawl_bytes name,
                                  const struct pawl_lock_options *options,
                                  struct pawl_hold **hold)
 {
-    struct pollfd fds[] = {{-1, POLLIN, 0}, {-1, POLLIN, 0}};
     struct pawl_lock_options o;
     struct pawl_waiter *w;
     enum pawl_status st;
+    int cancel_fd;
 
     *hold = NULL;
     options_copy(&o, sizeof(o), options);
-    fds[0].fd = o.cancel_fd != NULL ? *o.cancel_fd : -1;
+    cancel_fd = o.cancel_fd != NULL ? *o.cancel_fd : -1;
     o.cancel_fd = NULL;
     st = start(p, name, value, &o, &w);
     if (w == NULL) {
         return st;
     }
-    while (!pawl_waiter_wait(w, fds[0].fd < 0 ? -1 : 0) &&
-           fds[0].revents == 0) {
-        fds[1].fd = pawl_waiter_fd(w);
-        (void)poll(fds, 2, fds[1].fd >= 0 ? -1 : NO_DESCRIPTOR_MS);
+    if (cancel_fd >= 0) {
+        wait_or_cancel(w, cancel_fd);
+    } else {
+        (void)pawl_waiter_wait(w, WAIT_FOREVER); /* it has its own deadline */
     }
     return pawl_waiter_finish(p, w, hold);
 }
@@ -645,9 +779,12 @@ enum pawl_status pawl_election_hold(struct pawl *p, struct pawl_bytes name,
 
 enum pawl_status pawl_hold_release(struct pawl *p, struct pawl_hold *hold)
 {
+    struct pawl_waiter *w;
+
     if (hold == NULL) {
         return PAWL_OK;
     }
-    entry_lock(&hold->keepalive->entry);
-    return finish(p, CONTAINER_OF(hold, struct pawl_waiter, hold));
+    w = CONTAINER_OF(hold, struct pawl_waiter, hold);
+    entry_lock(&w->entry);
+    return finish(p, w);
 }

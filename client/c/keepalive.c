@@ -14,7 +14,11 @@
 
 #include <stdio.h>
 
-#define BATCH_MAX 1000
+#define BATCH_MAX 1000 /* the most leases in one renewal */
+/* The first group has the TTLs below this; each further one doubles it. */
+#define FIRST_GROUP_MS 2000
+/* The result of a renewal that shows nothing about a lease. */
+#define TTL_UNKNOWN (-1)
 /* The pause after a renewal that was not confirmed: a part of the TTL. */
 #define RETRY_PART 20
 #define RETRY_MAX_MS 250
@@ -26,7 +30,7 @@ struct renewer {
     struct entry entry;
     Pawl__V1__RenewRequest message;
     int64_t leases[BATCH_MAX];
-    uint64_t sent_ms;
+    uint64_t sent_ms; /* when the last attempt began */
     /* An etcd renews one lease in each call. */
     bool is_etcd;
     Etcdserverpb__LeaseKeepAliveRequest single;
@@ -39,7 +43,7 @@ void keepalive_end(struct pawl_keepalive *k, enum pawl_status st,
         k->state = LEASE_ENDED;
         k->may_pass = st == PAWL_LOST;
         entry_set_status(&k->entry, st, text);
-        (void)entry_set_ready(&k->entry, READY_NOW);
+        entry_set_ready(&k->entry, READY_NOW);
     }
 }
 
@@ -60,29 +64,41 @@ uint64_t keepalive_evident_ms(const struct pawl_keepalive *k)
            pawl_scaled_ms(g->p, SILENCE_MS);
 }
 
+/* Moves the loss of the lease to until_ms. Returns false if it is too late for
+ * that: a loss that the program may have seen is final. */
+static bool move_loss(struct pawl_keepalive *k, uint64_t until_ms)
+{
+    bool is_in_time;
+
+    if (k->is_relied_on && pawl_keepalive_left_ms(k) == 0) {
+        return false;
+    }
+    k->lacks_evidence = until_ms < k->valid_ms;
+    /* The descriptor may have become readable since the clock was read. */
+    is_in_time = entry_postpone_ready(&k->entry, until_ms);
+    return is_in_time || !k->is_relied_on;
+}
+
 void keepalive_update(struct pawl_keepalive *k)
 {
-    bool was_valid = pawl_keepalive_left_ms(k) > 0;
     uint64_t until_ms = k->valid_ms;
 
     if (k->state != LEASE_RENEWING) {
         return;
     }
-    if (k->acquired_ms > 0) {
+    if (k->has_lock_key) {
         until_ms = MIN(until_ms, keepalive_evident_ms(k));
     }
-    if (was_valid || !k->is_relied_on) {
-        k->lacks_evidence = until_ms < k->valid_ms;
-        was_valid = entry_set_ready(&k->entry, until_ms);
-    }
-    if (!was_valid && k->is_relied_on) {
+    if (!move_loss(k, until_ms)) {
         keepalive_end(k, PAWL_LOST, expiry_reason(k));
     }
     entry_wake(&k->entry);
 }
 
+/* A server has confirmed ttl_s for a request that was sent at sent_ms. */
 static void set_valid(struct pawl_keepalive *k, uint64_t sent_ms, int64_t ttl_s)
 {
+    ASSERT(k->state == LEASE_RENEWING);
     k->ttl_ms = (uint64_t)MAX(ttl_s - k->delay_s, 1) * 1000;
     k->due_ms = sent_ms + k->ttl_ms / 3;
     k->valid_ms = sent_ms + k->ttl_ms;
@@ -92,11 +108,14 @@ static void set_valid(struct pawl_keepalive *k, uint64_t sent_ms, int64_t ttl_s)
 
 /* ---- renewals ------------------------------------------------------------ */
 
+/* Returns the engine's pointer to the renewer of the lease's group. */
 static struct entry **renewer_of(const struct pawl_keepalive *k)
 {
+    uint64_t group_end_ms = FIRST_GROUP_MS;
     size_t group = 0;
 
-    while (group + 1 < LEASE_GROUPS && k->ttl_ms >> group >= 2000) {
+    while (group + 1 < LEASE_GROUPS && k->ttl_ms >= group_end_ms) {
+        group_end_ms *= 2;
         group++;
     }
     return &k->entry.engine->renewers[group];
@@ -113,7 +132,8 @@ static int compare_due(const struct pawl_keepalive *a,
     return (a->due_ms > b->due_ms) - (a->due_ms < b->due_ms);
 }
 
-/* An attempt also takes the leases that are due soon, so that they gather. */
+/* Builds the request for one attempt of a renewal, with the most urgent leases.
+ * It also takes those that are due soon, so that they gather in few calls. */
 static void choose_leases(void *context)
 {
     struct renewer *r = context;
@@ -124,13 +144,15 @@ static void choose_leases(void *context)
     entry_lock(&r->entry);
     HASH_SORT(g->leases, compare_due);
     for (struct pawl_keepalive *k = g->leases; k != NULL; k = k->hh.next) {
+        bool is_due_soon = k->due_ms <= r->sent_ms + k->ttl_ms / 6;
+
         if (!renews(r, k)) {
             continue;
         }
-        k->place = 0;
-        if (n < n_max && k->due_ms <= r->sent_ms + k->ttl_ms / 6) {
-            r->leases[n++] = k->lease;
+        k->is_in_renewal = is_due_soon && n < n_max;
+        if (k->is_in_renewal) {
             k->place = n;
+            r->leases[n++] = k->lease;
         }
     }
     entry_unlock(&r->entry);
@@ -141,16 +163,28 @@ static void choose_leases(void *context)
     r->single.id = r->leases[0];
 }
 
-static void take_ttl(const struct renewer *r, struct pawl_keepalive *k,
-                     const void *response)
+/* Returns the new TTL of the lease, 0 if it has ended, or a negative number if
+ * the response does not show either. */
+static int64_t ttl_in_response(const struct renewer *r,
+                               const struct pawl_keepalive *k,
+                               const void *response)
 {
     const Etcdserverpb__LeaseKeepAliveResponse *one = response;
     const Pawl__V1__RenewResponse *all = response;
-    int64_t ttl_s = r->is_etcd                ? MAX(one->ttl, 0)
-                    : k->place <= all->n_ttls ? all->ttls[k->place - 1]
-                                              : -1;
 
-    k->place = 0; /* another TTL may move it to another group */
+    if (r->is_etcd) {
+        return MAX(one->ttl, 0);
+    }
+    return k->place < all->n_ttls ? all->ttls[k->place] : TTL_UNKNOWN;
+}
+
+static void take_ttl(const struct renewer *r, struct pawl_keepalive *k,
+                     const void *response)
+{
+    int64_t ttl_s = ttl_in_response(r, k, response);
+
+    ASSERT(k->is_in_renewal);
+    k->is_in_renewal = false; /* another TTL may move it to another group */
     if (ttl_s > 0) {
         set_valid(k, r->sent_ms, ttl_s);
     } else if (ttl_s == 0) {
@@ -166,6 +200,7 @@ static void take_ttl(const struct renewer *r, struct pawl_keepalive *k,
 static void on_renewed(struct entry *e, struct reply *reply)
 {
     struct renewer *r = (struct renewer *)e;
+    bool lacks_method = reply->status == PAWL_UNSUPPORTED && !reply->may_pass;
 
     for (struct pawl_keepalive *k = e->engine->leases; k != NULL;
          k = k->hh.next) {
@@ -177,40 +212,54 @@ static void on_renewed(struct entry *e, struct reply *reply)
             keepalive_end(k, reply->status, NULL);
         } else if (!renews(r, k)) {
             continue;
-        } else if (reply->status == PAWL_OK && k->place > 0) {
+        } else if (reply->status == PAWL_OK && k->is_in_renewal) {
             take_ttl(r, k, reply->result);
         } else if (reply->status != PAWL_OK && k->due_ms <= clock_boot_ms()) {
+            /* The lease is still valid, but the program can read the error. */
             entry_set_status(&k->entry, PAWL_OK, NULL);
         }
     }
-    if (reply->status == PAWL_UNSUPPORTED && !reply->may_pass && !r->is_etcd) {
+    if (lacks_method && !r->is_etcd) {
         r->is_etcd = true;
         e->pause_ms = 0;
     }
 }
 
-static void step_renewer(struct entry *e)
+/* choose_leases() fills the message. ttl_ms is the group's shortest TTL. */
+static struct request renewal_request(struct renewer *r, uint64_t ttl_ms)
 {
-    struct renewer *r = (struct renewer *)e;
-    struct request request =
-        r->is_etcd ? (struct request){ETCD_REQUEST(
-                         "Lease/LeaseKeepAlive", &r->single, lease_keep_alive)}
-                   : (struct request){REQUEST("/pawl.v1.Lease/Renew",
-                                              &r->message, pawl__v1, renew)};
-    uint64_t due_ms = NO_DEADLINE, ttl_ms = UINT32_MAX;
+    struct request request;
 
-    for (struct pawl_keepalive *k = e->engine->leases; k != NULL;
-         k = k->hh.next) {
-        if (renews(r, k)) {
-            due_ms = MIN(due_ms, k->due_ms);
-            ttl_ms = MIN(ttl_ms, k->ttl_ms);
-        }
+    if (r->is_etcd) {
+        request = (struct request){
+            ETCD_REQUEST("Lease/LeaseKeepAlive", &r->single, lease_keep_alive)};
+    } else {
+        request = (struct request){
+            REQUEST("/pawl.v1.Lease/Renew", &r->message, pawl__v1, renew)};
     }
+    /* A renewal is due after a third of the TTL. The rest is two attempts. */
     request.timeout_ms = ttl_ms * 2 / 3;
     request.renewal_ms = ttl_ms / 3;
     request.prepare = choose_leases;
     request.convert = message_convert;
-    if (e->call == NULL && due_ms <= clock_boot_ms()) {
+    return request;
+}
+
+static void step_renewer(struct entry *e)
+{
+    struct renewer *r = (struct renewer *)e;
+    uint64_t first_due_ms = NO_DEADLINE, shortest_ttl_ms = UINT32_MAX;
+
+    for (struct pawl_keepalive *k = e->engine->leases; k != NULL;
+         k = k->hh.next) {
+        if (renews(r, k)) {
+            first_due_ms = MIN(first_due_ms, k->due_ms);
+            shortest_ttl_ms = MIN(shortest_ttl_ms, k->ttl_ms);
+        }
+    }
+    if (e->call == NULL && first_due_ms <= clock_boot_ms()) {
+        struct request request = renewal_request(r, shortest_ttl_ms);
+
         entry_call(e, &request, on_renewed);
     }
 }
@@ -222,6 +271,13 @@ void keepalive_wake_renewer(struct pawl_keepalive *k)
     entry_wake(*renewer_of(k));
 }
 
+/* Returns at_ms, or NO_DEADLINE if that time has passed. */
+static uint64_t if_future(uint64_t at_ms, uint64_t now_ms)
+{
+    return at_ms > now_ms ? at_ms : NO_DEADLINE;
+}
+
+/* A lease has two times: when its renewal is due, and when it is lost. */
 static void step_lease(struct entry *e)
 {
     static const struct entry_kind renewer = {sizeof(struct renewer),
@@ -242,8 +298,8 @@ static void step_lease(struct entry *e)
         keepalive_end(k, PAWL_LOST, expiry_reason(k));
     }
     entry_wake(e->owner);
-    entry_wake_at(e, MIN(now_ms < k->due_ms ? k->due_ms : NO_DEADLINE,
-                         now_ms < e->ready_ms ? e->ready_ms : NO_DEADLINE));
+    entry_wake_at(
+        e, MIN(if_future(k->due_ms, now_ms), if_future(e->ready_ms, now_ms)));
 }
 
 static void release_lease(struct entry *e)
@@ -261,13 +317,18 @@ static void add_lease(struct pawl_keepalive *k, int64_t key)
     HASH_ADD(hh, k->entry.engine->leases, key, sizeof(k->key), k);
 }
 
+/* Returns an unused id in the engine's block. Its counter wraps around. */
 static int64_t next_id(struct engine *g)
 {
-    const int64_t size = INT64_C(1) << LEASE_COUNTER_BITS;
+    const int64_t counter_mask = (INT64_C(1) << LEASE_COUNTER_BITS) - 1;
+    const int64_t block_start = g->last_lease & ~counter_mask;
     struct pawl_keepalive *used;
 
+    ASSERT(block_start > 0);
     do {
-        g->last_lease += g->last_lease % size == size - 1 ? 1 - size : 1;
+        int64_t counter = g->last_lease & counter_mask;
+
+        g->last_lease = block_start | ((counter + 1) & counter_mask);
         HASH_FIND(hh, g->leases, &g->last_lease, sizeof(int64_t), used);
     } while (used != NULL);
     return g->last_lease;
@@ -284,12 +345,13 @@ static void on_granted(struct entry *e, struct reply *reply)
         keepalive_end(k, reply->status, NULL);
         k->may_pass = reply->may_pass;
         if (reply->status == PAWL_EXISTS) {
+            /* The id is taken. The owner tries the next, as after a loss. */
             k->may_pass = true;
             e->status = PAWL_LOST;
         }
     } else if (k->state == LEASE_GRANTING) {
         k->state = LEASE_RENEWING;
-        set_valid(k, k->due_ms, r->ttl);
+        set_valid(k, k->grant_sent_ms, r->ttl);
     }
 }
 
@@ -302,10 +364,11 @@ struct pawl_keepalive *keepalive_grant(struct entry *owner, int64_t ttl_s,
     struct pawl_keepalive *k = entry_new(owner->engine, owner, &kind);
 
     etcdserverpb__lease_grant_request__init(&k->grant);
-    k->grant.id = k->lease = next_id(owner->engine);
+    k->lease = next_id(owner->engine);
+    k->grant.id = k->lease;
     k->grant.ttl = ttl_s + delay_s;
     k->delay_s = delay_s;
-    k->due_ms = clock_boot_ms(); /* the TTL counts from here */
+    k->grant_sent_ms = clock_boot_ms();
     k->entry.pause_ms = owner->pause_ms;
     owner->pause_ms = 0;
     add_lease(k, k->lease);
@@ -321,10 +384,16 @@ struct pawl_keepalive *keepalive_grant(struct entry *owner, int64_t ttl_s,
 
 static void on_revoked(struct entry *e, struct reply *reply)
 {
-    bool ok = reply->status == PAWL_OK || reply->status == PAWL_NOT_FOUND;
+    struct pawl_keepalive *k = (struct pawl_keepalive *)e;
+    bool is_gone = reply->status == PAWL_OK || reply->status == PAWL_NOT_FOUND;
 
-    ((struct pawl_keepalive *)e)->state = LEASE_GONE;
-    entry_set_status(e, ok ? PAWL_OK : reply->status, ok ? "" : NULL);
+    ASSERT(k->state == LEASE_REVOKING);
+    k->state = LEASE_GONE;
+    if (is_gone) {
+        entry_set_status(e, PAWL_OK, "");
+    } else {
+        entry_set_status(e, reply->status, NULL);
+    }
     entry_wake(e->owner);
 }
 
@@ -362,6 +431,9 @@ struct pawl_keepalive *pawl_keepalive_start(struct pawl *p, int64_t lease,
         k->lease = lease;
         k->is_relied_on = true;
         k->ttl_ms = (uint64_t)MAX(ttl_s, 1) * 1000;
+        /* The age of the lease is unknown. So it is renewed at once, and counts
+         * as valid for only half of its TTL until then. */
+        k->due_ms = 0;
         k->entry.ready_ms = clock_boot_ms() + k->ttl_ms / 2;
         add_lease(k, (int64_t)random_u64() | INT64_MIN);
         entry_unlock(&k->entry);

@@ -1,6 +1,7 @@
 /*
  * keepalive.h - a lease in the engine. It wakes its owner after each change.
  * All functions are for the engine's thread, with the mutex.
+ * docs/lock-protocol.md defines *valid*, *block* and *evidence*.
  *
  *     GRANTING ---> RENEWING ---> ENDED ---> REVOKING ---> GONE
  *
@@ -17,7 +18,9 @@
 #define LEASE_COUNTER_BITS 24 /* the other bits of an id are its block */
 
 struct pawl_keepalive {
-    struct entry entry; /* ready_ms: valid_ms, or the end of the evidence */
+    /* The entry becomes ready when the lease is lost: at valid_ms, or earlier
+     * at keepalive_evident_ms(). */
+    struct entry entry;
     enum {
         LEASE_GRANTING,
         LEASE_RENEWING,
@@ -26,26 +29,32 @@ struct pawl_keepalive {
         LEASE_GONE
     } state;
     int64_t lease;
-    /* The key in engine->leases: lease, or negative for the program's leases.
-     */
+    /* The key in engine->leases. It is the id if the engine has granted the
+     * lease. A program may keep one lease alive twice, so each of its
+     * keepalives gets a random negative key. */
     int64_t key;
     UT_hash_handle hh;
-    uint64_t ttl_ms;   /* without delay_s */
-    int64_t delay_s;   /* a part of the TTL that the holder must not rely on */
-    uint64_t due_ms;   /* the time for the next renewal */
-    uint64_t valid_ms; /* the end of the lease's validity */
-    uint64_t acquired_ms;  /* when Acquire returned its key; 0: it has none */
-    size_t place;          /* in the running renewal, from 1; 0: none */
-    bool is_relied_on;     /* the lease is lost for good once it is not valid */
-    bool lacks_evidence;   /* ready_ms is before valid_ms */
-    bool is_missing;       /* there is nothing to revoke */
-    bool may_pass;         /* in ENDED: another lease may succeed */
+    uint64_t ttl_ms; /* without delay_s */
+    int64_t delay_s; /* a part of the TTL that the holder must not rely on */
+    uint64_t grant_sent_ms; /* the first TTL counts from here */
+    uint64_t due_ms;        /* the time for the next renewal */
+    uint64_t valid_ms;      /* the end of the lease's validity */
+    bool has_lock_key;      /* Acquire has returned a key with this lease */
+    uint64_t acquired_ms;   /* when it has last done so */
+    bool is_in_renewal;     /* the running attempt of its renewer has it */
+    size_t place;           /* its index in that request and in the response */
+    bool is_relied_on;   /* the lease is lost for good once it is not valid */
+    bool lacks_evidence; /* ready_ms is before valid_ms */
+    bool is_missing;     /* the grant has failed: there is nothing to revoke */
+    bool may_pass;       /* in ENDED: another lease may succeed */
     struct buffer session; /* the lease as a session; empty with an etcd */
     Etcdserverpb__LeaseGrantRequest grant;
     Etcdserverpb__LeaseRevokeRequest revoke;
 };
 
-/* Grants a lease in the engine's block, and renews it. */
+/* Grants a lease in the engine's block, and renews it. timeout_ms and
+ * is_patient are for the grant, as in struct request. The grant takes over the
+ * owner's pause. The owner frees the lease with entry_stop(). */
 struct pawl_keepalive *keepalive_grant(struct entry *owner, int64_t ttl_s,
                                        int64_t delay_s, uint64_t timeout_ms,
                                        bool is_patient);

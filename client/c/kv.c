@@ -48,6 +48,7 @@ Etcdserverpb__RangeRequest get_message(const struct range *range,
     return m;
 }
 
+/* The metadata pawl-min-revision, with the memory of its value. */
 struct min_revision {
     struct rpc_metadata item;
     char text[24];

@@ -143,7 +143,11 @@ static struct event_base *base_new(void)
     int fds[6];
     size_t n = 0;
 
-    while (n < ARRAY_LENGTH(fds) && (fds[n] = eventfd(0, EFD_CLOEXEC)) >= 0) {
+    while (n < ARRAY_LENGTH(fds)) {
+        fds[n] = eventfd(0, EFD_CLOEXEC);
+        if (fds[n] < 0) {
+            break;
+        }
         n++;
     }
     for (size_t i = 0; i < n; i++) {
@@ -348,10 +352,11 @@ void pawl_close(struct pawl *p)
 enum pawl_status pawl_on_connection(struct pawl *p, pawl_listener *listener,
                                     void *context)
 {
-    return listener_attach(p->common->listeners, &p->common->reachable,
-                           listener, context)
-               ? pawl_succeed(p)
-               : pawl_fail(p, PAWL_LIMIT, RESOURCES_ERROR);
+    if (!listener_attach(p->common->listeners, &p->common->reachable, listener,
+                         context)) {
+        return pawl_fail(p, PAWL_LIMIT, RESOURCES_ERROR);
+    }
+    return pawl_succeed(p);
 }
 
 const char *pawl_error(const struct pawl *p)

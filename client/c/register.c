@@ -5,6 +5,15 @@
  * it should be, one transaction puts it if it is still as it was last seen, and
  * reads it.
  *
+ *     TAKING ---> KEEPING ---> FAILED ---> CLOSING
+ *
+ * TAKING   the first put, which may overwrite the key of another client
+ * KEEPING  puts the key only if it has the own lease, or does not exist
+ * FAILED   an error that will not pass has occurred; the lease is revoked
+ * CLOSING  the program waits for the revoke
+ *
+ * KEEPING and FAILED may be skipped.
+ *
  * The lease is also the session of these writes. Without a sequence, a delayed
  * attempt to fill a vacancy would put its old value into the next vacancy. With
  * an etcd that can happen, and the next transaction corrects it.
@@ -20,14 +29,14 @@
 
 struct pawl_registration {
     struct entry entry; /* it is ready unless the program waits for a write */
-    /* Only while TAKING may it overwrite the key of another client. */
     enum { TAKING, KEEPING, FAILED, CLOSING } state;
     struct pawl_bytes key;
     struct buffer value;
     int64_t ttl_s;
     struct pawl_keepalive *lease;
     struct pawl_watch *watch;
-    struct listener listener;
+    struct listener listener; /* its state: is the key registered? */
+    /* The last transaction; a running call borrows these fields. */
     struct pawl_txn *txn;
     Etcdserverpb__TxnRequest message;
     struct rpc_metadata metadata[2];
@@ -36,59 +45,86 @@ struct pawl_registration {
     /* The last transaction has an earlier value, or an unknown outcome. Another
      * must follow even if the key looks right, to cancel delayed attempts. */
     bool is_outdated;
-    /* The newest known state of the key. */
-    int64_t revision, mod_revision, key_lease;
-    bool has_value;
+    /* The newest known state of the key, which is that at revision. */
+    int64_t revision;
+    int64_t mod_revision; /* 0: the key does not exist */
+    int64_t key_lease;
+    bool has_value; /* it has the program's value, or that value was refused */
 };
+
+static bool is_active(const struct pawl_registration *r)
+{
+    return r->state == TAKING || r->state == KEEPING;
+}
+
+static struct listeners *listeners_of(const struct pawl_registration *r)
+{
+    return r->entry.engine->p->common->listeners;
+}
 
 /* kv is NULL if the key does not exist at that revision. */
 static void note_key(struct pawl_registration *r, int64_t revision,
                      const struct pawl_kv *kv)
 {
-    if (revision >= r->revision) {
-        r->revision = revision;
-        r->mod_revision = kv != NULL ? kv->mod_revision : 0;
-        r->key_lease = kv != NULL ? kv->lease : 0;
-        r->has_value = kv != NULL && slice_equal(slice_from(kv->value),
-                                                 (struct slice){r->value.data,
-                                                                r->value.size});
+    struct slice wanted = {r->value.data, r->value.size};
+
+    if (revision < r->revision) {
+        return; /* the watch and the transactions may overtake each other */
     }
+    r->revision = revision;
+    r->mod_revision = kv != NULL ? kv->mod_revision : 0;
+    r->key_lease = kv != NULL ? kv->lease : 0;
+    r->has_value = kv != NULL && slice_equal(slice_from(kv->value), wanted);
 }
 
 /* Ends the program's wait, if any. text is as for entry_set_status(). */
 static void respond(struct pawl_registration *r, enum pawl_status st,
                     const char *text)
 {
-    if (r->entry.ready_ms != READY_NOW || r->state == FAILED) {
+    bool is_awaited = !entry_is_ready(&r->entry);
+
+    /* The reason of a failure is kept for pawl_registration_error(). */
+    if (is_awaited || r->state == FAILED) {
         entry_set_status(&r->entry, st, text);
-        (void)entry_set_ready(&r->entry, READY_NOW);
+        entry_set_ready(&r->entry, READY_NOW);
     }
 }
 
 static void fail(struct pawl_registration *r, enum pawl_status st,
                  const char *text)
 {
-    if (r->state < FAILED) {
+    if (is_active(r)) {
         r->state = FAILED;
         respond(r, st, text);
-        listener_fail(r->entry.engine->p->common->listeners, &r->listener);
+        listener_fail(listeners_of(r), &r->listener);
     }
+}
+
+/* Only the last event counts. A result without events is a read that has not
+ * found the key. */
+static void note_watch_result(struct pawl_registration *r,
+                              const struct pawl_watch_result *result)
+{
+    const struct pawl_event *last;
+
+    if (result->n_events == 0) {
+        note_key(r, result->header.revision, NULL);
+        return;
+    }
+    last = &result->events[result->n_events - 1];
+    note_key(r, last->kv.mod_revision, last->deleted ? NULL : &last->kv);
 }
 
 static void read_watch(struct pawl_registration *r)
 {
     char error[PAWL_ERROR_BYTES];
     struct pawl_watch_result *next;
-    enum pawl_status st;
+    enum pawl_status st = pawl_watch_next(r->watch, 0, &next);
 
-    while ((st = pawl_watch_next(r->watch, 0, &next)) == PAWL_OK) {
-        const struct pawl_event *last =
-            next->n_events > 0 ? &next->events[next->n_events - 1] : NULL;
-
-        note_key(r,
-                 last != NULL ? last->kv.mod_revision : next->header.revision,
-                 last != NULL && !last->deleted ? &last->kv : NULL);
+    while (st == PAWL_OK) {
+        note_watch_result(r, next);
         pawl_free(next);
+        st = pawl_watch_next(r->watch, 0, &next);
     }
     if (st != PAWL_TIMEOUT) {
         pawl_watch_error(r->watch, error, sizeof(error));
@@ -96,30 +132,21 @@ static void read_watch(struct pawl_registration *r)
     }
 }
 
-static void on_put(struct entry *e, struct reply *reply)
+static void on_put_failed(struct pawl_registration *r,
+                          const struct reply *reply)
 {
-    struct pawl_registration *r = (struct pawl_registration *)e;
-    const struct pawl_txn_result *t = reply->result;
-    const struct pawl_get_result *got =
-        t != NULL && t->n_responses > 0 ? t->responses[t->n_responses - 1].get
-                                        : NULL;
+    bool has_lease_ended =
+        reply->cause == CAUSE_NO_LEASE || reply->cause == CAUSE_SESSION;
+    bool is_result_lost = reply->status == PAWL_RESULT_LOST ||
+                          reply->status == PAWL_COMPARE_FAILED;
+    bool is_malformed = reply->result != NULL; /* a response without the read */
 
-    if (got != NULL) {
-        note_key(r, t->header.revision, got->n_kvs > 0 ? got->kvs : NULL);
-        if (r->state == TAKING && t->succeeded) {
-            r->state = KEEPING;
-            respond(r, PAWL_OK, "");
-            listener_set(e->engine->p->common->listeners, &r->listener, true);
-        }
-    } else if (reply->cause == CAUSE_NO_LEASE ||
-               reply->cause == CAUSE_SESSION) {
+    if (has_lease_ended) {
         keepalive_end(r->lease, PAWL_LOST, NULL);
-    } else if (reply->status == PAWL_RESULT_LOST ||
-               reply->status == PAWL_COMPARE_FAILED ||
-               (r->state == KEEPING && reply->may_pass)) {
-        r->is_outdated = true;
+    } else if (is_result_lost || (r->state == KEEPING && reply->may_pass)) {
+        r->is_outdated = true; /* so the next step tries again */
     } else if (r->state == TAKING) {
-        fail(r, t != NULL ? PAWL_INTERNAL : reply->status, NULL);
+        fail(r, is_malformed ? PAWL_INTERNAL : reply->status, NULL);
     } else if (r->state == KEEPING && !r->is_outdated) {
         r->has_value = true; /* the refused update is not repeated */
         respond(r, reply->status, NULL);
@@ -129,10 +156,40 @@ static void on_put(struct entry *e, struct reply *reply)
     }
 }
 
+/* Both branches of the transaction end with a read of the key. Returns NULL if
+ * t is NULL or lacks that read. */
+static const struct pawl_get_result *last_read(const struct pawl_txn_result *t)
+{
+    if (t == NULL || t->n_responses == 0) {
+        return NULL;
+    }
+    return t->responses[t->n_responses - 1].get;
+}
+
+static void on_put(struct entry *e, struct reply *reply)
+{
+    struct pawl_registration *r = (struct pawl_registration *)e;
+    const struct pawl_txn_result *t = reply->result;
+    const struct pawl_get_result *got = last_read(t);
+
+    if (got == NULL) {
+        on_put_failed(r, reply);
+        return;
+    }
+    note_key(r, t->header.revision, got->n_kvs > 0 ? got->kvs : NULL);
+    if (r->state == TAKING && t->succeeded) {
+        r->state = KEEPING;
+        respond(r, PAWL_OK, "");
+        listener_set(listeners_of(r), &r->listener, true);
+    }
+}
+
+/* Puts the key if its mod_revision is the last known one, and reads it. */
 static void put_key(struct pawl_registration *r)
 {
     struct slice session = {r->lease->session.data, r->lease->session.size};
 
+    ASSERT(r->lease->state == LEASE_RENEWING);
     r->sequence += SEQUENCE_STEP;
     snprintf(r->sequence_text, sizeof(r->sequence_text), "%" PRIu64,
              r->sequence);
@@ -159,32 +216,44 @@ static void put_key(struct pawl_registration *r)
                on_put);
 }
 
+/* A lost lease is always replaced. A grant that has failed is repeated only if
+ * the program does not wait for the first put. */
+static bool may_replace(const struct pawl_registration *r,
+                        const struct pawl_keepalive *ended)
+{
+    return ended->entry.status == PAWL_LOST ||
+           (r->state != TAKING && ended->may_pass);
+}
+
+/* Grants the first lease, or replaces one that has ended. */
 static void grant_lease(struct pawl_registration *r)
 {
     struct pawl_keepalive *old = r->lease;
+    bool is_patient = r->state == KEEPING;
 
-    if (old != NULL && old->entry.status != PAWL_LOST &&
-        (r->state == TAKING || !old->may_pass)) {
+    if (old != NULL && !may_replace(r, old)) {
         fail(r, old->entry.status, old->entry.error);
         return;
     }
     r->entry.pause_ms = old != NULL ? old->entry.pause_ms : 0;
     entry_stop(old);
-    r->lease = keepalive_grant(&r->entry, r->ttl_s, 0, 0, r->state == KEEPING);
+    r->lease = keepalive_grant(&r->entry, r->ttl_s, 0, 0, is_patient);
 }
 
 static void keep_key(struct pawl_registration *r)
 {
     bool is_own = r->key_lease == r->lease->lease;
+    bool is_vacant = r->mod_revision == 0;
 
+    ASSERT(is_active(r));
     if (r->lease->state == LEASE_ENDED) {
         grant_lease(r);
     } else if (r->lease->state == LEASE_GRANTING) {
-        return;
+        return; /* the grant wakes the registration */
     } else if (is_own && r->has_value && !r->is_outdated) {
         r->state = KEEPING;
         respond(r, PAWL_OK, "");
-    } else if (is_own || r->mod_revision == 0 || r->state == TAKING) {
+    } else if (is_own || is_vacant || r->state == TAKING) {
         put_key(r);
     } else {
         respond(r, PAWL_REFUSED, "another client has overwritten the key");
@@ -199,16 +268,19 @@ static void step_registration(struct entry *e)
         grant_lease(r);
     }
     read_watch(r);
-    if (r->state < FAILED && e->call == NULL) {
+    if (is_active(r) && e->call == NULL) {
         keep_key(r);
     }
-    if (r->state >= FAILED) {
+    if (!is_active(r)) {
+        bool is_revoked;
+
         entry_cancel_call(e);
-        if (keepalive_revoke(r->lease, 0) && r->state == CLOSING) {
+        is_revoked = keepalive_revoke(r->lease, 0);
+        if (is_revoked && r->state == CLOSING) {
             respond(r, r->lease->entry.status, r->lease->entry.error);
         }
     }
-    listener_set(e->engine->p->common->listeners, &r->listener,
+    listener_set(listeners_of(r), &r->listener,
                  pawl_registration_is_registered(r));
 }
 
@@ -230,7 +302,8 @@ static enum pawl_status await_response(struct pawl *p,
 {
     enum pawl_status st;
 
-    r->entry.ready_ms = r->state == FAILED ? READY_NOW : 0;
+    /* A registration that has failed responds with that failure at once. */
+    r->entry.ready_ms = r->state == FAILED ? READY_NOW : READY_NEVER;
     entry_wake(&r->entry);
     if (!entry_await(&r->entry, ms)) {
         respond(r, PAWL_MAYBE_APPLIED,
@@ -248,9 +321,10 @@ enum pawl_status pawl_register(struct pawl *p, struct pawl_bytes key,
     static const struct entry_kind kind = {sizeof(struct pawl_registration),
                                            step_registration,
                                            release_registration};
-    struct pawl_registration *r = *registration = entry_open(p, &kind);
+    struct pawl_registration *r = entry_open(p, &kind);
     enum pawl_status st;
 
+    *registration = r;
     if (r == NULL) {
         return PAWL_LIMIT;
     }
@@ -306,10 +380,9 @@ enum pawl_status pawl_registration_on_change(struct pawl_registration *r,
                                              pawl_listener *listener,
                                              void *context)
 {
-    return listener_attach(r->entry.engine->p->common->listeners, &r->listener,
-                           listener, context)
-               ? PAWL_OK
-               : PAWL_LIMIT;
+    bool ok = listener_attach(listeners_of(r), &r->listener, listener, context);
+
+    return ok ? PAWL_OK : PAWL_LIMIT;
 }
 
 enum pawl_status pawl_registration_close(struct pawl *p,
@@ -323,7 +396,7 @@ enum pawl_status pawl_registration_close(struct pawl *p,
     (void)pawl_registration_on_change(r, NULL, NULL); /* cannot fail */
     entry_lock(&r->entry);
     r->state = CLOSING;
-    st = await_response(p, r, -1); /* the revoke has a timeout */
+    st = await_response(p, r, WAIT_FOREVER); /* the revoke has a timeout */
     entry_close(&r->entry);
     return st;
 }

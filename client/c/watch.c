@@ -1,6 +1,6 @@
 /*
  * watch.c - events of keys. Each watch is a stream on a shared connection.
- * When a stream ends, the next one continues at w->next.
+ * When a stream ends, the next one continues at w->next_revision.
  *
  * Results go through a queue. When that is full, the watch ends its stream, and
  * the events stay in the server's history. So memory is bounded on both sides,
@@ -31,16 +31,20 @@ struct pawl_watch {
     struct entry entry; /* the watch has ended if its status is not PAWL_OK */
     struct range range;
     struct pawl_watch_options options;
-    int64_t next; /* the first revision that was not received; 0: from now on */
-    bool has_begun;  /* from now on it retries without a limit */
-    int64_t created; /* the revision at which the stream began; 0: no stream */
-    bool is_current;
+    /* The first revision that was not received. With 0 the watch starts at the
+     * present revision, after a read of the keys if current_keys is set. */
+    int64_t next_revision;
+    bool has_begun; /* from now on it retries without a limit */
+    /* The revision at which the stream began; 0: there is no stream. */
+    int64_t created_revision;
+    bool is_current; /* it has caught up with created_revision, or has read */
     int64_t current_ms;  /* when it was last current, by clock_wall_ms() */
     uint64_t starved_ms; /* when it stops being current without a message */
-    int64_t wanted; /* the revision for a requested notification; 0: none */
+    /* The least revision of a requested notification; 0: none is requested. */
+    int64_t wanted_revision;
     unsigned n_tokens, token_refusals; /* for login_again() */
-    bool is_cancelled;                 /* take_events() has ended the stream */
-    bool is_full;                      /* it has done so because of the queue */
+    /* Why take_events() has ended the stream, until on_watch_reply(). */
+    enum { STOP_NONE, STOP_CANCELLED, STOP_QUEUE_FULL } stop;
     STAILQ_HEAD(, batch) batches;
     size_t bytes; /* the size of all batches */
     Etcdserverpb__RangeRequest read;
@@ -67,7 +71,7 @@ static void enqueue(struct pawl_watch *w, struct pawl_watch_result *result)
                     kv_bytes(result->events[i].prev_kv);
     }
     if (STAILQ_EMPTY(&w->batches)) {
-        (void)entry_set_ready(&w->entry, READY_NOW);
+        entry_set_ready(&w->entry, READY_NOW);
     }
     STAILQ_INSERT_TAIL(&w->batches, b, link);
     w->bytes += b->bytes;
@@ -78,14 +82,15 @@ static struct pawl_watch_result *dequeue(struct pawl_watch *w)
     struct batch *b = STAILQ_FIRST(&w->batches);
     struct pawl_watch_result *result = b->result;
 
+    ASSERT(w->bytes >= b->bytes);
     STAILQ_REMOVE_HEAD(&w->batches, link);
     w->bytes -= b->bytes;
     free(b);
     if (STAILQ_EMPTY(&w->batches) && w->entry.status == PAWL_OK) {
-        (void)entry_set_ready(&w->entry, 0);
+        entry_set_ready(&w->entry, READY_NEVER);
     }
     if (w->entry.call == NULL) {
-        entry_wake(&w->entry);
+        entry_wake(&w->entry); /* there may be room for a new stream now */
     }
     return result;
 }
@@ -94,7 +99,7 @@ static void end(struct pawl_watch *w, enum pawl_status status, const char *text)
 {
     w->is_current = false;
     entry_set_status(&w->entry, status, text);
-    (void)entry_set_ready(&w->entry, READY_NOW);
+    entry_set_ready(&w->entry, READY_NOW);
 }
 
 /* ---- responses ----------------------------------------------------------- */
@@ -150,6 +155,8 @@ static void end_as_denied(struct pawl_watch *w, const char *reason)
     arena_release(&arena);
 }
 
+/* The server has ended the watch, or has refused it if m->created is set.
+ * Unless this function ends the watch too, a new stream follows. */
 static void take_cancel(struct pawl_watch *w,
                         const Etcdserverpb__WatchResponse *m)
 {
@@ -166,11 +173,11 @@ static void take_cancel(struct pawl_watch *w,
     } else if (cause == CAUSE_PERMISSION) {
         end_as_denied(w, m->cancel_reason);
     } else if (!m->created && w->options.current_keys) {
-        w->next = 0; /* read the keys again */
+        w->next_revision = 0; /* read the keys again */
     } else if (m->compact_revision != 0) {
         snprintf(text, sizeof(text),
                  "revision %lld was compacted; the oldest one is %lld",
-                 (long long)w->next, (long long)m->compact_revision);
+                 (long long)w->next_revision, (long long)m->compact_revision);
         end(w, PAWL_OUT_OF_RANGE, text);
     } else if (m->created && w->has_begun) {
         /* The same keys were accepted before, so this refusal may pass. */
@@ -186,14 +193,18 @@ static void take_progress(struct pawl_watch *w,
                           const Etcdserverpb__WatchResponse *m,
                           int64_t revision)
 {
-    bool is_wanted = w->wanted > 0 && revision >= MAX(w->wanted, w->created);
+    bool is_wanted = w->wanted_revision > 0 &&
+                     revision >= MAX(w->wanted_revision, w->created_revision);
+    bool is_periodic = m->watch_id >= 0;
 
-    if (revision < w->next - 1) {
-        return;
+    if (revision < w->next_revision - 1) {
+        return; /* this member is behind what the watch has received */
     }
-    w->next = revision + 1;
-    if (is_wanted || (w->options.progress && m->watch_id >= 0)) {
-        w->wanted = is_wanted ? 0 : w->wanted;
+    w->next_revision = revision + 1;
+    if (is_wanted) {
+        w->wanted_revision = 0;
+    }
+    if (is_wanted || (is_periodic && w->options.progress)) {
         enqueue(w, result_from(m));
     }
 }
@@ -206,6 +217,18 @@ static void set_current(struct pawl_watch *w)
         clock_boot_ms() + pawl_scaled_ms(w->entry.engine->p, SILENCE_MS);
 }
 
+static void take_created(struct pawl_watch *w, int64_t revision)
+{
+    w->has_begun = true;
+    w->created_revision = revision;
+    w->token_refusals = 0;
+    if (w->next_revision <= 0) {
+        w->next_revision = revision + 1;
+    }
+    entry_set_status(&w->entry, PAWL_OK, "");
+    entry_wake(&w->entry);
+}
+
 static bool take_events(void *context, const ProtobufCMessage *message)
 {
     const Etcdserverpb__WatchResponse *m = (const void *)message;
@@ -216,25 +239,23 @@ static bool take_events(void *context, const ProtobufCMessage *message)
     if (m->canceled) {
         take_cancel(w, m);
     } else if (m->created) {
-        w->has_begun = true;
-        w->created = revision;
-        w->token_refusals = 0;
-        w->next = w->next > 0 ? w->next : revision + 1;
-        entry_set_status(&w->entry, PAWL_OK, "");
-        entry_wake(&w->entry);
+        take_created(w, revision);
     } else if (m->n_events > 0) {
-        w->next = m->events[m->n_events - 1]->kv->mod_revision + 1;
+        w->next_revision = m->events[m->n_events - 1]->kv->mod_revision + 1;
         enqueue(w, result_from(m));
     } else {
         take_progress(w, m, revision);
     }
-    if (!m->canceled && w->next > w->created) {
+    if (!m->canceled && w->next_revision > w->created_revision) {
         set_current(w);
     }
-    w->is_cancelled = m->canceled || w->bytes >= QUEUE_BYTES_MAX;
-    w->is_full = !m->canceled && w->is_cancelled;
+    if (m->canceled) {
+        w->stop = STOP_CANCELLED;
+    } else if (w->bytes >= QUEUE_BYTES_MAX) {
+        w->stop = STOP_QUEUE_FULL;
+    }
     entry_unlock(&w->entry);
-    return !w->is_cancelled;
+    return w->stop == STOP_NONE;
 }
 
 /* Handles the end of a stream or of a read. */
@@ -244,18 +265,18 @@ static void on_watch_reply(struct entry *e, struct reply *reply)
     struct pawl_watch_result *keys = reply->result;
 
     w->is_current = false;
-    w->created = 0;
+    w->created_revision = 0;
     if (keys != NULL) {
-        reply->result = NULL;
+        reply->result = NULL; /* the queue owns it from now on */
         w->has_begun = true;
-        w->next = keys->header.revision + 1;
+        w->next_revision = keys->header.revision + 1;
         set_current(w);
         enqueue(w, keys);
-    } else if (w->is_cancelled) {
-        w->is_cancelled = false;
-        e->pause_ms = w->is_full ? 0 : CANCEL_PAUSE_MS;
+    } else if (w->stop != STOP_NONE) {
+        e->pause_ms = w->stop == STOP_CANCELLED ? CANCEL_PAUSE_MS : 0;
+        w->stop = STOP_NONE;
     } else if (reply->may_pass && w->has_begun) {
-        entry_set_status(e, PAWL_OK, NULL);
+        entry_set_status(e, PAWL_OK, NULL); /* for pawl_watch_error() */
     } else {
         end(w, reply->status == PAWL_TIMEOUT ? PAWL_UNAVAILABLE : reply->status,
             NULL);
@@ -264,20 +285,26 @@ static void on_watch_reply(struct entry *e, struct reply *reply)
 
 /* ---- the detector -------------------------------------------------------- */
 
+/* A silent watch is normal at an etcd, and a fault at a pawld. This entry finds
+ * out which it is, by a renewal without leases: an etcd lacks that method. */
+struct detector {
+    struct entry entry;
+    bool has_decided;
+};
+
 static void on_detected(struct entry *e, struct reply *reply)
 {
-    e->engine->p->is_etcd =
-        reply->status == PAWL_UNSUPPORTED && !reply->may_pass;
-    e->ready_ms = reply->may_pass ? 0 : READY_NOW;
+    struct detector *d = (struct detector *)e;
+
+    d->has_decided = !reply->may_pass;
+    e->engine->p->is_etcd = d->has_decided && reply->status == PAWL_UNSUPPORTED;
 }
 
-/* A silent watch is normal at an etcd, and a fault at a pawld. One renewal
- * without leases shows which it is, because an etcd lacks that method. */
 static void step_detector(struct entry *e)
 {
     static const Pawl__V1__RenewRequest m = PAWL__V1__RENEW_REQUEST__INIT;
 
-    if (e->ready_ms != READY_NOW) {
+    if (!((struct detector *)e)->has_decided) {
         entry_call(e,
                    &(struct request){
                        REQUEST("/pawl.v1.Lease/Renew", &m, pawl__v1, renew),
@@ -286,8 +313,8 @@ static void step_detector(struct entry *e)
     }
 }
 
-static const struct entry_kind detector = {sizeof(struct entry), step_detector,
-                                           NULL};
+static const struct entry_kind detector = {sizeof(struct detector),
+                                           step_detector, NULL};
 
 /* ---- requests ------------------------------------------------------------ */
 
@@ -309,9 +336,10 @@ static void prepare_create(void *context)
     }
     rq->key = bytes_to(w->range.key);
     rq->range_end = bytes_to(w->range.end);
-    rq->start_revision = w->next;
+    rq->start_revision = w->next_revision;
     rq->prev_kv = w->options.prev_kv;
-    rq->progress_notify = true; /* so w->next also rises with an etcd */
+    rq->progress_notify =
+        true; /* so w->next_revision also rises with an etcd */
     etcdserverpb__watch_request__init(&w->message);
     w->message.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
@@ -331,40 +359,56 @@ static void ask_for_progress(struct pawl_watch *w)
     entry_wake_at(&w->entry, clock_boot_ms() + PROGRESS_REPEAT_MS);
 }
 
+static void read_keys(struct pawl_watch *w)
+{
+    w->read = get_message(&w->range, &(struct pawl_get_options){0});
+    entry_call(&w->entry,
+               &(struct request){ETCD_REQUEST("KV/Range", &w->read, range),
+                                 .is_patient = true, .is_bulk = true,
+                                 .convert = keys_convert},
+               on_watch_reply);
+}
+
+static void open_stream(struct pawl_watch *w)
+{
+    struct request r = {
+        ETCD_REQUEST("Watch/Watch", &w->message, watch),
+        .is_patient = true,
+        .is_bulk = true,
+        .is_stream = true,
+        .stays_open = true,
+        .prepare = prepare_create,
+        .take = take_events,
+    };
+
+    if (w->is_current) {
+        /* The watch is current by its read, which lasts for this time. */
+        r.timeout_ms = pawl_scaled_ms(w->entry.engine->p, SILENCE_MS);
+    }
+    entry_call(&w->entry, &r, on_watch_reply);
+}
+
 static void step_watch(struct entry *e)
 {
     struct pawl_watch *w = (struct pawl_watch *)e;
+    bool has_stream = w->created_revision > 0;
+    bool has_ended = e->status != PAWL_OK;
+    /* After its read a watch is current, so it needs a stream at once. */
+    bool waits_for_room = w->bytes > QUEUE_BYTES_MAX / 2 && !w->is_current;
 
-    if (w->created > 0 && e->engine->detector == NULL) {
+    if (has_stream && e->engine->detector == NULL) {
         e->engine->detector = entry_new(e->engine, NULL, &detector);
     }
-    if (w->created > 0 && w->wanted > 0) {
+    if (has_stream && w->wanted_revision > 0) {
         ask_for_progress(w);
     }
-    /* After its read a watch is current, so it needs a stream at once. */
-    if (e->call != NULL || e->status != PAWL_OK ||
-        (w->bytes > QUEUE_BYTES_MAX / 2 && !w->is_current)) {
+    if (e->call != NULL || has_ended || waits_for_room) {
         return;
     }
-    if (w->options.current_keys && w->next == 0) {
-        w->read = get_message(&w->range, &(struct pawl_get_options){0});
-        entry_call(e,
-                   &(struct request){ETCD_REQUEST("KV/Range", &w->read, range),
-                                     .is_patient = true, .is_bulk = true,
-                                     .convert = keys_convert},
-                   on_watch_reply);
+    if (w->options.current_keys && w->next_revision == 0) {
+        read_keys(w);
     } else {
-        entry_call(
-            e,
-            &(struct request){ETCD_REQUEST("Watch/Watch", &w->message, watch),
-                              .is_patient = true, .is_bulk = true,
-                              .is_stream = true, .stays_open = true,
-                              .timeout_ms =
-                                  w->is_current
-                                      ? pawl_scaled_ms(e->engine->p, SILENCE_MS)
-                                      : 0,
-                              .prepare = prepare_create, .take = take_events},
-            on_watch_reply);
+        open_stream(w);
     }
 }
 
@@ -384,7 +428,7 @@ static void watch_init(struct pawl_watch *w, const struct range *range,
                        const struct pawl_watch_options *o)
 {
     w->options = *o;
-    w->next = o->revision;
+    w->next_revision = o->revision;
     w->range.key = result_bytes(w, bytes_to(range->key));
     w->range.end = result_bytes(w, bytes_to(range->end));
     w->current_ms = clock_wall_ms();
@@ -440,6 +484,7 @@ enum pawl_status pawl_watch_next(struct pawl_watch *w, int64_t wait_ms,
 
     entry_lock(&w->entry);
     if (entry_await(&w->entry, wait_ms)) {
+        /* The results in the queue come before the end of the watch. */
         next = STAILQ_EMPTY(&w->batches) ? NULL : dequeue(w);
         status = next != NULL ? PAWL_OK : w->entry.status;
     }
@@ -453,7 +498,7 @@ void pawl_watch_request_progress(struct pawl_watch *w)
     int64_t known = w->entry.engine->p->common->revision;
 
     entry_lock(&w->entry);
-    w->wanted = MAX(MAX(known, w->options.revision), 1);
+    w->wanted_revision = MAX(MAX(known, w->options.revision), 1);
     entry_wake(&w->entry);
     entry_unlock(&w->entry);
 }
