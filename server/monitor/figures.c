@@ -29,6 +29,7 @@
 #include "server/snapshot/snapshot.h"
 #include "server/state/members.h"
 
+/* How often the links and the writes of the log are measured. */
 #define MEASURE_MS 1000
 /*
  * A link (the connection to another member) is reported only after it has been
@@ -80,11 +81,12 @@ static const char *failure_of(const struct member_figures *mf, raft_id id,
                                                         : "not connected");
         }
     }
-    return r == NULL || !r->is_expired
-               ? NULL
-               : arena_printf(
-                     arena, "no response for %" PRIu64 " s",
-                     (node_now_ms(mf->service->node) - r->received_ms) / 1000);
+    if (r == NULL || !r->is_expired) {
+        return NULL;
+    }
+    return arena_printf(arena, "no response for %" PRIu64 " s",
+                        (node_now_ms(mf->service->node) - r->received_ms) /
+                            1000);
 }
 
 /* Notes for each other member since when it has been responding, or not
@@ -213,22 +215,26 @@ static void add_log_writes(const struct service *s,
     }
 }
 
-/* A delayed report only makes another clock seem earlier. So a clock that seems
+/* Adds this member's time, and the member whose clock is furthest ahead of it.
+ * A delayed report only makes another clock seem earlier. So a clock that seems
  * to be ahead is really ahead. */
 static void add_clocks(const struct member_figures *mf,
                        Pawl__V1__FiguresResponse *f)
 {
-    const struct member_report *r;
+    const struct node *node = mf->service->node;
 
     f->time_ms = clock_wall_ms();
-    for (size_t i = 0; (r = node_report_at(mf->service->node, i)) != NULL;
-         i++) {
+    for (size_t i = 0; i < node_report_count(node); i++) {
+        const struct member_report *r = node_report_at(node, i);
         const Pawl__V1__FiguresResponse *other = r->last->figures;
+        /* When the report arrived, by this member's wall clock. */
         int64_t received_ms =
             f->time_ms - (int64_t)(f->clock_ms - r->received_ms);
 
-        if (!r->is_expired && other != NULL &&
-            other->time_ms > received_ms + (int64_t)f->ahead_ms) {
+        if (r->is_expired || other == NULL) {
+            continue;
+        }
+        if (other->time_ms > received_ms + (int64_t)f->ahead_ms) {
             f->ahead_member = r->id;
             f->ahead_ms = (uint64_t)(other->time_ms - received_ms);
         }
@@ -402,15 +408,16 @@ static void note_backup(struct member_figures *mf, int64_t time_s)
 
 static void note_backups(struct member_figures *mf)
 {
+    const struct node *node = mf->service->node;
     struct snapshots_figures f = {0};
-    const struct member_report *r;
 
     if (mf->service->parts->snapshots != NULL) {
         snapshots_get_figures(mf->service->parts->snapshots, &f);
     }
     note_backup(mf, f.backup_time);
-    for (size_t i = 0; (r = node_report_at(mf->service->node, i)) != NULL;
-         i++) {
+    for (size_t i = 0; i < node_report_count(node); i++) {
+        const struct member_report *r = node_report_at(node, i);
+
         if (!r->is_expired && r->last->figures != NULL) {
             note_backup(mf, r->last->figures->backup_time);
         }
@@ -464,7 +471,10 @@ static Pawl__V1__MemberFigures *describe(const struct member_figures *mf,
     m->id = id;
     if (id == mf->service->config.member_id) {
         m->figures = figures_of_self(mf, arena);
-    } else if ((failure = failure_of(mf, id, arena)) != NULL) {
+        return m;
+    }
+    failure = failure_of(mf, id, arena);
+    if (failure != NULL) {
         m->failure = (char *)(uintptr_t)failure; /* only read */
     } else if (r != NULL) {
         m->figures = r->last->figures;

@@ -140,10 +140,13 @@ int64_t node_wanted_compaction(const struct node *n)
 static int64_t wanted_by_any(const struct node *n)
 {
     int64_t wanted = node_wanted_compaction(n);
-    const struct member_report *r;
 
-    for (size_t i = 0; (r = node_report_at(n, i)) != NULL; i++) {
-        wanted = MAX(wanted, r->is_expired ? 0 : r->last->compact_to);
+    for (size_t i = 0; i < node_report_count(n); i++) {
+        const struct member_report *r = node_report_at(n, i);
+
+        if (!r->is_expired) {
+            wanted = MAX(wanted, r->last->compact_to);
+        }
     }
     return wanted;
 }
@@ -151,12 +154,12 @@ static int64_t wanted_by_any(const struct node *n)
 void node_compaction_tick(struct node *n, uint64_t *due_ms)
 {
     const struct node_config *c = &n->config;
+    bool is_enabled = c->compact_keep_ms != 0 || c->compact_keep_revisions != 0;
 
     if (node_leads(n)) {
         (void)node_unrecorded_uptime_ms(n); /* starts the count in a new term */
     }
-    if ((c->compact_keep_ms == 0 && c->compact_keep_revisions == 0) ||
-        node_boot_ms(n) < *due_ms || !is_settled_leader(n)) {
+    if (!is_enabled || node_boot_ms(n) < *due_ms || !is_settled_leader(n)) {
         return;
     }
     *due_ms = node_boot_ms(n) + interval_ms(c);

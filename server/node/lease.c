@@ -146,6 +146,7 @@ static void end_query(struct node_lease_query *q, enum status st, int64_t ttl_s,
     q->done(q, st, ttl_s, granted_ttl_s);
 }
 
+/* Must this member be confirmed as current (read.h) before q goes on? */
 static bool must_await_current(const struct node_lease_query *q)
 {
     return q->needs_current && !node_is_current(q->node);
@@ -266,6 +267,7 @@ static bool awaits_log(const struct node *n, struct node_lease_query *q)
 
 static void send_query(struct node *n, struct node_lease_query *q);
 
+/* The wait for must_await_current() has ended. */
 static void on_current(struct node_read *r, enum status st)
 {
     struct node_lease_query *q = CONTAINER_OF(r, struct node_lease_query, read);

@@ -42,8 +42,9 @@ struct node_lease_query {
     bool awaits_log; /* the renewal waits for the log: see LEASE_RENEWS_LATER */
     raft_index index; /* the first read index of a renewal, or 0 */
     uint64_t request;
-    uint64_t deadline_ms, sent_ms;
-    raft_id origin; /* the member that forwarded the query, or 0 */
+    uint64_t deadline_ms;
+    uint64_t sent_ms; /* 0: the next tick sends the query again */
+    raft_id origin;   /* the member that forwarded the query, or 0 */
 };
 
 void node_lease_query(struct node *n, struct node_lease_query *q);

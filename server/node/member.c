@@ -17,15 +17,17 @@ typedef Pawl__Command__V1__MemberChange member_change;
 
 /* The voters have this number of election timeouts to store a probe. */
 #define PROBE_ELECTIONS 2
+/* An index that no voter has stored. */
+#define UNSTORED_INDEX UINT64_MAX
 
 /*
  * A probe is an empty entry that the leader appends when a change is requested.
  * A voter that stores it has had a working link and disk after that request.
  */
 struct node_probe {
-    raft_term term; /* 0: there is no probe */
-    raft_index index;
-    uint64_t deadline_ms;
+    raft_term term;                        /* 0: there is no probe */
+    raft_index index;                      /* of the empty entry */
+    uint64_t deadline_ms;                  /* by node_now_ms() */
     uint64_t member, incarnation, request; /* as in its MemberChange */
 };
 
@@ -157,7 +159,7 @@ static bool has_stored(const struct node *n, raft_id id, raft_index index)
 
 /*
  * Would the leader and the voters that have stored this entry be a quorum after
- * the change? Pass UINT64_MAX to ask that about the leader alone.
+ * the change? Pass UNSTORED_INDEX to ask that about the leader alone.
  */
 static bool is_confirmed(const struct node *n, const member_change *change,
                          raft_index index)
@@ -189,9 +191,11 @@ static bool needs_probe(const struct node *n, const member_change *change)
         change->kind == PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__ADD ||
         change->kind == PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REMOVE;
 
-    return may_cost_quorum && !is_confirmed(n, change, UINT64_MAX);
+    return may_cost_quorum && !is_confirmed(n, change, UNSTORED_INDEX);
 }
 
+/* The entry is a checkpoint of no leases, which changes nothing. If the log
+ * does not accept it now, there is no probe, and the next tick tries again. */
 static void begin_probe(struct node *n, const member_change *change)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -236,6 +240,7 @@ static enum status confirm(struct node *n, const member_change *change)
     if (is_running && !is_confirmed(n, change, p->index)) {
         return NODE_TRY_LATER;
     }
+    /* The voters have confirmed the probe, or its deadline has passed. */
     p->term = 0;
     return is_running ? ST_OK : ST_UNHEALTHY;
 }

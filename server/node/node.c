@@ -363,6 +363,7 @@ bool node_round(struct node *n)
 
 /* ---- the report of this member ------------------------------------------- */
 
+/* Has something changed that the other members must learn at once? */
 static bool is_urgent(const Pawl__Peer__V1__Report *now,
                       const Pawl__Peer__V1__Report *last)
 {
@@ -372,14 +373,21 @@ static bool is_urgent(const Pawl__Peer__V1__Report *now,
            now->digest_index >= last->digest_index + DIGEST_EVERY_ENTRIES;
 }
 
-/* The caller frees report->reached. */
+static bool is_connected(const struct node *n, raft_id id)
+{
+    /* The level of a member is known only while the link to it is up. */
+    return n->env.member_level != NULL &&
+           n->env.member_level(n->env.context, id) != 0;
+}
+
+/* List the members that this one reaches in both directions: it is connected to
+ * them, and their reports arrive. The caller frees report->reached. */
 static void add_reached(const struct node *n, Pawl__Peer__V1__Report *report)
 {
-    const struct member_report *r;
+    for (size_t i = 0; i < node_report_count(n); i++) {
+        const struct member_report *r = node_report_at(n, i);
 
-    for (size_t i = 0; (r = node_report_at(n, i)) != NULL; i++) {
-        if (!r->is_expired && n->env.member_level != NULL &&
-            n->env.member_level(n->env.context, r->id) != 0) {
+        if (!r->is_expired && is_connected(n, r->id)) {
             ARRAY_APPEND(report->reached, report->n_reached, r->id);
         }
     }
@@ -389,6 +397,7 @@ static void send_report(struct node *n, uint64_t now_ms)
 {
     struct node_round *r = n->round;
     Pawl__Peer__V1__Report report = PAWL__PEER__V1__REPORT__INIT;
+    bool is_due;
 
     digests_report(n->digests, &report);
     report.applied_index = applier_index(n->applier);
@@ -398,10 +407,10 @@ static void send_report(struct node *n, uint64_t now_ms)
     report.leader_priority = n->config.leader_priority;
     report.is_willing = node_is_willing(n);
     add_reached(n, &report);
-    if (n->env.report != NULL &&
-        (now_ms >= r->report_due_ms || is_urgent(&report, &r->reported))) {
+    is_due = now_ms >= r->report_due_ms || is_urgent(&report, &r->reported);
+    if (is_due && n->env.report != NULL) {
         r->reported = report;
-        r->reported.reached = NULL;
+        r->reported.reached = NULL; /* is_urgent() needs only n_reached */
         r->report_due_ms = now_ms + REPORT_INTERVAL_MS;
         n->env.report(n->env.context, &report);
     }

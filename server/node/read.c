@@ -109,7 +109,7 @@ void node_read_cancel(struct node_read *r)
 
 bool node_has_caught_up(const struct node *n)
 {
-    return n->reads->current_until_ms != 0;
+    return n->reads->current_until_ms != 0; /* it has been current once */
 }
 
 bool node_has_reads(const struct node *n)
@@ -140,15 +140,20 @@ bool node_is_current(const struct node *n)
 void node_stay_current(struct node *n)
 {
     struct node_reads *rs = n->reads;
+    /* A read index that is requested now would count until expiry_ms. It is
+     * worth its messages if that is later by at least one interval. */
     uint64_t expiry_ms = node_boot_ms(n) + current_ms(n);
-    bool is_due = expiry_ms >= rs->current_until_ms + probe_interval_ms(n);
 
-    rs->needs_confirmation = rs->needs_confirmation || is_due;
+    if (expiry_ms >= rs->current_until_ms + probe_interval_ms(n)) {
+        rs->needs_confirmation = true;
+    }
 }
 
 enum status node_check_stale(const struct node *n)
 {
-    if (n->reads->unconfirmed_ticks * n->config.tick_ms < current_ms(n)) {
+    uint64_t unconfirmed_ms = n->reads->unconfirmed_ticks * n->config.tick_ms;
+
+    if (unconfirmed_ms < current_ms(n)) {
         return ST_OK;
     }
     return raft_leader(n->raft) == 0 ? ST_NO_LEADER : ST_NOT_CAUGHT_UP;
@@ -177,7 +182,9 @@ static raft_index applied_elsewhere(const struct node *n)
             continue;
         }
         n_voters++;
-        n_known += report != NULL || id == n->config.id;
+        if (report != NULL || id == n->config.id) {
+            n_known++;
+        }
         if (report != NULL && report->applied_index > highest) {
             highest = report->applied_index;
         }
@@ -202,6 +209,8 @@ static bool confirms_current(const struct node *n, const struct read_batch *b)
     return applied >= b->index || (keeps_up && node_has_caught_up(n));
 }
 
+/* Extend the time for which this member is current, by the batches that it has
+ * reached. Then complete the reads that wait for that. */
 static void notice_current(struct node *n)
 {
     struct node_reads *rs = n->reads;
@@ -230,6 +239,12 @@ static void notice_current(struct node *n)
 
 /* ---- batches ------------------------------------------------------------- */
 
+/* Does the batch count in n_unconfirmed? */
+static bool is_unconfirmed(const struct read_batch *b)
+{
+    return !b->confirmed && !b->is_probe;
+}
+
 /*
  * Remove and free a batch. Any reads that it still has will join the next
  * batch.
@@ -239,7 +254,10 @@ static void remove_batch(struct node_reads *rs, struct read_batch *b)
     while (!LIST_EMPTY(&b->reads)) {
         move_read(LIST_FIRST(&b->reads), &rs->unbatched);
     }
-    rs->n_unconfirmed -= !b->confirmed && !b->is_probe;
+    if (is_unconfirmed(b)) {
+        ASSERT(rs->n_unconfirmed > 0);
+        rs->n_unconfirmed--;
+    }
     TAILQ_REMOVE(&rs->batches, b, link);
     free(b);
     ASSERT(rs->n_unconfirmed <=
@@ -317,10 +335,13 @@ void node_read_result(struct node *n, const struct raft_read_result *result)
             continue;
         }
         if (result->ok) {
+            if (is_unconfirmed(b)) {
+                ASSERT(n->reads->n_unconfirmed > 0);
+                n->reads->n_unconfirmed--;
+            }
             b->confirmed = true;
             b->index = result->index;
             b->applied_elsewhere = applied_elsewhere(n);
-            n->reads->n_unconfirmed -= !b->is_probe;
             serve_index(b);
         } else if (b->context == result->context) {
             if (b->leader != raft_leader(n->raft)) {
@@ -399,21 +420,23 @@ static bool expire_reads(struct node *n, struct read_list *list,
  * because any read index is enough for node_has_caught_up(). */
 static bool is_useless(const struct node *n, const struct read_batch *b)
 {
-    return b->confirmed && LIST_EMPTY(&b->reads) &&
-           b->expiry_ms <= node_boot_ms(n) &&
-           (node_has_caught_up(n) || b != TAILQ_FIRST(&n->reads->batches));
+    bool has_expired = b->confirmed && b->expiry_ms <= node_boot_ms(n);
+    bool is_kept =
+        !node_has_caught_up(n) && b == TAILQ_FIRST(&n->reads->batches);
+
+    return has_expired && LIST_EMPTY(&b->reads) && !is_kept;
 }
 
 /* End the reads that wait in vain for this member to become current. */
 static void expire_until_current(struct node *n, uint64_t now_ms)
 {
     struct read_list ended = LIST_HEAD_INITIALIZER(ended);
-    enum status stale = node_check_stale(n);
+    bool is_stale = node_check_stale(n) != ST_OK;
     struct node_read *r, *next;
 
     for (r = LIST_FIRST(&n->reads->until_current); r != NULL; r = next) {
         next = LIST_NEXT(r, link);
-        if (stale != ST_OK || r->deadline_ms <= now_ms ||
+        if (is_stale || r->deadline_ms <= now_ms ||
             node_gives_up(n, r, now_ms)) {
             move_read(r, &ended);
         }
@@ -426,7 +449,9 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
 {
     struct read_batch *b, *next;
 
-    n->reads->unconfirmed_ticks += n->reads->needs_confirmation;
+    if (n->reads->needs_confirmation) {
+        n->reads->unconfirmed_ticks++;
+    }
     for (b = TAILQ_FIRST(&n->reads->batches); b != NULL; b = next) {
         next = TAILQ_NEXT(b, link);
         if (b->confirmed && node_cannot_apply(n)) {
@@ -435,8 +460,7 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
         (void)expire_reads(n, &b->reads, now_ms, true);
         if (is_useless(n, b)) {
             remove_batch(n->reads, b);
-        } else if (!b->confirmed && !b->is_probe &&
-                   now_ms - b->asked_ms >= READ_RETRY_MS) {
+        } else if (is_unconfirmed(b) && now_ms - b->asked_ms >= READ_RETRY_MS) {
             n->figures.slow_read_indexes += !b->is_slow;
             b->is_slow = true;
             b->asked_ms = now_ms;

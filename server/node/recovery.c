@@ -64,15 +64,15 @@ uint64_t node_disk_stall_ms(const struct node *n)
 void node_check_disk(struct node *n, struct stall longest)
 {
     uint64_t limit_ms = node_disk_stall_ms(n);
-    bool job_hangs =
-        limit_ms > 0 && longest.ticks > limit_ms / n->config.tick_ms;
-    bool is_stalled, begins;
+    bool has_limit = limit_ms > 0;
+    bool job_hangs = has_limit && longest.ticks > limit_ms / n->config.tick_ms;
+    bool log_hangs, is_stalled, begins;
 
     /* For the core, lost files are a stall that never ends. But the disk works,
      * so a backup is possible. */
     raft_report_disk_stall(n->raft, job_hangs || node_has_lost_files(n));
-    is_stalled =
-        job_hangs || (raft_disk_is_stalled(n->raft) && !node_has_lost_files(n));
+    log_hangs = raft_disk_is_stalled(n->raft) && !node_has_lost_files(n);
+    is_stalled = job_hangs || log_hangs;
     begins = is_stalled && !n->recovery->is_disk_stalled;
     if (begins && job_hangs) {
         log_line(LOG_ERROR,

@@ -82,7 +82,8 @@ void node_flush_state(struct node *n)
     if (n->restoring) {
         return; /* Write nothing: the snapshot is newer than these changes. */
     }
-    if ((c = applier_take_changes(n->applier)) != NULL) {
+    c = applier_take_changes(n->applier);
+    if (c != NULL) {
         /* Without this checkpoint, the compaction after the write would have
          * to wait: see needed_after(). */
         c->needs_checkpoint =
@@ -158,10 +159,11 @@ bool node_state_is_stuck(const struct node *n)
     /* If the disk hangs, that is known before this time. */
     uint64_t limit_ms = MAX(n->config.request_timeout_ms,
                             node_disk_stall_ms(n) + n->config.election_ms);
+    bool is_awaited = node_state_is_behind(n) || node_state_delays_bulk(n);
+    bool is_overdue = n->state->n_writes > 0 &&
+                      node_now_ms(n) - n->state->taken_ms >= limit_ms;
 
-    return (node_state_is_behind(n) || node_state_delays_bulk(n)) &&
-           n->state->n_writes > 0 && !node_disk_is_stalled(n) &&
-           node_now_ms(n) - n->state->taken_ms >= limit_ms;
+    return is_awaited && is_overdue && !node_disk_is_stalled(n);
 }
 
 /* ---- compacting the Raft log --------------------------------------------- */
@@ -193,14 +195,16 @@ static raft_index index_for_disk(const struct node *n, raft_index persisted)
 {
     size_t bytes = n->config.log_stored_bytes;
     raft_index to = index_before(n, persisted, SIZE_MAX, bytes);
-    raft_index done =
+    raft_index compacted =
         MAX(n->state->stored_after, raft_first_index(n->raft) - 1);
+    bool removes_enough;
 
+    if (n->env.snapshots == NULL) {
+        return 0; /* a follower may need any entry, also after a restart */
+    }
     to = MIN(to, n->state->checkpointed);
-    return n->env.snapshots != NULL &&
-                   index_before(n, to, SIZE_MAX, bytes / 4) > done
-               ? to
-               : 0;
+    removes_enough = index_before(n, to, SIZE_MAX, bytes / 4) > compacted;
+    return removes_enough ? to : 0;
 }
 
 /*
@@ -227,6 +231,8 @@ static void maybe_compact(struct node *n, raft_index persisted)
     raft_index to = index_before_tail(n, persisted);
     raft_index needed = needed_after(n->state);
     raft_index on_disk = index_for_disk(n, persisted);
+    bool takes_any_size = n->state->disk_is_low || on_disk > 0;
+    raft_index must_exist;
 
     /*
      * Do not compact before an entry of a later term than 1 is applied. The
@@ -250,9 +256,8 @@ static void maybe_compact(struct node *n, raft_index persisted)
      * Unless disk space is low or raft.db is compacted anyway, compact only if
      * that removes at least the size of a tail. So compactions are rare.
      */
-    if ((n->state->disk_is_low || on_disk > 0
-             ? to
-             : index_before(n, to, keep, bytes)) >= raft_first_index(n->raft)) {
+    must_exist = takes_any_size ? to : index_before(n, to, keep, bytes);
+    if (must_exist >= raft_first_index(n->raft)) {
         log_line(LOG_DEBUG, "compacting the Raft log up to entry %" PRIu64, to);
         raft_compact(n->raft, to);
         on_disk = MAX(on_disk, to);
@@ -270,8 +275,10 @@ void node_persisted(struct node *n, raft_index index, raft_index checkpointed)
     if (n->env.observer != NULL) {
         n->env.observer->persisted(n->env.context, index);
     }
-    if (--n->state->n_writes == 0) {
-        n->state->writing_bytes = n->state->writing_extra_bytes = 0;
+    n->state->n_writes--;
+    if (n->state->n_writes == 0) {
+        n->state->writing_bytes = 0;
+        n->state->writing_extra_bytes = 0;
     }
     n->state->index = index;
     n->state->checkpointed = checkpointed;

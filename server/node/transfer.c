@@ -37,14 +37,17 @@
 /* A member with more committed entries to apply would be a slow leader. */
 #define UNAPPLIED_ENTRIES_MAX 5000
 
+/* The rank of a member that leads only if no other can: see rank_of(). */
+#define RANK_LAST (-1)
+
 struct node_transfers {
     uint64_t willing_ms;   /* from when this member asks for the leadership */
     uint64_t hand_over_ms; /* the earliest time for a handover by this member */
-    raft_term
-        chosen_term; /* an operator has chosen this member for that term */
+    /* An operator has chosen this member for that term; see CHOSEN_MS. */
+    raft_term chosen_term;
     uint64_t chosen_until_ms;
-    /* The last known leader, or the member to which this one has handed over.
-     */
+    /* The member whose leadership judge_trial() observes: the last known
+     * leader, or the member to which this one has handed over. */
     raft_id on_trial;
     uint64_t trial_end_ms; /* see TRIAL_ELECTIONS */
 };
@@ -65,13 +68,27 @@ struct node_transfers *node_transfers_new(const struct node *n)
 
 bool node_is_willing(const struct node *n)
 {
-    return node_now_ms(n) >= n->transfers->willing_ms && !n->restoring &&
-           !raft_abstains(n->raft) && !raft_needs_snapshot(n->raft) &&
-           raft_commit_index(n->raft) <=
-               applier_index(n->applier) + UNAPPLIED_ENTRIES_MAX;
+    bool is_being_repaired =
+        n->restoring || raft_abstains(n->raft) || raft_needs_snapshot(n->raft);
+    bool has_backlog = raft_commit_index(n->raft) >
+                       applier_index(n->applier) + UNAPPLIED_ENTRIES_MAX;
+
+    return node_now_ms(n) >= n->transfers->willing_ms && !is_being_repaired &&
+           !has_backlog;
 }
 
 /* ---- the successor ------------------------------------------------------- */
+
+/* Does the sender of r report that it reaches the member id? */
+static bool reaches(const struct member_report *r, raft_id id)
+{
+    for (size_t i = 0; i < r->last->n_reached; i++) {
+        if (r->last->reached[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
 
 /* Would a member that follows this leader have no leader if r's sender led? */
 static bool cuts_off_a_member(const struct node *n,
@@ -80,11 +97,9 @@ static bool cuts_off_a_member(const struct node *n,
     struct raft_progress p;
 
     for (size_t i = 0; raft_progress_at(n->raft, i, &p); i++) {
-        bool is_reached = p.id == r->id || p.id == n->config.id;
+        bool is_reached =
+            p.id == r->id || p.id == n->config.id || reaches(r, p.id);
 
-        for (size_t k = 0; k < r->last->n_reached; k++) {
-            is_reached |= r->last->reached[k] == p.id;
-        }
         if (p.recently_active && !is_reached) {
             return true;
         }
@@ -112,18 +127,19 @@ static bool is_eligible(const struct node *n, raft_id id)
 }
 
 /*
- * Returns the priority that counts for the choice of a successor. It is -1 if
- * the transfer would cost availability: writes wait until the successor has the
- * whole log, and a member without a leader serves no requests.
+ * Returns the priority that counts for the choice of a successor. It is
+ * RANK_LAST if the transfer would cost availability: writes wait until the
+ * successor has the whole log, and a member without a leader serves no
+ * requests. A priority above the default counts only if the member is eligible.
  */
 static int64_t rank_of(const struct node *n, const struct raft_progress *p)
 {
     const struct member_report *r = node_report_of(n, p->id);
     unsigned priority = priority_of(n, p->id);
+    bool lags = node_lag_ms(n, p) > n->config.election_ms / 2;
 
-    if (node_lag_ms(n, p) > n->config.election_ms / 2 ||
-        (r != NULL && cuts_off_a_member(n, r))) {
-        return -1;
+    if (lags || (r != NULL && cuts_off_a_member(n, r))) {
+        return RANK_LAST;
     }
     return is_eligible(n, p->id) ? priority
                                  : MIN(priority, NODE_PRIORITY_DEFAULT);
@@ -140,7 +156,7 @@ static bool is_preferred(const struct node *n, const struct raft_progress *p)
 static raft_id successor(const struct node *n, bool must_be_preferred)
 {
     struct raft_progress p, best = {0};
-    int64_t best_rank = -1;
+    int64_t best_rank = RANK_LAST;
 
     for (size_t i = 0; raft_progress_at(n->raft, i, &p); i++) {
         int64_t rank = rank_of(n, &p);
@@ -200,6 +216,16 @@ static void begin_trial(struct node *n, raft_id id)
     n->transfers->trial_end_ms = in_elections(n, TRIAL_ELECTIONS);
 }
 
+/* The sender of r has failed as leader, so it is not preferred for a while. */
+static void begin_pause(const struct node *n, struct member_report *r)
+{
+    unsigned longer =
+        MAX(PAUSE_FACTOR * r->pause_elections, PAUSE_ELECTIONS_MIN);
+
+    r->pause_elections = MIN(longer, PAUSE_ELECTIONS_MAX);
+    r->pause_end_ms = in_elections(n, r->pause_elections);
+}
+
 /* Every member counts the failures of the others, because any member may win
  * the next election. A handover to a higher priority is not a failure. */
 static void judge_trial(struct node *n, uint64_t now_ms)
@@ -212,12 +238,9 @@ static void judge_trial(struct node *n, uint64_t now_ms)
         return;
     }
     if (r != NULL && now_ms >= t->trial_end_ms) {
-        r->pause_elections = 0;
+        r->pause_elections = 0; /* it has passed its trial */
     } else if (r != NULL && priority_of(n, leader) < priority_of(n, r->id)) {
-        r->pause_elections =
-            MIN(MAX(PAUSE_FACTOR * r->pause_elections, PAUSE_ELECTIONS_MIN),
-                PAUSE_ELECTIONS_MAX);
-        r->pause_end_ms = in_elections(n, r->pause_elections);
+        begin_pause(n, r);
     }
     begin_trial(n, leader);
 }
@@ -228,10 +251,12 @@ static void hand_over_by_priority(struct node *n, uint64_t now_ms)
     raft_id to = successor(n, true);
     bool is_chosen = t->chosen_term == raft_current_term(n->raft) &&
                      now_ms < t->chosen_until_ms;
+    bool must_wait = now_ms < t->hand_over_ms || raft_is_transferring(n->raft);
 
-    if (to == 0 || is_chosen || now_ms < t->hand_over_ms ||
-        raft_is_transferring(n->raft) ||
-        raft_transfer(n->raft, to) != RAFT_OK) {
+    if (to == 0 || is_chosen || must_wait) {
+        return;
+    }
+    if (raft_transfer(n->raft, to) != RAFT_OK) {
         return;
     }
     log_line(LOG_INFO,
@@ -241,10 +266,22 @@ static void hand_over_by_priority(struct node *n, uint64_t now_ms)
     begin_trial(n, to);
 }
 
+static void hand_over_for_space(struct node *n)
+{
+    raft_id to = node_transfer_leadership(n);
+
+    if (to == 0) {
+        return;
+    }
+    log_line(LOG_WARN, "%s: transferring leadership to %s",
+             node_state_is_stuck(n) ? "state.db accepts no writes"
+                                    : "out of disk space",
+             members_label(applier_member_set(n->applier), to).text);
+    node_space_delay_transfer(n, in_elections(n, 2));
+}
+
 void node_transfer_tick(struct node *n, uint64_t now_ms)
 {
-    raft_id to;
-
     if (node_reports_full(n, n->config.id) || raft_disk_is_stalled(n->raft)) {
         n->transfers->willing_ms = in_elections(n, ABSTAIN_ELECTIONS);
     }
@@ -252,13 +289,9 @@ void node_transfer_tick(struct node *n, uint64_t now_ms)
     if (!node_leads(n)) {
         /* A new leader needs some time to measure which members lag. */
         n->transfers->hand_over_ms = in_elections(n, 1);
-    } else if (!node_space_wants_transfer(n, now_ms)) {
+    } else if (node_space_wants_transfer(n, now_ms)) {
+        hand_over_for_space(n);
+    } else {
         hand_over_by_priority(n, now_ms);
-    } else if ((to = node_transfer_leadership(n)) != 0) {
-        log_line(LOG_WARN, "%s: transferring leadership to %s",
-                 node_state_is_stuck(n) ? "state.db accepts no writes"
-                                        : "out of disk space",
-                 members_label(applier_member_set(n->applier), to).text);
-        node_space_delay_transfer(n, in_elections(n, 2));
     }
 }

@@ -44,9 +44,10 @@ void digests_report(const struct digests *d, Pawl__Peer__V1__Report *report)
 }
 
 /*
- * A digest that waits until this member has applied its entry is not replaced
- * by a newer digest. Otherwise a member that always lags would never compare
- * any digest.
+ * Compare another member's digest with the own digest of the same entry, and
+ * store the result in r->check. A digest that waits until this member has
+ * applied its entry is not replaced by a newer digest. Otherwise a member that
+ * always lags would never compare any digest.
  */
 static void compare(const struct digests *d, struct member_report *r)
 {
@@ -56,20 +57,25 @@ static void compare(const struct digests *d, struct member_report *r)
         c->index = r->last->digest_index;
         c->digest = r->last->digest;
     }
-    if (c->index == 0 || c->index > d->last) {
-        return;
+    if (c->index == 0) {
+        return; /* the report has no digest */
+    }
+    if (c->index > d->last) {
+        return; /* the digest waits */
     }
     if (c->index >= d->first) {
-        c->differs_at = d->kept[c->index % KEPT] != c->digest ? c->index : 0;
+        bool differs = d->kept[c->index % KEPT] != c->digest;
+
+        c->differs_at = differs ? c->index : 0;
     }
-    c->index = 0;
+    c->index = 0; /* the next call takes the digest of the newest report */
 }
 
 void node_digests_round(struct node *n)
 {
     const struct raft_configuration *c = raft_configuration_now(n->raft);
     size_t n_voters = 0, n_differ = 0;
-    raft_index index = 0;
+    raft_index index = 0; /* the newest entry at which a voter differs */
 
     for (size_t i = 0; i < c->n_servers; i++) {
         struct member_report *r = node_report_of(n, c->servers[i].id);

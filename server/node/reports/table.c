@@ -12,7 +12,7 @@
 #define EXPIRY_MS (3 * REPORT_INTERVAL_MS + REPORT_INTERVAL_MS / 2)
 
 struct node_reports {
-    struct member_report *rows;
+    struct member_report *rows; /* at most one for each id, in no order */
     size_t n_rows;
 };
 
@@ -26,9 +26,15 @@ struct member_report *node_report_of(const struct node *n, raft_id id)
     return NULL;
 }
 
+size_t node_report_count(const struct node *n)
+{
+    return n->reports->n_rows;
+}
+
 struct member_report *node_report_at(const struct node *n, size_t i)
 {
-    return i < n->reports->n_rows ? &n->reports->rows[i] : NULL;
+    ASSERT(i < n->reports->n_rows);
+    return &n->reports->rows[i];
 }
 
 const Pawl__Peer__V1__Report *node_current_report(const struct node *n,
@@ -84,19 +90,26 @@ void node_reports_link_lost(struct node *n, raft_id id)
     }
 }
 
+/* A new voter is in the configuration before it is in the applied list. */
+static bool is_member(const struct node *n, raft_id id)
+{
+    return node_is_voter(n, id) ||
+           members_find(applier_member_set(n->applier), id) != NULL;
+}
+
 void node_reports_expire(struct node *n, uint64_t now_ms)
 {
     struct node_reports *t = n->reports;
+    uint64_t expiry_ms = deadline_scaled_ms(EXPIRY_MS, n->config.election_ms);
 
-    for (size_t i = t->n_rows; i-- > 0;) {
-        struct member_report *r = &t->rows[i];
+    /* The loop runs backwards, because a removal moves the later rows. */
+    for (size_t i = t->n_rows; i > 0; i--) {
+        struct member_report *r = &t->rows[i - 1];
 
-        r->is_expired = now_ms - r->received_ms >=
-                        deadline_scaled_ms(EXPIRY_MS, n->config.election_ms);
-        if (r->is_expired && !node_is_voter(n, r->id) &&
-            members_find(applier_member_set(n->applier), r->id) == NULL) {
+        r->is_expired = now_ms - r->received_ms >= expiry_ms;
+        if (r->is_expired && !is_member(n, r->id)) {
             pawl__peer__v1__report__free_unpacked(r->last, NULL);
-            ARRAY_REMOVE(t->rows, t->n_rows, i);
+            ARRAY_REMOVE(t->rows, t->n_rows, i - 1);
         }
     }
 }

@@ -14,8 +14,8 @@
 struct member_report {
     raft_id id;
     Pawl__Peer__V1__Report *last; /* never NULL */
-    uint64_t received_ms;
-    bool is_expired;
+    uint64_t received_ms;         /* by node_now_ms() */
+    bool is_expired;              /* as of the last tick */
 
     /* Only digests.c uses these fields. */
     struct digest_check {
@@ -31,7 +31,9 @@ struct member_report {
 
 /* Returns the row of a member, even if it has expired, or NULL. */
 struct member_report *node_report_of(const struct node *n, raft_id id);
-/* Returns the row with index i, or NULL if there is no such row. */
+/* The number of rows, expired ones included. */
+size_t node_report_count(const struct node *n);
+/* Returns the row with index i, which must be below that number. */
 struct member_report *node_report_at(const struct node *n, size_t i);
 /* Returns the last report of a member, or NULL if it is missing or expired. */
 const Pawl__Peer__V1__Report *node_current_report(const struct node *n,
@@ -46,6 +48,7 @@ void node_reports_put(struct node *n, raft_id from, struct slice encoded);
 /* The connection to a member was lost, so that member may have restarted. Its
  * digest and its request for the leadership no longer count. */
 void node_reports_link_lost(struct node *n, raft_id id);
+/* Mark the reports that are overdue, and remove those of former members. */
 void node_reports_expire(struct node *n, uint64_t now_ms);
 
 #endif

@@ -141,7 +141,7 @@ TEST(expired_report_is_kept_only_for_a_member)
     }
     node_reports_expire(node, w->now_ms + 4000);
     ck_assert(node_report_of(node, 2) && node_report_of(node, 3));
-    ck_assert_ptr_null(node_report_at(node, 2));
+    ck_assert_uint_eq(node_report_count(node), 2);
 }
 
 static raft_index reported_index_after(unsigned ms)
