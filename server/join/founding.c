@@ -103,6 +103,7 @@ uint64_t founding_token_hash(const char *token)
 {
     char *const no_urls[] = {NULL};
 
+    /* The id of a member without URLs depends only on the token. */
     return membership_new_id(no_urls, 0, token, 0);
 }
 

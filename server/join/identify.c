@@ -24,6 +24,7 @@
  * need a read index, or for a rejoin a member change. */
 #define ASK_ATTEMPTS 2
 #define REJOIN_ATTEMPTS 5
+/* The pause between two rounds while this member needs a list of members. */
 #define INTRODUCTION_MS 1000
 /* The pause between two checks of the flags grows in these steps. */
 #define CHECK_STEP_MS 1000
@@ -219,9 +220,11 @@ static void on_early_call(struct rpc_call *c, const ProtobufCMessage *m)
     const Pawl__Peer__V1__Hello *h =
         ((const Pawl__Peer__V1__RaftBatch *)m)->hello;
     struct identify *s = rpc_call_service(c);
+    /* A restore from a backup is meant to replace a cluster. */
     bool may_found_empty = s->founder != NULL && s->backup_hash == 0;
+    bool caller_has_data = h != NULL && h->has_data;
 
-    if (may_found_empty && h != NULL && h->has_data && s->lost_cluster == 0 &&
+    if (may_found_empty && caller_has_data && s->lost_cluster == 0 &&
         splitbrain_is_trace(h, s->options, s->founder)) {
         s->lost_cluster = h->cluster;
         (void)snprintf(
@@ -376,16 +379,22 @@ static void use_newest_list(struct identify *s)
 static bool is_unlisted(const struct identify *s, const struct member *server)
 {
     const struct members *ms = applied_members(s);
-    bool is_listed = strcmp(server->name, s->options->name) == 0;
+    bool is_self = strcmp(server->name, s->options->name) == 0;
 
+    if (is_self || ms->n == 0) {
+        return false;
+    }
     for (size_t i = 0; i < ms->n; i++) {
         for (size_t k = 0; k < server->n_peer_urls; k++) {
-            is_listed |= member_has_url(&ms->list[i], server->peer_urls[k]);
+            if (member_has_url(&ms->list[i], server->peer_urls[k])) {
+                return false;
+            }
         }
     }
-    return ms->n > 0 && !is_listed;
+    return true;
 }
 
+/* Does --initial-cluster name a server that is not a member? */
 static bool flags_name_others(const struct identify *s)
 {
     for (size_t i = 0; i < s->options->n_founders; i++) {
@@ -396,23 +405,38 @@ static bool flags_name_others(const struct identify *s)
     return false;
 }
 
+static bool has_foreign_server(const struct identify *s)
+{
+    return s->foreign_server[0] != '\0';
+}
+
+/* Is the server that got this call in another cluster, and not in this one? */
+static bool is_foreign(const struct identify *s,
+                       const struct identify_call *call)
+{
+    const response *rs = call->response;
+    bool is_in_other_cluster =
+        rs != NULL && rs->has_data && rs->cluster != s->options->cluster_id;
+
+    return is_in_other_cluster && is_unlisted(s, call->server);
+}
+
+/* Set s->foreign_server from the last round, and warn if it is new. */
 static void find_foreign_server(struct identify *s)
 {
-    bool was_found = s->foreign_server[0] != '\0';
+    bool was_found = has_foreign_server(s);
 
     s->foreign_server[0] = '\0';
-    for (size_t i = 0; i < s->round->n && s->foreign_server[0] == '\0'; i++) {
+    for (size_t i = 0; i < s->round->n; i++) {
         const struct identify_call *call = &s->round->calls[i];
-        const response *rs = call->response;
 
-        if (rs != NULL && rs->has_data &&
-            rs->cluster != s->options->cluster_id &&
-            is_unlisted(s, call->server)) {
+        if (is_foreign(s, call)) {
             (void)snprintf(s->foreign_server, sizeof(s->foreign_server),
                            "%s (%s)", call->server->name, call->address);
+            break;
         }
     }
-    if (!was_found && s->foreign_server[0] != '\0') {
+    if (!was_found && has_foreign_server(s)) {
         log_line(LOG_WARN,
                  "--initial-cluster names %s, which is in another cluster: the "
                  "two share no keys and no locks. The flag counts only at the "
@@ -430,7 +454,7 @@ static bool is_round_due(const struct identify *s)
     }
     /* One more round ends the warning after that server was added. */
     return paused_ms >= s->check_ms &&
-           (flags_name_others(s) || s->foreign_server[0] != '\0');
+           (flags_name_others(s) || has_foreign_server(s));
 }
 
 void identify_tick(struct identify *s)
@@ -447,9 +471,11 @@ void identify_tick(struct identify *s)
     if (s->round == NULL) {
         return;
     }
-    /* The lists are used only in need, because an old address in the flags may
-     * belong to an attacker by now. */
-    s->is_introduction |= peers_needs_introduction(s->peers);
+    /* The lists of the responses are used only if this member needs one,
+     * because an old address in the flags may belong to an attacker by now. */
+    if (peers_needs_introduction(s->peers)) {
+        s->is_introduction = true;
+    }
     if (s->round->n_open == 0) {
         if (s->is_introduction) {
             use_newest_list(s);

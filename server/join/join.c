@@ -187,6 +187,12 @@ static enum join_outcome wait_for_add(struct joiner *j, struct join_result *out)
                   url, url);
 }
 
+/* Do two responses list this server as a member of different clusters? */
+static bool are_in_conflict(const response *a, const response *b)
+{
+    return a->member != 0 && b->member != 0 && a->cluster != b->cluster;
+}
+
 /*
  * Decide for a joining member. Each response was sent after a read index, so it
  * has every key that was published before this server started. A responder may
@@ -206,8 +212,7 @@ static enum join_outcome judge_joining(struct joiner *j,
         if (rs == NULL || !rs->has_data) {
             continue;
         }
-        if (best != NULL && best->member != 0 && rs->member != 0 &&
-            best->cluster != rs->cluster) {
+        if (best != NULL && are_in_conflict(best, rs)) {
             return report(out, JOIN_WAITING,
                           "waiting to join: the clusters %" PRIx64
                           " and %" PRIx64 " both list this server; name only "
@@ -244,6 +249,8 @@ static enum join_outcome judge_joining(struct joiner *j,
 
 /* ---- a founding member --------------------------------------------------- */
 
+/* One founder creates the cluster, and the others copy its founding entry. It
+ * has the lowest id, unless the operator chooses one with `pawld --init`. */
 static bool is_creator(const struct joiner *j)
 {
     return j->config.waits_for_init
@@ -349,13 +356,13 @@ static enum join_outcome collect_keys(struct joiner *j,
                       n_ready, j->founders.n - 1, missing->server->name,
                       missing->address, find_obstacle(j, missing));
     }
+    if (!is_creator(j) && j->config.waits_for_init) {
+        return wait_for_init(out);
+    }
     if (!is_creator(j)) {
-        return j->config.waits_for_init
-                   ? wait_for_init(out)
-                   : report(
-                         out, JOIN_WAITING,
-                         "waiting for founding member %s to create the cluster",
-                         j->founders.list[0].name);
+        return report(out, JOIN_WAITING,
+                      "waiting for founding member %s to create the cluster",
+                      j->founders.list[0].name);
     }
     if (is_second) {
         return create(j, out);
@@ -405,9 +412,13 @@ static enum join_outcome judge_founding(struct joiner *j,
     uint64_t lost_cluster = c->identify->lost_cluster;
     bool is_listed = f.own != NULL && !f.is_removed;
     bool finds_none = !f.exists && !f.has_other;
+    /* A caller has shown that this server had data in lost_cluster. So it must
+     * neither found a cluster, nor enter one that other founders have made. */
+    bool would_begin_anew =
+        finds_none || (is_listed && f.own->cluster != lost_cluster);
+    bool cannot_create = c->waits_for_init && !c->has_init;
 
-    if (lost_cluster != 0 &&
-        (finds_none || (is_listed && f.own->cluster != lost_cluster))) {
+    if (lost_cluster != 0 && would_begin_anew) {
         return report(out, JOIN_WAITING, "not founding a new cluster: %s",
                       c->identify->lost_data);
     }
@@ -420,9 +431,12 @@ static enum join_outcome judge_founding(struct joiner *j,
     if (f.is_removed && !f.has_successor) {
         return JOIN_REMOVED;
     }
-    /* A founder that cannot be the creator must be able to return here: the
-     * cluster may be lost too, and another founder may get `pawld --init`. */
-    j->may_found &= !f.exists || (c->waits_for_init && !c->has_init);
+    /* This server joins now. A founder that cannot be the creator must be able
+     * to return here: the cluster may be lost too, and another founder may get
+     * `pawld --init`. */
+    if (f.exists && !cannot_create) {
+        j->may_found = false;
+    }
     j->request.linearizable = true;
     return ask_all(j);
 }

@@ -28,17 +28,22 @@ static bool has_data(const struct splitbrain *s)
 {
     const struct raft *r = node_raft(s->node);
     struct applier *a = node_applier(s->node);
-    bool found = kv_revision(applier_kv(a)) > 1 ||
-                 applier_index(a) + 1 < raft_first_index(r);
+    bool has_written_keys = kv_revision(applier_kv(a)) > 1;
+    /* Entries that are compacted but not applied cannot be examined. */
+    bool has_gap = applier_index(a) + 1 < raft_first_index(r);
 
-    for (raft_index i = raft_first_index(r); !found && i <= raft_last_index(r);
-         i++) {
+    if (has_written_keys || has_gap) {
+        return true;
+    }
+    for (raft_index i = raft_first_index(r); i <= raft_last_index(r); i++) {
         const struct raft_entry *e = raft_entry_at(r, i);
 
-        found = e->type == RAFT_ENTRY_COMMAND &&
-                !node_command_is_by_member(e->data, e->size);
+        if (e->type == RAFT_ENTRY_COMMAND &&
+            !node_command_is_by_member(e->data, e->size)) {
+            return true;
+        }
     }
-    return found;
+    return false;
 }
 
 static struct cluster_identity identity_of(const struct splitbrain *s)
@@ -108,13 +113,18 @@ void splitbrain_init(struct splitbrain *s, struct splitbrain_config config,
 
 void splitbrain_tick(struct splitbrain *s)
 {
-    s->wait_ticks -= s->wait_ticks > 0 ? 1 : 0;
-    s->has_had_leader |= raft_has_active_leader(node_raft(s->node));
+    if (s->wait_ticks > 0) {
+        s->wait_ticks--;
+    }
+    if (raft_has_active_leader(node_raft(s->node))) {
+        s->has_had_leader = true;
+    }
 }
 
-/* If both sides have data, pawl cannot know which is the real one. A member
- * that has had no leader has served no writes. It goes on, so that its own
- * calls stop the side that does. */
+/* Must this member stop for a caller of another cluster? If both sides have
+ * data, pawl cannot know which is the real one. A member that has had no leader
+ * has served no writes. It goes on, so that its own calls stop the side that
+ * serves writes. */
 static bool yields_to(const struct splitbrain *s,
                       const Pawl__Peer__V1__Hello *h)
 {
@@ -144,10 +154,15 @@ static void check_other_cluster(struct splitbrain *s,
 static void check_own_cluster(struct splitbrain *s,
                               const Pawl__Peer__V1__Hello *h)
 {
+    /* Only the members of this cluster know its cookie. */
     bool is_member = h->cookie != 0 && h->cookie == identity_of(s).cookie;
+    bool is_reading = s->unknown != 0; /* for an earlier caller */
 
-    if (is_member && !is_known(s, h->from) && s->unknown == 0 &&
-        (h->has_data || !has_data(s))) {
+    if (!is_member || is_known(s, h->from) || is_reading) {
+        return;
+    }
+    /* A caller without data never stops a member that has data. */
+    if (h->has_data || !has_data(s)) {
         s->unknown = h->from;
         node_read(s->node, &s->read);
     }

@@ -42,6 +42,7 @@ static void add_evidence(const struct peers *p, raft_id to,
 
     h->token_hash = own.token_hash;
     h->cookie = own.cookie;
+    /* The revision is 1 until a key is written. */
     h->has_data = kv_revision(applier_kv(node_applier(p->node))) > 1;
     /* A member without a key has never run, so its address may be a mistake. */
     if (address != NULL && peers_key_of(p, to).size > 0) {

@@ -32,10 +32,11 @@ struct peer_stream {
     const ProtobufCMessageDescriptor *answer;
     struct rpc_channel *channel;
     struct rpc_call *call; /* NULL while the stream is closed */
-    uint64_t opened_ms;    /* when the last attempt to open it began */
-    unsigned n_unknown;    /* consecutive refusals because of an unknown key */
-    bool hello_sent;       /* this member's Hello was sent */
-    bool up;               /* the other member's Hello was received */
+    /* When the last attempt to open it began; 0 allows the next one at once. */
+    uint64_t opened_ms;
+    unsigned n_unknown; /* consecutive refusals because of an unknown key */
+    bool hello_sent;    /* this member's Hello was sent */
+    bool up;            /* the other member's Hello was received */
     bool no_answer; /* the last stream was closed before a Hello was received */
     struct batch_buffer *batch; /* requests to send; NULL for Raft */
     /* The last stream was rejected, and channel still has that connection. */

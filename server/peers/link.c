@@ -111,8 +111,9 @@ static void report_refusal(const struct peers_config *c, enum status why)
     }
 }
 
-/* The loss of the stream `raft` stands for the whole link. A leader also logs
- * that of its appends if it comes first, because they alone may be blocked. */
+/* Is the loss of this stream logged? That of the stream `raft` stands for the
+ * whole link. A leader also logs the loss of its appends while `raft` is up,
+ * because the network may block only the appends. */
 static bool is_loss_logged(const struct peer_stream *s, enum status why)
 {
     const struct link *k = s->link;
@@ -128,11 +129,16 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
                           const char *text, enum status why)
 {
     uint64_t now_ms = clock_ms();
-    bool is_unknown = why == ST_UNKNOWN_KEY && ++s->n_unknown >= UNKNOWN_MAX;
-    bool refused = (code == GRPC_FAILED_PRECONDITION || is_unknown) &&
-                   now_ms - s->link->refused_ms >= REFUSED_LOG_MS;
     /* A loss is not logged if this member has ended the stream. */
     bool lost = s->up && code != GRPC_CANCELLED && is_loss_logged(s, why);
+    bool stays_unknown, refused;
+
+    if (why == ST_UNKNOWN_KEY) {
+        s->n_unknown++;
+    }
+    stays_unknown = why == ST_UNKNOWN_KEY && s->n_unknown >= UNKNOWN_MAX;
+    refused = (code == GRPC_FAILED_PRECONDITION || stays_unknown) &&
+              now_ms - s->link->refused_ms >= REFUSED_LOG_MS;
 
     /* The peer services are added only after the start. */
     if (code == GRPC_UNIMPLEMENTED) {
@@ -307,6 +313,7 @@ static void on_hello(struct rpc_call *c, const ProtobufCMessage *m)
     }
 }
 
+/* Unlike on_hello(), this logs nothing: `raft` stands for the link. */
 static void on_appends_hello(struct rpc_call *c, const ProtobufCMessage *m)
 {
     struct peer_stream *s = rpc_call_context(c);

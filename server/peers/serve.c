@@ -130,8 +130,10 @@ static bool accept_hello(struct peers *p, struct inbound *in,
         return false;
     }
     LIST_INSERT_HEAD(&k->inbounds, in, entry);
-    k->raft.opened_ms = k->appends.opened_ms = 0;
-    k->forward.opened_ms = k->lease.opened_ms = 0;
+    k->raft.opened_ms = 0;
+    k->appends.opened_ms = 0;
+    k->forward.opened_ms = 0;
+    k->lease.opened_ms = 0;
     return true;
 }
 
