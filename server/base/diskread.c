@@ -1,5 +1,5 @@
 /*
- * diskread.c - a wrapper of pread().
+ * diskread.c - a pread() that logs its failures, and restarts the stall timer.
  */
 #include "server/base/diskread.h"
 
@@ -35,7 +35,7 @@ ssize_t diskread_at(int fd, void *bytes, size_t size, off64_t offset)
     stall_timer_restart();
     if (n < 0) {
         log_failure(fd, offset);
-        errno = last_error;
+        errno = last_error; /* the logging may have changed it */
     }
     return n;
 }

@@ -31,6 +31,7 @@ static bool is_lost(const struct presence_file *file, const char *name)
         return false;
     }
     if (stat(name, &st) != 0) {
+        /* Any other error may come from the disk, and proves nothing. */
         return errno == ENOENT || errno == ENOTDIR;
     }
     return st.st_dev != file->device || st.st_ino != file->inode;

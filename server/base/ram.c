@@ -23,6 +23,9 @@
 /* A history thread has a page cache, and copies of the value that it reads.
  * FIXED_BYTES includes the first two threads. */
 #define READER_BYTES (6 * MIB)
+#define READERS_MIN 2
+#define READERS_MAX 8
+#define RAM_PER_READER (128 * MIB)
 /* With this much memory, every bound has its largest value. */
 #define PLENTY_BYTES (MIB << 20)
 
@@ -162,8 +165,9 @@ struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data,
      * follows from the memory for clients.
      */
     (void)take(&p, ram, 64, 40, 1);
-    p.n_readers = (size_t)MIN(MAX(ram / (128 * MIB), 2), 8);
-    p.total += (p.n_readers - 2) * READER_BYTES;
+    p.n_readers =
+        (size_t)MIN(MAX(ram / RAM_PER_READER, READERS_MIN), READERS_MAX);
+    p.total += (p.n_readers - READERS_MIN) * READER_BYTES;
     /*
      * The value cache can be small, because the kernel caches state.db too, in
      * memory that it can take back.

@@ -64,9 +64,10 @@ bool capacity_is_exhausted(struct capacity *c, bool has_refused_write)
 bool capacity_wants_packing(struct capacity *c, bool has_refused_write)
 {
     uint64_t quota = c->quota_bytes, now_ms = node_now_ms(c->node);
+    bool is_near_quota =
+        quota > 0 && statedb_data_bytes(c->statedb) >= quota - quota / 20;
 
-    if (has_refused_write || space_is_low(c->space) ||
-        (quota > 0 && statedb_data_bytes(c->statedb) >= quota - quota / 20)) {
+    if (has_refused_write || space_is_low(c->space) || is_near_quota) {
         c->packing_end_ms = now_ms + PACKING_MS;
     }
     return now_ms < c->packing_end_ms;

@@ -17,6 +17,13 @@
 #define METRICS_CONNECTIONS_MAX 200
 /* Each history thread has state.db, its WAL and an eventfd open. */
 #define HISTORY_FILES (3L * STATEDB_READERS)
+/* The other files are divided among the ports. The rest is for the data, and
+ * for the connections to other members. */
+#define CLIENTS_PERCENT 70
+#define MEMBERS_PERCENT 12
+#define METRICS_PERCENT 2
+/* With fewer files than this, a port would get no connection at all. */
+#define DIVIDED_FILES_MIN 50
 #define REPORT_MS 60000
 
 /* Lower connections_max to this many percent of the files that the process may
@@ -24,7 +31,8 @@
 static bool bound(struct rpc_limits *limits, size_t percent)
 {
     long files = sysconf(_SC_OPEN_MAX);
-    size_t share = (size_t)MAX(files - HISTORY_FILES, 50) * percent / 100;
+    size_t share =
+        (size_t)MAX(files - HISTORY_FILES, DIVIDED_FILES_MIN) * percent / 100;
 
     if (files <= 0 || share >= limits->connections_max) {
         return false;
@@ -38,7 +46,7 @@ void connections_limit_clients(struct rpc_limits *limits, size_t memory_bytes)
     size_t wanted = limits->connections_max;
 
     limits->connections_max = MIN(wanted, rpc_connections_max(memory_bytes));
-    if (bound(limits, 70)) {
+    if (bound(limits, CLIENTS_PERCENT)) {
         log_line(LOG_INFO,
                  "limit of client connections: %zu, because pawld may open "
                  "only %ld files; to allow more, raise 'ulimit -Hn'",
@@ -54,7 +62,7 @@ void connections_limit_clients(struct rpc_limits *limits, size_t memory_bytes)
 void connections_limit_members(struct rpc_limits *limits)
 {
     limits->connections_max = MEMBER_CONNECTIONS_MAX;
-    (void)bound(limits, 12);
+    (void)bound(limits, MEMBERS_PERCENT);
 }
 
 struct rpc_server *
@@ -66,7 +74,7 @@ connections_new_metrics_server(struct rpc_loop *loop,
     struct rpc_server *s;
 
     own.connections_max = METRICS_CONNECTIONS_MAX;
-    (void)bound(&own, 2);
+    (void)bound(&own, METRICS_PERCENT);
     own.counts_sockets = false; /* the server of the clients measures them */
     s = rpc_server_new(loop, &own);
     rpc_server_share_limit(s, clients);

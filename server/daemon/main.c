@@ -51,6 +51,9 @@
 #define CERTIFICATES_MS 1000
 /* A check that lasts for this many intervals is logged. */
 #define CERTIFICATES_LATE_TICKS 5
+/* How often the figures of the connections are checked. That visits all
+ * connections, which is too slow for each tick. */
+#define CONNECTIONS_CHECK_MS 500
 /* At most this much of state.db, or a quarter of the memory, is read ahead. It
  * is the largest size that etcd recommends, and etcd reads all of its file. */
 #define READAHEAD_BYTES_MAX ((uint64_t)8 << 30)
@@ -98,7 +101,8 @@ struct pawld {
     uint64_t expiry_warned_ms[2]; /* for tlsoptions_warn(): clients, members */
     struct worker *tls_reader;    /* reads the files for TLS, after the start */
     struct job tls_job;
-    unsigned tls_job_ticks; /* the age of tls_job; 0: it is not running */
+    bool is_reading_tls;    /* tls_reader has tls_job */
+    unsigned tls_job_ticks; /* for how many intervals it has had that job */
     /* The last log line about client connections. */
     struct connections_report reported;
     struct connections_report reported_streams, reported_members;
@@ -323,7 +327,8 @@ static void on_certificates_read(struct job *j)
 {
     struct pawld *p = CONTAINER_OF(j, struct pawld, tls_job);
 
-    p->tls_job_ticks = 0;
+    ASSERT(p->is_reading_tls);
+    p->is_reading_tls = false;
     check_certificates(p);
 }
 
@@ -331,13 +336,17 @@ static void on_certificates_due(void *context)
 {
     struct pawld *p = context;
 
-    if (p->tls_job_ticks == 0) {
+    if (!p->is_reading_tls) {
+        p->is_reading_tls = true;
+        p->tls_job_ticks = 0;
         worker_submit(p->tls_reader, &p->tls_job);
-    } else if (p->tls_job_ticks == CERTIFICATES_LATE_TICKS) {
+        return;
+    }
+    p->tls_job_ticks++;
+    if (p->tls_job_ticks == CERTIFICATES_LATE_TICKS) {
         log_line(LOG_WARN, "the file system of the certificates does not "
                            "respond; renewals and revocations wait for it");
     }
-    p->tls_job_ticks++;
 }
 
 static void start_tls_reader(struct pawld *p)
@@ -663,8 +672,7 @@ static void report_connections(struct pawld *p)
     struct rpc_figures figures;
     char text[512];
 
-    /* The figures visit all connections, which is too slow for each tick. */
-    if (clock_ms() - p->connections_checked_ms < 500) {
+    if (clock_ms() - p->connections_checked_ms < CONNECTIONS_CHECK_MS) {
         return;
     }
     p->connections_checked_ms = clock_ms();

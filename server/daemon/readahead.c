@@ -22,8 +22,9 @@ struct readahead {
      * the locks that SQLite holds for its other connections. */
     sqlite3 *connection;
     sqlite3_file *file; /* NULL: not open */
-    uint64_t at, bytes_max;
-    uint8_t *bytes; /* STEP_BYTES, while the file is open */
+    uint64_t at;        /* the offset of the next step */
+    uint64_t bytes_max; /* no step begins at or after this offset */
+    uint8_t *bytes;     /* STEP_BYTES, while the file is open */
 };
 
 static void close_file(struct readahead *r)
@@ -55,14 +56,22 @@ static void on_opened(struct job *j)
     (void)j; /* it is part of struct readahead */
 }
 
-/* A read beyond the end of the file fails, and so ends the work too. */
+/* The bytes are read only so that the kernel caches them. */
+static bool read_bytes(const struct readahead *r)
+{
+    ASSERT(r->bytes != NULL);
+    return r->file->pMethods->xRead(r->file, r->bytes, STEP_BYTES,
+                                    (sqlite3_int64)r->at) == SQLITE_OK;
+}
+
+/* Returns false when the work is over. A read beyond the end of the file fails,
+ * and so ends the work too. */
 static bool read_step(void *context)
 {
     struct readahead *r = context;
+    bool has_work = r->file != NULL && r->at < r->bytes_max;
 
-    if (r->file == NULL || r->at >= r->bytes_max ||
-        r->file->pMethods->xRead(r->file, r->bytes, STEP_BYTES,
-                                 (sqlite3_int64)r->at) != SQLITE_OK) {
+    if (!has_work || !read_bytes(r)) {
         close_file(r);
         return false;
     }

@@ -532,9 +532,10 @@ static enum start_status begin_with_init(struct start *s)
 enum start_status start_step(struct start *s)
 {
     const struct options *o = s->config.options;
-    /* A restore needs no other request. */
-    bool awaits_init = s->state == STATE_ASKING && o->waits_for_init &&
-                       s->note.revision == 0 && !s->has_init;
+    /* A restore is itself the operator's request for a new cluster. */
+    bool is_requested = s->has_init || s->note.revision != 0;
+    bool awaits_init =
+        s->state == STATE_ASKING && o->waits_for_init && !is_requested;
     char *cluster = discovery_take_change(s->discovery);
 
     if (cluster != NULL) {

@@ -184,6 +184,7 @@ static void hand_over(struct job *j)
 {
     struct waiting *w = (struct waiting *)j;
 
+    /* The first server is freed last, because the other shares its limit. */
     for (size_t i = WAITING_PORTS; i-- > 0;) {
         rpc_server_free(w->servers[i]);
         gateway_free(w->gateways[i]);
@@ -195,9 +196,11 @@ static void take_over(struct waiting *w, size_t i,
                       const struct waiting_port *port,
                       const struct rpc_limits *limits)
 {
+    bool is_client_port = i == 0;
     struct rpc_server *s =
-        i == 0 ? rpc_server_new(w->loop, limits)
-               : connections_new_metrics_server(w->loop, w->servers[0], limits);
+        is_client_port
+            ? rpc_server_new(w->loop, limits)
+            : connections_new_metrics_server(w->loop, w->servers[0], limits);
 
     rpc_server_set_starting(s, refusal_text);
     rpc_server_on_rejected(s, connections_log_rejected, &w->rejected);

@@ -386,8 +386,9 @@ static void print_backups(struct buffer *out, const struct service *s)
 
 static void print_scrub(struct buffer *out, const struct service *s)
 {
-    uint64_t ms = statedb_scrubbed_ms(s->config.statedb);
-    int64_t time_s = (clock_wall_ms() - (int64_t)(clock_ms() - ms)) / 1000;
+    uint64_t ms = statedb_scrubbed_ms(s->config.statedb); /* by clock_ms() */
+    uint64_t age_ms = clock_ms() - ms;
+    int64_t time_s = (clock_wall_ms() - (int64_t)age_ms) / 1000;
 
     gauge(out, "pawl_last_scrub_timestamp_seconds",
           "When the last pass of the scrub through state.db ended; 0: none "

@@ -133,7 +133,8 @@ static void check_quorum(struct checkup *c)
     }
 }
 
-/* A leader has a state, so it can send a snapshot. */
+/* A lost state.db is a problem only without a leader, because a leader can send
+ * a snapshot. */
 static void check_state(struct checkup *c)
 {
     const struct raft *raft = node_raft(c->service->node);
@@ -262,9 +263,11 @@ static void check_lag(struct checkup *c, raft_id id, const figures *f)
     const Pawl__V1__FiguresResponse__Lag *lag = lag_of(c, id);
     bool is_far_behind =
         lag != NULL && (lag->entries > LAG_ENTRIES_MAX || lag->ms > LAG_MS_MAX);
-
+    bool is_unready = f->waits_for[0] != '\0';
     /* For a stale member, waiting does not help, and the leader knows more. */
-    if (f->waits_for[0] != '\0' && !(f->is_only_stale && is_far_behind)) {
+    bool leader_knows_more = f->is_only_stale && is_far_behind;
+
+    if (is_unready && !leader_knows_more) {
         add(c, SEVERITY(WARNING), "lag", id,
             TEXT("%s is not ready: %s", name_of(c, id), f->waits_for),
             "Wait while these numbers rise. If they do not, read its log.");

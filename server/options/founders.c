@@ -210,6 +210,7 @@ static bool parse_list(struct options *o, bool is_first_start)
 /* The kernel chooses a free port for this URL. */
 #define URL_OF_ANY_PORT "http://127.0.0.1:0"
 
+/* Do the flags describe a new cluster of only this member? */
 static bool is_alone(const struct options *o)
 {
     bool lists_others =
@@ -234,6 +235,7 @@ static bool replace_socket(char **text, size_t start)
 
 void founders_replace_peer_sockets(struct options *o)
 {
+    /* The only item of --initial-cluster is NAME=URL. */
     const char *equals =
         o->cluster_given ? strchr(o->initial_cluster, '=') : NULL;
     bool is_replaced;

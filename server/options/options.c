@@ -710,9 +710,10 @@ static bool ignore_flag(const struct flag *f, const char *value)
 {
     static const char why[] =
         "only --config-file counts, which does not have this value";
+    bool creates_cluster = f == find("restore-from") ||
+                           f == find("force-new-cluster") || f == find("init");
 
-    if (unknown_is_about_security(f->name) || f == find("restore-from") ||
-        f == find("force-new-cluster") || f == find("init")) {
+    if (unknown_is_about_security(f->name) || creates_cluster) {
         return report_bad(f->name, value, why);
     }
     report_line(LOG_WARN, "--%s '%s' has no effect: %s", f->name, value, why);
