@@ -42,10 +42,11 @@ static void learn(struct detector *d, uint64_t silence, uint64_t now)
     /* After an election timeout the member had failed indeed: no wait would
      * have been long enough. */
     bool was_failure = silence >= d->wait_max;
+    uint64_t wanted = 2 * silence;
 
-    if (!was_failure && 2 * silence >= d->wait) {
-        d->wait =
-            2 * silence < d->wait_max ? (unsigned)(2 * silence) : d->wait_max;
+    /* A silence that needs exactly the present wait confirms it. */
+    if (!was_failure && wanted >= d->wait) {
+        d->wait = wanted < d->wait_max ? (unsigned)wanted : d->wait_max;
         d->confirmed_at = now;
     }
 }
@@ -53,7 +54,8 @@ static void learn(struct detector *d, uint64_t silence, uint64_t now)
 void detector_received(struct detector *d, raft_id from, bool is_leader,
                        uint64_t now)
 {
-    ASSERT(from != 0 && now >= d->received_at);
+    ASSERT(from != 0);
+    ASSERT(now >= d->received_at);
     if (from == d->watched) {
         learn(d, now - d->received_at, now);
         d->watched = 0;
@@ -83,5 +85,6 @@ void detector_tick(struct detector *d, uint64_t now)
         d->wait = d->wait_min + (d->wait - d->wait_min) / 2;
         d->confirmed_at = now;
     }
-    ASSERT(d->wait >= d->wait_min && d->wait <= d->wait_max);
+    ASSERT(d->wait >= d->wait_min);
+    ASSERT(d->wait <= d->wait_max);
 }

@@ -61,7 +61,7 @@ void election_reset_timer(struct raft *r)
     r->election.timeout = n + (unsigned)rng_below(&r->rng, n);
 }
 
-/* Campaign after a part of half the detector's wait. The part is random, so
+/* Campaign after at most half of the detector's wait. The delay is random, so
  * that members rarely split the vote. It is at least one tick, in which the
  * other members suspect the leader too. */
 static void campaign_soon(struct raft *r)
@@ -499,6 +499,11 @@ static bool waits_for_disk(const struct raft *r)
            !r->election.own_vote_counted;
 }
 
+static bool is_follower_of(const struct raft *r, raft_id id)
+{
+    return r->role == RAFT_FOLLOWER && id != 0 && id == r->leader_id;
+}
+
 /* Act as if the leader had been inactive for an election timeout: grant
  * pre-votes, and campaign soon. Without pre-vote, a wrong suspicion would
  * depose the leader, so nothing happens then. */
@@ -550,7 +555,7 @@ void raft_report_unreachable(struct raft *r, raft_id id)
         progress_forget_match(p, log_first_index(&r->log));
     }
     detector_forget(&r->detector, id);
-    if (r->role == RAFT_FOLLOWER && id != 0 && id == r->leader_id) {
+    if (is_follower_of(r, id)) {
         suspect_leader(r);
     }
     check_all(r);
@@ -558,11 +563,11 @@ void raft_report_unreachable(struct raft *r, raft_id id)
 
 void raft_report_receiving(struct raft *r, raft_id id)
 {
-    bool is_from_leader =
-        r->role == RAFT_FOLLOWER && id != 0 && id == r->leader_id;
+    bool is_heartbeat_due = r->election.elapsed >= r->config.heartbeat_ticks;
 
     ASSERT(!r->ready_pending);
-    if (!is_from_leader || r->election.elapsed < r->config.heartbeat_ticks) {
+    /* The bytes stand in for a heartbeat, at most once in its interval. */
+    if (!is_follower_of(r, id) || !is_heartbeat_due) {
         return;
     }
     detector_received(&r->detector, id, true, r->now);
@@ -625,6 +630,7 @@ bool raft_disk_is_stalled(const struct raft *r)
 {
     uint64_t submitted_at;
 
+    /* A sole voter goes on, because no other member could take over. */
     if (r->election.is_stall_reported &&
         !config_is_sole_voter(raft_members(r), r->config.id)) {
         return true;

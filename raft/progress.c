@@ -78,8 +78,10 @@ void progress_forget_match(struct progress *p, raft_index first)
 
 void progress_interrupted(struct progress *p, raft_index last, uint64_t now)
 {
-    if (!p->is_interrupted && p->match_index < last &&
-        p->state != RAFT_PROGRESS_SNAPSHOT) {
+    bool needs_appends =
+        p->match_index < last && p->state != RAFT_PROGRESS_SNAPSHOT;
+
+    if (needs_appends && !p->is_interrupted) {
         p->is_interrupted = true;
         p->interrupted_match = p->match_index;
         p->interrupted_at = now;
@@ -135,9 +137,11 @@ bool progress_matched(struct progress *p, raft_index match)
         return false; /* an outdated response */
     }
     p->match_index = match;
-    /* A lower index is progress too: the follower has lost entries, and is
-     * getting them again. */
-    p->is_interrupted = p->is_interrupted && match == p->interrupted_match;
+    /* Any other index shows that appends get through. A lower one is progress
+     * too: the follower has lost entries, and is getting them again. */
+    if (match != p->interrupted_match) {
+        p->is_interrupted = false;
+    }
     if (p->next_index <= match) {
         p->next_index = match + 1;
     }

@@ -109,6 +109,7 @@ raft_index replication_min_match_index(const struct raft *r)
 }
 
 /*
+ * Have no appends reached this follower since its connection was lost long ago?
  * A response to a heartbeat does not show that appends get through, because
  * heartbeats overtake them. A path that drops large packets, for example,
  * passes every heartbeat and breaks the connection of the appends again and
