@@ -55,7 +55,10 @@ struct ctl_words ctl_expand_abbreviations(const char *name, const char *subname)
 {
     struct ctl_words w = {expand(name, names), subname};
 
-    for (size_t i = 0; subname != NULL && i < ARRAY_LENGTH(groups); i++) {
+    if (subname == NULL) {
+        return w;
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(groups); i++) {
         if (strcmp(groups[i].name, w.name) == 0) {
             w.subname = expand(subname, groups[i].subnames);
         }

@@ -205,6 +205,7 @@ static int unknown_verb(struct ctl *ctl, struct ctl_words w)
     const char *nearest;
     char given[CTL_NAME_BYTES];
 
+    /* The second word counts only if the first one names a group. */
     ctl_verb_name(
         &(struct ctl_verb){.name = w.name, .subname = n > 0 ? w.subname : NULL},
         given);

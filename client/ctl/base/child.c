@@ -29,11 +29,13 @@
 
 #define GRACE_MAX_MS 2000
 #define GRACE_PART 5 /* the grace time is a fifth of the TTL */
-/* It is shorter with a TTL of 1 s, whose renewal may need 0.8 s in a failover.
- */
+/* The grace time for a TTL of 1 s. It is less than a fifth, because a renewal
+ * may need 0.8 s in a failover. */
 #define GRACE_MIN_MS 100
 /* The time from the end of the command to print_notice(). */
 #define NOTICE_MS 1000
+/* How often the lock is checked if no descriptor is left for it. */
+#define NO_DESCRIPTOR_MS 1000
 
 struct child {
     struct ctl *ctl;
@@ -139,7 +141,9 @@ static void take_signal(struct child *c, int signal, bool from_kernel)
     case SIGINT:
     case SIGQUIT:
         /* The kernel sends these two only for keys of the terminal. */
-        c->interrupted |= from_kernel && signal == SIGINT;
+        if (from_kernel && signal == SIGINT) {
+            c->interrupted = true;
+        }
         ask_to_end(c, signal, from_kernel);
         break;
     case SIGUSR1:
@@ -330,6 +334,7 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
         .lock_end = pawl_keepalive_fd(hold->keepalive),
         .waits_for_all = !ctl->options.leave_daemons,
     };
+    bool has_died_of_sigint;
     int code;
 
     if (command.lock_end < 0) {
@@ -343,7 +348,9 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
            ctl_keep(ctl, mem_printf("%" PRId64, hold->lock->holder_token)), 1);
     command.variables = environ; /* setenv() may have moved it */
     code = run(&c, &command);
-    if (c.interrupted || (c.ending_signal == SIGINT && code == 128 + SIGINT)) {
+    has_died_of_sigint = c.ending_signal == SIGINT && code == 128 + SIGINT;
+    if (c.interrupted || has_died_of_sigint) {
+        /* The signal stays pending until ctl_child_unblock(): see child.h. */
         raise(SIGINT);
     }
     return code;
@@ -373,7 +380,7 @@ int ctl_child_hold(struct pawl_keepalive *keepalive)
             {.fd = pawl_keepalive_fd(keepalive), .events = POLLIN},
         };
 
-        (void)poll(fds, 2, fds[1].fd >= 0 ? -1 : NOTICE_MS);
+        (void)poll(fds, 2, fds[1].fd >= 0 ? -1 : NO_DESCRIPTOR_MS);
         if (read(signals, &info, sizeof(info)) == (ssize_t)sizeof(info)) {
             break;
         }

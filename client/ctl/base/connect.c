@@ -250,12 +250,15 @@ static void *run_asker(void *context)
 
     o.call_timeout_ms = (uint32_t)asker->timeout_ms;
     p = pawl_open(&o, error);
-    if (p != NULL) { /* The address may lead to another cluster by now. */
+    if (p == NULL) {
+        /* The files for TLS may have become unreadable since ctl_open(). */
+        a->error = mem_strdup(error);
+        a->code = PAWL_UNAVAILABLE;
+    } else {
+        /* The address may lead to another cluster by now. */
         ctl_set_cluster(p, ctl_cluster(asker->ctl->pawl));
+        a->code = asker->ask(asker->ctl, p, a);
     }
-    /* The files for TLS may have become unreadable since ctl_open(). */
-    a->error = p == NULL ? mem_strdup(error) : NULL;
-    a->code = p == NULL ? PAWL_UNAVAILABLE : asker->ask(asker->ctl, p, a);
     a->end_ms = clock_ms();
     if (a->code != PAWL_OK && a->error == NULL) {
         ctl_note_error(a, p);
@@ -285,7 +288,7 @@ struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
         if (askers[i].has_thread) {
             pthread_join(askers[i].thread, NULL);
         } else {
-            (void)run_asker(&askers[i]);
+            (void)run_asker(&askers[i]); /* the process has no thread left */
         }
     }
     free(askers);

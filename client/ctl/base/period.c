@@ -70,6 +70,7 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
     const char *text = NULL;
     struct ctl_moment last = {0};
     int64_t periods_ahead;
+    bool has_succeeded;
     int code = read_success(ctl, key, &text);
 
     if (code != CTL_OK) {
@@ -81,6 +82,8 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
                          "contain a time; delete it",
                          key);
     }
+    /* 0: the last success was in this period. 1: it was in the next one, by a
+     * clock that is slightly ahead. */
     periods_ahead = last.time_s / period_s - start_s / period_s;
     /* One wrong clock must not stop the job silently for years. */
     if (periods_ahead > 1) {
@@ -90,7 +93,8 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
                          "delete the key '%s' if that time is wrong",
                          text, key);
     }
-    if (text != NULL && periods_ahead >= 0) {
+    has_succeeded = text != NULL && periods_ahead >= 0;
+    if (has_succeeded) {
         if (!ctl->options.quiet) {
             fprintf(ctl->err,
                     "The command is skipped: its run of %s has "

@@ -42,6 +42,7 @@
 #include "proto/base/base.h"
 
 #define FROM_TERMINAL 0x100
+#define NO_GROUP (-1) /* for signal_all() */
 /* The name of the supervisor in ps. Neither "pawl" nor "lock" matches it, and
  * it fits into the place of "pawlctl". */
 #define PROCESS_NAME "reaper"
@@ -236,9 +237,9 @@ static void close_all_but(int a, int b)
     close_range(high + 1, ~0U, 0);
 }
 
-/* Sends the signal once to each process that is not in the group except (-1:
- * none). If the command leads a group, that group gets it in one call, which
- * also reaches a process that is being forked. */
+/* Sends the signal once to each process that is not in the group except, which
+ * may be NO_GROUP. If the command leads a group, that group gets it in one
+ * call, which also reaches a process that is being forked. */
 static void signal_all(const struct supervision *s, int signal, pid_t except)
 {
     bool has_group = false;
@@ -278,10 +279,13 @@ static void signal_orphans(int signal)
 static void deliver(struct supervision *s, int message)
 {
     int signal = message & ~FROM_TERMINAL;
+    bool has_job_received_it = (message & FROM_TERMINAL) != 0;
+    bool is_for_all =
+        signal != SIGUSR1 && signal != SIGUSR2 && signal != SIGWINCH;
 
-    if (signal != SIGUSR1 && signal != SIGUSR2 && signal != SIGWINCH) {
+    if (is_for_all) {
         s->waits_for_all = true;
-        signal_all(s, signal, (message & FROM_TERMINAL) != 0 ? s->job : -1);
+        signal_all(s, signal, has_job_received_it ? s->job : NO_GROUP);
     } else if (s->is_running) {
         kill(s->command, signal);
     } else {
@@ -331,7 +335,7 @@ static void supervise(struct supervision *s)
         (void)poll(fds, 3, -1);
         if (fds[1].revents != 0 ||
             (fds[0].revents != 0 && !ctl_supervisor_read(s->socket, &signal))) {
-            signal_all(s, SIGKILL, -1);
+            signal_all(s, SIGKILL, NO_GROUP);
             kill_tree(NULL);
             /* Also wait for the children that /proc does not show. */
             while (waitpid(-1, NULL, 0) > 0) {
@@ -386,6 +390,8 @@ static void run(const struct ctl_command *c, char **argv, int socket, int gate)
         exec_command(c, self, gate);
     }
     if (pid > 0) {
+        /* With a terminal, the command stays in the group of pawlctl, because
+         * only the foreground group may read the terminal. */
         if (!has_terminal()) {
             setpgid(pid, pid);
         }
@@ -406,7 +412,8 @@ static void run(const struct ctl_command *c, char **argv, int socket, int gate)
 
 /* ---- in pawlctl ---------------------------------------------------------- */
 
-/* The terminal has not sent the command a signal from before its fork. */
+/* Sends the command a signal that pawlctl has received but not handled yet. The
+ * terminal may have sent it before the command was forked. */
 static void forward_if_pending(pid_t command, int signal)
 {
     sigset_t pending;

@@ -248,9 +248,11 @@ static bool permits(const char *access, const char *what)
 
 static Authpb__Permission__Type type_of(const char *access)
 {
-    return !permits(access, "write")  ? AUTHPB__PERMISSION__TYPE__READ
-           : !permits(access, "read") ? AUTHPB__PERMISSION__TYPE__WRITE
-                                      : AUTHPB__PERMISSION__TYPE__READWRITE;
+    if (!permits(access, "write")) {
+        return AUTHPB__PERMISSION__TYPE__READ;
+    }
+    return permits(access, "read") ? AUTHPB__PERMISSION__TYPE__READWRITE
+                                   : AUTHPB__PERMISSION__TYPE__WRITE;
 }
 
 static int check_permission(struct ctl *ctl)
@@ -306,10 +308,12 @@ struct provision {
 
 static struct provision parse_provision(struct ctl *ctl, const char *argument)
 {
-    struct provision p = {.prefix = ctl_keep(ctl, mem_strdup(argument))};
+    char *rest = ctl_keep(ctl, mem_strdup(argument));
+    struct provision p;
 
-    p.user = strsep(&p.prefix, ":");
-    p.access = strsep(&p.prefix, ":");
+    p.user = strsep(&rest, ":");
+    p.access = strsep(&rest, ":");
+    p.prefix = rest; /* it may contain colons */
     return p;
 }
 
@@ -332,6 +336,7 @@ static int check_provisions(struct ctl *ctl)
     return CTL_OK;
 }
 
+/* Creates the user and its role, unless they exist, and adds the permission. */
 static enum pawl_status provision(struct ctl *ctl, struct provision p)
 {
     Etcdserverpb__AuthUserAddRequest add =
@@ -343,7 +348,8 @@ static enum pawl_status provision(struct ctl *ctl, struct provision p)
 
     options.no_password = true;
     add.options = &options;
-    add.name = grant.name = p.user;
+    add.name = p.user;
+    grant.name = p.user; /* the role has the name of its user */
     st = ctl_call(ctl->pawl, "Auth/UserAdd", &add, NULL);
     if (st == PAWL_OK || st == PAWL_EXISTS) {
         st = ctl_call_words(ctl->pawl, "Auth/RoleAdd", (char *[]){p.user, NULL},

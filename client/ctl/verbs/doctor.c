@@ -280,9 +280,12 @@ static const char *title_of(struct doctor *d, const char *name, enum symptom s,
     const char *words = s == SYMPTOM_NO_LEADER ? "no leader" : what;
     const char *found = strstr(error, words);
 
-    error = found != NULL ? found + strlen(words) : error;
-    return TEXT("%s %s%s%.*s", name, what, found != NULL ? "" : ": ",
-                reason_size(error), error);
+    if (found != NULL) {
+        const char *rest = found + strlen(words);
+
+        return TEXT("%s %s%.*s", name, what, reason_size(rest), rest);
+    }
+    return TEXT("%s %s: %.*s", name, what, reason_size(error), error);
 }
 
 /* Returns the member that an endpoint belongs to, or NULL if that is
@@ -328,7 +331,9 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
      */
     if (!is_given && a->status == NULL && d->source != NULL && !is_down) {
         p.severity = SEVERITY(NOTE);
-        p.advice = s == N_SYMPTOMS ? (char *)UNREACHABLE_ADVICE : p.advice;
+        if (s == N_SYMPTOMS) {
+            p.advice = (char *)UNREACHABLE_ADVICE;
+        }
     }
     p.member = m != NULL ? m->id : 0;
     add(d, p);

@@ -129,7 +129,7 @@ static int check_path(struct ctl *ctl, const char *path, const char *root)
         struct stat s;
         char *part;
 
-        n += 1 + strcspn(path + n + 1, "/");
+        n += 1 + strcspn(path + n + 1, "/"); /* the end of the next name */
         part = ctl_keep(ctl, mem_printf("%.*s", (int)n, path));
         if (lstat(part, &s) == 0 && S_ISLNK(s.st_mode)) {
             return ctl_error(ctl,
@@ -147,12 +147,13 @@ static int check_link(struct ctl *ctl, const char *link, const char *root)
 {
     size_t n = strlen(root);
     char target[PATH_MAX];
+    bool is_below_root;
 
     if (realpath(link, target) == NULL) {
         return ctl_error(ctl, "%s: %s", link, strerror(errno));
     }
-    if (strncmp(target, root, n) != 0 || target[n] != '/' ||
-        strstr(target + n, "/.git") != NULL) {
+    is_below_root = strncmp(target, root, n) == 0 && target[n] == '/';
+    if (!is_below_root || strstr(target + n, "/.git") != NULL) {
         return ctl_error(ctl,
                          "nothing was changed: the link %s leads out of the "
                          "imported files, to %s",
@@ -168,17 +169,23 @@ static bool is_ignored(const char *name)
     return strncmp(name, ".git", 4) == 0 || strncmp(name, "..", 2) == 0;
 }
 
+static const char *why_not_imported(const FTSENT *f)
+{
+    if (f->fts_errno != 0) {
+        return strerror(f->fts_errno);
+    }
+    /* FTS_DC is a link to a directory that contains the link. */
+    return f->fts_info == FTS_DC ? strerror(ELOOP)
+                                 : "only regular files are imported";
+}
+
 static int add_file(struct ctl *ctl, const FTSENT *f, const char *relative)
 {
     struct ctl_import *im = ctl->import;
     struct pawl_kv kv = {0};
 
     if (f->fts_info != FTS_F) {
-        return ctl_error(ctl, "%s: %s", f->fts_path,
-                         f->fts_errno != 0 ? strerror(f->fts_errno)
-                         : f->fts_info == FTS_DC
-                             ? strerror(ELOOP)
-                             : "only regular files are imported");
+        return ctl_error(ctl, "%s: %s", f->fts_path, why_not_imported(f));
     }
     if (read_file(ctl, f->fts_path) != CTL_OK) {
         return CTL_FAILED;
@@ -286,6 +293,17 @@ static const char *read_item(struct json_object *item, enum ctl_source source,
               : "two strings: key or key_base64, and value or value_base64";
 }
 
+/* Could the item be one of Consul, whose value is in base64 with padding? *kv
+ * then gets the decoded item. */
+static bool fits_consul(struct json_object *item, struct arena *a,
+                        struct pawl_kv *kv)
+{
+    int size =
+        json_object_get_string_len(json_object_object_get(item, "value"));
+
+    return size % 4 == 0 && read_item(item, CTL_FROM_CONSUL, a, kv) == NULL;
+}
+
 /*
  * Finds the format of an array of n items. Only Consul has the field "flags",
  * but does not require it. So a file without it fits both formats if all its
@@ -304,12 +322,7 @@ static enum ctl_source find_format(struct ctl *ctl, struct json_object *items,
         if (has(item, "flags")) {
             return CTL_FROM_CONSUL;
         }
-        fits_both =
-            fits_both &&
-            json_object_get_string_len(json_object_object_get(item, "value")) %
-                    4 ==
-                0 &&
-            read_item(item, CTL_FROM_CONSUL, &ctl->import->arena, &kv) == NULL;
+        fits_both = fits_both && fits_consul(item, &ctl->import->arena, &kv);
         if (fits_both && kv.value.size > 0) {
             has_value = true;
             has_text |= ctl_is_text(kv.value);
@@ -383,7 +396,7 @@ static int read_export(struct ctl *ctl)
                          "convert UTF-16 with 'iconv -f UTF-16 -t UTF-8'");
     }
     if (ctl->input_size >= 3 && memcmp(ctl->input, "\xef\xbb\xbf", 3) == 0) {
-        memset(ctl->input, ' ', 3);
+        memset(ctl->input, ' ', 3); /* the byte order mark of UTF-8 */
     }
     t = json_tokener_new();
     json_tokener_set_flags(t, JSON_TOKENER_STRICT | JSON_TOKENER_VALIDATE_UTF8);
@@ -460,6 +473,7 @@ static bool is_empty(const struct ctl_import *im)
 static int prepare_import(struct ctl *ctl)
 {
     const char *prefix = ctl->n == 2 ? ctl->arguments[1] : NULL;
+    bool needs_keys = ctl->options.delete_others && !ctl->options.allow_empty;
     int code;
 
     if (ctl->options.delete_others && prefix == NULL) {
@@ -475,8 +489,7 @@ static int prepare_import(struct ctl *ctl)
     ctl_defer(ctl, import_free, ctl->import);
     code = read_source(ctl, ctl->n > 0 ? ctl->arguments[0] : "-", prefix);
     /* An empty source is more likely a failed checkout than an intention. */
-    if (code == CTL_OK && ctl->options.delete_others &&
-        !ctl->options.allow_empty && is_empty(ctl->import)) {
+    if (code == CTL_OK && needs_keys && is_empty(ctl->import)) {
         return ctl_error(
             ctl, "nothing was changed: the input has no keys to import; to "
                  "delete all keys of the prefix, add --allow-empty");

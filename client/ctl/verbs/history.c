@@ -409,9 +409,11 @@ static enum pawl_status has_keys(struct ctl *ctl, int64_t revision, bool *found)
 {
     struct pawl_get_options o = {
         .prefix = ctl->options.prefix, .revision = revision, .limit = 1};
+    bool more = true;
 
+    /* The first key usually decides. If not, each read takes twice as many. */
     *found = false;
-    for (bool more = true; more && !*found; o.limit *= 2) {
+    while (more && !*found) {
         struct pawl_get_result *r;
         enum pawl_status st =
             pawl_get(ctl->pawl, pawl_text(ctl->arguments[0]), &o, &r);
@@ -420,12 +422,28 @@ static enum pawl_status has_keys(struct ctl *ctl, int64_t revision, bool *found)
             return st;
         }
         for (size_t i = 0; i < r->n_kvs; i++) {
-            *found |= !o.prefix || r->kvs[i].lease == 0;
+            if (!o.prefix || r->kvs[i].lease == 0) {
+                *found = true;
+            }
         }
+        o.limit *= 2;
         more = r->more;
         pawl_free(r);
     }
     return PAWL_OK;
+}
+
+/* Sets *deletes_all if there are keys now, but none at the revision of --to. */
+static enum pawl_status would_delete_all(struct ctl *ctl, bool *deletes_all)
+{
+    bool had_keys;
+    enum pawl_status st = has_keys(ctl, ctl->options.to.revision, &had_keys);
+
+    *deletes_all = false;
+    if (st != PAWL_OK || had_keys) {
+        return st;
+    }
+    return has_keys(ctl, 0, deletes_all);
 }
 
 static int run_revert(struct ctl *ctl)
@@ -434,14 +452,11 @@ static int run_revert(struct ctl *ctl)
                                           .fence = ctl_fence(ctl)};
     struct pawl_sync_result *r = NULL;
     enum pawl_status st = ctl_find_revision(ctl, &ctl->options.to);
-    bool had_keys = true, deletes_all = false;
+    bool deletes_all = false;
     int code;
 
     if (st == PAWL_OK && !ctl->options.allow_empty) {
-        st = has_keys(ctl, ctl->options.to.revision, &had_keys);
-    }
-    if (st == PAWL_OK && !had_keys) {
-        st = has_keys(ctl, 0, &deletes_all);
+        st = would_delete_all(ctl, &deletes_all);
     }
     if (deletes_all) {
         return ctl_error(

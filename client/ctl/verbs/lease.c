@@ -1,5 +1,5 @@
 /*
- * lease.c - lease grant, revoke, keep-alive, timetolive, list.
+ * lease.c - lease grant, revoke, keep-alive, timetolive, list; and register.
  */
 #include <inttypes.h>
 #include <time.h>
@@ -114,16 +114,18 @@ struct service {
     struct pawl_registration *registration;
 };
 
+/* Runs on the thread of libpawl's listeners. */
 static void print_change(void *context, bool is_registered)
 {
     const struct service *s = context;
+    const char *state = is_registered ? "registered again" : "lost";
     char why[PAWL_ERROR_BYTES];
 
     pawl_registration_error(s->registration, why, sizeof(why));
-    fprintf(s->ctl->err, "Key '%s' is %s%s\n", s->ctl->arguments[0],
-            why[0] != '\0'  ? "lost for good: "
-            : is_registered ? "registered again"
-                            : "lost",
+    if (why[0] != '\0') {
+        state = "lost for good: ";
+    }
+    fprintf(s->ctl->err, "Key '%s' is %s%s\n", s->ctl->arguments[0], state,
             why);
     fflush(s->ctl->err);
 }

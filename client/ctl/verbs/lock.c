@@ -154,7 +154,7 @@ static int64_t wait_left_ms(const struct ctl_options *o, uint64_t start_ms)
 {
     int64_t left = o->wait_ms - (int64_t)(clock_ms() - start_ms);
 
-    return o->wait_ms < 0 ? -1 : left > 0 ? left : 1;
+    return o->wait_ms < 0 ? -1 : MAX(left, 1);
 }
 
 /*
@@ -177,7 +177,8 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
         .permits = o->permits,
         .delay_s = o->delay_s,
     };
-    bool waits = !o->try_only && o->wait_ms != 0, is_refused;
+    bool waits = !o->try_only && o->wait_ms != 0;
+    bool is_refused;
     uint64_t limit_ms = (uint64_t)o->wait_ms + ctl_scaled_ms(ctl, RESPONSE_MS);
     enum pawl_status st;
 
@@ -350,9 +351,10 @@ static int run_check(struct ctl *ctl)
     if (r->n_entries > 0) {
         explain_orphan(ctl->err, pawl_text(name), r->entries);
     }
-    return r->n_entries == 0                        ? CTL_NOT_FOUND
-           : token != 0 && !ctl_is_holder(r, token) ? CTL_FENCED
-                                                    : CTL_OK;
+    if (r->n_entries == 0) {
+        return CTL_NOT_FOUND;
+    }
+    return token == 0 || ctl_is_holder(r, token) ? CTL_OK : CTL_FENCED;
 }
 
 static int prepare_break(struct ctl *ctl)

@@ -9,9 +9,8 @@
 #include <inttypes.h>
 
 #define RESPONSE_TIMEOUT_MS 1000 /* for the status of each member */
-#define RUNNING_TIMEOUT_MS                                                     \
-    10000            /* after it, a silent member counts as down               \
-                      */
+/* A member that is silent for this long counts as down. */
+#define RUNNING_TIMEOUT_MS 10000
 #define SCALE_MAX 64 /* 'member scale' has numbers below this one */
 
 static int check_urls(struct ctl *ctl)
@@ -222,7 +221,9 @@ static int scale_with_quorum(struct ctl *ctl)
     Etcdserverpb__MemberListResponse *r;
     int code = ctl_finish(ctl, ctl_list_members(ctl->pawl, &r));
 
-    code = code == CTL_OK ? scale_all(ctl, r) : code;
+    if (code == CTL_OK) {
+        code = scale_all(ctl, r);
+    }
     pawl_free(r);
     return code;
 }
@@ -240,12 +241,12 @@ static bool has_leader(const struct ctl_answer *a)
 
 static bool any_has_leader(const struct ctl_answers *all)
 {
-    bool found = false;
-
     for (size_t i = 0; i < all->n; i++) {
-        found |= has_leader(&all->list[i]);
+        if (has_leader(&all->list[i])) {
+            return true;
+        }
     }
-    return found;
+    return false;
 }
 
 /* Reads the number of --deployed. If the file does not exist, nothing is
@@ -308,17 +309,18 @@ static int run_scale(struct ctl *ctl)
                                          : scale_with_quorum(ctl);
 }
 
+/* Has the member id responded, and does it have a leader? */
 static bool follows_a_leader(const struct ctl_answers *all, uint64_t id)
 {
-    bool found = false;
-
     for (size_t i = 0; i < all->n; i++) {
         const struct ctl_answer *a = &all->list[i];
 
-        found |= has_leader(a) && a->status->header != NULL &&
-                 a->status->header->member_id == id;
+        if (has_leader(a) && a->status->header != NULL &&
+            a->status->header->member_id == id) {
+            return true;
+        }
     }
-    return found;
+    return false;
 }
 
 static int check_quorum_without(struct ctl *ctl, const char *name,
@@ -330,12 +332,15 @@ static int check_quorum_without(struct ctl *ctl, const char *name,
 
     for (size_t i = 0; i < r->n_members; i++) {
         const Etcdserverpb__Member *m = r->members[i];
-        bool is_named = strcmp(m->name, name) == 0;
 
-        if (!m->islearner) {
-            n_voters++;
-            is_voter |= is_named;
-            n_others += !is_named && follows_a_leader(all, m->id);
+        if (m->islearner) {
+            continue;
+        }
+        n_voters++;
+        if (strcmp(m->name, name) == 0) {
+            is_voter = true;
+        } else if (follows_a_leader(all, m->id)) {
+            n_others++;
         }
     }
     if (!is_voter) {
@@ -360,6 +365,7 @@ static int check_quorum_without(struct ctl *ctl, const char *name,
 static const struct ctl_answer *find_refusal(const struct ctl_answers *all)
 {
     for (size_t i = 0; i < all->n; i++) {
+        /* A server that is still starting is not part of any quorum. */
         if ((all->list[i].symptoms & ~(1U << SYMPTOM_STARTING)) != 0) {
             return &all->list[i];
         }
