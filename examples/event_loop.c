@@ -42,14 +42,14 @@ static void on_wait_over(evutil_socket_t fd, short what, void *unused)
 
 int main(int argc, char **argv)
 {
-
     base = event_base_new();
     event_add(evsignal_new(base, SIGTERM, on_end, "stopped"), NULL);
     event_add(event_new(base, -1, EV_PERSIST, on_tick, NULL),
               &(struct timeval){.tv_sec = 1});
     p = pawl_open(&(struct pawl_options){.endpoints = argv[1]}, NULL);
     if (argc != 2 || p == NULL ||
-        pawl_lock_hold_start(p, pawl_text("report"), NULL, &waiter)) {
+        pawl_lock_hold_start(p, pawl_text("report"), NULL, &waiter) !=
+            PAWL_OK) {
         errx(1, "usage: event_loop SERVERS");
     }
     event_base_once(base, pawl_waiter_fd(waiter), EV_READ, on_wait_over, NULL,
