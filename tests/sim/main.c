@@ -182,7 +182,7 @@ static void show_core(const struct core_figures *f)
                  f->messages, f->events, f->quorum_only, f->some_links);
 }
 
-static void show_node(const struct cluster_figures *f)
+static void show_node_faults(const struct cluster_figures *f)
 {
     (void)printf("node: %" PRIu64 " kills, %" PRIu64 " power failures, %" PRIu64
                  " stops, %" PRIu64 " pauses, %" PRIu64 " suspends, %" PRIu64
@@ -196,6 +196,10 @@ static void show_node(const struct cluster_figures *f)
                  f->clocks, f->partitions, f->breaks, f->bad_disks,
                  f->disk_errors, f->disk_deaths, f->failed_starts, f->transfers,
                  f->isolating_transfers, f->elections, f->targeted_faults);
+}
+
+static void show_node_requests(const struct cluster_figures *f)
+{
     (void)printf(
         "node: %" PRIu64 " writes, %" PRIu64 " reads, %" PRIu64
         " lease calls, %" PRIu64 " expiries, %" PRIu64 " lock calls, %" PRIu64
@@ -222,6 +226,10 @@ static void show_node(const struct cluster_figures *f)
                  " responses replayed, %" PRIu64
                  " reads with a minimum revision\n",
                  f->increments, f->replays, f->monotonic_reads);
+}
+
+static void show_node_locks(const struct cluster_figures *f)
+{
     (void)printf("node: %" PRIu64 " writes of locks replayed, %" PRIu64
                  " writes in the session of another user, %" PRIu64
                  " outcomes of failed writes (%" PRIu64 " comparison-failed)\n",
@@ -245,6 +253,10 @@ static void show_node(const struct cluster_figures *f)
                  " streams at a member that fell behind\n",
                  f->signs_of_life, f->streams_behind);
     follow_locks_show_figures("node", &f->locks_spec);
+}
+
+static void show_node_members(const struct cluster_figures *f)
+{
     (void)printf(
         "node: %" PRIu64 " membership changes requested: %" PRIu64
         " added, %" PRIu64 " removed, %" PRIu64 " promoted, %" PRIu64
@@ -255,6 +267,10 @@ static void show_node(const struct cluster_figures *f)
         f->changes, f->adds, f->removals, f->promotions, f->updates, f->swaps,
         f->changed, f->joint, f->entered, f->retired, f->wipes, f->rejoined,
         f->refounded, f->disowned);
+}
+
+static void show_node_storage(const struct cluster_figures *f)
+{
     (void)printf("node: %" PRIu64 " bits flipped, %" PRIu64
                  " sectors misplaced, %" PRIu64 " writes lost, %" PRIu64
                  " times entries damaged on several members, %" PRIu64
@@ -279,6 +295,10 @@ static void show_node(const struct cluster_figures *f)
                  " restarts on a full one, %" PRIu64
                  " filled by another program\n",
                  f->full_volumes, f->full_starts, f->ballasts);
+}
+
+static void show_node_outages(const struct cluster_figures *f)
+{
     (void)printf(
         "outages: %" PRIu64 " thin links, %" PRIu64
         " messages that overtook others there, %" PRIu64
@@ -292,6 +312,10 @@ static void show_node(const struct cluster_figures *f)
     (void)printf("network: %" PRIu64 " connections over a distance, %" PRIu64
                  " name lookups, %" PRIu64 " failed\n",
                  f->distant_connections, f->lookups, f->failed_lookups);
+}
+
+static void show_node_upgrades_and_limits(const struct cluster_figures *f)
+{
     (void)printf("upgrades: %" PRIu64 " rollbacks, %" PRIu64
                  " runs that used the next level, %" PRIu64
                  " old members that stopped, %" PRIu64 " that did not start\n",
@@ -303,6 +327,10 @@ static void show_node(const struct cluster_figures *f)
                  " snapshots sent in place of the leader\n",
                  f->quotas_freed, f->too_small_exits, f->dead_replicas,
                  f->delegated_snapshots);
+}
+
+static void show_node_snapshots(const struct cluster_figures *f)
+{
     (void)printf("node: %" PRIu64 " snapshots needed, %" PRIu64
                  " copies, %" PRIu64 " sent, %" PRIu64 " refused, %" PRIu64
                  " resumed, %" PRIu64 " chunks corrupted, %" PRIu64
@@ -312,6 +340,18 @@ static void show_node(const struct cluster_figures *f)
                  f->snapshots_refused, f->snapshots_resumed,
                  f->corrupted_chunks, f->installed, f->torn_installs,
                  f->restores);
+}
+
+static void show_node(const struct cluster_figures *f)
+{
+    show_node_faults(f);
+    show_node_requests(f);
+    show_node_locks(f);
+    show_node_members(f);
+    show_node_storage(f);
+    show_node_outages(f);
+    show_node_upgrades_and_limits(f);
+    show_node_snapshots(f);
 }
 
 static double now_s(void)
