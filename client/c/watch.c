@@ -229,15 +229,32 @@ static void take_created(struct pawl_watch *w, int64_t revision)
     entry_wake(&w->entry);
 }
 
+/* protobuf makes every field optional, so a faulty server can leave one out. */
+static bool has_event_without_key(const Etcdserverpb__WatchResponse *m)
+{
+    for (size_t i = 0; i < m->n_events; i++) {
+        if (m->events[i]->kv == NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool take_events(void *context, const ProtobufCMessage *message)
 {
     const Etcdserverpb__WatchResponse *m = (const void *)message;
     int64_t revision = m->header != NULL ? m->header->revision : 0;
+    bool is_garbled = has_event_without_key(m);
+    bool ends_stream = m->canceled || is_garbled;
     struct pawl_watch *w = context;
 
     entry_lock(&w->entry);
     if (m->canceled) {
         take_cancel(w, m);
+    } else if (is_garbled) {
+        /* The next stream asks for the same revisions again. */
+        entry_set_status(&w->entry, PAWL_OK,
+                         "the server sent an event without a key");
     } else if (m->created) {
         take_created(w, revision);
     } else if (m->n_events > 0) {
@@ -246,10 +263,10 @@ static bool take_events(void *context, const ProtobufCMessage *message)
     } else {
         take_progress(w, m, revision);
     }
-    if (!m->canceled && w->next_revision > w->created_revision) {
+    if (!ends_stream && w->next_revision > w->created_revision) {
         set_current(w);
     }
-    if (m->canceled) {
+    if (ends_stream) {
         w->stop = STOP_CANCELLED;
     } else if (w->bytes >= QUEUE_BYTES_MAX) {
         w->stop = STOP_QUEUE_FULL;

@@ -203,19 +203,34 @@ static void on_delete(struct rpc_call *c, const ProtobufCMessage *m)
     rpc_call_reply(c, &to.base);
 }
 
+static void send_event_without_key(struct rpc_call *c,
+                                   Etcdserverpb__WatchResponse to)
+{
+    Mvccpb__Event event = MVCCPB__EVENT__INIT, *events[] = {&event};
+
+    to.events = events;
+    to.n_events = 1;
+    rpc_call_send(c, &to.base);
+}
+
 /* A watch gets one progress notification. */
 static void on_watch(struct rpc_call *c, const ProtobufCMessage *m)
 {
+    struct fake *f = rpc_call_service(c);
     Etcdserverpb__WatchResponse to = ETCDSERVERPB__WATCH_RESPONSE__INIT;
     Etcdserverpb__ResponseHeader h = header();
 
     (void)m;
     if (begin(c, FAKE_WATCH)) {
         to.header = &h;
-        if (((struct fake *)rpc_call_service(c))->confirms_watches) {
+        if (f->confirms_watches) {
             to.created = true;
             rpc_call_send(c, &to.base);
             to.created = false;
+        }
+        if (f->garbles_watch) {
+            f->garbles_watch = false;
+            send_event_without_key(c, to);
         }
         rpc_call_send(c, &to.base);
     }

@@ -76,7 +76,8 @@ struct fake {
     char sequences[FAKE_BYTES];
     _Atomic bool has_sessions;     /* else Open is not implemented */
     _Atomic bool confirms_watches; /* with the response "created" */
-    _Atomic bool lists_locks; /* Follow completes its list, which is empty */
+    _Atomic bool garbles_watch; /* the next one gets an event without a key */
+    _Atomic bool lists_locks;   /* Follow completes its list, which is empty */
 
     /* the one pair that it stores */
     uint8_t key[FAKE_BYTES], value[FAKE_BYTES];

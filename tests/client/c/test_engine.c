@@ -127,6 +127,24 @@ TEST(watch_without_a_first_heartbeat_is_reopened_except_at_an_etcd, .runs = 2)
     pawl_watch_stop(w);
 }
 
+TEST(watch_goes_on_in_a_new_stream_after_an_event_without_a_key)
+{
+    struct pawl_watch_result *r;
+    struct pawl_watch *w;
+
+    one.confirms_watches = true;
+    one.garbles_watch = true;
+    w = watch((struct pawl_watch_options){.progress = true});
+    fake_await_calls(&one, FAKE_WATCH, 1);
+    while (pawl_watch_next(w, 0, &r) == PAWL_TIMEOUT) {
+        pass_time(STEP_MS, read_keys);
+    }
+    ck_assert_ptr_nonnull(r);
+    ck_assert_uint_eq(r->n_events, 0); /* the progress of the second stream */
+    pawl_free(r);
+    pawl_watch_stop(w);
+}
+
 TEST(other_input_does_not_hide_the_silence_of_a_stream)
 {
     struct pawl_hold *h = hold();
