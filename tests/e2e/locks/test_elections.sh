@@ -33,28 +33,33 @@ candidate() { # NAME: campaigns again whenever it is killed
     done 2>/dev/null
 }
 
-tokens_rise() {
-    cut -d' ' -f1 "$dir/leaders" | sort -nuC
+tokens_rise() { # FILE
+    cut -d' ' -f1 "$1" | sort -nuC
 }
 
-# The listener has seen all leaders, in their order. It also sees a slow candidate that has
-# lost its lease before it started its command.
-listener_saw() {
-    [[ $(cat "$dir/seen") =~ $(awk '{ printf "%s.*", $2 }' "$dir/leaders") ]]
+# This function writes a line "TOKEN NAME" to $dir/seen for each leader that the listener has
+# printed. That may include a slow candidate that lost its lease before it started its command.
+read_listener() {
+    jq -r '.kvs[]? | "\(.create_revision) \(.value | @base64d)"' "$dir/seen.json" >"$dir/seen"
+}
+
+listener_saw_all() {
+    read_listener && grep -xFf "$dir/leaders" "$dir/seen" | cmp -s - "$dir/leaders"
 }
 
 cluster_up pawld n1 n2 n3
 # An ordinary key below the name neither blocks the candidates, nor is it shown as the leader.
 until_true ctl put job/progress 42 >"$dir/start.log" 2>&1 || exit 1
 touch "$dir/leaders"
-pawlctl elect --listen job --print-value-only >"$dir/seen" 2>"$dir/listen.log" &
+pawlctl elect --listen job -w json >"$dir/seen.json" 2>"$dir/listen.log" &
 echo $! >"$dir/listener.pid"
+require "there is no leader at first" until_true logged listen 'has no leader'
 for host in host1 host2 host3; do
     candidate "$host" &
 done
 for ((round = 1; round <= rounds; round++)); do
     require "leader $round is elected" until_true has_lines "$round" "$dir/leaders"
-    until_true listener_saw
+    until_true listener_saw_all
     if ((round % 3 == 0)); then # a member as well
         restart "n$((round / 3))"
     fi
@@ -62,8 +67,10 @@ for ((round = 1; round <= rounds; round++)); do
 done
 until_true has_lines "$round" "$dir/leaders"
 check "one leads at a time" test ! -e "$dir/two"
-check "tokens rise" tokens_rise
-check "the listener sees each leader" until_true listener_saw
+check "tokens rise" tokens_rise "$dir/leaders"
+check "the listener sees each leader" until_true listener_saw_all
+check "it sees only candidates" exits_with 1 '' grep -vxE '[0-9]+ host[1-3]' "$dir/seen"
+check "it never returns to an earlier leader" tokens_rise "$dir/seen"
 
 # The lease outlasts the test: only the key is gone.
 ends_without_its_key() { # VERB
