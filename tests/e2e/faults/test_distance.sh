@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_distance.sh - three members with the default timeouts, and a round trip of 700 ms
-# between them (A20). The simulator has the same distance, but neither TLS nor HTTP/2.
+# between them. The simulator has the same distance, but neither TLS nor HTTP/2.
 set -o pipefail
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
@@ -57,7 +57,7 @@ backup_is_sent_at_once() {
     via 9 snapshot save "$dir/backup" && had_more_than_a_mib_under_way "$dir/${ports[9]}.from"
 }
 
-check "the members create a cluster" until_true via 0 put k v
+check "A20: distant members create a cluster" until_true via 0 put k v
 check "each member serves reads and grants locks" until_true all_read_and_lock
 check "members have more than 1 MiB under way" until_true large_put_is_sent_at_once
 check "a backup has more than 1 MiB under way" until_true backup_is_sent_at_once

@@ -279,7 +279,7 @@ TEST(C08_invalid_changes_are_rejected_as_by_etcd)
     assert_refused(member_try_add_url(c, 0, "nonsense", true),
                    GRPC_INVALID_ARGUMENT,
                    "etcdserver: given member URLs are invalid");
-    /* The last voter cannot be removed (C12). */
+    /* The last voter cannot be removed. */
     assert_refused(member_try_remove(c, 0, self), GRPC_UNKNOWN,
                    "etcdserver: re-configuration failed due to not enough "
                    "started members");

@@ -142,6 +142,14 @@ TEST(C09_change_of_voters_needs_an_active_quorum)
     }
 }
 
+TEST(C12_last_voter_is_not_removed)
+{
+    (void)join(true, true);
+    ck_assert_int_eq(check_id(KIND(REMOVE), 1), ST_MEMBER_NOT_ENOUGH_STARTED);
+    (void)join_learner(false);
+    ck_assert_int_eq(check_id(KIND(REMOVE), 1), ST_MEMBER_NOT_ENOUGH_STARTED);
+}
+
 TEST(C10_learner_is_accepted_while_a_member_is_down)
 {
     (void)join(true, true);
