@@ -153,13 +153,21 @@ class Cluster:
         assert done.returncode == 0, done.stderr
         return done.stdout
 
+    def fetch(self, path, body=None, token=""):
+        """Send an HTTP request to the first member, and return the text of the response."""
+        headers = {"Authorization": token} if token else {}
+        request = urllib.request.Request(f"http://{self.members[0].endpoint}/{path}", body, headers)
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as response:
+            return response.read().decode()
+
     def post(self, path, body, token=""):
         """Call the JSON API of the first member, and return the response."""
-        url = f"http://{self.members[0].endpoint}/v3/{path}"
-        headers = {"Authorization": token} if token else {}
-        request = urllib.request.Request(url, json.dumps(body).encode(), headers)
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as response:
-            return json.load(response)
+        return json.loads(self.fetch(f"v3/{path}", json.dumps(body).encode(), token))
+
+    def has_responded_with(self, code):
+        """Has the first member ended any call with this gRPC code?"""
+        counter = rf'^grpc_server_handled_total.*grpc_code="{code}".* [1-9]'
+        return re.search(counter, self.fetch("metrics"), re.M) is not None
 
     def pairs(self, *arguments):
         pairs = json.loads(self.ctl("get", *arguments, "-w", "json")).get("kvs", [])

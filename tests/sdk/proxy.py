@@ -158,6 +158,7 @@ class Proxy:
     def __init__(self, target, address=("127.0.0.1", 0)):
         self.target = target
         self.refuses = False  # new connections are closed at once
+        self.n_refused = 0
         self.drops_responses = False
         self.drops_metadata = False  # on new connections
         self.bytes_per_s = float("inf")  # of the responses on each connection
@@ -186,6 +187,7 @@ class Proxy:
             self.sockets |= pair
             try:
                 if self.refuses:
+                    self.n_refused += 1
                     return
                 if self.status:
                     respond_as_web_server(client, self.status, self.requests)

@@ -43,7 +43,7 @@ def test_registered_key_is_put_back_after_an_outage_and_a_full_cluster(start, cl
     cluster.set_alarm("NOSPACE", True)
     network.heal()
     assert service("get web/a") == "-"
-    time.sleep(2)  # the cluster refuses the new lease, which shows in no event
+    until(lambda: cluster.has_responded_with("ResourceExhausted"))  # to the new lease
     cluster.set_alarm("NOSPACE", False)
     assert service.event("registered") == "true"
     assert cluster.get("web/a") == "two"

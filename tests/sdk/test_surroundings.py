@@ -147,7 +147,8 @@ def test_lock_outlasts_a_short_refusal_beside_a_silent_endpoint(start, network, 
     client = start(endpoints=f"{network.endpoints},{silent}", timeout_s=60)
     assert client("lock job ttl=9").isdigit()
     network.cut()
-    time.sleep(1)  # the search for a member begins, which shows in no event
+    # One refusal may come before the search for a member, which includes the silent endpoint.
+    until(lambda: all(proxy.n_refused >= 2 for proxy in network.proxies))
     network.heal()
     time.sleep(9)  # the TTL passes; nothing must happen
     assert client("held") == "true"
