@@ -4,8 +4,8 @@
  *
  * A busy machine runs a program late, and then time has passed in which the
  * program could do nothing. On this clock that time does not exist, so a
- * timeout of 50 ms still means 50 ms of work or sleep, and no test fails
- * because the machine is slow. It takes the place of the C library's functions
+ * timeout of 50 ms still means 50 ms of work or sleep. The timers of the
+ * servers run on. This clock takes the place of the C library's functions
  * in all code of the program, libevent's included. Linux counts the time that a
  * thread waits for a processor in its schedstat; without that file this is the
  * usual clock. CLOCK_BOOTTIME stays as it is: the kernel's timers use it.
