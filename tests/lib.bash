@@ -74,7 +74,13 @@ check_equal() { # NAME WANTED GOT
 
 # ---- conditions, for check and until_true ----------------------------------------------
 
-fails() { ! "$@"; }
+# fails accepts any error, unless the command cannot be run at all. Prefer fails_with. For a
+# text that must be missing, use prints_no_line.
+fails() {
+    "$@"
+    [[ $? != @(0|126|127) ]]
+}
+
 quietly() { "$@" >/dev/null 2>>"$dir/client.log"; }
 logged() { grep -qsE -e "$2" "$dir/$1.log"; }   # SERVER REGEX
 has_lines() { [ "$(wc -l <"$2")" -ge "$1" ]; } # N FILE: at least N
@@ -92,6 +98,9 @@ capture() {
 prints() { capture "${@:2}"; [[ $printed == *"$1"* ]]; }              # TEXT COMMAND...
 prints_exactly() { capture "${@:2}"; [[ $printed == "$1" ]]; }        # TEXT COMMAND...
 prints_line() { capture "${@:2}"; grep -qE -e "$1" "$dir/printed"; } # REGEX COMMAND...
+
+# The command must succeed: one that fails would not print the line either.
+prints_no_line() { capture "${@:2}" && [ "$(grep -cE -e "$1" "$dir/printed")" = 0 ]; } # REGEX COMMAND...
 
 fails_with() { ! capture "${@:2}" && [[ $printed == *"$1"* ]]; } # TEXT COMMAND...
 

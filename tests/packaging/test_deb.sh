@@ -132,7 +132,8 @@ check "users" on desk "$(guide install.md '4. Turn on users')"
 check "a fenced write" on desk "cd pawl; $(guide install.md '5. Use it')"
 check "an old token is refused" on desk "($(guide install.md '5. Use it' 2)) || [ \$? = 7 ]"
 check "only the first write was applied" result_is 42
-check "app has no other keys" fails on desk 'cd pawl; pawlctl --cert app.crt --key app.key get a'
+check "app has no other keys" on desk 'cd pawl
+    grep "permission denied" <(pawlctl --cert app.crt --key app.key get a 2>&1)'
 check "the status names the leader" until_true shows n1 StatusText '*leader*'
 check "the hardening is in effect" on n1 '
     pid=$(systemctl show --value -p MainPID pawld)

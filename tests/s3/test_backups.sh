@@ -78,6 +78,8 @@ upload_fails_cleanly() {
         [ "$(cksum "$folder"/*.age)" = "$before" ]
 }
 
+lists_no_part() { on desk "$(block 3)" && prints_no_line '\.part' cat "$dir/output"; }
+
 # Each of these programs in turn is killed after a part of its output.
 mkdir "$dir/broken"
 for program in pawlctl gzip age; do
@@ -87,7 +89,7 @@ for program in pawlctl gzip age; do
     check "$program dies during an upload" upload_fails_cleanly "PATH=$dir/broken:\$PATH"
     rm "$dir/broken/$program"
     part=$(basename "$folder"/*.part)
-    check "the object that it leaves is not listed" fails prints_on '\.part' desk "$(block 3)"
+    check "the object that it leaves is not listed" lists_no_part
     check "that object exists" mv "$folder/$part" "$folder/$program-died"
 done
 member_stop "$dir" store

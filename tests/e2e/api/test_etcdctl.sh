@@ -219,8 +219,9 @@ key_exists() { # PREFIX
     [ -n "$(etcd_ctl get "$1" --prefix --keys-only </dev/null)" ]
 }
 
-key_is_gone() {
-    [ -z "$(etcd_ctl get "$1" </dev/null)" ]
+key_is_gone() { # KEY [FLAG...]
+    local pairs
+    pairs=$(etcd_ctl get "$@" </dev/null) && [ -z "$pairs" ]
 }
 
 # The put fails if the lease has expired before it.
@@ -380,7 +381,7 @@ in sync with leader" member promote "$id"
     check_equal "member update" "unstarted, , http://127.0.0.1:2, , true" \
         "$(etcd_ctl member list | sed -n "s/^$id, //p")"
     etcd_ctl member remove "$id" >/dev/null
-    check_equal "member remove" "" "$(etcd_ctl member list | grep "^$id")"
+    check "member remove" prints_no_line "^$id" etcd_ctl member list
     refuses "Error: etcdserver: member not found" member remove "$id"
 }
 
@@ -487,7 +488,7 @@ check_failover() { # PREFIX
         "$(pawlctl --endpoints "$all" elect --try --quiet "$p-lock" \
             -- true; echo $?)"
     touch "$dir/release"
-    until_true fails key_exists "$p-lock/"
+    until_true key_is_gone "$p-lock/" --prefix
     # shellcheck disable=SC2086 # several
     kill $pids 2>/dev/null
     # shellcheck disable=SC2086

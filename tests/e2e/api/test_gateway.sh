@@ -176,9 +176,9 @@ check_equal "ten megabytes" 10 "$(request /v3/kv/range \
 
 # ---- an alarm ----------------------------------------------------------------
 
-set_alarm() { # ACTION: prints the alarms of the response
+set_alarm() { # ACTION: prints the alarms of the response, or its error
     request /v3/maintenance/alarm -d "{\"action\":\"$1\",\"memberID\":7,\"alarm\":2}" |
-        grep -o '"alarms".*]'
+        sed -zE 's/.*("alarms".*]).*/\1/; s/.* 200$//'
 }
 active='"alarms":[{"memberID":"7","alarm":"CORRUPT"}]'
 for action in ACTIVATE ACTIVATE GET; do

@@ -41,7 +41,7 @@ check "the port in the name of a socket is not a trusted origin" \
     -H 'Origin: http://localhost:2379'
 check "the page for operators may connect to the members" \
     until_true prints_line "connect-src.*$tcp2" curl -sSi "http://$tcp1/ui/"
-check "but not to their sockets" fails prints_line "connect-src.*unix" curl -sSi "http://$tcp1/ui/"
+check "but not to their sockets" prints_no_line "connect-src.*unix" curl -sSi "http://$tcp1/ui/"
 
 # ---- the file --------------------------------------------------------------------------
 another() {

@@ -9,7 +9,7 @@ test_begin
 
 # still_has FILE FUNCTION: the function's output has each line of the file.
 still_has() {
-    ! LC_ALL=C comm -23 "$1" <("$2") | sed 's/^/missing: /' | grep .
+    prints_exactly '' env LC_ALL=C comm -23 "$1" <("$2")
 }
 
 # The write of keep-release, once more.
@@ -34,7 +34,7 @@ for release in tests/releases/*/; do
     check "a session of the log works" is_applied_once b
     check "it accepts writes" as_root put new x >/dev/null
     cluster_stop "$dir"
-    check "nothing was taken for damage" test -z "$(find "$dir/kept.data" -name '*damaged*')"
+    check "nothing was taken for damage" prints_exactly '' find "$dir/kept.data" -name '*damaged*'
 
     rm -rf "$dir/kept.data"
     check "the backup is restored" pawld --restore-from "$dir/backup.db" --keep-revisions \

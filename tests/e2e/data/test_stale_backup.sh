@@ -24,6 +24,6 @@ check "a password needs a quorum" exits_with 5 "client certificate" \
 check "it has the last write" exits_with 0 "2 keys" ctl snapshot save --stale "$dir/backup"
 check "status has the mark" exits_with 0 "may be stale" ctl snapshot status "$dir/backup"
 check "also in JSON" exits_with 0 '"stale":true' ctl snapshot status "$dir/backup" -w json
-check "other backups have none" test "$(ctl snapshot status "$dir/fresh" | grep -c stale)" = 0
+check "other backups have none" prints_no_line stale ctl snapshot status "$dir/fresh"
 check "a restore warns" exits_with 0 "may be stale" \
     "$build/pawld" --restore-from "$dir/backup" --data-dir "$dir/restored"

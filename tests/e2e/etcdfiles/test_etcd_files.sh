@@ -70,7 +70,7 @@ restore_from() { # SOURCE FILE: the file comes through a pipe, as standard input
 check "compressed file" exits_with 0 "revision 49, 45 keys" restore_from "$compressed" /dev/null
 check "standard input" exits_with 0 "revision 49, 45 keys" restore_from - "$dir/3.7.snapshot"
 check "compressed pipe" exits_with 0 "revision 49, 45 keys" restore_from /dev/stdin "$compressed"
-check "its copy is removed" test -z "$(find "$dir/restored" -name 'restoring*')"
+check "its copy is removed" prints_exactly '' find "$dir/restored" -name 'restoring*'
 check "empty pipe" exits_with 1 "standard input: it is empty" restore_from - /dev/null
 check "pipe that is cut off" exits_with 1 "cut off" restore_from - "$dir/cut"
 head -c -4 "$compressed" >"$dir/cut.gz"

@@ -211,7 +211,7 @@ check "recipes.md: app.conf stays if pawlctl fails" keeps_configuration "$no_ser
 check "recipes.md: app.conf stays when the key is deleted" last_line_is reload/app.conf "$large"
 until_true pawlctl put app/config 'workers = 2' >>"$dir/start.log" 2>&1
 until_true last_line_is reload/applied 'workers = 2'
-check "recipes.md: the program never read an empty app.conf" fails has_line reload/applied ''
+check "recipes.md: the program never read an empty app.conf" prints_no_line '^$' cat "$dir/reload/applied"
 check "recipes.md: app.conf is replaced in one step" last_line_is reload/before "$large"
 
 # ---- commands that end --------------------------------------------------------
@@ -232,7 +232,7 @@ guarded='pawlctl.1: GUARDED WRITES'
 STATUS=1 check "$guarded fails with run-backup" fails run job "$guarded"
 check "$guarded writes nothing then" value_is backup/last ''
 check "$guarded" run job "$guarded"
-check "$guarded writes the date" fails value_is backup/last ''
+check "$guarded writes the date" prints_line '[0-9]:[0-9]{2}:[0-9]{2}' ctl get backup/last
 check "pawlctl.1: a transaction" run job 'pawlctl.1: COMMANDS'
 check "pawlctl.1: it creates the key" value_is colour blue
 
@@ -374,7 +374,7 @@ check "tutorial.md: it reads the key" last_line_is job/output blue
 check "tutorial.md: sqlite3" run quick 'tutorial.md: Read the data with SQLite'
 check "tutorial.md: it prints the tables" grep -q 'CREATE TABLE' "$dir/quick/output"
 check "compaction.md: an alarm" run job 'compaction.md: Alarms' "$machines"
-check "compaction.md: it makes the cluster read-only" fails serves
+check "compaction.md: it makes the cluster read-only" fails_with 'corrupt cluster' ctl put a b
 pawlctl --command-timeout 100s alarm disarm >>"$dir/start.log" 2>&1
 users='operating.md: Users and passwords'
 check "operating.md: users need passwords" fails run job "$users" </dev/null
@@ -382,7 +382,7 @@ check "operating.md: authentication stays off then" serves
 # Each pawlctl reads all of its input, so each gets its own.
 check "operating.md: users" run job "$users" 's/^pawlctl/yes secret | &/'
 check "operating.md: app may write" pawlctl --user app:secret put app/a b >>"$dir/start.log"
-check "operating.md: others may not" fails serves
+check "operating.md: others may not" fails_with 'user name is empty' ctl put a b
 stop quick
 start quick bash -ec "$(recipe 'operating.md: Tokens')"
 check "operating.md: a login with JWT" \

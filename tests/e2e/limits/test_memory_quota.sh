@@ -4,7 +4,7 @@ cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
 
-has_no_alarm() { ! prints NOSPACE ctl alarm list; }
+has_no_alarm() { prints_no_line NOSPACE ctl alarm list; }
 
 restart_n3() { # QUOTA
     restart n3 "--quota-memory-bytes=$1"

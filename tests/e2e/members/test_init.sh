@@ -97,7 +97,7 @@ quietly init n3
 start n3
 require "a member that is asked joins if the others have data" serves
 check "it has their data" at n3 value_is colour blue
-until_true fails prints ', true' ctl member list # n3 votes
+until_true prints_no_line ', true' ctl member list # n3 votes
 
 check "one of three voters can stop" prints "n3 can stop" can_stop n3
 check "a client that is refused does not guess" fails_with "it is unknown" \

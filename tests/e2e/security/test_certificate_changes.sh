@@ -88,7 +88,8 @@ pawlctl watch count --rev 1 >"$dir/watch.log" 2>&1 &
 # ---- add a host ---------------------------------------------------------------
 check "a member warns of a client URL that its certificate lacks" \
     until_true logged n1 "of --cert-file lacks the host of the advertised URL $(url 4)"
-check "clients reject it there" fails at "$(url 4)" is_healthy
+check "clients reject it there" \
+    fails_with 'not for this name or address' at "$(url 4)" ctl endpoint health
 check "add a host" change 'Add a host' 1
 check "clients accept it now" at "$(url 4)" is_healthy
 check "writes go on" writes_go_on
@@ -97,7 +98,7 @@ check "there is no other warning" test "$(cat "$dir"/n?.log | grep -c 'lacks the
 # ---- renew --------------------------------------------------------------------
 cp "$dir/ca/server.crt" "$dir/before.crt"
 check "renew" change 'Renew certificates' 1
-check "a member has the new file" fails cmp -s "$dir/before.crt" "$dir/127.0.0.1/server.crt"
+check "a member has the new file" exits_with 1 differ cmp "$dir/before.crt" "$dir/127.0.0.1/server.crt"
 check "writes go on" writes_go_on
 
 # ---- revoke a client ----------------------------------------------------------
@@ -111,9 +112,13 @@ curl_watch() {
     } &
     until_true logged "curl-$1" created
 }
-old_client_is_served() { # USER
-    pawlctl --cert "$dir/old/$1.crt" --key "$dir/old/$1.key" --command-timeout 1s \
-        get count >"$dir/old.log" 2>&1
+old_client_reads() { # USER
+    pawlctl --cert "$dir/old/$1.crt" --key "$dir/old/$1.key" --command-timeout 1s get count
+}
+# A timeout shows neither that the client is served, nor that it is rejected.
+old_client_gets_response() { capture old_client_reads "$1" || [[ $printed == *'our certificate'* ]]; }
+old_client_is_rejected() { # USER REASON
+    until_true old_client_gets_response "$1" && [[ $printed == *"$2"* ]]
 }
 curl_watch alice "$dir/old"
 curl_watch root "$dir/old"
@@ -121,7 +126,7 @@ run 'pawlctl cert renew alice.crt'
 check "revoke" change 'Revoke a certificate' 1
 check "the open connection is closed" until_true test -e "$dir/closed-alice"
 check "the log has the reason" until_true logged n2 'certificate of the client has been revoked'
-check "new connections are rejected" fails old_client_is_served alice
+check "new connections are rejected" old_client_is_rejected alice 'has been revoked'
 check "writes go on" writes_go_on
 check "the connection of another client stays" test ! -e "$dir/closed-root"
 check "openssl accepts the list" grep -q 'certificate revoked' <(cd "$dir/ca" &&
@@ -133,12 +138,12 @@ check "writes go on" writes_go_on
 check "sign with the new CA" change 'Replace the CA' 2
 run 'pawlctl cert renew peer.crt && send peer.crt 127.0.0.3'
 check "writes go on" writes_go_on
-check "the old CA still counts" until_true old_client_is_served root
-check "its revocations too" fails old_client_is_served alice
+check "the old CA still counts" until_true quietly old_client_reads root
+check "its revocations too" old_client_is_rejected alice 'has been revoked'
 check "its connections stay" test ! -e "$dir/closed-root"
 check "drop the old CA" change 'Replace the CA' 3
 check "its connections are closed" until_true test -e "$dir/closed-root"
-check "its certificates are rejected" fails old_client_is_served root
+check "its certificates are rejected" old_client_is_rejected root 'does not trust the CA'
 check "writes go on" writes_go_on
 check "all members serve" until_true is_healthy
 check "etcdctl accepts the new certificates" until_true env ETCDCTL_API=3 etcdctl \

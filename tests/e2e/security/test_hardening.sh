@@ -13,7 +13,7 @@ pawlctl snapshot save "$dir/backup.db" >>"$dir/client.log"
 check "it can gain no privileges" \
     grep -qE '^NoNewPrivs:\s+1$' "/proc/$(cat "$dir/n1.pid")/status"
 check "only its user reads its files and backups" \
-    test -z "$(find "$dir/n1.data" "$dir/backup.db" -perm /077)"
+    prints_exactly '' find "$dir/n1.data" "$dir/backup.db" -perm /077
 cluster_stop "$dir"
 umask 022
 

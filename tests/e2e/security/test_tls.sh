@@ -86,7 +86,7 @@ check "a file that is incomplete is logged" until_true logged server "new connec
 check "it is not used" test "$(serial)" = "$old"
 cp server.old server.crt
 pawlctl cert renew server.crt >"$dir/renewed.log" 2>&1
-has_new_serial() { [ "$(serial)" != "$old" ]; }
+has_new_serial() { capture serial && [ "$printed" != "$old" ]; }
 check "new connections get the new certificate" until_true has_new_serial
 check "the metric has its expiry" has_expiry client server.crt
 check "a new client works" prints OK etcd_ctl put k v2

@@ -99,11 +99,12 @@ has_value() { # VALUE FLAG...
 pods() {
     curl -fs -H 'Accept: application/json;as=Table;g=meta.k8s.io;v=v1' \
         "127.0.0.1:8001/api/v1/namespaces/$namespace/pods?labelSelector=pawl/member" |
-        jq -r '.rows[].cells[:4] | join(" ")'
+        jq -r '.rows[]?.cells[:4] | join(" ")'
 }
 
 has_pods() { # N PATTERN
-    [ "$(pods | grep -cE "$2")" = "$1" ]
+    local list
+    list=$(pods) && [ "$(grep -cE "$2" <<<"$list")" = "$1" ]
 }
 
 has_ready_pods() { # N
@@ -133,6 +134,10 @@ pod_ids() {
     k get pods -l pawl/member -o json | jq -r '.items[].metadata | "\(.uid) \(.deletionTimestamp)"'
 }
 
+has_same_pods() { # IDS: an earlier output of pod_ids
+    [ -n "$1" ] && [ "$(pod_ids)" = "$1" ]
+}
+
 waits_for_init() { # POD
     curl -sm 5 "http://$1.pawl-members.$namespace.svc:2381/readyz" | grep -q 'pawld --init'
 }
@@ -141,7 +146,7 @@ waits_for_init() { # POD
 all_wait_for_init() {
     local pod
     for pod in pawl-{0,1,2}; do
-        eventually waits_for_init $pod || return
+        eventually waits_for_init "$pod" || return
     done
 }
 

@@ -14,6 +14,11 @@ id_of() { # POD
     ctl_as root member list | awk -F', ' -v name="$1" '$3 == name { print $1 }'
 }
 
+has_another_id() { # POD OLD_ID
+    local id
+    id=$(id_of "$1") && [ -n "$2" ] && [ -n "$id" ] && [ "$id" != "$2" ]
+}
+
 step "the chart is installed" install --wait
 ctl_as root put /shop/k v
 step "pawl-0 leads" eventually ctl_as root move-leader pawl-0 --cluster
@@ -28,7 +33,7 @@ old_id=$(id_of pawl-2)
 start_writers
 lose_volumes pawl-2
 step "a leader that has lost its volume joins again" settles 3
-check "it has a new id" [ "$(id_of pawl-2)" != "$old_id" ]
+check "it has a new id" has_another_id pawl-2 "$old_id"
 check_writers
 
 k delete pods -l pawl/member --wait=false

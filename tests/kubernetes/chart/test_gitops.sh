@@ -20,6 +20,11 @@ sync() { # VALUES
         objects "" | k apply -f -
 }
 
+hook_refuses() { # VALUES
+    rm -f eventually.log
+    ! sync "$1" && grep -q Failed eventually.log
+}
+
 evict() { # POD
     POD=$1 follow_the_document GitOps
 }
@@ -32,7 +37,7 @@ fetch_user root
 
 step "the hook lets the first sync pass" sync 'extraArgs={--typo}'
 step "pawld refuses the flag" pod_is pawl-0 'Error|CrashLoop'
-check "another number is refused while no member responds" fails sync replicas=1
+check "another number is refused while no member responds" hook_refuses replicas=1
 step "the hook lets the next sync pass" sync replicas=3
 step "the pods are deleted" follow_the_document Upgrades
 step "they wait for the operator" all_wait_for_init
@@ -42,11 +47,11 @@ step "there are three voters" settles 3
 ids=$(pod_ids)
 disconnect pawl-0
 step "a voter is cut off" eventually has_ready_pods 2
-check "the hook refuses a rolling update" fails sync updateStrategy=RollingUpdate,podLabels.team=shop
+check "the hook refuses a rolling update" hook_refuses updateStrategy=RollingUpdate,podLabels.team=shop
 check "its log shows why" prints_line 'quorum needs pawl-2' k logs job/pawl-scale -c step-3
 step "without it, new values are applied" sync podLabels.team=shop
 check "a voter of the quorum cannot be evicted" fails_with "disruption budget" evict pawl-2
-check "no pod was replaced" [ "$(pod_ids)" = "$ids" ]
+check "no pod was replaced" has_same_pods "$ids"
 reconnect
 step "the voter is back" settles 3
 step "a pod is evicted" eventually evict pawl-2

@@ -31,10 +31,10 @@ step "the chart is installed" follow_the_document Install
 step "the certificate of root is fetched" follow_the_document Install 2
 fetch_user root
 step "there are three voters" settles 3
-check "they log no error" fails prints_line ' error ' k logs -l pawl/member --tail -1
+check "they log no error" prints_no_line ' error ' k logs -l pawl/member --tail -1
 check "they have the quota that the guide names" has_the_quota_of_the_guide
 check "doctor finds no fault through port-forward" doctor_from_outside
-check "it advises no repair" fails grep 'Start the member' doctor.log
+check "it advises no repair" prints_no_line 'Start the member' cat doctor.log
 check "a client without a certificate is refused" \
     prints_line 'certificate' pawlctl --cacert ca.crt --endpoints "$(url_of pawl-0)" --command-timeout 10s get k
 

@@ -21,7 +21,7 @@ check "an upgrade of a pipeline is refused" \
     prints_line 'no quorum.*OnDelete' upgrade --rollback-on-failure --set image.tag=typo
 reconnect
 step "the cluster serves when the network is back" settles 3
-check "no pod was replaced" [ "$(pod_ids)" = "$ids" ]
+check "no pod was replaced" has_same_pods "$ids"
 
 step "a wrong flag is set" upgrade --set 'extraArgs={--typo}'
 step "the update stops at the first pod" pod_is pawl-2 'Error|CrashLoop'

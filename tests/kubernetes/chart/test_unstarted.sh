@@ -17,4 +17,4 @@ check "the cluster takes a write" ctl_as root put k v
 
 ids=$(pod_ids)
 step "the override is ended" upgrade --wait --set updateStrategy=
-check "that has replaced no pod" [ "$(pod_ids)" = "$ids" ]
+check "that has replaced no pod" has_same_pods "$ids"

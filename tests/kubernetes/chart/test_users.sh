@@ -13,7 +13,7 @@
 
 step "the chart is installed" install --wait --set replicas=1
 step "51 users are added" upgrade -f users.yaml
-check "no hook has a container for each user" fails prints_line step-4 helm get hooks pawl
+check "no hook has a container for each user" prints_no_line step-4 helm get hooks pawl
 fetch_user app20
 fetch_user both
 step "a user writes below its prefix" ctl_as app20 put /app20/k v
