@@ -37,14 +37,16 @@ restart three
 check "it has its data after a restart" until_true at unix://three.sock:0 value_is k v
 
 # ---- a host name that resolves to loopback --------------------------------------
-mapfile -t ports < <(free_ports 2)
+mapfile -t ports < <(free_ports 3)
 preload resolver
 printf 127.0.1.1 >own.dns
 server_start own "$dir/member" --name own --data-dir "$dir/own.data" \
-    --listen-peer-urls "http://own.test:${ports[0]}" --listen-client-urls "http://localhost:${ports[1]}"
+    --listen-peer-urls "http://own.test:${ports[0]}" --listen-client-urls "http://localhost:${ports[1]}" \
+    --listen-metrics-urls "http://127.0.0.1:${ports[2]}"
 until_true logged own 'started: member'
 check "the log names the address" logged own 'listen-peer-urls: own.test.* loopback address 127.0.1.1'
-check "localhost gets no such warning" fails logged own 'listen-client-urls: localhost'
+check "localhost and 127.0.0.1 get no such warning" \
+    prints_no_line 'listen-(client|metrics)-urls: .* loopback address' cat own.log
 
 # ---- a volume of another user ---------------------------------------------------
 as_user=()
@@ -53,8 +55,12 @@ chmod 755 .
 cp "$build/pawld" .
 mkdir -m 555 volume
 mkdir -m 777 sockets
+quietly at unix://one.sock:0 ctl snapshot save backup.db
+chmod 644 backup.db
 for data in volume volume/new; do
     check "$data: the error says what to do" exits_with 1 "directory $data: Permission denied*chown -R" \
         timeout 120 "${as_user[@]}" ./pawld --data-dir $data \
         --listen-client-urls unix://sockets/client --listen-peer-urls http://127.0.0.1:0
 done
+check "so does that of a restore" exits_with 1 "directory volume: Permission denied*chown -R" \
+    "${as_user[@]}" ./pawld --data-dir volume --restore-from backup.db

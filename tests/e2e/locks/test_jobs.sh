@@ -5,7 +5,7 @@ cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
 
-clean_up() { kill "$(<daemon)"; } 2>/dev/null
+clean_up() { xargs -a "$dir/daemons" kill; } 2>/dev/null
 
 cluster_up pawld n1
 cd "$dir" || exit
@@ -28,8 +28,9 @@ check "the next period begins on the hour" exits_with 0 '' hourly 03:00:00
 check "a machine that is late skips the previous period" exits_with 0 skipped hourly 02:00:00
 check "a success far in the future is an error" exits_with 1 'is in the future' hourly 01:50:00
 check "only these runs took place" runs_are '02:00:00 02:00:04 03:00:00'
-check "a holder that has lost the lock fails" fails quietly hourly 04:00:00 \
+check "a holder that has lost the lock fails" fails_with 'lock' hourly 04:00:00 \
     'pawlctl --command-timeout 100s del "$PAWL_LOCK_KEY"'
+check "its command has run" runs_are '02:00:00 02:00:04 03:00:00 04:00:00'
 check "it records no success" prints 2031-05-06T03: ctl get job.succeeded
 quietly ctl guard add job.succeeded job
 check "the record is a fenced write" exits_with 0 '' hourly 05:00:00
@@ -38,8 +39,10 @@ quietly ctl put job.succeeded 17
 check "another value in the key is an error" exits_with 1 'does not contain a time' hourly 06:00:00
 
 # ---- --leave-daemons ------------------------------------------------------------
-starts_daemon='setsid sleep 1000 >/dev/null 2>&1 & echo $! >daemon; exit 5'
-check "pawlctl ends with its command" exits_with 5 '' timeout "${PATIENCE_S:-120}" \
-    pawlctl --command-timeout 100s lock agent --ttl 1h --leave-daemons -- sh -c "$starts_daemon"
-check "the lock is free" exits_with 3 '' ctl lock-check agent
-check "the daemon runs on" grep -qE '^State:\s+[RSD]' "/proc/$(<daemon)/status"
+starts_daemon='setsid sleep 1000 >/dev/null 2>&1 & echo $! >>daemons; exit 5'
+for verb in lock elect; do
+    check "$verb ends with its command" exits_with 5 '' timeout "${PATIENCE_S:-120}" \
+        pawlctl --command-timeout 100s $verb agent --ttl 1h --leave-daemons -- sh -c "$starts_daemon"
+    check "the lock is free" exits_with 3 '' ctl lock-check agent
+    check "the daemon runs on" grep -qE '^State:\s+[RSD]' "/proc/$(tail -n 1 daemons)/status"
+done

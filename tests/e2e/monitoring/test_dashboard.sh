@@ -61,3 +61,8 @@ done < <(
         | join("\t")' examples/grafana.json
     etcd_queries
 )
+
+id=$(ctl member list | head -n 1 | cut -d, -f1)
+for series in "sent_bytes_total{To=\"$id\"}" "received_bytes_total{From=\"$id\"}"; do
+    check "the two other members have $series" until_true has_data "count(etcd_network_peer_$series) == 2"
+done
