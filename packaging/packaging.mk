@@ -42,5 +42,10 @@ check-deb: ## docs/install.md with the packages, under systemd in a bare Debian 
 check-image: $(PROGRAMS) ## the content of the container image, with the compose file (needs root)
 	@B=$(B) tests/packaging/test_image.sh
 
-.PHONY: check-deb check-image deb install-completion install-units kubernetes-manifest \
-	uninstall-packaging
+check-publish: ## set other names in a copy of the sources, and build its packages (needs Go and micromamba)
+	@command -v javac >/dev/null || scripts/deps default-jdk-headless
+	@scripts/deps build-essential debhelper maven python3-venv
+	@tests/packaging/test_publish.sh
+
+.PHONY: check-deb check-image check-publish deb install-completion install-units \
+	kubernetes-manifest uninstall-packaging

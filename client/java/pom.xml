@@ -4,7 +4,7 @@
     xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">
   <modelVersion>4.0.0</modelVersion>
 
-  <!-- A placeholder until the project has an address. README.md repeats it once. -->
+  <!-- packaging/set-names writes the group. -->
   <groupId>invalid.pawl</groupId>
   <artifactId>pawl</artifactId>
   <version>0.1.0</version>

@@ -1,0 +1,140 @@
+#!/usr/bin/env bash
+# test_publish.sh - a release, in a copy of the sources: sets other names, builds the packages,
+# and finds the names in them. It publishes nothing, and passes with any names in the sources.
+#
+# The image is not built, because that needs a container engine; test_image.sh has its content.
+# Needs Go, and micromamba for helm. `make check-publish` installs the other tools.
+set -u
+cd "$(dirname "$0")/../.." || exit
+. tests/lib.bash
+. tests/kubernetes/kubernetes.bash
+kubernetes_fetch || exit
+mkdir -p "${B:-build/release}" # test_begin needs the directory, but this test no program in it
+test_begin
+unset GH_TOKEN REGISTRY_USER REGISTRY_PASSWORD
+
+mkdir "$dir/original"
+tar -c --exclude=./{build,.git,config.mk} --exclude={'*.pawl',node_modules,target} . |
+    tar -x -C "$dir/original"
+cp -a "$dir/original" "$dir/copy"
+cd "$dir/copy" || exit
+version=$(cat VERSION)
+artefacts=build/artefacts
+
+# The two sets have only reserved domains. In the first one, names are parts of each other,
+# and of host names that the documents and other tests use.
+first_names='home = https://example.com/pawl
+go-module = example.com/pawl
+maven-group = example.com
+maintainer = A & B <pawl@example.com>
+security = pawl@example.com
+registry = example.com'
+second_names="home = https://git.second.test/Team/pawl
+go-module = git.second.test/Team/pawl/client/go
+maven-group = test.second.pawl-team
+maintainer = Zoë O'Neill <packages@second.test>
+security = security+pawl@second.test
+registry = registry.second.test:5000/team"
+
+set_names() { echo "$1" >packaging/names.txt && packaging/set-names; }
+first_names_with() { grep -v "^${1%% *} " <<<"$first_names" && echo "$1"; } # LINE
+changes() { diff -r --no-dereference --exclude=names.txt "$dir/original" .; }
+is_unchanged() { capture changes; }
+
+# The pattern does not match its own text.
+has_no_placeholder() {
+    capture grep -rIE 'pawl\.invalid|invalid\.pawl|pawl@example\.org' .
+    [ $? -eq 1 ]
+}
+
+changed_lines_without_a_name() {
+    changes | grep '^<' | grep -vF "$(sed -n 's/^[a-z-]* *= *//p' "$dir/original/packaging/names.txt")"
+}
+
+# ---- malformed names ------------------------------------------------------------
+while IFS= read -r line; do
+    check "refused: $line" fails_with "${line%% *} must be" set_names "$(first_names_with "$line")"
+done <<'END'
+home = example.com/pawl
+home = https://example.com/$(id)
+go-module = https://example.com/pawl
+go-module = example.com/pawl/
+go-module = example.com/../pawl
+go-module = example.com/pawl/v2
+maven-group = com.example</groupId>
+maintainer = pawl@example.com
+maintainer = A, B <pawl@example.com>
+security =
+registry = example.com/Team
+END
+check "an unknown name is refused" \
+    fails_with 'image is not a known name' set_names "$(first_names_with 'image = example.com')"
+check "a missing name is refused" \
+    fails_with 'security is missing' set_names "$(grep -v ^security <<<"$first_names")"
+check "a repeated name is refused" fails_with 'twice' set_names "$first_names"$'\n'"$first_names"
+sed -i 's/Write to/Mail/' SECURITY.md
+check "a missing place is refused" fails_with 'SECURITY.md has no place' set_names "$first_names"
+cp "$dir/original/SECURITY.md" .
+check "the refusals have changed no file" is_unchanged
+
+# ---- setting the names ----------------------------------------------------------
+require "the names are set" capture set_names "$first_names"
+check "no placeholder is left" has_no_placeholder
+check "a second run changes nothing" prints_exactly '' packaging/set-names
+require "other names are set" capture set_names "$second_names"
+check "only lines with a name have changed" prints_exactly '' changed_lines_without_a_name
+require "the original names are set" capture set_names "$(<"$dir/original/packaging/names.txt")"
+check "the sources are the original ones again" is_unchanged
+
+# ---- what publish refuses -------------------------------------------------------
+for line in 'home = https://a.invalid' 'go-module = a.invalid/b' 'maven-group = invalid.a' \
+    'maintainer = A <b@example.org>' 'security = a@b.invalid' 'registry = a.invalid'; do
+    quietly set_names "$(first_names_with "$line")"
+    check "publish refuses the placeholder $line" \
+        fails_with "placeholders for: ${line%% *}" packaging/publish "v$version"
+done
+echo "$second_names" >packaging/names.txt
+check "publish refuses names that were not written into the sources" \
+    fails_with 'have other names' packaging/publish "v$version"
+require "these names are set" capture packaging/set-names
+check "publish refuses the tag of another version" fails_with 'the tag is v0' packaging/publish v0
+check "SECURITY.md has the address" grep -qF '<security+pawl@second.test>' SECURITY.md
+
+# ---- the packages ---------------------------------------------------------------
+check "the Go module has its path" \
+    prints_exactly git.second.test/Team/pawl/client/go go -C client/go list -m
+check "it builds" capture go -C client/go build ./...
+check "the imports of its tests exist" capture go -C client/go list -test -deps ./...
+check "a program builds with it" capture go -C client/go build -o /dev/null ../../tests/sdk/go/driver/main.go
+check "pawl.proto has the path" \
+    grep -qF 'go_package = "git.second.test/Team/pawl/client/go/pawlpb"' proto/pawl.proto
+
+build_artefacts() {
+    DEB_BUILD_OPTIONS="noopt noautodbgsym parallel=$(nproc)" LTO='' packaging/make-artefacts "$@" \
+        >"$dir/artefacts.log" 2>&1
+}
+require "the packages are built" build_artefacts deb chart wheel jar
+check "publish lacks only the image" prints_exactly \
+    "publish: build/artefacts/ lacks: pawl-image-$version.tar.gz" packaging/publish "v$version"
+
+check "the Debian packages have the maintainer and the home" prints_exactly \
+    "Maintainer: Zoë O'Neill <packages@second.test>"$'\nHomepage: https://git.second.test/Team/pawl' \
+    dpkg-deb --field "$artefacts"/pawl-server_*.deb Maintainer Homepage
+check "the chart runs the image of the registry" prints_line \
+    "image: registry.second.test:5000/team/pawl:$version\$" helm template "$artefacts/pawl-$version.tgz"
+
+mkdir "$dir/unpacked"
+cd "$dir/unpacked" || exit
+for file in "$dir/copy/$artefacts"/*; do
+    case $file in
+    *.deb) dpkg-deb --extract "$file" . ;;
+    *.tgz) tar -xf "$file" --one-top-level=chart ;;
+    *) python3 -m zipfile --extract "$file" "${file##*.}" ;;
+    esac || exit
+done
+check "the jar has the group" test -f jar/META-INF/maven/test.second.pawl-team/pawl/pom.xml
+check "the jar has the library" test -f jar/pawl/Client.class
+check "the wheel has the library" test -f whl/pawl/__init__.py
+check "no package has a placeholder" has_no_placeholder
+check "the documents of the Debian packages have no dead link" \
+    capture "$sources/tests/packaging/check-links" usr/share/doc/pawl
