@@ -2,17 +2,12 @@ package pawl;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import java.io.BufferedInputStream;
-import java.io.ByteArrayOutputStream;
-import java.io.EOFException;
 import java.io.IOException;
-import java.io.InputStream;
 import java.net.Socket;
 import java.nio.ByteBuffer;
 import java.nio.channels.SocketChannel;
 import java.time.Duration;
 import java.util.Map;
-import java.util.TreeMap;
 
 /**
  * One connection with HTTP/1.1. Its methods block until it is closed, or the thread is interrupted.
@@ -22,15 +17,9 @@ import java.util.TreeMap;
 final class Connection {
   final Member member;
 
-  /** The headers of the last response. */
-  final Map<String, String> headers = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
-
   private final SocketChannel channel;
-  private final ByteBuffer unread = ByteBuffer.allocate(16384).limit(0);
-  private Socket socket;
-  private InputStream in;
-  private boolean hasMoreChunks;
-  private long bytesLeft; // of the chunk or body; negative if the body ends with the connection
+  private Socket socket; // that of the channel, or TLS on top of it; null until it is connected
+  private ResponseReader response;
 
   Connection(Member member) throws IOException {
     this.member = member;
@@ -49,7 +38,7 @@ final class Connection {
       if (endpoint.usesTls) {
         member.noteArrival();
       }
-      in = new BufferedInputStream(socket.getInputStream());
+      response = new ResponseReader(socket.getInputStream(), member::noteArrival);
     }
   }
 
@@ -63,15 +52,12 @@ final class Connection {
     } catch (IOException e) {
       // A server may refuse a large request before its end. Without a response, the read fails.
     }
-    String[] status = readProtocolLine().split(" ");
-    headers.clear();
-    for (String line = readProtocolLine(); line.contains(":"); line = readProtocolLine()) {
-      String[] parts = line.split(":", 2);
-      headers.put(parts[0], parts[1].strip());
-    }
-    hasMoreChunks = "chunked".equalsIgnoreCase(headers.get("transfer-encoding"));
-    bytesLeft = hasMoreChunks ? 0 : number(headers.getOrDefault("content-length", "-1"), 10);
-    return (int) number(status.length > 1 ? status[1] : "", 10);
+    return response.readHead();
+  }
+
+  /** Returns the reader for the headers and the body of the response to the last request. */
+  ResponseReader response() {
+    return response;
   }
 
   /** Makes later reads fail if no byte arrives for this time. A large message may take longer. */
@@ -79,67 +65,17 @@ final class Connection {
     socket.setSoTimeout((int) limit.toMillis());
   }
 
-  /** Returns the next line of the body, or else all of it. At its end the result is empty. */
-  String read(boolean oneLine) throws IOException {
-    ByteArrayOutputStream text = new ByteArrayOutputStream();
-    boolean isComplete = false;
-    while (!isComplete && (unread.hasRemaining() || receive())) {
-      int start = unread.position();
-      while (unread.hasRemaining() && !isComplete) {
-        isComplete = unread.get() == '\n' && oneLine;
-      }
-      text.write(unread.array(), start, unread.position() - start);
-    }
-    return text.toString(UTF_8);
-  }
-
-  /** Waits for the next part of the body. Returns false at its end. */
-  private boolean receive() throws IOException {
-    if (bytesLeft == 0 && hasMoreChunks) {
-      String line = readProtocolLine(); // An empty line ends the previous chunk.
-      bytesLeft = number((line.isEmpty() ? readProtocolLine() : line).split(";", 2)[0], 16);
-      hasMoreChunks = bytesLeft > 0;
-      while (!hasMoreChunks && !readProtocolLine().isEmpty()) {
-        // Trailers are ignored.
-      }
-    }
-    long wanted = bytesLeft < 0 ? unread.capacity() : Math.min(bytesLeft, unread.capacity());
-    int size = in.read(unread.array(), 0, (int) wanted);
-    if (size < 0 && bytesLeft > 0) {
-      throw new EOFException("the response is incomplete");
-    }
-    if (size > 0) {
-      member.noteArrival();
-    }
-    bytesLeft -= unread.clear().limit(Math.max(0, size)).remaining();
-    return size > 0;
-  }
-
-  private String readProtocolLine() throws IOException {
-    StringBuilder line = new StringBuilder();
-    for (int next = in.read(); next != '\n'; next = in.read()) {
-      if (next < 0 || line.append((char) next).length() > unread.capacity()) {
-        throw new EOFException("the server has closed the connection, or does not speak HTTP");
-      }
-    }
-    return line.toString().strip();
-  }
-
-  private static long number(String text, int radix) throws IOException {
-    try {
-      return Long.parseLong(text, radix);
-    } catch (NumberFormatException e) {
-      throw new IOException("the response is not valid HTTP", e);
-    }
-  }
-
-  /** Returns whether an idle connection is open. A write on a closed one would be uncertain. */
+  /**
+   * Returns whether an idle connection is open, and has received nothing since its last response. A
+   * write on a closed one would be uncertain, and surplus bytes would pass for the next response.
+   */
   boolean isReusable() {
     try {
       channel.configureBlocking(false);
-      int size = channel.read(ByteBuffer.allocate(1));
+      boolean isOpenAndQuiet = channel.read(ByteBuffer.allocate(1)) == 0;
       channel.configureBlocking(true);
-      return size == 0 && !"close".equalsIgnoreCase(headers.get("connection"));
+      boolean willClose = response.header("connection").equalsIgnoreCase("close");
+      return isOpenAndQuiet && !willClose && !response.hasSurplus();
     } catch (IOException e) {
       return false;
     }

@@ -29,6 +29,9 @@ record Failure(
   static final int UNAVAILABLE = 14;
   static final int UNAUTHENTICATED = 16;
 
+  /** The part of a proxy's page that goes into the text of an error. */
+  private static final int MAX_QUOTED_CHARS = 200;
+
   /** etcd sends no names. */
   private static final Map<String, String> NAMES_OF_ETCD =
       Map.of(
@@ -97,7 +100,8 @@ record Failure(
           case 400, 405, 413, 421 -> INVALID_ARGUMENT;
           default -> UNAVAILABLE;
         };
-    return unnamed(code, "HTTP status " + status + ": " + body.strip(), outcome);
+    String quoted = body.substring(0, Math.min(body.length(), MAX_QUOTED_CHARS)).strip();
+    return unnamed(code, "HTTP status " + status + ": " + quoted, outcome);
   }
 
   boolean is(String... names) {

@@ -231,17 +231,18 @@ final class Transport {
       isSent = true;
       int status = connection.post("/v3/" + call.path, headers(call, token), call.body);
       call.member.noteServed(call.sentAt);
-      String body = connection.read(isStream);
+      ResponseReader reader = connection.response();
+      String body = isStream ? reader.readMessage() : reader.readBody();
       Json message = status == 200 ? Json.parse(body) : null;
       isIdle = !isStream;
       if (message == null || message.has("error")) {
-        String outcome = connection.headers.getOrDefault("grpc-metadata-pawl-outcome", "");
+        String outcome = reader.header("grpc-metadata-pawl-outcome");
         call.failure = Failure.of(status, body, outcome);
         return null;
       }
       Json response = isStream ? message.child("result") : message;
       checkCluster(call, response);
-      if (call.path.startsWith("pawl/") || connection.headers.containsKey(SESSION_OF_GRANT)) {
+      if (call.path.startsWith("pawl/") || !reader.header(SESSION_OF_GRANT).isEmpty()) {
         isPawl = true;
       }
       call.stream = isStream ? connection : null;
@@ -322,7 +323,7 @@ final class Transport {
       while (message.has("header") && !ended.isDone()) {
         noteService(true, null);
         receiver.accept(message);
-        message = Json.parse(call.stream.read(true)).child("result");
+        message = Json.parse(call.stream.response().readMessage()).child("result");
       }
     } catch (IOException e) {
       if (call.isCancelled) {

@@ -1,0 +1,241 @@
+package pawl;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.BufferedInputStream;
+import java.io.EOFException;
+import java.io.IOException;
+import java.io.InputStream;
+import java.net.ProtocolException;
+import java.nio.ByteBuffer;
+import java.util.Arrays;
+import java.util.Map;
+import java.util.TreeMap;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/**
+ * Reads the responses of one connection with HTTP/1.1 (RFC 9112): each head, and then its body.
+ *
+ * <p>The bytes may come from any proxy or server. A response that is malformed, incomplete or too
+ * large ends in an {@link IOException}, after which the connection must be closed.
+ */
+final class ResponseReader {
+  /** The limit of a head, and of the lines between two chunks or after the last one. */
+  private static final int MAX_FRAMING_BYTES = 64 << 10;
+
+  /**
+   * The limit of a body, and of one message of a stream. pawl's largest response has 256 MiB before
+   * it becomes JSON. Parsing copies the text, so a larger part of the heap would exhaust it.
+   */
+  private static final long MAX_TEXT_BYTES =
+      Math.min(1 << 30, Runtime.getRuntime().maxMemory() / 4);
+
+  /** No request asks for an interim response, so a status below 200 is an error. */
+  private static final Pattern STATUS_LINE =
+      Pattern.compile("HTTP/1\\.[01] ([2-9]\\d\\d)(?: .*)?", Pattern.DOTALL);
+
+  private static final Pattern HEADER = Pattern.compile("([^\\s:]+):(.*)", Pattern.DOTALL);
+
+  // These numbers have no sign, and too few digits to overflow a long.
+  private static final Pattern CONTENT_LENGTH = Pattern.compile("(\\d{1,18})");
+  private static final Pattern CHUNK_SIZE =
+      Pattern.compile("0*(\\p{XDigit}{1,15})[ \t]*(?:;.*)?", Pattern.DOTALL);
+
+  /** How the end of the present body is found. */
+  private enum Framing {
+    /** It ends after {@code bytesLeft}. */
+    LENGTH,
+    /** It has chunks, and the size of the first one comes next. */
+    FIRST_CHUNK,
+    /** The present chunk ends after {@code bytesLeft}, and the size of another one follows. */
+    CHUNK,
+    /** It ends with the connection. */
+    CLOSE
+  }
+
+  private final InputStream in;
+  private final Runnable onArrival;
+  private final Map<String, String> headers = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
+
+  /** The bytes of the body that have been received, but not yet returned. */
+  private final ByteBuffer unread = ByteBuffer.allocate(16384).limit(0);
+
+  private Framing framing = Framing.LENGTH;
+  private long bytesLeft; // never negative
+  private int framingBytesLeft; // of MAX_FRAMING_BYTES
+
+  /** Creates a reader. {@code onArrival} runs whenever a part of a body has arrived. */
+  ResponseReader(InputStream in, Runnable onArrival) {
+    this.in = new BufferedInputStream(in);
+    this.onArrival = onArrival;
+  }
+
+  /** Reads the head of the next response, and returns its status. The last body must be read. */
+  int readHead() throws IOException {
+    framingBytesLeft = MAX_FRAMING_BYTES;
+    int status = Integer.parseInt(match(STATUS_LINE, readLine(), "status line").group(1));
+    headers.clear();
+    for (String line = readLine(); !line.isEmpty(); line = readLine()) {
+      Matcher header = match(HEADER, line, "header");
+      // Different values of one header form a list, which is not a valid length or encoding.
+      headers.merge(header.group(1), header.group(2).strip(), ResponseReader::joinIfDifferent);
+    }
+    chooseFraming();
+    return status;
+  }
+
+  private static String joinIfDifferent(String first, String second) {
+    return first.equals(second) ? first : first + ", " + second;
+  }
+
+  private void chooseFraming() throws ProtocolException {
+    String encoding = headers.get("transfer-encoding");
+    String length = headers.get("content-length");
+    bytesLeft = 0;
+    if (encoding != null) {
+      if (!encoding.equalsIgnoreCase("chunked")) {
+        throw malformed("Transfer-Encoding");
+      }
+      framing = Framing.FIRST_CHUNK;
+    } else if (length != null) {
+      bytesLeft = Long.parseLong(match(CONTENT_LENGTH, length, "Content-Length").group(1));
+      framing = Framing.LENGTH;
+    } else {
+      framing = Framing.CLOSE;
+    }
+  }
+
+  /** Returns a header of the last response, or an empty string. */
+  String header(String name) {
+    return headers.getOrDefault(name, "");
+  }
+
+  /** Returns the whole body. */
+  String readBody() throws IOException {
+    return readText(false);
+  }
+
+  /** Returns the next line of the body of a stream. At the end of the body the result is empty. */
+  String readMessage() throws IOException {
+    return readText(true);
+  }
+
+  /** Returns whether bytes have arrived after the body. They belong to no request. */
+  boolean hasSurplus() throws IOException {
+    return in.available() > 0;
+  }
+
+  private String readText(boolean endsAtNewline) throws IOException {
+    byte[] text = new byte[0];
+    int size = 0;
+    boolean isComplete = false;
+    while (!isComplete && (unread.hasRemaining() || receive())) {
+      int start = unread.position();
+      while (unread.hasRemaining() && !isComplete) {
+        boolean isNewline = unread.get() == '\n';
+        isComplete = endsAtNewline && isNewline;
+      }
+      int count = unread.position() - start;
+      text = withCapacity(text, size + count);
+      System.arraycopy(unread.array(), start, text, size, count);
+      size += count;
+    }
+    return new String(text, 0, size, UTF_8);
+  }
+
+  /** Grows an array by what has arrived, and never by a length that the server has announced. */
+  private static byte[] withCapacity(byte[] text, int needed) throws IOException {
+    if (needed > MAX_TEXT_BYTES) {
+      throw new IOException(
+          "the response exceeds " + MAX_TEXT_BYTES + " bytes (a quarter of the heap, or 1 GiB)");
+    }
+    if (needed <= text.length) {
+      return text;
+    }
+    long doubled = Math.max(needed, 2L * text.length);
+    return Arrays.copyOf(text, (int) Math.min(doubled, MAX_TEXT_BYTES));
+  }
+
+  /** Waits for the next part of the body, and puts it in {@code unread}. False means its end. */
+  private boolean receive() throws IOException {
+    boolean isChunked = framing == Framing.FIRST_CHUNK || framing == Framing.CHUNK;
+    if (isChunked && bytesLeft == 0) {
+      beginChunk();
+    }
+    if (framing == Framing.CLOSE) {
+      return fill(unread.capacity());
+    }
+    if (bytesLeft == 0) {
+      return false;
+    }
+    if (!fill((int) Math.min(bytesLeft, unread.capacity()))) {
+      throw new EOFException("the response is incomplete");
+    }
+    bytesLeft -= unread.remaining();
+    return true;
+  }
+
+  /** Receives at least one byte. Returns false if the server has closed the connection. */
+  private boolean fill(int maxBytes) throws IOException {
+    int size = in.read(unread.array(), 0, maxBytes);
+    if (size < 0) {
+      return false;
+    }
+    unread.clear().limit(size);
+    onArrival.run();
+    return true;
+  }
+
+  /** Reads the size of the next chunk. The size 0 ends the body. */
+  private void beginChunk() throws IOException {
+    framingBytesLeft = MAX_FRAMING_BYTES;
+    if (framing == Framing.CHUNK && !readLine().isEmpty()) {
+      throw malformed("end of a chunk");
+    }
+    bytesLeft = Long.parseLong(match(CHUNK_SIZE, readLine(), "chunk size").group(1), 16);
+    if (bytesLeft > 0) {
+      framing = Framing.CHUNK;
+      return;
+    }
+    framing = Framing.LENGTH;
+    while (!readLine().isEmpty()) {
+      // Trailers are ignored.
+    }
+  }
+
+  /** Returns a line that is not a part of the body, without its CR and LF. */
+  private String readLine() throws IOException {
+    StringBuilder line = new StringBuilder();
+    for (int next = readFramingByte(); next != '\n'; next = readFramingByte()) {
+      line.append((char) next);
+    }
+    boolean endsWithCr = !line.isEmpty() && line.charAt(line.length() - 1) == '\r';
+    return endsWithCr ? line.substring(0, line.length() - 1) : line.toString();
+  }
+
+  private int readFramingByte() throws IOException {
+    if (framingBytesLeft == 0) {
+      throw new ProtocolException(
+          "the lines of HTTP in the response exceed " + MAX_FRAMING_BYTES + " bytes");
+    }
+    framingBytesLeft--;
+    int next = in.read();
+    if (next < 0) {
+      throw new EOFException("the server has closed the connection");
+    }
+    return next;
+  }
+
+  private static Matcher match(Pattern pattern, String text, String part) throws ProtocolException {
+    Matcher matcher = pattern.matcher(text);
+    if (!matcher.matches()) {
+      throw malformed(part);
+    }
+    return matcher;
+  }
+
+  private static ProtocolException malformed(String part) {
+    return new ProtocolException("the response is not valid HTTP: it has a bad " + part);
+  }
+}
