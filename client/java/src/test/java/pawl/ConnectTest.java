@@ -20,6 +20,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
 import pawl.junit.PawlExtension;
+import pawl.testing.TestServer;
 
 @ExtendWith(PawlExtension.class)
 class ConnectTest {

@@ -25,6 +25,7 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import pawl.junit.PawlExtension;
+import pawl.testing.TestServer;
 
 @ExtendWith(PawlExtension.class)
 class LockTest {

@@ -9,6 +9,7 @@ import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.FutureTask;
 import java.util.function.BooleanSupplier;
+import pawl.testing.TestServer;
 
 /** What several tests need. JUnit's timeout ends a wait for something that never happens. */
 final class Programs {

@@ -23,6 +23,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
 import pawl.junit.PawlExtension;
+import pawl.testing.TestServer;
 
 /** Compiles and runs the examples of README.md. */
 @ExtendWith(PawlExtension.class)

@@ -4,7 +4,7 @@ import org.junit.jupiter.api.extension.ExtensionContext;
 import org.junit.jupiter.api.extension.ParameterContext;
 import org.junit.jupiter.api.extension.ParameterResolver;
 import pawl.Client;
-import pawl.TestServer;
+import pawl.testing.TestServer;
 
 /**
  * Gives a JUnit 5 test a server of its own, through parameters of the types {@link Client} and

@@ -1,4 +1,4 @@
-package pawl;
+package pawl.testing;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
@@ -13,15 +13,19 @@ import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
 import java.util.stream.Stream;
+import pawl.Client;
+import pawl.Pawl;
 
 /**
  * A cluster of one member for a test, on a free port and in a temporary directory. The program is
- * {@code $PAWLD}, or else {@code pawld} from the PATH. For JUnit 5, see {@code pawl.junit}.
+ * {@code $PAWLD}, or else {@code pawld} from the PATH. For JUnit 5, see {@code pawl.junit}. Both
+ * packages are in the jar with the classifier {@code testing}.
  */
 public final class TestServer implements AutoCloseable {
   private static final Duration START_TIMEOUT = Duration.ofSeconds(60);
+  private static final Duration POLL = Duration.ofMillis(10);
   private static final int PORT_TRIES = 10;
 
   private final Path directory;
@@ -115,19 +119,19 @@ public final class TestServer implements AutoCloseable {
 
   /** Waits by reading the log, because another server could respond at the port. */
   private boolean becomesLeader(Path log) throws IOException {
-    Deadline deadline = Deadline.in(START_TIMEOUT);
-    while (process.isAlive() && !deadline.hasPassed()) {
+    long start = System.nanoTime();
+    while (process.isAlive() && System.nanoTime() - start < START_TIMEOUT.toNanos()) {
       if (new String(Files.readAllBytes(log), UTF_8).contains("became leader")) {
         return true;
       }
-      Background.uninterruptibly(() -> process.waitFor(10, TimeUnit.MILLISECONDS));
+      LockSupport.parkNanos(POLL.toNanos());
     }
     return false;
   }
 
   private synchronized void stop() {
     if (process != null) {
-      Background.uninterruptibly(process.destroyForcibly()::waitFor);
+      process.destroyForcibly().onExit().join(); // Unlike waitFor(), this ignores an interrupt.
     }
     if (Files.exists(directory)) {
       try (Stream<Path> files = Files.walk(directory)) {
