@@ -1,6 +1,7 @@
 """The examples of the README run, and the package agrees with the rest of the project."""
 
 import asyncio
+import importlib.metadata
 import re
 import signal
 import threading
@@ -71,6 +72,10 @@ def test_other_examples_run(pawl_client: pawl.Client) -> None:
 def test_licence_is_the_projects() -> None:
     root = LIBRARY.parent.parent
     assert (LIBRARY / "COPYING").read_text() == (root / "COPYING").read_text()
+
+
+def test_installed_wheel_has_the_licence() -> None:
+    assert importlib.metadata.distribution("pawl").read_text("licenses/COPYING")
 
 
 @pytest.mark.usefixtures("pawl_server")
