@@ -54,6 +54,10 @@ def connect(
         key: The file of its private key (PAWLCTL_KEY).
         user: The name to log in with, or "name:password" (PAWLCTL_USER).
         password: Its password (PAWLCTL_PASSWORD).
+
+    Raises:
+        ValueError: An option is wrong, or a file for TLS cannot be loaded.
+        RuntimeError: The thread of the client cannot be started.
     """
     return Client(
         aio.connect(
@@ -73,15 +77,33 @@ class Writer:
     _thread: LoopThread
 
     def put(self, key: Data, value: Data) -> int:
-        """Set `key` to `value`, and return the revision of the write."""
+        """Set `key` to `value`, and return the revision of the write.
+
+        Raises:
+            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            MaybeApplied: It is unknown whether the write was applied.
+            ResultLost: The write was applied, but its response is gone.
+        """
         return self._run(self._core.put(key, value))
 
     def delete(self, key: Data) -> int:
-        """Delete `key`. Return 1, or 0 if it did not exist."""
+        """Delete `key`. Return 1, or 0 if it did not exist.
+
+        Raises:
+            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            MaybeApplied: It is unknown whether the write was applied.
+            ResultLost: The write was applied, but its response is gone.
+        """
         return self._run(self._core.delete(key))
 
     def delete_prefix(self, prefix: Data) -> int:
-        """Delete all keys that begin with `prefix`, and return their number."""
+        """Delete all keys that begin with `prefix`, and return their number.
+
+        Raises:
+            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            MaybeApplied: It is unknown whether the write was applied.
+            ResultLost: The write was applied, but its response is gone.
+        """
         return self._run(self._core.delete_prefix(prefix))
 
     def txn(
@@ -90,7 +112,15 @@ class Writer:
         then: Iterable[Operation] = (),
         otherwise: Iterable[Operation] = (),
     ) -> TxnResult:
-        """Execute `then` if all comparisons hold, or else `otherwise`, in one atomic step."""
+        """Execute `then` if all comparisons hold, or else `otherwise`, in one atomic step.
+
+        Raises:
+            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            MaybeApplied: It is unknown whether the write was applied.
+            ResultLost: It was executed, but its response is gone. `succeeded` tells the branch.
+            ValueError: A comparison has an unknown field or operator.
+            TypeError: An operand or an operation has the wrong type.
+        """
         return self._run(self._core.txn(list(compare), list(then), list(otherwise)))
 
     def update(self, key: Data, function: Callable[[bytes | None], Value]) -> Value:
@@ -98,6 +128,11 @@ class Writer:
 
         `old` is None if the key does not exist. The function is called again whenever another
         client has changed the key meanwhile.
+
+        Raises:
+            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            MaybeApplied: It is unknown whether the write was applied.
+            Exception: What `function` has raised. Nothing was written.
         """
         old = self._run(self._core._get(key))
         while True:
@@ -111,7 +146,12 @@ class Writer:
 
 
 class Client(Writer):
-    """A client, from `connect()`. Threads may share it; a forked process needs its own."""
+    """A client, from `connect()`. Threads may share it; a forked process needs its own.
+
+    Each call that sends a request raises `NotApplied` after `close()` or in a forked process, and
+    `MaybeApplied` if the client's thread is blocked. A key or value that is neither str nor bytes
+    raises `TypeError`.
+    """
 
     _core: aio.Client
 
@@ -120,15 +160,28 @@ class Client(Writer):
         self._thread = LoopThread(core.close, core._connection.timeout)
 
     def get(self, key: Data) -> KeyValue | None:
-        """Return `key` with its value, or None if it does not exist."""
+        """Return `key` with its value, or None if it does not exist.
+
+        Raises:
+            NotApplied: The read has failed, as with `Unavailable`, `Denied` or `OtherCluster`.
+        """
         return self._thread.run(self._core.get(key))
 
     def get_prefix(self, prefix: Data) -> Snapshot:
-        """Return all keys that begin with `prefix`, at one revision."""
+        """Return all keys that begin with `prefix`, at one revision.
+
+        Raises:
+            NotApplied: The read has failed, as with `Unavailable`, `Denied` or `OtherCluster`.
+        """
         return self._thread.run(self._core.get_prefix(prefix))
 
     def history(self, key: Data) -> list[Change]:
-        """Return the changes of `key` that are not compacted, the newest first."""
+        """Return the changes of `key` that are not compacted, the newest first.
+
+        Raises:
+            Unsupported: The server is not pawl.
+            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+        """
         return self._thread.run(self._core.history(key))
 
     def lock(
@@ -153,6 +206,12 @@ class Client(Writer):
             shared: Hold the lock together with other shared holders. They cannot write.
             permits: Use the lock as a semaphore with this number of holders.
             owner: What `pawlctl locks` shows. The default is "user@host, pid N".
+
+        Raises:
+            NotAcquired: The lock was not free within `timeout`.
+            Unavailable: `timeout` has passed while no member served the request.
+            NotApplied: The request was refused, as with `Denied`, `Unsupported` or `OtherCluster`.
+            ValueError: `ttl` is not positive, a time is negative, or `permits` is wrong.
         """
         core = self._core.lock(
             name, ttl=ttl, timeout=timeout, delay=delay, shared=shared, permits=permits, owner=owner
@@ -169,17 +228,33 @@ class Client(Writer):
         permits: int | None = None,
         owner: Data | None = None,
     ) -> "Lock":
-        """Like `lock()`, but `NotAcquired` is raised at once if the lock is not free."""
+        """Like `lock()`, but `NotAcquired` is raised at once if the lock is not free.
+
+        Raises:
+            NotAcquired: The lock is not free.
+            NotApplied: The request has failed, as with `Unavailable`, `Denied` or `Unsupported`.
+            ValueError: `ttl` is not positive, a time is negative, or `permits` is wrong.
+        """
         return self.lock(
             name, ttl=ttl, timeout=0, delay=delay, shared=shared, permits=permits, owner=owner
         )
 
     def queue(self, name: Data) -> list[LockEntry]:
-        """Return the holders of a lock, and then its waiters."""
+        """Return the holders of a lock, and then its waiters.
+
+        Raises:
+            Unsupported: The server is not pawl.
+            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+        """
         return self._thread.run(self._core.queue(name))
 
     def holder(self, name: Data) -> LockEntry | None:
-        """Return the oldest holder of a lock, or None if the lock is free."""
+        """Return the oldest holder of a lock, or None if the lock is free.
+
+        Raises:
+            Unsupported: The server is not pawl.
+            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+        """
         return self._thread.run(self._core.holder(name))
 
     def lead(
@@ -201,6 +276,12 @@ class Client(Writer):
 
         Setting `stop` ends a campaign, and this call returns None. For a leader it makes
         `lock.is_held` false; the process resigns when the function has returned.
+
+        Raises:
+            NotApplied: A campaign was refused, as with `Denied`, `Unsupported` or `OtherCluster`.
+            ValueError: `ttl` is not positive, or `delay` is negative.
+            TypeError: `function` is an async function.
+            Exception: What `function` has raised while it was leading.
         """
         if inspect.iscoroutinefunction(function):
             raise TypeError("an async function needs the client of pawl.aio.connect()")
@@ -219,22 +300,42 @@ class Client(Writer):
         return None
 
     def leader(self, name: Data) -> KeyValue | None:
-        """Return the key and value of the leader of an election, or None if it has none."""
+        """Return the key and value of the leader of an election, or None if it has none.
+
+        Raises:
+            Unsupported: The server is not pawl.
+            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+        """
         return self._thread.run(self._core.leader(name))
 
     def observe(self, name: Data) -> Generator[KeyValue | None, None, None]:
         """Yield the present leader of an election, and then each new one. None is a vacancy.
 
-        It raises `NotApplied` when the client is closed.
+        Raises:
+            NotApplied: The client is closed, or a read was refused, as with `Denied` or
+                `OtherCluster`. An outage raises nothing.
         """
         return self._iterate(self._core.observe(name))
 
     def changes(self, prefix: Data, after: int) -> Generator[Event, None, None]:
-        """Yield each change below `prefix` after the revision `after`, or raise `Compacted`."""
+        """Yield each change below `prefix` after the revision `after`.
+
+        Raises:
+            Compacted: The next change is no longer stored.
+            NotApplied: The client is closed, or a read was refused, as with `Denied` or
+                `OtherCluster`. An outage raises nothing.
+        """
         return self._iterate(self._core.changes(prefix, after))
 
     def register(self, key: Data, value: Data, *, ttl: float = 10) -> "Registration":
-        """Put a key that ends with its registration, or `ttl` seconds after this process."""
+        """Put a key that ends with its registration, or `ttl` seconds after this process.
+
+        Raises:
+            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            MaybeApplied: It is unknown whether the write was applied.
+            ResultLost: The write was applied, but its response is gone.
+            ValueError: `ttl` is not positive.
+        """
         return Registration(self._core.register(key, value, ttl=ttl), self._thread)
 
     def on_connection(self, listener: Listener) -> None:
@@ -242,7 +343,11 @@ class Client(Writer):
         self._thread.post(partial(self._core.on_connection, partial(_call_in_thread, listener)))
 
     def view(self, prefix: Data) -> "View":
-        """Read the keys that begin with `prefix`, and follow their changes from then on."""
+        """Read the keys that begin with `prefix`, and follow their changes from then on.
+
+        Raises:
+            NotApplied: The read has failed, as with `Unavailable`, `Denied` or `OtherCluster`.
+        """
         return View(self._thread.run(self._core.view(prefix).__aenter__()), self._thread)
 
     def close(self) -> None:
@@ -295,6 +400,11 @@ class Lock(Writer):
 
     `with` releases it. If it was lost before the end of the block, the block raises `LockLost`.
     A lock is also released when the program has no reference to it left.
+
+    Raises:
+        LockLost: The lock was lost before the end of the block.
+        Fenced: The block begins after a release.
+        RuntimeError: The object was used for another block.
     """
 
     name: str
@@ -334,7 +444,14 @@ class Lock(Writer):
         return not self.is_held
 
     def proclaim(self, value: Data) -> None:
-        """Change the value of a leader, with a fenced write. The token stays."""
+        """Change the value of a leader, with a fenced write. The token stays.
+
+        Raises:
+            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            MaybeApplied: It is unknown whether the write was applied.
+            ResultLost: The write was applied, but its response is gone.
+            ValueError: This is not a leadership, or the value begins with "pawl-lock: ".
+        """
         self._run(self._core.proclaim(value))
 
     def release(self) -> None:
@@ -378,18 +495,31 @@ class View:
 
     @property
     def snapshot(self) -> Snapshot:
-        """The newest snapshot. If the view has failed, as with `OtherCluster`, this raises."""
+        """The newest snapshot.
+
+        Raises:
+            NotApplied: The view has failed for good, as with `Denied` or `OtherCluster`.
+                A forked process gets this too.
+        """
         self._thread.check_process()
         return self._core.snapshot
 
     @property
     def is_current(self) -> bool:
-        """Whether a member keeps the snapshot up to date."""
+        """Whether a member keeps the snapshot up to date.
+
+        Raises:
+            NotApplied: The view belongs to the parent of this forked process.
+        """
         return self.stale_since is None
 
     @property
     def stale_since(self) -> datetime | None:
-        """When the view was last known to be current. None while it is."""
+        """When the view was last known to be current. None while it is.
+
+        Raises:
+            NotApplied: The view belongs to the parent of this forked process.
+        """
         self._thread.check_process()
         return self._core.stale_since
 
@@ -397,6 +527,9 @@ class View:
         """Return a snapshot whose revision is above `after`, as soon as there is one.
 
         Return None if `timeout` passes first, or if the view is closed.
+
+        Raises:
+            NotApplied: The view has failed for good, as with `Denied` or `OtherCluster`.
         """
         return self._thread.wait_if_open(self._core.wait(after, timeout))
 
@@ -438,7 +571,13 @@ class Registration:
         self._thread.post(partial(self._core.on_change, partial(_call_in_thread, listener)))
 
     def update(self, value: Data) -> None:
-        """Change the value. Even if this fails, a lost key is put back with the new value."""
+        """Change the value. Even if this fails, a lost key is put back with the new value.
+
+        Raises:
+            NotApplied: The key is not registered at present, or the write was not applied.
+            MaybeApplied: It is unknown whether the write was applied.
+            ResultLost: The write was executed, but its response is gone.
+        """
         self._thread.run(self._core.update(value))
 
     def close(self) -> None:

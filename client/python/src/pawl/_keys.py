@@ -26,16 +26,34 @@ class Writer:
     _connection: Connection
 
     async def put(self, key: Data, value: Data) -> int:
-        """Set `key` to `value`, and return the revision of the write."""
+        """Set `key` to `value`, and return the revision of the write.
+
+        Raises:
+            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            MaybeApplied: It is unknown whether the write was applied.
+            ResultLost: The write was applied, but its response is gone.
+        """
         body = {"key": encode(key), "value": encode(value)}
         return types.revision_of(await self._write("kv/put", body))
 
     async def delete(self, key: Data) -> int:
-        """Delete `key`. Return 1, or 0 if it did not exist."""
+        """Delete `key`. Return 1, or 0 if it did not exist.
+
+        Raises:
+            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            MaybeApplied: It is unknown whether the write was applied.
+            ResultLost: The write was applied, but its response is gone.
+        """
         return int((await self._write("kv/deleterange", {"key": encode(key)})).get("deleted", 0))
 
     async def delete_prefix(self, prefix: Data) -> int:
-        """Delete all keys that begin with `prefix`, and return their number."""
+        """Delete all keys that begin with `prefix`, and return their number.
+
+        Raises:
+            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            MaybeApplied: It is unknown whether the write was applied.
+            ResultLost: The write was applied, but its response is gone.
+        """
         response = await self._write("kv/deleterange", types.prefix_range(prefix))
         return int(response.get("deleted", 0))
 
@@ -45,7 +63,15 @@ class Writer:
         then: Iterable[Operation] = (),
         otherwise: Iterable[Operation] = (),
     ) -> TxnResult:
-        """Execute `then` if all comparisons hold, or else `otherwise`, in one atomic step."""
+        """Execute `then` if all comparisons hold, or else `otherwise`, in one atomic step.
+
+        Raises:
+            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            MaybeApplied: It is unknown whether the write was applied.
+            ResultLost: It was executed, but its response is gone. `succeeded` tells the branch.
+            ValueError: A comparison has an unknown field or operator.
+            TypeError: An operand or an operation has the wrong type.
+        """
         body = {
             "compare": [types.encode_compare(each) for each in compare],
             "success": [types.encode_operation(each) for each in then],
@@ -60,6 +86,11 @@ class Writer:
 
         `old` is None if the key does not exist. The function is called again whenever another
         client has changed the key meanwhile.
+
+        Raises:
+            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            MaybeApplied: It is unknown whether the write was applied.
+            Exception: What `function` has raised. Nothing was written.
         """
         old = await self._get(key)
         while True:

@@ -36,6 +36,13 @@ class Lock(Writer):
 
     `async with` acquires and releases it. A loss cancels the task that is inside the block,
     and the block raises `LockLost`. `await` only acquires it, and cancels nothing.
+
+    Raises:
+        NotAcquired: The lock was not free within its timeout, or `release()` has ended the wait.
+        Unavailable: The timeout has passed while no member served the request.
+        NotApplied: The request was refused, as with `Denied`, `Unsupported` or `OtherCluster`.
+        LockLost: The lock was lost before the end of the block.
+        RuntimeError: The object was used for another block, or for a wait that has failed.
     """
 
     name: str
@@ -98,7 +105,14 @@ class Lock(Writer):
         return not self.is_held
 
     async def proclaim(self, value: Data) -> None:
-        """Change the value of a leader, with a fenced write. The token stays."""
+        """Change the value of a leader, with a fenced write. The token stays.
+
+        Raises:
+            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            MaybeApplied: It is unknown whether the write was applied.
+            ResultLost: The write was applied, but its response is gone.
+            ValueError: This is not a leadership, or the value begins with "pawl-lock: ".
+        """
         if "campaign" not in self._request or to_text(value).startswith(_RESERVED):
             raise ValueError(f"only a leader has a value, which must not begin with {_RESERVED!r}")
         body = {"key": encode(self.key), "value": encode(value), "ignore_lease": True}

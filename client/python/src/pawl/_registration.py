@@ -15,7 +15,13 @@ from ._types import Data, KeyValue, encode, first_pair, revision_of, to_text
 
 
 class Registration:
-    """A key that is renewed, and put back after a loss. From `Client.register()`."""
+    """A key that is renewed, and put back after a loss. From `Client.register()`.
+
+    Raises:
+        NotApplied: The first put was not applied, as with `Fenced`, `Denied` or `Unavailable`.
+        MaybeApplied: It is unknown whether it was applied.
+        ResultLost: It was applied, but its response is gone. After each error the key is ended.
+    """
 
     def __init__(self, connection: Connection, key: Data, value: Data, ttl: float) -> None:
         if not ttl > 0:
@@ -41,7 +47,13 @@ class Registration:
         self._registered.listen(listener)
 
     async def update(self, value: Data) -> None:
-        """Change the value. Even if this fails, a lost key is put back with the new value."""
+        """Change the value. Even if this fails, a lost key is put back with the new value.
+
+        Raises:
+            NotApplied: The key is not registered at present, or the write was not applied.
+            MaybeApplied: It is unknown whether the write was applied.
+            ResultLost: The write was executed, but its response is gone.
+        """
         self._value = encode(value)
         async with self._writing:  # A put back with the previous value may be in flight.
             while self.is_registered:

@@ -62,7 +62,11 @@ class KeyValue:
 
     @property
     def text(self) -> str:
-        """The value, decoded as UTF-8."""
+        """The value, decoded as UTF-8.
+
+        Raises:
+            UnicodeDecodeError: The value is not UTF-8.
+        """
         return self.value.decode()
 
 
@@ -94,7 +98,11 @@ class Change:
 
     @property
     def text(self) -> str | None:
-        """The value, decoded as UTF-8."""
+        """The value, decoded as UTF-8.
+
+        Raises:
+            UnicodeDecodeError: The value is not UTF-8.
+        """
         return None if self.value is None else self.value.decode()
 
 
@@ -117,7 +125,11 @@ class Event:
 
     @property
     def text(self) -> str | None:
-        """The value, decoded as UTF-8."""
+        """The value, decoded as UTF-8.
+
+        Raises:
+            UnicodeDecodeError: The value is not UTF-8.
+        """
         return None if self.value is None else self.value.decode()
 
 
@@ -147,7 +159,11 @@ class Snapshot(Mapping[str, KeyValue]):
     @overload
     def text(self, key: Data, default: T) -> str | T: ...
     def text(self, key: Data, default: object = None) -> object:
-        """Return the value of `key` as text, or `default` if the key does not exist."""
+        """Return the value of `key` as text, or `default` if the key does not exist.
+
+        Raises:
+            UnicodeDecodeError: The value is not UTF-8.
+        """
         pair = self._pairs.get(to_text(key))
         return default if pair is None else pair.text
 

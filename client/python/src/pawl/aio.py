@@ -35,26 +35,47 @@ def connect(
     user: str | None = None,
     password: str | None = None,
 ) -> "Client":
-    """Return a client for `async with`. The options are those of `pawl.connect()`."""
+    """Return a client for `async with`. The options are those of `pawl.connect()`.
+
+    Raises:
+        ValueError: An option is wrong, or a file for TLS cannot be loaded.
+    """
     return Client(Connection(_settings.resolve(endpoints, timeout, ca, cert, key, user, password)))
 
 
 class Client(_keys.Writer):
-    """A client, from `connect()`. All tasks of one event loop may share it."""
+    """A client, from `connect()`. All tasks of one event loop may share it.
+
+    Each call that sends a request raises `NotApplied` after `close()`. A key or value that is
+    neither str nor bytes raises `TypeError`.
+    """
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
     async def get(self, key: Data) -> KeyValue | None:
-        """Return `key` with its value, or None if it does not exist."""
+        """Return `key` with its value, or None if it does not exist.
+
+        Raises:
+            NotApplied: The read has failed, as with `Unavailable`, `Denied` or `OtherCluster`.
+        """
         return await self._get(key)
 
     async def get_prefix(self, prefix: Data) -> Snapshot:
-        """Return all keys that begin with `prefix`, at one revision."""
+        """Return all keys that begin with `prefix`, at one revision.
+
+        Raises:
+            NotApplied: The read has failed, as with `Unavailable`, `Denied` or `OtherCluster`.
+        """
         return Snapshot(*await _keys.read(self._connection, types.prefix_range(prefix)))
 
     async def history(self, key: Data) -> list[Change]:
-        """Return the changes of `key` that are not compacted, the newest first."""
+        """Return the changes of `key` that are not compacted, the newest first.
+
+        Raises:
+            Unsupported: The server is not pawl.
+            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+        """
         request: Json = {"key": encode(key), "limit": 100}
         changes: list[Change] = []
         while True:
@@ -75,7 +96,12 @@ class Client(_keys.Writer):
         permits: int | None = None,
         owner: Data | None = None,
     ) -> Lock:
-        """Return a lock for `async with` or `await`. See `pawl.Client.lock()` for the options."""
+        """Return a lock for `async with` or `await`. See `pawl.Client.lock()` for the options.
+
+        Raises:
+            ValueError: `ttl` is not positive, a time is negative, or `permits` is wrong.
+                `Lock` has the errors of the wait.
+        """
         if permits is not None and (shared or permits < 1):
             raise ValueError("permits must be at least 1, and a shared lock has none")
         value = encode(default_owner() if owner is None else owner)
@@ -92,17 +118,32 @@ class Client(_keys.Writer):
         permits: int | None = None,
         owner: Data | None = None,
     ) -> Lock:
-        """Like `lock()`, but `NotAcquired` is raised at once if the lock is not free."""
+        """Like `lock()`, but `NotAcquired` is raised at once if the lock is not free.
+
+        Raises:
+            ValueError: `ttl` is not positive, a time is negative, or `permits` is wrong.
+                `Lock` has the errors of the wait.
+        """
         return self.lock(
             name, ttl=ttl, timeout=0, delay=delay, shared=shared, permits=permits, owner=owner
         )
 
     async def queue(self, name: Data) -> list[LockEntry]:
-        """Return the holders of a lock, and then its waiters."""
+        """Return the holders of a lock, and then its waiters.
+
+        Raises:
+            Unsupported: The server is not pawl.
+            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+        """
         return await self._inspect(name, 0)
 
     async def holder(self, name: Data) -> LockEntry | None:
-        """Return the oldest holder of a lock, or None if the lock is free."""
+        """Return the oldest holder of a lock, or None if the lock is free.
+
+        Raises:
+            Unsupported: The server is not pawl.
+            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+        """
         return next(iter(await self._inspect(name, 1)), None)
 
     async def lead(
@@ -119,6 +160,11 @@ class Client(_keys.Writer):
         Other clients see `value` as the leader. A loss of the leadership cancels the function;
         when it has ended, the next campaign begins. If it returns or fails while it leads, or
         if this call is cancelled, the process resigns and the call ends in the same way.
+
+        Raises:
+            NotApplied: A campaign was refused, as with `Denied`, `Unsupported` or `OtherCluster`.
+            ValueError: `ttl` is not positive, or `delay` is negative.
+            Exception: What `function` has raised while it was leading.
         """
         while True:
             lock = self._candidate(name, value, ttl, delay)
@@ -131,14 +177,21 @@ class Client(_keys.Writer):
                 lock._report_after_loss(error)
 
     async def leader(self, name: Data) -> KeyValue | None:
-        """Return the key and value of the leader of an election, or None if it has none."""
+        """Return the key and value of the leader of an election, or None if it has none.
+
+        Raises:
+            Unsupported: The server is not pawl.
+            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+        """
         response = await self._connection.call("pawl/election/leader", {"name": encode(name)})
         return types.parse_pair(response["kv"]) if "kv" in response else None
 
     async def observe(self, name: Data) -> AsyncGenerator[KeyValue | None, None]:
         """Yield the present leader of an election, and then each new one. None is a vacancy.
 
-        It raises `NotApplied` when the client is closed.
+        Raises:
+            NotApplied: The client is closed, or a read was refused, as with `Denied` or
+                `OtherCluster`. An outage raises nothing.
         """
         queue = types.prefix_range(types.to_bytes(name) + b"/")
         with closing(_keys.Mirror(self._connection, queue)) as mirror:
@@ -149,7 +202,13 @@ class Client(_keys.Writer):
                     await mirror.advance()
 
     async def changes(self, prefix: Data, after: int) -> AsyncGenerator[Event, None]:
-        """Yield each change below `prefix` after the revision `after`, or raise `Compacted`."""
+        """Yield each change below `prefix` after the revision `after`.
+
+        Raises:
+            Compacted: The next change is no longer stored.
+            NotApplied: The client is closed, or a read was refused, as with `Denied` or
+                `OtherCluster`. An outage raises nothing.
+        """
         with closing(Watch(self._connection, types.prefix_range(prefix), max(after, 0))) as watch:
             await self._connection.persist("a watch has not begun", watch.probe)
             while True:
@@ -159,7 +218,11 @@ class Client(_keys.Writer):
                         yield Event(pair.key, pair.mod_revision, value)
 
     def register(self, key: Data, value: Data, *, ttl: float = 10) -> Registration:
-        """Return a key that ends with this process, for `async with` or `await`."""
+        """Return a key that ends with this process, for `async with` or `await`.
+
+        Raises:
+            ValueError: `ttl` is not positive. `Registration` has the errors of the put.
+        """
         return Registration(self._connection, key, value, ttl)
 
     def on_connection(self, listener: Listener) -> None:
@@ -207,6 +270,10 @@ class View:
 
     `async for` yields the present snapshot, and then the newest one after each change, until
     the view is closed. While no member responds, the view keeps its last snapshot.
+
+    Raises:
+        NotApplied: The first read has failed, as with `Unavailable` or `Denied`. `async for` has
+            the errors of `wait()`.
     """
 
     def __init__(self, connection: Connection, prefix: Data) -> None:
@@ -220,7 +287,12 @@ class View:
 
     @property
     def snapshot(self) -> Snapshot:
-        """The newest snapshot. If the view has failed, as with `OtherCluster`, this raises."""
+        """The newest snapshot.
+
+        Raises:
+            NotApplied: The view has failed for good, as with `Denied` or `OtherCluster`.
+            RuntimeError: The view is not open yet.
+        """
         if self._error:
             raise self._error.with_traceback(None)
         if self._snapshot is None:
@@ -242,6 +314,10 @@ class View:
         """Return a snapshot whose revision is above `after`, as soon as there is one.
 
         Return None if `timeout` passes first, or if the view is closed.
+
+        Raises:
+            NotApplied: The view has failed for good, as with `Denied` or `OtherCluster`.
+            RuntimeError: The view is not open yet.
         """
         with suppress(asyncio.TimeoutError):
             async with time_limit(timeout):

@@ -20,6 +20,11 @@ class Server:
 
     The program is $PAWLD, or else pawld in $PATH. It gets `flags` as further arguments. The
     server accepts calls when the constructor returns. Use `with`, or call `close()`.
+
+    Raises:
+        FileNotFoundError: The program was not found.
+        RuntimeError: pawld has not started. The text has its log.
+        Unavailable: pawld has started, but serves no call.
     """
 
     endpoint: str
@@ -47,7 +52,11 @@ class Server:
         return (self._directory / "log").read_text(errors="replace")
 
     def connect(self, timeout: float = 5) -> Client:
-        """Return a new client of this server, whatever the variables of pawlctl say."""
+        """Return a new client of this server, whatever the variables of pawlctl say.
+
+        Raises:
+            ValueError: `timeout` is not positive.
+        """
         return connect(self.endpoint, timeout=timeout, user="")
 
     def close(self) -> None:
