@@ -7,13 +7,17 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 
-/** The timer of a client, and the threads that exist only while they have work. */
+/**
+ * The timer of a client, and its <i>lanes</i>: queues whose threads exist only while they have
+ * work. All of them outlast a full heap, and a process that cannot start threads for a while.
+ */
 final class Background {
+  /** The pause after a lack of memory or threads, and the time after which a task has blocked. */
   private static final Duration PATIENCE = Duration.ofMillis(100);
 
-  final Executor listeners = new Lane("pawl-listener", true);
-  final Executor losses = new Lane("pawl-loss", false);
-  final Executor repairs = new Lane("pawl-repair", true);
+  final Executor listeners = serialLane("pawl-listener");
+  final Executor losses = growingLane("pawl-loss");
+  final Executor repairs = serialLane("pawl-repair");
   private final Consumer<Throwable> onFault;
   private final Timer timer;
 
@@ -21,6 +25,16 @@ final class Background {
   Background(Consumer<Throwable> onFault) {
     this.onFault = onFault;
     timer = new Timer(this::guarded);
+  }
+
+  /** Returns a lane that runs one task at a time, in their order. */
+  Executor serialLane(String name) {
+    return new Lane(name, true);
+  }
+
+  /** Returns a lane that adds a thread when a task blocks. */
+  Executor growingLane(String name) {
+    return new Lane(name, false);
   }
 
   static Thread daemon(String name, Runnable task) {
@@ -38,6 +52,7 @@ final class Background {
     return () -> {
       for (boolean isRepeat = false; ; isRepeat = true) {
         try {
+          // The first run has a pause of 0, which loads the class while there is memory for that.
           LockSupport.parkNanos(isRepeat ? PATIENCE.toNanos() : 0);
           runOrReportFault(step);
           return;
@@ -94,12 +109,12 @@ final class Background {
   }
 
   /** Runs tasks in turn. Unless it is serial, it adds a thread when a task blocks. */
-  final class Lane implements Executor {
+  private final class Lane implements Executor {
     private final Queue<Runnable> tasks = new LinkedList<>(); // A failed add leaves it intact.
     private final String name;
     private final boolean isSerial;
     private int threads;
-    private boolean isSupervised;
+    private boolean isSupervised; // whether the timer will run supervise()
 
     Lane(String name, boolean isSerial) {
       this.name = name;
@@ -118,7 +133,9 @@ final class Background {
 
     private boolean tryAddThread() {
       boolean isStarted = tryStart(daemon(name, guarded(this::drain)));
-      threads += isStarted ? 1 : 0;
+      if (isStarted) {
+        threads++;
+      }
       return isStarted;
     }
 
@@ -127,10 +144,12 @@ final class Background {
       isSupervised = true;
     }
 
+    /** Adds a thread if the first task of the queue has not started since the last look. */
     private synchronized void supervise(Runnable wasNext) {
       Runnable next = tasks.peek();
       isSupervised = false;
-      if (next != null && (threads == 0 || !isSerial)) {
+      boolean mayAddThread = threads == 0 || !isSerial;
+      if (next != null && mayAddThread) {
         if (next == wasNext) {
           tryAddThread();
         }
@@ -138,8 +157,11 @@ final class Background {
       }
     }
 
+    /** Returns the next task, or null, after which the calling thread must end. */
     private synchronized Runnable takeOrEnd() {
-      threads -= tasks.isEmpty() ? 1 : 0;
+      if (tasks.isEmpty()) {
+        threads--;
+      }
       return tasks.poll();
     }
 

@@ -63,8 +63,12 @@ public final class Bytes implements CharSequence, Comparable<Bytes> {
   /** Returns the bytes, decoded as UTF-8. */
   @Override
   public String toString() {
-    String decoded = text;
-    return decoded != null ? decoded : (text = new String(bytes, UTF_8));
+    String decoded = text; // Another thread may set the field, so it is read only once.
+    if (decoded == null) {
+      decoded = new String(bytes, UTF_8);
+      text = decoded;
+    }
+    return decoded;
   }
 
   /** Returns the length of the text, which may be less than the number of bytes. */

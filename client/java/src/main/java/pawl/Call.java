@@ -22,7 +22,11 @@ final class Call {
   final String body;
   final Map<String, String> headers = new HashMap<>();
   Kind kind = Kind.IDEMPOTENT;
+
+  /** The end of all attempts. */
   Deadline deadline;
+
+  /** The time after which the next attempt is given up. */
   Duration attemptLimit;
 
   /** The limit doubles after each attempt that has reached it, up to this one. */
@@ -67,6 +71,24 @@ final class Call {
 
   boolean isWrite() {
     return kind == Kind.SEQUENCED_WRITE || kind == Kind.PLAIN_WRITE;
+  }
+
+  /** Returns whether another attempt cannot apply the request a second time. */
+  boolean isRepeatable() {
+    return kind != Kind.PLAIN_WRITE || !isUncertain;
+  }
+
+  /** Returns whether the method is one of pawl's own, which etcd lacks. */
+  boolean needsPawl() {
+    return path.startsWith("pawl/");
+  }
+
+  /**
+   * Returns for how long the next attempt may be put off. One with almost no time left would fail,
+   * end a write as "maybe applied", and make all calls leave a healthy member.
+   */
+  long spareNanos() {
+    return deadline.nanosLeft() - attemptLimit.toNanos() / 4;
   }
 
   Deadline attemptDeadline() {

@@ -19,6 +19,9 @@ import java.util.stream.Stream;
  * program. Its reads are linearizable. Keys, values and names are text or {@link Bytes}.
  */
 public final class Client extends KeyWriter implements AutoCloseable {
+  /** From this number of leases on, several threads revoke them at a close. */
+  private static final int MANY_LEASES = 100;
+
   final Transport transport;
   final Leases leases;
   final Follower follower;
@@ -247,7 +250,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
             }
           }
         };
-    int count = left.size() < 100 ? 0 : Transport.MAX_CALLS - 1;
+    int count = left.size() < MANY_LEASES ? 0 : Transport.MAX_CALLS - 1;
     var helpers =
         Stream.generate(() -> Background.daemon("pawl-close", work)).limit(count).toList();
     helpers.forEach(Background::tryStart);

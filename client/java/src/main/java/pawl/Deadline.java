@@ -44,10 +44,16 @@ record Deadline(long nanoTime) {
     return nanoTime - System.nanoTime();
   }
 
+  /** Returns the age of a point in the past. */
+  long nanosAgo() {
+    return -nanosLeft();
+  }
+
   boolean hasPassed() {
     return nanosLeft() <= 0;
   }
 
+  /** Sleeps until this time. It returns null, so that it can be a {@link Background.Wait}. */
   Void sleep() throws InterruptedException {
     TimeUnit.NANOSECONDS.sleep(nanosLeft());
     return null;

@@ -53,8 +53,9 @@ final class Election {
         E failure = (E) e.getCause();
         throw failure;
       }
-      if (!(e.getCause() instanceof InterruptedException
-          || e.getCause() instanceof PawlException)) {
+      boolean followsFromLoss =
+          e.getCause() instanceof InterruptedException || e.getCause() instanceof PawlException;
+      if (!followsFromLoss) {
         Background.warn("the task has failed after the end of its leadership", e.getCause());
       }
     }

@@ -13,6 +13,8 @@ final class Endpoint {
   private static final Pattern URL =
       Pattern.compile("(?:(https?)://)?([\\w.-]+|\\[[\\w:.%]+])(?::(\\d{1,5}))?/?");
 
+  private static final int DEFAULT_PORT = 2379;
+
   final boolean usesTls;
   final String host;
   final int port;
@@ -21,13 +23,22 @@ final class Endpoint {
 
   Endpoint(String text, boolean tlsByDefault) {
     Matcher url = URL.matcher(text);
-    port = !url.matches() ? 0 : url.group(3) == null ? 2379 : Integer.parseInt(url.group(3));
-    if (port == 0 || port > 65535) {
-      throw new IllegalArgumentException(
-          "the endpoint \"" + text + "\" is not host:port, with or without http:// or https://");
+    if (!url.matches()) {
+      throw malformed(text);
     }
-    usesTls = url.group(1) == null ? tlsByDefault : url.group(1).equals("https");
+    String scheme = url.group(1);
+    String digits = url.group(3);
+    usesTls = scheme == null ? tlsByDefault : scheme.equals("https");
     host = url.group(2);
+    port = digits == null ? DEFAULT_PORT : Integer.parseInt(digits);
+    if (port == 0 || port > 65535) {
+      throw malformed(text);
+    }
+  }
+
+  private static IllegalArgumentException malformed(String text) {
+    return new IllegalArgumentException(
+        "the endpoint \"" + text + "\" is not host:port, with or without http:// or https://");
   }
 
   /** Refreshes the addresses. A name needs the executor, because a lookup has no timeout. */

@@ -22,11 +22,13 @@ import java.util.concurrent.locks.ReentrantLock;
 
 /** Chooses the address to which all calls go, and keeps the idle connections. */
 final class Endpoints {
+  /** One address of an endpoint. */
   record Route(Endpoint endpoint, InetSocketAddress address) {}
 
   /** With this many addresses, the first call saves the probe and tries the first one. */
   private static final int MAX_UNPROBED = 3;
 
+  /** The longest head start of a probe before the next one. */
   private static final long MAX_STAGGER_NANOS = 250_000_000;
 
   final List<Endpoint> all;
@@ -37,8 +39,11 @@ final class Endpoints {
   private final Deque<Connection> reserved = new ConcurrentLinkedDeque<>(); // for urgent calls
   private final AtomicReference<Member> current = new AtomicReference<>(); // null after a failure
   private final ReentrantLock searchLock = new ReentrantLock();
+
+  // searchLock guards these two.
   private final Map<Route, Member> members = new HashMap<>(); // of the last search
-  private Member previous;
+  private Member previous; // the result of the last search, or null
+
   private volatile boolean hasChoice;
   private volatile boolean isClosed;
 
@@ -46,24 +51,33 @@ final class Endpoints {
     this.all = all;
     this.tls = tls;
     this.background = background;
-    lookups = background.new Lane("pawl-lookup", false);
+    lookups = background.growingLane("pawl-lookup");
   }
 
   /** Sets the member of a call, and returns an idle or new connection for it. */
   Connection take(Call call) throws IOException, InterruptedException {
     call.member = null; // If no socket can be opened, leave() must keep the present member.
     Member member = current.get();
-    member = member != null ? member : search(call.attemptDeadline());
+    if (member == null) {
+      member = search(call.attemptDeadline());
+    }
     Connection connection = call.kind == Call.Kind.STREAM ? null : reuse(member, call.isUrgent);
-    connection = connection != null ? connection : new Connection(member);
+    if (connection == null) {
+      connection = new Connection(member);
+    }
     call.member = member;
     return connection;
   }
 
+  /** Returns an idle connection to a member, or null. It closes the useless ones that it finds. */
   private Connection reuse(Member member, boolean isUrgent) {
     while (true) {
-      Connection old = (isUrgent && !reserved.isEmpty() ? reserved : idle).poll();
-      if (old == null || (old.member == member && old.isReusable())) {
+      Deque<Connection> pool = isUrgent && !reserved.isEmpty() ? reserved : idle;
+      Connection old = pool.poll();
+      if (old == null) {
+        return null;
+      }
+      if (old.member == member && old.isReusable()) {
         return old;
       }
       old.close();
@@ -71,11 +85,17 @@ final class Endpoints {
   }
 
   void giveBack(Call call, Connection connection) {
-    (call.isUrgent ? reserved : idle).push(connection);
+    Deque<Connection> pool = call.isUrgent ? reserved : idle;
+    pool.push(connection);
   }
 
   void closeIdle() {
-    for (Connection old; (old = idle.poll()) != null || (old = reserved.poll()) != null; ) {
+    closeAll(idle);
+    closeAll(reserved);
+  }
+
+  private static void closeAll(Deque<Connection> pool) {
+    for (Connection old = pool.poll(); old != null; old = pool.poll()) {
       old.close();
     }
   }
@@ -99,6 +119,7 @@ final class Endpoints {
     current.compareAndSet(member, null);
   }
 
+  /** Chooses the member for all calls. One thread searches, and the others get its result. */
   private Member search(Deadline deadline) throws IOException, InterruptedException {
     if (!searchLock.tryLock(deadline.nanosLeft(), NANOSECONDS)) {
       throw new IOException("no endpoint responds");
@@ -107,10 +128,7 @@ final class Endpoints {
       if (current.get() == null) {
         List<Member> order = resolve(deadline.nanosLeft() / 4);
         hasChoice = order.size() > 1;
-        Collections.rotate(order, -1 - order.indexOf(previous));
-        List<Member> silent = order.stream().filter(Member::isSilent).toList();
-        order.removeAll(silent);
-        order.addAll(silent);
+        sortByTurn(order);
         boolean needsRace = order.size() > (previous == null ? MAX_UNPROBED : 1);
         previous = needsRace ? race(order, deadline) : order.get(0);
         current.set(previous);
@@ -121,6 +139,16 @@ final class Endpoints {
     }
   }
 
+  /** Begins the list after the member that was left, and moves the silent ones to its end. */
+  private void sortByTurn(List<Member> order) {
+    int first = order.indexOf(previous) + 1; // It is 0 if the list lacks that member.
+    Collections.rotate(order, -first);
+    List<Member> silent = order.stream().filter(Member::isSilent).toList();
+    order.removeAll(silent);
+    order.addAll(silent);
+  }
+
+  /** Returns a member for each address. It waits for the lookups for at most this time. */
   private List<Member> resolve(long nanos) throws IOException, InterruptedException {
     Semaphore done = new Semaphore(0);
     all.forEach(endpoint -> endpoint.lookUp(lookups).thenRun(done::release));
@@ -146,36 +174,54 @@ final class Endpoints {
   private Member race(List<Member> order, Deadline deadline) throws IOException {
     long stagger = Math.min(MAX_STAGGER_NANOS, deadline.nanosLeft() / 2 / order.size());
     Map<Member, Probe> probes = new HashMap<>();
-    Deadline next = Deadline.now();
+    Deadline nextStart = Deadline.now();
+    int turn = 0;
     try (Selector selector = Selector.open()) {
-      for (int turn = 0; !deadline.hasPassed() && !Thread.currentThread().isInterrupted(); ) {
+      while (!deadline.hasPassed() && !Thread.currentThread().isInterrupted()) {
         probes.values().removeIf(probe -> !probe.isOpen());
-        if (probes.isEmpty() && turn >= order.size()) {
+        boolean haveAllFailed = probes.isEmpty() && turn >= order.size();
+        if (haveAllFailed) {
           break;
-        } else if (probes.isEmpty() || next.hasPassed()) {
-          Member member = order.get(turn++ % order.size());
-          if (!probes.containsKey(member)) {
-            Probe probe = new Probe(member, tls);
-            probes.put(member, probe);
-            probe.advance();
-            probe.register(selector);
-          }
-          next = next.min(Deadline.now()).plus(Duration.ofNanos(stagger));
+        }
+        if (probes.isEmpty() || nextStart.hasPassed()) {
+          startProbe(order.get(turn % order.size()), probes, selector);
+          turn++;
+          nextStart = nextStart.min(Deadline.now()).plus(Duration.ofNanos(stagger));
           continue;
         }
-        selector.selectedKeys().clear();
-        selector.select(Math.max(1, NANOSECONDS.toMillis(next.min(deadline).nanosLeft())));
-        for (SelectionKey key : selector.selectedKeys()) {
-          Probe probe = (Probe) key.attachment();
-          if (probe.advance()) {
-            return probe.member;
-          }
-          probe.register(selector);
+        Member winner = awaitResponse(selector, nextStart.min(deadline));
+        if (winner != null) {
+          return winner;
         }
       }
       throw new IOException("no endpoint responds");
     } finally {
       probes.values().forEach(Probe::close);
     }
+  }
+
+  /** Starts a probe for a member, unless one is in flight. */
+  private void startProbe(Member member, Map<Member, Probe> probes, Selector selector)
+      throws IOException {
+    if (!probes.containsKey(member)) {
+      Probe probe = new Probe(member, tls);
+      probes.put(member, probe);
+      probe.advance();
+      probe.register(selector);
+    }
+  }
+
+  /** Waits once for the probes, and advances them. Returns a member that has responded, or null. */
+  private static Member awaitResponse(Selector selector, Deadline until) throws IOException {
+    selector.selectedKeys().clear();
+    selector.select(Math.max(1, NANOSECONDS.toMillis(until.nanosLeft()))); // 0 would be no limit.
+    for (SelectionKey key : selector.selectedKeys()) {
+      Probe probe = (Probe) key.attachment();
+      if (probe.advance()) {
+        return probe.member;
+      }
+      probe.register(selector);
+    }
+    return null;
   }
 }

@@ -79,10 +79,8 @@ record Failure(
   /** Returns the failure for an HTTP status with a body that may come from a proxy. */
   static Failure of(int status, String body, String outcome) {
     try {
-      Json error = Json.parse(body);
-      error = error.child("error").has("message") ? error.child("error") : error; // of a stream
-      boolean hasGrpcCode = error.has("code") && error.number("code") <= UNAUTHENTICATED;
-      if (hasGrpcCode && error.has("message") && !error.text("message").equals("Not Found")) {
+      Json error = errorIn(Json.parse(body));
+      if (isOfJsonApi(error)) {
         String detail = error.has("detail") ? ": " + error.text("detail") : "";
         String text = error.text("message") + detail;
         int code = (int) error.number("code");
@@ -102,6 +100,18 @@ record Failure(
         };
     String quoted = body.substring(0, Math.min(body.length(), MAX_QUOTED_CHARS)).strip();
     return unnamed(code, "HTTP status " + status + ": " + quoted, outcome);
+  }
+
+  /** A stream has its error in a field, and another call in the whole body. */
+  private static Json errorIn(Json body) {
+    Json ofStream = body.child("error");
+    return ofStream.has("message") ? ofStream : body;
+  }
+
+  /** A proxy may use the same fields for an HTTP status, and etcd does for an unknown path. */
+  private static boolean isOfJsonApi(Json error) {
+    boolean hasGrpcCode = error.has("code") && error.number("code") <= UNAUTHENTICATED;
+    return hasGrpcCode && error.has("message") && !error.text("message").equals("Not Found");
   }
 
   boolean is(String... names) {
@@ -144,10 +154,9 @@ record Failure(
       return new UnsupportedException(
           "the server is not pawl, or does not serve this call of its JSON API: " + text);
     }
-    if (code == PERMISSION_DENIED
-        || code == UNAUTHENTICATED
-        || needsLogin()
-        || is("AUTH_FAILED", "NO_PASSWORD_USER")) {
+    boolean hasCodeOfDenial = code == PERMISSION_DENIED || code == UNAUTHENTICATED;
+    boolean hasBadLogin = needsLogin() || is("AUTH_FAILED", "NO_PASSWORD_USER");
+    if (hasCodeOfDenial || hasBadLogin) {
       return new DeniedException(text);
     }
     return isTemporary()

@@ -9,7 +9,9 @@ import java.util.function.Consumer;
 final class Feed extends Watch {
   private static final long MAX_BACKLOG_BYTES = 4 << 20;
 
+  /** The steps that the caller's thread has yet to run. */
   private final BlockingQueue<Runnable> backlog = new LinkedBlockingQueue<>();
+
   private final Watches watches;
   private final Consumer<Snapshot> onReset;
   private final Consumer<List<Json>> onEvents;
@@ -43,12 +45,14 @@ final class Feed extends Watch {
 
   @Override
   void apply(long revision, List<Json> events) {
-    backlogBytes = backlog.isEmpty() ? 0 : backlogBytes;
+    if (backlog.isEmpty()) {
+      backlogBytes = 0;
+    }
     events.forEach(event -> backlogBytes += size(event.child("kv")));
     backlog.add(() -> onEvents.accept(events));
     position = revision; // The next step may fail, and must not repeat these events.
     if (backlogBytes > MAX_BACKLOG_BYTES && !isPaused) {
-      backlog.add(() -> watches.add(this));
+      backlog.add(() -> watches.add(this)); // The watch resumes when the consumer has caught up.
       isPaused = true;
     }
   }

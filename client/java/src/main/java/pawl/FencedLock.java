@@ -80,7 +80,8 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
     try {
       checkHeld(hold);
     } finally {
-      if (--hold.count == 0) {
+      hold.count--;
+      if (hold.count == 0) {
         client.holdsOfThreads.remove(owner());
         HANDOVERS.incrementAndGet();
         hold.lock.release();
@@ -135,7 +136,8 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
     Hold hold = client.holdsOfThreads.get(owner());
     if (hold != null) {
       LockOptions first = hold.lock.options;
-      if (first.shared() != chosen.shared() || first.permits() != chosen.permits()) {
+      boolean isSameMode = first.shared() == chosen.shared() && first.permits() == chosen.permits();
+      if (!isSameMode) {
         throw new IllegalStateException("this thread holds \"" + name + "\" in another mode");
       }
       checkHeld(hold);

@@ -3,7 +3,12 @@ package pawl;
 import java.util.HashMap;
 import java.util.Map;
 
-/** The one stream with the grants and losses of all locks: "Follow" in docs/lock-protocol.md. */
+/**
+ * The one stream with the grants and losses of all locks: "Follow" in docs/lock-protocol.md.
+ *
+ * <p>Each stream first lists the keys that exist. After that, each of its messages is
+ * <i>evidence</i> that the keys without a report of their end still exist.
+ */
 final class Follower {
   /** What is known about the key of a lease in the queue of a lock. */
   static final class Place {
@@ -17,14 +22,14 @@ final class Follower {
     volatile NotAppliedException refusal;
 
     private final Map<Long, Json> reports = new HashMap<>(); // by token
-    private long token;
+    private long token; // 0 until Acquire has responded
     private volatile Deadline queuedAt; // when the response of Acquire arrived
   }
 
   private final Transport transport;
   private final Leases leases;
   private boolean isStarted;
-  private long listed;
+  private long listed; // the revision of the present stream's list; 0 until that is complete
   private volatile Deadline heardAt = Deadline.now(); // from a stream whose list is complete
 
   Follower(Leases leases) {
@@ -59,7 +64,9 @@ final class Follower {
       transport.stream(call, transport.heartbeat, this::receive);
     } catch (NotAppliedException e) {
       for (Lease lease : leases.byId.values()) {
-        lease.place.refusal = e.canPass() ? lease.place.refusal : e;
+        if (!e.canPass()) {
+          lease.place.refusal = e;
+        }
         lease.onChange.run();
       }
       throw e;
@@ -84,12 +91,18 @@ final class Follower {
     }
   }
 
+  /** Grants or ends a place, by the stored report for its token. */
   private void decide(Lease lease) {
     Place place = lease.place;
     Json report = place.reports.get(place.token);
-    if (report == null ? place.token != 0 && place.token <= listed : report.flag("ended")) {
-      place.end = report == null ? new Json() : report;
-    } else if (report != null && report.flag("holds")) {
+    if (report == null) {
+      boolean isMissingFromList = place.token != 0 && place.token <= listed;
+      if (isMissingFromList) {
+        place.end = new Json();
+      }
+    } else if (report.flag("ended")) {
+      place.end = report;
+    } else if (report.flag("holds")) {
       place.grant = report;
     }
     lease.onChange.run();

@@ -18,7 +18,9 @@ final class Lease {
   /** Whether the renewals have ended. */
   volatile boolean isStopped;
 
+  /** One TTL after the last successful grant or renewal was sent. */
   volatile Deadline validUntil;
+
   volatile Deadline renewAt;
 
   /** It is false after a revoke, and if the lease must be left to expire. */
@@ -26,8 +28,8 @@ final class Lease {
 
   private final Leases leases;
   private final ReentrantLock revokeLock = new ReentrantLock();
-  private boolean hasLapsed;
-  private Timer.Alarm expiry;
+  private boolean hasLapsed; // whether it has been invalid at any time since beginToCount()
+  private Timer.Alarm expiry; // runs onChange at validUntil
 
   Lease(Leases leases, long id, Duration ttl, Deadline sentAt) {
     this.leases = leases;
@@ -42,6 +44,12 @@ final class Lease {
     return !hasLapsed;
   }
 
+  /** Returns whether neither the lease nor its key in the queue of a lock is known to have ended. */
+  boolean hasPlace() {
+    return !isGone && place.end == null;
+  }
+
+  /** Returns whether the lease is valid at present, whatever it was before. */
   boolean isValidNow() {
     return !isGone && !validUntil.hasPassed();
   }

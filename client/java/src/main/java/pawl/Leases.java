@@ -19,7 +19,14 @@ final class Leases {
 
   private static final SecureRandom RANDOM = new SecureRandom();
 
-  final long block = RANDOM.nextLong(1, 1L << 39);
+  /** The id of a lease is the block, followed by a counter with this many bits. */
+  private static final int COUNTER_BITS = 24;
+
+  private static final int COUNTER_MASK = (1 << COUNTER_BITS) - 1;
+
+  /** The high bits of the ids of this client's leases. One stream reports on a whole block. */
+  final long block = RANDOM.nextLong(1, 1L << (63 - COUNTER_BITS));
+
   final Map<Long, Lease> byId = new ConcurrentHashMap<>();
   final Transport transport;
   private final AtomicInteger counter = new AtomicInteger(RANDOM.nextInt());
@@ -35,10 +42,10 @@ final class Leases {
 
   /** Grants a lease of the block. The delay does not count as valid time. */
   Lease grant(Duration ttl, Duration delay) throws InterruptedException {
-    long seconds = ttl.plus(delay).plusNanos(999_999_999).toSeconds();
+    long seconds = ttl.plus(delay).plusNanos(999_999_999).toSeconds(); // rounded up
     Deadline deadline = Deadline.in(transport.timeout);
     while (true) {
-      long id = block << 24 | counter.incrementAndGet() & 0xffffff;
+      long id = (block << COUNTER_BITS) | (counter.incrementAndGet() & COUNTER_MASK);
       Call call = transport.newCall("lease/grant", new Json().with("ID", id).with("TTL", seconds));
       call.headers.put("pawl-exact-ttl", "true");
       try {
@@ -103,9 +110,14 @@ final class Leases {
       TimeUnit.NANOSECONDS.timedWait(this, wakeAt.nanosLeft());
     } while (!wakeAt.hasPassed());
     return byId.values().stream()
-        .filter(lease -> lease.renewAt.nanosLeft() <= lease.ttl.toNanos() / 6)
+        .filter(Leases::isDueSoon)
         .sorted(Comparator.comparingLong(lease -> lease.validUntil.nanoTime() - wakeAt.nanoTime()))
         .toList();
+  }
+
+  /** A lease joins a renewal early, so that the leases gather in few calls. */
+  private static boolean isDueSoon(Lease lease) {
+    return lease.renewAt.nanosLeft() <= lease.ttl.toNanos() / 6;
   }
 
   /** Returns the time, or that of three shortest attempts if that is longer. */
@@ -128,7 +140,8 @@ final class Leases {
     }
     for (int i = 0; i < batch.size(); i++) {
       Lease lease = batch.get(i);
-      if (i >= ttls.size() || ttls.get(i) < 0) {
+      boolean isUnknown = i >= ttls.size() || ttls.get(i) < 0;
+      if (isUnknown) {
         lease.renewAt = Deadline.in(shortest.dividedBy(12));
       } else if (ttls.get(i) == 0) {
         lease.markGone();

@@ -77,7 +77,8 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   /** Returns whether the lock is still held. It reads the clock, and sends no request. */
   public boolean isHeld() {
     Json end = lease.place.end;
-    if (end != null && end.flag("ended")) {
+    boolean isEndReported = end != null && end.flag("ended");
+    if (isEndReported) {
       lose(end.has("reason") ? end.bytes("reason").toString() : DELETED);
     } else if (end != null) {
       loseAndAskWhy(DELETED);
@@ -160,6 +161,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     }
   }
 
+  /** Ends the lock at once. Its listeners wait until the history has shown a better reason. */
   private void loseAndAskWhy(String reason) {
     Background background = client.transport.background;
     Deadline end = Deadline.in(client.transport.timeout.dividedBy(3));

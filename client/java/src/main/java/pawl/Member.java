@@ -11,6 +11,9 @@ import java.util.Set;
 /**
  * One address of an endpoint. It tells a silent member from a busy one, and closes the connections
  * to a silent one: "Leave a silent member" in docs/lock-protocol.md. The timer drives its probe.
+ *
+ * <p>If an attempt waits and nothing arrives for the <i>quiet time</i>, a {@link Probe} is sent. A
+ * member that answers it is busy. One that sends nothing within the <i>wait</i> is silent.
  */
 final class Member {
   private static final long MIN_QUIET_NANOS = MILLISECONDS.toNanos(150);
@@ -44,7 +47,8 @@ final class Member {
   private boolean isWatched; // whether the timer will run watch()
   private int doublings; // of the pause before a probe
 
-  private long roundTripNanos;
+  // Each of these two times is recent until its deadline.
+  private long roundTripNanos; // the shortest time of a response
   private Deadline roundTripUntil; // null until the first response
   private long slowestProbeNanos;
   private Deadline slowestProbeUntil = Deadline.now();
@@ -102,15 +106,16 @@ final class Member {
   /** Takes the time to connect. A proxy may be nearer than its member, so a response is better. */
   synchronized void noteConnect(Deadline began) {
     if (roundTripUntil == null) {
-      roundTripNanos = -began.nanosLeft();
+      roundTripNanos = began.nanosAgo();
     }
   }
 
   /** Takes the time of a response to a call or to a probe. */
   synchronized void noteResponse(Deadline sentAt) {
     noteArrival();
-    long nanos = -sentAt.nanosLeft();
-    if (roundTripUntil == null || roundTripUntil.hasPassed() || nanos <= roundTripNanos) {
+    long nanos = sentAt.nanosAgo();
+    boolean hasRecentRoundTrip = roundTripUntil != null && !roundTripUntil.hasPassed();
+    if (!hasRecentRoundTrip || nanos <= roundTripNanos) {
       roundTripNanos = nanos;
       roundTripUntil = Deadline.in(RECENT);
     }
@@ -118,7 +123,7 @@ final class Member {
 
   /** Takes the time of a response to a call. A prompt one shows that the member is not busy. */
   synchronized void noteServed(Deadline sentAt) {
-    if (-sentAt.nanosLeft() < quietNanos()) {
+    if (sentAt.nanosAgo() < quietNanos()) {
       doublings = 0;
     }
     noteResponse(sentAt);
@@ -138,12 +143,13 @@ final class Member {
   }
 
   private long nanosUntilProbe() {
-    return quietSince.nanosLeft() + (quietNanos() << doublings);
+    return (quietNanos() << doublings) - quietSince.nanosAgo();
   }
 
   /** Runs in the timer's thread, again and again while a request or a probe waits. */
   private synchronized void watch() {
-    if (probe == null && !waiting.isEmpty() && nanosUntilProbe() <= 0) {
+    boolean isProbeDue = !waiting.isEmpty() && nanosUntilProbe() <= 0;
+    if (probe == null && isProbeDue) {
       startProbe();
     }
     if (probe != null) {
@@ -171,8 +177,9 @@ final class Member {
     }
   }
 
+  /** Advances the probe, and leaves the member if the wait has passed in silence. */
   private void poll() {
-    probeNanos += Math.min(-polledAt.nanosLeft(), MAX_POLL_NANOS);
+    probeNanos += Math.min(polledAt.nanosAgo(), MAX_POLL_NANOS);
     polledAt = Deadline.now();
     if (probe.advance()) {
       if (probeNanos >= recentProbeNanos()) {
@@ -187,7 +194,9 @@ final class Member {
         endpoints.leave(this);
         List.copyOf(movable).forEach(Connection::close);
       }
-      if (!isSilent || !probe.isOpen() || probeNanos >= MAX_PROBE_NANOS || endpoints.isClosed()) {
+      boolean mayStillRespond = probe.isOpen() && probeNanos < MAX_PROBE_NANOS;
+      boolean awaitsLateResponse = isSilent && mayStillRespond && !endpoints.isClosed();
+      if (!awaitsLateResponse) {
         endProbe();
       }
     }

@@ -167,9 +167,11 @@ public final class Pawl {
       String cert = option("CERT");
       String key = option("KEY");
       boolean skipVerify = flag("INSECURE_SKIP_TLS_VERIFY", false);
-      return ca == null && cert == null && key == null && !skipVerify
-          ? null
-          : new Tls(() -> Tls.context(ca, cert, key, skipVerify), skipVerify, ca, cert, key);
+      boolean hasNoFile = ca == null && cert == null && key == null;
+      if (hasNoFile && !skipVerify) {
+        return null;
+      }
+      return new Tls(() -> Tls.context(ca, cert, key, skipVerify), skipVerify, ca, cert, key);
     }
 
     /** Returns the request of a login, or null. */

@@ -36,9 +36,10 @@ final class Probe {
       int size = channel.read(ByteBuffer.allocate(1024)); // Unread bytes would cause a reset.
       if (size > 0) {
         member.noteResponse(sentAt);
+        return true;
       }
-      if (size >= 0) {
-        return size > 0;
+      if (size == 0) {
+        return false;
       }
     } catch (IOException | UnsupportedAddressTypeException e) {
       // This is no sign of life.

@@ -18,7 +18,7 @@ public final class Registration implements AutoCloseable {
   private volatile Lease lease;
   private volatile KeyValue stored; // the key at knownRevision, or null if it does not exist
   private long knownRevision;
-  private boolean isRepairing;
+  private boolean isRepairing; // from the decision to put the key back until the pause after it
   private volatile boolean isClosed;
 
   Registration(Client client, Bytes key, Bytes value, Duration ttl) {
@@ -41,7 +41,8 @@ public final class Registration implements AutoCloseable {
 
   /** Returns whether the key exists for this registration. It sends no request. */
   public boolean isRegistered() {
-    return !client.isClosed && !watch.isClosed && isOwn(stored) && lease.isValidNow();
+    boolean isOpen = !client.isClosed && !watch.isClosed;
+    return isOpen && isOwn(stored) && lease.isValidNow();
   }
 
   /** Adds a listener, which gets false at a loss, and true when the key is back. */
@@ -86,13 +87,15 @@ public final class Registration implements AutoCloseable {
     Deadline.in(client.transport.timeout).lock(writeLock, "an earlier write has not ended");
   }
 
+  /** Puts the newest value if the conditions hold. Either way, it learns the state of the key. */
   private TxnResult putIf(Compare... conditions) {
     lockWrites();
     try {
       Op put = new Op("request_put", Json.key(key).with("value", value).with("lease", lease.id));
       Op get = Op.get(key);
       TxnResult result = client.txn(List.of(conditions), List.of(put, get), List.of(get));
-      List<KeyValue> found = result.results().get(result.succeeded() ? 1 : 0).found();
+      int indexOfGet = result.succeeded() ? 1 : 0;
+      List<KeyValue> found = result.results().get(indexOfGet).found();
       learn(result.revision(), found.isEmpty() ? null : found.get(0));
       return result;
     } finally {
@@ -111,12 +114,14 @@ public final class Registration implements AutoCloseable {
     }
   }
 
+  /** Passes the present state to the listeners, and starts to put a lost key back. */
   private void review() {
     synchronized (monitor) {
       boolean isRegistered = isRegistered();
       if (!isClosed && !client.isClosed) {
         signal.set(isRegistered);
-        if (!isRepairing && !watch.isClosed && (stored == null || lease.isGone)) {
+        boolean isLost = stored == null || lease.isGone;
+        if (isLost && !isRepairing && !watch.isClosed) {
           background.repairs.execute(background.guarded(this::putBack));
           isRepairing = true;
         }

@@ -11,6 +11,7 @@ import java.util.concurrent.locks.ReentrantLock;
  * Gives each write a session and a sequence, so that it takes effect once: docs/exactly-once.md.
  */
 final class Session {
+  /** Each write in flight needs a slot of its own, which is its sequence modulo this number. */
   private static final int SLOTS = 64;
 
   private record Opened(String name, Lease lease) {}
@@ -20,8 +21,8 @@ final class Session {
   private final Semaphore freeSlots = new Semaphore(SLOTS, true);
   private final BitSet busySlots = new BitSet(SLOTS);
   private final ReentrantLock openLock = new ReentrantLock();
-  private Opened opened;
-  private long writes;
+  private Opened opened; // or null; openLock guards it
+  private long writes; // The monitor guards it, and busySlots.
 
   Session(Leases leases) {
     this.leases = leases;
@@ -36,7 +37,8 @@ final class Session {
       while (true) {
         Opened session = open(deadline);
         // pawl's own methods refuse a request that has lost its metadata on the way.
-        String service = session == null && fence.isEmpty() ? "kv/" : "pawl/kv/";
+        boolean hasMetadata = session != null || !fence.isEmpty();
+        String service = hasMetadata ? "pawl/kv/" : "kv/";
         Call call = transport.newCall(service + method, request).until(deadline);
         call.headers.putAll(fence);
         if (session == null) {
@@ -56,11 +58,15 @@ final class Session {
         }
       }
     } finally {
-      synchronized (this) {
-        busySlots.clear((int) (sequence % SLOTS));
-      }
-      freeSlots.release();
+      freeSlotOf(sequence);
     }
+  }
+
+  private void freeSlotOf(long sequence) {
+    synchronized (this) {
+      busySlots.clear((int) (sequence % SLOTS));
+    }
+    freeSlots.release();
   }
 
   /** Returns a sequence in the lowest free slot. It is higher than all earlier ones. */
@@ -73,7 +79,8 @@ final class Session {
     synchronized (this) {
       int slot = busySlots.nextClearBit(0);
       busySlots.set(slot);
-      return ++writes * SLOTS + slot;
+      writes++;
+      return writes * SLOTS + slot;
     }
   }
 

@@ -11,7 +11,7 @@ import java.util.function.UnaryOperator;
 final class Timer {
   /** A task that waits for its time. */
   final class Alarm implements Comparable<Alarm> {
-    private final long number = ++alarmsMade;
+    private final long number = ++alarmsMade; // It orders the alarms with the same time.
     private final Deadline when;
     private final Runnable task;
 
@@ -28,7 +28,7 @@ final class Timer {
     @Override
     public int compareTo(Alarm other) {
       long nanos = when.nanoTime() - other.when.nanoTime();
-      return Long.signum(nanos != 0 ? nanos : number - other.number);
+      return nanos != 0 ? Long.signum(nanos) : Long.compare(number, other.number);
     }
   }
 
@@ -75,6 +75,7 @@ final class Timer {
     }
   }
 
+  /** Waits until a task is due, and returns it. After null, the calling thread must end. */
   private synchronized Runnable takeOrEnd() {
     while (!isClosed || !alarms.isEmpty()) {
       awaited = alarms.isEmpty() ? null : alarms.first();

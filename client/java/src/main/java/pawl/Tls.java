@@ -43,6 +43,13 @@ final class Tls {
 
   private static final Integer DNS_NAME = 2; // the type of an alternative name
 
+  // In DER, an element is a tag, a length and the content. A length from 0x80 on has the long form:
+  // its first byte is LONG_FORM plus the number of the bytes that follow.
+  private static final int INTEGER = 0x02;
+  private static final int OCTET_STRING = 0x04;
+  private static final int SEQUENCE = 0x30;
+  private static final int LONG_FORM = 0x80;
+
   private final Supplier<SSLContext> source;
   private final boolean skipVerify;
   private final String[] files;
@@ -84,25 +91,31 @@ final class Tls {
         (SSLSocket) lastGood.getSocketFactory().createSocket(plain, host, plain.getPort(), true);
     boolean jdkRejectsName = host.contains("_");
     SSLParameters parameters = socket.getSSLParameters();
-    parameters.setEndpointIdentificationAlgorithm(skipVerify || jdkRejectsName ? null : "HTTPS");
+    boolean jdkChecksName = !skipVerify && !jdkRejectsName;
+    parameters.setEndpointIdentificationAlgorithm(jdkChecksName ? "HTTPS" : null);
     socket.setSSLParameters(parameters);
     socket.startHandshake();
-    if (jdkRejectsName && !skipVerify && !hasName(socket, host)) {
+    boolean needsOwnCheck = !skipVerify && jdkRejectsName;
+    if (needsOwnCheck && !hasName(socket, host)) {
       throw new IOException("the certificate of the server lacks the name " + host);
     }
     return socket;
   }
 
+  /** Returns whether the server's certificate has exactly this name. No wildcard matches. */
   private static boolean hasName(SSLSocket socket, String host) throws IOException {
     try {
       var server = (X509Certificate) socket.getSession().getPeerCertificates()[0];
       var names = server.getSubjectAlternativeNames();
-      return names != null
-          && names.stream()
-              .anyMatch(n -> DNS_NAME.equals(n.get(0)) && host.equalsIgnoreCase((String) n.get(1)));
+      return names != null && names.stream().anyMatch(name -> isDnsName(name, host));
     } catch (CertificateException e) {
       return false;
     }
+  }
+
+  /** The JDK gives an alternative name as a list of its type and its value. */
+  private static boolean isDnsName(List<?> name, String host) {
+    return DNS_NAME.equals(name.get(0)) && host.equalsIgnoreCase((String) name.get(1));
   }
 
   /** Returns the first message of a handshake. */
@@ -120,12 +133,17 @@ final class Tls {
       throw new IllegalArgumentException("a client certificate and its key must be given together");
     }
     try {
-      if (ca == null && cert == null && !skipVerify) {
+      boolean hasNoOption = ca == null && cert == null && !skipVerify;
+      if (hasNoOption) {
         return SSLContext.getDefault();
       }
       SSLContext context = SSLContext.getInstance("TLS");
-      TrustManager[] trust =
-          skipVerify ? new TrustManager[] {new TrustAll()} : ca == null ? null : trust(ca);
+      TrustManager[] trust = null; // the CAs of the JVM
+      if (skipVerify) {
+        trust = new TrustManager[] {new TrustAll()};
+      } else if (ca != null) {
+        trust = trust(ca);
+      }
       context.init(cert == null ? null : identity(cert, key), trust, null);
       return context;
     } catch (IOException | GeneralSecurityException e) {
@@ -157,6 +175,7 @@ final class Tls {
     return factory.getKeyManagers();
   }
 
+  /** Returns whether two keys belong together. They may not while their files are replaced. */
   private static boolean isPair(PrivateKey secret, PublicKey open) throws GeneralSecurityException {
     if (secret instanceof RSAKey a && open instanceof RSAKey b) {
       return a.getModulus().equals(b.getModulus());
@@ -196,7 +215,8 @@ final class Tls {
       throw new IOException(file + " has no unencrypted private key in the PEM format");
     }
     byte[] der = Base64.getMimeDecoder().decode(pem.group(2));
-    byte[] pkcs8 = pem.group(1).isEmpty() ? der : toPkcs8(der, publicKey.getEncoded());
+    boolean isPkcs8 = pem.group(1).isEmpty(); // The older formats name their algorithm in the label.
+    byte[] pkcs8 = isPkcs8 ? der : toPkcs8(der, publicKey.getEncoded());
     return KeyFactory.getInstance(publicKey.getAlgorithm())
         .generatePrivate(new PKCS8EncodedKeySpec(pkcs8));
   }
@@ -206,23 +226,29 @@ final class Tls {
    * version 0, the algorithm, and that key. The algorithm is the first element of the public key.
    */
   private static byte[] toPkcs8(byte[] key, byte[] publicKey) {
-    int start = 2 + (publicKey[1] < 0 ? publicKey[1] & 0x7f : 0);
-    int algorithmSize = 2 + publicKey[start + 1];
-    byte[] version = {0x02, 1, 0};
-    byte[] wrapped = der(0x04, key);
+    int firstOfLength = Byte.toUnsignedInt(publicKey[1]);
+    int lengthBytes = firstOfLength < LONG_FORM ? 0 : firstOfLength - LONG_FORM;
+    int algorithmStart = 2 + lengthBytes;
+    int algorithmSize = 2 + publicKey[algorithmStart + 1]; // Its length has the short form.
+    byte[] version = der(INTEGER, new byte[] {0});
+    byte[] wrapped = der(OCTET_STRING, key);
     ByteBuffer content = ByteBuffer.allocate(version.length + algorithmSize + wrapped.length);
-    return der(
-        0x30, content.put(version).put(publicKey, start, algorithmSize).put(wrapped).array());
+    content.put(version).put(publicKey, algorithmStart, algorithmSize).put(wrapped);
+    return der(SEQUENCE, content.array());
   }
 
+  /** Returns an element of DER, whose content is shorter than 64 KiB. */
   private static byte[] der(int tag, byte[] content) {
-    int lengthBytes = content.length < 0x80 ? 0 : content.length < 0x100 ? 1 : 2;
-    ByteBuffer out = ByteBuffer.allocate(2 + lengthBytes + content.length).put((byte) tag);
-    out.put((byte) (lengthBytes == 0 ? content.length : 0x80 + lengthBytes));
-    for (int i = lengthBytes - 1; i >= 0; i--) {
-      out.put((byte) (content.length >> (8 * i)));
+    ByteBuffer out = ByteBuffer.allocate(4 + content.length).put((byte) tag);
+    if (content.length < LONG_FORM) {
+      out.put((byte) content.length);
+    } else if (content.length < 0x100) {
+      out.put((byte) (LONG_FORM + 1)).put((byte) content.length);
+    } else {
+      out.put((byte) (LONG_FORM + 2)).putShort((short) content.length);
     }
-    return out.put(content).array();
+    out.put(content);
+    return Arrays.copyOf(out.array(), out.position());
   }
 
   /** Accepts any server, for INSECURE_SKIP_TLS_VERIFY. */

@@ -21,15 +21,27 @@ import java.util.function.Supplier;
 
 /**
  * The one retry loop of all calls, with the endpoints, the login and the identity of the cluster.
+ *
+ * <p>A <i>call</i> is one request with all its <i>attempts</i>. An error <i>can pass</i> if a later
+ * call may succeed, so that waits and views go on after it: see docs/lock-protocol.md.
  */
 final class Transport {
   /** The pause before a call that has failed with all its attempts is repeated. */
   static final Duration PAUSE = Duration.ofMillis(500);
 
+  /** The most attempts at a time, apart from urgent ones. Each needs a connection. */
   static final int MAX_CALLS = 8;
+
   private static final String LOGIN = "auth/authenticate";
+
+  /** pawl adds this header to its response to a grant, and etcd does not. */
   private static final String SESSION_OF_GRANT = "grpc-metadata-pawl-session";
+
   private static final long FIRST_PAUSE_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
+  private static final int MAX_DOUBLINGS = 5; // of that pause
+
+  /** A round is one attempt at each endpoint, but at most this many. A pause follows it. */
+  private static final int MAX_ROUND = 3;
 
   /** The limit of a call with all its attempts. */
   final Duration timeout;
@@ -48,7 +60,7 @@ final class Transport {
   private final Endpoints endpoints;
   private final Json credentials;
   private final Semaphore freeCalls = new Semaphore(MAX_CALLS, true);
-  private final AtomicLong clusterId = new AtomicLong();
+  private final AtomicLong clusterId = new AtomicLong(); // 0 until the first response
   private final Set<Call> streams = ConcurrentHashMap.newKeySet();
   private final ReentrantLock loginLock = new ReentrantLock();
 
@@ -101,50 +113,72 @@ final class Transport {
 
   private Json retry(Call call) throws InterruptedException {
     for (int failures = 1; ; failures++) {
-      if (call.deadline.hasPassed() || (call.isUncertain && call.kind == Call.Kind.PLAIN_WRITE)) {
+      if (call.deadline.hasPassed() || !call.isRepeatable()) {
         throw giveUp(call);
       }
-      String token = login(call);
+      String token = tokenFor(call);
       Deadline began = Deadline.now();
       Json response = attemptInTurn(call, token);
-      boolean isStray = response == null && call.failure.name().isEmpty() && hasReached(call);
-      noteService(response != null || !(isStray || call.failure.isTemporary()), began);
       if (response != null) {
+        noteServed();
         return response;
       }
-      Failure failure = call.failure;
-      if (failure.is("OTHER_CLUSTER")) {
-        end(failure::toException);
-      }
-      switch (failure.outcome()) {
-        case "applied" -> throw new ResultLostException(failure.text(), true);
-        case "comparison-failed" -> throw new ResultLostException(failure.text(), false);
-        case "failed" -> { // This is the result of all attempts.
-          call.isUncertain = false;
-          throw failure.toException();
-        }
-        default -> call.isUncertain |= call.isWrite() && failure.mayBeApplied();
-      }
-      if (credentials != null && failure.needsLogin()) {
-        authToken.compareAndSet(token, null);
-      } else if (failure.isTemporary() || (call.isWrite() && failure.outcome().equals("unknown"))) {
-        endpoints.leave(call.member);
-      } else if (isStray) {
-        endpoints.leave(call.member);
-        if (failure.blamesRequest()) {
-          throw passing(failure.toException());
-        }
+      boolean isStray = call.failure.name().isEmpty() && hasReached(call);
+      if (isStray || call.failure.isTemporary()) {
+        noteUnserved(began);
       } else {
+        noteServed(); // A refusal shows that the member serves.
+      }
+      if (call.failure.is("OTHER_CLUSTER")) {
+        end(call.failure::toException);
+      }
+      applyOutcome(call);
+      prepareRetry(call, token, isStray);
+      pause(call, failures);
+    }
+  }
+
+  /** Throws if the failure tells the result of all attempts, and else notes any doubt. */
+  private static void applyOutcome(Call call) {
+    Failure failure = call.failure;
+    switch (failure.outcome()) {
+      case "applied" -> throw new ResultLostException(failure.text(), true);
+      case "comparison-failed" -> throw new ResultLostException(failure.text(), false);
+      case "failed" -> {
+        call.isUncertain = false;
         throw failure.toException();
       }
-      int round = failures / Math.min(endpoints.all.size(), 3);
-      long pause = round == 0 || call.hasSilentMember() ? 0 : pauseNanos(round, call);
-      // An attempt with almost no time left would needlessly end a write as "maybe applied".
-      if (call.deadline.nanosLeft() - pause < call.attemptLimit.toNanos() / 4) {
-        throw giveUp(call);
-      }
-      TimeUnit.NANOSECONDS.sleep(pause);
+      default -> call.isUncertain |= call.isWrite() && failure.mayBeApplied();
     }
+  }
+
+  /** Drops the token or the member of a failed attempt. Throws if a retry would be useless. */
+  private void prepareRetry(Call call, String token, boolean isStray) {
+    Failure failure = call.failure;
+    boolean hasUnknownOutcome = call.isWrite() && failure.outcome().equals("unknown");
+    if (credentials != null && failure.needsLogin()) {
+      authToken.compareAndSet(token, null);
+    } else if (failure.isTemporary() || hasUnknownOutcome) {
+      endpoints.leave(call.member);
+    } else if (isStray) {
+      endpoints.leave(call.member);
+      if (failure.blamesRequest()) {
+        throw passing(failure.toException());
+      }
+    } else {
+      throw failure.toException();
+    }
+  }
+
+  /** Waits before the next attempt. Throws if that attempt would have too little time. */
+  private void pause(Call call, int failures) throws InterruptedException {
+    int round = failures / Math.min(endpoints.all.size(), MAX_ROUND);
+    boolean needsPause = round > 0 && !call.hasSilentMember();
+    long nanos = needsPause ? pauseNanos(round, call) : 0;
+    if (nanos > call.spareNanos()) {
+      throw giveUp(call);
+    }
+    TimeUnit.NANOSECONDS.sleep(nanos);
   }
 
   /**
@@ -152,7 +186,7 @@ final class Transport {
    * then a stray one: it comes from a proxy or from the wrong server, and can pass.
    */
   private boolean hasReached(Call call) {
-    return call.path.startsWith("pawl/") ? isPawl : clusterId.get() != 0;
+    return call.needsPawl() ? isPawl : clusterId.get() != 0;
   }
 
   private static NotAppliedException passing(NotAppliedException error) {
@@ -174,15 +208,19 @@ final class Transport {
 
   /** Returns a random pause, whose bound doubles with each round through the endpoints. */
   private static long pauseNanos(int round, Call call) {
-    long bound = Math.min(FIRST_PAUSE_NANOS << Math.min(round - 1, 5), call.maxPause.toNanos());
+    long doubled = FIRST_PAUSE_NANOS << Math.min(round - 1, MAX_DOUBLINGS);
+    long bound = Math.min(doubled, call.maxPause.toNanos());
     return ThreadLocalRandom.current().nextLong(bound + 1);
   }
 
-  private synchronized void noteService(boolean isServed, Deadline began) {
-    if (isServed) {
-      failingSince = null;
-      reachable.set(true);
-    } else if (failingSince == null) {
+  private synchronized void noteServed() {
+    failingSince = null;
+    reachable.set(true);
+  }
+
+  /** Notes a failed attempt. The listeners learn of an outage if it lasts for the timeout. */
+  private synchronized void noteUnserved(Deadline began) {
+    if (failingSince == null) {
       failingSince = began;
       background.at(began.plus(timeout), () -> reportOutage(began));
     }
@@ -194,13 +232,12 @@ final class Transport {
     }
   }
 
+  /** Makes an attempt when one of the {@link #MAX_CALLS} is free, or at once if it is urgent. */
   private Json attemptInTurn(Call call, String token) throws InterruptedException {
     if (call.isUrgent) {
       return attempt(call, token);
     }
-    // An attempt with almost no time left would fail, and make all calls leave a healthy member.
-    long nanos = call.deadline.nanosLeft() - call.attemptLimit.toNanos() / 4;
-    if (!freeCalls.tryAcquire(nanos, TimeUnit.NANOSECONDS)) {
+    if (!freeCalls.tryAcquire(call.spareNanos(), TimeUnit.NANOSECONDS)) {
       throw new UnavailableException(
           "other calls have used all connections until the timeout", null);
     }
@@ -216,7 +253,7 @@ final class Transport {
     checkOpen();
     boolean isStream = call.kind == Call.Kind.STREAM;
     boolean isSent = false;
-    boolean isIdle = false;
+    boolean isIdle = false; // whether the response has been read to its end
     Connection connection = null;
     Timer.Alarm alarm = null;
     try {
@@ -242,7 +279,8 @@ final class Transport {
       }
       Json response = isStream ? message.child("result") : message;
       checkCluster(call, response);
-      if (call.path.startsWith("pawl/") || !reader.header(SESSION_OF_GRANT).isEmpty()) {
+      boolean hasSession = !reader.header(SESSION_OF_GRANT).isEmpty();
+      if (call.needsPawl() || hasSession) {
         isPawl = true;
       }
       call.stream = isStream ? connection : null;
@@ -259,15 +297,18 @@ final class Transport {
       return null;
     } finally {
       if (connection != null) {
-        endAttempt(call, connection, alarm != null && alarm.cancel(), isIdle);
+        boolean isInTime = alarm != null && alarm.cancel();
+        endAttempt(call, connection, isInTime, isIdle);
       }
     }
   }
 
+  /** Keeps the connection of an attempt as a stream, returns it to the pool, or closes it. */
   private void endAttempt(Call call, Connection connection, boolean isInTime, boolean isIdle) {
+    boolean isReusable = isInTime && isIdle && !ended.isDone();
     if (connection == call.stream) {
       call.member.keepAsStream(connection);
-    } else if (isInTime && isIdle && !ended.isDone()) {
+    } else if (isReusable) {
       call.member.end(connection);
       endpoints.giveBack(call, connection);
     } else {
@@ -291,6 +332,7 @@ final class Transport {
     return headers;
   }
 
+  /** Keeps the cluster ID of the first response. Another ID ends the client. */
   private void checkCluster(Call call, Json response) throws IOException {
     long id;
     try {
@@ -321,7 +363,7 @@ final class Transport {
       streams.add(call);
       call.stream.limitSilence(maxSilence);
       while (message.has("header") && !ended.isDone()) {
-        noteService(true, null);
+        noteServed();
         receiver.accept(message);
         message = Json.parse(call.stream.response().readMessage()).child("result");
       }
@@ -359,7 +401,7 @@ final class Transport {
             }
           }
         };
-    background.new Lane(name, true).execute(background.guarded(loop));
+    background.serialLane(name).execute(background.guarded(loop));
   }
 
   void warn(String text, Exception cause) {
@@ -369,37 +411,49 @@ final class Transport {
   }
 
   /** Returns the token for a call, or an empty string. One thread logs in for all. */
-  private String login(Call call) throws InterruptedException {
-    String token = credentials == null || call.path.equals(LOGIN) ? "" : authToken.get();
+  private String tokenFor(Call call) throws InterruptedException {
+    boolean needsToken = credentials != null && !call.path.equals(LOGIN);
+    if (!needsToken) {
+      return "";
+    }
+    String token = authToken.get();
     if (token != null) {
       return token;
     }
-    // A renewal does not wait for the login of another call, which may hang for much longer.
-    ReentrantLock lock = call.isUrgent ? new ReentrantLock() : loginLock;
-    if (!lock.tryLock(call.deadline.nanosLeft(), TimeUnit.NANOSECONDS)) {
+    if (call.isUrgent) {
+      // A renewal does not wait for the login of another call, which may hang for much longer.
+      return logIn(call);
+    }
+    if (!loginLock.tryLock(call.deadline.nanosLeft(), TimeUnit.NANOSECONDS)) {
       throw new UnavailableException("no member has served the login in time", null);
     }
+    try {
+      token = authToken.get(); // The previous holder of the lock may have logged in.
+      return token != null ? token : logIn(call);
+    } finally {
+      loginLock.unlock();
+    }
+  }
+
+  /** Logs in within the limits of a call. Stores the token, and returns it. */
+  private String logIn(Call call) throws InterruptedException {
     Call login = newCall(LOGIN, credentials).until(call.deadline);
     login.isUrgent = call.isUrgent;
     login.attemptLimit = call.attemptLimit;
     login.maxPause = call.maxPause;
     try {
-      token = authToken.get();
-      if (token == null) {
-        token = retry(login).text("token");
-        authToken.set(token);
-        hasLoggedIn = true;
-      }
+      String token = retry(login).text("token");
+      authToken.set(token);
+      hasLoggedIn = true;
       return token;
     } catch (NotAppliedException e) {
-      if (!e.is("AUTH_NOT_ENABLED")) {
-        // A password that was right may become right again.
-        throw hasLoggedIn && e instanceof DeniedException ? passing(e) : e;
+      if (e.is("AUTH_NOT_ENABLED")) {
+        authToken.set("");
+        return "";
       }
-      authToken.set("");
-      return "";
-    } finally {
-      lock.unlock();
+      // A password that was right may become right again.
+      boolean wasRight = hasLoggedIn && e instanceof DeniedException;
+      throw wasRight ? passing(e) : e;
     }
   }
 

@@ -24,7 +24,7 @@ public final class View implements AutoCloseable {
   private List<Json> unapplied; // the events of the revision, until the entries have all of them
   private long revision;
   private Snapshot snapshot; // a copy of the entries; null until it is asked for
-  private RuntimeException error;
+  private RuntimeException error; // why the view has ended, or null
 
   View(Watches watches, Json range) {
     this.watches = watches;
@@ -99,7 +99,9 @@ public final class View implements AutoCloseable {
     @Override
     void fail(PawlException reason) {
       synchronized (monitor) {
-        error = error == null ? reason : error;
+        if (error == null) {
+          error = reason;
+        }
         monitor.notifyAll();
       }
     }

@@ -68,7 +68,7 @@ final class Waiter {
     lease.onChange = changed::release;
     request.with("lease", lease.id);
     Json queued = enqueue(lease);
-    while (queued != null && !lease.isGone && lease.place.end == null) {
+    while (queued != null && lease.hasPlace()) {
       client.checkOpen();
       boolean isGranted = lease.place.grant != null;
       boolean hasEvidence =

@@ -10,6 +10,9 @@ abstract class Watch {
   /** About the size of a page, which must arrive within one attempt. */
   private static final long PAGE_BYTES = 1 << 20;
 
+  private static final long FIRST_PAGE_KEYS = 16;
+  private static final long MAX_PAGE_KEYS = 1000;
+
   final Json range;
   final boolean needsEachChange; // If true, a read cannot replace missed changes.
   long id;
@@ -17,7 +20,7 @@ abstract class Watch {
   long createdAt; // the revision at which the present stream has created it, or 0
   Deadline confirmedAt = Deadline.now(); // when it was last known to be current
   Instant staleSince; // null while it is current
-  boolean isPaused;
+  boolean isPaused; // whether it takes no messages until Watches.add() resumes it
   volatile boolean isClosed;
 
   Watch(Json range, boolean needsEachChange) {
@@ -36,8 +39,8 @@ abstract class Watch {
   /** Reads a range in pages, all at one revision. The size of a page sets the next limit. */
   static Snapshot read(Transport transport, Json range) {
     SortedMap<Bytes, KeyValue> entries = new TreeMap<>();
-    long limit = 16;
-    long revision = 0;
+    long limit = FIRST_PAGE_KEYS;
+    long revision = 0; // This requests the newest one, until the first page has arrived.
     while (true) {
       Json request = range.copy().with("limit", limit).with("revision", revision);
       if (!entries.isEmpty()) {
@@ -47,12 +50,13 @@ abstract class Watch {
       try {
         Json page = transport.call(call);
         KeyValue.allOf(page).forEach(kv -> entries.put(kv.key(), kv));
-        revision = revision == 0 ? page.revision() : revision;
+        if (revision == 0) {
+          revision = page.revision();
+        }
         if (!page.flag("more")) {
           return new Snapshot(revision, entries);
         }
-        long size = 1 + page.children("kvs").stream().mapToLong(Watch::size).sum();
-        limit = Math.min(limit * PAGE_BYTES / size + 1, Math.min(4 * limit, 1000));
+        limit = nextLimit(limit, page);
       } catch (NotAppliedException e) {
         if (call.failedWithCode(Failure.RESOURCE_EXHAUSTED) && limit > 1) {
           limit /= 2;
@@ -64,6 +68,13 @@ abstract class Watch {
         }
       }
     }
+  }
+
+  /** Returns how many keys like those of a page fill the next one. It grows at most fourfold. */
+  private static long nextLimit(long limit, Json page) {
+    long size = 1 + page.children("kvs").stream().mapToLong(Watch::size).sum();
+    long fitting = limit * PAGE_BYTES / size + 1;
+    return Math.min(fitting, Math.min(4 * limit, MAX_PAGE_KEYS));
   }
 
   /** Applies events to a copy of the range. */
@@ -107,13 +118,17 @@ abstract class Watch {
     staleSince = null;
   }
 
+  /** Takes a message for this watch, and applies its events one revision at a time. */
   void receive(Json message) {
-    createdAt = message.flag("created") ? message.revision() : createdAt;
+    if (message.flag("created")) {
+      createdAt = message.revision();
+    }
     List<Json> events = message.children("events");
     int start = 0;
     for (int end = 1; end <= events.size(); end++) {
       long revision = revisionOf(events.get(start));
-      if (end == events.size() || revisionOf(events.get(end)) != revision) {
+      boolean isRevisionComplete = end == events.size() || revisionOf(events.get(end)) != revision;
+      if (isRevisionComplete) {
         apply(revision, events.subList(start, end));
         position = revision;
         start = end;

@@ -18,8 +18,13 @@ import java.util.concurrent.Executor;
  * has frequent heartbeats, and lasts until no watch is behind.
  */
 final class Watches {
+  /** No stream is replaced earlier, so that many new watches share one new stream. */
   private static final Duration MIN_LIFE = Duration.ofMillis(50);
+
   private static final Duration CATCH_UP_HEARTBEAT = Duration.ofMillis(100);
+
+  /** A heartbeat has this id. It is meant for all running watches. */
+  private static final long ALL_WATCHES = -1;
 
   /** The reason of a cancel begins so if a permission is missing, or a login is invalid. */
   private static final String DENIAL = "rpc error";
@@ -28,18 +33,18 @@ final class Watches {
   private final Background background;
   private final Executor reads; // A large one must not delay the put back of a registered key.
   private final Map<Long, Watch> byId = new HashMap<>();
-  private final Queue<Long> uncreated = new ArrayDeque<>();
+  private final Queue<Long> uncreated = new ArrayDeque<>(); // the ids that await "created", in turn
   private long lastId;
   private boolean isStarted;
   private Call call; // of the newest stream
   private Deadline openedAt; // when its first message arrived, or null
-  private boolean isOutdated;
-  private boolean isCatchingUp;
+  private boolean isOutdated; // whether the stream lacks a watch, or has none left
+  private boolean isCatchingUp; // whether it is a catch-up stream
 
   Watches(Transport transport) {
     this.transport = transport;
     background = transport.background;
-    reads = background.new Lane("pawl-read", true);
+    reads = background.serialLane("pawl-read");
     transport.ended.thenRun(background.guarded(() -> failAll(transport.ended.join().get())));
   }
 
@@ -49,7 +54,9 @@ final class Watches {
       fail(watch, transport.ended.join().get());
     } else if (!watch.isClosed) {
       byId.remove(watch.id);
-      byId.put(watch.id = ++lastId, watch);
+      lastId++;
+      watch.id = lastId;
+      byId.put(watch.id, watch);
       watch.createdAt = 0;
       watch.isPaused = false;
       isOutdated = true;
@@ -125,7 +132,7 @@ final class Watches {
 
   private void markStale(Watch watch) {
     if (watch.staleSince == null) {
-      watch.staleSince = Instant.now().plusNanos(watch.confirmedAt.nanosLeft());
+      watch.staleSince = Instant.now().minusNanos(watch.confirmedAt.nanosAgo());
     }
   }
 
@@ -139,10 +146,15 @@ final class Watches {
     notifyAll();
   }
 
+  /** Ends a stream that is outdated, or a catch-up stream that has done its job. */
   private synchronized void replaceIfDue() {
     boolean isOldEnough = openedAt != null && openedAt.plus(MIN_LIFE).hasPassed();
-    if (isOldEnough && !call.isCancelled && (isCatchingUp ? !hasWatchBehind() : isOutdated)) {
-      isCatchingUp = !isCatchingUp && hasWatchBehind();
+    if (!isOldEnough || call.isCancelled) {
+      return;
+    }
+    boolean isDue = isCatchingUp ? !hasWatchBehind() : isOutdated;
+    if (isDue) {
+      isCatchingUp = hasWatchBehind();
       call.cancelStream();
     }
   }
@@ -183,6 +195,7 @@ final class Watches {
     return isCatchingUp ? CATCH_UP_HEARTBEAT : transport.heartbeat;
   }
 
+  /** Waits until any watch needs a stream, and returns the call that creates all of them. */
   private synchronized Call awaitRequest() throws InterruptedException {
     while (byId.values().stream().allMatch(watch -> watch.isPaused)) {
       transport.checkOpen();
@@ -209,26 +222,34 @@ final class Watches {
       openedAt = Deadline.now();
       background.at(openedAt.plus(MIN_LIFE), this::replaceIfDue);
     }
-    boolean isCreated = message.flag("created");
-    long id = isCreated ? uncreated.remove() : message.number("watch_id");
+    // A refusal has no id, but the responses to the create requests come in their order.
+    long id = message.flag("created") ? uncreated.remove() : message.number("watch_id");
     Watch watch = byId.get(id);
-    String reason = message.text("cancel_reason");
-    if (id == -1) {
+    if (id == ALL_WATCHES) {
       byId.values().forEach(each -> each.advance(message.revision()));
     } else if (watch == null || watch.isPaused) {
       // The watch is closed, or will get this message again.
-    } else if (!message.flag("canceled")) {
-      watch.receive(message);
-    } else if (isCreated || !watch.needsEachChange || reason.startsWith(DENIAL)) {
-      restart(watch, Deadline.in(Transport.PAUSE));
-    } else if (message.number("compact_revision") != 0) {
-      fail(watch, new CompactedException(watch.position));
+    } else if (message.flag("canceled")) {
+      restartOrFail(watch, message);
     } else {
-      fail(watch, new NotAppliedException("the watch has ended: " + reason, null));
+      watch.receive(message);
     }
     replaceIfDue();
     if (message.has("events")) {
       replaceIfOverdue();
+    }
+  }
+
+  /** Takes the message with which a member has ended a watch. */
+  private void restartOrFail(Watch watch, Json end) {
+    String reason = end.text("cancel_reason");
+    boolean isRefusal = end.flag("created") || reason.startsWith(DENIAL);
+    if (isRefusal || !watch.needsEachChange) {
+      restart(watch, Deadline.in(Transport.PAUSE));
+    } else if (end.number("compact_revision") != 0) {
+      fail(watch, new CompactedException(watch.position));
+    } else {
+      fail(watch, new NotAppliedException("the watch has ended: " + reason, null));
     }
   }
 }
