@@ -285,7 +285,11 @@ class Client(Writer):
         """
         if inspect.iscoroutinefunction(function):
             raise TypeError("an async function needs the client of pawl.aio.connect()")
-        while not (stop and stop.is_set()):
+
+        def is_stopped() -> bool:
+            return stop is not None and stop.is_set()
+
+        while not is_stopped():
             core = self._core._candidate(name, value, ttl, delay)
             if stop:
                 self._thread.post(partial(_stop_at, stop, core))
@@ -293,8 +297,8 @@ class Client(Writer):
                 with Lock(core, self._thread) as lock:
                     return function(lock)
             except Exception as error:
-                was_stopped = stop and stop.is_set() and isinstance(error, Fenced | NotAcquired)
-                if not (core.loss or was_stopped):
+                follows_from_stop = is_stopped() and isinstance(error, Fenced | NotAcquired)
+                if not (core.loss or follows_from_stop):
                     raise
                 core._report_after_loss(error)
         return None
@@ -375,6 +379,7 @@ class Client(Writer):
 
 
 async def _call_in_thread(listener: Listener, state: bool) -> None:
+    """Run a listener outside of the event loop, so that it may block and call the client."""
     call = None
     while not call:
         try:

@@ -1,4 +1,8 @@
-"""The engine of a client, and its retry loop: the choice of a member, the login, the session."""
+"""The engine of a client, and its retry loop: the choice of a member, the login, the session.
+
+A *call* is one request with all its *attempts*. An *entry* is something that lasts, such as a lock,
+a wait or a view. An error *can pass* if an entry goes on after it: see docs/lock-protocol.md.
+"""
 
 import asyncio
 import inspect
@@ -6,7 +10,7 @@ import itertools
 import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -25,13 +29,17 @@ _SLOTS = 64  # The slots of a session. A write uses the one with the number of i
 _POOL = 8  # The channels for calls. The renewals and the two streams have their own.
 _SLOW = 0.05  # The seconds after which a cancelled attempt counts against its member.
 _RESTART_PAUSE = 0.1  # The seconds after which a loop that has died is started again.
+_USABLE = 0.9  # The part of the timeout in which an attempt may begin.
+
+# These are names of errors, from docs/reference/errors.md.
 _BAD_LOGIN = ("AUTH_FAILED", "NO_PASSWORD_USER")
 _STALE_LOGIN = ("INVALID_AUTH_TOKEN", "AUTH_OLD_REVISION", "USER_EMPTY")
 _STALE_SESSION = ("SESSION_ENDED", "OLD_SEQUENCE", "REUSED_SEQUENCE")
 _PASSING = ("CORRUPT", "NO_SPACE", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED")
 _DENIED = ("PERMISSION_DENIED", *_BAD_LOGIN, *_STALE_LOGIN)
 _FENCED = ("FENCED", "GUARDED", "SHARED_TOKEN")
-_BAD_REQUEST = (Code.INVALID_ARGUMENT, Code.RESOURCE_EXHAUSTED)
+
+_BAD_REQUEST = (Code.INVALID_ARGUMENT, Code.RESOURCE_EXHAUSTED)  # A quick retry would be useless.
 
 
 def can_pass(error: errors.PawlError) -> bool:
@@ -54,7 +62,7 @@ class _Write:
 
     headers: Headers | None = None
     check: Callable[[], None] = lambda: None
-    sequence: int = 0
+    sequence: int = 0  # It stays 0 in a read.
     session: _Session | None = None
     is_uncertain: bool = False  # An attempt may have been applied.
 
@@ -63,7 +71,9 @@ class Flag:
     """A boolean with listeners. All listeners of a client run one at a time, in order."""
 
     def __init__(self, connection: "Connection") -> None:
-        self._connection, self._state, self._listeners = connection, True, list[Listener]()
+        self._connection = connection
+        self._state = True
+        self._listeners: list[Listener] = []
 
     def listen(self, listener: Listener) -> None:
         self._listeners.append(listener)
@@ -79,7 +89,8 @@ class Flag:
     async def _call(self, listener: Listener, state: bool) -> None:
         async with self._connection.listening:
             try:
-                if inspect.isawaitable(result := listener(state)):
+                result = listener(state)
+                if inspect.isawaitable(result):
                     await result
             except Exception:
                 log.exception("a listener has failed")
@@ -132,13 +143,16 @@ class Connection:
         self._is_closed = False
         self._cluster_id = ""  # It is empty until the cluster is reached.
         self._is_pawl = False  # The cluster has responded as etcd would not.
-        self._token: str | None = None  # Empty while authentication is off.
+        self._token: str | None = None  # None needs a login. Empty while authentication is off.
         self._session: _Session | None = None
         self._logging_in, self._opening = asyncio.Lock(), asyncio.Lock()
         self._sequences = itertools.count(_SLOTS, _SLOTS)
         self._channels: list[Channel] = []
-        self._idle = [self.new_channel() for _ in range(_POOL)][::-1]
-        self._calling, self._revoking = asyncio.Semaphore(_POOL), asyncio.Semaphore(_POOL - 1)
+        # The pool has the first channels. It is a stack, so that few connections are opened.
+        self._idle = [self.new_channel() for _ in range(_POOL)]
+        self._idle.reverse()
+        self._calling = asyncio.Semaphore(_POOL)  # Each holder finds a channel in `_idle`.
+        self._revoking = asyncio.Semaphore(_POOL - 1)  # One channel stays for the other calls.
         self._tasks: set[asyncio.Task[Any]] = set()
         self._revocations: set[asyncio.Task[None]] = set()
         self.listening, self.reachable = asyncio.Lock(), Flag(self)
@@ -146,10 +160,12 @@ class Connection:
         self.leases, self.watches = Leases(self), Watches(self)
 
     def new_channel(self) -> Channel:
-        self._channels.append(Channel(self._settings, len(self._channels)))
-        return self._channels[-1]
+        channel = Channel(self._settings, len(self._channels))
+        self._channels.append(channel)
+        return channel
 
     def check(self) -> None:
+        """Raise a copy of the error with which the client has ended, if it has."""
         if self.end:
             raise type(self.end)(*self.end.args)
 
@@ -167,7 +183,9 @@ class Connection:
         A request must be idempotent, unless it `is_write`. `check` runs before each attempt,
         and can end the call.
         """
-        write, last, channel, start = _Write(headers, check or self.check), None, None, now()
+        write = _Write(headers, check or self.check)
+        start = now()
+        channel = last = None
         try:
             async with time_limit(self.timeout), self._calling:
                 channel = self._idle.pop()
@@ -177,7 +195,7 @@ class Connection:
                     if not write.is_uncertain:
                         write.check()
                     # An attempt with almost no time left would probably end as MaybeApplied.
-                    if now() > start + self.timeout * 0.9:
+                    if now() > start + self.timeout * _USABLE:
                         break
                     token = None
                     try:
@@ -197,7 +215,8 @@ class Connection:
                 self._idle.append(channel)
         self._note_outage(start)
         text = f"no member has served the call within {self.timeout:g} s"
-        text += f"; the last error was {last}" if last else ""
+        if last:
+            text += f"; the last error was {last}"
         if write.is_uncertain:
             raise errors.MaybeApplied(f"the write may have been applied: {text}")
         raise errors.Unavailable(text)
@@ -257,7 +276,8 @@ class Connection:
 
     async def back_off(self, attempts: int) -> None:
         """Sleep for a random time if each endpoint has had an attempt."""
-        if rounds := attempts // len(self._settings.endpoints):
+        rounds = attempts // len(self._settings.endpoints)
+        if rounds > 0:
             await asyncio.sleep(random.uniform(0, 0.025 * 2 ** min(rounds, 5)))
 
     def start_loop(self, name: str, run: Callable[[], Coroutine[Any, Any, None]]) -> Loop:
@@ -281,7 +301,8 @@ class Connection:
                 async with self._revoking:  # The wait for a turn does not use up the timeout.
                     await self.call("lease/revoke", {"ID": str(lease.id)}, check=lambda: None)
             except errors.PawlError as error:
-                if name_of(error) != "LEASE_NOT_FOUND" and type(error) is not errors.OtherCluster:
+                is_gone = name_of(error) == "LEASE_NOT_FOUND" or type(error) is errors.OtherCluster
+                if not is_gone:
                     log.warning("lease %x was not revoked, and will expire: %s", lease.id, error)
 
         self.leases.forget(lease)
@@ -297,6 +318,7 @@ class Connection:
             notify()
 
     async def close(self) -> None:
+        """Wait for the revocations while members respond, and then end all tasks and channels."""
         session, self._session = self._session, None
         try:
             while self._revocations:
@@ -318,9 +340,11 @@ class Connection:
 
     @asynccontextmanager
     async def _logged_in(self, channel: Channel, path: str) -> AsyncIterator[str | None]:
+        """Provide the token for a single attempt, and turn its failure into a `PawlError`."""
         token = None
         try:
-            yield (token := await self._log_in(channel))
+            token = await self._log_in(channel)
+            yield token
         except Failure as failure:
             if self._recover(failure, path, token, _Write()):
                 raise errors.Unavailable(str(failure)) from failure
@@ -328,19 +352,27 @@ class Connection:
             raise self._error(failure, _Write()) from failure
 
     async def _log_in(self, channel: Channel) -> str | None:
+        """Return the token, or None if the client has no user. One call logs in for all."""
         if self._settings.user and self._token is None:
-            # The renewals and the streams do not wait for the login of a call.
-            async with self._logging_in if channel.number < _POOL else nullcontext():
-                if self._token is None:
-                    body = {"name": self._settings.user, "password": self._settings.password}
-                    try:
-                        login = await self._post(channel, "auth/authenticate", body)
-                        self._token = login["token"]
-                    except Failure as failure:
-                        if failure.name != "AUTH_NOT_ENABLED":
-                            raise
-                        self._token = ""
+            is_of_pool = channel.number < _POOL
+            if is_of_pool:
+                async with self._logging_in:
+                    if self._token is None:
+                        self._token = await self._authenticate(channel)
+            else:  # The renewals and the streams do not wait for the login of a call.
+                self._token = await self._authenticate(channel)
         return self._token
+
+    async def _authenticate(self, channel: Channel) -> str:
+        body = {"name": self._settings.user, "password": self._settings.password}
+        try:
+            login = await self._post(channel, "auth/authenticate", body)
+        except Failure as failure:
+            if failure.name != "AUTH_NOT_ENABLED":
+                raise
+            return ""
+        token: str = login["token"]
+        return token
 
     async def _open_session(self, channel: Channel, token: str | None) -> _Session | None:
         """Return the session. None means that the cluster is too full to grant one."""
@@ -360,6 +392,7 @@ class Connection:
     async def _write(
         self, channel: Channel, path: str, body: Json, token: str | None, write: _Write
     ) -> Json:
+        """Make one attempt of a write. It is uncertain from its start until a member decides."""
         was_uncertain = write.is_uncertain
         if not was_uncertain:  # A new session has no record of an earlier attempt.
             write.session = await self._open_session(channel, token)
@@ -403,7 +436,8 @@ class Connection:
             if now() - start > _SLOW:
                 self._members.leave(route)
             raise
-        self._is_pawl = self._is_pawl or path.startswith("pawl/") or channel.has_session
+        if path.startswith("pawl/") or channel.has_session:
+            self._is_pawl = True
         return self._accept(route, response)
 
     def _headers(self, token: str | None) -> dict[str, str]:
@@ -413,7 +447,8 @@ class Connection:
 
     def _accept(self, route: Route, response: Json) -> Json:
         """Check the cluster id of a response: the first requests are sent without an id."""
-        if number := int(response["header"].get("cluster_id", 0)):
+        number = int(response["header"].get("cluster_id", 0))
+        if number:
             self._cluster_id = self._cluster_id or f"{number:x}"
             if self._cluster_id != f"{number:x}":
                 text = f"pawl: cluster ID mismatch: it has {number:x}, not {self._cluster_id}"
@@ -425,8 +460,21 @@ class Connection:
     # ---- after a failed attempt
 
     def _note_outage(self, since: float) -> None:
-        if not self.end and now() > max(since, self._served_at) + self.timeout * 0.9:
+        unserved_since = max(since, self._served_at)
+        if not self.end and now() > unserved_since + self.timeout * _USABLE:
             self.reachable.set(False)
+
+    def _allow_for_proxies(self, failure: Failure, path: str, write: _Write) -> None:
+        """Once the cluster is reached, an error without a name is from a proxy, and can pass.
+
+        So can a failed login, since the password has been right.
+        """
+        needs_pawl = path.startswith("pawl/") or bool(write.sequence)
+        may_be_etcd = failure.code == Code.UNIMPLEMENTED and needs_pawl and not self._is_pawl
+        if self._cluster_id and not may_be_etcd:
+            failure.can_pass = not failure.name or failure.name in _BAD_LOGIN
+            if not failure.name and failure.code not in _BAD_REQUEST:
+                failure.may_retry = True
 
     def _recover(self, failure: Failure, path: str, token: str | None, write: _Write) -> bool:
         """Prepare the next attempt, and return whether there should be one."""
@@ -434,17 +482,14 @@ class Connection:
         if failure.name == "OTHER_CLUSTER":
             self.stop(errors.OtherCluster(f"{failure}; after a recovery, connect again"))
             return False
-        needs_pawl = path.startswith("pawl/") or bool(write.sequence)
-        may_be_etcd = failure.code == Code.UNIMPLEMENTED and needs_pawl and not self._is_pawl
-        if self._cluster_id and not may_be_etcd:
-            failure.can_pass = not failure.name or failure.name in _BAD_LOGIN
-            if not failure.name and failure.code not in _BAD_REQUEST:
-                failure.may_retry = True
+        self._allow_for_proxies(failure, path, write)
         if failure.name and not failure.may_retry:  # A refusal shows that the member serves.
             self._served_at = now()
-        if failure.outcome in ("failed", "applied", "comparison-failed"):
+        is_decided = failure.outcome in ("failed", "applied", "comparison-failed")
+        if is_decided:
             return False
-        if write.is_uncertain and not write.session:
+        may_apply_twice = write.is_uncertain and not write.session
+        if may_apply_twice:
             self._members.leave(failure.route)
             return False
         if token is not None and failure.name in _STALE_LOGIN:
@@ -456,7 +501,8 @@ class Connection:
                 self._session = None
                 self.leases.forget(write.session.lease)
             return not write.is_uncertain
-        if failure.may_retry or (write.is_uncertain and failure.outcome == "unknown"):
+        has_unknown_outcome = write.is_uncertain and failure.outcome == "unknown"
+        if failure.may_retry or has_unknown_outcome:
             self._members.leave(failure.route)
             return True
         if not failure.name:  # The next call may find a proxy that works.
@@ -464,6 +510,7 @@ class Connection:
         return False
 
     def _error(self, failure: Failure, write: _Write) -> errors.PawlError:
+        """Return the error of a call that ends with this failure."""
         if write.session and failure.outcome in ("applied", "comparison-failed"):
             lost = errors.ResultLost(failure.text)
             lost.succeeded = failure.outcome == "applied"

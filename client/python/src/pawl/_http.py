@@ -1,5 +1,8 @@
 """Single attempts over HTTP. Only this module knows aiohttp.
 
+A `Member` is an endpoint with its measured times. A `Route` is one period in which the client uses
+a member. A `Channel` is a place for one connection, which follows the present route.
+
 aiohttp suits exactly-once writes: it never repeats a POST by itself, and it ignores
 HTTP_PROXY and .netrc unless it is asked to read them.
 """
@@ -79,12 +82,15 @@ class Failure(Exception):
     ) -> None:
         super().__init__(f"{route.url}: {text}")
         self.route, self.code, self.text, self.name = route, code, text, name
-        self.outcome = outcome or ("not-applied" if code in _REFUSALS else "")
+        self.outcome = outcome
+        if not outcome and code in _REFUSALS:
+            self.outcome = "not-applied"
         self.may_retry = code in _TRANSIENT or name == "NOT_SUPPORTED_FOR_LEARNER"
         self.can_pass = False  # It does not end an entry of the engine. The connection sets this.
 
 
 def name_of(error: Exception) -> str:
+    """Return the name of the server's error that has caused `error`, or an empty string."""
     return error.__cause__.name if isinstance(error.__cause__, Failure) else ""
 
 
@@ -111,14 +117,19 @@ class Member:
     def note_response(self, duration: float, *, is_probe: bool) -> None:
         self.hear()
         self._response_times.append(duration)
-        if is_probe and self.waiting_since() < math.inf:
+        if not is_probe:
+            is_prompt = duration < self.pause()
+            if is_prompt:
+                self.n_probes = 0
+            return
+        is_busy = self.waiting_since() < math.inf
+        if is_busy:
             self.n_probes = min(self.n_probes + 1, _DOUBLINGS_MAX)
-        elif not is_probe and duration < self.pause():
-            self.n_probes = 0
-        if is_probe and duration > self._slowest_recent_probe():
+        if duration > self._slowest_recent_probe():
             self._slowest_probe, self._slowest_at = duration, now()
 
     def waiting_since(self) -> float:
+        """Return when the oldest waiting attempt began, or infinity if none waits."""
         return min((channel.waiting_since for channel in self.attempts), default=math.inf)
 
     def pause(self) -> float:
@@ -162,7 +173,10 @@ class Route(AbstractResolver):
             found = look_up()
         first = self._round % len(found)
         common = {"hostname": host, "port": port, "proto": 0, "flags": socket.AI_NUMERICHOST}
-        return [{**common, "family": a[0], "host": a[4][0]} for a in found[first:] + found[:first]]
+        return [
+            {**common, "family": its_family, "host": address[0]}
+            for its_family, _, _, _, address in found[first:] + found[:first]
+        ]
 
     async def close(self) -> None:
         pass
@@ -198,7 +212,7 @@ class Channel:
         with self._attempt(route, is_repeatable):
             async with time_limit(limit), await self._send(route, path, [body], headers) as reply:
                 data = bytearray()
-                while piece := await reply.content.readany():
+                while piece := await reply.content.readany():  # A large body is no silence.
                     route.member.hear()
                     data += piece
         self.has_session = "grpc-metadata-pawl-session" in reply.headers
@@ -206,7 +220,8 @@ class Channel:
 
     async def probe(self, route: Route, limit: float, keeps_connection: bool) -> None:
         """Send the cheapest request that a member answers by itself. Any response counts."""
-        began, headers = now(), {} if keeps_connection else {"Connection": "close"}
+        began = now()
+        headers = {} if keeps_connection else {"Connection": "close"}
         with self._failures(route):
             async with time_limit(limit), await self._request(route, "version", headers) as reply:
                 route.member.note_response(now() - began, is_probe=True)
@@ -241,7 +256,7 @@ class Channel:
                         line.clear()
                         await asyncio.sleep(0)  # The consumers and the renewals get their turn.
                     line += rest
-                if response.status != 200:
+                if response.status != 200:  # The body is an error, which this raises.
                     _parse(route, bytes(line), response)
         raise Failure(route, Code.UNAVAILABLE, "the stream has ended")
 
@@ -279,10 +294,10 @@ class Channel:
                 cookie_jar=aiohttp.DummyCookieJar(),
                 timeout=aiohttp.ClientTimeout(),  # None: each attempt has its own limit.
             )
-        url = f"{'http://localhost' if route.url.startswith('unix://') else route.url}/{path}"
+        base = "http://localhost" if route.url.startswith("unix://") else route.url
         return await self._session.request(
             "GET" if data is None else "POST",
-            url,
+            f"{base}/{path}",
             data=data,
             headers=headers,
             allow_redirects=False,
@@ -310,11 +325,13 @@ class Channel:
     @contextmanager
     def _attempt(self, route: Route, is_repeatable: bool) -> Iterator[None]:
         """Let the member know of the attempt, so that it is interrupted if the member is silent."""
-        task, earlier_cancels = asyncio.current_task(), 0
+        task = asyncio.current_task()
+        earlier_cancels = 0
         assert task
         if sys.version_info >= (3, 11):
             earlier_cancels = task.cancelling()
-        self._task, self._is_interrupted = task if is_repeatable else None, False
+        self._task = task if is_repeatable else None
+        self._is_interrupted = False
         self.waiting_since = now()
         with self._failures(route):
             try:
@@ -322,6 +339,7 @@ class Channel:
                 route.member.on_wait(route)
                 yield
             except asyncio.CancelledError:
+                # `interrupt()` cancels the task. A cancellation by the program must stay one.
                 is_own_cancel = self._is_interrupted
                 if sys.version_info >= (3, 11) and is_own_cancel:
                     is_own_cancel = task.uncancel() <= earlier_cancels
@@ -333,6 +351,7 @@ class Channel:
 
     @contextmanager
     def _failures(self, route: Route) -> Iterator[None]:
+        """Turn an error of the network into a `Failure`. Without a connection, nothing was sent."""
         self._is_connected = False
         try:
             yield
@@ -340,7 +359,8 @@ class Channel:
             if self._is_connected:
                 text = f"the connection failed: {str(error) or 'no response in time'}"
                 raise Failure(route, Code.UNAVAILABLE, text) from None
-            text = f"cannot connect: {str(error.__cause__ or '') or str(error) or 'timed out'}"
+            cause = str(error.__cause__) if error.__cause__ else ""
+            text = f"cannot connect: {cause or str(error) or 'timed out'}"
             raise Failure(route, Code.UNAVAILABLE, text, "not-applied") from None
 
 
@@ -354,8 +374,8 @@ def _parse(route: Route, data: bytes, response: aiohttp.ClientResponse) -> Json:
             return result
         error = message["error"] if isinstance(message.get("error"), dict) else message
         code, text = int(error["code"]), str(error["message"])
-        names = (name for part, name in _NAMES_OF_ETCD.items() if part in text)
-        name = error["name"] if error.get("name", "").isupper() else next(names, "")
+        has_name_of_pawl = error.get("name", "").isupper()
+        name = error["name"] if has_name_of_pawl else _name_for_etcd(text)
     except (ValueError, LookupError, TypeError, AttributeError):
         text = f"HTTP status {status}: {data[:200].decode(errors='replace').strip()}"
         code, name, error = _CODES_OF_PROXIES.get(status, Code.UNAVAILABLE), "", {}
@@ -365,6 +385,13 @@ def _parse(route: Route, data: bytes, response: aiohttp.ClientResponse) -> Json:
     failure = Failure(route, code, text, outcome, name)
     failure.may_retry = error.get("retry", failure.may_retry)
     raise failure
+
+
+def _name_for_etcd(text: str) -> str:
+    for part, name in _NAMES_OF_ETCD.items():
+        if part in text:
+            return name
+    return ""
 
 
 _CODES_OF_PROXIES = {

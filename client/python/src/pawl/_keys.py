@@ -14,6 +14,8 @@ from ._watches import Watch
 Value = TypeVar("Value", bound=Data)
 
 _PAGE_BYTES = 2**20  # A page must arrive within one attempt, and must not block the loop for long.
+_FIRST_PAGE_KEYS = 16
+_PAGE_KEYS_MAX = 1000
 
 
 class Writer:
@@ -107,7 +109,9 @@ class Writer:
         try:
             result = await self.txn([unchanged], [Put(key, new)], [Get(key)])
         except ResultLost as lost:
-            return lost.succeeded, None if lost.succeeded else await self._get(key)
+            if lost.succeeded:
+                return True, None
+            return False, await self._get(key)
         current = result.results[0]
         return result.succeeded, current if isinstance(current, KeyValue) else None
 
@@ -131,7 +135,7 @@ async def read_page(connection: Connection, path: str, request: Json) -> Json:
 
 async def read(connection: Connection, keys: Json) -> tuple[dict[str, KeyValue], int]:
     """Read a range in pages, all at one revision. The size of a page sets the next limit."""
-    request = {**keys, "limit": 16}
+    request = {**keys, "limit": _FIRST_PAGE_KEYS}
     pairs: dict[str, KeyValue] = {}
     while True:
         try:
@@ -141,14 +145,16 @@ async def read(connection: Connection, keys: Json) -> tuple[dict[str, KeyValue],
                 raise
             request, pairs = {**keys, "limit": request["limit"]}, {}
             continue
-        revision = request.setdefault("revision", types.revision_of(page))
+        revision = request.setdefault("revision", types.revision_of(page))  # The first page's.
         pairs.update((pair.key, pair) for pair in map(types.parse_pair, page.get("kvs", ())))
         if not page.get("more"):
             return pairs, revision
-        request["key"] = encode(next(reversed(pairs)) + "\0")
+        last_key = next(reversed(pairs))
+        request["key"] = encode(last_key + "\0")
         size = sum(len(pair["key"]) + len(pair.get("value", "")) for pair in page["kvs"])
         limit = request["limit"]
-        request["limit"] = min(limit * _PAGE_BYTES // size + 1, 4 * limit, 1000)
+        fitting = limit * _PAGE_BYTES // size + 1
+        request["limit"] = min(fitting, 4 * limit, _PAGE_KEYS_MAX)
 
 
 class Mirror(Watch):
@@ -175,8 +181,8 @@ class Mirror(Watch):
     def read_again(self) -> None:
         """Have the next `advance()` read the keys, since changes may have been dropped."""
         self._unread.clear()
-        self.close({"canceled": True})
+        self.close({"canceled": True})  # As after a compaction, `next()` then calls `_skip_gap()`.
 
     async def _skip_gap(self, end: Json) -> None:
         await self._connection.persist("a view is not current", self.read)
-        self._unread.append([])
+        self._unread.append([])  # A revision without events makes `advance()` return.

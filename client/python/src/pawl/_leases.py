@@ -27,6 +27,8 @@ _ELECTION = 0.6  # The seconds that a renewal may need while the cluster replace
 
 @dataclass
 class Lease:
+    """A lease. The fields from `token` on describe its key in the queue of a lock, if any."""
+
     id: int
     ttl: float
     renewed_at: float  # When the last successful grant or renewal was sent.
@@ -38,8 +40,17 @@ class Lease:
     reports: dict[int, Json] = field(default_factory=dict)  # The present stream's, by token.
     error: PawlError | None = None  # Why no reports can arrive.
 
+    @property
+    def is_granted(self) -> bool:
+        """Whether its key has been granted the lock."""
+        return self.holder_token != 0
+
     def time_left(self) -> float:
         return self.renewed_at + self.ttl - now()
+
+    def is_due_soon(self) -> bool:
+        """A lease joins a renewal early, so that the leases gather in few calls."""
+        return self.time_left() < self.ttl * 5 / 6
 
 
 class Leases:
@@ -55,13 +66,14 @@ class Leases:
         self._timers: list[Loop] = []
         self._n_timeouts = 0  # The attempts to renew that have reached their limit, in a row.
         self._stream: Loop | None = None
-        self._listed = 0
+        self._listed = 0  # The revision of the present stream's list; 0 until that is complete.
         self._reported_at = -math.inf  # The last message of a stream whose list is complete.
 
     async def grant(self, ttl: float, delay: float, notify: Callable[[], None]) -> Lease:
         exact = {"pawl-exact-ttl": "true"}
         while True:
-            lease = Lease(self._block * _BLOCK + next(self._counter) % _BLOCK, ttl, now(), notify)
+            number = self._block * _BLOCK + next(self._counter) % _BLOCK
+            lease = Lease(number, ttl, now(), notify)
             body = {"ID": str(lease.id), "TTL": math.ceil(ttl + delay)}
             try:
                 if lease.id not in self._leases:
@@ -72,6 +84,7 @@ class Leases:
                     raise
 
     def keep(self, lease: Lease) -> Lease:
+        """Renew `lease` until it ends or is forgotten."""
         self._leases[lease.id] = lease
         if lease.ttl < self._shortest_ttl:  # The loops restart: they may wait beyond this TTL.
             self._shortest_ttl = lease.ttl
@@ -102,10 +115,12 @@ class Leases:
         return newest + lease.ttl + self._connection.silence - now()
 
     async def _expire(self) -> None:
+        """Notify the owner of each lease whose time or evidence has run out."""
         while not self._connection.end:
             pause = min(self._shortest_ttl / 3, 1)  # Timers stand still while the machine sleeps.
             for lease in list(self._leases.values()):
-                if (left := min(lease.time_left(), self.evidence_left(lease))) > 0:
+                left = min(lease.time_left(), self.evidence_left(lease))
+                if left > 0:
                     pause = min(pause, left)
                 else:
                     lease.notify()
@@ -119,7 +134,7 @@ class Leases:
             began, pause = now(), min(self._shortest_ttl / 30, 0.3)
             try:
                 if due_at <= now():
-                    await self._renew([one for one in leases if one.time_left() < one.ttl * 5 / 6])
+                    await self._renew([lease for lease in leases if lease.is_due_soon()])
             except PawlError as error:
                 self._connection.warn("leases are not renewed", error, due_at)
                 # An attempt that has waited for a silent member has had its pause.
@@ -136,17 +151,16 @@ class Leases:
                 lease.notify()  # A late response must not bring a lock back.
                 if ttl > 0:
                     lease.renewed_at = sent
-                elif ttl == 0:
+                elif ttl == 0:  # A negative one means that nothing is known.
                     lease.end = lease.end or ENDED
                 lease.notify()
 
     async def _attempt(self, batch: list[Lease]) -> Json:
         """Leave time for another attempt within the shortest TTL, unless that starves the rest."""
-        shortest, longest = (
-            max(min(ttl, self._connection.timeout) / 3, _ELECTION)
-            for ttl in (self._shortest_ttl, max(lease.ttl for lease in batch))
-        )
-        began, limit = now(), min(shortest * 2**self._n_timeouts, longest)
+        shortest = self._limit_for(self._shortest_ttl)
+        longest = self._limit_for(max(lease.ttl for lease in batch))
+        limit = min(shortest * 2**self._n_timeouts, longest)
+        began = now()
         body = {"leases": [str(lease.id) for lease in batch]}
         try:
             result = await self._connection.attempt(self._renewals, "pawl/lease/renew", body, limit)
@@ -156,6 +170,10 @@ class Leases:
             raise
         self._n_timeouts = 0
         return result
+
+    def _limit_for(self, ttl: float) -> float:
+        """Return the seconds for one attempt to renew a lease with this TTL."""
+        return max(min(ttl, self._connection.timeout) / 3, _ELECTION)
 
     async def _follow(self) -> None:
         body = [{"block": str(self._block)}]
@@ -181,7 +199,8 @@ class Leases:
                 lease.reports[int(report["token"])] = report
                 changed.append(lease)
         if "listed_revision" in message:
-            self._listed, changed = int(message["listed_revision"]), list(self._leases.values())
+            self._listed = int(message["listed_revision"])
+            changed = list(self._leases.values())
         if self._listed:
             self._reported_at = now()
         for lease in changed:
@@ -189,10 +208,11 @@ class Leases:
 
     def _apply_report(self, lease: Lease) -> None:
         report = lease.reports.get(lease.token, {})
+        is_missing_from_list = not report and 0 < lease.token <= self._listed
         if report.get("ended"):
             reason = base64.b64decode(report.get("reason", "")).decode(errors="replace")
             lease.end = reason or f"its key was deleted, or {ENDED}"
-        elif not report and 0 < lease.token <= self._listed:
+        elif is_missing_from_list:
             lease.end = UNLISTED
         elif report.get("holds"):
             lease.holder_token = int(report["holder_token"])

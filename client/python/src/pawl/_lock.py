@@ -62,13 +62,15 @@ class Lock(Writer):
         timeout: float | None,
         delay: float,
     ) -> None:
-        if not ttl > 0 or delay < 0 or (timeout or 0) < 0:
+        has_negative_time = delay < 0 or (timeout is not None and timeout < 0)
+        if not ttl > 0 or has_negative_time:
             raise ValueError("ttl must be positive, and timeout and delay must not be negative")
-        self.name, self.key, self.token, self.holder_token = to_text(name), "", 0, 0
+        self.name = to_text(name)
+        self.key, self.token, self.holder_token = "", 0, 0  # The grant sets these.
         self._connection = connection
         self._request = {"name": encode(name), **mode}
         self._ttl, self._timeout, self._delay = ttl, timeout, delay
-        self._loop: asyncio.AbstractEventLoop | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None  # It is None until the wait begins.
         self._lease: Lease | None = None
         self._changed = asyncio.Event()
         self._owner: object = None  # A weak reference to the blocking lock, until the release.
@@ -83,8 +85,8 @@ class Lock(Writer):
         )
         self._inside: asyncio.Task[Any] | None = None  # The task in `async with`.
         self._was_entered = False
-        self._earlier_cancels = 0
-        self._has_cancelled = False
+        self._earlier_cancels = 0  # Those of that task before the block.
+        self._has_cancelled = False  # A loss has cancelled that task.
 
     @property
     def is_held(self) -> bool:
@@ -148,7 +150,8 @@ class Lock(Writer):
             is_own_cancel = task.uncancel() <= self._earlier_cancels
         await self.release()
         is_cancel = isinstance(error, asyncio.CancelledError)
-        if self.loss and (not error or isinstance(error, Fenced) or (is_cancel and is_own_cancel)):
+        follows_from_loss = isinstance(error, Fenced) or (is_cancel and is_own_cancel)
+        if self.loss and (not error or follows_from_loss):
             raise self.loss from error
 
     def __repr__(self) -> str:
@@ -194,7 +197,8 @@ class Lock(Writer):
         connection, check = self._connection, self._check_wanted
         check()
         lease = self._lease or await connection.leases.grant(self._ttl, self._delay, self._notify)
-        self._lease, manner = lease, "try_only" if self._timeout == 0 else "queue_only"
+        self._lease = lease
+        manner = "try_only" if self._timeout == 0 else "queue_only"
         request = {**self._request, "lease": str(lease.id), manner: True}
         response = await connection.call("pawl/lock/acquire", request, check=check)
         if "token" not in response:
@@ -206,13 +210,15 @@ class Lock(Writer):
             if connection.leases.evidence_left(lease) <= self._ttl / 3:
                 return
             # After a pause or an outage, a grant may be old. It then waits for a renewal.
-            if lease.holder_token and lease.time_left() > self._ttl / 3:
+            if lease.is_granted and lease.time_left() > self._ttl / 3:
                 self.key, self.holder_token = decode(response["key"]), lease.holder_token
                 self.token = lease.token
                 return
             if lease.error:
                 raise lease.error
-            if (left := deadline + (connection.timeout if lease.holder_token else 0) - now()) <= 0:
+            time_for_renewal = connection.timeout if lease.is_granted else 0
+            left = deadline + time_for_renewal - now()
+            if left <= 0:
                 return
             await next_change(self._changed, left)
         self._drop_lease()
@@ -230,12 +236,13 @@ class Lock(Writer):
 
     def _drop_lease(self) -> None:
         lease, self._lease = self._lease, None
-        # The delay is for a holder that has lost contact: its lease must run out.
+        if not lease:
+            return
         has_lost_contact = self.loss in (self._expiry, self._no_evidence)
-        if lease and not (self._delay and has_lost_contact):
-            self._revocation = self._connection.revoke(lease)
-        elif lease:
+        if self._delay and has_lost_contact:  # The delay is for this case: the lease must run out.
             self._connection.leases.forget(lease)
+        else:
+            self._revocation = self._connection.revoke(lease)
 
     # ---- the end
 
@@ -265,13 +272,18 @@ class Lock(Writer):
             log.warning("the leader of %r has failed after its loss", self.name, exc_info=error)
 
     def _notice_loss(self) -> None:
-        if self.token and (lease := self._lease) and not self._ends:
-            if lease.time_left() <= 0:
-                self._end(self._expiry)
-            elif reason := lease.end or self._connection.end:
-                self._end(self._lost(str(reason)))
-            elif self._connection.leases.evidence_left(lease) <= 0:
-                self._end(self._no_evidence)
+        """End a held lock if there is any sign of its loss. Any thread may call this."""
+        if not self.token:
+            return
+        lease = self._lease  # The event loop may drop it meanwhile.
+        if not lease or self._ends:
+            return
+        if lease.time_left() <= 0:
+            self._end(self._expiry)
+        elif reason := lease.end or self._connection.end:
+            self._end(self._lost(str(reason)))
+        elif self._connection.leases.evidence_left(lease) <= 0:
+            self._end(self._no_evidence)
 
     def _end(self, loss: LockLost | None) -> None:
         if not self._ends:
@@ -290,11 +302,13 @@ class Lock(Writer):
         self._announce_end()
 
     async def _look_up_break(self, loss: LockLost) -> None:
+        """Put the reason of a break into `loss`, if the history of the key has one."""
         with suppress(PawlError, LookupError, asyncio.TimeoutError):
             async with time_limit(min(self._connection.timeout, self._ttl) / 3):
                 body = {"key": encode(self.key), "limit": 1}
                 page = await self._connection.call("pawl/history/changes", body)
-            if (value := decode(page["changes"][0]["kv"]["value"])).startswith(_RESERVED):
+            value = decode(page["changes"][0]["kv"]["value"])
+            if value.startswith(_RESERVED):
                 loss.args = self._lost(value.removeprefix(_RESERVED)).args
 
     def _announce_end(self) -> None:

@@ -33,11 +33,16 @@ class Members:
             return
         numbers = range(route.number + 1, route.number + 1 + len(self._members))
         routes = [Route(self._members, number) for number in numbers]
-        self.route = min(routes, key=lambda one: (one.member.is_silent, one.member in self._probes))
-        # Other machines may have died with this one. Their waits must not add up.
+        self.route = min(routes, key=self._doubts)
         for other in routes:
-            if other.member.is_silent or (route.member.is_silent and other is not self.route):
+            # Other machines may have died with this one. Their waits must not add up.
+            may_be_dead_too = route.member.is_silent and other is not self.route
+            if other.member.is_silent or may_be_dead_too:
                 self._probe(other, keeps_connection=False)
+
+    def _doubts(self, route: Route) -> tuple[bool, bool]:
+        """Return a key that sorts the silent members last, after those with an open probe."""
+        return route.member.is_silent, route.member in self._probes
 
     def _watch(self, route: Route) -> None:
         if route.member not in self._watched:
@@ -46,12 +51,15 @@ class Members:
 
     async def _probe_while_waiting(self, route: Route) -> None:
         member = route.member
-        while (since := member.waiting_since()) < math.inf:
+        while member.waiting_since() < math.inf:
             pause = member.pause()
-            if (left := max(since, member.heard_at) + pause * 2**member.n_probes - now()) > 0:
-                await asyncio.sleep(min(left, pause))  # A prompt response ends the doubling.
+            quiet_since = max(member.waiting_since(), member.heard_at)
+            until_probe = quiet_since + pause * 2**member.n_probes - now()
+            if until_probe > 0:
+                await asyncio.sleep(min(until_probe, pause))  # A prompt response ends the doubling.
                 continue
-            route = self.route if self.route.member is member else route
+            if self.route.member is member:  # The client may have come back by a newer route.
+                route = self.route
             if await self._responds(route):
                 continue
             log.debug("%s is silent", member.url)

@@ -14,6 +14,11 @@ from ._leases import ENDED, Lease
 from ._types import Data, KeyValue, encode, first_pair, revision_of, to_text
 
 
+def _no_lease(ttl: float) -> Lease:
+    """Return what a registration has before its grant and after its end: an ended lease, id 0."""
+    return Lease(0, ttl, 0, end=ENDED)
+
+
 class Registration:
     """A key that is renewed, and put back after a loss. From `Client.register()`.
 
@@ -28,8 +33,8 @@ class Registration:
             raise ValueError("ttl must be positive")
         self._connection, self._key, self._value = connection, to_text(key), encode(value)
         self._mirror = Mirror(connection, {"key": encode(key)})
-        self._lease = Lease(0, ttl, 0, end=ENDED)
-        self._revision = 0
+        self._lease = _no_lease(ttl)
+        self._revision = 0  # That of the newest known state of the key; 0 before the first.
         self._stored: KeyValue | None = None  # The key at that revision, if it exists.
         self._registered = Flag(connection)
         self._writing, self._changed = asyncio.Lock(), asyncio.Event()
@@ -40,7 +45,8 @@ class Registration:
     def is_registered(self) -> bool:
         """Whether the key exists and belongs to this registration, as far as it can know."""
         lease, stored = self._lease, self._stored
-        return bool(stored and stored.lease == lease.id and not lease.end and lease.time_left() > 0)
+        is_own = stored is not None and stored.lease == lease.id
+        return is_own and not lease.end and lease.time_left() > 0
 
     def on_change(self, listener: Listener) -> None:
         """Call `listener` with False at each loss of the key, and with True when it is back."""
@@ -106,6 +112,7 @@ class Registration:
             raise
 
     async def _put_back(self) -> None:
+        """Do the next step that a lost key needs, or else wait for a change."""
         if self._lease.end:
             await self._grant()
         elif not self._stored:
@@ -149,6 +156,7 @@ class Registration:
             self._registered.set(self.is_registered)
 
     def _end(self) -> asyncio.Task[None] | None:
+        """Stop all work. Return the task that revokes the lease, if there is a lease."""
         if isinstance(self._connection.end, OtherCluster) and not self._is_closed:
             self._registered.set(False)
         self._is_closed = True
@@ -156,5 +164,5 @@ class Registration:
         self._mirror.close()
         for loop in self._loops:
             loop.stop()
-        lease, self._lease = self._lease, Lease(0, self._lease.ttl, 0, end=ENDED)
+        lease, self._lease = self._lease, _no_lease(self._lease.ttl)
         return self._connection.revoke(lease) if lease.id else None

@@ -12,7 +12,10 @@ from ._base import log
 
 Path = str | os.PathLike[str]
 
-_ENDPOINT = re.compile(r"(?:(https?)://)?(\[[\w:.%]+\]|[\w.-]+)(?::(\d{1,5}))?/?", re.ASCII)
+_PORT = 2379
+_ENDPOINT = re.compile(
+    r"(?:(?P<scheme>https?)://)?(?P<host>\[[\w:.%]+\]|[\w.-]+)(?::(?P<port>\d{1,5}))?/?", re.ASCII
+)
 
 
 @dataclass(frozen=True)
@@ -73,18 +76,21 @@ def _parse_endpoint(text: str, wants_tls: bool) -> str:
     if text.startswith("unix:"):
         return "unix://" + os.path.abspath(text.removeprefix("unix:").removeprefix("//"))
     match = _ENDPOINT.fullmatch(text)
-    if not match or not 0 < int(match[3] or 2379) < 65536:
+    if not match or not 0 < int(match["port"] or _PORT) < 65536:
         raise ValueError(
             f"endpoint {text!r} is not HOST:PORT, http://HOST:PORT, https://HOST:PORT or "
             "unix://PATH (write an IPv6 address as [::1]:2379)"
         )
-    return f"{match[1] or ('https' if wants_tls else 'http')}://{match[2]}:{match[3] or 2379}"
+    default_scheme = "https" if wants_tls else "http"
+    return f"{match['scheme'] or default_scheme}://{match['host']}:{match['port'] or _PORT}"
 
 
 def _reloading_context(files: list[str], skips_verify: bool) -> ssl.SSLContext:
     """Return a context that gives each connection the present files, or the last good ones."""
-    ca, cert, key = (file and str(pathlib.Path(file).absolute()) for file in files)
-    good, loaded = _tls_context(ca, cert, key, skips_verify), list[bytes]()
+    # The program may change its directory.
+    ca, cert, key = (str(pathlib.Path(file).absolute()) if file else "" for file in files)
+    good = _tls_context(ca, cert, key, skips_verify)
+    loaded: list[bytes] = []  # The contents of the files at the last good reload.
 
     def wrap_bio(*arguments: Any, **options: Any) -> ssl.SSLObject:
         nonlocal good, loaded

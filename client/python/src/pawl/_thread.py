@@ -24,11 +24,14 @@ from ._types import T
 
 
 class _Loop(asyncio.SelectorEventLoop):
+    """An event loop that counts its turns, so that other threads can see whether it is blocked."""
+
     def __init__(self) -> None:
         self.pid, self.turns = os.getpid(), 0
         # A forked child shares the parent's epoll, and would change it when it exits.
         selector: Any = getattr(selectors, "PollSelector", selectors.SelectSelector)()
-        self._select, selector.select = selector.select, self._turn
+        self._select = selector.select
+        selector.select = self._turn
         super().__init__(selector)
 
     def _turn(self, timeout: float | None) -> object:
@@ -47,7 +50,9 @@ class _Tracer:
         self._previous = greenlet.settrace(self)
 
     def swap(self, ours: object) -> None:
-        loop, self.hidden[ours] = self.hidden.get(ours), asyncio._get_running_loop()
+        """Exchange the running loop with the hidden one, as our greenlet is entered or left."""
+        loop = self.hidden.get(ours)
+        self.hidden[ours] = asyncio._get_running_loop()
         asyncio._set_running_loop(loop)
 
     def __call__(self, event: str, origin_and_target: tuple[object, object]) -> None:
@@ -62,12 +67,13 @@ class LoopThread:
     """An event loop in a daemon thread. `cleanup` runs at the close, or when the process exits."""
 
     def __init__(self, cleanup: Callable[[], Coroutine[Any, Any, None]], timeout: float) -> None:
-        self._cleanup, self._patience = cleanup, min(max(timeout, 1), 3600)
+        self._cleanup = cleanup
+        self._patience = min(max(timeout, 1), 3600)  # Seconds without a turn mean a blocked loop.
         self._loop = _Loop()
         self._hub = 0  # The thread id of the greenlet that schedules all others.
         self._is_closed = False
         self._closing = asyncio.Event()
-        self._running = threading.Lock()
+        self._running = threading.Lock()  # It is held until the thread ends.
         self._running.acquire()
         _thread.start_new_thread(self._main, ())
         atexit.register(self.close)
@@ -85,7 +91,8 @@ class LoopThread:
         """Have the loop call `function`. Return False if the client is closed or forked."""
         with suppress(RuntimeError):  # The loop is closed.
             if not self.is_forked and not self._is_closed:
-                return bool(self._loop.call_soon_threadsafe(function))
+                self._loop.call_soon_threadsafe(function)
+                return True
         return False
 
     def run(self, work: Coroutine[Any, Any, T], *, is_wait: bool = False) -> T:
@@ -95,26 +102,36 @@ class LoopThread:
             raise NotApplied("this destructor or handler has interrupted the client's own thread")
         done = threading.Lock()
         done.acquire()
-        started: list[asyncio.Task[T]] = []
+        task: asyncio.Task[T] | None = None  # It stays None if the loop ends first.
 
         def start() -> None:
-            started.append(asyncio.create_task(work))
-            started[0].add_done_callback(lambda _: done.release())
+            nonlocal task
+            task = asyncio.create_task(work)
+            task.add_done_callback(lambda _: done.release())
+
+        def cancel() -> None:
+            if task:
+                task.cancel()
 
         try:
             is_stuck = self.post(start) and not self._wait(done, is_wait)
-            if is_stuck and (started or not self._loop.is_closed()):
-                raise MaybeApplied("the client's thread is blocked, or an exception has ended it")
+            if is_stuck:
+                may_have_run = task is not None or not self._loop.is_closed()
+                if may_have_run:
+                    raise MaybeApplied(
+                        "the client's thread is blocked, or an exception has ended it"
+                    )
         except BaseException:
-            self.post(lambda: started and started[0].cancel())
+            self.post(cancel)
             raise
-        if not started:
+        if not task:
             work.close()
             self.check_process()
             raise NotApplied("the client is closed")
-        return started[0].result()
+        return task.result()
 
     def wait_if_open(self, work: Coroutine[Any, Any, T]) -> T | None:
+        """Run a wait without a limit. Return None if the client is closed or forked."""
         try:
             return self.run(work, is_wait=True)
         except NotApplied as error:
@@ -126,9 +143,11 @@ class LoopThread:
         """Run `end`, and wait for it where that is possible. Nothing cancels it."""
         done = threading.Lock()
         done.acquire()
-        if self.post(
-            lambda: asyncio.create_task(end()).add_done_callback(lambda _: done.release())
-        ):
+
+        def start() -> None:
+            asyncio.create_task(end()).add_done_callback(lambda _: done.release())
+
+        if self.post(start):
             self._wait(done)
 
     def close(self) -> None:
@@ -140,14 +159,16 @@ class LoopThread:
             atexit.unregister(self.close)
 
     def _may_block(self) -> bool:
+        """A destructor or handler may run in the loop or in the hub, which must never wait."""
         is_loop = isinstance(asyncio._get_running_loop(), _Loop)
         return not is_loop and _thread.get_ident() != self._hub
 
     def _wait(self, done: threading.Lock, is_endless: bool = False) -> bool:
         """Acquire `done`. Give up if the loop is blocked, as by a mutex that the caller holds."""
-        turns = -1
+        turns = None  # Those of the loop before the last wait.
         while self._may_block() and not self._loop.is_closed():
-            if turns == self._loop.turns and not is_endless:
+            is_blocked = turns == self._loop.turns
+            if is_blocked and not is_endless:
                 break
             turns = self._loop.turns
             if done.acquire(timeout=self._patience * 1.1):
@@ -160,11 +181,22 @@ class LoopThread:
             threading._shutdown()  # type: ignore[attr-defined]
             self.close()
 
-    def _main(self) -> None:
+    def _hide_from_greenlets(self) -> None:
+        """Do nothing in a real thread, whose greenlet has no parent."""
         greenlet = sys.modules.get("greenlet")
-        if greenlet and (current := greenlet.getcurrent()).parent:
-            self._hub, tracer = id(current.parent), greenlet.gettrace()
-            (tracer if isinstance(tracer, _Tracer) else _Tracer(greenlet)).swap(current)
+        if not greenlet:
+            return
+        current = greenlet.getcurrent()
+        if not current.parent:
+            return
+        self._hub = id(current.parent)
+        tracer = greenlet.gettrace()
+        if not isinstance(tracer, _Tracer):
+            tracer = _Tracer(greenlet)
+        tracer.swap(current)
+
+    def _main(self) -> None:
+        self._hide_from_greenlets()
         try:
             serving = self._loop.create_task(self._serve())
             while not serving.done():

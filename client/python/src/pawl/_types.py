@@ -243,7 +243,8 @@ def encode_compare(compare: Compare) -> Json:
     operand = compare.operand
     if compare.field not in _TARGETS or compare.operator not in _OPERATORS:
         raise ValueError(f"{compare}: use one of {list(_TARGETS)} and one of {list(_OPERATORS)}")
-    if isinstance(operand, int) == (compare.field == "value"):
+    needs_number = compare.field != "value"
+    if isinstance(operand, int) != needs_number:
         raise TypeError(f"{compare}: a value is str or bytes, and the other fields are int")
     return {
         "key": encode(compare.key),

@@ -16,7 +16,8 @@ if TYPE_CHECKING:
     from ._connection import Connection, Loop
 
 _BACKLOG = 100  # The unread revisions at which a watch leaves the stream, until they are read.
-_REOPEN_PAUSE = 0.05
+_REOPEN_PAUSE = 0.05  # The seconds in which new watches gather for one new stream.
+_ALL_WATCHES = -1  # The id in a heartbeat.
 _HURRY = 1  # The seconds for which a stream that must catch up has quick heartbeats, at least.
 
 
@@ -26,24 +27,40 @@ def _is_refusal(end: Json) -> bool:
 
 
 class Watch:
-    """The changes of a range of keys after `position`, for one consumer."""
+    """The changes of a range of keys after `position`, for one consumer.
+
+    It *runs* once the present stream has created it, and has *caught up* when it has all changes
+    up to the revision of that time.
+    """
 
     def __init__(self, connection: "Connection", keys: Json, position: int = 0) -> None:
         self._connection, self._watches = connection, connection.watches
         self.keys, self.position = keys, position
         self.id = 0  # It is 0 while the watch is not in the stream.
-        self.created_at = math.inf  # The revision at which the present stream has created it.
+        self.created_at: int | None = None  # The revision at which it began to run, if it runs.
         self.changed = asyncio.Event()
         self._unread: deque[list[Json]] = deque()
-        self._end: Json | PawlError | None = None
-        self._refusals = 0
-        self._current_at, self._stale_since = time.time(), 0.0  # These are times of day.
+        self._end: Json | PawlError | None = None  # The message or error that has ended it.
+        self._refusals = 0  # Those since it was last current.
+        self._current_at = time.time()  # The time of day at which it was last known to be current.
+        self._stale_since: float | None = None  # That time, once it has left the stream.
 
     @property
-    def stale_since(self) -> float:
-        """The time of day at which the consumer was last current, or 0. Any thread may ask."""
-        last = self._current_at
-        return self._stale_since or (last if time.time() - last > self._connection.silence else 0)
+    def is_running(self) -> bool:
+        return self.created_at is not None
+
+    @property
+    def has_caught_up(self) -> bool:
+        return self.created_at is not None and self.position >= self.created_at
+
+    @property
+    def stale_since(self) -> float | None:
+        """The time of day at which the consumer was last current, or None. Any thread may ask."""
+        current_at, stale_since = self._current_at, self._stale_since
+        if stale_since is not None:
+            return stale_since
+        is_silent = time.time() - current_at > self._connection.silence
+        return current_at if is_silent else None
 
     async def probe(self) -> None:
         """Read one key. That renews the login, or fails with a named error."""
@@ -67,15 +84,18 @@ class Watch:
                 await self._skip_gap(end)
             else:
                 self._watches.add(self)
-                if self.position >= self.created_at:
-                    self._stale_since = self._refusals = 0
+                if self.has_caught_up:
+                    self._stale_since = None
+                    self._refusals = 0
                 await next_change(self.changed)
         return self._unread.popleft()
 
     def close(self, end: Json | PawlError | None = None) -> None:
         """Leave the stream. `next()` acts on `end`, and enters the stream again."""
-        self._end, self.created_at = end, math.inf
-        self._stale_since = self._stale_since or self._current_at
+        self._end = end
+        self.created_at = None
+        if self._stale_since is None:
+            self._stale_since = self._current_at
         self._watches.remove(self)
         self.changed.set()
 
@@ -85,7 +105,7 @@ class Watch:
             self.close(message)
         elif message.get("created"):
             self.created_at = revision_of(message)
-        elif not events and self.created_at < math.inf:
+        elif not events and self.is_running:  # It is a heartbeat.
             self.position = max(self.position, revision_of(message))
         elif len(self._unread) >= _BACKLOG:
             self.close()
@@ -93,11 +113,12 @@ class Watch:
             for revision, group in itertools.groupby(events, lambda one: one["kv"]["mod_revision"]):
                 self._unread.append(list(group))
                 self.position = int(revision)
-        if self.position >= self.created_at:
+        if self.has_caught_up:
             self._current_at = time.time()
         self.changed.set()
 
     async def _skip_gap(self, end: Json) -> None:
+        """Go on after changes that cannot be had any more. Only a subclass can do that."""
         if "compact_revision" in end:
             raise Compacted(f"the changes after revision {self.position} are compacted")
         raise NotApplied(f"the changes end at revision {self.position}: {end.get('cancel_reason')}")
@@ -117,10 +138,10 @@ class Watches:
         self._loop: Loop | None = None
         # The rest describes the present stream.
         self._opened_at = 0.0
-        self._uncreated: deque[int] = deque()
+        self._uncreated: deque[int] = deque()  # The ids that await "created", in their order.
         self._is_hurried, self._has_caught_up = False, True
         self._outdated = asyncio.Event()  # Its watches are not the wanted ones.
-        self._may_end = asyncio.Event()
+        self._may_end = asyncio.Event()  # It has served its watches, or has ended.
         connection.on_end.add(self._close_all)
 
     def add(self, watch: Watch) -> None:
@@ -134,17 +155,19 @@ class Watches:
         if self._watches.pop(watch.id, None):
             watch.id = 0
             self._outdated.set()
-            if self._is_hurried and not self._uncreated and not any(self._running()):
+            is_empty = not self._uncreated and not any(self._running())
+            if self._is_hurried and is_empty:
                 self._may_end.set()  # A stream without watches has no heartbeats.
 
     def _running(self) -> Iterator[Watch]:
-        return (watch for watch in self._watches.values() if watch.created_at < math.inf)
+        return (watch for watch in self._watches.values() if watch.is_running)
 
     def _close_all(self, error: PawlError | None = None) -> None:
         for watch in list(self._watches.values()):
             watch.close(error)
 
     async def _run(self) -> None:
+        """Open one stream after the other, for as long as there are watches."""
         while self._watches:
             stream = self._connection.spawn(self._stream(self._begin()))
             stream.add_done_callback(self._notice_end)
@@ -163,32 +186,36 @@ class Watches:
 
     def _begin(self) -> list[Json]:
         """Forget the previous stream, and return the requests of the next."""
-        self._is_hurried, self._has_caught_up = not self._has_caught_up, False
-        self._opened_at, self._uncreated = now(), deque(self._watches)
+        self._is_hurried = not self._has_caught_up
+        self._has_caught_up = False
+        self._opened_at = now()
+        self._uncreated = deque(self._watches)
         self._outdated.clear()
         self._may_end.clear()
         body = []
         for watch in self._watches.values():
-            watch.created_at = math.inf
+            watch.created_at = None
             request = {**watch.keys, "watch_id": watch.id, "start_revision": watch.position + 1}
             body.append({"create_request": request})
         return body
 
     async def _stream(self, body: list[Json]) -> None:
         heartbeat = _REOPEN_PAUSE if self._is_hurried else math.inf
-        self._close_all(
-            await self._connection.stream(self._channel, "watch", body, self._receive, heartbeat)
+        error = await self._connection.stream(
+            self._channel, "watch", body, self._receive, heartbeat
         )
+        self._close_all(error)
 
     def _notice_end(self, stream: object) -> None:
         self._may_end.set()
         self._outdated.set()
 
     def _receive(self, message: Json) -> None:
-        is_created, number = message.get("created"), int(message.get("watch_id", 0))
-        is_heartbeat = number == -1 and not is_created
-        if is_created:  # A refusal has no id.
+        if message.get("created"):  # A refusal has no id, but these messages come in order.
             number = self._uncreated.popleft()
+        else:
+            number = int(message.get("watch_id", 0))
+        is_heartbeat = number == _ALL_WATCHES
         if is_heartbeat:
             for watch in list(self._running()):
                 watch.receive(message)
@@ -205,5 +232,5 @@ class Watches:
         if "events" in message:  # A long backlog must not starve the new watches either.
             return now() > self._opened_at + _HURRY
         if is_heartbeat:
-            return all(watch.position >= watch.created_at for watch in self._running())
+            return all(watch.has_caught_up for watch in self._running())
         return not any(self._running())

@@ -144,7 +144,8 @@ class Client(_keys.Writer):
             Unsupported: The server is not pawl.
             NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
         """
-        return next(iter(await self._inspect(name, 1)), None)
+        entries = await self._inspect(name, 1)
+        return entries[0] if entries else None
 
     async def lead(
         self,
@@ -197,7 +198,8 @@ class Client(_keys.Writer):
         with closing(_keys.Mirror(self._connection, queue)) as mirror:
             await self._connection.persist("an observer has not begun", mirror.read)
             while True:
-                yield (leader := _leader(name, mirror))
+                leader = _leader(name, mirror)
+                yield leader
                 while _leader(name, mirror) == leader:
                     await mirror.advance()
 
@@ -213,7 +215,8 @@ class Client(_keys.Writer):
             await self._connection.persist("a watch has not begun", watch.probe)
             while True:
                 for event in await watch.next():
-                    if (pair := types.parse_pair(event["kv"])).mod_revision > after:
+                    pair = types.parse_pair(event["kv"])
+                    if pair.mod_revision > after:  # The probe may have lowered the position.
                         value = None if event.get("type") == "DELETE" else pair.value
                         yield Event(pair.key, pair.mod_revision, value)
 
@@ -250,18 +253,21 @@ class Client(_keys.Writer):
 
     async def _inspect(self, name: Data, limit: int) -> list[LockEntry]:
         body = {"name": encode(name), "limit": limit}
+        response = await self._connection.call("pawl/lock/inspect", body)
         return [
             LockEntry(int(entry["token"]), decode(entry.get("owner", "")), "holds" in entry)
-            for entry in (await self._connection.call("pawl/lock/inspect", body)).get("entries", ())
+            for entry in response.get("entries", ())
         ]
 
 
+def _is_candidate(name: Data, pair: KeyValue) -> bool:
+    """Return whether a key is named "NAME/<its lease in hex>"."""
+    own_key = b"%b/%x" % (types.to_bytes(name), pair.lease)
+    return pair.lease != 0 and types.to_bytes(pair.key) == own_key
+
+
 def _leader(name: Data, mirror: _keys.Mirror) -> KeyValue | None:
-    candidates = (
-        pair
-        for pair in mirror.pairs.values()
-        if pair.lease and types.to_bytes(pair.key) == b"%b/%x" % (types.to_bytes(name), pair.lease)
-    )
+    candidates = (pair for pair in mirror.pairs.values() if _is_candidate(name, pair))
     return min(candidates, key=lambda pair: pair.create_revision, default=None)
 
 
@@ -308,7 +314,7 @@ class View:
     def stale_since(self) -> datetime | None:
         """When the view was last known to be current. None while it is."""
         since = self._mirror.stale_since
-        return datetime.fromtimestamp(since, timezone.utc) if since else None
+        return None if since is None else datetime.fromtimestamp(since, timezone.utc)
 
     async def wait(self, after: int, timeout: float | None = None) -> Snapshot | None:
         """Return a snapshot whose revision is above `after`, as soon as there is one.
@@ -357,7 +363,7 @@ class View:
             while True:
                 await self._mirror.advance(to_newest=True)
                 self._snapshot = Snapshot(self._mirror.pairs, self._mirror.revision)
-                self._changed.set()
+                self._changed.set()  # This wakes the present waiters, and no later ones.
                 self._changed.clear()
         except PawlError as error:
             self._error = error
