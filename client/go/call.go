@@ -43,6 +43,31 @@ type response[T any] interface {
 	GetHeader() *pb.ResponseHeader
 }
 
+// attemptLimit returns the time for one attempt. A member that hangs may use a third of the time of a call.
+func (c *Client) attemptLimit(ctx context.Context) time.Duration {
+	limit := c.timeout / 3
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, max(time.Until(deadline)/3, 250*time.Millisecond))
+	}
+	return limit
+}
+
+// beforeAttempt returns why the next attempt of r must not be made, or nil.
+func (c *Client) beforeAttempt(ctx context.Context, r *request, inDoubt bool) error {
+	if r.prepare != nil && !inDoubt {
+		if err := r.prepare(); err != nil {
+			return err
+		}
+	}
+	if c.ctx.Err() != nil && !r.isCleanup {
+		return context.Cause(c.ctx)
+	}
+	if ctx.Err() != nil {
+		return reason(ctx)
+	}
+	return nil
+}
+
 // call is the retry loop of all requests. It alone decides on ErrMaybeApplied:
 // once an attempt may have been applied, only a response that covers all
 // attempts makes the outcome known.
@@ -51,32 +76,20 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 	if r.deadline.IsZero() {
 		r.deadline = time.Now().Add(c.timeout)
 	}
-	// A member that hangs may use a third of the time.
-	limit := c.timeout / 3
-	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, max(time.Until(deadline)/3, 250*time.Millisecond))
-	}
-	inDoubt := false
+	limit := c.attemptLimit(ctx)
+	inDoubt := false // An attempt of a write may have been applied.
 	fail := func(err error) (*T, error) {
-		if inDoubt && ctx.Err() != nil {
+		switch {
+		case !inDoubt:
+			return nil, because(ErrNotApplied, err)
+		case ctx.Err() != nil:
 			return nil, fmt.Errorf("%w: %w", ErrMaybeApplied, ctx.Err())
-		} else if inDoubt { // err is not wrapped, since it may match ErrNotApplied.
+		default: // err is not wrapped, since it may match ErrNotApplied.
 			return nil, fmt.Errorf("%w: the last attempt ended with: %v", ErrMaybeApplied, err)
 		}
-		return nil, because(ErrNotApplied, err)
 	}
 	for failures := 1; ; failures++ {
-		var err error
-		if r.prepare != nil && !inDoubt {
-			err = r.prepare()
-		}
-		if err == nil && c.ctx.Err() != nil && !r.isCleanup {
-			err = context.Cause(c.ctx)
-		}
-		if err == nil && ctx.Err() != nil {
-			err = reason(ctx)
-		}
-		if err != nil {
+		if err := c.beforeAttempt(ctx, &r, inDoubt); err != nil {
 			return fail(err)
 		}
 
@@ -99,13 +112,14 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 		case f.outcome != outcomeNotApplied && r.isWrite:
 			inDoubt = true
 		}
-		if !f.mayRetry || inDoubt && r.isOnce {
+		mayApplyTwice := inDoubt && r.isOnce
+		if !f.mayRetry || mayApplyTwice {
 			return fail(because(f.kind, f.err))
 		}
 		// An attempt with almost no time left would probably end as "maybe applied".
-		pause := c.pauseAfter(f.err, failures, limit)
-		if time.Until(r.deadline) < pause+limit/8 {
-			c.noteUnserved(start, time.Until(r.deadline)+now()+limit/8) // The call counts with its whole timeout.
+		pause, margin := c.pauseAfter(f.err, failures, limit), limit/8
+		if left := time.Until(r.deadline); left < pause+margin {
+			c.noteUnserved(start, now()+left+margin) // The call counts with its whole timeout.
 			return fail(because(ErrUnavailable, f.err))
 		}
 		if !sleep(ctx, pause) && errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -121,7 +135,8 @@ func (c *Client) backoff(failures int, limit time.Duration) time.Duration {
 	if round == 0 {
 		return 0
 	}
-	return rand.N(min(25*time.Millisecond<<round, limit/2) + 1)
+	bound := min((25*time.Millisecond)<<round, limit/2)
+	return rand.N(bound + 1)
 }
 
 // pauseAfter is like backoff, but has no pause after a silent member was left.
@@ -135,12 +150,14 @@ func (c *Client) pauseAfter(err error, failures int, limit time.Duration) time.D
 // canPass reports whether a call that has failed may succeed later.
 func (c *Client) canPass(err error) bool {
 	hasLostLogin := c.clusterID.Load() != 0 && isNamed(err, "INVALID_AUTH_TOKEN", "AUTH_OLD_REVISION", "AUTH_FAILED")
-	return hasLostLogin || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrMaybeApplied) ||
-		isNamed(err, "NO_SPACE", "CORRUPT", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED", "SESSION_ENDED")
+	isUnserved := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrMaybeApplied)
+	isRefusedForNow := isNamed(err, "NO_SPACE", "CORRUPT", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED", "SESSION_ENDED")
+	return hasLostLogin || isUnserved || isRefusedForNow
 }
 
 // persist repeats f after each error that can pass, until ctx or the client ends.
 func (c *Client) persist(ctx context.Context, f func() error) error {
+	// f has tried all endpoints, so the count begins with a whole round, which has a pause.
 	for failures := len(c.links.endpoints); ; failures++ {
 		switch err := f(); {
 		case err == nil:
@@ -189,10 +206,12 @@ func (c *Client) attempt(ctx context.Context, lane lane, limit time.Duration, se
 			f.err = errSilent
 		}
 		// A short deadline of the program or a short TTL alone does not move the other lanes.
-		c.links.leave(lane, l, f.isTimeout && (now()-start >= c.timeout/4 || l.member.isSilent.Load()))
+		hasWaitedLong := now()-start >= c.timeout/4
+		allLanes := f.isTimeout && (hasWaitedLong || l.member.isSilent.Load())
+		c.links.leave(lane, l, allLanes)
 		c.noteUnserved(start, now())
 		f.err = fmt.Errorf("%s: %w", c.links.endpoints[l.endpoint].url, f.err)
-	default:
+	default: // A refusal shows that the member serves.
 		c.noteServed()
 	}
 	return f
@@ -251,12 +270,15 @@ func (c *Client) invoke(ctx context.Context, l *link, method string, in any, out
 	// The interceptors of the program's etcd client may repeat the request, and
 	// return only the last error. That says nothing about the earlier attempts.
 	onFinish := grpc.OnFinish(func(err error) {
-		wasRepeated = wasRepeated || last != nil && !classify(last, nil).needsLogin
+		if last != nil && !classify(last, nil).needsLogin {
+			wasRepeated = true
+		}
 		last = err
 	})
 	done := c.links.expect(l)
 	err := l.Invoke(ctx, method, in, out, grpc.Header(&header), grpc.Trailer(&trailer), grpc.Peer(&to), onFinish, anySize)
-	done(err == nil || len(trailer) > 0)
+	hasResponse := err == nil || len(trailer) > 0
+	done(hasResponse)
 	if err == nil {
 		if isOwnMethod(method) || len(header.Get("pawl-session")) > 0 {
 			c.isPawl.Store(true)
@@ -281,7 +303,8 @@ func (c *Client) checkCluster(out headed) *failure {
 		return &failure{err: errors.New("a response lacks its header"), kind: ErrNotApplied, outcome: outcomeUnknown, mayRetry: true}
 	}
 	id := out.GetHeader().GetClusterId()
-	if id == 0 || c.clusterID.CompareAndSwap(0, id) || c.clusterID.Load() == id {
+	c.clusterID.CompareAndSwap(0, id)
+	if id == 0 || c.clusterID.Load() == id {
 		return nil
 	}
 	err := fmt.Errorf("a response is from the cluster %x, not from %x", id, c.clusterID.Load())
@@ -328,6 +351,7 @@ func isNamed(err error, names ...string) bool {
 	return ok && slices.Contains(names, e.name)
 }
 
+// errTooMuch matches each error of a member with the code RESOURCE_EXHAUSTED.
 var errTooMuch = errors.New("resource exhausted")
 
 // A serverError also matches the error of rpctypes that has its text, for programs that test for those.
@@ -352,23 +376,38 @@ func isOwnMethod(method string) bool { return strings.HasPrefix(method, "/pawl."
 // method, only a member can refuse it for good: any other error is of a proxy, and may pass.
 func (c *Client) classify(method string, err error, trailer metadata.MD) *failure {
 	f := classify(err, trailer)
-	isServed := c.isPawl.Load() || c.clusterID.Load() != 0 && !isOwnMethod(method)
+	isReached := c.clusterID.Load() != 0
+	isServed := c.isPawl.Load() || (isReached && !isOwnMethod(method))
 	if isServed && !f.isOfMember {
 		f.kind, f.mayRetry, f.needsLogin = ErrNotApplied, true, false
 	}
 	return f
 }
 
+// statusOf returns the status for an error of gRPC, of a context, or of clientv3.
+func statusOf(err error) *status.Status {
+	if etcdErr, ok := errors.AsType[rpctypes.EtcdError](err); ok { // from a login of the program's client
+		return status.New(etcdErr.Code(), etcdErr.Error())
+	}
+	if s, ok := status.FromError(err); ok {
+		return s
+	}
+	return status.FromContextError(err)
+}
+
+// isRefusal reports whether a server uses a code only before it has changed anything.
+func isRefusal(code codes.Code) bool {
+	return code == codes.InvalidArgument || code == codes.FailedPrecondition || code == codes.NotFound || code == codes.OutOfRange
+}
+
 // classify interprets an error of gRPC. The result does not wrap it, because
 // clientv3 would replace an error that has a gRPC status.
 func classify(err error, trailer metadata.MD) *failure {
-	s, ok := status.FromError(err)
-	if etcdErr, isEtcd := errors.AsType[rpctypes.EtcdError](err); isEtcd { // from a login of the program's client
-		s = status.New(etcdErr.Code(), etcdErr.Error())
-	} else if !ok {
-		s = status.FromContextError(err)
+	s := statusOf(err)
+	code, text := s.Code(), s.Message()
+	for _, detail := range trailer.Get("pawl-detail") {
+		text += ": " + detail
 	}
-	code, text := s.Code(), strings.Join(append([]string{s.Message()}, trailer.Get("pawl-detail")...), ": ")
 	name := namesOfEtcd[s.Message()]
 	if values := trailer.Get("pawl-error"); len(values) > 0 {
 		name = values[0]
@@ -393,7 +432,7 @@ func classify(err error, trailer metadata.MD) *failure {
 		f.mayRetry = true
 	case code == codes.Unavailable, code == codes.DeadlineExceeded, code == codes.Canceled, code == codes.Internal:
 		f.mayRetry, f.outcome = true, outcomeUnknown
-	case code != codes.InvalidArgument && code != codes.FailedPrecondition && code != codes.NotFound && code != codes.OutOfRange:
+	case !isRefusal(code):
 		f.outcome = outcomeUnknown
 	}
 	// The trailers of pawl replace the class that was guessed from the error.

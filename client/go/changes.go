@@ -81,8 +81,9 @@ func (c *Client) advance(ctx context.Context, cur *cursor, consume func([]*mvccp
 		}
 		cur.fail()
 		cur.target = 0
+		hasEndedAgain := errors.Is(err, errWatchEnded) && endedAt == cur.revision
 		switch {
-		case err == nil, errors.Is(err, ErrCompacted), errors.Is(err, errWatchEnded) && endedAt == cur.revision:
+		case err == nil, errors.Is(err, ErrCompacted), hasEndedAgain:
 			return err
 		case errors.Is(err, errWatchEnded): // The read shows whether a permission is missing.
 			endedAt = cur.revision
@@ -93,6 +94,7 @@ func (c *Client) advance(ctx context.Context, cur *cursor, consume func([]*mvccp
 	}
 }
 
+// findTarget reads one key, to learn the revision of the cluster.
 func (c *Client) findTarget(ctx context.Context, cur *cursor) error {
 	out, err := c.read(ctx, &pb.RangeRequest{Key: cur.key, RangeEnd: cur.end, Limit: 1, KeysOnly: true})
 	if err == nil {
@@ -110,14 +112,15 @@ func (c *Client) watchOnce(ctx context.Context, cur *cursor, consume func([]*mvc
 	defer context.AfterFunc(ctx, w.close)()
 	for b := range w.batches {
 		w.bytes.Add(-b.bytes)
-		switch {
-		case ctx.Err() != nil:
+		if ctx.Err() != nil {
 			return ctx.Err()
-		case b.isCreated:
+		}
+		if b.isCreated {
 			cur.target = max(cur.target, b.revision)
-		case !consume(b.events):
-			return nil
-		default:
+		} else {
+			if !consume(b.events) {
+				return nil
+			}
 			cur.revision = max(cur.revision, b.revision)
 		}
 		if cur.revision >= cur.target {

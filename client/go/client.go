@@ -45,7 +45,7 @@ func Connect(cfg Config) (*Client, error) {
 		opening:  make(semaphore, 1),
 		slots:    slots{busy: make(semaphore, slotCount)},
 		leases: leases{
-			block:    1 + rand.Int64N(1<<(63-counterBits)-1),
+			block:    1 + rand.Int64N(blockMax),
 			counter:  rand.Int64N(1 << counterBits),
 			wake:     newSignal(),
 			queueing: make(semaphore, inFlightMax),
@@ -53,15 +53,7 @@ func Connect(cfg Config) (*Client, error) {
 			byID:     map[int64]*lease{},
 		},
 	}
-	var err error
-	if c.timeout < time.Millisecond {
-		err = fmt.Errorf("the timeout %v is shorter than a millisecond", c.timeout)
-	} else if c.usesEtcd {
-		c.links.endpoints, err = endpointsOfEtcd(cfg.Etcd)
-	} else if c.user, c.password, err = cfg.login(); err == nil {
-		c.links.endpoints, err = cfg.endpoints()
-	}
-	if err != nil {
+	if err := c.configure(cfg); err != nil {
 		return nil, fmt.Errorf("pawl: %w", err)
 	}
 	c.writer.client = c
@@ -73,6 +65,22 @@ func Connect(cfg Config) (*Client, error) {
 	c.OnConnection(warnOfOutage)
 	go c.renewLeases()
 	return c, nil
+}
+
+// configure checks cfg, and sets the login and the endpoints.
+func (c *Client) configure(cfg Config) (err error) {
+	if c.timeout < time.Millisecond {
+		return fmt.Errorf("the timeout %v is shorter than a millisecond", c.timeout)
+	}
+	if c.usesEtcd {
+		c.links.endpoints, err = endpointsOfEtcd(cfg.Etcd)
+		return err
+	}
+	if c.user, c.password, err = cfg.login(); err != nil {
+		return err
+	}
+	c.links.endpoints, err = cfg.endpoints()
+	return err
 }
 
 // Close releases the locks and registered keys of the client, ends its views and

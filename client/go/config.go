@@ -74,17 +74,23 @@ func endpointURL(endpoint string, hasTLS bool) (string, error) {
 	case hasScheme && (scheme == "unix" || scheme == "unixs"):
 		path, err := filepath.Abs(rest) // The program may change its directory.
 		return scheme + "://" + path, err
-	case hasScheme:
+	case hasScheme: // The check below decides on it.
 	case hasTLS:
 		text = "https://" + text
 	default:
 		text = "http://" + text
 	}
 	u, err := url.Parse(strings.TrimSuffix(text, "/"))
-	if err != nil || u.Hostname() == "" || u.Path != "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || !isHostURL(u) {
 		return "", fmt.Errorf("the endpoint %q is not [http[s]://]host[:port] or unix[s]://path", endpoint)
 	}
 	return u.Scheme + "://" + net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "2379")), nil
+}
+
+// isHostURL reports whether u is a URL of HTTP with a host and without a path.
+func isHostURL(u *url.URL) bool {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	return isHTTP && u.Hostname() != "" && u.Path == ""
 }
 
 func (cfg Config) endpoints() (endpoints []*endpoint, err error) {

@@ -15,3 +15,15 @@
 // Keys and values are strings, which may contain any bytes. All methods are
 // safe for concurrent use.
 package pawl
+
+// These notes are for readers of the source. docs/lock-protocol.md has the rules.
+//
+// A call is one request with all its attempts (call.go). An attempt uses the link
+// of its lane (link.go), which leads to a member: one address of an endpoint
+// (member.go, endpoint.go). A write also has a session (session.go). An error
+// "can pass" if a later call may succeed, so that waits and views go on after it.
+//
+// Three things run in the background: one loop renews all leases (lease.go), one
+// stream reports on all locks (follow.go), and one stream has all watches (watch.go).
+// Above a watch are a cursor (changes.go), a mirror (mirror.go), and then views,
+// observers and registrations.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -20,7 +21,7 @@ import (
 // Lead also returns if ctx ends, or a campaign fails for good, as with
 // [ErrDenied] or [ErrOtherCluster]. [TTL], [Delay] and [Timeout] apply to each campaign.
 func (c *Client) Lead(ctx context.Context, name, value string, f func(context.Context, *Lock) error, options ...LockOption) error {
-	options = append(options[:len(options):len(options)], func(o *lockOptions) {
+	options = append(slices.Clone(options), func(o *lockOptions) {
 		o.request.Campaign, o.request.Value = true, []byte(value)
 	})
 	for {
@@ -28,7 +29,9 @@ func (c *Client) Lead(ctx context.Context, name, value string, f func(context.Co
 		if err != nil {
 			return err
 		}
-		if err = l.run(ctx, f); !errors.Is(context.Cause(l.Context()), ErrLockLost) {
+		err = l.run(ctx, f)
+		wasLost := errors.Is(context.Cause(l.Context()), ErrLockLost)
+		if !wasLost {
 			return err
 		}
 	}
@@ -67,19 +70,15 @@ func (c *Client) Leader(ctx context.Context, name string) (*Leader, error) {
 func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[*Leader, error] {
 	return func(yield func(*Leader, error) bool) {
 		m := newMirror(prefixSpan(name + "/"))
-		last := Leader{Token: -1}
+		var last Leader
+		isFirst := true
 		err := c.maintain(ctx, m, func(bool) bool {
-			var leader Leader
-			for _, kv := range m.keys {
-				isCandidate := kv.Lease != 0 && kv.Key == name+"/"+strconv.FormatInt(kv.Lease, 16)
-				if isCandidate && (leader.Token == 0 || kv.CreateRevision < leader.Token) {
-					leader = Leader{kv.Value, kv.Key, kv.CreateRevision}
-				}
-			}
-			if leader == last {
+			leader, exists := leaderAmong(m.keys, name)
+			if !isFirst && leader == last {
 				return true
 			}
-			if last = leader; leader.Token == 0 {
+			last, isFirst = leader, false
+			if !exists {
 				return yield(nil, nil)
 			}
 			return yield(&leader, nil)
@@ -88,4 +87,16 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[*Leader, er
 			yield(nil, err)
 		}
 	}
+}
+
+// leaderAmong returns the oldest of the keys that are named "NAME/<their lease in hex>".
+func leaderAmong(keys map[string]KeyValue, name string) (leader Leader, exists bool) {
+	for _, kv := range keys {
+		isCandidate := kv.Lease != 0 && kv.Key == name+"/"+strconv.FormatInt(kv.Lease, 16)
+		isOldest := !exists || kv.CreateRevision < leader.Token
+		if isCandidate && isOldest {
+			leader, exists = Leader{kv.Value, kv.Key, kv.CreateRevision}, true
+		}
+	}
+	return leader, exists
 }

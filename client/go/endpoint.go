@@ -105,16 +105,22 @@ func (e *endpoint) setAddresses(addresses []net.IPAddr) {
 	e.members = members
 }
 
+// isSilent reports whether e has members, and all of them are silent.
 func (e *endpoint) isSilent() bool {
 	members := e.known()
-	return len(members) > 0 && !slices.ContainsFunc(members, func(m *member) bool { return !m.isSilent.Load() })
+	for _, m := range members {
+		if !m.isSilent.Load() {
+			return false
+		}
+	}
+	return len(members) > 0
 }
 
 // resolve returns the members of e, or the last ones if the lookup fails or is
 // slow. The lookup outlasts ctx, so that a slow one serves the next search.
 func (e *endpoint) resolve(ctx context.Context) ([]*member, error) {
 	if e.host == "" {
-		e.setAddresses([]net.IPAddr{{}})
+		e.setAddresses([]net.IPAddr{{}}) // There is one member, and dial ignores its address.
 		return e.known(), nil
 	}
 	done := make(chan error, 1)

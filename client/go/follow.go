@@ -64,7 +64,8 @@ func (l *lease) hold() (_ *Lock, isGranted bool) {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
 	p := l.place
-	if !p.isGranted || l.ctx.Err() != nil || min(l.validUntil(), l.evidentUntil())-now() < l.ttl/3 {
+	isAboutToEnd := min(l.validUntil(), l.evidentUntil())-now() < l.ttl/3
+	if !p.isGranted || l.ctx.Err() != nil || isAboutToEnd {
 		return nil, p.isGranted
 	}
 	l.isTimed = true
@@ -73,18 +74,28 @@ func (l *lease) hold() (_ *Lock, isGranted bool) {
 	return lock, true
 }
 
+// isQueued reports whether l belongs to a lock, and Acquire has responded. It needs leases.mu.
+func (l *lease) isQueued() bool { return l.place != nil && l.place.token != 0 }
+
 // applyReport grants or ends the place of l, if it has one. It needs leases.mu.
 func (l *lease) applyReport() {
 	p := l.place
-	if p == nil || p.token == 0 || p.isGone || l.ctx.Err() != nil {
+	if !l.isQueued() || p.isGone || l.ctx.Err() != nil {
 		return
 	}
-	switch report := p.reports[p.token]; {
-	case report == nil && p.token > l.client.leases.listed:
-	case report == nil && l.isTimed:
-		p.isGone = true
-		go l.explainLoss(p.key)
-	case report == nil, report.Ended && len(report.Reason) == 0:
+	report := p.reports[p.token]
+	if report == nil {
+		isMissingFromList := p.token <= l.client.leases.listed
+		if isMissingFromList && l.isTimed { // Only a holder needs the reason.
+			p.isGone = true
+			go l.explainLoss(p.key)
+		} else if isMissingFromList {
+			l.end(errKeyGone)
+		}
+		return
+	}
+	switch {
+	case report.Ended && len(report.Reason) == 0:
 		l.end(errKeyGone)
 	case report.Ended:
 		l.end(fmt.Errorf("%w: %s", ErrLockLost, report.Reason))
@@ -98,7 +109,8 @@ func (l *lease) applyReport() {
 // briefly asks the member that has just responded for the reason of a break.
 func (l *lease) explainLoss(key string) {
 	defer l.end(errKeyGone)
-	defer time.AfterFunc(min(l.client.timeout/3, l.ttl/10), func() { l.end(errKeyGone) }).Stop()
+	timer := time.AfterFunc(min(l.client.timeout/3, l.ttl/10), func() { l.end(errKeyGone) })
+	defer timer.Stop()
 	in := &changesRequest{Key: []byte(key), Limit: 1}
 	out, err := call[changesResponse](l.ctx, l.client, request{method: "/pawl.v1.History/Changes", in: in, lane: laneLeases})
 	if err == nil && len(out.Changes) > 0 && out.Changes[0].Deleted {
@@ -114,10 +126,14 @@ func (c *Client) followLocks() {
 		_ = s.SendMsg(&followRequest{Block: c.leases.block})
 		_ = s.CloseSend()
 	}
-	for failures := 1; c.ctx.Err() == nil && c.leases.forgetReports(); failures++ {
+	for failures := 1; c.ctx.Err() == nil; failures++ {
+		if isNeeded := c.leases.forgetReports(); !isNeeded {
+			return
+		}
 		start := time.Now()
 		f := stream(c.ctx, c, laneLeases, "/pawl.v1.Lock/Follow", send, c.leases.receive)
-		if !f.mayRetry && f.kind == ErrDenied && !c.canPass(f.err) {
+		isDeniedForGood := f.kind == ErrDenied && !f.mayRetry && !c.canPass(f.err)
+		if isDeniedForGood {
 			c.leases.failWaiters(because(f.kind, f.err))
 		}
 		if time.Since(start) > c.timeout {
@@ -167,7 +183,8 @@ func (ls *leases) failWaiters(err error) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for _, l := range ls.byID {
-		if ls.listed == 0 && l.place != nil && l.place.token != 0 && !l.isTimed {
+		isWaiter := l.isQueued() && !l.isTimed
+		if isWaiter && ls.listed == 0 {
 			l.end(err)
 		}
 	}

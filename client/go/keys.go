@@ -56,12 +56,15 @@ func (c *Client) GetPrefix(ctx context.Context, prefix string) ([]KeyValue, erro
 	return kvs, err
 }
 
-// pageBytes is about the size of a page, which must arrive within one attempt.
-const pageBytes = 1 << 20
+const (
+	pageBytes     = 1 << 20 // about the size of a page, which must arrive within one attempt
+	firstPageKeys = 16
+	pageKeysMax   = 1000
+)
 
 // readAll reads a span in pages. The size of each page sets the limit of the next.
 func (c *Client) readAll(ctx context.Context, s span) (kvs []KeyValue, revision int64, err error) {
-	in := &pb.RangeRequest{Key: s.key, RangeEnd: s.end, Limit: 16}
+	in := &pb.RangeRequest{Key: s.key, RangeEnd: s.end, Limit: firstPageKeys}
 	for {
 		out, err := c.read(ctx, in)
 		switch {
@@ -73,10 +76,10 @@ func (c *Client) readAll(ctx context.Context, s span) (kvs []KeyValue, revision 
 			continue
 		case err != nil:
 			return nil, 0, err
-		case in.Revision == 0:
+		case in.Revision == 0: // The later pages have the revision of the first.
 			in.Revision = out.Header.GetRevision()
 		}
-		size := int64(1)
+		size := int64(1) // It is a divisor.
 		for _, kv := range out.Kvs {
 			size += int64(len(kv.Key) + len(kv.Value))
 			kvs = append(kvs, keyValue(kv))
@@ -85,7 +88,8 @@ func (c *Client) readAll(ctx context.Context, s span) (kvs []KeyValue, revision 
 		if !out.More {
 			return kvs, in.Revision, nil
 		}
-		in.Limit = min(in.Limit*pageBytes/size+1, 4*in.Limit, 1000)
+		fitting := in.Limit*pageBytes/size + 1
+		in.Limit = min(fitting, 4*in.Limit, pageKeysMax)
 	}
 }
 
@@ -179,7 +183,8 @@ func (w *writer) Update(ctx context.Context, key string, f func(old string, exis
 	}
 	c := w.client
 	old, isGuess := c.lastUpdate.Swap(nil).guess(key)
-	isKnown, isContended := isGuess, false
+	isKnown := isGuess   // old needs no read.
+	isContended := false // A comparison has failed, so the next Update should not guess.
 	for ; ; isGuess = false {
 		if !isKnown {
 			read, err := c.read(ctx, &pb.RangeRequest{Key: []byte(key)})
@@ -195,7 +200,8 @@ func (w *writer) Update(ctx context.Context, key string, f func(old string, exis
 		if err != nil && isGuess { // No comparison would show that the guess is wrong.
 			isKnown = false
 			continue
-		} else if err != nil {
+		}
+		if err != nil {
 			return "", err
 		}
 		out, err := w.Txn(ctx).
@@ -230,7 +236,8 @@ type update struct {
 // guess returns the probable state of a key, if u has just written it. That saves
 // the read in a series of updates. A wrong guess only fails the comparison.
 func (u *update) guess(key string) (*KeyValue, bool) {
-	if u == nil || u.kv.Key != key || time.Since(u.at) > 100*time.Millisecond {
+	isRecent := u != nil && time.Since(u.at) <= 100*time.Millisecond
+	if !isRecent || u.kv.Key != key {
 		return nil, false
 	}
 	return &u.kv, true

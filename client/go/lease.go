@@ -17,6 +17,7 @@ import (
 const (
 	defaultTTL  = 10 * time.Second
 	counterBits = 24   // of the id of a lease; the others are the block
+	blockMax    = 1<<(63-counterBits) - 1
 	renewalsMax = 1000 // the leases in one call
 	// renewalLimitMin lets an attempt at a follower outlast an election.
 	renewalLimitMin = 600 * time.Millisecond
@@ -27,7 +28,7 @@ const (
 
 // leases has all leases of a client: see docs/lock-protocol.md. Its times are by now().
 type leases struct {
-	block     int64
+	block     int64 // the high bits of all ids; one stream reports on a whole block
 	wake      signal // for renewLeases
 	queueing  semaphore
 	revoking  semaphore
@@ -99,8 +100,10 @@ func (c *Client) grant(ctx context.Context, ttl, delay time.Duration) (*lease, e
 		r.in = &pb.LeaseGrantRequest{ID: c.leases.nextID(), TTL: seconds(ttl) + seconds(delay)}
 		out, err := call[pb.LeaseGrantResponse](ctx, c, r)
 		if err == nil {
-			return c.keep(out.ID, time.Duration(out.TTL-seconds(delay))*time.Second, sentAt, delay > 0), nil
-		} else if !isNamed(err, "LEASE_EXIST") {
+			validFor := time.Duration(out.TTL-seconds(delay)) * time.Second
+			return c.keep(out.ID, validFor, sentAt, delay > 0), nil
+		}
+		if !isNamed(err, "LEASE_EXIST") {
 			return nil, err
 		}
 	}
@@ -115,7 +118,8 @@ func (c *Client) keep(id int64, ttl, sentAt time.Duration, letExpire bool) *leas
 	ls := &c.leases
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if l.check(now()); l.ctx.Err() != nil { // Close may be waiting already. The lease has no key, and expires.
+	l.check(now())
+	if l.ctx.Err() != nil { // Close may be waiting already. The lease has no key, and expires.
 		close(l.done)
 		return l
 	}
@@ -126,7 +130,9 @@ func (c *Client) keep(id int64, ttl, sentAt time.Duration, letExpire bool) *leas
 	ls.unrevoked.Add(1)
 	context.AfterFunc(l.ctx, func() {
 		cause := context.Cause(l.ctx)
-		if isByClock := cause == errExpired || cause == errNoEvidence; !letExpire || !isByClock {
+		isByClock := cause == errExpired || cause == errNoEvidence
+		mustExpire := letExpire && isByClock
+		if !mustExpire {
 			l.revokeErr = c.revoke(id)
 		}
 		ls.mu.Lock()
@@ -237,7 +243,8 @@ func (ls *leases) plan() (due []*lease, wakeAt time.Duration) {
 	t, isAnyDue := now(), false
 	ls.wakeAt = t + time.Second // Go's timers stop while the machine sleeps.
 	for _, l := range ls.byID {
-		if l.check(t); l.ctx.Err() != nil {
+		l.check(t)
+		if l.ctx.Err() != nil {
 			continue
 		}
 		if t < l.validUntil() {
@@ -278,15 +285,18 @@ func (l *lease) renewalLimit() time.Duration {
 // batches divides leases into calls, and keeps their order. After a failed attempt a lease
 // shares a call only with those of a similar limit, so that a short TTL cannot starve it.
 func batches(due []*lease) (all [][]*lease) {
-	var groups [64][]*lease // Group 0 has not failed. The limits in another differ at most twofold.
+	var fresh []*lease
+	var failed [64][]*lease // by the bit length of the limit, so the limits in a group differ at most twofold
 	for _, l := range due {
-		group := 0
 		if hasFailed := l.retryAt > l.renewedAt; hasFailed {
-			group = bits.Len64(uint64(l.renewalLimit()))
+			group := bits.Len64(uint64(l.renewalLimit()))
+			failed[group] = append(failed[group], l)
+		} else {
+			fresh = append(fresh, l)
 		}
-		groups[group] = append(groups[group], l)
 	}
-	for _, group := range groups {
+	all = slices.Collect(slices.Chunk(fresh, renewalsMax))
+	for _, group := range failed {
 		all = slices.AppendSeq(all, slices.Chunk(group, renewalsMax))
 	}
 	return all
@@ -310,10 +320,11 @@ func (c *Client) renew(batch []*lease) {
 	t := now()
 	for i, l := range batch {
 		l.isRenewing = false
+		isUnknown := f != nil || i >= len(out.TTLs) || out.TTLs[i] < 0
 		switch {
-		case f != nil && errors.Is(f.err, errSilent):
+		case f != nil && errors.Is(f.err, errSilent): // The wait for that member was the pause.
 			l.retryAt = t
-		case f != nil || i >= len(out.TTLs) || out.TTLs[i] < 0:
+		case isUnknown:
 			l.retryAt = t + min(l.ttl/40, 250*time.Millisecond)
 		case out.TTLs[i] == 0:
 			l.end(errLeaseGone)
@@ -338,7 +349,8 @@ func (c *Client) revoke(id int64) error {
 	_ = ls.revoking.take(context.Background()) // Only a context can fail it.
 	defer ls.revoking.release()
 	err := ErrUnavailable
-	if left := max(start, time.Duration(ls.revokedAt.Load())) + c.timeout - now(); left > c.timeout/8 {
+	progressAt := max(start, time.Duration(ls.revokedAt.Load()))
+	if left := progressAt + c.timeout - now(); left > c.timeout/8 {
 		_, err = call[pb.LeaseRevokeResponse](context.Background(), c, request{
 			method:    pb.Lease_LeaseRevoke_FullMethodName,
 			in:        &pb.LeaseRevokeRequest{ID: id},

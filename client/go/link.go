@@ -73,7 +73,8 @@ const (
 // take returns the link of a lane, which the caller must release. It connects
 // if necessary, and tries all endpoints within limit.
 func (ls *links) take(ctx context.Context, lane lane, limit time.Duration) (*link, error) {
-	for start := time.Now(); ; {
+	start := time.Now()
+	for {
 		l, s := ls.linkOrSearch(lane, limit)
 		if l != nil {
 			return l, nil
@@ -94,6 +95,7 @@ func (ls *links) take(ctx context.Context, lane lane, limit time.Duration) (*lin
 	}
 }
 
+// linkOrSearch returns the link of a lane, or else its search, which it starts if none runs.
 func (ls *links) linkOrSearch(lane lane, limit time.Duration) (*link, *search) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -121,50 +123,61 @@ func (ls *links) linkOrSearch(lane lane, limit time.Duration) (*link, *search) {
 	return nil, s
 }
 
+// search races the endpoints, and gives the first link to the lane. left is the link that has failed, or nil.
 func (ls *links) search(lane lane, s *search, first int, left *link, limit time.Duration) {
 	defer s.cancel()
 	order := inTurn(ls.endpoints, first, (*endpoint).isSilent)
-	l, err := race(order, limit/3, func(i int) (*link, error) {
-		e := ls.endpoints[i]
-		members, err := e.resolve(s.ctx)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", e.url, err)
-		}
-		order := inTurn(members, int(e.first.Load()), func(m *member) bool { return m.isSilent.Load() })
-		return race(order, limit/3, func(j int) (*link, error) {
-			if left != nil && left.member == members[j] && len(ls.endpoints)*len(members) > 1 {
-				// The address that has just failed starts late, or it would win again if it is the nearest.
-				sleep(s.ctx, min(limit/3, time.Second))
-			}
-			l := &link{member: members[j], endpoint: i, address: j, users: 1}
-			if err := l.connect(s.ctx, e); err != nil {
-				return nil, fmt.Errorf("%s: %w", e.url, err)
-			}
-			return l, nil
-		})
-	})
+	l, err := race(order, limit/3, func(i int) (*link, error) { return ls.raceAddresses(s.ctx, i, left, limit) })
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.left = nil
-	if s.err = err; err == nil {
-		l.stop = context.AfterFunc(ls.ctx, func() { l.Close() })
-		m := l.member
-		if m.trust == nil {
-			m.trust, m.distrust = context.WithCancelCause(context.Background())
-		}
-		m.measure(l.connectTime)
-		l.trust, ls.connectTime = m.trust, l.connectTime
-		ls.current[lane], ls.first = l, l.endpoint
-		ls.endpoints[l.endpoint].first.Store(int64(l.address))
+	ls.left, s.err = nil, err
+	if err == nil {
+		ls.adopt(lane, l)
 	}
 	close(s.done)
+}
+
+// raceAddresses returns a link to the first address of the endpoint i that connects.
+func (ls *links) raceAddresses(ctx context.Context, i int, left *link, limit time.Duration) (*link, error) {
+	e := ls.endpoints[i]
+	members, err := e.resolve(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", e.url, err)
+	}
+	hasChoice := len(ls.endpoints) > 1 || len(members) > 1
+	order := inTurn(members, int(e.first.Load()), func(m *member) bool { return m.isSilent.Load() })
+	return race(order, limit/3, func(j int) (*link, error) {
+		hasJustFailed := left != nil && left.member == members[j]
+		if hasJustFailed && hasChoice { // It starts late, or it would win again if it is the nearest.
+			sleep(ctx, min(limit/3, time.Second))
+		}
+		l := &link{member: members[j], endpoint: i, address: j, users: 1}
+		if err := l.connect(ctx, e); err != nil {
+			return nil, fmt.Errorf("%s: %w", e.url, err)
+		}
+		return l, nil
+	})
+}
+
+// adopt makes a new link that of a lane. The next search begins with its address. It needs ls.mu.
+func (ls *links) adopt(lane lane, l *link) {
+	l.stop = context.AfterFunc(ls.ctx, func() { l.Close() })
+	m := l.member
+	if m.trust == nil {
+		m.trust, m.distrust = context.WithCancelCause(context.Background())
+	}
+	m.measure(l.connectTime)
+	l.trust, ls.connectTime = m.trust, l.connectTime
+	ls.current[lane], ls.first = l, l.endpoint
+	ls.endpoints[l.endpoint].first.Store(int64(l.address))
 }
 
 // inTurn returns the indexes of the candidates from first on, with the silent ones last.
 func inTurn[T any](candidates []T, first int, isSilent func(T) bool) []int {
 	var order, last []int
-	for i := range candidates {
-		if i = (first + i) % len(candidates); isSilent(candidates[i]) {
+	for turn := range candidates {
+		i := (first + turn) % len(candidates)
+		if isSilent(candidates[i]) {
 			last = append(last, i)
 		} else {
 			order = append(order, i)
@@ -185,13 +198,15 @@ func race(order []int, spread time.Duration, connect func(int) (*link, error)) (
 		if err != nil {
 			failed <- err
 		}
-		for pause := retryPauseMin; err != nil; l, err = connect(i) {
+		pause := retryPauseMin // The first pauses are short, because an election ends soon.
+		for err != nil {
 			select {
-			case <-time.After(pause): // The first pauses are short, because an election ends soon.
-				pause = min(pause*3/2, staggerMax)
+			case <-time.After(pause):
 			case <-over:
 				return
 			}
+			pause = min(pause*3/2, staggerMax)
+			l, err = connect(i)
 		}
 		select {
 		case won <- l:
@@ -249,8 +264,10 @@ func (ls *links) release(l *link) {
 	l.dropUser()
 }
 
+// dropUser closes l after its last user, unless the end of the client does that. It needs links.mu.
 func (l *link) dropUser() {
-	if l.users--; l.users == 0 && l.stop() {
+	l.users--
+	if l.users == 0 && l.stop() {
 		go l.Close()
 	}
 }
@@ -271,7 +288,8 @@ func (ls *links) drop(l *link, allLanes bool) {
 	ls.first, ls.left = l.endpoint+1, l
 	ls.endpoints[l.endpoint].first.Store(int64(l.address + 1))
 	for i, other := range ls.current {
-		if other == l || allLanes && other != nil && other.member == l.member {
+		hasSameMember := other != nil && other.member == l.member
+		if other == l || (allLanes && hasSameMember) {
 			ls.current[i] = nil
 			other.dropUser()
 		}

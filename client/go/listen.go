@@ -31,7 +31,7 @@ func (n *notifier) listen(c *condition, listener func(bool)) {
 func (n *notifier) set(c *condition, value bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if c.isFalse == value {
+	if old := !c.isFalse; value != old {
 		c.isFalse = !value
 		for _, listener := range c.listeners {
 			n.post(listener, value)
@@ -40,7 +40,8 @@ func (n *notifier) set(c *condition, value bool) {
 }
 
 func (n *notifier) post(listener func(bool), value bool) {
-	if n.queue = append(n.queue, func() { listener(value) }); len(n.queue) == 1 {
+	n.queue = append(n.queue, func() { listener(value) })
+	if len(n.queue) == 1 {
 		go n.run(n.queue[0])
 	}
 }
@@ -53,7 +54,8 @@ func (n *notifier) run(f func()) {
 		}
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		if n.queue = n.queue[1:]; len(n.queue) > 0 {
+		n.queue = n.queue[1:]
+		if len(n.queue) > 0 {
 			go n.run(n.queue[0])
 		}
 	}()
@@ -96,7 +98,9 @@ func (c *Client) noteServed() {
 func (c *Client) noteUnserved(from, until time.Duration) {
 	c.contact.mu.Lock()
 	defer c.contact.mu.Unlock()
-	if from = max(from, c.contact.servedAt); c.contact.failingSince == 0 || from < c.contact.failingSince {
+	from = max(from, c.contact.servedAt)
+	wasFailing := c.contact.failingSince != 0
+	if !wasFailing || from < c.contact.failingSince {
 		c.contact.failingSince = from
 	}
 	if until-c.contact.failingSince >= c.timeout && c.ctx.Err() == nil {

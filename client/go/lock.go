@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"os/user"
+	"slices"
 	"sync"
 	"time"
 )
@@ -96,6 +97,7 @@ func (c *Client) WithLock(ctx context.Context, name string, f func(context.Conte
 	return l.run(ctx, f)
 }
 
+// run calls f, and releases the lock however f ends. It adds a loss to the error of f.
 func (l *Lock) run(ctx context.Context, f func(context.Context, *Lock) error) (err error) {
 	ctx, cancel := joined(ctx, l.lease.ctx)
 	defer cancel()
@@ -110,7 +112,7 @@ func (l *Lock) run(ctx context.Context, f func(context.Context, *Lock) error) (e
 
 // TryLock is like [Client.Lock], but fails with [ErrNotAcquired] instead of waiting.
 func (c *Client) TryLock(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
-	return c.Lock(ctx, name, append(options[:len(options):len(options)], Timeout(0))...)
+	return c.Lock(ctx, name, append(slices.Clone(options), Timeout(0))...)
 }
 
 // Lock waits for a lock, which the caller must release. Waiters get it in the
@@ -144,6 +146,7 @@ func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (
 		case ctx.Err() != nil:
 			return nil, because(ErrNotAcquired, reason(ctx))
 		case err == errPlaceLost && time.Now().Before(w.deadline):
+			continue // with a new lease
 		case err == errPlaceLost, c.canPass(err) && !o.request.TryOnly:
 			return nil, because(ErrNotAcquired, err)
 		default:
@@ -225,21 +228,24 @@ func (w *waiter) enqueue(ctx context.Context) (err error) {
 	return err
 }
 
+// awaitGrant waits until the queued key holds the lock, and the grant can be trusted.
 func (w *waiter) awaitGrant(ctx context.Context) (*Lock, error) {
-	timeout := time.After(time.Until(w.deadline))
+	timeout := time.After(time.Until(w.deadline)) // It fires once.
+	hasTimedOut := false
 	for {
 		l, isGranted := w.lease.hold()
-		if l != nil {
+		switch {
+		case l != nil:
 			return l, nil
-		} else if !isGranted && timeout == nil {
+		case hasTimedOut && !isGranted: // A grant may still wait for a renewal.
 			return nil, fmt.Errorf("%w: the lock %q is taken", ErrNotAcquired, w.request.Name)
-		} else if w.lease.needsEvidence() { // Each renewal leads here.
+		case w.lease.needsEvidence(): // Each renewal leads here.
 			return nil, errNoReports
 		}
 		select {
 		case <-w.lease.changed:
 		case <-timeout:
-			timeout = nil // A grant may still wait for a renewal.
+			hasTimedOut = true
 		case <-ctx.Done():
 			return nil, because(ErrUnavailable, ctx.Err())
 		case <-w.lease.ctx.Done():

@@ -11,6 +11,9 @@ import (
 
 // A member is one address of an endpoint. Its fields tell a silent member from a busy
 // one: see "Leave a silent member" in docs/lock-protocol.md. The times are by now().
+//
+// If a call waits and nothing arrives for a pause, a probe is sent. A member that
+// answers it is busy. One that sends nothing within the wait is silent.
 type member struct {
 	address  string
 	heardAt  atomic.Int64 // when anything last arrived, on any connection
@@ -33,12 +36,13 @@ const (
 	probeWaitMin  = 250 * time.Millisecond
 	probeMemory   = 30 * time.Second // for how long a slow probe lengthens the wait
 	doublingsMax  = 4                // of the pause before a probe
-	stepsPerWait  = 5
+	stepsPerWait  = 5 // the parts in which the wait is counted: see probe
 	probeStepsMax = 8 * stepsPerWait // for which a late response is awaited
 )
 
 var errSilent = errors.New("the member is silent")
 
+// hear records that something has arrived from m.
 func (m *member) hear() {
 	m.heardAt.Store(int64(now()))
 	m.isSilent.Store(false)
@@ -58,7 +62,8 @@ func (m *member) firstPause() time.Duration { return max(probePauseMin, 2*m.roun
 // probeAt returns when the next probe is due, if a call still waits then.
 func (m *member) probeAt() time.Duration {
 	quietSince := max(m.waitingSince, time.Duration(m.heardAt.Load()))
-	return quietSince + m.firstPause()<<min(m.busyProbes, doublingsMax)
+	pause := m.firstPause() << min(m.busyProbes, doublingsMax)
+	return quietSince + pause
 }
 
 // probeWait returns the time within which the member must answer a probe.
@@ -85,7 +90,8 @@ func (ls *links) expect(l *link) (done func(hasResponse bool)) {
 	return func(hasResponse bool) {
 		ls.mu.Lock()
 		defer ls.mu.Unlock()
-		if m.waiting[l]--; m.waiting[l] == 0 {
+		m.waiting[l]--
+		if m.waiting[l] == 0 {
 			delete(m.waiting, l)
 		}
 		if !hasResponse {
@@ -103,30 +109,39 @@ func (ls *links) expect(l *link) (done func(hasResponse bool)) {
 // monitor sends the probes for a member, one at a time, for as long as calls wait there.
 func (ls *links) monitor(m *member) {
 	for {
-		l, d := ls.nextProbe(m)
-		if l != nil {
-			ls.probe(l, d)
-			ls.release(l)
-		} else if d == 0 || !sleep(ls.ctx, d) {
+		step, isWaiting := ls.nextStep(m)
+		if !isWaiting {
+			return
+		}
+		if step.link != nil {
+			ls.probe(step.link, step.wait)
+			ls.release(step.link)
+		} else if !sleep(ls.ctx, step.pause) {
 			return
 		}
 	}
 }
 
-// nextProbe returns the link and the wait of a probe that is due. Otherwise it
-// returns the time until the next look, or 0 if no call waits.
-func (ls *links) nextProbe(m *member) (*link, time.Duration) {
+// A monitorStep is a probe that is due, or else a pause.
+type monitorStep struct {
+	link  *link // for the probe; the monitor must release it
+	wait  time.Duration
+	pause time.Duration
+}
+
+// nextStep returns what the monitor of m does next. If no call waits, the monitor must end.
+func (ls *links) nextStep(m *member) (_ monitorStep, isWaiting bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	for l := range m.waiting {
+	for l := range m.waiting { // Any of these links will do.
 		if left := m.probeAt() - now(); left > 0 {
-			return nil, min(left, probePauseMin) // A prompt response may shorten the pause.
+			return monitorStep{pause: min(left, probePauseMin)}, true // A prompt response may shorten the pause.
 		}
 		l.users++
-		return l, m.probeWait()
+		return monitorStep{link: l, wait: m.probeWait()}, true
 	}
 	m.isMonitored = false
-	return nil, 0
+	return monitorStep{}, false
 }
 
 // probe sends a probe, and leaves the member if nothing arrives for the time wait. It counts
@@ -149,7 +164,7 @@ func (ls *links) probe(l *link, wait time.Duration) {
 			return
 		case <-time.After(step):
 		}
-		if now()-start < 2*step {
+		if isOnTime := now()-start < 2*step; isOnTime {
 			steps++
 			quietSteps++
 		}
@@ -181,7 +196,9 @@ func (ls *links) leaveSilent(l *link) {
 	defer ls.mu.Unlock()
 	m := l.member
 	m.isSilent.Store(true)
-	if m.trust == nil || len(ls.endpoints) == 1 && len(ls.endpoints[0].known()) == 1 {
+	isLeftAlready := m.trust == nil
+	isOnlyMember := len(ls.endpoints) == 1 && len(ls.endpoints[0].known()) == 1
+	if isLeftAlready || isOnlyMember {
 		return
 	}
 	ls.drop(l, true)

@@ -41,7 +41,8 @@ func (m *mirror) apply(events []*mvccpb.Event, changed onChange) bool {
 			m.keys[string(event.Kv.Key)] = keyValue(event.Kv)
 		}
 		more := i+1 < len(events)
-		if more && events[i+1].Kv.ModRevision == event.Kv.ModRevision {
+		isInsideRevision := more && events[i+1].Kv.ModRevision == event.Kv.ModRevision
+		if isInsideRevision {
 			continue
 		}
 		m.revision = event.Kv.ModRevision
@@ -57,13 +58,17 @@ func (m *mirror) apply(events []*mvccpb.Event, changed onChange) bool {
 func (c *Client) maintain(ctx context.Context, m *mirror, changed onChange) error {
 	for {
 		if m.keys == nil {
-			if err := c.persist(ctx, func() error { return c.load(ctx, m) }); err != nil || !changed(false) {
+			if err := c.persist(ctx, func() error { return c.load(ctx, m) }); err != nil {
 				return err
+			}
+			if !changed(false) {
+				return nil
 			}
 			m.confirm(time.Now())
 		}
 		err := c.advance(ctx, &m.cursor, func(events []*mvccpb.Event) bool { return m.apply(events, changed) })
-		if !errors.Is(err, ErrCompacted) && !errors.Is(err, errWatchEnded) {
+		hasMissedChanges := errors.Is(err, ErrCompacted) || errors.Is(err, errWatchEnded)
+		if !hasMissedChanges {
 			return err
 		}
 		m.keys = nil

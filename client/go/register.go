@@ -89,7 +89,8 @@ func (r *Registration) Update(ctx context.Context, value string) error {
 		if isPut || err != nil {
 			return err
 		}
-		if _, stored, _ = r.state(); stored.Lease != lease.id {
+		_, stored, _ = r.state()
+		if stored.Lease != lease.id {
 			return fmt.Errorf("%w: the key %q is lost, or belongs to another client", ErrNotApplied, r.key)
 		}
 	}
@@ -113,14 +114,17 @@ func (r *Registration) state() (_ *lease, stored KeyValue, value string) {
 // listeners and to repair. It needs r.mu.
 func (r *Registration) report() bool {
 	left, err := r.lease.remaining()
-	is := r.ctx.Err() == nil && err == nil && left > 0 && r.stored.Lease == r.lease.id
-	if cmp.Or(context.Cause(r.ctx), context.Cause(r.client.ctx)) != ErrClosed {
-		r.client.notifier.set(&r.isRegistered, is)
+	isLeaseValid := err == nil && left > 0
+	isOwn := r.stored.Lease == r.lease.id
+	isRegistered := r.ctx.Err() == nil && isLeaseValid && isOwn
+	isClosed := cmp.Or(context.Cause(r.ctx), context.Cause(r.client.ctx)) == ErrClosed
+	if !isClosed {
+		r.client.notifier.set(&r.isRegistered, isRegistered)
 	}
-	if !is {
+	if !isRegistered {
 		r.wake.raise()
 	}
-	return is
+	return isRegistered
 }
 
 // learn records a state of the key, unless a newer one is known.
@@ -142,14 +146,20 @@ func (r *Registration) grant(ctx context.Context) error {
 	r.mu.Lock()
 	r.lease = lease
 	r.mu.Unlock()
-	go func() {
-		defer context.AfterFunc(r.ctx, func() { lease.release() })()
-		for isAlive := true; isAlive; {
-			isAlive = lease.changed.wait(lease.ctx)
-			r.IsRegistered()
-		}
-	}()
+	go r.followLease(lease)
 	return nil
+}
+
+// followLease reports each change of a lease, including its end. It releases the lease when r ends.
+func (r *Registration) followLease(lease *lease) {
+	stop := context.AfterFunc(r.ctx, func() { lease.release() })
+	defer stop()
+	for isAlive := true; isAlive; {
+		isAlive = lease.changed.wait(lease.ctx)
+		r.mu.Lock()
+		r.report()
+		r.mu.Unlock()
+	}
 }
 
 // putIf puts the newest value if the conditions hold.
@@ -168,11 +178,16 @@ func (r *Registration) putIf(ctx context.Context, conditions ...clientv3.Cmp) (i
 	case out.Succeeded:
 		r.learn(KeyValue{Lease: lease.id, ModRevision: out.Header.GetRevision()}, out.Header.GetRevision())
 	default:
-		r.learn(*cmp.Or(first(out.Responses[0].GetResponseRange()), &KeyValue{}), out.Header.GetRevision())
+		var stored KeyValue
+		if kv := first(out.Responses[0].GetResponseRange()); kv != nil {
+			stored = *kv
+		}
+		r.learn(stored, out.Header.GetRevision())
 	}
 	return out.Succeeded, nil
 }
 
+// observe learns each state of the key, until r ends.
 func (r *Registration) observe() error {
 	m := newMirror(span{key: []byte(r.key)})
 	return r.client.maintain(r.ctx, m, func(bool) bool {
@@ -202,7 +217,8 @@ func (r *Registration) putBack() (err error) {
 	if lease.err() != nil {
 		err = r.grant(r.ctx)
 	}
-	if err == nil && stored.ModRevision == 0 {
+	isVacant := stored.ModRevision == 0
+	if err == nil && isVacant {
 		_, err = r.putIf(r.ctx, clientv3.Compare(clientv3.CreateRevision(r.key), "=", 0))
 	}
 	return err

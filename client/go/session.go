@@ -93,7 +93,7 @@ func write[T any, R response[T]](ctx context.Context, w *writer, method string, 
 	defer c.slots.free(sequence)
 
 	for isFirst := true; ; isFirst = false {
-		r := r
+		r := r // Each session starts from the request without a session.
 		s, err := c.openSession(steps)
 		switch {
 		case err == nil:
@@ -114,7 +114,7 @@ func write[T any, R response[T]](ctx context.Context, w *writer, method string, 
 		if s == nil || !isNamed(err, "SESSION_ENDED") {
 			return out, err
 		}
-		s.lease.end(errLeaseGone)
+		s.lease.end(errLeaseGone) // The write gets one more try, in a new session.
 		if !isFirst {
 			return nil, err
 		}

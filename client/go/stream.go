@@ -27,7 +27,8 @@ func (c *Client) awaitSilence(ctx context.Context, lane lane, l *link, arrived s
 		case <-ctx.Done():
 			return
 		case <-time.After(c.silenceMax()):
-			if isReceiving := lane == laneWatches && l.received.Load()-before >= progressBytes; !isReceiving {
+			isReceiving := lane == laneWatches && l.received.Load()-before >= progressBytes
+			if !isReceiving {
 				return
 			}
 		}

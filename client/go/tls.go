@@ -34,7 +34,9 @@ func (cfg Config) tls() (_ credentials.TransportCredentials, err error) {
 		key:         cmp.Or(cfg.Key, variable("KEY")),
 		skipsVerify: isTrue(variable("INSECURE_SKIP_TLS_VERIFY")),
 	}
-	if f.ca+f.cert+f.key == "" && !f.skipsVerify && isTrue(cmp.Or(variable("INSECURE_TRANSPORT"), "true")) {
+	hasFile := f.ca != "" || f.cert != "" || f.key != ""
+	allowsPlainText := isTrue(cmp.Or(variable("INSECURE_TRANSPORT"), "true"))
+	if !hasFile && !f.skipsVerify && allowsPlainText {
 		return nil, nil
 	}
 	for _, path := range []*string{&f.ca, &f.cert, &f.key} {
@@ -61,7 +63,7 @@ func (f *tlsFiles) read() error {
 			return fmt.Errorf("%s does not contain a certificate", f.ca)
 		}
 	}
-	if f.cert+f.key != "" {
+	if f.cert != "" || f.key != "" {
 		pair, err := tls.LoadX509KeyPair(f.cert, f.key)
 		if err != nil {
 			return fmt.Errorf("the client's certificate %q and key %q: %w", f.cert, f.key, err)

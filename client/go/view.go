@@ -62,17 +62,20 @@ func (c *Client) View(ctx context.Context, prefix string) (*View, error) {
 	v := &View{client: c, cursor: &m.cursor}
 	v.ctx, v.end = context.WithCancelCause(c.ctx)
 	publish := func(more bool) bool {
-		if !more {
-			if old := v.snapshot.Swap(&Snapshot{m.revision, maps.Clone(m.keys), make(chan struct{})}); old != nil {
-				close(old.replaced)
-			}
+		if more {
+			return true
+		}
+		old := v.snapshot.Swap(&Snapshot{m.revision, maps.Clone(m.keys), make(chan struct{})})
+		if old != nil {
+			close(old.replaced)
 		}
 		return true
 	}
 	publish(false)
 	m.confirm(time.Now())
 	go func() {
-		if v.end(c.maintain(v.ctx, m, publish)); v.Err() != ErrClosed {
+		v.end(c.maintain(v.ctx, m, publish))
+		if v.Err() != ErrClosed {
 			slog.Error("pawl: a view has ended", "prefix", prefix, "error", v.Err())
 		}
 	}()
@@ -91,7 +94,8 @@ func (v *View) IsCurrent() bool { return v.StaleSince().IsZero() }
 // time if it is current.
 func (v *View) StaleSince() time.Time {
 	f := v.cursor.freshness.Load()
-	if f.hasFailed || v.Err() != nil || time.Since(f.confirmedAt) > v.client.silenceMax() {
+	isSilent := time.Since(f.confirmedAt) > v.client.silenceMax()
+	if f.hasFailed || isSilent || v.Err() != nil {
 		return f.confirmedAt
 	}
 	return time.Time{}

@@ -22,11 +22,12 @@ type watches struct {
 	stream *watchStream // for new watches; nil while it would have none
 }
 
+// A watchStream is one call of Watch, with the watches that it has requested.
 type watchStream struct {
 	*watches
 	cancel     context.CancelFunc
 	token      *string // of the client when the stream began
-	hasRefused bool
+	hasRefused bool // The member has refused a watch, perhaps because of that token.
 	byID       map[int64]*watch
 	requested  int64 // the number of create requests; the n-th one has the id n
 	created    int64 // the number of responses to them
@@ -57,6 +58,9 @@ const (
 	batchBytesMax = 4 << 20
 )
 
+// allWatches is the id in a heartbeat.
+const allWatches = -1
+
 var (
 	errAddAgain   = errors.New("the watch must be added again") // is not a failure
 	errWatchEnded = errors.New("the member has ended the watch")
@@ -68,8 +72,10 @@ func (c *Client) addWatch(keys span, after int64) *watch {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	// A stream keeps its first token, which may have expired. clientv3 hides its token, so that counts as changed.
-	if s := ws.stream; s != nil && s.hasRefused && (s.token != token || c.usesEtcd) {
-		ws.stream = nil // Its watches go on, so that a refused one does not interrupt them.
+	if s := ws.stream; s != nil && s.hasRefused {
+		if hasNewToken := s.token != token || c.usesEtcd; hasNewToken {
+			ws.stream = nil // Its watches go on, so that a refused one does not interrupt them.
+		}
 	}
 	if ws.stream == nil {
 		ctx, cancel := context.WithCancel(c.ctx)
@@ -124,7 +130,7 @@ func (s *watchStream) receive(out *pb.WatchResponse) {
 		s.created++
 	}
 	switch {
-	case out.Created && out.Canceled:
+	case out.Created && out.Canceled: // A refusal has no id, but these responses come in order.
 		s.hasRefused = true
 		s.remove(s.created, errors.New(out.CancelReason))
 	case out.Canceled && out.CompactRevision != 0:
@@ -134,7 +140,7 @@ func (s *watchStream) receive(out *pb.WatchResponse) {
 		s.remove(out.WatchId, errors.New(out.CancelReason))
 	case out.Canceled:
 		s.remove(out.WatchId, fmt.Errorf("%w: %s", errWatchEnded, out.CancelReason))
-	case out.WatchId == -1:
+	case out.WatchId == allWatches:
 		for id := range s.byID {
 			if id <= s.created { // The progress does not cover a watch that the member lacks.
 				s.deliver(id, b)
@@ -155,14 +161,17 @@ func isAboutLogin(reason string) bool {
 }
 
 func (s *watchStream) deliver(id int64, b batch) {
-	switch w := s.byID[id]; {
-	case w == nil:
-	case len(w.batches) == batchesMax || w.bytes.Load() > batchBytesMax:
-		s.remove(id, errAddAgain)
-	default:
-		w.bytes.Add(b.bytes)
-		w.batches <- b
+	w := s.byID[id]
+	if w == nil {
+		return
 	}
+	isFarBehind := len(w.batches) == batchesMax || w.bytes.Load() > batchBytesMax
+	if isFarBehind {
+		s.remove(id, errAddAgain)
+		return
+	}
+	w.bytes.Add(b.bytes)
+	w.batches <- b // It has room, since only the holder of s.mu sends.
 }
 
 // remove ends a watch, and after the last one the stream, which would be silent.

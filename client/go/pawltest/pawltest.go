@@ -59,7 +59,8 @@ func New(flags ...string) (*Server, error) {
 		log := s.log()
 		err = errors.Join(err, s.Close())
 		// Another process may take the free port before pawld does.
-		if !bytes.Contains(log, []byte("already in use")) || !bytes.Contains(log, []byte(s.address())) {
+		isPortTaken := bytes.Contains(log, []byte("already in use")) && bytes.Contains(log, []byte(s.address()))
+		if !isPortTaken {
 			return nil, fmt.Errorf("pawltest: %w\n%s", err, log)
 		}
 	}
