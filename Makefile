@@ -169,7 +169,7 @@ site: $(MKDOCS)/installed ## all documents as a site with search, in build/site/
 		--config-file docs/site/mkdocs.yml --site-dir $(abspath $(OUT_PREFIX)build/site)
 
 $(MKDOCS)/installed: docs/site/requirements.txt
-	@python3 -c 'import ensurepip' 2>/dev/null || scripts/deps python3-venv
+	@python3 -c 'import ensurepip' 2>/dev/null || scripts/deps --venv
 	python3 -m venv --clear $(@D)
 	$(@D)/bin/pip install --quiet --disable-pip-version-check --requirement $<
 	@touch $@

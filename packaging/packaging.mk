@@ -35,7 +35,7 @@ kubernetes-manifest: ## write packaging/kubernetes/pawl.yaml from the Helm chart
 		printf '%s\n' "$$manifest" >packaging/kubernetes/pawl.yaml
 
 check-deb: ## docs/install.md with the packages, under systemd in a bare Debian (needs root)
-	@scripts/deps debhelper debootstrap dpkg-dev lintian systemd-container
+	@scripts/deps --deb
 	@packaging/make-deb
 	@tests/packaging/test_deb.sh
 

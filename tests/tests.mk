@@ -51,6 +51,9 @@ SKIPS_MAX := $(shell [ '$(INSTALL_PACKAGES)' != no ] && [ "$$(id -u)" = 0 ] && \
 endif
 export SKIPS_MAX
 
+# scripts/deps installs toolchains here if those of Debian are too old.
+export PATH := $(CURDIR)/build/tools/bin:$(PATH)
+
 # ---- how the tests are built -------------------------------------------------
 # There are hundreds of test programs, so they are linked with mold if it is installed.
 # Without --no-fork, mold may return while its child process still has the program open.
@@ -320,10 +323,13 @@ check-large: ## very many keys, revisions and leases; prints the delays of other
 ETCD_3_7 := build/bench/etcd
 ETCDUTL_3_7 := build/bench/etcdutl
 $(ETCD_3_7): tests/bench/etcd/go.mod
+	@scripts/deps --go
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ go.etcd.io/etcd/server/v3
 $(ETCDUTL_3_7): tests/bench/etcd/go.mod
+	@scripts/deps --go
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ go.etcd.io/etcd/etcdutl/v3
 build/bench/kube: tests/bench/etcd/go.mod $(wildcard tests/bench/etcd/kube/*.go)
+	@scripts/deps --go
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ ./kube
 
 DIFFERENTIAL := $(B)/tests/e2e/differential
@@ -353,21 +359,21 @@ picture: $(PROGRAMS) ## take docs/page.png, the README's picture of the page, ag
 	@B=$(B) tests/ui/run --picture docs/page.png
 
 check-kubernetes: $(PROGRAMS) ## the chart under a real kubelet, kubeadm and several clusters (needs root, cgroup v1, Go and micromamba): a quarter of an hour
-	@scripts/deps --e2e ca-certificates faketime nftables
+	@scripts/deps --kubernetes
 	@B=$(B) tests/kubernetes/run
 
 check-disks: $(PROGRAMS) ## full disks on ext4, XFS and btrfs, with one member and with three (needs root): minutes
-	@scripts/deps btrfs-progs e2fsprogs jq xfsprogs
+	@scripts/deps --disks
 	@B=$(B) tests/disks/test_full.sh
 
 check-s3: $(PROGRAMS) ## the guide to encrypted backups, with an S3 server (needs micromamba): half a minute
-	@scripts/deps --e2e age rclone
+	@scripts/deps --s3
 	@B=$(B) tests/s3/test_backups.sh
 
 RECIPE_TESTS := $(wildcard tests/recipes/test_*.sh)
 check-recipes: $(PROGRAMS) $(B)/tests/e2e/preload/wallclock.so
 check-recipes: ## the recipes for PostgreSQL, S3, cron and nginx, with frozen holders (needs Go, Maven and micromamba): five minutes
-	@scripts/deps curl jq libpostgresql-jdbc-java nginx postgresql procps python3-venv rclone
+	@scripts/deps --recipes
 	@tests/recipes/build
 	@for test in $(RECIPE_TESTS); do B=$(B) scripts/run-test $(B)/$$test.log $$test; done
 	@scripts/count-tests $(RECIPE_TESTS:%=$(B)/%.log)

@@ -1,16 +1,13 @@
 # shellcheck shell=bash
 # go.bash - what the clients in Go have in common; for their `run` to source.
 
+# shellcheck source=tests/clients/need.bash
+. "${BASH_SOURCE[0]%/*}/need.bash"
+
 # go_prepare all|MODULE: ends the client as skipped if this machine cannot build it.
 go_prepare() {
-    if ! command -v go >/dev/null; then
-        echo "go is not installed"
-        exit 77
-    fi
-    if ! go mod download "$@" >&2; then
-        echo "go cannot download its modules"
-        exit 77
-    fi
+    need_toolchain go --go
+    go mod download "$@" >&2 || lacks "go cannot download its modules"
 }
 
 # From what a test program prints with -test.v to lines "ok NAME" and "not ok

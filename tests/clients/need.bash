@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # need.bash - what a client's language needs, for the programs `run` to source.
 
+deps=$(realpath "${BASH_SOURCE[0]%/*}/../../scripts/deps")
+
 is_there() {
     command -v "$1" >/dev/null || [[ $1 == /* && -e $1 ]]
 }
@@ -11,14 +13,21 @@ need() {
     local command=$1
     shift
     is_there "$command" && return
-    "$(dirname "$PAWL_CLUSTER")/../../scripts/deps" "$@" >&2
+    "$deps" "$@" >&2
     is_there "$command" || lacks "$command (Debian: $*)"
+}
+
+# need_toolchain COMMAND OPTION: the same for a toolchain of scripts/deps, which also
+# replaces one that is too old.
+need_toolchain() {
+    "$deps" "$2" >&2
+    is_there "$1" || lacks "$1 (scripts/deps $2)"
 }
 
 # need_python_packages: those of ./requirements.txt, in $PAWL_WORK/venv.
 need_python_packages() {
     local python=$PAWL_WORK/venv/bin/python
-    need python3 python3
+    python3 -c 'import ensurepip' 2>/dev/null || "$deps" --venv >&2
     if ! [ -x "$python" ] || ! "$python" -m pip --version >&2; then
         python3 -m venv --clear "$PAWL_WORK/venv" >&2 ||
             lacks "the Python module venv (Debian: python3-venv)"

@@ -12,6 +12,7 @@ kubernetes_fetch() {
     local prefix
     prefix=$(realpath -m "${KUBERNETES:-build/kubernetes}")
     if [ ! -x "$prefix/bin/kube-apiserver" ] || [ ! -x "$prefix/bin/coredns" ]; then
+        scripts/deps --micromamba >&2
         if ! command -v micromamba >/dev/null; then
             echo "install micromamba, or set KUBERNETES to a directory whose bin/ has" \
                 "the programs of Kubernetes, helm and coredns" >&2

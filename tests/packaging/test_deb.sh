@@ -2,7 +2,7 @@
 # test_deb.sh - the packages of build/deb/ in a bare Debian: follows docs/install.md, whose
 # commands it reads from there, on machines that boot systemd.
 #
-# Needs root, lintian, debootstrap, systemd-nspawn, and a mirror of Debian. The bare system
+# Needs root, `scripts/deps --deb`, and a mirror of Debian. The bare system
 # is kept in build/bare.tar; BARE names another such file.
 # shellcheck disable=SC2016 # the scripts in quotes run on the machines
 set -u

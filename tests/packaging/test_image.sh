@@ -3,12 +3,15 @@
 # of the compose file run on them in a chroot, each in a network namespace, and find each
 # other by DNS.
 #
-# Needs root, jq and Docker Compose 2. If Compose is missing, micromamba installs it.
+# Needs root. If Docker Compose 2 is missing, micromamba installs it.
 set -u
 cd "$(dirname "$0")/../.." || exit
+. tests/lib.bash
+scripts/deps --image || exit
 compose=(docker compose)
 if ! docker compose version >/dev/null 2>&1; then
     compose=(build/compose/bin/docker-compose)
+    [ -x "${compose[0]}" ] || scripts/deps --micromamba
     if [ ! -x "${compose[0]}" ] &&
         ! micromamba create -q -y -p "$PWD/build/compose" -c conda-forge docker-compose; then
         echo "install Docker Compose 2, or micromamba" >&2
@@ -16,7 +19,6 @@ if ! docker compose version >/dev/null 2>&1; then
     fi
 fi
 [ $# -gt 0 ] || exec unshare --net --mount tests/packaging/test_image.sh isolated
-. tests/lib.bash
 test_begin
 
 config=$("${compose[@]}" -f packaging/container/compose.yaml config --format json) || exit

@@ -10,6 +10,7 @@ cd "$(dirname "$0")/../.." || exit
 . tests/lib.bash
 
 server=${S3_SERVER:-$PWD/build/s3/bin/rclone}
+[ -x "$server" ] || scripts/deps --micromamba
 if [ ! -x "$server" ] && ! micromamba create -q -y -p "$PWD/build/s3" -c conda-forge rclone; then
     echo "install micromamba, or set S3_SERVER to rclone 1.65 or later" >&2
     exit 1
