@@ -47,7 +47,8 @@ test_begin
 
 # ---- machines -------------------------------------------------------------------
 mount -t tmpfs none /run
-mount -t cgroup2 none /sys/fs/cgroup
+# On a machine with cgroup v2, another mount would reset the options of its hierarchy.
+[ -e /sys/fs/cgroup/cgroup.controllers ] || mount -t cgroup2 none /sys/fs/cgroup
 cgroup=/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)/pawl-test-$$
 ip link add name switch up type bridge
 declare -A nspawn init # process ids
