@@ -84,13 +84,16 @@ static void cancel_check(struct call_context *context)
 static void on_check(struct rpc_call *c, const void *m)
 {
     const Grpc__Health__V1__HealthCheckRequest *rq = m;
-    serving_status status = find_status(service_of(c));
     struct health_check *check;
+    serving_status status;
 
+    /* pawl's clients probe a member with an unknown service. That must not
+     * cost a request to the leader, as find_status() may. */
     if (rq->service[0] != '\0') {
         rpc_call_finish(c, GRPC_NOT_FOUND, "unknown service");
         return;
     }
+    status = find_status(service_of(c));
     if (status != STATUS(UNKNOWN)) {
         reply(c, status);
         return;
