@@ -54,8 +54,9 @@ struct min_revision {
     char text[24];
 };
 
-/* Adds the minimum revision of the options to r; m is its memory. The read is
- * not made serializable, because an etcd ignores the metadata. */
+/* Adds the minimum revision of the options to r; m is its memory. With this
+ * metadata, pawld responds without asking the leader. An etcd ignores it, so
+ * the read must stay linearizable to be new enough there. */
 static void set_min_revision(const struct pawl *p,
                              const struct pawl_get_options *o,
                              struct min_revision *m, struct request *r)

@@ -172,7 +172,8 @@ static struct pawl *handle_new(struct endpoints endpoints)
     p->error = mem_strdup("");
     TAILQ_INIT(&p->parked);
     p->endpoints = endpoints;
-    p->connections = mem_alloc(2 * endpoints.n, sizeof(*p->connections));
+    p->connections = mem_alloc(CONNECTIONS_PER_ENDPOINT * endpoints.n,
+                               sizeof(*p->connections));
     p->silences = mem_alloc(endpoints.n, sizeof(*p->silences));
     for (size_t i = 0; i < endpoints.n; i++) {
         silence_init(&p->silences[i], p, i);
@@ -315,10 +316,11 @@ struct pawl *pawl_clone(const struct pawl *p)
     return clone;
 }
 
+/* This also frees an original handle. The last handle frees what all share. */
 void pawl_close_clone(struct pawl *p)
 {
     identity_stop_probes(p);
-    for (size_t i = 0; i < 2 * p->endpoints.n; i++) {
+    for (size_t i = 0; i < CONNECTIONS_PER_ENDPOINT * p->endpoints.n; i++) {
         rpc_channel_free(p->connections[i].channel);
     }
     rpc_loop_free(p->loop);

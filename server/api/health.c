@@ -3,7 +3,7 @@
  *
  * The status is SERVING while this member has a leader, is current, and its
  * disk is not stalled. Only the empty service name, which stands for the whole
- * server, has a status.
+ * server, has a status. server/node/read.h explains "current" and "stale".
  */
 #include "server/api/health.h"
 
@@ -51,9 +51,10 @@ response_with(serving_status status)
     return rs;
 }
 
-/* This check replaces method_check_member(), which would fail a call without a
- * leader. Here the client must get the status NOT_SERVING instead. */
-static enum status check_voter(struct rpc_call *c, const void *m)
+/* A learner is refused, unless it is a read replica. This check replaces
+ * method_check_member(), which would fail a call without a leader. Here the
+ * client must get the status NOT_SERVING instead. */
+static enum status check_not_restricted(struct rpc_call *c, const void *m)
 {
     (void)m;
     return service_is_restricted(service_of(c)) ? ST_NOT_SUPPORTED_FOR_LEARNER
@@ -185,10 +186,10 @@ void health_watches_stop(struct health_watches *hw)
 static const struct method methods[] = {
     METHOD("/grpc.health.v1.Health/Check",
            grpc__health__v1__health_check_request, METHOD_ANY_MEMBER,
-           check_voter, on_check),
+           check_not_restricted, on_check),
     METHOD_WITH("/grpc.health.v1.Health/Watch",
                 grpc__health__v1__health_check_request, METHOD_ANY_MEMBER,
-                check_voter, on_watch, .server_streams = true,
+                check_not_restricted, on_watch, .server_streams = true,
                 .on_message = method_dispatch, .on_close = on_watch_close),
 };
 

@@ -24,7 +24,8 @@
 
 /*
  * Before a batch of values from state.db enters the cache, up to this many
- * values are evicted. That is enough to make up for even the largest value.
+ * values are evicted. That makes up for a value of about 2 MiB. Later steps
+ * evict the rest.
  */
 #define SHRINK_STEPS 4096
 /* The largest number that record.value_size can hold. */

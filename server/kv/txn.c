@@ -10,6 +10,7 @@
 
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
+#include "server/base/task.h"
 #include "server/kv/internal.h"
 
 /* A comparison that searches for changes since a revision counts as one
@@ -310,7 +311,7 @@ static void search_values(struct value_search *s, const txn_request *rq)
 
 static size_t work_of_keys(size_t n_compared)
 {
-    return n_compared * TXN_COMPARED_KEY_BYTES / 1024;
+    return n_compared * TXN_COMPARED_KEY_BYTES / WORK_UNIT_BYTES;
 }
 
 size_t txn_want_values(struct kv *kv, const txn_request *rq)
@@ -361,6 +362,8 @@ static enum status check_values(const struct txn *t, const txn_request *rq,
     }
     free(s.found);
     out->n_compared = s.n_keys;
+    /* The caller fetches the cold keys and tries again. If that fails too
+     * often, this status makes it send the transaction through the log. */
     return out->n_cold_keys > 0 ? ST_COMPARE_TOO_LARGE : s.status;
 }
 
@@ -428,7 +431,7 @@ static enum status check(struct txn_execution *x, const txn_request *rq,
         case OP(TXN):
             st = check(x, ops[i]->request_txn, rs->responses[i]->response_txn);
             break;
-        default:
+        default: /* an operation without a request, as in etcd (TXN2) */
             st = ST_KEY_NOT_FOUND;
             break;
         }
@@ -550,7 +553,8 @@ static void execute_put(struct txn_execution *x,
         !kv_get(x->kv, slice_of(rq->key), &pair)) {
         /*
          * An earlier delete of an open-ended range, in the same list, has
-         * deleted the key: no lease or value is left to keep.
+         * deleted the key: no lease or value is left to keep. txn_check()
+         * refuses such a list for all other deletes.
          */
         put.ignore_value = put.ignore_lease = false;
     }

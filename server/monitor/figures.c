@@ -328,6 +328,7 @@ static void add_condition(const struct member_figures *mf, struct arena *arena,
         add_links(mf, arena, f);
         add_certificates(ports->client_tls, false, self->client_urls,
                          self->n_client_urls, f);
+        /* Members use TLS with each other, even with http:// URLs. */
         add_certificates(peers_tls(s->parts->peers), true, self->peer_urls,
                          self->n_peer_urls, f);
     }

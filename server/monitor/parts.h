@@ -21,8 +21,8 @@ struct member_parts {
     const struct rpc_server *members; /* the peer port */
     const struct space *space;        /* the free bytes on disk */
     struct quorum *quorum;            /* if NULL, errors have no details */
-    struct peers *peers;
-    struct snapshots *snapshots; /* if NULL, backups are refused */
+    struct peers *peers;              /* NULL only in tests */
+    struct snapshots *snapshots;      /* if NULL, backups are refused */
     struct service_ports ports;
     /* As in FiguresResponse. The text changes in place. May be NULL. */
     const char *foreign_server;

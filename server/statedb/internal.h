@@ -44,6 +44,7 @@
  */
 #define REVISIONS_AT_ONCE 16
 #define REVISION_COLUMNS 9
+#define REVISION_CHECKSUM_COLUMN (REVISION_COLUMNS - 1)
 #define REVISION_NAMES                                                         \
     "mod_revision, sub, deleted, create_revision, version, lease, key, value"
 /* These columns follow the checksum of a revision; see parts.c. */

@@ -33,7 +33,7 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
            sqlite3_step(q) == SQLITE_ROW) {
         ok = statedb_read_row(q, T_REVISIONS, &row);
         st = ok ? statedb_read_value(db, q, &row) : st;
-        h->sum += (uint64_t)sqlite3_column_int64(q, REVISION_COLUMNS - 1);
+        h->sum += (uint64_t)sqlite3_column_int64(q, REVISION_CHECKSUM_COLUMN);
         bytes += ROW_BYTES_MIN + row.kv.key.size + row.kv.value.size;
         n++;
     }

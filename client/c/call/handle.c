@@ -99,7 +99,8 @@ struct connection *pawl_connection(const struct pawl *p, size_t endpoint,
                                    bool is_bulk)
 {
     ASSERT(endpoint < p->endpoints.n);
-    return &p->connections[2 * endpoint + (is_bulk ? 1 : 0)];
+    return &p->connections[CONNECTIONS_PER_ENDPOINT * endpoint +
+                           (is_bulk ? 1 : 0)];
 }
 
 struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint, bool is_bulk)

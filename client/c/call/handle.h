@@ -69,6 +69,9 @@ struct silence {
     bool is_leaving; /* the attempts that end now do so because of silence */
 };
 
+/* One connection is for requests with is_bulk, and one for all others. */
+#define CONNECTIONS_PER_ENDPOINT 2
+
 struct pawl {
     struct common *common;
     struct engine *engine; /* NULL until it is needed */
@@ -77,7 +80,7 @@ struct pawl {
     struct event_base *base;
     struct rpc_loop *loop;
     struct endpoints endpoints;
-    struct connection *connections; /* two for each endpoint */
+    struct connection *connections; /* CONNECTIONS_PER_ENDPOINT for each */
     struct silence *silences;       /* for each endpoint */
     struct attempt *probes;   /* for each endpoint; NULL: there are none */
     struct breaker *breakers; /* for each endpoint */
