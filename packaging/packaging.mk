@@ -43,8 +43,7 @@ check-image: $(PROGRAMS) ## the content of the container image, with the compose
 	@B=$(B) tests/packaging/test_image.sh
 
 check-publish: ## set other names in a copy of the sources, and build its packages (needs Go and micromamba)
-	@command -v javac >/dev/null || scripts/deps default-jdk-headless
-	@scripts/deps build-essential debhelper maven python3-venv
+	@scripts/deps --publish
 	@tests/packaging/test_publish.sh
 
 .PHONY: check-deb check-image check-publish deb install-completion install-units \
