@@ -3,7 +3,7 @@
 # state.db is locked, a follower is stopped, and snapshots are transferred. The
 # kernel enforces the limit, and must not end a member.
 #
-# Each member has a memory cgroup, of v1 or v2. Without the right to
+# Each member has a memory cgroup below that of this script. Without the right to
 # create one, or with LIMIT=rlimit, the limit is RLIMIT_DATA.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
@@ -14,13 +14,7 @@ skip_with_sanitizer
 
 limit=$((128 << 20))
 names=(n1 n2 n3)
-if [ -d /sys/fs/cgroup/memory ]; then
-    groups=/sys/fs/cgroup/memory$(sed -n 's/^[0-9]*:memory://p' /proc/self/cgroup)/${dir##*/}
-    limit_file=memory.limit_in_bytes swap_file=memory.swappiness
-else # in v2, only the root can have both processes and limited children
-    groups=/sys/fs/cgroup/${dir##*/}
-    limit_file=memory.max swap_file=memory.swap.max
-fi
+groups=/sys/fs/cgroup/memory$(sed -n 's/^[0-9]*:memory://p' /proc/self/cgroup)/${dir##*/}
 
 clean_up() {
     for member in "${names[@]}"; do
@@ -31,8 +25,8 @@ clean_up() {
 
 make_groups() {
     for member in "${names[@]}"; do
-        mkdir "$groups-$member" && echo "$limit" >"$groups-$member/$limit_file" &&
-            echo 0 >"$groups-$member/$swap_file" || return
+        mkdir "$groups-$member" && echo "$limit" >"$groups-$member/memory.limit_in_bytes" &&
+            echo 0 >"$groups-$member/memory.swappiness" || return
     done
 }
 
