@@ -149,7 +149,7 @@ include packaging/packaging.mk
 demo: ## start three members, take a lock, kill the leader
 	@scripts/demo
 
-deps: ## install the packages that are missing (Debian)
+deps: ## install the packages and toolchains of all checks (Debian)
 	@scripts/deps --all
 
 reference: $(B)/plain/pawld $(B)/pawlctl ## write docs/reference/ and the lists of the man pages again

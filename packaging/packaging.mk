@@ -42,7 +42,7 @@ check-deb: ## docs/install.md with the packages, under systemd in a bare Debian 
 check-image: $(PROGRAMS) ## the content of the container image, with the compose file (needs root)
 	@B=$(B) tests/packaging/test_image.sh
 
-check-publish: ## set other names in a copy of the sources, and build its packages (needs Go and micromamba)
+check-publish: ## set other names in a copy of the sources, and build its packages
 	@scripts/deps --publish
 	@tests/packaging/test_publish.sh
 

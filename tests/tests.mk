@@ -335,7 +335,7 @@ build/bench/kube: tests/bench/etcd/go.mod $(wildcard tests/bench/etcd/kube/*.go)
 DIFFERENTIAL := $(B)/tests/e2e/differential
 build-search-differential check-differential: $(PROGRAMS) $(DIFFERENTIAL)/test_differential \
 		$(DIFFERENTIAL)/test_round_trip $(if $(ETCD),,$(ETCD_3_7) $(ETCDUTL_3_7))
-check-differential: ## 10,000 random sequences to pawld and etcd 3.7, 60 stores there and back (needs Go): half an hour; ROUNDS=100 STORES=6
+check-differential: ## 10,000 random sequences to pawld and etcd 3.7, 60 stores there and back: half an hour; ROUNDS=100 STORES=6
 	@set -e; $(if $(ETCD),,export ETCD=$(CURDIR)/$(ETCD_3_7) ETCDUTL=$(CURDIR)/$(ETCDUTL_3_7);) \
 		STORES=$(or $(STORES),60) $(DIFFERENTIAL)/test_round_trip; \
 		ROUNDS=$(or $(ROUNDS),10000) $(DIFFERENTIAL)/test_differential
@@ -352,13 +352,13 @@ check-sdk: $(PROGRAMS) $(PAWL_SO) ## all four client libraries in the same scena
 bench-sdk: $(PROGRAMS) $(PAWL_SO) ## speed and failover times, for each library beside etcd's Go client
 	@B=$(B) tests/sdk/run bench
 
-check-ui: $(PROGRAMS) ## the page for operators in a browser (needs chromium and npm): a minute
+check-ui: $(PROGRAMS) ## the page for operators in a browser: a minute
 	@B=$(B) tests/ui/run
 
-picture: $(PROGRAMS) ## take docs/page.png, the README's picture of the page, again (needs chromium and npm)
+picture: $(PROGRAMS) ## take docs/page.png, the README's picture of the page, again
 	@B=$(B) tests/ui/run --picture docs/page.png
 
-check-kubernetes: $(PROGRAMS) ## the chart under a real kubelet, kubeadm and several clusters (needs root, cgroup v1, Go and micromamba): a quarter of an hour
+check-kubernetes: $(PROGRAMS) ## the chart under a real kubelet, kubeadm and several clusters (needs root): a quarter of an hour
 	@scripts/deps --kubernetes
 	@B=$(B) tests/kubernetes/run
 
@@ -366,13 +366,13 @@ check-disks: $(PROGRAMS) ## full disks on ext4, XFS and btrfs, with one member a
 	@scripts/deps --disks
 	@B=$(B) tests/disks/test_full.sh
 
-check-s3: $(PROGRAMS) ## the guide to encrypted backups, with an S3 server (needs micromamba): half a minute
+check-s3: $(PROGRAMS) ## the guide to encrypted backups, with an S3 server: half a minute
 	@scripts/deps --s3
 	@B=$(B) tests/s3/test_backups.sh
 
 RECIPE_TESTS := $(wildcard tests/recipes/test_*.sh)
 check-recipes: $(PROGRAMS) $(B)/tests/e2e/preload/wallclock.so
-check-recipes: ## the recipes for PostgreSQL, S3, cron and nginx, with frozen holders (needs Go, Maven and micromamba): five minutes
+check-recipes: ## the recipes for PostgreSQL, S3, cron and nginx, with frozen holders: five minutes
 	@scripts/deps --recipes
 	@tests/recipes/build
 	@for test in $(RECIPE_TESTS); do B=$(B) scripts/run-test $(B)/$$test.log $$test; done
@@ -418,7 +418,7 @@ fuzz-parsers: build-search-parsers
 			>$$found.log 2>&1 || { tail -n 60 $$found.log; exit 1; }; \
 		echo "$$f: $$(tail -n 1 $$found.log)"; done
 
-search: ## the simulator, fuzzers and hostile clients with new seeds (needs root and Go); TIME=10m; SEARCHES="sim parsers": some
+search: ## the simulator, fuzzers and hostile clients with new seeds (needs root); TIME=10m; SEARCHES="sim parsers": some
 	@scripts/search $$(($(FUZZ_SECONDS)))
 
 build-search-sim: $(SIM)
