@@ -295,60 +295,107 @@ static bool is_final(const struct logs *logs, const struct member_log *from,
     return is_committed || is_of_last_leader || is_in_newest;
 }
 
-/*
- * Returns a log that has an intact entry after the entry with this index and
- * checksum, or NULL.
- *
- * The rule "verified entry": an entry that the end of its log confirms is
- * preferred, if it is final. For example, a disk has lost a write, so one log
- * has an outdated page, whose entries fit those before them. Otherwise the most
- * up-to-date log is used.
- */
-static const struct member_log *
-log_that_continues(const struct logs *logs, raft_index index, uint64_t checksum)
+/* Does an intact entry of the log follow this index and checksum? */
+static bool continues(const struct member_log *log, raft_index index,
+                      uint64_t checksum)
 {
-    const struct member_log *first = NULL;
+    const struct raft_entry *e = entry_at(log, index + 1);
 
-    for (size_t i = 0; i < logs->n; i++) {
-        const struct member_log *log = logs->list[i];
-        const struct raft_entry *e = entry_at(log, index + 1);
-
-        if (e == NULL || raft_entry_checksum(checksum, e) != e->checksum) {
-            continue;
-        }
-        if (is_verified(log, e->index) && is_final(logs, log, e)) {
-            return log;
-        }
-        if (first == NULL) {
-            first = log;
-        }
-    }
-    return first;
+    return e != NULL && raft_entry_checksum(checksum, e) == e->checksum;
 }
 
-const struct raft_entry **logs_continue(const struct logs *logs,
-                                        raft_index index, uint64_t checksum,
-                                        size_t *n)
+/* Returns the preferred log if it continues, or else the most up-to-date log
+ * that does, or NULL. */
+static const struct member_log *
+log_that_continues(const struct logs *logs, const struct member_log *preferred,
+                   raft_index index, uint64_t checksum)
 {
-    const struct member_log *log = log_that_continues(logs, index, checksum);
-    const struct raft_entry **chain = NULL;
-    size_t n_found = 0, capacity = 0;
+    if (continues(preferred, index, checksum)) {
+        return preferred;
+    }
+    for (size_t i = 0; i < logs->n; i++) {
+        if (continues(logs->list[i], index, checksum)) {
+            return logs->list[i];
+        }
+    }
+    return NULL;
+}
 
-    *n = 0;
+/* Consecutive entries, each of which fits the one before it. */
+struct chain {
+    const struct raft_entry **entries; /* they belong to the logs */
+    size_t n;
+    size_t n_final;      /* the first n_final of them may be applied */
+    raft_term last_term; /* 0 if there is no entry */
+};
+
+/* Follow the preferred log from the entry with this index and checksum. The
+ * other logs fill its gaps and continue it. The caller frees the array. */
+static struct chain follow(const struct logs *logs,
+                           const struct member_log *preferred, raft_index index,
+                           uint64_t checksum)
+{
+    const struct member_log *log =
+        log_that_continues(logs, preferred, index, checksum);
+    struct chain chain = {0};
+    size_t capacity = 0;
+
     while (log != NULL) {
         const struct raft_entry *e = entry_at(log, index + 1);
 
         /* The store's salvage gives even a damaged entry its right index. */
         ASSERT(e != NULL && e->index == index + 1);
-        ARRAY_PUSH(chain, n_found, capacity, e);
+        ARRAY_PUSH(chain.entries, chain.n, capacity, e);
+        chain.last_term = e->term;
         /* The checksum of a final entry confirms all entries before it. */
         if (is_final(logs, log, e)) {
-            *n = n_found;
+            chain.n_final = chain.n;
         }
         index = e->index;
-        log = log_that_continues(logs, index, e->checksum);
+        log = log_that_continues(logs, preferred, index, e->checksum);
     }
     return chain;
+}
+
+/* Both chains begin at the same index. If they also end alike, they have the
+ * same entries, but the log of one may show more of them as committed. */
+static bool is_better(const struct chain *a, const struct chain *b)
+{
+    if (a->last_term != b->last_term) {
+        return a->last_term > b->last_term;
+    }
+    if (a->n != b->n) {
+        return a->n > b->n;
+    }
+    return a->n_final > b->n_final;
+}
+
+/*
+ * The rule "newest chain": each log is followed in turn, and the chain with the
+ * most up-to-date end is used, as in an election (§3.6.1). The order of the
+ * logs cannot decide this, because damage can hide the last term of a log, and
+ * a lost write can leave an outdated page in the newest one. For example, such
+ * a page has entry 9 of a former leader. It fits entry 8, but no entry of a
+ * later term fits it, so the chain with the entry 9 of another log wins.
+ */
+const struct raft_entry **logs_continue(const struct logs *logs,
+                                        raft_index index, uint64_t checksum,
+                                        size_t *n)
+{
+    struct chain best = {0};
+
+    for (size_t i = 0; i < logs->n; i++) {
+        struct chain chain = follow(logs, logs->list[i], index, checksum);
+
+        if (is_better(&chain, &best)) {
+            free(best.entries);
+            best = chain;
+        } else {
+            free(chain.entries);
+        }
+    }
+    *n = best.n_final;
+    return best.entries;
 }
 
 bool logs_end_after(const struct logs *logs, raft_term term, raft_index index)

@@ -1131,6 +1131,15 @@ TEST(F2_damage_in_the_last_write_of_the_log_is_reported)
     (void)assert_loss("1", "ends with an incomplete or damaged write");
 }
 
+/* Move the entries from place on to the next term. */
+static void raise_terms(struct raft_entry *list, size_t place)
+{
+    for (size_t i = place; i < n_entries; i++) {
+        list[i].term++;
+        list[i].checksum = raft_entry_checksum(list[i - 1].checksum, &list[i]);
+    }
+}
+
 /* Returns the entries, but those from place on are of a former leader. The
  * first of them deletes all keys. */
 static struct raft_entry *other_history(size_t place)
@@ -1148,10 +1157,8 @@ static struct raft_entry *other_history(size_t place)
     list[place].size = data.size;
     for (size_t i = place; i < n_entries; i++) {
         list[i].checksum = raft_entry_checksum(list[i - 1].checksum, &list[i]);
-        entries[i].term++;
-        entries[i].checksum =
-            raft_entry_checksum(entries[i - 1].checksum, &entries[i]);
     }
+    raise_terms(entries, place);
     return list;
 }
 
@@ -1168,15 +1175,15 @@ TEST(F2_entry_of_a_former_leader_does_not_replace_a_damaged_one)
     ck_assert_uint_eq(assert_loss("1,2", "lost: any writes after"), 0);
 }
 
-/* Record in the log of member 1 that all of its entries are committed. */
-static void commit_whole_log(void)
+/* Record in the log of member 1 that the entries up to index are committed. */
+static void commit_up_to(raft_index index)
 {
     const struct raft_store_options o = {.path = "1/raft.db",
                                          .cluster_id = CLUSTER,
                                          .member_id = 1,
                                          .wal_pages = 40};
-    const struct raft_hard_state h = {.term = entries[n_entries - 1].term,
-                                      .commit = n_entries};
+    const struct raft_hard_state h = {.term = entries[index - 1].term,
+                                      .commit = index};
     const struct raft_store_batch b = {.hard_state = &h};
     struct raft_store *store;
 
@@ -1210,11 +1217,92 @@ TEST(F2_outdated_page_of_a_log_does_not_replace_intact_entries)
     place = n_entries - ONLY_IN_LOG;
     write_log(2, other_history(place), n_entries - 35, n_entries, true);
     write_log(1, entries, n_entries - 35, n_entries, true);
-    commit_whole_log();
+    commit_up_to(n_entries);
     copy_log_row("2/raft.db", place + 1);
     write_log(2, entries, n_entries - 35, n_entries - 1, true);
     write_log(3, entries, n_entries - 35, n_entries - 1, true);
     assert_complete("1,2,3");
+}
+
+/* The leader has changed again since the lost write, and the intact logs do not
+ * show that the right entries are committed. In the second run, these logs end
+ * before the last term. */
+TEST(F2_outdated_page_does_not_win_after_two_changes_of_leader, .runs = 2)
+{
+    size_t place, last_of_others;
+
+    make_cluster(three);
+    place = n_entries - ONLY_IN_LOG;
+    last_of_others = _i == 0 ? n_entries - 1 : n_entries - 3;
+    write_log(2, other_history(place), n_entries - 35, n_entries, true);
+    raise_terms(entries, n_entries - 3);
+    write_log(1, entries, n_entries - 35, n_entries, true);
+    commit_up_to(n_entries);
+    copy_log_row("2/raft.db", place + 1);
+    write_log(2, entries, n_entries - 35, last_of_others, true);
+    write_log(3, entries, n_entries - 35, last_of_others, true);
+    assert_complete("1,2,3");
+}
+
+static void remove_log_row(const char *path, raft_index index)
+{
+    (void)sql(path, TEXT("DELETE FROM entry WHERE \"index\" = %d", (int)index));
+}
+
+/* The result must be the model after exactly this entry. */
+static void assert_ends_at(const char *sources, raft_index index)
+{
+    ck_assert_uint_eq(assert_loss(sources, TEXT(" and entry %d,", (int)index)),
+                      0);
+}
+
+/* Log 1 has lost the entries on both sides of its only intact entry of the last
+ * term, so it seems to end in the term of the former leader. */
+TEST(F2_intact_log_of_a_former_leader_does_not_replace_a_later_entry)
+{
+    struct raft_entry *former;
+
+    make_cluster(three);
+    former = other_history(n_entries - 2);
+    write_log(1, entries, n_entries - 34, n_entries, true);
+    commit_up_to(n_entries - 1);
+    remove_log_row("1/raft.db", n_entries - 5);
+    (void)sql("1/raft.db", "UPDATE entry SET data = "
+                           "CAST(replace(data, 'last', 'lost') AS BLOB)");
+    write_log(2, former, n_entries - 35, n_entries - 1, true);
+    assert_ends_at("1,2", n_entries - 1);
+}
+
+/* The last leader has kept an entry of an early term. Another leader, between
+ * the two, had put its own entry at that index (§3.6.2). */
+TEST(F2_entry_of_a_higher_term_does_not_replace_one_that_the_last_leader_kept)
+{
+    struct raft_entry *former;
+
+    make_cluster(three);
+    former = other_history(n_entries - 3);
+    raise_terms(former, n_entries - 3);
+    raise_terms(former, n_entries - 3);
+    raise_terms(entries, n_entries - 1);
+    raise_terms(entries, n_entries - 1);
+    write_log(1, former, n_entries - 35, n_entries, true);
+    write_log(2, entries, n_entries - 35, n_entries, true);
+    assert_complete("1,2");
+}
+
+/* The newest log has a gap after this entry, so it cannot confirm it. */
+TEST(F2_entry_that_only_an_older_log_shows_as_committed_is_applied)
+{
+    size_t committed;
+
+    make_cluster(three);
+    committed = n_entries - 6;
+    raise_terms(entries, committed);
+    write_log(1, entries, n_entries - 35, committed, true);
+    commit_up_to(committed);
+    write_log(2, entries, n_entries - 34, n_entries, true);
+    remove_log_row("2/raft.db", committed + 1);
+    assert_ends_at("1,2", committed);
 }
 
 TEST(F2_log_of_another_history_is_not_complete)
