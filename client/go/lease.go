@@ -16,7 +16,7 @@ import (
 
 const (
 	defaultTTL  = 10 * time.Second
-	counterBits = 24   // of the id of a lease; the others are the block
+	counterBits = 24 // of the id of a lease; the others are the block
 	blockMax    = 1<<(63-counterBits) - 1
 	renewalsMax = 1000 // the leases in one call
 	// renewalLimitMin lets an attempt at a follower outlast an election.
@@ -28,7 +28,7 @@ const (
 
 // leases has all leases of a client: see docs/lock-protocol.md. Its times are by now().
 type leases struct {
-	block     int64 // the high bits of all ids; one stream reports on a whole block
+	block     int64  // the high bits of all ids; one stream reports on a whole block
 	wake      signal // for renewLeases
 	queueing  semaphore
 	revoking  semaphore

@@ -36,7 +36,7 @@ const (
 	probeWaitMin  = 250 * time.Millisecond
 	probeMemory   = 30 * time.Second // for how long a slow probe lengthens the wait
 	doublingsMax  = 4                // of the pause before a probe
-	stepsPerWait  = 5 // the parts in which the wait is counted: see probe
+	stepsPerWait  = 5                // the parts in which the wait is counted: see probe
 	probeStepsMax = 8 * stepsPerWait // for which a late response is awaited
 )
 

@@ -27,7 +27,7 @@ type watchStream struct {
 	*watches
 	cancel     context.CancelFunc
 	token      *string // of the client when the stream began
-	hasRefused bool // The member has refused a watch, perhaps because of that token.
+	hasRefused bool    // The member has refused a watch, perhaps because of that token.
 	byID       map[int64]*watch
 	requested  int64 // the number of create requests; the n-th one has the id n
 	created    int64 // the number of responses to them

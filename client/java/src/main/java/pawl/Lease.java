@@ -44,7 +44,9 @@ final class Lease {
     return !hasLapsed;
   }
 
-  /** Returns whether neither the lease nor its key in the queue of a lock is known to have ended. */
+  /**
+   * Returns whether neither the lease nor its key in the queue of a lock is known to have ended.
+   */
   boolean hasPlace() {
     return !isGone && place.end == null;
   }

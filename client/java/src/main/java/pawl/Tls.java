@@ -215,7 +215,8 @@ final class Tls {
       throw new IOException(file + " has no unencrypted private key in the PEM format");
     }
     byte[] der = Base64.getMimeDecoder().decode(pem.group(2));
-    boolean isPkcs8 = pem.group(1).isEmpty(); // The older formats name their algorithm in the label.
+    boolean isPkcs8 =
+        pem.group(1).isEmpty(); // The older formats name their algorithm in the label.
     byte[] pkcs8 = isPkcs8 ? der : toPkcs8(der, publicKey.getEncoded());
     return KeyFactory.getInstance(publicKey.getAlgorithm())
         .generatePrivate(new PKCS8EncodedKeySpec(pkcs8));
