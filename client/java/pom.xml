@@ -140,6 +140,8 @@
           <bottom>pawl is under the 2-clause BSD licence.</bottom>
           <!-- The compiler has checked the comments. -->
           <doclint>none</doclint>
+          <!-- Otherwise the main jar is taken for the module, and it lacks pawl.testing. -->
+          <legacyMode>true</legacyMode>
           <additionalJOptions>
             <option>-J-XX:TieredStopAtLevel=1</option>
           </additionalJOptions>
