@@ -36,7 +36,7 @@ def public_functions() -> Iterator[tuple[str, object]]:
             elif inspect.isclass(item):
                 for member_name, member in inspect.getmembers(item):
                     function = member.fget if isinstance(member, property) else member
-                    is_ours = getattr(function, "__module__", "").startswith("pawl")
+                    is_ours = (getattr(function, "__module__", None) or "").startswith("pawl")
                     if is_ours and not member_name.startswith("_"):
                         yield f"{module.__name__}.{name}.{member_name}", function
 
