@@ -1,4 +1,7 @@
-"""The blocking interface. Functions of the program, except listeners, run in its own threads."""
+"""The blocking interface.
+
+A function that the program passes runs in the calling thread, and a listener in a new thread.
+"""
 
 import asyncio
 import inspect
@@ -394,9 +397,9 @@ def _stop_at(stop: threading.Event, lock: aio.Lock) -> None:
     if not stop.is_set():
         if not lock._ends:
             asyncio.get_running_loop().call_later(0.05, _stop_at, stop, lock)
-    elif lock.token:
+    elif lock.token:  # A leader keeps its lease until its function returns.
         lock._end_hold()
-    else:
+    else:  # A candidate leaves the queue at once.
         lock._start_release()
 
 
