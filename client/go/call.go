@@ -273,8 +273,7 @@ func (c *Client) invoke(ctx context.Context, l *link, method string, in any, out
 	})
 	done := c.links.expect(l)
 	err := l.Invoke(ctx, method, in, out, grpc.Header(&header), grpc.Trailer(&trailer), grpc.Peer(&to), onFinish, anySize)
-	hasResponse := err == nil || len(trailer) > 0
-	done(hasResponse)
+	done(hasResponse(err, trailer))
 	if err == nil {
 		if isOwnMethod(method) || len(header.Get("pawl-session")) > 0 {
 			c.isPawl.Store(true)
@@ -289,6 +288,9 @@ func (c *Client) invoke(ctx context.Context, l *link, method string, in any, out
 	}
 	return f
 }
+
+// hasResponse reports whether the server has ended a call. An error of the connection has no trailer.
+func hasResponse(err error, trailer metadata.MD) bool { return err == nil || len(trailer) > 0 }
 
 var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
 

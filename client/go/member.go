@@ -6,7 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
 )
 
 // A member is one address of an endpoint. Its fields tell a silent member from a busy
@@ -108,7 +110,7 @@ func (ls *links) expect(l *link) (done func(hasResponse bool)) {
 
 // monitor sends the probes for a member, one at a time, for as long as calls wait there.
 func (ls *links) monitor(m *member) {
-	for {
+	for ls.ctx.Err() == nil {
 		step, isWaiting := ls.nextStep(m)
 		if !isWaiting {
 			return
@@ -116,8 +118,8 @@ func (ls *links) monitor(m *member) {
 		if step.link != nil {
 			ls.probe(step.link, step.wait)
 			ls.release(step.link)
-		} else if !sleep(ls.ctx, step.pause) {
-			return
+		} else {
+			sleep(ls.ctx, step.pause)
 		}
 	}
 }
@@ -146,36 +148,54 @@ func (ls *links) nextStep(m *member) (_ monitorStep, isWaiting bool) {
 
 // probe sends a probe, and leaves the member if nothing arrives for the time wait. It counts
 // that time in steps, and omits those that end late, because the process did not run then.
+//
+// A probe that fails without a response is no answer. Unless something else has
+// arrived, it lasts for the wait too, so that the monitor does not spin.
 func (ls *links) probe(l *link, wait time.Duration) {
 	ctx, cancel := context.WithCancel(ls.ctx)
 	defer cancel()
-	answered := make(chan struct{})
-	go func() {
-		// A member refuses an unknown service at once. For its own status it may ask the leader.
-		_, _ = grpc_health_v1.NewHealthClient(l).Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: "probe"})
-		close(answered)
-	}()
-	sentAt, step, hasLeft := now(), wait/stepsPerWait, false
+	sentAt, step := now(), wait/stepsPerWait
+	result := make(chan bool, 1)
+	go func() { result <- l.answersProbe(ctx) }()
+	hasFailed, hasLeft := false, false
 	for steps, quietSteps := 0, 0; steps < probeStepsMax; {
 		start := now()
 		select {
-		case <-answered:
-			ls.noteAnswer(l.member, min(now()-sentAt, time.Duration(steps+1)*step))
-			return
+		case isAnswered := <-result:
+			if isAnswered {
+				ls.noteAnswer(l.member, min(now()-sentAt, time.Duration(steps+1)*step))
+				return
+			}
+			hasFailed = true
 		case <-time.After(step):
+			if isOnTime := now()-start < 2*step; isOnTime {
+				steps++
+				quietSteps++
+			}
+		case <-ctx.Done():
+			return
 		}
-		if isOnTime := now()-start < 2*step; isOnTime {
-			steps++
-			quietSteps++
-		}
-		if time.Duration(l.member.heardAt.Load()) > start {
+		heardAt := time.Duration(l.member.heardAt.Load())
+		if heardAt > start {
 			quietSteps = 0
 		}
 		if quietSteps == stepsPerWait && !hasLeft {
 			hasLeft = true
 			ls.leaveSilent(l)
 		}
+		if isDecided := hasLeft || heardAt >= sentAt; hasFailed && isDecided {
+			return
+		}
 	}
+}
+
+// answersProbe sends a probe on l, and reports whether it gets a response.
+func (l *link) answersProbe(ctx context.Context) bool {
+	// A member refuses an unknown service at once. For its own status it may ask the leader.
+	in := &grpc_health_v1.HealthCheckRequest{Service: "probe"}
+	var trailer metadata.MD
+	_, err := grpc_health_v1.NewHealthClient(l).Check(ctx, in, grpc.Trailer(&trailer))
+	return hasResponse(err, trailer)
 }
 
 // noteAnswer records that m has answered a probe within the time took.

@@ -1,9 +1,15 @@
 package pawl
 
 import (
+	"context"
+	"errors"
+	"net"
 	"slices"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 )
 
 // Without the probe, an attempt would take 20 minutes.
@@ -42,6 +48,44 @@ func TestAWriteWithoutASequenceStaysAtASilentMember(t *testing.T) {
 	_, err = c.Put(patient(t), "k", "v")
 	wantKind(t, err, nil)
 	f.wantPuts(t, "a")
+}
+
+// brokenLink returns a link on which each call fails without a response, after onDial has run.
+func brokenLink(t *testing.T, m *member, onDial func()) *link {
+	t.Helper()
+	dial := func(context.Context, string) (net.Conn, error) {
+		onDial()
+		return nil, errors.New("the connection is reset")
+	}
+	conn, err := grpc.NewClient("passthrough:///broken", grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	wantKind(t, err, nil)
+	t.Cleanup(func() { conn.Close() })
+	return &link{ClientConn: conn, member: m}
+}
+
+func TestAFailedProbeIsNoAnswer(t *testing.T) {
+	t.Parallel()
+	ls, m := &links{ctx: t.Context()}, &member{}
+	start := now()
+	ls.probe(brokenLink(t, m, func() {}), probeWaitMin)
+	if took := now() - start; took < probeWaitMin {
+		t.Errorf("the next probe may follow after %v", took)
+	}
+	if !m.isSilent.Load() {
+		t.Error("the member is not silent")
+	}
+	if m.heardAt.Load() != 0 || m.busyProbes != 0 || m.slowestProbe != 0 {
+		t.Error("the failure counts as an answer")
+	}
+}
+
+func TestAnArrivalDuringAFailedProbeKeepsTheMember(t *testing.T) {
+	t.Parallel()
+	ls, m := &links{ctx: t.Context()}, &member{}
+	ls.probe(brokenLink(t, m, m.hear), time.Hour)
+	if m.isSilent.Load() {
+		t.Error("the member is silent")
+	}
 }
 
 func TestProbesAdaptToABusyOrDistantMember(t *testing.T) {
