@@ -209,8 +209,8 @@ func (ls *links) noteAnswer(m *member, took time.Duration) {
 	}
 }
 
-// leaveSilent moves all lanes away from the member of l and ends the attempts there,
-// unless the client has no other member.
+// leaveSilent moves all lanes away from the member of l, unless the client has no other member.
+// The attempts there end. Only a write without a sequence stays, because it cannot be repeated.
 func (ls *links) leaveSilent(l *link) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -221,7 +221,8 @@ func (ls *links) leaveSilent(l *link) {
 	if isLeftAlready || isOnlyMember {
 		return
 	}
-	ls.drop(l, true)
+	const allLanes = true
+	ls.drop(l, allLanes)
 	m.distrust(errSilent)
 	m.trust = nil
 }
