@@ -76,6 +76,15 @@ record Failure(
     return new Failure(UNAVAILABLE, "", true, text, outcome, error);
   }
 
+  /**
+   * Returns the failure of a read whose result is too large for this process. It is like the
+   * server's own refusal: any member would send the same, and only a smaller request helps.
+   */
+  static Failure ofTooLargeRead(Exception error) {
+    return new Failure(
+        RESOURCE_EXHAUSTED, "RESPONSE_TOO_LARGE", false, error.getMessage(), "not-applied", error);
+  }
+
   /** Returns the failure for an HTTP status with a body that may come from a proxy. */
   static Failure of(int status, String body, String outcome) {
     try {

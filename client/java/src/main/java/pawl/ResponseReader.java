@@ -42,6 +42,15 @@ final class ResponseReader {
   private static final Pattern CHUNK_SIZE =
       Pattern.compile("0*(\\p{XDigit}{1,15})[ \t]*(?:;.*)?", Pattern.DOTALL);
 
+  /** A body or a message exceeds {@link #MAX_TEXT_BYTES}. */
+  static final class TooLargeException extends IOException {
+    private static final long serialVersionUID = 1L;
+
+    private TooLargeException() {
+      super("the response exceeds " + MAX_TEXT_BYTES + " bytes (a quarter of the heap, or 1 GiB)");
+    }
+  }
+
   /** How the end of the present body is found. */
   private enum Framing {
     /** It ends after {@code bytesLeft}. */
@@ -147,8 +156,7 @@ final class ResponseReader {
   /** Grows an array by what has arrived, and never by a length that the server has announced. */
   private static byte[] withCapacity(byte[] text, int needed) throws IOException {
     if (needed > MAX_TEXT_BYTES) {
-      throw new IOException(
-          "the response exceeds " + MAX_TEXT_BYTES + " bytes (a quarter of the heap, or 1 GiB)");
+      throw new TooLargeException();
     }
     if (needed <= text.length) {
       return text;

@@ -253,6 +253,7 @@ final class Transport {
     checkOpen();
     boolean isStream = call.kind == Call.Kind.STREAM;
     boolean isSent = false;
+    boolean hasStatusOk = false;
     boolean isIdle = false; // whether the response has been read to its end
     Connection connection = null;
     Timer.Alarm alarm = null;
@@ -267,10 +268,11 @@ final class Transport {
       call.sentAt = Deadline.now();
       isSent = true;
       int status = connection.post("/v3/" + call.path, headers(call, token), call.body);
+      hasStatusOk = status == 200;
       call.member.noteServed(call.sentAt);
       ResponseReader reader = connection.response();
       String body = isStream ? reader.readMessage() : reader.readBody();
-      Json message = status == 200 ? Json.parse(body) : null;
+      Json message = hasStatusOk ? Json.parse(body) : null;
       isIdle = !isStream;
       if (message == null || message.has("error")) {
         String outcome = reader.header("grpc-metadata-pawl-outcome");
@@ -289,6 +291,11 @@ final class Transport {
       if (Thread.interrupted()) {
         call.isUncertain |= isSent && call.isWrite();
         throw new InterruptedException();
+      }
+      boolean hasTooLargeResult = hasStatusOk && e instanceof ResponseReader.TooLargeException;
+      if (hasTooLargeResult && call.kind == Call.Kind.IDEMPOTENT) {
+        call.failure = Failure.ofTooLargeRead(e);
+        return null;
       }
       if (connection != null) {
         endpoints.closeIdle(); // A NAT may have forgotten them too.

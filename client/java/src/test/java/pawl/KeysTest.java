@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
@@ -14,6 +15,7 @@ import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import pawl.junit.PawlExtension;
+import pawl.testing.TestServer;
 
 @ExtendWith(PawlExtension.class)
 class KeysTest {
@@ -54,6 +56,16 @@ class KeysTest {
     assertEquals(111, history.size());
     assertEquals(Optional.empty(), history.get(0).value());
     assertEquals(Optional.of(Bytes.of("v0")), history.get(110).value());
+  }
+
+  /** With the heap of the tests, the first page of 16 keys exceeds the limit of a response. */
+  @Test
+  void halvesAPageThatIsTooLargeForTheHeap(TestServer server) {
+    Bytes value = Bytes.of(new byte[1535 << 10]);
+    try (Client client = server.builder().timeout(Duration.ofMinutes(2)).connect()) {
+      IntStream.range(0, 16).forEach(n -> client.put("large/" + n, value));
+      assertEquals(16, client.getPrefix("large/").size());
+    }
   }
 
   @Test

@@ -309,6 +309,30 @@ class ResponseTest {
   }
 
   @Test
+  void tooLargeResultEndsAReadAfterOneAttempt() {
+    assertAccepted(sends(OK + LENGTH_AND_BODY)); // Now an error without a name would be repeated.
+    Call read = newReadAfter(endless(OK + "\r\n", " "));
+    var e = assertThrows(NotAppliedException.class, () -> client.transport.call(read));
+    assertTrue(read.failedWithCode(Failure.RESOURCE_EXHAUSTED) && !e.canPass());
+  }
+
+  @Test
+  void readIsRepeatedAfterATooLargePageOfAProxy() {
+    Call read = newReadAfter(endless("HTTP/1.1 502 Bad Gateway\r\n\r\n", " "));
+    assertEquals("right", client.transport.call(read).text("text"));
+  }
+
+  /** Returns a read whose first attempt gets this reply. A second attempt would succeed. */
+  private Call newReadAfter(Reply first) {
+    reply =
+        out -> {
+          reply = sends(OK + LENGTH_AND_BODY);
+          first.send(out);
+        };
+    return new Call("kv/range", "", client.transport.timeout);
+  }
+
+  @Test
   void readOfMalformedResponsesEndsAsUnavailable() {
     reply = sends("RTSP/1.0 200 OK\r\n" + LENGTH_AND_BODY);
     try (Client hasty = builder().timeout(Duration.ofMillis(300)).connect()) {
