@@ -6,23 +6,34 @@ import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
 import java.io.IOException;
 import java.util.List;
-import java.util.stream.Stream;
+import java.util.function.Function;
 
-/** A message of the JSON API. Bytes are in base64, and a missing field has its default value. */
+/**
+ * A message of the JSON API. Bytes are in base64, and a missing field has its default value. A
+ * field that cannot be converted throws a {@link PawlException}.
+ */
 final class Json {
   private final JsonObject object;
 
+  /** Whether this is the response to a write, or a part of one. */
+  private final boolean isOfWrite;
+
   Json() {
-    this(new JsonObject());
+    this(new JsonObject(), false);
   }
 
-  private Json(JsonObject object) {
+  private Json(JsonObject object, boolean isOfWrite) {
     this.object = object;
+    this.isOfWrite = isOfWrite;
   }
 
   static Json parse(String text) throws IOException {
+    return parse(text, false);
+  }
+
+  static Json parse(String text, boolean isOfWrite) throws IOException {
     try {
-      return new Json(JsonParser.parseString(text).getAsJsonObject());
+      return new Json(JsonParser.parseString(text).getAsJsonObject(), isOfWrite);
     } catch (RuntimeException e) {
       throw new IOException("the response is not a JSON object", e);
     }
@@ -79,7 +90,7 @@ final class Json {
   }
 
   Json copy() {
-    return new Json(object.deepCopy());
+    return new Json(object.deepCopy(), isOfWrite);
   }
 
   boolean has(String name) {
@@ -87,35 +98,47 @@ final class Json {
   }
 
   String text(String name) {
-    return has(name) ? object.get(name).getAsString() : "";
+    return field(name, JsonElement::getAsString, "");
   }
 
   Bytes bytes(String name) {
-    return Bytes.fromBase64(text(name));
+    return field(name, value -> Bytes.fromBase64(value.getAsString()), Bytes.of(""));
   }
 
   long number(String name) {
-    return has(name) ? object.get(name).getAsLong() : 0;
+    return field(name, JsonElement::getAsLong, 0L);
   }
 
   boolean flag(String name) {
-    return has(name) && object.get(name).getAsBoolean();
+    return field(name, JsonElement::getAsBoolean, false);
   }
 
   Json child(String name) {
-    return object.get(name) instanceof JsonObject child ? new Json(child) : new Json();
+    return object.get(name) instanceof JsonObject child ? new Json(child, isOfWrite) : new Json();
   }
 
   List<Json> children(String name) {
-    return elements(name).map(element -> new Json(element.getAsJsonObject())).toList();
+    return list(name, element -> new Json(element.getAsJsonObject(), isOfWrite));
   }
 
   List<Long> numbers(String name) {
-    return elements(name).map(JsonElement::getAsLong).toList();
+    return list(name, JsonElement::getAsLong);
   }
 
-  private Stream<JsonElement> elements(String name) {
-    return has(name) ? object.getAsJsonArray(name).asList().stream() : Stream.empty();
+  private <T> List<T> list(String name, Function<JsonElement, T> convert) {
+    return field(
+        name, array -> array.getAsJsonArray().asList().stream().map(convert).toList(), List.of());
+  }
+
+  private <T> T field(String name, Function<JsonElement, T> convert, T ifMissing) {
+    try {
+      return has(name) ? convert.apply(object.get(name)) : ifMissing;
+    } catch (RuntimeException e) {
+      String text = "the field \"" + name + "\" of the response is malformed";
+      throw isOfWrite
+          ? new MaybeAppliedException("the write may have been applied: " + text, e)
+          : new UnavailableException(text, e);
+    }
   }
 
   /** Returns the revision in the header of a response. */

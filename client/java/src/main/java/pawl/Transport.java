@@ -272,7 +272,7 @@ final class Transport {
       call.member.noteServed(call.sentAt);
       ResponseReader reader = connection.response();
       String body = isStream ? reader.readMessage() : reader.readBody();
-      Json message = hasStatusOk ? Json.parse(body) : null;
+      Json message = hasStatusOk ? Json.parse(body, call.isWrite()) : null;
       isIdle = !isStream;
       if (message == null || message.has("error")) {
         String outcome = reader.header("grpc-metadata-pawl-outcome");

@@ -301,6 +301,18 @@ class ResponseTest {
   }
 
   @Test
+  void fieldOfTheWrongTypeIsAnErrorOfTheLibrary() {
+    for (String kvs : List.of("5", "[5]", "[{'key':'?'}]", "[{'key':{}}]", "[{'version':'x'}]")) {
+      String body = ("{'header':{'cluster_id':'1'},'kvs':" + kvs + "}").replace('\'', '"');
+      reply = sends(CHUNKED + chunk(body) + LAST_CHUNK);
+      Json ofRead = client.transport.call(new Call("kv/range", "", client.transport.timeout));
+      assertThrows(UnavailableException.class, () -> KeyValue.allOf(ofRead), kvs);
+      Json ofWrite = client.transport.call(newWrite());
+      assertThrows(MaybeAppliedException.class, () -> KeyValue.allOf(ofWrite), kvs);
+    }
+  }
+
+  @Test
   void errorQuotesOnlyTheStartOfALargePage() {
     reply = sendsAndCloses("HTTP/1.1 502 Bad Gateway\r\n\r\n" + "x".repeat(1 << 20));
     Exception e =
