@@ -124,14 +124,21 @@ static bool is_unfinished(const char *name)
 
 /*
  * May this file be in an idle data directory? An interrupted snapshot may stay,
- * to be resumed, until the next one replaces it.
+ * to be resumed, until the next one replaces it. The file "scrub" stays from a
+ * stop until the interrupted pass has ended.
  */
 static bool is_of_use(const struct process *p, const char *name)
 {
-    static const char *const names[] = {
-        "raft.db",      "raft.db-wal",          "state.db",
-        "state.db-wal", METADATA_FILE,          "peerkey",
-        "peerkey.copy", "snapshot/incoming.db", "snapshot/incoming.db.header"};
+    static const char *const names[] = {"raft.db",
+                                        "raft.db-wal",
+                                        "state.db",
+                                        "state.db-wal",
+                                        METADATA_FILE,
+                                        "peerkey",
+                                        "peerkey.copy",
+                                        "scrub",
+                                        "snapshot/incoming.db",
+                                        "snapshot/incoming.db.header"};
 
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         if (strcmp(name, names[i]) == 0) {
