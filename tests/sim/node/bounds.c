@@ -178,9 +178,16 @@ void bounds_check_compaction(struct process *p, raft_index index)
     const struct node *n = p->node;
     raft_index keep = p->cluster->options.log_keep_entries;
     raft_index first = raft_first_index(n->raft);
-    raft_index hold = node_retained_index(n) > 0
-                          ? RETAIN_TAILS_MAX * keep + RETAIN_ENTRIES_MAX
-                          : 0;
+    /* A full disk can prevent a checkpoint of state.db. Then the entries after
+     * the last checkpoint stay, with the limit of a snapshot transfer. */
+    bool may_be_full =
+        p->cluster->options.volume_bytes > 0 || disk_errors(p->disk) > 0;
+    bool may_lack_checkpoint =
+        may_be_full &&
+        statedb_checkpointed_index(p->start->dir.statedb) < index;
+    bool may_hold = node_retained_index(n) > 0 || may_lack_checkpoint;
+    raft_index hold =
+        may_hold ? RETAIN_TAILS_MAX * keep + RETAIN_ENTRIES_MAX : 0;
 
     /* The founding entry stays until a leader has committed another one. */
     if (index > 1 && index >= first + 2 * keep + hold) {
