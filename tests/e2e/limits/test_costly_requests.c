@@ -346,15 +346,19 @@ static unsigned fnv_1a(const char *text)
 TEST(key_is_put_while_observed_names_are_chosen_to_collide)
 {
     static struct call calls[30000];
+    static char names[ARRAY_LENGTH(calls)][16];
     unsigned number = 0;
 
-    for (size_t i = 0; i < ARRAY_LENGTH(calls);) {
-        char name[16];
-
-        snprintf(name, sizeof(name), "%u", number++);
-        if (fnv_1a(name) % BUCKETS == fnv_1a("/") % BUCKETS) {
-            observe(&calls[i++], name);
+    /* This search comes before the first call, which opens the connection. On a
+     * busy machine it takes longer than the server waits for a handshake. */
+    for (size_t i = 0; i < ARRAY_LENGTH(names);) {
+        snprintf(names[i], sizeof(names[i]), "%u", number++);
+        if (fnv_1a(names[i]) % BUCKETS == fnv_1a("/") % BUCKETS) {
+            i++;
         }
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(calls); i++) {
+        observe(&calls[i], names[i]);
     }
     expect(GRPC_OK, client_get(client, "after the observers", 0, false));
     large[KV_KEY_BYTES_MAX] = '\0';
