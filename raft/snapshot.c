@@ -201,9 +201,10 @@ void raft_restore_end(struct raft *r, bool ok)
     if (ok) {
         ASSERT(s->index > r->last_applied);
         ASSERT(fits_our_log(r, s));
-        if (raft_needs_snapshot(r) && log_holds(r, s) &&
-            s->index <= r->log.stable_index) {
-            /* Keep the log: only the state machine was missing. */
+        if (log_holds(r, s) && s->index <= r->log.stable_index) {
+            /* Keep the log. Only the state machine was missing, or the entries
+             * have arrived meanwhile. A restart of the log would write those
+             * after the snapshot again, which a full disk refuses. */
             replication_commit_to(r, s->index);
         } else {
             restore_log(r, s);

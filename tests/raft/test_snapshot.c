@@ -96,10 +96,8 @@ TEST(log_restarts_after_the_snapshot)
     raft_advance(s.raft);
 }
 
-/*
- * Chapter 5: entries after a matching entry may be correct, so they are kept.
- */
-TEST(matching_entries_are_kept_and_written_again)
+/* Writing entries 5 and 6 again could exhaust a full disk. */
+TEST(F7_log_that_has_the_snapshot_on_disk_is_not_written_again)
 {
     struct raft_snapshot snapshot = at(4, 2);
     struct raft_ready rd;
@@ -107,8 +105,32 @@ TEST(matching_entries_are_kept_and_written_again)
     follow(3);
     snapshot.checksum = raft_checksum_at(s.raft, snapshot.index);
     ck_assert_int_eq(cluster_restore(s.raft, &snapshot), RAFT_OK);
+    ck_assert_str_eq(single_terms(&s), "122222");
+    ck_assert_uint_eq(raft_commit_index(s.raft), 4);
+    ck_assert_uint_eq(raft_last_applied(s.raft), 4);
+    ck_assert_uint_eq(raft_stable_index(s.raft), 6);
+    if (raft_get_ready(s.raft, &rd)) {
+        ck_assert_ptr_null(rd.restore);
+        ck_assert_uint_eq(rd.n_entries, 0);
+        raft_advance(s.raft);
+    }
+}
+
+/*
+ * Chapter 5: entries after a matching entry may be correct, so they are kept.
+ * Here the matching entry is not on disk yet, so the log restarts.
+ */
+TEST(matching_entries_are_kept_and_written_again)
+{
+    struct raft_snapshot snapshot = at(4, 2);
+    struct raft_ready rd;
+
+    ck_assert_int_eq(single_append(&s, 2, 2, 1, 1, "22222", 3), RAFT_OK);
+    snapshot.checksum = raft_checksum_at(s.raft, snapshot.index);
+    ck_assert_int_eq(cluster_restore(s.raft, &snapshot), RAFT_OK);
     ck_assert_uint_eq(raft_last_index(s.raft), 6);
     ck_assert(raft_get_ready(s.raft, &rd));
+    ck_assert_uint_eq(rd.restore->index, 4);
     ck_assert_uint_eq(rd.n_entries, 2);
     ck_assert_uint_eq(rd.entries[0].index, 5);
     raft_advance(s.raft);
@@ -183,10 +205,6 @@ TEST(D6_no_entries_are_applied_during_a_restore)
     raft_restore_end(s.raft, true);
     ck_assert_uint_eq(raft_last_applied(s.raft), 5);
     s.server->applied = 5;
-    ck_assert(raft_get_ready(s.raft, &rd));
-    ck_assert_uint_eq(rd.n_committed, 0); /* 6 is not stable in the new log */
-    raft_advance(s.raft);
-    raft_stable(s.raft, rd.batch);
     ck_assert(raft_get_ready(s.raft, &rd));
     ck_assert_uint_eq(rd.n_committed, 1);
     ck_assert_uint_eq(rd.committed[0].index, 6);
