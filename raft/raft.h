@@ -579,8 +579,8 @@ enum raft_status raft_restore_begin(struct raft *r,
  * If ok, the state machine is exactly s, and synced. The log restarts after
  * s.index, which counts as committed and applied; rd.restore makes the driver
  * do the same on disk. When that is stable, the leader gets an acknowledgement.
- * (A log that has that entry on disk stays as it is.) If not ok, the state
- * machine is unchanged.
+ * But a log that has that entry on disk stays as it is: then there is no
+ * rd.restore and no acknowledgement. If not ok, the state machine is unchanged.
  */
 void raft_restore_end(struct raft *r, bool ok);
 

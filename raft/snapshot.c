@@ -10,7 +10,8 @@
  *
  * installing   the driver is replacing the state machine: nothing is applied
  * restoring    the new state machine is synced, and the log in memory starts
- *              after it; the disk still has the old log
+ *              after it; the disk still has the old log. A member whose log has
+ *              the snapshot's last entry on disk skips this state
  *
  * In both states the member does not campaign (A11, D9); its acknowledgements
  * wait for the disk. After a crash while restoring, the state machine is ahead

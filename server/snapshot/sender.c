@@ -129,7 +129,7 @@ static void set_state(struct transfer *t, enum transfer_state next)
 /* ---- transfers ----------------------------------------------------------- */
 
 /* Report an installed snapshot to the leader, which may have delegated this
- * transfer. The receiver reports it too, but only once, and that message may be
+ * transfer. The receiver reports it at most once, and that message may be
  * lost. */
 static void report_installed(const struct transfer *t)
 {

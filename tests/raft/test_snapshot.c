@@ -312,7 +312,8 @@ TEST(C4_configuration_after_the_snapshot_stays)
     struct raft_entry e = {.index = 7, .term = 2, .type = RAFT_ENTRY_CONFIG};
     uint8_t *data;
 
-    follow(3);
+    /* The entries are not on disk yet, so the log restarts. */
+    ck_assert_int_eq(single_append(&s, 2, 2, 1, 1, "22222", 3), RAFT_OK);
     cluster_parse_members(&two, "1 2");
     e.data = data = raft_configuration_encode(&two, &e.size);
     (void)single_step(&s, (struct raft_message){.type = RAFT_APPEND_ENTRIES,
@@ -325,6 +326,7 @@ TEST(C4_configuration_after_the_snapshot_stays)
                                                 .entries = &e});
     snapshot.checksum = raft_checksum_at(s.raft, snapshot.index);
     ck_assert_int_eq(cluster_restore(s.raft, &snapshot), RAFT_OK);
+    ck_assert_uint_eq(raft_first_index(s.raft), 5);
     ck_assert_str_eq(cluster_members_text(raft_configuration_now(s.raft)),
                      "1 2");
     ck_assert_str_eq(cluster_members_text(raft_configuration_at(s.raft, 6)),

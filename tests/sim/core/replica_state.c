@@ -293,12 +293,14 @@ void replica_installed(struct core_cluster *cl, struct replica *n, bool ok)
         }
         n->state = n->saved.state;
         n->state_term = n->saved.term;
-        n->compacted = n->state.applied;
         cl->figures.installs++;
     }
     TRACE(cl, "n%" PRIu64 " %s the state at %" PRIu64, n->id,
           ok ? "installs" : "can not install", n->incoming.state.applied);
     raft_restore_end(n->raft, ok);
+    if (ok && raft_first_index(n->raft) > n->state.applied) {
+        n->compacted = n->state.applied; /* the log has restarted */
+    }
     give_up_proposals(cl, n);
     tell_sender(cl, t, ok);
 }
