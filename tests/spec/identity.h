@@ -187,6 +187,7 @@ static inline bool force(struct identity *s, num i)
         (struct spec_member){.machine = i,
                              .key = v->key,
                              .is_founder = old->members[v->id].is_founder,
+                             .has_joined = old->members[v->id].has_joined,
                              .is_voter = true};
     write_log(v, s->n_clusters, v->id);
     return true;
