@@ -286,14 +286,22 @@ static bool shrink(struct logthread *t)
 /*
  * One step of background work. It runs after the last batch was reported as
  * synced, so that batch does not wait for it. Returns true if work is left.
+ *
+ * The file shrinks only at a checkpoint, but a checkpoint needs space if the
+ * WAL has pages beyond the end of the file, and state.db may take all space. So
+ * on a low disk each batch is checkpointed at once. And each step of compaction
+ * is followed by shrink(), which moves such pages into the freed ones while the
+ * WAL still has room for that.
  */
 static bool background_step(struct logthread *t)
 {
     size_t left = 0;
+    bool can_shrink_more;
 
     plan_checkpoints(t);
     /* Without space, the checkpoint waits for the next batch. */
-    (void)is_postponed(t, raft_store_checkpoint(t->store, false),
+    (void)is_postponed(t,
+                       raft_store_checkpoint(t->store, space_is_low(t->space)),
                        "checkpointing the Raft log");
     if (t->scrub_is_due) {
         t->scrub_is_due = false;
@@ -314,7 +322,8 @@ static bool background_step(struct logthread *t)
     if (left == 0) {
         t->compact_to = 0;
     }
-    return left > 0 || space_is_low(t->space);
+    can_shrink_more = shrink(t);
+    return left > 0 || can_shrink_more;
 }
 
 /*

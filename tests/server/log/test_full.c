@@ -1,0 +1,123 @@
+/*
+ * test_full.c - the log thread on a disk whose last space has gone to state.db
+ * (F7).
+ */
+#include <errno.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "proto/base/base.h"
+#include "server/log/thread.h"
+#include "tests/suite.h"
+
+#define WAL_PAGES 96
+#define WAL_BYTES (WAL_PAGES * RAFT_STORE_PAGE_SIZE)
+#define OLD_ENTRIES 30
+
+static char path[300];
+static struct event_base *base;
+static struct logthread *thread;
+static uint64_t synced_batch;
+static atomic_bool is_full; /* no file can grow */
+
+/* The parameters' names in libc's headers are reserved to it. */
+/* NOLINTBEGIN(readability-inconsistent-declaration-parameter-name) */
+
+ssize_t pwrite(int fd, const void *from, size_t size, off_t at)
+{
+    struct stat st;
+    bool grows = fstat(fd, &st) == 0 && at + (off_t)size > st.st_size;
+
+    if (grows && atomic_load(&is_full)) {
+        errno = ENOSPC;
+        return -1;
+    }
+    return syscall(SYS_pwrite64, fd, from, size, at);
+}
+
+ssize_t pwrite64(int fd, const void *from, size_t size, off_t at)
+{
+    return pwrite(fd, from, size, at);
+}
+
+/* NOLINTEND(readability-inconsistent-declaration-parameter-name) */
+
+static void on_stable(void *context, uint64_t batch)
+{
+    (void)context;
+    synced_batch = batch;
+}
+
+/* When this returns, the background step after each earlier batch has run. */
+static void append(size_t size)
+{
+    static const uint8_t data[WAL_BYTES];
+    const uint64_t batch = synced_batch + 1;
+    const struct raft_entry e = {batch, 1, RAFT_ENTRY_COMMAND, size, data, 0};
+    const struct raft_ready rd = {
+        .batch = batch, .entries = &e, .n_entries = 1};
+
+    logthread_append(thread, &rd);
+    while (synced_batch < batch) {
+        ck_assert_int_ge(event_base_loop(base, EVLOOP_ONCE), 0);
+    }
+}
+
+static off_t file_bytes(void)
+{
+    struct stat st;
+
+    ck_assert_int_eq(stat(path, &st), 0);
+    return st.st_size;
+}
+
+/*
+ * The newest entries are only in the WAL, and a checkpoint would have to extend
+ * the file for them. The WAL has no room for the whole compaction.
+ */
+TEST(F7_long_log_returns_its_space_on_a_disk_that_is_completely_full)
+{
+    struct raft_server self = {.id = 2, .role = RAFT_VOTER};
+    const struct raft_configuration members = {.servers = &self,
+                                               .n_servers = 1};
+    const struct raft_store_options o = {.path = path,
+                                         .cluster_id = 1,
+                                         .member_id = 2,
+                                         .create = true,
+                                         .wal_pages = WAL_PAGES};
+    struct space *space = space_new(suite_directory(), 1 << 20);
+    struct raft_store *store;
+    char error[300];
+
+    snprintf(path, sizeof(path), "%s/raft.db", suite_directory());
+    ck_assert_int_eq(raft_store_open(&o, &store, error, sizeof(error)),
+                     RAFT_STORE_OK);
+    base = event_base_new();
+    thread = logthread_new(base, store, on_stable, NULL);
+    logthread_set_space(thread, space);
+    ck_assert(space_release_reserve(space, "writing state.db"));
+    for (int i = 0; i < OLD_ENTRIES; i++) {
+        append(WAL_BYTES / 2);
+    }
+    append(WAL_BYTES / 3); /* too little for a usual checkpoint */
+    append(1);
+    atomic_store(&is_full, true);
+    append(WAL_BYTES / 5);
+
+    logthread_compact(thread, OLD_ENTRIES, &members);
+    wait_until(file_bytes() < 2 * WAL_BYTES, (void)poll(NULL, 0, 1));
+
+    logthread_free(thread);
+    atomic_store(&is_full, false);
+    event_base_free(base);
+    space_free(space);
+    raft_store_close(store);
+}
+
+int main(void)
+{
+    return suite_run(NULL, NULL);
+}
