@@ -171,7 +171,7 @@ UNIT_TESTS := $(filter-out $(if $(ALL)$(ONLY),,$(call tests_of,hostile)),$(call 
 # fails if a test has failed. The checks of the sources do not depend on a sanitizer.
 check: check-units $(if $(ONLY)$(SAN),,check-layers check-exports check-headers \
 	check-rules check-reference check-surface check-words check-help)
-check: ## build and run the unit tests: five minutes; DIR=server/kv: one folder; ALL=1: also the searches
+check: ## build and run the unit tests: minutes; DIR=server/kv: one folder; ALL=1: also the searches
 	@$(call require_tests,$(TESTS))scripts/count-tests $(addsuffix .log,$(UNIT_TESTS))
 
 check-release: ## every long check once, with fixed seeds and one table; CHECKS="deb ui": some; CONTINUE=1
