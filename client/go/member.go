@@ -149,7 +149,7 @@ func (ls *links) nextStep(m *member) (_ monitorStep, isWaiting bool) {
 // probe sends a probe, and leaves the member if nothing arrives for the time wait. It counts
 // that time in steps, and omits those that end late, because the process did not run then.
 //
-// A probe that fails without a response is no answer. Unless something else has
+// A probe that fails without a response is not an answer. Unless something else has
 // arrived, it lasts for the wait too, so that the monitor does not spin.
 func (ls *links) probe(l *link, wait time.Duration) {
 	ctx, cancel := context.WithCancel(ls.ctx)
