@@ -223,7 +223,7 @@ struct member_log *logs_add(struct logs *logs, const char *directory,
     }
     find_last_term(log);
     /* The file "metadata" may show lost writes, even without a state.db. */
-    log_compare(log, (struct last_applied){0});
+    logs_compare(logs, log, (struct last_applied){0});
     insert_in_order(logs, log);
     files_remove_unsynced(scratch_wal);
     files_remove_unsynced(scratch);
@@ -239,10 +239,12 @@ static bool is_verified(const struct member_log *log, raft_index index)
     return log->read.has_end && index >= log->read.wanted;
 }
 
-void log_compare(struct member_log *log, struct last_applied applied)
+void logs_compare(struct logs *logs, struct member_log *log,
+                  struct last_applied applied)
 {
     struct finding f = inspect_lost_writes(&log->dir, &log->read.log, applied);
 
+    logs->applied_term = MAX(logs->applied_term, applied.term);
     if (f.kind != FOUND_NOTHING) {
         distrust_end(log, f.text);
     }
@@ -280,7 +282,8 @@ static const struct raft_entry *entry_at(const struct member_log *log,
 /*
  * The rule "final entry": an entry counts only if no later leader is known to
  * have replaced it. For example, entry 9 of the newest log is damaged, and the
- * log of a former leader has another entry 9, which was never committed.
+ * log of a former leader has another entry 9, which was never committed. If a
+ * state.db has a later term than all logs, only a commit index is evidence.
  */
 static bool is_final(const struct logs *logs, const struct member_log *from,
                      const struct raft_entry *e)
@@ -291,8 +294,10 @@ static bool is_final(const struct logs *logs, const struct member_log *from,
     bool is_of_last_leader = e->term >= newest->last_term;
     bool is_in_newest = same != NULL && is_verified(newest, e->index) &&
                         same->checksum == e->checksum;
+    bool has_log_of_last_term = newest->last_term >= logs->applied_term;
 
-    return is_committed || is_of_last_leader || is_in_newest;
+    return is_committed ||
+           (has_log_of_last_term && (is_of_last_leader || is_in_newest));
 }
 
 /* Does an intact entry of the log follow this index and checksum? */

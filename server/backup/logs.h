@@ -3,7 +3,7 @@
  * state, and whether the logs have all that was acknowledged.
  *
  *     logs_add()        for each data directory
- *     log_compare()     with each state.db of that directory
+ *     logs_compare()    with each state.db of that directory
  *     logs_continue() and the other questions
  *
  * Main thread; it blocks, and ends the process if a file cannot be copied.
@@ -27,6 +27,7 @@ struct member_log {
 struct logs {
     struct member_log **list; /* the most up-to-date first (§3.6.1) */
     size_t n;
+    raft_term applied_term; /* the highest that logs_compare() was given */
 };
 
 /*
@@ -36,14 +37,18 @@ struct logs {
  */
 struct member_log *logs_add(struct logs *logs, const char *directory,
                             const char *scratch);
-/* Clear is_complete if a state.db of the member shows that writes are lost. */
-void log_compare(struct member_log *log, struct last_applied applied);
+/* Take note of a state.db of the log's member. This clears is_complete if the
+ * file shows that writes are lost. */
+void logs_compare(struct logs *logs, struct member_log *log,
+                  struct last_applied applied);
 void logs_release(struct logs *logs);
 
 /*
  * The entries that follow the entry with this index and checksum, as far as
- * they are intact in any log, and no later leader may have replaced them. *n
- * gets their number. The caller frees the array; the entries belong to logs.
+ * they are intact in any log, and no file shows that a later leader may have
+ * replaced them. Unless a majority of the logs is complete, the last of them
+ * may never have been committed. *n gets their number. The caller frees the
+ * array; the entries belong to logs.
  */
 const struct raft_entry **logs_continue(const struct logs *logs,
                                         raft_index index, uint64_t checksum,

@@ -184,9 +184,9 @@ static void examine_view(struct salvage *s, const struct view *v)
     remains_find_position(v->file, s->files, s->n_files, v->log->dir.cluster_id,
                           v->log->dir.member_id);
     check_cluster(s, v->name, p->cluster_id);
-    log_compare(v->log,
-                (struct last_applied){p->state.index, p->state.term,
-                                      p->state.checksum, p->is_snapshot});
+    logs_compare(&s->logs, v->log,
+                 (struct last_applied){p->state.index, p->state.term,
+                                       p->state.checksum, p->is_snapshot});
     s->known_index = MAX(s->known_index, p->state.index);
     for (size_t i = 0; i < v->file->n_rows; i++) {
         const struct remnant *r = &v->file->rows[i];

@@ -1290,6 +1290,20 @@ TEST(F2_entry_of_a_higher_term_does_not_replace_one_that_the_last_leader_kept)
     assert_complete("1,2");
 }
 
+/* The only log is that of a former leader, and ends at a higher revision. */
+TEST(F2_log_of_a_former_leader_does_not_replace_a_state_of_a_later_term)
+{
+    size_t applied;
+
+    make_cluster(three);
+    applied = n_entries - ONLY_IN_LOG;
+    write_log(2, other_history(applied - 2), n_entries - 35, n_entries, true);
+    write_state(1, applied, false);
+    files_remove_unsynced("1/raft.db");
+    files_remove_unsynced("1/raft.db-wal");
+    assert_ends_at("1,2", applied);
+}
+
 /* The newest log has a gap after this entry, so it cannot confirm it. */
 TEST(F2_entry_that_only_an_older_log_shows_as_committed_is_applied)
 {
