@@ -186,6 +186,11 @@ enum raft_store_status raft_store_set_removed(struct raft_store *s)
     return st;
 }
 
+raft_index raft_store_compacted_index(const struct raft_store *s)
+{
+    return s->compacted.index;
+}
+
 bool raft_store_is_new(const struct raft_store *s)
 {
     return s->last_index == 0 && s->compacted.index == 0 &&

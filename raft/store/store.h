@@ -95,6 +95,9 @@ raft_store_set_removed(struct raft_store *s); /* synced */
 /* Returns true if the store has no entry and no hard state. */
 bool raft_store_is_new(const struct raft_store *s);
 
+/* The last compacted entry, or 0. Its row and older ones may still exist. */
+raft_index raft_store_compacted_index(const struct raft_store *s);
+
 /* What raft_store_load() read. */
 struct raft_store_content {
     struct raft_hard_state hard_state;
@@ -173,10 +176,10 @@ enum raft_store_status raft_store_write_marker(struct raft_store *s);
 
 /*
  * Log compaction: delete entries up to and including index. configuration is
- * the one as of index; it is borrowed. Each call deletes about n_max entries
- * or RAFT_STORE_COMPACT_BYTES or half a WAL, whichever is least: the oldest
- * first, in whole rows. *left gets the number of entries that remain to be
- * deleted.
+ * the one as of index; it is borrowed, and is not read if index is compacted
+ * already. Each call deletes about n_max entries or RAFT_STORE_COMPACT_BYTES or
+ * half a WAL, whichever is least: the oldest first, in whole rows. *left gets
+ * the number of entries that remain to be deleted.
  */
 enum raft_store_status
 raft_store_compact(struct raft_store *s, raft_index index,

@@ -368,6 +368,8 @@ logthread_new(struct event_base *base, struct raft_store *store,
     t->store = store;
     t->on_stable = on_stable;
     t->context = context;
+    /* The last process may have ended between two steps of a compaction. */
+    t->compact_to = raft_store_compacted_index(store);
     t->worker = worker_new(base, &config);
     return t;
 }

@@ -17,7 +17,12 @@
 #define WAL_BYTES (WAL_PAGES * RAFT_STORE_PAGE_SIZE)
 #define OLD_ENTRIES 30
 
+static struct raft_server self = {.id = 2, .role = RAFT_VOTER};
+static const struct raft_configuration members = {.servers = &self,
+                                                  .n_servers = 1};
 static char path[300];
+static struct raft_store *store;
+static struct space *space;
 static struct event_base *base;
 static struct logthread *thread;
 static uint64_t synced_batch;
@@ -74,42 +79,36 @@ static off_t file_bytes(void)
     return st.st_size;
 }
 
-/*
- * The newest entries are only in the WAL, and a checkpoint would have to extend
- * the file for them. The WAL has no room for the whole compaction.
- */
-TEST(F7_long_log_returns_its_space_on_a_disk_that_is_completely_full)
+static void start_thread(void)
 {
-    struct raft_server self = {.id = 2, .role = RAFT_VOTER};
-    const struct raft_configuration members = {.servers = &self,
-                                               .n_servers = 1};
+    thread = logthread_new(base, store, on_stable, NULL);
+    logthread_set_space(thread, space);
+}
+
+/* The disk is low, and the log is long. */
+static void setup(void)
+{
     const struct raft_store_options o = {.path = path,
                                          .cluster_id = 1,
                                          .member_id = 2,
                                          .create = true,
                                          .wal_pages = WAL_PAGES};
-    struct space *space = space_new(suite_directory(), 1 << 20);
-    struct raft_store *store;
     char error[300];
 
     snprintf(path, sizeof(path), "%s/raft.db", suite_directory());
     ck_assert_int_eq(raft_store_open(&o, &store, error, sizeof(error)),
                      RAFT_STORE_OK);
     base = event_base_new();
-    thread = logthread_new(base, store, on_stable, NULL);
-    logthread_set_space(thread, space);
+    space = space_new(suite_directory(), 1 << 20);
+    start_thread();
     ck_assert(space_release_reserve(space, "writing state.db"));
     for (int i = 0; i < OLD_ENTRIES; i++) {
         append(WAL_BYTES / 2);
     }
-    append(WAL_BYTES / 3); /* too little for a usual checkpoint */
-    append(1);
-    atomic_store(&is_full, true);
-    append(WAL_BYTES / 5);
+}
 
-    logthread_compact(thread, OLD_ENTRIES, &members);
-    wait_until(file_bytes() < 2 * WAL_BYTES, (void)poll(NULL, 0, 1));
-
+static void teardown(void)
+{
     logthread_free(thread);
     atomic_store(&is_full, false);
     event_base_free(base);
@@ -117,7 +116,37 @@ TEST(F7_long_log_returns_its_space_on_a_disk_that_is_completely_full)
     raft_store_close(store);
 }
 
+/*
+ * The newest entries are only in the WAL, and a checkpoint would have to extend
+ * the file for them. The WAL has no room for the whole compaction.
+ */
+TEST(F7_long_log_returns_its_space_on_a_disk_that_is_completely_full)
+{
+    append(WAL_BYTES / 3); /* too little for a usual checkpoint */
+    append(1);
+    atomic_store(&is_full, true);
+    append(WAL_BYTES / 5);
+
+    logthread_compact(thread, OLD_ENTRIES, &members);
+    wait_until(file_bytes() < 2 * WAL_BYTES, (void)poll(NULL, 0, 1));
+}
+
+/* No new compaction comes while state.db waits for space. */
+TEST(F7_compaction_continues_after_a_restart)
+{
+    size_t left;
+
+    logthread_free(thread);
+    ck_assert_int_eq(raft_store_compact(store, OLD_ENTRIES, &members, 1, &left),
+                     RAFT_STORE_OK);
+    ck_assert_uint_gt(left, OLD_ENTRIES / 2);
+
+    start_thread();
+    logthread_scrub(thread);
+    wait_until(file_bytes() < 2 * WAL_BYTES, (void)poll(NULL, 0, 1));
+}
+
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(setup, teardown);
 }
