@@ -189,10 +189,15 @@ static void on_checked(void *context)
 void scrub_step(struct scrub *s, struct logthread *log,
                 struct statethread *state, bool wants_room)
 {
-    if (!s->is_running && !s->has_lost_files) {
+    if (s->has_lost_files) {
+        return;
+    }
+    /* The step also repeats the log's work that found no space. The state
+     * thread may be waiting for the space that this work frees. */
+    logthread_scrub(log);
+    if (!s->is_running) {
         s->is_running = true;
         s->wants_room = wants_room;
-        logthread_scrub(log);
         statethread_call(state, check, on_checked, s);
     }
 }

@@ -37,8 +37,9 @@ void scrub_resume(struct scrub *s, struct statedb *db);
 /* Save an unfinished pass. Call this after the state thread has ended. */
 void scrub_stop(struct scrub *s, const struct statedb *db);
 
-/* Begin a step on both threads, unless the last one is still running. If
- * wants_room is true, state.db shrinks as it does on a disk that is low. */
+/* Begin a step on the log thread, and on the state thread unless its last one
+ * is still running. If wants_room is true, state.db shrinks as it does on a
+ * disk that is low. */
 void scrub_step(struct scrub *s, struct logthread *log,
                 struct statethread *state, bool wants_room);
 

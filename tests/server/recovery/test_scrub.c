@@ -96,6 +96,27 @@ TEST(F2_pass_ends_although_the_member_restarts_after_each_step, .runs = 2)
     ck_assert_int_eq(statedb_scrub_pass(dir.statedb).last_revision, 0);
 }
 
+/* On a low disk, each step of the log thread checkpoints the WAL. */
+TEST(F7_log_thread_gets_its_step_while_the_state_thread_waits)
+{
+    struct space *space = space_new(suite_directory(), 1 << 20);
+    struct raft_store_figures before, after;
+
+    ck_assert(space_release_reserve(space, "writing state.db"));
+    logthread_set_space(log_thread, space);
+    ck_assert_int_eq(raft_store_write_marker(dir.store), RAFT_STORE_OK);
+    raft_store_get_figures(dir.store, &before);
+
+    scrub.is_running = true;
+    scrub_step(&scrub, log_thread, state_thread, false);
+    logthread_free(log_thread); /* it finishes its jobs first */
+    log_thread = NULL;
+
+    raft_store_get_figures(dir.store, &after);
+    ck_assert_uint_gt(after.checkpoints, before.checkpoints);
+    space_free(space);
+}
+
 TEST(short_pass_writes_no_file)
 {
     for (int i = 0; i < 20 * PASS_STEPS; i++) {
