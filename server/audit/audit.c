@@ -193,6 +193,7 @@ struct audit *audit_new(struct event_base *base, const char *path)
     bool is_file = strcmp(path, "log") != 0;
     int fd = is_file ? open_file(path) : STDERR_FILENO;
     struct audit *a;
+    /* The thread has no stall timer, because no request waits for it. */
     struct worker_config config = {.name = "audit", .run = run};
 
     if (fd < 0) {
