@@ -191,6 +191,11 @@ raft_index raft_store_compacted_index(const struct raft_store *s)
     return s->compacted.index;
 }
 
+uint64_t raft_store_checkpoint_bytes(const struct raft_store *s)
+{
+    return (uint64_t)s->wal_pages * RAFT_STORE_PAGE_SIZE;
+}
+
 bool raft_store_is_new(const struct raft_store *s)
 {
     return s->last_index == 0 && s->compacted.index == 0 &&

@@ -98,6 +98,10 @@ bool raft_store_is_new(const struct raft_store *s);
 /* The last compacted entry, or 0. Its row and older ones may still exist. */
 raft_index raft_store_compacted_index(const struct raft_store *s);
 
+/* The size of the WAL at which it is usually checkpointed: wal_pages in bytes.
+ */
+uint64_t raft_store_checkpoint_bytes(const struct raft_store *s);
+
 /* What raft_store_load() read. */
 struct raft_store_content {
     struct raft_hard_state hard_state;

@@ -171,14 +171,10 @@ static void save_metadata(struct logthread *t, size_t n)
 }
 
 /* Measure the free space again whenever the log has grown by MEASURE_BYTES. */
-static void note_growth(struct logthread *t, size_t n)
+static void note_growth(struct logthread *t, size_t bytes)
 {
-    for (size_t i = 0; i < n; i++) {
-        for (size_t k = 0; k < t->batches[i].n_entries; k++) {
-            t->unmeasured_bytes += t->batches[i].entries[k].size;
-            t->rate_bytes += t->batches[i].entries[k].size;
-        }
-    }
+    t->unmeasured_bytes += bytes;
+    t->rate_bytes += bytes;
     if (t->unmeasured_bytes >= MEASURE_BYTES) {
         t->unmeasured_bytes = 0;
         space_measure(t->space);
@@ -207,7 +203,8 @@ static void plan_checkpoints(struct logthread *t)
                                     t->is_busy && has_plenty_of_space);
 }
 
-static void write_batches(struct logthread *t, size_t n)
+/* Write the first n of t->batches, whose entries have this many bytes. */
+static void write_batches(struct logthread *t, size_t n, size_t bytes)
 {
     uint64_t start_us = clock_us();
     enum raft_store_status st = raft_store_write(t->store, t->batches, n);
@@ -218,16 +215,32 @@ static void write_batches(struct logthread *t, size_t n)
     }
     check(t, st, "writing the Raft log");
     save_metadata(t, n);
-    note_growth(t, n);
+    note_growth(t, bytes);
     histogram_add(&t->write_times, clock_us() - start_us);
     slowlog_check_sync(&t->slow_writes, "raft.db", start_us);
 }
 
+static size_t bytes_of_entries(const struct raft_store_batch *b)
+{
+    size_t bytes = 0;
+
+    for (size_t i = 0; i < b->n_entries; i++) {
+        bytes += b->entries[i].size;
+    }
+    return bytes;
+}
+
+/*
+ * Group commit: the waiting batches share one transaction, until that fills a
+ * WAL. The WAL can be checkpointed only between transactions. So without this
+ * limit, the batches that have piled up during a stall would need their space
+ * twice, and could take the whole disk reserve.
+ */
 static void run(void *context, const struct job_list *jobs)
 {
     struct logthread *t = context;
     struct job *j;
-    size_t n = 0;
+    size_t n = 0, bytes = 0;
 
     STAILQ_FOREACH(j, jobs, link)
     {
@@ -248,9 +261,15 @@ static void run(void *context, const struct job_list *jobs)
         if (lj->write.restore != NULL) {
             compact_before_restore(t, lj->write.restore);
         }
+        bytes += bytes_of_entries(&lj->write);
+        if (bytes >= raft_store_checkpoint_bytes(t->store)) {
+            write_batches(t, n, bytes);
+            n = 0;
+            bytes = 0;
+        }
     }
     if (n > 0) {
-        write_batches(t, n);
+        write_batches(t, n, bytes);
     }
 }
 

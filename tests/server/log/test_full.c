@@ -3,6 +3,7 @@
  * (F7).
  */
 #include <errno.h>
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -20,13 +21,27 @@
 static struct raft_server self = {.id = 2, .role = RAFT_VOTER};
 static const struct raft_configuration members = {.servers = &self,
                                                   .n_servers = 1};
-static char path[300];
+static char path[300], wal_path[310];
 static struct raft_store *store;
 static struct space *space;
 static struct event_base *base;
 static struct logthread *thread;
-static uint64_t synced_batch;
+static uint64_t given_batch, synced_batch;
 static atomic_bool is_full; /* no file can grow */
+/* The disk stalls while the test holds this mutex. */
+static pthread_mutex_t stall = PTHREAD_MUTEX_INITIALIZER;
+static off_t largest_wal_bytes; /* protected by that mutex */
+
+static void measure_wal(void)
+{
+    struct stat st;
+
+    pthread_mutex_lock(&stall);
+    if (stat(wal_path, &st) == 0) {
+        largest_wal_bytes = MAX(largest_wal_bytes, st.st_size);
+    }
+    pthread_mutex_unlock(&stall);
+}
 
 /* The parameters' names in libc's headers are reserved to it. */
 /* NOLINTBEGIN(readability-inconsistent-declaration-parameter-name) */
@@ -36,6 +51,7 @@ ssize_t pwrite(int fd, const void *from, size_t size, off_t at)
     struct stat st;
     bool grows = fstat(fd, &st) == 0 && at + (off_t)size > st.st_size;
 
+    measure_wal();
     if (grows && atomic_load(&is_full)) {
         errno = ENOSPC;
         return -1;
@@ -56,19 +72,31 @@ static void on_stable(void *context, uint64_t batch)
     synced_batch = batch;
 }
 
+/* Each batch has one entry, whose index is the number of the batch. */
+static void submit(size_t size)
+{
+    static const uint8_t data[WAL_BYTES];
+    static struct raft_entry entries[2 * OLD_ENTRIES];
+    const uint64_t batch = ++given_batch;
+    struct raft_entry *e = &entries[batch % ARRAY_LENGTH(entries)];
+    const struct raft_ready rd = {.batch = batch, .entries = e, .n_entries = 1};
+
+    *e = (struct raft_entry){batch, 1, RAFT_ENTRY_COMMAND, size, data, 0};
+    logthread_append(thread, &rd);
+}
+
+static void wait_until_synced(void)
+{
+    while (synced_batch < given_batch) {
+        ck_assert_int_ge(event_base_loop(base, EVLOOP_ONCE), 0);
+    }
+}
+
 /* When this returns, the background step after each earlier batch has run. */
 static void append(size_t size)
 {
-    static const uint8_t data[WAL_BYTES];
-    const uint64_t batch = synced_batch + 1;
-    const struct raft_entry e = {batch, 1, RAFT_ENTRY_COMMAND, size, data, 0};
-    const struct raft_ready rd = {
-        .batch = batch, .entries = &e, .n_entries = 1};
-
-    logthread_append(thread, &rd);
-    while (synced_batch < batch) {
-        ck_assert_int_ge(event_base_loop(base, EVLOOP_ONCE), 0);
-    }
+    submit(size);
+    wait_until_synced();
 }
 
 static off_t file_bytes(void)
@@ -96,6 +124,7 @@ static void setup(void)
     char error[300];
 
     snprintf(path, sizeof(path), "%s/raft.db", suite_directory());
+    snprintf(wal_path, sizeof(wal_path), "%s-wal", path);
     ck_assert_int_eq(raft_store_open(&o, &store, error, sizeof(error)),
                      RAFT_STORE_OK);
     base = event_base_new();
@@ -144,6 +173,21 @@ TEST(F7_compaction_continues_after_a_restart)
     start_thread();
     logthread_scrub(thread);
     wait_until(file_bytes() < 2 * WAL_BYTES, (void)poll(NULL, 0, 1));
+}
+
+TEST(F7_batches_that_pile_up_during_a_stall_keep_the_wal_small)
+{
+    pthread_mutex_lock(&stall);
+    for (int i = 0; i < OLD_ENTRIES; i++) {
+        submit(WAL_BYTES / 4);
+    }
+    pthread_mutex_unlock(&stall);
+    wait_until_synced();
+
+    pthread_mutex_lock(&stall);
+    ck_assert_int_gt(largest_wal_bytes, WAL_BYTES);
+    ck_assert_int_lt(largest_wal_bytes, 3 * WAL_BYTES);
+    pthread_mutex_unlock(&stall);
 }
 
 int main(void)
