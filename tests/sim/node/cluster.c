@@ -514,6 +514,8 @@ void cluster_run_until(struct cluster *c, uint64_t end_us,
  * Pauses and outages end by themselves. What waits for a process is then
  * handled in its order: a request before the news that its client has gone.
  */
+/* No new fault begins, and the run continues until pauses and stalls are over.
+ */
 static void end_faults(struct cluster *c)
 {
     static const struct disk_faults none;
@@ -538,7 +540,7 @@ static void end_faults(struct cluster *c)
             boot(p);
         }
     }
-    run_until(c, paused_until_us, NULL);
+    run_until(c, MAX(paused_until_us, c->stalled_until_us), NULL);
     c->faults_over_index = (raft_index)c->n_ops;
 }
 

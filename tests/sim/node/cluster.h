@@ -147,7 +147,8 @@ struct cluster {
     bool requests_over; /* clients begin nothing new */
     bool watches_over;  /* clients watch no more */
     raft_index faults_over_index;
-    uint64_t faults_end_us; /* as planned */
+    uint64_t stalled_until_us; /* the end of the last stall of a disk */
+    uint64_t faults_end_us;    /* as planned */
     struct cluster_figures figures;
 };
 

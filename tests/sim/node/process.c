@@ -244,7 +244,10 @@ uint64_t process_draw_disk_time(struct process *p)
     const struct run_options *o = &c->options;
 
     if (!c->faults_over && cluster_chance(c, o->disk_stall)) {
-        return cluster_between(c, o->disk_max_us, o->disk_stall_max_us);
+        uint64_t us = cluster_between(c, o->disk_max_us, o->disk_stall_max_us);
+
+        c->stalled_until_us = MAX(c->stalled_until_us, cluster_now(c) + us);
+        return us;
     }
     return cluster_between(c, o->disk_min_us, o->disk_max_us);
 }
