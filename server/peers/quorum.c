@@ -108,6 +108,11 @@ static void describe(const struct quorum *q, FILE *out)
             raft_configuration_is_quorum(c, reached, n_reached) ? "no leader"
                                                                 : "no quorum",
             n_reached, n_voters);
+    if (c->n_servers == 0 && n_voters == 0) {
+        fputs("; this member has no list of members yet, so its "
+              "--initial-cluster must name a running member",
+              out);
+    }
     if (raft_abstains(node_raft(q->node))) {
         fputs("; this member does not vote, because its log has lost its end",
               out);

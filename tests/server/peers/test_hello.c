@@ -286,6 +286,18 @@ TEST(error_text_without_a_quorum_lists_the_unreachable_members)
     quorum_free(q);
 }
 
+/* The member has joined, and has restarted before it got its first entry. */
+TEST(error_text_without_a_list_of_members_names_the_flag)
+{
+    struct quorum *q;
+
+    start_node(&(struct raft_start){0});
+    q = quorum_new(me.node, me.peers, 1, 1000);
+    ck_assert_ptr_nonnull(
+        strstr(quorum_problem(q), "--initial-cluster must name"));
+    quorum_free(q);
+}
+
 TEST(error_text_with_a_quorum_reports_no_leader)
 {
     struct quorum *q;

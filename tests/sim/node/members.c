@@ -697,12 +697,15 @@ static raft_id draw_lost(const struct cluster *c)
 }
 
 /*
- * True if p asks for its member id, but all founding members in its flags are
- * gone, so that it needs other flags.
+ * True if p knows other members only from its flags, because it has no member
+ * id or no entry yet, and all founding members in these flags are gone. It then
+ * needs other flags.
  */
 static bool asks_those_gone(const struct cluster *c, const struct process *p)
 {
     const struct seen_config *now = members_now(c);
+    bool has_no_entry = process_is_up(p) && p->durable.last == 0;
+    bool needs_flags = boot_is_asking(p) || has_no_entry;
 
     for (unsigned i = 0; i < c->options.n_nodes; i++) {
         const struct process *q = &c->processes[i];
@@ -711,7 +714,7 @@ static bool asks_those_gone(const struct cluster *c, const struct process *p)
             return false;
         }
     }
-    return boot_is_asking(p) && !p->joins && founding_is_over(c);
+    return needs_flags && !p->joins && founding_is_over(c);
 }
 
 static void correct_flags(struct cluster *c)
