@@ -415,15 +415,48 @@ static bool force_new_cluster(struct start *s)
     return succeeds(s, force_finish(o->data_dir, &s->note)) && look(s);
 }
 
+/* Put the members of the newest configuration in the log into ms. */
+static void read_logged_members(const struct raft_store_content *log,
+                                struct members *ms)
+{
+    for (size_t i = log->n_entries; i > 0 && ms->n == 0; i--) {
+        const struct raft_entry *e = &log->entries[i - 1];
+        struct raft_configuration c;
+        struct arena arena;
+
+        if (e->type == RAFT_ENTRY_CONFIG &&
+            raft_configuration_decode(&c, e->data, e->size)) {
+            arena_init(&arena);
+            members_update(ms, &c, members_decode(&c, &arena));
+            arena_release(&arena);
+            raft_configuration_release(&c);
+        }
+    }
+}
+
+/* After a crash in its first seconds, a member has its list only in the log. */
+static bool directory_has_own_name(struct start *s)
+{
+    const struct members *applied = applier_member_set(s->dir.applier);
+    struct members logged = {0};
+    bool is_own;
+
+    if (applied->n > 0) {
+        return has_own_name(s, applied, s->dir.member_id);
+    }
+    read_logged_members(&s->dir.log, &logged);
+    is_own = has_own_name(s, &logged, s->dir.member_id);
+    members_release(&logged);
+    return is_own;
+}
+
 /* Continue after an attempt to load the data directory. */
 static enum start_status use_directory(struct start *s,
                                        enum datadir_status status)
 {
     /* The name is checked before --force-new-cluster, which cannot be
      * undone. */
-    if (status == DATADIR_OK &&
-        !has_own_name(s, applier_member_set(s->dir.applier),
-                      s->dir.member_id)) {
+    if (status == DATADIR_OK && !directory_has_own_name(s)) {
         return START_FAILED;
     }
     if (status == DATADIR_OK && s->config.options->force) {

@@ -518,6 +518,22 @@ TEST(start_with_the_name_of_another_member_is_refused)
     cluster_free(c);
 }
 
+/* The state has no list of members, as after a crash in the first seconds. */
+TEST(name_of_another_member_is_refused_if_only_the_log_has_it)
+{
+    struct cluster *c = members_up(2, 2);
+    char *state = mem_printf("%s/state.db", cluster_data_dir(c, 1));
+    const char *taken[] = {"--name", "m1", NULL};
+
+    cluster_stop(c, 1);
+    ck_assert_int_eq(unlink(state), 0);
+    member_found_with(c, 1, 2, taken);
+    ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
+    ck_assert(cluster_log_has(c, 1, "--name m1 is the name of member"));
+    free(state);
+    cluster_free(c);
+}
+
 /* No other member is reachable, so it waits until they start. */
 TEST(A15_wiped_member_waits_until_peers_are_reachable)
 {
