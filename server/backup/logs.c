@@ -282,22 +282,22 @@ static const struct raft_entry *entry_at(const struct member_log *log,
 /*
  * The rule "final entry": an entry counts only if no later leader is known to
  * have replaced it. For example, entry 9 of the newest log is damaged, and the
- * log of a former leader has another entry 9, which was never committed. If a
- * state.db has a later term than all logs, only a commit index is evidence.
+ * log of a former leader has another entry 9, which was never committed. A
+ * state.db can show a later leader than all logs.
  */
 static bool is_final(const struct logs *logs, const struct member_log *from,
                      const struct raft_entry *e)
 {
     const struct member_log *newest = logs->list[0];
     const struct raft_entry *same = entry_at(newest, e->index);
+    raft_term last_term = MAX(newest->last_term, logs->applied_term);
     bool is_committed = e->index <= from->read.log.hard_state.commit;
-    bool is_of_last_leader = e->term >= newest->last_term;
-    bool is_in_newest = same != NULL && is_verified(newest, e->index) &&
-                        same->checksum == e->checksum;
-    bool has_log_of_last_term = newest->last_term >= logs->applied_term;
+    bool is_of_last_leader = e->term >= last_term;
+    bool is_in_last_leaders_log =
+        newest->last_term == last_term && same != NULL &&
+        is_verified(newest, e->index) && same->checksum == e->checksum;
 
-    return is_committed ||
-           (has_log_of_last_term && (is_of_last_leader || is_in_newest));
+    return is_committed || is_of_last_leader || is_in_last_leaders_log;
 }
 
 /* Does an intact entry of the log follow this index and checksum? */

@@ -1304,6 +1304,18 @@ TEST(F2_log_of_a_former_leader_does_not_replace_a_state_of_a_later_term)
     assert_ends_at("1,2", applied);
 }
 
+/* The log has lost the entry before its last one, so it seems to end in an
+ * earlier term than the state. */
+TEST(F2_entry_of_the_term_of_the_state_is_applied_after_a_gap_in_the_log)
+{
+    make_cluster(three);
+    raise_terms(entries, n_entries - 2);
+    write_state(1, n_entries - 1, false);
+    write_log(1, entries, n_entries - 33, n_entries, true);
+    remove_log_row("1/raft.db", n_entries - 4);
+    assert_ends_at("1", n_entries);
+}
+
 /* The newest log has a gap after this entry, so it cannot confirm it. */
 TEST(F2_entry_that_only_an_older_log_shows_as_committed_is_applied)
 {
