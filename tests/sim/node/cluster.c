@@ -511,10 +511,9 @@ void cluster_run_until(struct cluster *c, uint64_t end_us,
 
 /*
  * Faults are over: the network and the disks work, and all processes run.
- * Pauses and outages end by themselves. What waits for a process is then
- * handled in its order: a request before the news that its client has gone.
- */
-/* No new fault begins, and the run continues until pauses and stalls are over.
+ * Pauses, stalls and outages end by themselves. What waits for a process is
+ * then handled in its order: a request before the news that its client has
+ * gone.
  */
 static void end_faults(struct cluster *c)
 {
