@@ -38,9 +38,16 @@ func fact(text string, holds bool) {
 	fmt.Println("ok", text)
 }
 
+// login connects to one member, so that the client can watch on etcd. A client logs in before
+// each stream. If it then opens the stream at a member of etcd that has not applied the login
+// yet, the watch ends with "invalid auth token". Other calls are repeated after that error.
 func login(user string) *clientv3.Client {
+	return loginAt(strings.Split(os.Args[1], ",")[:1], user)
+}
+
+func loginAt(endpoints []string, user string) *clientv3.Client {
 	return must(clientv3.New(clientv3.Config{
-		Endpoints: strings.Split(os.Args[1], ","),
+		Endpoints: endpoints,
 		Username:  user, Password: user,
 		DialTimeout: time.Minute,
 		Logger:      zap.NewNop(),
@@ -135,7 +142,11 @@ func main() {
 	waited := make(chan error, 1)
 	go func() { waited <- waiter.Lock(ctx) }()
 	for len(lockQueue(app)) < 2 {
-		time.Sleep(10 * time.Millisecond)
+		select {
+		case err := <-waited:
+			fact(fmt.Sprint("the second client waits for the lock: ", err), false)
+		case <-time.After(10 * time.Millisecond):
+		}
 	}
 	queue := lockQueue(app)
 
@@ -145,7 +156,7 @@ func main() {
 	}
 	watch := watchCounter()
 	acknowledged := make(chan int64)
-	go count(app, acknowledged)
+	go count(loginAt(strings.Split(os.Args[1], ","), "app"), acknowledged)
 	fact("etcd: the watch gets the writes", watch.reaches(<-acknowledged))
 
 	check := func(when string, wantsPawl bool) {
