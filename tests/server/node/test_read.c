@@ -51,6 +51,24 @@ static uint64_t question_under_way(const struct three_nodes *w)
     return 0;
 }
 
+/* Let time pass while only heartbeats of the leader reach the follower. Without
+ * them it would suspect the leader, and ignore all its responses. */
+static void pass_ms_with_heartbeats(struct three_nodes *w, raft_id leader,
+                                    raft_id follower, unsigned ms)
+{
+    struct node *n = w->members[follower - 1].node;
+    const struct raft_message heartbeat = {.type = RAFT_HEARTBEAT,
+                                           .from = leader,
+                                           .to = follower,
+                                           .term =
+                                               raft_current_term(node_raft(n))};
+
+    for (unsigned passed = 0; passed < ms; passed += 100) {
+        three_nodes_pass_ms(w, 100);
+        ck_assert_int_eq(node_step(n, &heartbeat), RAFT_OK);
+    }
+}
+
 /* The response to an abandoned request for a read index arrives after the
  * member has sent newer requests. */
 TEST(E2_late_response_confirms_no_later_read)
@@ -77,11 +95,12 @@ TEST(E2_late_response_confirms_no_later_read)
     three_nodes_settle(w);
     ck_assert_int_eq(put.done, 1);
     three_nodes_start_read(w, asker, &after);
-    three_nodes_pass_ms(
-        w, 500); /* the first one is requested again, after the second */
+    /* The first index is requested again, after the second. */
+    pass_ms_with_heartbeats(w, leader, asker, 500);
     ck_assert_int_eq(before.done + after.done, 0);
     ck_assert_int_eq(node_step(w->members[asker - 1].node, &late), RAFT_OK);
     three_nodes_settle(w);
+    ck_assert_int_eq(before.done, 1);
     ck_assert_int_eq(after.done, 0);
     ck_assert_int_eq(three_nodes_version_of(w, asker, "k"), 0);
     w->disconnected[leader][asker] = false;
