@@ -55,9 +55,8 @@ struct series {
     uint64_t seed, runs; /* 0 runs: no end */
     double time_s;       /* 0: no end */
     unsigned jobs;
-    bool show, keep; /* print every step; keep the last steps */
-    bool
-        only_volumes; /* skip the runs of whole nodes whose disks do not fill */
+    bool show, keep;  /* print every step; keep the last steps */
+    const char *only; /* see is_wanted(); NULL: all runs */
 };
 
 /* What the processes share. */
@@ -414,6 +413,29 @@ static bool run_core(uint64_t seed, const struct series *series,
     return ok;
 }
 
+/*
+ * --only skips the runs of whole nodes that lack a feature. A search for a
+ * planted bug of that feature then ends several times sooner.
+ */
+static bool is_wanted(const struct run_options *o, const char *only)
+{
+    if (only == NULL) {
+        return true;
+    }
+    if (strcmp(only, "volumes") == 0) {
+        return o->volume_bytes > 0;
+    }
+    if (strcmp(only, "limits") == 0) {
+        return o->has_limits;
+    }
+    if (strcmp(only, "hangs") == 0) {
+        return o->hangs > 0;
+    }
+    (void)fprintf(stderr,
+                  "sim: --only takes volumes, limits or hangs, not %s\n", only);
+    exit(2);
+}
+
 static bool run_node(uint64_t seed, const struct series *series,
                      struct sums *sums)
 {
@@ -422,7 +444,7 @@ static bool run_node(uint64_t seed, const struct series *series,
     bool ok;
 
     options_draw_cluster(&o, seed);
-    if (series->only_volumes && o.volume_bytes == 0) {
+    if (!is_wanted(&o, series->only)) {
         return true;
     }
     c = cluster_new(&o);
@@ -682,7 +704,8 @@ static int usage(void)
 {
     (void)fprintf(stderr,
                   "usage: sim [--target core|node|operator|all] [--seed SEED] "
-                  "[--runs RUNS] [--time 8h] [--jobs N] [--trace]\n");
+                  "[--runs RUNS] [--time 8h] [--jobs N] [--trace] [--only "
+                  "volumes|limits|hangs]\n");
     return 2;
 }
 
@@ -696,7 +719,7 @@ int main(int argc, char **argv)
         {"jobs", required_argument, NULL, 'j'},
         {"trace", no_argument, NULL, 'v'},
         {"keep", no_argument, NULL, 'k'},
-        {"only-volumes", no_argument, NULL, 'V'},
+        {"only", required_argument, NULL, 'o'},
         {NULL, 0, NULL, 0}};
     struct series s = {
         .target = ALL,
@@ -730,8 +753,8 @@ int main(int argc, char **argv)
         case 'v':
             s.show = true;
             break;
-        case 'V':
-            s.only_volumes = true;
+        case 'o':
+            s.only = optarg;
             break;
         case 'k':
             s.keep = true;
