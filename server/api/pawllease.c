@@ -10,6 +10,9 @@
  * - A query fails, or none ends for STALL_MS, after another one has succeeded.
  *   It responds with the results that it has.
  * - A query fails before any has succeeded. The call fails with that status.
+ *
+ * The response is a sign of life. So results that have waited for other queries
+ * are sent only if the member is still current; otherwise they do not count.
  */
 #include <stdlib.h>
 
@@ -18,6 +21,7 @@
 #include "server/base/deadline.h"
 #include "server/base/looptimer.h"
 #include "server/node/lease.h"
+#include "server/node/read.h"
 #include "server/request/authorize.h"
 #include "server/request/caller.h"
 #include "server/request/read.h"
@@ -99,6 +103,12 @@ static void respond(struct renew_call *rc)
     rpc_call_reply(rc->call, &rs.base);
 }
 
+/* May the call respond now, although its last query has not succeeded? */
+static bool may_respond_in_part(const struct renew_call *rc)
+{
+    return rc->has_result && node_is_current(service_of(rc->call)->node);
+}
+
 static void respond_if_stalled(void *context)
 {
     struct renew_call *rc = context;
@@ -106,7 +116,7 @@ static void respond_if_stalled(void *context)
     bool is_stalled = !rc->has_new_result && rc->n_started > 0;
 
     rc->has_new_result = false;
-    if (is_stalled) {
+    if (is_stalled && may_respond_in_part(rc)) {
         respond(rc);
     }
 }
@@ -143,7 +153,7 @@ static void renewal_done(struct node_lease_query *q, enum status st,
     }
     renewal_free(r);
     is_complete = rc->n_started == 0 && !has_unstarted(rc);
-    if (st != ST_OK && !rc->has_result) {
+    if (st != ST_OK && !may_respond_in_part(rc)) {
         cancel(&rc->context);
         rpc_call_fail(rc->call, st);
     } else if (st != ST_OK || is_complete) {

@@ -159,6 +159,24 @@ TEST(result_of_a_renewal_is_withheld_if_the_member_is_no_longer_current)
     expect_not_caught_up(&c);
 }
 
+/* One of two leases is renewed in time. The other query stalls, and then fails.
+ */
+TEST(E5_partial_result_of_a_renewal_is_withheld_too)
+{
+    Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
+    struct call c;
+
+    start_with(&c, NULL, RENEW, "{\"leases\":[1,2]}");
+    one_node_until(one_node.api->keep_alives.n_started == 2);
+    result.request = node_newest_lease_query(one_node.node)->request;
+    result.ttl = result.granted_ttl = 7;
+    node_on_lease_result(one_node.node, &result);
+    one_node.slept_ms += 3000;
+    leader_commit++;
+    pass_ms(STALE_MS);
+    expect_not_caught_up(&c);
+}
+
 TEST(idle_member_is_serving_unless_it_lags, .runs = 2)
 {
     struct call c;
