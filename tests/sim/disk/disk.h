@@ -102,6 +102,8 @@ void disk_restart_and_lose_all(struct disk *d);
 
 /* ---- reading and damaging files ------------------------------------------ */
 
+/* True if half of the disk's table of names is in use. */
+bool disk_has_many_files(const struct disk *d);
 /* The name of the i-th visible file, or NULL if there are no more. */
 const char *disk_file_name(const struct disk *d, size_t i);
 /* Returns -1 if the file does not exist. */

@@ -13,6 +13,11 @@ const char *disk_file_name(const struct disk *d, size_t i)
     return NULL;
 }
 
+bool disk_has_many_files(const struct disk *d)
+{
+    return disk_file_name(d, NAMES_MAX / 2) != NULL;
+}
+
 long disk_file_size(const struct disk *d, const char *name)
 {
     const struct file *f = disk_find_file(d, name);

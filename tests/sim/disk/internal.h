@@ -9,9 +9,8 @@
 #include "raft/base.h"
 #include "tests/sim/disk/disk.h"
 
-#define NAMES_MAX                                                              \
-    512 /* each repair keeps a file and its WAL under new names                \
-         */
+/* Each repair keeps a file and its WAL under new names. */
+#define NAMES_MAX 512
 #define SHM_REGIONS_MAX 16
 
 #define NAME_MAX_SIZE 64

@@ -605,8 +605,23 @@ static void diverge(struct process *p)
     TRACE(c, "n%" PRIu64 " has a key that no client wrote", p->id);
 }
 
+/* Each repair keeps the damaged files, and a simulated disk has a limited
+ * number of names. */
+static bool has_room_for_repairs(const struct cluster *c)
+{
+    for (unsigned i = 0; i < c->n_places; i++) {
+        if (disk_has_many_files(c->processes[i].disk)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 void damage_inject(struct cluster *c, struct process *p, enum damage kind)
 {
+    if (!has_room_for_repairs(c)) {
+        return;
+    }
     switch (kind) {
     case DAMAGE_ROT:
         rot(p);
