@@ -580,9 +580,10 @@ static bool find_cell_end(const struct tree_page *t, size_t start, size_t *end)
         return false;
     }
     if (!has_records(t)) {
+        uint64_t rowid = 0; /* only its length matters */
+
         *end = start + PAGE_NUMBER_BYTES;
-        return take_varint((struct slice){t->bytes, PAGES_BYTES}, end,
-                           &l.rowid);
+        return take_varint((struct slice){t->bytes, PAGES_BYTES}, end, &rowid);
     }
     if (!measure_cell(t->bytes, cell_at(t, start), &l)) {
         return false;
