@@ -208,7 +208,8 @@ check-asan: ## the unit tests with the address and undefined sanitizers
 # These tests start no thread, so the thread sanitizer cannot find anything in them.
 ONE_THREAD := hostile/% raft/% sim/% $(addsuffix /%,$(addprefix proto/,etcdfile h2 json tls)) \
 	$(patsubst %,proto/rpc/test_%.c,bad_input channel clients http limits rpc tls wire) \
-	$(addsuffix /%,$(addprefix server/,auth backup join kv options peers recovery state)) \
+	$(addsuffix /%,$(addprefix server/,auth backup join kv options peers state)) \
+	$(patsubst %,server/recovery/test_%.c,datadir releases) \
 	%/test_cert.c %/test_outcomes.c %/test_pack.c %/test_transactions.c
 TSAN := $(SANITIZED) B=$(OUT_PREFIX)build/tsan SAN=-fsanitize=thread \
 	TEST_SRC="$(filter-out $(addprefix tests/,$(ONE_THREAD)),$(TEST_SRC))"
