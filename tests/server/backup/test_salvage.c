@@ -44,6 +44,8 @@ static unsigned seed = 1;
 static char output[1 << 18]; /* the log of the last salvage */
 static char error[512];
 
+/* Call this once in an expression: compilers order several calls differently,
+ * and a seed must give the same files everywhere. */
 static unsigned below(size_t n)
 {
     return (unsigned)((size_t)rand_r(&seed) % n);
@@ -191,8 +193,9 @@ static void write_randomly(int n)
     static const size_t sizes[] = {5, 100, 400, 400, 2000, 9000};
 
     for (; n > 0; n--) {
+        unsigned key_number = below(60);
         /* A key of 1,200 bytes needs an overflow page. */
-        const char *key = TEXT("k%0*u", below(40) == 0 ? 1200 : 2, below(60));
+        const char *key = TEXT("k%0*u", below(40) == 0 ? 1200 : 2, key_number);
         ProtobufCBinaryData prefix = text_bytes(TEXT("g%u/", below(6)));
         int64_t lease = SESSION + 1 + below(LEASES_MAX - SESSION - 1);
         unsigned dice = below(100);
@@ -781,7 +784,11 @@ TEST(F2_damage_outside_the_rows_loses_nothing)
     }
 }
 
-/* The first sector of a page has the offsets of its cells. */
+/*
+ * The first sector of a page has the offsets of its cells. The search for the
+ * cells also finds old rows in the unused space. In this history the salvage
+ * can exclude them. In others it cannot, and reports that the proof is lost.
+ */
 TEST(F2_rows_are_found_without_their_offsets)
 {
     make_cluster(one);
@@ -891,6 +898,7 @@ TEST(F2_wrong_pointer_hides_no_row, .runs = 2)
     /* No key is missing or old, but those of the free page may be back. */
     ck_assert_int_eq((int64_t)n_different,
                      sql("new.db", "SELECT count(*) FROM revisions WHERE "
+                                   "NOT deleted AND "
                                    "CAST(key AS TEXT) LIKE 'gone%'"));
 }
 
@@ -1376,8 +1384,9 @@ TEST(F2_salvage_does_not_turn_off_copy_on_write_for_its_sources)
 static void one_bit(const char *directory)
 {
     const char *path = TEXT("%s/state.db", directory);
+    unsigned bit = below(8);
 
-    flip_bit(path, below(size_of(path)), below(8));
+    flip_bit(path, below(size_of(path)), bit);
 }
 
 static void one_sector(const char *directory)
@@ -1425,8 +1434,10 @@ static void damage_wal(const char *path, size_t n_last)
     if (dice < 3) {
         flip_bit(path, at, below(8));
     } else if (dice < 5) { /* in the header of the frame or of the WAL */
+        unsigned bit = below(8);
+
         flip_bit(path, at < 32 ? at : at - (at - 32) % FRAME_BYTES + below(24),
-                 below(8));
+                 bit);
     } else if (dice < 8) {
         overwrite_randomly(path, at / 512 * 512,
                            MIN(512, end - at / 512 * 512));
