@@ -358,11 +358,14 @@ uint64_t options_draw_boot_clock_us(uint64_t seed)
     struct rng own, *g = &own;
     static const uint64_t wraps_us[] = {(UINT64_C(1) << 31) * 1000,
                                         (UINT64_C(1) << 32) * 1000};
+    uint64_t wrap_us;
 
     rng_init(g, seed);
-    return rng_below(g, 3)
-               ? between(g, 0, 1000000000)
-               : wraps_us[rng_below(g, 2)] - between(g, 0, 30000000);
+    if (rng_below(g, 3) != 0) {
+        return between(g, 0, 1000000000);
+    }
+    wrap_us = wraps_us[rng_below(g, 2)];
+    return wrap_us - between(g, 0, 30000000);
 }
 
 /*
