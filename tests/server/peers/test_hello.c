@@ -150,11 +150,10 @@ TEST(C11_member_without_a_leader_connects_and_learns_of_its_removal)
 }
 
 /*
- * A new member of a forced cluster reads the log from its beginning, and so
- * calls the members of the old cluster. They would stop if it sent their
- * identity. _i: member 1 is in the configuration too.
+ * Start member 1 with a configuration of the voters from first to last. Returns
+ * whether its Hello to member 2 has the identity of the cluster.
  */
-TEST(J8_identity_is_sent_only_by_a_member_of_the_configuration, .runs = 2)
+static bool sends_identity(raft_id first, raft_id last)
 {
     char *urls[] = {other_url};
     struct member voters[] = {
@@ -166,16 +165,38 @@ TEST(J8_identity_is_sent_only_by_a_member_of_the_configuration, .runs = 2)
     struct raft_entry entry = log.entries[0];
     struct buffer configuration = {0};
     Pawl__Peer__V1__Hello hello;
+    bool is_sent;
 
-    founding_encode(&voters[1 - _i], 1 + (size_t)_i, identity, &configuration);
+    founding_encode(&voters[first - 1], last - first + 1, identity,
+                    &configuration);
     entry.data = arena_copy(&me.arena, configuration.data, configuration.size);
     entry.size = configuration.size;
     buffer_release(&configuration);
     log.entries = &entry;
     start_node(&log);
     peers_hello(me.peers, 2, &hello);
-    ck_assert_uint_eq(hello.token_hash, _i == 1 ? identity.token_hash : 0);
-    ck_assert_uint_eq(hello.cookie, _i == 1 ? identity.cookie : 0);
+    is_sent = hello.token_hash != 0;
+    ck_assert_uint_eq(hello.token_hash, is_sent ? identity.token_hash : 0);
+    ck_assert_uint_eq(hello.cookie, is_sent ? identity.cookie : 0);
+    return is_sent;
+}
+
+TEST(J8_identity_is_sent_between_members_of_the_configuration)
+{
+    ck_assert(sends_identity(1, 2));
+}
+
+/* A new member of a forced cluster reads the log from its beginning, and so
+ * calls the members of the old cluster. They must not stop. */
+TEST(J8_identity_is_sent_only_by_a_member_of_the_configuration)
+{
+    ck_assert(!sends_identity(2, 2));
+}
+
+/* A forced member still calls the members that it has left. */
+TEST(J8_identity_is_sent_only_to_a_member_of_the_configuration)
+{
+    ck_assert(!sends_identity(1, 1));
 }
 
 /* The address may be a mistake in 'member add', and belong to a member of an
