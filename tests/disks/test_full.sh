@@ -56,7 +56,7 @@ delete_snapshot() {
 }
 
 keep_logs() { # SCENARIO
-    local kept=$build/check-disks/$fs-$members-$1 name
+    local kept=$build/check-disks/$fs-$n_members-$1 name
     mkdir -p "$kept"
     for name in "${names[@]}"; do
         cat "$dir/$name".{earlier,log} >"$kept/$name.log" 2>/dev/null
@@ -273,13 +273,13 @@ run() ( # SCENARIO
 )
 
 for fs in ${FILE_SYSTEMS:-ext4 xfs btrfs}; do
-    for members in ${MEMBERS:-1 3}; do
-        mapfile -t names < <(seq -f n%g "$members")
+    for n_members in ${MEMBERS:-1 3}; do
+        mapfile -t names < <(seq -f n%g "$n_members")
         for scenario in ${SCENARIOS:-own_data_fills_the_disk another_program_fills_the_disk
             disk_without_a_reserve_fills reserve_returns_its_space mount_is_read_only
             another_program_takes_the_reserve btrfs_snapshot_holds_the_reserve btrfs_files_were_copied}; do
             [[ $fs == btrfs || $scenario != btrfs_* ]] || continue
-            echo "$SECONDS s: $fs, cluster of $members: $scenario"
+            echo "$SECONDS s: $fs, cluster of $n_members: $scenario"
             check "$scenario" run "$scenario" || keep_logs "$scenario"
             clean_up
         done
