@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "pawl.pb-c.h"
 #include "tests/hostile/machine.h"
 
 #define DEPTH_MAX 6
@@ -215,14 +216,23 @@ static void pack_repeated(struct walk *w, const ProtobufCFieldDescriptor *f,
     print(text, " x%" PRId64, n);
 }
 
-/* A request with few fields is valid more often. */
-static bool is_present(struct walk *w, const ProtobufCFieldDescriptor *f)
+/* A request without such a field rarely reaches the state machine. A guard
+ * needs both its prefix and its lock. */
+static bool is_required(const ProtobufCMessageDescriptor *type,
+                        const ProtobufCFieldDescriptor *f)
+{
+    return is_key(f) || type == &pawl__v1__guard__descriptor;
+}
+
+/* A request with few other fields is valid more often. */
+static bool is_present(struct walk *w, const ProtobufCMessageDescriptor *type,
+                       const ProtobufCFieldDescriptor *f)
 {
     if (f->type == PROTOBUF_C_TYPE_MESSAGE) {
         return draw(&w->dice, 3) < (is_named(f, "success") ? 3u : 1u) ||
                f->label != PROTOBUF_C_LABEL_REPEATED;
     }
-    if (is_key(f)) {
+    if (is_required(type, f)) {
         return draw(&w->dice, 20) > 0;
     }
     if (is_named(f, "range_end") || strcmp(f->name, "ID") == 0) {
@@ -255,7 +265,7 @@ static void pack_message(struct walk *w, const ProtobufCMessageDescriptor *type,
 
         if ((f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0) {
             one = draw(&w->dice, ++n_cases) == 0 ? f : one;
-        } else if (is_present(w, f)) {
+        } else if (is_present(w, type, f)) {
             (f->label == PROTOBUF_C_LABEL_REPEATED ? pack_repeated
                                                    : pack_field)(w, f, out);
         }
