@@ -1,7 +1,7 @@
 /*
  * test_hostile.c - runs of the search, each in a process of its own.
  *
- *     test_hostile                 known attacks and a few seeds: `make check`
+ *     test_hostile                 known attacks and a few seeds
  *     test_hostile SEED            the runs of one seed
  *     test_hostile SEED SECONDS    runs from this seed on, for that time
  *     test_hostile NAME            the known attack with this name, in which _
