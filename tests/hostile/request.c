@@ -216,15 +216,15 @@ static void pack_repeated(struct walk *w, const ProtobufCFieldDescriptor *f,
     print(text, " x%" PRId64, n);
 }
 
-/* A request without such a field rarely reaches the state machine. A guard
- * needs both its prefix and its lock. */
+/* Returns true for a field that a valid request usually needs: a key, a name,
+ * or the prefix or lock of a guard. */
 static bool is_required(const ProtobufCMessageDescriptor *type,
                         const ProtobufCFieldDescriptor *f)
 {
     return is_key(f) || type == &pawl__v1__guard__descriptor;
 }
 
-/* A request with few other fields is valid more often. */
+/* A request with few optional fields is valid more often. */
 static bool is_present(struct walk *w, const ProtobufCMessageDescriptor *type,
                        const ProtobufCFieldDescriptor *f)
 {
