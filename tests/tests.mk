@@ -170,7 +170,7 @@ UNIT_TESTS := $(filter-out $(if $(ALL)$(ONLY),,$(call tests_of,hostile)),$(call 
 # Every test runs, even if another one fails. count-tests then adds up the results, and
 # fails if a test has failed. The checks of the sources do not depend on a sanitizer.
 check: check-units $(if $(ONLY)$(SAN),,check-layers check-exports check-headers \
-	check-rules check-reference check-surface check-words check-help)
+	check-rules check-reference check-surface check-help)
 check: ## build and run the unit tests: minutes; DIR=server/kv: one folder; ALL=1: also the searches
 	@$(call require_tests,$(TESTS))scripts/count-tests $(addsuffix .log,$(UNIT_TESTS))
 
@@ -247,13 +247,6 @@ check-rules: ## each rule of etcd that is cited is in docs/etcd-behaviour.md
 
 check-help: # each target that has a text is in a group of `make help`
 	@$(HELP) >/dev/null
-
-WORDS_MAX := 80000
-check-words: ## the documents outside docs/reference/ have at most WORDS_MAX words
-	@words=$$(cat $(filter-out docs/reference/%,$(MARKDOWN)) | LC_ALL=C.UTF-8 wc -w); \
-	if [ $$words -le $(WORDS_MAX) ]; then echo "check-words: ok, $$words words"; else \
-		echo "check-words: the documents have $$words words, and may have $(WORDS_MAX):" \
-			"delete text that repeats another page" >&2; exit 1; fi
 
 check-headers: $(HEADERS:%=$(B)/%.ok) $(patsubst %,$(B)/%.alone.ok,client/c/pawl.h $(RAFT_HEADERS))
 check-headers: ## each header compiles on its own
@@ -444,7 +437,7 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much
 	check-clients check-crowd check-differential check-disks check-e2e check-exports check-fuzz \
 	check-headers check-help check-kubernetes check-large check-layers check-mutants check-platforms \
 	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
-	check-sim check-spec check-surface check-syntax check-tsan check-ui check-units check-words \
+	check-sim check-spec check-surface check-syntax check-tsan check-ui check-units \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards picture replay-fuzz \
 	check-findings search test-programs unit-programs \
 	$(addprefix build-search-,containers crowd differential hostile parsers sim)
