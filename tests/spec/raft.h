@@ -1,6 +1,7 @@
 /*
  * raft.h - the rules of Raft as pawl implements them: elections, commits,
- * membership changes, snapshots, and logs that lose their end.
+ * membership changes, snapshots, the saved state machine, and logs that lose
+ * their end.
  *
  * There are no messages, timers or crashes here. A member's state is what it
  * has synced. A leader or candidate that crashes just takes no more actions in
@@ -59,6 +60,8 @@ struct term {
 
 struct raft_spec {
     struct member members[MEMBERS];
+    /* The last entry in each member's state machine on disk; index 0: none. */
+    struct entry saved[MEMBERS];
     number n_changes, newest_term;
     struct change changes[CHANGES]; /* of all logs, the oldest first */
     struct term terms[TERMS];
@@ -110,6 +113,13 @@ static inline bool is_committed(const struct raft_spec *s, struct entry e)
         }
     }
     return false;
+}
+
+/* Can member i restart from this log and its saved state machine? */
+static inline bool covers_saved(const struct raft_spec *s, int i,
+                                struct entry log)
+{
+    return s->saved[i].index == 0 || contains(s, log, s->saved[i]);
 }
 
 /* ---- quorums ------------------------------------------------------------- */
@@ -237,6 +247,7 @@ static inline bool store(struct raft_spec *s, int i, number term, number index)
 
     REQUIRE(term >= m->term);         /* 3.3 */
     REQUIRE(!contains(s, m->log, e)); /* 3.5, B2 */
+    REQUIRE(covers_saved(s, i, e));   /* B8 */
     enter_term(s, m, term);
     m->log = e;
     return true;
@@ -292,6 +303,27 @@ static inline bool install(struct raft_spec *s, int i, struct entry e)
     return true;
 }
 
+/* ---- the state machine --------------------------------------------------- */
+
+/*
+ * Member i writes its state machine, which has applied the entries up to e, to
+ * disk. Applying is not an action, because it changes only memory: a member may
+ * apply any committed entry, even one that it has not synced yet.
+ */
+static inline bool save(struct raft_spec *s, int i, struct entry e)
+{
+    REQUIRE(is_committed(s, e));
+    REQUIRE(contains(s, s->members[i].log, e)); /* B8 */
+    s->saved[i] = e;
+    return true;
+}
+
+/* Member i no longer relies on its saved state machine, which may be lost. */
+static inline void forget_saved(struct raft_spec *s, int i)
+{
+    s->saved[i] = (struct entry){0, 0};
+}
+
 /* ---- membership changes -------------------------------------------------- */
 
 static inline bool may_follow(struct voters now, struct voters next)
@@ -338,6 +370,7 @@ static inline bool lose(struct raft_spec *s, int i, struct entry log,
     enter_term(s, m, term);
     m->log = log;
     m->abstain_term = term;
+    forget_saved(s, i);
     return true;
 }
 
@@ -380,6 +413,18 @@ static inline bool has_leader_completeness(const struct raft_spec *s)
                 !contains(s, s->terms[later].base, committed_in(s, t))) {
                 return false;
             }
+        }
+    }
+    return true;
+}
+
+/* No saved state machine has an entry that the synced log of its member lacks.
+ */
+static inline bool has_recoverable_states(const struct raft_spec *s)
+{
+    for (int i = 0; i < MEMBERS; i++) {
+        if (!covers_saved(s, i, s->members[i].log)) {
+            return false;
         }
     }
     return true;

@@ -1,7 +1,7 @@
 /*
  * raft_small.h - raft.h in a cluster that is small enough for Spin.
  *
- * raft_checks.txt sets the bounds. The last three count over a whole run.
+ * raft_checks.txt sets the bounds. The last four count over a whole run.
  *
  *     MEMBERS      the members, with those that are not voters
  *     FOUNDERS     the voters of the first configuration
@@ -9,6 +9,7 @@
  *     APPENDS      entries other than changes and the no-ops of new leaders
  *     NEW_VOTERS   entries that change the voters; a joint change needs two
  *     LOSSES       logs that lose their end
+ *     SAVES        state machines that are written to disk
  */
 #include <stdint.h>
 
@@ -27,6 +28,9 @@
 #ifndef LOSSES
 #define LOSSES 0
 #endif
+#ifndef SAVES
+#define SAVES 0
+#endif
 #define TERMS (2 + ELECTIONS) /* term 0 is not used */
 #define CHANGES (1 + NEW_VOTERS)
 
@@ -35,7 +39,7 @@ typedef uint8_t number, set;
 
 struct small {
     struct raft_spec raft;
-    number n_appends, n_losses;
+    number n_appends, n_losses, n_saves;
 };
 
 #define STATE struct small
@@ -104,6 +108,11 @@ static void try_entry(const STATE *now, int i, struct entry e)
     if (m->abstain_term != 0) {
         TRY(resume(&s->raft, i, e), "n%d ends its abstention", i + 1);
     }
+    if (now->n_saves != SAVES) {
+        TRY(++s->n_saves && save(&s->raft, i, e),
+            "n%d saves its state at index %d of term %d", i + 1, e.index,
+            e.term);
+    }
     if (now->n_losses == LOSSES) {
         return;
     }
@@ -136,6 +145,9 @@ static const char *violation(const STATE *s)
 {
     if (!has_election_safety(&s->raft)) {
         return "election safety";
+    }
+    if (!has_recoverable_states(&s->raft)) {
+        return "recoverable state";
     }
     return has_leader_completeness(&s->raft) ? NULL : "leader completeness";
 }
@@ -209,6 +221,7 @@ static void sort_members(struct raft_spec *s)
     }
     for (int i = 0; i < MEMBERS; i++) {
         s->members[name[i]] = before.members[i];
+        s->saved[name[i]] = before.saved[i];
         s->members[name[i]].votes = rename_set(before.members[i].votes, name);
         for (number t = 2; t < TERMS; t++) {
             s->terms[t].match[name[i]] = before.terms[t].match[i];

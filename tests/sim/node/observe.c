@@ -366,14 +366,11 @@ void observe_state(struct process *p)
     if (applied < p->applied || revision < p->revision) {
         oracle_fail(&c->oracle, "O7: the state of n%" PRIu64 " goes back",
                     p->id);
-    } else if (applied > c->model.index ||
-               (applied > p->saved && /* else it may be a snapshot */
-                !history_holds(&p->durable, applied,
-                               &p->submitted.places[applied]))) {
+    } else if (applied > c->model.index) {
         oracle_fail(&c->oracle,
-                    "O6: n%" PRIu64 " applies %" PRIu64 ", it synced %" PRIu64
+                    "O6: n%" PRIu64 " applies %" PRIu64
                     ", committed is %" PRIu64,
-                    p->id, applied, p->durable.last, c->model.index);
+                    p->id, applied, c->model.index);
     } else if (applier_digest(p->applier) != c->digests[applied] ||
                revision != c->model.outcomes[applied].revision) {
         oracle_fail(&c->oracle,
@@ -484,10 +481,29 @@ static void env_forward_reply(void *context, raft_id to,
     }
 }
 
+/* B8: state.db gets only entries that the member's own log has synced. */
+static void check_state_write(struct process *p, const struct changeset *cs)
+{
+    struct oracle *o = &p->cluster->oracle;
+
+    if (cs->index <= p->saved) {
+        return; /* state.db has that entry already, perhaps from a snapshot */
+    }
+    if (!history_holds(&p->durable, cs->index,
+                       &p->submitted.places[cs->index])) {
+        oracle_fail(o,
+                    "B8: n%" PRIu64 " writes entry %" PRIu64
+                    " to state.db, but its synced log ends at %" PRIu64,
+                    p->id, cs->index, p->durable.last);
+    }
+    follow_raft_save(o->raft_spec, p->id, cs->term, cs->index);
+}
+
 static void env_state_write(void *context, struct changeset *cs)
 {
     struct process *p = process_of(context);
 
+    check_state_write(p, cs);
     if (p->n_saving == p->room_saving) {
         p->room_saving = 2 * p->room_saving + 8;
         p->saving =

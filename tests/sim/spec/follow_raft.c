@@ -8,6 +8,7 @@
  *                                            vote; a leader: acknowledge
  *     a member starts with an abstention     lose
  *     an acknowledgement is sent             acknowledge
+ *     a write of state.db begins             save
  *
  * A leader commits here as soon as the specification allows it, which may be
  * earlier than in its core. No core may know of more committed entries.
@@ -123,10 +124,10 @@ void follow_raft_show_actions(const char *target, const struct raft_actions *a)
                  " vote, %" PRIu64 " win, %" PRIu64 " append, %" PRIu64
                  " store, %" PRIu64 " acknowledge, %" PRIu64 " commit, %" PRIu64
                  " install, %" PRIu64 " change_voters, %" PRIu64
-                 " lose, %" PRIu64 " resume\n",
+                 " lose, %" PRIu64 " resume, %" PRIu64 " save\n",
                  target, a->campaign, a->vote, a->win, a->append, a->store,
                  a->acknowledge, a->commit, a->install, a->change_voters,
-                 a->lose, a->resume);
+                 a->lose, a->resume, a->save);
 }
 
 /* ---- ids, entries and configurations in the terms of the specification --- */
@@ -381,6 +382,7 @@ void follow_raft_start(struct follow_raft *f, raft_id id,
     d = disk_at_start(f, start);
     make_room_for(f, d.term);
     o->n_pending = 0;
+    forget_saved(f->spec, i); /* a crash may have interrupted the last save */
     /*
      * A wiped machine may start under its old id. The others must reject it
      * (F6), so its votes and acknowledgements do not count here.
@@ -496,6 +498,16 @@ void follow_raft_send(struct follow_raft *f, const struct raft_message *m)
     } else if (m->type == RAFT_REQUEST_VOTE && !has_leader(f, m->term) &&
                !is_candidate_of(f, i, m)) {
         fail(f, i, "requests votes with another term or log", "");
+    }
+}
+
+void follow_raft_save(struct follow_raft *f, raft_id id, raft_term term,
+                      raft_index index)
+{
+    int i = number_of(f, id);
+
+    if (is_followed(f, i)) {
+        MUST(f, save, i, entry_of(f, term, index));
     }
 }
 

@@ -17,7 +17,7 @@ struct oracle;
 /* How often each action was taken. uint64_t only: added up as an array. */
 struct raft_actions {
     uint64_t campaign, vote, win, append, store, acknowledge, commit, install;
-    uint64_t change_voters, lose, resume;
+    uint64_t change_voters, lose, resume, save;
 };
 
 /* o gets the failures, and the counts of the actions. */
@@ -37,6 +37,9 @@ void follow_raft_submit(struct follow_raft *f, raft_id id,
 /* Call it before raft_stable(), with the same batch. */
 void follow_raft_stable(struct follow_raft *f, raft_id id, uint64_t batch);
 void follow_raft_send(struct follow_raft *f, const struct raft_message *m);
+/* A member begins to write its state machine, up to this entry, to disk. */
+void follow_raft_save(struct follow_raft *f, raft_id id, raft_term term,
+                      raft_index index);
 /* Check the commit index of a member's core, at any time. */
 void follow_raft_commit(struct follow_raft *f, raft_id id,
                         const struct raft *r);
