@@ -22,7 +22,7 @@ static void check_log(const struct raft *r)
 
     ASSERT(l->prev_index <= r->commit_index);
     ASSERT(r->last_applied <= r->commit_index);
-    ASSERT(r->last_applied <= l->stable_index);
+    ASSERT(r->last_applied <= l->stable_index || r->config.apply_before_sync);
     ASSERT(r->commit_index <= log_last_index(l));
     ASSERT(l->stable_index <= l->submitted_index);
     ASSERT(l->submitted_index <= log_last_index(l));

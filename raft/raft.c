@@ -382,17 +382,19 @@ static void gather_messages(struct raft *r, struct raft_ready *rd)
 }
 
 /*
- * A committed entry is synced by a quorum, but perhaps not yet here. It is
- * applied only after it is synced here. Otherwise, after a crash, the state
- * machine could have the entry's effect while the log lacks the entry (B8 in
- * tests/hazards.txt).
+ * A committed entry is synced by a quorum, but perhaps not yet here. After a
+ * crash, the state machine must not have the effect of an entry that the log
+ * lacks (B8 in tests/hazards.txt). So the entry waits for the local sync,
+ * unless the driver enforces that order itself.
  */
 static void gather_committed(struct raft *r, struct raft_ready *rd)
 {
     raft_index to = r->commit_index;
     size_t bytes;
 
-    to = to < r->log.stable_index ? to : r->log.stable_index;
+    if (!r->config.apply_before_sync && to > r->log.stable_index) {
+        to = r->log.stable_index;
+    }
     if (to <= r->last_applied || r->is_installing || raft_needs_snapshot(r)) {
         return;
     }

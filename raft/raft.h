@@ -359,12 +359,20 @@ struct raft_options {
      * campaign until the disk confirms again. 0 turns this off.
      */
     unsigned disk_stall_ticks;
+    /*
+     * If true, raft_get_ready() returns a committed entry without waiting until
+     * this member has synced it, so a slow local disk does not delay the state
+     * machine. The driver must then keep the effects of an entry off its disk
+     * until raft_stable_index() has reached that entry. Otherwise a crash could
+     * leave a state machine that is ahead of the log.
+     */
+    bool apply_before_sync;
 };
 
 /*
  * Set the values for production: an election after 10 ticks, a heartbeat every
  * tick; appends of 1 MiB; 256 appends or 16 MiB in flight; 64 MiB uncommitted;
- * suspect_ticks and disk_stall_ticks off.
+ * suspect_ticks, disk_stall_ticks and apply_before_sync off.
  */
 void raft_options_defaults(struct raft_options *o);
 
@@ -545,9 +553,9 @@ void raft_learn_committed(struct raft *r, raft_index index, raft_term term);
 
 /*
  * Log compaction: remove entries up to and including index from memory. The
- * state machine must have synced their effects. index <= raft_last_applied().
- * Members that still need these entries will need a snapshot: see
- * raft_min_match_index().
+ * state machine must have synced their effects. index is at most
+ * raft_last_applied() and raft_stable_index(). Members that still need these
+ * entries will need a snapshot: see raft_min_match_index().
  */
 void raft_compact(struct raft *r, raft_index index);
 
@@ -622,8 +630,8 @@ struct raft_ready {
     size_t n_messages;
 
     /*
-     * State machine: apply in order. All these entries are synced here and by a
-     * quorum.
+     * State machine: apply in order. A quorum has synced these entries. So has
+     * this member, unless the option apply_before_sync is set.
      */
     const struct raft_entry *committed;
     size_t n_committed;

@@ -245,7 +245,8 @@ static void check_applied(struct cluster *c, struct server *s,
     struct known_index *k = known_at(c, e->index);
     struct known_entry is = {e->term, 0, digest_of(e)};
 
-    FAIL_IF(disk_term(&s->disk, e->index) != e->term,
+    FAIL_IF(!s->config.apply_before_sync &&
+                disk_term(&s->disk, e->index) != e->term,
             "O6: %llu applies %llu, which it has not synced", (ull)s->id,
             (ull)e->index);
     if (k->is_committed) {

@@ -35,6 +35,13 @@ static void setup_small_window(void)
     single_lead(&s);
 }
 
+static void setup_apply_before_sync(void)
+{
+    raft_options_defaults(&config);
+    config.apply_before_sync = true;
+    begin(3, 0);
+}
+
 static void setup_five(void)
 {
     raft_options_defaults(&config);
@@ -517,6 +524,21 @@ TEST(B6_two_followers_commit_and_the_leader_applies_when_synced)
     ck_assert_uint_eq(s.server->applied, i - 1);
     single_sync(&s);
     ck_assert_uint_eq(s.server->applied, i);
+}
+
+TEST(B6_apply_before_sync_waits_for_a_quorum_but_not_for_the_own_disk,
+     .setup = setup_apply_before_sync)
+{
+    raft_index i;
+
+    single_lead(&s);
+    i = propose("x");
+    single_work(&s);
+    single_acknowledge(&s, 2, i);
+    ck_assert_uint_eq(s.server->applied, i - 1);
+    single_acknowledge(&s, 3, i);
+    ck_assert_uint_eq(s.server->applied, i);
+    ck_assert_uint_eq(raft_stable_index(s.raft), i - 1);
 }
 
 TEST(B7_commit_index_is_the_highest_index_on_a_majority, .setup = setup_five)
