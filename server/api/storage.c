@@ -143,7 +143,8 @@ static void no_step(void *context, struct statedb *db)
 
 /* Continues the call if state.db is ready. Otherwise it starts the write that
  * the call waits for. The empty step is queued after that write, so step_done()
- * runs as soon as the write is done. */
+ * runs as soon as the write is done. If the write must wait for the log, a
+ * later tick continues the call. */
 static void resume_or_write(struct storage_call *t)
 {
     if (is_ready(t)) {

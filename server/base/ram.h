@@ -17,7 +17,7 @@ uint64_t ram_bytes(const char *root);
 /* The bounds of a member, in bytes. docs/limits.md has the main ones. */
 struct ram_plan {
     size_t unwritten; /* changes that wait for a write of state.db */
-    size_t unapplied; /* log entries that are not applied yet */
+    size_t unapplied; /* log entries that are not applied or not synced yet */
     size_t log_tail;  /* applied entries, kept for slow followers */
     /* Further applied entries, kept while a snapshot is sent. */
     size_t log_retained;

@@ -142,7 +142,9 @@ static void env_log_compact(void *context, raft_index index,
 {
     const struct daemon *d = context;
 
-    if (!d->scrub.has_lost_files) { /* or else raft.db may lack that entry */
+    /* A lost raft.db may lack that entry. At shutdown, the log thread ends
+     * first. */
+    if (!d->scrub.has_lost_files && d->logthread != NULL) {
         logthread_compact(d->logthread, index, configuration);
     }
 }
@@ -518,6 +520,9 @@ bool daemon_round(struct daemon *d)
 {
     bool more;
 
+    if (d->scrub.has_lost_files) {
+        node_set_files_lost(d->node);
+    }
     if (!d->advertise.is_done) {
         advertise_check(&d->advertise, d->node, d->start->config.options,
                         &d->self);
@@ -537,9 +542,6 @@ bool daemon_round(struct daemon *d)
 
 enum peers_refusal daemon_tick(struct daemon *d)
 {
-    if (d->scrub.has_lost_files) {
-        node_set_files_lost(d->node);
-    }
     node_check_disk(d->node, stall_tick());
     node_set_out_of_space(
         d->node, capacity_is_exhausted(&d->capacity, d->service->is_at_quota));
@@ -590,18 +592,15 @@ void daemon_stop(struct daemon *d, bool write)
     api_free(d->api);
     d->api = NULL;
     d->service = NULL;
+    /* The log is synced first, because the last changes wait for that. */
+    logthread_free(d->logthread);
+    d->logthread = NULL;
     if (write) {
         node_flush_state(d->node);
     }
     snapshots_stop(d->snapshots);
-    /*
-     * Free the state thread before the log thread, because it may still request
-     * a log compaction.
-     */
     statethread_free(d->statethread);
     d->statethread = NULL;
-    logthread_free(d->logthread);
-    d->logthread = NULL;
     if (write) {
         scrub_stop(&d->scrub, d->start->dir.statedb);
     }

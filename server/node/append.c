@@ -130,21 +130,22 @@ bool node_command_is_by_member(const uint8_t *command, size_t size)
 }
 
 /*
- * Returns true if the unapplied entries have reached
- * config.unapplied_bytes_max. If all committed entries are applied, it returns
+ * Returns true if the entries that are not applied or not synced have reached
+ * config.unapplied_bytes_max. If none of them is committed, it returns
  * false, because the Raft core limits the uncommitted entries itself.
  */
-static bool has_too_many_unapplied(const struct node *n)
+static bool is_backlog_full(const struct node *n)
 {
     size_t bytes = n->config.unapplied_bytes_max;
-    raft_index applied = applier_index(n->applier);
+    raft_index done =
+        MIN(applier_index(n->applier), raft_stable_index(n->raft));
     raft_index last = raft_last_index(n->raft);
 
-    if (applied >= raft_commit_index(n->raft) ||
-        applied + 1 < raft_first_index(n->raft)) {
+    if (done >= raft_commit_index(n->raft) ||
+        done + 1 < raft_first_index(n->raft)) {
         return false;
     }
-    for (raft_index i = applied + 1; i < last; i++) {
+    for (raft_index i = done + 1; i < last; i++) {
         size_t size = raft_entry_at(n->raft, i)->size + ENTRY_OVERHEAD_BYTES;
 
         if (size >= bytes) {
@@ -157,7 +158,7 @@ static bool has_too_many_unapplied(const struct node *n)
 
 bool node_limit_appends(struct node *n)
 {
-    n->appender->is_log_full = has_too_many_unapplied(n);
+    n->appender->is_log_full = is_backlog_full(n);
     return n->appender->is_log_full;
 }
 

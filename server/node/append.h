@@ -22,7 +22,7 @@ void node_appender_free(struct node_appender *a);
  *
  * NODE_TRY_LATER        this member does not lead, or transfers its leadership
  * ST_NO_SPACE           see node_rejects_for_space()
- * ST_TOO_MANY_REQUESTS  too many entries are not committed, or not applied
+ * ST_TOO_MANY_REQUESTS  too many entries are not committed, applied or synced
  * ST_REQUEST_TOO_LARGE  the entry would exceed RAFT_ENTRY_BYTES_MAX
  */
 enum status node_append(struct node *n, const uint8_t *command, size_t size);
@@ -33,8 +33,9 @@ raft_index node_append_own(struct node *n, Pawl__Command__V1__Command *cmd);
 /* Is by_member set in this encoded command? Then no client waits for it. */
 bool node_command_is_by_member(const uint8_t *command, size_t size);
 
-/* Check whether the unapplied entries have reached config.unapplied_bytes_max.
- * If so, returns true, and all commands are refused until the next call. */
+/* Check whether the unapplied or unsynced entries have reached
+ * config.unapplied_bytes_max. If so, returns true, and all commands are refused
+ * until the next call. */
 bool node_limit_appends(struct node *n);
 /*
  * Returns the time for which this member has led, but which no entry of its log

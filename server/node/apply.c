@@ -12,6 +12,7 @@
 #include "server/node/level.h"
 #include "server/node/member.h"
 #include "server/node/proposal.h"
+#include "server/node/recovery.h"
 #include "server/node/reports/digests.h"
 #include "server/node/reports/slow.h"
 #include "server/node/state.h"
@@ -115,8 +116,18 @@ static void notify_of_permissions(const struct node_apply *a)
 
 /* ---- applying ------------------------------------------------------------ */
 
+bool node_next_entry_is_synced(const struct node *n)
+{
+    return applier_index(n->applier) < raft_stable_index(n->raft);
+}
+
 bool node_apply_is_blocked(const struct node *n)
 {
+    /* An entry that will never be synced would keep all changes of the same
+     * write out of state.db, and so out of the backup that saves the data. */
+    if (node_has_lost_files(n) && !node_next_entry_is_synced(n)) {
+        return true;
+    }
     return node_state_is_behind(n) || node_is_too_old(n) ||
            kv_is_waiting(applier_kv(n->applier));
 }

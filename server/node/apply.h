@@ -31,9 +31,11 @@ void node_on_permissions(struct node *n, void (*fn)(void *context),
 
 struct node_apply *node_apply_new(struct node *n);
 void node_apply_free(struct node_apply *a);
+/* Has the local log synced the next entry to apply? */
+bool node_next_entry_is_synced(const struct node *n);
 /*
  * Returns true if applying waits for something other than the next round: for
- * state.db, for cold values, or for an upgrade.
+ * state.db, for cold values, for an upgrade, or for a log whose file is lost.
  */
 bool node_apply_is_blocked(const struct node *n);
 /* Can this round apply more entries? */

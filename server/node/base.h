@@ -139,7 +139,8 @@ struct node_config {
     size_t inflight_bytes_max; /* see struct raft_options */
     /* No entry is applied while changes of this size wait for state.db. */
     size_t unwritten_bytes_max;
-    /* The log does not grow while entries of this size wait to be applied. */
+    /* The log does not grow while entries of this size wait to be applied or
+     * synced. */
     size_t unapplied_bytes_max;
     /* Changes of this size are written to state.db without delay. */
     size_t state_bytes_max;

@@ -122,6 +122,7 @@ static void configure_raft(const struct node_config *c, struct raft_options *rc)
     rc->disk_stall_ticks = c->disk_stall_elections * rc->election_ticks;
     rc->inflight_bytes_max = c->inflight_bytes_max;
     rc->uncommitted_bytes_max = c->unapplied_bytes_max;
+    rc->apply_before_sync = true; /* state.c keeps state.db behind the log */
 }
 
 static void create_parts(struct node *n)
@@ -195,7 +196,7 @@ void node_free(struct node *n)
     free(n->reads);
     free(n->leases);
     free(n->probe);
-    free(n->state);
+    node_state_free(n->state);
     free(n->recovery);
     free(n->transfers);
     free(n->space);
@@ -317,13 +318,14 @@ static void confirm_batch(struct node *n)
  * them without a limit. A leader refuses proposals. A follower acts as if its
  * disk were slow: it reports synced batches of log writes to the core later, so
  * the core sends no acknowledgement, and the leader stops when its limit of
- * entries in flight is reached. The delay lasts only while there are entries
- * that can be applied without those batches. Returns true if a batch was
- * confirmed.
+ * entries in flight is reached. The delay lasts only while confirmed entries
+ * wait to be applied, because the changes of later entries cannot be written
+ * without those batches. Returns true if a batch was confirmed.
  */
 static bool limit_log(struct node *n, bool has_entries_to_apply)
 {
-    n->round->delays_batches = node_limit_appends(n) && has_entries_to_apply;
+    n->round->delays_batches = node_limit_appends(n) && has_entries_to_apply &&
+                               node_next_entry_is_synced(n);
     if (n->round->delays_batches || n->round->unconfirmed_batch == 0) {
         return false;
     }

@@ -1,10 +1,15 @@
 /*
  * state.c - decides when applied changes go to state.db, and compacts the Raft
  * log up to what state.db has.
+ *
+ * Entries are applied before the local log has synced them. This file keeps
+ * their changes in memory until it has, so state.db is never ahead of raft.db
+ * (B8). Snapshots and backups are copies of state.db, so they are not either.
  */
 #include "server/node/state.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "server/base/logger.h"
 #include "server/kv/cache.h"
@@ -28,8 +33,10 @@
 #define RETAIN_ENTRIES_MAX 10000
 
 struct node_state {
-    size_t n_writes;      /* writes that the state thread has not completed */
-    size_t writing_bytes; /* the size of the changes of these writes */
+    /* The newest write, while it waits for the log's sync; or NULL. */
+    struct changeset *held;
+    size_t n_writes;            /* incomplete writes, including the held one */
+    size_t writing_bytes;       /* the size of the changes of these writes */
     size_t writing_extra_bytes; /* their changeset.extra_disk_bytes */
     uint64_t taken_ms;          /* when the last write began */
     raft_index index;           /* see node_state_index() */
@@ -47,6 +54,12 @@ struct node_state *node_state_new(const struct node *n)
     s->index = applier_index(n->applier);
     s->taken_ms = node_now_ms(n);
     return s;
+}
+
+void node_state_free(struct node_state *s)
+{
+    changeset_free(s->held);
+    free(s);
 }
 
 /* Go back from the index last by the given number of entries or bytes,
@@ -75,12 +88,39 @@ static raft_index index_before_tail(const struct node *n, raft_index persisted)
 
 /* ---- writing state.db ---------------------------------------------------- */
 
+/* Pass the held changes to the state thread, if the log has synced them. */
+static void submit_held(struct node *n)
+{
+    struct changeset *c = n->state->held;
+
+    if (n->restoring) {
+        return; /* Write nothing: the snapshot is newer than these changes. */
+    }
+    if (c != NULL && c->index <= raft_stable_index(n->raft)) {
+        n->state->held = NULL;
+        n->env.state_write(n->env.context, c);
+    }
+}
+
+static void end_write(struct node_state *s)
+{
+    ASSERT(s->n_writes > 0);
+    s->n_writes--;
+    if (s->n_writes == 0) {
+        s->writing_bytes = 0;
+        s->writing_extra_bytes = 0;
+    }
+}
+
+/* The changes are taken first, and wait afterwards. Under steady load, a slow
+ * log would never catch up with the newest applied entry. */
 void node_flush_state(struct node *n)
 {
     struct changeset *c;
 
-    if (n->restoring) {
-        return; /* Write nothing: the snapshot is newer than these changes. */
+    submit_held(n);
+    if (n->state->held != NULL) {
+        return;
     }
     c = applier_take_changes(n->applier);
     if (c != NULL) {
@@ -92,7 +132,8 @@ void node_flush_state(struct node *n)
         n->state->n_writes++;
         n->state->writing_bytes += c->bytes;
         n->state->writing_extra_bytes += c->extra_disk_bytes;
-        n->env.state_write(n->env.context, c);
+        n->state->held = c;
+        submit_held(n);
     }
 }
 
@@ -106,6 +147,7 @@ void node_state_round(struct node *n)
     bool is_few = bytes < FEW_CHANGES_BYTES && !s->disk_is_low;
     uint64_t delay_ms = is_few ? FEW_CHANGES_DELAY_MS : STATE_DELAY_MS;
 
+    submit_held(n);
     if (!applier_has_changes(n->applier) || s->n_writes > 0) {
         /*
          * While a write is in progress, changes are collected for the next
@@ -122,6 +164,11 @@ void node_state_round(struct node *n)
 
 void node_state_restored(struct node *n)
 {
+    if (n->state->held != NULL) { /* the snapshot includes these changes */
+        changeset_free(n->state->held);
+        n->state->held = NULL;
+        end_write(n->state);
+    }
     ASSERT(n->state->n_writes == 0);
     n->state->index = applier_index(n->applier);
 }
@@ -271,15 +318,11 @@ static void maybe_compact(struct node *n, raft_index persisted)
 
 void node_persisted(struct node *n, raft_index index, raft_index checkpointed)
 {
-    ASSERT(n->state->n_writes > 0);
+    ASSERT(index <= raft_stable_index(n->raft));
     if (n->env.observer != NULL) {
         n->env.observer->persisted(n->env.context, index);
     }
-    n->state->n_writes--;
-    if (n->state->n_writes == 0) {
-        n->state->writing_bytes = 0;
-        n->state->writing_extra_bytes = 0;
-    }
+    end_write(n->state);
     n->state->index = index;
     n->state->checkpointed = checkpointed;
     applier_persisted(n->applier, index);

@@ -7,17 +7,19 @@
 
 #include "server/node/base.h"
 
-/* Give all applied changes to the state thread now, as at shutdown. */
+/*
+ * Write the applied changes to state.db without the usual delay, as soon as the
+ * log has synced their entries. If earlier changes still wait for the log, the
+ * newer ones are left for the next write. node_state_index() shows the
+ * progress.
+ */
 void node_flush_state(struct node *n);
 /* The state thread has written all changes up to this entry. checkpointed is
  * statedb_checkpointed_index(). */
 void node_persisted(struct node *n, raft_index index, raft_index checkpointed);
 /* The newest entry whose changes state.db certainly has. */
 raft_index node_state_index(const struct node *n);
-/*
- * The size of the applied changes that were not passed to env.state_write()
- * yet.
- */
+/* The size of the applied changes that are collected for the next write. */
 size_t node_unwritten_bytes(const struct node *n);
 /* An estimate of how much the files will still grow for the present entries. */
 uint64_t node_expected_disk_bytes(const struct node *n);
@@ -52,8 +54,8 @@ bool node_is_nearly_caught_up(const struct node *n, raft_index match);
 
 /* ---- for the other parts of the node ------------------------------------- */
 
-/* Release it with free(). */
 struct node_state *node_state_new(const struct node *n);
+void node_state_free(struct node_state *s);
 
 /* Write the applied changes to state.db if it is time. */
 void node_state_round(struct node *n);

@@ -73,8 +73,9 @@ static bool is_new_member(const struct service *s)
            (m->n_client_urls == 0 && s->config.self->n_client_urls > 0);
 }
 
-/* Returns false while the state may have older permissions than it had before
- * the start. An empty state is the worst case: its authentication is off. */
+/* Returns false while the state may have older permissions than the member had
+ * synced before the start. An empty state is the worst case: its authentication
+ * is off. */
 static bool has_permissions(struct authorizer *a)
 {
     const struct service *s = a->service;

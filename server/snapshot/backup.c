@@ -6,7 +6,8 @@
  * INDEX      a linearizable read: its index covers every write that was
  *            acknowledged before the request arrived. For a backup that may be
  *            stale, the applied index of this member is enough
- * COPY       use the existing copy if it has that entry, or make a new one
+ * COPY       wait until state.db has that entry. Then use the existing copy if
+ *            it has the entry too, or make a new one
  * MEASURING  the snapshot thread reads the copy in steps (export.h)
  * SENDING    it makes chunks of the file, at the client's pace; the last
  *            message is the SHA-256 of all of them
@@ -241,8 +242,19 @@ static void take_next_step(struct backup *b)
 
 static void find_copy(struct backup *b)
 {
+    struct node *n = b->owner->parts.node;
     bool failed;
 
+    if (node_has_lost_files(n) && raft_stable_index(node_raft(n)) < b->wanted) {
+        /* The log may never sync that entry. A quorum of the others has. */
+        fail(b, ST_BACKUP_FAILED,
+             "pawl: this member has lost its files before it synced the last "
+             "writes: use another endpoint");
+        return;
+    }
+    if (node_state_index(n) < b->wanted) {
+        return; /* the tick tries again */
+    }
     b->copy =
         snapshot_copy_acquire(b->owner, b->wanted, COPY_FOR_BACKUPS, &failed);
     if (b->copy != NULL) {

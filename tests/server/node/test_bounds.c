@@ -95,6 +95,21 @@ TEST(F8_leader_with_a_stalled_file_refuses_forwarded_writes, .runs = 2)
     check_catching_up(leader, n_applied);
 }
 
+/* Rejected commands change nothing, so only their entries take memory. */
+TEST(F8_leader_limits_entries_that_are_applied_but_not_synced)
+{
+    struct fake_write grant = {0};
+
+    w->members[leader - 1].disk_hangs = true;
+    for (int i = 0; grant.st != ST_TOO_MANY_REQUESTS; i++) {
+        ck_assert_int_lt(i, 10 * PUTS);
+        three_nodes_start_grant(w, leader, &grant, 5, 60);
+        three_nodes_settle(w);
+        ck_assert_int_eq(grant.done, 1);
+    }
+    check_catching_up(leader, 0);
+}
+
 /* A stuck state.db is reported as a lack of space. */
 TEST(F8_stalled_disk_is_not_reported_as_full)
 {

@@ -87,7 +87,7 @@ TEST(failover_makes_only_the_old_leader_stale)
 
 TEST(E5_follower_whose_disk_hangs_is_stale_until_it_has_caught_up)
 {
-    w->members[follower - 1].disk_hangs = true;
+    three_nodes_block_apply(w, follower);
     ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
     pass_with_clients(3000 + REPORT_INTERVAL_MS);
     ck_assert(!node_is_current(node_of(follower)));

@@ -364,7 +364,7 @@ TEST(I7_renewal_shows_that_the_lease_was_granted_again)
     three_nodes_start_grant(w, leader, &grant, 77, 5);
     three_nodes_settle(w);
     first = applier_index(w->members[follower - 1].applier);
-    w->members[follower - 1].disk_hangs = true;
+    three_nodes_block_apply(w, follower);
     three_nodes_start_renew(w, follower, &renew, 77);
     three_nodes_settle(w);
     ck_assert_uint_eq(renew.query.granted_index, first);
@@ -375,7 +375,9 @@ TEST(I7_renewal_shows_that_the_lease_was_granted_again)
     three_nodes_start_renew(w, follower, &renew, 77);
     three_nodes_settle(w);
     ck_assert_int_eq(renew.ttl_s, 5);
-    ck_assert_uint_eq(applier_index(w->members[follower - 1].applier), first);
+    ck_assert_uint_eq(lease_granted_index(
+                          applier_leases(w->members[follower - 1].applier), 77),
+                      first);
     ck_assert_uint_gt(renew.query.granted_index, first);
     three_nodes_free(w);
 }

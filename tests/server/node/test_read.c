@@ -15,7 +15,7 @@ TEST(E5_follower_reads_wait_for_the_leaders_index)
     leader = three_nodes_elect(w);
     lagging = three_nodes_follower_of(leader);
     /* The follower receives entries, but cannot apply them. */
-    w->members[lagging - 1].disk_hangs = true;
+    three_nodes_block_apply(w, lagging);
     three_nodes_start_put(w, leader, &put, "k", "v");
     three_nodes_settle(w);
     ck_assert_int_eq(put.done, 1);

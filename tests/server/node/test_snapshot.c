@@ -175,7 +175,7 @@ TEST(member_refuses_requests_while_its_disk_hangs)
 
     leader = three_nodes_elect(w);
     slow = three_nodes_follower_of(leader);
-    w->members[slow - 1].disk_hangs = true;
+    three_nodes_block_apply(w, slow);
     ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
     three_nodes_pass_ms(w, 5100);
     assert_write_is_refused(w, slow);
