@@ -54,7 +54,9 @@
 /*
  * The leader's confirmation of a lease allows a grant for this time, counted
  * from when the query was sent. That query takes two round trips on a follower,
- * so the time is extended to at least two election timeouts.
+ * so the time is extended to at least two election timeouts. The leader
+ * responds without applying its backlog (node/lease.c), so a retry succeeds
+ * under any apply lag.
  */
 #define FRESH_MS 1000
 

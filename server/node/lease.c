@@ -7,8 +7,8 @@
  * A renewal counts only after a read index has confirmed that this member still
  * leads. Otherwise a deposed leader could extend a lease that its successor
  * lets expire. Applying the entries up to that index may take longer than a
- * TTL. So a renewal waits for these entries only if one of them may grant or
- * end its lease.
+ * TTL, and longer than a lock waiter accepts a response. So a query waits for
+ * these entries only if one of them may grant or end its lease.
  *
  * A member that is not current cannot tell a holder that its lock was broken.
  * So it must not keep the lease alive either: see needs_current.
@@ -197,46 +197,44 @@ static bool needs_checkpoint(const struct node *n, int64_t id)
            (!lease_renewal_is_logged(ls, id) || is_checkpoint_under_way(n));
 }
 
-static void renew(struct node *n, struct node_lease_query *q)
-{
-    struct leases *ls = applier_leases(n->applier);
-    bool is_renewed = lease_renew(ls, q->id, node_lease_now_ms(n)) != 0;
-    int64_t ttl_s = lease_ttl_s(ls, q->id);
-
-    if (q->index == 0) {
-        q->index = q->read.index;
-    }
-    if (needs_checkpoint(n, q->id)) {
-        q->awaits_log = true;
-    } else if (applier_index(n->applier) >= q->index ||
-               (is_renewed && keeps_lease(n, q->id, q->index))) {
-        complete_query(q, is_renewed ? ttl_s : 0, ttl_s);
-    } else {
-        /*
-         * Unapplied entries may end the lease, so do not respond yet. Retry on
-         * each tick, which keeps the lease alive meanwhile.
-         */
-        q->sent_ms = 0;
-    }
-}
-
+/* A leader answers a query when it has applied the query's first read index, or
+ * when no entry up to that index can end the lease. */
 static void on_leadership_confirmed(struct node_read *r, enum status st)
 {
     struct node_lease_query *q = CONTAINER_OF(r, struct node_lease_query, read);
     struct node *n = q->node;
     struct leases *ls = applier_leases(n->applier);
+    uint64_t now_ms = node_lease_now_ms(n);
+    int64_t granted_ttl_s = lease_ttl_s(ls, q->id), ttl_s;
 
     q->reading = false;
-    q->granted_index = lease_has_expired(ls, q->id, node_lease_now_ms(n))
-                           ? 0
-                           : lease_granted_index(ls, q->id);
     if (st != ST_OK || !has_lease_clock(n)) {
         q->sent_ms = 0; /* the next tick sends the query again, at the latest */
-    } else if (q->renew) {
-        renew(n, q);
+        return;
+    }
+    if (q->index == 0) {
+        q->index = q->read.index;
+    }
+    q->granted_index = lease_has_expired(ls, q->id, now_ms)
+                           ? 0
+                           : lease_granted_index(ls, q->id);
+    if (q->renew) {
+        ttl_s = lease_renew(ls, q->id, now_ms) != 0 ? granted_ttl_s : 0;
     } else {
-        complete_query(q, lease_remaining_s(ls, q->id, node_lease_now_ms(n)),
-                       lease_ttl_s(ls, q->id));
+        ttl_s = lease_remaining_s(ls, q->id, now_ms);
+    }
+    if (q->renew && needs_checkpoint(n, q->id)) {
+        q->awaits_log = true;
+    } else if (applier_index(n->applier) >= q->index ||
+               (q->granted_index != 0 && keeps_lease(n, q->id, q->index))) {
+        complete_query(q, ttl_s, granted_ttl_s);
+    } else {
+        /*
+         * Unapplied entries may grant or end the lease, so do not respond yet.
+         * Retry on each tick, with which a renewal keeps the lease alive
+         * meanwhile.
+         */
+        q->sent_ms = 0;
     }
 }
 
@@ -298,7 +296,7 @@ static void send_query(struct node *n, struct node_lease_query *q)
     }
     if (leader == n->config.id) {
         q->reading = true;
-        q->read.needs_only_index = q->renew;
+        q->read.needs_only_index = true;
         q->read.done = on_leadership_confirmed;
         node_read(n, &q->read);
     } else if (q->origin == 0) { /* forwarded queries are not forwarded again */

@@ -40,7 +40,7 @@ struct node_lease_query {
     struct node_read read; /* confirms that this member leads, or is current */
     bool reading;          /* that read is in progress */
     bool awaits_log; /* the renewal waits for the log: see LEASE_RENEWS_LATER */
-    raft_index index; /* the first read index of a renewal, or 0 */
+    raft_index index; /* the first read index of the query, or 0 */
     uint64_t request;
     uint64_t deadline_ms;
     uint64_t sent_ms; /* 0: the next tick sends the query again */
@@ -72,7 +72,7 @@ void node_on_lease_result(struct node *n,
 void node_leases_resend(struct node *n);
 void node_leases_tick(struct node *n, uint64_t now_ms);
 /*
- * Reset the work that renewals may spend in this round on inspecting unapplied
+ * Reset the work that queries may spend in this round on inspecting unapplied
  * entries.
  */
 void node_leases_begin_round(struct node *n);

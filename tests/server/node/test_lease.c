@@ -650,6 +650,44 @@ TEST(keepalive_waits_for_a_committed_grant_or_revoke_of_its_lease)
     three_nodes_free(w);
 }
 
+static void ttl_query_done(struct node_lease_query *q, enum status st,
+                           int64_t ttl_s, int64_t granted_ttl_s)
+{
+    struct fake_renewal *result = CONTAINER_OF(q, struct fake_renewal, query);
+
+    (void)granted_ttl_s;
+    ck_assert_int_eq(st, ST_OK);
+    result->done++;
+    result->ttl_s = ttl_s;
+}
+
+/* A lock waiter sends this query before its grant, and discards a late
+ * response. */
+TEST(I13_ttl_query_waits_only_for_unapplied_entries_of_its_own_lease)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w), at = three_nodes_follower_of(leader);
+    struct fake_renewal kept = {.query = {.id = 7, .done = ttl_query_done}};
+    struct fake_renewal revoked = {.query = {.id = 8, .done = ttl_query_done}};
+
+    for (int64_t id = 7; id <= 8; id++) {
+        ck_assert_int_eq(
+            three_nodes_apply(w, at, GRANT_COMMAND(.id = id, .ttl = 60)),
+            ST_OK);
+    }
+    three_nodes_block_apply(w, leader);
+    ck_assert_int_eq(three_nodes_apply(w, at, REVOKE_COMMAND(.id = 8)), ST_OK);
+    node_lease_query(w->members[at - 1].node, &kept.query);
+    node_lease_query(w->members[at - 1].node, &revoked.query);
+    three_nodes_settle(w);
+    ck_assert_int_eq(kept.ttl_s, 60);
+    ck_assert_int_eq(revoked.done, 0);
+    w->members[leader - 1].disk_hangs = false;
+    three_nodes_pass_ms(w, 100);
+    ck_assert_int_eq(revoked.ttl_s, -1);
+    three_nodes_free(w);
+}
+
 TEST(a_lease_with_many_keys_expires)
 {
     struct three_nodes *w = three_nodes_with_large_lease(7);
