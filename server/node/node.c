@@ -50,6 +50,10 @@
 /* The limit for the bulk proposals of one member is the limit for unapplied
  * entries, divided by this number. */
 #define BULK_PARTS 32
+/* An append that a follower has not synced is budgeted at this size, so that
+ * the limit on their number follows the limit on their bytes. A follower with a
+ * slow disk falls behind once either is reached. */
+#define INFLIGHT_APPEND_BYTES 4096
 /* A report is sent early if its digest covers this number of new entries. */
 #define DIGEST_EVERY_ENTRIES 1000
 
@@ -121,6 +125,9 @@ static void configure_raft(const struct node_config *c, struct raft_options *rc)
         MAX(SUSPECT_HEARTBEATS * c->heartbeat_ms, SUSPECT_MS_MIN) / c->tick_ms;
     rc->disk_stall_ticks = c->disk_stall_elections * rc->election_ticks;
     rc->inflight_bytes_max = c->inflight_bytes_max;
+    rc->inflight_messages_max =
+        MAX(rc->inflight_messages_max,
+            c->inflight_bytes_max / INFLIGHT_APPEND_BYTES);
     rc->uncommitted_bytes_max = c->unapplied_bytes_max;
     rc->apply_before_sync = true; /* state.c keeps state.db behind the log */
 }

@@ -50,6 +50,15 @@ TEST(F9_writes_and_reads_do_not_wait_for_the_local_sync, .runs = 2)
     ck_assert_uint_lt(synced_index(slow), applier_index(slow->applier));
 }
 
+TEST(F9_follower_receives_thousands_of_small_appends_during_one_sync)
+{
+    struct fake_node *slow = slow_down(false);
+
+    for (int i = 0; i < 2000; i++) {
+        ck_assert_int_eq(three_nodes_put_at(w, slow->id), ST_OK);
+    }
+}
+
 TEST(B6_unsynced_entry_does_not_count_for_the_quorum, .runs = 2)
 {
     struct fake_node *slow = slow_down(_i == 1);
