@@ -59,7 +59,8 @@ struct node_leases {
     struct query_list queries;
     struct node_lease_query *by_request;
     uint64_t last_request;
-    size_t foresee_work; /* work that keeps_lease() has done in this round */
+    raft_index foresee_to; /* the highest index that a query has waited for */
+    size_t foresee_work;   /* work that foresee() has done in this round */
 
     struct own_entry expiry; /* the newest revoke of an expired lease */
 
@@ -163,21 +164,29 @@ static void complete_query(struct node_lease_query *q, int64_t ttl_s,
     }
 }
 
-/*
- * Returns true if the lease certainly still exists after the committed entry at
- * index. To find out, this looks at unapplied entries, for at most the work
- * allowance of one round.
- */
-static bool keeps_lease(struct node *n, int64_t id, raft_index index)
+/* Inspect unapplied entries for the leases that they may end, for at most the
+ * work allowance of one round. */
+static void foresee(struct node *n)
 {
-    while (applier_foreseen(n->applier) < index &&
+    while (applier_foreseen(n->applier) < n->leases->foresee_to &&
            n->leases->foresee_work < n->tasks.allowance) {
         const struct raft_entry *e =
             raft_entry_at(n->raft, applier_foreseen(n->applier) + 1);
 
         applier_foresee(n->applier, e);
         n->leases->foresee_work += 1 + e->size / WORK_UNIT_BYTES;
+        if (applier_foreseen(n->applier) < e->index) {
+            return; /* the effect of e is known only when it is applied */
+        }
     }
+}
+
+/* Returns true if the lease certainly still exists after the committed entry at
+ * index. */
+static bool keeps_lease(struct node *n, int64_t id, raft_index index)
+{
+    n->leases->foresee_to = MAX(n->leases->foresee_to, index);
+    foresee(n);
     return applier_keeps_lease(n->applier, id, index);
 }
 
@@ -220,10 +229,12 @@ static void on_leadership_confirmed(struct node_read *r, enum status st)
                            : lease_granted_index(ls, q->id);
     if (q->renew) {
         ttl_s = lease_renew(ls, q->id, now_ms) != 0 ? granted_ttl_s : 0;
+    } else if (lease_is_renewing(ls, q->id)) {
+        ttl_s = granted_ttl_s; /* it restarts when the checkpoint is applied */
     } else {
         ttl_s = lease_remaining_s(ls, q->id, now_ms);
     }
-    if (q->renew && needs_checkpoint(n, q->id)) {
+    if (needs_checkpoint(n, q->id)) {
         q->awaits_log = true;
     } else if (applier_index(n->applier) >= q->index ||
                (q->granted_index != 0 && keeps_lease(n, q->id, q->index))) {
@@ -546,6 +557,7 @@ void node_leases_tick(struct node *n, uint64_t now_ms)
 void node_leases_begin_round(struct node *n)
 {
     n->leases->foresee_work = 0;
+    foresee(n); /* in each round, so that it gets ahead of applying */
 }
 
 void node_leases_continue(struct node *n)

@@ -39,7 +39,7 @@ struct node_lease_query {
     struct node *node;
     struct node_read read; /* confirms that this member leads, or is current */
     bool reading;          /* that read is in progress */
-    bool awaits_log; /* the renewal waits for the log: see LEASE_RENEWS_LATER */
+    bool awaits_log;  /* the query waits for the log: see LEASE_RENEWS_LATER */
     raft_index index; /* the first read index of the query, or 0 */
     uint64_t request;
     uint64_t deadline_ms;
@@ -71,10 +71,7 @@ void node_on_lease_result(struct node *n,
  * queries again. */
 void node_leases_resend(struct node *n);
 void node_leases_tick(struct node *n, uint64_t now_ms);
-/*
- * Reset the work that queries may spend in this round on inspecting unapplied
- * entries.
- */
+/* Continue to inspect the unapplied entries for which queries wait. */
 void node_leases_begin_round(struct node *n);
 /* Continue the renewals that must wait for a checkpoint entry (see lease.c). */
 void node_leases_continue(struct node *n);

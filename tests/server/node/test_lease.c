@@ -688,6 +688,35 @@ TEST(I13_ttl_query_waits_only_for_unapplied_entries_of_its_own_lease)
     three_nodes_free(w);
 }
 
+/* The keepalive comes so late that it needs a checkpoint. The leader has more
+ * unapplied entries than it can inspect in one round for each tick. */
+TEST(ttl_query_behind_a_long_backlog_sees_an_acknowledged_keepalive)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w), at = three_nodes_follower_of(leader);
+    struct fake_renewal renew,
+        ttl = {.query = {.id = 7, .done = ttl_query_done}};
+
+    ck_assert_int_eq(
+        three_nodes_apply(w, at, GRANT_COMMAND(.id = 7, .ttl = 60)), ST_OK);
+    three_nodes_pass_ms(w, 50000);
+    three_nodes_block_apply(w, leader);
+    three_nodes_start_renew(w, at, &renew, 7);
+    three_nodes_settle(w);
+    ck_assert_int_eq(renew.ttl_s, 60);
+    for (int i = 0; i < 100; i++) {
+        ck_assert_int_eq(three_nodes_put_at(w, at), ST_OK);
+    }
+    node_tasks(w->members[leader - 1].node)->allowance = 2;
+    node_lease_query(w->members[at - 1].node, &ttl.query);
+    for (int round = 0; round < 100; round++) {
+        (void)three_nodes_step(w);
+    }
+    three_nodes_pass_ms(w, 50);
+    ck_assert_int_eq(ttl.ttl_s, 60);
+    three_nodes_free(w);
+}
+
 TEST(a_lease_with_many_keys_expires)
 {
     struct three_nodes *w = three_nodes_with_large_lease(7);
