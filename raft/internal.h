@@ -39,7 +39,6 @@ struct log_batch {
     raft_index last_index;
     uint64_t submitted_at;      /* tick at which raft_get_ready() returned it */
     struct raft_entry *entries; /* the batch's own copy of the entry structs */
-    size_t capacity;
 };
 
 /*
@@ -532,7 +531,9 @@ enum {
     APPEND_ENTRIES_MAX = 16384,    /* entries in one message; see raft.h */
     COMMITTED_ENTRIES_MAX = 16384, /* in one struct raft_ready */
     COMMITTED_BYTES_MAX = 4 << 20, /* bytes of data in those entries */
-    OUTBOX_MAX = 4096,             /* queued messages; more are dropped */
+    /* Queued messages besides one response per append in flight; more are
+       dropped. */
+    OUTBOX_MAX = 4096,
 };
 
 /* ---- raft.c -------------------------------------------------------------- */

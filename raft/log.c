@@ -17,8 +17,6 @@
 enum {
     SLOTS_MIN = 64,
     BATCHES_MIN = 8,
-    /* A batch's buffer for more entries than this is not kept for reuse. */
-    BATCH_KEPT_MAX = 4096,
 };
 
 static const uint8_t *copy_data(const uint8_t *data, size_t size)
@@ -311,11 +309,8 @@ void log_next_batch(struct log *l, uint64_t now, struct raft_ready *rd)
     raft_index last = log_last_index(l);
     size_t n = (size_t)(last - l->submitted_index);
 
-    if (n > b->capacity) {
-        b->entries = raft_mem_realloc(b->entries, n, sizeof(*b->entries));
-        b->capacity = n;
-    }
     if (n > 0) {
+        b->entries = raft_mem_realloc(NULL, n, sizeof(*b->entries));
         memcpy(b->entries, log_at(l, l->submitted_index + 1),
                n * sizeof(*b->entries));
     }
@@ -325,7 +320,7 @@ void log_next_batch(struct log *l, uint64_t now, struct raft_ready *rd)
 
     rd->batch = b->number;
     rd->truncate_from = l->truncate_from;
-    rd->entries = n > 0 ? b->entries : NULL;
+    rd->entries = b->entries;
     rd->n_entries = n;
     l->submitted_index = last;
     l->truncate_from = 0;
@@ -346,15 +341,16 @@ bool log_oldest_batch(const struct log *l, uint64_t *submitted_at)
 
 uint64_t log_batch_of(const struct log *l, raft_index i)
 {
+    size_t k = l->n_batches;
+
     if (i <= l->stable_index) {
         return log_is_restoring(l) ? l->restore_batch : 0;
     }
-    for (size_t k = 0; k < l->n_batches; k++) {
-        if (batch_at(l, k)->last_index >= i) {
-            return batch_at(l, k)->number;
-        }
+    /* Search from the newest batch, because i is usually a recent entry. */
+    while (k > 0 && batch_at(l, k - 1)->last_index >= i) {
+        k--;
     }
-    return l->last_batch + 1;
+    return l->stable_batch + 1 + k;
 }
 
 static void free_deferred(struct log *l)
@@ -383,11 +379,8 @@ bool log_stable(struct log *l, uint64_t batch)
         if (b->last_index > l->stable_index) {
             l->stable_index = b->last_index;
         }
-        if (b->capacity > BATCH_KEPT_MAX) {
-            raft_mem_free(b->entries);
-            b->entries = NULL;
-            b->capacity = 0;
-        }
+        raft_mem_free(b->entries);
+        b->entries = NULL;
         l->batches_head = (l->batches_head + 1) % l->batches_capacity;
         l->n_batches--;
     }

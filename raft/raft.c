@@ -224,7 +224,8 @@ void raft_send(struct raft *r, struct raft_message m, uint64_t batch)
     if (o->n > 0 && merge(&o->items[o->n - 1], &next)) {
         return;
     }
-    if (next.batch > r->log.stable_batch && o->n >= OUTBOX_MAX) {
+    if (next.batch > r->log.stable_batch &&
+        o->n >= OUTBOX_MAX + r->config.inflight_messages_max) {
         /*
          * The disk is stalled. Dropping is safe: the network may drop messages
          * too.

@@ -257,7 +257,8 @@ TEST(outbox_is_bounded_while_the_disk_is_stalled)
     }
     single_sync(&s);
     ck_assert_uint_ge(s.cluster->n_packets, 2);
-    ck_assert_uint_le(s.cluster->n_packets, 4096);
+    ck_assert_uint_le(s.cluster->n_packets,
+                      4096 + s.server->config.inflight_messages_max);
 }
 
 TEST(acknowledgements_of_one_batch_are_merged)
