@@ -38,7 +38,7 @@ struct node_state {
     size_t n_writes;            /* incomplete writes, including the held one */
     size_t writing_bytes;       /* the size of the changes of these writes */
     size_t writing_extra_bytes; /* their changeset.extra_disk_bytes */
-    uint64_t taken_ms;          /* when the last write began */
+    uint64_t taken_ms;          /* when the state thread got the last write */
     raft_index index;           /* see node_state_index() */
     raft_index retained_after;  /* see node_retain_log() */
     raft_index checkpointed;    /* see node_persisted() */
@@ -98,6 +98,7 @@ static void submit_held(struct node *n)
     }
     if (c != NULL && c->index <= raft_stable_index(n->raft)) {
         n->state->held = NULL;
+        n->state->taken_ms = node_now_ms(n);
         n->env.state_write(n->env.context, c);
     }
 }
@@ -128,7 +129,6 @@ void node_flush_state(struct node *n)
          * to wait: see needed_after(). */
         c->needs_checkpoint =
             index_before_tail(n, c->index) > n->state->checkpointed;
-        n->state->taken_ms = node_now_ms(n);
         n->state->n_writes++;
         n->state->writing_bytes += c->bytes;
         n->state->writing_extra_bytes += c->extra_disk_bytes;
@@ -207,7 +207,8 @@ bool node_state_is_stuck(const struct node *n)
     uint64_t limit_ms = MAX(n->config.request_timeout_ms,
                             node_disk_stall_ms(n) + n->config.election_ms);
     bool is_awaited = node_state_is_behind(n) || node_state_delays_bulk(n);
-    bool is_overdue = n->state->n_writes > 0 &&
+    size_t n_held = n->state->held != NULL ? 1 : 0;
+    bool is_overdue = n->state->n_writes > n_held &&
                       node_now_ms(n) - n->state->taken_ms >= limit_ms;
 
     return is_awaited && is_overdue && !node_disk_is_stalled(n);

@@ -408,8 +408,8 @@ struct finding inspect_lost_writes(const struct datadir *d,
                             "old copy, or a write to it was lost",
                             log->hard_state.term, d->path, d->metadata.term);
     }
-    /* An entry is synced in the log before it is applied. So only a snapshot
-     * may be ahead of the log: see raft_start.snapshot. */
+    /* An entry is synced in the log before it reaches state.db. So only a
+     * snapshot may be ahead of the log: see raft_start.snapshot. */
     if (applied.index > inspect_last_index(log) && !applied.is_snapshot) {
         return finding_make(
             FOUND_LOG_DAMAGED,

@@ -247,10 +247,11 @@ static void find_copy(struct backup *b)
 
     if (node_has_lost_files(n) && raft_stable_index(node_raft(n)) < b->wanted) {
         /* The log may never sync that entry. A quorum of the others has. */
-        fail(b, ST_BACKUP_FAILED,
-             "pawl: this member has lost its files before it synced the last "
-             "writes: use another endpoint");
-        return;
+        if (!b->is_stale || node_state_index(n) == 0) {
+            fail(b, ST_FILES_LOST, status_text(ST_FILES_LOST));
+            return;
+        }
+        b->wanted = node_state_index(n);
     }
     if (node_state_index(n) < b->wanted) {
         return; /* the tick tries again */

@@ -9,7 +9,7 @@
  *   O4  a new leader holds all that was ever committed
  *   O5  the same index is applied with the same entry everywhere
  *   O6  a message depends on synced bytes only; what is applied is synced by
- *       a quorum, the applying server included
+ *       a quorum, and by the applying server unless it has apply_before_sync
  *   O7  commit and applied indexes never fall
  *   reads: a read index is not below what was applied at its request
  */

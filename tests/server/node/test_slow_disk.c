@@ -5,6 +5,7 @@
  */
 #include "server/node/recovery.h"
 #include "server/node/state.h"
+#include "server/state/changeset.h"
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
@@ -114,6 +115,20 @@ TEST(member_that_crashes_before_its_sync_applies_the_entry_again, .runs = 2)
     ck_assert_int_eq(three_nodes_version_of(w, id, "k"), 1);
 }
 
+/* A stuck state.db would be reported as a full disk. */
+TEST(wait_for_the_log_does_not_count_as_a_stuck_state_db)
+{
+    struct fake_node *slow = slow_down(false);
+
+    three_nodes_block_apply(w, slow->id);
+    three_nodes_pass_ms(w, 10000);
+    ck_assert(!node_state_is_stuck(slow->node));
+    slow->disk_hangs = false;
+    slow->state_hangs = true;
+    three_nodes_pass_ms(w, 100);
+    ck_assert(!node_state_is_stuck(slow->node));
+}
+
 /* The log is synced while the snapshot is being installed. */
 TEST(D6_snapshot_replaces_the_changes_that_waited_for_the_log)
 {
@@ -131,6 +146,7 @@ TEST(D6_snapshot_replaces_the_changes_that_waited_for_the_log)
     for (raft_index i = 1; i <= raft_last_index(r); i++) {
         applier_apply(loaded, raft_entry_at(r, i), &from->arena, &result);
     }
+    changeset_free(applier_take_changes(loaded));
     s = (struct raft_snapshot){.index = applier_index(loaded),
                                .term = applier_term(loaded),
                                .configuration = *raft_configuration_now(r),
