@@ -36,15 +36,17 @@ free_ports() {
 
 scheme=http # of the client URLs
 member_flags=()
+member_hosts=() # for cluster_start: the address of each member, if it is not 127.0.0.1
 cluster_state=new # for member_start: "existing" after a member add
 
 cluster_start() {
-    local dir=$1 program=$2 name i=0 ports members=() clients=()
+    local dir=$1 program=$2 name host i=0 ports members=() clients=()
     shift 2
     mapfile -t ports < <(free_ports $((2 * $#)))
     for name in "$@"; do
-        clients+=("127.0.0.1:${ports[i]}")
-        members+=("$name=http://127.0.0.1:${ports[i + 1]}")
+        host=${member_hosts[i / 2]:-127.0.0.1}
+        clients+=("$host:${ports[i]}")
+        members+=("$name=http://$host:${ports[i + 1]}")
         i=$((i + 2))
     done
     (

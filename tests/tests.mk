@@ -325,6 +325,9 @@ $(ETCDUTL_3_7): tests/bench/etcd/go.mod
 build/bench/kube: tests/bench/etcd/go.mod $(wildcard tests/bench/etcd/kube/*.go)
 	@scripts/deps --go
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ ./kube
+build/bench/probe: tests/bench/etcd/go.mod tests/bench/etcd/probe/main.go
+	@scripts/deps --go
+	go -C tests/bench/etcd build -o $(CURDIR)/$@ ./probe
 
 DIFFERENTIAL := $(B)/tests/e2e/differential
 build-search-differential check-differential: $(PROGRAMS) $(DIFFERENTIAL)/test_differential \
@@ -433,7 +436,11 @@ hazards: ## known bugs of such stores: which tests and planted bugs show each
 bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much data
 	@tests/bench/run
 
-.PHONY: bench bench-programs bench-sdk build-asan build-tsan check check-asan \
+bench-faults: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## pawl and etcd under faults from mild to total: 20 minutes, as root; FAULTS=pause
+	@scripts/deps --bench-faults
+	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/faults/sweep.py $(FAULTS)
+
+.PHONY: bench bench-faults bench-programs bench-sdk build-asan build-tsan check check-asan \
 	check-clients check-crowd check-differential check-disks check-e2e check-exports check-fuzz \
 	check-headers check-help check-kubernetes check-large check-layers check-mutants check-platforms \
 	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \

@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # test_linters.sh - the programs of the recipes pass the linters of the libraries. They run
 # here, because they need the drivers. client/java/check has the format of the Java program.
+# The fault sweep is checked with them.
 cd "$(dirname "$0")/../.." || exit
 . tests/lib.bash
 test_begin
 
 tools=$sources/build/recipes
-programs=("$sources"/examples/*.py "$sources/tests/recipes/gate.py")
+programs=("$sources"/examples/*.py "$sources/tests/recipes/gate.py" "$sources"/tests/bench/faults/*.py)
 staticcheck=$(sed -n 's/^staticcheck=//p' client/go/check)
 
 cd client/python || exit
