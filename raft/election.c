@@ -42,44 +42,57 @@ static void set_role(struct raft *r, enum raft_election_role to)
     r->role = to;
 }
 
+/*
+ * A failover begins when a member loses its leader, for whatever reason. During
+ * a failover the timers are short, which is harmless because a pre-vote that
+ * fails changes nothing. It ends with the next leader, or after an election
+ * timeout, since the short timers may be too short for this network.
+ */
+static void begin_failover(struct raft *r)
+{
+    if (!r->no_pre_vote && election_leader_is_active(r)) {
+        r->election.failover_until = r->now + r->config.election_ticks;
+    }
+}
+
+static bool is_failing_over(const struct raft *r)
+{
+    return r->leader_id == 0 && r->now < r->election.failover_until;
+}
+
 static void set_leader(struct raft *r, raft_id leader)
 {
     if (r->leader_id != leader) {
+        begin_failover(r);
         read_fail_all(r);
         r->leader_id = leader;
     }
-    if (leader != 0) {
-        r->election.lost_leader = 0;
-    }
 }
 
-void election_reset_timer(struct raft *r)
-{
-    unsigned n = r->config.election_ticks;
-
-    r->election.elapsed = 0;
-    r->election.timeout = n + (unsigned)rng_below(&r->rng, n);
-}
-
-/* Campaign after at most half of the detector's wait. The delay is random, so
- * that members rarely split the vote. It is at least one tick, in which the
- * other members suspect the leader too. */
+/* Campaign after at most half of the detector's shortest wait. The delay is
+ * random, so that members rarely split the vote. It is at least one tick, in
+ * which the other members suspect the leader too. */
 static void campaign_soon(struct raft *r)
 {
-    unsigned half = (r->detector.wait + 1) / 2;
+    unsigned half = (r->detector.wait_min + 1) / 2;
 
     r->election.timeout =
         r->election.elapsed + 1 + (unsigned)rng_below(&r->rng, half);
 }
 
-/*
- * Was the leader lost less than an election timeout ago? Then campaigns follow
- * each other quickly. That ends, because the leader may be active after all.
- */
-static bool is_failing_over(const struct raft *r)
+/* During a failover, a follower waits for another member's campaign only as
+ * long as it would wait for an unresponsive leader (A23). */
+void election_reset_timer(struct raft *r)
 {
-    return r->election.lost_leader != 0 &&
-           r->now - r->election.lost_at < r->config.election_ticks;
+    unsigned n = r->config.election_ticks;
+
+    r->election.elapsed = 0;
+    if (r->role == RAFT_FOLLOWER && is_failing_over(r)) {
+        campaign_soon(r);
+        r->election.timeout += r->detector.wait_min;
+    } else {
+        r->election.timeout = n + (unsigned)rng_below(&r->rng, n);
+    }
 }
 
 /* Term and vote change together or not at all (A2). */
@@ -221,7 +234,7 @@ static bool may_campaign(const struct raft *r)
  * in the requests is a synced one (A5).
  */
 static void request_votes(struct raft *r, enum raft_message_type type,
-                          raft_term term, bool force, uint64_t batch)
+                          raft_term term, uint64_t batch)
 {
     const struct raft_configuration *c = raft_members(r);
     struct election *e = &r->election;
@@ -230,13 +243,15 @@ static void request_votes(struct raft *r, enum raft_message_type type,
         .term = term,
         .log_index = log_last_index(&r->log),
         .log_term = log_last_term(&r->log),
-        .force = force,
     };
 
     e->granted =
         raft_mem_realloc(e->granted, c->n_servers, sizeof(*e->granted));
     e->not_rejected = raft_mem_realloc(e->not_rejected, c->n_servers,
                                        sizeof(*e->not_rejected));
+    e->responded =
+        raft_mem_realloc(e->responded, c->n_servers, sizeof(*e->responded));
+    memset(e->responded, false, c->n_servers);
     memset(e->granted, false, c->n_servers);
     memset(e->not_rejected, true, c->n_servers);
     e->own_vote_counted = false;
@@ -258,18 +273,17 @@ static void become_pre_candidate(struct raft *r)
     set_leader(r, 0);
     set_role(r, RAFT_PRE_CANDIDATE);
     election_reset_timer(r);
-    request_votes(r, RAFT_PRE_VOTE, r->current_term + 1, false,
+    request_votes(r, RAFT_PRE_VOTE, r->current_term + 1,
                   log_batch > vote_batch ? log_batch : vote_batch);
 }
 
-static void become_candidate(struct raft *r, bool force)
+static void become_candidate(struct raft *r)
 {
     set_leader(r, 0);
     set_role(r, RAFT_CANDIDATE);
     election_reset_timer(r);
     set_term(r, r->current_term + 1, r->config.id);
-    request_votes(r, RAFT_REQUEST_VOTE, r->current_term, force,
-                  raft_vote_batch(r));
+    request_votes(r, RAFT_REQUEST_VOTE, r->current_term, raft_vote_batch(r));
 }
 
 static void become_leader(struct raft *r)
@@ -279,15 +293,14 @@ static void become_leader(struct raft *r)
     ASSERT(r->log.stable_index == log_last_index(&r->log));
     set_role(r, RAFT_LEADER);
     r->leader_id = r->config.id;
-    r->election.lost_leader = 0;
     election_reset_timer(r);
     replication_begin(r);
 }
 
-static void campaign(struct raft *r, bool force)
+static void campaign(struct raft *r, bool skips_pre_vote)
 {
-    if (force || r->no_pre_vote) {
-        become_candidate(r, force);
+    if (skips_pre_vote || r->no_pre_vote) {
+        become_candidate(r);
     } else {
         become_pre_candidate(r);
     }
@@ -299,29 +312,8 @@ void election_campaign_sole_voter(struct raft *r)
     if (r->role == RAFT_FOLLOWER && r->leader_id == 0 &&
         config_is_sole_voter(raft_members(r), r->config.id) &&
         may_campaign(r)) {
-        become_candidate(r, false);
+        become_candidate(r);
     }
-}
-
-/*
- * Returns true if this campaign can be won only with the vote of the leader
- * that was just lost. Then the vote is split, or the other members have not
- * noticed the loss yet. The lost leader is not expected to respond, so the
- * campaign need not wait a whole timeout for it.
- */
-static bool needs_lost_leader(struct raft *r)
-{
-    struct election *e = &r->election;
-    size_t i = config_find(raft_members(r), e->lost_leader);
-    bool needs;
-
-    if (!is_failing_over(r) || i == CONFIG_NOT_FOUND || !e->not_rejected[i]) {
-        return false;
-    }
-    e->not_rejected[i] = false;
-    needs = !config_is_quorum(raft_members(r), e->not_rejected);
-    e->not_rejected[i] = true;
-    return needs;
 }
 
 static void count_votes(struct raft *r)
@@ -330,13 +322,18 @@ static void count_votes(struct raft *r)
 
     if (config_is_quorum(c, r->election.granted)) {
         if (r->role == RAFT_PRE_CANDIDATE) {
-            become_candidate(r, false);
+            become_candidate(r);
         } else {
             become_leader(r);
         }
     } else if (!config_is_quorum(c, r->election.not_rejected)) {
         election_become_follower(r, r->current_term, 0);
-    } else if (needs_lost_leader(r)) {
+    } else if (is_failing_over(r) &&
+               config_is_quorum(c, r->election.responded)) {
+        /*
+         * The vote is split, or some members have not noticed the loss yet. Do
+         * not wait for the remaining minority, which may be unresponsive.
+         */
         campaign_soon(r);
     }
 }
@@ -346,6 +343,7 @@ static void record_vote(struct raft *r, raft_id from, bool granted)
     size_t i = config_find(raft_members(r), from);
 
     if (i != CONFIG_NOT_FOUND) {
+        r->election.responded[i] = true;
         r->election.granted[i] = granted;
         r->election.not_rejected[i] = granted;
         count_votes(r);
@@ -386,6 +384,16 @@ static bool gives_way_to(const struct raft *r, raft_id rival)
 }
 
 /*
+ * Returns true while this member's part in an election waits for its disk. That
+ * election may still succeed, so the member neither starts nor supports the
+ * next one. Otherwise slow disks would cause one election after another.
+ */
+static bool is_syncing_vote(const struct raft *r)
+{
+    return is_failing_over(r) && raft_vote_batch(r) > r->log.stable_batch;
+}
+
+/*
  * Would we vote for the sender? Term and vote do not change here (9.6, A4). A
  * rejection has our own term, so that a candidate with an older term updates
  * its own instead of repeating requests for an old term (A7).
@@ -393,7 +401,7 @@ static bool gives_way_to(const struct raft *r, raft_id rival)
 void election_pre_vote(struct raft *r, const struct raft_message *m)
 {
     bool grant = m->term > r->current_term && log_allows_vote(r, m) &&
-                 (m->force || !election_leader_is_active(r));
+                 !election_leader_is_active(r) && !is_syncing_vote(r);
     struct raft_message response = {
         .type = RAFT_PRE_VOTE_RESPONSE,
         .to = m->from,
@@ -425,6 +433,8 @@ void election_request_vote(struct raft *r, const struct raft_message *m)
         ASSERT(r->role == RAFT_FOLLOWER || r->role == RAFT_PRE_CANDIDATE);
         set_term(r, r->current_term, m->from);
         election_become_follower(r, r->current_term, r->leader_id);
+    } else if (is_free && is_failing_over(r)) {
+        campaign_soon(r); /* our log is better than the candidate's */
     }
     raft_send(r,
               (struct raft_message){.type = RAFT_REQUEST_VOTE_RESPONSE,
@@ -476,6 +486,8 @@ static void leader_tick(struct raft *r)
      */
     if (!r->no_check_quorum && !replication_quorum_is_active(r)) {
         election_become_follower(r, r->current_term, 0);
+        /* Let the others campaign first: their links may be better. */
+        r->election.timeout += is_failing_over(r) ? r->detector.wait_min : 0;
         return;
     }
     if (r->now - r->sampled_at >= n) {
@@ -513,8 +525,7 @@ static void suspect_leader(struct raft *r)
     if (r->no_pre_vote || !election_leader_is_active(r)) {
         return;
     }
-    r->election.lost_leader = r->leader_id;
-    r->election.lost_at = r->now;
+    begin_failover(r);
     r->election.elapsed = r->config.election_ticks;
     campaign_soon(r);
 }
@@ -525,7 +536,7 @@ void election_tick(struct raft *r)
         leader_tick(r);
         return;
     }
-    if (r->election.elapsed < UINT32_MAX) {
+    if (r->election.elapsed < UINT32_MAX && !is_syncing_vote(r)) {
         r->election.elapsed++;
     }
     if (detector_suspects(&r->detector, r->leader_id, r->now)) {
@@ -649,8 +660,8 @@ void election_transfer_caught_up(struct raft *r, const struct progress *p)
     }
 }
 
-/* Our leader transfers leadership to us: campaign without pre-vote, and with
- * requests that are granted although there is an active leader (A9). */
+/* Our leader transfers leadership to us: campaign without pre-vote, which
+ * would fail because there is an active leader (A9). */
 void election_timeout_now(struct raft *r, const struct raft_message *m)
 {
     if (r->role == RAFT_FOLLOWER && r->leader_id == m->from &&

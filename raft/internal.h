@@ -377,19 +377,16 @@ struct election {
     unsigned elapsed; /* ticks since the timer was reset */
     /*
      * The election timeout in ticks: in [election_ticks, 2 * election_ticks),
-     * unless the leader is suspected.
+     * except during a failover.
      */
     unsigned timeout;
-    /*
-     * The leader that is suspected, because it was silent or was reported as
-     * unreachable; 0 if there is none, or if there has been a leader since.
-     */
-    raft_id lost_leader;
-    uint64_t lost_at; /* tick at which it was suspected */
+    uint64_t failover_until; /* a tick; see begin_failover() */
     /* For each server of the configuration: 1 if it granted its vote. */
     uint8_t *granted;
     /* For each server: 0 if it rejected the vote request. */
     uint8_t *not_rejected;
+    /* For each server: 1 if it granted or rejected the vote request. */
+    uint8_t *responded;
     bool own_vote_counted;
     uint64_t own_vote_batch; /* our own vote counts once this batch is stable */
     raft_id transferee;      /* leader: 0 if no transfer is under way */

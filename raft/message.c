@@ -10,7 +10,6 @@
 enum {
     VERSION = 1,
     FLAG_REJECT = 1,
-    FLAG_FORCE = 2,
     HEAD_BYTES = 79,
     ENTRY_HEAD_BYTES = 13,
 };
@@ -39,8 +38,7 @@ static uint8_t *encode_entry(uint8_t *at, const struct raft_entry *e)
 
 void raft_message_encode(const struct raft_message *m, uint8_t *out)
 {
-    unsigned flags =
-        (m->reject ? FLAG_REJECT : 0U) | (m->force ? FLAG_FORCE : 0U);
+    unsigned flags = m->reject ? FLAG_REJECT : 0U;
 
     ASSERT(m->n_entries <= UINT32_MAX);
     out = number_put(out, VERSION, 1);
@@ -112,12 +110,11 @@ bool raft_message_decode(struct raft_message *m, const uint8_t *data,
 
     *m = (struct raft_message){0};
     if (version != VERSION || type < RAFT_PRE_VOTE ||
-        type > RAFT_READ_INDEX_RESPONSE || flags > (FLAG_REJECT | FLAG_FORCE)) {
+        type > RAFT_READ_INDEX_RESPONSE || flags > FLAG_REJECT) {
         return false;
     }
     m->type = (enum raft_message_type)type;
     m->reject = (flags & FLAG_REJECT) != 0;
-    m->force = (flags & FLAG_FORCE) != 0;
     m->from = reader_number(&in, 8);
     m->to = reader_number(&in, 8);
     m->term = reader_number(&in, 8);

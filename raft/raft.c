@@ -133,6 +133,7 @@ void raft_free(struct raft *r)
     snapshot_release(r);
     raft_mem_free(r->election.granted);
     raft_mem_free(r->election.not_rejected);
+    raft_mem_free(r->election.responded);
     raft_mem_free(r->need_snapshot);
     raft_mem_free(r->scratch);
     raft_mem_free(r->outbox.items);
@@ -634,14 +635,6 @@ static bool update_term(struct raft *r, const struct raft_message *m)
         return false;
     }
     if (m->term > r->current_term) {
-        if (m->type == RAFT_REQUEST_VOTE && !m->force && !r->no_check_quorum &&
-            election_leader_is_active(r)) {
-            /*
-             * Ignore the request and its term while there is an active leader
-             * (4.2.3).
-             */
-            return false;
-        }
         election_become_follower(r, m->term, is_from_leader(m) ? m->from : 0);
     }
     return true;

@@ -229,9 +229,8 @@ struct raft_snapshot {
  * Which fields a type uses, beside from, to and term:
  *
  * PRE_VOTE, REQUEST_VOTE     log_index, log_term: the candidate's last synced
- *                            entry; force: leadership transfer, so vote even if
- *                            there is an active leader. The term of a PRE_VOTE
- *                            is the one that the candidate would start.
+ *                            entry. The term of a PRE_VOTE is the one that the
+ *                            candidate would start.
  * ..._VOTE_RESPONSE          reject. The response that grants a PRE_VOTE has
  *                            the candidate's term, a rejection the voter's.
  *                            log_index of a rejection: 0, or the index of a
@@ -280,7 +279,6 @@ struct raft_message {
     uint64_t context;
     uint64_t checksum;
     bool reject;
-    bool force;
     size_t n_entries;
     const struct raft_entry *entries;
 };
@@ -291,7 +289,7 @@ struct raft_message {
  *     offset  bytes
  *        0      1    version of the format: 1
  *        1      1    type
- *        2      1    flags: 1 is reject, 2 is force
+ *        2      1    flags: 1 is reject
  *        3    9 * 8  from, to, term, log_index, log_term, commit, reject_hint,
  *                    context, checksum
  *       75      4    n_entries
@@ -476,13 +474,13 @@ enum raft_status raft_read(struct raft *r, uint64_t context);
  * The connection to that member was lost.
  *
  * If that member is this follower's leader, the follower campaigns after a
- * random part of half the wait of suspect_ticks, or of half an election timeout
+ * random part of half of suspect_ticks, or of half an election timeout
  * if that is off. This does not disturb a leader that is still active: the
  * pre-vote fails, since the other members receive its heartbeats. For one
- * election timeout, a campaign that only the lost leader's vote could still
- * win, as after a split vote, is repeated after the same short delay. A later
- * message of the leader cancels all this, so report the loss again after its
- * last message.
+ * election timeout, a campaign that the responses of a quorum have not
+ * decided, as after a split vote, is repeated after the same short delay. A
+ * later message of the leader cancels all this, so report the loss again after
+ * its last message.
  *
  * On the leader: the member may have restarted with a disk that lost a
  * confirmed write. So match_index is forgotten, and the member is probed again.

@@ -261,6 +261,7 @@ static void check_applied(struct cluster *c, struct server *s,
             (ull)e->index);
     k->is_committed = true;
     k->committed = is;
+    k->commit_term = raft_current_term(s->raft);
 }
 
 bool cluster_role(const struct raft_configuration *k, raft_id id,
@@ -306,7 +307,8 @@ static void check_new_leader(struct cluster *c, struct server *s)
     for (raft_index i = raft_first_index(s->raft); i < c->n_known; i++) {
         const struct raft_entry *e = raft_entry_at(s->raft, i);
 
-        FAIL_IF(c->known[i].is_committed &&
+        /* A paused candidate may learn of its victory after a later term. */
+        FAIL_IF(c->known[i].is_committed && c->known[i].commit_term <= term &&
                     (e == NULL || e->term != c->known[i].committed.term),
                 "O4: leader %llu of term %llu lacks committed %llu", (ull)s->id,
                 (ull)term, (ull)i);

@@ -6,7 +6,7 @@
  *   O1  one leader per term
  *   O2  one vote per server and term, restarts included
  *   O3  equal (index, term): equal entry and equal entry before it
- *   O4  a new leader holds all that was ever committed
+ *   O4  a new leader holds all that was committed in earlier terms
  *   O5  the same index is applied with the same entry everywhere
  *   O6  a message depends on synced bytes only; what is applied is synced by
  *       a quorum, and by the applying server unless it has apply_before_sync
@@ -113,6 +113,7 @@ struct known_index {
     struct known_entry *entries;
     size_t n;
     bool is_committed;
+    raft_term commit_term; /* the term of the server that applied it first */
     struct known_entry committed;
 };
 

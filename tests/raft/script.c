@@ -163,7 +163,7 @@ static void print_packets(struct script *s)
         if (m->reject) {
             print(s, " reject hint=%llu", (ull)m->reject_hint);
         }
-        print(s, "%s\n", m->force ? " force" : "");
+        print(s, "\n");
     }
     if (s->cluster->n_packets == 0) {
         print(s, "no packets\n");

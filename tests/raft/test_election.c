@@ -221,13 +221,11 @@ TEST(A7_rejection_with_a_newer_term_updates_the_term)
     ck_assert_uint_eq(raft_current_term(s.raft), 7);
 }
 
-TEST(A12_votes_are_rejected_while_a_leader_is_active)
+TEST(A12_pre_votes_are_rejected_while_a_leader_is_active)
 {
     ck_assert_int_eq(heartbeat(2, 2), RAFT_OK);
     single_sync(&s);
     single_tick(&s, 9);
-    (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 3, 9, 9, 8));
-    ck_assert_uint_eq(raft_current_term(s.raft), 2);
     (void)single_step(&s, ask(RAFT_PRE_VOTE, 3, 9, 9, 8));
     ck_assert(single_expect_sent(&s, RAFT_PRE_VOTE_RESPONSE, 3)->reject);
     single_tick(&s, 1);
@@ -235,12 +233,11 @@ TEST(A12_votes_are_rejected_while_a_leader_is_active)
     ck_assert(!single_expect_sent(&s, RAFT_PRE_VOTE_RESPONSE, 3)->reject);
 }
 
-TEST(A9_forced_vote_request_is_granted_while_a_leader_is_active)
+TEST(A9_vote_request_is_granted_while_a_leader_is_active)
 {
     struct raft_message m = ask(RAFT_REQUEST_VOTE, 3, 3, 9, 2);
 
     ck_assert_int_eq(heartbeat(2, 2), RAFT_OK);
-    m.force = true;
     (void)single_step(&s, m);
     single_sync(&s);
     ck_assert(!single_expect_sent(&s, RAFT_REQUEST_VOTE_RESPONSE, 3)->reject);
@@ -495,7 +492,7 @@ TEST(timeout_now_is_accepted_from_the_leader_only)
                      RAFT_OK);
     ck_assert_int_eq(raft_role(s.raft), RAFT_CANDIDATE);
     single_sync(&s);
-    ck_assert(single_expect_sent(&s, RAFT_REQUEST_VOTE, 3)->force);
+    ck_assert_ptr_nonnull(single_sent(&s, RAFT_REQUEST_VOTE, 3));
 }
 
 /* ---- a disk that stalls -------------------------------------------------- */
@@ -658,8 +655,7 @@ static const struct {
      {.type = RAFT_APPEND_ENTRIES, .term = UINT64_MAX}},
     {"one more than is possible",
      {.type = RAFT_HEARTBEAT, .term = 5 + RAFT_TERMS_AHEAD_MAX + 1}},
-    {"vote request of a transfer",
-     {.type = RAFT_REQUEST_VOTE, .term = INT64_MAX, .force = true}},
+    {"vote request", {.type = RAFT_REQUEST_VOTE, .term = INT64_MAX}},
     {"vote response",
      {.type = RAFT_REQUEST_VOTE_RESPONSE, .term = INT64_MAX, .reject = true}},
     {"pre-vote: this member would promise a vote",

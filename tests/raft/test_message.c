@@ -75,7 +75,7 @@ TEST(decoding_returns_every_field_and_copies_no_data)
     ck_assert_uint_eq(m.reject_hint, full.reject_hint);
     ck_assert_uint_eq(m.context, full.context);
     ck_assert_uint_eq(m.checksum, full.checksum);
-    ck_assert(m.reject && !m.force);
+    ck_assert(m.reject);
     ck_assert_uint_eq(m.n_entries, 2);
     for (size_t i = 0; i < 2; i++) {
         ck_assert_uint_eq(m.entries[i].index, entries[i].index);
@@ -88,19 +88,6 @@ TEST(decoding_returns_every_field_and_copies_no_data)
     raft_message_release(&m);
 }
 
-TEST(force_is_the_second_flag)
-{
-    struct raft_message m = {.type = RAFT_REQUEST_VOTE, .force = true};
-    uint8_t out[79];
-
-    ck_assert_uint_eq(raft_message_size(&m), sizeof(out));
-    raft_message_encode(&m, out);
-    ck_assert_uint_eq(out[2], 2);
-    ck_assert(raft_message_decode(&m, out, sizeof(out)));
-    ck_assert(m.force && !m.reject);
-    raft_message_release(&m);
-}
-
 static const struct {
     const char *why;
     size_t offset;
@@ -110,7 +97,7 @@ static const struct {
     {"a later version", 0, 2},
     {"type 0", 1, 0},
     {"an unknown type", 1, RAFT_READ_INDEX_RESPONSE + 1},
-    {"an unknown flag", 2, 4},
+    {"an unknown flag", 2, 2},
     {"bytes after the last entry", 75, 1},
     {"a missing entry", 75, 3},
     {"four billion entries", 78, 0xff},

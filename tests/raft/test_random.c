@@ -550,7 +550,6 @@ static struct raft_message invent(struct rng *g, const struct raft *r,
         .reject_hint = rng_below(g, near + 1),
         .context = rng_below(g, 4),
         .reject = rng_below(g, 2) == 0,
-        .force = rng_below(g, 8) == 0,
         .entries = entries,
     };
 

@@ -80,9 +80,9 @@ static bool grants(enum raft_message_type type)
                                    .to = 1,
                                    .term = raft_current_term(r) + 1,
                                    .log_index = 99,
-                                   .log_term = raft_current_term(r),
-                                   .force = true};
+                                   .log_term = raft_current_term(r)};
 
+    raft_report_unreachable(r, 2); /* an active leader prevents pre-votes */
     ck_assert_int_eq(raft_step(r, &m), RAFT_OK);
     return work();
 }

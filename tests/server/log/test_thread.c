@@ -304,8 +304,7 @@ TEST(A01_vote_that_was_not_stored_is_never_sent, .runs = ARRAY_LENGTH(refusals))
                                    .to = SELF,
                                    .term = 2,
                                    .log_index = 1,
-                                   .log_term = 1,
-                                   .force = true};
+                                   .log_term = 1};
 
     refuse_each_call(&m, 1, _i);
 }
