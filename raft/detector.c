@@ -2,11 +2,12 @@
  * detector.c - the failure detector: for how long a follower waits for a silent
  * leader before it suspects that leader. Pure; election.c acts on the result.
  *
- * There is one rule. The wait is twice the longest silence from which a leader
- * has recently returned, at least suspect_ticks, and at most an election
- * timeout. A false suspicion is such a silence, so it doubles the wait. If it
- * has caused an election, only the new leader gets a message from the old one,
- * so only that member waits longer.
+ * The wait is twice the longest recent idle time, at least suspect_ticks, and
+ * at most an election timeout. But an idle time above suspect_ticks counts as
+ * an outage, which must not slow down the next failover. Only if outages recur
+ * does each add one tick, so that an overloaded cluster or a lossy link does
+ * not cause elections for ever. After an election, only the new leader gets a
+ * message from the old one, so only that member counts the outage.
  *
  *     messages of the leader   |  |  |     |  |  |  |  |
  *     silence in ticks           2  2   5    2  2  2  2 ...... the leader dies
@@ -39,13 +40,19 @@ void detector_init(struct detector *d, const struct raft_options *o)
 /* The watched member has returned from a silence of this many ticks. */
 static void learn(struct detector *d, uint64_t silence, uint64_t now)
 {
-    /* After an election timeout the member had failed indeed: no wait would
-     * have been long enough. */
-    bool was_failure = silence >= d->wait_max;
     uint64_t wanted = 2 * silence;
 
+    if (silence >= d->wait_max) {
+        return; /* no wait would have been long enough */
+    }
+    if (silence > d->wait_min) {
+        uint64_t most = now < d->outage_recurs_until ? d->wait + 1 : 0;
+
+        wanted = wanted < most ? wanted : most;
+        d->outage_recurs_until = now + d->memory;
+    }
     /* A silence that needs exactly the present wait confirms it. */
-    if (!was_failure && wanted >= d->wait) {
+    if (wanted >= d->wait) {
         d->wait = wanted < d->wait_max ? (unsigned)wanted : d->wait_max;
         d->confirmed_at = now;
     }

@@ -335,6 +335,8 @@ struct detector {
     unsigned wait_min, wait_max;
     uint64_t confirmed_at; /* when wait last fell, or a silence justified it */
     uint64_t memory;       /* wait falls after this time */
+    /* An outage that ends before this tick is not the first in a row. */
+    uint64_t outage_recurs_until;
     /*
      * The member whose silence is being measured, or 0. It is the last leader,
      * and stays so after it is suspected, until it sends a message or another

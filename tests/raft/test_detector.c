@@ -71,7 +71,8 @@ static const struct {
     {"the phases of the ticks differ", HEARTBEAT + 1, SUSPECT},
     {"a heartbeat was lost", 2 * HEARTBEAT, 4 * HEARTBEAT},
     {"a false suspicion", SUSPECT, 2 * SUSPECT},
-    {"the wait ends at the election timeout", ELECTION - 1, ELECTION},
+    {"a short outage", SUSPECT + 1, SUSPECT},
+    {"a long outage", ELECTION - 1, SUSPECT},
     {"no wait would have been long enough", ELECTION, SUSPECT},
 };
 
@@ -105,11 +106,9 @@ TEST(wait_stays_long_while_one_heartbeat_in_a_hundred_is_late)
 }
 
 /* The old leader was only paused, and responds to its successor. */
-TEST(wait_grows_after_an_election_that_was_not_needed)
+TEST(outage_that_caused_an_election_does_not_lengthen_the_wait)
 {
-    unsigned silence = 0;
-
-    for (; raft_role(s.raft) == RAFT_FOLLOWER; silence++) {
+    while (raft_role(s.raft) == RAFT_FOLLOWER) {
         single_tick(&s, 1);
     }
     receive(RAFT_PRE_VOTE_RESPONSE, 3, 2);
@@ -117,7 +116,15 @@ TEST(wait_grows_after_an_election_that_was_not_needed)
     receive(RAFT_REQUEST_VOTE_RESPONSE, 3, 2);
     ck_assert_int_eq(raft_role(s.raft), RAFT_LEADER);
     receive(RAFT_HEARTBEAT_RESPONSE, LEADER, 2);
-    ck_assert_uint_eq(s.raft->detector.wait, 2 * silence);
+    ck_assert_uint_eq(s.raft->detector.wait, SUSPECT);
+}
+
+TEST(recurring_outages_lengthen_the_wait_up_to_the_election_timeout)
+{
+    for (unsigned i = 0; i < 2 * ELECTION; i++) {
+        heartbeat_after(ELECTION - 1);
+        ck_assert_uint_eq(s.raft->detector.wait, MIN(SUSPECT + i, ELECTION));
+    }
 }
 
 TEST(restart_of_the_leaders_process_does_not_lengthen_the_wait)
