@@ -127,6 +127,7 @@ void election_become_follower(struct raft *r, raft_term term, raft_id leader)
         replication_end(r);
         r->election.transferee = 0;
         r->election.steps_down = false;
+        r->election.stall_probe = 0;
     }
     set_role(r, RAFT_FOLLOWER);
     election_reset_timer(r);
@@ -219,7 +220,7 @@ static bool is_voter(const struct raft *r)
  * - its disk is stalled (F8)
  * - its log lost its end, even if the rest makes it the only voter (F2)
  */
-static bool may_campaign(const struct raft *r)
+bool election_may_campaign(const struct raft *r)
 {
     return r->role != RAFT_LEADER && !raft_abstains(r) &&
            !raft_needs_snapshot(r) && !snapshot_is_restoring(r) &&
@@ -311,7 +312,7 @@ void election_campaign_sole_voter(struct raft *r)
 {
     if (r->role == RAFT_FOLLOWER && r->leader_id == 0 &&
         config_is_sole_voter(raft_members(r), r->config.id) &&
-        may_campaign(r)) {
+        election_may_campaign(r)) {
         become_candidate(r);
     }
 }
@@ -463,6 +464,40 @@ void election_response(struct raft *r, const struct raft_message *m)
 
 /* ---- time ---------------------------------------------------------------- */
 
+static void begin_transfer(struct raft *r, const struct progress *p)
+{
+    r->election.transferee = p->id;
+    r->election.transfer_at = r->now;
+    election_transfer_caught_up(r, p);
+}
+
+/*
+ * A leader with a stalled disk still serves reads, so it hands over only if the
+ * election can succeed (F8). That needs a quorum of working disks. An idle disk
+ * may hang unnoticed, so the leader tests the disks with a no-op entry.
+ */
+static void hand_over_if_others_sync(struct raft *r)
+{
+    struct election *e = &r->election;
+    const struct progress *p;
+
+    if (e->transferee != 0) {
+        p = replication_progress(r, e->transferee);
+        if (p != NULL && p->cannot_campaign) {
+            e->transferee = 0; /* accept proposals again */
+        }
+    } else if (e->stall_probe == 0) {
+        e->stall_probe = replication_append_noop(r);
+    } else if (replication_quorum_can_sync(r, e->stall_probe)) {
+        p = replication_choose_transferee(r);
+        if (p != NULL && !p->cannot_campaign &&
+            p->match_index >= e->stall_probe) {
+            e->stall_probe = 0; /* another attempt needs a new test */
+            begin_transfer(r, p);
+        }
+    }
+}
+
 static void leader_tick(struct raft *r)
 {
     unsigned n = r->config.election_ticks;
@@ -474,10 +509,11 @@ static void leader_tick(struct raft *r)
         election_become_follower(r, r->current_term, 0);
         return;
     }
-    /* With a stalled disk, hand over to a member whose disk may work (F8). */
-    if (raft_disk_is_stalled(r) && !r->election.steps_down &&
+    if (raft_disk_is_stalled(r) &&
         !config_is_sole_voter(raft_members(r), r->config.id)) {
-        election_step_down(r);
+        hand_over_if_others_sync(r);
+    } else {
+        r->election.stall_probe = 0;
     }
     /*
      * Check quorum (6.2): a leader that is partitioned from a quorum steps
@@ -545,7 +581,7 @@ void election_tick(struct raft *r)
     if (r->election.elapsed < r->election.timeout || waits_for_disk(r)) {
         return;
     }
-    if (may_campaign(r)) {
+    if (election_may_campaign(r)) {
         campaign(r, false);
     } else if (!is_voter(r)) {
         /*
@@ -584,8 +620,11 @@ void raft_report_receiving(struct raft *r, raft_id id)
     detector_received(&r->detector, id, true, r->now);
     election_reset_timer(r);
     /* The response counts for check quorum. Its round 0 confirms no read. */
-    raft_send(
-        r, (struct raft_message){.type = RAFT_HEARTBEAT_RESPONSE, .to = id}, 0);
+    raft_send(r,
+              (struct raft_message){.type = RAFT_HEARTBEAT_RESPONSE,
+                                    .to = id,
+                                    .reject = !election_may_campaign(r)},
+              0);
     check_all(r);
 }
 
@@ -606,9 +645,7 @@ enum raft_status raft_transfer(struct raft *r, raft_id to)
     if (r->election.transferee != 0) {
         return RAFT_BUSY;
     }
-    r->election.transferee = to;
-    r->election.transfer_at = r->now;
-    election_transfer_caught_up(r, replication_progress(r, to));
+    begin_transfer(r, replication_progress(r, to));
     check_all(r);
     return RAFT_OK;
 }
@@ -626,9 +663,7 @@ void election_step_down(struct raft *r)
     r->election.steps_down = true;
     r->election.step_down_since = r->now;
     if (r->election.transferee == 0 && p != NULL) {
-        r->election.transferee = p->id;
-        r->election.transfer_at = r->now;
-        election_transfer_caught_up(r, p);
+        begin_transfer(r, p);
     }
 }
 
@@ -665,7 +700,7 @@ void election_transfer_caught_up(struct raft *r, const struct progress *p)
 void election_timeout_now(struct raft *r, const struct raft_message *m)
 {
     if (r->role == RAFT_FOLLOWER && r->leader_id == m->from &&
-        may_campaign(r)) {
+        election_may_campaign(r)) {
         campaign(r, true);
     }
 }

@@ -285,6 +285,7 @@ struct progress {
     uint64_t interrupted_at;
     /* Newest round of heartbeats that it has confirmed (read.c). */
     uint64_t round_acked;
+    bool cannot_campaign; /* from its last response to a heartbeat */
 
     struct inflight
         *window; /* ring of appends without response, oldest first */
@@ -396,6 +397,8 @@ struct election {
     bool steps_down;         /* leader: step down if the transfer fails */
     uint64_t step_down_since; /* tick at which steps_down was set */
     bool is_stall_reported;   /* see raft_report_disk_stall() */
+    /* Stalled leader: the entry that tests the other disks; 0: none. */
+    raft_index stall_probe;
 };
 
 struct read_request {
@@ -569,6 +572,8 @@ void election_become_follower(struct raft *r, raft_term term, raft_id leader);
  * leader raises its own term part of the way.
  */
 void election_approach(struct raft *r, raft_term term);
+/* Returns false if this member would ignore its timer and TimeoutNow. */
+bool election_may_campaign(const struct raft *r);
 void election_tick(struct raft *r);
 /* A sole voter campaigns without waiting for the election timer. */
 void election_campaign_sole_voter(struct raft *r);
@@ -599,7 +604,8 @@ void replication_configure(struct raft *r); /* the configuration changed */
  * Returns NULL for an unknown id. Removed members keep a progress for a while.
  */
 struct progress *replication_progress(const struct raft *r, raft_id id);
-void replication_stable(struct raft *r); /* a batch is stable */
+void replication_stable(struct raft *r);            /* a batch is stable */
+raft_index replication_append_noop(struct raft *r); /* returns its index */
 void replication_heartbeats(struct raft *r);
 void replication_send_appends(struct raft *r);
 /* Returns false if the append is malformed. */
@@ -625,8 +631,14 @@ bool replication_quorum_is_active(const struct raft *r);
 /* Has that member sent a message within an election timeout? */
 bool replication_is_recent(const struct raft *r, const struct progress *p);
 /*
+ * Has a quorum of active members synced the entry at index? A member that waits
+ * for a snapshot counts too: it can vote, and may need another leader's disk.
+ */
+bool replication_quorum_can_sync(const struct raft *r, raft_index index);
+/*
  * The active voter with the highest match index, except this member and voters
- * that are being removed. Returns NULL if there is none.
+ * that are being removed. Voters that can campaign come first. Returns NULL if
+ * there is none.
  */
 const struct progress *replication_choose_transferee(const struct raft *r);
 /*

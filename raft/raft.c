@@ -199,6 +199,7 @@ static bool merge(struct outgoing *last, const struct outgoing *next)
         return true;
     }
     if (m->type == RAFT_HEARTBEAT_RESPONSE) {
+        m->reject = next->message.reject;
         if (m->context < next->message.context) {
             m->context = next->message.context;
         }

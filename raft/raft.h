@@ -120,7 +120,7 @@ enum raft_election_role {
 
 enum raft_entry_type {
     RAFT_ENTRY_COMMAND = 1, /* for the state machine */
-    RAFT_ENTRY_NOOP = 2,    /* the first entry of a leader (6.4); no data */
+    RAFT_ENTRY_NOOP = 2,    /* begins a term (6.4), or tests disks; no data */
     RAFT_ENTRY_CONFIG = 3,  /* an encoded raft_configuration */
 };
 
@@ -248,7 +248,8 @@ struct raft_snapshot {
  *                            context: newest read round; log_index: lowest
  *                            match index of all members (see
  *                            raft_min_match_index())
- * HEARTBEAT_RESPONSE         context: that of the heartbeat
+ * HEARTBEAT_RESPONSE         context: that of the heartbeat; reject: the sender
+ *                            cannot campaign now, but the response counts
  * TIMEOUT_NOW                (leadership transfer: campaign at once, 3.10)
  * READ_INDEX                 context: chosen by the sender
  * READ_INDEX_RESPONSE        context: that of the request; log_index: the read
@@ -353,8 +354,8 @@ struct raft_options {
     size_t uncommitted_bytes_max;
     /*
      * A leader whose disk has confirmed no write for this many ticks transfers
-     * leadership, or steps down one election timeout later. It does not
-     * campaign until the disk confirms again. 0 turns this off.
+     * leadership as soon as the disks of a quorum work; until then it stays. It
+     * does not campaign until the disk confirms again. 0 turns this off.
      */
     unsigned disk_stall_ticks;
     /*

@@ -64,6 +64,16 @@ void replication_configure(struct raft *r)
         raft_mem_realloc(r->scratch, 2 * c->n_servers, sizeof(*r->scratch));
 }
 
+raft_index replication_append_noop(struct raft *r)
+{
+    const struct raft_entry e = {.index = log_last_index(&r->log) + 1,
+                                 .term = r->current_term,
+                                 .type = RAFT_ENTRY_NOOP};
+
+    raft_append(r, &e);
+    return e.index;
+}
+
 /*
  * A leader does not know which entries are committed until it has committed one
  * of its own term: so it appends a no-op (6.4).
@@ -72,16 +82,13 @@ void replication_begin(struct raft *r)
 {
     ASSERT(r->n_progress == 0);
     replication_configure(r);
-    r->term_first_index = log_last_index(&r->log) + 1;
     r->uncommitted_bytes = 0;
     r->commit_then = r->commit_sample = r->commit_index;
     r->sampled_at = r->now;
     r->heartbeat_elapsed = 0;
     r->heartbeat_due = false;
     r->round_due = false;
-    raft_append(r, &(struct raft_entry){.index = r->term_first_index,
-                                        .term = r->current_term,
-                                        .type = RAFT_ENTRY_NOOP});
+    r->term_first_index = replication_append_noop(r);
     replication_stable(r);
 }
 
@@ -144,6 +151,29 @@ bool replication_is_recent(const struct raft *r, const struct progress *p)
             r->now - p->active_at < r->config.election_ticks);
 }
 
+bool replication_quorum_can_sync(const struct raft *r, raft_index index)
+{
+    uint64_t *values = r->scratch, *spare = r->scratch + r->n_progress;
+
+    for (size_t i = 0; i < r->n_progress; i++) {
+        const struct progress *p = &r->progress[i];
+
+        values[i] =
+            replication_is_recent(r, p) &&
+            (p->match_index >= index || p->state == RAFT_PROGRESS_SNAPSHOT);
+    }
+    return config_quorum_value(raft_members(r), values, spare) > 0;
+}
+
+static bool is_better_transferee(const struct progress *p,
+                                 const struct progress *other)
+{
+    if (p->cannot_campaign != other->cannot_campaign) {
+        return other->cannot_campaign;
+    }
+    return p->match_index > other->match_index;
+}
+
 const struct progress *replication_choose_transferee(const struct raft *r)
 {
     const struct progress *best = NULL;
@@ -153,7 +183,7 @@ const struct progress *replication_choose_transferee(const struct raft *r)
 
         if (p->id != r->config.id && replication_is_recent(r, p) &&
             config_stays_voter(raft_members(r), p->id) &&
-            (best == NULL || p->match_index > best->match_index)) {
+            (best == NULL || is_better_transferee(p, best))) {
             best = p;
         }
     }
@@ -414,6 +444,7 @@ void replication_heartbeat_response(struct raft *r,
     if (r->role != RAFT_LEADER || p == NULL) {
         return;
     }
+    p->cannot_campaign = m->reject;
     detect_lost_append(r, p);
     if (m->context > p->round_acked) {
         p->round_acked = m->context;
@@ -623,6 +654,7 @@ void replication_heartbeat(struct raft *r, const struct raft_message *m)
                   .type = RAFT_HEARTBEAT_RESPONSE,
                   .to = m->from,
                   .context = m->context,
+                  .reject = !election_may_campaign(r),
               },
               0);
 }

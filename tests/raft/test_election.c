@@ -533,34 +533,103 @@ TEST(F8_leadership_is_transferred_to_the_most_up_to_date_voter,
     single_acknowledge(&s, 3, index);
     single_tick(&s, 1); /* 15 since the oldest write began */
     ck_assert(raft_disk_is_stalled(s.raft));
+    single_acknowledge(&s, 2, raft_last_index(s.raft));
+    ck_assert_int_eq(raft_propose(s.raft, "y", 1, &index), RAFT_OK);
+    single_work(&s);
+    single_acknowledge(&s, 3, index);
+    single_tick(&s, 1);
     ck_assert_ptr_nonnull(single_sent(&s, RAFT_TIMEOUT_NOW, 3));
     ck_assert_ptr_null(single_sent(&s, RAFT_TIMEOUT_NOW, 2));
     ck_assert_int_eq(raft_propose(s.raft, "z", 1, &index), RAFT_BUSY);
 }
 
-TEST(F8_leader_steps_down_one_election_timeout_after_the_bound,
+static struct cluster *three_that_notice_stalls(void)
+{
+    struct cluster *c = cluster_new(&(struct cluster_options){
+        .n_voters = 3, .seed = 3, .config = &s.server->config});
+
+    cluster_elect(c, 1);
+    return c;
+}
+
+static void expect_1_to_serve(struct cluster *c)
+{
+    for (size_t i = 1; i <= 50; i++) {
+        ck_assert_int_eq(cluster_propose(c, 1, "x", NULL), RAFT_OK);
+        ck_assert_int_eq(cluster_read(c, 2), RAFT_OK);
+        cluster_tick(c, 1);
+        ck_assert_uint_eq(cluster_at(c, 2)->reads_ok, i);
+    }
+}
+
+/* The followers have the whole log when one or both of their disks hang too. */
+TEST(F8_stalled_leader_stays_until_a_quorum_of_disks_works,
+     .setup = setup_stall, .runs = 2)
+{
+    struct cluster *c = three_that_notice_stalls();
+
+    cluster_hold_disk(c, 1, true);
+    ck_assert_int_eq(cluster_propose(c, 1, "x", NULL), RAFT_OK);
+    cluster_settle(c);
+    cluster_hold_disk(c, 2, true);
+    cluster_hold_disk(c, 3, _i == 1);
+    cluster_tick(c, 20);
+    expect_1_to_serve(c);
+    cluster_hold_disk(c, 2, false);
+    cluster_hold_disk(c, 3, false);
+    cluster_tick(c, 3);
+    ck_assert_uint_gt(cluster_leader(c), 1);
+    cluster_free(c);
+}
+
+/* The logs work. The followers notice their stalls _i ticks after the leader.
+ */
+TEST(F8_stalled_leader_hands_over_to_no_stalled_member, .setup = setup_stall,
+     .runs = 2)
+{
+    struct cluster *c = three_that_notice_stalls();
+
+    raft_report_disk_stall(cluster_at(c, 1)->raft, true);
+    cluster_tick(c, (unsigned)_i);
+    raft_report_disk_stall(cluster_at(c, 2)->raft, true);
+    raft_report_disk_stall(cluster_at(c, 3)->raft, true);
+    cluster_tick(c, 2);
+    expect_1_to_serve(c);
+    raft_report_disk_stall(cluster_at(c, 3)->raft, false);
+    cluster_tick(c, 3);
+    ck_assert_uint_eq(cluster_leader(c), 3);
+    cluster_free(c);
+}
+
+TEST(F8_stalled_leader_hands_over_if_the_quorum_needs_a_snapshot,
      .setup = setup_stall)
 {
+    struct cluster *c = three_that_notice_stalls();
     raft_index index;
 
-    ck_assert_int_eq(raft_propose(s.raft, "x", 1, &index), RAFT_OK);
-    single_work(&s);
-    tick_and_hear(15 + 9);
-    ck_assert_int_eq(raft_role(s.raft), RAFT_LEADER);
-    tick_and_hear(1);
-    ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
-    single_tick(&s, 200);
-    ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER); /* still stalled */
-    single_sync(&s);
-    single_tick(&s, 20);
-    ck_assert_int_eq(raft_role(s.raft), RAFT_PRE_CANDIDATE);
+    cluster_partition(c, 3, true);
+    ck_assert_int_eq(cluster_propose(c, 1, "x", &index), RAFT_OK);
+    cluster_settle(c);
+    cluster_compact(c, 1, index);
+    cluster_hold_disk(c, 1, true);
+    c->transfers_held = true;
+    cluster_heal(c);
+    ck_assert_int_eq(cluster_propose(c, 1, "y", NULL), RAFT_OK);
+    cluster_tick(c, 20);
+    ck_assert_uint_eq(cluster_leader(c), 2);
+    cluster_free(c);
 }
 
 TEST(F8_reported_stall_ends_the_lead_and_prevents_campaigns,
      .setup = setup_stall)
 {
     raft_report_disk_stall(s.raft, true);
-    tick_and_hear(11);
+    single_tick(&s, 1);
+    single_sync(&s);
+    single_acknowledge(&s, 3, raft_last_index(s.raft));
+    single_tick(&s, 1);
+    ck_assert_ptr_nonnull(single_sent(&s, RAFT_TIMEOUT_NOW, 3));
+    ck_assert_int_eq(heartbeat(3, 3), RAFT_OK);
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
     single_sync(&s);
     single_tick(&s, 200);

@@ -198,57 +198,57 @@ void bounds_check_compaction(struct process *p, raft_index index)
     }
 }
 
-static bool is_sole_voter(const struct process *p)
+/* Is this follower healthy, and does its leader p know that? */
+static bool can_take_over(struct process *p, const struct raft_progress *known)
 {
-    const struct raft_configuration *c =
-        raft_configuration_now(node_raft(p->node));
-    unsigned n = 0;
+    const struct process *q = cluster_member(p->cluster, known->id);
+    const struct raft *r =
+        q != NULL && process_is_up(q) ? node_raft(q->node) : NULL;
 
-    for (size_t i = 0; i < c->n_servers; i++) {
-        n += c->servers[i].role != RAFT_LEARNER;
-    }
-    return n < 2;
+    return r != NULL && known->recently_active &&
+           known->match_index == raft_last_index(node_raft(p->node)) &&
+           raft_last_applied(r) == known->match_index &&
+           !raft_disk_is_stalled(r) && !raft_abstains(r);
 }
 
-/* The limit of bounds_tick() holds for the work on any file. */
-static void check_hanging_batches(struct process *p)
+static bool others_are_a_healthy_quorum(struct process *p)
 {
-    const struct run_options *o = &p->cluster->options;
-    unsigned limit = o->disk_stall_elections * o->raft.election_ticks;
-    bool is_overdue = limit > 0 && threads_longest_batch(p) > limit;
+    const struct raft *r = node_raft(p->node);
+    struct raft_progress known;
+    raft_id ids[IDS_MAX];
+    size_t n = 0;
 
-    p->hung_ticks = is_overdue && process_leads(p) && !is_sole_voter(p)
-                        ? p->hung_ticks + 1
-                        : 0;
-    if (p->hung_ticks > 2 * o->raft.election_ticks) {
-        oracle_fail(&p->cluster->oracle,
-                    "F8: n%" PRIu64
-                    " leads on, and a batch has hung for %u ticks",
-                    p->id, threads_longest_batch(p));
+    for (size_t i = 0; raft_progress_at(r, i, &known); i++) {
+        if (known.id != p->id && can_take_over(p, &known)) {
+            ids[n++] = known.id;
+        }
     }
+    return raft_configuration_is_quorum(raft_configuration_now(r), ids, n);
 }
 
-/* F8: a leader whose disk hangs transfers its leadership, or steps down an
- * election timeout later. */
+/* F8: a leader whose disk hangs, on any file, starts a leadership transfer if
+ * the other members can elect a successor. */
 void bounds_tick(struct process *p)
 {
     const struct run_options *o = &p->cluster->options;
     const struct history *have = &p->durable, *want = &p->submitted;
+    unsigned limit = o->disk_stall_elections * o->raft.election_ticks;
     bool waits = have->last != want->last ||
                  have->hard_state.term != want->hard_state.term ||
                  have->hard_state.voted_for != want->hard_state.voted_for;
+    unsigned ticks;
 
-    check_hanging_batches(p);
-    p->stalled_ticks = waits && process_leads(p) && !is_sole_voter(p)
-                           ? p->stalled_ticks + 1
-                           : 0;
-    if (o->disk_stall_elections > 0 &&
-        p->stalled_ticks >
-            (o->disk_stall_elections + 2) * o->raft.election_ticks) {
+    p->stalled_ticks = waits && process_leads(p) ? p->stalled_ticks + 1 : 0;
+    ticks = MAX(p->stalled_ticks, threads_longest_batch(p));
+    if (limit == 0 || ticks <= limit || !process_leads(p) ||
+        raft_is_transferring(node_raft(p->node))) {
+        p->hung_ticks = 0;
+    } else if (others_are_a_healthy_quorum(p) &&
+               ++p->hung_ticks > 2 * o->raft.election_ticks) {
         oracle_fail(&p->cluster->oracle,
                     "F8: n%" PRIu64 " leads on, its disk has done nothing for "
                     "%u ticks",
-                    p->id, p->stalled_ticks);
+                    p->id, ticks);
     }
 }
 

@@ -92,7 +92,7 @@ struct process {
 
     raft_index locks_checked; /* see elections_check_member() */
     unsigned stalled_ticks;   /* ticks as leader since the last log write */
-    unsigned hung_ticks;      /* ticks as leader while any batch was overdue */
+    unsigned hung_ticks;      /* ticks in which it should have handed over */
     uint64_t paused_until_us;
     uint64_t bad_disk_until_us;
     /* Its clock shows clock_us at since_us, and stands still until then. */
