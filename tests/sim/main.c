@@ -308,6 +308,9 @@ static void show_node_outages(const struct cluster_figures *f)
         f->hangs[WORK_LOG_WRITE], f->hangs[WORK_LOG_READ],
         f->hangs[WORK_METADATA], f->hangs[WORK_STATE_WRITE],
         f->hangs[WORK_STATE_READ], f->hangs[WORK_SNAPSHOT]);
+    (void)printf("minority: %" PRIu64 " faults; %" PRIu64
+                 " requests and %" PRIu64 " lock grants were timed\n",
+                 f->minority_faults, f->timed_requests, f->timed_grants);
     (void)printf("network: %" PRIu64 " connections over a distance, %" PRIu64
                  " name lookups, %" PRIu64 " failed\n",
                  f->distant_connections, f->lookups, f->failed_lookups);
@@ -428,11 +431,15 @@ static bool is_wanted(const struct run_options *o, const char *only)
     if (strcmp(only, "limits") == 0) {
         return o->has_limits;
     }
+    if (strcmp(only, "minority") == 0) {
+        return o->has_slow_minority;
+    }
     if (strcmp(only, "hangs") == 0) {
         return o->hangs > 0;
     }
-    (void)fprintf(stderr,
-                  "sim: --only takes volumes, limits or hangs, not %s\n", only);
+    (void)fprintf(
+        stderr,
+        "sim: --only takes volumes, limits, minority or hangs, not %s\n", only);
     exit(2);
 }
 
@@ -705,7 +712,7 @@ static int usage(void)
     (void)fprintf(stderr,
                   "usage: sim [--target core|node|operator|all] [--seed SEED] "
                   "[--runs RUNS] [--time 8h] [--jobs N] [--trace] [--only "
-                  "volumes|limits|hangs]\n");
+                  "volumes|limits|minority|hangs]\n");
     return 2;
 }
 

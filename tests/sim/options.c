@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "tests/sim/node/minority.h"
 #include "tests/sim/node/volumes.h"
 #include "tests/sim/system/dial.h"
 
@@ -552,6 +553,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     draw_outages(o);
     o->has_priorities = seed % 4 == 1;
     volumes_draw(o);
+    minority_draw(o);
 }
 
 static void show_time(uint64_t us, char *text, size_t size)
@@ -627,7 +629,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
             "keep=%zu places=%u change-every=%" PRIu64 "ms slowdown=%" PRIu64
             " lookup=%" PRIu64 "ms lookup-failure=%u%%"
             " request=%ums isolate=%u "
-            "stalls=%u volume=%" PRIu64 " upgrade=%u%%%s",
+            "stalls=%u volume=%" PRIu64 " upgrade=%u%%%s%s",
             o->hangs, o->thin_links, o->freezes, o->stops, o->suspends,
             o->breaks, o->rots, o->misplaced, o->lost_writes, o->disjoint,
             o->divergences, o->wipes, o->drift_percent,
@@ -636,6 +638,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
             o->change_every_us / 1000, o->slowdown, o->lookup_us / 1000,
             o->lookup_failure / 10000, o->request_timeout_ms,
             o->isolating_transfers, o->disk_stall_elections, o->volume_bytes,
-            o->upgrade_percent, o->has_priorities ? " priorities" : "");
+            o->upgrade_percent, o->has_priorities ? " priorities" : "",
+            o->has_slow_minority ? " slow-minority" : "");
     }
 }

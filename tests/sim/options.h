@@ -120,6 +120,7 @@ struct run_options {
     unsigned compact_keep_ms; /* automatic compaction; 0: never */
     bool has_limits;          /* see node/limits.h; the lowest quotas, or 0: */
     uint64_t memory_quota_bytes, backend_quota_bytes;
+    bool has_slow_minority;   /* and no other fault; see node/minority.h */
     bool has_priorities;      /* each start draws a --leader-priority */
     unsigned upgrade_percent; /* of the starts that are of the next release */
 };

@@ -211,6 +211,28 @@ TEST(F7_writes_succeed_and_members_catch_up_with_different_limits,
     check_figures(wanted, sizeof wanted / sizeof wanted[0]);
 }
 
+TEST(O12_slow_minority_does_not_delay_the_other_members, .tags = "slow")
+{
+    struct cluster_figures sum = {0};
+    const struct wanted wanted[] = {{&sum.minority_faults, 50},
+                                    {&sum.timed_requests, 5000},
+                                    {&sum.timed_grants, 20}};
+
+    for (uint64_t seed = 1;
+         seed < 1000 && !has_figures(wanted, ARRAY_LENGTH(wanted)); seed++) {
+        struct run_options o;
+        struct cluster *c;
+
+        options_draw_cluster(&o, seed);
+        if (o.has_slow_minority) {
+            c = run_cluster(seed);
+            add_figures(&sum, &c->figures, sizeof sum);
+            cluster_free(c);
+        }
+    }
+    check_figures(wanted, ARRAY_LENGTH(wanted));
+}
+
 TEST(same_seed_gives_the_same_run_of_whole_nodes, .runs = 2)
 {
     struct cluster *a = run_cluster((uint64_t)_i);

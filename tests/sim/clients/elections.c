@@ -52,8 +52,10 @@ static void begin_tenure(struct cluster *c, size_t lock, int64_t token)
         e->tenures = raft_mem_realloc(e->tenures, e->room, sizeof *e->tenures);
     }
     ASSERT(e->tenures != NULL);
-    e->tenures[e->n++] =
-        (struct tenure){.lock = lock, .token = token, .first = c->model.index};
+    e->tenures[e->n++] = (struct tenure){.lock = lock,
+                                         .token = token,
+                                         .first = c->model.index,
+                                         .begin_us = cluster_now(c)};
     c->figures.joint_grants += c->model.locks[lock].n_holders > 1;
 }
 

@@ -21,7 +21,8 @@ struct tenure {
     size_t lock; /* index into the model's locks */
     int64_t token;
     raft_index first, last; /* entries that began and ended it; last 0: none */
-    uint64_t end_us;        /* 0: it holds the lock now */
+    uint64_t begin_us;
+    uint64_t end_us; /* 0: it holds the lock now */
     /*
      * A plain delete or a break ended the tenure; a client cannot foresee that.
      */

@@ -28,6 +28,7 @@ struct request {
     struct process *process;
     struct request *next, *previous;
     uint64_t attempt;
+    uint64_t arrived_us;
     enum request_state state;
 };
 
@@ -45,6 +46,7 @@ static struct request *request_new(struct process *p, uint64_t attempt)
     arena_init(&rq->arena);
     rq->process = p;
     rq->attempt = attempt;
+    rq->arrived_us = cluster_now(p->cluster);
     rq->next = p->requests;
     if (p->requests != NULL) {
         p->requests->previous = rq;
@@ -74,6 +76,7 @@ static void answer(struct request *rq, const struct op_answer *a)
 
     if (!p->dying) {
         cluster_answer(p->cluster, p, rq->attempt, a);
+        minority_check(p, rq->attempt, rq->arrived_us);
     }
 }
 
@@ -492,7 +495,8 @@ static void start_write(struct request *rq, const struct op *op)
 
     rq->state = PROPOSED;
     rq->proposal.done = write_done;
-    if (cluster_chance(p->cluster, 300000)) {
+    if (cluster_chance(p->cluster, 300000) &&
+        !p->cluster->options.has_slow_minority) {
         rq->proposal.give_up_ms =
             node_now_ms(p->node) + cluster_between(p->cluster, 1, 2000);
     }
@@ -582,6 +586,7 @@ void request_close(struct process *p, uint64_t attempt)
     if (rq == NULL) {
         return;
     }
+    minority_check(p, attempt, rq->arrived_us);
     switch (rq->state) {
     case PROPOSED:
         node_cancel_proposal(p->node, &rq->proposal);

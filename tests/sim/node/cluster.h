@@ -38,6 +38,7 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
         breaks, bad_disks, transfers, isolating_transfers, targeted_faults;
     uint64_t hangs[DISK_WORKS]; /* batches, by their work */
     uint64_t thin_links, overtakes, freezes, dead_machines;
+    uint64_t minority_faults, timed_requests, timed_grants; /* minority.h */
     uint64_t elections, failed_starts, disk_deaths, disk_errors;
     uint64_t writes, reads, lease_ops, lock_ops, fenced, refused, unknown,
         expiries, grants_of_locks, proclaims, late_proclaims, observed, txns,
@@ -136,7 +137,8 @@ struct cluster {
     struct engines engines;
     struct volumes volumes;
     struct outages outages;
-    struct txn_part *parts; /* of transactions: see txn.h */
+    uint64_t minority_since_us; /* the first fault of minority.h; 0: none */
+    struct txn_part *parts;     /* of transactions: see txn.h */
     size_t n_parts, room_parts;
     struct watcher watchers[WATCHERS_MAX];
     size_t n_watchers;

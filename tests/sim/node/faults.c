@@ -260,6 +260,10 @@ void faults_inject(struct cluster *c)
 
     cluster_put(c, EVENT_FAULT, 0,
                 cluster_between(c, 1, c->options.fault_every_us), 0, 0);
+    if (c->options.has_slow_minority) {
+        minority_inject(c, p);
+        return;
+    }
     core_repair_disks(c);
     volumes_inject(c, p);
     switch (which) {

@@ -249,7 +249,8 @@ uint64_t process_draw_disk_time(struct process *p)
         c->stalled_until_us = MAX(c->stalled_until_us, cluster_now(c) + us);
         return us;
     }
-    return cluster_between(c, o->disk_min_us, o->disk_max_us);
+    return minority_disk_us(p) +
+           cluster_between(c, o->disk_min_us, o->disk_max_us);
 }
 
 /* ---- the end ------------------------------------------------------------- */
@@ -366,8 +367,8 @@ static void configure(struct process *p, struct daemon_config *config)
                0) { /* raft.db has less than memory */
         nc->log_stored_bytes = 10 * o->log_keep_entries;
     }
-    if (cluster_between(p->cluster, 0, 3) ==
-        0) { /* a member with little memory */
+    /* Some members have little memory. As slow leaders, they refuse writes. */
+    if (cluster_between(p->cluster, 0, 3) == 0 && !o->has_slow_minority) {
         nc->state_bytes_max = 2000;
         nc->unwritten_bytes_max = 4000;
         nc->unapplied_bytes_max = 8000;

@@ -13,6 +13,7 @@
 #include "tests/sim/disk/files.h"
 #include "tests/sim/node/currency.h"
 #include "tests/sim/node/limits.h"
+#include "tests/sim/node/minority.h"
 #include "tests/sim/node/volumes.h"
 
 #define PROCESS_WORKERS_MAX 14
@@ -95,6 +96,7 @@ struct process {
     unsigned hung_ticks;      /* ticks in which it should have handed over */
     uint64_t paused_until_us;
     uint64_t bad_disk_until_us;
+    struct minority_fault minority_fault;
     /* Its clock shows clock_us at since_us, and stands still until then. */
     uint64_t clock_us, since_us;
     uint64_t rate_ppm;
