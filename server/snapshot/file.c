@@ -20,9 +20,11 @@
 #include <xxhash.h>
 
 #include "proto/base/bytes.h"
+#include "proto/base/writeback.h"
 #include "raft/store/sql/sql.h"
 #include "server/base/diskread.h"
 #include "server/base/files.h"
+#include "server/base/stall.h"
 #include "server/statedb/dump.h"
 
 #define READ_BYTES ((size_t)1 << 20)
@@ -138,12 +140,13 @@ static bool hash_file(const char *path, bool sync, uint64_t *size,
 static bool write_all(int fd, uint64_t offset, const uint8_t *data, size_t size)
 {
     while (size > 0) {
-        ssize_t n = pwrite(fd, data, size, (off_t)offset);
+        ssize_t n = pwrite(fd, data, MIN(size, WRITEBACK_BYTES), (off_t)offset);
 
-        if (n < 0 && errno != EINTR) {
+        if ((n < 0 && errno != EINTR) || writeback_pace(fd) != 0) {
             return false;
         }
         if (n > 0) {
+            stall_timer_restart();
             data += n;
             offset += (uint64_t)n;
             size -= (size_t)n;
@@ -351,10 +354,6 @@ bool snapshot_receive_write(int fd, uint64_t offset, const void *data,
 {
     if (!write_all(fd, offset, data, size) || (sync && fdatasync(fd) != 0)) {
         return FAIL("cannot write a snapshot: %s", strerror(errno));
-    }
-    if (!sync) { /* Only start the write; the next sync reports any errors. */
-        (void)sync_file_range(fd, (off_t)offset, (off_t)size,
-                              SYNC_FILE_RANGE_WRITE);
     }
     return true;
 }

@@ -8,9 +8,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
+#include "proto/base/writeback.h"
 #include "server/base/diskread.h"
 #include "server/base/files.h"
 #include "server/base/lockwait.h"
@@ -41,9 +41,8 @@ struct statedb_copy {
     struct statedb *from;
     sqlite3 *to;
     sqlite3_backup *backup;
-    int left;       /* pages still to copy after the last step */
-    int fd;         /* the copy, opened again for write_early() */
-    off_t asked_to; /* writeback was started up to this offset */
+    int left; /* pages still to copy after the last step */
+    int fd;   /* the copy, opened again for writeback_pace() */
 };
 
 struct statedb_copy *statedb_copy_begin(struct statedb *db, const char *path,
@@ -55,13 +54,14 @@ struct statedb_copy *statedb_copy_begin(struct statedb *db, const char *path,
     db->n_copies++;
     c->left = INT_MAX;
     c->fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    /* An interrupted copy is discarded, so it needs no journal. */
+    /* An interrupted copy is discarded, so it needs no journal. The cache is
+     * small, because the last step writes all of it at once. */
     if (c->fd < 0 ||
         sqlite3_open_v2(path, &c->to,
                         SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX,
                         db->vfs) != SQLITE_OK ||
         !sql_execute(c->to,
-                     "PRAGMA locking_mode = EXCLUSIVE;"
+                     "PRAGMA locking_mode = EXCLUSIVE; PRAGMA cache_size = 16;"
                      "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF") ||
         (c->backup = sqlite3_backup_init(c->to, "main", db->writer, "main")) ==
             NULL) {
@@ -73,25 +73,10 @@ struct statedb_copy *statedb_copy_begin(struct statedb *db, const char *path,
     return c;
 }
 
-/*
- * Make the kernel start writing the copy. Otherwise the final sync would write
- * all of it at once, and delay the syncs of the log.
- */
-static void write_early(struct statedb_copy *c)
-{
-    struct stat st;
-
-    if (fstat(c->fd, &st) == 0 && st.st_size > c->asked_to) {
-        /* The result is ignored, because the final sync reports errors. */
-        (void)sync_file_range(c->fd, c->asked_to, st.st_size - c->asked_to,
-                              SYNC_FILE_RANGE_WRITE);
-        c->asked_to = st.st_size;
-    }
-}
-
 bool statedb_copy_step(struct statedb_copy *c, int pages, bool *done,
                        char *error, size_t error_size)
 {
+    int piece = MIN(pages, (int)(WRITEBACK_BYTES / STATEDB_PAGE_BYTES));
     int code, left;
 
     /*
@@ -99,15 +84,19 @@ bool statedb_copy_step(struct statedb_copy *c, int pages, bool *done,
      * file may have grown since the last step.
      */
     do {
-        code = sqlite3_backup_step(c->backup, pages);
+        code = sqlite3_backup_step(c->backup, piece);
         left = sqlite3_backup_remaining(c->backup);
+        if (writeback_pace(c->fd) != 0) {
+            snprintf(error, error_size, "cannot write the copy: %s",
+                     strerror(errno));
+            return false;
+        }
     } while (code == SQLITE_OK && left > c->left - pages);
     if (lockwait_is_lock(code)) {
         *done = false; /* state.db is locked; the next step tries again */
         return true;
     }
     c->left = left;
-    write_early(c);
     *done = code == SQLITE_DONE;
     if (*done) {
         code = sqlite3_backup_finish(c->backup);

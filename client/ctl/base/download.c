@@ -6,7 +6,6 @@
 #include "client/ctl/base/download.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <string.h>
 #include <sys/statvfs.h>
@@ -19,14 +18,12 @@
 #include "proto/base/backup.h"
 #include "proto/base/bytes.h"
 #include "proto/base/outfile.h"
+#include "proto/base/writeback.h"
 
 #define MIB ((uint64_t)1 << 20)
 /* A backup must leave this much space free, since a member may use the same
  * disk. On a small file system the reserve is an eighth of its size. */
 #define SPARE_BYTES (64 * MIB)
-/* The free space is checked again after each CHECK_BYTES, because other
- * programs use the disk too. */
-#define CHECK_BYTES MIB
 
 struct save {
     struct pawl *p;
@@ -78,16 +75,6 @@ static bool check_space(struct save *s, uint64_t bytes)
                 spare_bytes / MIB);
 }
 
-/* Starts writing the received data to disk. Otherwise the final sync would
- * write the whole file at once, and delay the log of a member on the same disk.
- * Errors are ignored here, because the final sync reports them. */
-static void write_early(const struct save *s)
-{
-    if (s->file.path != NULL) {
-        (void)sync_file_range(s->file.fd, 0, 0, SYNC_FILE_RANGE_WRITE);
-    }
-}
-
 /* ---- the stream ---------------------------------------------------------- */
 
 /* The last message is the SHA-256 of all that came before it. */
@@ -113,9 +100,13 @@ static bool take(void *context, const ProtobufCMessage *message)
         return fail(s, PAWL_INTERNAL,
                     "the server sent data after the end of the snapshot");
     }
+    /* Other programs use the disk too, and a member may be one of them. */
     if (s->bytes >= s->next_check) {
-        s->next_check = s->bytes + CHECK_BYTES;
-        write_early(s);
+        s->next_check = s->bytes + WRITEBACK_BYTES;
+        if (writeback_pace(s->file.fd) != 0) {
+            return fail(s, PAWL_LIMIT, "cannot write the snapshot: %s",
+                        strerror(errno));
+        }
         if (!check_space(s, m->blob.len + m->remaining_bytes)) {
             return false;
         }
