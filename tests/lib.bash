@@ -285,10 +285,10 @@ stall_syncs_of() { stall_syncs "$1" 2 && stall_reads "$@"; }         # NAME THRE
 read_waits() { [ "$(od -An -tu4 -j20 -N4 "$dir/$1.disk")" -gt 0 ]; } # NAME
 fail_reads() { poke "$1.disk" 40 QQ "$(stat -c %i "$2")" "$3"; }     # NAME FILE OFFSET
 
-# lock_state NAME: another process locks the member's state.db, until unlock_states.
+# lock_state NAME [SQL]: another process locks the member's state.db, until unlock_states.
 lock_state() {
     mkfifo "$dir/$1.sql"
-    sqlite3 -cmd '.timeout 120000' -cmd 'BEGIN IMMEDIATE' -cmd ".system touch $dir/$1.locked" \
+    sqlite3 -cmd '.timeout 120000' -cmd "${2:-BEGIN IMMEDIATE}" -cmd ".system touch $dir/$1.locked" \
         "$dir/$1.data/state.db" <>"$dir/$1.sql" &
     state_lockers+=($!)
     until_true test -e "$dir/$1.locked"

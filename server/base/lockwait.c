@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -40,6 +41,15 @@ static _Thread_local struct {
 
 /* ---- the process that holds the lock ------------------------------------- */
 
+/* On btrfs and overlayfs, stat() reports a virtual device that /proc/locks does
+ * not use. */
+static bool is_same_file(const struct stat *st, dev_t device, ino_t inode)
+{
+    return inode == st->st_ino &&
+           (device == st->st_dev ||
+            (major(device) == 0 && major(st->st_dev) == 0));
+}
+
 /*
  * The pid of another process that holds a lock in this range of bytes, or 0 if
  * /proc/locks shows none.
@@ -50,6 +60,7 @@ static int find_holder(const char *path, unsigned long long first,
     FILE *locks = fopen("/proc/locks", "re");
     char line[256];
     unsigned long long inode, from;
+    unsigned high, low; /* the major and minor number of the device */
     struct stat st;
     int pid, holder = 0;
 
@@ -58,10 +69,10 @@ static int find_holder(const char *path, unsigned long long first,
     }
     while (stat(path, &st) == 0 && holder == 0 &&
            fgets(line, sizeof(line), locks) != NULL) {
-        if (sscanf(line, "%*s %*s %*s %*s %d %*x:%*x:%llu %llu", &pid, &inode,
-                   &from) == 3 &&
-            inode == st.st_ino && pid > 0 && pid != getpid() && from >= first &&
-            from <= last) {
+        if (sscanf(line, "%*s %*s %*s %*s %d %x:%x:%llu %llu", &pid, &high,
+                   &low, &inode, &from) == 5 &&
+            is_same_file(&st, makedev(high, low), inode) && pid > 0 &&
+            pid != getpid() && from >= first && from <= last) {
             holder = pid;
         }
     }
@@ -69,8 +80,7 @@ static int find_holder(const char *path, unsigned long long first,
     return holder;
 }
 
-/* Describe the holder of the lock, such as "process 1234 (sqlite3)". */
-static void describe_holder(const char *path, char *text, size_t size)
+void lockwait_describe_holder(const char *path, char *text, size_t size)
 {
     char *shm = mem_printf("%s-shm", path), *comm;
     char name[32] = "";
@@ -101,7 +111,7 @@ static void log_wait(const char *path)
 {
     char holder[64];
 
-    describe_holder(path, holder, sizeof(holder));
+    lockwait_describe_holder(path, holder, sizeof(holder));
     log_line(LOG_WARN,
              "%s is locked by %s; waiting until the lock is released, no data "
              "is lost",

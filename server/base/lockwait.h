@@ -22,6 +22,7 @@
 #define PAWL_LOCKWAIT_H
 
 #include <stdbool.h>
+#include <stddef.h>
 
 /*
  * Call this once, after sqlite3_config(). Without it connections do not wait.
@@ -39,6 +40,10 @@ bool lockwait_is_lock(int code);
 bool lockwait_retry(const char *path, int n);
 /* This thread's wait has ended: log that, if the wait was logged. */
 void lockwait_end(void);
+
+/* Describe the process that holds a lock on the database, such as "process 1234
+ * (sqlite3)". */
+void lockwait_describe_holder(const char *path, char *text, size_t size);
 
 /* The process stops: from now on each wait ends after a second. */
 void lockwait_stop(void);

@@ -315,6 +315,7 @@ static void add_condition(const struct member_figures *mf, struct arena *arena,
     f->has_lost_files = node_has_lost_files(s->node);
     f->is_disk_stalled = node_disk_is_stalled(s->node);
     f->db_data_bytes = statedb_data_bytes(s->config.statedb);
+    f->pinned_wal_bytes = statedb_pinned_wal_bytes(s->config.statedb);
     f->scrub_pass_s = statedb_scrub_run_ms(s->config.statedb) / 1000;
     f->backup_time = mf->times.backup_s;
     f->admits_any_client = ports->admits_any_client;

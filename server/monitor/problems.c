@@ -324,6 +324,19 @@ static void check_scrub(struct checkup *c, raft_id id, const figures *f)
     }
 }
 
+static void check_reader(struct checkup *c, raft_id id, const figures *f)
+{
+    if (f->pinned_wal_bytes > 0) {
+        add(c, SEVERITY(WARNING), "reader", id,
+            TEXT("Another process is reading the state.db of %s, so its WAL "
+                 "has grown to %" PRIu64 " MB",
+                 name_of(c, id), f->pinned_wal_bytes / 1000000),
+            "The WAL grows until that read ends, and can fill the disk. End "
+            "the process that the member's log names, such as sqlite3. The "
+            "member then frees the space by itself.");
+    }
+}
+
 static void check_space(struct checkup *c, raft_id id, const figures *f)
 {
     if (node_member_is_full(c->service->node, id)) {
@@ -543,6 +556,7 @@ void problems_find(const struct service *s, struct backup_times times,
             check_flags(&c, c.members[i].id, f);
             check_links(&c, c.members[i].id, f);
             check_space(&c, c.members[i].id, f);
+            check_reader(&c, c.members[i].id, f);
             check_disk(&c, c.members[i].id, f);
             check_scrub(&c, c.members[i].id, f);
             check_lag(&c, c.members[i].id, f);

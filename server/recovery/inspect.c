@@ -139,16 +139,36 @@ struct raft_store_options inspect_log_options(const struct datadir *d)
                                        .member_id = d->member_id};
 }
 
+/* Open and close state.db, which frees the space of its WAL. A reader may have
+ * let that WAL fill the disk. Errors are reported when the state is loaded. */
+static void checkpoint_state(const struct datadir *d)
+{
+    char ignored[DATADIR_ERROR_BYTES];
+    struct statedb *db;
+
+    if (d->statedb == NULL && d->member_id != 0 && files_exist(d->state_path) &&
+        statedb_open(d->state_path, d->vfs, d->cluster_id, d->member_id, &db,
+                     ignored, sizeof(ignored)) == STATEDB_OK) {
+        statedb_close(db);
+    }
+}
+
 /* A missing raft.db is not created here, because a later start would take the
  * empty file for the log of a member that has never voted. */
 struct finding inspect_log_file(struct datadir *d)
 {
     struct raft_store_options options = inspect_log_options(d);
     char why[DATADIR_ERROR_BYTES];
+    enum raft_store_status st;
 
     options.ids_from_file = true;
     options.wal_pages = d->config.wal_pages;
-    switch (raft_store_open(&options, &d->store, why, sizeof(why))) {
+    st = raft_store_open(&options, &d->store, why, sizeof(why));
+    if (st == RAFT_STORE_FULL) {
+        checkpoint_state(d);
+        st = raft_store_open(&options, &d->store, why, sizeof(why));
+    }
+    switch (st) {
     case RAFT_STORE_OK:
         break;
     case RAFT_STORE_MISSING:

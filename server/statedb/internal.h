@@ -25,6 +25,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <stdio.h>
 
 #include "proto/base/base.h"
 #include "raft/store/sql/sql.h"
@@ -199,6 +200,13 @@ struct statedb {
     int transaction_pages; /* the approximate limit for one transaction */
     raft_index written_index; /* the applied index of the last commit */
     _Atomic raft_index checkpointed_index;
+    _Atomic uint64_t pinned_wal_bytes; /* see statedb_pinned_wal_bytes() */
+    /*
+     * The file, opened again for fallocate(); or NULL. It stays open as long as
+     * the writer, because closing it releases SQLite's locks.
+     */
+    FILE *preallocated;
+    bool preallocation_failed; /* statedb_fail() reports and clears this */
     uint64_t page_bytes;
     struct statedb_hash scrub; /* the position of the current scrub pass */
     uint64_t scrub_step_bytes; /* each step of that pass reads more than this */
@@ -350,8 +358,9 @@ void statedb_close_readers(struct reader *r);
 /* ---- rows: write.c, load.c, open.c --------------------------------------- */
 
 /*
- * Begin a transaction. If the WAL is full and cannot be checkpointed, fail
- * instead, so that the WAL does not use up the last free space.
+ * Begin a transaction. If the WAL is full and the disk has no room for its
+ * checkpoint, fail instead, so that the WAL does not use up the last free
+ * space.
  */
 bool statedb_begin(struct statedb *db);
 /* These change rows in the open transaction; false means an SQLite error. */

@@ -554,6 +554,11 @@ void statedb_close_writer(struct statedb *db)
     }
     (void)sqlite3_close(db->writer); /* the last connection checkpoints */
     db->writer = NULL;
+    if (db->preallocated != NULL) {
+        (void)fclose(db->preallocated); /* nothing was written through it */
+        db->preallocated = NULL;
+    }
+    db->pinned_wal_bytes = 0;
 }
 
 void statedb_close(struct statedb *db)

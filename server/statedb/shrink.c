@@ -90,7 +90,9 @@ enum statedb_status statedb_shrink(struct statedb *db, int64_t n_max, bool all,
          */
         st = statedb_checkpoint(db);
     }
-    if (st != STATEDB_OK || before <= keep) {
+    /* Without a checkpoint, moving pages would only make the WAL grow. */
+    if (st != STATEDB_OK || before <= keep ||
+        statedb_pinned_wal_bytes(db) > 0) {
         return st == STATEDB_LOCKED ? STATEDB_OK : st;
     }
     st = give_back(db, before - keep < n_max ? before - keep : n_max);

@@ -62,6 +62,13 @@ enum statedb_status statedb_fail(struct statedb *db, const char *doing)
     int code = sqlite3_extended_errcode(db->writer);
     enum statedb_status st = statedb_status_of(code);
 
+    if (db->preallocation_failed) {
+        db->preallocation_failed = false;
+        return statedb_fail_with(
+            db, STATEDB_FULL,
+            "cannot %s: the disk is full, and a reader prevents checkpoints",
+            doing);
+    }
     if (code == SQLITE_IOERR_SHMSIZE) {
         return statedb_fail_with(
             db, st, "cannot %s: the disk is full, so its -shm file cannot grow",

@@ -94,6 +94,9 @@ uint64_t statedb_scrubbed_ms(const struct statedb *db);
 /* For how long the current pass has run, also in earlier processes. Any
  * thread. */
 uint64_t statedb_scrub_run_ms(const struct statedb *db);
+/* Returns the size of the WAL if a reader in another process has made it grow
+ * beyond its usual size, and otherwise 0. Any thread. */
+uint64_t statedb_pinned_wal_bytes(const struct statedb *db);
 
 /* What another process needs to continue a pass. */
 struct statedb_scrub_pass {

@@ -14,11 +14,15 @@
  * no request can read a compacted revision.
  */
 
+#include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "proto/base/array.h"
+#include "server/base/files.h"
 #include "server/base/lockwait.h"
+#include "server/base/logger.h"
 #include "server/statedb/internal.h"
 
 /* The WAL may exceed its usual size by one large value. */
@@ -230,6 +234,34 @@ bool statedb_write_state(struct statedb *db, const struct changeset *c)
 
 /* ---- transactions -------------------------------------------------------- */
 
+static bool is_oversized(const struct statedb *db, int frames)
+{
+    return frames > 2 * db->wal_pages + WAL_SPARE_PAGES;
+}
+
+/* Record whether a reader has kept the last checkpoint from emptying an
+ * oversized WAL. */
+static void report_pinned_wal(struct statedb *db)
+{
+    bool is_pinned = is_oversized(db, db->wal_frames);
+    char reader[64];
+
+    if (is_pinned && db->pinned_wal_bytes == 0) {
+        lockwait_describe_holder(db->path, reader, sizeof(reader));
+        log_line(LOG_WARN,
+                 "%s: a reader in %s prevents checkpoints, so the WAL grows; "
+                 "end that process or its query",
+                 db->path, reader);
+    }
+    db->pinned_wal_bytes =
+        is_pinned ? (uint64_t)db->wal_frames * db->page_bytes : 0;
+}
+
+uint64_t statedb_pinned_wal_bytes(const struct statedb *db)
+{
+    return db->pinned_wal_bytes;
+}
+
 /*
  * Checkpoint the WAL. Returns a code of SQLite, which is SQLITE_OK if another
  * connection holds a lock.
@@ -250,14 +282,18 @@ static int checkpoint(struct statedb *db)
     statedb_wait_for_fetches(db);
 
     /* Truncate a WAL that a reader of another process has let grow. */
-    if (code == SQLITE_OK && frames == moved &&
-        frames > 2 * db->wal_pages + WAL_SPARE_PAGES) {
+    if (code == SQLITE_OK && frames == moved && is_oversized(db, frames)) {
         code = sqlite3_wal_checkpoint_v2(
             db->writer, NULL, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved);
     }
     if (code == SQLITE_OK && frames == moved) {
         db->wal_frames = 0;
         db->checkpointed_index = db->written_index;
+    } else if (code == SQLITE_OK) {
+        db->wal_frames = frames; /* an earlier process may have written them */
+    }
+    if (code == SQLITE_OK) {
+        report_pinned_wal(db);
     }
     return lockwait_is_lock(code) ? SQLITE_OK : code;
 }
@@ -305,10 +341,37 @@ static int pages_written(const struct statedb *db, bool starts_over)
     return n;
 }
 
+/*
+ * Allocate the blocks that the file needs for a checkpoint after one more
+ * transaction. While a reader prevents checkpoints, the WAL could otherwise
+ * take that space. Only a checkpoint shrinks the WAL, so the disk would stay
+ * full after the reader has ended. A file system without fallocate() is not
+ * protected.
+ */
+static bool preallocate(struct statedb *db)
+{
+    int64_t pages;
+
+    if (!sql_get_int(db->writer, "PRAGMA page_count", &pages)) {
+        return false;
+    }
+    pages += db->transaction_pages + WAL_SPARE_PAGES;
+    if (db->preallocated == NULL) {
+        db->preallocated = fopen(db->path, "r+e");
+    }
+    db->preallocation_failed =
+        db->preallocated != NULL &&
+        fallocate(fileno(db->preallocated), FALLOC_FL_KEEP_SIZE, 0,
+                  (off_t)pages * (off_t)db->page_bytes) != 0 &&
+        files_is_no_space(errno);
+    return !db->preallocation_failed;
+}
+
 bool statedb_begin(struct statedb *db)
 {
     (void)pages_written(db, true);
     return (db->wal_frames < db->wal_pages || checkpoint(db) == SQLITE_OK) &&
+           (db->wal_frames < db->wal_pages || preallocate(db)) &&
            sql_run(db->q[Q_BEGIN]);
 }
 

@@ -185,6 +185,32 @@ disk_without_a_reserve_fills() {
     must each has_all_values
 }
 
+wal_is_small() { [ "$(stat -c %s "$dir/n1.data/state.db-wal")" -lt 20000000 ]; }
+
+reader_makes_the_wal_fill_the_disk() {
+    [ "$n_members" = 1 ] || head -c 130M /dev/zero >"$dir/n1.data/ballast"
+    must lock_state n1 'BEGIN; SELECT 1 FROM state WHERE 0 * applied_index'
+    trap unlock_states EXIT
+    must put_many 700
+    must until_true prints 'reading the state.db of n1' pawlctl doctor
+    # With several btrfs volumes, /proc/locks does not identify a file.
+    [ "$fs $n_members" = 'btrfs 3' ] || must log_has 'a reader in process [0-9]+ .sqlite3.' n1
+    # In a cluster the others continue to commit, so this member may use up its reserve and exit.
+    until has_ended n1 || grep -q 'space exceeded' "$dir/put.log"; do
+        at "n$n_members" put_next
+    done
+    unlock_states
+    trap - EXIT
+    if [ "$n_members" -gt 1 ] && has_ended n1; then
+        must start n1
+    fi
+    must until_true wal_is_small
+    [ "$n_members" = 1 ] || must clear_disk n1
+    must put_many $((n + 20))
+    must each has_all_values
+    must fails prints 'reading the state.db' pawlctl doctor
+}
+
 reserve_returns_its_space() {
     local before
     must crash n1
@@ -277,6 +303,7 @@ for fs in ${FILE_SYSTEMS:-ext4 xfs btrfs}; do
         mapfile -t names < <(seq -f n%g "$n_members")
         for scenario in ${SCENARIOS:-own_data_fills_the_disk another_program_fills_the_disk
             disk_without_a_reserve_fills reserve_returns_its_space mount_is_read_only
+            reader_makes_the_wal_fill_the_disk
             another_program_takes_the_reserve btrfs_snapshot_holds_the_reserve btrfs_files_were_copied}; do
             [[ $fs == btrfs || $scenario != btrfs_* ]] || continue
             echo "$SECONDS s: $fs, cluster of $n_members: $scenario"
