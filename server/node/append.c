@@ -84,7 +84,7 @@ enum status node_append(struct node *n, const uint8_t *command, size_t size)
     raft_index index;
 
     if (node_rejects_for_space(n, command, size)) {
-        return ST_NO_SPACE;
+        return node_space_expects_transfer(n) ? NODE_TRY_LATER : ST_NO_SPACE;
     }
     switch (append_with_times(n, command, size, &index)) {
     case RAFT_OK:

@@ -14,7 +14,8 @@
  *
  * A leader rejects writes that need space (ST_NO_SPACE) if its own disk is
  * full, or if the voters with free space are not a quorum. Deletes, revokes,
- * member changes and reads are still possible.
+ * member changes and reads are still possible. If a quorum has free space, the
+ * writes first wait for the transfer.
  */
 void node_set_out_of_space(struct node *n, bool out_of_space);
 /* Returns true if the member has a full disk, and is either a voter or this
@@ -31,6 +32,8 @@ bool node_majority_has_space(const struct node *n);
 /* Must the leader reject this encoded command, because disks or the memory are
  * full? */
 bool node_rejects_for_space(struct node *n, const uint8_t *data, size_t size);
+/* Returns true if a member with free space is about to replace this leader. */
+bool node_space_expects_transfer(const struct node *n);
 /* Returns true if this member's disk is full, and it is time to transfer
  * leadership. node_space_delay_transfer() sets the time of the next attempt. */
 bool node_space_wants_transfer(const struct node *n, uint64_t now_ms);

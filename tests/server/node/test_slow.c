@@ -117,6 +117,7 @@ TEST(write_refused_for_space_is_not_a_failed_proposal)
     for (size_t i = 0; i < THREE_NODES; i++) {
         node_set_out_of_space(w->members[i].node, true);
     }
+    three_nodes_pass_ms(w, 50); /* the leader gets the reports */
     ck_assert_int_eq(three_nodes_put_at(w, follower), ST_NO_SPACE);
     ck_assert_uint_eq(figures_of(w, follower).failed_proposals, 0);
     three_nodes_isolate(w, follower, true);

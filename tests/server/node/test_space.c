@@ -50,6 +50,20 @@ TEST(F7_leader_with_a_full_disk_transfers_leadership_to_a_member_with_space)
     three_nodes_free(w);
 }
 
+TEST(F7_write_waits_for_the_transfer_if_only_the_leader_is_full,
+     .runs = THREE_NODES)
+{
+    struct three_nodes *w = three_nodes_new();
+    struct fake_write grant;
+
+    set_full(w, three_nodes_elect(w), true);
+    three_nodes_start_grant(w, (raft_id)_i + 1, &grant, 7, 60);
+    three_nodes_pass_ms(w, 3000);
+    ck_assert(grant.applied);
+    ck_assert_int_eq(grant.st, ST_OK);
+    three_nodes_free(w);
+}
+
 TEST(F7_leader_with_a_full_disk_stays_if_all_disks_are_full)
 {
     struct three_nodes *w = three_nodes_new();
@@ -131,6 +145,7 @@ TEST(F7_guards_are_removed_and_roles_deleted_with_full_disks)
     for (raft_id id = 1; id <= THREE_NODES; id++) {
         set_full(w, id, true);
     }
+    three_nodes_pass_ms(w, 50); /* the leader gets the reports */
     ck_assert_int_eq(three_nodes_apply(w, 1, &c), ST_NO_SPACE);
     guard.lock.len = 0;
     ck_assert_int_eq(three_nodes_apply(w, 1, &c), ST_OK);
