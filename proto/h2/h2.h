@@ -283,6 +283,12 @@ struct h2_config {
     size_t header_bytes_max;
     bool shares_input, has_large_window; /* see struct rpc_limits */
     bool is_one_of_many; /* server: its address has many new connections */
+    /*
+     * Server: send nothing to grpc-go until the drain. That library then treats
+     * the connection as not ready: it uses other servers, or waits for this
+     * one.
+     */
+    bool is_starting;
     uint64_t ping_interval_ms, ping_timeout_ms;
     /*
      * The time limit for the handshake, including TLS. On a server it lasts

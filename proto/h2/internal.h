@@ -158,6 +158,8 @@ bool h2_is_backed_up(const struct h2 *c);
 
 /* ---- ping.c -------------------------------------------------------------- */
 
+/* Returns true while the output is withheld because of config.is_starting. */
+bool h2_is_withheld(const struct h2 *c);
 void h2_start_keepalive(struct h2 *c);
 /* Send a ping, unless nothing has arrived since the previous ping. */
 void h2_probe(struct h2 *c);

@@ -6,6 +6,19 @@
 
 #include "proto/h2/internal.h"
 
+/*
+ * grpc-go waits for the server's SETTINGS before its first request, and does
+ * not disable server push. A client that does either differently, such as
+ * libpawl, gets responses.
+ */
+bool h2_is_withheld(const struct h2 *c)
+{
+    return c->config.is_starting && !c->draining && c->session != NULL &&
+           c->input.last_opened == 0 &&
+           nghttp2_session_get_remote_settings(
+               c->session, NGHTTP2_SETTINGS_ENABLE_PUSH) != 0;
+}
+
 void h2_start_keepalive(struct h2 *c)
 {
     timer_cancel(&c->timer);
@@ -57,6 +70,8 @@ uint64_t h2_round_trip_us(struct h2 *c)
 
 void h2_drain(struct h2 *c)
 {
+    bool was_withheld = h2_is_withheld(c);
+
     if (c->draining) {
         return;
     }
@@ -68,6 +83,10 @@ void h2_drain(struct h2 *c)
     }
     if (c->session == NULL) {
         c->close_reason = "drained";
+        return;
+    }
+    if (was_withheld) {
+        h2_finish_drain(c); /* no request is on its way */
         return;
     }
     (void)nghttp2_submit_shutdown_notice(c->session);

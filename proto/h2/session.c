@@ -458,7 +458,7 @@ ssize_t h2_gather(struct h2 *c, uint8_t *out, size_t size_max)
     if (c->http1 != NULL) {
         return (ssize_t)c->config.http1->gather(c, out);
     }
-    while (c->session != NULL && n < size_max) {
+    while (c->session != NULL && !h2_is_withheld(c) && n < size_max) {
         const uint8_t *data;
         ssize_t size = nghttp2_session_mem_send(c->session, &data);
 

@@ -156,13 +156,6 @@ static bool is_reserved(struct slice name)
            SLICE_IS(name, "grpc-message-type");
 }
 
-/* user-agent is kept only for the callback of rpc_server_set_starting(). */
-static bool is_metadata(const struct rpc_call *c, struct slice name)
-{
-    return !is_reserved(name) || (c->connection->server->starting != NULL &&
-                                  SLICE_IS(name, "user-agent"));
-}
-
 /*
  * Store a header of HTTP/1. As in etcd, "Grpc-Metadata-" may precede the name
  * of metadata. That prefix is not removed from Host, Origin or Sec-Fetch-Site,
@@ -215,7 +208,7 @@ static void on_header(struct h2_stream *stream, struct slice name,
     } else if (SLICE_IS(name, "grpc-encoding") &&
                !SLICE_IS(value, "identity")) {
         c->encoding = arena_copy_slice(&c->arena, value);
-    } else if (name.size > 0 && is_metadata(c, name)) {
+    } else if (name.size > 0 && !is_reserved(name)) {
         add_metadata(c, name, value);
     }
 }
@@ -278,7 +271,7 @@ static void refuse_path(struct rpc_call *c)
     }
     path = keep_text(c, c->path);
     if (c->connection->server->starting != NULL) {
-        refuse_with(c, ST_STARTING, c->connection->server->starting(c, path));
+        refuse_with(c, ST_STARTING, c->connection->server->starting(c));
         return;
     }
     service_size = (int)last - 2;
@@ -341,8 +334,7 @@ static void open_call(struct rpc_call *c)
         call_set_deadline(c, c->deadline_ms);
     }
     if (server_should_admit(c) && !server_admit(c)) {
-        /* Only after this text does etcd's Go client repeat a write. */
-        call_abort(c, GRPC_UNAVAILABLE, "there is no connection available");
+        call_abort(c, GRPC_UNAVAILABLE, "pawl: too many client connections");
     } else if (m->client_streams && may_pass(c, NULL)) {
         c->started = true;
         if (m->on_open != NULL) {
@@ -651,5 +643,5 @@ const ProtobufCMessage *rpc_call_request(const struct rpc_call *c)
 
 const struct rpc_method *rpc_call_method(const struct rpc_call *c)
 {
-    return c->entry->method;
+    return c->entry != NULL ? c->entry->method : NULL;
 }

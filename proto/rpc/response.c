@@ -41,9 +41,14 @@ static size_t add_text(struct rpc_call *c, struct h2_header *trailer,
     return 1;
 }
 
+static enum rpc_outcome outcome_of(const struct rpc_call *c)
+{
+    return c->started ? c->outcome : RPC_OUTCOME_NOT_APPLIED;
+}
+
 const char *server_call_outcome(const struct rpc_call *c)
 {
-    return call_outcome_text(c->started ? c->outcome : RPC_OUTCOME_NOT_APPLIED);
+    return call_outcome_text(outcome_of(c));
 }
 
 /*
@@ -57,6 +62,9 @@ static size_t make_trailers(struct rpc_call *c, struct h2_header *trailers,
     size_t n = 1;
     const char *detail = c->detail;
 
+    if (code == GRPC_UNAVAILABLE && s->unavailable_text != NULL) {
+        text = s->unavailable_text(c, c->status, outcome_of(c), text);
+    }
     trailers[0] =
         (struct h2_header){SLICE_LITERAL("grpc-status"), status_digits(code)};
     n += add_text(c, trailers + n, SLICE_LITERAL("grpc-message"), text);

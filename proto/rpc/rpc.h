@@ -230,12 +230,22 @@ void rpc_server_add(struct rpc_server *s, const struct rpc_method *methods,
 /*
  * Mark the process as not ready. Then a call of an unknown method ends with
  * UNAVAILABLE, so that the client tries another server, and not with
- * UNIMPLEMENTED. text() returns the error for such a call, whose metadata
- * includes user-agent.
+ * UNIMPLEMENTED. text() returns the error for such a call. Connections of
+ * grpc-go are not completed: see is_starting in struct h2_config.
  */
 void rpc_server_set_starting(struct rpc_server *s,
-                             const char *(*text)(struct rpc_call *c,
-                                                 const char *path));
+                             const char *(*text)(struct rpc_call *c));
+/*
+ * The callback returns the text to send when a gRPC call ends with UNAVAILABLE.
+ * st is ST_OK if the error has no name. While the process is starting,
+ * rpc_call_method() returns NULL.
+ */
+typedef const char *rpc_unavailable_text(const struct rpc_call *c,
+                                         enum status st,
+                                         enum rpc_outcome outcome,
+                                         const char *text);
+void rpc_server_on_unavailable(struct rpc_server *s,
+                               rpc_unavailable_text *text);
 /* interceptor is borrowed. Call this before the first connection. */
 void rpc_server_set_interceptor(struct rpc_server *s,
                                 const struct rpc_interceptor *interceptor,

@@ -44,10 +44,14 @@ void rpc_server_set_interceptor(struct rpc_server *s,
 }
 
 void rpc_server_set_starting(struct rpc_server *s,
-                             const char *(*text)(struct rpc_call *c,
-                                                 const char *path))
+                             const char *(*text)(struct rpc_call *c))
 {
     s->starting = text;
+}
+
+void rpc_server_on_unavailable(struct rpc_server *s, rpc_unavailable_text *text)
+{
+    s->unavailable_text = text;
 }
 
 void rpc_server_set_detail(struct rpc_server *s,
@@ -172,6 +176,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     struct h2_config config = {
         .events = &s->events,
         .tls = tls,
+        .is_starting = s->starting != NULL,
         .after_io = {server_keep_limit, s},
         .counts_socket = s->main->limits.counts_sockets,
         .traffic = &s->figures.traffic,

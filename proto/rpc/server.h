@@ -93,8 +93,9 @@ struct rpc_server {
     void *slow_context;
     uint64_t slow_ms;
     /* See rpc_server_set_starting(); NULL once the process is ready. */
-    const char *(*starting)(struct rpc_call *c, const char *path);
-    const char *(*detail)(void *context); /* NULL: not set */
+    const char *(*starting)(struct rpc_call *c);
+    rpc_unavailable_text *unavailable_text; /* NULL: not set */
+    const char *(*detail)(void *context);   /* NULL: not set */
     void *detail_context;
     bool draining;
     void (*on_drained)(void *context);

@@ -12,6 +12,7 @@
 #include "server/node/apply.h"
 #include "server/peers/quorum.h"
 #include "server/request/heartbeat.h"
+#include "server/request/redirect.h"
 
 #define TOUCH_MS 20000
 
@@ -140,6 +141,7 @@ void api_serve(struct api *api, struct rpc_server *server)
     struct service *s = &api->service;
 
     s->server = server;
+    rpc_server_on_unavailable(server, redirect_text);
     if (s->parts->quorum != NULL) {
         rpc_server_set_detail(server, quorum_detail, s->parts->quorum);
     }

@@ -15,6 +15,7 @@
 #include "server/base/startup.h"
 #include "server/base/worker.h"
 #include "server/daemon/connections.h"
+#include "server/request/redirect.h"
 
 /* Connections are accepted only after this time. Most starts are shorter, so
  * their clients wait in the kernel's queue and get no error. */
@@ -66,28 +67,8 @@ static void exit_if_signaled(void)
 
 /* ---- clients ------------------------------------------------------------- */
 
-static bool is_go_client(const struct rpc_call *c)
+static const char *refusal_text(struct rpc_call *c)
 {
-    static const char name[] = "grpc-go/";
-    struct slice agent;
-
-    return rpc_call_metadata(c, "user-agent", &agent) &&
-           memmem(agent.data, agent.size, name, strlen(name)) != NULL;
-}
-
-/*
- * Returns the error for a call during the start. etcd's Go client spreads its
- * calls over all members that accept a connection. After UNAVAILABLE it repeats
- * a read at the next member, but it repeats a write only if the error has
- * exactly the text below. With any other text, some writes would fail whenever
- * a member restarts.
- */
-static const char *refusal_text(struct rpc_call *c, const char *path)
-{
-    if (is_go_client(c) && strstr(path, ".Maintenance/") == NULL &&
-        strstr(path, ".KV/Range") == NULL) {
-        return "there is no connection available";
-    }
     return arena_printf(rpc_call_arena(c), "pawl: not applied: %s",
                         startup_text().text);
 }
@@ -203,6 +184,7 @@ static void take_over(struct waiting *w, size_t i,
             : connections_new_metrics_server(w->loop, w->servers[0], limits);
 
     rpc_server_set_starting(s, refusal_text);
+    rpc_server_on_unavailable(s, redirect_text);
     rpc_server_on_rejected(s, connections_log_rejected, &w->rejected);
     rpc_server_share_ports(s, port->server);
     rpc_server_set_accepting(s, false);

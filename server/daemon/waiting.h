@@ -4,7 +4,8 @@
  * During a start the main thread waits for disks, for minutes if state.db is
  * large. So another thread accepts the connections, with an event loop and
  * servers of its own. These have no methods and no access to the state: /livez
- * succeeds, and all else fails with startup_text().
+ * succeeds, and all else fails with startup_text(). etcd's Go client waits
+ * instead: see rpc_server_set_starting().
  *
  * SIGINT and SIGTERM end the process at once, with status 0. A start may be
  * interrupted at any point, as by a crash. Main thread.

@@ -15,6 +15,7 @@
 #include "server/audit/audit.h"
 #include "server/node/recovery.h"
 #include "server/request/method.h"
+#include "server/request/redirect.h"
 #include "server/request/write.h"
 #include "server/state/access.h"
 
@@ -267,7 +268,7 @@ static enum rpc_verdict hold(struct authorizer *a, struct rpc_call *c,
     h->authorizer = a;
     h->call = c;
     h->read.done = read_index_reached;
-    h->read.give_up_ms = service_give_up_ms(c);
+    h->read.give_up_ms = redirect_give_up_ms(c);
     g->held = &h->read;
     node_read(a->service->node, &h->read);
     return RPC_HOLD;

@@ -4,6 +4,7 @@
 #include "server/request/read.h"
 
 #include "server/request/caller.h"
+#include "server/request/redirect.h"
 
 /* A call that waits until it may read. In the call's arena. */
 struct read_call {
@@ -45,7 +46,7 @@ static struct node_read *read_call_new(struct rpc_call *c, const void *request,
     ASSERT(!rpc_call_method(c)->client_streams);
     rc->context.cancel = cancel_read;
     rc->read.done = read_done;
-    rc->read.give_up_ms = service_give_up_ms(c);
+    rc->read.give_up_ms = redirect_give_up_ms(c);
     rc->call = c;
     rc->request = request;
     rc->serve = serve;

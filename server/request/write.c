@@ -10,6 +10,7 @@
 #include "server/node/proposal.h"
 #include "server/request/admit.h"
 #include "server/request/caller.h"
+#include "server/request/redirect.h"
 
 /* A call that waits until its command is applied. In the call's arena. */
 struct write_call {
@@ -205,7 +206,7 @@ static struct write_call *write_call_new(struct rpc_call *c,
 
     w->context = (struct call_context){cancel_write, .is_decided = true};
     w->proposal.done = write_done;
-    w->proposal.give_up_ms = service_give_up_ms(c);
+    w->proposal.give_up_ms = redirect_give_up_ms(c);
     w->call = c;
     w->admission = *a;
     w->user = caller_subject(c).user;

@@ -189,9 +189,9 @@ TEST(unknown_names_are_unimplemented, .runs = 6)
     ck_assert_str_eq(r.text, rows[_i][1]);
 }
 
-static const char *starting_text(struct rpc_call *c, const char *path)
+static const char *starting_text(struct rpc_call *c)
 {
-    return arena_printf(rpc_call_arena(c), "starting: %s", path);
+    return arena_printf(rpc_call_arena(c), "starting");
 }
 
 TEST(unknown_names_are_unavailable_while_services_are_added)
@@ -199,7 +199,7 @@ TEST(unknown_names_are_unavailable_while_services_are_added)
     rpc_server_set_starting(w.server, starting_text);
     world_unary(&w, &r, "/test.Other/Echo", "x", 0);
     ck_assert_int_eq(r.code, GRPC_UNAVAILABLE);
-    ck_assert_str_eq(r.text, "starting: /test.Other/Echo");
+    ck_assert_str_eq(r.text, "starting");
     result_release(&r);
     memset(&r, 0, sizeof(r));
     rpc_server_set_starting(w.server, NULL);
@@ -707,7 +707,7 @@ TEST(calls_of_clients_beyond_the_limit_are_refused)
     w.channel = world_channel(&w, w.address);
     world_unary(&w, &got, "/test.T/Echo", "x", 0);
     ck_assert_int_eq(got.code, GRPC_UNAVAILABLE);
-    ck_assert_str_eq(got.text, "there is no connection available");
+    ck_assert_str_eq(got.text, "pawl: too many client connections");
     rpc_channel_free(first);
     world_until(&w, ({
         struct rpc_figures f;

@@ -78,6 +78,23 @@ TEST(E5_stream_lasts_until_its_member_lags, .runs = ARRAY_LENGTH(streams))
     ck_assert_int_eq(c.n_messages, n_messages);
 }
 
+TEST(go_client_is_redirected_unless_its_write_was_forwarded)
+{
+    const char *put = "/etcdserverpb.KV/Put", *request = "{\"key\":<a>}";
+    struct call forwarded, refused;
+
+    pass_ms(1000);
+    leader_commit++;
+    start_with(&forwarded, "client-api-version", put, request);
+    pass_ms(STALE_MS);
+    start_with(&refused, "client-api-version", put, request);
+    ck_assert_int_eq(refused.code, GRPC_UNAVAILABLE);
+    ck_assert_str_eq(refused.text, "there is no connection available");
+    pass_ms(STALE_MS + 500);
+    ck_assert_int_eq(call_wait(&forwarded), GRPC_UNAVAILABLE);
+    ck_assert_str_eq(forwarded.text, status_text(ST_TIMEOUT));
+}
+
 TEST(stream_without_hasleader_goes_on_while_others_are_refused)
 {
     struct call with, without;

@@ -1034,6 +1034,13 @@ const ProtobufCMessage *rpc_call_request(const struct rpc_call *c)
 }
 
 /* Texts for log lines, which are not used here. */
+/* No simulated client is etcd's Go client. */
+void rpc_server_on_unavailable(struct rpc_server *s, rpc_unavailable_text *text)
+{
+    (void)s;
+    (void)text;
+}
+
 void rpc_server_set_detail(struct rpc_server *s,
                            const char *(*detail)(void *context), void *context)
 {

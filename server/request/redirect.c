@@ -1,0 +1,90 @@
+/*
+ * redirect.c - see redirect.h.
+ */
+#include "server/request/redirect.h"
+
+#include <string.h>
+
+#include "proto/base/bytes.h"
+#include "server/node/read.h"
+
+#define RETRY_TEXT "there is no connection available"
+
+/*
+ * A call waits this long for a leader. If it failed at once, and no member had
+ * a leader, the client would use up its attempts before an election ends.
+ */
+#define LEADER_WAIT_MS 100
+
+static bool is_redirectable(const struct rpc_call *c)
+{
+    const struct rpc_method *m = rpc_call_method(c);
+    struct slice value;
+
+    /* The client's retry interceptor adds this metadata. */
+    if (!rpc_call_metadata(c, "client-api-version", &value)) {
+        return false;
+    }
+    /* A starting member has no methods. A maintenance call is meant for one
+     * particular member. */
+    return m == NULL || (!m->client_streams && !m->server_streams &&
+                         strstr(m->path, ".Maintenance/") == NULL);
+}
+
+/* With WithRequireLeader(), a program asks to see the error "no leader". */
+static bool requires_leader(const struct rpc_call *c)
+{
+    struct slice value;
+
+    return rpc_call_metadata(c, "hasleader", &value) && slice_is(value, "true");
+}
+
+static bool keeps_its_text(const struct rpc_call *c, enum status st)
+{
+    const struct rpc_method *m = rpc_call_method(c);
+    /* The client retries a Range after any text. */
+    bool is_range =
+        m != NULL && m->request == &etcdserverpb__range_request__descriptor;
+    bool is_about_the_cluster =
+        st == ST_TOO_MANY_REQUESTS || st == ST_UNHEALTHY;
+
+    return is_range || is_about_the_cluster ||
+           (st == ST_NO_LEADER && requires_leader(c));
+}
+
+const char *redirect_text(const struct rpc_call *c, enum status st,
+                          enum rpc_outcome outcome, const char *text)
+{
+    /* Only writes have an outcome. */
+    bool had_no_effect =
+        outcome == RPC_OUTCOME_NOT_APPLIED || outcome == RPC_OUTCOME_NONE;
+
+    return had_no_effect && is_redirectable(c) && !keeps_its_text(c, st)
+               ? RETRY_TEXT
+               : text;
+}
+
+bool redirect_is_due(struct rpc_call *c)
+{
+    const struct service *s = service_of(c);
+
+    if (!is_redirectable(c)) {
+        return false;
+    }
+    node_stay_current(s->node); /* otherwise it would not notice that it lags */
+    return service_is_joining(s) ||
+           node_check_stale(s->node) == ST_NOT_CAUGHT_UP;
+}
+
+uint64_t redirect_give_up_ms(struct rpc_call *c)
+{
+    struct node *node = service_of(c)->node;
+    uint64_t usual_ms = service_give_up_ms(c), soon_ms;
+
+    if (raft_leader(node_raft(node)) != 0 || !is_redirectable(c) ||
+        requires_leader(c)) {
+        return usual_ms;
+    }
+    soon_ms = node_now_ms(node) + LEADER_WAIT_MS;
+    return usual_ms != 0 ? MIN(usual_ms, soon_ms) : soon_ms;
+}
