@@ -13,6 +13,7 @@
 #include "server/node/lease.h"
 #include "server/request/caller.h"
 #include "server/request/read.h"
+#include "server/request/redirect.h"
 #include "server/request/response.h"
 #include "server/request/write.h"
 
@@ -409,7 +410,7 @@ static void on_time_to_live(struct rpc_call *c, const void *m)
     t->query.id = rq->id;
     /* The TTL is new, so the permission to see it must not be old. */
     t->query.needs_current = auth_is_enabled(service_auth(c));
-    t->query.read.give_up_ms = service_give_up_ms(c);
+    t->query.read.give_up_ms = redirect_give_up_ms(c);
     t->query.done = time_to_live_done;
     rpc_call_set_context(c, t);
     node_lease_query(service_of(c)->node, &t->query);

@@ -48,6 +48,7 @@
 #include "server/request/admit.h"
 #include "server/request/caller.h"
 #include "server/request/read.h"
+#include "server/request/redirect.h"
 #include "server/request/write.h"
 
 #define ETCD_TTL_S 60
@@ -479,6 +480,7 @@ static void leave(struct waiter *w)
     release.revoke_lease = w->created_lease;
     cmd->by_member = true;
     w->proposal.is_bulk = false;
+    w->proposal.redirect_ms = 0;
     w->proposal.done = release_applied;
     node_propose(w->owner->service->node, &w->proposal, cmd, &w->arena, true);
 }
@@ -905,7 +907,7 @@ void waiter_start(struct waiters *ws, struct rpc_call *c,
     w->proposal.is_bulk = options->value.size > s->config.bulk_bytes;
     w->proposal.writer = w->memory;
     w->proposal.done = acquire_applied;
-    w->proposal.give_up_ms = service_give_up_ms(c);
+    redirect_set_limits(c, &w->proposal);
     rpc_call_set_context(c, w);
     /* The outcome stays unknown while the call waits for the lock. */
     rpc_call_set_outcome(c, RPC_OUTCOME_UNKNOWN);

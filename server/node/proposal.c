@@ -12,6 +12,7 @@
 #include "server/node/internal.h"
 #include "server/node/level.h"
 #include "server/node/member.h"
+#include "server/node/read.h"
 #include "server/node/recovery.h"
 #include "server/node/state.h"
 
@@ -304,6 +305,14 @@ static void forward_proposal(struct node *n, struct node_proposal *p,
     n->env.forward(n->env.context, leader, &item);
 }
 
+/* Should p wait, and end at its redirect_ms? Once it is sent, it may be
+ * applied, so the client could no longer retry it elsewhere. */
+static bool awaits_redirect(const struct node *n, const struct node_proposal *p)
+{
+    return p->redirect_ms != 0 && !node_proposal_is_sent(p) &&
+           (raft_leader(n->raft) == 0 || node_check_stale(n) != ST_OK);
+}
+
 /* Append p to the log, or forward it to the leader. Returns ST_OK if p was
  * sent, NODE_TRY_LATER if it has to wait, or the reason why it is rejected. */
 static enum status try_propose(struct node *n, struct node_proposal *p)
@@ -333,7 +342,7 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
         !node_command_is_by_member(p->data, p->size)) {
         return ST_NOT_CAUGHT_UP;
     }
-    if (leader == 0 || n->in_ready) {
+    if (leader == 0 || n->in_ready || awaits_redirect(n, p)) {
         return NODE_TRY_LATER;
     }
     if (!node_may_use_level(n, p->level)) {
@@ -515,7 +524,8 @@ void node_proposals_restored(struct node *n)
 
 /* ---- deadlines and shutdown ---------------------------------------------- */
 
-static bool is_overdue(const struct node_proposal *p, uint64_t now_ms)
+static bool is_overdue(const struct node *n, const struct node_proposal *p,
+                       uint64_t now_ms)
 {
     bool waits = !node_proposal_is_sent(p);
 
@@ -523,12 +533,16 @@ static bool is_overdue(const struct node_proposal *p, uint64_t now_ms)
         return !waits && p->lost_ms <= now_ms;
     }
     return p->deadline_ms <= now_ms ||
-           (waits && p->give_up_ms != 0 && p->give_up_ms <= now_ms);
+           (waits && p->give_up_ms != 0 && p->give_up_ms <= now_ms) ||
+           (awaits_redirect(n, p) && p->redirect_ms <= now_ms);
 }
 
 static enum status overdue_status(const struct node *n,
                                   const struct node_proposal *p)
 {
+    if (awaits_redirect(n, p) && raft_leader(n->raft) != 0) {
+        return ST_NOT_CAUGHT_UP;
+    }
     if (p->state == PROPOSAL_QUEUED && raft_leader(n->raft) != 0) {
         return ST_TOO_MANY_REQUESTS;
     }
@@ -551,7 +565,7 @@ static bool expire_one(struct node *n, struct proposal_list *list,
 
     TAILQ_FOREACH(p, list, link)
     {
-        if (is_overdue(p, now_ms) &&
+        if (is_overdue(n, p, now_ms) &&
             (in_progress == NULL || p != proposal_of(n, in_progress))) {
             end_proposal(n, p, overdue_status(n, p), NULL);
             return true;

@@ -62,6 +62,9 @@ struct node_proposal {
                  const struct applied *result);
     /* If not 0, a proposal that has not been sent by this time ends early. */
     uint64_t give_up_ms;
+    /* If not 0, the client can retry at another member. The proposal then waits
+     * while this member has no leader or is stale, but only until this time. */
+    uint64_t redirect_ms;
 
     /*
      * True for a bulk proposal: a costly write, or one of many from its

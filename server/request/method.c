@@ -5,7 +5,6 @@
 
 #include "server/request/caller.h"
 #include "server/request/read.h"
-#include "server/request/redirect.h"
 #include "server/state/access.h"
 
 void method_add_table(const struct method_table *t, struct service_binding *b)
@@ -64,9 +63,6 @@ enum status method_check_kind(struct rpc_call *c,
     /* etcd's Go client repeats a unary call at another member after the error
      * of a learner. But it opens a watch again only after UNAVAILABLE. */
     if (is_stream(m) && service_is_joining(service_of(c))) {
-        return ST_NOT_CAUGHT_UP;
-    }
-    if (is_write(m) && redirect_is_due(c)) {
         return ST_NOT_CAUGHT_UP;
     }
     return method_check_member(c);

@@ -10,12 +10,6 @@
 
 #define RETRY_TEXT "there is no connection available"
 
-/*
- * A call waits this long for a leader. If it failed at once, and no member had
- * a leader, the client would use up its attempts before an election ends.
- */
-#define LEADER_WAIT_MS 100
-
 static bool is_redirectable(const struct rpc_call *c)
 {
     const struct rpc_method *m = rpc_call_method(c);
@@ -64,16 +58,25 @@ const char *redirect_text(const struct rpc_call *c, enum status st,
                : text;
 }
 
-bool redirect_is_due(struct rpc_call *c)
+/*
+ * A call waits a tenth of an election timeout for this member to recover. If it
+ * failed at once, and no member had a leader, the client would use up its
+ * attempts before an election ends.
+ */
+static uint64_t redirect_ms(const struct service *s)
+{
+    return node_now_ms(s->node) + s->config.election_ms / 10;
+}
+
+void redirect_set_limits(struct rpc_call *c, struct node_proposal *p)
 {
     const struct service *s = service_of(c);
 
-    if (!is_redirectable(c)) {
-        return false;
+    p->give_up_ms = service_give_up_ms(c);
+    if (is_redirectable(c)) {
+        node_stay_current(s->node); /* or it would not notice that it lags */
+        p->redirect_ms = redirect_ms(s);
     }
-    node_stay_current(s->node); /* otherwise it would not notice that it lags */
-    return service_is_joining(s) ||
-           node_check_stale(s->node) == ST_NOT_CAUGHT_UP;
 }
 
 uint64_t redirect_give_up_ms(struct rpc_call *c)
@@ -85,6 +88,6 @@ uint64_t redirect_give_up_ms(struct rpc_call *c)
         requires_leader(c)) {
         return usual_ms;
     }
-    soon_ms = node_now_ms(node) + LEADER_WAIT_MS;
+    soon_ms = redirect_ms(service_of(c));
     return usual_ms != 0 ? MIN(usual_ms, soon_ms) : soon_ms;
 }

@@ -12,21 +12,18 @@
 #ifndef PAWL_REDIRECT_H
 #define PAWL_REDIRECT_H
 
+#include "server/node/proposal.h"
 #include "server/request/service.h"
 
 /* This is the callback for rpc_server_on_unavailable(). */
 const char *redirect_text(const struct rpc_call *c, enum status st,
                           enum rpc_outcome outcome, const char *text);
 
-/*
- * Returns true if the client should send this write to another member, because
- * this one is joining or lags. Once a write is proposed it is too late for
- * that.
- */
-bool redirect_is_due(struct rpc_call *c);
+/* Set give_up_ms and redirect_ms of the call's proposal. */
+void redirect_set_limits(struct rpc_call *c, struct node_proposal *p);
 
-/* Like service_give_up_ms(), but earlier if this member has no leader and the
- * client can try another member. */
+/* The give_up_ms of a read. It is earlier than service_give_up_ms() if this
+ * member has no leader and the client can try another member. */
 uint64_t redirect_give_up_ms(struct rpc_call *c);
 
 #endif

@@ -206,7 +206,7 @@ static struct write_call *write_call_new(struct rpc_call *c,
 
     w->context = (struct call_context){cancel_write, .is_decided = true};
     w->proposal.done = write_done;
-    w->proposal.give_up_ms = redirect_give_up_ms(c);
+    redirect_set_limits(c, &w->proposal);
     w->call = c;
     w->admission = *a;
     w->user = caller_subject(c).user;

@@ -88,7 +88,9 @@ TEST(go_client_is_redirected_unless_its_write_was_forwarded)
     start_with(&forwarded, "client-api-version", put, request);
     pass_ms(STALE_MS);
     start_with(&refused, "client-api-version", put, request);
-    ck_assert_int_eq(refused.code, GRPC_UNAVAILABLE);
+    ck_assert(!refused.closed); /* the client has only 100 attempts */
+    pass_ms(100);
+    ck_assert_int_eq(call_wait(&refused), GRPC_UNAVAILABLE);
     ck_assert_str_eq(refused.text, "there is no connection available");
     pass_ms(STALE_MS + 500);
     ck_assert_int_eq(call_wait(&forwarded), GRPC_UNAVAILABLE);

@@ -99,6 +99,23 @@ TEST(E5_follower_whose_disk_hangs_is_stale_until_it_has_caught_up)
     ck_assert_int_eq(node_check_stale(node_of(follower)), ST_OK);
 }
 
+TEST(redirectable_write_keeps_waiting_once_there_is_a_leader)
+{
+    struct fake_write grant;
+
+    /* The leader accepts no proposal until its transfer has timed out. */
+    three_nodes_isolate(w, follower, true);
+    ck_assert_int_eq(raft_transfer(node_raft(node_of(leader)), follower),
+                     RAFT_OK);
+    fake_write_init(&grant);
+    grant.proposal.redirect_ms = w->now_ms + 100;
+    node_propose(node_of(leader), &grant.proposal,
+                 GRANT_COMMAND(.id = 7, .ttl = 60), &grant.arena, false);
+    pass_with_clients(1500);
+    ck_assert_int_eq(grant.done, 1);
+    ck_assert_int_eq(grant.st, ST_OK);
+}
+
 /* Each message to or from the follower takes 450 ms, so a read index takes
  * longer than the time between two probes. */
 TEST(distant_follower_stays_current)
