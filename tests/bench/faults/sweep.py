@@ -141,7 +141,7 @@ def main():
         default=[results.select(fault) for fault in FAULTS],
         help=f"FAULT[/TARGET[/ELECTION_TIMEOUT_S[/LEVEL]]]; the faults are {', '.join(FAULTS)}",
     )
-    parser.add_argument("--jobs", type=int, default=4, help="points to measure at the same time")
+    parser.add_argument("--jobs", type=int, default=6, help="points to measure at the same time")
     parser.add_argument(
         "--output", type=Path, default="build/bench/faults", help="directory of the results"
     )
