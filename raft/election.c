@@ -391,7 +391,7 @@ static bool gives_way_to(const struct raft *r, raft_id rival)
  */
 static bool is_syncing_vote(const struct raft *r)
 {
-    return is_failing_over(r) && raft_vote_batch(r) > r->log.stable_batch;
+    return r->leader_id == 0 && raft_vote_batch(r) > r->log.stable_batch;
 }
 
 /*
