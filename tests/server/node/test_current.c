@@ -117,7 +117,9 @@ TEST(redirectable_write_keeps_waiting_once_there_is_a_leader)
 }
 
 /* Each message to or from the follower takes 450 ms, so a read index takes
- * longer than the time between two probes. */
+ * longer than the time between two probes. The test delivers messages in
+ * bursts, whereas a distant link delivers heartbeats steadily, so it reports
+ * those itself. */
 TEST(distant_follower_stays_current)
 {
     for (int i = 0; i < 20; i++) {
@@ -125,6 +127,7 @@ TEST(distant_follower_stays_current)
             node_stay_current(node_of(follower));
             three_nodes_pass_tick(w);
             for (raft_id id = 1; id <= THREE_NODES; id++) {
+                raft_report_receiving(node_raft(node_of(id)), leader);
                 (void)node_round(node_of(id));
             }
             ck_assert(node_is_current(node_of(follower)));
