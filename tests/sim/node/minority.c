@@ -10,11 +10,12 @@
 
 /*
  * The bound allows for two failovers, because a cluster of five may lose the
- * successor too. It is well below the election timeout and the longest fault,
- * so a request that waits for either of them violates it.
+ * successor too. It is well below the long election timeout and the longest
+ * fault, so a request that waits for either of them violates it.
  */
 #define BOUND_US 2000000
-#define ELECTION_US 5000000
+#define LONG_ELECTION_US 5000000
+#define DEFAULT_ELECTION_US 1000000
 #define SLOW_BATCH_MAX_US 4000000
 #define SLOW_PERIOD_MAX_US 12000000
 
@@ -41,11 +42,11 @@ void minority_draw(struct run_options *o)
         .fault_every_us = 1000000,
         .tick_us = TICK_US,
         .slowdown = 1,
-        .raft = {.heartbeat_ticks = 2, .election_ticks = ELECTION_US / TICK_US},
+        .raft = {.heartbeat_ticks = 2,
+                 .election_ticks = LONG_ELECTION_US / TICK_US},
         .net = {.delay_min_us = 100, .delay_max_us = 2000},
         .disk_min_us = 1000,
         .disk_max_us = 20000,
-        .disk_stall_elections = 5,
         .think_us = 200000,
         .client_timeout_us = 3 * BOUND_US,
         .request_timeout_ms = 7000,
@@ -62,6 +63,10 @@ void minority_draw(struct run_options *o)
         .n_locks = drawn.n_locks,
     };
     o->n_places = o->n_nodes;
+    /* A lock waiter queries the leader only after two election timeouts. */
+    if (rng_below(&g, 2)) {
+        o->raft.election_ticks = DEFAULT_ELECTION_US / TICK_US;
+    }
 }
 
 /* ---- faults -------------------------------------------------------------- */
