@@ -195,8 +195,8 @@ reader_makes_the_wal_fill_the_disk() {
     must until_true prints 'reading the state.db of n1' pawlctl doctor
     # With several btrfs volumes, /proc/locks does not identify a file.
     [ "$fs $n_members" = 'btrfs 3' ] || must log_has 'a reader in process [0-9]+ .sqlite3.' n1
-    # In a cluster the others continue to commit, so this member may use up its reserve and exit.
-    until has_ended n1 || grep -q 'space exceeded' "$dir/put.log"; do
+    # In a cluster the others continue to commit, so this member uses up its reserve. It then exits or stalls.
+    until has_ended n1 || log_has 'disk is stalled' n1 || grep -q 'space exceeded' "$dir/put.log"; do
         at "n$n_members" put_next
     done
     unlock_states
