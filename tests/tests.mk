@@ -31,7 +31,7 @@ E2E_PRELOADS := $(patsubst %.c,$(B)/%.so,$(wildcard tests/e2e/preload/*.c))
 E2E_PROGRAMS := $(patsubst %.c,$(B)/%,$(call test_files,e2e,c))
 E2E_TESTS := $(E2E_PROGRAMS) $(call test_files,e2e,sh)
 # Most end-to-end tests wait for timers and disks, so several run side by side. The tests
-# that measure the figures of docs/failures.md run alone.
+# that check the time limits of docs/failures.md run alone.
 E2E_JOBS ?= 3
 E2E_ALONE := $(filter %/test_failover %/test_stalls,$(E2E_TESTS))
 
