@@ -156,9 +156,8 @@ void api_serve(struct api *api, struct rpc_server *server)
 
 bool api_round(struct api *api)
 {
-    bool more = logins_round(&api->logins);
+    bool more = follow_streams_round(api->follows);
 
-    more = follow_streams_round(api->follows) || more;
     more = heartbeats_round(api->service.heartbeats) || more;
     return waiters_round(api->waiters) || more;
 }
@@ -221,6 +220,7 @@ static void touch_idle_calls(struct api *api)
 void api_tick(struct api *api)
 {
     publisher_tick(&api->publisher, &api->service);
+    logins_tick(&api->logins);
     end_calls_if_stale(api);
     health_watches_tick(&api->health_watches, &api->service);
     leader_moves_tick(&api->moves, &api->service);

@@ -3,7 +3,7 @@
  *
  * A change is a command (AuthChange) that contains etcd's request. A password
  * never reaches the log: it is hashed first, on another thread, and erased from
- * the request. A login does not change the state: see tokens.h.
+ * the request. server/login/README.md explains how logins expire.
  */
 #include "server/api/auth.h"
 
@@ -18,7 +18,7 @@
  * limit. */
 #define NAME_BYTES_MAX 32768
 
-/* ---- marks for the age of tokens ----------------------------------------- */
+/* ---- the renewal of logins ----------------------------------------------- */
 
 void logins_init(struct logins *l, struct service *s, unsigned bcrypt_cost)
 {
@@ -28,42 +28,64 @@ void logins_init(struct logins *l, struct service *s, unsigned bcrypt_cost)
 
 void logins_release(struct logins *l)
 {
-    if (l->is_reading) {
-        node_read_cancel(&l->read);
+    if (l->is_renewing) {
+        node_cancel_proposal(l->service->node, &l->renewal);
+        arena_release(&l->arena);
     }
     passwords_free(l->passwords);
 }
 
-static void add_mark(struct node_read *r, enum status st)
+static void on_renewed(struct node_proposal *p, enum status st,
+                       const struct applied *result)
 {
-    struct logins *l = (struct logins *)r;
+    struct logins *l = (struct logins *)p;
 
-    l->is_reading = false;
-    if (st == ST_OK) {
-        tokens_mark(l->service->tokens, applier_index(l->service->applier),
-                    l->read_started_ms);
-    }
+    (void)st; /* a token that is still in use is in a later renewal too */
+    (void)result;
+    arena_release(&l->arena);
+    l->is_renewing = false;
 }
 
-/*
- * A mark relates a log index to a time, from which the age of tokens follows.
- * It needs a read index, because a member that lags would mistake old entries
- * for new ones.
- */
-bool logins_round(struct logins *l)
+/* The leader also proposes empty renewals, because only a renewal removes the
+ * logins that have expired. */
+static void renew_logins(struct logins *l)
+{
+    const struct service *s = l->service;
+    Pawl__Command__V1__LoginRenewal m = PAWL__COMMAND__V1__LOGIN_RENEWAL__INIT;
+    Pawl__Command__V1__Command *cmd =
+        COMMAND_WITH(LOGIN_RENEWAL, login_renewal, &m);
+
+    if (auth_login_count(applier_auth(s->applier)) == 0) {
+        return;
+    }
+    cmd->by_member = true;
+    m.ttl = tokens_login_ttl_s(s->tokens);
+    m.indexes = tokens_take_used(s->tokens, &m.n_indexes);
+    if (m.n_indexes > 0 ||
+        raft_leader(node_raft(s->node)) == s->config.member_id) {
+        l->renewal = (struct node_proposal){.done = on_renewed};
+        l->is_renewing = true;
+        arena_init(&l->arena);
+        node_propose(s->node, &l->renewal, cmd, &l->arena, false);
+    }
+    free(m.indexes);
+}
+
+void logins_tick(struct logins *l)
 {
     const struct service *s = l->service;
     uint64_t now_ms = node_now_ms(s->node);
 
-    if (!auth_is_enabled(applier_auth(s->applier)) || l->is_reading ||
-        !tokens_need_mark(s->tokens, now_ms)) {
-        return false;
+    if (!auth_is_enabled(applier_auth(s->applier)) ||
+        now_ms < l->renewal_due_ms) {
+        return;
     }
-    l->read = (struct node_read){.done = add_mark};
-    l->is_reading = true;
-    l->read_started_ms = now_ms;
-    node_read(s->node, &l->read);
-    return true;
+    /* A member can check new tokens only if it was current within the TTL. */
+    node_stay_current(s->node);
+    if (raft_leader(node_raft(s->node)) != 0 && !l->is_renewing) {
+        l->renewal_due_ms = now_ms + tokens_renewal_interval_ms(s->tokens);
+        renew_logins(l);
+    }
 }
 
 /* ---- changes ------------------------------------------------------------- */
@@ -262,6 +284,7 @@ static void propose_login(struct rpc_call *c, uint64_t revision)
     Pawl__Command__V1__Login login = PAWL__COMMAND__V1__LOGIN__INIT;
 
     login.auth_revision = revision;
+    login.ttl = tokens_login_ttl_s(service_of(c)->tokens);
     write_command(c, COMMAND_WITH(LOGIN, login, &login), reply_token);
 }
 

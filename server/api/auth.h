@@ -4,6 +4,7 @@
 #ifndef PAWL_API_AUTH_H
 #define PAWL_API_AUTH_H
 
+#include "server/node/proposal.h"
 #include "server/request/caller.h"
 #include "server/request/method.h"
 
@@ -15,10 +16,10 @@ struct login_config {
 
 /* Only auth.c uses the fields. */
 struct logins {
-    /* The read index for the next tokens_mark(). It must be the first field. */
-    struct node_read read;
-    bool is_reading;
-    uint64_t read_started_ms;
+    struct node_proposal renewal; /* must be first, for casts */
+    bool is_renewing;             /* renewal and arena are in use */
+    struct arena arena;
+    uint64_t renewal_due_ms;
     struct service *service;
     struct passwords *passwords;
     struct refusals wrong_passwords;
@@ -28,6 +29,7 @@ extern const struct method_table auth_service;
 
 void logins_init(struct logins *l, struct service *s, unsigned bcrypt_cost);
 void logins_release(struct logins *l);
-bool logins_round(struct logins *l); /* see api_round() */
+/* Renews the logins that are in use, and lets the others expire. */
+void logins_tick(struct logins *l);
 
 #endif

@@ -134,6 +134,15 @@ bool auth_user_has_role(const struct auth_user *u, const char *role);
 Authpb__Permission *auth_encode_permission(const struct auth_permission *p,
                                            struct arena *arena);
 
+/* ---- logins -------------------------------------------------------------- */
+
+/* At this limit, a new login replaces the one that would expire first. */
+#define AUTH_LOGINS_MAX 65536
+
+/* Returns true if the entry at index is a login that has not expired. */
+bool auth_has_login(const struct auth *a, uint64_t index);
+size_t auth_login_count(const struct auth *a);
+
 /* ---- for server/state/ --------------------------------------------------- */
 
 struct auth *auth_new(void);
@@ -143,8 +152,9 @@ void auth_free(struct auth *a);
 enum auth_record_kind {
     /* An AuthState; there is only one, and it has no name. */
     AUTH_RECORD_STATE = 1,
-    AUTH_RECORD_ROLE = 2, /* AuthRole */
-    AUTH_RECORD_USER = 3, /* AuthUser */
+    AUTH_RECORD_ROLE = 2,  /* AuthRole */
+    AUTH_RECORD_USER = 3,  /* AuthUser */
+    AUTH_RECORD_LOGIN = 4, /* AuthLogin; its name is the log index */
 };
 
 /* One row of the table auth in state.db; see command.proto. */
@@ -168,9 +178,28 @@ enum status auth_apply(struct auth *a, struct auth_subject who,
 /* Returns true if the change adds a user, a role, or a grant to either. */
 bool auth_change_adds(const Pawl__Command__V1__AuthChange *change);
 
+/* The arguments that all changes of logins share. */
+struct auth_login_change {
+    uint64_t uptime_s; /* of the cluster, at this entry */
+    uint64_t ttl_s;
+    struct arena *arena; /* for the records */
+    /* Receives each record that has changed. */
+    void (*on_record)(void *context, const struct auth_record *record);
+    void *context;
+};
+
+/* index must be higher than that of every other login. */
+void auth_add_login(struct auth *a, uint64_t index,
+                    const struct auth_login_change *c);
+/* Restart the TTL of a login. A login that was removed stays removed. */
+void auth_renew_login(struct auth *a, uint64_t index,
+                      const struct auth_login_change *c);
+/* Remove the logins whose TTL has passed. */
+void auth_expire_logins(struct auth *a, const struct auth_login_change *c);
+
 /*
  * Load a record into a new struct auth: first the state, then all roles, then
- * all users. Returns false if the record is invalid.
+ * all users, then the logins in order. Returns false if the record is invalid.
  */
 bool auth_load(struct auth *a, const struct auth_record *record);
 

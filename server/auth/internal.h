@@ -7,6 +7,11 @@
 
 #include "server/auth/auth.h"
 
+struct auth_login {
+    uint64_t index;    /* of its log entry */
+    uint64_t expiry_s; /* an uptime of the cluster */
+};
+
 struct auth {
     bool enabled;
     uint64_t revision;
@@ -15,6 +20,8 @@ struct auth {
     size_t n_users;
     struct auth_role *roles;
     size_t n_roles;
+    struct auth_login *logins; /* ascending by index */
+    size_t n_logins, logins_capacity;
 };
 
 /* Find a user or role in order to change it. Returns NULL if there is none. */
@@ -60,6 +67,10 @@ void auth_update_ranges_of_role(struct auth *a, const char *role);
 struct slice auth_encode_state(const struct auth *a, struct arena *arena);
 struct slice auth_encode_user(const struct auth_user *u, struct arena *arena);
 struct slice auth_encode_role(const struct auth_role *r, struct arena *arena);
+
+/* The part of auth_load() for a login. */
+bool auth_load_login(struct auth *a, const char *name,
+                     const Pawl__Command__V1__AuthLogin *m);
 
 /* Returns false if etcd has no such type of permission. */
 bool auth_access_from_type(int type, enum auth_access *access);

@@ -137,13 +137,14 @@ bool auth_load(struct auth *a, const struct auth_record *record)
         [AUTH_RECORD_STATE] = &pawl__command__v1__auth_state__descriptor,
         [AUTH_RECORD_ROLE] = &pawl__command__v1__auth_role__descriptor,
         [AUTH_RECORD_USER] = &pawl__command__v1__auth_user__descriptor,
+        [AUTH_RECORD_LOGIN] = &pawl__command__v1__auth_login__descriptor,
     };
     struct arena arena;
     const char *name;
     ProtobufCMessage *m;
     bool ok = false;
 
-    if (record->kind < AUTH_RECORD_STATE || record->kind > AUTH_RECORD_USER) {
+    if (record->kind < AUTH_RECORD_STATE || record->kind > AUTH_RECORD_LOGIN) {
         return false;
     }
     arena_init(&arena);
@@ -161,6 +162,9 @@ bool auth_load(struct auth *a, const struct auth_record *record)
             break;
         case AUTH_RECORD_USER:
             ok = load_user(a, name, (const void *)m);
+            break;
+        case AUTH_RECORD_LOGIN:
+            ok = auth_load_login(a, name, (const void *)m);
             break;
         }
     }

@@ -57,6 +57,7 @@ void auth_free(struct auth *a)
     }
     free(a->users);
     free(a->roles);
+    free(a->logins);
     free((void *)a->token_key.data);
     free(a);
 }

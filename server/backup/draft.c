@@ -84,6 +84,8 @@ static const char *describe(struct writer *w, const struct row_key *key)
     switch (key->numbers[0]) {
     case AUTH_RECORD_STATE:
         return "the setting of authentication";
+    case AUTH_RECORD_LOGIN:
+        return "a login";
     case AUTH_RECORD_ROLE:
         return arena_printf(a, "the role \"%s\"", name);
     default:
@@ -273,6 +275,9 @@ static bool admit_unproven(struct writer *w, const struct remnant *r,
         note_auth(w, &row->auth, !is_guess(w, r));
         if (row->auth.kind == AUTH_RECORD_STATE) {
             return false; /* see add_auth_state() */
+        }
+        if (row->auth.kind == AUTH_RECORD_LOGIN) {
+            return false; /* it is not restored, so it is not a loss */
         }
     }
     if (row->kind == CHANGESET_GUARD &&

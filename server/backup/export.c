@@ -172,6 +172,9 @@ static bool put_auth(struct exporter *e, const struct auth_record *r)
     char *name;
 
     arena_reset(&e->arena);
+    if (r->kind == AUTH_RECORD_LOGIN) {
+        return true; /* tokens are invalid in a restored cluster */
+    }
     if (r->kind == AUTH_RECORD_STATE) {
         return put_auth_state(e, r->data);
     }

@@ -270,6 +270,11 @@ static void take_row(void *context, const struct changeset_row *row)
         add_row(r, row);
         break;
     case CHANGESET_AUTH:
+        /* A login refers to an index of the old cluster's log. */
+        if (row->auth.kind != AUTH_RECORD_LOGIN) {
+            add_row(r, row);
+        }
+        break;
     case CHANGESET_STAMP:
         add_row(r, row);
         break;

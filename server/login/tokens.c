@@ -10,6 +10,7 @@
 #include <string.h>
 #include <xxhash.h>
 
+#include "proto/base/array.h"
 #include "proto/base/bytes.h"
 #include "proto/base/duration.h"
 #include "server/base/files.h"
@@ -23,11 +24,7 @@
 #define WAYS 4
 #define TOKEN_BYTES_MAX 4096 /* longer tokens are not kept in the table */
 
-/*
- * The number of marks in one TTL. A token that is never used may expire early
- * by up to TTL / MARKS.
- */
-#define MARKS 16
+#define RENEWALS_PER_TTL 16
 
 #define JWT_TTL_S 300
 #define KEY_BYTES_MAX 16384
@@ -41,10 +38,6 @@ struct known {
     uint64_t used_ms;
 };
 
-struct mark {
-    uint64_t index, ms;
-};
-
 struct tokens {
     bool is_simple;
     uint64_t ttl_s, cluster_id;
@@ -54,8 +47,8 @@ struct tokens {
      * The token key of the replicated state from which `key` was made; owned.
      */
     struct slice state_key;
-    struct mark marks[MARKS]; /* the newest first */
-    size_t n_marks;
+    uint64_t *used; /* ascending; see tokens_take_used() */
+    size_t n_used;
     /* A random seed of the hashes, so that no client can choose the set. */
     uint64_t seed;
     struct known *table; /* SETS * WAYS slots */
@@ -195,6 +188,7 @@ void tokens_free(struct tokens *t)
     }
     forget_all(t);
     free(t->table);
+    free(t->used);
     jwt_key_free(t->key);
     free((void *)t->state_key.data);
     free(t);
@@ -239,30 +233,48 @@ static void keep(struct tokens *t, struct slice token,
     k->used_ms = now_ms;
 }
 
-/* ---- the age of a login -------------------------------------------------- */
+/* ---- the logins that are in use ------------------------------------------ */
 
-void tokens_mark(struct tokens *t, uint64_t index, uint64_t ms)
+uint64_t tokens_renewal_interval_ms(const struct tokens *t)
 {
-    memmove(&t->marks[1], &t->marks[0], (MARKS - 1) * sizeof(t->marks[0]));
-    t->marks[0] = (struct mark){index, ms};
-    t->n_marks += t->n_marks < MARKS;
+    return t->ttl_s * 1000 / RENEWALS_PER_TTL;
 }
 
-bool tokens_need_mark(const struct tokens *t, uint64_t now_ms)
+/* A login outlasts the TTL by two intervals, so that a use at the very end of
+ * the TTL still reaches the log in time. */
+uint64_t tokens_login_ttl_s(const struct tokens *t)
 {
-    return t->is_simple && (t->n_marks == 0 ||
-                            now_ms - t->marks[0].ms >= t->ttl_s * 1000 / MARKS);
+    uint64_t grace_s = (2 * tokens_renewal_interval_ms(t) + 999) / 1000;
+
+    return t->is_simple ? t->ttl_s + grace_s : 0;
 }
 
-/* Returns false if the entry is older than the TTL, or its age is unknown. */
-static bool is_recent(const struct tokens *t, uint64_t index, uint64_t now_ms)
+uint64_t *tokens_take_used(struct tokens *t, size_t *n)
 {
-    for (size_t i = 0; i < t->n_marks; i++) {
-        if (t->marks[i].index < index) {
-            return now_ms - t->marks[i].ms < t->ttl_s * 1000;
+    uint64_t *used = t->used;
+
+    *n = t->n_used;
+    t->used = NULL;
+    t->n_used = 0;
+    return used;
+}
+
+static void note_use(struct tokens *t, uint64_t index)
+{
+    size_t low = 0, high = t->n_used;
+
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+
+        if (t->used[middle] < index) {
+            low = middle + 1;
+        } else {
+            high = middle;
         }
     }
-    return false;
+    if (low == t->n_used || t->used[low] != index) {
+        ARRAY_INSERT(t->used, t->n_used, low, index);
+    }
 }
 
 /* ---- tokens -------------------------------------------------------------- */
@@ -308,15 +320,29 @@ char *tokens_issue(struct tokens *t, const struct auth *a,
     return jwt_encode(t->key, &claims);
 }
 
-/* k is NULL if the token is not in the table. */
-static bool has_expired(const struct tokens *t, const struct jwt_claims *claims,
-                        const struct known *k, struct tokens_time now)
+/* A login that this member has not applied yet counts as new. */
+static bool has_expired(const struct tokens *t, const struct auth *a,
+                        const struct jwt_claims *claims, struct tokens_time now)
 {
     if (!t->is_simple) {
         return claims->expires_s != 0 && now.unix_s >= claims->expires_s;
     }
-    return k != NULL ? now.ms - k->used_ms >= t->ttl_s * 1000
-                     : !is_recent(t, claims->index, now.ms);
+    return claims->index <= now.applied_index &&
+           !auth_has_login(a, claims->index);
+}
+
+/*
+ * Returns true if a simple token may have expired long ago, while this member
+ * was stopped or partitioned. k is NULL if the token is not in the table.
+ */
+static bool may_have_missed_expiry(const struct tokens *t,
+                                   const struct known *k,
+                                   struct tokens_time now)
+{
+    uint64_t ttl_ms = t->ttl_s * 1000;
+    bool is_in_use_here = k != NULL && now.ms - k->used_ms < ttl_ms;
+
+    return !is_in_use_here && now.unconfirmed_ms >= ttl_ms;
 }
 
 /*
@@ -346,8 +372,14 @@ enum status tokens_identify(struct tokens *t, const struct auth *a,
     } else if (t->key == NULL || !jwt_decode(t->key, token, arena, &claims)) {
         return ST_INVALID_AUTH_TOKEN;
     }
-    if (has_expired(t, &claims, k, now) || !is_current(a, &claims)) {
+    if (has_expired(t, a, &claims, now) || !is_current(a, &claims)) {
         return ST_INVALID_AUTH_TOKEN;
+    }
+    if (t->is_simple) {
+        if (may_have_missed_expiry(t, k, now)) {
+            return ST_NOT_CAUGHT_UP;
+        }
+        note_use(t, claims.index);
     }
     who->user = arena_copy(arena, claims.user, strlen(claims.user) + 1);
     who->revision = claims.revision;

@@ -3,8 +3,8 @@
  *
  * A token is a signed JSON Web Token, so every member can check it:
  * - simple: signed with the key that AuthEnable put into the replicated state.
- *   It expires when this member has not received it for the TTL, or when the
- *   member restarts. It depends on no wall clock: see tokens_mark().
+ *   It is valid while its login is in that state, where members renew it as
+ *   long as they receive the token. It depends on no wall clock.
  * - jwt: signed with keys in files, as etcd's. It expires at a fixed time.
  *
  * A token also becomes invalid when its user gets a new password or is deleted.
@@ -31,16 +31,18 @@ void tokens_free(struct tokens *t); /* NULL is fine */
 struct tokens_time {
     uint64_t ms;    /* monotonic */
     int64_t unix_s; /* only for jwt */
+    /* The next two fields say how recent this member's state is. */
+    uint64_t applied_index;
+    uint64_t unconfirmed_ms; /* see node_unconfirmed_ms() */
 };
 
-/*
- * Record a mark: all entries after index were committed after the time ms
- * (monotonic). A simple token that this member receives for the first time is
- * valid only if its login is after a mark that is younger than the TTL. So the
- * caller adds a mark whenever tokens_need_mark() is true.
- */
-void tokens_mark(struct tokens *t, uint64_t index, uint64_t ms);
-bool tokens_need_mark(const struct tokens *t, uint64_t now_ms);
+/* The interval at which the caller must renew the logins that are in use. */
+uint64_t tokens_renewal_interval_ms(const struct tokens *t);
+/* The TTL for the commands Login and LoginRenewal. It is 0 for jwt. */
+uint64_t tokens_login_ttl_s(const struct tokens *t);
+/* Returns the indexes of the *n logins whose tokens were accepted since the
+ * last call. The caller frees the array. */
+uint64_t *tokens_take_used(struct tokens *t, size_t *n);
 
 /*
  * Returns a token for who, which the caller frees. index is that of the login's
@@ -56,6 +58,9 @@ char *tokens_issue(struct tokens *t, const struct auth *a,
  * if its user has a new password or was deleted. The cause may also be that
  * this member has not yet applied the entry that makes the token valid, so the
  * error is certain only after a read index.
+ *
+ * Returns ST_NOT_CAUGHT_UP if the state of this member is too old to show
+ * whether the token has expired. The client keeps its token and retries.
  */
 enum status tokens_identify(struct tokens *t, const struct auth *a,
                             struct slice token, struct tokens_time now,

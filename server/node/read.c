@@ -149,6 +149,13 @@ void node_stay_current(struct node *n)
     }
 }
 
+uint64_t node_unconfirmed_ms(const struct node *n)
+{
+    uint64_t until_ms = n->reads->current_until_ms, now_ms = node_boot_ms(n);
+
+    return until_ms == 0 ? UINT64_MAX : now_ms - MIN(now_ms, until_ms);
+}
+
 enum status node_check_stale(const struct node *n)
 {
     uint64_t unconfirmed_ms = n->reads->unconfirmed_ticks * n->config.tick_ms;

@@ -64,6 +64,9 @@ bool node_has_reads(const struct node *n);
 /* Call this at the moment at which a sign of life is sent, because the process
  * may have been suspended since the last tick. */
 bool node_is_current(const struct node *n);
+/* Returns the time since this member was last current: 0 if it is current, and
+ * UINT64_MAX if it has not been since its start. */
+uint64_t node_unconfirmed_ms(const struct node *n);
 /* Request read indexes until the member is confirmed again, unless it was just
  * confirmed. Call this on each tick while a client depends on it. */
 void node_stay_current(struct node *n);

@@ -333,9 +333,9 @@ static bool needs_permissions(const struct rpc_call *c)
            type != &etcdserverpb__status_request__descriptor;
 }
 
-/* Handles a request that arrives before has_permissions() is true. A single
- * request waits for a read index. A stream of requests cannot wait, and fails.
- */
+/* Handles a request that arrives before has_permissions() is true, or whose
+ * token this member cannot check yet. A single request waits for a read index.
+ * A stream of requests cannot wait, and fails. */
 static enum rpc_verdict postpone(struct authorizer *a, struct rpc_call *c,
                                  const ProtobufCMessage *m)
 {
@@ -415,6 +415,9 @@ static enum rpc_verdict decide(void *context, struct rpc_call *c,
         return decide_message(a, c, m);
     }
     st = caller_check(c, m);
+    if (st == ST_NOT_CAUGHT_UP && needs_permissions(c)) {
+        return postpone(a, c, m);
+    }
     return st == ST_OK ? RPC_PASS : hold(a, c, st);
 }
 

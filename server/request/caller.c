@@ -112,7 +112,12 @@ enum status caller_check_token(struct rpc_call *c)
 
 struct tokens_time caller_token_time(const struct service *s)
 {
-    return (struct tokens_time){node_now_ms(s->node), time(NULL)};
+    return (struct tokens_time){
+        .ms = node_now_ms(s->node),
+        .unix_s = time(NULL),
+        .applied_index = applier_index(s->applier),
+        .unconfirmed_ms = node_unconfirmed_ms(s->node),
+    };
 }
 
 void caller_log_refusal(struct refusals *r, const struct rpc_call *c,

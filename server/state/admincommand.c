@@ -29,12 +29,50 @@ enum status command_auth(struct applier *a, const command *c,
     return st;
 }
 
+/* ---- logins -------------------------------------------------------------- */
+
+static void note_login(void *applier, const struct auth_record *record)
+{
+    applier_note(applier, &(struct changeset_row){.kind = CHANGESET_AUTH,
+                                                  .auth = *record});
+}
+
+static struct auth_login_change login_change(struct applier *a, uint64_t ttl_s,
+                                             struct arena *arena)
+{
+    return (struct auth_login_change){
+        .uptime_s = (uint64_t)a->stamp.uptime_s,
+        .ttl_s = ttl_s,
+        .arena = arena,
+        .on_record = note_login,
+        .context = a,
+    };
+}
+
 enum status command_login(struct applier *a, const command *c,
                           struct arena *arena, struct applied *out)
 {
-    (void)a;
-    (void)arena;
+    const struct auth_login_change change =
+        login_change(a, c->login->ttl, arena);
+
+    if (change.ttl_s > 0) {
+        auth_add_login(a->auth, a->index + 1, &change);
+    }
     out->login_revision = c->login->auth_revision;
+    return ST_OK;
+}
+
+enum status command_login_renewal(struct applier *a, const command *c,
+                                  struct arena *arena, struct applied *out)
+{
+    const Pawl__Command__V1__LoginRenewal *rq = c->login_renewal;
+    const struct auth_login_change change = login_change(a, rq->ttl, arena);
+
+    out->work += auth_login_count(a->auth);
+    for (size_t i = 0; i < rq->n_indexes; i++) {
+        auth_renew_login(a->auth, rq->indexes[i], &change);
+    }
+    auth_expire_logins(a->auth, &change);
     return ST_OK;
 }
 

@@ -326,6 +326,23 @@ static const struct command_kind login_row = ROW(
     .lease_to_grant = NULL,
     .foresee = NULL);
 
+/* Tokens must stay valid, and must expire, even while the disk is full. */
+static const struct command_kind login_renewal_row = ROW(
+    .level = first_level,
+    .access = &access_root,
+    .apply = command_login_renewal,
+    .summarize = NULL,
+    .replay = NULL,
+    .want_values = NULL,
+    .want_previous = NULL,
+    .cost = NULL,
+    .adds_data = never,
+    .uses_space = never,
+    .changes_data = false,
+    .is_proposed_again = false,
+    .lease_to_grant = NULL,
+    .foresee = NULL);
+
 static const struct command_kind alarm_row = ROW(
     .level = first_level,
     .access = &access_alarm,
@@ -393,6 +410,8 @@ const struct command_kind *command_kind_of(const command *c)
         return &auth_row;
     case CHANGE(LOGIN):
         return &login_row;
+    case CHANGE(LOGIN_RENEWAL):
+        return &login_renewal_row;
     case CHANGE(ALARM):
         return &alarm_row;
     case CHANGE(_NOT_SET):

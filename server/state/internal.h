@@ -106,8 +106,8 @@ command_replay_fn command_replay_put, command_replay_delete, command_replay_txn;
 
 /* ---- admincommand.c ------------------------------------------------------ */
 
-command_apply_fn command_auth, command_login, command_guard,
-    command_member_publish;
+command_apply_fn command_auth, command_login, command_login_renewal,
+    command_guard, command_member_publish;
 command_summarize_fn command_summarize_guard;
 command_replay_fn command_replay_guard;
 /* Returns the text of the error st, with the prefix and the lock of g. */

@@ -26,7 +26,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 #define KEY "token key"
 #define CLUSTER UINT64_C(5)
 
-static const struct tokens_time now = {1000, 1800000000};
+static const struct tokens_time now = {.ms = 1000, .unix_s = 1800000000};
 
 static void load(struct auth *a, enum auth_record_kind kind, const char *name,
                  const ProtobufCMessage *m)
@@ -116,7 +116,6 @@ static void try_simple(uint8_t kind, const uint8_t *data, size_t size)
     if (t == NULL) {
         a = new_auth();
         t = tokens_new("simple", 300, CLUSTER, error, sizeof(error));
-        tokens_mark(t, 0, now.ms);
     }
     arena_init(&arena);
     if (kind == 1) {

@@ -146,7 +146,7 @@ check "a changed token is invalid" prints_exactly "$invalid" list_users a "x$tok
 
 restart b
 wait_until_ready b
-check "a restart ends the earlier tokens on that member" prints_exactly "$invalid" list_users b "$token"
+check "a token survives a restart" prints "$users" list_users b "$token"
 user_token=$(at a log_in u upw)
 check "a later token is valid there" prints '{"header"' get_user b "$user_token"
 
@@ -168,3 +168,39 @@ wait_until_ready restored
 check "a backup has the users" prints_exactly $'root\nu' at restored ctl --user root:rpw user list
 check "a token of the old cluster is invalid in the new one" \
     prints_exactly "$invalid" list_users restored "$token"
+
+# ---- a token that is older than its TTL -------------------------------------------
+
+restart_all() { # [FLAG...]
+    for member in a b c; do
+        member_stop "$dir" $member
+    done
+    for member in a b c; do
+        restart $member "$@"
+    done
+    for member in a b c; do
+        wait_until_ready $member
+    done
+}
+
+# A request with the abandoned token would renew it, so this reads the stored logins.
+is_stored() { # TOKEN
+    local index
+    index=$(jq -R 'split(".")[1] | @base64d | fromjson | .index' <<<"$1")
+    prints_exactly 1 sqlite3 -readonly "$dir/a.data/state.db" \
+        "SELECT count(*) FROM auth WHERE kind = 4 AND CAST(name AS INTEGER) = $index"
+}
+use_token_and_find() { quietly list_users c "$token" && is_stored "$1"; }
+use_token_and_miss() { quietly list_users c "$token" && ! quietly is_stored "$1"; }
+
+restart_all --auth-token-ttl=8
+token=$(at a log_in root rpw)
+abandoned=$(at a log_in root rpw)
+require "a login is stored" until_true use_token_and_find "$abandoned"
+require "an unused login is removed" until_true use_token_and_miss "$abandoned"
+check "a token in use at one member is valid at another" prints "$users" list_users b "$token"
+restart_all
+for member in a b c; do
+    check "it survives a restart of all members" prints "$users" list_users $member "$token"
+    check "an abandoned token stays expired" prints_exactly "$invalid" list_users $member "$abandoned"
+done

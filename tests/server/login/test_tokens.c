@@ -12,16 +12,18 @@
 
 #include "server/login/jwt.h"
 #include "server/login/tokens.h"
+#include "server/state/changeset.h"
+#include "server/statedb/statedb.h"
 #include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 #define TTL_S 300
+#define EXPIRED_S (TTL_S * 5 / 4 + 2) /* docs/operating.md */
 #define CLUSTER 7
 
 static struct state_machine m;
 static struct tokens *tokens;
 static struct tokens_time now;
-static uint64_t last_index; /* of the log */
 static char error[256];
 
 static struct tokens *open_tokens(const char *option)
@@ -39,9 +41,7 @@ static void setup(void)
     state_machine_add_user(&m, "u", "a");
     state_machine_enable_auth(&m);
     tokens = open_tokens("simple");
-    now = (struct tokens_time){1000, 1800000000};
-    last_index = 10;
-    tokens_mark(tokens, last_index, now.ms);
+    now = (struct tokens_time){.ms = 1000, .unix_s = 1800000000};
 }
 
 static void teardown(void)
@@ -55,23 +55,42 @@ static const struct auth *auth(void)
     return applier_auth(m.applier);
 }
 
+/* Let time pass, with a renewal of the logins after each second. */
 static void pass(uint64_t s)
 {
     for (uint64_t i = 0; i < s; i++) {
+        Pawl__Command__V1__LoginRenewal rq =
+            PAWL__COMMAND__V1__LOGIN_RENEWAL__INIT;
+        Pawl__Command__V1__Command *c =
+            COMMAND(LOGIN_RENEWAL, login_renewal, &rq);
+
         now.ms += 1000;
         now.unix_s++;
-        if (tokens_need_mark(tokens, now.ms)) {
-            tokens_mark(tokens, last_index, now.ms);
-        }
+        c->by_member = true;
+        c->uptime_added = 1;
+        rq.ttl = tokens_login_ttl_s(tokens);
+        rq.indexes = tokens_take_used(tokens, &rq.n_indexes);
+        ck_assert_int_eq(state_machine_command(&m, c), ST_OK);
+        free(rq.indexes);
     }
+}
+
+static void apply_login(void)
+{
+    Pawl__Command__V1__Login rq = PAWL__COMMAND__V1__LOGIN__INIT;
+
+    rq.ttl = tokens_login_ttl_s(tokens);
+    ck_assert_int_eq(state_machine_command(&m, COMMAND(LOGIN, login, &rq)),
+                     ST_OK);
 }
 
 static char *log_in(const char *user)
 {
-    char *token = tokens_issue(
-        tokens, auth(), (struct auth_subject){user, auth_revision(auth())},
-        ++last_index, now);
+    struct auth_subject who = {user, auth_revision(auth())};
+    char *token;
 
+    apply_login();
+    token = tokens_issue(tokens, auth(), who, applier_index(m.applier), now);
     ck_assert_ptr_nonnull(token);
     return token;
 }
@@ -79,6 +98,7 @@ static char *log_in(const char *user)
 static enum status identify_at(struct tokens *t, const char *token,
                                struct auth_subject *who)
 {
+    now.applied_index = applier_index(m.applier);
     return tokens_identify(t, auth(), slice_of_text(token), now, &m.arena, who);
 }
 
@@ -136,8 +156,6 @@ TEST(every_member_of_the_cluster_accepts_a_token)
         tokens_new("simple", TTL_S, CLUSTER + 1, error, sizeof(error));
     char *token;
 
-    tokens_mark(other, last_index, now.ms);
-    tokens_mark(foreign, last_index, now.ms);
     token = log_in("u");
     ck_assert_int_eq(identify_at(other, token, &who), ST_OK);
     ck_assert_int_eq(identify_at(foreign, token, &who), ST_INVALID_AUTH_TOKEN);
@@ -146,32 +164,73 @@ TEST(every_member_of_the_cluster_accepts_a_token)
     free(token);
 }
 
-TEST(an_expired_token_stays_expired_after_a_restart)
+/* Write the state to state.db, and keep nothing else. */
+static void restart(void)
 {
-    char *token = log_in("u");
+    char *path = mem_printf("%s/state.db", suite_directory());
+    struct changeset *c = applier_take_changes(m.applier);
+    struct statedb *db;
 
-    pass(TTL_S);
-    INVALID(token);
-    tokens_free(tokens);
+    ck_assert_int_eq(statedb_open(path, NULL, 1, 1, &db, error, sizeof(error)),
+                     STATEDB_OK);
+    ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
+    teardown();
+    state_machine_init(&m, NULL, NULL);
+    ck_assert_int_eq(statedb_load(db, m.applier), STATEDB_OK);
     tokens = open_tokens("simple");
-    INVALID(token); /* without a mark */
-    pass(1);
-    INVALID(token);
-    free(token);
-    token = log_in("u");
-    VALID(token);
-    free(token);
+    statedb_close(db);
+    changeset_free(c);
+    free(path);
 }
 
-TEST(token_issued_during_a_long_partition_still_expires)
+TEST(restart_neither_ends_nor_extends_a_token)
 {
-    char *token = log_in("u");
+    char *used = log_in("u"), *expired = log_in("u"), *abandoned;
 
-    now.ms += TTL_S * 1000; /* without marks */
-    INVALID(token);
+    pass(TTL_S);
+    VALID(used);
+    abandoned = log_in("u");
+    pass(TTL_S);
+    restart();
+    VALID(used);
+    INVALID(expired);
+    pass(EXPIRED_S - TTL_S);
+    VALID(used);
+    INVALID(abandoned);
+    free(used);
+    free(expired);
+    free(abandoned);
+}
+
+TEST(long_partition_leaves_only_the_tokens_that_are_in_use_at_the_member)
+{
+    char *used = log_in("u"), *unused = log_in("u");
+
+    VALID(unused);
+    for (int i = 0; i < 2; i++) {
+        now.ms += TTL_S * 1000 / 2;
+        now.unconfirmed_ms += TTL_S * 1000 / 2;
+        VALID(used);
+    }
+    ck_assert_int_eq(check(unused), ST_NOT_CAUGHT_UP);
+    free(used);
+    free(unused);
+}
+
+TEST(login_beyond_the_limit_ends_the_least_recently_used_one)
+{
+    char *used = log_in("u"), *unused = log_in("u");
+
+    VALID(used);
     pass(1);
-    INVALID(token);
-    free(token);
+    for (int i = 2; i <= AUTH_LOGINS_MAX; i++) {
+        apply_login();
+    }
+    ck_assert_uint_eq(auth_login_count(auth()), AUTH_LOGINS_MAX);
+    VALID(used);
+    INVALID(unused);
+    free(used);
+    free(unused);
 }
 
 TEST(a_simple_token_does_not_depend_on_the_wall_clock)
@@ -181,7 +240,7 @@ TEST(a_simple_token_does_not_depend_on_the_wall_clock)
     now.unix_s += 1000000;
     VALID(used);
     now.unix_s -= 2000000;
-    pass(TTL_S);
+    pass(EXPIRED_S);
     INVALID(used);
     INVALID(unused);
     free(used);
@@ -198,7 +257,7 @@ TEST(a_token_in_use_does_not_expire)
         VALID(token);
     }
     INVALID(unused);
-    pass(TTL_S);
+    pass(EXPIRED_S);
     INVALID(token);
     free(token);
     free(unused);
@@ -210,7 +269,7 @@ TEST(a_new_token_is_valid_on_a_member_that_runs_for_long)
 
     pass(10 * TTL_S);
     token = log_in("u");
-    pass(TTL_S - TTL_S / 16 - 2); /* the time between two marks */
+    pass(TTL_S);
     VALID(token);
     free(token);
 }
@@ -248,7 +307,7 @@ TEST(lagging_member_accepts_the_token_of_a_user_it_has_not_applied_yet)
 {
     char *token = tokens_issue(
         tokens, auth(), (struct auth_subject){"new", auth_revision(auth()) + 1},
-        last_index + 1, now);
+        applier_index(m.applier) + 100, now);
 
     VALID(token);
     state_machine_add_user(&m, "other", "b"); /* and now it has caught up */

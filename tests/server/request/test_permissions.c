@@ -75,14 +75,16 @@ TEST(watch_of_another_user_continues_after_a_revocation)
 }
 
 #define TOKEN_TTL_MS 300000
+#define TOKEN_EXPIRED_MS (TOKEN_TTL_MS * 5 / 4 + 2000) /* docs/operating.md */
 
 TEST(expired_token_creates_no_watch_and_ends_none)
 {
     static struct call x;
 
+    users_log_in();
     users_start(&x, WATCH, "anna", WATCH_A);
     one_node_until(x.n_messages == 1);
-    one_node_pass_ms(TOKEN_TTL_MS);
+    one_node_pass_ms(TOKEN_EXPIRED_MS);
     users_send(&x, WATCH, WATCH_A);
     one_node_until(x.n_messages == 2);
     ck_assert_str_eq(x.text, "rpc error: code = Unauthenticated desc = "
@@ -99,6 +101,7 @@ TEST(keepalives_keep_a_token_in_use_and_end_when_it_has_expired)
     static const char method[] = "/etcdserverpb.Lease/LeaseKeepAlive";
     static struct call x;
 
+    users_log_in();
     users_start(&x, method, "anna", "{\"ID\":11}");
     for (int i = 1; i <= 2; i++) {
         one_node_until(x.n_messages == i);
@@ -107,10 +110,39 @@ TEST(keepalives_keep_a_token_in_use_and_end_when_it_has_expired)
     }
     one_node_until(x.n_messages == 3 || x.closed);
     ck_assert_str_eq(x.text, "");
-    one_node_pass_ms(TOKEN_TTL_MS);
+    one_node_pass_ms(TOKEN_EXPIRED_MS);
     users_send(&x, method, "{\"ID\":11}");
     one_node_until(x.n_messages == 4 || x.closed);
     ck_assert_str_eq(x.text, "etcdserver: invalid auth token");
+}
+
+TEST(token_that_is_used_once_per_ttl_survives_a_restart)
+{
+    struct call x;
+
+    users_log_in();
+    for (int i = 0; i < 3; i++) {
+        one_node_pass_ms(TOKEN_TTL_MS);
+        one_node_restart_service();
+        users_call(&x, RANGE, "root", SERIALIZABLE);
+        ck_assert_str_eq(x.text, "");
+    }
+}
+
+TEST(idle_cluster_stops_writing_when_its_last_login_has_expired)
+{
+    raft_index index;
+
+    users_log_in();
+    one_node_pass_ms(TOKEN_EXPIRED_MS);
+    ck_assert_uint_eq(auth_login_count(applier_auth(one_node.applier)), 0);
+    for (int64_t lease = 11; lease <= 13; lease++) {
+        users_apply(arena_printf(&one_node.arena,
+                                 "{\"lease_revoke\":{\"id\":%d}}", (int)lease));
+    }
+    index = applier_index(one_node.applier);
+    one_node_pass_ms(TOKEN_TTL_MS / 4);
+    ck_assert_uint_eq(applier_index(one_node.applier), index);
 }
 
 TEST(watch_without_credentials_ends_when_authentication_is_turned_on,
@@ -269,8 +301,25 @@ static void setup_follower(void)
 {
     setup_follower_without_auth();
     receive(ENABLE);
-    one_node_until(one_node.read_index != 0); /* for the age of tokens */
+    one_node_confirm_current();
+}
+
+/* The state of a member that has just started may be of any age. */
+TEST(started_member_checks_a_token_after_a_read_index,
+     .setup = setup_follower_without_auth)
+{
+    static struct call stream, put;
+
+    receive(ENABLE);
+    users_start(&stream, WATCH, "root", WATCH_A);
+    one_node_until(stream.closed || stream.n_messages > 0);
+    ck_assert_str_eq(stream.text, status_text(ST_NOT_CAUGHT_UP));
+    users_start(&put, "/etcdserverpb.KV/Put", "root", "{\"key\":<b>}");
+    one_node_settle();
+    ck_assert(!put.closed);
+    ck_assert_uint_eq(one_node.forwarded, 0);
     one_node_receive_read_index(last_index);
+    one_node_until(one_node.forwarded != 0);
 }
 
 /* The leader has confirmed to anna that she is root now. */
