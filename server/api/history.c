@@ -9,6 +9,7 @@
 #include "proto/base/bytes.h"
 #include "server/api/services.h"
 #include "server/kv/changes.h"
+#include "server/node/append.h"
 #include "server/request/response.h"
 
 /*
@@ -127,10 +128,6 @@ static enum status check_changes(struct rpc_call *c, const void *m)
 
 /* ---- RevisionAt ---------------------------------------------------------- */
 
-/* The time of a revision counts as wrong if it is further than this ahead of
- * this member's clock. */
-#define CLOCK_AHEAD_S_MAX 60
-
 static const char *format_time(struct rpc_call *c, time_t time_s)
 {
     char text[32];
@@ -149,16 +146,17 @@ static void fail_as_compacted(struct rpc_call *c, int64_t oldest, time_t time_s)
                               format_time(c, time_s), oldest));
 }
 
-/* Times never go back. So after a clock was ahead, all later revisions have its
- * time, although some of them may be from before the requested time. */
-static void fail_as_ahead(struct rpc_call *c, int64_t revision, time_t time_s)
+/*
+ * Returns the present time and uptime. Clients ask about the past, so a
+ * requested time that is later than this member's clock replaces that clock,
+ * which may be behind.
+ */
+static struct stamp present(const struct service *s, int64_t requested_s)
 {
-    service_fail(c, ST_COMPACTED,
-                 arena_printf(rpc_call_arena(c),
-                              "pawl: the times of the revisions from %" PRId64
-                              " on are not known: a clock was wrong, and their "
-                              "time %s is in the future; give a revision",
-                              revision, format_time(c, time_s)));
+    int64_t wall_s = clock_wall_ms() / 1000;
+
+    return (struct stamp){.time_s = MAX(wall_s, MIN(requested_s, UINT32_MAX)),
+                          .uptime_s = node_estimate_uptime_s(s->node)};
 }
 
 static void on_revision_at(struct rpc_call *c, const void *m)
@@ -169,19 +167,18 @@ static void on_revision_at(struct rpc_call *c, const void *m)
     const struct kv *kv = applier_kv(s->applier);
     Pawl__V1__RevisionAtResponse rs = PAWL__V1__REVISION_AT_RESPONSE__INIT;
     int64_t oldest = kv_compacted(kv);
-    int64_t found = stamps_revision_at_time(stamps, oldest, rq->time);
+    const struct stamp now = present(s, rq->time);
+    int64_t found = stamps_revision_at_time(stamps, &now, rq->time);
 
+    if (found == STAMPS_UNCERTAIN) {
+        service_fail(c, ST_COMPACTED,
+                     "pawl: the revision of that time is not known, because a "
+                     "member's clock was wrong; give a revision");
+        return;
+    }
     if (found < oldest) {
         fail_as_compacted(c, oldest, stamps_find(stamps, oldest).time_s);
         return;
-    }
-    if (found < kv_revision(kv)) {
-        int64_t next_s = stamps_find(stamps, found + 1).time_s;
-
-        if (next_s > clock_wall_ms() / 1000 + CLOCK_AHEAD_S_MAX) {
-            fail_as_ahead(c, found + 1, next_s);
-            return;
-        }
     }
     rs.header = service_header(c, kv_revision(kv));
     rs.revision = found < kv_revision(kv) ? found : kv_revision(kv);

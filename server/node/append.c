@@ -26,6 +26,9 @@ struct node_appender {
      * uptime up to uptime_recorded_ms, a time of node_boot_ms(). */
     raft_term uptime_term;
     uint64_t uptime_recorded_ms;
+    /* The applied uptime, and the node_boot_ms() at which it was first seen. */
+    int64_t seen_uptime_s;
+    uint64_t seen_ms;
     struct buffer entry; /* reused for each command with its times */
     bool is_log_full;    /* the result of the last node_limit_appends() */
 };
@@ -172,4 +175,16 @@ uint64_t node_unrecorded_uptime_ms(struct node *n)
         a->uptime_recorded_ms = now_ms;
     }
     return now_ms - a->uptime_recorded_ms;
+}
+
+int64_t node_estimate_uptime_s(struct node *n)
+{
+    struct node_appender *a = n->appender;
+    uint64_t now_ms = node_boot_ms(n);
+
+    if (a->seen_ms == 0 || a->seen_uptime_s != applier_uptime_s(n->applier)) {
+        a->seen_uptime_s = applier_uptime_s(n->applier);
+        a->seen_ms = now_ms;
+    }
+    return a->seen_uptime_s + (int64_t)((now_ms - a->seen_ms) / 1000);
 }

@@ -42,5 +42,9 @@ bool node_limit_appends(struct node *n);
  * records yet. The first call in a term starts the count.
  */
 uint64_t node_unrecorded_uptime_ms(struct node *n);
+/* Returns the applied uptime plus the time since it last changed, because an
+ * idle cluster records none. Each tick must call this, to notice the changes.
+ */
+int64_t node_estimate_uptime_s(struct node *n);
 
 #endif

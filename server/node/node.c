@@ -444,6 +444,7 @@ void node_tick(struct node *n)
     node_reports_expire(n, now_ms);
     node_transfer_tick(n, now_ms);
     node_memory_tick(n);
+    (void)node_estimate_uptime_s(n); /* notices a change */
     node_compaction_tick(n, &n->round->compaction_due_ms);
     send_report(n, now_ms);
     node_recovery_tick(n, now_ms);

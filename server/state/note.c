@@ -24,12 +24,7 @@ static void note_stamp(struct applier *a, struct stamp stamp)
 
 void applier_stamp(struct applier *a, const Pawl__Command__V1__Command *c)
 {
-    /* A leader's clock may be behind, but the search by time needs stamps that
-     * are in order. All members have the same newest stamp: it is never
-     * trimmed. */
-    int64_t newest_s = stamps_find(a->stamps, INT64_MAX).time_s;
-
-    a->stamp.time_s = MAX((int64_t)c->time, newest_s);
+    a->stamp.time_s = c->time;
     a->stamp.user = slice_of_text(c->user);
     if (c->uptime_added > 0) {
         a->stamp.uptime_s = (uint32_t)(a->stamp.uptime_s + c->uptime_added);

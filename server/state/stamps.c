@@ -18,6 +18,9 @@
 #include "server/kv/index.h"
 
 #define MOVES_PER_UNIT 16
+/* Two clocks that differ by at most this number of seconds both count as right.
+ */
+#define CLOCK_SKEW_S_MAX 60
 
 /*
  * A stamp in memory. If users write in turn, each revision has its own stamp.
@@ -77,22 +80,18 @@ static struct item *item_at(const struct stamps *s, size_t i)
     return &s->items[i < s->n_kept ? i : i + s->n_gap];
 }
 
-enum order { BY_REVISION, BY_TIME, BY_UPTIME };
+enum order { BY_REVISION, BY_UPTIME };
 
 static bool is_after(const struct item *item, enum order by, int64_t value)
 {
-    if (by == BY_REVISION) {
-        return item->revision > value;
-    }
-    return (by == BY_TIME ? item->time_s : item->uptime_s) > value;
+    return (by == BY_REVISION ? item->revision : item->uptime_s) > value;
 }
 
-/* Returns the first position from low on whose stamp is after value, or
+/* Returns the first position whose stamp is after value, or
  * length() if there is none. */
-static size_t first_after(const struct stamps *s, size_t low, enum order by,
-                          int64_t value)
+static size_t first_after(const struct stamps *s, enum order by, int64_t value)
 {
-    size_t high = length(s);
+    size_t low = 0, high = length(s);
 
     while (low < high) {
         size_t middle = low + (high - low) / 2;
@@ -116,7 +115,7 @@ static struct item *item_of(const struct stamps *s, int64_t revision)
          * Search only for an old revision: a new write always has the last
          * stamp.
          */
-        end = first_after(s, 0, BY_REVISION, revision);
+        end = first_after(s, BY_REVISION, revision);
     }
     return end > 0 ? item_at(s, end - 1) : NULL;
 }
@@ -145,18 +144,70 @@ static int64_t revision_before(const struct stamps *s, size_t i)
     return i < length(s) ? item_at(s, i)->revision - 1 : INT64_MAX;
 }
 
-int64_t stamps_revision_at_time(const struct stamps *s, int64_t oldest,
+/* Returns how far the wall clock has fallen behind the uptime since a stamp.
+ * The uptime is never faster than real time, so a right clock loses nothing. */
+static int64_t lost_s(const struct item *since, int64_t time_s,
+                      int64_t uptime_s)
+{
+    return (uptime_s - since->uptime_s) - (time_s - since->time_s);
+}
+
+/* Returns true if the clock of the earlier stamp was ahead, or that of the
+ * later one was behind. The two stamps do not show which. */
+static bool conflict(const struct item *earlier, const struct item *later)
+{
+    return earlier->time_s > later->time_s ||
+           lost_s(earlier, later->time_s, later->uptime_s) > CLOCK_SKEW_S_MAX;
+}
+
+static bool was_ahead(const struct item *item, const struct stamp *now)
+{
+    return lost_s(item, now->time_s, now->uptime_s) > CLOCK_SKEW_S_MAX;
+}
+
+/*
+ * Returns true if the time of stamp i may be wrong. A conflict with a stamp
+ * that is known to be ahead does not count. Otherwise one write with a future
+ * clock would make all later times uncertain.
+ */
+static bool is_uncertain(const struct stamps *s, size_t i,
+                         const struct stamp *now)
+{
+    const struct item *item = item_at(s, i);
+
+    for (size_t k = 0; k < i; k++) {
+        if (conflict(item_at(s, k), item) && !was_ahead(item_at(s, k), now)) {
+            return true;
+        }
+    }
+    for (size_t k = i + 1; k < length(s); k++) {
+        if (conflict(item, item_at(s, k))) {
+            return true;
+        }
+    }
+    return was_ahead(item, now);
+}
+
+/* Revisions are in the order of real time. So the result is right if the two
+ * stamps around time_s are right, whatever the other stamps say. */
+int64_t stamps_revision_at_time(const struct stamps *s, const struct stamp *now,
                                 int64_t time_s)
 {
-    size_t next = first_after(s, 0, BY_REVISION, oldest);
+    size_t next = length(s);
 
-    return revision_before(
-        s, first_after(s, next > 0 ? next - 1 : 0, BY_TIME, time_s));
+    while (next > 0 && item_at(s, next - 1)->time_s > time_s) {
+        next--;
+    }
+    if ((next > 0 && is_uncertain(s, next - 1, now)) ||
+        (next < length(s) && is_uncertain(s, next, now))) {
+        return STAMPS_UNCERTAIN;
+    }
+    return revision_before(s, next);
 }
 
 int64_t stamps_revision_at_uptime(const struct stamps *s, int64_t uptime_s)
 {
-    return revision_before(s, first_after(s, 0, BY_UPTIME, uptime_s));
+    return revision_before(s, first_after(s, BY_UPTIME, uptime_s));
 }
 
 size_t stamps_memory_bytes(const struct stamps *s)
@@ -220,12 +271,21 @@ void stamps_count(struct stamps *s, int64_t revision, int64_t n)
 
 /* ---- trimming ------------------------------------------------------------ */
 
+/* Returns true if the clock went back after stamp i, and had not caught up at
+ * the compacted revision. Without this stamp, that clock would seem right. */
+static bool shows_wrong_clock(const struct stamps *s, size_t i)
+{
+    return conflict(item_at(s, i), item_at(s, i + 1)) &&
+           conflict(item_at(s, i), item_of(s, s->trimmed));
+}
+
 /* Returns true if stamp i can be removed. The stamp of the compacted revision
  * stays, because that revision can be read even if it has no change. */
 static bool is_unused(const struct stamps *s, size_t i)
 {
     return item_at(s, i)->n_changes == 0 && i + 1 < length(s) &&
-           item_at(s, i + 1)->revision <= s->trimmed;
+           item_at(s, i + 1)->revision <= s->trimmed &&
+           !shows_wrong_clock(s, i);
 }
 
 static void end_pass(struct stamps *s)

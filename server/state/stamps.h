@@ -18,7 +18,7 @@ struct stamps;
 struct stamp {
     int64_t revision; /* the first revision with this stamp */
     /* The leader's wall clock, since 1970. For information only: it may be
-     * wrong, but it never goes back. 0: unknown. */
+     * wrong, and it may go back. 0: unknown. */
     int64_t time_s;
     /* The cluster's uptime: the total time for which it has had a leader. It
      * never goes back, and it is never faster than real time. */
@@ -37,14 +37,20 @@ void stamps_free(struct stamps *s);
  * is freed.
  */
 struct stamp stamps_find(const struct stamps *s, int64_t revision);
+
+#define STAMPS_UNCERTAIN (-1)
+
 /*
  * Returns the newest revision that was written at or before time_s, or
- * INT64_MAX if no revision was written later. Revisions below oldest are not
- * searched, so a result below oldest is not exact.
+ * INT64_MAX if no revision was written later. A result below the compacted
+ * revision is not exact. now has the present wall clock and uptime. O(n).
+ *
+ * Returns STAMPS_UNCERTAIN if the revision before or after time_s may have been
+ * written with a wrong clock.
  */
-int64_t stamps_revision_at_time(const struct stamps *s, int64_t oldest,
+int64_t stamps_revision_at_time(const struct stamps *s, const struct stamp *now,
                                 int64_t time_s);
-/* As stamps_revision_at_time(), but by the uptime of the cluster. */
+/* The same by the uptime of the cluster, which is never uncertain. O(log n). */
 int64_t stamps_revision_at_uptime(const struct stamps *s, int64_t uptime_s);
 
 /* The result does not include user names. */

@@ -134,23 +134,53 @@ TEST(time_maps_to_the_last_revision_written_until_then)
                      "time is 1970-01-01T00:03:20Z (revision 12)");
 }
 
-TEST(writes_with_a_clock_that_is_behind_do_not_mislead_the_search)
+static void put_at(int64_t time_s)
 {
-    for (one_node.wall_s = 1; one_node.wall_s < 9; one_node.wall_s++) {
-        call(PUT, "anna", "{\"key\":<a/other>}");
-    }
-    ck_assert_str_eq(AT(299), "12 200");
-    ck_assert_str_eq(AT(400), "22 400");
+    one_node.wall_s = (uint32_t)time_s;
+    call(PUT, "anna", "{\"key\":<a/other>}");
 }
 
-TEST(search_among_the_times_of_a_clock_that_was_ahead_is_refused)
+#define UNCERTAIN                                                              \
+    "pawl: the revision of that time is not known, because a member's clock "  \
+    "was wrong; give a revision"
+
+TEST(search_around_a_clock_that_was_behind_is_refused)
 {
-    one_node.wall_s = UINT32_MAX;
-    call(PUT, "anna", "{\"key\":<a/other>}");
-    one_node.wall_s = 500;
-    call(PUT, "anna", "{\"key\":<a/other>}");
+    put_at(350);
+    put_at(500);
     ck_assert_str_eq(AT(299), "12 200");
-    ck_assert_ptr_nonnull(strstr(AT(500), "from 15 on are not known"));
+    ck_assert_str_eq(AT(360), UNCERTAIN);
+    ck_assert_str_eq(AT(400), UNCERTAIN);
+    ck_assert_str_eq(AT(500), "16 500");
+}
+
+TEST(clock_that_was_ahead_does_not_change_later_times)
+{
+    put_at(UINT32_MAX);
+    put_at(500);
+    put_at(600);
+    ck_assert_str_eq(AT(299), "12 200");
+    ck_assert_str_eq(AT(450), UNCERTAIN);
+    ck_assert_str_eq(AT(550), "16 500");
+}
+
+/* The idle time is in no entry. If it counted as downtime, the first clock
+ * could have been right, and the second one behind. */
+TEST(idle_cluster_still_knows_that_a_clock_was_ahead)
+{
+    int64_t start_s = clock_wall_ms() / 1000 - 600;
+
+    for (int i = 11; i <= 13; i++) {
+        users_apply(
+            arena_printf(&one_node.arena, "{\"lease_revoke\":{\"id\":%d}}", i));
+    }
+    put_at(start_s + 500);
+    put_at(start_s);
+    one_node_pass_ms(600000);
+    ck_assert_str_ne(
+        call("/pawl.v1.History/RevisionAt", "rita",
+             arena_printf(&one_node.arena, "{\"time\":%" PRId64 "}", start_s)),
+        UNCERTAIN);
 }
 
 TEST(an_expiry_has_a_time_and_no_user)

@@ -67,8 +67,20 @@ static void write_at_random(void)
     ck_assert_int_eq(state_machine_command(&m, &c), ST_OK);
     if (state_machine_revision(&m) > before) {
         written[before + 1] = now;
-        written[before + 1].time_s = MAX(now.time_s, written[before].time_s);
     }
+}
+
+static void put_at(int64_t time_s, uint32_t uptime_added)
+{
+    Pawl__Command__V1__Command *c = PUT_COMMAND(.key = text_bytes("\1"));
+
+    c->time = (uint32_t)time_s;
+    c->uptime_added = uptime_added;
+    ck_assert_int_eq(state_machine_command(&m, c), ST_OK);
+    now.time_s = time_s;
+    now.uptime_s += uptime_added;
+    now.user = slice_of_text("");
+    written[state_machine_revision(&m)] = now;
 }
 
 static void check_revision(int64_t revision)
@@ -138,7 +150,7 @@ TEST(stamps_stay_as_long_as_their_changes_and_no_longer, .runs = 4)
         }
         check_all();
     }
-    write_at_random();
+    put_at(now.time_s + 3 * COMMANDS, 0); /* no earlier clock is ahead of it */
     (void)state_machine_compact(&m, state_machine_revision(&m));
     while (applier_work(m.applier, 10)) {
     }
@@ -161,6 +173,67 @@ TEST(writes_of_one_user_within_a_second_share_a_stamp)
         ck_assert_int_eq(state_machine_command(&m, &c), ST_OK);
     }
     ck_assert_uint_eq(count_stamps(), 2);
+}
+
+/* ---- wrong clocks -------------------------------------------------------- */
+
+/* Revision r is written at the real time START_S + r * STEP_S. */
+#define START_S 1000000
+#define STEP_S 100
+#define LAST_REVISION 30
+
+static const struct wrong_clock {
+    int64_t error_s, first, last; /* the error applies to these revisions */
+} wrong_clocks[] = {
+    {900000, 10, 10},         /* its time is still in the future */
+    {750, 10, 10},            /* its time has come */
+    {250, 10, 20},            /* most of its times are in order */
+    {80, 10, 20},             /* all times are in order */
+    {250, 2, 20},             /* from the first write */
+    {250, 20, LAST_REVISION}, /* no write has followed */
+    {-900000, 10, 10},        /* the same cases with a clock that is behind */
+    {-750, 10, 10},
+    {-250, 10, 20},
+    {-80, 10, 20},
+    {-250, 20, LAST_REVISION},
+};
+
+static void check_searches(const struct wrong_clock *w, int64_t compacted)
+{
+    const struct stamp present = {.time_s = START_S + LAST_REVISION * STEP_S,
+                                  .uptime_s = now.uptime_s};
+
+    for (int64_t t = START_S + STEP_S; t <= present.time_s; t += STEP_S / 4) {
+        int64_t right = (t - START_S) / STEP_S;
+        int64_t found =
+            stamps_revision_at_time(applier_stamps(m.applier), &present, t);
+
+        if (found == STAMPS_UNCERTAIN) {
+            ck_assert(right <= w->last || right < compacted);
+        } else if (found >= compacted || right >= compacted) {
+            ck_assert_int_eq(MIN(found, LAST_REVISION), right);
+        }
+    }
+}
+
+TEST(search_by_time_is_right_or_refused_and_works_after_the_clock_is_fixed,
+     .runs = ARRAY_LENGTH(wrong_clocks))
+{
+    const struct wrong_clock *w = &wrong_clocks[_i];
+
+    for (int64_t r = 2; r <= LAST_REVISION; r++) {
+        bool is_wrong = r >= w->first && r <= w->last;
+
+        put_at(START_S + r * STEP_S + (is_wrong ? w->error_s : 0), STEP_S);
+    }
+    check_searches(w, 0);
+    for (int64_t r = 2; r <= LAST_REVISION; r++) {
+        ck_assert_int_eq(state_machine_compact(&m, r), ST_OK);
+        while (applier_work(m.applier, 10)) {
+        }
+        restart();
+        check_searches(w, r);
+    }
 }
 
 int main(void)
