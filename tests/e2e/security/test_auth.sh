@@ -204,3 +204,9 @@ for member in a b c; do
     check "it survives a restart of all members" prints "$users" list_users $member "$token"
     check "an abandoned token stays expired" prints_exactly "$invalid" list_users $member "$abandoned"
 done
+
+# The log of a restored cluster starts again, so its logins have lower indexes.
+member_stop "$dir" a
+quietly pawld --restore-from "$dir/a.data/state.db" --name one --data-dir "$dir/copied/one.data"
+check "a restore from state.db keeps the users but no login" prints_exactly 3 \
+    sqlite3 -readonly "$dir/copied/one.data/state.db" "SELECT max(kind) FROM auth"

@@ -8,7 +8,7 @@
 #include "server/recovery/datadir.h"
 #include "tests/suite.h"
 
-#define COMMAND_KINDS_MIN 15 /* those of pawl 1.0 */
+#define COMMAND_KINDS_MIN 16 /* those of pawl 1.0 */
 
 /* The kind of the entry's command, as a bit. */
 static uint64_t kind_of(const struct raft_entry *e, struct arena *arena)
