@@ -40,8 +40,11 @@ static void on_renewed(struct node_proposal *p, enum status st,
 {
     struct logins *l = (struct logins *)p;
 
-    (void)st; /* a token that is still in use is in a later renewal too */
     (void)result;
+    /* Retry with the next renewal, because a client may call only rarely. */
+    for (size_t i = 0; st != ST_OK && i < l->n_indexes; i++) {
+        tokens_note_use(l->service->tokens, l->indexes[i]);
+    }
     arena_release(&l->arena);
     l->is_renewing = false;
 }
@@ -66,6 +69,9 @@ static void renew_logins(struct logins *l)
         l->renewal = (struct node_proposal){.done = on_renewed};
         l->is_renewing = true;
         arena_init(&l->arena);
+        l->indexes =
+            arena_copy(&l->arena, m.indexes, m.n_indexes * sizeof(*m.indexes));
+        l->n_indexes = m.n_indexes;
         node_propose(s->node, &l->renewal, cmd, &l->arena, false);
     }
     free(m.indexes);

@@ -19,6 +19,8 @@ struct logins {
     struct node_proposal renewal; /* must be first, for casts */
     bool is_renewing;             /* renewal and arena are in use */
     struct arena arena;
+    const uint64_t *indexes; /* the logins of that renewal; in the arena */
+    size_t n_indexes;
     uint64_t renewal_due_ms;
     struct service *service;
     struct passwords *passwords;

@@ -256,7 +256,7 @@ static bool parse_auth(struct options *o)
     struct tokens *t;
     char error[256];
 
-    if (!parse_number("auth-token-ttl", o->auth_token_ttl, 0, 1ul << 32,
+    if (!parse_number("auth-token-ttl", o->auth_token_ttl, 1, 1ul << 32,
                       &ttl_s) ||
         !parse_bcrypt_cost(o)) {
         return false;

@@ -313,7 +313,8 @@ static enum rpc_verdict decide_message(struct authorizer *a, struct rpc_call *c,
     if (st == ST_OK) {
         return RPC_PASS;
     }
-    if (method->refuse_message != NULL) {
+    /* A transient error ends the stream, so that the client reconnects. */
+    if (method->refuse_message != NULL && st != ST_NOT_CAUGHT_UP) {
         log_if_invalid_token(a, c, st);
         method->refuse_message(c, st);
     } else {

@@ -322,6 +322,22 @@ TEST(started_member_checks_a_token_after_a_read_index,
     one_node_until(one_node.forwarded != 0);
 }
 
+/* The leader of this test never responds, so each renewal times out. */
+TEST(failed_renewal_of_a_login_is_retried, .setup = setup_follower)
+{
+    int n_renewals = 0;
+
+    receive("{\"login\":{\"ttl\":300}}");
+    tokens_note_use(one_node.service->tokens, last_index);
+    for (int ms = 0; ms < TOKEN_TTL_MS / 4; ms += 100) {
+        one_node.forwarded = 0;
+        one_node_receive_heartbeat();
+        one_node_pass_ms(100);
+        n_renewals += one_node.forwarded != 0;
+    }
+    ck_assert_int_gt(n_renewals, 1);
+}
+
 /* The leader has confirmed to anna that she is root now. */
 TEST(request_is_refused_only_after_a_read_index, .setup = setup_follower)
 {
