@@ -220,6 +220,17 @@ static int print_notice(struct child *c, int wait_ms)
     return wait_ms;
 }
 
+/* --quiet does not suppress this warning, because the processes may be workers
+ * that overlap with the next run. */
+static void report_leftovers(const struct child *c)
+{
+    fprintf(c->ctl->err,
+            "Warning: the command has left processes running; %s\n",
+            c->code == 0 ? "they continue without the lock"
+                         : "killing them, because it has failed");
+    fflush(c->ctl->err);
+}
+
 /*
  * Handles signals and the supervisor's messages until all processes have ended.
  * Returns false if the supervisor has ended without sending
@@ -250,7 +261,11 @@ static bool run_until_end(struct child *c)
         if (status == CTL_SUPERVISOR_DONE) {
             return true;
         }
-        take_status(c, status);
+        if (status == CTL_SUPERVISOR_LEFTOVERS) {
+            report_leftovers(c);
+        } else {
+            take_status(c, status);
+        }
     }
 }
 
@@ -321,7 +336,7 @@ static int run(struct child *c, const struct ctl_command *command)
 }
 
 int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
-                         char **words)
+                         char **words, int *ending_signal)
 {
     struct child c = {
         .ctl = ctl,
@@ -348,6 +363,9 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
            ctl_keep(ctl, mem_printf("%" PRId64, hold->lock->holder_token)), 1);
     command.variables = environ; /* setenv() may have moved it */
     code = run(&c, &command);
+    if (ending_signal != NULL) {
+        *ending_signal = c.ending_signal;
+    }
     has_died_of_sigint = c.ending_signal == SIGINT && code == 128 + SIGINT;
     if (c.interrupted || has_died_of_sigint) {
         /* The signal stays pending until ctl_child_unblock(): see child.h. */

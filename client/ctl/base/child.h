@@ -27,18 +27,20 @@ void ctl_child_unblock(void);
  * Runs a command under a lock, with PAWL_LOCK_KEY, PAWL_FENCING_TOKEN and
  * PAWL_HOLDER_TOKEN in its environment, and forwards signals to it. It returns
  * when the command and all its descendants have ended; with --leave-daemons,
- * the descendants may go on. If the lease is not
- * renewed, they get SIGTERM shortly before it expires, and SIGKILL when it
- * does. They also get SIGKILL if pawlctl is killed.
+ * the descendants may go on if it has succeeded, and are killed otherwise. If
+ * the lease is not renewed, they get SIGTERM shortly before it expires, and
+ * SIGKILL when it does. They also get SIGKILL if pawlctl is killed.
  *
  * Returns the command's exit code, 128 + n if signal n ended it, 126 or 127 if
- * it could not be run, and CTL_LOST if it was ended because of the lease.
+ * it could not be run, and CTL_LOST if it was ended because of the lease. If
+ * the command was asked to end, *ending_signal gets that signal. It may be
+ * NULL.
  *
  * Call it after ctl_child_block(). After Ctrl-C, SIGINT is left pending for
  * ctl_child_unblock(): bash ends a script only if its child dies of SIGINT.
  */
 int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
-                         char **words);
+                         char **words, int *ending_signal);
 /*
  * Runs a command without a lock, with this environment and standard input. It
  * does not wait for the processes that the command leaves behind. But if a

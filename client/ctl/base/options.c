@@ -343,7 +343,7 @@ static const struct ctl_flag verb_flags[] = {
     {"reason", "TEXT", &a_text, CTL_FLAG(reason),
      .help = "the reason for the break; the holder receives it"},
     {"quiet", NULL, &a_switch, CTL_FLAG(quiet),
-     .help = "do not print why it waits, or skips COMMAND", .letter = 'q'},
+     .help = "do not print why it waits", .letter = 'q'},
     {"listen", NULL, &a_switch, CTL_FLAG(listen),
      .help = "print each leader, do not campaign", .letter = 'l'},
     {"once", NULL, &a_switch, CTL_FLAG(once), .help = "do it once, then exit"},

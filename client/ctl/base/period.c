@@ -1,11 +1,12 @@
 /*
- * period.c - the key NAME.succeeded has the start time of the last successful
- * run. It is read and written under the lock NAME.
+ * period.c - the key NAME/succeeded has the start time of the last successful
+ * run. It is read and written under the lock NAME, and needs the same
+ * permission as that lock.
  *
  * The time is that of this machine, because the same clock makes cron start the
  * job. So machines whose clocks differ still agree on the period of a run. By
  * the cluster's clock, a machine that is a second early would find the previous
- * period.
+ * period. For the same reason, periods follow the local calendar, as cron does.
  */
 #include "client/ctl/base/period.h"
 
@@ -16,14 +17,45 @@
 #include "client/ctl/base/connect.h"
 #include "proto/base/base.h"
 
-/* Returns for example "2031-05-06T02:00:00Z". ctl owns the text. */
-static const char *time_text(struct ctl *ctl, time_t seconds)
-{
-    char text[32];
-    struct tm utc;
+/* The format of the key's value, such as 2031-05-06T02:00:00+0300. */
+#define START_FORMAT "%Y-%m-%dT%H:%M:%S%z"
 
-    strftime(text, sizeof(text), "%FT%TZ", gmtime_r(&seconds, &utc));
+/* ctl owns the returned text. */
+static const char *start_text(struct ctl *ctl, const struct tm *start)
+{
+    char text[40];
+
+    strftime(text, sizeof(text), START_FORMAT, start);
     return ctl_keep(ctl, mem_printf("%s", text));
+}
+
+/* Periods of up to an hour are counted in UTC: when summer time ends, a local
+ * hour repeats, and cron starts such jobs in both. */
+static bool is_local(int64_t period_s)
+{
+    return period_s > 3600;
+}
+
+/* Returns the number of the period that contains a start. Each start counts in
+ * its own time zone, so one crontab line gives the same number everywhere. */
+static int64_t period_of(struct tm start, int64_t period_s)
+{
+    int64_t offset_s = is_local(period_s) ? 0 : start.tm_gmtoff;
+
+    return (timegm(&start) - offset_s) / period_s;
+}
+
+/* Sets PAWL_PERIOD. A local period is printed without an offset, so that all
+ * runs for that period get the same text. */
+static void export_period(int64_t period, int64_t period_s)
+{
+    time_t seconds = period * period_s;
+    struct tm fields;
+    char text[40];
+
+    strftime(text, sizeof(text), is_local(period_s) ? "%FT%T" : "%FT%TZ",
+             gmtime_r(&seconds, &fields));
+    setenv("PAWL_PERIOD", text, 1);
 }
 
 /* Sets *text to the value of the key, or to NULL if the key is missing. */
@@ -43,13 +75,13 @@ static int read_success(struct ctl *ctl, const char *key, const char **text)
 /* The write is fenced, so a holder that was paused cannot replace the time of
  * a later run. */
 static int write_success(struct ctl *ctl, const struct pawl_hold *hold,
-                         const char *key, time_t start_s)
+                         const char *key, const struct tm *start)
 {
     const struct pawl_fence fence = {.key = hold->lock->key,
                                      .token = hold->lock->token};
     const struct pawl_put_options options = {.fence = &fence};
     enum pawl_status st =
-        pawl_put(ctl->pawl, pawl_text(key), pawl_text(time_text(ctl, start_s)),
+        pawl_put(ctl->pawl, pawl_text(key), pawl_text(start_text(ctl, start)),
                  &options, NULL);
 
     if (st != PAWL_OK) {
@@ -62,29 +94,50 @@ static int write_success(struct ctl *ctl, const struct pawl_hold *hold,
     return CTL_OK;
 }
 
+static int run_and_record(struct ctl *ctl, const struct pawl_hold *hold,
+                          const char *key, const struct tm *start, char **words)
+{
+    int signal = 0;
+    int code = ctl_child_run_locked(ctl, hold, words, &signal);
+
+    if (code != CTL_OK) {
+        return code;
+    }
+    /* Many programs exit with 0 after a graceful shutdown. */
+    if (signal != 0) {
+        return ctl_error(ctl,
+                         "the command was interrupted by signal %d, so "
+                         "this period does not count as done",
+                         signal);
+    }
+    return write_success(ctl, hold, key, start);
+}
+
 int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
                         const char *name, int64_t start_s, char **words)
 {
     const int64_t period_s = ctl->options.period_s;
-    const char *key = ctl_keep(ctl, mem_printf("%s.succeeded", name));
+    const char *key = ctl_keep(ctl, mem_printf("%s/succeeded", name));
     const char *text = NULL;
-    struct ctl_moment last = {0};
-    int64_t periods_ahead;
-    bool has_succeeded;
+    struct tm start, last = {0};
+    int64_t period, periods_ahead;
     int code = read_success(ctl, key, &text);
 
     if (code != CTL_OK) {
         return code;
     }
-    if (text != NULL && (!ctl_parse_moment(text, &last) || last.time_s == 0)) {
+    if (text != NULL && strptime(text, START_FORMAT, &last) == NULL) {
         return ctl_error(ctl,
                          "the command was not run: the key '%s' does not "
                          "contain a time; delete it",
                          key);
     }
+    tzset();
+    localtime_r(&(time_t){start_s}, &start);
+    period = period_of(start, period_s);
     /* 0: the last success was in this period. 1: it was in the next one, by a
      * clock that is slightly ahead. */
-    periods_ahead = last.time_s / period_s - start_s / period_s;
+    periods_ahead = text != NULL ? period_of(last, period_s) - period : -1;
     /* One wrong clock must not stop the job silently for years. */
     if (periods_ahead > 1) {
         return ctl_error(ctl,
@@ -93,19 +146,15 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
                          "delete the key '%s' if that time is wrong",
                          text, key);
     }
-    has_succeeded = text != NULL && periods_ahead >= 0;
-    if (has_succeeded) {
-        if (!ctl->options.quiet) {
-            fprintf(ctl->err,
-                    "The command is skipped: its run of %s has "
-                    "succeeded\n",
-                    text);
-        }
+    if (periods_ahead >= 0) {
+        fprintf(ctl->err,
+                "The command is skipped: its run of %s has succeeded; "
+                "to run it again, delete the key '%s'\n",
+                text, key);
         return CTL_OK;
     }
     /* After a long wait for the lock, the clock may show a later period than
      * the one for which this run counts. */
-    setenv("PAWL_PERIOD", time_text(ctl, start_s - start_s % period_s), 1);
-    code = ctl_child_run_locked(ctl, hold, words);
-    return code == CTL_OK ? write_success(ctl, hold, key, start_s) : code;
+    export_period(period, period_s);
+    return run_and_record(ctl, hold, key, &start, words);
 }

@@ -7,6 +7,10 @@
 
 #include "client/ctl/base/ctl.h"
 
+/* The longest period is the shortest month. A longer period could contain two
+ * starts of a monthly job. */
+#define CTL_PERIOD_MAX_S (INT64_C(28) * 24 * 3600)
+
 /*
  * Like ctl_child_run_locked(), but returns CTL_OK without a run if the command
  * has succeeded in the period of start_s, or in the next one. name is the name

@@ -7,7 +7,7 @@
  * becomes its child, also if that descendant has a session of its own. So the
  * command's whole process tree has ended exactly when the supervisor has no
  * child. Only then does pawlctl release the lock, unless it has
- * --leave-daemons.
+ * --leave-daemons and the command has succeeded.
  *
  * No process may outlive the lock, and pawlctl cannot make sure of that alone:
  * it can be killed, or stopped. The supervisor kills the tree when
@@ -19,8 +19,9 @@
  * supervisor is killed, pawlctl inherits the tree and kills it.
  *
  * The supervisor sends the command's pid, then the wait status of the command,
- * then CTL_SUPERVISOR_DONE. pawlctl sends the signals that it wants delivered,
- * with the bit FROM_TERMINAL if its whole process group has received them.
+ * then possibly CTL_SUPERVISOR_LEFTOVERS, then CTL_SUPERVISOR_DONE. pawlctl
+ * sends the signals that it wants delivered, with the bit FROM_TERMINAL if its
+ * whole process group has received them.
  */
 #include <ctype.h>
 #include <dirent.h>
@@ -191,8 +192,10 @@ static void kill_tree(const struct ctl_tree *except)
 struct supervision {
     int socket, lock_end;
     pid_t command;
-    pid_t job;       /* the process group of pawlctl */
-    bool is_running; /* the command runs; later its pid may be reused */
+    pid_t job;         /* the process group of pawlctl */
+    bool is_running;   /* the command runs; later its pid may be reused */
+    bool has_failed;   /* the command has ended, and not with exit code 0 */
+    bool has_children; /* as of the last reap() */
     /* Whether to wait for the processes that the command leaves behind. It is
      * always true after a signal that ends pawlctl. */
     bool waits_for_all;
@@ -309,10 +312,21 @@ static bool reap(struct supervision *s)
     while ((pid = waitpid(-1, &status, WNOHANG)) > 0) {
         if (s->is_running && pid == s->command) {
             s->is_running = false;
+            s->has_failed = ctl_exit_code_of(status) != 0;
             send_number(s->socket, status);
         }
     }
-    return pid == 0 && (s->is_running || s->waits_for_all);
+    s->has_children = pid == 0;
+    return s->has_children && (s->is_running || s->waits_for_all);
+}
+
+static void kill_all(const struct supervision *s)
+{
+    signal_all(s, SIGKILL, NO_GROUP);
+    kill_tree(NULL);
+    /* Also wait for the children that /proc does not show. */
+    while (waitpid(-1, NULL, 0) > 0) {
+    }
 }
 
 static void supervise(struct supervision *s)
@@ -335,17 +349,21 @@ static void supervise(struct supervision *s)
         (void)poll(fds, 3, -1);
         if (fds[1].revents != 0 ||
             (fds[0].revents != 0 && !ctl_supervisor_read(s->socket, &signal))) {
-            signal_all(s, SIGKILL, NO_GROUP);
-            kill_tree(NULL);
-            /* Also wait for the children that /proc does not show. */
-            while (waitpid(-1, NULL, 0) > 0) {
-            }
+            kill_all(s);
             return;
         }
         if (fds[0].revents != 0) {
             deliver(s, signal);
         }
         (void)!read(ends, &info, sizeof(info));
+    }
+    if (s->has_children && s->lock_end >= 0) {
+        send_number(s->socket, CTL_SUPERVISOR_LEFTOVERS);
+        /* A failed command may not have waited for its workers, and the next
+         * holder is about to do the same work. */
+        if (s->has_failed) {
+            kill_all(s);
+        }
     }
     send_number(s->socket, CTL_SUPERVISOR_DONE);
 }

@@ -40,8 +40,12 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
  * must wait for. It does not send it if it has killed the command, or was
  * killed itself. */
 #define CTL_SUPERVISOR_DONE (-1)
+/* The supervisor sends this number if a command with a lock, but without
+ * waits_for_all, leaves processes behind. It kills them if the command has
+ * failed. */
+#define CTL_SUPERVISOR_LEFTOVERS (-2)
 
-/* Waits for the wait status of the command, or CTL_SUPERVISOR_DONE.
+/* Waits for the wait status of the command, or one of the numbers above.
  * Returns false if the socket was closed. */
 bool ctl_supervisor_read(int socket, int *value);
 /*

@@ -277,7 +277,7 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
     } else if (ctl->options.period_s != 0) {
         code = ctl_period_run_once(ctl, hold, name, start_s, command);
     } else {
-        code = ctl_child_run_locked(ctl, hold, command);
+        code = ctl_child_run_locked(ctl, hold, command, NULL);
     }
     release_lock(ctl, hold, code == CTL_LOST);
     if (command[0] != NULL) {
@@ -296,6 +296,11 @@ static int prepare_lock(struct ctl *ctl)
     if (has_period && (ctl->options.shared || ctl->options.permits != 0)) {
         return ctl_usage(ctl, ctl->verb,
                          "--once-per excludes --shared and --permits");
+    }
+    if (ctl->options.period_s > CTL_PERIOD_MAX_S) {
+        return ctl_usage(ctl, ctl->verb,
+                         "--once-per is at most 28d, because months differ in "
+                         "length; for a job that cron starts monthly, use 1d");
     }
     if (ctl->options.try_only && ctl->options.wait_ms >= 0) {
         return ctl_usage(ctl, ctl->verb, "--try excludes --timeout");
@@ -504,13 +509,16 @@ const struct ctl_verb ctl_lock_verbs[] = {
      "The lock is released when COMMAND and all processes that it has started\n"
      "have ended, daemons included. SIGINT, SIGTERM, SIGHUP and SIGQUIT are\n"
      "forwarded to all of them; SIGUSR1, SIGUSR2 and SIGWINCH to COMMAND.\n"
-     "With --leave-daemons, it is released when COMMAND itself has ended, and\n"
-     "what COMMAND has left, such as gpg-agent, runs on without the lock.\n\n"
-     "With --once-per, COMMAND is skipped, with exit code 0, if it has\n"
-     "succeeded in this period. Periods are counted from 1970 in UTC, by the\n"
-     "clock of this machine. The key NAME.succeeded has the last success;\n"
-     "delete it to run COMMAND again. PAWL_PERIOD is the start of the period\n"
-     "for which the run counts, such as 2031-05-06T00:00:00Z.\n\n"
+     "With --leave-daemons, it is released when COMMAND itself has ended. If\n"
+     "COMMAND has succeeded, what it has left, such as gpg-agent, runs on\n"
+     "without the lock; otherwise that is killed. Both print a warning.\n\n"
+     "With --once-per, COMMAND is skipped, with a message and exit code 0, if\n"
+     "it has succeeded in this period. An interrupted run does not count.\n"
+     "Periods are counted from 1970 by the clock of this machine: up to 1h in\n"
+     "UTC, and longer ones, up to 28d, in local time. The key NAME/succeeded\n"
+     "has the last success; delete it to run COMMAND again. PAWL_PERIOD is\n"
+     "the start of the period for which the run counts, such as\n"
+     "2031-05-06T00:00:00. For a period of up to 1h, it ends with Z.\n\n"
      "If the lease cannot be renewed, the command gets SIGTERM while the lock\n"
      "is still held. When the lease ends, when the lock's key is deleted, or\n"
      "when pawlctl is killed, the command and all its children get SIGKILL.\n"

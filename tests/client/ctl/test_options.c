@@ -254,6 +254,7 @@ static const struct {
     {"pawlctl watch k sh -c date", "write -- before COMMAND"},
     {"pawlctl lock job --ttl", "needs a value\nusage: "},
     {"pawlctl lock n --once-per 1h", "--once-per needs a COMMAND"},
+    {"pawlctl lock n --once-per 29d true", "starts monthly, use 1d"},
     {"pawlctl lock n --once-per 1h --shared true", "--once-per excludes"},
     {"pawlctl lock n --ttl=0", "is not a duration"},
     {"pawlctl lock n --", "lock: no command after --"},
