@@ -6,22 +6,37 @@ package main
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"log"
 	"os"
+	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"pawl.invalid/pawl"
 )
 
+const fence = "SELECT fence('report', $1, $2)"
+
+// isTransient reports whether err is a serialization failure, a deadlock or a lock timeout.
+func isTransient(err error) bool {
+	var e *pgconn.PgError
+	return errors.As(err, &e) && (e.Code == "40001" || e.Code == "40P01" || e.Code == "55P03")
+}
+
 func insert(ctx context.Context, db *sql.DB, lock *pawl.Lock, text string) error {
-	// Both statements must use tx. Those of db are transactions of their own.
+	// The claim is needed once per grant.
+	if _, err := db.ExecContext(ctx, fence, lock.Token(), lock.HolderToken()); err != nil {
+		return err
+	}
+	// The next two statements must use tx. Those of db are transactions of their own.
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
 	defer tx.Rollback() // It has no effect after the commit.
-	_, err = tx.ExecContext(ctx, "SELECT fence('report', $1, $2)", lock.Token(), lock.HolderToken())
+	_, err = tx.ExecContext(ctx, fence, lock.Token(), lock.HolderToken())
 	if err != nil {
 		return err
 	}
@@ -43,7 +58,12 @@ func run(url, text string) error {
 	}
 	defer client.Close()
 	return client.WithLock(context.Background(), "report", func(ctx context.Context, lock *pawl.Lock) error {
-		return insert(ctx, db, lock, text)
+		for { // ctx ends when the lock is lost.
+			if err := insert(ctx, db, lock, text); !isTransient(err) {
+				return err
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
 	})
 }
 

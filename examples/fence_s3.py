@@ -28,19 +28,25 @@ class FencedObject:
         """Make the writes of all earlier holders fail, and return the value."""
         while True:
             value = self._read()
-            try:
-                self.write(value)
-            except ClientError as error:
-                if error.response["Error"]["Code"] not in CONFLICTS:
-                    raise
-            else:
+            if self._try_put(value):
                 return value
 
     def write(self, value: list[str]) -> None:
-        """Replace the value. This raises ClientError if a later holder has claimed the object."""
+        """Replace the value. This raises RuntimeError if a later holder has claimed the object."""
+        # If a response is lost, the retry of boto3 conflicts with its own first attempt.
+        while not self._try_put(value):
+            self._read()
+
+    def _try_put(self, value: list[str]) -> bool:
         content = json.dumps({"token": self._token, "value": value})
-        response = self._s3.put_object(Body=content, **self._name, **self._condition)
+        try:
+            response = self._s3.put_object(Body=content, **self._name, **self._condition)
+        except ClientError as error:
+            if error.response["Error"]["Code"] not in CONFLICTS:
+                raise
+            return False
         self._condition = {"IfMatch": response["ETag"]}
+        return True
 
     def _read(self) -> list[str]:
         try:

@@ -8,9 +8,11 @@ set -eu
 out=$(mktemp -d)
 trap 'rm -r "$out"' EXIT
 
+# The first fence() claims the database.
 # The DELETE makes the job idempotent: another holder may have failed after its commit.
 psql --quiet -v ON_ERROR_STOP=1 -v day="${PAWL_PERIOD%T*}" \
     -v token="$PAWL_FENCING_TOKEN" -v holder_token="$PAWL_HOLDER_TOKEN" >/dev/null <<'END'
+SELECT fence('report', :token, :holder_token);
 BEGIN;
 SELECT fence('report', :token, :holder_token);
 DELETE FROM reports WHERE text = :'day';

@@ -75,6 +75,15 @@ start_s3() {
     until_true quietly rclone mkdir s3:my-bucket
 }
 
+# restore_pawl BACKUP replaces the cluster, whose only member is n1.
+restore_pawl() {
+    local command
+    mapfile -t command <"$dir/n1.command"
+    member_stop "$dir" n1 && rm -r "$dir/n1.data" &&
+        quietly "${command[@]}" --restore-from "$1" &&
+        member_restart "$dir" n1 && until_true is_healthy
+}
+
 # ---- the moment ------------------------------------------------------------------------
 
 # gate_in_network PORT REGEX [N] sets $gate_port, which leads to PORT. The Nth request that

@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../.." || exit
 test_begin
 
 tools=$sources/build/recipes
-programs=("$sources"/examples/*.py "$sources/tests/recipes/gate.py" "$sources"/tests/bench/faults/*.py)
+programs=("$sources"/examples/*.py "$sources"/tests/recipes/*.py "$sources"/tests/bench/faults/*.py)
 staticcheck=$(sed -n 's/^staticcheck=//p' client/go/check)
 
 cd client/python || exit

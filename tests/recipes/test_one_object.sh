@@ -42,6 +42,13 @@ new_object first
 next_program=$(changed "$program" '/reports.write/d') \
     check "the claim alone stops the old holder" overtake PUT 2 first
 
+# This copy sends the final PUT twice, as boto3 does after a lost response.
+new_object first
+check "a write that conflicts with its own first attempt succeeds" next_holder "$python" \
+    "$(changed "$program" 's/^    reports(.write.*)/    import copy; copy.copy(reports)\1\n&/')" \
+    my-bucket "$object" new
+check "it takes effect once" prints_exactly 'first new' value
+
 # ---- without each part of the fence ----------------------------------------------
 program=$(changed "$examples/fence_s3.py" 's/, \*\*self._condition//')
 new_object first

@@ -42,7 +42,7 @@ overtake() {
 }
 
 for client in psql psycopg database/sql JDBC; do
-    for statement in 'SELECT fence' '(?i)COMMIT\b'; do
+    for statement in 'SELECT fence' '(?i)BEGIN\b' '(?i)COMMIT\b'; do
         create_tables ''
         check "$client, frozen at $statement: only the next holder writes" \
             overtake "$client" "$statement" new
@@ -52,12 +52,43 @@ for client in psql psycopg database/sql JDBC; do
     check "$client: a lower token is an error" fails_with 'is older than 1000000' "${command[@]}"
 done
 
+# ---- transient errors ------------------------------------------------------------
+for client in psycopg database/sql JDBC; do
+    create_tables ''
+    psql -q <<'SQL'
+CREATE SEQUENCE attempts;
+CREATE FUNCTION fail_three_times() RETURNS trigger AS $$
+BEGIN
+    CASE nextval('attempts')
+        WHEN 1 THEN RAISE serialization_failure;
+        WHEN 2 THEN RAISE deadlock_detected;
+        WHEN 3 THEN RAISE lock_not_available;
+        ELSE RETURN NULL;
+    END CASE;
+END $$ LANGUAGE plpgsql;
+CREATE TRIGGER flaky AFTER INSERT ON reports EXECUTE FUNCTION fail_three_times();
+ALTER ROLE postgres SET default_transaction_isolation = serializable;
+SQL
+    check "$client retries after transient errors" writes "$client" once
+    check "$client has written one row" prints_exactly once rows
+done
+psql -qc 'ALTER ROLE postgres RESET default_transaction_isolation'
+
+# ---- partitions ------------------------------------------------------------------
+create_tables 's/reports \(text text\)/& PARTITION BY LIST (text)/'
+guide fencing.md Partitions | psql -q
+psql -qc 'CREATE TABLE part PARTITION OF reports DEFAULT'
+check "a holder writes to a partitioned table" writes psql new
+for statement in "INSERT INTO part VALUES ('old')" "UPDATE part SET text = 'old'" 'DELETE FROM part'; do
+    check "$statement needs the fence" fails_with 'has not called fence()' psql -c "$statement"
+done
+
 # ---- autocommit ------------------------------------------------------------------
 create_tables ''
 refusal='is autocommit on?'
 url=postgresql://postgres@127.0.0.1:$PGPORT/postgres
 psycopg_autocommit=("$python"
-    "$(changed "$examples/fence_postgres.py" 's/connect\(URL/&, autocommit=True/')" "$url" unfenced)
+    "$(changed "$examples/fence_postgres.py" 's/with database.transaction\(\)/if True/')" "$url" unfenced)
 check "psycopg: autocommit is an error" fails_with "$refusal" "${psycopg_autocommit[@]}"
 check "database/sql: statements outside the transaction are an error" fails_with "$refusal" \
     go -C "$tools/go" run "$(changed "$examples/fence_postgres.go" 's/tx.Exec/db.Exec/')" "$url" unfenced
@@ -67,7 +98,7 @@ check "JDBC: autocommit is an error" fails_with "$refusal" \
 check "they have written nothing" prints_exactly '' rows
 
 # ---- without each part of the fence ----------------------------------------------
-create_tables 's/IF NOT FOUND/IF false/'
+create_tables 's/IF TG_ARGV.* THEN/IF false THEN/'
 quietly "${psycopg_autocommit[@]}"
 check "without the trigger, autocommit goes unnoticed" prints_exactly unfenced rows
 

@@ -64,3 +64,11 @@ done
 check "a holder cannot change the version that it has published" fails_with 'published already' \
     ctl lock report --ttl 1h -- sh -c "for d in first second; do $program \$d $store reports/current; done"
 check "that version is intact" reader_gets first
+
+# ---- a restore -------------------------------------------------------------------
+quietly ctl snapshot save backup
+publish second && publish third
+require "pawl is restored" restore_pawl backup
+check "the restored key names a version that is gone" fails reader_gets first
+check "the job publishes again" publish new
+check "then readers find files" reader_gets new
