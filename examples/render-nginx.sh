@@ -28,4 +28,5 @@ if nginx -t -q -c "$file.new"; then
     nginx -c "$file" -s reload
 else
     echo "render-nginx.sh: nginx rejects $file.new, so $file stays as it is" >&2
+    exit 1 # The caller retries, because the cause may be transient, such as a DNS failure.
 fi

@@ -369,7 +369,7 @@ check-s3: $(PROGRAMS) ## the guide to encrypted backups, with an S3 server: half
 
 RECIPE_TESTS := $(wildcard tests/recipes/test_*.sh)
 check-recipes: $(PROGRAMS) $(B)/tests/e2e/preload/wallclock.so
-check-recipes: ## the recipes for PostgreSQL, S3, cron and nginx, with frozen holders: five minutes
+check-recipes: ## the recipes for PostgreSQL, S3, cron, nginx and gunicorn, with frozen holders: five minutes
 	@scripts/deps --recipes
 	@tests/recipes/build
 	@for test in $(RECIPE_TESTS); do B=$(B) scripts/run-test $(B)/$$test.log $$test; done

@@ -199,7 +199,8 @@ check "leader.c: the next one works" until_true value_is worker leader2
 keeps_configuration() { # VARIABLE=VALUE
     script stale/app <<<'#!/bin/sh'
     echo old >"$dir/stale/app.conf"
-    env -C "$dir/stale" "$1" timeout "${PATIENCE_S:-120}" bash -c "$reload" \
+    # The recipe ends where it would wait to retry.
+    env -C "$dir/stale" "$1" timeout "${PATIENCE_S:-120}" bash -c "sleep() { exit; }; $reload" \
         >"$dir/stale/output" 2>&1
     last_line_is stale/app.conf old
 }

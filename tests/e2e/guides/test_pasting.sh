@@ -15,6 +15,7 @@ examples=(
     'lock-protocol.md: curl'
     'operating.md: Unix sockets'
     'recipes.md: A prefix as a configuration file'
+    'recipes.md: Configuration with live reload'
     'recipes.md: Leader election for any service'
     'tinylock.md: Run it'
     'tutorial.md: Quick start'
