@@ -19,9 +19,6 @@
 #define FIRST_GROUP_MS 2000
 /* The result of a renewal that shows nothing about a lease. */
 #define TTL_UNKNOWN (-1)
-/* The pause after a renewal that was not confirmed: a part of the TTL. */
-#define RETRY_PART 20
-#define RETRY_MAX_MS 250
 #define EXPIRED_ERROR "the TTL passed without a successful renewal"
 #define NO_EVIDENCE_ERROR                                                      \
     "no server has recently given evidence of the lock's key"
@@ -190,7 +187,7 @@ static void take_ttl(const struct renewer *r, struct pawl_keepalive *k,
     } else if (ttl_s == 0) {
         keepalive_end(k, PAWL_LOST, status_text(ST_LEASE_NOT_FOUND));
     } else {
-        k->due_ms = clock_boot_ms() + MIN(k->ttl_ms / RETRY_PART, RETRY_MAX_MS);
+        k->due_ms = clock_boot_ms() + retry_renewal_delay_ms(k->ttl_ms);
         entry_set_status(&k->entry, PAWL_OK,
                          "the server has not confirmed the renewal");
         entry_wake(&k->entry);

@@ -127,7 +127,7 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 // backoff returns the pause after a number of failures. It is 0 until all endpoints
 // were tried, and then random, with a bound that doubles in each round.
 func (c *Client) backoff(failures int, limit time.Duration) time.Duration {
-	round := min(failures/len(c.links.endpoints), 6)
+	round := min(failures/len(c.links.endpoints), 5)
 	if round == 0 {
 		return 0
 	}

@@ -116,6 +116,12 @@ func (e *endpoint) isSilent() bool {
 	return len(members) > 0
 }
 
+// hasTurn reports whether e may have a member that is neither left in this round nor unresponsive.
+func (e *endpoint) hasTurn() bool {
+	members := e.known()
+	return members == nil || slices.ContainsFunc(members, func(m *member) bool { return !m.isLeft.Load() && !m.isSilent.Load() })
+}
+
 // resolve returns the members of e, or the last ones if the lookup fails or is
 // slow. The lookup outlasts ctx, so that a slow one serves the next search.
 func (e *endpoint) resolve(ctx context.Context) ([]*member, error) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -317,7 +318,7 @@ func (c *Client) renew(batch []*lease) {
 
 	c.leases.mu.Lock()
 	defer c.leases.mu.Unlock()
-	t := now()
+	t, jitter := now(), rand.Float64()
 	for i, l := range batch {
 		l.isRenewing = false
 		isUnknown := f != nil || i >= len(out.TTLs) || out.TTLs[i] < 0
@@ -325,7 +326,7 @@ func (c *Client) renew(batch []*lease) {
 		case f != nil && errors.Is(f.err, errSilent): // The wait for that member was the pause.
 			l.retryAt = t
 		case isUnknown:
-			l.retryAt = t + min(l.ttl/40, 250*time.Millisecond)
+			l.retryAt = t + time.Duration(jitter*float64(min(l.ttl/20, 250*time.Millisecond)))
 		case out.TTLs[i] == 0:
 			l.end(errLeaseGone)
 		default:

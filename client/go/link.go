@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,7 +49,6 @@ type links struct {
 	current     [laneCount]*link
 	searches    [laneCount]*search
 	first       int           // the endpoint with which the next search begins
-	left        *link         // the link that has failed, until a search has ended
 	connectTime time.Duration // of the last link
 }
 
@@ -118,19 +118,22 @@ func (ls *links) linkOrSearch(lane lane, limit time.Duration) (*link, *search) {
 	s.limitMin = max(searchLimitMin, 2*ls.connectTime)
 	s.ctx, s.cancel = context.WithTimeout(ls.ctx, max(limit, s.limitMin))
 	ls.searches[lane] = s
-	first, left := ls.first, ls.left
-	time.AfterFunc(pause, func() { ls.search(lane, s, first, left, limit) })
+	first := ls.first
+	time.AfterFunc(pause, func() { ls.search(lane, s, first, limit) })
 	return nil, s
 }
 
-// search races the endpoints, and gives the first link to the lane. left is the link that has failed, or nil.
-func (ls *links) search(lane lane, s *search, first int, left *link, limit time.Duration) {
+// search races the endpoints, and gives the first link to the lane.
+func (ls *links) search(lane lane, s *search, first int, limit time.Duration) {
 	defer s.cancel()
 	order := inTurn(ls.endpoints, first, (*endpoint).isSilent)
-	l, err := race(order, limit/3, func(i int) (*link, error) { return ls.raceAddresses(s.ctx, i, left, limit) })
+	l, err := race(order, limit/3, func(i int) (*link, error) { return ls.raceAddresses(s.ctx, i, limit) })
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.left, s.err = nil, err
+	s.err = err
+	if err != nil || l.member.isLeft.Load() { // All others have had their turn.
+		ls.beginRound()
+	}
 	if err == nil {
 		ls.adopt(lane, l)
 	}
@@ -138,25 +141,54 @@ func (ls *links) search(lane lane, s *search, first int, left *link, limit time.
 }
 
 // raceAddresses returns a link to the first address of the endpoint i that connects.
-func (ls *links) raceAddresses(ctx context.Context, i int, left *link, limit time.Duration) (*link, error) {
+func (ls *links) raceAddresses(ctx context.Context, i int, limit time.Duration) (*link, error) {
 	e := ls.endpoints[i]
 	members, err := e.resolve(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", e.url, err)
 	}
-	hasChoice := len(ls.endpoints) > 1 || len(members) > 1
 	order := inTurn(members, int(e.first.Load()), func(m *member) bool { return m.isSilent.Load() })
 	return race(order, limit/3, func(j int) (*link, error) {
-		hasJustFailed := left != nil && left.member == members[j]
-		if hasJustFailed && hasChoice { // It starts late, or it would win again if it is the nearest.
+		if members[j].isLeft.Load() { // It starts late, or it would win again if it is the nearest.
 			sleep(ctx, min(limit/3, time.Second))
 		}
-		l := &link{member: members[j], endpoint: i, address: j, users: 1}
-		if err := l.connect(ctx, e); err != nil {
+		l, err := ls.raceConnections(ctx, members[j], i, j)
+		if err != nil {
 			return nil, fmt.Errorf("%s: %w", e.url, err)
 		}
 		return l, nil
 	})
+}
+
+// raceConnections connects to one address, and returns the first result. It adds a connection
+// after each wait without one, because a load balancer may have chosen a dead member.
+func (ls *links) raceConnections(ctx context.Context, m *member, endpoint, address int) (*link, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	ls.mu.Lock()
+	pause, wait := m.firstPause(), m.probeWait()
+	ls.mu.Unlock()
+	type result struct {
+		link *link
+		err  error
+	}
+	first := make(chan result, 1)
+	var isDecided atomic.Bool
+	for ; ; wait = lengthened(wait) {
+		go func() {
+			l := &link{member: m, endpoint: endpoint, address: address, users: 1}
+			if err := l.connect(ctx, ls.endpoints[endpoint]); !isDecided.Swap(true) {
+				first <- result{l, err}
+			} else if err == nil {
+				l.Close()
+			}
+		}()
+		select {
+		case r := <-first:
+			return r.link, r.err
+		case <-time.After(pause + wait):
+		}
+	}
 }
 
 // adopt makes a new link that of a lane. The next search begins with its address. It needs ls.mu.
@@ -283,9 +315,23 @@ func (ls *links) leave(lane lane, l *link, allLanes bool) {
 	}
 }
 
-// drop takes l from its lane. It needs ls.mu.
+// beginRound gives each member a new turn.
+func (ls *links) beginRound() {
+	for _, e := range ls.endpoints {
+		for _, m := range e.known() {
+			m.isLeft.Store(false)
+		}
+	}
+}
+
+// drop takes l from its lane. Its member starts late in the next searches, until all others
+// have had their turn. It needs ls.mu.
 func (ls *links) drop(l *link, allLanes bool) {
-	ls.first, ls.left = l.endpoint+1, l
+	l.member.isLeft.Store(true)
+	if !slices.ContainsFunc(ls.endpoints, (*endpoint).hasTurn) {
+		ls.beginRound()
+	}
+	ls.first = l.endpoint + 1
 	ls.endpoints[l.endpoint].first.Store(int64(l.address + 1))
 	for i, other := range ls.current {
 		hasSameMember := other != nil && other.member == l.member

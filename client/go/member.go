@@ -20,6 +20,7 @@ type member struct {
 	address  string
 	heardAt  atomic.Int64 // when anything last arrived, on any connection
 	isSilent atomic.Bool  // It has missed a probe, and nothing has arrived since.
+	isLeft   atomic.Bool  // It has failed in the present round: see links.drop.
 
 	// links.mu guards the other fields.
 	trust        context.Context // ends with errSilent; nil until a link needs it
@@ -36,10 +37,11 @@ type member struct {
 const (
 	probePauseMin = 150 * time.Millisecond
 	probeWaitMin  = 250 * time.Millisecond
-	probeMemory   = 30 * time.Second // for how long a slow probe lengthens the wait
-	doublingsMax  = 4                // of the pause before a probe
-	stepsPerWait  = 5                // the parts in which the wait is counted: see probe
-	probeStepsMax = 8 * stepsPerWait // for which a late response is awaited
+	probeMemory   = 10 * time.Second        // for how long a slow probe lengthens the wait
+	probeTimeMax  = 1500 * time.Millisecond // A slower probe counts as this.
+	doublingsMax  = 4                       // of the pause before a probe
+	stepsPerWait  = 5                       // the parts in which the wait is counted: see probe
+	probeStepsMax = 8 * stepsPerWait        // for which a late response is awaited
 )
 
 var errSilent = errors.New("the member is silent")
@@ -50,10 +52,10 @@ func (m *member) hear() {
 	m.isSilent.Store(false)
 }
 
-// measure records a response time. One slow response can only double the round trip.
+// measure records a response time. The round trip falls at once and rises slowly.
 func (m *member) measure(d time.Duration) {
 	if m.roundTrip != 0 {
-		d = min(d, 2*m.roundTrip)
+		d = min(d, m.roundTrip*9/8+time.Millisecond)
 	}
 	m.roundTrip = d
 }
@@ -204,23 +206,30 @@ func (ls *links) noteAnswer(m *member, took time.Duration) {
 	defer ls.mu.Unlock()
 	m.hear()
 	m.busyProbes++
-	if took > m.slowestProbe {
-		m.slowestProbe, m.slowestAt = took, now()
+	m.noteProbeTime(took)
+}
+
+// noteProbeTime makes the wait at least twice as long as took.
+func (m *member) noteProbeTime(took time.Duration) {
+	if took >= m.slowestProbe {
+		m.slowestProbe, m.slowestAt = min(took, probeTimeMax), now()
 	}
 }
 
-// leaveSilent moves all lanes away from the member of l, unless the client has no other member.
+// lengthened returns the wait that follows one without a response.
+func lengthened(wait time.Duration) time.Duration { return wait * 5 / 4 }
+
+// leaveSilent drops the links of all lanes to the member of l.
 // The attempts there end. Only a write without a sequence stays, because it cannot be repeated.
 func (ls *links) leaveSilent(l *link) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	m := l.member
 	m.isSilent.Store(true)
-	isLeftAlready := m.trust == nil
-	isOnlyMember := len(ls.endpoints) == 1 && len(ls.endpoints[0].known()) == 1
-	if isLeftAlready || isOnlyMember {
+	if isLeftAlready := m.trust == nil || m.trust != l.trust; isLeftAlready {
 		return
 	}
+	m.noteProbeTime(lengthened(m.probeWait()) / 2)
 	const allLanes = true
 	ls.drop(l, allLanes)
 	m.distrust(errSilent)

@@ -172,7 +172,8 @@ class Proxy:
         self.sockets = set()
         self.forgotten = set()  # sockets that pass on neither data nor their end
         self.listener = socket.create_server(address)
-        self.endpoint = "{}:{}".format(*self.listener.getsockname())
+        self.address = self.listener.getsockname()
+        self.endpoint = "{}:{}".format(*self.address)
         threading.Thread(target=self.accept, daemon=True).start()
 
     def accept(self):
@@ -192,7 +193,7 @@ class Proxy:
                 if self.status:
                     respond_as_web_server(client, self.status, self.requests)
                     return
-                server.connect(self.target)
+                server.connect(self.choose_target())
                 for end in pair:
                     end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 back = threading.Thread(
@@ -204,6 +205,9 @@ class Proxy:
                 back.join()
             finally:
                 self.sockets -= pair
+
+    def choose_target(self):
+        return self.target
 
     def response_filter(self):
         """A connection that has lost a part of its stream delivers nothing more."""
@@ -245,6 +249,16 @@ class Proxy:
         shut(self.listener)
         self.listener.close()
         self.reset()
+
+
+class Balancer(Proxy):
+    """A load balancer without health checks. New connections go to its targets in turn."""
+
+    def __init__(self, targets):
+        super().__init__(itertools.cycle(targets))
+
+    def choose_target(self):
+        return next(self.target)
 
 
 class Tunnel(Proxy):

@@ -8,7 +8,7 @@ import pytest
 from cluster import PATIENCE_S, until
 
 TIMEOUT_S = 5 * PATIENCE_S
-# An overloaded machine can delay a probe beyond its wait. The wait then doubles, so this is rare.
+# An overloaded machine can delay a probe beyond its wait. The wait then grows, so this is rare.
 FALSE_SUSPICIONS_MAX = 3
 PROBES = ("version", "check")
 

@@ -26,10 +26,7 @@
 #define PATIENT_MAX 64
 /* An attempt that fails after this time may have met a silent endpoint. */
 #define SLOW_MS 200
-/* An attempt to renew must outlast an election. The pause after it is at most
- * this part of renewal_ms. */
-#define RENEWAL_MIN_MS 600
-#define RENEWAL_PAUSE_PART 8
+#define RENEWAL_MIN_MS 600 /* an attempt to renew must outlast an election */
 /* proto/rpc has this text for a response above the limit, which stays so. */
 #define TOO_LARGE_TEXT "the response is larger than max"
 
@@ -177,7 +174,9 @@ static void set_timeouts(const struct call *c, enum step step,
         ms = attempt_min_ms(c) + 1;
     }
     if (r->renewal_ms > 0) {
-        a->timeout_ms = MIN(ms, MAX(r->renewal_ms, RENEWAL_MIN_MS));
+        uint64_t limit_ms = MIN(r->renewal_ms, c->p->call_timeout_ms);
+
+        a->timeout_ms = MIN(ms, MAX(limit_ms, RENEWAL_MIN_MS));
     } else {
         /* A request that may block gets all the time, as if it had no retry. */
         enum retry_class class = r->may_block ? RETRY_IF_NOT_APPLIED : r->retry;
@@ -339,7 +338,7 @@ static uint64_t backoff_ms(const struct call *c, size_t n_endpoints, bool wait,
         return 0; /* the wait for the silent member was pause enough */
     }
     if (c->request->renewal_ms > 0) {
-        delay = MIN(delay, c->request->renewal_ms / RENEWAL_PAUSE_PART);
+        delay = MIN(delay, retry_renewal_delay_ms(3 * c->request->renewal_ms));
     }
     return MIN(delay, remaining - kept);
 }
@@ -368,8 +367,7 @@ static bool back_off(struct call *c, enum step step, bool wait)
     }
     c->pause_ms = backoff_ms(c, n, wait, remaining);
     if (n > 1) {
-        c->endpoint =
-            breaker_choose(c->p->breakers, n, c->endpoint, clock_ms());
+        c->endpoint = breaker_choose(c->p->breakers, n, c->endpoint);
     }
     if (n > FEW_ENDPOINTS && may_have_met_silence(&c->attempt)) {
         identity_start_probes(c->p, c->p->connect_timeout_ms);
@@ -570,10 +568,8 @@ static void on_attempt_end(struct attempt *a)
  * endpoint is open. */
 static size_t first_endpoint(const struct pawl *p)
 {
-    uint64_t now_ms = clock_ms();
-
-    return p->breakers[p->current].open_until_ms > now_ms
-               ? breaker_choose(p->breakers, p->endpoints.n, p->current, now_ms)
+    return p->breakers[p->current].open_until_ms > clock_ms()
+               ? breaker_choose(p->breakers, p->endpoints.n, p->current)
                : p->current;
 }
 

@@ -64,8 +64,9 @@ struct request {
     const size_t *endpoint; /* the only endpoint to use; NULL: any */
     uint64_t timeout_ms;    /* 0: the handle's call timeout; or NO_DEADLINE */
     unsigned attempts_max;  /* 0: only the timeout limits the attempts */
-    /* Not 0 for a renewal, to which a healthy server responds at once: the
-     * limit for an attempt, even at a member that is not silent. */
+    /* Not 0 for a renewal, to which a healthy server responds at once: a
+     * third of the TTL. It limits an attempt, even at a member that is not
+     * silent. */
     uint64_t renewal_ms;
     const int *cancel_fd; /* the call ends once it is readable; NULL: none */
     const struct rpc_metadata *metadata;

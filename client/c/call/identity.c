@@ -19,8 +19,6 @@
 /* The comparison may take an eighth of the connect timeout or of the call
  * timeout, whichever is shorter. */
 #define TIMEOUT_PART 8
-/* An endpoint that misses its probe is tried last for this long. */
-#define SILENT_MS 60000
 
 static void on_probe_end(struct attempt *a)
 {
@@ -63,7 +61,7 @@ void identity_start_probes(struct pawl *p, uint64_t timeout_ms)
     p->probes = mem_alloc(p->endpoints.n, sizeof(*p->probes));
     for (size_t i = 0; i < p->endpoints.n; i++) {
         if (p->endpoints.n > FEW_ENDPOINTS) {
-            p->breakers[i].open_until_ms = clock_ms() + SILENT_MS;
+            breaker_trip(&p->breakers[i], clock_ms());
         }
         p->probes[i] = (struct attempt){.p = p,
                                         .request = &request,

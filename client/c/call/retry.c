@@ -11,7 +11,9 @@
 #include "client/c/call/retry.h"
 
 #define DELAY_FIRST_MS 50
-#define DELAY_MAX_MS 2000
+#define DELAY_MAX_MS 800
+#define RENEWAL_DELAY_PART 20
+#define RENEWAL_DELAY_MAX_MS 250
 #define ATTEMPT_MIN_MS 250
 #define LAST_READ_MIN_MS 20
 #define LAST_WRITE_MIN_MS 300
@@ -132,6 +134,11 @@ uint64_t retry_delay_ms(unsigned attempt, size_t n_endpoints, bool wait,
         bound *= 2;
     }
     return random % ((bound < DELAY_MAX_MS ? bound : DELAY_MAX_MS) + 1);
+}
+
+uint64_t retry_renewal_delay_ms(uint64_t ttl_ms)
+{
+    return MIN(ttl_ms / RENEWAL_DELAY_PART, RENEWAL_DELAY_MAX_MS);
 }
 
 uint64_t retry_attempt_min_ms(bool is_write, uint64_t timeout_ms)

@@ -57,11 +57,13 @@ bool retry_may_replace(unsigned *refusals, uint64_t age_ms);
 /*
  * Returns the backoff before a retry; attempt is 1 for the first retry. The
  * backoff is 0 until each endpoint was tried once. Then it is a random time
- * below a bound that doubles with each round over the endpoints, up to 2 s.
+ * below a bound that doubles with each round over the endpoints, up to 0.8 s.
  * If wait is true, the first round has a backoff too.
  */
 uint64_t retry_delay_ms(unsigned attempt, size_t n_endpoints, bool wait,
                         uint64_t random);
+/* Returns the longest backoff before a renewal is retried. */
+uint64_t retry_renewal_delay_ms(uint64_t ttl_ms);
 /*
  * Returns the least time that an attempt needs. If less is left, the call makes
  * no further attempt. timeout_ms is the timeout of the whole call. A member
@@ -79,9 +81,7 @@ uint64_t retry_attempt_timeout_ms(enum retry_class class, uint64_t remaining_ms,
 /* The circuit breaker of an endpoint. It is all zero if the endpoint has served
  * its last request. */
 struct breaker {
-    uint32_t pause_ms; /* how long it stays open after the last failure */
     uint64_t open_until_ms;
-    uint64_t silent_until_ms; /* until then it is tried after all others */
 };
 
 /* Opens the breaker, because the endpoint could not serve a request. */
@@ -90,8 +90,7 @@ void breaker_trip(struct breaker *b, uint64_t now_ms);
 void breaker_mark_silent(struct breaker *b, uint64_t now_ms);
 /* Chooses which of n endpoints to try after the endpoint last has failed. If n
  * > 1, it is another endpoint. */
-size_t breaker_choose(const struct breaker *all, size_t n, size_t last,
-                      uint64_t now_ms);
+size_t breaker_choose(const struct breaker *all, size_t n, size_t last);
 
 /* ---- failures.c ---------------------------------------------------------- */
 

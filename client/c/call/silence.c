@@ -98,20 +98,30 @@ static uint64_t wait_ms(const struct silence *s)
 }
 
 /*
- * When the next probe is due, or the member is left. Without another endpoint,
- * only a new connection can help, after a loss in a NAT or a load balancer.
- * That is not urgent. Nor is a member left quickly while no distance is known.
+ * When the last liveness signal for the attempt arrived. A large response on
+ * the bulk connection can delay a probe, so it extends the wait. But behind a
+ * load balancer it may come from another member, so it replaces neither the
+ * probe nor the handshake of the other connection.
  */
+static uint64_t heard_ms(const struct silence *s, const struct attempt *a)
+{
+    bool is_probe_sent = s->probe != NULL && is_connected(s, false);
+    bool counts_bulk = a->request->is_bulk || is_probe_sent;
+
+    return MAX(input_ms(s, false), counts_bulk ? input_ms(s, true) : 0);
+}
+
+/* When the next probe is due, or the member is left. A member is not left
+ * quickly while no distance is known. */
 static uint64_t due_ms(const struct silence *s)
 {
-    bool is_urgent = s->p->endpoints.n > 1 && round_trip_ms(s) > 0;
-    uint64_t least_ms = is_urgent ? 0 : s->p->call_timeout_ms / 3;
+    uint64_t least_ms = round_trip_ms(s) > 0 ? 0 : s->p->call_timeout_ms / 3;
     const struct attempt *oldest = TAILQ_FIRST(&s->waiting);
-    uint64_t since_ms = MAX(input_ms(s, false), input_ms(s, true));
+    uint64_t since_ms;
 
     ASSERT(oldest != NULL);
     ASSERT(s->n_probes <= PAUSE_DOUBLINGS_MAX);
-    since_ms = MAX(since_ms, MAX(s->probed_ms, oldest->start_ms));
+    since_ms = MAX(heard_ms(s, oldest), MAX(s->probed_ms, oldest->start_ms));
     if (s->probe != NULL) {
         return since_ms + MAX(wait_ms(s), least_ms);
     }
@@ -125,8 +135,8 @@ static bool is_late(const struct timer *t)
 
 /* ---- probes -------------------------------------------------------------- */
 
-/* Any end counts as a response, also an error. A probe that is cancelled would
- * have taken at least this long. */
+/* Any end counts as a response, also an error, unless the client drops the
+ * connection. A probe that is cancelled would have taken at least this long. */
 static void on_probe_end(struct rpc_call *rpc, enum grpc_code code,
                          const char *text, bool maybe_processed)
 {
@@ -136,6 +146,9 @@ static void on_probe_end(struct rpc_call *rpc, enum grpc_code code,
     (void)text;
     (void)maybe_processed;
     s->probe = NULL;
+    if (pawl_connection(s->p, s->endpoint, false)->is_suspect) {
+        return;
+    }
     s->n_probes = MIN(s->n_probes + 1, PAUSE_DOUBLINGS_MAX);
     if (!is_late(&s->timer)) {
         note_probe_time(s, clock_ms() - s->probed_ms);
@@ -162,8 +175,19 @@ static void send_probe(struct silence *s)
     rpc_call_half_close(s->probe);
 }
 
-/* Closing both connections ends all attempts and streams at the member. The
- * probe ends too, so the next wait is twice as long: the member may be slow. */
+/* A missed probe lengthens the wait by a quarter, because the member may be
+ * slow. Its connection is closed, so no late response can show how slow. To
+ * adapt in few attempts, the longer wait applies to all endpoints. */
+static void note_missed_probe(const struct silence *s)
+{
+    uint64_t longer_ms = wait_ms(s) * 5 / 4;
+
+    for (size_t i = 0; i < s->p->endpoints.n; i++) {
+        note_probe_time(&s->p->silences[i], longer_ms / 2);
+    }
+}
+
+/* Closing both connections ends all attempts and streams at the member. */
 void silence_leave(struct silence *s)
 {
     breaker_mark_silent(&s->p->breakers[s->endpoint], clock_ms());
@@ -189,8 +213,9 @@ static void on_due(struct timer *t)
         send_probe(s);
         timer_set(s->p->base, t, due_ms(s));
     } else {
+        note_missed_probe(s);
         silence_leave(s);
-        if (s->p->on_silent != NULL && s->p->endpoints.n > 1) {
+        if (s->p->on_silent != NULL) {
             s->p->on_silent(s->p, s->endpoint);
         }
     }

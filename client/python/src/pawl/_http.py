@@ -13,7 +13,6 @@ import json
 import math
 import socket
 import sys
-from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from enum import IntEnum
@@ -29,8 +28,10 @@ from ._types import Json
 
 Headers = Mapping[str, str]
 
-_RECENT = 60  # The seconds for which a slow probe lengthens the wait.
+_RECENT = 10  # The seconds for which a slow probe lengthens the wait.
 _DOUBLINGS_MAX = 4  # Those of the pause before a probe.
+_PROBE_MAX = 1.5  # A slower probe counts as this many seconds.
+_SLICES = 5  # The parts in which the wait for a probe is counted.
 
 
 class Code(IntEnum):
@@ -108,7 +109,7 @@ class Member:
         self.is_silent = False
         self.n_probes = 0  # Those answered while a call has waited, since a prompt response.
         self.time_to_connect = 0.0  # That of the first connection.
-        self._response_times: deque[float] = deque(maxlen=16)
+        self._response_time = math.inf  # It falls at once and rises slowly.
         self._slowest_probe, self._slowest_at = 0.0, -math.inf
 
     def hear(self) -> None:
@@ -116,7 +117,7 @@ class Member:
 
     def note_response(self, duration: float, *, is_probe: bool) -> None:
         self.hear()
-        self._response_times.append(duration)
+        self._response_time = min(duration, self._response_time * 9 / 8 + 0.001)
         if not is_probe:
             is_prompt = duration < self.pause()
             if is_prompt:
@@ -125,8 +126,7 @@ class Member:
         is_busy = self.waiting_since() < math.inf
         if is_busy:
             self.n_probes = min(self.n_probes + 1, _DOUBLINGS_MAX)
-        if duration > self._slowest_recent_probe():
-            self._slowest_probe, self._slowest_at = duration, now()
+        self._note_probe_time(duration)
 
     def waiting_since(self) -> float:
         """Return when the oldest waiting attempt began, or infinity if none waits."""
@@ -138,15 +138,31 @@ class Member:
 
     def wait(self) -> float:
         """Return the time in which a probe must be answered. It may need a new connection."""
-        round_trips = 5 if self.url.startswith("https:") else 3
-        return max(0.25, 2 * self._slowest_recent_probe(), round_trips * self._round_trip())
+        return max(0.25, 2 * self._slowest_recent_probe(), 4 * self._round_trip())
+
+    async def wait_for(self, has_responded: Callable[[], bool]) -> bool:
+        """Return whether the member responds within the wait. If not, the next wait is longer."""
+        waited, longer = 0.0, self.wait() * 5 / 4
+        while not has_responded():
+            if waited >= self.wait():
+                self._note_probe_time(longer / 2)
+                return False
+            length, before = self.wait() / _SLICES, now()
+            await asyncio.sleep(length)
+            if now() - before < 2 * length:  # Otherwise this process or its loop did not run.
+                waited += now() - before
+        return True
 
     def interrupt(self) -> None:
         for channel in self.attempts:
             channel.interrupt()
 
     def _round_trip(self) -> float:
-        return min(self._response_times, default=self.time_to_connect)
+        return self._response_time if self._response_time < math.inf else self.time_to_connect
+
+    def _note_probe_time(self, duration: float) -> None:
+        if duration >= self._slowest_recent_probe():
+            self._slowest_probe, self._slowest_at = min(duration, _PROBE_MAX), now()
 
     def _slowest_recent_probe(self) -> float:
         return self._slowest_probe if now() < self._slowest_at + _RECENT else 0
@@ -197,6 +213,7 @@ class Channel:
         self._is_closed = False
         self._task: asyncio.Task[Any] | None = None  # That of an attempt that may be interrupted.
         self._is_connected = self._is_interrupted = False  # These describe the present attempt.
+        self._has_timed_out = False  # The last attempt got no response in time.
 
     async def post(
         self,
@@ -275,9 +292,29 @@ class Channel:
     ) -> aiohttp.ClientResponse:
         text = "".join(map(json.dumps, body)).encode()
         data = text if len(text) < 2**20 else io.BytesIO(text)  # aiohttp warns of large bytes.
+        if self._has_timed_out:
+            await self._probe_own_connection(route)
         response = await self._request(route, f"v3/{path}", headers, data)
         route.member.note_response(now() - self.waiting_since, is_probe=False)
         return response
+
+    async def _probe_own_connection(self, route: Route) -> None:
+        """Behind a load balancer, a probe on another connection may reach another member."""
+
+        async def give_up() -> None:
+            await asyncio.sleep(route.member.pause())
+            await route.member.wait_for(lambda: False)  # A response cancels this task.
+            self.interrupt()
+
+        self._has_timed_out = False
+        timer = asyncio.create_task(give_up())
+        try:
+            async with await self._request(route, "version", {}) as reply:
+                route.member.hear()
+                await reply.read()
+        finally:
+            timer.cancel()
+            self._is_connected = False  # The request itself has not been sent.
 
     async def _request(
         self, route: Route, path: str, headers: Headers, data: bytes | io.BytesIO | None = None
@@ -356,6 +393,7 @@ class Channel:
         try:
             yield
         except (asyncio.TimeoutError, aiohttp.ClientError, OSError) as error:
+            self._has_timed_out = isinstance(error, asyncio.TimeoutError | TimeoutError)
             if self._is_connected:
                 text = f"the connection failed: {str(error) or 'no response in time'}"
                 raise Failure(route, Code.UNAVAILABLE, text) from None

@@ -131,14 +131,14 @@ class Leases:
             leases = [lease for lease in self._leases.values() if not lease.end]
             self._shortest_ttl = min((lease.ttl for lease in leases), default=math.inf)
             due_at = min((lease.renewed_at + lease.ttl / 3 for lease in leases), default=math.inf)
-            began, pause = now(), min(self._shortest_ttl / 30, 0.3)
+            began, pause = now(), min(self._shortest_ttl / 20, 0.25)
             try:
                 if due_at <= now():
                     await self._renew([lease for lease in leases if lease.is_due_soon()])
             except PawlError as error:
                 self._connection.warn("leases are not renewed", error, due_at)
                 # An attempt that has waited for a silent member has had its pause.
-                await asyncio.sleep(began + random.uniform(pause / 2, 2 * pause) - now())
+                await asyncio.sleep(began + random.uniform(0, pause) - now())
             else:
                 await asyncio.sleep(max(pause, min(due_at - now(), 3 * pause)))
 
@@ -173,7 +173,7 @@ class Leases:
 
     def _limit_for(self, ttl: float) -> float:
         """Return the seconds for one attempt to renew a lease with this TTL."""
-        return max(min(ttl, self._connection.timeout) / 3, _ELECTION)
+        return max(min(ttl / 3, self._connection.timeout), _ELECTION)
 
     async def _follow(self) -> None:
         body = [{"block": str(self._block)}]

@@ -11,7 +11,7 @@ from ._http import Failure, Member, Route
 if TYPE_CHECKING:
     from ._connection import Connection
 
-_SLICES = 5  # The parts in which the wait for a probe is counted.
+_PROBE_WAITS = 8  # A probe stays open for this many waits, because a late response counts too.
 
 
 class Members:
@@ -19,9 +19,7 @@ class Members:
 
     def __init__(self, connection: "Connection", urls: list[str]) -> None:
         self._connection = connection
-        # With one endpoint, there is nothing that a probe could decide.
-        on_wait = self._watch if len(urls) > 1 else lambda _: None
-        self._members = [Member(url, on_wait) for url in urls]
+        self._members = [Member(url, self._watch) for url in urls]
         self._channels = {member: connection.new_channel() for member in self._members}
         self._probes: dict[Member, asyncio.Task[None]] = {}  # Those that are in flight.
         self._watched: set[Member] = set()
@@ -72,17 +70,12 @@ class Members:
 
     async def _responds(self, route: Route) -> bool:
         """Send a probe, and return whether anything arrives within the wait."""
-        member, began, waited = route.member, now(), 0.0
+        began = now()
         self._probe(route, keeps_connection=True)
-        while member.heard_at < began and waited < member.wait():
-            length, before = member.wait() / _SLICES, now()
-            await asyncio.sleep(length)
-            if now() - before < 2 * length:  # Otherwise this process or its loop did not run.
-                waited += now() - before
-        return member.heard_at >= began
+        return await route.member.wait_for(lambda: route.member.heard_at >= began)
 
     def _probe(self, route: Route, *, keeps_connection: bool) -> None:
-        member, limit = route.member, self._connection.timeout / 3
+        member, limit = route.member, _PROBE_WAITS * route.member.wait()
 
         async def run() -> None:
             with suppress(Failure):

@@ -243,9 +243,9 @@ static uint64_t bound_of(unsigned attempt, size_t n)
     return longest;
 }
 
-TEST(delay_doubles_with_each_round_up_to_two_seconds)
+TEST(delay_doubles_with_each_round_up_to_its_bound)
 {
-    static const uint64_t one[] = {50, 100, 200, 400, 800, 1600, 2000, 2000};
+    static const uint64_t one[] = {50, 100, 200, 400, 800, 800};
 
     for (unsigned i = 0; i < ARRAY_LENGTH(one); i++) {
         ck_assert_uint_eq(bound_of(i + 1, 1), one[i]);
@@ -253,7 +253,7 @@ TEST(delay_doubles_with_each_round_up_to_two_seconds)
     ck_assert_uint_eq(bound_of(1, 3), 50);
     ck_assert_uint_eq(bound_of(3, 3), 50);
     ck_assert_uint_eq(bound_of(6, 3), 100);
-    ck_assert_uint_eq(bound_of(4000000000u, 1), 2000);
+    ck_assert_uint_eq(bound_of(4000000000u, 1), 800);
 }
 
 TEST(delay_is_random_over_its_whole_range)
@@ -289,12 +289,13 @@ TEST(silent_endpoint_is_tried_last_however_often_the_others_fail)
 
     breaker_mark_silent(&all[0], 1000);
     for (int i = 0; i < 10; i++) {
-        breaker_trip(&all[1], 1000);
-        breaker_trip(&all[2], 1000);
+        breaker_trip(&all[1], 2999);
+        breaker_trip(&all[2], 2999);
     }
-    ck_assert_uint_eq(breaker_choose(all, 3, 1, 2999), 2);
-    ck_assert_uint_eq(breaker_choose(all, 3, 2, 2999), 1);
-    ck_assert_uint_eq(breaker_choose(all, 3, 2, 3000), 0);
+    ck_assert_uint_eq(breaker_choose(all, 3, 1), 2);
+    ck_assert_uint_eq(breaker_choose(all, 3, 2), 1);
+    breaker_trip(&all[1], 3000);
+    ck_assert_uint_eq(breaker_choose(all, 3, 2), 0);
 }
 
 TEST(last_attempt_of_a_write_gets_more_time_than_that_of_a_read)
@@ -308,15 +309,25 @@ TEST(J3_endpoint_that_has_failed_is_tried_after_the_others)
 {
     struct breaker all[3] = {0};
 
-    ck_assert_uint_eq(breaker_choose(all, 3, 2, 1000), 0);
+    ck_assert_uint_eq(breaker_choose(all, 3, 2), 0);
     breaker_trip(&all[0], 1000);
-    ck_assert_uint_eq(breaker_choose(all, 3, 2, 1499), 1);
-    ck_assert_uint_eq(breaker_choose(all, 3, 2, 1500), 0);
-    for (int i = 0; i < 40; i++) {
-        breaker_trip(&all[0], 2000);
+    ck_assert_uint_eq(breaker_choose(all, 3, 2), 1);
+}
+
+/* Three endpoints have failed often before. An attempt takes _i ms. */
+TEST(each_endpoint_is_tried_once_before_any_is_tried_twice, .runs = 2)
+{
+    struct breaker all[5] = {0};
+    uint64_t now_ms = 1000;
+
+    for (size_t i = 0; i < 30; i++) {
+        breaker_trip(&all[2 + i % 3], now_ms);
     }
-    ck_assert_uint_eq(breaker_choose(all, 3, 2, 17999), 1);
-    ck_assert_uint_eq(breaker_choose(all, 3, 2, 18000), 0);
+    for (size_t i = 0; i < 15; i++) {
+        now_ms += (uint64_t)_i;
+        breaker_trip(&all[i % 5], now_ms);
+        ck_assert_uint_eq(breaker_choose(all, 5, i % 5), (i + 1) % 5);
+    }
 }
 
 TEST(open_breakers_leave_an_endpoint_to_try)
@@ -326,8 +337,8 @@ TEST(open_breakers_leave_an_endpoint_to_try)
     breaker_trip(&all[2], 1000);
     breaker_trip(&all[1], 1100);
     breaker_trip(&all[0], 1200);
-    ck_assert_uint_eq(breaker_choose(all, 3, 2, 1300), 1);
-    ck_assert_uint_eq(breaker_choose(all, 1, 0, 1300), 0);
+    ck_assert_uint_eq(breaker_choose(all, 3, 2), 1);
+    ck_assert_uint_eq(breaker_choose(all, 1, 0), 0);
 }
 
 int main(void)

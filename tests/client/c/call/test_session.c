@@ -128,7 +128,6 @@ TEST(J1_write_is_not_repeated_at_an_endpoint_without_sessions)
     snprintf(list, sizeof(list), "%s,%s", one.address, two.address);
     p = pawl_open(&(struct pawl_options){.endpoints = list, .in_order = true},
                   NULL);
-    p->breakers[0].pause_ms = 8000; /* the second put begins at two */
     fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
     ck_assert_int_eq(put(), PAWL_MAYBE_APPLIED);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 0);

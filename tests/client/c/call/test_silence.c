@@ -81,7 +81,7 @@ TEST(busy_member_keeps_its_call_and_gets_ever_fewer_probes)
     ck_assert_uint_eq(fake_calls(&one, FAKE_PROBE), 3);
 }
 
-TEST(member_that_was_left_gets_twice_the_wait)
+TEST(member_that_was_left_gets_a_longer_wait)
 {
     fake_respond_with(&one, FAKE_PUT, FAKE_SILENT, GRPC_OK, NULL);
     fake_respond_with(&one, FAKE_PROBE, FAKE_SILENT, GRPC_OK, NULL);
@@ -89,7 +89,16 @@ TEST(member_that_was_left_gets_twice_the_wait)
     p->breakers[0] = (struct breaker){0};
     p->current = 0;
     fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, NULL);
-    ck_assert_uint_eq(time_put(), 150 + 500);
+    ck_assert_uint_eq(time_put(), 150 + 250 * 5 / 4);
+}
+
+TEST(only_endpoint_gets_a_new_connection_after_the_same_wait)
+{
+    pawl_close(p);
+    p = pawl_open(&(struct pawl_options){.endpoints = one.address}, NULL);
+    ck_assert_int_eq(put(), PAWL_OK);
+    ck_assert_uint_eq(fake_lose_silently(&one), 1);
+    ck_assert_uint_eq(time_put(), LEAVE_MS);
 }
 
 static void stop_running(struct timer *t)

@@ -2,7 +2,9 @@ package pawl;
 
 import java.time.Duration;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.Map;
+import java.util.Set;
 
 /** A request, and what its attempts have shown so far. One thread uses it. */
 final class Call {
@@ -46,6 +48,12 @@ final class Call {
 
   /** The member of the last attempt, or null if it has found none. */
   Member member;
+
+  /** The members that the call has tried in the present round. */
+  final Set<Member> tried = new HashSet<>();
+
+  /** Whether the last attempt got no response in time. */
+  boolean hasTimedOut;
 
   /** The failure of the last attempt, or null. */
   Failure failure;

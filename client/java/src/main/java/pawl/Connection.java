@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.IOException;
 import java.net.Socket;
+import java.net.SocketTimeoutException;
 import java.nio.ByteBuffer;
 import java.nio.channels.SocketChannel;
 import java.time.Duration;
@@ -20,6 +21,7 @@ final class Connection {
   private final SocketChannel channel;
   private Socket socket; // that of the channel, or TLS on top of it; null until it is connected
   private ResponseReader response;
+  private volatile boolean isDropped;
 
   Connection(Member member) throws IOException {
     this.member = member;
@@ -30,7 +32,7 @@ final class Connection {
   void connect(Tls tls) throws IOException {
     if (socket == null) {
       Deadline began = Deadline.now();
-      channel.socket().connect(member.route.address());
+      channel.socket().connect(member.route.address(), channel.socket().getSoTimeout());
       member.noteConnect(began);
       channel.socket().setTcpNoDelay(true);
       Endpoint endpoint = member.route.endpoint();
@@ -39,6 +41,26 @@ final class Connection {
         member.noteArrival();
       }
       response = new ResponseReader(socket.getInputStream(), member::noteArrival);
+    }
+  }
+
+  /**
+   * Connects, and waits for the response to a probe. Behind a load balancer, a {@link Probe} on
+   * another connection may reach another member. The client's own CPU time does not count.
+   */
+  void connectAndProbe(Tls tls) throws IOException {
+    try {
+      channel.socket().setSoTimeout((int) member.connectLimit().toMillis());
+      connect(tls);
+      String request = member.route.endpoint().head("GET", "/version") + "\r\n";
+      socket.getOutputStream().write(request.getBytes(UTF_8));
+      response.readHead();
+      response.readBody();
+      channel.socket().setSoTimeout(0);
+    } catch (SocketTimeoutException e) {
+      member.noteMissedProbe();
+      close();
+      throw e;
     }
   }
 
@@ -81,8 +103,14 @@ final class Connection {
     }
   }
 
+  /** Returns whether the client has closed the connection, as it does after each time limit. */
+  boolean isDropped() {
+    return isDropped;
+  }
+
   /** Closes the connection without a wait. Any thread may call it. */
   void close() {
+    isDropped = true;
     member.end(this);
     try {
       channel.close();

@@ -10,10 +10,12 @@ import java.nio.channels.Selector;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
+import java.util.Comparator;
 import java.util.Deque;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Semaphore;
@@ -31,6 +33,9 @@ final class Endpoints {
   /** The longest head start of a probe before the next one. */
   private static final long MAX_STAGGER_NANOS = 250_000_000;
 
+  /** The longest head start of the untried members before those that have failed. */
+  private static final long MAX_HEAD_START_NANOS = 1_000_000_000;
+
   final List<Endpoint> all;
   final Tls tls;
   private final Background background;
@@ -44,7 +49,6 @@ final class Endpoints {
   private final Map<Route, Member> members = new HashMap<>(); // of the last search
   private Member previous; // the result of the last search, or null
 
-  private volatile boolean hasChoice;
   private volatile boolean isClosed;
 
   Endpoints(List<Endpoint> all, Tls tls, Background background) {
@@ -59,13 +63,16 @@ final class Endpoints {
     call.member = null; // If no socket can be opened, leave() must keep the present member.
     Member member = current.get();
     if (member == null) {
-      member = search(call.attemptDeadline());
+      member = search(call.attemptDeadline(), call.tried);
     }
     Connection connection = call.kind == Call.Kind.STREAM ? null : reuse(member, call.isUrgent);
     if (connection == null) {
       connection = new Connection(member);
     }
     call.member = member;
+    if (!call.tried.add(member)) {
+      call.tried.retainAll(Set.of(member)); // A new round begins.
+    }
     return connection;
   }
 
@@ -109,28 +116,23 @@ final class Endpoints {
     return isClosed;
   }
 
-  /** Returns whether there is more than one address. Otherwise a probe could change nothing. */
-  boolean hasChoice() {
-    return hasChoice;
-  }
-
   /** Makes the next attempt search for an address, unless another call has done that already. */
   void leave(Member member) {
     current.compareAndSet(member, null);
   }
 
   /** Chooses the member for all calls. One thread searches, and the others get its result. */
-  private Member search(Deadline deadline) throws IOException, InterruptedException {
+  private Member search(Deadline deadline, Set<Member> tried)
+      throws IOException, InterruptedException {
     if (!searchLock.tryLock(deadline.nanosLeft(), NANOSECONDS)) {
       throw new IOException("no endpoint responds");
     }
     try {
       if (current.get() == null) {
         List<Member> order = resolve(deadline.nanosLeft() / 4);
-        hasChoice = order.size() > 1;
-        sortByTurn(order);
+        int untried = sortByTurn(order, tried);
         boolean needsRace = order.size() > (previous == null ? MAX_UNPROBED : 1);
-        previous = needsRace ? race(order, deadline) : order.get(0);
+        previous = needsRace ? race(order, untried, deadline) : order.get(0);
         current.set(previous);
       }
       return previous;
@@ -139,13 +141,19 @@ final class Endpoints {
     }
   }
 
-  /** Begins the list after the member that was left, and moves the silent ones to its end. */
-  private void sortByTurn(List<Member> order) {
+  /**
+   * Begins the list after the member that was left, and moves the tried and then the unresponsive
+   * ones to its end. Returns the number of the others.
+   */
+  private int sortByTurn(List<Member> order, Set<Member> tried) {
     int first = order.indexOf(previous) + 1; // It is 0 if the list lacks that member.
     Collections.rotate(order, -first);
     List<Member> silent = order.stream().filter(Member::isSilent).toList();
     order.removeAll(silent);
+    order.sort(Comparator.comparing(tried::contains));
+    int untried = (int) order.stream().filter(member -> !tried.contains(member)).count();
     order.addAll(silent);
+    return untried;
   }
 
   /** Returns a member for each address. It waits for the lookups for at most this time. */
@@ -169,9 +177,11 @@ final class Endpoints {
 
   /**
    * Returns the first member that responds. The probes start in turn, within half of the time.
-   * While one of them is silent, those that have failed are repeated.
+   * While one of them is silent, those that have failed are repeated. The untried members get a
+   * head start, or near ones that refuse each call would always win.
    */
-  private Member race(List<Member> order, Deadline deadline) throws IOException {
+  private Member race(List<Member> order, int untried, Deadline deadline) throws IOException {
+    long headStart = Math.min(MAX_HEAD_START_NANOS, deadline.nanosLeft() / 3);
     long stagger = Math.min(MAX_STAGGER_NANOS, deadline.nanosLeft() / 2 / order.size());
     Map<Member, Probe> probes = new HashMap<>();
     Deadline nextStart = Deadline.now();
@@ -186,7 +196,8 @@ final class Endpoints {
         if (probes.isEmpty() || nextStart.hasPassed()) {
           startProbe(order.get(turn % order.size()), probes, selector);
           turn++;
-          nextStart = nextStart.min(Deadline.now()).plus(Duration.ofNanos(stagger));
+          Duration lead = Duration.ofNanos(turn == untried ? headStart : stagger);
+          nextStart = nextStart.min(Deadline.now()).plus(lead);
           continue;
         }
         Member winner = awaitResponse(selector, nextStart.min(deadline));

@@ -17,6 +17,8 @@ final class Leases {
   /** An attempt to renew outlasts an election, also if the TTL is 1 s. */
   private static final Duration MIN_ATTEMPT = Duration.ofMillis(600);
 
+  private static final Duration MAX_PAUSE = Duration.ofMillis(250);
+
   private static final SecureRandom RANDOM = new SecureRandom();
 
   /** The id of a lease is the block, followed by a counter with this many bits. */
@@ -32,7 +34,7 @@ final class Leases {
   private final AtomicInteger counter = new AtomicInteger(RANDOM.nextInt());
   private final Thread renewer = Background.daemon("pawl-renew", this::run);
   private Deadline wakeAt = Deadline.now();
-  private Duration shortest = Duration.ZERO; // of the TTLs and the timeout of a call
+  private Duration shortest = Duration.ZERO; // of the TTLs and three timeouts of a call
 
   Leases(Transport transport) {
     this.transport = transport;
@@ -101,7 +103,7 @@ final class Leases {
   private synchronized List<Lease> awaitDue() throws InterruptedException {
     do {
       byId.values().removeIf(lease -> lease.isStopped); // stop() may have lacked the memory.
-      shortest = transport.timeout;
+      shortest = transport.timeout.multipliedBy(3);
       wakeAt = Deadline.in(Duration.ofDays(1));
       for (Lease lease : byId.values()) {
         wakeAt = wakeAt.min(lease.renewAt);
@@ -120,18 +122,21 @@ final class Leases {
     return lease.renewAt.nanosLeft() <= lease.ttl.toNanos() / 6;
   }
 
-  /** Returns the time, or that of three shortest attempts if that is longer. */
-  private static Duration limitOfCall(Duration time) {
-    return Collections.max(List.of(time, MIN_ATTEMPT.multipliedBy(3)));
+  /** Returns the time for one attempt to renew a lease with this TTL. */
+  private Duration limitOfAttempt(Duration ttl) {
+    Duration limit = Collections.min(List.of(ttl.dividedBy(3), transport.timeout));
+    return Collections.max(List.of(limit, MIN_ATTEMPT));
   }
 
   private void renew(List<Lease> batch) throws InterruptedException {
     List<Long> ids = batch.stream().map(lease -> lease.id).toList();
     Json request = new Json().withNumbers("leases", ids);
-    Call call = new Call("pawl/lease/renew", request.toString(), limitOfCall(transport.timeout));
+    Duration longest = Collections.max(batch.stream().map(lease -> lease.ttl).toList());
+    Duration timeout = limitOfAttempt(longest).multipliedBy(3);
+    Call call = new Call("pawl/lease/renew", request.toString(), timeout);
     call.isUrgent = true;
-    call.attemptLimit = limitOfCall(shortest).dividedBy(3);
-    call.maxPause = shortest.dividedBy(20);
+    call.attemptLimit = limitOfAttempt(shortest);
+    call.maxPause = Collections.min(List.of(shortest.dividedBy(20), MAX_PAUSE));
     List<Long> ttls = List.of();
     try {
       ttls = transport.callInterruptibly(call).numbers("ttls");
@@ -142,7 +147,7 @@ final class Leases {
       Lease lease = batch.get(i);
       boolean isUnknown = i >= ttls.size() || ttls.get(i) < 0;
       if (isUnknown) {
-        lease.renewAt = Deadline.in(shortest.dividedBy(12));
+        lease.renewAt = Deadline.in(call.maxPause);
       } else if (ttls.get(i) == 0) {
         lease.markGone();
       } else {

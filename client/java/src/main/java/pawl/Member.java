@@ -18,21 +18,24 @@ import java.util.Set;
 final class Member {
   private static final long MIN_QUIET_NANOS = MILLISECONDS.toNanos(150);
   private static final long MIN_WAIT_NANOS = MILLISECONDS.toNanos(250);
-  private static final int MAX_DOUBLINGS = 6;
+  private static final int MAX_DOUBLINGS = 4;
 
-  /** A probe needs two round trips, because it connects first. The third is a margin. */
-  private static final int ROUND_TRIPS_OF_WAIT = 3;
+  /** A probe needs two round trips, because it connects first. The others are a margin. */
+  private static final int ROUND_TRIPS_OF_WAIT = 4;
 
-  /** A probe stays open this long, because a late response lengthens the wait. */
-  private static final long MAX_PROBE_NANOS = MILLISECONDS.toNanos(5000);
+  /** A probe stays open for this many waits, because a late response lengthens the wait. */
+  private static final int WAITS_OF_PROBE = 8;
+
+  /** A slower probe counts as this. */
+  private static final long MAX_PROBE_NANOS = MILLISECONDS.toNanos(1500);
 
   private static final Duration POLL = Duration.ofMillis(10);
 
   /** The rest of a longer time between two polls does not count, since the client did not run. */
   private static final long MAX_POLL_NANOS = 3 * POLL.toNanos();
 
-  /** A measured time is recent for this long. */
-  private static final Duration RECENT = Duration.ofSeconds(30);
+  /** A slow probe lengthens the wait for this long. */
+  private static final Duration RECENT = Duration.ofSeconds(10);
 
   final Endpoints.Route route;
   private final Endpoints endpoints;
@@ -47,9 +50,8 @@ final class Member {
   private boolean isWatched; // whether the timer will run watch()
   private int doublings; // of the pause before a probe
 
-  // Each of these two times is recent until its deadline.
-  private long roundTripNanos; // the shortest time of a response
-  private Deadline roundTripUntil; // null until the first response
+  private long roundTripNanos; // It falls at once and rises slowly.
+  private boolean hasResponded;
   private long slowestProbeNanos;
   private Deadline slowestProbeUntil = Deadline.now();
 
@@ -76,7 +78,7 @@ final class Member {
     }
     waiting.add(connection);
     movable.add(connection);
-    if (!isWatched && endpoints.hasChoice()) {
+    if (!isWatched) {
       background.at(Deadline.in(Duration.ofNanos(MIN_QUIET_NANOS)), this::watch);
       isWatched = true;
     }
@@ -105,7 +107,7 @@ final class Member {
 
   /** Takes the time to connect. A proxy may be nearer than its member, so a response is better. */
   synchronized void noteConnect(Deadline began) {
-    if (roundTripUntil == null) {
+    if (!hasResponded) {
       roundTripNanos = began.nanosAgo();
     }
   }
@@ -114,11 +116,9 @@ final class Member {
   synchronized void noteResponse(Deadline sentAt) {
     noteArrival();
     long nanos = sentAt.nanosAgo();
-    boolean hasRecentRoundTrip = roundTripUntil != null && !roundTripUntil.hasPassed();
-    if (!hasRecentRoundTrip || nanos <= roundTripNanos) {
-      roundTripNanos = nanos;
-      roundTripUntil = Deadline.in(RECENT);
-    }
+    long highest = roundTripNanos * 9 / 8 + MILLISECONDS.toNanos(1);
+    roundTripNanos = hasResponded ? Math.min(nanos, highest) : nanos;
+    hasResponded = true;
   }
 
   /** Takes the time of a response to a call. A prompt one shows that the member is not busy. */
@@ -127,6 +127,24 @@ final class Member {
       doublings = 0;
     }
     noteResponse(sentAt);
+  }
+
+  /** Returns the time within which a new connection must respond. */
+  synchronized Duration connectLimit() {
+    return Duration.ofNanos(quietNanos() + waitNanos());
+  }
+
+  /** Lengthens the wait by a quarter, because the member may be slow. */
+  synchronized void noteMissedProbe() {
+    long longer = waitNanos() * 5 / 4;
+    noteProbeTime(longer / 2);
+  }
+
+  private void noteProbeTime(long nanos) {
+    if (nanos >= recentProbeNanos()) {
+      slowestProbeNanos = Math.min(nanos, MAX_PROBE_NANOS);
+      slowestProbeUntil = Deadline.in(RECENT);
+    }
   }
 
   private long quietNanos() {
@@ -182,19 +200,18 @@ final class Member {
     probeNanos += Math.min(polledAt.nanosAgo(), MAX_POLL_NANOS);
     polledAt = Deadline.now();
     if (probe.advance()) {
-      if (probeNanos >= recentProbeNanos()) {
-        slowestProbeNanos = probeNanos;
-        slowestProbeUntil = Deadline.in(RECENT);
-      }
+      noteProbeTime(probeNanos);
       doublings = Math.min(doublings + 1, MAX_DOUBLINGS);
       endProbe();
     } else if (probeNanos >= waitNanos()) {
+      boolean isLeftAlready = isSilent; // Newer connections may lead to another member.
       isSilent = quietSince.isBefore(probedAt);
-      if (isSilent) {
+      if (isSilent && !isLeftAlready) {
+        noteMissedProbe();
         endpoints.leave(this);
         List.copyOf(movable).forEach(Connection::close);
       }
-      boolean mayStillRespond = probe.isOpen() && probeNanos < MAX_PROBE_NANOS;
+      boolean mayStillRespond = probe.isOpen() && probeNanos < WAITS_OF_PROBE * waitNanos();
       boolean awaitsLateResponse = isSilent && mayStillRespond && !endpoints.isClosed();
       if (!awaitsLateResponse) {
         endProbe();

@@ -38,10 +38,7 @@ final class Transport {
   private static final String SESSION_OF_GRANT = "grpc-metadata-pawl-session";
 
   private static final long FIRST_PAUSE_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
-  private static final int MAX_DOUBLINGS = 5; // of that pause
-
-  /** A round is one attempt at each endpoint, but at most this many. A pause follows it. */
-  private static final int MAX_ROUND = 3;
+  private static final int MAX_DOUBLINGS = 4; // of that pause
 
   /** The limit of a call with all its attempts. */
   final Duration timeout;
@@ -172,8 +169,8 @@ final class Transport {
 
   /** Waits before the next attempt. Throws if that attempt would have too little time. */
   private void pause(Call call, int failures) throws InterruptedException {
-    int round = failures / Math.min(endpoints.all.size(), MAX_ROUND);
-    boolean needsPause = round > 0 && !call.hasSilentMember();
+    int round = failures / endpoints.all.size();
+    boolean needsPause = round > 0 && !call.hasTimedOut;
     long nanos = needsPause ? pauseNanos(round, call) : 0;
     if (nanos > call.spareNanos()) {
       throw giveUp(call);
@@ -261,7 +258,11 @@ final class Transport {
       connection = endpoints.take(call);
       alarm = background.at(call.attemptDeadline(), connection::close);
       call.member.begin(connection);
-      connection.connect(endpoints.tls);
+      if (call.hasTimedOut) {
+        connection.connectAndProbe(endpoints.tls);
+      } else {
+        connection.connect(endpoints.tls);
+      }
       if (call.kind == Call.Kind.PLAIN_WRITE) {
         call.member.pin(connection);
       }
@@ -303,6 +304,7 @@ final class Transport {
       call.failure = Failure.of(e, isSent);
       return null;
     } finally {
+      call.hasTimedOut = connection != null && connection.isDropped();
       if (connection != null) {
         boolean isInTime = alarm != null && alarm.cancel();
         endAttempt(call, connection, isInTime, isIdle);

@@ -58,7 +58,6 @@ class ResponseTest {
         () -> {
           while (true) {
             Socket accepted = server.accept();
-            connections.incrementAndGet();
             Programs.inThread(() -> serve(accepted));
           }
         });
@@ -80,6 +79,12 @@ class ResponseTest {
     try (socket) {
       socket.setTcpNoDelay(true);
       var in = new BufferedReader(new InputStreamReader(socket.getInputStream(), ISO_8859_1));
+      String first = in.readLine();
+      if (first == null || first.startsWith("GET /version")) { // A slow test causes probes.
+        sends(OK + LENGTH_AND_BODY).send(socket.getOutputStream());
+        return null;
+      }
+      connections.incrementAndGet();
       for (String line = in.readLine(); line != null; line = in.readLine()) {
         if (line.isEmpty()) {
           reply.send(socket.getOutputStream());
