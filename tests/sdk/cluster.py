@@ -70,6 +70,11 @@ class Member:
         self.process.kill()
         self.process.wait()
 
+    def restart(self):
+        self.process.terminate()
+        self.process.wait()
+        self.start()
+
     def pause(self):
         self.process.send_signal(signal.SIGSTOP)
 
@@ -200,7 +205,7 @@ class Cluster:
     def leader(self):
         def find():
             rows = [line.split(", ") for line in self.run("endpoint", "status").stdout.split("\n")]
-            leaders = [row[0] for row in rows if row[4:5] == ["true"]]
+            leaders = [row[0].removeprefix("https://") for row in rows if row[4:5] == ["true"]]
             return next((m for m in self.members if m.endpoint in leaders), None)
 
         return until(find)

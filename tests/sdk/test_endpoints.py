@@ -22,7 +22,7 @@ def check_lock_outlasts_its_connections(start, network, choose_target):
     network.set(reads_requests=True)
     client = start(timeout_s=60)
     assert client("lock job ttl=12").isdigit()
-    until(lambda: network.count("follow"))
+    until(lambda: network.count("follow") and network.count("renew"))
     network.forget_connections()
     network.set(reset=False, choose_target=choose_target)
     time.sleep(12)  # the TTL passes; nothing must happen
@@ -55,8 +55,12 @@ def test_distant_endpoints_get_their_turn_when_the_near_ones_fail(start, network
             raise ConnectionResetError
         return data
 
+    def connect_slowly():
+        time.sleep(1)
+        return network.proxies[0].target
+
     for proxy in network.proxies[:2]:
         proxy.on_request = fail_the_read
     for proxy in network.proxies[2:]:
-        proxy.reads_requests, proxy.latency_s = True, 1
+        proxy.choose_target = connect_slowly
     assert start(timeout_s=20)("get wanted") == "-"
