@@ -388,10 +388,10 @@ TEST(wait_fails_if_nothing_is_applied_for_a_long_time,
     wait_after_holder(&waiter);
     one_node.disk_hangs = true;
     one_node_receive_entry(NULL, true);
-    for (int i = 0; i < 5; i++) {
-        ck_assert(i > 2 || !waiter.closed);
+    for (int i = 0; i < 40; i++) {
+        ck_assert(i > 16 || !waiter.closed);
         one_node_receive_heartbeat();
-        one_node_pass_ms(800);
+        one_node_pass_ms(100);
     }
     one_node_until(waiter.closed);
     ck_assert_uint_eq(raft_leader(node_raft(one_node.node)), 2);
