@@ -106,10 +106,13 @@ bool auth_load_login(struct auth *a, const char *name,
                      const Pawl__Command__V1__AuthLogin *m)
 {
     uint64_t previous = a->n_logins > 0 ? a->logins[a->n_logins - 1].index : 0;
-    char *end;
-    const struct auth_login l = {strtoull(name, &end, 10), m->expiry};
+    struct auth_login l = {.expiry_s = m->expiry};
 
-    if (*end != '\0' || l.index <= previous) {
+    /* The state machine must not call strtoull(), which uses the locale. */
+    for (; *name >= '0' && *name <= '9'; name++) {
+        l.index = 10 * l.index + (uint64_t)(*name - '0');
+    }
+    if (*name != '\0' || l.index <= previous) {
         return false;
     }
     ARRAY_PUSH(a->logins, a->n_logins, a->logins_capacity, l);
