@@ -39,6 +39,12 @@ mkdir "$dir/backups"
 PROGRAM=pawlctl require "a backup is saved" quietly "$dir/traced" snapshot save "$dir/backups/one"
 restart n3
 require "a member catches up" until_true at n3 is_healthy
+# The defragmentation moves the second half of the values into the place of the first.
+for i in {1..12}; do
+    quietly ctl del "key$i"
+done
+quietly ctl compaction --physical "$(ctl get key24 --keys-only -w json | jq .header.revision)"
+require "state.db is defragmented" quietly ctl defrag
 
 check "the copy for a backup or a snapshot" is_paced 'outgoing.db>' 1
 check "a received snapshot" is_paced 'incoming.db>' 1

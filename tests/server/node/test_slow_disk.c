@@ -115,6 +115,46 @@ TEST(member_that_crashes_before_its_sync_applies_the_entry_again, .runs = 2)
     ck_assert_int_eq(three_nodes_version_of(w, id, "k"), 1);
 }
 
+/* Every 3 s, renew lease 77 and read at one of the members. */
+static void renew_and_read_for(unsigned seconds)
+{
+    for (unsigned i = 0; i < seconds / 3; i++) {
+        raft_id at = 1 + i % THREE_NODES;
+        struct fake_renewal renewal;
+        struct fake_read read;
+
+        three_nodes_pass_ms(w, 3000);
+        three_nodes_start_renew(w, at, &renewal, 77);
+        three_nodes_start_read(w, at, &read);
+        three_nodes_settle(w);
+        ck_assert_int_eq(renewal.done, 1);
+        ck_assert_int_eq(renewal.ttl_s, 10);
+        ck_assert_int_eq(read.done, 1);
+        ck_assert_int_eq(read.st, ST_OK);
+    }
+}
+
+TEST(F8_reads_and_renewals_continue_while_all_disks_are_stalled)
+{
+    raft_term term = raft_current_term(node_raft(w->members[0].node));
+    struct fake_write grant, put;
+
+    three_nodes_pass_ms(w, 30000); /* renewals need the log of a new leader */
+    three_nodes_start_grant(w, leader, &grant, 77, 10);
+    renew_and_read_for(6);
+    for (size_t i = 0; i < THREE_NODES; i++) {
+        w->members[i].disk_hangs = true;
+    }
+    three_nodes_start_put(w, leader, &put, "k", "v");
+    renew_and_read_for(30);
+    ck_assert(raft_disk_is_stalled(node_raft(w->members[leader - 1].node)));
+    for (size_t i = 0; i < THREE_NODES; i++) {
+        w->members[i].disk_hangs = false;
+    }
+    renew_and_read_for(15);
+    ck_assert_uint_eq(raft_current_term(node_raft(w->members[0].node)), term);
+}
+
 /* A stuck state.db would be reported as a full disk. */
 TEST(wait_for_the_log_does_not_count_as_a_stuck_state_db)
 {
