@@ -219,12 +219,14 @@ static bool is_voter(const struct raft *r)
  * - it needs a snapshot, or is restoring from one (A11, D9)
  * - its disk is stalled (F8)
  * - its log lost its end, even if the rest makes it the only voter (F2)
+ * - its history conflicts with that of its cluster (F4)
  */
 bool election_may_campaign(const struct raft *r)
 {
     return r->role != RAFT_LEADER && !raft_abstains(r) &&
            !raft_needs_snapshot(r) && !snapshot_is_restoring(r) &&
            !raft_disk_is_stalled(r) && is_voter(r) &&
+           !r->has_history_conflict &&
            !config_history_within(&r->configs, r->last_applied,
                                   r->commit_index);
 }

@@ -7,6 +7,7 @@
  *     membership.c   membership changes
  *     snapshot.c     members that need a snapshot; restoring from one
  *     read.c         read index
+ *     history.c      members with different committed histories
  *     config.c       configurations and quorums (pure)
  *     message.c      the encoding of messages (pure)
  *     progress.c     the progress of one follower (pure)
@@ -489,6 +490,7 @@ struct raft {
     raft_id leader_id;
     /* See raft_abstains(); 0: this member does not abstain. */
     raft_term abstain_term;
+    bool has_history_conflict; /* see raft_has_history_conflict() */
     struct election election;
     struct detector detector;
 
@@ -690,6 +692,16 @@ void read_tick(struct raft *r);
 void read_fail_all(struct raft *r); /* the leader has changed */
 void read_index_request(struct raft *r, const struct raft_message *m);
 void read_index_response(struct raft *r, const struct raft_message *m);
+
+/* ---- history.c ----------------------------------------------------------- */
+
+/* Name a committed entry in a message to be sent, if its type has one. */
+void history_add_entry(const struct raft *r, struct raft_message *m);
+/* Returns false if the message shows another history, and must be dropped. If
+ * that proves a conflict, this member stops, or tells the sender to stop. */
+bool history_check(struct raft *r, const struct raft_message *m);
+/* This member stops taking part in the cluster. */
+void history_set_conflict(struct raft *r);
 
 /* ---- check.c ------------------------------------------------------------- */
 

@@ -110,7 +110,7 @@ bool raft_message_decode(struct raft_message *m, const uint8_t *data,
 
     *m = (struct raft_message){0};
     if (version != VERSION || type < RAFT_PRE_VOTE ||
-        type > RAFT_READ_INDEX_RESPONSE || flags > FLAG_REJECT) {
+        type > RAFT_HISTORY_CONFLICT || flags > FLAG_REJECT) {
         return false;
     }
     m->type = (enum raft_message_type)type;

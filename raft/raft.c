@@ -216,6 +216,7 @@ void raft_send(struct raft *r, struct raft_message m, uint64_t batch)
 
     m.from = r->config.id;
     m.term = m.term != 0 ? m.term : r->current_term;
+    history_add_entry(r, &m);
     next = (struct outgoing){
         .message = m,
         .batch = batch > vote_batch ? batch : vote_batch,
@@ -491,7 +492,7 @@ void raft_tick(struct raft *r)
 static bool is_from_leader(const struct raft_message *m)
 {
     return m->type == RAFT_APPEND_ENTRIES || m->type == RAFT_HEARTBEAT ||
-           m->type == RAFT_TIMEOUT_NOW;
+           m->type == RAFT_TIMEOUT_NOW || m->type == RAFT_HISTORY_CONFLICT;
 }
 
 /*
@@ -514,7 +515,7 @@ static bool may_come_from_non_member(const struct raft_message *m)
 /* The checks that need only the message itself. */
 static bool is_well_formed(const struct raft *r, const struct raft_message *m)
 {
-    if (m->type < RAFT_PRE_VOTE || m->type > RAFT_READ_INDEX_RESPONSE) {
+    if (m->type < RAFT_PRE_VOTE || m->type > RAFT_HISTORY_CONFLICT) {
         return false;
     }
     if (m->to != r->config.id || m->from == m->to || m->from == 0 ||
@@ -573,13 +574,6 @@ static bool is_consistent(const struct raft *r, const struct raft_message *m)
         if (m->type == RAFT_HEARTBEAT_RESPONSE) {
             return m->context <= r->reads.round;
         }
-    }
-    if (m->term >= r->current_term && m->type == RAFT_HEARTBEAT) {
-        /*
-         * A heartbeat's commit is at most our match index, so our log must have
-         * that entry.
-         */
-        return m->commit <= log_last_index(&r->log);
     }
     if (m->term >= r->current_term && m->type == RAFT_APPEND_ENTRIES) {
         return replication_append_is_sane(m);
@@ -675,6 +669,9 @@ static void dispatch(struct raft *r, const struct raft_message *m)
     case RAFT_READ_INDEX_RESPONSE:
         read_index_response(r, m);
         break;
+    case RAFT_HISTORY_CONFLICT:
+        history_set_conflict(r);
+        break;
     }
 }
 
@@ -693,8 +690,7 @@ enum raft_status raft_step(struct raft *r, const struct raft_message *m)
     if (!is_consistent(r, m)) {
         return RAFT_BAD_MESSAGE;
     }
-    if (m->type == RAFT_APPEND_ENTRIES && m->term >= r->current_term &&
-        !replication_has_same_history(r, m)) {
+    if (r->has_history_conflict || !history_check(r, m)) {
         return RAFT_BAD_CHECKSUM;
     }
     if (update_term(r, m)) {

@@ -71,7 +71,7 @@ enum raft_status {
      */
     RAFT_TOO_FAR_AHEAD,
     /*
-     * The append was dropped: the leader's log differs from this member's at a
+     * The message was dropped: the sender's log differs from this member's at a
      * committed entry, or at the same index and term.
      */
     RAFT_BAD_CHECKSUM,
@@ -254,6 +254,12 @@ struct raft_snapshot {
  * READ_INDEX                 context: chosen by the sender
  * READ_INDEX_RESPONSE        context: that of the request; log_index: the read
  *                            index; reject: not confirmed, send another request
+ * HISTORY_CONFLICT           (the leader lacks an entry that the receiver has
+ *                            committed: see raft_has_history_conflict())
+ *
+ * In HEARTBEAT_RESPONSE, READ_INDEX and a successful APPEND_ENTRIES_RESPONSE,
+ * commit is the sender's commit index. In these and in HEARTBEAT, log_term and
+ * checksum are those of the entry at commit, or 0 if it is compacted.
  */
 enum raft_message_type {
     RAFT_PRE_VOTE = 1,
@@ -267,6 +273,7 @@ enum raft_message_type {
     RAFT_TIMEOUT_NOW,
     RAFT_READ_INDEX,
     RAFT_READ_INDEX_RESPONSE,
+    RAFT_HISTORY_CONFLICT,
 };
 
 struct raft_message {
@@ -716,6 +723,14 @@ bool raft_may_promote(const struct raft *r, raft_id id);
  * committed entry. See raft/README.md in pawl's sources.
  */
 bool raft_abstains(const struct raft *r);
+/*
+ * Returns true once it is proven that this member has lost entries that it had
+ * acknowledged, or has committed entries that its cluster has lost. Both mean
+ * that a disk was rolled back. The member then drops all messages, and does not
+ * campaign. The driver should stop, keep its files, and refuse to start with
+ * them again, because the core does not store this fact.
+ */
+bool raft_has_history_conflict(const struct raft *r);
 /*
  * Returns true if the state machine was lost, and the log does not start at
  * entry 1. The member votes and stores entries, since both need only the log.

@@ -645,8 +645,8 @@ void replication_heartbeat(struct raft *r, const struct raft_message *m)
     recognize_leader(r, m);
     r->leader_min_match = lower_of(m->log_index, r->log.stable_index);
     /*
-     * The heartbeat's commit can be used without a check of the log, because it
-     * is at most our match index.
+     * The heartbeat's commit is at most our match index, and history_check()
+     * has found that entry in our log.
      */
     replication_commit_to(r, m->commit);
     raft_send(r,

@@ -132,8 +132,9 @@ enum raft_status raft_restore_begin(struct raft *r,
     if (r->role == RAFT_LEADER || !raft_wants_snapshot(r, s->index)) {
         return RAFT_STALE_SNAPSHOT;
     }
-    if (raft_is_too_far(r, s->term, s->index) || s->term == 0 ||
-        !config_is_sane(&s->configuration) || !fits_our_log(r, s)) {
+    if (r->has_history_conflict || raft_is_too_far(r, s->term, s->index) ||
+        s->term == 0 || !config_is_sane(&s->configuration) ||
+        !fits_our_log(r, s)) {
         return RAFT_BAD_SNAPSHOT;
     }
     if (snapshot_is_restoring(r)) {

@@ -168,8 +168,8 @@ static void log_dropped(struct link *k, const struct raft_message *m,
                  link_label(k).text, m->term, m->log_index,
                  raft_status_text(why),
                  why == RAFT_BAD_CHECKSUM
-                     ? ". If this line repeats, a disk was set back: see "
-                       "docs/recovery.md, \"When a disk was set back\""
+                     ? ". If this line repeats, a disk was rolled back: see "
+                       "docs/recovery.md, \"Disk and VM snapshots\""
                      : "");
     }
 }

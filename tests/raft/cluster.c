@@ -42,6 +42,7 @@ const char *message_type_name(enum raft_message_type type)
         "TimeoutNow",
         "ReadIndex",
         "ReadIndexResponse",
+        "HistoryConflict",
     };
     return names[type];
 }

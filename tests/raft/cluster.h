@@ -19,7 +19,7 @@
 #include "raft/base.h"
 #include "raft/raft.h"
 
-enum { SERVERS_MAX = 9, TYPES_MAX = RAFT_READ_INDEX_RESPONSE + 1 };
+enum { SERVERS_MAX = 9, TYPES_MAX = RAFT_HISTORY_CONFLICT + 1 };
 
 struct cluster_options {
     size_t n_voters;

@@ -381,7 +381,7 @@ TEST(C11_only_members_and_just_removed_members_are_contacted)
 
 TEST(C11_message_with_the_receivers_own_id_is_rejected)
 {
-    for (int type = RAFT_PRE_VOTE; type <= RAFT_READ_INDEX_RESPONSE; type++) {
+    for (int type = RAFT_PRE_VOTE; type <= RAFT_HISTORY_CONFLICT; type++) {
         ck_assert_int_eq(
             single_step(
                 &s, (struct raft_message){.type = (enum raft_message_type)type,

@@ -96,7 +96,7 @@ static const struct {
     {"version 0", 0, 0},
     {"a later version", 0, 2},
     {"type 0", 1, 0},
-    {"an unknown type", 1, RAFT_READ_INDEX_RESPONSE + 1},
+    {"an unknown type", 1, RAFT_HISTORY_CONFLICT + 1},
     {"an unknown flag", 2, 2},
     {"bytes after the last entry", 75, 1},
     {"a missing entry", 75, 3},

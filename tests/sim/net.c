@@ -51,6 +51,7 @@ const char *message_name(enum raft_message_type type)
         [RAFT_TIMEOUT_NOW] = "timeout-now",
         [RAFT_READ_INDEX] = "read?",
         [RAFT_READ_INDEX_RESPONSE] = "read!",
+        [RAFT_HISTORY_CONFLICT] = "conflict",
     };
 
     if ((size_t)type >= sizeof names / sizeof names[0] || !names[type]) {
