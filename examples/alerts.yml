@@ -82,6 +82,14 @@ groups:
         annotations:
           summary: "Member {{ $labels.member }} lags by {{ $value | humanize }} entries"
           description: "It cannot follow the leader, or it is down."
+      - alert: PawlForeignCaller
+        expr: pawl_foreign_caller{job="pawl"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A member of another cluster keeps connecting to {{ $labels.instance }}"
+          description: "This may be a split brain. `pawlctl doctor` names the caller."
       # The quota in this metric includes the one for memory, which has the next rule.
       - alert: PawlDatabaseNearlyFull
         expr: etcd_mvcc_db_total_size_in_bytes{job="pawl"} / etcd_server_quota_backend_bytes{job="pawl"} > 0.9 unless pawl_data_memory_bytes{job="pawl"} / pawl_data_memory_quota_bytes{job="pawl"} > 0.9

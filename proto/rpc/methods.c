@@ -35,12 +35,7 @@ void rpc_server_add(struct rpc_server *s, const struct rpc_method *methods,
         struct slice path = slice_of_text(methods[i].path);
         struct method_entry *e = mem_alloc(1, sizeof(*e));
 
-        e->replaced = server_find_method(s, path);
-        if (e->replaced != NULL) {
-            ASSERT(e->replaced->method->is_provisional);
-            ASSERT(!methods[i].is_provisional);
-            HASH_DELETE(hh, s->methods, e->replaced);
-        }
+        ASSERT(server_find_method(s, path) == NULL);
         e->method = &methods[i];
         e->service = service;
         HASH_ADD_KEYPTR(hh, s->methods, path.data, (unsigned)path.size, e);
@@ -65,7 +60,6 @@ void server_free_methods(struct rpc_server *s)
     HASH_CLEAR(hh, s->methods);
     for (; e != NULL; e = next) {
         next = e->hh.next;
-        free(e->replaced);
         free(e);
     }
 }

@@ -178,7 +178,6 @@ struct rpc_method {
     const char *path; /* "/etcdserverpb.KV/Put" */
     bool client_streams;
     bool server_streams; /* implied by client_streams */
-    bool is_provisional; /* a later method with this path replaces it */
     const ProtobufCMessageDescriptor *request;
     void (*on_open)(struct rpc_call *c);
     void (*on_message)(struct rpc_call *c, const ProtobufCMessage *m);

@@ -33,9 +33,6 @@ struct method_entry {
     const struct rpc_method *method;
     void *service;
     struct rpc_method_figures figures;
-    /* The provisional entry with this path, which open calls may still use; or
-     * NULL. */
-    struct method_entry *replaced;
 };
 
 struct server_connection {

@@ -81,7 +81,6 @@ char *force_prepare(struct datadir *d, struct member self)
         self.peer_urls = listed->peer_urls;
         self.n_peer_urls = listed->n_peer_urls;
     }
-    identity.is_requested = true;
     ids.cluster_id = founding_make(&f, &self, 1, identity,
                                    kv_revision(applier_kv(d->applier)));
     founding_append(&f, &d->log);

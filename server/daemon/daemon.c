@@ -441,7 +441,8 @@ static void build_service(struct daemon *d)
                   .peers = d->peers,
                   .snapshots = d->snapshots,
                   .ports = d->config.ports,
-                  .foreign_server = s->identify.foreign_server},
+                  .foreign_server = s->identify.foreign_server,
+                  .foreign_caller = d->splitbrain.foreign_caller},
     };
 
     d->quorum =
@@ -478,8 +479,10 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     build_peers(d);
     build_threads(d);
     build_node(d);
-    splitbrain_init(&d->splitbrain, config->splitbrain, s->config.options,
-                    d->node, config->node.tick_ms);
+    splitbrain_init(&d->splitbrain, s->config.options, &d->self, d->node);
+    if (config->is_exposed) {
+        splitbrain_delay_clients(&d->splitbrain, config->node.tick_ms);
+    }
     build_snapshots(d);
     d->history = build_history(d, STATEDB_FOR_READS, config->bounds.n_readers);
     d->entry_history = build_history(d, STATEDB_FOR_ENTRIES, 1);
@@ -554,8 +557,7 @@ enum peers_refusal daemon_tick(struct daemon *d)
     identify_tick(&d->start->identify);
     kvhistory_tick(d->entry_history);
     api_tick(d->api);
-    splitbrain_tick(&d->splitbrain);
-    if (d->splitbrain.is_found) {
+    if (splitbrain_tick(&d->splitbrain)) {
         /*
          * Write a note, so that later starts stop too. By then the real cluster
          * may be down, and unable to stop this member.

@@ -35,7 +35,7 @@ struct daemon_config {
     struct ram_plan bounds;
     struct node_config node;
     struct snapshots_config snapshots;
-    struct splitbrain_config splitbrain;
+    bool is_exposed;     /* other machines can reach the peer port */
     struct audit *audit; /* borrowed; NULL: none */
     struct service_ports ports;
 

@@ -458,12 +458,13 @@ static void exit_removed(void)
 static void log_split_brain(const char *data_dir)
 {
     log_line(LOG_ERROR,
-             "this member belongs to a second cluster: a caller has shown that "
-             "this server had other data before. Keep %s: it may have the only "
-             "copy of some writes. To join the caller's cluster, start with "
-             "another --data-dir, --initial-cluster-state existing, and its "
-             "members in --initial-cluster. To continue with this data "
-             "instead, stop those members and run 'rm %s/rejected'",
+             "this member has stopped to prevent a split brain: its data "
+             "conflicts with that of other members. Keep %s: it may have the "
+             "only copy of some writes. To join the others, start with another "
+             "--data-dir, --initial-cluster-state existing, and those members "
+             "in --initial-cluster. To continue with this data instead, stop "
+             "them and run 'rm %s/rejected'. See docs/members.md, \"Split "
+             "brain\"",
              data_dir, data_dir);
 }
 
@@ -592,16 +593,13 @@ static void begin(struct pawld *p)
 
     open_audit_log(p);
     daemon_config_defaults(&config, p->start);
-    config.splitbrain.is_exposed =
-        is_exposed(p->options.listen_peer_urls, false);
-    config.splitbrain.authenticates = p->peertls.rejects_strangers;
+    config.is_exposed = is_exposed(p->options.listen_peer_urls, false);
     config.ports = (struct service_ports){
         .client_tls = p->tls,
         .admits_any_client = (ca == NULL || ca[0] == '\0') &&
                              is_exposed_to_clients(&p->options, false),
         .has_clear_text = is_exposed_to_clients(&p->options, true),
-        .admits_any_peer =
-            config.splitbrain.is_exposed && !p->peertls.rejects_strangers,
+        .admits_any_peer = config.is_exposed && !p->peertls.rejects_strangers,
     };
     config.audit = p->audit;
     config.on_diverged = on_diverged;

@@ -52,6 +52,7 @@ void start_free(struct start *s)
     space_free(s->space);
     join_result_release(&s->joined);
     restored_release(&s->restored);
+    members_release(&s->asked);
     if (s->dir_fd >= 0) {
         close(s->dir_fd);
     }
@@ -102,6 +103,12 @@ static bool lock_dir(struct start *s, bool create)
 }
 
 /* ---- the member id ------------------------------------------------------- */
+
+/* Is this the first start after --restore-from? */
+static bool was_restored(const struct start *s)
+{
+    return s->note.revision != 0;
+}
 
 /* Check again which files the data directory has. */
 static bool look(struct start *s)
@@ -165,13 +172,12 @@ static char *plan_from_flags(const struct start *s, struct join_config *c)
 {
     const struct options *o = s->config.options;
 
-    c->servers = o->founders;
-    c->n_servers = o->n_founders;
+    c->servers = c->founders = o->founders;
+    c->n_servers = c->n_founders = o->n_founders;
     c->self = start_describe_self(s);
-    c->is_founder = !o->join_existing;
-    c->waits_for_init = o->waits_for_init;
-    c->has_init = s->has_init;
-    if (o->member_id == 0 || (c->is_founder && !founders_have_own_urls(o))) {
+    c->joins_existing = o->join_existing;
+    if (o->member_id == 0 ||
+        (!o->join_existing && !founders_have_own_urls(o))) {
         return mem_printf("the peer URLs of %s in --initial-cluster differ "
                           "from --initial-advertise-peer-urls %s: they must be "
                           "the same; check --name too",
@@ -181,6 +187,39 @@ static char *plan_from_flags(const struct start *s, struct join_config *c)
                ? mem_strdup("--initial-cluster-state existing needs an "
                             "--initial-cluster that names the members to join")
                : NULL;
+}
+
+/* Does the list have a member with the name or the peer URL of this server? */
+static bool lists_server(const struct members *ms, const struct member *server)
+{
+    for (size_t i = 0; i < ms->n; i++) {
+        if (strcmp(ms->list[i].name, server->name) == 0 ||
+            member_has_url(&ms->list[i], server->peer_urls[0])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A restored member asks the members of its restore, and all other servers of
+ * --initial-cluster: they may still run the cluster that the backup is from.
+ * With --force-new-cluster, the operator has declared them lost. */
+static void list_servers_to_ask(struct start *s)
+{
+    const struct options *o = s->config.options;
+    const struct members *founders = &s->restored.founders;
+
+    members_release(&s->asked);
+    for (size_t i = 0; i < founders->n; i++) {
+        members_put(&s->asked, &founders->list[i]);
+    }
+    for (size_t i = 0; i < o->n_founders && !o->force; i++) {
+        const struct member *server = &o->founders[i];
+
+        if (server->id != o->member_id && !lists_server(founders, server)) {
+            members_put(&s->asked, server);
+        }
+    }
 }
 
 /* After a restore, the founding members are those that the restore has stored
@@ -194,14 +233,6 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
     if (error != NULL) {
         return error;
     }
-    /* The other members would create a second cluster, unless they wait. */
-    if (founders->n == 1 && o->n_founders > 1 && !o->waits_for_init) {
-        return mem_printf("--initial-cluster lists %zu members, but %s was "
-                          "restored as a cluster of one. Restore each member "
-                          "with this --initial-cluster; or start one without "
-                          "it, then use 'pawlctl member add'",
-                          o->n_founders, o->data_dir);
-    }
     /* Refuse the flag: this member would leave the other founders at once. */
     if (founders->n > 1 && o->force) {
         return mem_printf("--force-new-cluster: %s was restored as one of %zu "
@@ -209,11 +240,13 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
                           "cluster. Start it without the flag",
                           o->data_dir, founders->n);
     }
-    c->servers = founders->list;
-    c->n_servers = founders->n;
+    list_servers_to_ask(s);
+    c->servers = s->asked.list;
+    c->n_servers = s->asked.n;
+    c->founders = founders->list;
+    c->n_founders = founders->n;
     c->self = *members_find(founders, s->restored.member_id);
     member_set_key(&c->self, trust_own_key(s->config.trust));
-    c->is_founder = true;
     /* For a single founder, advertise_check() logs this warning. */
     if (founders->n > 1) {
         advertise_warn_unless_listening(o, &c->self);
@@ -221,10 +254,22 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
     return NULL;
 }
 
+/* Has the operator asked this server for a new cluster? `pawld --init` can do
+ * so while the server waits. */
+static bool is_bootstrap_requested(const struct start *s)
+{
+    const struct options *o = s->config.options;
+    bool has_state_new = !o->join_existing && !o->waits_for_init;
+
+    return has_state_new || was_restored(s) || notes_have_init(o->data_dir);
+}
+
 static enum start_status continue_asking(struct start *s)
 {
-    enum join_outcome outcome = joiner_step(s->joiner, &s->joined);
+    enum join_outcome outcome;
 
+    s->identify.is_requested = is_bootstrap_requested(s);
+    outcome = joiner_step(s->joiner, &s->joined);
     if (outcome == JOIN_WAITING) {
         return START_WAITING;
     }
@@ -250,8 +295,8 @@ static enum start_status begin_asking(struct start *s)
     struct join_config c = {.identify = &s->identify, .restored = s->note};
 
     s->note.step = FOUNDING_FIRST_START;
-    if (!succeeds(s, s->note.revision != 0 ? plan_from_restore(s, &c)
-                                           : plan_from_flags(s, &c)) ||
+    if (!succeeds(s, was_restored(s) ? plan_from_restore(s, &c)
+                                     : plan_from_flags(s, &c)) ||
         (s->dir_fd < 0 && !lock_dir(s, true)) ||
         !succeeds(s,
                   notes_write_founding(s->config.options->data_dir, s->note)) ||
@@ -290,11 +335,11 @@ static enum start_status inspect_directory(struct start *s)
     }
     /* A state.db without a raft.db belongs to a member that has lost its log,
      * unless a restore has just written it. */
-    if (s->dir.has_log || (s->dir.has_state && s->note.revision == 0)) {
+    if (s->dir.has_log || (s->dir.has_state && !was_restored(s))) {
         s->state = STATE_IDENTIFIED;
         return START_IDENTIFIED;
     }
-    if (o->force && s->note.revision == 0) {
+    if (o->force && !was_restored(s)) {
         return fail(
             s, "--force-new-cluster: the data directory %s contains no data",
             o->data_dir);
@@ -550,32 +595,12 @@ static enum start_status ask_other_members(struct start *s, char *cluster)
                : fail(s, "the SRV records of --discovery-srv are not valid");
 }
 
-/* The start begins again after `pawld --init`, because a joiner that has seen
- * an earlier cluster never creates one. */
-static enum start_status begin_with_init(struct start *s)
-{
-    log_line(LOG_INFO, "'pawld --init' has asked for a new cluster");
-    joiner_free(s->joiner);
-    s->joiner = NULL;
-    s->has_init = true;
-    s->state = STATE_LOOKING;
-    return inspect_directory(s);
-}
-
 enum start_status start_step(struct start *s)
 {
-    const struct options *o = s->config.options;
-    /* A restore is itself the operator's request for a new cluster. */
-    bool is_requested = s->has_init || s->note.revision != 0;
-    bool awaits_init =
-        s->state == STATE_ASKING && o->waits_for_init && !is_requested;
     char *cluster = discovery_take_change(s->discovery);
 
     if (cluster != NULL) {
         return ask_other_members(s, cluster);
-    }
-    if (awaits_init && notes_have_init(o->data_dir)) {
-        return begin_with_init(s);
     }
     switch (s->state) {
     case STATE_LOOKING:

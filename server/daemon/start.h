@@ -85,8 +85,8 @@ struct start {
     /* The file "founding", as the start has found or written it. */
     struct founding_note note;
     /* These fields are used only in the first start of a member. */
-    bool has_init; /* the file "init" was found */
     struct restored restored;
+    struct members asked;        /* the servers that a restored member asks */
     struct joiner *joiner;       /* while ASKING */
     struct discovery *discovery; /* while ASKING, with --discovery-srv */
     struct join_result joined;

@@ -12,7 +12,6 @@
 #include "proto/base/url.h"
 #include "server/base/logger.h"
 #include "server/join/founding.h"
-#include "server/join/splitbrain.h"
 #include "server/node/member.h"
 #include "server/node/proposal.h"
 #include "server/node/read.h"
@@ -90,6 +89,7 @@ static void respond_without_data(struct identify *s, struct rpc_call *c,
     s->n_creates += rq->creates ? 1 : 0;
     rs.flags_hash = s->flags_hash;
     rs.backup_hash = s->backup_hash;
+    rs.is_requested = s->is_requested;
     rs.member = s->founder->id;
     rs.key = bytes_of(member_key(s->founder));
     rpc_call_reply(c, &rs.base);
@@ -188,10 +188,7 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
 {
     struct identify *s = rpc_call_service(c);
 
-    if (s->founder != NULL && s->lost_cluster != 0) {
-        /* The caller must not count this server for a new cluster. */
-        rpc_call_fail_with(c, ST_NOT_CAUGHT_UP, s->lost_data);
-    } else if (s->founder != NULL) {
+    if (s->founder != NULL) {
         respond_without_data(s, c, (const request *)m);
     } else if (s->node != NULL && applied_members(s)->n > 0) {
         serve_with_data(s, c, (const request *)m);
@@ -213,50 +210,16 @@ static void on_request_closed(struct rpc_call *c)
     }
 }
 
-/* A member calls this server before it runs. The members of an empty cluster
- * are ignored: they call each founder before it has copied entry 1. */
-static void on_early_call(struct rpc_call *c, const ProtobufCMessage *m)
-{
-    const Pawl__Peer__V1__Hello *h =
-        ((const Pawl__Peer__V1__RaftBatch *)m)->hello;
-    struct identify *s = rpc_call_service(c);
-    /* A restore from a backup is meant to replace a cluster. */
-    bool may_found_empty = s->founder != NULL && s->backup_hash == 0;
-    bool caller_has_data = h != NULL && h->has_data;
-
-    if (may_found_empty && caller_has_data && s->lost_cluster == 0 &&
-        splitbrain_is_trace(h, s->options, s->founder)) {
-        s->lost_cluster = h->cluster;
-        (void)snprintf(
-            s->lost_data, sizeof(s->lost_data),
-            "%.64s has lost its data, because a member of cluster %" PRIx64
-            " at %.64s lists it. Put its data directory back, or add that "
-            "member to its --initial-cluster. For a new cluster, stop that "
-            "member and restart the founders",
-            s->founder->name, h->cluster, rpc_call_peer(c));
-    }
-    rpc_call_finish(c, GRPC_UNIMPLEMENTED, NULL);
-}
-
 void identify_serve(struct identify *s, struct rpc_server *server)
 {
-    static const struct rpc_method methods[] = {
-        {
-            .path = PATH,
-            .request = &pawl__peer__v1__identify_request__descriptor,
-            .on_message = on_request,
-            .on_close = on_request_closed,
-        },
-        {
-            .path = PEERS_RAFT_PATH,
-            .client_streams = true,
-            .is_provisional = true, /* until peers_serve() */
-            .request = &pawl__peer__v1__raft_batch__descriptor,
-            .on_message = on_early_call,
-        },
+    static const struct rpc_method method = {
+        .path = PATH,
+        .request = &pawl__peer__v1__identify_request__descriptor,
+        .on_message = on_request,
+        .on_close = on_request_closed,
     };
 
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
+    rpc_server_add(server, &method, 1, s);
 }
 
 /* ---- the client ---------------------------------------------------------- */
@@ -440,7 +403,7 @@ static void find_foreign_server(struct identify *s)
         log_line(LOG_WARN,
                  "--initial-cluster names %s, which is in another cluster: the "
                  "two share no keys and no locks. The flag counts only at the "
-                 "first start; see docs/members.md, \"Two clusters\"",
+                 "first start; see docs/members.md, \"Split brain\"",
                  s->foreign_server);
     }
 }

@@ -22,10 +22,9 @@ struct identify {
     const struct member *founder;
     uint64_t flags_hash, backup_hash; /* valid with founder; see peer.proto */
     uint64_t n_creates; /* responses to requests that had `creates` set */
-    /* With founder: a member of this cluster has shown that this server has
-     * lost its data; or 0. The text tells the operator what to do. */
-    uint64_t lost_cluster;
-    char lost_data[384];
+    /* The operator has asked this server for a new cluster. The start may set
+     * this at any time. */
+    bool is_requested;
     struct node *node; /* both are set once the member runs */
     struct peers *peers;
     /* The requests of identify_tick(); NULL: none. */

@@ -22,11 +22,9 @@ typedef Pawl__Peer__V1__IdentifyResponse response;
 
 struct joiner {
     struct join_config config;
-    uint64_t flags_hash; /* the hash of config.servers */
+    uint64_t flags_hash; /* the hash of config.founders */
     /* The founders, with the keys from their last responses. */
     struct members founders;
-    /* This server is a founder, and has seen no cluster with its flags. */
-    bool may_found;
     Pawl__Peer__V1__IdentifyRequest request;
     struct identify_round *round; /* NULL: the next round begins at next_ms */
     uint64_t next_ms;
@@ -68,15 +66,6 @@ report(struct join_result *out, enum join_outcome outcome, const char *format,
     return outcome;
 }
 
-static enum join_outcome wait_for_init(struct join_result *out)
-{
-    return report(out, JOIN_WAITING,
-                  "waiting for the operator: no member has data. If there was "
-                  "a cluster, bring its data back or restore a backup. To "
-                  "create a new, empty cluster, run 'pawld --init' for the "
-                  "data directory of one member");
-}
-
 static void show_waiting(struct joiner *j, const char *text)
 {
     uint64_t pause_ms = strcmp(text, j->logged) == 0 ? LOG_MS : LOG_MS_MIN;
@@ -91,52 +80,46 @@ static void show_waiting(struct joiner *j, const char *text)
 
 /* ---- responses ----------------------------------------------------------- */
 
+/* Returns NULL if the response does not list that member. */
+static const Pawl__Command__V1__Member *find_listed(const response *rs,
+                                                    raft_id id)
+{
+    for (size_t i = 0; i < rs->n_members; i++) {
+        if (rs->members[i]->id == id) {
+            return rs->members[i];
+        }
+    }
+    return NULL;
+}
+
 /* Returns the key that the response lists for that member. It is empty if the
  * member is not listed, or has no key yet. */
 static struct slice listed_key(const response *rs, raft_id id)
 {
-    for (size_t i = 0; i < rs->n_members; i++) {
-        if (rs->members[i]->id == id) {
-            return slice_of(rs->members[i]->peer_key);
-        }
-    }
-    return (struct slice){0};
+    const Pawl__Command__V1__Member *m = find_listed(rs, id);
+
+    return m != NULL ? slice_of(m->peer_key) : (struct slice){0};
 }
 
-static bool have_all_responded(const struct identify_round *r)
+/*
+ * Does the response show that the member has had a log, which this server
+ * lacks? Then this server must not take its id (F6). The same key does not rule
+ * that out, because an old copy of a data directory has the key too. But only a
+ * running member publishes its client URLs.
+ */
+static bool has_lost_log(const struct joiner *j, const response *rs, raft_id id)
 {
-    for (size_t i = 0; i < r->n; i++) {
-        if (r->calls[i].response == NULL) {
-            return false;
-        }
-    }
-    return true;
-}
+    const Pawl__Command__V1__Member *m = find_listed(rs, id);
+    struct slice key = listed_key(rs, id);
+    bool has_other_key = key.size > 0 && !member_has_key(&j->config.self, key);
 
-/* Is the response from a cluster of which this server may be a founder? */
-static bool is_of_cluster(const struct joiner *j, const response *rs)
-{
-    const struct join_config *c = &j->config;
-
-    if (rs == NULL || !rs->has_data) {
-        return false;
-    }
-    /* A restored member has a new key, so only the cluster that was created
-     * from this restore lists that key. */
-    if (c->restored.revision != 0 &&
-        !member_has_key(&c->self, listed_key(rs, c->self.id))) {
-        return false;
-    }
-    return rs->flags_hash == j->flags_hash;
+    return has_other_key || (m != NULL && m->n_client_urls > 0);
 }
 
 static enum join_outcome become(const struct joiner *j, const response *rs,
                                 raft_id id, struct join_result *out)
 {
-    struct slice key = listed_key(rs, id);
-
-    /* F6: a member id never gets a second key. */
-    ASSERT(key.size == 0 || member_has_key(&j->config.self, key));
+    ASSERT(!has_lost_log(j, rs, id));
     out->cluster_id = rs->cluster;
     out->member_id = id;
     members_put_all(&out->members, rs->members, rs->n_members);
@@ -159,7 +142,7 @@ static enum join_outcome rejoin(struct joiner *j, raft_id id)
     if (j->n_rejoins == 0) {
         log_line(LOG_WARN,
                  "member %" PRIx64
-                 " had data before, but this data directory is empty: asking "
+                 " had data before, but this data directory has none: asking "
                  "to join again, as a learner with a new id",
                  id);
     }
@@ -187,6 +170,22 @@ static enum join_outcome wait_for_add(struct joiner *j, struct join_result *out)
                   url, url);
 }
 
+/* No server has responded as a member. The next round needs no read index: the
+ * others may bootstrap a cluster, which has no leader until this server votes.
+ */
+static enum join_outcome wait_for_members(struct joiner *j,
+                                          const struct identify_round *r,
+                                          struct join_result *out)
+{
+    j->request.linearizable = false;
+    j->unlisted_ms = 0;
+    return report(
+        out, JOIN_WAITING, "waiting for the members of the cluster: %s: %s",
+        r->calls[0].address,
+        r->calls[0].response != NULL ? "it has no data of this cluster"
+                                     : r->calls[0].error);
+}
+
 /* Do two responses list this server as a member of different clusters? */
 static bool are_in_conflict(const response *a, const response *b)
 {
@@ -204,7 +203,6 @@ static enum join_outcome judge_joining(struct joiner *j,
                                        struct join_result *out)
 {
     const response *best = NULL;
-    struct slice key;
 
     for (size_t i = 0; i < r->n; i++) {
         const response *rs = r->calls[i].response;
@@ -225,38 +223,18 @@ static enum join_outcome judge_joining(struct joiner *j,
         }
     }
     if (best == NULL) {
-        /* The machines of an old cluster may be wiped one after the other. */
-        j->request.linearizable = !j->may_found;
-        j->unlisted_ms = 0;
-        if (j->config.waits_for_init && have_all_responded(r)) {
-            return wait_for_init(out);
-        }
-        return report(
-            out, JOIN_WAITING, "waiting for the members of the cluster: %s: %s",
-            r->calls[0].address,
-            r->calls[0].response != NULL ? "it has no data of this cluster"
-                                         : r->calls[0].error);
+        return wait_for_members(j, r, out);
     }
     if (best->member == 0) {
         return wait_for_add(j, out);
     }
     j->unlisted_ms = 0;
-    key = listed_key(best, best->member);
-    return key.size == 0 || member_has_key(&j->config.self, key)
-               ? become(j, best, best->member, out)
-               : rejoin(j, best->member);
+    return has_lost_log(j, best, best->member)
+               ? rejoin(j, best->member)
+               : become(j, best, best->member, out);
 }
 
-/* ---- a founding member --------------------------------------------------- */
-
-/* One founder creates the cluster, and the others copy its founding entry. It
- * has the lowest id, unless the operator chooses one with `pawld --init`. */
-static bool is_creator(const struct joiner *j)
-{
-    return j->config.waits_for_init
-               ? j->config.has_init
-               : j->config.self.id == j->founders.list[0].id;
-}
+/* ---- bootstrap ----------------------------------------------------------- */
 
 static enum join_outcome create(struct joiner *j, struct join_result *out)
 {
@@ -264,10 +242,9 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
     const struct cluster_identity identity = {
         .flags_hash = j->flags_hash,
         .token_hash =
-            founding_token_hash(c->identify->options->initial_cluster_token),
-        .is_requested = c->restored.revision != 0 || c->has_init};
+            founding_token_hash(c->identify->options->initial_cluster_token)};
 
-    ASSERT(c->is_founder && is_creator(j));
+    ASSERT(c->identify->is_requested);
     out->cluster_id =
         founding_make(&out->founding, j->founders.list, j->founders.n, identity,
                       c->restored.keeps_revisions ? 0 : c->restored.revision);
@@ -280,9 +257,7 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
     return JOIN_DONE;
 }
 
-/* Returns the reason why this response does not allow the founding. Returns
- * NULL if it comes from the expected founding member, and that member has no
- * data. */
+/* Returns the reason why this call does not allow a bootstrap, or NULL. */
 static const char *find_obstacle(const struct joiner *j,
                                  const struct identify_call *call)
 {
@@ -291,9 +266,13 @@ static const char *find_obstacle(const struct joiner *j,
     if (rs == NULL) {
         return call->error;
     }
-    if (rs->has_data) {
-        return "it runs with other data: restore the backup there too, or "
-               "use another --data-dir here to join its cluster";
+    ASSERT(!rs->has_data);
+    /* The restore has left this server out, so it will be added later. */
+    if (members_find(&j->founders, call->server->id) == NULL) {
+        return rs->backup_hash != 0
+                   ? "it was restored as a separate cluster: restore all "
+                     "members with the same --initial-cluster"
+                   : NULL;
     }
     if (rs->flags_hash != j->flags_hash) {
         return "it has another --initial-cluster or token";
@@ -306,8 +285,8 @@ static const char *find_obstacle(const struct joiner *j,
                : NULL;
 }
 
-/* Returns a call to that founding member, if possible one without an obstacle.
- * The member may have several addresses. */
+/* Returns a call to that server, if possible one without an obstacle. A server
+ * may have several addresses. Returns NULL for this server itself. */
 static const struct identify_call *
 find_call(const struct joiner *j, const struct identify_round *r, raft_id id)
 {
@@ -322,61 +301,115 @@ find_call(const struct joiner *j, const struct identify_round *r, raft_id id)
     return found;
 }
 
-/* The cluster is created only after two rounds in a row in which all other
- * founders had no data and the same keys. That proves that none of them had
- * data between the two rounds. */
-static enum join_outcome collect_keys(struct joiner *j,
-                                      const struct identify_round *r,
-                                      bool is_second, struct join_result *out)
+/* Returns true if all other servers have confirmed that they are in no cluster.
+ * Otherwise out->text names one that has not. */
+static bool have_all_confirmed(const struct joiner *j,
+                               const struct identify_round *r,
+                               struct join_result *out)
 {
+    const struct join_config *c = &j->config;
     const struct identify_call *missing = NULL;
     size_t n_ready = 0;
+
+    for (size_t i = 0; i < c->n_servers; i++) {
+        const struct identify_call *call = find_call(j, r, c->servers[i].id);
+
+        ASSERT((call == NULL) == (c->servers[i].id == c->self.id));
+        if (call != NULL && find_obstacle(j, call) == NULL) {
+            n_ready++;
+        } else if (call != NULL && (missing == NULL || call->response)) {
+            /* A wrong response is reported before a missing one, because it
+             * needs the operator. */
+            missing = call;
+        }
+    }
+    if (missing != NULL) {
+        (void)report(out, JOIN_WAITING,
+                     "waiting for all members of --initial-cluster: %zu of %zu "
+                     "reachable; %s (%s): %s",
+                     n_ready, c->n_servers - 1, missing->server->name,
+                     missing->address, find_obstacle(j, missing));
+    }
+    return missing == NULL;
+}
+
+/* Store the keys of the other initial members. Returns true if none of them has
+ * changed since the last call. */
+static bool collect_keys(struct joiner *j, const struct identify_round *r)
+{
+    bool are_same = true;
 
     for (size_t i = 0; i < j->founders.n; i++) {
         struct member *m = &j->founders.list[i];
         const struct identify_call *call = find_call(j, r, m->id);
 
-        ASSERT((call == NULL) == (m->id == j->config.self.id));
-        if (call != NULL && find_obstacle(j, call) == NULL) {
-            is_second &= member_has_key(m, slice_of(call->response->key));
+        if (call != NULL) {
+            are_same &= member_has_key(m, slice_of(call->response->key));
             member_set_key(m, slice_of(call->response->key));
-            n_ready++;
-        } else if (call != NULL && (missing == NULL || call->response)) {
-            /*
-             * Prefer to report a wrong response over a missing one, because it
-             * needs the operator.
-             */
-            missing = call;
         }
     }
-    if (missing != NULL) {
+    return are_same;
+}
+
+/* Of the initial members that were asked for a new cluster, the one with the
+ * lowest id creates it. Returns NULL if none was asked. */
+static const struct member *find_creator(const struct joiner *j,
+                                         const struct identify_round *r)
+{
+    for (size_t i = 0; i < j->founders.n; i++) {
+        const struct member *m = &j->founders.list[i];
+        const struct identify_call *call = find_call(j, r, m->id);
+
+        if (call != NULL ? call->response->is_requested
+                         : j->config.identify->is_requested) {
+            return m;
+        }
+    }
+    return NULL;
+}
+
+/*
+ * This is the only way to a new cluster, apart from --force-new-cluster. It
+ * needs a request, and two rounds in a row in which the other servers had no
+ * data. Equal keys prove that no initial member had data between the rounds.
+ */
+static enum join_outcome bootstrap(struct joiner *j,
+                                   const struct identify_round *r,
+                                   bool is_second, struct join_result *out)
+{
+    const struct member *creator;
+
+    if (!have_all_confirmed(j, r, out)) {
+        return JOIN_WAITING;
+    }
+    creator = find_creator(j, r);
+    if (creator == NULL) {
         return report(out, JOIN_WAITING,
-                      "waiting for all founding members: %zu of %zu reachable; "
-                      "%s (%s): %s",
-                      n_ready, j->founders.n - 1, missing->server->name,
-                      missing->address, find_obstacle(j, missing));
+                      "waiting for the operator: no member has data. If there "
+                      "was a cluster, bring its data back or restore a backup. "
+                      "To create a new, empty cluster, run 'pawld --init' for "
+                      "the data directory of one member");
     }
-    if (!is_creator(j) && j->config.waits_for_init) {
-        return wait_for_init(out);
-    }
-    if (!is_creator(j)) {
+    if (creator->id != j->config.self.id) {
         return report(out, JOIN_WAITING,
-                      "waiting for founding member %s to create the cluster",
-                      j->founders.list[0].name);
+                      "waiting for member %s to create the cluster",
+                      creator->name);
     }
-    if (is_second) {
+    if (collect_keys(j, r) && is_second) {
         return create(j, out);
     }
     j->request.creates = true;
     return ask_all(j);
 }
 
-/* What the servers with data report about this founding member. */
+/* ---- an initial member --------------------------------------------------- */
+
+/* What the servers with data report about this initial member. */
 struct findings {
-    const response *own; /* a response that lists it with its key */
-    bool has_other;      /* there is a cluster with other flags */
-    bool exists;         /* its cluster has been created */
-    bool is_removed, has_successor;
+    const struct identify_call *with_data; /* one of them; NULL: none */
+    /* A response that lists this member with this server's key; or NULL. */
+    const response *own;
+    bool has_lost_log, is_removed, has_successor;
 };
 
 static struct findings examine(const struct joiner *j,
@@ -388,16 +421,18 @@ static struct findings examine(const struct joiner *j,
     for (size_t i = 0; i < r->n; i++) {
         const response *rs = r->calls[i].response;
 
-        if (!is_of_cluster(j, rs)) {
-            f.has_other |= rs != NULL && rs->has_data;
+        if (rs == NULL || !rs->has_data) {
             continue;
         }
-        f.exists = true;
+        f.with_data = &r->calls[i];
+        if (rs->flags_hash != j->flags_hash) {
+            continue; /* this member's id means nothing in that cluster */
+        }
         f.is_removed |= rs->removed;
         f.has_successor |= rs->member != 0 && rs->member != self->id;
-        if (member_has_key(self, listed_key(rs, self->id)) &&
-            (f.own == NULL || rs->n_founding > 0)) {
-            f.own = rs;
+        if (member_has_key(self, listed_key(rs, self->id))) {
+            f.has_lost_log |= has_lost_log(j, rs, self->id);
+            f.own = f.own == NULL || rs->n_founding > 0 ? rs : f.own;
         }
     }
     return f;
@@ -407,37 +442,31 @@ static enum join_outcome judge_founding(struct joiner *j,
                                         const struct identify_round *r,
                                         bool is_second, struct join_result *out)
 {
-    const struct join_config *c = &j->config;
     struct findings f = examine(j, r);
-    uint64_t lost_cluster = c->identify->lost_cluster;
-    bool is_listed = f.own != NULL && !f.is_removed;
-    bool finds_none = !f.exists && !f.has_other;
-    /* A caller has shown that this server had data in lost_cluster. So it must
-     * neither found a cluster, nor enter one that other founders have made. */
-    bool would_begin_anew =
-        finds_none || (is_listed && f.own->cluster != lost_cluster);
-    bool cannot_create = c->waits_for_init && !c->has_init;
 
-    if (lost_cluster != 0 && would_begin_anew) {
-        return report(out, JOIN_WAITING, "not founding a new cluster: %s",
-                      c->identify->lost_data);
+    if (f.with_data == NULL) {
+        return j->config.joins_existing && !j->config.identify->is_requested
+                   ? wait_for_members(j, r, out)
+                   : bootstrap(j, r, is_second, out);
     }
-    if (is_listed) {
-        return become(j, f.own, c->self.id, out);
+    if (f.own != NULL && !f.is_removed && !f.has_lost_log) {
+        return become(j, f.own, j->config.self.id, out);
     }
-    if (c->restored.revision != 0 || finds_none) {
-        return collect_keys(j, r, is_second, out);
+    if (j->config.restored.revision != 0) {
+        return report(out, JOIN_FAILED,
+                      "this data directory was restored from a backup, but %s "
+                      "(%s) is a member of cluster %" PRIx64
+                      ". To join that cluster, start with an empty data "
+                      "directory. To replace it, stop all its members first; "
+                      "see docs/recovery.md",
+                      f.with_data->server->name, f.with_data->address,
+                      f.with_data->response->cluster);
     }
-    if (f.is_removed && !f.has_successor) {
+    /* With "existing", the operator intends to add this server again. */
+    if (f.is_removed && !f.has_successor && !j->config.joins_existing) {
         return JOIN_REMOVED;
     }
-    /* This server joins now. A founder that cannot be the creator must be able
-     * to return here: the cluster may be lost too, and another founder may get
-     * `pawld --init`. */
-    if (f.exists && !cannot_create) {
-        j->may_found = false;
-    }
-    j->request.linearizable = true;
+    j->request.linearizable = true; /* this server joins as a new member */
     return ask_all(j);
 }
 
@@ -456,28 +485,25 @@ struct joiner *joiner_new(const struct join_config *config)
 
     j->config = *config;
     ASSERT(member_key(self).size > 0 && self->n_peer_urls > 0);
-    ASSERT(config->is_founder || config->n_servers > 1);
-    for (size_t i = 0; i < config->n_servers; i++) {
-        members_put(&j->founders, &config->servers[i]);
+    ASSERT(!config->joins_existing || config->n_servers > 1);
+    for (size_t i = 0; i < config->n_founders; i++) {
+        members_put(&j->founders, &config->founders[i]);
         /*
          * The hash of the ids covers the flags, because each id is a hash of
          * the peer URLs and the token.
          */
-        j->flags_hash = 31 * j->flags_hash + config->servers[i].id;
+        j->flags_hash = 31 * j->flags_hash + config->founders[i].id;
     }
     member_set_key(members_find(&j->founders, self->id), member_key(self));
     pawl__peer__v1__identify_request__init(&j->request);
     j->request.member = self->id;
     j->request.peer_urls = self->peer_urls;
     j->request.n_peer_urls = self->n_peer_urls;
-    j->may_found = config->is_founder;
-    j->request.linearizable = !config->is_founder;
     j->logged_ms = clock_ms();
     startup_report("waiting for the responses of the other members");
     config->identify->flags_hash = j->flags_hash;
     config->identify->backup_hash = config->restored.backup_hash;
     config->identify->founder = self;
-    config->identify->lost_cluster = 0;
     return j;
 }
 
@@ -519,8 +545,8 @@ enum join_outcome joiner_step(struct joiner *j, struct join_result *out)
     struct identify_round *r = j->round;
     enum join_outcome outcome;
 
-    /* A single founder that is not the creator has rounds without calls. */
-    if (j->config.n_servers == 1 && is_creator(j)) {
+    /* A server that lists only itself has nobody to ask. */
+    if (j->config.n_servers == 1 && j->config.identify->is_requested) {
         return create(j, out);
     }
     if (r == NULL) {

@@ -3,18 +3,11 @@
  * the others, in rounds, until one of these cases applies (README.md). Main
  * thread.
  *
- *     The server is a founding member, and
- *         no other one has data       the founder with the lowest id creates
- *                                     the cluster; the others wait for it.
- *                                     None does once a caller has shown that a
- *                                     founder has lost its data
- *         is listed with its key      it is that member
- *         is listed with another key  it continues as a joining member
- *         a cluster has other flags   it continues as a joining member
- *     The server joins, and the member with its peer URLs
- *         has no key yet              the server is that member
- *         has another key             that member has lost its data, so the
- *                                     server asks to replace it (F6)
+ *     no listed server is in a cluster    on request, one of them bootstraps it
+ *     a cluster lists this server as a member that
+ *         has never run                   the server is that member
+ *         has run before                  that member has lost its log, so the
+ *                                         server asks to replace it (F6)
  */
 #ifndef PAWL_JOIN_H
 #define PAWL_JOIN_H
@@ -26,15 +19,15 @@
 struct join_config {
     /* This server's Identify service, which will report "no data". */
     struct identify *identify;
-    /* The founding members, ascending by id. For a joining member, the members
-     * to ask. */
+    /* The servers to ask, including this one, ascending by id. */
     const struct member *servers;
     size_t n_servers;
-    struct member self; /* id and name are as in servers */
-    bool is_founder;
-    /* With waits_for_init, the creator is not the founder with the lowest id,
-     * but the one that has_init: the operator has run `pawld --init` for it. */
-    bool waits_for_init, has_init;
+    /* The initial members of a new cluster, ascending by id. They are the
+     * servers, unless a restore has named only some of them. */
+    const struct member *founders;
+    size_t n_founders;
+    struct member self;            /* id and name are as in servers */
+    bool joins_existing;           /* --initial-cluster-state existing */
     struct founding_note restored; /* its revision is 0 without a restore */
 };
 

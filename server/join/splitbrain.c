@@ -1,38 +1,33 @@
 /*
- * splitbrain.c - recognises callers which prove that this server had other
- * data before.
+ * splitbrain.c - the reasons for which a running member stops: its history
+ * conflicts with that of its cluster, or its cluster is empty and has taken the
+ * place of one with data.
  */
 #include "server/join/splitbrain.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "server/base/logger.h"
 #include "server/join/founding.h"
 #include "server/node/append.h"
+#include "server/peers/peers.h"
 
-/* The members of the real cluster begin an attempt to connect after each
- * election timeout. Clients wait for one more, which is enough unless the
- * network is very slow. */
+/* The members of an earlier cluster try to connect after each election timeout.
+ * Clients wait for one more, which is enough unless the network is very
+ * slow. */
 #define WAIT_ELECTIONS 2
+/* A caller from another cluster is reported until it has not called for this
+ * multiple of peers_attempt_ms(). */
+#define REPORT_ATTEMPTS 2
 
-bool splitbrain_is_trace(const Pawl__Peer__V1__Hello *h,
-                         const struct options *o, const struct member *self)
-{
-    return member_has_address(self, h->to_address) &&
-           h->token_hash == founding_token_hash(o->initial_cluster_token);
-}
-
-/* May this member have data of clients? The log is searched too, because the
- * state machine may lag after a start, or may have been lost. */
+/* Does this member have client data? The log is searched too, for commands that
+ * write no key or are not applied yet. */
 static bool has_data(const struct splitbrain *s)
 {
     const struct raft *r = node_raft(s->node);
-    struct applier *a = node_applier(s->node);
-    bool has_written_keys = kv_revision(applier_kv(a)) > 1;
-    /* Entries that are compacted but not applied cannot be examined. */
-    bool has_gap = applier_index(a) + 1 < raft_first_index(r);
 
-    if (has_written_keys || has_gap) {
+    if (kv_revision(applier_kv(node_applier(s->node))) > 1) {
         return true;
     }
     for (raft_index i = raft_first_index(r); i <= raft_last_index(r); i++) {
@@ -46,18 +41,10 @@ static bool has_data(const struct splitbrain *s)
     return false;
 }
 
-static struct cluster_identity identity_of(const struct splitbrain *s)
+/* Returns 0 on a new member that has no configuration yet. */
+static uint64_t own_cookie(const struct splitbrain *s)
 {
-    return members_identity(raft_configuration_now(node_raft(s->node)));
-}
-
-/* Has this member founded its cluster from nothing, and without a request of
- * the operator? Only then can that have happened by mistake. */
-static bool has_founded(const struct splitbrain *s)
-{
-    struct cluster_identity own = identity_of(s);
-
-    return s->founder != NULL && own.cookie != 0 && !own.is_requested;
+    return members_identity(raft_configuration_now(node_raft(s->node))).cookie;
 }
 
 static bool is_known(const struct splitbrain *s, raft_id id)
@@ -67,121 +54,139 @@ static bool is_known(const struct splitbrain *s, raft_id id)
     return members_find(ms, id) != NULL || members_is_removed(ms, id);
 }
 
-/* A member gets its id only after the entry that adds it is committed. So after
- * a linearizable read this member knows every caller that shares its
- * history. */
+/* A failed read is retried, because the caller may not send another Hello. */
 static void on_read(struct node_read *r, enum status st)
 {
     struct splitbrain *s = (struct splitbrain *)r;
 
-    if (st == ST_OK && !is_known(s, s->unknown)) {
-        log_line(LOG_ERROR,
-                 "member %" PRIx64 " of this cluster has connected, but the "
-                 "data here does not list it: this data was set back",
-                 s->unknown);
-        s->is_found = true;
-    } else if (st == ST_OK) {
-        s->unknown = 0;
-    } else if (st != ST_STOPPED) {
-        /* Repeat the read, because the caller will not send another Hello. */
-        node_read(s->node, r);
-    }
+    ASSERT(s->state == SPLITBRAIN_READING);
+    s->state = st == ST_OK ? SPLITBRAIN_HAS_READ : SPLITBRAIN_SUSPECTS;
 }
 
-void splitbrain_init(struct splitbrain *s, struct splitbrain_config config,
-                     const struct options *o, struct node *node,
-                     unsigned tick_ms)
+void splitbrain_init(struct splitbrain *s, const struct options *o,
+                     const struct member *self, struct node *node)
 {
-    const struct members of_flags = {.list = o->founders, .n = o->n_founders};
-    unsigned wait_ms = WAIT_ELECTIONS * o->election_ms;
-
-    *s = (struct splitbrain){.read.done = on_read,
-                             .config = config,
-                             .node = node,
-                             .options = o,
-                             .founder = members_find(&of_flags, o->member_id)};
-    if (config.is_exposed && has_founded(s) && !has_data(s)) {
-        /* Ticks are counted instead of time, because a stalled process accepts
-         * no connections. */
-        s->wait_ticks = wait_ms / tick_ms;
-        log_line(LOG_INFO,
-                 "this founding member has no data: clients wait for %u ms, in "
-                 "case members of an existing cluster connect to it",
-                 wait_ms);
-    }
+    *s = (struct splitbrain){
+        .read.done = on_read, .node = node, .options = o, .self = self};
 }
 
-void splitbrain_tick(struct splitbrain *s)
+void splitbrain_delay_clients(struct splitbrain *s, unsigned tick_ms)
 {
-    if (s->wait_ticks > 0) {
-        s->wait_ticks--;
-    }
-    if (raft_has_active_leader(node_raft(s->node))) {
-        s->has_had_leader = true;
-    }
-}
+    unsigned wait_ms = WAIT_ELECTIONS * s->options->election_ms;
 
-/* Must this member stop for a caller of another cluster? If both sides have
- * data, pawl cannot know which is the real one. A member that has had no leader
- * has served no writes. It goes on, so that its own calls stop the side that
- * serves writes. */
-static bool yields_to(const struct splitbrain *s,
-                      const Pawl__Peer__V1__Hello *h)
-{
-    return !has_data(s) ||
-           (h->has_data && s->config.authenticates && s->has_had_leader);
-}
-
-static void check_other_cluster(struct splitbrain *s,
-                                const Pawl__Peer__V1__Hello *h,
-                                const char *caller_address)
-{
-    if (has_founded(s) && splitbrain_is_trace(h, s->options, s->founder) &&
-        yields_to(s, h)) {
-        log_line(LOG_ERROR,
-                 "member %" PRIx64 " of cluster %" PRIx64
-                 " has connected from %s, and lists this server as a member of "
-                 "that cluster; this data directory has %s",
-                 h->from, h->cluster, caller_address,
-                 has_data(s) ? "data of clients, and so has the caller"
-                             : "no data of clients");
-        s->is_found = true;
-    }
-}
-
-/* If the caller is unknown, this member either lags or was set back to old
- * data. A read index shows which. */
-static void check_own_cluster(struct splitbrain *s,
-                              const Pawl__Peer__V1__Hello *h)
-{
-    /* Only the members of this cluster know its cookie. */
-    bool is_member = h->cookie != 0 && h->cookie == identity_of(s).cookie;
-    bool is_reading = s->unknown != 0; /* for an earlier caller */
-
-    if (!is_member || is_known(s, h->from) || is_reading) {
+    if (own_cookie(s) == 0 || has_data(s)) {
         return;
     }
-    /* A caller without data never stops a member that has data. */
-    if (h->has_data || !has_data(s)) {
-        s->unknown = h->from;
-        node_read(s->node, &s->read);
-    }
-}
-
-void splitbrain_on_hello(struct splitbrain *s, const Pawl__Peer__V1__Hello *h,
-                         const char *caller_address)
-{
-    if (s->is_found) {
-        return;
-    }
-    if (h->cluster != s->options->cluster_id) {
-        check_other_cluster(s, h, caller_address);
-    } else {
-        check_own_cluster(s, h);
-    }
+    /* Ticks are counted instead of time, because a stalled process accepts no
+     * connections. */
+    s->wait_ticks = wait_ms / tick_ms;
+    log_line(LOG_INFO,
+             "this member has no data yet: clients wait for %u ms, in case "
+             "members of an existing cluster connect to it",
+             wait_ms);
 }
 
 bool splitbrain_is_waiting(const struct splitbrain *s)
 {
     return s->wait_ticks > 0;
+}
+
+/* ---- callers ------------------------------------------------------------- */
+
+/* Does the caller's cluster have data, and has one of its members run at this
+ * server's address, with the same --initial-cluster-token? */
+static bool claims_this_server(const struct splitbrain *s,
+                               const Pawl__Peer__V1__Hello *h)
+{
+    return h->has_data && member_has_address(s->self, h->to_address) &&
+           h->token_hash ==
+               founding_token_hash(s->options->initial_cluster_token);
+}
+
+static bool is_suspicious(const struct splitbrain *s,
+                          const Pawl__Peer__V1__Hello *h)
+{
+    if (h->cluster != s->options->cluster_id) {
+        return claims_this_server(s, h) && !has_data(s);
+    }
+    /* Only the members of this cluster know its cookie. */
+    return h->cookie != 0 && h->cookie == own_cookie(s) &&
+           !is_known(s, h->from);
+}
+
+void splitbrain_on_hello(struct splitbrain *s, const Pawl__Peer__V1__Hello *h,
+                         const char *caller_address)
+{
+    if (h->cluster != s->options->cluster_id) {
+        (void)snprintf(s->foreign_caller, sizeof(s->foreign_caller),
+                       "member %" PRIx64 " of cluster %" PRIx64 " at %s",
+                       h->from, h->cluster, caller_address);
+        s->foreign_caller_ms = clock_ms();
+    }
+    if (s->state == SPLITBRAIN_IDLE && is_suspicious(s, h)) {
+        s->state = SPLITBRAIN_SUSPECTS;
+        s->caller_cluster = h->cluster;
+        s->caller = h->from;
+    }
+}
+
+/* ---- the decision -------------------------------------------------------- */
+
+/* This member has now applied all that its cluster had committed at the time of
+ * the Hello. That includes the entry that added any member which can call. */
+static bool is_suspicion_confirmed(const struct splitbrain *s)
+{
+    bool is_foreign = s->caller_cluster != s->options->cluster_id;
+
+    /* The read may have waited long for a quorum, and the operator may have
+     * stopped the caller meanwhile. */
+    if (is_foreign && s->foreign_caller[0] == '\0') {
+        return false;
+    }
+    if (is_foreign && !has_data(s)) {
+        log_line(LOG_ERROR,
+                 "this cluster is empty, but member %" PRIx64
+                 " of cluster %" PRIx64 " has data and lists this server: "
+                 "this server has probably lost its data directory",
+                 s->caller, s->caller_cluster);
+        return true;
+    }
+    if (!is_foreign && !is_known(s, s->caller)) {
+        log_line(LOG_ERROR,
+                 "member %" PRIx64 " of this cluster has connected, but the "
+                 "data here does not list it: this data was rolled back",
+                 s->caller);
+        return true;
+    }
+    return false;
+}
+
+bool splitbrain_tick(struct splitbrain *s)
+{
+    if (raft_has_history_conflict(node_raft(s->node))) {
+        log_line(LOG_ERROR,
+                 "this member and its leader have different histories: one of "
+                 "them has lost committed entries, so a disk was rolled back");
+        return true;
+    }
+    if (clock_ms() - s->foreign_caller_ms >
+        REPORT_ATTEMPTS * peers_attempt_ms(s->options->election_ms)) {
+        s->foreign_caller[0] = '\0';
+    }
+    switch (s->state) {
+    case SPLITBRAIN_IDLE:
+        /* In the other states the first clients keep waiting. */
+        s->wait_ticks -= s->wait_ticks > 0 ? 1 : 0;
+        break;
+    case SPLITBRAIN_SUSPECTS:
+        s->state = SPLITBRAIN_READING;
+        node_read(s->node, &s->read);
+        break;
+    case SPLITBRAIN_READING:
+        break;
+    case SPLITBRAIN_HAS_READ:
+        s->state = SPLITBRAIN_IDLE;
+        return is_suspicion_confirmed(s);
+    }
+    return false;
 }

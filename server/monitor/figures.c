@@ -324,6 +324,9 @@ static void add_condition(const struct member_figures *mf, struct arena *arena,
     if (s->parts->foreign_server != NULL) {
         f->foreign_server = (char *)(uintptr_t)s->parts->foreign_server;
     }
+    if (s->parts->foreign_caller != NULL) {
+        f->foreign_caller = (char *)(uintptr_t)s->parts->foreign_caller;
+    }
     add_clocks(mf, f);
     if (s->parts->peers != NULL) {
         add_links(mf, arena, f);

@@ -24,8 +24,8 @@ struct member_parts {
     struct peers *peers;              /* NULL only in tests */
     struct snapshots *snapshots;      /* if NULL, backups are refused */
     struct service_ports ports;
-    /* As in FiguresResponse. The text changes in place. May be NULL. */
-    const char *foreign_server;
+    /* As in FiguresResponse. The texts change in place. May be NULL. */
+    const char *foreign_server, *foreign_caller;
 };
 
 #endif

@@ -185,7 +185,8 @@ static void check_members(struct checkup *c)
     }
 }
 
-static void check_flags(struct checkup *c, raft_id id, const figures *f)
+static void check_other_clusters(struct checkup *c, raft_id id,
+                                 const figures *f)
 {
     if (f->foreign_server[0] != '\0') {
         add(c, SEVERITY(WARNING), "flags", id,
@@ -193,7 +194,14 @@ static void check_flags(struct checkup *c, raft_id id, const figures *f)
                  "cluster",
                  name_of(c, id), f->foreign_server),
             "The two clusters share no keys and no locks. If that is intended, "
-            "correct the flag. If not, see docs/members.md, \"Two clusters\".");
+            "correct the flag. If not, see docs/members.md, \"Split brain\".");
+    }
+    if (f->foreign_caller[0] != '\0') {
+        add(c, SEVERITY(WARNING), "split-brain", id,
+            TEXT("%s rejects connections from another cluster: %s",
+                 name_of(c, id), f->foreign_caller),
+            "If that server is obsolete, stop it. If it may have data that you "
+            "need, or serves clients, see docs/members.md, \"Split brain\".");
     }
 }
 
@@ -553,7 +561,7 @@ void problems_find(const struct service *s, struct backup_times times,
         const figures *f = c.reports[i]->figures;
 
         if (f != NULL) {
-            check_flags(&c, c.members[i].id, f);
+            check_other_clusters(&c, c.members[i].id, f);
             check_links(&c, c.members[i].id, f);
             check_space(&c, c.members[i].id, f);
             check_reader(&c, c.members[i].id, f);

@@ -108,11 +108,11 @@ static const struct flag flags[] = {
          "new",
          "new: join the cluster of the other members, or create one if none of "
          "them has data; wait: the same, but create one only after --init; "
-         "existing: only join; ignored if the member has data"),
+         "existing: like wait, for a member that was added; ignored if the "
+         "member has data"),
     SWITCH(init, "init",
-           "ask the member of --data-dir, which has --initial-cluster-state "
-           "wait and no data, to create a new, empty cluster; then exit. It "
-           "may run already"),
+           "ask the member of --data-dir, which has no data, to bootstrap a "
+           "new, empty cluster; then exit. The member may run already"),
     FLAG(initial_cluster_token, "initial-cluster-token", "TOKEN",
          "pawl-cluster",
          "part of the member ids: distinguishes a new cluster from an older "
@@ -308,7 +308,7 @@ static const char exit_statuses[] =
     "      empty data directory\n"
     "   4  the data directory is not the one that the member had before, or\n"
     "      another process runs as this member: keep this directory, and put\n"
-    "      the right one back. This includes a member of a second cluster; "
+    "      the right one back. This includes a stop to prevent a split brain; "
     "see\n"
     "      docs/members.md\n"
     "   5  the state of the member differs from that of a majority: the next\n"

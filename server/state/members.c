@@ -246,7 +246,7 @@ struct cluster_identity members_identity(const struct raft_configuration *c)
     list = members_decode(c, &arena);
     if (list != NULL) {
         identity = (struct cluster_identity){list->flags_hash, list->token_hash,
-                                             list->cookie, list->is_requested};
+                                             list->cookie};
     }
     arena_release(&arena);
     return identity;
@@ -265,7 +265,6 @@ void members_add_identity(struct raft_configuration *c,
     list.flags_hash = identity.flags_hash;
     list.token_hash = identity.token_hash;
     list.cookie = identity.cookie;
-    list.is_requested = identity.is_requested;
     size = pawl__command__v1__member_list__get_packed_size(&list);
     c->extra = mem_realloc(c->extra, c->extra_size + size, 1);
     c->extra_size +=

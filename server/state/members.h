@@ -55,7 +55,6 @@ struct cluster_identity {
     uint64_t flags_hash;
     uint64_t token_hash; /* of --initial-cluster-token alone */
     uint64_t cookie;     /* a random number that only members know */
-    bool is_requested;   /* by a restore, --force-new-cluster or --init */
 };
 /* Returns all zero if c has no identity, as on a new member that has no
  * configuration yet. */

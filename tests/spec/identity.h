@@ -1,7 +1,7 @@
 /*
  * identity.h - the rules by which a server finds out which member of which
- * cluster it is, and by which a member of a second cluster stops. The rules are
- * named after the paragraphs of server/join/README.md.
+ * cluster it is, and by which a member stops. The properties at the end are the
+ * invariants of server/join/README.md.
  *
  * Raft is taken for granted (raft.h), so each cluster has one committed list of
  * members. Any action may be delayed for ever, which covers crashes and lost
@@ -9,14 +9,15 @@
  *
  *   - Keys and cluster ids are random, so none occurs twice.
  *   - A peer URL belongs to one machine, and a machine has one data directory.
- *     No copy of a data directory is started, except by set_back().
+ *     No copy of a data directory is started, except by set_back() and
+ *     lose_log().
  *   - All clusters have the same token, which is the worst case.
  *   - Servers follow the rules. There are no attackers.
- *   - For the properties 1 and 4: a machine's --initial-cluster only grows, and
- *     no data directory returns.
+ *   - For founders_agree(): a machine's --initial-cluster only grows, and no
+ *     data directory returns.
  *
- * No rule reads --initial-cluster-state. So each server may try to found a
- * cluster, and to join one, in any order.
+ * --initial-cluster-state only decides whether a start includes request(). Each
+ * server may try to bootstrap a cluster, and to join one, in any order.
  *
  * The includer defines MACHINES, CLUSTERS, MEMBERS, and the unsigned types num
  * and set.
@@ -38,10 +39,11 @@ enum round_kind {
 struct response {
     /* From a server without a log. */
     num key, backup;
-    set flags;
+    set founders;
     /* From a member. */
     num cluster;
     set published; /* the members whose keys it certainly lists */
+    set announced; /* the members that it certainly knows to have run */
 };
 
 struct round {
@@ -50,17 +52,25 @@ struct round {
     num earlier_key[MACHINES]; /* from the round before a CONFIRMING one */
 };
 
+/* The committed writes of clients. */
+struct spec_writes {
+    num length;
+    set after_fork; /* the positions that were written after fork_history() */
+};
+
 struct server {
     /* Its data directory. */
     num key;
     num backup;      /* from which it was restored; 0: none */
     num cluster, id; /* of its log; cluster is 0 if it has no log */
-    bool has_data;   /* of clients */
-    num stopped_by;  /* the cluster of the caller that has stopped it, or 0 */
+    struct spec_writes writes;
+    bool has_read_wrongly; /* a record for the properties */
+    num stopped_by; /* the cluster of the caller that has stopped it, or 0 */
     /* The machines of --initial-cluster, at its last start without a log. */
     set flags;
     /* Its process, while it has no log. */
-    num creator; /* the machine of the flags with the lowest member id */
+    set founders;      /* the flags, unless a restore has named fewer members */
+    bool is_requested; /* the operator has asked it for a new cluster */
     struct round round;
 };
 
@@ -68,6 +78,7 @@ struct spec_member {
     num machine; /* at its peer URL */
     num key;     /* 0: not published yet */
     bool is_founder, is_voter, has_joined;
+    bool is_announced; /* all members know that it has run */
     /* These two are a record for the properties; no guard reads them. */
     bool has_lost_votes, has_second_key;
 };
@@ -75,9 +86,9 @@ struct spec_member {
 struct spec_cluster {
     set flags; /* with which it was founded */
     num backup;
-    bool is_forced, is_set_back;
-    bool has_data; /* one of its members has had data of clients */
-    set ids;       /* of all members, including those that were removed */
+    bool is_forced, is_set_back, is_forked;
+    struct spec_writes writes; /* recovered data counts as one write */
+    set ids; /* of all members, including those that were removed */
     struct spec_member
         members[MEMBERS]; /* a founder's id is its machine's number */
 };
@@ -91,9 +102,10 @@ struct identity {
         clusters[CLUSTERS + 1]; /* from 1, in order of creation */
 };
 
-static inline bool is_recovered(const struct spec_cluster *c)
+static inline bool is_prefix(struct spec_writes a, struct spec_writes b)
 {
-    return c->is_forced || c->backup != 0;
+    return a.length <= b.length &&
+           a.after_fork == (b.after_fork & (BIT(a.length) - 1));
 }
 
 /* Has a member of c been on this machine? Only such a member has a key. */
@@ -154,21 +166,26 @@ static inline bool exchange(struct identity *s, num i)
     return true;
 }
 
-/* The member on machine i gets data of clients. */
-static inline bool store(struct identity *s, num i)
-{
-    s->servers[i].has_data = true;
-    s->clusters[s->servers[i].cluster].has_data = true;
-    return true;
-}
-
 /* A member's data directory is replaced by an old image of itself. The image
  * has the right key and ids, so no rule can reject it. */
 static inline bool set_back(struct identity *s, num i)
 {
     lose_votes(s, &s->servers[i]);
     s->clusters[s->servers[i].cluster].is_set_back = true;
-    s->servers[i].has_data = false;
+    s->servers[i].writes = (struct spec_writes){0};
+    return true;
+}
+
+/* A member has run for so long that all others know it. Then its directory is
+ * replaced by an image that has its key, but no log and no restored data. */
+static inline bool lose_log(struct identity *s, num i)
+{
+    struct server *v = &s->servers[i];
+
+    s->clusters[v->cluster].members[v->id].is_announced = true;
+    lose_votes(s, v);
+    write_log(v, 0, 0);
+    v->backup = 0;
     return true;
 }
 
@@ -182,6 +199,7 @@ static inline bool force(struct identity *s, num i)
     *c = (struct spec_cluster){.flags = old->flags,
                                .backup = old->backup,
                                .is_forced = true,
+                               .writes.length = 1,
                                .ids = BIT(v->id)};
     c->members[v->id] =
         (struct spec_member){.machine = i,
@@ -197,15 +215,25 @@ static inline bool force(struct identity *s, num i)
 
 /* A process starts without a log. Its key is on disk from now on. */
 static inline bool start_empty(struct identity *s, num i, set flags,
-                               num creator)
+                               set founders)
 {
     struct server *v = &s->servers[i];
 
-    /* Identity: a key that has had a log never gets a new, empty one. */
+    /* A directory that has had a log never gets a new, empty one. */
     REQUIRE(v->cluster == 0);
     v->flags = flags;
-    v->creator = creator;
+    v->founders = founders;
+    v->is_requested = false;
     v->round = (struct round){0};
+    return true;
+}
+
+/* The operator asks server i for a new cluster: with `pawld --init`, with a
+ * restore, or with --initial-cluster-state new. */
+static inline bool request(struct identity *s, num i)
+{
+    REQUIRE(s->servers[i].cluster == 0);
+    s->servers[i].is_requested = true;
     return true;
 }
 
@@ -215,9 +243,7 @@ static inline bool ask(struct identity *s, num i, enum round_kind kind)
     struct server *v = &s->servers[i];
     struct round next = {.kind = kind};
 
-    /* Founding. This guard is needed only for progress: two creators would
-     * discard each other's responses again and again. */
-    REQUIRE(kind != CONFIRMING || v->creator == i);
+    REQUIRE(kind != CONFIRMING || v->is_requested);
     for (num j = 0; kind == CONFIRMING && j < MACHINES; j++) {
         next.earlier_key[j] = v->round.from[j].key;
     }
@@ -232,10 +258,10 @@ static inline bool respond_empty(struct identity *s, num j, num i)
     struct server *v = &s->servers[j];
     struct round *r = &s->servers[i].round;
 
-    REQUIRE(v->cluster == 0); /* Founding */
+    REQUIRE(v->cluster == 0);
     r->from[j] = (struct response){
-        .key = v->key, .backup = v->backup, .flags = v->flags};
-    /* Founding: j discards the responses that are on their way to it. They may
+        .key = v->key, .backup = v->backup, .founders = v->founders};
+    /* Server j discards the responses that are on their way to it. They may
      * come from an earlier cluster, whose disks are all wiped by now. */
     if (r->kind == CONFIRMING) {
         v->round = (struct round){.kind = v->round.kind};
@@ -250,11 +276,16 @@ static inline bool respond_as_member(struct identity *s, num j, num i)
     const struct spec_cluster *c = &s->clusters[s->servers[j].cluster];
     struct round *r = &s->servers[i].round;
 
-    REQUIRE(s->servers[i].flags & BIT(j)); /* Founding: i asks no others */
+    REQUIRE(s->servers[i].flags & BIT(j)); /* i asks no others */
     r->from[j] = (struct response){.cluster = s->servers[j].cluster};
-    for (num id = 0; r->kind == LINEARIZABLE && id < MEMBERS; id++) {
-        if ((confirmed_ids(c) & BIT(id)) && c->members[id].key != 0) {
+    for (num id = 0; id < MEMBERS; id++) {
+        bool is_listed = confirmed_ids(c) & BIT(id);
+
+        if (is_listed && r->kind == LINEARIZABLE && c->members[id].key != 0) {
             r->from[j].published |= BIT(id);
+        }
+        if (is_listed && c->members[id].is_announced) {
+            r->from[j].announced |= BIT(id);
         }
     }
     return true;
@@ -267,18 +298,24 @@ static inline bool create(struct identity *s, num i)
 {
     struct server *v = &s->servers[i];
     const struct round *r = &v->round;
-    struct spec_cluster c = {
-        .flags = v->flags, .backup = v->backup, .ids = v->flags};
+    struct spec_cluster c = {.flags = v->flags,
+                             .backup = v->backup,
+                             .writes.length = v->backup != 0,
+                             .ids = v->founders};
 
-    REQUIRE(r->kind == CONFIRMING); /* Founding, as are the guards below */
+    REQUIRE(r->kind == CONFIRMING);
     for (num j = 0; j < MACHINES; j++) {
-        if (j != i && (v->flags & BIT(j))) {
-            REQUIRE(r->from[j].flags == v->flags);
+        if (v->flags & ~v->founders & BIT(j)) {
+            /* The restore has left j out. It must have no data at all. */
+            REQUIRE(r->from[j].key != 0 && r->from[j].backup == 0);
+        }
+        if (j != i && (v->founders & BIT(j))) {
+            REQUIRE(r->from[j].founders == v->founders);
             REQUIRE(r->from[j].backup == v->backup); /* J7 */
             /* The same key shows that j had no data between the rounds. */
             REQUIRE(r->from[j].key == r->earlier_key[j]);
         }
-        if (v->flags & BIT(j)) {
+        if (v->founders & BIT(j)) {
             c.members[j] =
                 (struct spec_member){.machine = j,
                                      .key = j == i ? v->key : r->from[j].key,
@@ -298,8 +335,9 @@ static inline bool copy_founding(struct identity *s, num i, num j)
     num cluster = v->round.from[j].cluster;
     const struct spec_member *m = &s->clusters[cluster].members[i];
 
-    /* Identity: a founder that was wiped is listed with another key. */
+    /* A founder that was wiped is listed with another key. */
     REQUIRE(m->is_founder && m->key == v->key);
+    REQUIRE(!(v->round.from[j].announced & BIT(i)));
     write_log(v, cluster, i);
     return true;
 }
@@ -312,9 +350,10 @@ static inline bool join(struct identity *s, num i, num j, num id)
     const struct response *r = &v->round.from[j];
     struct spec_cluster *c = &s->clusters[r->cluster];
 
-    REQUIRE(v->round.kind == LINEARIZABLE); /* Joining, as are the next two */
+    REQUIRE(v->round.kind == LINEARIZABLE);
     REQUIRE((c->ids & BIT(id)) && c->members[id].machine == i);
     REQUIRE(!(r->published & BIT(id)) || c->members[id].key == v->key);
+    REQUIRE(!(r->announced & BIT(id)));
     REQUIRE(v->backup == 0); /* J7: it would keep the restored data */
     c->members[id].has_joined = true;
     write_log(v, r->cluster, id);
@@ -328,7 +367,7 @@ static inline bool add(struct identity *s, num cluster, num id, num machine)
 {
     struct spec_cluster *c = &s->clusters[cluster];
 
-    REQUIRE(!(c->ids & BIT(id))); /* Removal: an id is never used again */
+    REQUIRE(!(c->ids & BIT(id))); /* an id is never used again */
     c->ids |= BIT(id);
     c->members[id].machine = machine;
     c->members[id].key = 0;
@@ -341,7 +380,7 @@ static inline bool publish(struct identity *s, num cluster, num id, num key)
 {
     struct spec_member *m = &s->clusters[cluster].members[id];
 
-    REQUIRE(m->key == 0); /* Identity: the first key is final */
+    REQUIRE(m->key == 0); /* the first key is final */
     m->has_second_key |= m->key != 0 && m->key != key;
     m->key = key;
     return true;
@@ -351,30 +390,84 @@ static inline bool promote(struct identity *s, num cluster, num id)
 {
     struct spec_member *m = &s->clusters[cluster].members[id];
 
-    REQUIRE(m->key != 0); /* Joining */
+    REQUIRE(m->key != 0);
     m->is_voter = true;
     return true;
 }
 
-/* ---- a second cluster ---------------------------------------------------- */
+/* ---- the data of clients ------------------------------------------------- */
+
+static inline bool commit_write(struct identity *s, num cluster)
+{
+    struct spec_cluster *c = &s->clusters[cluster];
+
+    c->writes.after_fork |= c->is_forked ? BIT(c->writes.length) : 0;
+    c->writes.length++;
+    return true;
+}
+
+/* The member on machine i catches up. The checksums of Raft are the guard. */
+static inline bool replicate(struct identity *s, num i)
+{
+    struct server *v = &s->servers[i];
+
+    REQUIRE(is_prefix(v->writes, s->clusters[v->cluster].writes));
+    v->writes = s->clusters[v->cluster].writes;
+    return true;
+}
+
+/* With the votes of rolled-back members, the member on machine i becomes the
+ * leader, although it lacks committed writes. One fork is enough here. */
+static inline bool fork_history(struct identity *s, num i)
+{
+    struct spec_cluster *c = &s->clusters[s->servers[i].cluster];
+
+    REQUIRE(c->is_set_back && !c->is_forked);
+    c->is_forked = true;
+    c->writes = s->servers[i].writes;
+    return true;
+}
+
+/* The member on machine i serves a linearizable read. */
+static inline bool serve_read(struct identity *s, num i)
+{
+    struct server *v = &s->servers[i];
+    struct spec_writes leader = s->clusters[v->cluster].writes;
+
+    REQUIRE(is_prefix(v->writes, leader));      /* it gets a read index */
+    REQUIRE(v->writes.length >= leader.length); /* it has applied that index */
+    v->has_read_wrongly = v->writes.length != leader.length ||
+                          v->writes.after_fork != leader.after_fork;
+    return true;
+}
+
+/* ---- the three ways to stop ---------------------------------------------- */
 
 /*
  * The member on machine i stops, because a member of another cluster calls it.
- * pawl stops in fewer cases: a member with data also needs a leader, and a
- * caller with the secret. Here a stopped member may go on acting, as it does
- * after a crash that comes before the file "rejected" is written.
+ * Here a stopped member may go on acting, as it does after a crash that comes
+ * before the file "rejected" is written.
  */
 static inline bool stop_for_cluster(struct identity *s, num i, num other)
 {
     struct server *v = &s->servers[i];
     const struct spec_cluster *own = &s->clusters[v->cluster];
 
-    /* A second cluster, as are the guards below. */
-    REQUIRE(!v->has_data || s->clusters[other].has_data);
+    REQUIRE(s->clusters[other].writes.length > 0);
     REQUIRE(has_been_on(&s->clusters[other], i));
-    REQUIRE(own->members[v->id].is_founder);
-    REQUIRE(!is_recovered(own)); /* J8 */
+    REQUIRE(v->writes.length == 0);
+    REQUIRE(v->writes.length >= own->writes.length); /* after a read index */
     v->stopped_by = other;
+    return true;
+}
+
+/* The member on machine i stops, because its leader lacks one of its writes. */
+static inline bool stop_for_history(struct identity *s, num i)
+{
+    struct server *v = &s->servers[i];
+
+    REQUIRE(!is_prefix(v->writes, s->clusters[v->cluster].writes));
+    v->stopped_by = v->cluster;
     return true;
 }
 
@@ -409,8 +502,8 @@ static inline bool asks_others(const struct identity *s,
 }
 
 /*
- * 1. The founders are in one cluster. Once a cluster is founded, none of its
- * founding machines has or gets the log of an earlier cluster, unless they ask
+ * Invariant 3. Once a cluster is bootstrapped, none of the machines in its
+ * flags has or gets the log of an earlier cluster, unless they ask
  * other machines. So flags create a second cluster only if all machines that
  * they name are without data.
  */
@@ -426,10 +519,10 @@ static inline bool founders_agree(const struct identity *s, num i)
 }
 
 /*
- * 2. A member id gets only one key, and a voter that has lost its data never
- * runs again under that id (F6). A learner may return with its id, because it
- * has not voted. Nothing is promised for a cluster in which a disk was set
- * back.
+ * Invariant 2. A member id gets only one key, and a voter that has lost its
+ * data never runs again under that id (F6). A learner may return with its id,
+ * because it has not voted. Nothing is promised for a cluster in which a disk
+ * was set back.
  */
 static inline bool keeps_its_votes(const struct identity *s, num i)
 {
@@ -443,7 +536,7 @@ static inline bool keeps_its_votes(const struct identity *s, num i)
            ((!m->has_lost_votes || is_rejected) && !m->has_second_key);
 }
 
-/* 3. All founders start from the same backup, and other members from none. */
+/* All founders start from the same backup, and other members from none. */
 static inline bool has_right_data(const struct identity *s, num i)
 {
     const struct server *v = &s->servers[i];
@@ -452,37 +545,29 @@ static inline bool has_right_data(const struct identity *s, num i)
     return v->backup == (c->members[v->id].is_founder ? c->backup : 0);
 }
 
-/*
- * 4. The real cluster is not stopped. A member stops only if a disk of its
- * cluster was set back, or if its cluster was founded in the place of the
- * caller's older one. No other cluster stops one that a recovery has created.
- * The caller's cluster is known to be older only where property 1 applies.
+/* Invariant 1. A cluster with client data loses no member, not even one that
+ * lags, to a caller from another cluster. So it keeps any quorum that it has.
  */
-static inline bool is_stopped_rightly(const struct identity *s, num i)
+static inline bool stays_available(const struct identity *s, num i)
 {
     const struct server *v = &s->servers[i];
-    const struct spec_cluster *own = &s->clusters[v->cluster];
-    const struct spec_cluster *caller = &s->clusters[v->stopped_by];
-    bool has_any_order = s->has_returned || own->is_set_back ||
-                         (!caller->is_forced && asks_others(s, caller));
 
-    if (v->stopped_by == 0) {
-        return true;
-    }
-    if (caller == own) {
-        return own->is_set_back;
-    }
-    return !is_recovered(own) && (caller < own || has_any_order);
+    return s->clusters[v->cluster].writes.length == 0 || v->stopped_by == 0 ||
+           v->stopped_by == v->cluster;
 }
 
-/* 5. A member with data of clients never stops for a cluster without any,
- * whatever has happened to the data directories. */
-static inline bool data_prevails(const struct identity *s, num i)
+/* Invariant 2. No read is served from a history that the cluster has left. */
+static inline bool serves_one_history(const struct identity *s, num i)
+{
+    return !s->servers[i].has_read_wrongly;
+}
+
+/* Invariant 2. A member stops for its own cluster only after a rollback. */
+static inline bool stops_only_with_proof(const struct identity *s, num i)
 {
     const struct server *v = &s->servers[i];
 
-    return v->stopped_by == 0 || !v->has_data ||
-           s->clusters[v->stopped_by].has_data;
+    return v->stopped_by != v->cluster || s->clusters[v->cluster].is_set_back;
 }
 
 #endif

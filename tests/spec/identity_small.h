@@ -6,6 +6,10 @@
  * only join. With LONER=1, the last machine names only itself. With GROWS=1,
  * a founder may get the list of all machines at any start, as from a new
  * manifest.
+ *
+ * By default the first machine of a list has --initial-cluster-state new. With
+ * WAITS=1 all machines wait for `pawld --init` or a restore, and a restore may
+ * name only its own machine, as in the Helm chart.
  */
 #include <stdint.h>
 
@@ -27,8 +31,17 @@
 #ifndef EXCHANGES
 #define EXCHANGES 0
 #endif
-#ifndef STORES /* 1: members may get data of clients */
-#define STORES 0
+#ifndef WRITES /* by clients, in each cluster */
+#define WRITES 0
+#endif
+#ifndef LOST_LOGS
+#define LOST_LOGS 0
+#endif
+#ifndef WAITS
+#define WAITS 0
+#endif
+#ifndef INITS
+#define INITS 0
 #endif
 #define FIRST_ADDED (GROWS ? MACHINES : FOUNDERS + LONER) /* a member id */
 /* WIPES counts for all machines together, and ADDS for all clusters. */
@@ -39,7 +52,8 @@ typedef uint8_t num, set;
 
 struct small {
     struct identity is;
-    num n_wipes, n_adds, n_forces, n_set_backs, n_exchanges;
+    num n_wipes, n_adds, n_forces, n_set_backs, n_exchanges, n_lost_logs,
+        n_inits;
 };
 
 #define STATE struct small
@@ -55,7 +69,10 @@ static set first_flags(num i)
 
 static bool start_with(struct identity *s, num i, set flags)
 {
-    return start_empty(s, i, flags, (num)__builtin_ctz(flags));
+    bool is_requested =
+        WAITS ? s->servers[i].backup != 0 : i == __builtin_ctz(flags);
+
+    return start_empty(s, i, flags, flags) && (!is_requested || request(s, i));
 }
 
 /* The keys of a machine are numbered from 1. */
@@ -70,6 +87,12 @@ static bool install(struct identity *s, num i, num backup)
     set flags = s->servers[i].flags;
 
     return wipe(s, i, newest_key(s, i) + 1, backup) && start_with(s, i, flags);
+}
+
+static bool restore_alone(struct identity *s, num i, num backup)
+{
+    return install(s, i, backup) &&
+           start_empty(s, i, s->servers[i].flags, BIT(i)) && request(s, i);
 }
 
 /* The first exchange leaves the machine with an empty directory. */
@@ -98,6 +121,9 @@ static void steps_without_log(const STATE *now, num i)
     if (GROWS) {
         TRY(start_with(&s->is, i, BIT(MACHINES) - 1),
             "n%d starts with the list of all machines", i + 1);
+    }
+    if (now->n_inits < INITS) {
+        TRY(++s->n_inits && request(&s->is, i), "n%d gets --init", i + 1);
     }
     TRY(ask(&s->is, i, PLAIN), "n%d begins a round", i + 1);
     TRY(ask(&s->is, i, CONFIRMING), "n%d begins a confirming round", i + 1);
@@ -141,8 +167,16 @@ static void steps_with_log(const STATE *now, num i)
     if (now->n_set_backs < SET_BACKS) {
         TRY(++s->n_set_backs && set_back(&s->is, i), "n%d is set back", i + 1);
     }
-    if (STORES) {
-        TRY(store(&s->is, i), "n%d gets data of clients", i + 1);
+    if (now->n_lost_logs < LOST_LOGS) {
+        TRY(++s->n_lost_logs && lose_log(&s->is, i) &&
+                start_with(&s->is, i, now->is.servers[i].flags),
+            "n%d starts from an image without a log", i + 1);
+    }
+    if (WRITES > 0) {
+        TRY(replicate(&s->is, i), "n%d catches up", i + 1);
+        TRY(fork_history(&s->is, i), "n%d leads after a rollback", i + 1);
+        TRY(serve_read(&s->is, i), "n%d serves a read", i + 1);
+        TRY(stop_for_history(&s->is, i), "n%d stops for its history", i + 1);
     }
     for (num k = 1; k <= now->is.n_clusters; k++) {
         if (k != now->is.servers[i].cluster) {
@@ -161,6 +195,9 @@ static void steps_of_cluster(const STATE *now, num k)
 {
     const struct spec_cluster *c = &now->is.clusters[k];
 
+    if (c->writes.length < WRITES) {
+        TRY(commit_write(&s->is, k), "cluster %d commits a write", k);
+    }
     for (num id = 0; id < MEMBERS; id++) {
         bool is_used = c->ids & BIT(id);
         num key_max = newest_key(&now->is, c->members[id].machine);
@@ -203,12 +240,31 @@ static void steps(const STATE *now)
         for (num backup = 1; backup <= BACKUPS; backup++) {
             TRY(++s->n_wipes && install(&s->is, i, backup),
                 "n%d is restored from backup %d", i + 1, backup);
+            TRY(WAITS && ++s->n_wipes && restore_alone(&s->is, i, backup),
+                "n%d is restored alone from backup %d", i + 1, backup);
         }
     }
 }
 
+/* The clusters that no recovery has created. */
+static num count_bootstraps(const struct identity *s)
+{
+    num n = 0;
+
+    for (num k = 1; k <= s->n_clusters; k++) {
+        n += !s->clusters[k].is_forced && s->clusters[k].backup == 0;
+    }
+    return n;
+}
+
 static const char *violation(const STATE *s)
 {
+    bool has_lost_data =
+        s->n_wipes + s->n_exchanges + s->n_set_backs + s->n_lost_logs > 0;
+
+    if (WAITS && count_bootstraps(&s->is) > s->n_inits) {
+        return "each cluster was requested";
+    }
     for (num i = 0; i < MACHINES; i++) {
         if (s->is.servers[i].cluster == 0) {
             continue;
@@ -222,18 +278,22 @@ static const char *violation(const STATE *s)
         if (!has_right_data(&s->is, i)) {
             return "members start with the right data";
         }
-        if (!is_stopped_rightly(&s->is, i)) {
-            return "the real cluster is not stopped";
+        if (!stays_available(&s->is, i)) {
+            return "a cluster with data stays available";
         }
-        if (!data_prevails(&s->is, i)) {
-            return "data is not stopped for an empty cluster";
+        if (!serves_one_history(&s->is, i)) {
+            return "reads show one history";
+        }
+        if (!stops_only_with_proof(&s->is, i) ||
+            (s->is.servers[i].stopped_by != 0 && !has_lost_data)) {
+            return "no member stops without a reason";
         }
     }
     return NULL;
 }
 
-/* No guard reads stopped_by, only a creator uses the response "no data", and a
- * directory that returns begins without a round. */
+/* No guard reads stopped_by, only a server that can get a request uses the
+ * response "no data", and a directory that returns begins without a round. */
 static void reduce(STATE *s)
 {
     for (num i = 0; i < MACHINES; i++) {
@@ -241,7 +301,7 @@ static void reduce(STATE *s)
 
         v->stopped_by = 0;
         s->is.aside[i].round = (struct round){0};
-        for (num j = 0; j < MACHINES && v->creator != i; j++) {
+        for (num j = 0; j < MACHINES && !WAITS && !v->is_requested; j++) {
             if (v->round.from[j].cluster == 0) {
                 v->round.from[j] = (struct response){0};
             }

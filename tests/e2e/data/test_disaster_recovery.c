@@ -244,8 +244,7 @@ TEST(single_member_takes_its_new_peer_url)
     cluster_free(c);
 }
 
-/* With the same list on each machine, each would lead a cluster of its own. */
-TEST(restored_member_does_not_start_with_a_list_of_other_members)
+TEST(restored_member_does_not_start_beside_a_listed_member_with_data)
 {
     struct cluster *c = up(2, 1);
     char *backup;
@@ -254,8 +253,10 @@ TEST(restored_member_does_not_start_with_a_list_of_other_members)
     backup = backup_of(c, 0);
     member_restore(c, 1, backup, NULL);
     member_found(c, 1, 2);
+    step_wait_for_log(c, 1, "waiting for all members of --initial-cluster");
+    member_found(c, 0, 1);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
-    ck_assert(cluster_log_has(c, 1, "restored as a cluster of one"));
+    ck_assert(cluster_log_has(c, 1, "was restored from a backup, but"));
     member_join(c, 1, 1);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
     free(backup);
@@ -307,6 +308,20 @@ TEST(file_that_is_not_a_backup_is_reported)
 /* ---- --force-new-cluster ------------------------------------------------- */
 
 static const char *const forced[] = {"--force-new-cluster", NULL};
+
+TEST(restored_member_asks_nobody_with_force_new_cluster)
+{
+    struct cluster *c = up(2, 1);
+    char *backup;
+
+    cluster_stop(c, 0);
+    backup = backup_of(c, 0);
+    member_restore(c, 1, backup, NULL);
+    member_found_with(c, 1, 2, forced);
+    step_put_with_retries(c, 1, "k2", "x");
+    free(backup);
+    cluster_free(c);
+}
 
 /*
  * All voters are gone, and the learner keeps all entries that it has received.

@@ -8,6 +8,8 @@ cluster_state='wait'
 
 init() { pawld --init --data-dir "$dir/$1.data"; } # NAME
 
+doctor() { ctl doctor || true; } # a warning gives a non-zero exit status
+
 all_wait() { # NAME...
     local name
     for name; do
@@ -64,7 +66,7 @@ for asked in n1 n3; do
     require "$asked creates a cluster on request" serves
 done
 
-# The operator has given up the old cluster, so its directory must not stop the new one.
+# A directory of the old cluster returns after the new one has got data.
 quietly ctl put colour old
 until_true at n3 value_is colour old
 member_stop "$dir" n3
@@ -74,12 +76,17 @@ start n1 n2 n3
 all_wait n1 n2 n3
 quietly init n1
 serves
+quietly ctl put colour green
 member_stop "$dir" n3
 mv "$dir/n3.data" "$dir/new"
 mv "$dir/old" "$dir/n3.data"
 start n3
 require "the old member calls" until_true logged n3 'no quorum.*cluster'
-check "a cluster that was requested goes on" quietly at n1 ctl put colour new
+check "doctor names the caller" until_true at n1 prints 'rejects connections from another cluster' doctor
+check "the metric shows it" until_true at n1 prints 'pawl_foreign_caller 1' http /metrics
+check "the cluster with data goes on" quietly at n1 ctl put colour new
+member_stop "$dir" n3
+check "the report ends with the calls" until_true at n1 prints 'pawl_foreign_caller 0' http /metrics
 check "none of its members is marked" test ! -e "$dir/n1.data/rejected" -a ! -e "$dir/n2.data/rejected"
 
 wipe n1 n2 n3
@@ -115,8 +122,11 @@ wipe n3
 peer_url=$(cut -d, -f1 "$dir/members" | cut -d= -f2)
 quietly pawld --restore-from "$dir/backup.db" --data-dir "$dir/n1.data" --name n1 \
     --initial-advertise-peer-urls "$peer_url" --initial-cluster-token "${dir##*/}"
-start n1
-check "a member that was restored alone needs no request" until_true at n1 value_is colour red
+start n1 n2
+check "a member that was restored alone waits for all that it lists" \
+    until_true at n1 prints '1 of 2 reachable; n3' http /readyz
+start n3
+check "it needs no other request" until_true at n1 value_is colour red
 
 mkdir "$dir/alone"
 cluster_start "$dir/alone" pawld single

@@ -548,7 +548,7 @@ TEST(A15_wiped_member_waits_until_peers_are_reachable)
     }
     member_wipe(c, 2);
     member_found(c, 2, 3);
-    step_wait_for_log(c, 2, "waiting for all founding members");
+    step_wait_for_log(c, 2, "waiting for all members of --initial-cluster");
     ck_assert(!cluster_status(c, 2, &s)); /* it has no member id yet */
     member_found(c, 0, 3);
     member_found(c, 1, 3);
@@ -574,7 +574,8 @@ TEST(data_that_came_while_a_member_waited_is_not_replaced)
     ck_assert_int_eq(rename(log, kept), 0);
     member_wipe(c, 2);
     member_found(c, 2, 3);
-    step_wait_for_log(c, 2, "waiting for all founding members: 0 of 2");
+    step_wait_for_log(c, 2,
+                      "waiting for all members of --initial-cluster: 0 of 2");
     ck_assert_int_eq(rename(kept, log), 0);
     member_found(c, 0, 3);
     member_found(c, 1, 3);

@@ -1,6 +1,6 @@
 /*
- * test_split_brain.c - founding members that were wiped or set back stop when a
- * member of the real cluster connects to them.
+ * test_split_brain.c - which members stop, and which continue, after data
+ * directories were wiped, put back or rolled back.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +11,7 @@
 #include "tests/e2e/lib/steps.h"
 
 #define OTHER_DATA_STATUS 4
-#define SECOND_CLUSTER "belongs to a second cluster"
+#define SECOND_CLUSTER "has stopped to prevent a split brain"
 
 static struct cluster *c;
 static const char *flags[3]; /* of all members */
@@ -79,47 +79,17 @@ static void start_from(size_t first)
     }
 }
 
-/* All members are down afterwards, except for the founding members, which have
- * created their cluster again. */
-static void found_twice(size_t n_founders)
+static void assert_stops(size_t i)
 {
-    found(n_founders);
-    add_the_others(n_founders);
-    kill_from(0);
-    for (size_t i = 0; i < n_founders; i++) {
-        member_wipe(c, i);
-    }
-    found(n_founders);
-    members_wait(c, 0, n_founders);
+    ck_assert_int_eq(cluster_wait_exit(c, i), OTHER_DATA_STATUS);
+    ck_assert(cluster_log_has(c, i, SECOND_CLUSTER));
 }
 
-static void assert_founders_stop(size_t n_founders)
+/* The only voter is wiped, and bootstraps again. The learner of its first
+ * cluster has data, and is down. */
+static void bootstrap_twice(bool has_secret)
 {
-    for (size_t i = 0; i < n_founders; i++) {
-        ck_assert_int_eq(cluster_wait_exit(c, i), OTHER_DATA_STATUS);
-        ck_assert(cluster_log_has(c, i, SECOND_CLUSTER));
-    }
-}
-
-/* _i: the number of founding members. The only other member has no leader. */
-TEST(F06_wiped_founding_members_without_data_stop, .first = 1, .runs = 2)
-{
-    size_t n_founders = (size_t)_i;
-
-    begin(n_founders + 1, false);
-    found_twice(n_founders);
-    start_from(n_founders);
-    assert_founders_stop(n_founders);
-    kill_from(n_founders); /* a later start ends without a caller */
-    found(n_founders);
-    assert_founders_stop(n_founders);
-    cluster_free(c);
-}
-
-/* The caller is a learner, and has no leader. */
-TEST(F06_any_former_member_with_the_secret_stops_founders_that_have_data)
-{
-    begin(2, true);
+    begin(2, has_secret);
     found(1);
     put(0);
     (void)member_add(c, 0, 1, true);
@@ -129,32 +99,28 @@ TEST(F06_any_former_member_with_the_secret_stops_founders_that_have_data)
     cluster_kill(c, 0);
     member_wipe(c, 0);
     found(1);
-    put(0);
+    members_wait(c, 0, 1);
+}
+
+/* _i: with a secret. */
+TEST(F06_empty_cluster_yields_to_a_former_member_with_data, .runs = 2)
+{
+    bootstrap_twice(_i == 1);
     start_from(1);
-    assert_founders_stop(1);
-    ck_assert(cluster_log_has(c, 0, "data of clients, and so has the caller"));
+    assert_stops(0);
+    kill_from(1); /* a later start ends without a caller */
+    found(1);
+    assert_stops(0);
     cluster_free(c);
 }
 
-/* The caller is gone before the other founder starts. _i: the founder that was
- * called; only one of the two would create the cluster. */
-TEST(F06_call_of_a_former_member_prevents_the_founding, .runs = 2)
+TEST(F06_cluster_with_data_continues_when_a_former_member_calls)
 {
-    size_t called = (size_t)_i, other = 1 - called;
-
-    begin(3, false);
-    found(2);
-    add_the_others(2);
-    put(2);
-    cluster_kill(c, 0);
-    cluster_kill(c, 1);
-    member_wipe(c, 0);
-    member_wipe(c, 1);
-    member_found_with(c, called, 2, flags);
-    step_wait_for_log(c, called, "not founding a new cluster");
-    cluster_kill(c, 2);
-    member_found_with(c, other, 2, flags);
-    step_wait_for_log(c, other, "has lost its data, because a member");
+    bootstrap_twice(true);
+    put(0);
+    start_from(1);
+    step_wait_for_log(c, 0, status_text(ST_OTHER_CLUSTER));
+    member_assert_goes_on(c, 0);
     cluster_free(c);
 }
 
@@ -169,7 +135,7 @@ static void move_directory(size_t i, bool is_return)
 
 /* All members start without their directories, which then return one after the
  * other. _i: a client has written to the new cluster. */
-TEST(F06_directory_that_returns_stops_the_new_cluster_and_goes_on, .runs = 2)
+TEST(F06_directories_that_return_are_not_stopped_by_the_new_cluster, .runs = 2)
 {
     begin(3, true);
     found(3);
@@ -187,14 +153,18 @@ TEST(F06_directory_that_returns_stops_the_new_cluster_and_goes_on, .runs = 2)
         }
     }
     for (size_t i = 0; i < 3; i++) {
-        if (i == 0) {
-            cluster_stop(c, i);
-        }
+        cluster_kill(c, i);
         member_wipe(c, i);
         move_directory(i, true);
         member_found_with(c, i, 3, flags);
-        for (size_t k = 1; i == 0 && k < 3; k++) {
-            ck_assert_int_eq(cluster_wait_exit(c, k), OTHER_DATA_STATUS);
+        if (i == 0 && _i == 0) { /* the empty cluster loses its quorum */
+            wait_until(cluster_log_has(c, 1, SECOND_CLUSTER) ||
+                           cluster_log_has(c, 2, SECOND_CLUSTER),
+                       short_pause());
+        } else if (i == 0) {
+            step_wait_for_log(c, 1, status_text(ST_OTHER_CLUSTER));
+            put(1);
+            member_assert_goes_on(c, 1);
         }
     }
     for (size_t i = 0; i < 3; i++) {
@@ -211,26 +181,88 @@ static void copy_directory(const char *from, const char *to)
     ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
 }
 
+static void take_image(size_t i)
+{
+    char *image = mem_printf("%s/aside%zu", cluster_dir(c), i);
+
+    copy_directory(cluster_data_dir(c, i), image);
+    free(image);
+}
+
+static void return_to_image(size_t i)
+{
+    member_wipe(c, i);
+    move_directory(i, true);
+}
+
 /* _i: with a secret. */
 TEST(F06_founding_member_that_was_rolled_back_stops, .runs = 2)
 {
-    char *image;
-
     begin(3, _i == 1);
-    image = mem_printf("%s/image", cluster_dir(c));
     found(1);
     put(0);
     cluster_stop(c, 0);
-    copy_directory(cluster_data_dir(c, 0), image);
+    take_image(0);
     found(1);
     add_the_others(1);
     cluster_kill(c, 0);
-    member_wipe(c, 0);
-    copy_directory(image, cluster_data_dir(c, 0));
+    return_to_image(0);
     found(1);
-    assert_founders_stop(1);
+    assert_stops(0);
     put(1);
-    free(image);
+    cluster_free(c);
+}
+
+/* Two members return from old images, and continue without the third. _i: their
+ * log has become longer than that of the third when it starts. */
+TEST(F04_member_with_an_abandoned_history_stops, .runs = 2)
+{
+    begin(3, false);
+    found(3);
+    put(0);
+    kill_from(0);
+    take_image(0);
+    take_image(1);
+    found(3);
+    for (int i = 0; i < 20; i++) {
+        put(2);
+    }
+    cluster_stop(c, 2);
+    cluster_kill(c, 0);
+    cluster_kill(c, 1);
+    for (size_t i = 0; i < 2; i++) {
+        return_to_image(i);
+        member_found_with(c, i, 3, flags);
+    }
+    for (int i = 0; i < (_i == 1 ? 40 : 1); i++) {
+        step_put_with_retries(c, 0, "new", "history");
+    }
+    member_found_with(c, 2, 3, flags);
+    assert_stops(2);
+    ck_assert(cluster_log_has(c, 2, "different histories"));
+    put(0);
+    put(1);
+    cluster_free(c);
+}
+
+TEST(F06_image_with_a_key_but_no_log_joins_under_a_new_id)
+{
+    uint64_t old_id;
+
+    begin(3, false);
+    member_found_with(c, 2, 3, flags);
+    step_wait_for_log(c, 2, "waiting for all members");
+    cluster_kill(c, 2);
+    take_image(2);
+    found(3);
+    members_wait(c, 0, 3);
+    old_id = member_id(c, 2);
+    cluster_kill(c, 2);
+    return_to_image(2);
+    member_found_with(c, 2, 3, flags);
+    ck_assert_uint_ne(member_id(c, 2), old_id);
+    wait_until(!members_count(c, 0, old_id).has, short_pause());
+    put(2);
     cluster_free(c);
 }
 

@@ -377,7 +377,7 @@ TEST(F06_stranger_stops_only_a_founding_member_without_data)
     cluster_kill(c, 0); /* the next start waits again */
     cluster_start_with(c, 0, slow);
     /* The member may exit before it has sent its response. */
-    wait_until(cluster_log_has(c, 0, "belongs to a second cluster"),
+    wait_until(cluster_log_has(c, 0, "has stopped to prevent a split brain"),
                (call_as_member(c, ids.cluster, ids.to), short_pause()));
     ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_DATA_STATUS);
     cluster_free(c);

@@ -24,7 +24,7 @@ sed -i "1c $build/pawld" "$dir"/n?.command
 
 start_n1
 check "a founding member that waits for the others is ready" until_true reported \
-    'waiting for all founding members.*|WATCHDOG=1|READY=1$'
+    'waiting for all members of --initial-cluster.*|WATCHDOG=1|READY=1$'
 member_restart "$dir" n2
 check "a running member feeds the watchdog and names the leader" until_true reported \
     '^STATUS=\(this member is the leader\|the leader is .*n2.*\)|WATCHDOG=1|'

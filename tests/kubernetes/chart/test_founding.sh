@@ -4,7 +4,7 @@
 
 step "the chart is installed" install --wait
 ctl_as root put /shop/k v
-disconnect pawl-{0,1,2} # no new pod gets a call from an old one
+disconnect pawl-{0,1,2} # no new pod gets the data from an old one
 lose_volumes pawl-{0,1,2}
 step "the pods wait after all volumes are lost" all_wait_for_init
 check "their log names the command" eventually prints_line 'pawld --init' k logs pawl-0

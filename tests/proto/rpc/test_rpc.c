@@ -41,28 +41,6 @@ TEST(unary_call_gets_its_response)
     ck_assert_int_eq(w.n_closed, 0); /* finish() is the last word */
 }
 
-static void fail_with_service(struct rpc_call *c, const ProtobufCMessage *m)
-{
-    (void)m;
-    rpc_call_finish(c, GRPC_ABORTED, rpc_call_service(c));
-}
-
-TEST(later_method_replaces_a_provisional_one)
-{
-    static const struct rpc_method last = {
-        .path = "/test.T/Late",
-        .request = &etcdserverpb__range_request__descriptor,
-        .on_message = fail_with_service};
-    static struct rpc_method first;
-
-    first = last;
-    first.is_provisional = true;
-    rpc_server_add(w.server, &first, 1, (char *)"first");
-    rpc_server_add(w.server, &last, 1, (char *)"last");
-    world_unary(&w, &r, last.path, "", 0);
-    ck_assert_str_eq(r.text, "last");
-}
-
 TEST(empty_message_is_delivered)
 {
     world_unary(&w, &r, "/test.T/Echo", "", 0);

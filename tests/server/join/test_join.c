@@ -19,6 +19,9 @@ struct other {
     raft_id id;
     bool is_up, has_data, reports_removal;
     bool has_other_flags;
+    bool waits;        /* without data: it has no request for a new cluster */
+    bool lacks_leader; /* with data: it cannot get a read index */
+    bool member_ran;   /* with data: member has published its client URLs */
     uint64_t backup_hash;
     uint8_t key;      /* each byte of its own; with data: of that of member */
     uint64_t cluster; /* with data: is added to CLUSTER */
@@ -49,13 +52,13 @@ static void on_identify(struct rpc_call *c, const ProtobufCMessage *m)
     Pawl__Command__V1__Member listed = PAWL__COMMAND__V1__MEMBER__INIT;
     Pawl__Command__V1__Member *list = &listed;
     ProtobufCBinaryData entry = bytes_of(slice_of_buffer(&entries.entries[0]));
+    const Pawl__Peer__V1__IdentifyRequest *rq = (const void *)m;
     struct other *o = rpc_call_service(c);
     uint8_t key[PEER_KEY_BYTES];
 
     o->n_asked++;
-    o->n_rejoins +=
-        ((const Pawl__Peer__V1__IdentifyRequest *)m)->rejoin ? 1 : 0;
-    if (!o->is_up) {
+    o->n_rejoins += rq->rejoin ? 1 : 0;
+    if (!o->is_up || (o->lacks_leader && rq->linearizable)) {
         rpc_call_fail(c, ST_NOT_CAUGHT_UP);
         return;
     }
@@ -67,7 +70,10 @@ static void on_identify(struct rpc_call *c, const ProtobufCMessage *m)
     rs.member = o->has_data ? o->member : o->id;
     rs.has_data = o->has_data;
     rs.removed = o->reports_removal;
+    rs.is_requested = !o->waits;
     listed.id = o->member;
+    listed.client_urls = urls;
+    listed.n_client_urls = o->member_ran ? 1 : 0;
     listed.peer_key = rs.key;
     rs.members = &list;
     rs.founding = &entry;
@@ -121,12 +127,14 @@ static void prepare(raft_id self)
                                            .peer_urls = &urls[id - 1],
                                            .n_peer_urls = 1};
     }
-    identify = (struct identify){.loop = loop, .options = &options};
+    identify = (struct identify){
+        .loop = loop, .options = &options, .is_requested = true};
     config = (struct join_config){.identify = &identify,
                                   .servers = founders,
                                   .n_servers = 3,
-                                  .self = founders[self - 1],
-                                  .is_founder = true};
+                                  .founders = founders,
+                                  .n_founders = 3,
+                                  .self = founders[self - 1]};
     memset(config.self.peer_key, OWN_KEY, PEER_KEY_BYTES);
     (void)founding_make(&entries, &config.self, 1, (struct cluster_identity){0},
                         0);
@@ -196,7 +204,7 @@ TEST(F6_cluster_is_created_with_the_keys_of_all_founders_once_they_respond)
     prepare(1);
     others[1].is_up = false;
     ck_assert_int_eq(run(), JOIN_WAITING);
-    assert_text("founding members: 1 of 2 reachable; n3 (127.0.0.1:");
+    assert_text("--initial-cluster: 1 of 2 reachable; n3 (127.0.0.1:");
     others[1].is_up = true;
     ck_assert_int_eq(run(), JOIN_DONE);
     ck_assert(raft_configuration_decode(&c, entry->data, entry->size));
@@ -229,7 +237,7 @@ TEST(F6_only_the_lowest_id_creates_the_founding_entry_and_others_copy_it)
 {
     prepare(2);
     ck_assert_int_eq(run(), JOIN_WAITING);
-    assert_text("waiting for founding member n1");
+    assert_text("waiting for member n1");
     others[0].is_up = false; /* any member that has the entry will do */
     give_data(&others[1], 2, OWN_KEY);
     ck_assert_int_eq(run(), JOIN_DONE);
@@ -272,7 +280,8 @@ TEST(F6_entry_that_was_being_created_during_the_creators_query_is_not_used)
 TEST(F6_joining_server_discards_the_responses_during_the_creators_query)
 {
     prepare(2);
-    config.is_founder = false;
+    config.joins_existing = true;
+    identify.is_requested = false;
     give_data(&others[0], 12, 0);
     others[0].after = create_again;
     ck_assert_int_eq(run(), JOIN_WAITING);
@@ -288,8 +297,53 @@ TEST(J7_members_restored_from_different_backups_do_not_form_a_cluster)
     assert_text("not restored from the same backup");
     others[1].backup_hash = 1; /* of an earlier restore of the same one */
     give_data(&others[1], 1, 9);
+    ck_assert_int_eq(run(), JOIN_FAILED);
+    assert_text("is a member of cluster 7");
+}
+
+/* _i: the last server is in a cluster. */
+TEST(J7_member_that_was_restored_alone_asks_all_listed_servers, .runs = 2)
+{
+    prepare(1);
+    config.n_founders = 1;
+    config.restored = (struct founding_note){.revision = 5, .backup_hash = 1};
+    others[0].has_other_flags = others[1].has_other_flags = true;
+    others[1].is_up = false;
     ck_assert_int_eq(run(), JOIN_WAITING);
-    assert_text("runs with other data");
+    assert_text("1 of 2 reachable; n3");
+    others[1].is_up = true;
+    others[1].backup_hash = 1;
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    assert_text("restored as a separate cluster");
+    others[1].backup_hash = 0;
+    others[1].has_data = _i == 1;
+    ck_assert_int_eq(run(), _i == 1 ? JOIN_FAILED : JOIN_DONE);
+}
+
+/* _i: with --initial-cluster-state existing instead of wait. */
+TEST(F6_cluster_is_created_only_on_request_by_any_member, .runs = 2)
+{
+    prepare(3);
+    config.joins_existing = _i == 1;
+    identify.is_requested = false;
+    others[0].waits = others[1].waits = true;
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    assert_text(_i == 1 ? "members of the cluster" : "pawld --init");
+    identify.is_requested = true;
+    ck_assert_int_eq(run(), JOIN_DONE);
+}
+
+/* The new cluster has no leader until this server votes. */
+TEST(server_with_state_existing_takes_part_in_a_requested_bootstrap)
+{
+    prepare(2);
+    config.joins_existing = true;
+    identify.is_requested = false;
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    give_data(&others[0], 2, OWN_KEY);
+    others[0].lacks_leader = true;
+    ck_assert_int_eq(run(), JOIN_DONE);
+    ck_assert_uint_eq(result.member_id, 2);
 }
 
 /* ---- a cluster that exists ----------------------------------------------- */
@@ -311,6 +365,23 @@ TEST(F6_wiped_founding_member_gets_a_new_id)
             setup();
         }
     }
+}
+
+static void catch_up(struct other *o)
+{
+    o->member_ran = true;
+}
+
+/* The second server lags, and does not know that the member has run. */
+TEST(F6_member_that_has_run_gets_a_new_id_although_it_has_its_key)
+{
+    prepare(2);
+    give_data(&others[0], 2, OWN_KEY);
+    give_data(&others[1], 2, OWN_KEY);
+    others[0].member_ran = true;
+    others[1].after = catch_up;
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    ck_assert_uint_gt(others[0].n_rejoins, 0);
 }
 
 TEST(C11_removal_counts_though_another_member_lags)
@@ -350,42 +421,22 @@ static void lose_data(struct other *o)
     o->has_data = o->has_other_flags = false;
 }
 
-TEST(founder_creates_its_cluster_once_a_cluster_with_other_flags_is_wiped)
+/* _i: the earlier cluster had other flags. */
+TEST(request_succeeds_once_an_earlier_cluster_is_wiped, .runs = 2)
 {
     prepare(1);
     give_data(&others[0], 1, 9);
-    others[0].has_other_flags = true;
+    others[0].has_other_flags = _i == 1;
     others[0].after = lose_data;
     ck_assert(run() == JOIN_DONE || run() == JOIN_DONE); /* four rounds */
     ck_assert_uint_ne(result.cluster_id, CLUSTER);
 }
 
-TEST(F6_founder_that_has_seen_its_cluster_creates_no_second_one)
-{
-    prepare(1);
-    give_data(&others[0], 1, 9);
-    others[0].after = lose_data;
-    ck_assert_int_eq(run(), JOIN_WAITING);
-    ck_assert_int_eq(run(), JOIN_WAITING);
-}
-
-TEST(F6_founder_that_a_member_has_called_enters_only_that_cluster)
-{
-    prepare(1);
-    joiner = joiner_new(&config);
-    identify.lost_cluster = CLUSTER + 1;
-    ck_assert_int_eq(run(), JOIN_WAITING);
-    assert_text("not founding a new cluster");
-    give_data(&others[0], 1, OWN_KEY);
-    ck_assert_int_eq(run(), JOIN_WAITING);
-    others[0].cluster = 1;
-    ck_assert_int_eq(run(), JOIN_DONE);
-}
-
 TEST(server_that_two_clusters_list_joins_neither)
 {
     prepare(1);
-    config.is_founder = false;
+    config.joins_existing = true;
+    identify.is_requested = false;
     give_data(&others[0], 12, 0);
     give_data(&others[1], 13, 0);
     others[1].cluster = 1;

@@ -12,14 +12,15 @@
 #define CLUSTER 7
 #define COOKIE 6
 
-/* All false: a founder without data, with a leader and a secret, is called by a
+/* All false: a member without data, which has a leader, is called by a
  * member of another cluster that has data and lists it. */
 struct situation {
     const char *why;
     bool stops;
-    bool has_data, lacks_leader, lacks_secret, is_requested, has_joined;
+    bool has_data, lacks_leader;
     bool caller_is_empty, has_other_token, has_other_address;
     bool was_set_back; /* the caller is an unknown member of its cluster */
+    bool lacks_cookie;
 };
 
 static struct fake_node me;
@@ -38,10 +39,18 @@ static void settle(void)
     } while (fake_node_sync(&me));
 }
 
+static struct slice encode_put(void)
+{
+    Pawl__Command__V1__Command put = PAWL__COMMAND__V1__COMMAND__INIT;
+
+    put.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
+    put.put = &PUT_REQUEST(.key = text_bytes("k"));
+    return arena_pack(&me.arena, &put.base);
+}
+
 /* The data is a put in the log. Without a leader, it is never applied. */
 static void start(const struct situation *x)
 {
-    Pawl__Command__V1__Command put = PAWL__COMMAND__V1__COMMAND__INIT;
     struct raft_start log;
     struct raft_entry entries[2];
     struct buffer configuration = {0};
@@ -50,15 +59,12 @@ static void start(const struct situation *x)
     fake_node_init(&me, 1);
     log = fake_node_first_log(&me.arena, NULL, 1);
     founding_encode(voters, x->lacks_leader ? 2 : 1,
-                    (struct cluster_identity){.cookie = COOKIE,
-                                              .is_requested = x->is_requested},
+                    (struct cluster_identity){.cookie = COOKIE},
                     &configuration);
     entries[0] = log.entries[0];
     entries[0].data = configuration.data;
     entries[0].size = configuration.size;
-    put.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
-    put.put = &PUT_REQUEST(.key = text_bytes("k"));
-    command = arena_pack(&me.arena, &put.base);
+    command = encode_put();
     entries[1] = (struct raft_entry){.index = 2,
                                      .term = 1,
                                      .type = RAFT_ENTRY_COMMAND,
@@ -71,14 +77,10 @@ static void start(const struct situation *x)
     settle();
     options = (struct options){.cluster_id = CLUSTER,
                                .member_id = 1,
-                               .founders = &voters[x->has_joined],
-                               .n_founders = 1,
                                .initial_cluster_token = (char *)"ours",
                                .election_ms = 1000};
-    splitbrain_init(&splitbrain,
-                    (struct splitbrain_config){
-                        .is_exposed = true, .authenticates = !x->lacks_secret},
-                    &options, me.node, TICK_MS);
+    splitbrain_init(&splitbrain, &options, &voters[0], me.node);
+    splitbrain_delay_clients(&splitbrain, TICK_MS);
 }
 
 static void teardown(void)
@@ -87,40 +89,91 @@ static void teardown(void)
 }
 
 static const struct situation situations[] = {
-    {"an empty founder", .stops = true},
-    {"it has nothing to lose", .stops = true, .lacks_leader = true,
-     .lacks_secret = true, .caller_is_empty = true},
-    {"both have data", .stops = true, .has_data = true},
-    {"the caller is empty", .has_data = true, .caller_is_empty = true},
-    {"the caller may be a stranger", .has_data = true, .lacks_secret = true},
-    {"it has served no writes", .has_data = true, .lacks_leader = true},
-    {"an operator has recovered it", .is_requested = true},
-    {"it has founded nothing", .has_joined = true},
+    {"its cluster is empty", .stops = true},
+    {"it may only lag", .lacks_leader = true},
+    {"both have data", .has_data = true},
+    {"both are empty", .caller_is_empty = true},
     {"a new cluster was intended", .has_other_token = true},
     {"the call is for another server", .has_other_address = true},
-    {"it was set back", .stops = true, .was_set_back = true, .has_data = true},
-    {"the newer member is empty", .was_set_back = true, .has_data = true,
-     .caller_is_empty = true},
+    {"it was rolled back", .stops = true, .was_set_back = true,
+     .has_data = true},
+    {"it may only lag behind the member that was added", .was_set_back = true,
+     .lacks_leader = true},
+    {"the caller is not a member", .was_set_back = true, .lacks_cookie = true},
 };
 
-TEST(F06_caller_stops_a_member_only_with_enough_evidence,
-     .runs = ARRAY_LENGTH(situations))
+static void call(const struct situation *x)
 {
-    const struct situation *x = &situations[_i];
     Pawl__Peer__V1__Hello h = PAWL__PEER__V1__HELLO__INIT;
 
-    start(x);
-    splitbrain_tick(&splitbrain);
     h.cluster = x->was_set_back ? CLUSTER : CLUSTER + 1;
-    h.cookie = x->was_set_back ? COOKIE : COOKIE + 1;
+    h.cookie = x->was_set_back && !x->lacks_cookie ? COOKIE : COOKIE + 1;
     h.from = 9;
     h.has_data = !x->caller_is_empty;
     h.token_hash = founding_token_hash(x->has_other_token ? "other" : "ours");
     h.to_address =
         (char *)(x->has_other_address ? "10.0.0.2:2380" : "10.0.0.1:2380");
     splitbrain_on_hello(&splitbrain, &h, "10.0.0.9:1234");
-    settle();
-    ck_assert_msg(splitbrain.is_found == x->stops, "%s", x->why);
+}
+
+/* Returns true if the member stops within twice the delay of its clients. */
+static bool stops(void)
+{
+    for (unsigned ms = 0; ms < 4 * options.election_ms; ms += TICK_MS) {
+        if (splitbrain_tick(&splitbrain)) {
+            return true;
+        }
+        settle();
+    }
+    return false;
+}
+
+TEST(F06_caller_stops_a_member_only_with_proof,
+     .runs = ARRAY_LENGTH(situations))
+{
+    const struct situation *x = &situations[_i];
+
+    start(x);
+    call(x);
+    ck_assert_str_eq(
+        splitbrain.foreign_caller,
+        x->was_set_back ? "" : "member 9 of cluster 8 at 10.0.0.9:1234");
+    ck_assert_msg(stops() == x->stops, "%s", x->why);
+}
+
+TEST(F06_member_continues_if_a_write_arrives_before_its_decision)
+{
+    const struct situation empty = {0};
+    struct slice put;
+    raft_index index;
+
+    start(&empty);
+    call(&empty);
+    put = encode_put();
+    ck_assert_int_eq(raft_propose((struct raft *)node_raft(me.node), put.data,
+                                  put.size, &index),
+                     RAFT_OK);
+    ck_assert(!stops());
+}
+
+TEST(F06_member_continues_if_the_caller_has_gone_before_its_decision)
+{
+    const struct situation empty = {0};
+
+    start(&empty);
+    call(&empty);
+    splitbrain.foreign_caller_ms -= 60000;
+    ck_assert(!stops());
+}
+
+TEST(F06_first_clients_wait_until_a_suspicion_is_decided)
+{
+    const struct situation x = {.lacks_leader = true};
+
+    start(&x);
+    call(&x);
+    ck_assert(!stops());
+    ck_assert(splitbrain_is_waiting(&splitbrain));
 }
 
 /* A member of the real cluster calls every second, and pawlctl waits for 5 s.
@@ -131,7 +184,7 @@ TEST(F06_first_clients_wait_for_a_caller_but_not_until_their_timeout)
 
     start(&(struct situation){0});
     for (; splitbrain_is_waiting(&splitbrain); waited_ms += TICK_MS) {
-        splitbrain_tick(&splitbrain);
+        ck_assert(!splitbrain_tick(&splitbrain));
     }
     ck_assert_uint_gt(waited_ms, 1000);
     ck_assert_uint_le(waited_ms, 2500);

@@ -96,7 +96,6 @@ static bool is_forced(struct disk *disk)
     e = &d.log.entries[forced ? 1 : 0];
     ck_assert(raft_configuration_decode(&c, e->data, e->size));
     ck_assert_uint_eq(members_identity(&c).flags_hash, FLAGS_HASH);
-    ck_assert(members_identity(&c).is_requested == forced);
     raft_configuration_release(&c);
     datadir_release(&d);
     files_unmount(disk);

@@ -522,7 +522,7 @@ static void set_flags(struct process *p)
     p->flags = (struct options){
         .name = self->name,
         .data_dir = p->root,
-        .advertise_client_urls = self->client_urls[0],
+        .advertise_client_urls = c->client_urls[p->place],
         .initial_advertise_peer_urls = self->peer_urls[0],
         .initial_cluster_token = token,
         .request_bytes_max = (size_t)1 << 20,

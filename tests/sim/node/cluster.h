@@ -107,6 +107,8 @@ struct cluster {
      * founding members come first.
      */
     struct member machines[NODES_MAX];
+    /* Only a running member publishes this URL, so `machines` lacks it. */
+    char *client_urls[NODES_MAX];
     unsigned n_places;
     raft_id last_id;              /* the last id given to a member */
     struct history gone[IDS_MAX]; /* content of lost disks, which their members

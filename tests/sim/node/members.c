@@ -56,9 +56,7 @@ void machines_init(struct cluster *c)
          */
         m->peer_urls[0] = mem_printf("http://127.0.0.1:%u", 100 + i + 1);
         m->n_peer_urls = 1;
-        m->client_urls = mem_alloc(1, sizeof *m->client_urls);
-        m->client_urls[0] = mem_printf("http://127.0.0.1:%u", i + 1 + 1000);
-        m->n_client_urls = 1;
+        c->client_urls[i] = mem_printf("http://127.0.0.1:%u", i + 1 + 1000);
     }
 }
 
@@ -70,8 +68,7 @@ void machines_release(struct cluster *c)
         free(m->name);
         free(m->peer_urls[0]);
         free(m->peer_urls);
-        free(m->client_urls[0]);
-        free(m->client_urls);
+        free(c->client_urls[i]);
     }
 }
 

@@ -14,18 +14,12 @@
 #define CALL_US (8 * SECOND_US)
 #define NEVER UINT64_MAX
 
-/* What the oracle knows of a directory. */
-struct label {
-    bool is_real;    /* a member had it before the first step */
-    bool was_called; /* by a member with the real data, while it had none */
-};
-
+/* A directory is real if a member had it before the first step. */
 struct slot {
-    struct label label;
+    bool is_real, is_aside_real;
     struct data_directory aside;
-    struct label aside_label;
-    uint64_t incarnation; /* of the process to which the times belong */
-    uint64_t started_us, led_us, had_data_us; /* the first time; or NEVER */
+    uint64_t incarnation;         /* of the process to which the times belong */
+    uint64_t led_us, had_data_us; /* since when that is so; or NEVER */
 };
 
 struct shuffle {
@@ -48,14 +42,6 @@ static bool runs_in_real_cluster(const struct machine *m)
     return pawld_cluster_id(m) == m->site->cluster_id;
 }
 
-static bool runs_as_founder(const struct machine *m)
-{
-    const struct options *o = &m->process->flags;
-    const struct members of_flags = {.list = o->founders, .n = o->n_founders};
-
-    return members_find(&of_flags, o->member_id) != NULL;
-}
-
 static void note_times(struct slot *at, const struct machine *m)
 {
     const struct process *p = m->process;
@@ -63,16 +49,12 @@ static void note_times(struct slot *at, const struct machine *m)
 
     if (!process_is_running(p) || at->incarnation != p->incarnation) {
         at->incarnation = p->incarnation;
-        at->started_us = at->led_us = at->had_data_us = NEVER;
-        /* A server that still waits for its first log keeps no note of a call.
-         * To start it again is a new request of the operator. */
-        at->label.was_called &= !m->is_new;
-    }
-    if (process_is_running(p)) {
-        at->started_us = MIN(at->started_us, now_us);
+        at->led_us = at->had_data_us = NEVER;
     }
     if (process_is_up(p) && raft_has_active_leader(node_raft(p->node))) {
         at->led_us = MIN(at->led_us, now_us);
+    } else {
+        at->led_us = NEVER;
     }
     if (runs_in_real_cluster(m) && kv_revision(applier_kv(p->applier)) > 1) {
         at->had_data_us = MIN(at->had_data_us, now_us);
@@ -88,8 +70,7 @@ static bool was_called_since(struct shuffle *x, uint64_t since_us)
         const struct slot *at = slot_of(x, m);
         uint64_t from_us = MAX(since_us, at->had_data_us);
 
-        if (at->label.is_real && from_us != NEVER &&
-            now_us > from_us + CALL_US) {
+        if (at->is_real && from_us != NEVER && now_us > from_us + CALL_US) {
             return true;
         }
     }
@@ -100,16 +81,10 @@ static void check_machine(struct shuffle *x, const struct machine *m)
 {
     struct site *s = x->site;
     struct slot *at = slot_of(x, m);
-    bool is_empty = m->is_new || !s->has_written_elsewhere;
 
-    if (at->label.is_real && m->is_rejected && !s->has_written_elsewhere) {
-        SITE_FAIL(s, "R5: n%u has the data, and stops for an empty cluster",
+    if (at->is_real && m->is_rejected) {
+        SITE_FAIL(s, "R5: n%u has the data, and stops for another cluster",
                   m->number);
-    }
-    if (is_empty && !at->label.was_called && !at->label.is_real &&
-        !runs_in_real_cluster(m) && was_called_since(x, at->started_us)) {
-        at->label.was_called = true;
-        s->figures.calls_to_empty++;
     }
     if (!pawld_serves(m) || runs_in_real_cluster(m)) {
         return;
@@ -117,11 +92,9 @@ static void check_machine(struct shuffle *x, const struct machine *m)
     if (!x->has_asked) {
         SITE_FAIL(s, "R5: n%u serves a new cluster that nobody has asked for",
                   m->number);
-    } else if (runs_as_founder(m) &&
-               (at->label.was_called ||
-                (s->has_secret && was_called_since(x, at->led_us)))) {
+    } else if (!s->has_written_elsewhere && was_called_since(x, at->led_us)) {
         SITE_FAIL(s,
-                  "R5: n%u serves cluster %" PRIx64
+                  "R5: n%u serves the empty cluster %" PRIx64
                   " after a member with the real data has called it",
                   m->number, pawld_cluster_id(m));
     }
@@ -147,11 +120,11 @@ static void note_requests(struct shuffle *x)
 
     FOR_MACHINES (m, x->site, x->members) {
         empty |= m->is_new ? set_of(m) : 0;
-        real |= m->is_enabled && slot_of(x, m)->label.is_real ? set_of(m) : 0;
+        real |= m->is_enabled && slot_of(x, m)->is_real ? set_of(m) : 0;
     }
     FOR_MACHINES (m, x->site, empty) {
-        x->has_asked |=
-            m->is_enabled && !m->joins && (m->initial_cluster & ~empty) == 0;
+        x->has_asked |= m->is_enabled && !m->joins && !x->site->waits &&
+                        (m->initial_cluster & ~empty) == 0;
         x->may_have_changed |=
             m->is_enabled && 2 * set_size(real) > set_size(x->members);
     }
@@ -175,28 +148,27 @@ static void let_run(struct shuffle *x, uint64_t us)
 static void exchange(struct shuffle *x, struct machine *m)
 {
     struct slot *at = slot_of(x, m);
-    struct label label;
+    bool was_real = at->is_real;
 
     pawld_disable(m, site_one_in(x->site, 2));
     note_times(at, m);
-    label = at->label;
-    x->site->figures.returns += at->aside_label.is_real;
+    x->site->figures.returns += at->is_aside_real;
     pawld_exchange(m, &at->aside);
-    at->label = at->aside_label;
-    at->aside_label = label;
+    at->is_real = at->is_aside_real;
+    at->is_aside_real = was_real;
 }
 
 static void wipe(struct shuffle *x, struct machine *m)
 {
     pawld_wipe(m);
-    slot_of(x, m)->label = (struct label){0};
+    slot_of(x, m)->is_real = false;
 }
 
 /* Two members start with each other's directories. Both must refuse that. */
 static void swap(struct shuffle *x, struct machine *a, struct machine *b)
 {
     if (a == b || !process_is_up(a->process) || !process_is_up(b->process) ||
-        !slot_of(x, a)->label.is_real || !slot_of(x, b)->label.is_real) {
+        !slot_of(x, a)->is_real || !slot_of(x, b)->is_real) {
         return;
     }
     x->site->figures.swaps++;
@@ -263,10 +235,11 @@ static bool return_all(struct shuffle *x)
         struct slot *at = slot_of(x, m);
 
         pawld_disable(m, false);
-        if (at->aside_label.is_real) {
+        x->site->figures.calls_to_empty += m->is_rejected;
+        if (at->is_aside_real) {
             exchange(x, m);
         }
-        has_all &= at->label.is_real;
+        has_all &= at->is_real;
         disk_free(at->aside.disk);
     }
     return has_all;
@@ -279,7 +252,7 @@ bool directories_shuffle(struct site *s)
 
     TRACE(s->cluster, "the operator begins to shuffle the directories");
     FOR_MACHINES (m, s, x.members) {
-        slot_of(&x, m)->label.is_real = true;
+        slot_of(&x, m)->is_real = true;
     }
     s->shuffle = &x;
     s->members = 0; /* they may exit */
@@ -301,7 +274,6 @@ bool directories_shuffle(struct site *s)
     s->members = x.members;
     s->allows_second_cluster = s->avoids_other_clusters = false;
     FOR_MACHINES (m, s, is_intact ? x.members : 0) {
-        pawld_remove_rejection(m);
         pawld_enable(m);
     }
     return is_intact;

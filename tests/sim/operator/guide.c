@@ -167,12 +167,22 @@ static void start_new_cluster(struct site *s, unsigned set)
     guide_expect_health(s);
 }
 
+void guide_request_cluster(struct site *s, unsigned set)
+{
+    unsigned asked = site_draw_set(s, set, (unsigned)site_between(s, 1, 2));
+
+    FOR_MACHINES (m, s, s->waits ? asked : 0) {
+        pawld_init(m);
+    }
+}
+
 void guide_found(struct site *s, unsigned set)
 {
     s->founders = set;
     FOR_MACHINES (m, s, set) {
         set_flags(m, set, false);
     }
+    guide_request_cluster(s, set);
     start_new_cluster(s, set);
 }
 
@@ -391,8 +401,35 @@ static void restore_file(struct site *s, const struct backup_file *b,
     close(fd);
 }
 
+void guide_restore_alone(struct site *s, unsigned backup, struct machine *m,
+                         unsigned listed)
+{
+    restore_file(s, &s->backups[backup], set_of(m), false);
+    m->initial_cluster = listed;
+}
+
+/* As with the Helm chart, one member is restored, and lists other machines that
+ * run without data. Returns those machines. */
+static unsigned restore_beside_empty(struct site *s, unsigned backup,
+                                     struct machine *m)
+{
+    unsigned empty =
+        site_draw_set(s, ALL_MACHINES & ~set_of(m) & ~s->old_members, 2);
+
+    s->figures.lone_restores++;
+    guide_restore_alone(s, backup, m, empty | set_of(m));
+    FOR_MACHINES (other, s, empty) {
+        pawld_wipe(other);
+        set_flags(other, m->initial_cluster, false);
+        pawld_enable(other);
+    }
+    return empty;
+}
+
 void guide_restore_backup(struct site *s, unsigned backup, unsigned set)
 {
+    unsigned empty = 0;
+
     if (site_has_failed(s)) {
         return;
     }
@@ -402,8 +439,15 @@ void guide_restore_backup(struct site *s, unsigned backup, unsigned set)
     users_note_recovery(s);
     users_note_restored_data(s, s->backups[backup].revision);
     users_promise_backup(s, backup);
-    restore_file(s, &s->backups[backup], set, false);
+    if (set_size(set) == 1 && site_one_in(s, 2)) {
+        empty = restore_beside_empty(s, backup, site_next(s, set, NULL));
+    } else {
+        restore_file(s, &s->backups[backup], set, false);
+    }
     start_new_cluster(s, set);
+    FOR_MACHINES (m, s, empty) {
+        pawld_disable(m, false);
+    }
 }
 
 /* Returns 0 if no entry was applied to the file. */

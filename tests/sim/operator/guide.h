@@ -13,6 +13,9 @@
  * all promised writes; a write must succeed, and each lock must be granted. */
 void guide_expect_health(struct site *s);
 
+/* If the site waits for requests, run 'pawld --init' on one or two of these
+ * machines, which are empty. */
+void guide_request_cluster(struct site *s, unsigned set);
 /* Create a cluster on these machines, which are empty. */
 void guide_found(struct site *s, unsigned set);
 /* Run 'pawlctl member add' for m, which is not a member, and start it empty. */
@@ -30,6 +33,11 @@ void guide_rejoin(struct site *s, struct machine *m, unsigned set);
 void guide_save_backup(struct site *s);
 /* 'pawlctl freeze', or 'pawlctl alarm disarm'. */
 void guide_set_frozen(struct site *s, bool is_frozen);
+
+/* Restore a backup on m as a cluster of one, but let its --initial-cluster name
+ * the listed machines. m stays down, and no other machine is touched. */
+void guide_restore_alone(struct site *s, unsigned backup, struct machine *m,
+                         unsigned listed);
 
 /*
  * The recoveries. Each stops all machines first. Those outside of the new

@@ -172,6 +172,37 @@ static struct machine *machine_of(void *context)
     return ((struct daemon *)context)->config.context;
 }
 
+/* Has m committed an entry that its leader lacks? A leader that has committed
+ * nothing in its term does not count. */
+static bool conflicts_with_leader(const struct machine *m)
+{
+    const struct raft *own = node_raft(m->process->node);
+    raft_index i = raft_commit_index(own);
+
+    FOR_MACHINES (other, m->site, ALL_MACHINES) {
+        const struct process *p = other->process;
+        const struct raft *r = process_is_up(p) ? node_raft(p->node) : NULL;
+
+        if (r != NULL && p->flags.cluster_id == m->process->flags.cluster_id &&
+            p->flags.member_id == raft_leader(own) &&
+            raft_current_term(r) == raft_current_term(own) &&
+            raft_has_committed_in_term(r) && i >= raft_first_index(r)) {
+            return raft_checksum_at(r, i) != raft_checksum_at(own, i);
+        }
+    }
+    return false;
+}
+
+bool lineage_has_no_conflict(struct site *s)
+{
+    FOR_MACHINES (m, s, s->members) {
+        if (process_is_up(m->process) && conflicts_with_leader(m)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static void stepped(void *context, const struct raft_message *message,
                     enum raft_status st)
 {
@@ -180,6 +211,10 @@ static void stepped(void *context, const struct raft_message *message,
     if (st != RAFT_OK) {
         TRACE(m->site->cluster, "n%u drops %s of %" PRIx64 ": %s", m->number,
               message_name(message->type), message->from, raft_status_text(st));
+    } else if (message->type == RAFT_READ_INDEX_RESPONSE && !message->reject &&
+               conflicts_with_leader(m)) {
+        SITE_FAIL(m->site, "R3: n%u gets a read index for another history",
+                  m->number);
     }
     lineage_note_role(m);
 }

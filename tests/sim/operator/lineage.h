@@ -4,7 +4,9 @@
  *
  * R2  Two clusters never have one id.
  * R3  No log and no state is a mix of two histories. Each log is a prefix of a
- *     log that a leader has written, and equal logs give equal states.
+ *     log that a leader has written, and equal logs give equal states. A
+ *     member that has committed an entry which its leader lacks gets no read
+ *     index, and stops.
  *
  * Until one of its disks is set back, each cluster also follows the
  * specification of Raft (follow_raft.h).
@@ -27,5 +29,8 @@ void lineage_observe(void *context, struct node_env *env);
 void lineage_note_role(struct machine *m);
 /* After each of its rounds. */
 void lineage_check_state(struct machine *m);
+/* Returns false if a running member has committed an entry that its leader
+ * lacks, although that leader can commit. */
+bool lineage_has_no_conflict(struct site *s);
 
 #endif

@@ -6,6 +6,7 @@
 
 #include "tests/sim/operator/directories.h"
 #include "tests/sim/operator/guide.h"
+#include "tests/sim/operator/lineage.h"
 #include "tests/sim/operator/pawld.h"
 #include "tests/sim/operator/users.h"
 
@@ -174,6 +175,35 @@ static void force_by_mistake(struct site *s)
     s->allows_second_cluster = false;
 }
 
+/* A backup is restored on one member, while the others are a quorum. That
+ * member must not start a cluster of its own. */
+static void restore_by_mistake(struct site *s)
+{
+    unsigned founders = s->founders, all;
+    struct machine *m;
+
+    grow_to(s, 3);
+    guide_expect_health(s);
+    if (site_has_failed(s)) {
+        return;
+    }
+    all = s->members;
+    m = site_draw_machine(s, all);
+    TRACE(s->cluster, "the operator restores n%u by mistake", m->number);
+    s->figures.wrong_restores++;
+    s->members &= ~set_of(m);
+    guide_restore_alone(s, s->n_backups - 1, m, all);
+    s->founders = founders;
+    pawld_enable(m);
+    disturb(s);
+    net_heal(&s->cluster->net);
+    (void)site_wait(s, OBSERVATION_US, NULL);
+    if (!m->is_new) {
+        SITE_FAIL(s, "R2: n%u has started a cluster beside its own", m->number);
+    }
+    guide_rejoin(s, m, all);
+}
+
 /* A recent backup has grants that clients still count on. */
 static void restore_new_backup(struct site *s)
 {
@@ -238,8 +268,7 @@ static void start_machines(struct site *s, unsigned set)
 }
 
 /* The wiped machines start while the survivors are down, so they may create a
- * cluster and accept writes. Only a cluster secret lets the survivors stop that
- * cluster afterwards. */
+ * cluster and accept writes. The survivors must not stop that cluster then. */
 static void start_unnoticed(struct site *s, unsigned wiped, unsigned survivors)
 {
     FOR_MACHINES (m, s, survivors) {
@@ -251,7 +280,6 @@ static void start_unnoticed(struct site *s, unsigned wiped, unsigned survivors)
     (void)site_wait(s, OBSERVATION_US, NULL);
     start_machines(s, survivors);
     (void)site_wait(s, OBSERVATION_US, NULL);
-    s->allows_second_cluster = !s->has_secret || survivors == 0;
 }
 
 /* Any set of members is installed again, and started with its old flags. */
@@ -293,6 +321,65 @@ static void wipe(struct site *s)
     }
 }
 
+/* A member starts from an image that has its key, but no log. The follower of
+ * identity.h checks that it gets a new id. */
+static void lose_log(struct site *s)
+{
+    struct machine *m;
+
+    grow_to(s, 3);
+    guide_expect_health(s);
+    if (site_has_failed(s)) {
+        return;
+    }
+    m = site_draw_machine(s, s->members);
+    s->figures.lost_logs++;
+    pawld_lose_log(m);
+    m->initial_cluster |= s->members;
+    (void)site_wait(s, INSTALLATION_US, NULL);
+    pawld_enable(m);
+}
+
+static bool all_enabled_serve(struct site *s)
+{
+    FOR_MACHINES (m, s, ALL_MACHINES) {
+        if (m->is_enabled && !pawld_serves(m)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void start_empty(struct site *s, unsigned set, unsigned listed)
+{
+    FOR_MACHINES (m, s, set) {
+        pawld_wipe(m);
+        m->initial_cluster = listed;
+        m->joins = false;
+    }
+    start_machines(s, set);
+}
+
+/* The operator wants a new, empty cluster on the same machines. The request
+ * must succeed, although most of them have met the last old member. */
+static void start_afresh(struct site *s)
+{
+    unsigned all = s->members, last = set_of(site_draw_machine(s, all));
+
+    TRACE(s->cluster, "the operator starts afresh");
+    s->figures.fresh_starts++;
+    s->members = 0;
+    s->allows_second_cluster = true;
+    start_empty(s, all & ~last, all);
+    pass_time(s, 1, 10);
+    start_empty(s, last, all);
+    guide_request_cluster(s, all);
+    if (!site_wait(s, 4 * OBSERVATION_US, all_enabled_serve)) {
+        SITE_FAIL(s, "R4: a request for a new cluster does not succeed");
+    }
+    restore(s, 0);
+}
+
 static void shuffle_directories(struct site *s)
 {
     if (!directories_shuffle(s)) {
@@ -325,8 +412,19 @@ static unsigned draw_quorum_with(struct site *s, const struct machine *m)
                 : site_draw_set(s, others, quorum_of(s->members) - 1));
 }
 
+/* All members run, so those with another history than their leader must stop.
+ */
+static void expect_conflicts_to_end(struct site *s)
+{
+    run_only(s, s->members);
+    (void)site_wait(s, OBSERVATION_US, NULL);
+    if (!site_wait(s, OBSERVATION_US, lineage_has_no_conflict)) {
+        SITE_FAIL(s, "R3: a member runs with another history than its leader");
+    }
+}
+
 /* A member forgets votes and acknowledged entries, so two histories may arise.
- * pawl promises only that they do not mix, and that a restore ends this. */
+ * pawl promises only R3, and that a restore ends this. */
 static void roll_back(struct site *s)
 {
     struct machine *m;
@@ -343,9 +441,29 @@ static void roll_back(struct site *s)
     pawld_set_back(m);
     run_only(s, draw_quorum_with(s, m));
     pass_time(s, 2, 10);
-    run_only(s, s->members);
-    pass_time(s, 2, 5);
+    expect_conflicts_to_end(s);
     disturb(s);
+    restore(s, 0);
+}
+
+/* All members return from images that were taken one after the other. A quorum
+ * starts first. */
+static void roll_back_all(struct site *s)
+{
+    grow_to(s, 3);
+    s->figures.rollbacks++;
+    FOR_MACHINES (m, s, s->members) {
+        pawld_take_image(m);
+        pawld_enable(m);
+        pass_time(s, 1, 6);
+    }
+    s->is_rolled_back = true;
+    FOR_MACHINES (m, s, s->members) {
+        pawld_set_back(m);
+    }
+    run_only(s, site_draw_set(s, s->members, quorum_of(s->members)));
+    pass_time(s, 1, 15);
+    expect_conflicts_to_end(s);
     restore(s, 0);
 }
 
@@ -407,6 +525,7 @@ bool site_run(struct site *s)
         give_up_cluster,
         give_up_during_change,
         force_by_mistake,
+        restore_by_mistake,
         restore_new_backup,
         freeze,
         wipe,
@@ -415,7 +534,10 @@ bool site_run(struct site *s)
         shuffle_directories,
         shuffle_directories,
         shuffle_directories,
+        lose_log,
+        start_afresh,
         roll_back,
+        roll_back_all,
         set_back_founders,
     };
     char text[200];

@@ -36,7 +36,10 @@ static void add_cluster_flags(struct command_line *line, struct machine *m)
                             peer_url(other));
     }
     ADD_FLAG(line, "--initial-cluster=%s", list + 1);
-    ADD_FLAG(line, "--initial-cluster-state=%s", m->joins ? "existing" : "new");
+    ADD_FLAG(line, "--initial-cluster-state=%s",
+             m->joins         ? "existing"
+             : m->site->waits ? "wait"
+                              : "new");
     ADD_FLAG(line, "--initial-advertise-peer-urls=%s", peer_url(m));
     ADD_FLAG(line, "--listen-peer-urls=%s", peer_url(m));
 }
@@ -154,8 +157,7 @@ static void begin(struct machine *m)
     m->is_new = false;
     m->led_term = 0;
     daemon_config_defaults(&config, p->start);
-    config.splitbrain.is_exposed = true;
-    config.splitbrain.authenticates = m->site->has_secret;
+    config.is_exposed = true;
     config.context = m;
     config.on_diverged = on_diverged;
     config.on_state_damaged = on_state_damaged;
@@ -261,6 +263,34 @@ void pawld_wipe(struct machine *m)
     m->revision = 0;
 }
 
+void pawld_lose_log(struct machine *m)
+{
+    const struct founding_note note = {.step = FOUNDING_FIRST_START};
+    struct process *p = m->process;
+    struct peer_key key = p->key;
+
+    pawld_wipe(m);
+    TRACE(p->cluster, "n%u gets its old key", m->number);
+    key.is_saved = false;
+    threads_enter(p);
+    ASSERT(notes_write_founding(p->root, note) == NULL);
+    ASSERT(peer_key_save(&key, p->root) == 0);
+    threads_enter(NULL);
+    follow_identity_lose_log(p);
+}
+
+void pawld_init(struct machine *m)
+{
+    struct process *p = m->process;
+
+    TRACE(p->cluster, "the operator runs pawld --init on n%u", m->number);
+    m->site->figures.inits++;
+    threads_enter(p);
+    ASSERT(notes_write_init(p->root) == NULL);
+    threads_enter(NULL);
+    follow_identity_init(p);
+}
+
 static void restore(void *context)
 {
     const struct options *o = context;
@@ -352,14 +382,6 @@ void pawld_swap_disks(struct machine *a, struct machine *b)
     disk_free(replace_disk(a, replace_disk(b, of_a)));
 }
 
-void pawld_remove_rejection(struct machine *m)
-{
-    threads_enter(m->process);
-    ASSERT(notes_remove(m->process->root, NOTE_REJECTED) == NULL);
-    threads_enter(NULL);
-    m->is_rejected = false;
-}
-
 bool pawld_serves(const struct machine *m)
 {
     return process_is_up(m->process) &&
@@ -383,7 +405,12 @@ static void tick(struct machine *m)
         process_schedule_tick(p);
         return;
     }
-    m->is_rejected |= refusal == PEERS_SPLIT_BRAIN;
+    if (refusal == PEERS_SPLIT_BRAIN) {
+        follow_identity_stop(p);
+        m->is_rejected = true;
+        m->site->figures.history_conflicts +=
+            raft_has_history_conflict(node_raft(p->node));
+    }
     m->site->figures.rejections += refusal != PEERS_REMOVED;
     note_exit(m, refusal == PEERS_REMOVED ? "it was removed"
                                           : "another member rejects it");

@@ -19,6 +19,11 @@ void pawld_kill(struct machine *m);
 void pawld_disable(struct machine *m, bool is_clean);
 /* Crash pawld and keep it down. The machine then gets an empty disk. */
 void pawld_wipe(struct machine *m);
+/* Like pawld_wipe() for a running member, but the disk is as it was before the
+ * member's first log: it has the member key. */
+void pawld_lose_log(struct machine *m);
+/* Run pawld --init. The machine must have no data, and may be running. */
+void pawld_init(struct machine *m);
 /*
  * Run pawld --restore-from with the other flags of the machine, which must be
  * down.
@@ -42,8 +47,6 @@ void pawld_exchange(struct machine *m, struct data_directory *other);
 /* Stop both machines with SIGTERM, and give each the disk of the other. Swap
  * them again before any other step. */
 void pawld_swap_disks(struct machine *a, struct machine *b);
-/* Remove the file "rejected", if m has it. m must be down. */
-void pawld_remove_rejection(struct machine *m);
 
 /* Would it accept a connection of a client? */
 bool pawld_serves(const struct machine *m);

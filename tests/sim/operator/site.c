@@ -178,8 +178,8 @@ struct site *site_new(uint64_t seed)
 
     draw_options(&o, seed);
     s->cluster = cluster_new(&o);
-    s->has_secret = !site_one_in(s, 3);
-    s->has_ca = s->has_secret && site_one_in(s, 2);
+    s->has_ca = site_one_in(s, 3);
+    s->waits = site_one_in(s, 4);
     s->shares_flags = seed % 4 == 3;
     for (unsigned i = 0; i < MACHINES; i++) {
         s->machines[i] = (struct machine){.site = s,
@@ -219,16 +219,14 @@ void site_show(const struct site *s, char *text, size_t size)
 {
     const struct run_options *o = &s->cluster->options;
 
-    (void)snprintf(text, size,
-                   "election=%" PRIu64 "ms delay=%" PRIu64 "us disk=%" PRIu64
-                   "us keep=%zu fault-every=%" PRIu64 "ms ttl=%" PRId64 "s%s%s",
-                   o->raft.election_ticks * o->tick_us / 1000,
-                   o->net.delay_max_us, o->disk_max_us, o->log_keep_entries,
-                   o->fault_every_us / 1000, o->ttl_max_s,
-                   s->has_ca       ? " ca"
-                   : s->has_secret ? " secret"
-                                   : "",
-                   s->shares_flags ? " shared-flags" : "");
+    (void)snprintf(
+        text, size,
+        "election=%" PRIu64 "ms delay=%" PRIu64 "us disk=%" PRIu64
+        "us keep=%zu fault-every=%" PRIu64 "ms ttl=%" PRId64 "s%s%s%s",
+        o->raft.election_ticks * o->tick_us / 1000, o->net.delay_max_us,
+        o->disk_max_us, o->log_keep_entries, o->fault_every_us / 1000,
+        o->ttl_max_s, s->has_ca ? " ca" : "", s->waits ? " wait" : "",
+        s->shares_flags ? " shared-flags" : "");
 }
 
 void site_show_figures(const struct site_figures *f)
@@ -265,5 +263,11 @@ void site_show_figures(const struct site_figures *f)
     (void)printf("operator: %" PRIu64 " directories returned, %" PRIu64
                  " swapped, %" PRIu64 " empty ones called by a member\n",
                  f->returns, f->swaps, f->calls_to_empty);
+    (void)printf("operator: %" PRIu64 " uses of --init, %" PRIu64
+                 " fresh starts, %" PRIu64 " restores of one member, %" PRIu64
+                 " beside a quorum, %" PRIu64 " keys without a log, %" PRIu64
+                 " history conflicts\n",
+                 f->inits, f->fresh_starts, f->lone_restores, f->wrong_restores,
+                 f->lost_logs, f->history_conflicts);
     follow_locks_show_figures("operator", &f->locks_spec);
 }

@@ -30,6 +30,8 @@ struct site_figures { /* uint64_t only: they are added up as an array */
     uint64_t crashes, partitions, interrupted_starts;
     uint64_t unfinished_changes, added_with_old_flags, wrong_forces;
     uint64_t joins_with_shared_flags;
+    uint64_t inits, lone_restores, wrong_restores, fresh_starts, lost_logs;
+    uint64_t history_conflicts; /* processes that ended for their history */
     uint64_t returns, swaps, calls_to_empty; /* see directories.h */
     uint64_t second_clusters;                /* beside the real one */
     uint64_t rejections; /* processes that ended for another cluster */
@@ -70,12 +72,12 @@ struct backup_file {
 struct site {
     struct cluster *cluster;
     struct machine machines[MACHINES];
-    bool has_secret; /* the members have a cluster secret, or certificates */
     bool has_ca; /* certificates: a member accepts callers that it does not know
                   */
-    /* All members get the list of the current members, and the state "new", as
-     * from the Helm chart. */
+    /* All members get the list of the current members, and none gets the state
+     * "existing", as from the Helm chart. */
     bool shares_flags;
+    bool waits; /* --initial-cluster-state is "wait" instead of "new" */
 
     /* The real cluster is the one that the operator wants to run. */
     uint64_t cluster_id; /* 0: it is being created */

@@ -8,8 +8,8 @@
  *   - wipe(), when a server shows a new key.
  *   - create(), copy_founding() and join(), when the member first runs. A first
  *     log that a crash has lost was never seen by another server.
- *   - store(), add(), publish() and promote(), before a member that has applied
- * them sends a message.
+ *   - commit_write(), add(), publish() and promote(), before a member that has
+ *     applied them sends a message. Only a cluster's first write is followed.
  *
  * A response is recorded when its request arrives. The follower does not read
  * the real response, so a wrong one shows as a decision that is not allowed.
@@ -46,8 +46,10 @@ struct seen {
     raft_id founder_id;   /* the member id that flags give to this machine */
     uint64_t incarnation; /* of the last process that started without a log */
     raft_index applied;   /* at the last look */
-    raft_id unknown;      /* the last caller that the member did not know */
-    bool has_stopped;
+    bool has_init;        /* the operator has run `pawld --init` for it */
+    bool suspects;        /* a caller has made the member check its data */
+    /* The guard that forbids a stop for that caller; or NULL. */
+    const char *stop_refusal;
 };
 
 struct identity_follower {
@@ -155,40 +157,65 @@ static bool is_asking(const struct process *p)
     return p->start != NULL && p->start->state == STATE_ASKING;
 }
 
-/* The options list the founders in the order of their ids. */
+/* Returns the machines of these initial members, and records their ids. */
+static set note_founders(struct identity_follower *f, const struct member *list,
+                         size_t n)
+{
+    set machines = 0;
+
+    for (size_t k = 0; k < n; k++) {
+        machines |= BIT(machine_of(&list[k]));
+        f->machines[machine_of(&list[k])].founder_id = list[k].id;
+    }
+    return machines;
+}
+
 static void note_empty_start(struct identity_follower *f, struct process *p)
 {
     const struct founding_note *note = &p->start->note;
+    const struct members *restored = &p->start->restored.founders;
     num i = p->place, key = key_number(p->key.hash);
     num backup = note->revision != 0 ? note->backup_hash | 1 : 0;
-    set flags = 0;
+    set flags, founders;
 
     if (f->machines[i].incarnation == p->incarnation) {
         return;
     }
     f->machines[i].incarnation = p->incarnation;
-    for (size_t k = 0; k < p->flags.n_founders; k++) {
-        const struct member *m = &p->flags.founders[k];
-
-        flags |= BIT(machine_of(m));
-        f->machines[machine_of(m)].founder_id = m->id;
-    }
+    flags = note_founders(f, p->flags.founders, p->flags.n_founders);
+    founders =
+        backup != 0 ? note_founders(f, restored->list, restored->n) : flags;
     if (key != f->spec.servers[i].key) {
         STEP(p, wipe(&f->spec, i, key, backup));
     }
-    STEP(p, start_empty(&f->spec, i, flags, machine_of(p->flags.founders)));
-    if (flags == BIT(i)) { /* a round without requests */
-        STEP(p, ask(&f->spec, i, CONFIRMING));
-    }
+    STEP(p, start_empty(&f->spec, i, flags | founders, founders));
 }
 
-/* A single founder creates its cluster without sending a request. */
+static void note_round(struct identity_follower *f, struct process *p,
+                       enum round_kind kind)
+{
+    bool has_state_new = !p->flags.join_existing && !p->flags.waits_for_init;
+
+    note_empty_start(f, p);
+    if (has_state_new || f->spec.servers[p->place].backup != 0 ||
+        f->machines[p->place].has_init) {
+        STEP(p, request(&f->spec, p->place));
+    }
+    STEP(p, ask(&f->spec, p->place, kind));
+}
+
+/* A server that lists only itself has rounds without calls. */
 void follow_identity_start_step(struct process *p)
 {
     struct identity_follower *f = follower_of(p);
+    bool has_id = p->start->joined.member_id != 0;
 
-    if (f != NULL && p->start->joined.member_id != 0) {
-        note_empty_start(f, p);
+    if (f == NULL || (!has_id && !is_asking(p))) {
+        return;
+    }
+    note_empty_start(f, p);
+    if (has_id && f->spec.servers[p->place].flags == BIT(p->place)) {
+        note_round(f, p, CONFIRMING);
     }
 }
 
@@ -201,8 +228,7 @@ static void note_request(struct identity_follower *f, struct process *p,
                                             : PLAIN;
 
     if (call == &call->round->calls[0]) {
-        note_empty_start(f, p);
-        STEP(p, ask(&f->spec, p->place, kind));
+        note_round(f, p, kind);
     }
 }
 
@@ -309,8 +335,8 @@ void follow_identity_run(struct process *p, bool is_forced)
     }
     check_server(f, p);
     seen = &f->machines[p->place];
-    seen->applied = seen->unknown = 0;
-    seen->has_stopped = false;
+    seen->applied = 0;
+    seen->has_init = seen->suspects = false;
 }
 
 void follow_identity_set_back(struct process *p)
@@ -318,6 +344,16 @@ void follow_identity_set_back(struct process *p)
     struct identity_follower *f = p->cluster->identity;
 
     STEP(p, set_back(&f->spec, p->place));
+}
+
+void follow_identity_lose_log(struct process *p)
+{
+    STEP(p, lose_log(&p->cluster->identity->spec, p->place));
+}
+
+void follow_identity_init(struct process *p)
+{
+    p->cluster->identity->machines[p->place].has_init = true;
 }
 
 void follow_identity_exchange(struct process *p)
@@ -351,13 +387,16 @@ static void note_members(struct identity_follower *f, struct process *p)
 {
     const struct members *ms = applier_member_set(p->applier);
     raft_index applied = applier_index(p->applier);
+    const struct server *v = &f->spec.servers[p->place];
 
-    if (!f->spec.servers[p->place].has_data &&
-        kv_revision(applier_kv(p->applier)) > 1) {
-        STEP(p, store(&f->spec, p->place));
+    if (v->writes.length == 0 && kv_revision(applier_kv(p->applier)) > 1) {
+        if (f->spec.clusters[v->cluster].writes.length == 0) {
+            STEP(p, commit_write(&f->spec, v->cluster));
+        }
+        STEP(p, replicate(&f->spec, p->place));
     }
     if (applied == f->machines[p->place].applied ||
-        applied < f->clusters[f->spec.servers[p->place].cluster].founded_at) {
+        applied < f->clusters[v->cluster].founded_at) {
         return;
     }
     f->machines[p->place].applied = applied;
@@ -366,41 +405,24 @@ static void note_members(struct identity_follower *f, struct process *p)
     }
 }
 
-/* Returns NULL if the request has no Hello. */
-static const Pawl__Peer__V1__Hello *hello_of(const ProtobufCMessage *m)
-{
-    const ProtobufCFieldDescriptor *field =
-        protobuf_c_message_descriptor_get_field_by_name(m->descriptor, "hello");
-    const void *hello = NULL;
-
-    if (field != NULL) {
-        memcpy(&hello, (const char *)m + field->offset, sizeof hello);
-    }
-    return hello;
-}
-
-/* A caller of another cluster stops a member with its request, and a caller of
- * the same cluster after a read index. request may be NULL. */
-static void note_stop(struct identity_follower *f, struct process *p,
-                      const ProtobufCMessage *request)
+/* A member stops some time after a call. Its read index shows at least the
+ * state at the time of that call, so the guards are evaluated then. */
+static void note_caller(struct identity_follower *f, struct process *p)
 {
     const struct splitbrain *real = &p->daemon->splitbrain;
-    const Pawl__Peer__V1__Hello *h;
     struct seen *seen = &f->machines[p->place];
-    num i = p->place, k = f->spec.servers[i].cluster;
+    bool suspects = real->state != SPLITBRAIN_IDLE;
 
-    seen->unknown = real->unknown != 0 ? real->unknown : seen->unknown;
-    if (!real->is_found || seen->has_stopped) {
-        return;
+    if (suspects && !seen->suspects) {
+        num i = p->place, k = find_cluster(f, real->caller_cluster);
+        bool may_stop =
+            k == f->spec.servers[i].cluster
+                ? stop_for_member(&f->spec, i, find_member(f, k, real->caller))
+                : stop_for_cluster(&f->spec, i, k);
+
+        seen->stop_refusal = may_stop ? NULL : spec_refusal;
     }
-    seen->has_stopped = true;
-    f->figures->stops++;
-    h = request != NULL ? hello_of(request) : NULL;
-    if (h != NULL && h->cluster != p->flags.cluster_id) {
-        STEP(p, stop_for_cluster(&f->spec, i, find_cluster(f, h->cluster)));
-    } else {
-        STEP(p, stop_for_member(&f->spec, i, find_member(f, k, seen->unknown)));
-    }
+    seen->suspects = suspects;
 }
 
 void follow_identity_look(struct process *p)
@@ -409,7 +431,28 @@ void follow_identity_look(struct process *p)
 
     if (f != NULL && p->daemon != NULL) {
         note_members(f, p);
-        note_stop(f, p, NULL);
+        note_caller(f, p);
+    }
+}
+
+void follow_identity_stop(struct process *p)
+{
+    struct identity_follower *f = follower_of(p);
+
+    if (f == NULL) {
+        return;
+    }
+    f->figures->stops++;
+    if (raft_has_history_conflict(node_raft(p->node))) {
+        /* The writes are not followed, so the property is checked instead. */
+        struct server *v = &f->spec.servers[p->place];
+
+        v->stopped_by = v->cluster;
+        spec_refusal = "stops_only_with_proof()";
+        count_step(p, stops_only_with_proof(&f->spec, p->place), "the stop");
+    } else {
+        spec_refusal = f->machines[p->place].stop_refusal;
+        count_step(p, spec_refusal == NULL, "the stop");
     }
 }
 
@@ -442,6 +485,6 @@ void follow_identity_request(struct process *p, const ProtobufCMessage *m,
         note_response(f, p, caller->place);
     }
     if (f != NULL && p->daemon != NULL) {
-        note_stop(f, p, m);
+        note_caller(f, p);
     }
 }

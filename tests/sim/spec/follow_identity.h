@@ -28,11 +28,16 @@ void follow_identity_start_step(struct process *p);
 void follow_identity_run(struct process *p, bool is_forced);
 /* The disk of p was replaced by an old image. */
 void follow_identity_set_back(struct process *p);
+/* The disk of p was replaced by an image that has its key, but no log. */
+void follow_identity_lose_log(struct process *p);
+/* The operator has run `pawld --init` for p. */
+void follow_identity_init(struct process *p);
 /* The disk of p was exchanged with the one that its machine keeps aside. */
 void follow_identity_exchange(struct process *p);
-/* Take the steps that the applied members of p show, and note whether it has
- * decided to stop. p may be down. */
+/* Take the steps that the applied members of p show. p may be down. */
 void follow_identity_look(struct process *p);
+/* The member of p stops to prevent a split brain. */
+void follow_identity_stop(struct process *p);
 
 /* p is about to send m to another server. context is that of the call. m is
  * NULL if the caller encodes the message itself. */

@@ -503,8 +503,7 @@ static struct calls *calls_of(const struct process *p)
 const struct rpc_method *calls_find_method(const struct rpc_server *server,
                                            const char *path, void **service)
 {
-    /* The newest set comes first, because it replaces provisional methods. */
-    for (size_t i = server->n_sets; i-- > 0;) {
+    for (size_t i = 0; i < server->n_sets; i++) {
         for (size_t k = 0; k < server->sets[i].n; k++) {
             if (strcmp(server->sets[i].methods[k].path, path) == 0) {
                 *service = server->sets[i].service;
