@@ -1,6 +1,5 @@
 /*
- * member.c - member add, remove, update, promote, replace, scale, can-stop,
- * list.
+ * member.c - member add, remove, update, promote, replace, scale, list.
  */
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"
@@ -228,21 +227,10 @@ static int scale_with_quorum(struct ctl *ctl)
     return code;
 }
 
-static struct ctl_answers ask_all_for_status(const struct ctl *ctl)
-{
-    return ctl_ask_all(ctl, ctl_scaled_ms(ctl, RUNNING_TIMEOUT_MS),
-                       ctl_ask_status);
-}
-
-static bool has_leader(const struct ctl_answer *a)
-{
-    return a->status != NULL && a->status->leader != 0;
-}
-
 static bool any_has_leader(const struct ctl_answers *all)
 {
     for (size_t i = 0; i < all->n; i++) {
-        if (has_leader(&all->list[i])) {
+        if (all->list[i].status != NULL && all->list[i].status->leader != 0) {
             return true;
         }
     }
@@ -283,7 +271,8 @@ static int scale_deployed(struct ctl *ctl)
     if (code != CTL_OK) {
         return code;
     }
-    all = ask_all_for_status(ctl);
+    all = ctl_ask_all(ctl, ctl_scaled_ms(ctl, RUNNING_TIMEOUT_MS),
+                      ctl_ask_status);
     if (any_has_leader(&all)) {
         code = scale_with_quorum(ctl);
     } else if (deployed == ctl->number) {
@@ -307,93 +296,6 @@ static int run_scale(struct ctl *ctl)
 {
     return ctl->options.deployed != NULL ? scale_deployed(ctl)
                                          : scale_with_quorum(ctl);
-}
-
-/* Has the member id responded, and does it have a leader? */
-static bool follows_a_leader(const struct ctl_answers *all, uint64_t id)
-{
-    for (size_t i = 0; i < all->n; i++) {
-        const struct ctl_answer *a = &all->list[i];
-
-        if (has_leader(a) && a->status->header != NULL &&
-            a->status->header->member_id == id) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static int check_quorum_without(struct ctl *ctl, const char *name,
-                                const Etcdserverpb__MemberListResponse *r,
-                                const struct ctl_answers *all)
-{
-    size_t n_voters = 0, n_others = 0, n_needed;
-    bool is_voter = false;
-
-    for (size_t i = 0; i < r->n_members; i++) {
-        const Etcdserverpb__Member *m = r->members[i];
-
-        if (m->islearner) {
-            continue;
-        }
-        n_voters++;
-        if (strcmp(m->name, name) == 0) {
-            is_voter = true;
-        } else if (follows_a_leader(all, m->id)) {
-            n_others++;
-        }
-    }
-    if (!is_voter) {
-        fprintf(ctl->out, "No voter has the name %s.\n", name);
-        return CTL_OK;
-    }
-    /* One or two voters can never spare one, so it is enough that all run. */
-    n_needed = MIN(n_voters / 2 + 1, n_voters - 1);
-    if (n_others < n_needed) {
-        return ctl_error(ctl,
-                         "the quorum needs %s: only %zu of the other %zu "
-                         "voters respond and have a leader. Bring them back "
-                         "first; 'pawlctl doctor' shows which",
-                         name, n_others, n_voters - 1);
-    }
-    fprintf(ctl->out, "%s can stop: %zu other voters run.\n", name, n_others);
-    return CTL_OK;
-}
-
-/* Returns the answer of a server that runs, but refuses this client; or NULL.
- */
-static const struct ctl_answer *find_refusal(const struct ctl_answers *all)
-{
-    for (size_t i = 0; i < all->n; i++) {
-        /* A server that is still starting is not part of any quorum. */
-        if ((all->list[i].symptoms & ~(1U << SYMPTOM_STARTING)) != 0) {
-            return &all->list[i];
-        }
-    }
-    return NULL;
-}
-
-static int run_can_stop(struct ctl *ctl)
-{
-    struct ctl_answers all = ask_all_for_status(ctl);
-    const struct ctl_answer *refusal = find_refusal(&all);
-    Etcdserverpb__MemberListResponse *r = NULL;
-    int code = CTL_OK;
-
-    if (any_has_leader(&all)) {
-        code = ctl_finish(ctl, ctl_list_members(ctl->pawl, &r));
-    } else if (refusal != NULL) {
-        code = ctl_error(ctl, "it is unknown whether there is a quorum: %s: %s",
-                         refusal->endpoint, refusal->error);
-    } else {
-        fprintf(ctl->out, "No leader is found, so no quorum can be lost.\n");
-    }
-    if (r != NULL) {
-        code = check_quorum_without(ctl, ctl->arguments[0], r, &all);
-    }
-    pawl_free(r);
-    ctl_answers_release(&all);
-    return code;
 }
 
 static void print_members(struct ctl *ctl,
@@ -479,12 +381,6 @@ const struct ctl_verb ctl_member_verbs[] = {
      .prepare = check_scale,
      .flags = {CTL_FLAG(peer_urls), CTL_FLAG(learner), CTL_FLAG(deployed)},
      .run = run_scale},
-    {"member", "can-stop", "NAME", "check that a quorum stays without it",
-     "Fails if the cluster has a quorum, and would lose it without NAME.\n"
-     "--endpoints must have all voters. With one or two voters, it only\n"
-     "checks that the other one runs.\n",
-     .min = 1, .max = 1, .expected = "the name of a member",
-     .run = run_can_stop},
     {"member", "list", "", "print the members, and which respond",
      "The status is 'unreachable' if a member does not respond at its client\n"
      "URL within a second. Without a quorum, it prints the list of one "

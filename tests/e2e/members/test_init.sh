@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_init.sh - members with --initial-cluster-state wait create a cluster once for each
-# `pawld --init`. They are also the cluster for `pawlctl member can-stop`.
+# `pawld --init`.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
@@ -33,7 +33,6 @@ start() { # NAME...
 }
 
 serves() { until_true quietly cluster_is_listed && until_true is_healthy; }
-can_stop() { ctl member can-stop "$1"; }
 
 cluster_start "$dir" pawld n1 n2 n3
 use_endpoints "$(<"$dir/endpoints")"
@@ -106,16 +105,10 @@ require "a member that is asked joins if the others have data" serves
 check "it has their data" at n3 value_is colour blue
 until_true prints_no_line ', true' ctl member list # n3 votes
 
-check "one of three voters can stop" prints "n3 can stop" can_stop n3
-check "a client that is refused does not guess" fails_with "it is unknown" \
-    at "https://$(endpoint n1 | sed 's|.*//||')" can_stop n3
 member_stop "$dir" n1
 until_true quietly ctl put colour red
-check "a second one cannot" until_true fails_with "the quorum needs n3" can_stop n3
-check "the one that is down can" until_true prints "n1 can stop" can_stop n1
 quietly ctl snapshot save "$dir/backup.db"
 member_stop "$dir" n2
-check "without a quorum, any can" until_true prints "no quorum can be lost" can_stop n3
 
 rm -r "$dir"/{n1,n2}.data
 wipe n3

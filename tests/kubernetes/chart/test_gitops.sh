@@ -47,13 +47,13 @@ step "there are three voters" settles 3
 ids=$(pod_ids)
 disconnect pawl-0
 step "a voter is cut off" eventually has_ready_pods 2
-check "the hook refuses a rolling update" hook_refuses updateStrategy=RollingUpdate,podLabels.team=shop
-check "its log shows why" prints_line 'quorum needs pawl-2' k logs job/pawl-scale -c step-3
-step "without it, new values are applied" sync podLabels.team=shop
+check "the guide's check before a sync fails" fails follow_the_document GitOps 2
+step "new values are applied" sync podLabels.team=shop
 check "a voter of the quorum cannot be evicted" fails_with "disruption budget" evict pawl-2
 check "no pod was replaced" has_same_pods "$ids"
 reconnect
 step "the voter is back" settles 3
+check "the check before a sync passes" follow_the_document GitOps 2
 step "a pod is evicted" eventually evict pawl-2
 step "it has the new values" eventually prints_line 'pawl-2 +1/1' k get pods -l team=shop
 

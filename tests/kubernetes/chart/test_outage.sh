@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_outage.sh - an upgrade or a rollback meets an outage, and does not make it worse.
+# test_outage.sh - an upgrade is refused during an outage, and a rollback goes through.
 . tests/kubernetes/chart/release.bash
 
 step "the chart is installed" install --wait
@@ -11,8 +11,7 @@ step "a voter is cut off" eventually has_ready_pods 2
 check "an upgrade that replaces pods is refused" \
     prints_line 'no quorum.*OnDelete' upgrade --set 'extraArgs={--typo}'
 step "one that replaces none is accepted" upgrade --set tls.days=1000
-check "a rollback is refused" fails helm rollback pawl 1
-check "its log shows why" prints_line 'quorum needs pawl-2' k logs job/pawl-scale -c step-3
+step "a rollback is accepted" helm rollback pawl 1
 
 disconnect pawl-1
 step "no voter is ready" eventually has_ready_pods 0
@@ -27,3 +26,15 @@ step "a wrong flag is set" upgrade --set 'extraArgs={--typo}'
 step "the update stops at the first pod" pod_is pawl-2 'Error|CrashLoop'
 step "a rollback mends it" helm rollback pawl 1 --wait
 check "the cluster has its data" has_value v
+
+# The node has room for only one pod of this size.
+memory=$(kubectl get node node -o 'jsonpath={.status.allocatable.memory}')
+memory=$((${memory%Ki} * 51 / 100))Ki
+step "the memory request is raised" \
+    upgrade --set "resources.requests.memory=$memory,resources.limits.memory=$memory"
+step "the rollout stalls at the second pod" pod_is pawl-1 Pending
+step "the quorum needs the first one" eventually has_pods 2 '^pawl-[02] 1/1 Running'
+check "another upgrade is refused" prints_line 'no quorum.*OnDelete' upgrade --set "$small"
+step "a rollback ends the stalled rollout" helm rollback pawl 1 --wait --timeout 10m
+step "there are three voters again" settles 3
+check "they have the data" has_value v

@@ -5,11 +5,6 @@
 {{- $replicas := list "member" "scale" (toString .Values.readReplicas) (printf $urls "-replica") "--learner" }}
 {{- $scale := list (append $voters "--deployed=/deployed/replicas") (append $replicas "--deployed=/deployed/readReplicas") }}
 {{- $hooks := dict "pre-rollback" $scale }}
-{{- /* A rollback, like a sync of Argo CD, has no render that could check the quorum. */}}
-{{- if eq (include "pawl.updateStrategy" .) "RollingUpdate" }}
-{{- $canStop := list "member" "can-stop" (printf "%s-%d" $name (sub .Values.replicas 1)) }}
-{{- $_ := set $hooks "pre-rollback" (append $scale $canStop) }}
-{{- end }}
 {{- with (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")).data }}
 {{- $isSame := and (eq .replicas (toString $.Values.replicas)) (eq .readReplicas (toString $.Values.readReplicas)) }}
 {{- /* If only some pods are ready, an interrupted hook may have removed the other members. */}}
