@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # test_gitops.sh - only plain renders are applied, with the hook that Argo CD runs before them.
+# At the end, a backup is restored without a release of Helm.
 . tests/kubernetes/chart/release.bash
 
 objects() { # HOOK: Argo CD's annotation; "" for the objects that are not hooks
@@ -23,6 +24,15 @@ sync() { # VALUES
 hook_refuses() { # VALUES
     rm -f eventually.log
     ! sync "$1" && grep -q Failed eventually.log
+}
+
+restore() {
+    follow_the_document "Restore with GitOps"
+}
+
+add_the_voters() {
+    PAWLCTL_ENDPOINTS=$(url_of pawl-0) PAWLCTL_CACERT=ca.crt PAWLCTL_CERT=root.crt PAWLCTL_KEY=root.key \
+        follow_the_document "Restore with GitOps" 2
 }
 
 evict() { # POD
@@ -65,3 +75,26 @@ step "a founder that has lost its volume joins with the longer list" settles 5 1
 step "replicas is lowered below a quorum of five" sync replicas=2,readReplicas=1
 step "there are two voters" settles 2 1
 check_writers
+
+cat >values.yaml <<'END'
+createSecrets: false
+backup: {claim: backups}
+resources: {requests: {cpu: 1m, memory: 16Mi}}
+END
+guide kubernetes.md Backups | sed -n '/^apiVersion/,/^spec/p' | k apply -f -
+ctl_as root put /shop/k v
+step "backups are turned on" sync replicas=2,readReplicas=1,backup.claim=backups
+k create job backup --from=cronjob/pawl-backup
+step "one is saved" k wait --for=condition=complete --timeout=10m job/backup
+FILE=$(k logs job/backup | grep -om 1 'pawl-[0-9TZ]*\.db')
+export FILE
+ctl_as root put /shop/k later
+check "a restore over the old volumes is refused" fails_with "no volume claims" restore
+step "the cluster is removed" follow_the_document "Remove a cluster"
+step "the backup is restored" restore
+step "the sync is resumed" sync backup.claim=backups
+step "the first pod is ready" eventually has_pods 1 '^pawl-0 1/1'
+step "the other voters are added" add_the_voters
+step "there are three voters after the restore" settles 3
+check "they have the data of the backup" eventually has_value v --endpoints "$(url_of pawl-2)"
+check "Helm has no release" prints_exactly "" helm list --short

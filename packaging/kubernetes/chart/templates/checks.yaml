@@ -21,7 +21,7 @@
 {{- fail "restore.file needs restore.claim or backup.claim: the volume claim that has the file" }}
 {{- end }}
 {{- if not (include "pawl.isFirstInstall" .) }}
-{{- fail "restore.file is only for `helm install`, and only if no volume claims of the release exist. To keep the data, add --set restore.file= to the command. To replace it, see \"Start from a backup\" in docs/kubernetes.md" }}
+{{- fail "restore.file is only for `helm install`, and only if no volume claims of the release exist. To keep the data, add --set restore.file= to the command. To replace it, see \"Start from a backup\" or \"Restore with GitOps\" in docs/kubernetes.md" }}
 {{- end }}
 {{- end }}
 
