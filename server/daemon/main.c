@@ -117,6 +117,7 @@ struct pawld {
     mode_t socket_mode;
     struct event *interrupt, *terminate;
     bool holds_clients; /* clients must wait: see splitbrain_is_waiting() */
+    bool has_logged_ready;
     bool stopping;
     uint64_t stop_requested_ms; /* when the first signal came; 0: not yet */
     bool transfers_leadership;  /* the signal has started a transfer */
@@ -717,6 +718,26 @@ static void report_to_manager(struct pawld *p)
     }
 }
 
+/* Scripts for etcd wait for this line, and then send requests without retries.
+ * So, as in etcd, it requires a leader, and this member's client URLs in the
+ * member list. */
+static void log_when_ready(struct pawld *p)
+{
+    const struct service *s = p->daemon->service;
+    const struct member *self;
+
+    if (p->has_logged_ready || p->holds_clients || p->stopping) {
+        return;
+    }
+    self = service_own_member(s);
+    if (self != NULL && self->n_client_urls > 0 &&
+        raft_leader(node_raft(s->node)) != 0 && !service_is_joining(s) &&
+        service_check_local(s) == ST_OK) {
+        log_line(LOG_INFO, "ready to serve client requests");
+        p->has_logged_ready = true;
+    }
+}
+
 static void on_tick(void *context)
 {
     struct pawld *p = context;
@@ -734,6 +755,7 @@ static void on_tick(void *context)
     addressfile_update(p->addresses, p->daemon->statethread);
     report_connections(p);
     report_to_manager(p);
+    log_when_ready(p);
     ram_warn_if_low(p->options.ram_bytes);
 }
 

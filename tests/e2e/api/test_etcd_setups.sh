@@ -22,6 +22,24 @@ done < <(etcdctl --help | sed -nE '/^COMMANDS/,/^OPTIONS/s/^\t([a-z -]+)\t.*/\1/
 check "help" exits_with 0 'usage: pawlctl compaction' pawlctl hel compact
 check "etcdctl has listed its commands" test "$n_commands" -gt 40
 
+# ---- the log line that scripts wait for -----------------------------------------
+ready='ready to serve client requests'
+cluster_start "$dir" pawld n1 n2
+use_endpoints n1
+require "a new member logs that it is ready" until_true logged n1 "$ready"
+check "it is listed by then" prints "$(endpoint n1)" ctl member list
+check "it serves a write" quietly ctl put k v
+member_stop "$dir" n2
+member_stop "$dir" n1
+rm n1.log
+member_restart "$dir" n1
+until_true logged n1 'no quorum'
+check "a member without a quorum does not log the line" prints_no_line "$ready" cat n1.log
+member_restart "$dir" n2
+check "it does when the quorum is back" until_true logged n1 "$ready"
+quietly ctl put k v
+check_equal "it logs the line once" 1 "$(grep -c "$ready" n1.log)"
+
 # ---- a Unix socket as the peer URL ----------------------------------------------
 for name in one two; do
     server_start $name pawld --data-dir "$dir/$name.data" --listen-peer-urls unix://peer.sock:0 \
