@@ -129,6 +129,7 @@ static int discover_endpoints(struct ctl *ctl)
 
     o.discovery_srv = ctl->options.discovery_srv;
     o.discovery_srv_name = ctl->options.discovery_srv_name;
+    o.tls = o.tls || !ctl->options.insecure_discovery;
     ctl->pawl = pawl_open(&o, error);
     if (ctl->pawl == NULL) {
         ctl_error(ctl, "%s", error);

@@ -229,7 +229,7 @@ static const struct ctl_flag global_flags[] = {
     {"endpoints", "LIST", &a_text, CTL_FLAG(endpoints),
      .help = "host:port or unix://path,... (127.0.0.1:2379)"},
     {"discovery-srv", "DOMAIN", &a_text, CTL_FLAG(discovery_srv),
-     .help = "take the endpoints from its SRV records"},
+     .help = "take the endpoints from its SRV records", .letter = 'd'},
     {"discovery-srv-name", "NAME", &a_text, CTL_FLAG(discovery_srv_name),
      .help = "suffix of the service name of these records"},
     {"command-timeout", "TIME", &a_timeout, CTL_FLAG(command_timeout_ms),
@@ -257,12 +257,26 @@ static const struct ctl_flag global_flags[] = {
      .letter = 'h'},
 };
 
+/* These global flags exist only for scripts that were written for etcdctl, so
+ * the help and the completion leave them out. Most tune its gRPC library. */
+static const struct ctl_flag etcdctl_flags[] = {
+    {"debug", NULL, &a_switch, .offset = CTL_FLAG(ignored_switch)},
+    {"keepalive-time", "TIME", &a_wait, .offset = CTL_FLAG(ignored_number)},
+    {"keepalive-timeout", "TIME", &a_wait, .offset = CTL_FLAG(ignored_number)},
+    {"max-request-bytes", "N", &a_number, .offset = CTL_FLAG(ignored_number)},
+    {"max-recv-bytes", "N", &a_number, .offset = CTL_FLAG(ignored_number)},
+    {"insecure-discovery", NULL, &a_switch,
+     .offset = CTL_FLAG(insecure_discovery)},
+};
+
 /* Each verb accepts only the flags of this table that its row lists. */
 static const struct ctl_flag verb_flags[] = {
     {"prefix", NULL, &a_switch, CTL_FLAG(prefix),
      .help = "all keys that begin with KEY"},
     {"from-key", NULL, &a_switch, CTL_FLAG(from_key),
      .help = "KEY and all keys after it"},
+    {"range", NULL, &a_switch, CTL_FLAG(ignored_switch),
+     .help = "has no effect; etcdctl expects it with END"},
     {"count-only", NULL, &a_switch, CTL_FLAG(count_only),
      .help = "print how many keys there are"},
     {"keys-only", NULL, &a_switch, CTL_FLAG(keys_only),
@@ -383,7 +397,9 @@ static const struct ctl_flag verb_flags[] = {
      .help = "print the permissions of the roles"},
 };
 
-#define N_FLAGS (ARRAY_LENGTH(global_flags) + ARRAY_LENGTH(verb_flags))
+#define N_FLAGS                                                                \
+    (ARRAY_LENGTH(global_flags) + ARRAY_LENGTH(etcdctl_flags) +                \
+     ARRAY_LENGTH(verb_flags))
 
 /* Fills flags, which has room for N_FLAGS, with the flags that a command
  * accepts. Returns their number. */
@@ -472,6 +488,7 @@ void ctl_options_init(struct ctl_options *o)
     *o = (struct ctl_options){
         .command_timeout_ms = 5000,
         .dial_timeout_ms = CTL_DIAL_TIMEOUT_MS,
+        .insecure_discovery = true,
         .wait_ms = -1,
         .ask = true,
     };
@@ -593,6 +610,9 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
     char *end = stpcpy(letters, list == NULL ? "+:" : ":");
     int got;
 
+    for (size_t i = 0; is_global && i < ARRAY_LENGTH(etcdctl_flags); i++) {
+        flags[n++] = &etcdctl_flags[i];
+    }
     for (size_t i = 0; i < n; i++) {
         const struct ctl_flag *f = flags[i];
 

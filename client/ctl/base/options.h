@@ -38,10 +38,12 @@ struct ctl_options {
     uint64_t command_timeout_ms;
     uint64_t dial_timeout_ms;
     const char *cacert, *cert, *key; /* files; NULL: none */
-    bool skip_verify, insecure_transport;
+    bool skip_verify, insecure_transport, insecure_discovery;
     enum ctl_format format;
     bool hex;
     bool help;
+    bool ignored_switch; /* for etcdctl's flags that have no effect */
+    int64_t ignored_number;
     /* get, put, del */
     bool prefix, from_key, count_only, keys_only, print_value_only, prev_kv;
     bool ignore_value, ignore_lease;

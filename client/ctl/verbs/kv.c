@@ -287,7 +287,7 @@ const struct ctl_verb ctl_kv_verbs[] = {
      "With END, all keys from KEY up to, but not including, END.\n", .min = 1,
      .max = 2, .expected = CTL_RANGE_EXPECTED, .prepare = prepare_del,
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(prev_kv),
-               CTL_FENCE_FLAGS},
+               CTL_FLAG(ignored_switch), CTL_FENCE_FLAGS},
      .run = run_del},
     {0},
 };

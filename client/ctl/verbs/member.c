@@ -28,10 +28,18 @@ static int check_urls(struct ctl *ctl)
 
 /* ---- the flags for starting the new member ------------------------------- */
 
-static void print_urls(FILE *out, const char *variable,
+/* Was this program started through a link with etcdctl's name? */
+static bool runs_as_etcdctl(const struct ctl *ctl)
+{
+    const char *slash = strrchr(ctl->argv[0], '/');
+
+    return strcmp(slash != NULL ? slash + 1 : ctl->argv[0], "etcdctl") == 0;
+}
+
+static void print_urls(FILE *out, const char *prefix, const char *variable,
                        const Etcdserverpb__Member *m)
 {
-    fprintf(out, "%s=\"", variable);
+    fprintf(out, "%s_%s=\"", prefix, variable);
     for (size_t i = 0; i < m->n_peerurls; i++) {
         fprintf(out, "%s%s", i > 0 ? "," : "", m->peerurls[i]);
     }
@@ -40,14 +48,17 @@ static void print_urls(FILE *out, const char *variable,
 
 /* Prints the variables that start the new member, in the same form as etcdctl,
  * so that a shell can source them. */
-static void print_environment(FILE *out, const char *name,
+static void print_environment(const struct ctl *ctl, const char *name,
                               const Etcdserverpb__Member *added,
                               struct ctl_field members)
 {
+    const char *prefix = runs_as_etcdctl(ctl) ? "ETCD" : "PAWL";
     Etcdserverpb__Member *const *all = members.items;
     const char *comma = "";
+    FILE *out = ctl->out;
 
-    fprintf(out, "\nPAWL_NAME=\"%s\"\nPAWL_INITIAL_CLUSTER=\"", name);
+    fprintf(out, "\n%s_NAME=\"%s\"\n", prefix, name);
+    fprintf(out, "%s_INITIAL_CLUSTER=\"", prefix);
     for (size_t i = 0; i < members.n; i++) {
         for (size_t j = 0; j < all[i]->n_peerurls; j++, comma = ",") {
             fprintf(out, "%s%s=%s", comma,
@@ -56,11 +67,13 @@ static void print_environment(FILE *out, const char *name,
         }
     }
     fputs("\"\n", out);
-    print_urls(out, "PAWL_INITIAL_ADVERTISE_PEER_URLS", added);
-    /* etcdctl does not print this variable. Without it the member would start,
-     * but listen on the default URL, to which no other member connects. */
-    print_urls(out, "PAWL_LISTEN_PEER_URLS", added);
-    fprintf(out, "PAWL_INITIAL_CLUSTER_STATE=\"existing\"\n");
+    print_urls(out, prefix, "INITIAL_ADVERTISE_PEER_URLS", added);
+    /* Without this variable, the member would listen on the default URL, to
+     * which no other member connects. A script for etcdctl sets it itself. */
+    if (!runs_as_etcdctl(ctl)) {
+        print_urls(out, prefix, "LISTEN_PEER_URLS", added);
+    }
+    fprintf(out, "%s_INITIAL_CLUSTER_STATE=\"existing\"\n", prefix);
 }
 
 /* ---- the verbs ----------------------------------------------------------- */
@@ -89,8 +102,7 @@ static int change(struct ctl *ctl, const char *method, const void *request,
                 added != NULL ? added->id : (uint64_t)ctl->number, what,
                 header->cluster_id);
         if (name != NULL && added != NULL) {
-            print_environment(ctl->out, name, added,
-                              ctl_field_of(r, "members"));
+            print_environment(ctl, name, added, ctl_field_of(r, "members"));
         }
     }
     pawl_free(r);

@@ -40,6 +40,30 @@ check "it does when the quorum is back" until_true logged n1 "$ready"
 quietly ctl put k v
 check_equal "it logs the line once" 1 "$(grep -c "$ready" n1.log)"
 
+# ---- pawlctl in place of etcdctl ------------------------------------------------
+ln -s "$build/pawlctl" etcdctl
+# The help of etcdctl has each flag with its default, as --name=VALUE or --name[=VALUE].
+mapfile -t flags < <(etcdctl --help | sed -n '/^OPTIONS/,$p' | grep -oE ' --[a-z-]+\[?=\S+' |
+    tr -d ' []"' | grep -vE '^--(endpoints|help)=|=$')
+check "etcdctl has listed its global flags" test "${#flags[@]}" -ge 10
+for flag in "${flags[@]}" --debug --max-{request,recv}-bytes=10485760; do
+    check "$flag is accepted before and after the command" \
+        prints_exactly v ./etcdctl "$flag" get k --print-value-only "$flag" --command-timeout 100s
+done
+check "del accepts --range" prints_exactly 1 ./etcdctl --command-timeout 100s del --range k l
+check "-d is --discovery-srv" fails_with "either --discovery-srv" ./etcdctl -d a.test --endpoints a:1 get k
+
+mapfile -t ports < <(free_ports 2)
+peer=http://127.0.0.1:${ports[0]}
+./etcdctl --command-timeout 100s member add n3 --peer-urls "$peer" | grep '=' >n3.env
+check_equal "member add prints the variables of etcdctl" \
+    "$(printf 'ETCD_%s\n' NAME INITIAL_CLUSTER INITIAL_ADVERTISE_PEER_URLS INITIAL_CLUSTER_STATE)" \
+    "$(cut -d= -f1 n3.env)"
+server_start n3 bash -ac ". $dir/n3.env; exec pawld --data-dir $dir/n3.data \
+    --listen-peer-urls $peer --listen-client-urls http://127.0.0.1:${ports[1]}"
+require "they start the new member" until_true logged n3 "$ready"
+check "it is a voter by then" prints_line 'n3, .*, false' at "127.0.0.1:${ports[1]}" ctl member list
+
 # ---- a Unix socket as the peer URL ----------------------------------------------
 for name in one two; do
     server_start $name pawld --data-dir "$dir/$name.data" --listen-peer-urls unix://peer.sock:0 \

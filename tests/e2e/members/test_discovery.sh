@@ -62,6 +62,8 @@ check "the members found one cluster, and publish their names" until_true all_ar
 check "a client finds them" discover put k v
 check "a client with TLS uses no record without" fails_with "no SRV record _etcd-client-ssl-a" \
     discover --insecure-transport=false get k
+check "etcdctl's --insecure-discovery=false has the same effect" \
+    fails_with "no SRV record _etcd-client-ssl-a" discover --insecure-discovery=false get k
 check "a server with TLS must be in the domain" fails_with "outside of forged.test" \
     pawlctl --discovery-srv forged.test get k
 
