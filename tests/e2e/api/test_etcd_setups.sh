@@ -89,6 +89,11 @@ until_true logged own 'started: member'
 check "the log names the address" logged own 'listen-peer-urls: own.test.* loopback address 127.0.1.1'
 check "localhost and 127.0.0.1 get no such warning" \
     prints_no_line 'listen-(client|metrics)-urls: .* loopback address' cat own.log
+check "unlike in etcd, a name and its address are different peer URLs" \
+    exits_with 1 'differ from --initial-advertise-peer-urls*must be the same' \
+    timeout 120 pawld --data-dir named.data --listen-client-urls unix://named.sock:0 \
+    --listen-peer-urls http://127.0.0.1:0 --initial-advertise-peer-urls http://127.0.0.1:2380 \
+    --initial-cluster default=http://localhost:2380
 
 # ---- a volume of another user ---------------------------------------------------
 as_user=()
