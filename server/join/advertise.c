@@ -145,7 +145,9 @@ void advertise_check(struct advertise *a, struct node *n,
         log_line(LOG_WARN,
                  "the cluster lists this member with the peer URL %s, but its "
                  "flags have %s; if it has moved, run 'pawlctl member update "
-                 "%" PRIx64 " --peer-urls=%s'; if not, check --data-dir",
+                 "%" PRIx64 " --peer-urls=%s', which needs a quorum; "
+                 "without one, see docs/members.md, \"If the addresses have "
+                 "already changed\". If it has not moved, check --data-dir",
                  listed->peer_urls[0], o->initial_advertise_peer_urls, self->id,
                  o->initial_advertise_peer_urls);
     }
