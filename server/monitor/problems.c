@@ -467,7 +467,8 @@ static void check_ports(struct checkup *c)
             TEXT("The peer port of %s needs no secret", any_peer),
             "Members check each other's keys, but a stranger at the address of "
             "a stopped member could join. --cluster-secret-file prevents "
-            "that.");
+            "that. All members must restart together to add it: see "
+            "docs/tls.md.");
     }
 }
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # test_guides.sh - follows the guides in the order of a reader, with the commands that it
 # reads from them, on a cluster with TLS and users. One reader begins with install.md, and
-# another one with an etcd and migrating.md. Both go on with monitoring.md; the second one
-# also renews the certificates and restores a backup.
+# another one with an etcd and migrating.md. Both go on with monitoring.md. The first one
+# adds and changes the cluster secret; the second one renews the certificates and restores a backup.
 #
 # A machine is a network namespace with its own /etc, /var/lib and /var/backups. So the
 # addresses, ports, paths and users are those of the guides. machine/tools stands in for
@@ -208,6 +208,29 @@ use_and_monitor() {
     step "the reason is a missing permission" grep -q 'permission denied' "$dir/output"
 }
 
+doctor_prints() { as_root 'pawlctl doctor || true' && grep -q "$1" "$dir/output"; }
+
+follow_the_guide_to_secrets() {
+    as_root "$(block tls 'The first certificates 2'; block tls 'Add or change the cluster secret')"
+}
+
+add_and_change_the_secret() {
+    local n
+    for n in "${members[@]}"; do
+        on "$n" 'sed -i /SECRET/d /etc/pawl/pawld.env; rm /etc/pawl/cluster-secret; systemctl restart pawld'
+    done
+    step "doctor recommends a secret, and names the guide" until_true doctor_prints 'restart together.*tls.md'
+    step "a secret is added" follow_the_guide_to_secrets
+    step "doctor no longer recommends one" as_root 'pawlctl doctor | (! grep "needs no secret")'
+
+    on 1 'cp /etc/pawl/cluster-secret old-secret'
+    step "the secret is changed" follow_the_guide_to_secrets
+    step "the data is still there" root_reads app/result 42
+    on 1 'systemctl stop pawld; rm $HOME-pawld.log; cat old-secret >/etc/pawl/cluster-secret; systemctl start pawld'
+    step "a member with the old secret is rejected" \
+        until_true grep -q 'the cluster secret differs' "$dir/10.0.0.1-pawld.log"
+}
+
 # After a move, the members have the port 12380.
 renew_and_restore() {
     local n
@@ -236,6 +259,7 @@ reader=install.md
 boot_all
 begin_with_nothing
 use_and_monitor
+add_and_change_the_secret
 clean_up
 rm -r "$dir"/10.0.0.*
 

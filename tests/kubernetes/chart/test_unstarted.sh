@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # test_unstarted.sh - mistakes keep a new cluster from starting, and the guide mends each.
+# Then the cluster secret is changed, which also replaces all pods at once.
 . tests/kubernetes/chart/release.bash
 
 step "an install fails if the storage class does not exist" \
@@ -18,3 +19,13 @@ check "the cluster takes a write" ctl_as root put k v
 ids=$(pod_ids)
 step "the override is ended" upgrade --wait --set updateStrategy=
 check "that has replaced no pod" has_same_pods "$ids"
+
+secret() { k get secret pawl-cluster -o 'jsonpath={.data.secret}'; }
+has_only_new_pods() { ! pod_ids | grep -qF "$(cut -d' ' -f1 <<<"$ids")"; }
+
+old_secret=$(secret)
+step "the cluster secret is changed" follow_the_document "Change the cluster secret"
+check "it is another one" [ "$(secret)" != "$old_secret" ]
+step "all pods are replaced" eventually has_only_new_pods
+step "they are a cluster again" settles 3
+check "it has its data" prints_exactly v ctl_as root get k --print-value-only
