@@ -289,7 +289,7 @@ fail_reads() { poke "$1.disk" 40 QQ "$(stat -c %i "$2")" "$3"; }     # NAME FILE
 lock_state() {
     mkfifo "$dir/$1.sql"
     sqlite3 -cmd '.timeout 120000' -cmd "${2:-BEGIN IMMEDIATE}" -cmd ".system touch $dir/$1.locked" \
-        "$dir/$1.data/state.db" <>"$dir/$1.sql" &
+        "$dir/$1.data/member/state.db" <>"$dir/$1.sql" &
     state_lockers+=($!)
     until_true test -e "$dir/$1.locked"
 }

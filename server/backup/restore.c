@@ -39,8 +39,9 @@ static void begin(const char *data_dir, const char *draft)
 {
     static const char *const ends[] = {"-wal", "-shm", "-journal"};
     /* The marker for etcd may stay: a restore is the answer to lost data. */
-    static const char *const before[] = {RESTORE_DRAFT ".new", "member", NULL};
-    static const char *const begun[] = {RESTORE_DRAFT "*", "member", NULL};
+    static const char *const before[] = {RESTORE_DRAFT ".new", ETCD_MARKER,
+                                         NULL};
+    static const char *const begun[] = {RESTORE_DRAFT "*", ETCD_MARKER, NULL};
     char *why =
         claim_check_unused(data_dir, files_exist(draft) ? begun : before);
     int error;
@@ -75,19 +76,19 @@ static void put_in_place(const char *draft, const char *path)
 
 void restore_backup(const struct options *o)
 {
-    char *state_path = mem_printf("%s/state.db", o->data_dir);
-    char *draft = mem_printf("%s/" RESTORE_DRAFT, o->data_dir);
+    char *state_path = mem_printf("%s/state.db", o->member_dir);
+    char *draft = mem_printf("%s/" RESTORE_DRAFT, o->member_dir);
     struct founding_note note = {.step = FOUNDING_FIRST_START,
                                  .keeps_revisions = o->keeps_revisions};
     struct rebuilt state;
     char *error;
 
-    begin(o->data_dir, draft);
+    begin(o->member_dir, draft);
     state = rebuild_state(o, draft);
     note.revision = state.revision;
     note.backup_hash = state.digest | 1;
     adopt(draft, o);
-    error = notes_write_founding(o->data_dir, note);
+    error = notes_write_founding(o->member_dir, note);
     if (error != NULL) {
         log_die("restore: %s", error);
     }

@@ -9,7 +9,7 @@
 #include "server/options/options.h"
 #include "server/state/members.h"
 
-/* Restore into --data-dir. The directory must exist and be locked, and it must
+/* Restore into o->member_dir. The directory must exist and be locked, and must
  * be unused or contain an unfinished restore. A failure ends the process, and
  * no member starts in the directory afterwards. */
 void restore_backup(const struct options *o);

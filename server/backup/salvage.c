@@ -23,6 +23,7 @@
 #include "server/backup/draft.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
+#include "server/options/options.h"
 #include "server/recovery/claim.h"
 
 /* A state file, with some of the frames of its WAL. */
@@ -155,7 +156,27 @@ static void add_directory(struct salvage *s, const char *directory)
     close(lock);
 }
 
-/* path is a data directory, or one state file in it. */
+/* Returns the member directory of a data directory. Any other directory, such
+ * as a copy of a member directory, is returned itself. */
+static const char *find_databases(struct salvage *s, const char *directory)
+{
+    static const char *const names[] = {"raft.db*", "state.db*", NULL};
+    static const char *const none[] = {NULL};
+    char *member_dir = options_member_dir(directory), *name;
+    int error = files_find(member_dir, names, none, &name);
+
+    if (error != 0) {
+        log_die("salvage: cannot read %s: %s", member_dir, strerror(error));
+    }
+    if (name != NULL) {
+        directory = arena_printf(&s->arena, "%s", member_dir);
+    }
+    free(name);
+    free(member_dir);
+    return directory;
+}
+
+/* path is a directory, or one state file in it. */
 static void add_source(struct salvage *s, const char *path)
 {
     static const char *const names[] = {"state.db", "state.db.damaged-*[0-9]",
@@ -164,6 +185,7 @@ static void add_source(struct salvage *s, const char *path)
     int error = stat(path, &st) == 0 ? 0 : errno;
 
     if (error == 0 && S_ISDIR(st.st_mode)) {
+        path = find_databases(s, path);
         add_directory(s, path);
         error = files_each(path, names, add_state, s);
     } else if (error == 0) {

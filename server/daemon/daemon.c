@@ -68,7 +68,7 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
     fit_to_disk(&c->node, s->space);
     c->node.compact_keep_ms = o->compact_keep_ms;
     c->node.compact_keep_revisions = o->compact_keep_revisions;
-    c->snapshots.data_dir = o->data_dir;
+    c->snapshots.data_dir = o->member_dir;
     c->snapshots.cluster_id = o->cluster_id;
     c->snapshots.self = o->member_id;
     c->snapshots.window_bytes = c->bounds.snapshot_window;
@@ -272,7 +272,7 @@ static void env_level_reached(void *context, unsigned level)
     const struct daemon *d = context;
     struct level_note *note = mem_alloc(1, sizeof(*note));
 
-    *note = (struct level_note){d->start->config.options->data_dir, level};
+    *note = (struct level_note){d->start->config.options->member_dir, level};
     statethread_call(d->statethread, write_level_note, free, note);
 }
 

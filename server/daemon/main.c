@@ -21,6 +21,7 @@
 #include "server/audit/audit.h"
 #include "server/backup/restore.h"
 #include "server/base/deadline.h"
+#include "server/base/files.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
@@ -456,7 +457,7 @@ static void exit_removed(void)
     exit(EXIT_REMOVED);
 }
 
-static void log_split_brain(const char *data_dir)
+static void log_split_brain(const char *member_dir)
 {
     log_line(LOG_ERROR,
              "this member has stopped to prevent a split brain: its data "
@@ -466,7 +467,7 @@ static void log_split_brain(const char *data_dir)
              "in --initial-cluster. To continue with this data instead, stop "
              "them and run 'rm %s/rejected'. See docs/members.md, \"Split "
              "brain\"",
-             data_dir, data_dir);
+             member_dir, member_dir);
 }
 
 /* This timer only wakes the loop, so that start_step() is called. */
@@ -504,7 +505,7 @@ static void exit_unstarted(struct pawld *p, enum start_status status)
         exit_removed();
     }
     if (status == START_REJECTED) {
-        log_split_brain(p->options.data_dir);
+        log_split_brain(p->options.member_dir);
         exit(EXIT_OTHER_DATA);
     }
     if (status == START_FAILED) {
@@ -533,13 +534,13 @@ static void start(struct pawld *p)
     status = wait_for_members(p);
     if (status == START_IDENTIFIED) {
         p->addresses =
-            addressfile_new(p->options.data_dir, rpc_loop_dns_cache(p->loop));
+            addressfile_new(p->options.member_dir, rpc_loop_dns_cache(p->loop));
         status = wait_for_members(p);
     }
     if (status != START_READY) {
         exit_unstarted(p, status);
     }
-    claim_mark(p->options.data_dir);
+    claim_mark(p->options.member_dir);
 }
 
 /* The process ends at once, so that it serves no request and gives no vote with
@@ -652,7 +653,7 @@ static int report_refusal(const struct pawld *p, enum peers_refusal why)
                  p->options.data_dir);
         break;
     case PEERS_SPLIT_BRAIN:
-        log_split_brain(p->options.data_dir);
+        log_split_brain(p->options.member_dir);
         break;
     case PEERS_RUNS_TWICE:
         log_line(LOG_ERROR,
@@ -937,17 +938,20 @@ static void configure_sqlite(void)
 static int restore(struct options *o)
 {
     int lock; /* the lock is held until the process ends */
-    char *error = claim_lock(o->data_dir, true, &lock);
+    char *error = claim_check_data_dir(o->data_dir, o->member_dir);
 
     if (error == NULL) {
-        error = claim_check_writable(o->data_dir, lock);
+        error = claim_lock(o->member_dir, true, &lock);
+    }
+    if (error == NULL) {
+        error = claim_check_writable(o->member_dir, lock);
     }
     if (error != NULL) {
         log_die("%s", error);
     }
     configure_sqlite();
     restore_backup(o);
-    claim_mark(o->data_dir);
+    claim_mark(o->member_dir);
     options_release(o);
     return 0;
 }
@@ -956,10 +960,20 @@ static int restore(struct options *o)
 static int request_init(struct options *o)
 {
     static const char *const of_waiting_member[] = {"peerkey*", NULL};
-    char *error = claim_check_unused(o->data_dir, of_waiting_member);
+    char *error = claim_check_data_dir(o->data_dir, o->member_dir);
 
+    /* With a mistyped path, no member would ever see the request. */
+    if (!files_exist(o->data_dir)) {
+        log_die("--init: there is no data directory %s", o->data_dir);
+    }
     if (error == NULL) {
-        error = notes_write_init(o->data_dir);
+        error = claim_check_unused(o->member_dir, of_waiting_member);
+    }
+    if (error == NULL) {
+        error = claim_create(o->member_dir);
+    }
+    if (error == NULL) {
+        error = notes_write_init(o->member_dir);
     }
     if (error != NULL) {
         log_die("--init: %s", error);

@@ -188,10 +188,10 @@ bool peertls_init(struct peertls *p, const struct options *o, char **error)
     int failed;
 
     *p = (struct peertls){0};
-    failed = peer_key_load(&p->key, o->data_dir);
+    failed = peer_key_load(&p->key, o->member_dir);
     if (failed != 0) {
         *error = mem_printf("cannot read this member's key in %s: %s",
-                            o->data_dir, strerror(failed));
+                            o->member_dir, strerror(failed));
         return false;
     }
     if (has_certificates ? !use_certificates(p, o, error)

@@ -96,7 +96,7 @@ void start_note_removal(struct start *s)
 
 static bool lock_dir(struct start *s, bool create)
 {
-    const char *path = s->config.options->data_dir;
+    const char *path = s->config.options->member_dir;
 
     return succeeds(s, claim_lock(path, create, &s->dir_fd)) &&
            succeeds(s, claim_check_writable(path, s->dir_fd));
@@ -114,14 +114,14 @@ static bool was_restored(const struct start *s)
 static bool look(struct start *s)
 {
     datadir_release(&s->dir);
-    return datadir_look(&s->dir, s->config.options->data_dir, NULL) ==
+    return datadir_look(&s->dir, s->config.options->member_dir, NULL) ==
                DATADIR_OK ||
            succeeds(s, mem_strdup(s->dir.error));
 }
 
 static bool save_key(struct start *s)
 {
-    const char *data_dir = s->config.options->data_dir;
+    const char *data_dir = s->config.options->member_dir;
     int error = peer_key_save(s->config.key, data_dir);
 
     return error == 0 ||
@@ -228,7 +228,7 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
 {
     const struct options *o = s->config.options;
     const struct members *founders = &s->restored.founders;
-    char *error = restored_read(&s->restored, o->data_dir);
+    char *error = restored_read(&s->restored, o->member_dir);
 
     if (error != NULL) {
         return error;
@@ -261,7 +261,7 @@ static bool is_bootstrap_requested(const struct start *s)
     const struct options *o = s->config.options;
     bool has_state_new = !o->join_existing && !o->waits_for_init;
 
-    return has_state_new || was_restored(s) || notes_have_init(o->data_dir);
+    return has_state_new || was_restored(s) || notes_have_init(o->member_dir);
 }
 
 static enum start_status continue_asking(struct start *s)
@@ -298,8 +298,8 @@ static enum start_status begin_asking(struct start *s)
     if (!succeeds(s, was_restored(s) ? plan_from_restore(s, &c)
                                      : plan_from_flags(s, &c)) ||
         (s->dir_fd < 0 && !lock_dir(s, true)) ||
-        !succeeds(s,
-                  notes_write_founding(s->config.options->data_dir, s->note)) ||
+        !succeeds(
+            s, notes_write_founding(s->config.options->member_dir, s->note)) ||
         !save_key(s)) {
         return START_FAILED;
     }
@@ -315,22 +315,25 @@ static enum start_status inspect_directory(struct start *s)
 {
     struct options *o = s->config.options;
 
-    if (s->dir_fd < 0 && files_exist(o->data_dir) && !lock_dir(s, false)) {
+    if (!succeeds(s, claim_check_data_dir(o->data_dir, o->member_dir))) {
+        return START_FAILED;
+    }
+    if (s->dir_fd < 0 && files_exist(o->member_dir) && !lock_dir(s, false)) {
         return START_FAILED;
     }
     /*
      * The notes of earlier processes (notes.h) are checked before any step that
      * may change a file.
      */
-    if (notes_have_level(o->data_dir, s->config.release->level + 1)) {
-        (void)fail(s, DATADIR_TOO_NEW_FORMAT, o->data_dir,
+    if (notes_have_level(o->member_dir, s->config.release->level + 1)) {
+        (void)fail(s, DATADIR_TOO_NEW_FORMAT, o->member_dir,
                    s->config.release->level);
         return START_TOO_OLD;
     }
-    if (notes_have(o->data_dir, NOTE_REJECTED)) {
+    if (notes_have(o->member_dir, NOTE_REJECTED)) {
         return START_REJECTED;
     }
-    if (!succeeds(s, force_finish(o->data_dir, &s->note)) || !look(s)) {
+    if (!succeeds(s, force_finish(o->member_dir, &s->note)) || !look(s)) {
         return START_FAILED;
     }
     /* A state.db without a raft.db belongs to a member that has lost its log,
@@ -349,7 +352,7 @@ static enum start_status inspect_directory(struct start *s)
 
 static bool create_log(struct start *s)
 {
-    const char *data_dir = s->config.options->data_dir;
+    const char *data_dir = s->config.options->member_dir;
     struct raft_store_options options = {.cluster_id = s->joined.cluster_id,
                                          .member_id = s->joined.member_id};
     bool had_state = s->dir.has_state;
@@ -457,7 +460,7 @@ static bool force_new_cluster(struct start *s)
     }
     o->force = false;
     datadir_release(&s->dir);
-    return succeeds(s, force_finish(o->data_dir, &s->note)) && look(s);
+    return succeeds(s, force_finish(o->member_dir, &s->note)) && look(s);
 }
 
 /* Put the members of the newest configuration in the log into ms. */
@@ -538,7 +541,7 @@ static bool end_founding(struct start *s)
     struct options *o = s->config.options;
 
     if (s->note.step != FOUNDING_FORCED || !o->force) {
-        return succeeds(s, notes_remove_founding(o->data_dir));
+        return succeeds(s, notes_remove_founding(o->member_dir));
     }
     log_line(LOG_WARN,
              "--force-new-cluster is ignored: an earlier start has created "
@@ -557,9 +560,9 @@ static enum start_status open_directory(struct start *s)
     if (s->joined.member_id != 0 && !create_log(s)) {
         return START_FAILED;
     }
-    s->space = space_new(o->data_dir, o->disk_reserve_bytes);
-    snapshots_clean(o->data_dir, space_is_low(s->space));
-    if (!succeeds(s, notes_remove_init(o->data_dir)) || !end_founding(s) ||
+    s->space = space_new(o->member_dir, o->disk_reserve_bytes);
+    snapshots_clean(o->member_dir, space_is_low(s->space));
+    if (!succeeds(s, notes_remove_init(o->member_dir)) || !end_founding(s) ||
         !save_key(s)) {
         return START_FAILED;
     }

@@ -130,8 +130,8 @@ static void warn_of_unlisted_urls(const struct options *o)
 
 static bool has_data(const struct options *o)
 {
-    char *log = mem_printf("%s/raft.db", o->data_dir);
-    char *state = mem_printf("%s/state.db", o->data_dir);
+    char *log = mem_printf("%s/raft.db", o->member_dir);
+    char *state = mem_printf("%s/state.db", o->member_dir);
     bool exists = files_exist(log) || files_exist(state);
 
     free(log);

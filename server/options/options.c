@@ -40,7 +40,8 @@ struct flag {
 static const struct flag flags[] = {
     FLAG(name, "name", "NAME", "default", "name of this member"),
     FLAG(data_dir, "data-dir", "DIR", NULL,
-         "data directory (default NAME.pawl)"),
+         "data directory; all files are in its subdirectory member (default "
+         "NAME.pawl)"),
     FLAG(listen_client_urls, "listen-client-urls", "URLS",
          "http://127.0.0.1:2379",
          "URLs to listen on for clients: http:// or https:// with host and "
@@ -622,6 +623,7 @@ static void fill_defaults(struct options *o)
         }
     }
     set_default(&o->data_dir, mem_printf("%s.pawl", o->name));
+    o->member_dir = options_member_dir(o->data_dir);
     set_default(&o->advertise_client_urls, mem_strdup(o->listen_client_urls));
     set_default(&o->initial_advertise_peer_urls,
                 mem_strdup(o->listen_peer_urls));
@@ -801,6 +803,12 @@ void options_release(struct options *o)
     for (size_t i = 0; i < N_FLAGS; i++) {
         free(*field(o, &flags[i]));
     }
+    free(o->member_dir);
     founders_release(o);
     *o = (struct options){0};
+}
+
+char *options_member_dir(const char *data_dir)
+{
+    return mem_printf("%s/member", data_dir);
 }

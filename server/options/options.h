@@ -17,7 +17,7 @@ struct options {
      * The text of each flag, as set by the user, or the default; from malloc.
      */
     char *name;
-    char *data_dir;
+    char *data_dir; /* the files are not here, but in member_dir */
     char *listen_client_urls, *advertise_client_urls;
     char *listen_client_http_urls, *listen_metrics_urls; /* NULL, "": none */
     char *cors, *host_whitelist, *enable_grpc_gateway, *ui_write;
@@ -55,6 +55,7 @@ struct options {
     char *config_file;
 
     /* Parsed and checked. */
+    char *member_dir; /* options_member_dir() of data_dir */
     unsigned heartbeat_ms, election_ms;
     unsigned priority; /* --leader-priority */
     size_t request_bytes_max, txn_ops_max;
@@ -119,5 +120,12 @@ enum options_result { OPTIONS_RUN, OPTIONS_DONE, OPTIONS_BAD };
  */
 enum options_result options_parse(struct options *o, int argc, char **argv);
 void options_release(struct options *o);
+
+/*
+ * Returns the member directory of a data directory, from malloc. As in etcd,
+ * this subdirectory has all files of the member, so a copy of it is complete,
+ * and nothing is left of the member if it is deleted.
+ */
+char *options_member_dir(const char *data_dir);
 
 #endif

@@ -20,17 +20,22 @@
 #include "server/base/logger.h"
 #include "server/log/metadata.h"
 
-/* etcd needs a directory with this name, so it exits if it finds a file. */
-#define MARKER "member/snap"
 #define MARKER_TEXT                                                            \
     "This is a data directory of pawl. This file keeps etcd from starting "    \
     "here.\n"
 /* Installers look for this directory to learn whether a member has data. */
-#define MARKER_WAL "member/wal"
-#define ETCD_DATABASE "member/snap/db"
+#define MARKER_WAL "wal"
+#define ETCD_DATABASE "snap/db"
 #define COW_ADVICE                                                             \
     "deletes may not free a full disk: see \"File systems\" in "               \
     "docs/operating.md"
+
+/* The files that may be all that is left of a member, as shell patterns. */
+#define PAWL_FILES                                                             \
+    "raft.db*", "state.db*", (RESTORE_DRAFT "*"), (METADATA_FILE "*"),         \
+        "peerkey*", "addresses", "diverged*", "rejected*", "level-*"
+
+static const char *const none[] = {NULL};
 
 /* Returns false, and sets errno, if the directory cannot get the attribute. */
 static bool set_no_copy_on_write(int dir_fd)
@@ -121,14 +126,20 @@ char *claim_lock_to_read(const char *path, int *fd)
                           : strerror(error));
 }
 
+char *claim_create(const char *path)
+{
+    int error = files_make_directory(path);
+
+    return error != 0 ? describe_failure("create", path, error) : NULL;
+}
+
 char *claim_lock(const char *path, bool create, int *fd)
 {
-    int error = create ? files_make_directory(path) : 0;
-    char *why;
+    char *why = create ? claim_create(path) : NULL;
 
-    if (error != 0) {
+    if (why != NULL) {
         *fd = -1;
-        return describe_failure("create", path, error);
+        return why;
     }
     why = claim_lock_to_read(path, fd);
     if (why == NULL) {
@@ -145,27 +156,74 @@ char *claim_check_writable(const char *path, int fd)
     return is_denied ? describe_failure("write to", path, EACCES) : NULL;
 }
 
-static char *cannot_list(const char *path, int error)
-{
-    return mem_printf("cannot list the data directory %s: %s", path,
-                      strerror(error));
-}
-
 static char *refuse_etcd(const char *path, const char *name)
 {
     return mem_printf(
         "%s contains data of etcd (%s), which pawld does not use: to serve "
         "that data, run 'pawld --restore-from FILE --data-dir NEW' with "
-        "a snapshot of etcd or its " ETCD_DATABASE ", as docs/recovery.md "
-        "describes; to start without it, move '%s' out of the directory",
+        "a snapshot of etcd or its member/" ETCD_DATABASE ", as "
+        "docs/recovery.md describes; to start without it, move %s out of the "
+        "directory",
         path, name, name);
 }
 
-/* The subdirectory "member" counts only by its contents, because the markers of
- * pawl are there too. */
+static char *refuse_used(const char *path, const char *name)
+{
+    return mem_printf("the data directory %s is not new, it contains %s: to "
+                      "start the member whose data that is, put all of its "
+                      "files back; for a new member, use another --data-dir "
+                      "or move these files away",
+                      path, name);
+}
+
+static char *refuse_layout(const char *data_dir, const char *name)
+{
+    return mem_printf(
+        "%s contains %s, but pawld keeps its files in the subdirectory "
+        "'member' of --data-dir. If this is such a subdirectory, set "
+        "--data-dir to its parent. If a version before 1.0 wrote the files, "
+        "move all of them into %s/member",
+        data_dir, name, data_dir);
+}
+
+/* Returns the error from refuse() if the directory has an entry that matches a
+ * pattern of names, and none of allowed. */
+static char *check_absent(const char *directory, const char *const *names,
+                          const char *const *allowed,
+                          char *(*refuse)(const char *, const char *))
+{
+    char *name, *why;
+    int error = files_find(directory, names, allowed, &name);
+
+    if (error != 0) {
+        return describe_failure("list", directory, error);
+    }
+    why = name != NULL ? refuse(directory, name) : NULL;
+    free(name);
+    return why;
+}
+
+char *claim_check_data_dir(const char *data_dir, const char *path)
+{
+    static const char *const misplaced[] = {PAWL_FILES, NULL};
+    /* These names are found in the parent of a data directory, and in etcd's
+     * subdirectory "member". So --data-dir is probably wrong. */
+    static const char *const of_etcd[] = {"*.etcd", "wal", NULL};
+    static const char *const of_pawl[] = {"*.pawl", NULL};
+    char *why = check_absent(data_dir, misplaced, none, refuse_layout);
+
+    if (why != NULL || files_exist(path)) {
+        return why;
+    }
+    why = check_absent(data_dir, of_etcd, none, refuse_etcd);
+    return why != NULL ? why
+                       : check_absent(data_dir, of_pawl, none, refuse_used);
+}
+
+/* The names "snap" and "wal" prove nothing, because pawl's markers have them
+ * too. */
 char *claim_check_no_etcd(const char *path)
 {
-    static const char *const none[] = {NULL};
     static const char *const logs[] = {"*.wal", NULL};
     char *wal = mem_printf("%s/" MARKER_WAL, path);
     char *database = mem_printf("%s/" ETCD_DATABASE, path);
@@ -173,9 +231,9 @@ char *claim_check_no_etcd(const char *path)
     int error = files_find(wal, logs, none, &log);
 
     if (log != NULL || files_exist(database)) {
-        why = refuse_etcd(path, "member");
+        why = refuse_etcd(path, "snap and wal");
     } else if (error != 0) {
-        why = cannot_list(path, error);
+        why = describe_failure("list", path, error);
     }
     free(log);
     free(wal);
@@ -185,51 +243,25 @@ char *claim_check_no_etcd(const char *path)
 
 char *claim_check_unused(const char *path, const char *const *allowed)
 {
-    /* These names are found in the parent of a data directory of etcd, and in
-     * its subdirectory "member". So --data-dir is probably wrong. */
-    static const char *const of_etcd[] = {"*.etcd", "wal", NULL};
-    static const char *const of_pawl[] = {
-        "raft.db*", "state.db*", (RESTORE_DRAFT "*"), (METADATA_FILE "*"),
-        "peerkey*", "addresses", "diverged*",         "rejected*",
-        "snapshot", "*.pawl",    "level-*",           "member",
-        NULL};
-    char *name, *why = claim_check_no_etcd(path);
-    int error;
+    static const char *const used[] = {PAWL_FILES, "snapshot", ETCD_MARKER,
+                                       NULL};
+    char *why = claim_check_no_etcd(path);
 
-    if (why != NULL) {
-        return why;
-    }
-    error = files_find(path, of_etcd, allowed, &name);
-    if (name != NULL) {
-        why = refuse_etcd(path, name);
-    } else if (error == 0) {
-        error = files_find(path, of_pawl, allowed, &name);
-    }
-    if (error != 0) {
-        why = cannot_list(path, error);
-    } else if (why == NULL && name != NULL) {
-        why = mem_printf("the data directory %s is not new, it contains %s: to "
-                         "start the member whose data that is, put all of its "
-                         "files back; for a new member, use another --data-dir "
-                         "or move these files away",
-                         path, name);
-    }
-    free(name);
-    return why;
+    return why != NULL ? why : check_absent(path, used, allowed, refuse_used);
 }
 
 void claim_mark(const char *path)
 {
-    char *marker = mem_printf("%s/" MARKER, path);
+    char *marker = mem_printf("%s/" ETCD_MARKER, path);
     char *wal = mem_printf("%s/" MARKER_WAL, path);
-    int error = files_exist(marker) ? 0 : files_make_directory(wal);
+    int error = files_make_directory(wal);
 
     if (error == 0 && !files_exist(marker)) {
         error = files_replace(marker, MARKER_TEXT, strlen(MARKER_TEXT));
     }
     if (error != 0) {
-        log_line(LOG_WARN, "cannot write the marker for etcd in %s/member: %s",
-                 path, strerror(error));
+        log_line(LOG_WARN, "cannot write the marker for etcd in %s: %s", path,
+                 strerror(error));
     }
     free(marker);
     free(wal);

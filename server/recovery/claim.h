@@ -2,6 +2,9 @@
  * claim.h - makes sure that a directory has only one user: not two processes,
  * not an old and a new member, and not pawl and etcd.
  *
+ * path is a member directory: the subdirectory "member" of --data-dir, which
+ * has all files of a member.
+ *
  * Functions that return text return NULL, or an error from malloc.
  */
 #ifndef PAWL_CLAIM_H
@@ -16,6 +19,17 @@
  */
 #define RESTORE_DRAFT "restoring.db"
 
+/* etcd needs a directory with this name, so it exits if it finds a file. */
+#define ETCD_MARKER "snap"
+
+/*
+ * Check that data_dir, the parent of the member directory, has no data in a
+ * place where pawld would miss it. Call this before path is created.
+ */
+char *claim_check_data_dir(const char *data_dir, const char *path);
+
+/* Create the directory and its parents, unless they exist. */
+char *claim_create(const char *path);
 /*
  * Lock the directory. This must happen before any file in it is read or
  * written, because SQLite creates or removes some files before it takes its own
@@ -31,7 +45,7 @@ char *claim_lock_to_read(const char *path, int *fd);
 char *claim_check_writable(const char *path, int fd);
 
 /*
- * Check that path/member has no data of etcd. Beside the files of a member,
+ * Check that path has no data of etcd. Beside the files of a member,
  * such data means that somebody has restored it, and expects the member to
  * serve it.
  */

@@ -185,7 +185,7 @@ disk_without_a_reserve_fills() {
     must each has_all_values
 }
 
-wal_is_small() { [ "$(stat -c %s "$dir/n1.data/state.db-wal")" -lt 20000000 ]; }
+wal_is_small() { [ "$(stat -c %s "$dir/n1.data/member/state.db-wal")" -lt 20000000 ]; }
 
 reader_makes_the_wal_fill_the_disk() {
     [ "$n_members" = 1 ] || head -c 130M /dev/zero >"$dir/n1.data/ballast"
@@ -274,7 +274,7 @@ btrfs_snapshot_holds_the_reserve() {
 }
 
 btrfs_files_were_copied() {
-    local data=$dir/n1.data
+    local data=$dir/n1.data/member
     must test "$(lsattr -l "$data"/{raft,state}.db{,-wal} | grep -c No_COW)" = 4
     must crash n1
     chattr -C "$data" && cp --reflink=never "$data"/{state.db,copy} && mv "$data"/{copy,state.db}
@@ -282,7 +282,7 @@ btrfs_files_were_copied() {
     must has_all_values n1
     must log_has 'state.db uses copy-on-write' n1
     must crash n1
-    must bash -ec "$(sed -n "/^cd .var.lib.pawl && chattr/,/^sync/{s,/var/lib/pawl,$data,;p}" docs/operating.md)"
+    must bash -ec "$(sed -n "/^cd .var.lib.pawl.member && chattr/,/^sync/{s,/var/lib/pawl/member,$data,;p}" docs/operating.md)"
     must start n1
     must has_all_values n1
     must fails log_has copy-on-write n1

@@ -225,14 +225,14 @@ check "etcd.service works with the path of pawld" on n3 '
     systemctl start etcd
     pawlctl --endpoints localhost:2479 --command-timeout 1m put a b
     pawlctl --endpoints localhost:2479 member list | grep " n3,"
-    test -e /var/lib/etcd/default/raft.db'
+    test -e /var/lib/etcd/default/member/raft.db'
 
 # ---- purge ----------------------------------------------------------------------
 check "purge" on n1 "$(guide install.md Remove)"
 check "it stops and removes the service" on n1 '
     [ -z "$(find /etc/systemd /usr/bin /etc/pawl -name "pawl?*")" ]
     ! systemctl is-active pawld pawl-backup.timer'
-check "it keeps the data" on n1 'ls /var/lib/pawl/state.db /var/backups/pawl/*.db /etc/pawl/server.key'
+check "it keeps the data" on n1 'ls /var/lib/pawl/member/state.db /var/backups/pawl/*.db /etc/pawl/server.key'
 
 # ---- the libraries --------------------------------------------------------------
 # The bare system has no compiler, so this machine builds against the unpacked files.

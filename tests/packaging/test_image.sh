@@ -92,4 +92,4 @@ check "a put" run n1 pawlctl --command-timeout 1m put colour blue
 check "a get by host name" run n1 pawlctl --endpoints n3:2379 get colour
 check "it has the value" grep -qx blue "$dir/client.log"
 check "a backup" run n2 pawlctl snapshot save /var/lib/pawl/backup.db
-check "the data belongs to user 65532" test "$(stat -c %u "$dir/n1.data/raft.db")" = 65532
+check "the data belongs to user 65532" test "$(stat -c %u "$dir/n1.data/member/raft.db")" = 65532

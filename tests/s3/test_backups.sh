@@ -30,7 +30,7 @@ good_objects() { find "$folder" -name '*.age' | sort; }
 upload() { on n1 'systemctl start pawl-backup'; }
 fetch() { on desk "$(block 3); $(block 4 | sed "s/NAME/$1/")"; }
 restore() { on desk "$(block 3); rm -rf restored.pawl; $(block 5 | sed "s/NAME/$1/")"; }
-is_restored() { test -e "$dir/desk/root/pawl/restored.pawl/state.db"; }
+is_restored() { test -e "$dir/desk/root/pawl/restored.pawl/member/state.db"; }
 
 start_server() {
     member_restart "$dir" store
@@ -65,7 +65,7 @@ check "it is encrypted" grep -q '^age-encryption.org/' <(head -n 1 "$folder/$nam
 check "it is fetched" fetch "$name"
 check "it has all keys" prints_on '"totalKey": ?7\b' desk 'pawlctl snapshot status pawl/backup.db -w json'
 check "pawld restores it from a pipe" restore "$name"
-check "the data directory has the value" test "$(sqlite3 "$dir/desk/root/pawl/restored.pawl/state.db" \
+check "the data directory has the value" test "$(sqlite3 "$dir/desk/root/pawl/restored.pawl/member/state.db" \
     .dump | grep -ci "$(printf blue | od -An -tx1 | tr -d ' ')")" -gt 0
 
 # ---- uploads that fail ----------------------------------------------------------

@@ -105,9 +105,9 @@ mkdir -m 777 sockets
 quietly at unix://one.sock:0 ctl snapshot save backup.db
 chmod 644 backup.db
 for data in volume volume/new; do
-    check "$data: the error says what to do" exits_with 1 "directory $data: Permission denied*chown -R" \
+    check "$data: the error says what to do" exits_with 1 "directory $data/member: Permission denied*chown -R" \
         timeout 120 "${as_user[@]}" ./pawld --data-dir $data \
         --listen-client-urls unix://sockets/client --listen-peer-urls http://127.0.0.1:0
 done
-check "so does that of a restore" exits_with 1 "directory volume: Permission denied*chown -R" \
+check "so does that of a restore" exits_with 1 "directory volume/member: Permission denied*chown -R" \
     "${as_user[@]}" ./pawld --data-dir volume --restore-from backup.db

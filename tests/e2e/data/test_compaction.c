@@ -163,7 +163,7 @@ static off_t state_bytes(size_t member)
     struct stat st;
 
     snprintf(path, sizeof(path), "%s/state.db",
-             cluster_data_dir(cluster, member));
+             cluster_member_dir(cluster, member));
     ck_assert_int_eq(stat(path, &st), 0);
     return st.st_size;
 }

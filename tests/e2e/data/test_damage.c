@@ -93,7 +93,7 @@ static void start_all(struct cluster *c)
 
 static char *file_of(struct cluster *c, size_t i, const char *name)
 {
-    return mem_printf("%s/%s", cluster_data_dir(c, i), name);
+    return mem_printf("%s/%s", cluster_member_dir(c, i), name);
 }
 
 /*

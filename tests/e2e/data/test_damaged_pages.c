@@ -136,7 +136,7 @@ static void wear_out(struct cluster *c, size_t i, const struct page_damage *w)
     /* An impossible list of free bytes, or of free pages. */
     static const uint8_t bytes[2] = {0, 3};
     static const uint8_t pages[8] = {0, 0xff, 0xff, 0xff, 0, 0, 0, 1};
-    char *path = mem_printf("%s/%s", cluster_data_dir(c, i), w->file);
+    char *path = mem_printf("%s/%s", cluster_member_dir(c, i), w->file);
     off_t page = find_page(path, w);
     int fd = open(path, O_RDWR | O_CLOEXEC);
 
@@ -274,7 +274,7 @@ TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
 TEST(F2_single_node_that_cannot_be_repaired_stays_down)
 {
     struct cluster *c = up(1);
-    char *log_file = mem_printf("%s/raft.db", cluster_data_dir(c, 0));
+    char *log_file = mem_printf("%s/raft.db", cluster_member_dir(c, 0));
     char *restored = mem_printf("%s/restored", cluster_dir(c));
     const char *argv[] = {pawld_path(),
                           "--salvage",

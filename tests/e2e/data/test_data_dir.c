@@ -106,7 +106,7 @@ TEST(second_process_on_a_data_directory_exits)
     const char *const at_work[] = {"snapshot/outgoing.db", "raft.db.repairing"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(at_work); i++) {
-        char *path = mem_printf("%s/%s", cluster_data_dir(c, 0), at_work[i]);
+        char *path = mem_printf("%s/%s", cluster_member_dir(c, 0), at_work[i]);
         FILE *f = fopen(path, "we");
 
         ck_assert_ptr_nonnull(f);
@@ -116,7 +116,7 @@ TEST(second_process_on_a_data_directory_exits)
     step_put(c, 0, "k", "v");
     assert_start_fails(argv, 1, "another process uses it");
     for (size_t i = 0; i < ARRAY_LENGTH(at_work); i++) {
-        char *path = mem_printf("%s/%s", cluster_data_dir(c, 0), at_work[i]);
+        char *path = mem_printf("%s/%s", cluster_member_dir(c, 0), at_work[i]);
 
         ck_assert_msg(access(path, F_OK) == 0, "%s is gone", path);
         free(path);
@@ -178,8 +178,8 @@ static void assert_refuses(struct cluster *c, const char *const *flags,
 TEST(state_of_another_member_is_set_aside)
 {
     struct cluster *c = up(3, NULL);
-    char *copy = mem_printf("%s/state.db", cluster_data_dir(c, 0));
-    char *original = mem_printf("%s/state.db", cluster_data_dir(c, 1));
+    char *copy = mem_printf("%s/state.db", cluster_member_dir(c, 0));
+    char *original = mem_printf("%s/state.db", cluster_member_dir(c, 1));
     const char *mix_up[] = {"/bin/cp", original, copy, NULL};
 
     step_put(c, 0, "k", "v");
@@ -269,8 +269,8 @@ static unsigned damage(const char *path, const char *text)
 
 static unsigned damage_log(struct cluster *c, const char *text)
 {
-    char *db = mem_printf("%s/raft.db", cluster_data_dir(c, 0));
-    char *wal = mem_printf("%s/raft.db-wal", cluster_data_dir(c, 0));
+    char *db = mem_printf("%s/raft.db", cluster_member_dir(c, 0));
+    char *wal = mem_printf("%s/raft.db-wal", cluster_member_dir(c, 0));
     unsigned n = damage(db, text) + damage(wal, text);
 
     free(db);
@@ -319,7 +319,7 @@ TEST(missing_log_with_a_state_is_rejected)
     put_many(c);
     cluster_stop(c, 0);
     for (size_t i = 0; i < ARRAY_LENGTH(files); i++) {
-        char *path = mem_printf("%s/%s", cluster_data_dir(c, 0), files[i]);
+        char *path = mem_printf("%s/%s", cluster_member_dir(c, 0), files[i]);
 
         (void)unlink(path); /* the last two may not be there */
         free(path);
@@ -332,7 +332,7 @@ TEST(missing_log_with_a_state_is_rejected)
 TEST(missing_state_is_rebuilt_from_the_log)
 {
     struct cluster *c = up(1, NULL);
-    char *path = mem_printf("%s/state.db", cluster_data_dir(c, 0));
+    char *path = mem_printf("%s/state.db", cluster_member_dir(c, 0));
     char *wal = mem_printf("%s-wal", path);
 
     step_put(c, 0, "k", "v");
@@ -430,7 +430,7 @@ TEST(F7_failed_access_to_a_mapped_file_ends_with_a_message)
 {
     struct cluster *c = up(1, NULL);
     struct client *client = client_new(cluster_address(c, 0));
-    char *path = mem_printf("%s/state.db-shm", cluster_data_dir(c, 0));
+    char *path = mem_printf("%s/state.db-shm", cluster_member_dir(c, 0));
     struct answer a;
 
     step_put(c, 0, "key", "kept");
@@ -477,7 +477,7 @@ TEST(F7_file_that_sqlite_cannot_create_is_logged_with_the_cause)
     c = up(1, disk);
     step_put(c, 0, "key", "kept");
     cluster_kill(c, 0);
-    snprintf(text, sizeof(text), "%s/state.db-shm", cluster_data_dir(c, 0));
+    snprintf(text, sizeof(text), "%s/state.db-shm", cluster_member_dir(c, 0));
     ck_assert_int_eq(unlink(text), 0);
     ck_assert_int_eq(statvfs(disk, &fs), 0);
     snprintf(text, sizeof(text), "nr_inodes=%d",

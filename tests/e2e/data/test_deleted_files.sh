@@ -14,14 +14,14 @@ cluster_up pawld one
 use_endpoints one
 until_true quietly ctl put first 1
 
-rmdir "$dir/one.data/snapshot"
+rmdir "$dir/one.data/member/snapshot"
 check "a backup creates its directory again" backup_has one "1 key"
 
 mv "$dir/one.data" "$dir/moved"
 require "the loss is noticed" until_true has_noticed one
 check "a write is refused" fails_with "deleted or moved" pawlctl put refused 1 --command-timeout 2s
 check "a read works" value_is first 1
-check "the log names the file and the command" logged one "one.data/raft.db was .*snapshot save"
+check "the log names the file and the command" logged one "one.data/member/raft.db was .*snapshot save"
 check "doctor reports it" fails_with "files of one were deleted" ctl doctor
 check "a backup works" backup_has one "1 key"
 check "it creates no data directory" test ! -e "$dir/one.data"
@@ -32,11 +32,11 @@ until_true quietly ctl put second 2
 check "moved files can be put back" value_is first 1
 
 for file in raft.db raft.db-wal state.db state.db-wal; do
-    mv "$dir/one.data/$file" "$dir/moved"
-    cp "$dir/moved" "$dir/one.data/$file"
+    mv "$dir/one.data/member/$file" "$dir/moved"
+    cp "$dir/moved" "$dir/one.data/member/$file"
     require "the loss is noticed" until_true has_noticed one
-    check "a copy in the place of $file is noticed" logged one "one.data/$file was "
-    mv "$dir/moved" "$dir/one.data/$file"
+    check "a copy in the place of $file is noticed" logged one "one.data/member/$file was "
+    mv "$dir/moved" "$dir/one.data/member/$file"
     restart one
     until_true is_healthy
 done

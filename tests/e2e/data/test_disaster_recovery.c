@@ -40,7 +40,7 @@ static struct cluster *up(size_t n, size_t n_founders)
 
 static char *backup_of(struct cluster *c, size_t i)
 {
-    char *from = mem_printf("%s/state.db", cluster_data_dir(c, i));
+    char *from = mem_printf("%s/state.db", cluster_member_dir(c, i));
     char *to = mem_printf("%s/backup", cluster_dir(c));
     const char *argv[] = {"/bin/cp", "--", from, to, NULL};
 
@@ -268,10 +268,10 @@ TEST(restored_member_does_not_start_beside_a_listed_member_with_data)
 TEST(J07_leftover_wal_counts_as_existing_data)
 {
     struct cluster *c = up(2, 1);
-    char *wal = mem_printf("%s/state.db-wal", cluster_data_dir(c, 1));
-    char *of_before = mem_printf("%s/state.db-wal", cluster_data_dir(c, 0));
+    char *wal = mem_printf("%s/state.db-wal", cluster_member_dir(c, 1));
+    char *of_before = mem_printf("%s/state.db-wal", cluster_member_dir(c, 0));
     const char *leave[] = {"/bin/cp", "--", of_before, wal, NULL};
-    const char *make[] = {"/bin/mkdir", "-p", cluster_data_dir(c, 1), NULL};
+    const char *make[] = {"/bin/mkdir", "-p", cluster_member_dir(c, 1), NULL};
     const char *clear[] = {"/bin/rm", "--", wal, NULL};
     char *backup;
 
@@ -397,7 +397,7 @@ TEST(J08_removed_member_rejects_force_new_cluster)
 TEST(J08_force_new_cluster_without_a_log_reports_the_state)
 {
     struct cluster *c = up(2, 2);
-    char *log = mem_printf("%s/raft.db", cluster_data_dir(c, 0));
+    char *log = mem_printf("%s/raft.db", cluster_member_dir(c, 0));
     const char *lose[] = {"/bin/rm", "--", log, NULL};
 
     cluster_stop(c, 0);
@@ -415,7 +415,7 @@ TEST(J08_force_new_cluster_without_the_key_reports_the_state)
 {
     struct cluster *c = up(1, 1);
     const char *lose[] = {"/bin/sh", "-c", "rm -- \"$0\"/peerkey*",
-                          cluster_data_dir(c, 0), NULL};
+                          cluster_member_dir(c, 0), NULL};
 
     cluster_stop(c, 0);
     ck_assert_int_eq(run_program(lose, PATIENCE_MS, NULL, 0), 0);

@@ -93,7 +93,7 @@ static void take_census(size_t i, struct census *out)
     char path[512];
 
     *out = (struct census){0};
-    snprintf(path, sizeof(path), "%s/raft.db", cluster_data_dir(cluster, i));
+    snprintf(path, sizeof(path), "%s/raft.db", cluster_member_dir(cluster, i));
     logfile_read(path, count_entry, out);
 }
 

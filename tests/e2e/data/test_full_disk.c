@@ -74,7 +74,7 @@ static const char *dir_of(struct fixture *f, size_t i)
 
 static bool has_reserve(struct fixture *f, size_t i)
 {
-    char *path = mem_printf("%s/reserve", dir_of(f, i));
+    char *path = mem_printf("%s/reserve", cluster_member_dir(f->c, i));
     struct stat st;
     bool has = stat(path, &st) == 0 && st.st_size > 0;
 
@@ -377,8 +377,8 @@ TEST(F7_quorum_of_full_disks_rejects_writes)
 /* The file grows until there is no room left, also not for a reserve. */
 static void grow_without_end(struct fixture *f, size_t i, const char *name)
 {
-    char *path = mem_printf("%s/%s", dir_of(f, i), name);
-    char *reserve = mem_printf("%s/reserve", dir_of(f, i));
+    char *path = mem_printf("%s/%s", cluster_member_dir(f->c, i), name);
+    char *reserve = mem_printf("%s/reserve", cluster_member_dir(f->c, i));
     static char bytes[4096];
     int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
 
@@ -476,7 +476,7 @@ TEST(F7_kept_damaged_file_makes_room_for_a_snapshot)
     }
     cluster_settle(f.c);
     cluster_stop(f.c, 2);
-    state = mem_printf("%s/state.db", dir_of(&f, 2));
+    state = mem_printf("%s/state.db", cluster_member_dir(f.c, 2));
     statefile_edit(state, "DELETE FROM revisions WHERE mod_revision = 9");
     disk_fill(dir_of(&f, 2), 60 << 20);
     cluster_start(f.c, 2);

@@ -31,8 +31,8 @@ member_has_the_data() {
 
 # Before restoring.db exists, the directory still counts as empty: docs/recovery.md.
 recovers() {
-    if [[ ! -e $data/state.db ]]; then
-        if [[ -e $data/restoring.db ]]; then
+    if [[ ! -e $data/member/state.db ]]; then
+        if [[ -e $data/member/restoring.db ]]; then
             n_unfinished=$((n_unfinished + 1))
             start_is_refused || return
         else

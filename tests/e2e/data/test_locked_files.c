@@ -32,7 +32,7 @@ static void assert_revision(struct cluster *c, int64_t revision)
 
 static sqlite3 *open_shell(struct cluster *c, const char *file)
 {
-    char *path = mem_printf("%s/%s", cluster_data_dir(c, 0), file);
+    char *path = mem_printf("%s/%s", cluster_member_dir(c, 0), file);
     sqlite3 *shell;
 
     ck_assert_int_eq(sqlite3_open(path, &shell), SQLITE_OK);

@@ -19,8 +19,8 @@ is_applied_once() { # a or b
         [ "$(as_root get "$1/once" -w json | jq '.kvs[0].version')" = 1 ]
 }
 
-is_refused() { # DATA-DIR
-    exits_with 7 'version is 3*save a backup*--restore-from' timeout 120 pawld --data-dir "$1" \
+is_refused() { # STATUS TEXT
+    exits_with "$1" "$2" timeout 120 pawld --data-dir "$dir/kept.data" \
         --listen-client-urls http://127.0.0.1:0 --listen-peer-urls http://127.0.0.1:0
 }
 
@@ -44,11 +44,13 @@ for release in tests/releases/*/; do
     cluster_stop "$dir"
 done
 
-# The formats of this release differ from those of 1.0.
+# The layout and the formats of this release differ from those of 1.0.
 rm -rf "$dir/kept.data" "$dir/kept.log"
 tar -C "$dir" -xf tests/releases/before-1.0.tar.gz
-check "a data directory from before 1.0 is refused, with the way to go on" \
-    is_refused "$dir/kept.data"
+check "files outside the member directory are refused" is_refused 1 'move all of them into'
+mv "$dir"/kept.data/{*.db*,metadata,peerkey*} "$dir/kept.data/member"
+check "a format from before 1.0 is refused, with the way to go on" \
+    is_refused 7 'version is 3*save a backup*--restore-from'
 rm -rf "$dir/kept.data"
 check "its backup is restored" pawld --restore-from "$dir/backup.db" --keep-revisions \
     --name kept --data-dir "$dir/kept.data" 2>>"$dir/restore.log"

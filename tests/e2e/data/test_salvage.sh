@@ -15,7 +15,7 @@ done
 check "a metric has the end of the scrub" \
     until_true prints_line '^[1-9]' metric pawl_last_scrub_timestamp_seconds
 for i in 1 2 3; do
-    until_true prints k9 sqlite3 -readonly "$dir/n$i.data/state.db" 'SELECT key FROM revisions' || exit
+    until_true prints k9 sqlite3 -readonly "$dir/n$i.data/member/state.db" 'SELECT key FROM revisions' || exit
     until_true grep -q 'compacting the Raft log' "$dir/n$i.log" || exit
 done
 until_true prints OK ctl put k-last 'probably only in raft.db' || exit
@@ -24,7 +24,7 @@ all=$(ctl get k --prefix)
 # ---- each member has lost another row -----------------------------------------
 for i in 1 2 3; do
     member_stop "$dir" "n$i"
-    sqlite3 "$dir/n$i.data/state.db" "DELETE FROM revisions WHERE key = CAST('k$i' AS BLOB)"
+    sqlite3 "$dir/n$i.data/member/state.db" "DELETE FROM revisions WHERE key = CAST('k$i' AS BLOB)"
 done
 for i in 1 2 3; do
     member_restart "$dir" "n$i"
@@ -32,17 +32,17 @@ done
 check "doctor names the command" until_true prints 'pawld --salvage' ctl doctor --command-timeout 1s
 check "a running member is refused" prints 'another pawld' restore new "$dir/n1.data" --salvage
 cluster_stop "$dir"
-check "a file that waits for a snapshot is refused" prints 'has no data' restore new "$dir/n1.data/state.db"
-check "a restore names the command" prints --salvage restore new "$dir/n1.data/state.db.damaged-1"
+check "a file that waits for a snapshot is refused" prints 'has no data' restore new "$dir/n1.data/member/state.db"
+check "a restore names the command" prints --salvage restore new "$dir/n1.data/member/state.db.damaged-1"
 check "the salvage loses nothing" prints 'no current data is lost' \
     restore new "$dir/n1.data,$dir/n2.data,$dir/n3.data" --salvage
-check "a restore accepts the result" prints 'created member' restore one.data "$dir/new/state.db"
+check "a restore accepts the result" prints 'created member' restore one.data "$dir/new/member/state.db"
 cluster_up "$dir/member" one
 check "all keys are back" until_true prints "$all" ctl get k --prefix
 
 # ---- the only member has a read error that passes -----------------------------
 member_stop "$dir" one TERM
-file=$dir/one.data/state.db
+file=$dir/one.data/member/state.db
 fail_reads one "$file" "$(sqlite3 "$file" "SELECT (rootpage - 1) * page_size
     FROM sqlite_schema, pragma_page_size WHERE name = 'revisions'")"
 member_restart "$dir" one

@@ -197,7 +197,7 @@ TEST(D8_killed_receiver_resumes_the_transfer)
 
     cluster_start_with(c, follower, slow);
     snprintf(path, sizeof(path), "%s/snapshot/incoming.db",
-             cluster_data_dir(c, follower));
+             cluster_member_dir(c, follower));
     wait_for_log(c, follower, "receiving a snapshot", 1);
     while (size < 9 << 20) { /* more than may be unsynced */
         f = fopen(path, "re");
@@ -272,7 +272,7 @@ static void change_state_db(struct cluster *c, size_t i, const char *sql)
 {
     char path[512];
 
-    snprintf(path, sizeof(path), "%s/state.db", cluster_data_dir(c, i));
+    snprintf(path, sizeof(path), "%s/state.db", cluster_member_dir(c, i));
     statefile_edit(path, sql);
 }
 
@@ -299,7 +299,7 @@ TEST(D2_D7_state_ahead_of_its_log_is_a_snapshot_or_repaired, .runs = 2)
 {
     struct cluster *c = up(fast);
     size_t follower = (cluster_leader(c) + 1) % 3;
-    const char *directory = cluster_data_dir(c, follower);
+    const char *directory = cluster_member_dir(c, follower);
     struct client *client;
 
     cluster_stop(c, follower);

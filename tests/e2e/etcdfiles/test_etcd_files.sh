@@ -60,7 +60,7 @@ check "database in use" exits_with 1 "stop etcd" \
     flock "$dir/3.4.db" "$build/pawld" --data-dir "$dir/restored2" --restore-from "$dir/3.4.db"
 head -c 30000 "$dir/3.7.snapshot" >"$dir/cut"
 check "file that is cut off" exits_with 1 "cut off" restore cut
-check "it leaves nothing that starts" test ! -e "$dir/restored/state.db"
+check "it leaves nothing that starts" test ! -e "$dir/restored/member/state.db"
 
 compressed=tests/e2e/etcdfiles/3.7.snapshot.gz
 restore_from() { # SOURCE FILE: the file comes through a pipe, as standard input
@@ -113,14 +113,14 @@ ctl lease revoke 7 >/dev/null
 check "the waiter gets the lock" quietly ctl lock-check job 7
 
 cluster_stop "$dir"
-check "state.db of a member" exits_with 0 "may lack the last writes" restore one.data/state.db
-check "also through a pipe" exits_with 0 "may lack the last writes" restore_from - "$dir/one.data/state.db"
+check "state.db of a member" exits_with 0 "may lack the last writes" restore one.data/member/state.db
+check "also through a pipe" exits_with 0 "may lack the last writes" restore_from - "$dir/one.data/member/state.db"
 mapfile -t command <"$dir/one.command"
 check "etcd does not start in the directory" exits_with 1 "member/snap" \
     timeout 120 etcd "${command[@]:1}"
 check "installers see data" test -d "$dir/one.data/member/wal"
-mkdir "$dir/marked"
-cp -R "$dir/one.data/member" "$dir/marked"
+mkdir -p "$dir/marked/member"
+cp -R "$dir"/one.data/member/{snap,wal} "$dir/marked/member"
 check "the marker alone is no data of etcd" \
     quietly "$build/pawld" --data-dir "$dir/marked" --restore-from "$dir/backup"
 
@@ -130,4 +130,4 @@ ctl put new 1 >/dev/null
 ctl snapshot save "$dir/through" >/dev/null
 check "an old bucket of pawl does not count" exits_with 0 '"/guarded/"*not restored*revision 50, 46 keys' \
     restore through --keep-revisions
-check "it leaves no guard" test "$(sqlite3 "$dir/restored/state.db" 'SELECT count(*) FROM guards')" = 0
+check "it leaves no guard" test "$(sqlite3 "$dir/restored/member/state.db" 'SELECT count(*) FROM guards')" = 0

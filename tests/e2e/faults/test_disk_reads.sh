@@ -62,7 +62,7 @@ check "sync: the end is logged" until_true logged n1 'the disk responds again'
 # ---- reads that fail ----------------------------------------------------------
 # The page stays unreadable, so the repair must replace the file. Only a copy reads the
 # page of the table guards.
-file=$dir/n1.data/state.db
+file=$dir/n1.data/member/state.db
 for row in value_parts:range guards:backup; do
     request=${row#*:}
     member_stop "$dir" n1 TERM # this moves all pages from the WAL to the file

@@ -78,7 +78,7 @@ static void wait_for_write(struct cluster *c, size_t i)
 
 static bool knows_all(const struct cluster *c, size_t i)
 {
-    char *path = mem_printf("%s/addresses", cluster_data_dir(c, i));
+    char *path = mem_printf("%s/addresses", cluster_member_dir(c, i));
     FILE *f = fopen(path, "r");
     char line[200];
     size_t n = 0;

@@ -238,7 +238,7 @@ check "pawlctl.1: a transaction" run job 'pawlctl.1: COMMANDS'
 check "pawlctl.1: it creates the key" value_is colour blue
 
 check "tutorial.md: a backup" run backup 'tutorial.md: Backups'
-check "tutorial.md: it is restored" test -s "$dir/backup/restored.pawl/state.db"
+check "tutorial.md: it is restored" test -s "$dir/backup/restored.pawl/member/state.db"
 cp "$dir/backup/backup.db" "$dir/backup/before"
 check "operating.md: a backup fails without a server" fails run backup \
     'operating.md: Backups' "s/10.0.0.1[^ ]*/127.0.0.1:$(free_ports 1)/"

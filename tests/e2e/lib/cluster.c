@@ -22,7 +22,7 @@
 #define EXCUSE_MS 100 /* a third of the shortest election timeout */
 
 struct member {
-    char *name, *data_dir, *log;
+    char *name, *data_dir, *member_dir, *log;
     char *address, *peer_address;
     pid_t pid; /* 0: does not run */
     bool paused;
@@ -201,6 +201,7 @@ struct cluster *cluster_new(const struct cluster_config *config)
         m->data_dir = mem_printf(
             "%s/%s", config->data_parent != NULL ? config->data_parent : c->dir,
             m->name);
+        m->member_dir = mem_printf("%s/member", m->data_dir);
         m->log = mem_printf("%s/%s.log", c->dir, m->name);
         m->address = address_of(c, i, host, 2379);
         m->peer_address = address_of(c, i, host, 2380);
@@ -268,6 +269,7 @@ void cluster_free(struct cluster *c)
         free(m->clock_path);
         free(m->name);
         free(m->data_dir);
+        free(m->member_dir);
         free(m->log);
         free(m->address);
         free(m->peer_address);
@@ -302,6 +304,11 @@ const char *cluster_peer_address(const struct cluster *c, size_t i)
 const char *cluster_data_dir(const struct cluster *c, size_t i)
 {
     return c->members[i].data_dir;
+}
+
+const char *cluster_member_dir(const struct cluster *c, size_t i)
+{
+    return c->members[i].member_dir;
 }
 
 const char *cluster_log(const struct cluster *c, size_t i)

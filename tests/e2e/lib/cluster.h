@@ -53,6 +53,8 @@ const char *cluster_dir(const struct cluster *c);
 const char *cluster_address(const struct cluster *c, size_t i); /* clients' */
 const char *cluster_peer_address(const struct cluster *c, size_t i);
 const char *cluster_data_dir(const struct cluster *c, size_t i);
+/* The subdirectory of the data directory that has the files. */
+const char *cluster_member_dir(const struct cluster *c, size_t i);
 const char *cluster_log(const struct cluster *c, size_t i);
 /* How often member i was started. If two calls return the same number, there
  * was no restart between them. */

@@ -43,7 +43,7 @@ check "a directory that does not exist is refused" fails_with "$dir/typo.data" i
 for asked in n1 n2; do
     check "$asked is asked while it runs" quietly init $asked
     require "there is a cluster" serves
-    check "$asked has used up the request" test ! -e "$dir/$asked.data/init"
+    check "$asked has used up the request" test ! -e "$dir/$asked.data/member/init"
     check "a member with data refuses another one" fails_with "is not new" init $asked
     wipe n1 n2 n3
     start n1 n2 n3
@@ -86,7 +86,7 @@ check "the metric shows it" until_true at n1 prints 'pawl_foreign_caller 1' http
 check "the cluster with data goes on" quietly at n1 ctl put colour new
 member_stop "$dir" n3
 check "the report ends with the calls" until_true at n1 prints 'pawl_foreign_caller 0' http /metrics
-check "none of its members is marked" test ! -e "$dir/n1.data/rejected" -a ! -e "$dir/n2.data/rejected"
+check "none of its members is marked" test ! -e "$dir/n1.data/member/rejected" -a ! -e "$dir/n2.data/member/rejected"
 
 wipe n1 n2 n3
 for name in n1 n2 n3; do

@@ -117,7 +117,7 @@ TEST(D8_member_that_joins_after_log_compaction_gets_a_snapshot_and_votes)
 static void wait_for_state(struct cluster *c, size_t i)
 {
     uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
-    char *path = mem_printf("%s/state.db", cluster_data_dir(c, i));
+    char *path = mem_printf("%s/state.db", cluster_member_dir(c, i));
     struct member_status s;
     uint64_t applied = 0;
 

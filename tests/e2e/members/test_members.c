@@ -522,7 +522,7 @@ TEST(start_with_the_name_of_another_member_is_refused)
 TEST(name_of_another_member_is_refused_if_only_the_log_has_it)
 {
     struct cluster *c = members_up(2, 2);
-    char *state = mem_printf("%s/state.db", cluster_data_dir(c, 1));
+    char *state = mem_printf("%s/state.db", cluster_member_dir(c, 1));
     const char *taken[] = {"--name", "m1", NULL};
 
     cluster_stop(c, 1);
@@ -565,7 +565,7 @@ TEST(A15_wiped_member_waits_until_peers_are_reachable)
 TEST(data_that_came_while_a_member_waited_is_not_replaced)
 {
     struct cluster *c = members_up(3, 3);
-    char *log = mem_printf("%s/raft.db", cluster_data_dir(c, 2));
+    char *log = mem_printf("%s/raft.db", cluster_member_dir(c, 2));
     char *kept = mem_printf("%s/kept", cluster_dir(c));
 
     for (size_t i = 0; i < 3; i++) {

@@ -93,19 +93,19 @@ check "the old version refuses a backup of the new level" old_version_refuses "$
 
 member_stop "$dir" n3
 files=$(files_of n3)
-check "the member was killed with a WAL" test -s "$dir/n3.data/raft.db-wal"
+check "the member was killed with a WAL" test -s "$dir/n3.data/member/raft.db-wal"
 check "the old version refuses the directory" old_version_exits n3 'data of a newer version'
 check "and changes no file" test "$(files_of n3)" = "$files"
 start n3 "$new"
 until_true is_healthy
 stop n3
-check "it does not restore the state.db" old_version_refuses "$dir/n3.data/state.db"
-rm "$dir/n3.data/level-$next"
+check "it does not restore the state.db" old_version_refuses "$dir/n3.data/member/state.db"
+rm "$dir/n3.data/member/level-$next"
 check "without the note, it finds the level in state.db" \
     old_version_exits n3 'data of a newer version'
-check "and does not take it for damage" test ! -e "$dir/n3.data/state.db.damaged-1"
+check "and does not take it for damage" test ! -e "$dir/n3.data/member/state.db.damaged-1"
 start n3 "$new"
-check "the new version writes the note again" until_true test -e "$dir/n3.data/level-$next"
+check "the new version writes the note again" until_true test -e "$dir/n3.data/member/level-$next"
 
 # The log is compacted, so a new member needs a snapshot.
 until_true is_healthy
@@ -115,5 +115,5 @@ check "it exits" old_version_exits n4 "has used a feature of level $next"
 start n4 "$new"
 PAWLCTL_ENDPOINTS+=,$(endpoint n4)
 check "it catches up after an upgrade" until_true is_healthy
-check "its directory has the note" test -e "$dir/n4.data/level-$next"
+check "its directory has the note" test -e "$dir/n4.data/member/level-$next"
 check "all members have the same keys" until_true have_one_state

@@ -187,7 +187,7 @@ restart_all() { # [FLAG...]
 is_stored() { # TOKEN
     local index
     index=$(jq -R 'split(".")[1] | @base64d | fromjson | .index' <<<"$1")
-    prints_exactly 1 sqlite3 -readonly "$dir/a.data/state.db" \
+    prints_exactly 1 sqlite3 -readonly "$dir/a.data/member/state.db" \
         "SELECT count(*) FROM auth WHERE kind = 4 AND CAST(name AS INTEGER) = $index"
 }
 use_token_and_find() { quietly list_users c "$token" && is_stored "$1"; }
@@ -207,6 +207,6 @@ done
 
 # The log of a restored cluster starts again, so its logins have lower indexes.
 member_stop "$dir" a
-quietly pawld --restore-from "$dir/a.data/state.db" --name one --data-dir "$dir/copied/one.data"
+quietly pawld --restore-from "$dir/a.data/member/state.db" --name one --data-dir "$dir/copied/one.data"
 check "a restore from state.db keeps the users but no login" prints_exactly 3 \
-    sqlite3 -readonly "$dir/copied/one.data/state.db" "SELECT max(kind) FROM auth"
+    sqlite3 -readonly "$dir/copied/one.data/member/state.db" "SELECT max(kind) FROM auth"

@@ -309,7 +309,7 @@ TEST(G4_restored_data_directory_is_durable)
     snprintf(data, sizeof(data), "%s/data", suite_directory());
     snprintf(state, sizeof(state), "%s/state.db", data);
     snprintf(note, sizeof(note), "%s/founding", data);
-    o.data_dir = data;
+    o.data_dir = o.member_dir = data;
     o.restore_from = copy_path;
     ck_assert_int_eq(files_make_directory(data), 0);
     restore_backup(&o);

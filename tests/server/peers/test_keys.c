@@ -40,7 +40,7 @@ static void side_init(struct side *s, const char *secret)
     *s = (struct side){0};
     snprintf(s->dir, sizeof(s->dir), "%s", "/tmp/pawl-keys-XXXXXX");
     ck_assert_ptr_nonnull(mkdtemp(s->dir));
-    s->options.data_dir = s->dir;
+    s->options.member_dir = s->dir;
     if (secret != NULL) {
         FILE *f;
 

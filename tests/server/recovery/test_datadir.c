@@ -216,7 +216,7 @@ TEST(F6_directory_that_is_not_empty_gets_no_new_member)
     static const char *const leftovers[] = {
         "metadata",          "diverged", "rejected",          "raft.db-wal",
         "snapshot",          "peerkey",  "addresses",         "state.db-wal",
-        "raft.db.rewrite",   "n1.pawl",  "raft.db.damaged-1", "restoring.db",
+        "raft.db.rewrite",   "level-2",  "raft.db.damaged-1", "restoring.db",
         "state.db.damaged-1"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(leftovers); i++) {
@@ -233,7 +233,7 @@ TEST(F6_directory_that_is_not_empty_gets_no_new_member)
     }
 }
 
-/* 'rm *' leaves this subdirectory. */
+/* Somebody has deleted the files of pawl by their names. */
 TEST(F6_marker_for_etcd_shows_that_a_member_has_lost_its_data)
 {
     claim_mark(suite_directory());
@@ -241,10 +241,7 @@ TEST(F6_marker_for_etcd_shows_that_a_member_has_lost_its_data)
     ck_assert_msg(strstr(dir.error, "is not new") != NULL, "%s", dir.error);
 }
 
-#define N_IN_MEMBER 2 /* the first of these files */
-static const char *const files_of_etcd[] = {
-    "member/snap/db", "member/wal/0-0.wal", "new.etcd/member/snap/db",
-    "wal/0-0.wal"};
+static const char *const files_of_etcd[] = {"snap/db", "wal/0-0.wal"};
 
 static void check_refusal_of_etcd(const char *name)
 {
@@ -267,25 +264,11 @@ TEST(data_of_etcd_is_refused_and_named, .runs = ARRAY_LENGTH(files_of_etcd))
 }
 
 /* A runbook for etcd has restored a snapshot into the directory. */
-TEST(data_of_etcd_is_refused_beside_a_member, .runs = N_IN_MEMBER)
+TEST(data_of_etcd_is_refused_beside_a_member,
+     .runs = ARRAY_LENGTH(files_of_etcd))
 {
     damaged_dir_make();
     check_refusal_of_etcd(files_of_etcd[_i]);
-}
-
-TEST(saved_directory_of_etcd_does_not_stop_a_member)
-{
-    damaged_dir_make();
-    make_file("backup.etcd");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-}
-
-/* k3s writes these two before the first start. */
-TEST(files_of_other_programs_do_not_prevent_a_start)
-{
-    make_file("config");
-    make_file("name");
-    ck_assert_msg(damaged_dir_start(&dir) == DATADIR_OK, "%s", dir.error);
 }
 
 static void write_step(enum founding_step step)
@@ -1115,7 +1098,7 @@ static void restore(void)
     struct member self = {.id = 9, .name = (char *)"m9"};
     struct options o = {.founders = &self, .n_founders = 1, .member_id = 9};
 
-    o.data_dir = mem_strdup(suite_directory());
+    o.data_dir = o.member_dir = mem_strdup(suite_directory());
     o.restore_from = damaged_dir_path(".backup.db");
     restore_backup(&o);
     free(o.data_dir);

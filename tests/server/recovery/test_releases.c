@@ -69,7 +69,7 @@ static void run(char *command)
 static void check_release(const char *archive)
 {
     const struct datadir_config config = {.level = LEVEL_MAX};
-    char *path = mem_printf("%s/kept.data", suite_directory());
+    char *path = mem_printf("%s/kept.data/member", suite_directory());
     struct applier *final, *empty = applier_new();
     struct datadir d = {0};
 

@@ -19,6 +19,7 @@
 #include "tests/sim/system/threads.h"
 
 #define PREFIX "/sim/"
+#define MEMBER "/member"
 #define MOUNTS_MAX 64
 #define FILES_OPEN_MAX 128
 #define SPARE_BYTES ((uint64_t)64 << 20) /* as in server/snapshot/file.c */
@@ -63,11 +64,15 @@ static struct disk *disk_of(const char *path, const char **name)
         if (m->disk != NULL && strlen(m->name) == length &&
             strncmp(m->name, at, length) == 0 &&
             (found == NULL || (p != NULL && m->disk == p->disk))) {
-            *name = slash != NULL ? slash + 1 : "";
             found = m->disk;
         }
     }
     ASSERT(found != NULL); /* it is mounted */
+    /* A copy of the member directory must have all files of the member. */
+    ASSERT(slash != NULL && strncmp(slash, MEMBER, strlen(MEMBER)) == 0);
+    at = slash + strlen(MEMBER);
+    ASSERT(*at == '/' || *at == '\0');
+    *name = *at == '/' ? at + 1 : "";
     return found;
 }
 
@@ -180,7 +185,7 @@ void files_mount(struct disk *d, const char *name, char root[FILES_ROOT_SIZE])
     ASSERT(i < MOUNTS_MAX);
     mounts[i].disk = d;
     (void)snprintf(mounts[i].name, sizeof mounts[i].name, "%s", name);
-    (void)snprintf(root, FILES_ROOT_SIZE, PREFIX "%s", name);
+    (void)snprintf(root, FILES_ROOT_SIZE, PREFIX "%s" MEMBER, name);
 }
 
 void files_unmount(const struct disk *d)

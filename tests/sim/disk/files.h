@@ -15,8 +15,9 @@
 #define FILES_ROOT_SIZE 24
 
 /*
- * Mount the disk under a short name, and set root to "/sim/NAME". If several
- * disks have the same name, a path refers to the disk of the calling process.
+ * Mount the disk as the member directory of the data directory "/sim/NAME", and
+ * set root to "/sim/NAME/member". If several disks have the same name, a path
+ * refers to the disk of the calling process.
  */
 void files_mount(struct disk *d, const char *name, char root[FILES_ROOT_SIZE]);
 /* No file of the disk may be open. */

@@ -523,6 +523,7 @@ static void set_flags(struct process *p)
         .name = self->name,
         .data_dir = p->root,
         .advertise_client_urls = c->client_urls[p->place],
+        .member_dir = p->root,
         .initial_advertise_peer_urls = self->peer_urls[0],
         .initial_cluster_token = token,
         .request_bytes_max = (size_t)1 << 20,

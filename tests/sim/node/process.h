@@ -46,7 +46,7 @@ struct process {
     raft_id id; /* of its current or last member; 0: none yet */
     struct disk *disk;
     struct volume volume;
-    char root[FILES_ROOT_SIZE]; /* the data directory */
+    char root[FILES_ROOT_SIZE]; /* the member directory */
     /* The machine: */
     struct limits limits;
     bool in_use;

@@ -55,7 +55,7 @@ static void parse_flags(struct machine *m, const char *restore_from,
     arena_init(&line.arena);
     ADD_FLAG(&line, "pawld");
     ADD_FLAG(&line, "--name=n%u", m->number);
-    ADD_FLAG(&line, "--data-dir=%s", p->root);
+    ADD_FLAG(&line, "--data-dir=/sim/n%u", m->number);
     ADD_FLAG(&line, "--heartbeat-interval=%" PRIu64,
              o->raft.heartbeat_ticks * o->tick_us / 1000);
     ADD_FLAG(&line, "--election-timeout=%" PRIu64,

@@ -1,0 +1,79 @@
+#!/usr/bin/env bash
+# test_layout.sh - procedures that were written for etcd copy or delete DATA-DIR/member, and
+# pawld never takes a directory with misplaced data for an empty one.
+cd "$(dirname "$0")/../../.." || exit
+. tests/lib.bash
+test_begin
+
+data=$dir/one.data
+start() { member_restart "$dir" one && until_true is_healthy; }
+stop() { member_stop "$dir" one; }
+list_files() { find "$data" | sort; }
+
+# is_refused TEXT: a start, --init and a restore all fail, and create nothing.
+is_refused() {
+    local before
+    before=$(list_files)
+    exits_with 1 "$1" timeout 120 "${command[@]}" &&
+        exits_with 1 "$1" "${command[@]}" --init &&
+        exits_with 1 "$1" "${command[@]}" --restore-from "$dir/backup" &&
+        [ "$(list_files)" = "$before" ]
+}
+
+with_files() { # PATH...: the data directory has only these files
+    local path
+    rm -rf "$data"
+    for path; do
+        install -D /dev/null "$data/$path"
+    done
+}
+
+member_flags+=(--heartbeat-interval 10 --election-timeout 50)
+cluster_up pawld one
+mapfile -t command <"$dir/one.command"
+until_true quietly ctl put key value
+until_true quietly ctl snapshot save "$dir/backup"
+check "the data directory has only 'member'" prints_exactly member ls -A "$data"
+mkdir "$dir/linked"
+ln -s "$data/member" "$dir/linked"
+check "the lock is on 'member', by whatever path it is reached" exits_with 1 "another process uses it" \
+    pawld --data-dir "$dir/linked" --restore-from "$dir/backup"
+stop
+
+cp -a "$data/member" "$dir/copy"
+rm -r "$data"
+mkdir "$data"
+cp -a "$dir/copy" "$data/member"
+start
+check "a copy of 'member' has the data" value_is key value
+stop
+check "such a copy can be salvaged" quietly pawld --salvage --restore-from "$dir/copy" --data-dir "$dir/salvaged"
+
+mv "$data/member" "$data/member.old"
+start
+check "a member is reset if 'member' is moved away" value_is key ''
+stop
+
+rm -r "$data"
+cp -a "$dir/copy" "$data"
+check "files outside 'member' are refused" is_refused "set --data-dir to its parent"
+rm -r "$data"
+mkdir "$data"
+cp -a "$dir/copy" "$data/member"
+mv "$data/member/raft.db-wal" "$data"
+check "so is a WAL that was left behind" is_refused "contains raft.db-wal"
+
+for path in member/snap/db member/wal/0-0.wal wal/0-0.wal n1.etcd/member/snap/db; do
+    with_files $path
+    check "$path is data of etcd" is_refused "data of etcd"
+done
+with_files n1.pawl/member/raft.db
+check "the parent of a data directory is refused" is_refused "contains n1.pawl"
+
+# k3s writes the first two files before the first start.
+with_files config name
+check "files of other programs do not prevent a start" start
+stop
+install -D /dev/null "$data/saved.etcd/member/snap/db"
+check "a saved directory of etcd does not stop a member" start
+stop
