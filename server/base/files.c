@@ -88,6 +88,22 @@ static bool matches(const char *name, const char *const *patterns)
     return *patterns != NULL;
 }
 
+/* Is this entry a directory that has no file, at any depth? Hidden entries and
+ * the "lost+found" of a new file system do not count. After an error, the
+ * result is false. */
+static bool is_empty_directory(const char *parent, const char *entry)
+{
+    static const char *const all[] = {"*", NULL};
+    static const char *const ignored[] = {"lost+found", NULL};
+    char *path = mem_printf("%s/%s", parent, entry), *name = NULL;
+    bool is_empty = files_exist(path) &&
+                    files_find(path, all, ignored, &name) == 0 && name == NULL;
+
+    free(name);
+    free(path);
+    return is_empty;
+}
+
 int files_find(const char *directory, const char *const *wanted,
                const char *const *except, char **name)
 {
@@ -104,7 +120,8 @@ int files_find(const char *directory, const char *const *wanted,
         e = readdir(d);
         error = errno;
     } while (e != NULL &&
-             (!matches(e->d_name, wanted) || matches(e->d_name, except)));
+             (!matches(e->d_name, wanted) || matches(e->d_name, except) ||
+              is_empty_directory(directory, e->d_name)));
     if (e != NULL) {
         *name = mem_strdup(e->d_name);
     }

@@ -24,8 +24,9 @@ int files_check_exists(const char *path, bool *exists);
 int files_make_directory(const char *path);
 /*
  * Find an entry of a directory whose name matches a pattern of wanted, and none
- * of except. Patterns are the shell's; both lists end with NULL. The caller
- * frees *name, which is NULL if there is no such entry or no such directory.
+ * of except. Patterns are the shell's; both lists end with NULL. Directories
+ * without any file are skipped. The caller frees *name, which is NULL if there
+ * is no such entry or no such directory.
  */
 int files_find(const char *directory, const char *const *wanted,
                const char *const *except, char **name);

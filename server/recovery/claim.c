@@ -256,6 +256,11 @@ void claim_mark(const char *path)
     char *wal = mem_printf("%s/" MARKER_WAL, path);
     int error = files_make_directory(wal);
 
+    /* An empty directory in the place of the marker would let etcd start. */
+    if (error == 0 && rmdir(marker) != 0 && errno != ENOENT &&
+        errno != ENOTDIR) {
+        error = errno;
+    }
     if (error == 0 && !files_exist(marker)) {
         error = files_replace(marker, MARKER_TEXT, strlen(MARKER_TEXT));
     }

@@ -54,8 +54,8 @@ char *claim_check_no_etcd(const char *path);
 /*
  * Check that path may become the directory of a new member. It must not have
  * data of etcd, nor a file of pawl, which may be all that is left of a member.
- * Files of other programs are ignored, and so are the names in allowed, a list
- * of shell patterns that ends with NULL.
+ * Empty directories and files of other programs are ignored, and so are the
+ * names in allowed, a list of shell patterns that ends with NULL.
  */
 char *claim_check_unused(const char *path, const char *const *allowed);
 

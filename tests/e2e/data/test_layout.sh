@@ -77,3 +77,26 @@ stop
 install -D /dev/null "$data/saved.etcd/member/snap/db"
 check "a saved directory of etcd does not stop a member" start
 stop
+
+# Installers create such directories, and `rm member/*` leaves some.
+with_empty_directories() {
+    rm -rf "$data"
+    mkdir -p "$data"/{wal/lost+found,snapshot,default.etcd/member/wal,n1.pawl} "${@/#/$data/}"
+}
+for in_member in '' member 'member/snap member/wal member/snapshot'; do
+    read -ra paths <<<"$in_member"
+    with_empty_directories "${paths[@]}"
+    check "empty directories do not prevent a start: $in_member" start
+    stop
+    check "the marker for etcd is written" test -f "$data/member/snap"
+    with_empty_directories "${paths[@]}"
+    check "they do not prevent a restore" quietly "${command[@]}" --restore-from "$dir/backup"
+    start
+    check "the member has the data" value_is key value
+    stop
+done
+with_files member/snapshot/outgoing.db
+check "a subdirectory with a file is data" is_refused "contains snapshot"
+rm -r "$data/member/snapshot"
+ln -s unmounted "$data/member/raft.db"
+check "so is a broken link" is_refused "contains raft.db"
