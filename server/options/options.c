@@ -16,6 +16,7 @@
 #include "server/options/etcdflags.h"
 #include "server/options/founders.h"
 #include "server/options/gonumber.h"
+#include "server/options/images.h"
 #include "server/options/report.h"
 #include "server/options/unknown.h"
 #include "server/options/values.h"
@@ -622,7 +623,9 @@ static void fill_defaults(struct options *o)
             *field(o, &flags[i]) = mem_strdup(flags[i].standard);
         }
     }
-    set_default(&o->data_dir, mem_printf("%s.pawl", o->name));
+    set_default(&o->data_dir, images_own_volume() != NULL
+                                  ? mem_strdup(images_own_volume())
+                                  : mem_printf("%s.pawl", o->name));
     o->member_dir = options_member_dir(o->data_dir);
     set_default(&o->advertise_client_urls, mem_strdup(o->listen_client_urls));
     set_default(&o->initial_advertise_peer_urls,
@@ -793,7 +796,8 @@ enum options_result options_parse(struct options *o, int argc, char **argv)
     }
     has_data_dir = o->data_dir != NULL;
     fill_defaults(o);
-    return values_parse(o) && (has_data_dir || check_default_data_dir(o))
+    return values_parse(o) && images_check_volumes(o, !has_data_dir) &&
+                   (has_data_dir || check_default_data_dir(o))
                ? OPTIONS_RUN
                : OPTIONS_BAD;
 }

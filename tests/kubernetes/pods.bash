@@ -57,7 +57,7 @@ pod_enter() { # DIR NAME ADDRESS
         "/usr/bin/setpriv", "--no-new-privs", "--bounding-set=-all", "--clear-groups",
         (security | "--reuid=\(.runAsUser // 65532)", "--regid=\(.runAsGroup // 65532)"),
         container.command[]')
-    exec env -i ETCD_DATA_DIR=/var/lib/pawl "${words[@]}" # as the image sets it
+    exec env -i PAWLD_IMAGE_VOLUME=/var/lib/pawl "${words[@]}" # as the image sets it
 }
 
 pod_start() {

@@ -93,3 +93,39 @@ check "a get by host name" run n1 pawlctl --endpoints n3:2379 get colour
 check "it has the value" grep -qx blue "$dir/client.log"
 check "a backup" run n2 pawlctl snapshot save /var/lib/pawl/backup.db
 check "the data belongs to user 65532" test "$(stat -c %u "$dir/n1.data/member/raft.db")" = 65532
+
+# ---- containers that were set up for an image of etcd ---------------------------
+
+# in_new_container VOLUME WORD...: runs env(1) with these words, which end with a command.
+in_new_container() {
+    local new=$dir/new variables
+    mapfile -t variables < <(instruction ENV)
+    rm -rf "$new"
+    cp -a "$root" "$new"
+    [ -z "$1" ] || install -d -o 65532 -g 65532 "$new$1"
+    env -i "${variables[@]}" "${@:2}"
+}
+workdir=$(instruction WORKDIR | tail -n 1)
+pawld=("$(command -v timeout)" 120 "$(command -v unshare)" --root "$dir/new" --wd "$workdir"
+    --setuid 65532 --setgid 65532 /usr/bin/pawld)
+install -m 644 "$dir/n2.data/backup.db" "$root"
+
+while read -r volume data flag; do
+    check "pawld ${flag:+$flag }does not start beside $volume" exits_with 2 "ETCD_DATA_DIR to $data;" \
+        in_new_container "$volume" "${pawld[@]}" ${flag:+"$flag"}
+    check "with that setting, a restore succeeds" exits_with 0 "created member" in_new_container "$volume" "ETCD_DATA_DIR=$data" \
+        "${pawld[@]}" --restore-from /backup.db
+    check "the data is then in the volume" test -n "$(find "$dir/new$volume" -name state.db)"
+done <<END
+/default.etcd /default.etcd
+/default.etcd /default.etcd --name=n1
+/n1.etcd /n1.etcd --name=n1
+/data.etcd /data.etcd --data-dir=data.etcd
+/var/lib/etcd /var/lib/etcd/default.etcd
+/bitnami /bitnami/etcd/data
+/bitnami/etcd /bitnami/etcd/data
+/bitnami/etcd/data /bitnami/etcd/data
+END
+check "without such a volume, no setting is needed" \
+    exits_with 0 "created member" in_new_container '' "${pawld[@]}" --restore-from /backup.db
+check "the data is then in the image's volume" test -e "$dir/new$(instruction VOLUME)/member/state.db"

@@ -1,0 +1,24 @@
+/*
+ * images.h - containers that were set up for an image of etcd, and now run
+ * pawld. These images have defaults and settings that are not flags of etcd. If
+ * pawld ignored them, the container could lose its data or its protection.
+ *
+ * The checks report their error (report.h), and then return false.
+ */
+#ifndef PAWL_IMAGES_H
+#define PAWL_IMAGES_H
+
+#include "server/options/options.h"
+
+/* Returns the volume of pawl's image, which is the default data directory
+ * there, or NULL if pawld does not run in that image. */
+const char *images_own_volume(void);
+
+/*
+ * In pawl's image, check that no volume is mounted where an image of etcd would
+ * store the data, unless --data-dir is an absolute path. is_default says that
+ * --data-dir was not set.
+ */
+bool images_check_volumes(const struct options *o, bool is_default);
+
+#endif
