@@ -4,10 +4,19 @@
 #include "server/options/images.h"
 
 #include <stdlib.h>
+#include <strings.h>
 
 #include "proto/base/base.h"
 #include "server/base/files.h"
 #include "server/options/report.h"
+
+#define BITNAMI_CONFIG_FILE "/opt/bitnami/etcd/conf/etcd.yaml"
+#define ENABLE_AUTH                                                            \
+    "pawld would accept clients without a password. Remove the variable, and " \
+    "enable authentication with pawlctl: see docs/operating.md"
+#define USE_RESTORE                                                            \
+    "pawld would start without the snapshot. Remove the variable, and use "    \
+    "--restore-from: see docs/recovery.md"
 
 const char *images_own_volume(void)
 {
@@ -52,4 +61,70 @@ bool images_check_volumes(const struct options *o, bool is_default)
     free(in_root);
     free(in_var);
     return ok;
+}
+
+bool images_is_off(const char *value)
+{
+    static const char *const words[] = {"no", "false", "off", "0"};
+
+    for (size_t i = 0; i < ARRAY_LENGTH(words); i++) {
+        if (strcasecmp(value, words[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_on(const char *value)
+{
+    return !images_is_off(value);
+}
+
+static bool is_anything(const char *value)
+{
+    (void)value;
+    return true;
+}
+
+static const struct {
+    const char *name;
+    bool (*is_refused)(const char *value);
+    const char *advice;
+} variables[] = {
+    {"ETCD_ROOT_PASSWORD", is_anything, ENABLE_AUTH},
+    {"ETCD_ROOT_PASSWORD_FILE", is_anything, ENABLE_AUTH},
+    {"ALLOW_NONE_AUTHENTICATION", images_is_off, ENABLE_AUTH},
+    {"ALLOW_NONE_AUTHENTICATION_FILE", is_anything, ENABLE_AUTH},
+    {"ETCD_START_FROM_SNAPSHOT", is_on, USE_RESTORE},
+    {"ETCD_DISASTER_RECOVERY", is_on, USE_RESTORE},
+    {"ETCD_CONF_FILE", is_anything,
+     "pawld would not read the file. Rename the variable to ETCD_CONFIG_FILE"},
+};
+
+/* Values are not printed, because one of them is a password. */
+bool images_check_variables(void)
+{
+    for (size_t i = 0; i < ARRAY_LENGTH(variables); i++) {
+        const char *value = getenv(variables[i].name);
+
+        if (value != NULL && *value != '\0' && variables[i].is_refused(value)) {
+            report_line(LOG_ERROR,
+                        "%s works only in Bitnami's image of etcd; %s",
+                        variables[i].name, variables[i].advice);
+            return false;
+        }
+    }
+    return true;
+}
+
+bool images_check_no_config_file(void)
+{
+    if (files_exist(BITNAMI_CONFIG_FILE)) {
+        report_line(
+            LOG_ERROR,
+            "pawld would not read " BITNAMI_CONFIG_FILE
+            ": name it in --config-file or ETCD_CONFIG_FILE, or remove it");
+        return false;
+    }
+    return true;
 }

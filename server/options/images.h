@@ -21,4 +21,14 @@ const char *images_own_volume(void);
  */
 bool images_check_volumes(const struct options *o, bool is_default);
 
+/* Check that no variable asks for authentication, a restore or a configuration
+ * file in a way that only the start script of Bitnami's image understands. */
+bool images_check_variables(void);
+/* Check that the configuration file does not exist which that script reads
+ * unasked. It may set up TLS. */
+bool images_check_no_config_file(void);
+
+/* Is this a value with which a variable turns its feature off? */
+bool images_is_off(const char *value);
+
 #endif

@@ -484,18 +484,26 @@ static char *flag_of_variable(const char *variable, const char *prefix)
     return name;
 }
 
-/* variable has the form NAME=VALUE. */
+/*
+ * variable has the form NAME=VALUE. Images and installers of etcd have invented
+ * many variables, so any word about security counts after ETCD_. After PAWL_,
+ * only a misspelled flag does, because the variable may be meant for a client.
+ */
 static bool report_variable(const char *variable, const char *prefix,
                             const char *name)
 {
     char *setting = mem_printf("%.*s", (int)strcspn(variable, "="), variable);
     char *nearest = mem_printf("%s%s", prefix, nearest_flag(name));
+    bool asks_for_protection = strcmp(prefix, "ETCD_") == 0 &&
+                               unknown_is_about_security(name) &&
+                               !images_is_off(strchr(variable, '=') + 1);
     bool ok;
 
     for (char *c = nearest; *c != '\0'; c++) {
         *c = *c == '-' ? '_' : (char)toupper((unsigned char)*c);
     }
-    ok = report_unknown(setting, nearest, is_misspelled_protection(name));
+    ok = report_unknown(setting, nearest,
+                        asks_for_protection || is_misspelled_protection(name));
     free(setting);
     free(nearest);
     return ok;
@@ -503,8 +511,8 @@ static bool report_variable(const char *variable, const char *prefix,
 
 /*
  * As in etcd, an empty variable is ignored. An unknown variable may be meant
- * for another program, so it is an error only if it looks like a misspelled
- * security flag.
+ * for another program, so it is an error only if it looks like a setting for
+ * security.
  */
 static bool read_environment(struct options *o, const char *prefix)
 {
@@ -753,13 +761,16 @@ static bool read_config_file(struct options *o)
 /* Reading continues after an error, because its message needs --log-format. */
 static enum options_result read_all(struct options *o, int argc, char **argv)
 {
-    bool ok = read_environment(o, "ETCD_");
+    bool ok = images_check_variables();
     enum options_result result;
 
+    ok = read_environment(o, "ETCD_") && ok;
     ok = read_environment(o, "PAWL_") && ok;
     result = read_flags(o, argc, argv);
-    if (result != OPTIONS_DONE && o->config_file != NULL) {
-        ok = read_config_file(o) && ok;
+    if (result != OPTIONS_DONE) {
+        ok = (o->config_file != NULL ? read_config_file(o)
+                                     : images_check_no_config_file()) &&
+             ok;
     }
     return ok ? result : OPTIONS_BAD;
 }

@@ -17,9 +17,9 @@ bool unknown_is_close(const char *name, const char *flag)
 bool unknown_is_about_security(const char *name)
 {
     static const char *const words[] = {
-        "audit",    "auth", "bcrypt",     "ca-file",  "cert",
-        "cipher",   "cors", "crl",        "key-file", "secret",
-        "security", "ssl",  "transport-", "tls",      "whitelist"};
+        "audit", "auth",       "bcrypt",   "ca-file",  "cert",   "cipher",
+        "cors",  "crl",        "key-file", "password", "secret", "security",
+        "ssl",   "transport-", "tls",      "whitelist"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(words); i++) {
         if (strstr(name, words[i]) != NULL) {

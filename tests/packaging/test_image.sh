@@ -129,3 +129,7 @@ END
 check "without such a volume, no setting is needed" \
     exits_with 0 "created member" in_new_container '' "${pawld[@]}" --restore-from /backup.db
 check "the data is then in the image's volume" test -e "$dir/new$(instruction VOLUME)/member/state.db"
+
+install -D -m 644 <(echo 'name: n1') "$root/opt/bitnami/etcd/conf/etcd.yaml"
+check "the configuration file of Bitnami's image is not ignored" \
+    exits_with 2 "would not read /opt/bitnami" in_new_container '' "${pawld[@]}"

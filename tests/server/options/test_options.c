@@ -521,7 +521,12 @@ static const struct {
     {"PAWL_CLUSTER_SECRET", "hidden", OPTIONS_BAD, "PAWL_CLUSTER_SECRET_FILE"},
     {"PAWL_DATADIR", "hidden", OPTIONS_RUN, "PAWL_DATA_DIR"},
     {"ETCD_SNAPSHOT_CONT", "5", OPTIONS_RUN, "ETCD_SNAPSHOT_COUNT"},
-    {"ETCD_ROOT_PASSWORD", "hidden", OPTIONS_RUN, "ETCD_"},
+    {"ETCD_CA_FILE", "hidden", OPTIONS_BAD, "ETCD_"},
+    {"ETCD_AUTO_TLS_FILE", "hidden", OPTIONS_BAD, "ETCD_"},
+    {"ETCD_ADMIN_PASSWORD", "hidden", OPTIONS_BAD, "ETCD_"},
+    {"ETCD_ENABLE_AUTHENTICATION", "yes", OPTIONS_BAD, "ETCD_"},
+    {"ETCD_ENABLE_AUTHENTICATION", "no", OPTIONS_RUN, "ETCD_"},
+    {"PAWL_CERTS", "hidden", OPTIONS_RUN, "PAWL_"},
     {"PAWL_FENCING_TOKEN", "5", OPTIONS_RUN, "PAWL_"},
     {"ETCD_PORT", "2379", OPTIONS_RUN, "ETCD_"},
     {"ETCD_PORT", "tcp://10.0.0.1:2379", OPTIONS_RUN, NULL},
@@ -549,6 +554,41 @@ TEST(an_unknown_variable_is_reported_with_the_nearest_name,
         ck_assert_ptr_nonnull(strstr(printed, variables[_i].name));
         ck_assert_ptr_null(strstr(printed, "hidden"));
     }
+    options_release(&o);
+}
+
+static const struct {
+    const char *name, *value;
+    const char *advice; /* NULL: pawld starts */
+} of_bitnami[] = {
+    {"ETCD_ROOT_PASSWORD", "hidden", "enable authentication"},
+    {"ETCD_ROOT_PASSWORD", "0", "enable authentication"},
+    {"ETCD_ROOT_PASSWORD", "", NULL},
+    {"ETCD_ROOT_PASSWORD_FILE", "hidden", "enable authentication"},
+    {"ALLOW_NONE_AUTHENTICATION", "no", "enable authentication"},
+    {"ALLOW_NONE_AUTHENTICATION", "False", "enable authentication"},
+    {"ALLOW_NONE_AUTHENTICATION", "yes", NULL},
+    {"ALLOW_NONE_AUTHENTICATION_FILE", "hidden", "enable authentication"},
+    {"ETCD_START_FROM_SNAPSHOT", "yes", "--restore-from"},
+    {"ETCD_DISASTER_RECOVERY", "yes", "--restore-from"},
+    {"ETCD_DISASTER_RECOVERY", "no", NULL},
+    {"ETCD_CONF_FILE", "hidden", "ETCD_CONFIG_FILE"},
+    {"ETCD_ON_K8S", "yes", NULL},
+};
+
+TEST(variable_that_asks_for_missing_protection_is_an_error,
+     .runs = ARRAY_LENGTH(of_bitnami))
+{
+    const char *advice = of_bitnami[_i].advice;
+    struct options o;
+
+    clearenv();
+    setenv(of_bitnami[_i].name, of_bitnami[_i].value, 1);
+    ck_assert_int_eq(PARSE(&o, "--name=a", ),
+                     advice != NULL ? OPTIONS_BAD : OPTIONS_RUN);
+    ck_assert_msg(advice == NULL || strstr(printed, advice) != NULL, "%s",
+                  printed);
+    ck_assert_ptr_null(strstr(printed, "hidden"));
     options_release(&o);
 }
 
