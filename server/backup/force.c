@@ -92,20 +92,20 @@ char *force_prepare(struct datadir *d, struct member self)
 
 /* Each step can be repeated after a crash. The file "metadata" keeps the old
  * cluster id, so the next load ignores and replaces it. */
-char *force_finish(const char *data_dir, struct founding_note *note)
+char *force_finish(const char *member_dir, struct founding_note *note)
 {
-    char *error = notes_read_founding(data_dir, note), *log;
+    char *error = notes_read_founding(member_dir, note), *log;
 
     if (error != NULL || note->step != FOUNDING_FORCING) {
         return error;
     }
-    log = mem_printf("%s/raft.db", data_dir);
+    log = mem_printf("%s/raft.db", member_dir);
     /* The process that wrote the note may have ended before it synced it. */
-    if ((error = notes_write_founding(data_dir, *note)) == NULL &&
-        (error = founding_set_cluster(data_dir, note->cluster_id)) == NULL &&
+    if ((error = notes_write_founding(member_dir, *note)) == NULL &&
+        (error = founding_set_cluster(member_dir, note->cluster_id)) == NULL &&
         (error = replace_overwrite(log)) == NULL) {
         note->step = FOUNDING_FORCED;
-        error = notes_write_founding(data_dir, *note);
+        error = notes_write_founding(member_dir, *note);
     }
     if (error == NULL) {
         log_line(LOG_WARN,

@@ -23,6 +23,6 @@
 char *force_prepare(struct datadir *d, struct member self);
 /* Finish the change if one was prepared. In any case, *note gets the note of
  * the data directory. */
-char *force_finish(const char *data_dir, struct founding_note *note);
+char *force_finish(const char *member_dir, struct founding_note *note);
 
 #endif

@@ -35,7 +35,7 @@ static void adopt(const char *path, const struct options *o)
 
 /* Create the draft before any other step can fail: from then on no member
  * starts in the directory. */
-static void begin(const char *data_dir, const char *draft)
+static void begin(const char *member_dir, const char *draft)
 {
     static const char *const ends[] = {"-wal", "-shm", "-journal"};
     /* The marker for etcd may stay: a restore is the answer to lost data. */
@@ -43,7 +43,7 @@ static void begin(const char *data_dir, const char *draft)
                                          NULL};
     static const char *const begun[] = {RESTORE_DRAFT "*", ETCD_MARKER, NULL};
     char *why =
-        claim_check_unused(data_dir, files_exist(draft) ? begun : before);
+        claim_check_unused(member_dir, files_exist(draft) ? begun : before);
     int error;
 
     if (why != NULL) {
@@ -130,9 +130,9 @@ static bool decode_founders(struct restored *r, const struct buffer *encoded)
     return members_find(&r->founders, r->member_id) != NULL;
 }
 
-char *restored_read(struct restored *r, const char *data_dir)
+char *restored_read(struct restored *r, const char *member_dir)
 {
-    char *path = mem_printf("%s/state.db", data_dir), *error = NULL;
+    char *path = mem_printf("%s/state.db", member_dir), *error = NULL;
     char why[512] = "it is missing, damaged, or another file";
     struct statedb_log_start start = {0};
     struct statedb *db = NULL;

@@ -23,7 +23,7 @@ struct restored {
 };
 
 /* r must be zero-initialised. Returns NULL, or an error from malloc. */
-char *restored_read(struct restored *r, const char *data_dir);
+char *restored_read(struct restored *r, const char *member_dir);
 void restored_release(struct restored *r);
 
 #endif

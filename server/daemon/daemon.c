@@ -68,7 +68,7 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
     fit_to_disk(&c->node, s->space);
     c->node.compact_keep_ms = o->compact_keep_ms;
     c->node.compact_keep_revisions = o->compact_keep_revisions;
-    c->snapshots.data_dir = o->member_dir;
+    c->snapshots.member_dir = o->member_dir;
     c->snapshots.cluster_id = o->cluster_id;
     c->snapshots.self = o->member_id;
     c->snapshots.window_bytes = c->bounds.snapshot_window;
@@ -236,7 +236,7 @@ static unsigned env_member_level(void *context, raft_id id)
 }
 
 struct level_note {
-    const char *data_dir;
+    const char *member_dir;
     unsigned level;
 };
 
@@ -247,7 +247,7 @@ struct level_note {
 static void write_level_note(void *context, struct statedb *db)
 {
     const struct level_note *note = context;
-    const char *path = note->data_dir;
+    const char *path = note->member_dir;
     unsigned level = note->level;
     int error;
 
@@ -487,7 +487,7 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     d->history = build_history(d, STATEDB_FOR_READS, config->bounds.n_readers);
     d->entry_history = build_history(d, STATEDB_FOR_ENTRIES, 1);
     build_service(d);
-    d->scrub = (struct scrub){.data_dir = s->dir.path,
+    d->scrub = (struct scrub){.member_dir = s->dir.path,
                               .log_path = s->dir.raft_path,
                               .space = s->space};
     presence_record(&d->scrub.log_presence, s->dir.raft_path);

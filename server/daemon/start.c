@@ -121,12 +121,12 @@ static bool look(struct start *s)
 
 static bool save_key(struct start *s)
 {
-    const char *data_dir = s->config.options->member_dir;
-    int error = peer_key_save(s->config.key, data_dir);
+    const char *member_dir = s->config.options->member_dir;
+    int error = peer_key_save(s->config.key, member_dir);
 
     return error == 0 ||
            succeeds(s, mem_printf("cannot write this member's key to %s: %s",
-                                  data_dir, strerror(error)));
+                                  member_dir, strerror(error)));
 }
 
 /*
@@ -352,7 +352,7 @@ static enum start_status inspect_directory(struct start *s)
 
 static bool create_log(struct start *s)
 {
-    const char *data_dir = s->config.options->member_dir;
+    const char *member_dir = s->config.options->member_dir;
     struct raft_store_options options = {.cluster_id = s->joined.cluster_id,
                                          .member_id = s->joined.member_id};
     bool had_state = s->dir.has_state;
@@ -368,10 +368,10 @@ static bool create_log(struct start *s)
         return succeeds(s, mem_printf("the data directory %s was empty when "
                                       "this member started, but contains data "
                                       "now: start it again",
-                                      data_dir));
+                                      member_dir));
     }
     if (had_state && /* a restore wrote state.db */
-        !succeeds(s, founding_set_cluster(data_dir, options.cluster_id))) {
+        !succeeds(s, founding_set_cluster(member_dir, options.cluster_id))) {
         return false;
     }
     options.path = s->dir.raft_path;

@@ -185,9 +185,9 @@ size_t founding_find(const struct raft *r,
 
 /* ---- the files ----------------------------------------------------------- */
 
-char *founding_set_cluster(const char *data_dir, uint64_t cluster_id)
+char *founding_set_cluster(const char *member_dir, uint64_t cluster_id)
 {
-    char *path = mem_printf("%s/state.db", data_dir), why[512];
+    char *path = mem_printf("%s/state.db", member_dir), why[512];
     enum statedb_status st =
         statedb_set_cluster(path, cluster_id, why, sizeof(why));
 

@@ -10,9 +10,9 @@
 
 #define KIND "pawl-metadata-1"
 
-enum smallfile_status metadata_read(const char *data_dir, struct metadata *m)
+enum smallfile_status metadata_read(const char *member_dir, struct metadata *m)
 {
-    char *path = mem_printf("%s/" METADATA_FILE, data_dir);
+    char *path = mem_printf("%s/" METADATA_FILE, member_dir);
     uint64_t n[4];
     enum smallfile_status st = smallfile_read(path, KIND, n, ARRAY_LENGTH(n));
     int error = errno;
@@ -26,10 +26,10 @@ enum smallfile_status metadata_read(const char *data_dir, struct metadata *m)
     return st;
 }
 
-int metadata_write(const char *data_dir, const struct metadata *m)
+int metadata_write(const char *member_dir, const struct metadata *m)
 {
     const uint64_t n[] = {m->cluster_id, m->member_id, m->term, m->voted_for};
-    char *path = mem_printf("%s/" METADATA_FILE, data_dir);
+    char *path = mem_printf("%s/" METADATA_FILE, member_dir);
     int error = smallfile_write(path, KIND, n, ARRAY_LENGTH(n));
 
     free(path);

@@ -25,9 +25,9 @@ struct metadata {
 };
 
 /* *m is zero unless the result is SMALLFILE_OK. */
-enum smallfile_status metadata_read(const char *data_dir, struct metadata *m);
+enum smallfile_status metadata_read(const char *member_dir, struct metadata *m);
 /* Returns 0 when the file is synced, or else an errno. */
-int metadata_write(const char *data_dir, const struct metadata *m);
+int metadata_write(const char *member_dir, const struct metadata *m);
 
 /*
  * Returns true if m has a term or vote that hs lacks. Then raft.db is an old

@@ -381,12 +381,12 @@ static void begin(struct space *s)
     }
 }
 
-struct space *space_new(const char *data_dir, uint64_t reserve_bytes)
+struct space *space_new(const char *member_dir, uint64_t reserve_bytes)
 {
     struct space *s = mem_alloc(1, sizeof(*s));
 
-    s->directory = mem_strdup(data_dir);
-    s->path = mem_printf("%s/reserve", data_dir);
+    s->directory = mem_strdup(member_dir);
+    s->path = mem_printf("%s/reserve", member_dir);
     s->bytes = reserve_bytes;
     s->fd = -1;
     pthread_mutex_init(&s->mutex, NULL);

@@ -40,7 +40,7 @@ struct space;
  * reserve, so a full disk ends the process. If the disk is low already, an
  * existing reserve is released, because the start needs space.
  */
-struct space *space_new(const char *data_dir, uint64_t reserve_bytes);
+struct space *space_new(const char *member_dir, uint64_t reserve_bytes);
 void space_free(struct space *s); /* the reserve stays on disk */
 
 /*

@@ -37,7 +37,7 @@
 struct logthread {
     struct worker *worker;
     struct raft_store *store;
-    const char *data_dir; /* NULL: there is no metadata file */
+    const char *member_dir; /* NULL: there is no metadata file */
     struct space *space;
     void (*on_damage)(void *context); /* may be NULL */
     void *damage_context;
@@ -141,7 +141,7 @@ static void save_metadata(struct logthread *t, size_t n)
     for (size_t i = 0; i < n; i++) {
         hs = t->batches[i].hard_state != NULL ? t->batches[i].hard_state : hs;
     }
-    if (t->data_dir == NULL || hs == NULL ||
+    if (t->member_dir == NULL || hs == NULL ||
         (hs->term == t->metadata.term &&
          hs->voted_for == t->metadata.voted_for)) {
         return;
@@ -149,10 +149,10 @@ static void save_metadata(struct logthread *t, size_t n)
     ASSERT(!metadata_is_newer(&t->metadata, hs));
     t->metadata.term = hs->term;
     t->metadata.voted_for = hs->voted_for;
-    error = metadata_write(t->data_dir, &t->metadata);
+    error = metadata_write(t->member_dir, &t->metadata);
     if (files_is_no_space(error) &&
         space_release_reserve(t->space, "writing term and vote")) {
-        error = metadata_write(t->data_dir, &t->metadata);
+        error = metadata_write(t->member_dir, &t->metadata);
     }
     if (error == ENOENT || error == ENOTDIR) {
         /* An exit would destroy the open files, which may be the only copy of
@@ -160,13 +160,13 @@ static void save_metadata(struct logthread *t, size_t n)
         log_line(LOG_ERROR,
                  "cannot write %s/" METADATA_FILE ": %s; this member "
                  "acknowledges nothing until it is restarted",
-                 t->data_dir, strerror(error));
+                 t->member_dir, strerror(error));
         atomic_store(&t->has_lost_directory, true);
     } else if (error != 0) {
         log_die(
             "cannot write %s/" METADATA_FILE ": %s; exiting, so that no "
             "vote is given that may be lost; fix the disk, then start again",
-            t->data_dir, strerror(error));
+            t->member_dir, strerror(error));
     }
 }
 
@@ -402,7 +402,7 @@ static struct log_job *new_job(struct logthread *t)
     return lj;
 }
 
-void logthread_set_metadata(struct logthread *t, const char *data_dir,
+void logthread_set_metadata(struct logthread *t, const char *member_dir,
                             const struct metadata *m)
 {
     /*
@@ -410,7 +410,7 @@ void logthread_set_metadata(struct logthread *t, const char *data_dir,
      * without a lock.
      */
     ASSERT(t->given_batch == 0);
-    t->data_dir = data_dir;
+    t->member_dir = member_dir;
     t->metadata = *m;
 }
 

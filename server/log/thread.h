@@ -36,11 +36,11 @@ struct logthread *
 logthread_new(struct event_base *base, struct raft_store *store,
               void (*on_stable)(void *context, uint64_t batch), void *context);
 /*
- * Make the thread write term and vote to the metadata file too. data_dir is
+ * Make the thread write term and vote to the metadata file too. member_dir is
  * borrowed; m, the present content of the file, is copied. Call this before the
  * first append.
  */
-void logthread_set_metadata(struct logthread *t, const char *data_dir,
+void logthread_set_metadata(struct logthread *t, const char *member_dir,
                             const struct metadata *m);
 /*
  * Set the disk reserve, which is borrowed. Call this before the first append.

@@ -23,7 +23,7 @@ struct addressfile {
     char *text;
 };
 
-struct addressfile *addressfile_new(const char *data_dir,
+struct addressfile *addressfile_new(const char *member_dir,
                                     struct dns_cache *names)
 {
     struct addressfile *f = mem_alloc(1, sizeof(*f));
@@ -36,7 +36,7 @@ struct addressfile *addressfile_new(const char *data_dir,
     bool has_new_names = dns_cache_version(names) > 0;
     int error;
 
-    f->path = mem_printf("%s/addresses", data_dir);
+    f->path = mem_printf("%s/addresses", member_dir);
     f->names = names;
     error = files_read(f->path, text, FILE_BYTES_MAX, &size);
     if (error == 0) {

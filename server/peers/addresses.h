@@ -15,9 +15,9 @@
 
 struct addressfile;
 
-/* Read the file, if it exists, into names, which is borrowed. data_dir is
+/* Read the file, if it exists, into names, which is borrowed. member_dir is
  * copied. */
-struct addressfile *addressfile_new(const char *data_dir,
+struct addressfile *addressfile_new(const char *member_dir,
                                     struct dns_cache *names);
 /* Call this after the state thread has ended. NULL is fine. */
 void addressfile_free(struct addressfile *f);

@@ -51,14 +51,14 @@ static void set_secret(struct peer_key *k, const uint64_t numbers[N_NUMBERS])
 
 /* ---- files --------------------------------------------------------------- */
 
-int peer_key_load(struct peer_key *k, const char *data_dir)
+int peer_key_load(struct peer_key *k, const char *member_dir)
 {
     uint64_t numbers[N_NUMBERS], found[N_NUMBERS];
     unsigned n_intact = 0;
     int error = 0;
 
     for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
-        char *path = mem_printf("%s/%s", data_dir, names[i]);
+        char *path = mem_printf("%s/%s", member_dir, names[i]);
 
         switch (smallfile_read(path, KIND, found, N_NUMBERS)) {
         case SMALLFILE_OK:
@@ -90,7 +90,7 @@ int peer_key_load(struct peer_key *k, const char *data_dir)
     return 0;
 }
 
-int peer_key_save(struct peer_key *k, const char *data_dir)
+int peer_key_save(struct peer_key *k, const char *member_dir)
 {
     uint64_t numbers[N_NUMBERS];
     int error = 0;
@@ -102,7 +102,7 @@ int peer_key_save(struct peer_key *k, const char *data_dir)
     }
     for (size_t i = 0; !k->is_saved && error == 0 && i < ARRAY_LENGTH(names);
          i++) {
-        char *path = mem_printf("%s/%s", data_dir, names[i]);
+        char *path = mem_printf("%s/%s", member_dir, names[i]);
 
         error = smallfile_write(path, KIND, numbers, N_NUMBERS);
         free(path);

@@ -25,9 +25,9 @@ struct peer_key {
 
 /* Read the key, or make a new one if neither file is intact. Nothing is
  * written. Returns 0, or an errno if a file exists but cannot be read. */
-int peer_key_load(struct peer_key *k, const char *data_dir);
+int peer_key_load(struct peer_key *k, const char *member_dir);
 /* Write both files, unless both have the key already. Returns 0 or an errno. */
-int peer_key_save(struct peer_key *k, const char *data_dir);
+int peer_key_save(struct peer_key *k, const char *member_dir);
 
 /*
  * Make a certificate for the key. Without a cluster secret it is self-signed.

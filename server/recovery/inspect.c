@@ -50,9 +50,9 @@ static char *check_exists(const char *path, bool *exists)
                       : NULL;
 }
 
-static char *check_no_restore(const char *data_dir)
+static char *check_no_restore(const char *member_dir)
 {
-    char *draft = mem_printf("%s/" RESTORE_DRAFT, data_dir), *error = NULL;
+    char *draft = mem_printf("%s/" RESTORE_DRAFT, member_dir), *error = NULL;
 
     if (files_exist(draft)) {
         error = mem_printf("%s: a restore into this data directory failed, was "
@@ -67,17 +67,17 @@ static char *check_no_restore(const char *data_dir)
 
 /* An interrupted first start leaves a key that has never voted, and may be used
  * again. Any other key belongs to a member that has lost its log (F6). */
-static char *check_no_leftovers(const char *data_dir)
+static char *check_no_leftovers(const char *member_dir)
 {
     static const char *const none[] = {NULL};
     static const char *const keys[] = {PEER_KEY_FILES, NULL};
     struct founding_note note;
-    char *error = notes_read_founding(data_dir, &note);
+    char *error = notes_read_founding(member_dir, &note);
     bool is_first_start = note.step == FOUNDING_FIRST_START;
 
     return error != NULL
                ? error
-               : claim_check_unused(data_dir, is_first_start ? keys : none);
+               : claim_check_unused(member_dir, is_first_start ? keys : none);
 }
 
 /* Sets d->has_log and d->has_state. Returns NULL, or an error from malloc. */

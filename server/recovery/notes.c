@@ -35,9 +35,9 @@ static char *describe(int error, const char *doing, char *path)
     return text;
 }
 
-void notes_write(const char *data_dir, enum note note, struct space *space)
+void notes_write(const char *member_dir, enum note note, struct space *space)
 {
-    char *path = mem_printf("%s/%s", data_dir, names[note]);
+    char *path = mem_printf("%s/%s", member_dir, names[note]);
     int error = files_replace(path, "", 0);
 
     if (files_is_no_space(error) && space != NULL &&
@@ -58,9 +58,9 @@ void notes_write(const char *data_dir, enum note note, struct space *space)
     free(path);
 }
 
-bool notes_have(const char *data_dir, enum note note)
+bool notes_have(const char *member_dir, enum note note)
 {
-    char *path = mem_printf("%s/%s", data_dir, names[note]);
+    char *path = mem_printf("%s/%s", member_dir, names[note]);
     bool exists = files_exist(path);
 
     smallfile_remove_temporary(path);
@@ -68,20 +68,20 @@ bool notes_have(const char *data_dir, enum note note)
     return exists;
 }
 
-char *notes_remove(const char *data_dir, enum note note)
+char *notes_remove(const char *member_dir, enum note note)
 {
-    char *path = mem_printf("%s/%s", data_dir, names[note]);
+    char *path = mem_printf("%s/%s", member_dir, names[note]);
 
-    return describe(notes_have(data_dir, note) ? files_remove(path) : 0,
+    return describe(notes_have(member_dir, note) ? files_remove(path) : 0,
                     "remove", path);
 }
 
-int notes_write_level(const char *data_dir, unsigned level)
+int notes_write_level(const char *member_dir, unsigned level)
 {
     int error = 0;
 
     for (unsigned i = LEVEL_FIRST + 1; error == 0 && i <= level; i++) {
-        char *path = mem_printf("%s/level-%u", data_dir, i);
+        char *path = mem_printf("%s/level-%u", member_dir, i);
 
         error = files_exist(path) ? 0 : files_replace(path, "", 0);
         free(path);
@@ -89,43 +89,43 @@ int notes_write_level(const char *data_dir, unsigned level)
     return error;
 }
 
-bool notes_have_level(const char *data_dir, unsigned level)
+bool notes_have_level(const char *member_dir, unsigned level)
 {
-    char *path = mem_printf("%s/level-%u", data_dir, level);
+    char *path = mem_printf("%s/level-%u", member_dir, level);
     bool exists = files_exist(path);
 
     free(path);
     return exists;
 }
 
-char *notes_write_init(const char *data_dir)
+char *notes_write_init(const char *member_dir)
 {
-    char *path = mem_printf("%s/" INIT_NOTE, data_dir);
+    char *path = mem_printf("%s/" INIT_NOTE, member_dir);
 
     return describe(files_replace(path, "", 0), "write", path);
 }
 
 /* Unlike notes_have(), this leaves a temporary file, which `pawld --init` may
  * be about to rename. */
-bool notes_have_init(const char *data_dir)
+bool notes_have_init(const char *member_dir)
 {
-    char *path = mem_printf("%s/" INIT_NOTE, data_dir);
+    char *path = mem_printf("%s/" INIT_NOTE, member_dir);
     bool exists = files_exist(path);
 
     free(path);
     return exists;
 }
 
-char *notes_remove_init(const char *data_dir)
+char *notes_remove_init(const char *member_dir)
 {
-    char *path = mem_printf("%s/" INIT_NOTE, data_dir);
+    char *path = mem_printf("%s/" INIT_NOTE, member_dir);
 
     return describe(files_exist(path) ? files_remove(path) : 0, "remove", path);
 }
 
-char *notes_write_founding(const char *data_dir, struct founding_note note)
+char *notes_write_founding(const char *member_dir, struct founding_note note)
 {
-    char *path = mem_printf("%s/" FOUNDING_NOTE, data_dir);
+    char *path = mem_printf("%s/" FOUNDING_NOTE, member_dir);
     const uint64_t n[] = {note.step, note.cluster_id, (uint64_t)note.revision,
                           note.backup_hash, note.keeps_revisions};
 
@@ -133,9 +133,9 @@ char *notes_write_founding(const char *data_dir, struct founding_note note)
                     "write", path);
 }
 
-char *notes_read_founding(const char *data_dir, struct founding_note *note)
+char *notes_read_founding(const char *member_dir, struct founding_note *note)
 {
-    char *path = mem_printf("%s/" FOUNDING_NOTE, data_dir);
+    char *path = mem_printf("%s/" FOUNDING_NOTE, member_dir);
     uint64_t n[5] = {0};
     enum smallfile_status st =
         smallfile_read(path, FOUNDING_KIND, n, ARRAY_LENGTH(n));
@@ -148,9 +148,9 @@ char *notes_read_founding(const char *data_dir, struct founding_note *note)
                     "read", path);
 }
 
-char *notes_remove_founding(const char *data_dir)
+char *notes_remove_founding(const char *member_dir)
 {
-    char *path = mem_printf("%s/" FOUNDING_NOTE, data_dir);
+    char *path = mem_printf("%s/" FOUNDING_NOTE, member_dir);
 
     return describe(files_remove(path), "remove", path);
 }

@@ -25,18 +25,18 @@ enum note {
  * Write the note, or log why that failed. If the disk is full, the disk reserve
  * (space.h) is released for the note. space may be NULL.
  */
-void notes_write(const char *data_dir, enum note note, struct space *space);
-bool notes_have(const char *data_dir, enum note note);
+void notes_write(const char *member_dir, enum note note, struct space *space);
+bool notes_have(const char *member_dir, enum note note);
 /* Returns NULL, also if the note does not exist, or an error from malloc. */
-char *notes_remove(const char *data_dir, enum note note);
+char *notes_remove(const char *member_dir, enum note note);
 
 /*
  * The files "level-2", "level-3" and so on record that the directory may have
  * data of that level (server/state/level.h). notes_write_level() writes all of
  * them up to level, and returns 0 or an errno.
  */
-int notes_write_level(const char *data_dir, unsigned level);
-bool notes_have_level(const char *data_dir, unsigned level);
+int notes_write_level(const char *member_dir, unsigned level);
+bool notes_have_level(const char *member_dir, unsigned level);
 
 /*
  * The file "init" is the request of `pawld --init` for a new cluster. It is in
@@ -44,9 +44,9 @@ bool notes_have_level(const char *data_dir, unsigned level);
  * Another process may write it while the member waits. notes_write_init() and
  * notes_remove_init() return NULL, or an error from malloc.
  */
-char *notes_write_init(const char *data_dir);
-bool notes_have_init(const char *data_dir);
-char *notes_remove_init(const char *data_dir);
+char *notes_write_init(const char *member_dir);
+bool notes_have_init(const char *member_dir);
+char *notes_remove_init(const char *member_dir);
 
 /* The file "founding" records an unfinished first start, restore or
  * --force-new-cluster. server/join/founding.h has the order of the steps. */
@@ -69,8 +69,8 @@ struct founding_note {
 };
 
 /* These functions return NULL, or an error from malloc. */
-char *notes_write_founding(const char *data_dir, struct founding_note note);
-char *notes_read_founding(const char *data_dir, struct founding_note *note);
-char *notes_remove_founding(const char *data_dir);
+char *notes_write_founding(const char *member_dir, struct founding_note note);
+char *notes_read_founding(const char *member_dir, struct founding_note *note);
+char *notes_remove_founding(const char *member_dir);
 
 #endif

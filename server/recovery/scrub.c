@@ -33,7 +33,7 @@ static bool is_within_pass(const struct statedb *db)
 
 static char *pass_path(const struct scrub *s)
 {
-    return mem_printf("%s/scrub", s->data_dir);
+    return mem_printf("%s/scrub", s->member_dir);
 }
 
 /* Errors are ignored, because without the file a pass only begins again. */
@@ -156,7 +156,7 @@ static void check_state(struct scrub *s, struct statedb *db)
     }
     space_check(s->space);
     if (st == STATEDB_CORRUPT) {
-        notes_write(s->data_dir, NOTE_REWRITE_STATE, s->space);
+        notes_write(s->member_dir, NOTE_REWRITE_STATE, s->space);
     }
     if (st != STATEDB_OK && st != STATEDB_LOCKED) {
         log_die("checking state.db failed: %s; exiting, so that no damaged "

@@ -19,7 +19,7 @@
 /* The caller sets the first three fields, which are borrowed, and records
  * log_presence. */
 struct scrub {
-    const char *data_dir, *log_path;
+    const char *member_dir, *log_path;
     struct space *space;
     struct presence log_presence;
     bool finds_loss; /* the state thread's result for the running step */

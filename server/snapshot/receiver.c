@@ -418,15 +418,15 @@ static void remove_kept(void *context, const char *path)
 static void make_room(const struct incoming *in)
 {
     static const char *const kept[] = {"state.db.damaged-*", NULL};
-    char *copy = mem_strdup(in->owner->directory), *data_dir = dirname(copy);
+    char *copy = mem_strdup(in->owner->directory), *member_dir = dirname(copy);
     char ignored[SNAPSHOT_ERROR_BYTES];
     uint64_t needed = in->header.size; /* besides the space of the kept files */
-    bool is_listed = files_each(data_dir, kept, subtract_size, &needed) == 0;
-    bool would_fit = needed == 0 || files_have_room(data_dir, needed, ignored,
+    bool is_listed = files_each(member_dir, kept, subtract_size, &needed) == 0;
+    bool would_fit = needed == 0 || files_have_room(member_dir, needed, ignored,
                                                     sizeof(ignored));
 
     if (is_listed && would_fit) {
-        (void)files_each(data_dir, kept, remove_kept, NULL);
+        (void)files_each(member_dir, kept, remove_kept, NULL);
     }
     free(copy);
 }

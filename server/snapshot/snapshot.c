@@ -43,10 +43,10 @@ static void on_timer(void *context)
     }
 }
 
-void snapshots_clean(const char *data_dir, bool is_full)
+void snapshots_clean(const char *member_dir, bool is_full)
 {
-    char *copy = mem_printf("%s/snapshot/outgoing.db", data_dir);
-    char *received = mem_printf("%s/snapshot/incoming.db", data_dir);
+    char *copy = mem_printf("%s/snapshot/outgoing.db", member_dir);
+    char *received = mem_printf("%s/snapshot/incoming.db", member_dir);
 
     (void)unlink(copy); /* it may not exist */
     if (is_full) {
@@ -63,9 +63,9 @@ struct snapshots *snapshots_new(const struct snapshots_config *config,
 
     s->config = *config;
     s->parts = *parts;
-    s->directory = mem_printf("%s/snapshot", config->data_dir);
-    /* Forget data_dir, because it is borrowed only for this call. */
-    s->config.data_dir = NULL;
+    s->directory = mem_printf("%s/snapshot", config->member_dir);
+    /* Forget member_dir, because it is borrowed only for this call. */
+    s->config.member_dir = NULL;
     if (config->window_bytes == 0) {
         s->config.window_bytes = SNAPSHOT_WINDOW_BYTES;
     }

@@ -28,7 +28,7 @@ struct rpc_server;
 struct snapshots;
 
 struct snapshots_config {
-    const char *data_dir; /* borrowed for snapshots_new(); its subdirectory
+    const char *member_dir; /* borrowed for snapshots_new(); its subdirectory
                              snapshot/ is used */
     uint64_t cluster_id;
     raft_id self;
@@ -59,7 +59,7 @@ struct snapshots_parts {
 /* Remove the files of an earlier process that cannot be resumed. If is_full is
  * true, also remove a partly received snapshot, which may have filled the
  * disk. */
-void snapshots_clean(const char *data_dir, bool is_full);
+void snapshots_clean(const char *member_dir, bool is_full);
 
 struct snapshots *snapshots_new(const struct snapshots_config *config,
                                 const struct snapshots_parts *parts);

@@ -20,7 +20,7 @@ static struct scrub scrub;
 static void start(void)
 {
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    scrub = (struct scrub){.data_dir = suite_directory()};
+    scrub = (struct scrub){.member_dir = suite_directory()};
     scrub_resume(&scrub, dir.statedb);
     log_thread = logthread_new(base, dir.store, NULL, NULL);
     state_thread = statethread_new(base, dir.statedb, NULL, NULL);

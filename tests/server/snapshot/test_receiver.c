@@ -40,7 +40,7 @@ static struct fake_node me; /* the receiver */
 static struct snapshots *snapshots;
 static struct rpc_channel *channel;
 static struct state_machine m; /* the sender's */
-static char data_dir[300], copy_path[340], error[512];
+static char member_dir[300], copy_path[340], error[512];
 static struct snapshot_header header;
 static uint8_t *bytes; /* of the copy */
 
@@ -59,7 +59,7 @@ static bool copies_meet_the_end;
 
 static uint64_t received_bytes(void)
 {
-    char *path = mem_printf("%s/snapshot/incoming.db", data_dir);
+    char *path = mem_printf("%s/snapshot/incoming.db", member_dir);
     struct stat st;
     uint64_t size = stat(path, &st) == 0 ? (uint64_t)st.st_size : 0;
 
@@ -125,8 +125,8 @@ static void make_copy(const struct raft_entry *founding)
     bool done = false;
     FILE *f;
 
-    snprintf(source, sizeof(source), "%s/source.db", data_dir);
-    snprintf(copy_path, sizeof(copy_path), "%s/copy.db", data_dir);
+    snprintf(source, sizeof(source), "%s/source.db", member_dir);
+    snprintf(copy_path, sizeof(copy_path), "%s/copy.db", member_dir);
     state_machine_entry(&m, RAFT_ENTRY_CONFIG, founding->data, founding->size);
     memset(value, 'x', sizeof(value) - 1);
     value[sizeof(value) - 1] = '\0';
@@ -166,7 +166,7 @@ static void on_state_damaged(void *context, const char *why)
 
 static struct snapshots *new_snapshots(void)
 {
-    struct snapshots_config config = {.data_dir = data_dir,
+    struct snapshots_config config = {.member_dir = member_dir,
                                       .cluster_id = CLUSTER,
                                       .self = RECEIVER,
                                       .bytes_per_second = 1 << 20,
@@ -190,7 +190,7 @@ static void setup(void)
     struct peers_config pc = {.cluster_id = CLUSTER, .self = RECEIVER};
     struct raft_start log;
 
-    snprintf(data_dir, sizeof(data_dir), "%s", suite_directory());
+    snprintf(member_dir, sizeof(member_dir), "%s", suite_directory());
     state_machine_init(&m, NULL, NULL);
     faulty_vfs_install();
     fake_node_init(&me, RECEIVER);
@@ -220,7 +220,7 @@ static void teardown(void)
     state_machine_release(&m);
     snapshot_header_release(&header);
     free(bytes);
-    snprintf(command, sizeof(command), "rm -r '%s/snapshot'", data_dir);
+    snprintf(command, sizeof(command), "rm -r '%s/snapshot'", member_dir);
     ck_assert_int_eq(system(command), 0);
 }
 
@@ -519,7 +519,7 @@ static void ignore(void *context)
 TEST(D4_an_install_that_fails_half_way_ends_the_process_at_once,
      .exit_status = 1)
 {
-    char *path = mem_printf("%s/snapshot/incoming.db", data_dir);
+    char *path = mem_printf("%s/snapshot/incoming.db", member_dir);
 
     pthread_mutex_lock(&gate);
     statethread_call(me.statethread, pass_gate, ignore, NULL);
@@ -626,7 +626,7 @@ TEST(partly_received_snapshot_is_checked_rarely)
 
 TEST(F7_snapshot_of_an_earlier_process_is_removed_when_obsolete)
 {
-    char *path = mem_printf("%s/snapshot/incoming.db", data_dir);
+    char *path = mem_printf("%s/snapshot/incoming.db", member_dir);
     int fd =
         snapshot_receive_open(path, &header, 0, &offset, error, sizeof(error));
     struct snapshots *later;
@@ -675,7 +675,7 @@ TEST(F2_unreadable_copy_does_not_count_as_damage)
 {
     char outgoing[340];
 
-    snprintf(outgoing, sizeof(outgoing), "%s/snapshot/outgoing.db", data_dir);
+    snprintf(outgoing, sizeof(outgoing), "%s/snapshot/outgoing.db", member_dir);
     out_of_files = true;
     while (n_not_opened < 2 || access(outgoing, F_OK) == 0) {
         snapshots_send_requested(snapshots, SENDER, 1);
@@ -716,7 +716,7 @@ TEST(F1_copy_whose_sync_has_failed_does_not_count_as_damage)
 /* A receiver checks neither the pages nor the old values again. */
 TEST(F2_copy_of_a_damaged_file_is_reported_and_not_sent)
 {
-    char *path = mem_printf("%s/state.db", data_dir);
+    char *path = mem_printf("%s/state.db", member_dir);
     struct snapshots_figures f = {0};
     sqlite3 *db;
 
@@ -820,7 +820,7 @@ TEST(F7_copy_for_other_members_leaves_free_space)
     char outgoing[340];
     bool begun = false;
 
-    snprintf(outgoing, sizeof(outgoing), "%s/snapshot/outgoing.db", data_dir);
+    snprintf(outgoing, sizeof(outgoing), "%s/snapshot/outgoing.db", member_dir);
     copies_meet_the_end = true;
     while (!begun || access(outgoing, F_OK) == 0) {
         snapshots_send_requested(snapshots, SENDER, 1);
