@@ -128,15 +128,21 @@ static void warn_of_unlisted_urls(const struct options *o)
     url_list_free(urls, n);
 }
 
-static bool has_data(const struct options *o)
+static bool has_file(const struct options *o, const char *name)
 {
-    char *log = mem_printf("%s/raft.db", o->member_dir);
-    char *state = mem_printf("%s/state.db", o->member_dir);
-    bool exists = files_exist(log) || files_exist(state);
+    char *path = mem_printf("%s/%s", o->member_dir, name);
+    bool exists = files_exist(path);
 
-    free(log);
-    free(state);
+    free(path);
     return exists;
+}
+
+/* A restored member has a state.db before its first start, but also the marker
+ * file "founding". It needs the list, to ask the other servers. */
+static bool has_started_before(const struct options *o)
+{
+    return has_file(o, "raft.db") ||
+           (has_file(o, "state.db") && !has_file(o, "founding"));
 }
 
 static bool check_for_first_start(const struct options *o)
@@ -258,7 +264,7 @@ void founders_replace_peer_sockets(struct options *o)
 
 bool founders_parse(struct options *o)
 {
-    bool is_first_start = o->restore_from != NULL || !has_data(o);
+    bool is_first_start = o->restore_from != NULL || !has_started_before(o);
 
     return complete_list(o, is_first_start) && parse_list(o, is_first_start);
 }

@@ -75,6 +75,17 @@ server_start n4 pawld --name n4 --data-dir "$dir/n4.data" --read-replica \
     --discovery-srv pawl.test --initial-cluster-state existing
 check "a member that was added finds the others" until_true at 127.0.0.4:2379 value_is k v
 
+quietly at 127.0.0.1:2379 ctl snapshot save "$dir/backup.db"
+member_stop "$dir" n3 TERM
+mv "$dir/n3.data" "$dir/n3.kept"
+quietly pawld --restore-from "$dir/backup.db" --data-dir "$dir/n3.data" --name n3
+member_restart "$dir" n3
+check "a member that was restored alone asks the servers of the records" \
+    until_true grep -q "was restored from a backup, but" "$dir/n3.log"
+rm -r "$dir/n3.data"
+mv "$dir/n3.kept" "$dir/n3.data"
+member_restart "$dir" n3
+
 sed -i '/SRV/d' "$dir/zone"
 member_stop "$dir" n2 TERM
 member_restart "$dir" n2
