@@ -88,7 +88,8 @@ member_stop "$dir" n3
 check "the report ends with the calls" until_true at n1 prints 'pawl_foreign_caller 0' http /metrics
 check "none of its members is marked" test ! -e "$dir/n1.data/member/rejected" -a ! -e "$dir/n2.data/member/rejected"
 
-wipe n1 n2 n3
+wipe n1 n2
+rm -r "$dir/n3.data"
 for name in n1 n2 n3; do
     mkdir "$dir/$name.data"
     quietly init $name
