@@ -9,7 +9,7 @@ STATE_SRC := $(call sources,server/auth server/kv server/state,c)
 RAFT_SLOW_A := $(B)/slow/libraft.a
 
 # Each test_*.c below tests/<dir>/ is a program of its own. The other .c files there,
-# except for main*.c and bench_*.c, are helpers that all tests of that directory link.
+# except for main*.c, are helpers that all tests of that directory link.
 # The directories with the longest tests come first, so that no processor is idle at the
 # end. Sanitizers would falsify the work and the memory that hostile/ counts.
 test_files = $(wildcard $(foreach d,$(1),$(foreach s,/ /*/ /*/*/,tests/$(d)$(s)test_*.$(2))))
@@ -17,7 +17,7 @@ TEST_SRC := $(call test_files,sim $(if $(SAN),,hostile) client proto raft server
 TESTS := $(TEST_SRC:%.c=$(B)/%)
 test_helpers = $(call objects,$(foreach f,\
 	$(filter-out tests/$(1)/preload/%,$(call sources,tests/$(1),c)),\
-	$(if $(filter test_% main% bench_%,$(notdir $(f))),,$(f))))
+	$(if $(filter test_% main%,$(notdir $(f))),,$(f))))
 # test_objects DIRECTORY: the objects that each test program of that directory links.
 test_objects = $(test_helpers) $(if $(filter client proto server,$(1)),$(B)/tests/clock.o) \
 	$(if $(filter bench e2e,$(1)),$(B)/tests/real_clock.o) \
@@ -91,12 +91,6 @@ $(B)/tests/next/pawld: $(B)/tests/next/main.o $(B)/tests/next_release.o \
 
 # The benchmark needs the real clock, so it links no clock of the tests.
 $(B)/pawl-bench: $(B)/tests/bench/main.o $(call test_helpers,bench) $(PROTO_A)
-	$(LINK) -lm
-
-# tests/bench/micro/bench_x.c measures one part alone.
-bench-programs: $(B)/pawl-bench $(patsubst tests/bench/micro/%.c,$(B)/%,\
-	$(wildcard tests/bench/micro/bench_*.c))
-$(B)/bench_%: $(B)/tests/bench/micro/bench_%.o $(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK) -lm
 
 # The simulator redirects these system calls to simulated disks and clocks, and observes
@@ -177,7 +171,7 @@ check: ## build and run the unit tests: minutes; DIR=server/kv: one folder; ALL=
 check-release: ## every long check once, with fixed seeds and one table; CHECKS="deb ui": some; CONTINUE=1
 	@scripts/check-release
 
-test-programs: unit-programs $(SIM) $(E2E_PROGRAMS) $(B)/tinylock ## only build the tests
+test-programs: unit-programs $(SIM) $(E2E_PROGRAMS) $(B)/tinylock $(B)/pawl-bench ## only build the tests
 unit-programs: $(TESTS)
 
 check-units: $(addsuffix .ran,$(UNIT_TESTS)) # also for `make coverage`
@@ -440,7 +434,7 @@ bench-faults: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## pawl an
 	@scripts/deps --bench-faults
 	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/faults/sweep.py $(FAULTS)
 
-.PHONY: bench bench-faults bench-programs bench-sdk build-asan build-tsan check check-asan \
+.PHONY: bench bench-faults bench-sdk build-asan build-tsan check check-asan \
 	check-clients check-crowd check-differential check-disks check-e2e check-exports check-fuzz \
 	check-headers check-help check-kubernetes check-large check-layers check-mutants check-platforms \
 	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
