@@ -398,6 +398,68 @@ TEST(wait_fails_if_nothing_is_applied_for_a_long_time,
     ck_assert_str_eq(waiter.text, status_text(ST_TIMEOUT));
 }
 
+/* The waiter's turn comes after the last confirmation of its lease has become
+ * too old, so its member asks the leader again. */
+static void wait_for_lease_query(struct call *waiter)
+{
+    wait_after_holder(waiter);
+    one_node.slept_ms += 3000;
+    one_node_confirm_current();
+    one_node.forwarded = 0;
+    one_node_receive_entry(DELETE_COMMAND(.key = text_bytes("job/9")), true);
+    one_node_until(one_node.forwarded != 0);
+}
+
+/* The leader responds that the waiter's lease has ttl_s whole seconds left. */
+static void receive_lease_ttl(int64_t ttl_s)
+{
+    Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
+
+    result.request = one_node.forwarded;
+    result.ttl = ttl_s;
+    result.granted_ttl = 60;
+    result.granted_index =
+        lease_granted_index(applier_leases(one_node.applier), 5);
+    one_node.forwarded = 0;
+    node_on_lease_result(one_node.node, &result);
+    one_node_settle();
+}
+
+TEST(I7_lock_is_granted_only_if_its_lease_has_a_second_left,
+     .setup = setup_with_holder)
+{
+    struct call waiter;
+
+    wait_for_lease_query(&waiter);
+    receive_lease_ttl(0);
+    ck_assert(!waiter.closed);
+    wait_until(one_node.forwarded != 0, one_node_pass_ms(50));
+    receive_lease_ttl(1); /* its client has renewed it meanwhile */
+    one_node_until(waiter.closed);
+    ck_assert(waiter.acquired);
+}
+
+/* The lease is alive, but the waiter's key was deleted by an entry that this
+ * member has not received yet. The next waiter may hold the lock already. */
+TEST(E5_member_that_lags_grants_no_lock, .setup = setup_with_holder)
+{
+    struct call waiter;
+
+    wait_after_holder(&waiter);
+    one_node.slept_ms += 3000;
+    one_node.forwarded = 0;
+    one_node_receive_entry(DELETE_COMMAND(.key = text_bytes("job/9")), true);
+    one_node_until(queued("job") == 1);
+    one_node_settle();
+    if (one_node.forwarded != 0) { /* the leader would confirm the lease */
+        receive_lease_ttl(60);
+    }
+    ck_assert(!waiter.closed);
+    one_node_receive_entry(DELETE_COMMAND(.key = text_bytes("job/5")), true);
+    one_node_until(waiter.closed);
+    ck_assert_str_eq(waiter.text, status_text(ST_LOCK_LOST));
+}
+
 /* ---- random clients ------------------------------------------------------ */
 
 #define CALLS 12

@@ -650,6 +650,34 @@ TEST(keepalive_waits_for_a_committed_grant_or_revoke_of_its_lease)
     three_nodes_free(w);
 }
 
+/* The same holds for the release of a lock that also revokes its lease. */
+TEST(I3_keepalive_waits_for_a_committed_release_that_revokes_its_lease)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w),
+            fast = three_nodes_follower_of(leader);
+    Pawl__Command__V1__Command *acquire =
+        ACQUIRE_COMMAND(.name = text_bytes("job"), .lease = 8, .ttl = 60);
+    Pawl__Command__V1__Command *release =
+        RELEASE_COMMAND(.key = text_bytes("job/8"), .token = 2,
+                        .revoke_lease = true);
+    struct fake_renewal renewal;
+
+    ck_assert_int_eq(three_nodes_apply(w, fast, acquire), ST_OK);
+    three_nodes_block_apply(w, leader);
+    ck_assert_int_eq(three_nodes_apply(w, fast, release), ST_OK);
+    ck_assert(!three_nodes_has_lease(w, fast, 8));
+    ck_assert(three_nodes_has_lease(w, leader, 8));
+    three_nodes_start_renew(w, leader, &renewal, 8);
+    three_nodes_settle(w);
+    ck_assert_int_eq(renewal.done, 0);
+    w->members[leader - 1].disk_hangs = false;
+    three_nodes_pass_ms(w, 200);
+    ck_assert_int_eq(renewal.done, 1);
+    ck_assert_int_eq(renewal.ttl_s, 0);
+    three_nodes_free(w);
+}
+
 static void ttl_query_done(struct node_lease_query *q, enum status st,
                            int64_t ttl_s, int64_t granted_ttl_s)
 {

@@ -121,6 +121,31 @@ TEST(removal_is_refused_if_another_voter_has_just_failed, .runs = 8)
     three_nodes_free(w);
 }
 
+/* Two running voters are not a quorum of four, and the new member may never
+ * start. */
+TEST(C9_voter_is_not_added_if_another_voter_has_just_failed)
+{
+    char url[] = "http://127.0.0.1:9", *urls[] = {url};
+    Pawl__Command__V1__MemberChange change =
+        PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    struct fake_write addition;
+
+    three_nodes_pass_ms(w, 500);
+    three_nodes_isolate(w, three_nodes_follower_of(leader), true);
+    change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__ADD;
+    change.id = 4;
+    change.peer_urls = urls;
+    change.n_peer_urls = 1;
+    start_change(w, leader, &addition, &change);
+    three_nodes_pass_ms(w, 3000);
+    ck_assert_int_eq(addition.done, 1);
+    ck_assert_int_eq(addition.st, ST_UNHEALTHY);
+    ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
+    three_nodes_free(w);
+}
+
 /* A probe of a refused request must not delay the removal that mends the
  * cluster for ever. */
 TEST(dead_voter_is_removed_after_a_refused_removal)
