@@ -303,7 +303,6 @@ static void check_new_leader(struct cluster *c, struct server *s)
                            &role);
     }
     FAIL_IF(role == RAFT_LEARNER, "A16: %llu leads: no voter", (ull)s->id);
-    FAIL_IF(s->is_installing, "A11: %llu leads while it installs", (ull)s->id);
     c->leaders[term] = s->id;
     for (raft_index i = raft_first_index(s->raft); i < c->n_known; i++) {
         const struct raft_entry *e = raft_entry_at(s->raft, i);
@@ -607,7 +606,6 @@ static void release_server(struct server *s)
     raft_mem_free(s->disk.writes);
     raft_configuration_release(&s->disk.configuration);
     raft_configuration_release(&s->installed.configuration);
-    raft_configuration_release(&s->incoming.configuration);
     raft_mem_free(s->pending);
 }
 
@@ -719,8 +717,6 @@ void cluster_work(struct cluster *c, struct server *s)
         for (size_t i = 0; i < rd.n_reads; i++) {
             check_read(c, s, &rd.reads[i]);
         }
-        FAIL_IF(rd.n_committed > 0 && s->is_installing,
-                "D6: %llu applies while it installs", (ull)s->id);
         for (size_t i = 0; i < rd.n_snapshots; i++) {
             begin_transfer(c, s, rd.snapshots[i]);
         }
@@ -814,7 +810,7 @@ void cluster_settle(struct cluster *c)
             cluster_work(c, s);
         }
         for (size_t n = c->transfers_held ? 0 : c->n_transfers; n > 0; n--) {
-            cluster_transfer_arrives(c, 0, true);
+            cluster_transfer_arrives(c, 0);
             moved = true;
         }
         /* Only packets that were sent before; responses follow in the next
@@ -880,11 +876,6 @@ static void tell_sender(struct cluster *c, raft_id from, raft_id to,
 void cluster_crash(struct cluster *c, raft_id id, size_t n_survive)
 {
     struct server *s = cluster_at(c, id);
-
-    if (s->is_installing) { /* the old state is still in place */
-        s->is_installing = false;
-        tell_sender(c, s->incoming_from, id, s->incoming.index, false);
-    }
 
     while (n_survive-- > 0 && s->disk.n_writes > 0) {
         disk_finish(c, &s->disk);
@@ -954,13 +945,23 @@ void cluster_transfer_fails(struct cluster *c, size_t i)
     drop_transfer(c, i);
 }
 
-void cluster_transfer_arrives(struct cluster *c, size_t i, bool at_once)
+static void replace_state(struct cluster *c, struct server *s,
+                          const struct raft_snapshot *snapshot)
+{
+    check_snapshot(c, snapshot);
+    FAIL_IF(snapshot->index <= s->applied, "O7: applied falls by a snapshot");
+    copy_snapshot(&s->installed, snapshot);
+    s->applied = s->installed.index;
+    c->n_restores++;
+}
+
+void cluster_transfer_arrives(struct cluster *c, size_t i)
 {
     struct transfer *t = &c->transfers[i];
     struct server *s = cluster_at(c, t->to);
     enum raft_status st;
 
-    if (s->raft == NULL || c->partitioned[t->from][t->to] || s->is_installing) {
+    if (s->raft == NULL || c->partitioned[t->from][t->to]) {
         cluster_transfer_fails(c, i);
         return;
     }
@@ -969,47 +970,13 @@ void cluster_transfer_arrives(struct cluster *c, size_t i, bool at_once)
     FAIL_IF(st == RAFT_BAD_SNAPSHOT, "%llu calls a good snapshot bad",
             (ull)s->id);
     if (st == RAFT_OK) {
-        copy_snapshot(&s->incoming, &t->snapshot);
-        s->incoming_from = t->from;
-        s->is_installing = true;
-        drop_transfer(c, i);
-        if (at_once) {
-            cluster_install(c, s, true);
-        }
-        return;
+        replace_state(c, s, &t->snapshot);
+        raft_restore_end(s->raft, true);
+        check_server(c, s);
     }
-    /* The receiver does not need the snapshot, or is installing another one. */
     tell_sender(c, t->from, t->to, t->snapshot.index,
-                st == RAFT_STALE_SNAPSHOT);
+                st == RAFT_OK || st == RAFT_STALE_SNAPSHOT);
     drop_transfer(c, i);
-}
-
-static void replace_state(struct cluster *c, struct server *s)
-{
-    check_snapshot(c, &s->incoming);
-    FAIL_IF(s->incoming.index <= s->applied, "O7: applied falls by a snapshot");
-    copy_snapshot(&s->installed, &s->incoming);
-    s->applied = s->installed.index;
-    c->n_restores++;
-}
-
-void cluster_install_and_crash(struct cluster *c, struct server *s)
-{
-    FAIL_IF(!s->is_installing, "%llu installs nothing", (ull)s->id);
-    replace_state(c, s);
-    cluster_crash(c, s->id, 0);
-}
-
-void cluster_install(struct cluster *c, struct server *s, bool ok)
-{
-    FAIL_IF(!s->is_installing, "%llu installs nothing", (ull)s->id);
-    s->is_installing = false;
-    if (ok) {
-        replace_state(c, s);
-    }
-    raft_restore_end(s->raft, ok);
-    check_server(c, s);
-    tell_sender(c, s->incoming_from, s->id, s->incoming.index, ok);
 }
 
 /* ---- members ------------------------------------------------------------- */

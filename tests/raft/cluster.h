@@ -74,10 +74,7 @@ struct server {
      * falls below it.
      */
     struct raft_snapshot installed; /* index 0: none */
-    bool is_installing;             /* between begin and end of a restore */
-    struct raft_snapshot incoming;  /* the snapshot that is being installed */
-    raft_id incoming_from;
-    raft_index commit_seen; /* highest commit_index ever */
+    raft_index commit_seen;         /* highest commit_index ever */
     enum raft_election_role role_seen;
     raft_term term_seen;
     struct pending_read *pending;
@@ -189,18 +186,10 @@ void cluster_restart(struct cluster *c, raft_id id, raft_index applied);
 void cluster_lose_end(struct cluster *c, raft_id id, raft_index last);
 void cluster_compact(struct cluster *c, raft_id id, raft_index index);
 
-/*
- * Snapshot transfer i arrives, or fails; the sender is informed. With at_once,
- * the snapshot is installed now, otherwise by cluster_install().
- */
-void cluster_transfer_arrives(struct cluster *c, size_t i, bool at_once);
+/* Snapshot transfer i arrives and is installed, or fails; the sender is
+ * informed. */
+void cluster_transfer_arrives(struct cluster *c, size_t i);
 void cluster_transfer_fails(struct cluster *c, size_t i);
-void cluster_install(struct cluster *c, struct server *s, bool ok);
-/*
- * Install the snapshot, and fail the power between the writes of the state and
- * of the log.
- */
-void cluster_install_and_crash(struct cluster *c, struct server *s);
 /* A snapshot of the state that `from` has now. Release its configuration. */
 struct raft_snapshot cluster_snapshot(struct cluster *c, raft_id from);
 

@@ -793,6 +793,97 @@ TEST(A19_new_member_accepts_any_term)
     raft_free(r);
 }
 
+/* ---- any graph of links -------------------------------------------------- */
+
+/* Each link, both ways, is up or down. */
+static void cut_some_links(struct cluster *c, struct rng *g, unsigned percent)
+{
+    for (raft_id a = 1; a <= c->n; a++) {
+        for (raft_id b = a + 1; b <= c->n; b++) {
+            bool cut = rng_below(g, 100) < percent;
+
+            cluster_partition_link(c, a, b, cut);
+            cluster_partition_link(c, b, a, cut);
+        }
+    }
+}
+
+static bool would_vote_for(const struct cluster *c, raft_id voter, raft_id id)
+{
+    const struct raft *a = c->servers[voter - 1].raft;
+    const struct raft *b = c->servers[id - 1].raft;
+    raft_index last_a = raft_last_index(a), last_b = raft_last_index(b);
+    raft_term term_a = raft_entry_at(a, last_a)->term;
+    raft_term term_b = raft_entry_at(b, last_b)->term;
+
+    return !c->partitioned[voter][id] &&
+           (term_b > term_a || (term_b == term_a && last_b >= last_a));
+}
+
+/* A server can win: it is connected to a quorum whose logs are not newer. */
+static bool somebody_can_win(const struct cluster *c)
+{
+    for (raft_id id = 1; id <= c->n; id++) {
+        size_t n_votes = 0;
+
+        for (raft_id voter = 1; voter <= c->n; voter++) {
+            n_votes += would_vote_for(c, voter, id);
+        }
+        if (n_votes > c->n / 2) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Writes commit while the links stay as they are. */
+static void check_that_somebody_leads(struct cluster *c, unsigned graph)
+{
+    raft_index enough = c->applied_max + 20;
+    unsigned n = 0;
+
+    while (c->applied_max < enough) {
+        ck_assert_msg(n++ < 300, "no leader in graph %u", graph);
+        cluster_tick(c, 1);
+        for (raft_id id = 1; id <= c->n; id++) {
+            if (raft_has_committed_in_term(cluster_at(c, id)->raft)) {
+                (void)cluster_propose(c, id, "x", NULL);
+            }
+        }
+    }
+}
+
+TEST(A13_leader_is_elected_if_a_member_can_win, .runs = 4, .no_fixture = true)
+{
+    unsigned n_winnable = 0;
+    struct rng g;
+
+    rng_init(&g, 0xa13 + (uint64_t)_i);
+    for (unsigned graph = 0; graph < 200; graph++) {
+        struct cluster_options o = {.n_voters = _i % 2 == 0 ? 5 : 3,
+                                    .seed = rng_next(&g)};
+        struct cluster *c = cluster_new(&o);
+
+        for (unsigned past = (unsigned)rng_below(&g, 4); past > 0; past--) {
+            raft_id leader = cluster_leader(c);
+
+            cut_some_links(c, &g, 30);
+            if (leader != 0) {
+                (void)cluster_propose(c, leader, "past", NULL);
+            }
+            cluster_tick(c, (unsigned)rng_below(&g, 40));
+        }
+        cut_some_links(c, &g, 20 + (unsigned)rng_below(&g, 50));
+        cluster_tick(c, 10); /* a leader without a quorum steps down */
+        if (somebody_can_win(c)) {
+            n_winnable++;
+            check_that_somebody_leads(c, graph);
+        }
+        cluster_free(c);
+    }
+    ck_assert_uint_gt(n_winnable, 50);
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);

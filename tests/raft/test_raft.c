@@ -375,6 +375,134 @@ TEST(every_status_has_a_text)
     raft_free(NULL);
 }
 
+/* ---- random messages ----------------------------------------------------- */
+
+/*
+ * Invent a message with small numbers near those of the server, so that it is
+ * often accepted.
+ */
+static struct raft_message invent(struct rng *g, const struct raft *r,
+                                  struct raft_entry entries[8])
+{
+    static const uint8_t data[] = {1, 1, 0, 0, 0, 2, 0, 0, 0,
+                                   0, 0, 0, 0, 1, 0, 0, 0, 0};
+    raft_term term = raft_current_term(r) + rng_below(g, 3);
+    raft_index near = raft_last_index(r) + 2;
+    struct raft_message m = {
+        .type = (enum raft_message_type)rng_below(g, TYPES_MAX + 1),
+        .from = 1 + rng_below(g, 4),
+        .to = 1,
+        .term = term > 0 ? term - rng_below(g, 2) : 0,
+        .log_index = near - rng_below(g, near < 6 ? near + 1 : 6),
+        .log_term = term - rng_below(g, term < 3 ? term + 1 : 3),
+        .commit = rng_below(g, near + 1),
+        .reject_hint = rng_below(g, near + 1),
+        .context = rng_below(g, 4),
+        .reject = rng_below(g, 2) == 0,
+        .entries = entries,
+    };
+
+    if (m.type == RAFT_APPEND_ENTRIES) {
+        m.n_entries = rng_below(g, 4);
+    }
+    for (size_t i = 0; i < m.n_entries; i++) {
+        entries[i] = (struct raft_entry){
+            .index = m.log_index + 1 + i,
+            .term = m.log_term + rng_below(g, 2),
+            .type =
+                rng_below(g, 6) > 0 ? RAFT_ENTRY_COMMAND : RAFT_ENTRY_CONFIG,
+            .size = sizeof(data),
+            .data = data,
+        };
+    }
+    /* After a heartbeat from another history, all messages are rejected. */
+    if (m.type == RAFT_HEARTBEAT && m.commit > raft_last_index(r)) {
+        m.commit = raft_last_index(r);
+    }
+    m.checksum = raft_checksum_at(r, m.commit);
+    return *append_seal(r, &m);
+}
+
+/*
+ * Make a random call of a driver: about a snapshot, a membership change or a
+ * leadership transfer.
+ */
+static void wish(struct rng *g, struct raft *r)
+{
+    static const char *const members[] = {"1 2 3", "1 2", "2 3", "1 4l",
+                                          "2 4 5", "1",   "",    "3 2"};
+    struct raft_snapshot snapshot = {
+        .index = raft_commit_index(r) + rng_below(g, 5),
+        .term = rng_below(g, raft_current_term(r) + 2)};
+    raft_index index;
+
+    cluster_parse_members(&snapshot.configuration, members[rng_below(g, 8)]);
+    switch (rng_below(g, 4)) {
+    case 0:
+        (void)cluster_restore(r, &snapshot);
+        break;
+    case 1:
+        (void)raft_propose_configuration(r, &snapshot.configuration, &index);
+        break;
+    case 2:
+        (void)raft_transfer(r, rng_below(g, 6));
+        break;
+    default:
+        raft_snapshot_sent(r, rng_below(g, 6), snapshot.index,
+                           rng_below(g, 2) == 0);
+        break;
+    }
+    raft_configuration_release(&snapshot.configuration);
+}
+
+/* No message from a peer may make an assertion fail. */
+TEST(no_message_stops_a_server, .runs = 4, .no_fixture = true)
+{
+    struct rng g;
+    size_t taken = 0, led = 0;
+
+    rng_init(&g, 0xbad + (uint64_t)_i);
+    for (unsigned life = 0; life < 50; life++) {
+        struct cluster_options o = {.n_voters = 3, .seed = rng_next(&g)};
+        struct cluster *c = cluster_new(&o);
+        struct raft *r = cluster_at(c, 1)->raft;
+        uint64_t batch = 0;
+
+        for (unsigned i = 0; i < 1000; i++) {
+            struct raft_entry entries[8];
+            struct raft_message m = invent(&g, r, entries);
+            struct raft_ready rd;
+            raft_index index;
+
+            if (m.type == RAFT_HISTORY_CONFLICT && i < 900) {
+                continue; /* the server would reject all later messages */
+            }
+            taken += raft_step(r, &m) == RAFT_OK;
+            if (rng_below(&g, 8) == 0) {
+                raft_tick(r);
+                (void)raft_read(r, i);
+                (void)raft_propose(r, "x", 1, &index);
+            }
+            if (rng_below(&g, 30) == 0) {
+                wish(&g, r);
+                raft_compact(r, raft_last_applied(r) -
+                                    rng_below(&g, raft_last_applied(r) + 1));
+            }
+            if (rng_below(&g, 3) == 0 && raft_get_ready(r, &rd)) {
+                batch = rd.batch != 0 ? rd.batch : batch;
+                raft_advance(r);
+            }
+            if (rng_below(&g, 3) == 0) {
+                raft_stable(r, batch);
+            }
+            led += raft_role(r) == RAFT_LEADER;
+        }
+        cluster_free(c);
+    }
+    ck_assert_uint_gt(taken, 5000);
+    printf("taken=%zu led=%zu\n", taken, led);
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);
