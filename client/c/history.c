@@ -1,6 +1,6 @@
 /*
  * history.c - the history of keys. The server lists the changes of a key, finds
- * the revision at a time, and compacts. Diff and revert are in sync.c.
+ * the revision at a time, and compacts.
  */
 #include "client/c/internal.h"
 

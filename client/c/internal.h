@@ -1,7 +1,7 @@
 /*
  * internal.h - what the files that implement pawl.h share; it is not installed.
  * They build requests and convert responses, and call/call.h sends the
- * requests.
+ * requests. Of pawlctl, only base/sync.c uses this header.
  */
 #ifndef PAWL_CLIENT_INTERNAL_H
 #define PAWL_CLIENT_INTERNAL_H

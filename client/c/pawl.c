@@ -60,8 +60,6 @@ KEEPS_SIZE(pawl_get_options, 160);
 KEEPS_SIZE(pawl_put_options, 88);
 KEEPS_SIZE(pawl_delete_options, 96);
 KEEPS_SIZE(pawl_history_options, 80);
-KEEPS_SIZE(pawl_revert_options, 80);
-KEEPS_SIZE(pawl_sync_options, 112);
 KEEPS_SIZE(pawl_watch_options, 104);
 KEEPS_SIZE(pawl_lock_options, 136);
 KEEPS_SIZE(pawl_observe_options, 88);

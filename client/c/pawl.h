@@ -41,8 +41,7 @@
  * A failed call has changed nothing, and will change nothing later, unless its
  * status is PAWL_MAYBE_APPLIED, PAWL_RESULT_LOST or PAWL_COMPARE_FAILED. The
  * status is PAWL_MAYBE_APPLIED if an attempt had no response, and no later
- * attempt has shown whether it was applied. A large pawl_revert() or
- * pawl_sync() may stop between two transactions with any status.
+ * attempt has shown whether it was applied.
  *
  * With etcd, through a proxy that drops metadata, and in a cluster that grants
  * no more leases, a write is repeated
@@ -583,7 +582,7 @@ pawl_history(struct pawl *p, struct pawl_bytes key,
 
 struct pawl_revision_result {
     struct pawl_header header;
-    int64_t revision; /* for pawl_get_options, a diff or a revert */
+    int64_t revision; /* for pawl_get_options */
     int64_t time_s; /* When the revision was written; 0: the store was empty. */
 };
 
@@ -592,85 +591,6 @@ struct pawl_revision_result {
 PAWL_API enum pawl_status
 pawl_revision_at(struct pawl *p, int64_t time_s,
                  struct pawl_revision_result **result);
-
-/* The pairs are borrowed for the call. A pair is NULL if the key does not exist
- * at that revision. If the function returns false, pawl_diff() ends with
- * PAWL_OK. */
-typedef bool pawl_on_difference(void *context, const struct pawl_kv *before,
-                                const struct pawl_kv *after);
-
-/*
- * Call on_difference() for each key with that prefix whose value differs
- * between two revisions, in key order. Revision 0 means the newest revision.
- * The function reads all of these keys twice, in pages; call_timeout_ms applies
- * to each page.
- */
-PAWL_API enum pawl_status pawl_diff(struct pawl *p, struct pawl_bytes prefix,
-                                    int64_t from, int64_t to,
-                                    pawl_on_difference *on_difference,
-                                    void *context);
-
-struct pawl_revert_options {
-    bool prefix; /* all keys that begin with key */
-    const struct pawl_fence *fence;
-    uint64_t reserved[8];
-};
-
-/* The result of pawl_revert() and of pawl_sync(). */
-struct pawl_sync_result {
-    struct pawl_header header;
-    int64_t from;         /* the revision at which the keys were read */
-    int64_t put, deleted; /* numbers of keys */
-    int64_t leased;       /* keys that differ, but were skipped for a lease */
-    int64_t transactions; /* how many were needed; 0: nothing was written */
-};
-
-/*
- * Give keys the values that they had at revision to, and delete those that did
- * not exist then. The function never changes the keys of locks and elections.
- * With prefix, it also skips each key that has a lease or had one then, because
- * that key belongs to the client that renews the lease. Without prefix, an
- * existing key keeps its lease, and a deleted key gets its old lease back.
- *
- * The keys that differ are collected in memory, and written in one transaction.
- * If the server refuses that as too large (by default, above 127 keys or
- * 1.5 MiB), they are written in several. Unlike other calls, this one may then
- * fail after it has changed some keys; pawl_error() has their number. It is
- * safe to repeat the call. call_timeout_ms applies to each request.
- *
- * PAWL_REFUSED    a key was changed between the read and the write
- * PAWL_NOT_FOUND  the old lease of a deleted key has ended
- */
-PAWL_API enum pawl_status pawl_revert(struct pawl *p, struct pawl_bytes key,
-                                      int64_t to,
-                                      const struct pawl_revert_options *options,
-                                      struct pawl_sync_result **result);
-
-struct pawl_sync_options {
-    struct pawl_bytes prefix; /* each given key must begin with it */
-    bool delete_others;       /* delete all other keys with that prefix */
-    bool dry_run;             /* find the differences, but write nothing */
-    /* If not NULL, this function gets each difference before the first write.
-     * It must not use the handle. Its return value is ignored. */
-    pawl_on_difference *on_difference;
-    void *context;
-    const struct pawl_fence *fence;
-    uint64_t reserved[8];
-};
-
-/*
- * Store the keys and values of n pairs, which may be in any order. Only keys
- * that differ are written, as by pawl_revert() with a prefix: a key is skipped
- * if it has a lease in the store or in kvs. The function reads all keys from
- * the lowest to the highest given key, or the whole prefix with delete_others.
- *
- * PAWL_INVALID  a key is empty, occurs twice, or lacks the prefix
- * PAWL_REFUSED  a key was changed between the read and the write
- */
-PAWL_API enum pawl_status pawl_sync(struct pawl *p, const struct pawl_kv *kvs,
-                                    size_t n,
-                                    const struct pawl_sync_options *options,
-                                    struct pawl_sync_result **result);
 
 /*
  * Remove all revisions before the given one, so that they cannot be read any

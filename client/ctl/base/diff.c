@@ -253,7 +253,7 @@ bool ctl_print_difference(void *context, const struct pawl_kv *before,
     return !ferror(ctl->out);
 }
 
-void ctl_sync_record(struct ctl_printer *p, const struct pawl_sync_result *r,
+void ctl_sync_record(struct ctl_printer *p, const struct ctl_sync_result *r,
                      const char *text)
 {
     const struct ctl_field fields[] = {

@@ -6,6 +6,7 @@
 #define PAWL_CTL_DIFF_H
 
 #include "client/ctl/base/ctl.h"
+#include "client/ctl/base/sync.h"
 
 /* Returns true if both values are text, and at least one has a line end. */
 bool ctl_has_lines(struct pawl_bytes before, struct pawl_bytes after);
@@ -18,11 +19,11 @@ void ctl_print_lines(FILE *out, const char *indent, struct pawl_bytes before,
 void ctl_print_short(FILE *out, struct pawl_bytes value);
 
 /* Prints the difference of one key. The context is a struct ctl. */
-pawl_on_difference ctl_print_difference;
+ctl_on_difference ctl_print_difference;
 
 /* Calls ctl_record() for the result of a revert or an import. The line begins
  * with text, which may use {put}, {deleted}, {from} and {to}. */
-void ctl_sync_record(struct ctl_printer *p, const struct pawl_sync_result *r,
+void ctl_sync_record(struct ctl_printer *p, const struct ctl_sync_result *r,
                      const char *text);
 
 #endif

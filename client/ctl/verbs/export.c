@@ -499,7 +499,7 @@ static int prepare_import(struct ctl *ctl)
 
 static void describe_import(struct ctl_printer *p, const void *result)
 {
-    const struct pawl_sync_result *r = result;
+    const struct ctl_sync_result *r = result;
 
     ctl_sync_record(
         p, r,
@@ -511,7 +511,7 @@ static void describe_import(struct ctl_printer *p, const void *result)
 
 static int run_import(struct ctl *ctl)
 {
-    const struct pawl_sync_options o = {
+    const struct ctl_sync_options o = {
         .prefix = pawl_text(ctl->n == 2 ? ctl->arguments[1] : ""),
         .delete_others = ctl->options.delete_others,
         .dry_run = ctl->options.dry_run,
@@ -519,9 +519,9 @@ static int run_import(struct ctl *ctl)
         .context = ctl,
         .fence = ctl_fence(ctl),
     };
-    struct pawl_sync_result *r;
+    struct ctl_sync_result *r;
     enum pawl_status st =
-        pawl_sync(ctl->pawl, ctl->import->kvs, ctl->import->n, &o, &r);
+        ctl_sync(ctl->pawl, ctl->import->kvs, ctl->import->n, &o, &r);
 
     return ctl_report(ctl, st, describe_import, r);
 }

@@ -374,8 +374,8 @@ static int run_diff(struct ctl *ctl)
         st = ctl_find_revision(ctl, &o->to);
     }
     if (st == PAWL_OK) {
-        st = pawl_diff(ctl->pawl, pawl_text(ctl->arguments[0]), o->at.revision,
-                       o->to.revision, ctl_print_difference, ctl);
+        st = ctl_diff(ctl->pawl, pawl_text(ctl->arguments[0]), o->at.revision,
+                      o->to.revision, ctl_print_difference, ctl);
     }
     code = ctl_finish(ctl, st);
     hint_at_history_start(ctl, st);
@@ -386,7 +386,7 @@ static int run_diff(struct ctl *ctl)
 
 static void describe_revert(struct ctl_printer *p, const void *result)
 {
-    const struct pawl_sync_result *r = result;
+    const struct ctl_sync_result *r = result;
 
     ctl_sync_record(
         p, r,
@@ -448,9 +448,9 @@ static enum pawl_status would_delete_all(struct ctl *ctl, bool *deletes_all)
 
 static int run_revert(struct ctl *ctl)
 {
-    const struct pawl_revert_options o = {.prefix = ctl->options.prefix,
-                                          .fence = ctl_fence(ctl)};
-    struct pawl_sync_result *r = NULL;
+    const struct ctl_revert_options o = {.prefix = ctl->options.prefix,
+                                         .fence = ctl_fence(ctl)};
+    struct ctl_sync_result *r = NULL;
     enum pawl_status st = ctl_find_revision(ctl, &ctl->options.to);
     bool deletes_all = false;
     int code;
@@ -467,8 +467,8 @@ static int run_revert(struct ctl *ctl)
             o.prefix ? "all keys of the prefix" : "the key");
     }
     if (st == PAWL_OK) {
-        st = pawl_revert(ctl->pawl, pawl_text(ctl->arguments[0]),
-                         ctl->options.to.revision, &o, &r);
+        st = ctl_revert(ctl->pawl, pawl_text(ctl->arguments[0]),
+                        ctl->options.to.revision, &o, &r);
     }
     code = ctl_report(ctl, st, describe_revert, r);
     hint_at_history_start(ctl, st);

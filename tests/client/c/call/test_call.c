@@ -9,6 +9,7 @@
 
 #include "client/c/internal.h"
 #include "client/ctl/base/request.h"
+#include "client/ctl/base/sync.h"
 #include "tests/client/fake.h"
 #include "tests/suite.h"
 
@@ -257,11 +258,12 @@ TEST(transaction_is_built_step_by_step)
 
 TEST(revert_fails_if_a_key_has_changed_since_its_read)
 {
-    struct pawl_sync_result *r;
+    const struct ctl_revert_options o = {0};
+    struct ctl_sync_result *r;
 
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     one.comparisons_fail = true;
-    ck_assert_int_eq(pawl_revert(p, pawl_text("k"), 2, NULL, &r), PAWL_REFUSED);
+    ck_assert_int_eq(ctl_revert(p, pawl_text("k"), 2, &o, &r), PAWL_REFUSED);
     ck_assert_ptr_null(r);
     ck_assert_str_eq(one.txn, "mod k = 3; mod k < 4: put k old:");
 }
@@ -270,10 +272,11 @@ TEST(sync_fails_if_a_key_has_changed_since_its_read)
 {
     const struct pawl_kv kvs[] = {{.key = {"l", 1}, .value = {"y", 1}},
                                   {.key = {"k", 1}, .value = {"x", 1}}};
+    const struct ctl_sync_options o = {0};
 
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     one.comparisons_fail = true;
-    ck_assert_int_eq(pawl_sync(p, kvs, 2, NULL, NULL), PAWL_REFUSED);
+    ck_assert_int_eq(ctl_sync(p, kvs, 2, &o, NULL), PAWL_REFUSED);
     ck_assert_says("nothing was changed");
     ck_assert_str_eq(one.txn, "mod k = 3; mod l = 0: put k x; put l y:");
 }

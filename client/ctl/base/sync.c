@@ -3,12 +3,13 @@
  * revert or a sync collects the differences in a plan, and then writes the plan
  * in as few transactions as the server allows. Only etcd's API is needed.
  */
-#include "client/c/internal.h"
+#include "client/ctl/base/sync.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "client/c/internal.h"
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
 
@@ -92,7 +93,7 @@ static enum pawl_status peek(struct pawl *p, struct pages *s,
 /* ---- differences --------------------------------------------------------- */
 
 static enum pawl_status compare(struct pawl *p, struct pages *from,
-                                struct pages *to, pawl_on_difference *report,
+                                struct pages *to, ctl_on_difference *report,
                                 void *context)
 {
     const struct pawl_kv *a, *b;
@@ -118,9 +119,9 @@ static enum pawl_status compare(struct pawl *p, struct pages *from,
     return st;
 }
 
-enum pawl_status pawl_diff(struct pawl *p, struct pawl_bytes prefix,
-                           int64_t from, int64_t to,
-                           pawl_on_difference *on_difference, void *context)
+enum pawl_status ctl_diff(struct pawl *p, struct pawl_bytes prefix,
+                          int64_t from, int64_t to,
+                          ctl_on_difference *on_difference, void *context)
 {
     struct pages before, after;
     struct range range;
@@ -148,7 +149,7 @@ struct step {
 };
 
 struct plan {
-    struct pawl_sync_options options;
+    struct ctl_sync_options options;
     struct range range; /* the keys that are read */
     bool is_revert;
     bool leaves_leased; /* keys with a lease are not changed */
@@ -156,7 +157,7 @@ struct plan {
     struct step *steps;
     size_t n_steps, capacity;
     size_t n_done; /* the number of steps that have been written */
-    struct pawl_sync_result result;
+    struct ctl_sync_result result;
 };
 
 /* kv may be NULL. */
@@ -193,7 +194,7 @@ static bool add_step(void *context, const struct pawl_kv *now,
                      const struct pawl_kv *wanted)
 {
     struct plan *plan = context;
-    const struct pawl_sync_options *o = &plan->options;
+    const struct ctl_sync_options *o = &plan->options;
     struct step step = {.is_delete = wanted == NULL};
 
     /*
@@ -224,7 +225,7 @@ static bool add_step(void *context, const struct pawl_kv *now,
     step.mod_revision = now != NULL ? now->mod_revision : 0;
     ARRAY_PUSH(plan->steps, plan->n_steps, plan->capacity, step);
     if (o->on_difference != NULL) {
-        (void)o->on_difference(o->context, now, wanted); /* see pawl.h */
+        (void)o->on_difference(o->context, now, wanted); /* see sync.h */
     }
     return true;
 }
@@ -420,14 +421,14 @@ static enum pawl_status write_plan(struct pawl *p, struct plan *plan)
 /* Writes the plan if st is PAWL_OK, sets *result, and releases the plan. */
 static enum pawl_status finish(struct pawl *p, struct plan *plan,
                                enum pawl_status st,
-                               struct pawl_sync_result **result)
+                               struct ctl_sync_result **result)
 {
     result_give(NULL, result);
     if (st == PAWL_OK && !plan->options.dry_run) {
         st = write_plan(p, plan);
     }
     if (st == PAWL_OK) {
-        struct pawl_sync_result *r = result_new(sizeof(*r));
+        struct ctl_sync_result *r = result_new(sizeof(*r));
 
         *r = plan->result;
         result_give(r, result);
@@ -440,21 +441,19 @@ static enum pawl_status finish(struct pawl *p, struct plan *plan,
 
 /* ---- revert -------------------------------------------------------------- */
 
-enum pawl_status pawl_revert(struct pawl *p, struct pawl_bytes key, int64_t to,
-                             const struct pawl_revert_options *options,
-                             struct pawl_sync_result **result)
+enum pawl_status ctl_revert(struct pawl *p, struct pawl_bytes key, int64_t to,
+                            const struct ctl_revert_options *options,
+                            struct ctl_sync_result **result)
 {
     struct plan plan = {.is_revert = true, .options.delete_others = true};
-    struct pawl_revert_options o;
     struct pages then;
     enum pawl_status st;
 
-    options_copy(&o, sizeof(o), options);
-    plan.options.fence = o.fence;
-    plan.leaves_leased = o.prefix;
+    plan.options.fence = options->fence;
+    plan.leaves_leased = options->prefix;
     arena_init(&plan.arena);
     /* Cannot fail. */
-    (void)range_init(&plan.range, key, pawl_text(""), o.prefix, false);
+    (void)range_init(&plan.range, key, pawl_text(""), options->prefix, false);
     pages_init(&then, &plan.range, to);
     st = to > 0 ? make_plan(p, &plan, &then)
                 : pawl_fail(p, PAWL_INVALID, "a revert needs a revision");
@@ -506,17 +505,16 @@ static struct range range_around(const struct pawl_kv *kvs, size_t n)
     return (struct range){kvs[0].key, pawl_bytes_of(end, last.size + 1), end};
 }
 
-enum pawl_status pawl_sync(struct pawl *p, const struct pawl_kv *kvs, size_t n,
-                           const struct pawl_sync_options *options,
-                           struct pawl_sync_result **result)
+enum pawl_status ctl_sync(struct pawl *p, const struct pawl_kv *kvs, size_t n,
+                          const struct ctl_sync_options *options,
+                          struct ctl_sync_result **result)
 {
-    struct plan plan = {.leaves_leased = true};
+    struct plan plan = {.options = *options, .leaves_leased = true};
     struct pawl_get_result list = {.n_kvs = n};
     struct pages wanted = {.page = &list}; /* a single page, never released */
     struct pawl_kv *sorted;
     enum pawl_status st;
 
-    options_copy(&plan.options, sizeof(plan.options), options);
     arena_init(&plan.arena);
     list.kvs = sorted = arena_copy(&plan.arena, kvs, n * sizeof(*kvs));
     st = sort_pairs(p, &plan, sorted, n);
