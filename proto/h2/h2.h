@@ -23,7 +23,6 @@
 #include "proto/base/base.h"
 #include "proto/base/budget.h"
 #include "proto/base/net.h"
-#include "proto/base/pool.h"
 #include "proto/base/shared.h"
 #include "proto/base/timers.h"
 #include "proto/tls/tls.h"
@@ -56,7 +55,6 @@ struct h2_loop {
      * for those of clients, and a flood does not delay other addresses.
      */
     uint64_t handshakes_us[2][2];
-    struct pool pool;         /* nghttp2 allocates from this pool */
     void *callbacks, *option; /* nghttp2's callbacks and options */
 };
 

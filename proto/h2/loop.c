@@ -229,5 +229,4 @@ void h2_loop_release(struct h2_loop *l)
     free(l->write_buffer);
     nghttp2_session_callbacks_del(l->callbacks);
     nghttp2_option_del(l->option);
-    pool_trim(&l->pool);
 }

@@ -2,6 +2,7 @@
  * session.c - the nghttp2 session: callbacks, memory, options, and the bytes
  * that go in and out.
  */
+#include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -247,13 +248,19 @@ static nghttp2_session_callbacks *new_callbacks(void)
  * counted for the client.
  */
 
+/* The memory that a block uses, with the header that malloc() adds. */
+static size_t block_bytes(void *block)
+{
+    return block != NULL ? malloc_usable_size(block) + sizeof(size_t) : 0;
+}
+
 static void *realloc_cb(void *block, size_t size, void *connection)
 {
     struct h2 *c = connection;
 
-    c->session_bytes -= pool_bytes(block);
-    block = pool_realloc(&c->loop->pool, block, size);
-    c->session_bytes += pool_bytes(block);
+    c->session_bytes -= block_bytes(block);
+    block = mem_realloc(block, size, 1);
+    c->session_bytes += block_bytes(block);
     return block;
 }
 
@@ -272,8 +279,8 @@ static void free_cb(void *block, void *connection)
 {
     struct h2 *c = connection;
 
-    c->session_bytes -= pool_bytes(block);
-    pool_free(&c->loop->pool, block);
+    c->session_bytes -= block_bytes(block);
+    free(block);
 }
 
 /* ---- shared by all sessions ---------------------------------------------- */

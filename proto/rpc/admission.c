@@ -168,7 +168,6 @@ void server_return_memory(struct rpc_server *s, struct budget *b, size_t bytes)
         b->peak = b->used;
         /* Cached blocks are scattered, and would keep many pages in use. */
         call_free_spares(s->loop);
-        pool_trim(&s->loop->h2.pool);
         (void)malloc_trim(0);
     }
 }

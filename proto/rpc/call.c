@@ -7,7 +7,7 @@
 #include "proto/rpc/internal.h"
 
 /* The most freed calls kept for reuse: about as many as are open under load. */
-#define SPARE_CALLS_MAX ((size_t)1024 * POOL_KEEPS)
+#define SPARE_CALLS_MAX ((size_t)1024 * KEEPS_SPARE_CALLS)
 /* A server queues a message up to this size even beyond the client's share. */
 #define UNCHECKED_BYTES_MAX (BUDGET_OWN_BYTES / 4)
 

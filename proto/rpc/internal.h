@@ -18,6 +18,21 @@
 #include "proto/rpc/http.h"
 #include "proto/rpc/rpc.h"
 
+/*
+ * Freed calls are not kept under the address sanitizer, because reused memory
+ * would hide errors.
+ */
+#if defined(__has_feature)
+#if __has_feature(address_sanitizer)
+#define KEEPS_SPARE_CALLS 0
+#endif
+#elif defined(__SANITIZE_ADDRESS__)
+#define KEEPS_SPARE_CALLS 0
+#endif
+#ifndef KEEPS_SPARE_CALLS
+#define KEEPS_SPARE_CALLS 1
+#endif
+
 TAILQ_HEAD(call_list, rpc_call);
 
 struct rpc_loop {

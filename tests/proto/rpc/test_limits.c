@@ -335,7 +335,7 @@ TEST(memory_is_returned_after_many_clients)
         id = raw_post(&raw, "/test.T/Echo", body.data, body.size, true);
     }
     raw_until(&raw, raw_stream(&raw, id)->closed);
-    ck_assert_uint_ge(w.loop->n_spare_calls, POOL_KEEPS * N);
+    ck_assert_uint_ge(w.loop->n_spare_calls, KEEPS_SPARE_CALLS * N);
     body.size = 0;
     raw_message(&body, key, sizeof(key), 20);
     s = raw_stream(&raw,
