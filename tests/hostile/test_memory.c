@@ -10,6 +10,8 @@
  *     Otherwise some memory is not counted.
  *
  * Then the clients read, and each one that has a watch must get all values.
+ *
+ * The same two things must hold while clients send all that they can.
  */
 #include <signal.h>
 #include <stdio.h>
@@ -22,6 +24,7 @@
 #include "etcd/v3election.pb-c.h"
 #include "etcd/v3lock.pb-c.h"
 #include "proto/base/bytes.h"
+#include "proto/h2/grpc.h"
 #include "server/gateway/gateway.h"
 #include "server/kv/pack.h"
 #include "tests/hostile/machine.h"
@@ -53,6 +56,7 @@ struct shape {
     bool has_many_keys; /* each put has a key of its own */
     size_t puts_before, puts_after; /* the requests of the clients */
     size_t n_values; /* that each client must get; 0: it may be refused */
+    void (*fill)(struct buffer *b); /* all that a client of a flood sends */
 };
 
 static char *directory;
@@ -60,7 +64,8 @@ static struct pawld member;
 static const struct shape *shape;
 static struct {
     int fd;
-    size_t n_letters;
+    size_t n_letters; /* received */
+    size_t n_sent;    /* bytes of a flood */
 } clients[CLIENTS_MAX];
 static size_t heap_before, put_bytes, heap_peak;
 static uint8_t long_key[LONG_KEY]; /* "e/e/e/..." */
@@ -212,14 +217,19 @@ static void send_and_release(int fd, struct buffer *b)
     buffer_release(b);
 }
 
+static int connect_client(size_t i)
+{
+    return wire_connect((struct wire_socket){.port = member.client_port,
+                                             .from = 1 + i % ADDRESSES,
+                                             .receive_bytes = 1 << 16});
+}
+
 static void start_client(size_t i)
 {
     static const char json[] =
         "POST /v3/watch HTTP/1.1\r\nHost: h\r\nContent-Length: 33\r\n\r\n"
         "{\"create_request\":{\"key\":\"ZS8x\"}}";
-    int fd = wire_connect((struct wire_socket){.port = member.client_port,
-                                               .from = 1 + i % ADDRESSES,
-                                               .receive_bytes = 1 << 16});
+    int fd = connect_client(i);
     struct buffer b = {0};
 
     if (shape->path != NULL) {
@@ -383,6 +393,29 @@ static void start_member(void)
     gateway_set_api(gateway, member.daemon->api);
 }
 
+static void begin_to_check_memory(void)
+{
+    run_until_quiet(200, 0); /* a second: state.db has the puts */
+    heap_before = machine_held_bytes();
+    put_bytes = 0;
+}
+
+/* All memory of the clients must be released when they disconnect. */
+static void end_clients(void)
+{
+    printf("%s: at most %zu KiB counted, %zu KiB more in the heap\n",
+           shape->name, member.memory.peak >> 10, heap_peak >> 10);
+    fflush(stdout);
+
+    for (size_t i = 0; i < shape->n_clients; i++) {
+        close(clients[i].fd);
+    }
+    heap_before = 0; /* freed calls are kept for a while */
+    while (member.memory.used > 0) {
+        (void)run_round();
+    }
+}
+
 TEST(J6_memory_for_slow_clients_is_counted_and_limited,
      .runs = ARRAY_LENGTH(shapes))
 {
@@ -395,9 +428,7 @@ TEST(J6_memory_for_slow_clients_is_counted_and_limited,
     for (size_t i = 0; i < shape->puts_before; i++) {
         put(shape->has_many_keys ? i + 1 : 1);
     }
-    run_until_quiet(200, 0); /* a second: state.db has the puts */
-    heap_before = machine_held_bytes();
-    put_bytes = 0;
+    begin_to_check_memory();
 
     for (size_t i = 0; i < shape->n_clients; i++) {
         start_client(i);
@@ -419,17 +450,141 @@ TEST(J6_memory_for_slow_clients_is_counted_and_limited,
     while (!all_have_their_values()) {
         run_until_quiet(20, shape->n_clients);
     }
-    printf("%s: at most %zu KiB counted, %zu KiB more in the heap\n",
-           shape->name, member.memory.peak >> 10, heap_peak >> 10);
-    fflush(stdout);
+    end_clients();
+}
+
+/* ---- clients that send too much ------------------------------------------ */
+
+/* Pipelined reads of the large value, over HTTP/1.1. */
+static void unread_json(struct buffer *b)
+{
+    static const char request[] =
+        "POST /v3/kv/range HTTP/1.1\r\nHost: h\r\nContent-Length: 14\r\n\r\n"
+        "{\"key\":\"ZS8x\"}";
+
+    for (int i = 0; i < 5000; i++) {
+        buffer_append(b, request, sizeof(request) - 1);
+    }
+}
+
+/* Puts of 1.5 MB whose last bytes never come. */
+static void incomplete_requests(struct buffer *b)
+{
+    static uint8_t part[1490000];
+    const struct buffer body = {.data = part, .size = sizeof(part)};
+
+    grpc_put_prefix(part, 1500000);
+    wire_preface(b, WIRE_WINDOW_DEFAULT);
+    for (uint32_t i = 0; i < 8; i++) {
+        wire_call(b, 2 * i + 1, "/etcdserverpb.KV/Put", NULL, 0);
+        wire_data(b, 2 * i + 1, &body, false);
+    }
+}
+
+static void incomplete_json(struct buffer *b)
+{
+    static const char head[] = "POST /v3/kv/put HTTP/1.1\r\nHost: h\r\n"
+                               "Content-Length: 4000000\r\n\r\n{\"key\":\"";
+
+    buffer_append(b, head, sizeof(head) - 1);
+    buffer_reserve(b, 3900000);
+    memset(b->data + b->size, 'A', 3900000);
+    b->size += 3900000;
+}
+
+static void many_watches(struct buffer *b)
+{
+    wire_preface(b, WIRE_WINDOW_DEFAULT);
+    wire_call(b, 1, WATCH, NULL, 0);
+    for (size_t i = 0; i < 5000; i++) {
+        struct buffer request = {0}, body = {0};
+
+        pack_watch_of_own_key(&request, i);
+        wire_message(&body, &request);
+        wire_data(b, 1, &body, false);
+        buffer_release(&request);
+        buffer_release(&body);
+    }
+}
+
+/* Streams that are open and send nothing. */
+static void many_streams(struct buffer *b)
+{
+    wire_preface(b, WIRE_WINDOW_DEFAULT);
+    for (uint32_t i = 0; i < 5000; i++) {
+        wire_call(b, 2 * i + 1, "/etcdserverpb.Lease/LeaseKeepAlive", NULL, 0);
+    }
+}
+
+static const struct shape floods[] = {
+    {"unread JSON, pipelined", .fill = unread_json, .n_clients = 100},
+    {"incomplete requests", .fill = incomplete_requests, .n_clients = 100},
+    {"incomplete JSON", .fill = incomplete_json, .n_clients = 100},
+    {"many watches", .fill = many_watches, .n_clients = 100},
+    {"many streams", .fill = many_streams, .n_clients = 100},
+};
+
+/* Each client sends as much of b as its socket accepts. Returns true if
+ * something was sent. */
+static bool send_all(const struct buffer *b)
+{
+    bool has_sent = false;
 
     for (size_t i = 0; i < shape->n_clients; i++) {
-        close(clients[i].fd);
+        size_t at = clients[i].n_sent;
+        ssize_t n =
+            send(clients[i].fd, b->data + at, b->size - at, MSG_DONTWAIT);
+
+        if (n > 0) {
+            clients[i].n_sent += (size_t)n;
+            has_sent = true;
+        }
     }
-    heap_before = 0; /* freed calls are kept for a while */
-    while (member.memory.used > 0) {
+    return has_sent;
+}
+
+/* A new client, from an address of its own, must get the response to a put. */
+static void check_that_another_client_is_served(void)
+{
+    static const char request[] =
+        "POST /v3/kv/put HTTP/1.1\r\nHost: h\r\nContent-Length: 14\r\n\r\n"
+        "{\"key\":\"Zy8x\"}";
+    int fd = wire_connect((struct wire_socket){.port = member.client_port});
+    char response[sizeof("HTTP/1.1 200")] = "";
+
+    ASSERT(send(fd, request, strlen(request), 0) > 0);
+    while (recv(fd, response, sizeof(response) - 1, MSG_DONTWAIT) < 0) {
         (void)run_round();
     }
+    ck_assert_str_eq(response, "HTTP/1.1 200");
+    close(fd);
+}
+
+TEST(J5_memory_for_floods_is_limited_and_other_clients_are_served,
+     .runs = ARRAY_LENGTH(floods))
+{
+    struct buffer b = {0};
+    uint64_t received;
+
+    shape = &floods[_i];
+    shape->fill(&b);
+    directory = mem_printf("%s/flood-%d", directory, _i);
+    start_member();
+    put(1);
+    begin_to_check_memory();
+
+    for (size_t i = 0; i < shape->n_clients; i++) {
+        clients[i].fd = connect_client(i);
+        (void)run_round();
+    }
+    do {
+        received = figures().traffic.received;
+        run_until_quiet(2, 0);
+    } while (send_all(&b) || figures().traffic.received > received);
+    ck_assert_uint_gt(member.memory.peak, MEMORY_LIMIT / 4);
+    check_that_another_client_is_served();
+    end_clients();
+    buffer_release(&b);
 }
 
 int main(void)
