@@ -357,7 +357,7 @@ check-disks: $(PROGRAMS) ## full disks on ext4, XFS and btrfs, with one member a
 	@scripts/deps --disks
 	@B=$(B) tests/disks/test_full.sh
 
-check-s3: $(PROGRAMS) ## the guide to encrypted backups, with an S3 server: half a minute
+check-s3: $(PROGRAMS) ## the guide to encrypted backups, with an S3 server (needs root): half a minute
 	@scripts/deps --s3
 	@B=$(B) tests/s3/test_backups.sh
 

@@ -16,25 +16,28 @@ if [ ! -x "$server" ] && ! micromamba create -q -y -p "$PWD/build/s3" -c conda-f
     exit 1
 fi
 
-test_begin
 . tests/e2e/lib/machines.bash
 unset "${!AWS_@}" "${!RCLONE_@}"
-export RCLONE_RETRIES=1 RCLONE_LOW_LEVEL_RETRIES=1
+boot desk n1 n2 n3
+for name in desk n1; do
+    on "$name" 'echo export RCLONE_RETRIES=1 RCLONE_LOW_LEVEL_RETRIES=1 >>.profile'
+done
 
-address=127.0.0.1:$(free_ports 1)
+ip address add 10.0.0.200/16 dev switch
+address=10.0.0.200:9000
 folder=$dir/objects/my-bucket/pawl
-backup=$dir/desk/root/pawl/backup.db
+backup=$dir/10.0.0.100/pawl/backup.db
 
 block() { guide operating.md 'Encrypted, in S3' "$1" | sed "s,https://s3.example.com,http://$address,"; }
 good_objects() { find "$folder" -name '*.age' | sort; }
 upload() { on n1 'systemctl start pawl-backup'; }
 fetch() { on desk "$(block 3); $(block 4 | sed "s/NAME/$1/")"; }
 restore() { on desk "$(block 3); rm -rf restored.pawl; $(block 5 | sed "s/NAME/$1/")"; }
-is_restored() { test -e "$dir/desk/root/pawl/restored.pawl/member/state.db"; }
+is_restored() { test -e "$dir/10.0.0.100/pawl/restored.pawl/member/state.db"; }
 
 start_server() {
     member_restart "$dir" store
-    until_true curl -s -o /dev/null "http://$address"
+    until_true on desk "curl -s http://$address"
 }
 
 # ---- a member, and an S3 server -------------------------------------------------
@@ -65,7 +68,7 @@ check "it is encrypted" grep -q '^age-encryption.org/' <(head -n 1 "$folder/$nam
 check "it is fetched" fetch "$name"
 check "it has all keys" prints_on '"totalKey": ?7\b' desk 'pawlctl snapshot status pawl/backup.db -w json'
 check "pawld restores it from a pipe" restore "$name"
-check "the data directory has the value" test "$(sqlite3 "$dir/desk/root/pawl/restored.pawl/member/state.db" \
+check "the data directory has the value" test "$(sqlite3 "$dir/10.0.0.100/pawl/restored.pawl/member/state.db" \
     .dump | grep -ci "$(printf blue | od -An -tx1 | tr -d ' ')")" -gt 0
 
 # ---- uploads that fail ----------------------------------------------------------
@@ -84,7 +87,7 @@ lists_no_part() { on desk "$(block 3)" && prints_no_line '\.part' cat "$dir/outp
 # Each of these programs in turn is killed after a part of its output.
 mkdir "$dir/broken"
 for program in pawlctl gzip age; do
-    printf '#!/bin/sh\n%s "$@" | head -c 3000000; kill -9 $$\n' "$(command -v "$program")" \
+    printf '#!/bin/sh\nPATH=${PATH#*:} %s "$@" | head -c 3000000; kill -9 $$\n' "$program" \
         >"$dir/broken/$program"
     chmod +x "$dir/broken/$program"
     check "$program dies during an upload" upload_fails_cleanly "PATH=$dir/broken:\$PATH"
@@ -97,8 +100,8 @@ member_stop "$dir" store
 check "the S3 server is down" upload_fails_cleanly :
 check "that fails the unit" fails upload
 start_server
-member_stop "$dir" n1
-check "the cluster is down" upload_fails_cleanly 'sed -i s/100s/1s/ "$(command -v pawlctl)"'
+crash n1
+check "the cluster is down" upload_fails_cleanly 'sed -i s/2m/1s/ "$(command -v pawlctl)"'
 
 # ---- objects that are not good backups ------------------------------------------
 size=$(stat -c %s "$folder/$name")

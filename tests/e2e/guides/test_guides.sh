@@ -4,76 +4,13 @@
 # another one with an etcd and migrating.md. Both go on with monitoring.md. The first one
 # adds and changes the cluster secret; the second one renews the certificates and restores a backup.
 #
-# A machine is a network namespace with its own /etc, /var/lib and /var/backups. So the
-# addresses, ports, paths and users are those of the guides. machine/tools stands in for
-# ssh, apt-get and systemd. Needs root.
+# Needs root.
 # shellcheck disable=SC2016 # the scripts in quotes run on the machines
-if [ "${1:-}" != inside ]; then
-    exec unshare --net --mount --pid --fork --kill-child --mount-proc "$0" inside
-fi
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
-test_begin
+. tests/e2e/lib/machines.bash
 
-members=(1 2 3) prometheus=9 desk=100 # the last parts of the addresses
-export SOURCES=$PWD MACHINES=$dir
-
-# ---- machines -------------------------------------------------------------------
-install -D -t "$dir/bin" "$build"/{pawld,pawlctl} tests/e2e/machine/tools
-chmod 755 "$dir/bin"
-for tool in ssh scp apt-get systemctl; do
-    ln -s tools "$dir/bin/$tool"
-done
-ip link add name switch up type bridge || exit
-
-boot() { # N
-    local machine=$dir/10.0.0.$1 holder
-    mkdir -p "$machine" "$machine.disk"/{etc/systemd/system,lib,backups}
-    cp -a /etc/{alternatives,ld.so.cache} "$machine.disk/etc"
-    echo root:x:0:0::/:/bin/sh >"$machine.disk/etc/passwd"
-    echo root:x:0: >"$machine.disk/etc/group"
-    unshare --net --mount sh -ec '
-        mount --bind "$0.disk/etc" /etc
-        mount --bind "$0.disk/lib" /var/lib
-        mount --bind "$0.disk/backups" /var/backups
-        mount --bind "$MACHINES/bin" /usr/local/bin
-        echo $$ >"$0.holder"
-        exec sleep infinity' "$machine" &
-    holder=$!
-    disown
-    until_true test -s "$machine.holder" &&
-        ip link add name "port$holder" master switch up type veth peer name eth0 netns "$holder" &&
-        on "$1" "ip address add 10.0.0.$1/24 dev eth0; ip link set eth0 up; ip link set lo up"
-}
-
-boot_all() {
-    local n
-    for n in "${members[@]}" $prometheus $desk; do
-        boot "$n" || { failed=1; exit; }
-    done
-    on $desk 'mkdir -p build/deb; touch build/deb/pawl-{server,client}_1.deb'
-}
-
-clean_up() {
-    local process
-    while read -r process; do
-        kill -9 "$process"
-        until_true test ! -e "/proc/$process"
-    done < <(cat "$dir"/*.process "$dir"/*.holder 2>/dev/null)
-}
-
-# on N SCRIPT: runs the script as root on that machine, until a command fails. In a list
-# with &&, a failure does not end the script, so block() checks the status of each block.
-# The time limit of 5 s is too short for a busy machine, and nobody types a password.
-on() {
-    "$dir/bin/ssh" "10.0.0.$1" 'set -e -o pipefail
-        pawlctl() { command pawlctl --command-timeout 2m "$@"; }
-        openssl() { command openssl "$@" -passout pass:secret; }
-        '"$2" </dev/null >"$dir/output" 2>&1
-    local status=$?
-    cat "$dir/output" >>"$dir/commands.log"
-    return $status
-}
+members=(1 2 3)
 
 # text GUIDE NAME: prints the first block under the heading NAME; "NAME 2" is the second.
 text() {
@@ -84,20 +21,21 @@ text() {
     fi
 }
 
+# In a list with &&, a failure does not end a script, so the status of each block is checked.
 block() { printf '%s\n[ $? -eq 0 ] || exit\n' "$(text "$@")"; }
 
 # step NAME COMMAND...: a check that all later ones depend on
 step() { check "$reader: $1" "${@:2}" || { cat "$dir/output"; exit 1; }; }
 
-as_root() { on $desk "cd pawl; . ./env; $1"; }
+as_root() { on desk "cd pawl; . ./env; $1"; }
 root_reads() { as_root "[ \$(pawlctl get $1 --print-value-only) = $2 ]"; }
 
 # ---- install.md -----------------------------------------------------------------
 install_members() {
     local n
-    step "certificates" on $desk "$(block install '2. Create the certificates')"
+    step "certificates" on desk "$(block install '2. Create the certificates')"
     for n in "${members[@]}"; do
-        step "n$n is installed" on "$n" "NAME=n$n ADDRESS=10.0.0.$n
+        step "n$n is installed" on "n$n" "NAME=n$n ADDRESS=10.0.0.$n
             $(block install '3. Start the members 2')"
     done
 }
@@ -106,16 +44,16 @@ begin_with_nothing() {
     local n
     install_members
     for n in "${members[@]}"; do
-        step "n$n starts" on "$n" "$(block install '3. Start the members 3')"
+        step "n$n starts" on "n$n" "$(block install '3. Start the members 3')"
     done
-    step "users" on $desk "$(block install '4. Turn on users')"
+    step "users" on desk "$(block install '4. Turn on users')"
 }
 
 # ---- migrating.md ---------------------------------------------------------------
 # etcd has certificates of another tool, whose CA is not meant to sign revocation lists.
 start_etcd() {
     local n
-    on $desk '
+    on desk '
         new() { command openssl req -config /dev/null -x509 -days 999 -nodes -subj /CN=$1 -newkey ec \
             -pkeyopt ec_paramgen_curve:P-256 -out $1.crt -keyout $1.key "${@:2}"; }
         new etcd-ca -addext basicConstraints=critical,CA:TRUE -addext keyUsage=keyCertSign
@@ -124,7 +62,7 @@ start_etcd() {
                 -addext subjectAltName=IP:10.0.0.1,IP:10.0.0.2,IP:10.0.0.3
         done' || return
     for n in "${members[@]}"; do
-        on "$n" "cp \$MACHINES/10.0.0.$desk/etcd{-ca.crt,.crt,.key} /etc
+        on "n$n" "cp \$MACHINES/10.0.0.100/etcd{-ca.crt,.crt,.key} /etc
             cat >/etc/systemd/system/etcd.service <<'END'
 User=root
 ExecStart=etcd --name n$n --data-dir /var/lib/etcd --listen-peer-urls http://10.0.0.$n:2380 \
@@ -145,13 +83,13 @@ END
 }
 
 as_etcd_user() { # USER ARGUMENTS
-    on $desk "pawlctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 \
+    on desk "pawlctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 \
         --cacert etcd-ca.crt --cert $1.crt --key $1.key $2"
 }
 
 migrate() { # NAME...: blocks of migrating.md, in one shell
     local name
-    on $desk "[ ! -e pawl/env ] || . pawl/env
+    on desk "[ ! -e pawl/env ] || . pawl/env
         $(for name in Prepare "$@"; do block migrating "$name"; done)"
 }
 
@@ -167,7 +105,7 @@ begin_with_etcd() {
     step "pawl serves etcd's client, with its certificates" as_etcd_user old 'lock old/job -- true'
     step "the key has moved" root_reads old/key 1
     step "a backup user with a password" migrate "After the move 2"
-    step "it saves a backup" on 2 'systemctl start pawl-backup'
+    step "it saves a backup" on n2 'systemctl start pawl-backup'
     as_root 'pawlctl user delete backup; for n in 1 2 3; do
         ssh 10.0.0.$n "sed -i /PAWLCTL_USER/d /etc/pawl/backup.env; rm -rf /var/backups/pawl"; done'
     step "a backup user with a certificate" migrate "After the move"
@@ -176,7 +114,7 @@ begin_with_etcd() {
 
 # ---- the guides that follow -----------------------------------------------------
 prometheus_has() { # PATH JQ_CONDITION
-    on $desk "curl -sf 'http://10.0.0.$prometheus:9090/api/v1/$1' | jq -e '.data | $2'"
+    on desk "curl -sf 'http://10.0.0.9:9090/api/v1/$1' | jq -e '.data | $2'"
 }
 
 scrapes_all() { prometheus_has targets '[.activeTargets[] | select(.health == "up")] | length == 3'; }
@@ -189,18 +127,18 @@ browser() { # PATH [FLAG...]
 
 use_and_monitor() {
     step "a fenced write" as_root "$(block install '5. Use it')"
-    step "a backup" on 1 "$(block install '6. Check the backup')"
-    step "the timer is started" on 3 'test -e /etc/pawl-backup.timer.started'
+    step "a backup" on n1 "$(block install '6. Check the backup')"
+    step "the timer is started" on n3 'test -e /etc/pawl-backup.timer.started'
 
-    step "a file for the browser" on $desk "$(block monitoring 'A certificate for the browser')"
+    step "a file for the browser" on desk "$(block monitoring 'A certificate for the browser')"
     step "it opens the page" browser /
     step "its user reads keys" browser /v3/kv/range -d "'{\"key\": \"$(printf app/result | base64)\"}'"
 
-    step "a certificate for Prometheus" on $desk "$(block monitoring Prometheus)"
-    step "Prometheus is installed" on $prometheus "$(block monitoring 'Prometheus 2')"
+    step "a certificate for Prometheus" on desk "$(block monitoring Prometheus)"
+    step "Prometheus is installed" on prometheus "$(block monitoring 'Prometheus 2')"
     text monitoring 'Prometheus 3' | sed 's/interval: 15s/interval: 2s/' \
-        >"$dir/10.0.0.$prometheus.disk/etc/prometheus/prometheus.yml"
-    step "its configuration is valid" on $prometheus "$(block monitoring 'Prometheus 4')"
+        >"$dir/10.0.0.9.disk/etc/prometheus/prometheus.yml"
+    step "its configuration is valid" on prometheus "$(block monitoring 'Prometheus 4')"
     step "it scrapes all members" until_true scrapes_all
     step "it has the alert rules" prometheus_has rules '.groups[0].rules | length > 0'
     step "its certificate reads no keys" fails as_root \
@@ -217,16 +155,16 @@ follow_the_guide_to_secrets() {
 add_and_change_the_secret() {
     local n
     for n in "${members[@]}"; do
-        on "$n" 'sed -i /SECRET/d /etc/pawl/pawld.env; rm /etc/pawl/cluster-secret; systemctl restart pawld'
+        on "n$n" 'sed -i /SECRET/d /etc/pawl/pawld.env; rm /etc/pawl/cluster-secret; systemctl restart pawld'
     done
     step "doctor recommends a secret, and names the guide" until_true doctor_prints 'restart together.*tls.md'
     step "a secret is added" follow_the_guide_to_secrets
     step "doctor no longer recommends one" as_root 'pawlctl doctor | (! grep "needs no secret")'
 
-    on 1 'cp /etc/pawl/cluster-secret old-secret'
+    on n1 'cp /etc/pawl/cluster-secret old-secret'
     step "the secret is changed" follow_the_guide_to_secrets
     step "the data is still there" root_reads app/result 42
-    on 1 'systemctl stop pawld; rm $HOME-pawld.log; cat old-secret >/etc/pawl/cluster-secret; systemctl start pawld'
+    on n1 'systemctl stop pawld; rm $HOME-pawld.log; cat old-secret >/etc/pawl/cluster-secret; systemctl start pawld'
     step "a member with the old secret is rejected" \
         until_true grep -q 'the cluster secret differs' "$dir/10.0.0.1-pawld.log"
 }
@@ -237,26 +175,26 @@ renew_and_restore() {
     step "certificates are renewed" as_root "$(block tls 'The first certificates 2')
         clients=
         $(block tls 'Renew certificates'; block tls 'Renew certificates 2')"
-    step "Prometheus has its new one" on $prometheus \
-        "cmp /etc/prometheus/pawl/prometheus.crt \$MACHINES/10.0.0.$desk/pawl/prometheus.crt"
-    step "a backup after the renewal" on 2 'systemctl start pawl-backup'
+    step "Prometheus has its new one" on prometheus \
+        "cmp /etc/prometheus/pawl/prometheus.crt \$MACHINES/10.0.0.100/pawl/prometheus.crt"
+    step "a backup after the renewal" on n2 'systemctl start pawl-backup'
 
     step "a mistake" as_root 'pawlctl put app/result 43'
     for n in "${members[@]}"; do
         cp "$(printf '%s\n' "$dir"/10.0.0.1.disk/backups/pawl/* | tail -n 1)" "$dir/10.0.0.$n/backup.db"
-        step "n$n stops" on "$n" "$(block install 'Restore a backup')"
+        step "n$n stops" on "n$n" "$(block install 'Restore a backup')"
     done
     for n in "${members[@]}"; do
-        step "n$n is restored" on "$n" "$(block install 'Restore a backup 2' | sed s/:2380/:12380/g)
+        step "n$n is restored" on "n$n" "$(block install 'Restore a backup 2' | sed s/:2380/:12380/g)
             $(block install 'Restore a backup 3')"
     done
     step "the mistake is undone" root_reads app/result 42
-    step "a backup after the restore" on 1 'systemctl start pawl-backup'
-    step "doctor finds no problem" until_true on 1 "$(block install 'If something fails')"
+    step "a backup after the restore" on n1 'systemctl start pawl-backup'
+    step "doctor finds no problem" until_true on n1 "$(block install 'If something fails')"
 }
 
 reader=install.md
-boot_all
+boot desk n1 n2 n3 prometheus
 begin_with_nothing
 use_and_monitor
 add_and_change_the_secret
@@ -264,7 +202,7 @@ clean_up
 rm -r "$dir"/10.0.0.*
 
 reader=migrating.md
-boot_all
+boot desk n1 n2 n3 prometheus
 begin_with_etcd
 use_and_monitor
 renew_and_restore

@@ -3,10 +3,10 @@
 # shellcheck disable=SC2016 # the commands in quotes run on the machines
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
-test_begin
 . tests/e2e/lib/machines.bash
 
 skip_with_sanitizer
+boot desk n1 n2 n3
 
 set_up() { guide two-sites.md 'Set it up' "$1"; }
 
@@ -36,7 +36,7 @@ check "a large machine leads" until_true large_one_leads
 check "the memory of n3 limits the data at n1" until_true quota_is n1 68
 
 # ---- n3 is down -----------------------------------------------------------------
-member_stop "$dir" n3
+crash n3
 for name in n1 n2; do
     check "$name gets the quota of n3" on "$name" "$(set_up 2); systemctl restart pawld"
 done
@@ -45,9 +45,9 @@ check "writes go on without n3" writes without-n3
 on n3 'systemctl start pawld'
 
 # ---- only n3 has the newest write -----------------------------------------------
-member_stop "$dir" n2
+crash n2
 check "writes go on without n2" writes without-n2
-member_stop "$dir" n1
+crash n1
 on n2 'systemctl start pawld'
 check "the write that n2 missed is not lost" reads without-n2
 check "n3 transfers the leadership to n2" until_true leads n2
@@ -58,8 +58,8 @@ check "n1 leads if it has the highest priority" until_true leads n1
 
 # ---- the table of sizes ---------------------------------------------------------
 # n3 runs alone, so that it applies only its own quota.
-member_stop "$dir" n1
-member_stop "$dir" n2
+crash n1
+crash n2
 rows=0
 while read -r memory quota; do
     rows=$((rows + 1))

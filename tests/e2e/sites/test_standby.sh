@@ -3,8 +3,8 @@
 # shellcheck disable=SC2016 # the commands in quotes run on the machines
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
-test_begin
 . tests/e2e/lib/machines.bash
+boot desk n1 n2 n3 s1 s2 s3
 
 # follow MACHINE HEADING N [SED_SCRIPT]
 follow() { on "$1" "$(guide two-sites.md "$2" "$3" | sed "${4:-}")"; }
@@ -53,7 +53,7 @@ on s1 'systemctl stop pawld'
 check "the first site does not wait for the replica" on desk 'pawlctl put late missed; pawlctl del deleted'
 unknown=$(hold unknown)
 for name in n1 n2 n3; do
-    member_stop "$dir" "$name"
+    crash "$name"
 done
 on s1 'systemctl start pawld'
 check "the replica serves stale reads" until_true prints_on '^received$' desk "$at_s1 get --consistency s app/a"
@@ -98,7 +98,7 @@ for name in n1 n2 n3; do
     on "$name" 'systemctl start pawld'
 done
 check "the old cluster accepts writes" until_true on desk "$at_n1 put split old"
-check "the clusters reject each other" until_true grep -q 'cluster ID mismatch' "$dir"/{s1,n?}.log
+check "the clusters reject each other" until_true grep -q 'cluster ID mismatch' "$dir"/10.0.{1.1,0.?}-pawld.log
 check "the new one lacks that write" prints_on '^0$' desk 'pawlctl get split --count-only'
 check "the revision of the failover" follow desk "$returns" 1
 revision=$(grep -oiP 'revision\W+\K[0-9]+' "$dir/output")
@@ -116,7 +116,7 @@ done
 for n in 1 2 3; do
     check "n$n is to replace s$n" follow desk 'Move back' 1 "s/s1 n1/s$n n$n/; s/10.0.0.1/10.0.0.$n/"
     check "n$n starts" follow "n$n" 'Move back' 2
-    check "s$n stops" until_true member_has_ended "$dir" "s$n"
+    check "s$n stops" until_true fails on "s$n" 'systemctl status pawld'
     voters=("${voters[@]:1}" "n$n")
     [ "$n" -ne 1 ] || check "the workstation uses the first site" follow desk 'Move back' 3
     check "n$n has taken its place" until_true voters_are "${voters[@]}"
