@@ -79,7 +79,8 @@ sources = $(wildcard $(foreach d,$(1),$(d)/*.$(2) $(d)/*/*.$(2) $(d)/*/*/*.$(2))
 RAFT_SRC := $(call sources,raft,c)
 RAFT_HEADERS := raft/raft.h raft/store/store.h raft/store/salvage.h
 PROTO_SRC := $(call sources,proto,c)
-SERVER_SRC := $(filter-out server/daemon/main.c,$(call sources,server,c))
+SERVER_SRC := $(filter-out server/daemon/main.c server/salvage/%,$(call sources,server,c))
+SALVAGE_SRC := $(filter-out server/salvage/main.c,$(call sources,server/salvage,c))
 CTL_SRC := $(filter-out client/ctl/pawlctl.c,$(call sources,client/ctl,c))
 CLIENT_SRC := $(filter-out client/ctl/%,$(call sources,client,c))
 # libpawl does not need HTTP/1, JSON or the format of etcd's backups.
@@ -90,6 +91,7 @@ objects = $(patsubst %.c,$(B)/%.o,$(1))
 RAFT_A := $(B)/libraft.a
 PROTO_A := $(B)/libproto.a
 SERVER_A := $(B)/libserver.a
+SALVAGE_A := $(B)/libsalvage.a
 CLIENT_A := $(B)/libclient.a
 CTL_A := $(B)/libctl.a
 # The installed libraries contain the client and the rpc layer. They export only the
@@ -100,10 +102,10 @@ PAWL_SO := $(B)/$(SONAME)
 PAWL_RAFT_A := $(B)/libpawl-raft.a
 PAWL_RAFT_SO := $(B)/$(RAFT_SONAME)
 
-PROGRAMS := $(B)/pawld $(B)/pawlctl
+PROGRAMS := $(B)/pawld $(B)/pawlctl $(B)/pawl-salvage
 LIBRARIES := $(PAWL_A) $(PAWL_SO) $(PAWL_RAFT_A) $(PAWL_RAFT_SO)
 
-all: $(PROGRAMS) $(LIBRARIES) ## build pawld, pawlctl, libpawl and libpawl-raft; the same as `make`
+all: $(PROGRAMS) $(LIBRARIES) ## build pawld, pawlctl, pawl-salvage, libpawl and libpawl-raft; the same as `make`
 
 include scripts/rules.mk
 
@@ -111,6 +113,7 @@ include scripts/rules.mk
 $(RAFT_A): $(call objects,$(RAFT_SRC))
 $(PROTO_A): $(call objects,$(PROTO_SRC)) $(GEN_C:.c=.o)
 $(SERVER_A): $(call objects,$(SERVER_SRC))
+$(SALVAGE_A): $(call objects,$(SALVAGE_SRC))
 $(CLIENT_A): $(call objects,$(CLIENT_SRC))
 $(CTL_A): $(call objects,$(CTL_SRC))
 $(PAWL_A): $(B)/libpawl.o
@@ -134,6 +137,8 @@ $(B)/pawld: $(PAWLD_OBJ) $(B)/lto/flags
 	$(call say,LD)$(CC) $(CFLAGS) $(LTO) $(LDFLAGS_ALL) -o $@ $(PAWLD_OBJ) $(PKG_LIBS)
 $(B)/pawlctl: $(B)/client/ctl/pawlctl.o $(CTL_A) $(CLIENT_A) $(PROTO_A)
 	$(LINK) $(CTL_LIBS)
+$(B)/pawl-salvage: $(B)/server/salvage/main.o $(SALVAGE_A) $(SERVER_A) $(RAFT_A) $(PROTO_A)
+	$(LINK)
 
 tinylock: $(B)/tinylock ## the example of docs/tinylock.md
 $(B)/tinylock: $(B)/examples/tinylock.o $(PAWL_RAFT_A)
@@ -202,7 +207,7 @@ INSTALLED = $(addprefix $(BINDIR)/,$(notdir $(PROGRAMS))) \
 		pkgconfig/pawl.pc pkgconfig/pawl-raft.pc) \
 	$(addprefix $(INCLUDEDIR)/pawl-raft/,$(RAFT_HEADERS)) \
 	$(addprefix $(INCLUDEDIR)/,pawl.h $(addprefix pawl/,pawl.proto $(API_PROTOS))) \
-	$(addprefix $(MANDIR)/,man1/pawlctl.1 man3/libpawl.3 man8/pawld.8) \
+	$(addprefix $(MANDIR)/,man1/pawlctl.1 man3/libpawl.3 man8/pawld.8 man8/pawl-salvage.8) \
 	$(addprefix $(DOCDIR)/,COPYING \
 		$(wildcard *.md docs/*.md docs/*.png docs/reference/*.md examples/*))
 # These directories belong to pawl alone. Subdirectories come before their parents.
@@ -231,7 +236,7 @@ install: all ## install them below PREFIX (/usr/local), in DESTDIR
 	$(call write_pc,pawl-raft,raft,$(RAFT_PKGS),$(RAFT_VERSION))
 	$(INSTALL) -m 644 client/ctl/pawlctl.1 $(DESTDIR)$(MANDIR)/man1
 	$(INSTALL) -m 644 client/c/libpawl.3 $(DESTDIR)$(MANDIR)/man3
-	$(INSTALL) -m 644 server/daemon/pawld.8 $(DESTDIR)$(MANDIR)/man8
+	$(INSTALL) -m 644 server/daemon/pawld.8 server/salvage/pawl-salvage.8 $(DESTDIR)$(MANDIR)/man8
 	$(INSTALL) -m 644 COPYING *.md $(DESTDIR)$(DOCDIR)
 	$(INSTALL) -m 644 docs/*.md docs/*.png $(DESTDIR)$(DOCDIR)/docs
 	$(INSTALL) -m 644 docs/reference/*.md $(DESTDIR)$(DOCDIR)/docs/reference

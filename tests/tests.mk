@@ -131,7 +131,8 @@ $(call tests_of,raft): $(B)/%: $(B)/%.o $(call test_objects,raft) $(RAFT_SLOW_A)
 	$(LINK) $(CHECK_LIBS)
 $(call tests_of,proto): $(B)/%: $(B)/%.o $(call test_objects,proto) $(PROTO_A)
 	$(LINK) $(CHECK_LIBS)
-$(call tests_of,server): $(B)/%: $(B)/%.o $(call test_objects,server) $(SERVER_A) $(RAFT_A) $(PROTO_A)
+$(call tests_of,server): $(B)/%: $(B)/%.o $(call test_objects,server) $(SALVAGE_A) \
+		$(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK) $(CHECK_LIBS)
 $(call tests_of,client): $(B)/%: $(B)/%.o $(call test_objects,client) $(CTL_A) $(CLIENT_A) $(PROTO_A)
 	$(LINK) $(CTL_LIBS) $(CHECK_LIBS)
@@ -154,7 +155,7 @@ $(call tests_of,bench): $(B)/%: $(B)/%.o $(call test_objects,bench) $(PROTO_A)
 # the fuzzer's own main takes its place.
 $(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
 		$(if $(findstring fuzzer,$(SAN)),,$(B)/tests/fuzz/replay.o) \
-		$(SERVER_A) $(CTL_A) $(CLIENT_A) $(RAFT_A) $(PROTO_A)
+		$(SALVAGE_A) $(SERVER_A) $(CTL_A) $(CLIENT_A) $(RAFT_A) $(PROTO_A)
 	$(LINK) $(CTL_LIBS)
 
 # ---- checks -----------------------------------------------------------------
@@ -202,7 +203,7 @@ check-asan: ## the unit tests with the address and undefined sanitizers
 # These tests start no thread, so the thread sanitizer cannot find anything in them.
 ONE_THREAD := hostile/% raft/% sim/% $(addsuffix /%,$(addprefix proto/,etcdfile h2 json tls)) \
 	$(patsubst %,proto/rpc/test_%.c,bad_input channel clients http limits rpc tls wire) \
-	$(addsuffix /%,$(addprefix server/,auth backup join kv options peers state)) \
+	$(addsuffix /%,$(addprefix server/,auth backup join kv options peers salvage state)) \
 	$(patsubst %,server/recovery/test_%.c,datadir releases) \
 	%/test_cert.c %/test_outcomes.c %/test_pack.c %/test_transactions.c
 TSAN := $(SANITIZED) B=$(OUT_PREFIX)build/tsan SAN=-fsanitize=thread \
@@ -221,9 +222,10 @@ coverage: ## lines and branches that the unit tests reach, by folder: five minut
 	+@$(MAKE) --no-print-directory check-units B=$(OUT_PREFIX)build/coverage SAN=--coverage
 	@scripts/coverage $(OUT_PREFIX)build/coverage
 
-PROGRAM_OBJ := $(call objects,$(PROTO_SRC) $(SERVER_SRC) $(CLIENT_SRC) $(CTL_SRC))
+PROGRAM_OBJ := $(call objects,$(PROTO_SRC) $(SERVER_SRC) $(SALVAGE_SRC) $(CLIENT_SRC) $(CTL_SRC))
 check-layers: $(call objects,$(CORE_SRC)) $(PROGRAM_OBJ) ## includes between folders, circles of calls, what pure code links to
 	@scripts/check-layers --core $(call objects,$(CORE_SRC)) --state $(call objects,$(STATE_SRC))
+	@$(if $(findstring /server/salvage/,$(PAWLD_OBJ)),$(error pawld must not link server/salvage/))
 	@scripts/check-structure $(B) $(PROGRAM_OBJ)
 
 SERVER_OBJ := $(call objects,$(SERVER_SRC) server/daemon/main.c)

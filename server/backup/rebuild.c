@@ -18,7 +18,6 @@
 #include "proto/base/backup.h"
 #include "proto/base/bytes.h"
 #include "server/backup/import.h"
-#include "server/backup/salvage.h"
 #include "server/backup/unpack.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
@@ -297,21 +296,19 @@ static void read_statedb(struct rebuild *r, bool is_copy)
     }
     if (st != STATEDB_OK) {
         log_die("restore: %s%s", statedb_dump_error(dump),
-                st == STATEDB_CORRUPT ? "; try --salvage" : "");
+                st == STATEDB_CORRUPT ? "; try pawl-salvage" : "");
     }
     if (state.index == 0) {
         log_die("restore: %s has no data: its member was waiting for a "
-                "snapshot or for the log. Use --salvage with the data "
+                "snapshot or for the log. Run pawl-salvage with the data "
                 "directories of all members",
                 r->source);
     }
-    if (!r->options->salvages) {
-        log_line(LOG_WARN,
-                 "restore: %s is the state of one member, so it may lack the "
-                 "last writes: it has all only if this member was up to date "
-                 "and was stopped cleanly. 'pawlctl snapshot save' is safer",
-                 r->source);
-    }
+    log_line(LOG_WARN,
+             "restore: %s is the state of one member, so it may lack the "
+             "last writes: it has all only if this member was up to date "
+             "and was stopped cleanly. 'pawlctl snapshot save' is safer",
+             r->source);
     r->revision = state.revision;
     r->compacted = state.compacted;
     statedb_dump_close(dump);
@@ -393,14 +390,11 @@ static void read_source(struct rebuild *r)
 {
     const char *from = r->options->restore_from;
     char *copy = mem_printf("%s.source", r->target), *error;
-    bool is_copy = r->options->salvages || unpack_is_needed(from);
+    bool is_copy = unpack_is_needed(from);
 
     r->source = strcmp(from, "-") == 0 ? "standard input" : from;
     r->file = is_copy ? copy : from;
-    if (r->options->salvages) {
-        r->source = "the salvaged data";
-        salvage_to(from, r->options->accepts_loss, copy);
-    } else if (is_copy) {
+    if (is_copy) {
         log_line(LOG_INFO, "restore: copying %s to %s", r->source, copy);
         error = unpack_to(from, copy);
         if (error != NULL) {

@@ -144,7 +144,7 @@ static void check_state(struct checkup *c)
             TEXT("%s has lost its state.db, and there is no leader",
                  c->service->config.self->name),
             "Start all members. If none sends a snapshot, stop them, keep all "
-            "their files, and run 'pawld --salvage': see docs/recovery.md.");
+            "their files, and run 'pawl-salvage': see docs/recovery.md.");
     }
 }
 

@@ -230,7 +230,7 @@ static void warn(const struct node *n)
                  "waiting for a snapshot of entry %" PRIu64
                  " or later, but no reachable member has one; start all "
                  "members; if all have lost their state.db, stop them and run "
-                 "'pawld --salvage', as docs/recovery.md describes",
+                 "'pawl-salvage', as docs/recovery.md describes",
                  raft_first_index(n->raft) - 1);
     }
     if (raft_abstains(n->raft) && !raft_has_active_leader(n->raft)) {

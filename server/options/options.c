@@ -181,11 +181,6 @@ static const struct flag flags[] = {
          "create a data directory from a backup of pawl or a snapshot of etcd, "
          "then exit. FILE may be compressed with gzip, and may be a pipe; - is "
          "standard input"),
-    SWITCH(salvage, "salvage",
-           "with --restore-from DIR,DIR,...: combine the intact data in the "
-           "damaged data directories of stopped members"),
-    SWITCH(accept_loss, "accept-loss",
-           "with --salvage: continue without the data that it reports as lost"),
     SWITCH(keep_revisions, "keep-revisions",
            "with --restore-from, for a planned move: keep revisions, history, "
            "leases and locks. Dangerous if the old cluster has accepted a "

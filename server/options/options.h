@@ -35,7 +35,7 @@ struct options {
     char *quota_backend_bytes, *quota_memory_bytes, *value_cache_bytes;
     char *read_replica, *leader_priority;
     char *force_new_cluster, *restore_from, *bump_revision, *keep_revisions;
-    char *salvage, *accept_loss, *init;
+    char *init;
     char *core_dumps;
     char *cert_file, *key_file; /* NULL: none */
     char *client_cert_auth, *trusted_ca_file, *client_cert_allowed_hostname;
@@ -92,7 +92,6 @@ struct options {
     bool page_writes;      /* --ui-write */
     int64_t revision_step; /* --bump-revision */
     bool keeps_revisions;  /* --keep-revisions */
-    bool salvages, accepts_loss;
     /*
      * From --initial-cluster, ascending by id. With join_existing, these are
      * the members to ask.

@@ -434,13 +434,6 @@ static bool check_restore(const struct options *o)
         return report_bad("keep-revisions", o->keep_revisions,
                           "needs --restore-from, without --bump-revision");
     }
-    if (o->salvages && (o->restore_from == NULL || o->keeps_revisions)) {
-        return report_bad("salvage", o->salvage,
-                          "needs --restore-from, without --keep-revisions");
-    }
-    if (o->accepts_loss && !o->salvages) {
-        return report_bad("accept-loss", o->accept_loss, "needs --salvage");
-    }
     if (o->restore_from == NULL) {
         return o->revision_step == 0 ||
                report_bad("bump-revision", o->bump_revision,
@@ -505,9 +498,6 @@ bool values_parse(struct options *o)
         !gonumber_parse_switch("keep-revisions", o->keep_revisions,
                                &o->keeps_revisions) ||
         !gonumber_parse_switch("init", o->init, &o->is_init) ||
-        !gonumber_parse_switch("salvage", o->salvage, &o->salvages) ||
-        !gonumber_parse_switch("accept-loss", o->accept_loss,
-                               &o->accepts_loss) ||
         !gonumber_parse_switch("read-replica", o->read_replica,
                                &o->is_read_replica) ||
         !gonumber_parse_switch("core-dumps", o->core_dumps, &o->dumpable) ||

@@ -136,8 +136,8 @@ static void advise_restore(struct datadir *d, const struct finding *f)
     (void)snprintf(
         d->error, sizeof(d->error),
         "%.250s; there is no other member to repair it from. If a read error "
-        "has passed, start again. Otherwise restore a backup, or run 'pawld "
-        "--salvage --restore-from %s --data-dir NEW'",
+        "has passed, start again. Otherwise restore a backup, or run "
+        "'pawl-salvage --output NEW %s'",
         f->text, d->path);
 }
 

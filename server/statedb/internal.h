@@ -12,11 +12,10 @@
  *     open.c      schema and settings; opens and closes the file
  *     load.c      loads the whole file into an applier
  *     dump.c      reads all rows, for a backup or a restore
- *     pages.c     reads a damaged file without SQLite
- *     remains.c   finds the intact rows in such a file, for a salvage
- *     position.c  finds its applied index, and the sum of its checksums
  *     copy.c      copies the file for a snapshot; installs a snapshot
  *     owner.c     reads and changes the ids in a closed file
+ *
+ * server/salvage/ uses the tables and the checksums of this header too.
  */
 #ifndef SERVER_STATEDB_INTERNAL_H
 #define SERVER_STATEDB_INTERNAL_H
@@ -284,8 +283,6 @@ int64_t statedb_state_checksum(const struct changeset *c, uint64_t rows_sum,
 
 /* ---- long values: parts.c ------------------------------------------------ */
 
-/* The size of the next part, if this many bytes of the value are left. */
-size_t statedb_next_part_bytes(size_t left);
 /*
  * Bind the value columns of q, which inserts row; the fields of row are bound
  * from place on. A long value is inserted into value_parts here.

@@ -14,8 +14,8 @@
 /* The smallest transaction changes about half of this number of pages. */
 #define TRANSACTION_PAGES_MIN 16
 
-/* SQLite stores this text unchanged, so `.schema` shows the comments. remains.c
- * relies on the order of the tables and of their columns. */
+/* SQLite stores this text unchanged, so `.schema` shows the comments.
+ * pawl-salvage relies on the order of the tables and of their columns. */
 static const char schema[] =
     "CREATE TABLE state (\n"
     "    -- One row: whose file this is, and its position in the Raft log.\n"

@@ -47,7 +47,8 @@ enum {
 
 /* ---- writing ------------------------------------------------------------- */
 
-size_t statedb_next_part_bytes(size_t left)
+/* The size of the next part, if this many bytes of the value are left. */
+static size_t next_part_bytes(size_t left)
 {
     size_t rest;
 
@@ -68,7 +69,7 @@ static bool add_parts(struct statedb *db, struct slice value, struct parts *out)
 
     ASSERT(value.size > 0);
     for (size_t at = 0, size; at < value.size; at += size) {
-        size = statedb_next_part_bytes(value.size - at);
+        size = next_part_bytes(value.size - at);
         if (!sql_bind_bytes(q, 1, value.data + at, size) || !sql_run(q)) {
             return false;
         }

@@ -1,12 +1,11 @@
 /*
- * fuzz_pages.c - the pages, cells and records of a damaged SQLite file. The
- * input is as for fuzz_remains.c, which is much slower: it tries to correct
- * each damaged row.
+ * fuzz_pages.c - the WAL, pages, cells and records of a damaged SQLite file.
+ * The input is as for fuzz_salvage.c, which is slower.
  */
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "server/statedb/pages.h"
+#include "server/salvage/pages.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -24,17 +23,12 @@ static int file_with(const uint8_t *data, size_t size)
     return fd;
 }
 
-static bool read_stray(void *context, struct cell cell)
+static bool read_cell(void *context, struct cell cell, enum found_by found_by)
 {
     struct reading *r = context;
 
-    return pages_read(r->pages, cell, &r->record) && pages_decode(&r->record);
-}
-
-static void read_listed(void *context, struct cell cell, bool is_page_sound)
-{
-    (void)is_page_sound;
-    (void)read_stray(context, cell); /* the cell may be damaged */
+    (void)found_by;
+    return pages_read(r->pages, cell, &r->record);
 }
 
 static void ignore_gap(void *context)
@@ -45,20 +39,23 @@ static void ignore_gap(void *context)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct reading r = {0};
-    const struct pages_visitor v = {read_listed, read_stray, ignore_gap, &r};
+    const struct pages_visitor v = {read_cell, ignore_gap, &r};
     size_t file_size;
     int fd, wal_fd;
 
     if (size == 0) {
         return 0;
     }
-    file_size = MIN((size_t)data[0] * PAGES_BYTES, size - 1);
+    file_size = MIN((size_t)data[0] * PAGE_BYTES, size - 1);
     fd = file_with(data + 1, file_size);
     wal_fd = file_with(data + 1 + file_size, size - 1 - file_size);
-    r.pages = pages_open(fd, wal_fd, pages_survey_wal(wal_fd).n_committed);
-    pages_walk(r.pages, 3, &v); /* the first root of a file with auto-vacuum */
+    r.pages = pages_open(fd, wal_fd, disk_survey_wal(wal_fd).n_committed);
+    /* These are the first three roots of a file with auto-vacuum. */
+    for (uint32_t root = 3; root <= 5; root++) {
+        pages_walk(r.pages, root, &v);
+    }
     pages_scan(r.pages, &v);
-    pages_record_release(&r.record);
+    buffer_release(&r.record.bytes);
     pages_close(r.pages);
     close(fd);
     close(wal_fd);

@@ -662,7 +662,7 @@ TEST(F3_cluster_without_a_valid_state_asks_for_a_backup)
     }
     deadline_ms = clock_ms() + PATIENCE_MS;
     for (size_t i = 0; i < 3; i++) {
-        while (!cluster_log_has(c, i, "pawld --salvage")) {
+        while (!cluster_log_has(c, i, "pawl-salvage")) {
             ck_assert_uint_lt(clock_ms(), deadline_ms);
             short_pause();
         }

@@ -275,14 +275,8 @@ TEST(F2_single_node_that_cannot_be_repaired_stays_down)
 {
     struct cluster *c = up(1);
     char *log_file = mem_printf("%s/raft.db", cluster_member_dir(c, 0));
-    char *restored = mem_printf("%s/restored", cluster_dir(c));
-    const char *argv[] = {pawld_path(),
-                          "--salvage",
-                          "--restore-from",
-                          cluster_data_dir(c, 0),
-                          "--data-dir",
-                          restored,
-                          NULL};
+    char *out = mem_printf("%s/salvaged", cluster_dir(c)), tool[4096];
+    const char *argv[] = {tool, "--output", out, cluster_data_dir(c, 0), NULL};
     sqlite3 *db;
 
     put_keys(c, 0, N_KEYS);
@@ -298,12 +292,13 @@ TEST(F2_single_node_that_cannot_be_repaired_stays_down)
         cluster_start(c, 0);
         ck_assert_int_eq(cluster_wait_exit(c, 0), BEYOND_REPAIR);
         ck_assert(cluster_log_has(c, 0, "no other member to repair it from"));
-        ck_assert(cluster_log_has(c, 0, "--salvage --restore-from"));
+        ck_assert(cluster_log_has(c, 0, "pawl-salvage --output"));
     }
     /* The remedy in the message works. */
+    built_path(tool, sizeof(tool), "pawl-salvage");
     ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
     free(log_file);
-    free(restored);
+    free(out);
     cluster_free(c);
 }
 

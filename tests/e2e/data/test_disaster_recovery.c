@@ -405,7 +405,7 @@ TEST(J08_force_new_cluster_without_a_log_reports_the_state)
     ck_assert_int_eq(run_program(lose, PATIENCE_MS, NULL, 0), 0);
     member_found_with(c, 0, 2, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 0), BEYOND_REPAIR_STATUS);
-    ck_assert(cluster_log_has(c, 0, "pawld --salvage"));
+    ck_assert(cluster_log_has(c, 0, "pawl-salvage"));
     free(log);
     cluster_free(c);
 }

@@ -47,7 +47,7 @@ cp -a "$dir/copy" "$data/member"
 start
 check "a copy of 'member' has the data" value_is key value
 stop
-check "such a copy can be salvaged" quietly pawld --salvage --restore-from "$dir/copy" --data-dir "$dir/salvaged"
+check "such a copy can be salvaged" quietly "$build/pawl-salvage" --output "$dir/salvaged" "$dir/copy"
 
 mv "$data/member" "$data/member.old"
 start

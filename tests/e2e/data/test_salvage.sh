@@ -5,6 +5,8 @@ cd "$(dirname "$0")/../../.." || exit
 test_begin
 
 restore() { "$build/pawld" --name one --data-dir "$dir/$1" --restore-from "${@:2}"; }
+salvage() { "$build/pawl-salvage" --output "$dir/$1" "${@:2}"; }
+hash_of_files() { find "$dir"/n?.data -type f -print0 | sort -z | xargs -0 sha256sum; }
 
 preload slowdisk
 member_flags=(--snapshot-catchup-entries 2 --heartbeat-interval 20 --election-timeout 200 --log-level debug)
@@ -29,16 +31,25 @@ done
 for i in 1 2 3; do
     member_restart "$dir" "n$i"
 done
-check "doctor names the command" until_true prints 'pawld --salvage' ctl doctor --command-timeout 1s
-check "a running member is refused" prints 'another pawld' restore new "$dir/n1.data" --salvage
+check "doctor names the command" until_true prints pawl-salvage ctl doctor --command-timeout 1s
+check "a running member is refused" prints 'another pawld' salvage out "$dir/n1.data"
 cluster_stop "$dir"
 check "a file that waits for a snapshot is refused" prints 'has no data' restore new "$dir/n1.data/member/state.db"
-check "a restore names the command" prints --salvage restore new "$dir/n1.data/member/state.db.damaged-1"
-check "the salvage loses nothing" prints 'no current data is lost' \
-    restore new "$dir/n1.data,$dir/n2.data,$dir/n3.data" --salvage
-check "a restore accepts the result" prints 'created member' restore one.data "$dir/new/member/state.db"
+check "a restore names the command" prints pawl-salvage restore new "$dir/n1.data/member/state.db.damaged-1"
+files=$(hash_of_files)
+check "a source is refused as the output" prints 'use an empty or new directory' salvage n1.data/member "$dir/n1.data"
+# The second source is a directory with the bare files.
+check "the salvage loses nothing" prints 'No current data is lost' \
+    salvage out "$dir/n1.data" "$dir/n2.data/member" "$dir/n3.data"
+salvage keys "$dir/n1.data" >"$dir/keys.log" 2>&1
+check "one member alone gives no backup" test $? = 4 -a ! -e "$dir/keys/backup.db"
+check "the sources are unchanged" test "$(hash_of_files)" = "$files"
+check "a restore accepts the result" prints 'created member' restore one.data "$dir/out/backup.db"
 cluster_up "$dir/member" one
 check "all keys are back" until_true prints "$all" ctl get k --prefix
+ctl del k5 >/dev/null
+check "pawlctl imports the keys of one member" ctl import --format pawlctl "$dir/keys/possibly-outdated-keys.json"
+check "they have their values" prints "$all" ctl get k --prefix
 
 # ---- the only member has a read error that passes -----------------------------
 member_stop "$dir" one TERM
@@ -47,7 +58,7 @@ fail_reads one "$file" "$(sqlite3 "$file" "SELECT (rootpage - 1) * page_size
     FROM sqlite_schema, pragma_page_size WHERE name = 'revisions'")"
 member_restart "$dir" one
 check "the member exits" until_true member_has_ended "$dir" one
-check "its log names the command" grep -q 'Input/output error.*pawld --salvage' "$dir/one.log"
+check "its log names the command" grep -q 'Input/output error.*pawl-salvage' "$dir/one.log"
 check "its file stays in place" test ! -e "$file.damaged-1"
 rm "$dir/one.disk"
 member_restart "$dir" one

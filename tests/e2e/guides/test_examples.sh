@@ -25,7 +25,7 @@ clean_up() {
 mkdir "$dir/recipes" "$dir/used"
 awk -v to="$dir/recipes" '
     function end_block() {
-        if (is_sh || text ~ /(^|\n|\| ) *(pawlctl|pawld|etcdctl|curl|sqlite3|openssl|systemctl) /) {
+        if (is_sh || text ~ /(^|\n|\| ) *(pawlctl|pawld|pawl-salvage|etcdctl|curl|sqlite3|openssl|systemctl) /) {
             name = FILENAME ": " heading
             sub(".*/", "", name)
             name = name (count[name]++ ? " " count[name] : "")

@@ -51,11 +51,7 @@ void short_pause(void)
     nanosleep(&ts, NULL);
 }
 
-/*
- * Find a built file: name, in the nearest directory above this program that has
- * it.
- */
-static void built_path(char *path, size_t size, const char *name)
+void built_path(char *path, size_t size, const char *name)
 {
     ssize_t n = readlink("/proc/self/exe", path, size - 1);
     char *slash;

@@ -128,6 +128,11 @@ bool cluster_log_has(const struct cluster *c, size_t i, const char *text);
 /* Path of the program under test. */
 const char *pawld_path(void);
 /*
+ * Find a built file: name, in the nearest directory above this program that has
+ * it.
+ */
+void built_path(char *path, size_t size, const char *name);
+/*
  * Run a program and wait for it. Returns its exit status as cluster_wait_exit()
  * does, or -1 if it was killed after timeout_ms. output, which may be NULL,
  * gets its standard output and error.

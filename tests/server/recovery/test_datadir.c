@@ -1005,7 +1005,7 @@ TEST(F2_damaged_log_of_a_forced_member_is_beyond_repair)
     config.force = true;
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
     ck_assert_int_eq(repair(), DATADIR_BEYOND_REPAIR);
-    ck_assert_ptr_nonnull(strstr(dir.error, "--restore-from"));
+    ck_assert_ptr_nonnull(strstr(dir.error, "pawl-salvage"));
 }
 
 /*

@@ -1,6 +1,7 @@
 /*
- * test_salvage.c - damage in the files of all members (F2). A salvage gives the
- * data of the model, or its report names each difference.
+ * test_salvage.c - damage in the files of all members (F2). A backup has
+ * exactly the data of the model at the reported entry, except for the keys that
+ * the report names. Without a backup, the intact keys are exported.
  *
  * The members have applied different numbers of entries, and their files have
  * different part ids. The last writes are only in the logs. SEED and TRIALS in
@@ -8,28 +9,33 @@
  */
 #include <endian.h>
 #include <fcntl.h>
+#include <json-c/json.h>
 #include <linux/magic.h>
+#include <openssl/evp.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include <xxhash.h>
 
 #include "proto/base/array.h"
 #include "raft/store/store.h"
 #include "server/backup/rebuild.h"
 #include "server/base/files.h"
 #include "server/log/metadata.h"
+#include "server/salvage/pages.h"
+#include "server/salvage/salvage.h"
 #include "server/state/changeset.h"
-#include "server/statedb/pages.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/fixture/state_machine.h"
 
 #define CLUSTER 0xc
+#define REVISIONS_MAX 512
 #define SESSION 7
 #define LEASES_MAX 20
-#define FRAME_BYTES (24 + PAGES_BYTES)
+#define FRAME_BYTES (24 + PAGE_BYTES)
 #define LONG_KEY                                                               \
     "a-key-whose-name-is-longer-than-the-sixty-four-bytes-of-most-log-lines"
 #define TEXT(...) arena_printf(&model.arena, __VA_ARGS__)
@@ -40,6 +46,7 @@ static size_t n_entries;
 static struct kv_change *puts_made; /* each version that a key has had */
 static size_t n_puts;
 static raft_index session_index;
+static raft_term abstain_term; /* for write_log() */
 static unsigned seed = 1;
 static char output[1 << 18]; /* the log of the last salvage */
 static char error[512];
@@ -336,6 +343,7 @@ static void write_log(raft_id id, const struct raft_entry *all,
                                          .wal_pages = 40};
     struct raft_store_content log = {
         .hard_state = {.term = all[last - 1].term, .commit = compacted},
+        .abstain_term = abstain_term,
         .first_prev_index = compacted,
         .first_prev_term = compacted > 0 ? all[compacted - 1].term : 0,
         .first_prev_checksum = compacted > 0 ? all[compacted - 1].checksum : 0};
@@ -412,92 +420,106 @@ static bool logged(const char *text)
         }                                                                      \
     } while (0)
 
-/* Returns false if the restore refuses. */
-static bool salvage(const char *sources, bool accepts_loss)
+static uint64_t hash_of_sources(void)
 {
-    const struct options o = {.restore_from = TEXT("%s", sources),
-                              .cluster_id = 1,
-                              .member_id = 1,
-                              .salvages = true,
-                              .accepts_loss = accepts_loss};
-    pid_t pid = fork();
+    static const char *const names[] = {"state.db", "state.db-wal", "raft.db",
+                                        "raft.db-wal", "state.db-shm"};
+    uint64_t hash = 0;
+
+    for (size_t i = 0; i < 3 * ARRAY_LENGTH(names); i++) {
+        const char *path = TEXT("%zu/%s", 1 + i % 3, names[i / 3]);
+        struct buffer b = load(path);
+
+        hash = XXH3_64bits_withSeed(b.data, b.size, hash + files_exist(path));
+        buffer_release(&b);
+    }
+    return hash;
+}
+
+/* A backup is restored with its history, so that the history is checked too. */
+static void salvage_and_restore(const char *members, bool accepts_loss)
+{
+    const struct options restore = {.restore_from = "out/" SALVAGE_BACKUP,
+                                    .cluster_id = 1,
+                                    .member_id = 1,
+                                    .keeps_revisions = true};
+    char *sources[4];
+    const struct salvage_options o = {sources, strlen(members), "out",
+                                      accepts_loss};
+    enum salvage_status st;
+
+    for (size_t i = 0; i < o.n_sources; i++) {
+        sources[i] = TEXT("%c", members[i]);
+    }
+    dup2(creat("output", 0600), STDOUT_FILENO);
+    dup2(STDOUT_FILENO, STDERR_FILENO);
+    setvbuf(stdout, NULL, _IOLBF, 0);
+    st = salvage_run(&o);
+    fflush(stdout);
+    if (st == SALVAGE_OK) {
+        (void)rebuild_state(&restore, "new.db");
+    }
+    _exit((int)st);
+}
+
+/* Each character of members is the name of a source. */
+static enum salvage_status salvage(const char *members, bool accepts_loss)
+{
+    uint64_t hash = hash_of_sources();
     size_t size;
     int status;
+    pid_t pid;
 
+    files_remove_unsynced("new.db");
+    files_remove_unsynced("out/" SALVAGE_BACKUP);
+    files_remove_unsynced("out/" SALVAGE_KEYS);
+    fflush(stdout);
+    pid = fork();
     if (pid == 0) {
-        dup2(creat("output", 0600), STDERR_FILENO);
-        files_remove_unsynced("new.db");
-        (void)rebuild_state(&o, "new.db");
-        _exit(0);
+        salvage_and_restore(members, accepts_loss);
     }
     ck_assert_int_eq(waitpid(pid, &status, 0), pid);
     ck_assert_int_eq(files_read("output", output, sizeof(output) - 1, &size),
                      0);
     output[size] = '\0';
     REQUIRE(WIFEXITED(status), "the salvage");
-    REQUIRE(status == 0 || logged("--accept-loss") ||
-                logged("no row is intact"),
-            "the salvage");
-    return status == 0;
+    status = WEXITSTATUS(status);
+    REQUIRE(hash_of_sources() == hash, "the sources");
+    REQUIRE(files_exist("out/" SALVAGE_BACKUP) == (status == SALVAGE_OK),
+            "the backup");
+    REQUIRE(files_exist("out/" SALVAGE_KEYS) == (status == SALVAGE_UNPROVEN),
+            "the keys");
+    return (enum salvage_status)status;
 }
 
-/* Call with *at at the start of the output. Returns false after the last line
- * that has the text; otherwise *at is after that text. */
-static bool next_line(const char **at, const char *text)
+static const char *text_of(struct slice s)
 {
-    *at = strstr(*at, text);
-    *at = *at != NULL ? *at + strlen(text) : NULL;
-    return *at != NULL;
+    return TEXT("%.*s", (int)s.size, (const char *)s.data);
 }
 
-/* Does the report name a gap in the revisions that includes this one? With
- * or_later, a gap after it counts too. */
-static bool has_gap_at(int64_t revision, bool or_later)
+static bool is_named(struct slice key)
 {
-    for (const char *at = output;
-         next_line(&at, "lost: any changes in the revisions ");) {
-        char *end;
-        int64_t first = strtoll(at, &end, 10);
-        int64_t last = strtoll(end + strlen(" to "), NULL, 10);
-
-        if ((first <= revision || or_later) && revision <= last) {
-            return true;
-        }
-    }
-    return false;
+    return logged(TEXT("lost: the key \"%s\"\n", text_of(key)));
 }
 
-/* Does the report name this row of a small table, or a gap around it? The
- * descriptions of rows have the same order as the rows. */
-static bool is_named(const char *table, const char *row)
+/* The number in the report that follows this text. */
+static size_t reported(const char *text)
 {
-    const char *line = TEXT("lost: any %s between ", table);
-
-    for (const char *at = output; next_line(&at, line);) {
-        const char *from = TEXT("%.*s", (int)(strstr(at, " and ") - at), at);
-        const char *rest = strstr(at, " and ") + strlen(" and ");
-        const char *to = TEXT("%.*s", (int)strcspn(rest, ","), rest);
-
-        if ((strncmp(from, "the s", 5) == 0 || strcmp(from, row) < 0) &&
-            (strcmp(to, "the end") == 0 || strcmp(row, to) < 0)) {
-            return true;
-        }
-    }
-    return false;
+    REQUIRE(logged(text), text);
+    return strtoul(strstr(output, text) + strlen(text), NULL, 10);
 }
 
-/* A row that the model lacks, or has in another version, needs its own line. */
-static void compare_rows(const char *table, const char *row, bool is_wanted,
-                         bool is_there, bool is_equal)
+/* The caller frees the result. */
+static struct applier *model_at(size_t index)
 {
-    if (is_there && !(is_wanted && is_equal)) {
-        REQUIRE(logged(TEXT("lost: the proof that %s is current", row)) ||
-                    logged(TEXT("%s between the start and the end", table)),
-                row);
+    struct applier *a = applier_new();
+    struct applied out;
+
+    ck_assert_uint_le(index, n_entries);
+    for (size_t i = 0; i < index; i++) {
+        applier_apply(a, &entries[i], &model.arena, &out);
     }
-    if (is_wanted && !is_there) {
-        REQUIRE(is_named(table, row) || logged(TEXT("lost: %s", row)), row);
-    }
+    return a;
 }
 
 static void compare_users(const struct auth *want, const struct auth *got)
@@ -511,157 +533,173 @@ static void compare_users(const struct auth *want, const struct auth *got)
         const struct auth_role *r = auth_find_role(want, name);
         const struct auth_role *s = auth_find_role(got, name);
 
-        compare_rows("roles and users", TEXT("the user \"%s\"", name),
-                     u != NULL, v != NULL,
-                     u != NULL && v != NULL && u->n_roles == v->n_roles);
-        compare_rows("roles and users", TEXT("the role \"%s\"", name),
-                     r != NULL, s != NULL,
-                     r != NULL && s != NULL &&
-                         r->n_permissions == s->n_permissions);
-        REQUIRE(v == NULL || v->since <= auth_revision(got), name);
+        REQUIRE((u == NULL) == (v == NULL) && (r == NULL) == (s == NULL), name);
+        REQUIRE(u == NULL || u->n_roles == v->n_roles, name);
+        REQUIRE(r == NULL || r->n_permissions == s->n_permissions, name);
     }
-    REQUIRE(auth_is_enabled(got) || !auth_is_enabled(want) ||
-                (auth_find_user(got, AUTH_ROOT) == NULL &&
-                 logged("authentication is off")) ||
-                logged("the proof that the user \"root\""),
-            "authentication");
+    REQUIRE(auth_is_enabled(got) == auth_is_enabled(want), "authentication");
+    REQUIRE(auth_is_enabled(got) == logged("Authentication is on"), "the text");
 }
 
-static void compare_guards(const struct guards *want, const struct guards *got)
+static void compare_guards_and_leases(struct applier *want, struct applier *got)
 {
     for (unsigned i = 0; i < 7; i++) {
-        const char *prefix = i == 6 ? "guarded/" : TEXT("g%u/", i);
+        struct slice p = slice_of_text(i == 6 ? "guarded/" : TEXT("g%u/", i));
 
-        compare_rows("guards", TEXT("the guard \"%s\"", prefix),
-                     guards_find_overlap(want, slice_of_text(prefix)) != NULL,
-                     guards_find_overlap(got, slice_of_text(prefix)) != NULL,
-                     true);
+        REQUIRE((guards_find_overlap(applier_guards(want), p) == NULL) ==
+                    (guards_find_overlap(applier_guards(got), p) == NULL),
+                text_of(p));
+    }
+    for (int64_t id = SESSION; id < LEASES_MAX; id++) {
+        REQUIRE(lease_exists(applier_leases(want), id) ==
+                    lease_exists(applier_leases(got), id),
+                "a lease");
     }
 }
 
 struct comparison {
-    struct applier *want;
     struct state_machine got;
-    size_t n_different; /* keys */
+    size_t n_equal, n_named;
 };
 
-static const char *text_of(struct slice s)
-{
-    return TEXT("%.*s", (int)s.size, (const char *)s.data);
-}
-
-/* A restored key has a version that it really had, whatever the report says. */
-static bool check_restored_key(void *context, const struct kv_change *got)
+static bool compare_key(void *context, const struct kv_change *want)
 {
     struct comparison *c = context;
-    const char *key = text_of(got->key);
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
-    struct kv_change want;
-    bool is_real = false;
 
     ck_assert_int_eq(
-        state_machine_range(&c->got, &RANGE_REQUEST(.key = bytes_of(got->key)),
+        state_machine_range(&c->got, &RANGE_REQUEST(.key = bytes_of(want->key)),
                             &rs),
         ST_OK);
-    for (const struct kv_change *p = puts_made; p < puts_made + n_puts; p++) {
-        is_real |= p->mod_revision == got->mod_revision &&
-                   slice_equal(p->key, got->key) && p->lease == got->lease &&
-                   slice_equal(p->value, slice_of(rs.kvs[0]->value));
+    if (is_named(want->key)) {
+        REQUIRE(rs.n_kvs == 0, text_of(want->key));
+        c->n_named++;
+        return true;
     }
-    REQUIRE(is_real, key);
-    REQUIRE(!logged(TEXT("lost: the key \"%s\"", key)), key);
-    if (!kv_get(applier_kv(c->want), got->key, &want)) {
-        REQUIRE(has_gap_at(got->mod_revision, true), key); /* it was deleted */
-        c->n_different++;
-    }
+    REQUIRE(rs.n_kvs == 1 && rs.kvs[0]->mod_revision == want->mod_revision &&
+                rs.kvs[0]->lease == want->lease &&
+                slice_equal(slice_of(rs.kvs[0]->value), want->value),
+            text_of(want->key));
+    c->n_equal++;
     return true;
 }
 
-static bool check_wanted_key(void *context, const struct kv_change *want)
+/* Fails if the report is untrue. Returns the number of dropped keys. */
+static size_t check_backup(void)
 {
-    struct comparison *c = context;
-    const char *key = text_of(want->key);
-    struct kv_change got = state_machine_get(&c->got, key);
-
-    if (got.mod_revision != want->mod_revision) {
-        REQUIRE(has_gap_at(want->mod_revision, false) ||
-                    logged(TEXT("lost: the key \"%s\"", key)),
-                key);
-        c->n_different++;
-    }
-    return true;
-}
-
-/* The model, up to the entry that the report names. Entry 0 means that it is
- * unknown, so the revision is used. */
-static struct applier *model_as_reported(void)
-{
-    struct applier *a = applier_new();
-    int64_t revision = INT64_MAX;
-    size_t index = n_entries;
-    const char *at = output;
-    struct applied out;
-    char *end;
-
-    if (next_line(&at, "lost: any writes after revision ")) {
-        revision = strtoll(at, &end, 10);
-        index = strtoul(end + strlen(" and entry "), NULL, 10);
-    }
-    for (size_t i = 0;
-         index > 0 ? i < index : kv_revision(applier_kv(a)) < revision; i++) {
-        applier_apply(a, &entries[i], &model.arena, &out);
-    }
-    REQUIRE(revision == INT64_MAX || revision == kv_revision(applier_kv(a)),
-            "the revision");
-    return a;
-}
-
-/* Fails if the report is untrue. Returns the number of keys that differ from
- * the model at the reported entry. */
-static size_t check_result(void)
-{
-    struct comparison c = {.want = model_as_reported()};
-    struct applier *got;
+    size_t index = reported("The state at entry ");
+    struct applier *want = model_at(index);
+    struct comparison c = {0};
     struct statedb *db;
 
-    REQUIRE(logged("no current data is lost") != logged("lost: "), "the end");
+    REQUIRE(index == n_entries || logged("lost: any later writes"), "the end");
+    REQUIRE((int64_t)reported("and revision ") == kv_revision(applier_kv(want)),
+            "the revision");
+    REQUIRE(sql("new.db", "SELECT count(*) FROM revisions_with_values WHERE "
+                          "whole_value = zeroblob(513)") == 0,
+            "a placeholder");
     ck_assert_int_eq(
         statedb_open("new.db", NULL, 1, 1, &db, error, sizeof(error)),
         STATEDB_OK);
     state_machine_init(&c.got, state_machine_fetch_statedb, db);
-    got = c.got.applier;
-    ck_assert_int_eq(statedb_load(db, got), STATEDB_OK);
-    ck_assert_int_eq(kv_compacted(applier_kv(got)),
-                     kv_revision(applier_kv(got)));
-    kv_each(applier_kv(got), check_restored_key, &c);
-    kv_each(applier_kv(c.want), check_wanted_key, &c);
-    compare_users(applier_auth(c.want), applier_auth(got));
-    compare_guards(applier_guards(c.want), applier_guards(got));
-    for (int64_t id = SESSION; id < LEASES_MAX; id++) {
-        REQUIRE(lease_exists(applier_leases(c.want), id) ==
-                        lease_exists(applier_leases(got), id) ||
-                    logged("lost: any leases") ||
-                    logged("does not have. The lease"),
-                "a lease");
-    }
+    ck_assert_int_eq(statedb_load(db, c.got.applier), STATEDB_OK);
+    kv_each(applier_kv(want), compare_key, &c);
+    REQUIRE(kv_count(state_machine_kv(&c.got)) == c.n_equal, "a deleted key");
+    REQUIRE((c.n_named > 0) == logged("lost: the key"), "a named key");
+    REQUIRE(logged("No current data is lost") != logged("lost: "), "the loss");
+    compare_users(applier_auth(want), applier_auth(c.got.applier));
+    compare_guards_and_leases(want, c.got.applier);
     state_machine_release(&c.got);
     statedb_close(db);
-    applier_free(c.want);
-    return c.n_different;
+    applier_free(want);
+    return c.n_named;
 }
 
-static void assert_complete(const char *sources)
+/* Does the item of an export have this text or base64 in the field? */
+static bool has_field(struct json_object *item, const char *name,
+                      struct slice want)
 {
-    REQUIRE(salvage(sources, false), sources);
-    ck_assert_uint_eq(check_result(), 0);
+    struct json_object *text = json_object_object_get(item, name);
+    struct json_object *base64 =
+        json_object_object_get(item, TEXT("%s_base64", name));
+    uint8_t *encoded;
+
+    if (text != NULL) {
+        return slice_is(want, json_object_get_string(text));
+    }
+    encoded = arena_alloc(&model.arena, 2 * want.size + 5);
+    EVP_EncodeBlock(encoded, want.data, (int)want.size);
+    return strcmp((char *)encoded, json_object_get_string(base64)) == 0;
 }
 
-/* Returns as check_result(). */
-static size_t assert_loss(const char *sources, const char *line)
+/* Each exported key must have a value that it really had. The result tells for
+ * each revision whether the value of its put is exported. */
+static const bool *check_keys(void)
 {
-    REQUIRE(!salvage(sources, false) && logged(line), line);
-    REQUIRE(salvage(sources, true) && logged(line), line);
-    return check_result();
+    struct json_object *items = json_object_from_file("out/" SALVAGE_KEYS);
+    bool *is_exported = arena_alloc(&model.arena, REVISIONS_MAX);
+
+    ck_assert(json_object_is_type(items, json_type_array));
+    REQUIRE(json_object_array_length(items) == reported("Wrote "), "the count");
+    REQUIRE(logged("possibly outdated"), "the warning");
+    for (size_t i = 0; i < json_object_array_length(items); i++) {
+        struct json_object *item = json_object_array_get_idx(items, i);
+        bool is_real = false;
+
+        for (const struct kv_change *p = puts_made; p < puts_made + n_puts;
+             p++) {
+            if (has_field(item, "key", p->key) &&
+                has_field(item, "value", p->value)) {
+                REQUIRE(p->lease == 0 && !is_named(p->key), text_of(p->key));
+                is_real = is_exported[p->mod_revision] = true;
+            }
+        }
+        REQUIRE(is_real, json_object_to_json_string(item));
+    }
+    json_object_put(items);
+    return is_exported;
+}
+
+static void assert_complete(const char *members)
+{
+    REQUIRE(salvage(members, false) == SALVAGE_OK, members);
+    ck_assert_uint_eq(check_backup(), 0);
+}
+
+/* Returns as check_backup(). */
+static size_t assert_loss(const char *members, const char *line)
+{
+    REQUIRE(salvage(members, false) == SALVAGE_NEEDS_CONSENT, line);
+    REQUIRE(logged(line), line);
+    REQUIRE(salvage(members, true) == SALVAGE_OK && logged(line), line);
+    return check_backup();
+}
+
+/* The backup must be the model after exactly this entry. */
+static void assert_ends_at(const char *members, raft_index index)
+{
+    ck_assert_uint_eq(assert_loss(members, "lost: any later writes"), 0);
+    REQUIRE(reported("The state at entry ") == index, "the entry");
+}
+
+/* Returns the number of keys of member 1 that the export lacks, or has in
+ * another version. */
+static size_t assert_unproven(const char *members)
+{
+    struct applier *a = model_at(n_entries - ONLY_IN_LOG);
+    const bool *is_exported;
+    struct kv_change now;
+    size_t n_missing = 0;
+
+    REQUIRE(salvage(members, true) == SALVAGE_UNPROVEN, members);
+    is_exported = check_keys();
+    for (const struct kv_change *p = puts_made; p < puts_made + n_puts; p++) {
+        n_missing += p->lease == 0 && kv_get(applier_kv(a), p->key, &now) &&
+                     now.mod_revision == p->mod_revision &&
+                     !is_exported[p->mod_revision];
+    }
+    applier_free(a);
+    return n_missing;
 }
 
 /* ---- damaged rows -------------------------------------------------------- */
@@ -673,50 +711,48 @@ static size_t assert_loss(const char *sources, const char *line)
     "UPDATE value_parts SET bytes = x'00' WHERE id = (SELECT first_part FROM " \
     "revisions" row ")"
 
+/* The outcome is that for a single member. */
 static const struct {
     const char *sql;
-    bool is_loss; /* for a single member */
+    enum { COMPLETE, LOSS, UNPROVEN } outcome;
+    size_t n_keys_lost;
     const char *line;
 } damages[] = {
-    {SPOIL_LONG(ROW(LONG_KEY, 1)), false, "history is compacted"},
-    {SPOIL_LONG(ROW("replaced", 1)), false, "history is compacted"},
-    {"UPDATE revisions SET key = CAST('shirt' AS BLOB)" ROW("short", 2), false,
-     "no current data is lost"},
-    {"UPDATE revisions SET checksum = checksum + 1 - 2 * (checksum & 1)" ROW(
-         LONG_KEY, 2),
-     false, "no current data is lost"},
-    {"UPDATE state SET revision = revision + 1 - 2 * (revision & 1)", false,
-     "no current data is lost"},
-    {"UPDATE state SET member_id = 'none'", false, "no current data is lost"},
-    {SPOIL_LONG(ROW(LONG_KEY, 2)), true, "the key \"" LONG_KEY "\"\n"},
-    {SPOIL_LONG(ROW("stays", 1)), true, "may need a lost value"},
-    {SPOIL_SHORT ROW("short", 1), true, "may be out of date"},
-    {SPOIL_SHORT ROW("short", 2), true, "may be out of date"},
-    {"UPDATE revisions SET key = CAST('other' AS BLOB)" ROW("short", 2), true,
-     "may be out of date"},
-    {"DELETE FROM revisions" ROW("short", 2), true, "the revisions 1 to"},
-    {"UPDATE guards SET lock = x'0000'", true, "any guards between"},
-    {"DELETE FROM guards", true, "any guards between"},
-    {"DELETE FROM alarms", true, "applied only to proven rows"},
-    {"DELETE FROM checks", true, "and entry 0"},
-    {"UPDATE auth SET record = x'00' WHERE name = 'alice' AND kind = 3", true,
-     "and the user \"root\", and their last changes; authentication is on"},
-    {"UPDATE auth SET record = x'00' WHERE kind = 1", true,
-     "authentication is on"},
-    {"UPDATE auth SET record = x'00' WHERE name = 'root'", true,
-     "if there was one: authentication is off"},
+    {SPOIL_LONG(ROW(LONG_KEY, 1)), COMPLETE, 0, ""},
+    {SPOIL_LONG(ROW("replaced", 1)), COMPLETE, 0, ""},
+    {"UPDATE state SET member_id = 'none'", COMPLETE, 0, ""},
+    {SPOIL_LONG(ROW(LONG_KEY, 2)), LOSS, 1, "the key \"" LONG_KEY "\"\n"},
+    {SPOIL_LONG(ROW("stays", 1)), LOSS, 1, "lost: any later writes"},
+    {SPOIL_SHORT ROW("short", 1), UNPROVEN, 0, ""},
+    {SPOIL_SHORT ROW("short", 2), UNPROVEN, 1, ""},
+    {"UPDATE revisions SET checksum = 0" ROW(LONG_KEY, 2), UNPROVEN, 1,
+     "the key \"" LONG_KEY "\"\n"},
+    {"DELETE FROM revisions" ROW("short", 2), UNPROVEN, 1, ""},
+    {"DELETE FROM revisions WHERE deleted", UNPROVEN, 0, ""},
+    {"UPDATE state SET revision = revision + 1", UNPROVEN, 0, ""},
+    {"UPDATE guards SET lock = x'0000'", UNPROVEN, 0, ""},
+    {"DELETE FROM alarms", UNPROVEN, 0, ""},
+    {"DELETE FROM checks", UNPROVEN, 0, ""},
+    {"UPDATE auth SET record = x'00' WHERE kind = 1", UNPROVEN, 0, ""},
+    {"DELETE FROM auth", UNPROVEN, 0, ""},
 };
 
-TEST(F2_single_member_loses_only_what_is_named, .runs = ARRAY_LENGTH(damages))
+TEST(F2_single_member_gets_a_backup_only_with_a_proof,
+     .runs = ARRAY_LENGTH(damages))
 {
+    size_t n_lost = 0;
+
     make_cluster(one);
     (void)sql("1/state.db", damages[_i].sql);
-    if (damages[_i].is_loss) {
-        ck_assert_uint_le(assert_loss("1/state.db", damages[_i].line), 1);
-    } else {
+    if (damages[_i].outcome == COMPLETE) {
         assert_complete("1");
-        REQUIRE(logged(damages[_i].line), damages[_i].line);
+    } else if (damages[_i].outcome == LOSS) {
+        n_lost = assert_loss("1", damages[_i].line);
+    } else {
+        n_lost = assert_unproven("1");
     }
+    ck_assert_uint_eq(n_lost, damages[_i].n_keys_lost);
+    REQUIRE(logged(damages[_i].line), damages[_i].line);
 }
 
 TEST(F2_row_comes_from_another_member)
@@ -726,19 +762,61 @@ TEST(F2_row_comes_from_another_member)
         bool is_of_checks = strstr(damages[i].sql, "FROM checks") != NULL;
 
         undo_damage(3);
+        write_log(1, entries, n_entries - 35, n_entries, true);
         (void)sql("1/state.db", damages[i].sql);
         /* Member 3 cannot prove its rows alone either. */
         (void)sql("3/state.db",
                   is_of_checks ? "DELETE FROM members" : "DELETE FROM checks");
-        assert_complete("1,3");
+        assert_complete("13");
     }
+}
+
+/* Only member 1 has applied the put, and member 2 gets it from the log. */
+TEST(F2_lost_value_comes_from_the_log)
+{
+    make_cluster(three);
+    write_state(1, n_entries, false);
+    write_log(1, entries, n_entries - 35, n_entries, true);
+    (void)sql("1/state.db", SPOIL_LONG(ROW("replaced", 2)));
+    assert_complete("123");
+}
+
+/* An entry may depend on the mode of a lock, which is in its value. */
+TEST(F2_lost_value_of_a_lock_stops_the_replay)
+{
+    make_cluster(one);
+    put("job/7", 1000, SESSION);
+    write_state(1, n_entries, false);
+    put("later", 1, 0);
+    write_log(1, entries, n_entries - 35, n_entries, true);
+    (void)sql("1/state.db", SPOIL_LONG(ROW("job/7", 1)));
+    ck_assert_uint_eq(assert_loss("1", "lost: any later writes"), 1);
+}
+
+/* The old file is intact, but the log does not reach back to it. It has keys
+ * that were deleted since. In each run, only one thing shows that: the position
+ * of the new file, its revisions, or the start of the log. */
+TEST(F2_old_file_does_not_replace_a_newer_one, .runs = 3)
+{
+    make_cluster(one);
+    write_state(1, n_entries - 60, false);
+    copy_file("1/state.db", "1/state.db.damaged-1");
+    undo_damage(1);
+    if (_i == 2) {
+        files_remove_unsynced("1/state.db");
+    } else {
+        (void)sql("1/state.db",
+                  _i == 0 ? "DELETE FROM revisions" : "DELETE FROM checks");
+        files_remove_unsynced("1/raft.db");
+    }
+    (void)assert_unproven("1");
 }
 
 /* ---- damaged pages ------------------------------------------------------- */
 
 static void overwrite_randomly(const char *path, size_t at, size_t size)
 {
-    uint8_t bytes[PAGES_BYTES] = {0};
+    uint8_t bytes[PAGE_BYTES] = {0};
 
     for (size_t i = size > 8 && below(2) == 0 ? size : 0; i < size; i++) {
         bytes[i] = (uint8_t)below(256); /* half of all sectors are zeros */
@@ -764,64 +842,51 @@ static size_t root_of(const char *table)
 
 static void lose_page(size_t member, size_t page)
 {
-    overwrite_randomly(TEXT("%zu/state.db", member), (page - 1) * PAGES_BYTES,
-                       PAGES_BYTES);
+    overwrite_randomly(TEXT("%zu/state.db", member), (page - 1) * PAGE_BYTES,
+                       PAGE_BYTES);
 }
 
-/* Page 1 has the header and the schema, and page 2 the pointer map. Each page
- * up to the last root is also tried with a wrong type. */
-TEST(F2_damage_outside_the_rows_loses_nothing)
+/* Page 1 has the header and the schema, and page 2 the pointer map. The rows of
+ * the interior pages of value_parts are only pointers. */
+TEST(F2_damage_outside_the_rows_loses_nothing, .runs = 3)
 {
-    make_cluster(one);
-    for (size_t page = 1; page <= root_of("checks"); page++) {
-        undo_damage(1);
-        if (page <= 2) {
-            lose_page(1, page);
-        } else {
-            flip_bit("1/state.db", (page - 1) * PAGES_BYTES, below(8));
-        }
-        assert_complete("1");
-    }
-}
-
-/*
- * The first sector of a page has the offsets of its cells. The search for the
- * cells also finds old rows in the unused space. In this history the salvage
- * can exclude them. In others it cannot, and reports that the proof is lost.
- */
-TEST(F2_rows_are_found_without_their_offsets)
-{
-    make_cluster(one);
-    overwrite_randomly("1/state.db", (root_of("revisions") - 1) * PAGES_BYTES,
-                       64);
-    overwrite_randomly("1/state.db", (root_of("value_parts") - 1) * PAGES_BYTES,
-                       512);
-    overwrite_randomly("1/state.db", (root_of("state") - 1) * PAGES_BYTES, 512);
+    make_cluster((struct shape){1, .has_free_pages = true});
+    lose_page(1, _i < 2 ? (size_t)_i + 1 : root_of("value_parts"));
     assert_complete("1");
 }
 
-/* SQLite does not erase the rows, and the damage makes the salvage look for
- * pages that no tree leads to. */
-TEST(F2_free_pages_bring_back_no_deleted_key)
+/* The first sector of a page has the offsets of its cells. */
+TEST(F2_rows_are_found_without_their_offsets)
 {
-    make_cluster((struct shape){1, .has_free_pages = true});
-    ck_assert_int_gt(sql("1/state.db", "PRAGMA freelist_count"), 5);
-    lose_page(1, root_of("revisions"));
-    (void)assert_loss("1", "any changes in the revisions 1 to");
-    ck_assert_int_eq(sql("new.db", "SELECT count(*) FROM revisions WHERE "
-                                   "CAST(key AS TEXT) LIKE 'gone%'"),
-                     0);
+    make_cluster(one);
+    overwrite_randomly("1/state.db", (root_of("members") - 1) * PAGE_BYTES,
+                       512);
+    overwrite_randomly("1/state.db", (root_of("alarms") - 1) * PAGE_BYTES, 512);
+    overwrite_randomly("1/state.db", (root_of("checks") - 1) * PAGE_BYTES, 512);
+    assert_complete("1");
 }
 
-/* Only member 1 has applied the removal of the user, and has lost its users. */
-TEST(F2_user_that_may_have_been_removed_is_named)
+/* The last part of an old value gets the id of the next part, which belongs to
+ * the current value. The id ends five bytes before the part. */
+TEST(F2_part_with_a_wrong_id_hides_no_other_value)
 {
-    make_cluster((struct shape){3, .lag = 0});
-    (void)sql("2/state.db", "DELETE FROM checks");
-    write_state(1, n_entries, false);
-    lose_page(1, root_of("auth"));
-    ck_assert_uint_eq(
-        assert_loss("1,2", "the proof that the user \"alice\" is current"), 0);
+    const struct kv_change *old = NULL;
+    struct buffer b;
+    uint8_t *at;
+
+    make_cluster(one);
+    for (size_t i = 0; old == NULL; i++) {
+        old = slice_is(puts_made[i].key, LONG_KEY) ? &puts_made[i] : NULL;
+    }
+    b = load("1/state.db");
+    for (at = b.data; (at = memmem(at, (size_t)(b.data + b.size - at),
+                                   old->value.data + 652, 16)) != NULL;
+         at++) {
+        at[-5]++;
+    }
+    overwrite("1/state.db", 0, b.data, b.size);
+    buffer_release(&b);
+    assert_complete("1");
 }
 
 /* SQLite's numbers are big-endian. */
@@ -835,7 +900,7 @@ static size_t number_at(const struct buffer *file, size_t at, size_t size)
     return number;
 }
 
-#define PAGE_AT(page) (((page)-1) * PAGES_BYTES)
+#define PAGE_AT(page) (((page)-1) * PAGE_BYTES)
 #define MAP_ENTRY_AT(page) (PAGE_AT(2) + ((page)-3) * 5)
 #define MAP_FREE 2
 #define TYPE_INDEX_INTERIOR 2
@@ -859,7 +924,7 @@ static size_t free_leaf(const struct buffer *file)
     for (size_t page = 3; PAGE_AT(page) < file->size; page++) {
         if (file->data[MAP_ENTRY_AT(page)] == MAP_FREE &&
             file->data[PAGE_AT(page)] == TYPE_INDEX_LEAF &&
-            memmem(file->data + PAGE_AT(page), PAGES_BYTES, "gone", 4)) {
+            memmem(file->data + PAGE_AT(page), PAGE_BYTES, "gone", 4)) {
             return page;
         }
     }
@@ -871,14 +936,52 @@ static void prevent_proof(void)
 {
     (void)sql("1/state.db", "UPDATE stamps SET checksum = 0");
 }
+static size_t count_exported(const char *text)
+{
+    struct buffer b = load("out/" SALVAGE_KEYS);
+    size_t n = 0;
 
-/* The pointer leads to a sibling, or to a free page whose entry in the pointer
- * map is lost. */
+    for (size_t at = 0; at + strlen(text) <= b.size; at++) {
+        n += memcmp(b.data + at, text, strlen(text)) == 0;
+    }
+    buffer_release(&b);
+    return n;
+}
+
+/* The other free pages have the deletes of the keys in that leaf. */
+static void erase_all_but_one_free_page(void)
+{
+    static const uint8_t zeros[PAGE_BYTES];
+    struct buffer b = load("1/state.db");
+    size_t kept = free_leaf(&b);
+
+    for (size_t page = 3; PAGE_AT(page) < b.size; page++) {
+        if (b.data[MAP_ENTRY_AT(page)] == MAP_FREE && page != kept) {
+            overwrite("1/state.db", PAGE_AT(page), zeros, sizeof(zeros));
+        }
+    }
+    buffer_release(&b);
+}
+
+/* SQLite does not erase the rows, and the damage makes the salvage look for
+ * pages that no tree leads to. In the second run the pointer map is lost. */
+TEST(F2_free_pages_bring_back_no_deleted_key, .runs = 2)
+{
+    make_cluster((struct shape){1, .has_free_pages = true});
+    ck_assert_int_gt(sql("1/state.db", "PRAGMA freelist_count"), 5);
+    prevent_proof();
+    erase_all_but_one_free_page();
+    lose_page(1, _i == 0 ? root_of("revisions") : 2);
+    (void)assert_unproven("1");
+    ck_assert_uint_eq(count_exported("\"gone"), 0);
+}
+
+/* The pointer leads to a sibling, or to a free page. */
 TEST(F2_wrong_pointer_hides_no_row, .runs = 2)
 {
     const bool leads_to_sibling = _i == 0;
     struct buffer b;
-    size_t parent, wrong, n_different;
+    size_t parent, wrong;
 
     make_cluster((struct shape){1, .has_free_pages = !leads_to_sibling});
     prevent_proof();
@@ -890,47 +993,8 @@ TEST(F2_wrong_pointer_hides_no_row, .runs = 2)
     wrong = leads_to_sibling ? child_of(&b, parent, 2) : free_leaf(&b);
     overwrite("1/state.db", pointer_at(&b, parent, 0),
               &(uint32_t){htobe32((uint32_t)wrong)}, 4);
-    if (!leads_to_sibling) {
-        overwrite("1/state.db", MAP_ENTRY_AT(wrong), "", 1);
-    }
     buffer_release(&b);
-    n_different = assert_loss("1", "any changes in the revisions 1 to");
-    /* No key is missing or old, but those of the free page may be back. */
-    ck_assert_int_eq((int64_t)n_different,
-                     sql("new.db", "SELECT count(*) FROM revisions WHERE "
-                                   "NOT deleted AND "
-                                   "CAST(key AS TEXT) LIKE 'gone%'"));
-}
-
-/* Keep the state after this many entries as an older file of member 1. */
-static void keep_old_state(size_t applied)
-{
-    write_state(1, applied, false);
-    copy_file("1/state.db", "1/state.db.damaged-1");
-    undo_damage(1);
-}
-
-/* In the old file, authentication is off, and the user root has no role yet. */
-TEST(F2_old_file_does_not_turn_authentication_off, .runs = 2)
-{
-    struct applier *a = applier_new();
-    struct applied out;
-    size_t n = 0;
-
-    make_cluster(one);
-    while (auth_find_user(applier_auth(a), AUTH_ROOT) == NULL) {
-        applier_apply(a, &entries[n++], &model.arena, &out);
-    }
-    applier_free(a);
-    keep_old_state(n);
-    prevent_proof();
-    if (_i == 0) { /* all rows stay intact */
-        flip_bit("1/state.db", PAGE_AT(root_of("auth")) + 7, 0);
-    } else {
-        (void)sql("1/state.db",
-                  "UPDATE auth SET record = x'00' WHERE kind = 1");
-    }
-    ck_assert_uint_eq(assert_loss("1", "authentication is on"), 0);
+    ck_assert_uint_eq(assert_unproven("1"), 0);
 }
 
 /* The map is as after a lost write: all pages below the roots are free. */
@@ -948,13 +1012,6 @@ TEST(F2_wrong_pointer_map_loses_nothing)
     }
     buffer_release(&b);
     assert_complete("1");
-}
-
-TEST(F2_other_schema_version_is_reported)
-{
-    make_cluster(one);
-    overwrite("1/state.db", 60, &(uint32_t){htobe32(1000)}, 4);
-    ck_assert_uint_eq(assert_loss("1", "has schema version 1000"), 0);
 }
 
 /* A client's value can look like this cell. Its first overflow page is page 4,
@@ -977,36 +1034,11 @@ TEST(F2_false_cell_takes_no_more_memory_than_its_chain, .runs = 2)
     fd = open("sparse", O_RDONLY);
     p = pages_open(fd, -1, 0);
     ck_assert(!pages_read(p, (struct cell){3, 0, true}, &r));
-    ck_assert_uint_gt(r.bytes.capacity, PAGES_BYTES);
-    ck_assert_uint_lt(r.bytes.capacity, 8 * PAGES_BYTES);
-    pages_record_release(&r);
+    ck_assert_uint_gt(r.bytes.capacity, PAGE_BYTES);
+    ck_assert_uint_lt(r.bytes.capacity, 8 * PAGE_BYTES);
+    buffer_release(&r.bytes);
     pages_close(p);
     close(fd);
-}
-
-static void set_guard(const char *prefix, const char *lock)
-{
-    ck_assert_int_eq(run(GUARD_COMMAND(.prefix = text_bytes(prefix),
-                                       .lock = text_bytes(lock))),
-                     ST_OK);
-}
-
-/* The old guard "a/" falls into the gap that the guard "A/" leaves. */
-TEST(F2_guessed_guard_does_not_replace_a_certain_one)
-{
-    make_cluster(one);
-    set_guard("a/", "lock");
-    keep_old_state(n_entries);
-    set_guard("a/", "");
-    set_guard("a/b/", "lock");
-    set_guard("A/", "lock");
-    write_state(1, n_entries, false);
-    (void)sql("1/state.db", "UPDATE guards SET lock = x'0000' "
-                            "WHERE prefix = CAST('A/' AS BLOB)");
-    (void)assert_loss("1", "the guard \"a/\", which overlaps");
-    ck_assert_int_eq(sql("new.db", "SELECT count(*) FROM guards "
-                                   "WHERE prefix = CAST('a/b/' AS BLOB)"),
-                     1);
 }
 
 /* One of the three views of the file is intact. */
@@ -1017,7 +1049,7 @@ TEST(F2_damage_in_the_wal_of_the_state_loses_nothing, .runs = 3)
 
     make_cluster((struct shape){1, .has_crashed = true});
     fd = open("1/state.db-wal", O_RDONLY);
-    wal = pages_survey_wal(fd);
+    wal = disk_survey_wal(fd);
     close(fd);
     ck_assert_uint_gt(wal.n_valid, 1);
     /* A salt in the header; a checksum of the first frame; the last page. */
@@ -1029,37 +1061,14 @@ TEST(F2_damage_in_the_wal_of_the_state_loses_nothing, .runs = 3)
     assert_complete("1");
 }
 
-TEST(F2_value_is_pieced_together_from_three_members)
-{
-    struct kv_change large;
-
-    make_cluster(three);
-    large = state_machine_get(&model, "large");
-    for (size_t id = 1; id <= 3; id++) {
-        struct buffer b = load(TEXT("%zu/state.db", id));
-        /* Member 1 loses the leaf page, and the others an overflow page. */
-        const uint8_t *at =
-            memmem(b.data, b.size, large.value.data + (id - 1) * 9000, 16);
-
-        ck_assert_ptr_nonnull(at);
-        lose_page(id, (size_t)(at - b.data) / PAGES_BYTES + 1);
-        buffer_release(&b);
-    }
-    assert_complete("1,2,3");
-}
-
 static unsigned setting(const char *name, unsigned otherwise)
 {
     return getenv(name) != NULL ? (unsigned)strtoul(getenv(name), NULL, 0)
                                 : otherwise;
 }
 
-/*
- * The first five tables change with the entries. If the members have stopped at
- * different entries, and each has lost one of these five, no other file may
- * have the same rows. Then the salvage reports a loss.
- */
-TEST(F2_three_members_that_each_lost_another_page_lose_nothing, .runs = 2)
+/* The members have stopped at the same entry. */
+TEST(F2_three_members_that_each_lost_another_table_lose_nothing)
 {
     static const char *const tables[] = {"state",         "checks", "stamps",
                                          "session_slots", "auth",   "raft",
@@ -1068,7 +1077,7 @@ TEST(F2_three_members_that_each_lost_another_page_lose_nothing, .runs = 2)
     size_t roots[ARRAY_LENGTH(tables)],
         step = setting("TRIALS", 0) > 0 ? 1 : 23;
 
-    make_cluster((struct shape){3, .lag = _i == 0 ? 0 : 10});
+    make_cluster((struct shape){3, .lag = 0});
     for (size_t i = 0; i < n; i++) {
         roots[i] = root_of(tables[i]);
     }
@@ -1080,29 +1089,36 @@ TEST(F2_three_members_that_each_lost_another_page_lose_nothing, .runs = 2)
             lose_page(1, roots[a]);
             lose_page(2, roots[b]);
             lose_page(3, roots[c]);
-            /* Member 3 has revisions that the others have removed. */
-            if (_i == 0 || MAX(a, b) >= 5 || c == 5) {
-                assert_complete("1,2,3");
-            } else {
-                REQUIRE(salvage("1,2,3", true), tables[a]);
-                (void)check_result();
-            }
+            assert_complete("123");
         }
     }
 }
 
 /* ---- the logs ------------------------------------------------------------ */
 
-TEST(F2_log_of_a_minority_needs_consent)
+/* Member 2 has stored the last entries, but cannot know that they are
+ * committed. A second copy of its log proves nothing more. */
+TEST(F2_entries_of_a_minority_are_not_applied, .runs = 2)
 {
-    make_cluster(three);
-    (void)assert_loss("1,1", "only 1 of 3 voters");
+    make_cluster((struct shape){2 + (size_t)_i, .lag = 0});
+    assert_ends_at("22", n_entries - ONLY_IN_LOG);
 }
 
-TEST(F2_log_of_one_of_two_voters_needs_consent)
+/* The log of member 1 lacks five entries. They are committed if member 3 has
+ * them. */
+TEST(F2_entries_are_applied_as_far_as_a_majority_has_them)
 {
-    make_cluster((struct shape){2, .lag = 0});
-    (void)assert_loss("2", "only 1 of 2 voters");
+    make_cluster(three);
+    assert_ends_at("12", n_entries - 5);
+}
+
+/* The other two logs show that nobody has acknowledged the last entry. */
+TEST(F2_uncommitted_entry_is_neither_applied_nor_lost)
+{
+    make_cluster(three);
+    n_entries--; /* only the log of member 2 keeps it */
+    write_log(3, entries, n_entries - 34, n_entries, true);
+    assert_complete("123");
 }
 
 /* This raft.db is intact, but state.db has applied more. */
@@ -1110,7 +1126,24 @@ TEST(F2_log_that_is_older_than_its_state_has_lost_writes)
 {
     make_cluster(one);
     write_log(1, entries, n_entries - 35, n_entries - ONLY_IN_LOG - 1, true);
-    (void)assert_loss("1", "one of the two files is an old copy");
+    assert_ends_at("1", n_entries - ONLY_IN_LOG);
+}
+
+TEST(F2_repaired_log_that_has_not_caught_up_may_have_lost_writes)
+{
+    make_cluster(one);
+    abstain_term = entries[n_entries - 1].term + 1;
+    write_log(1, entries, n_entries - 35, n_entries - 1, true);
+    (void)assert_loss("1", "has not caught up");
+}
+
+TEST(F2_log_that_is_older_than_the_metadata_has_lost_writes)
+{
+    make_cluster(one);
+    write_log(1, entries, n_entries - 35, n_entries - 1, true);
+    ck_assert_int_eq(metadata_write("1", &(struct metadata){CLUSTER, 1, 9, 0}),
+                     0);
+    assert_ends_at("1", n_entries - 1);
 }
 
 TEST(F2_log_without_its_wal_may_have_lost_writes, .runs = 3)
@@ -1124,7 +1157,7 @@ TEST(F2_log_without_its_wal_may_have_lost_writes, .runs = 3)
     if (_i == 2) {
         files_remove_unsynced("1/raft.db-wal");
     }
-    (void)assert_loss("1", "lost: any writes after");
+    (void)assert_loss("1", "lost: any later writes");
 }
 
 /* A start takes this for an incomplete write. */
@@ -1134,9 +1167,9 @@ TEST(F2_damage_in_the_last_write_of_the_log_is_reported)
 
     make_cluster((struct shape){1, .has_crashed = true});
     fd = open("1/raft.db-wal", O_RDONLY);
-    flip_bit("1/raft.db-wal", pages_survey_wal(fd).n_frames * FRAME_BYTES, 0);
+    flip_bit("1/raft.db-wal", disk_survey_wal(fd).n_frames * FRAME_BYTES, 0);
     close(fd);
-    (void)assert_loss("1", "ends with an incomplete or damaged write");
+    (void)assert_loss("1", "truncated or damaged");
 }
 
 /* Move the entries from place on to the next term. */
@@ -1180,24 +1213,89 @@ TEST(F2_entry_of_a_former_leader_does_not_replace_a_damaged_one)
     write_log(2, entries, n_entries - 2, n_entries, true);
     (void)sql("2/raft.db", "UPDATE entry SET data = CAST(substr(data, 1, 30) "
                            "|| x'ffff' || substr(data, 33) AS BLOB)");
-    ck_assert_uint_eq(assert_loss("1,2", "lost: any writes after"), 0);
+    assert_ends_at("12", n_entries - 2);
 }
 
-/* Record in the log of member 1 that the entries up to index are committed. */
-static void commit_up_to(raft_index index)
+/* Change the term and the commit index in the log of a member. */
+static void set_hard_state(raft_id id, raft_term term, raft_index commit)
 {
-    const struct raft_store_options o = {.path = "1/raft.db",
+    const struct raft_store_options o = {.path = TEXT("%d/raft.db", (int)id),
                                          .cluster_id = CLUSTER,
-                                         .member_id = 1,
+                                         .member_id = id,
                                          .wal_pages = 40};
-    const struct raft_hard_state h = {.term = entries[index - 1].term,
-                                      .commit = index};
+    const struct raft_hard_state h = {.term = term, .commit = commit};
     const struct raft_store_batch b = {.hard_state = &h};
     struct raft_store *store;
 
     ck_assert_int_eq(raft_store_open(&o, &store, error, sizeof(error)), 0);
     ck_assert_int_eq(raft_store_write(store, &b, 1), RAFT_STORE_OK);
     raft_store_close(store);
+}
+
+/* Record in the log of member 1 that the entries up to index are committed. */
+static void commit_up_to(raft_index index)
+{
+    set_hard_state(1, entries[n_entries - 1].term, index);
+}
+
+TEST(F2_entries_are_applied_up_to_the_commit_index)
+{
+    make_cluster(three);
+    write_log(1, entries, n_entries - 35, n_entries, true);
+    commit_up_to(n_entries - 2);
+    assert_ends_at("1", n_entries - 2);
+}
+
+/* Member 1 cannot be proven, but it shows that the entries before its position
+ * are committed. */
+TEST(F2_entries_are_applied_as_far_as_another_state_has_applied_them)
+{
+    make_cluster(three);
+    (void)sql("1/state.db", "DELETE FROM alarms");
+    files_remove_unsynced("1/raft.db");
+    assert_ends_at("12", n_entries - ONLY_IN_LOG);
+}
+
+/* Figure 3.7: two members have the entries of an old term, but may have stored
+ * them in a later one. The third has other entries, and could still win. */
+TEST(F2_entries_that_a_majority_stored_in_a_later_term_are_not_applied)
+{
+    struct raft_entry *former;
+    raft_term term;
+
+    make_cluster(three);
+    former = other_history(n_entries - 2);
+    term = entries[n_entries - 1].term + 1;
+    for (raft_id id = 1; id <= 2; id++) {
+        write_log(id, former, n_entries - 35, n_entries, true);
+        set_hard_state(id, term, n_entries - 2);
+    }
+    write_log(3, entries, n_entries - 35, n_entries, true);
+    assert_ends_at("123", n_entries - 2);
+}
+
+/* The last entry begins to replace the voters 2 and 3 with 4 and 5. */
+TEST(F2_joint_configuration_needs_both_majorities)
+{
+    struct raft_server servers[] = {{1, RAFT_VOTER},
+                                    {2, RAFT_VOTER_LEAVING},
+                                    {3, RAFT_VOTER_LEAVING},
+                                    {4, RAFT_VOTER_JOINING},
+                                    {5, RAFT_VOTER_JOINING}};
+    struct raft_entry e = {.type = RAFT_ENTRY_CONFIG};
+
+    make_cluster(three);
+    e.index = n_entries + 1;
+    e.term = entries[n_entries - 1].term;
+    e.data = raft_configuration_encode(
+        &(struct raft_configuration){.servers = servers, .n_servers = 5},
+        &e.size);
+    record(&e);
+    raft_mem_free((void *)e.data);
+    for (raft_id id = 1; id <= 3; id++) {
+        write_log(id, entries, n_entries - 35, n_entries, true);
+    }
+    assert_ends_at("123", n_entries - 1);
 }
 
 /* Give the log of member 1 the row of another log that begins at index. */
@@ -1229,27 +1327,21 @@ TEST(F2_outdated_page_of_a_log_does_not_replace_intact_entries)
     copy_log_row("2/raft.db", place + 1);
     write_log(2, entries, n_entries - 35, n_entries - 1, true);
     write_log(3, entries, n_entries - 35, n_entries - 1, true);
-    assert_complete("1,2,3");
+    assert_complete("123");
 }
 
-/* The leader has changed again since the lost write, and the intact logs do not
- * show that the right entries are committed. In the second run, these logs end
- * before the last term. */
-TEST(F2_outdated_page_does_not_win_after_two_changes_of_leader, .runs = 2)
+/* Without another log, the outdated entries cannot be replaced. */
+TEST(F2_outdated_page_below_the_commit_index_is_not_applied)
 {
-    size_t place, last_of_others;
+    size_t place;
 
     make_cluster(three);
     place = n_entries - ONLY_IN_LOG;
-    last_of_others = _i == 0 ? n_entries - 1 : n_entries - 3;
     write_log(2, other_history(place), n_entries - 35, n_entries, true);
-    raise_terms(entries, n_entries - 3);
     write_log(1, entries, n_entries - 35, n_entries, true);
-    commit_up_to(n_entries);
+    commit_up_to(place + 2);
     copy_log_row("2/raft.db", place + 1);
-    write_log(2, entries, n_entries - 35, last_of_others, true);
-    write_log(3, entries, n_entries - 35, last_of_others, true);
-    assert_complete("1,2,3");
+    assert_ends_at("1", place);
 }
 
 static void remove_log_row(const char *path, raft_index index)
@@ -1257,28 +1349,23 @@ static void remove_log_row(const char *path, raft_index index)
     (void)sql(path, TEXT("DELETE FROM entry WHERE \"index\" = %d", (int)index));
 }
 
-/* The result must be the model after exactly this entry. */
-static void assert_ends_at(const char *sources, raft_index index)
+/* The logs of two members are old copies. Only the third one shows that. */
+TEST(F2_commit_index_beyond_a_gap_shows_lost_writes)
 {
-    ck_assert_uint_eq(assert_loss(sources, TEXT(" and entry %d,", (int)index)),
-                      0);
+    make_cluster(three);
+    write_log(3, entries, n_entries - 35, n_entries - 5, true);
+    set_hard_state(2, entries[n_entries - 1].term, n_entries);
+    remove_log_row("2/raft.db", n_entries - 6);
+    assert_ends_at("123", n_entries - 5);
 }
 
-/* Log 1 has lost the entries on both sides of its only intact entry of the last
- * term, so it seems to end in the term of the former leader. */
-TEST(F2_intact_log_of_a_former_leader_does_not_replace_a_later_entry)
+TEST(F2_logs_with_different_gaps_repair_each_other)
 {
-    struct raft_entry *former;
-
     make_cluster(three);
-    former = other_history(n_entries - 2);
-    write_log(1, entries, n_entries - 34, n_entries, true);
-    commit_up_to(n_entries - 1);
-    remove_log_row("1/raft.db", n_entries - 5);
-    (void)sql("1/raft.db", "UPDATE entry SET data = "
-                           "CAST(replace(data, 'last', 'lost') AS BLOB)");
-    write_log(2, former, n_entries - 35, n_entries - 1, true);
-    assert_ends_at("1,2", n_entries - 1);
+    remove_log_row("2/raft.db", n_entries - 6);
+    write_log(3, entries, n_entries - 34, n_entries, true);
+    remove_log_row("3/raft.db", n_entries - 1);
+    assert_complete("23");
 }
 
 /* The last leader has kept an entry of an early term. Another leader, between
@@ -1295,7 +1382,8 @@ TEST(F2_entry_of_a_higher_term_does_not_replace_one_that_the_last_leader_kept)
     raise_terms(entries, n_entries - 1);
     write_log(1, former, n_entries - 35, n_entries, true);
     write_log(2, entries, n_entries - 35, n_entries, true);
-    assert_complete("1,2");
+    set_hard_state(2, entries[n_entries - 1].term, n_entries);
+    assert_complete("12");
 }
 
 /* The only log is that of a former leader, and ends at a higher revision. */
@@ -1309,34 +1397,7 @@ TEST(F2_log_of_a_former_leader_does_not_replace_a_state_of_a_later_term)
     write_state(1, applied, false);
     files_remove_unsynced("1/raft.db");
     files_remove_unsynced("1/raft.db-wal");
-    assert_ends_at("1,2", applied);
-}
-
-/* The log has lost the entry before its last one, so it seems to end in an
- * earlier term than the state. */
-TEST(F2_entry_of_the_term_of_the_state_is_applied_after_a_gap_in_the_log)
-{
-    make_cluster(three);
-    raise_terms(entries, n_entries - 2);
-    write_state(1, n_entries - 1, false);
-    write_log(1, entries, n_entries - 33, n_entries, true);
-    remove_log_row("1/raft.db", n_entries - 4);
-    assert_ends_at("1", n_entries);
-}
-
-/* The newest log has a gap after this entry, so it cannot confirm it. */
-TEST(F2_entry_that_only_an_older_log_shows_as_committed_is_applied)
-{
-    size_t committed;
-
-    make_cluster(three);
-    committed = n_entries - 6;
-    raise_terms(entries, committed);
-    write_log(1, entries, n_entries - 35, committed, true);
-    commit_up_to(committed);
-    write_log(2, entries, n_entries - 34, n_entries, true);
-    remove_log_row("2/raft.db", committed + 1);
-    assert_ends_at("1,2", committed);
+    assert_ends_at("12", applied);
 }
 
 TEST(F2_log_of_another_history_is_not_complete)
@@ -1346,17 +1407,24 @@ TEST(F2_log_of_another_history_is_not_complete)
     make_cluster(one);
     applied = n_entries - ONLY_IN_LOG;
     write_log(1, other_history(applied - 1), n_entries - 35, applied, true);
-    (void)assert_loss("1", "another history");
+    assert_ends_at("1", applied);
 }
 
-TEST(F2_whole_log_replaces_the_state)
+/* pawld has set the damaged file aside, and has created an empty one. */
+TEST(F2_whole_log_continues_an_empty_state)
 {
+    struct statedb *db;
+
     make_cluster((struct shape){1, .has_whole_log = true});
     files_remove_unsynced("1/state.db");
+    ck_assert_int_eq(
+        statedb_open("1/state.db", NULL, CLUSTER, 1, &db, error, sizeof(error)),
+        STATEDB_OK);
+    statedb_close(db);
     assert_complete("1");
     files_remove_unsynced("1/raft.db");
     files_remove_unsynced("1/raft.db-wal");
-    ck_assert(!salvage("1", true));
+    (void)assert_unproven("1");
 }
 
 /* ---- the sources --------------------------------------------------------- */
@@ -1377,6 +1445,140 @@ TEST(F2_salvage_does_not_turn_off_copy_on_write_for_its_sources)
     make_cluster(one);
     assert_complete("1");
     REQUIRE(!logged("copy-on-write"), "the source");
+}
+
+TEST(F2_files_of_another_cluster_are_refused)
+{
+    make_cluster(three);
+    ck_assert_int_eq(
+        statedb_set_cluster("2/state.db", CLUSTER + 1, error, sizeof(error)),
+        STATEDB_OK);
+    REQUIRE(salvage("123", true) == SALVAGE_FAILED, "the status");
+    REQUIRE(logged("2/state.db belongs to another cluster"), "the reason");
+}
+
+/* ---- what the damage has left, according to SQLite ----------------------- */
+
+static const char *const small_tables[] = {
+    "state",  "raft",    "checks", "stamps", "leases",       "lease_times",
+    "alarms", "members", "auth",   "guards", "session_slots"};
+
+/* Hashes of the rows that SQLite reads from a state.db; 0: it reads none. */
+struct contents {
+    uint64_t tables[ARRAY_LENGTH(small_tables)];
+    uint64_t revisions[REVISIONS_MAX];
+};
+
+static uint64_t hash_of_query(sqlite3 *db, const char *text)
+{
+    sqlite3_stmt *q = NULL;
+    uint64_t hash = 0;
+
+    (void)sqlite3_prepare_v2(db, text, -1, &q, NULL); /* q shows a failure */
+    while (q != NULL && sqlite3_step(q) == SQLITE_ROW) {
+        for (int i = 0; i < sqlite3_column_count(q); i++) {
+            uint64_t type = (uint64_t)sqlite3_column_type(q, i);
+            const void *bytes = sqlite3_column_blob(q, i);
+
+            hash = XXH3_64bits_withSeed(
+                bytes, (size_t)sqlite3_column_bytes(q, i), hash + type);
+        }
+    }
+    return q != NULL && sqlite3_finalize(q) == SQLITE_OK ? hash : 1;
+}
+
+/* SQLite may change the files, so it gets a copy. */
+static void read_contents(const char *directory, struct contents *c)
+{
+    int64_t last = state_machine_revision(&model);
+    sqlite3 *db;
+
+    ck_assert_int_lt(last, REVISIONS_MAX);
+    copy_directory(directory, "probe");
+    ck_assert_int_eq(sqlite3_open("probe/state.db", &db), SQLITE_OK);
+    *c = (struct contents){0};
+    for (size_t i = 0; i < ARRAY_LENGTH(small_tables); i++) {
+        c->tables[i] =
+            hash_of_query(db, TEXT("SELECT * FROM %s", small_tables[i]));
+    }
+    for (int64_t revision = 2; revision <= last; revision++) {
+        c->revisions[revision] = hash_of_query(
+            db, TEXT("SELECT *, (SELECT group_concat(id) FROM value_parts "
+                     "WHERE id BETWEEN first_part AND last_part) "
+                     "FROM revisions_with_values WHERE mod_revision = %d",
+                     (int)revision));
+    }
+    ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
+}
+
+/* For each member, before and after the damage. */
+static struct contents before[3], after[3];
+
+static bool is_readable(int64_t revision, size_t n_members)
+{
+    for (size_t i = 0; i < n_members; i++) {
+        if (before[i].revisions[revision] != 0 &&
+            before[i].revisions[revision] == after[i].revisions[revision]) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* SQLite cannot reach the rows below a damaged page. But a short value is
+ * easily found in the bytes of the files, and its row is around it. */
+static bool is_untouched(const struct kv_change *put, const struct buffer *was,
+                         const struct buffer *is)
+{
+    const size_t n_before = 64, n_after = 8;
+    bool is_found = false;
+
+    if (put->value.size < 16 || put->value.size > 512 || put->key.size > 16) {
+        return false;
+    }
+    for (const uint8_t *at = was->data;
+         (at = memmem(at, (size_t)(was->data + was->size - at), put->value.data,
+                      put->value.size)) != NULL;
+         at++) {
+        size_t start = (size_t)(at - was->data) - n_before;
+        size_t size =
+            MIN(n_before + put->value.size + n_after, was->size - start);
+
+        if (memcmp(was->data + start, is->data + start, size) != 0) {
+            return false;
+        }
+        is_found = true;
+    }
+    return is_found;
+}
+
+/* Each key of member 1, which has applied the most entries, must be in the
+ * result if any member has it intact. */
+static void check_intact_keys(enum salvage_status st, size_t n_members,
+                              bool compares_bytes)
+{
+    const bool *is_exported = st == SALVAGE_UNPROVEN ? check_keys() : NULL;
+    struct applier *a = model_at(n_entries - ONLY_IN_LOG);
+    struct buffer was = load("intact1/state.db"), is = load("1/state.db");
+    struct kv_change now;
+
+    for (const struct kv_change *p = puts_made; p < puts_made + n_puts; p++) {
+        bool is_current = kv_get(applier_kv(a), p->key, &now) &&
+                          now.mod_revision == p->mod_revision;
+
+        if (!is_current || (!is_readable(p->mod_revision, n_members) &&
+                            !(compares_bytes && is_untouched(p, &was, &is)))) {
+            continue;
+        }
+        REQUIRE(!is_named(p->key), text_of(p->key));
+        REQUIRE(is_exported != NULL
+                    ? is_exported[p->mod_revision] || p->lease != 0
+                    : (int64_t)reported("and revision ") >= p->mod_revision,
+                text_of(p->key));
+    }
+    buffer_release(&was);
+    buffer_release(&is);
+    applier_free(a);
 }
 
 /* ---- random damage ------------------------------------------------------- */
@@ -1400,18 +1602,18 @@ static void one_page(const char *directory)
 {
     const char *path = TEXT("%s/state.db", directory);
 
-    overwrite_randomly(path, below(size_of(path) / PAGES_BYTES) * PAGES_BYTES,
-                       PAGES_BYTES);
+    overwrite_randomly(path, below(size_of(path) / PAGE_BYTES) * PAGE_BYTES,
+                       PAGE_BYTES);
 }
 
 /* The root pages are the pages 3 to 17. Their headers are at the start, and
  * their rows at the end. */
-static void small_tables(const char *directory)
+static void root_page(const char *directory)
 {
     size_t page = 2 + below(15);
-    size_t at = below(3) == 0 ? below(16) : PAGES_BYTES - 8 - below(100);
+    size_t at = below(3) == 0 ? below(16) : PAGE_BYTES - 8 - below(100);
 
-    overwrite_randomly(TEXT("%s/state.db", directory), page * PAGES_BYTES + at,
+    overwrite_randomly(TEXT("%s/state.db", directory), page * PAGE_BYTES + at,
                        1 + below(8));
 }
 
@@ -1423,7 +1625,7 @@ static void small_tables(const char *directory)
 static void damage_wal(const char *path, size_t n_last)
 {
     int fd = open(path, O_RDONLY);
-    size_t end = 32 + (size_t)pages_survey_wal(fd).n_frames * FRAME_BYTES;
+    size_t end = 32 + (size_t)disk_survey_wal(fd).n_frames * FRAME_BYTES;
     size_t at = end - 1 - below(MIN(end, n_last * FRAME_BYTES));
     unsigned dice = below(10);
 
@@ -1473,7 +1675,7 @@ static void file_of_log(const char *directory)
 static void several(const char *directory)
 {
     static void (*const all[])(const char *) = {
-        one_bit,     one_sector, one_page,     small_tables,
+        one_bit,     one_sector, one_page,     root_page,
         tail_of_log, wal_of_log, wal_of_state, file_of_log};
 
     for (unsigned n = 2 + below(10); n > 0; n--) {
@@ -1485,56 +1687,123 @@ static const struct {
     const char *name;
     void (*apply)(const char *directory);
     enum { STOPPED, CRASHED, EITHER } end;
-    /* The most keys that a single member may get wrong. One row has one key; a
-     * sector or a page has the heads or the parts of several. */
-    size_t keys_max;
 } kinds[] = {
-    {"one bit", one_bit, STOPPED, 2},
-    {"one sector", one_sector, STOPPED, 20},
-    {"small tables", small_tables, STOPPED, 3},
-    {"one page", one_page, STOPPED, 40},
-    {"tail of the log", tail_of_log, EITHER, 0},
-    {"raft.db-wal", wal_of_log, EITHER, 0},
-    {"state.db-wal", wal_of_state, CRASHED, SIZE_MAX},
-    {"several", several, EITHER, SIZE_MAX},
+    {"one bit", one_bit, STOPPED},
+    {"one sector", one_sector, STOPPED},
+    {"a root page", root_page, STOPPED},
+    {"one page", one_page, STOPPED},
+    {"tail of the log", tail_of_log, EITHER},
+    {"raft.db-wal", wal_of_log, EITHER},
+    {"state.db-wal", wal_of_state, CRASHED},
+    {"several", several, EITHER},
 };
 
 #define TRIALS_OF_A_CLUSTER 25
 
-/* Each member gets the damage. SEED=n TRIALS=25 repeats the trials of the
- * cluster n. */
-TEST(F2_random_damage_never_gives_an_untrue_report,
+/* Before each trial, restore the files, or create the next cluster. SEED=n
+ * TRIALS=25 repeats the trials of cluster n. In some clusters, the log of
+ * member 1 ends with uncommitted entries of a former leader. */
+static void begin_trial(unsigned trial, struct shape s)
+{
+    unsigned number = setting("SEED", 1) + trial / TRIALS_OF_A_CLUSTER;
+
+    if (trial % TRIALS_OF_A_CLUSTER == 0) {
+        if (trial > 0) {
+            teardown();
+        }
+        seed = number;
+        fprintf(stderr, "SEED=%u\n", seed);
+        s.has_free_pages = number % 3 == 0;
+        make_cluster(s);
+        if (s.n_members == 3 && number % 4 < 2) {
+            write_log(1, other_history(n_entries - 5), n_entries - 35,
+                      n_entries - 3, !s.has_crashed);
+            write_log(2, entries, n_entries - 35, n_entries, !s.has_crashed);
+            write_log(3, entries, n_entries - 35, n_entries, !s.has_crashed);
+        }
+        for (size_t id = 1; id <= s.n_members; id++) {
+            copy_directory(TEXT("%zu", id), TEXT("intact%zu", id));
+            read_contents(TEXT("%zu", id), &before[id - 1]);
+        }
+    }
+    undo_damage(s.n_members);
+}
+
+static void damage_each(size_t n_members, void (*apply)(const char *directory))
+{
+    for (size_t id = 1; id <= n_members; id++) {
+        apply(TEXT("%zu", id));
+        read_contents(TEXT("%zu", id), &after[id - 1]);
+    }
+}
+
+TEST(F2_random_damage_gives_a_true_report_and_all_intact_keys,
      .runs = 2 * ARRAY_LENGTH(kinds), .tags = "search")
 {
     size_t n = _i % 2 == 0 ? 1 : 3, kind = (size_t)_i / 2;
-    unsigned trials = setting("TRIALS", 3), n_complete = 0;
+    unsigned trials = setting("TRIALS", 3), n_backups = 0, n_complete = 0;
 
     for (unsigned i = 0; i < trials; i++) {
-        size_t n_different;
+        bool is_odd = (setting("SEED", 1) + i / TRIALS_OF_A_CLUSTER) % 2 == 1;
+        bool has_crashed =
+            kinds[kind].end == CRASHED || (kinds[kind].end == EITHER && is_odd);
+        enum salvage_status st;
 
-        if (i % TRIALS_OF_A_CLUSTER == 0) {
-            if (i > 0) {
-                teardown();
-            }
-            seed = setting("SEED", 1) + i / TRIALS_OF_A_CLUSTER;
-            fprintf(stderr, "SEED=%u\n", seed);
-            make_cluster((struct shape){
-                n, .lag = 10, .has_free_pages = seed % 3 == 0,
-                .has_crashed = kinds[kind].end == EITHER
-                                   ? seed % 2 == 1
-                                   : kinds[kind].end == CRASHED});
+        begin_trial(i, (struct shape){n, .lag = 10, has_crashed});
+        damage_each(n, kinds[kind].apply);
+        st = salvage(n == 1 ? "1" : "123", true);
+        REQUIRE(st == SALVAGE_OK || st == SALVAGE_UNPROVEN, kinds[kind].name);
+        if (st == SALVAGE_OK) {
+            (void)check_backup();
+            n_backups++;
+            n_complete += !logged("lost: ");
         }
-        undo_damage(n);
-        for (size_t id = 1; id <= n; id++) {
-            kinds[kind].apply(TEXT("%zu", id));
-        }
-        REQUIRE(salvage(n == 1 ? "1" : "1,2,3", true), kinds[kind].name);
-        n_different = check_result();
-        REQUIRE(n_different <= kinds[kind].keys_max, kinds[kind].name);
-        n_complete += !logged("lost: ");
+        check_intact_keys(st, n, kinds[kind].end == STOPPED);
     }
-    fprintf(stderr, "%s, %zu members: %u trials, %u without a loss\n",
-            kinds[kind].name, n, trials, n_complete);
+    fprintf(stderr, "%s, %zu members: %u trials, %u backups, %u complete\n",
+            kinds[kind].name, n, trials, n_backups, n_complete);
+}
+
+/*
+ * Pages are "different" if no two members have lost the same revision or small
+ * table. The small tables change with nearly each entry. So if the members have
+ * stopped at different entries, one of them must still have all of these.
+ */
+static bool are_damages_different(bool has_lag)
+{
+    for (size_t i = 0; i < ARRAY_LENGTH(small_tables) + REVISIONS_MAX; i++) {
+        bool is_table = i < ARRAY_LENGTH(small_tables);
+        size_t revision = i - ARRAY_LENGTH(small_tables), n_damaged = 0;
+
+        for (size_t m = 0; m < 3; m++) {
+            bool is_damaged = is_table
+                                  ? before[m].tables[i] != after[m].tables[i]
+                                  : before[m].revisions[revision] !=
+                                        after[m].revisions[revision];
+
+            if (is_damaged && is_table && has_lag && m == 1) {
+                return false;
+            }
+            n_damaged += is_damaged;
+        }
+        if (n_damaged > 1) {
+            return false;
+        }
+    }
+    return true;
+}
+
+TEST(F2_three_members_with_different_damaged_pages_lose_nothing, .runs = 2,
+     .tags = "search")
+{
+    for (unsigned i = 0; i < setting("TRIALS", 10); i++) {
+        begin_trial(i, (struct shape){3, .lag = _i == 0 ? 0 : 10});
+        do {
+            undo_damage(3);
+            damage_each(3, one_page);
+        } while (!are_damages_different(_i != 0));
+        assert_complete("123");
+    }
 }
 
 int main(void)

@@ -1,0 +1,26 @@
+/*
+ * replay.h - rules 3 and 4: writes proven rows to a new state.db, applies the
+ * committed entries that follow them, and drops the keys whose values are lost.
+ */
+#ifndef PAWL_SALVAGE_REPLAY_H
+#define PAWL_SALVAGE_REPLAY_H
+
+#include "server/salvage/logs.h"
+#include "server/salvage/merge.h"
+
+struct replayed {
+    raft_index index; /* the last applied entry */
+    int64_t revision; /* after that entry */
+    bool is_auth_enabled;
+    bool may_lack_writes;  /* a later entry may have been acknowledged */
+    struct slice *dropped; /* the caller frees the array, but not the keys */
+    size_t n_dropped;
+};
+
+/* merge_prove() must have proven the base. The file at path is created or
+ * overwritten. The process ends if that fails. */
+struct replayed replay_to(const char *path, const struct merge *m,
+                          const struct statefile *base,
+                          const struct logs *logs);
+
+#endif
