@@ -408,18 +408,13 @@ bool inspect_log_has_applied(const struct datadir *d,
                 applier_term(d->applier));
 }
 
-static struct last_applied last_applied(const struct datadir *d)
+/* An intact raft.db may still be an old copy, or may have lost its last writes.
+ * Only a newer d->metadata or state.db can show that. */
+static struct finding find_lost_writes(const struct datadir *d,
+                                       const struct raft_store_content *log)
 {
-    return (struct last_applied){.index = applier_index(d->applier),
-                                 .term = applier_term(d->applier),
-                                 .checksum = applier_checksum(d->applier),
-                                 .is_snapshot = state_is_snapshot(d)};
-}
+    raft_index applied = applier_index(d->applier);
 
-struct finding inspect_lost_writes(const struct datadir *d,
-                                   const struct raft_store_content *log,
-                                   struct last_applied applied)
-{
     if (!d->config.force && metadata_is_newer(&d->metadata, &log->hard_state)) {
         return finding_make(FOUND_LOG_DAMAGED,
                             "the term in raft.db is %" PRIu64
@@ -430,12 +425,12 @@ struct finding inspect_lost_writes(const struct datadir *d,
     }
     /* An entry is synced in the log before it reaches state.db. So only a
      * snapshot may be ahead of the log: see raft_start.snapshot. */
-    if (applied.index > inspect_last_index(log) && !applied.is_snapshot) {
+    if (applied > inspect_last_index(log) && !state_is_snapshot(d)) {
         return finding_make(
             FOUND_LOG_DAMAGED,
             "state.db is at entry %" PRIu64 ", but raft.db has only entries "
             "%" PRIu64 " to %" PRIu64 ": one of the two files is an old copy",
-            applied.index, log->first_prev_index + 1, inspect_last_index(log));
+            applied, log->first_prev_index + 1, inspect_last_index(log));
     }
     return NO_FINDING;
 }
@@ -459,30 +454,30 @@ struct finding inspect_entries(struct datadir *d)
             "%s can be read but not written: it has damaged pages",
             d->raft_path);
     }
-    return inspect_lost_writes(d, &d->log, last_applied(d));
+    return find_lost_writes(d, &d->log);
 }
 
 /* The entries of one history must not be applied to the state of another one.
  * So the last applied entry must have the same checksum in both files, unless
  * the state is a snapshot that replaces an entry of another term. */
-bool inspect_histories_differ(const struct raft_store_content *log,
-                              struct last_applied applied)
+static bool histories_differ(const struct datadir *d)
 {
+    const struct raft_store_content *log = &d->log;
+    raft_index applied = applier_index(d->applier);
     const struct raft_entry *e;
     bool is_replaced;
 
-    if (applied.index <= log->first_prev_index ||
-        applied.index > inspect_last_index(log)) {
+    if (applied <= log->first_prev_index || applied > inspect_last_index(log)) {
         return false;
     }
-    e = &log->entries[applied.index - log->first_prev_index - 1];
-    is_replaced = applied.is_snapshot && e->term != applied.term;
-    return e->checksum != applied.checksum && !is_replaced;
+    e = &log->entries[applied - log->first_prev_index - 1];
+    is_replaced = state_is_snapshot(d) && e->term != applier_term(d->applier);
+    return e->checksum != applier_checksum(d->applier) && !is_replaced;
 }
 
 struct finding inspect_histories(struct datadir *d)
 {
-    if (!inspect_histories_differ(&d->log, last_applied(d))) {
+    if (!histories_differ(d)) {
         return NO_FINDING;
     }
     return finding_make(FOUND_ERROR,
@@ -527,8 +522,7 @@ struct finding inspect_salvage(struct datadir *d)
                                  sizeof(why))) {
         return finding_make(FOUND_ERROR, "%s", why);
     }
-    lost = s->has_end ? inspect_lost_writes(d, &s->log, last_applied(d))
-                      : NO_FINDING;
+    lost = s->has_end ? find_lost_writes(d, &s->log) : NO_FINDING;
     if (lost.kind != FOUND_NOTHING) {
         raft_store_salvage_give_up(s);
         f = lost;

@@ -38,25 +38,6 @@ void inspect_close_state(struct datadir *d);
 struct finding inspect_as_snapshot(const struct datadir *d,
                                    struct raft_snapshot *s);
 
-/* The last entry that a state.db has applied. */
-struct last_applied {
-    raft_index index;
-    raft_term term;
-    uint64_t checksum;
-    bool is_snapshot; /* the file was installed, and has applied none since */
-};
-
-/*
- * An intact raft.db may still be an old copy, or may have lost its last writes.
- * Only a newer d->metadata or state.db can show that. The start and the salvage
- * both compare these files with the next two functions.
- */
-struct finding inspect_lost_writes(const struct datadir *d,
-                                   const struct raft_store_content *log,
-                                   struct last_applied applied);
-bool inspect_histories_differ(const struct raft_store_content *log,
-                              struct last_applied applied);
-
 /* Returns true if the log is intact, and shows that neither its entries nor
  * another member can replace state.db. */
 bool inspect_state_is_only_copy(const struct datadir *d);
