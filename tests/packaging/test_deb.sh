@@ -152,6 +152,7 @@ check "the timer starts one" on n2 '
     systemctl daemon-reload
     systemctl restart pawl-backup.timer'
 check "it is saved" until_true on n2 'pawlctl snapshot status /var/backups/pawl/pawl-*.db'
+check "the server's package has pawl-salvage" on n2 'pawl-salvage --version'
 
 # ---- upgrade, watchdog, exit statuses -------------------------------------------
 # The same version: dpkg runs the same scripts for it as for a newer one.

@@ -31,8 +31,9 @@ packaging/container/make-root "$build" "$root" || exit
 bytes=$(tar -c -C "$root" . | wc -c)
 echo "the image has $bytes bytes"
 check "it has at most 20 MB" test "$bytes" -le 20000000
-check "its only programs are pawld and pawlctl" \
-    test "$(cd "$root" && echo ./*bin/* usr/*bin/*)" = './*bin/* usr/bin/pawlctl usr/bin/pawld'
+check "its only programs are pawl-salvage, pawlctl and pawld" \
+    test "$(cd "$root" && LC_ALL=C && echo ./*bin/* usr/*bin/*)" = \
+    './*bin/* usr/bin/pawl-salvage usr/bin/pawlctl usr/bin/pawld'
 
 # What an engine adds.
 mkdir "$root/proc"
@@ -91,6 +92,7 @@ check "a health check for etcd's image passes" until_true run n1 etcdctl endpoin
 check "a put" run n1 pawlctl --command-timeout 1m put colour blue
 check "a get by host name" run n1 pawlctl --endpoints n3:2379 get colour
 check "it has the value" grep -qx blue "$dir/client.log"
+check "pawl-salvage finds its libraries" run n1 pawl-salvage --version
 check "a backup" run n2 pawlctl snapshot save /var/lib/pawl/backup.db
 check "the data belongs to user 65532" test "$(stat -c %u "$dir/n1.data/member/raft.db")" = 65532
 
