@@ -12,7 +12,7 @@ static struct single s;
 static void setup(void)
 {
     single_begin(&s, &(struct cluster_options){.n_voters = 3, .seed = 5});
-    ck_assert_int_eq(single_append(&s, 2, 2, 0, 0, "122", 2), RAFT_OK);
+    ck_assert_int_eq(single_append(&s, 2, 2, 1, 1, "22", 2), RAFT_OK);
     single_sync(&s);
 }
 
@@ -52,7 +52,7 @@ static void assert_conflict(struct raft_message m, bool is_conflict)
 TEST(F4_messages_name_a_committed_entry)
 {
     assert_names(RAFT_APPEND_ENTRIES_RESPONSE, 2);
-    ck_assert_int_eq(raft_read(s.raft, 1), RAFT_OK);
+    ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_OK);
     assert_conflict(naming(RAFT_HEARTBEAT, 3), false);
     assert_names(RAFT_READ_INDEX, 2);
     assert_names(RAFT_HEARTBEAT_RESPONSE, 3);

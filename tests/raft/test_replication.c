@@ -348,8 +348,8 @@ TEST(heartbeat_has_commit_and_min_match_index)
         single_expect_sent(&s, RAFT_HEARTBEAT_RESPONSE, 2)->context, 9);
     (void)single_step(&s, m);
     ck_assert_uint_eq(raft_min_match_index(s.raft), 2);
-    m.commit = 4; /* more than we can hold: something is broken */
-    ck_assert_int_eq(single_step(&s, m), RAFT_BAD_MESSAGE);
+    m.commit = 4; /* this member has lost an entry that it had acknowledged */
+    ck_assert_int_eq(single_step(&s, m), RAFT_BAD_CHECKSUM);
 }
 
 /* ---- bad messages -------------------------------------------------------- */
@@ -428,7 +428,6 @@ static const struct {
       .log_term = 8}},
     {"entries in a heartbeat",
      PLAIN(RAFT_HEARTBEAT, .n_entries = 2, .entries = good)},
-    {"commit beyond our log", PLAIN(RAFT_HEARTBEAT, .commit = 2)},
     {"unknown type", PLAIN((enum raft_message_type)99)},
     {"type 0", PLAIN((enum raft_message_type)0)},
     {"not for us", {.type = RAFT_HEARTBEAT, .from = 2, .to = 3, .term = 7}},
