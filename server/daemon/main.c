@@ -970,7 +970,7 @@ static int request_init(struct options *o)
         error = claim_check_unused(o->member_dir, of_waiting_member);
     }
     if (error == NULL) {
-        error = claim_create(o->member_dir);
+        error = claim_create_for_owner(o->data_dir, o->member_dir);
     }
     if (error == NULL) {
         error = notes_write_init(o->member_dir);

@@ -138,11 +138,12 @@ static bool has_file(const struct options *o, const char *name)
 }
 
 /* A restored member has a state.db before its first start, but also the marker
- * file "founding". It needs the list, to ask the other servers. */
+ * file "founding". It needs the list, to ask the other servers, unless it has
+ * --force-new-cluster. */
 static bool has_started_before(const struct options *o)
 {
     return has_file(o, "raft.db") ||
-           (has_file(o, "state.db") && !has_file(o, "founding"));
+           (has_file(o, "state.db") && (o->force || !has_file(o, "founding")));
 }
 
 static bool check_for_first_start(const struct options *o)

@@ -122,7 +122,7 @@ static const struct flag flags[] = {
     FLAG(discovery_srv, "discovery-srv", "DOMAIN", "",
          "instead of --initial-cluster: take the members from the SRV records "
          "_etcd-server._tcp.DOMAIN and _etcd-server-ssl._tcp.DOMAIN; ignored "
-         "if the member has data"),
+         "if the member has run before"),
     FLAG(discovery_srv_name, "discovery-srv-name", "NAME", "",
          "suffix of the service in these records: _etcd-server-NAME._tcp"),
     FLAG(heartbeat_interval, "heartbeat-interval", "MS", "100",

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/ioctl.h>
+#include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -126,20 +127,31 @@ char *claim_lock_to_read(const char *path, int *fd)
                           : strerror(error));
 }
 
-char *claim_create(const char *path)
+char *claim_create_for_owner(const char *data_dir, const char *path)
 {
-    int error = files_make_directory(path);
+    struct stat parent;
+    int error;
 
+    if (files_exist(path)) {
+        return NULL;
+    }
+    error = files_make_directory(path);
+    if (error == 0 && geteuid() == 0 &&
+        (stat(data_dir, &parent) != 0 ||
+         chown(path, parent.st_uid, parent.st_gid) != 0)) {
+        error = errno;
+    }
     return error != 0 ? describe_failure("create", path, error) : NULL;
 }
 
 char *claim_lock(const char *path, bool create, int *fd)
 {
-    char *why = create ? claim_create(path) : NULL;
+    int error = create ? files_make_directory(path) : 0;
+    char *why;
 
-    if (why != NULL) {
+    if (error != 0) {
         *fd = -1;
-        return why;
+        return describe_failure("create", path, error);
     }
     why = claim_lock_to_read(path, fd);
     if (why == NULL) {
@@ -182,7 +194,8 @@ static char *refuse_layout(const char *data_dir, const char *name)
         "%s contains %s, but pawld keeps its files in the subdirectory "
         "'member' of --data-dir. If this is such a subdirectory, set "
         "--data-dir to its parent. If a version before 1.0 wrote the files, "
-        "move all of them into %s/member",
+        "move all of them into %s/member. If the file is a copy, move it out "
+        "of the data directory",
         data_dir, name, data_dir);
 }
 

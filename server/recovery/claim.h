@@ -28,8 +28,9 @@
  */
 char *claim_check_data_dir(const char *data_dir, const char *path);
 
-/* Create the directory and its parents, unless they exist. */
-char *claim_create(const char *path);
+/* Create the directory, unless it exists. If root does so, the directory gets
+ * the owner of data_dir, who will run the member. */
+char *claim_create_for_owner(const char *data_dir, const char *path);
 /*
  * Lock the directory. This must happen before any file in it is read or
  * written, because SQLite creates or removes some files before it takes its own

@@ -78,6 +78,12 @@ install -D /dev/null "$data/saved.etcd/member/snap/db"
 check "a saved directory of etcd does not stop a member" start
 stop
 
+rm -r "$data"
+install -d -o nobody "$data"
+quietly "${command[@]}" --init
+check "root's --init leaves 'member' to the owner of the data directory" \
+    prints_exactly nobody stat -c %U "$data/member"
+
 # Installers create such directories, and `rm member/*` leaves some.
 with_empty_directories() {
     rm -rf "$data"

@@ -87,6 +87,10 @@ mv "$dir/n3.kept" "$dir/n3.data"
 member_restart "$dir" n3
 
 sed -i '/SRV/d' "$dir/zone"
+quietly pawld --restore-from "$dir/backup.db" --data-dir "$dir/forced.data"
+server_start forced pawld --data-dir "$dir/forced.data" --force-new-cluster --discovery-srv pawl.test \
+    --listen-client-urls http://127.0.0.5:2379 --listen-peer-urls http://127.0.0.5:2380
+check "a restored member with --force-new-cluster needs no records" until_true at 127.0.0.5:2379 value_is k v
 member_stop "$dir" n2 TERM
 member_restart "$dir" n2
 check "a member with data needs no records" until_true at 127.0.0.2:2379 value_is k v
