@@ -34,19 +34,26 @@ uint64_t disk_file_size(int fd)
     return fd >= 0 && fstat(fd, &st) == 0 ? (uint64_t)st.st_size : 0;
 }
 
-void disk_read(int fd, uint8_t *bytes, size_t size, uint64_t offset)
+bool disk_read(int fd, uint8_t *bytes, size_t size, uint64_t offset)
 {
+    bool is_readable = true;
+
     if (diskread_at(fd, bytes, size, (off64_t)offset) == (ssize_t)size) {
-        return;
+        return true;
     }
     /* Read each sector on its own, so that a bad one costs no other. */
     memset(bytes, 0, size);
     for (size_t at = 0, n; at < size; at += n) {
+        ssize_t n_read;
+
         n = MIN(size - at, SECTOR_BYTES - (offset + at) % SECTOR_BYTES);
-        if (diskread_at(fd, bytes + at, n, (off64_t)(offset + at)) == 0) {
-            return; /* the file ends here */
+        n_read = diskread_at(fd, bytes + at, n, (off64_t)(offset + at));
+        if (n_read == 0) {
+            break; /* the file ends here */
         }
+        is_readable &= n_read > 0;
     }
+    return is_readable;
 }
 
 /* ---- the WAL ------------------------------------------------------------- */

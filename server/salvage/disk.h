@@ -24,8 +24,8 @@ static inline uint32_t disk_load32(const uint8_t *b)
 /* Returns 0 if fd is -1, which stands for a missing file. */
 uint64_t disk_file_size(int fd);
 /* As pread(), but unreadable sectors and all bytes after the end of the file
- * are returned as zeros. */
-void disk_read(int fd, uint8_t *bytes, size_t size, uint64_t offset);
+ * are returned as zeros. Returns false if a sector was unreadable. */
+bool disk_read(int fd, uint8_t *bytes, size_t size, uint64_t offset);
 
 /*
  * A frame of a WAL holds one page, and a "commit" is the last frame of a

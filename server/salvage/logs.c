@@ -76,11 +76,12 @@ static void distrust_end(struct member_log *log, const char *reason)
 }
 
 /* Copy a file of the directory, with zeros for unreadable sectors. A missing
- * file gives an empty copy. Returns a descriptor of the copy. */
-static int copy_file(const char *directory, const char *name, const char *to)
+ * file gives an empty copy. Returns false if a sector was unreadable. */
+static bool copy_file(const char *directory, const char *name, const char *to)
 {
     char *from = mem_printf("%s/%s", directory, name);
     int in = open(from, O_RDONLY | O_CLOEXEC), out;
+    bool is_readable = true;
     uint64_t size;
     uint8_t bytes[COPY_BYTES];
 
@@ -88,14 +89,15 @@ static int copy_file(const char *directory, const char *name, const char *to)
         log_die("cannot open %s: %s", from, strerror(errno));
     }
     size = disk_file_size(in);
-    out = open(to, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    files_remove_unsynced(to); /* it might be a link to a source */
+    out = open(to, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (out < 0) {
         log_die("cannot create %s: %s", to, strerror(errno));
     }
     for (uint64_t at = 0; at < size; at += COPY_BYTES) {
         size_t n = (size_t)MIN(size - at, COPY_BYTES);
 
-        disk_read(in, bytes, n, at);
+        is_readable &= disk_read(in, bytes, n, at);
         if (fdwrite_all(out, bytes, n) != 0) {
             log_die("cannot write %s: %s", to, strerror(errno));
         }
@@ -103,8 +105,22 @@ static int copy_file(const char *directory, const char *name, const char *to)
     if (in >= 0) {
         close(in);
     }
+    close(out);
     free(from);
-    return out;
+    return is_readable;
+}
+
+static bool is_intact_wal(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    bool is_intact;
+
+    if (fd < 0) {
+        log_die("cannot open %s: %s", path, strerror(errno));
+    }
+    is_intact = disk_survey_wal(fd).is_intact;
+    close(fd);
+    return is_intact;
 }
 
 /* Open the copy as pawld does, which detects damage in the middle of the WAL,
@@ -164,12 +180,13 @@ struct member_log *logs_add(struct logs *logs, const char *directory,
     struct member_log *log = mem_alloc(1, sizeof(*log));
     const struct raft_store_content *c = &log->read.log;
     char *scratch_wal = mem_printf("%s-wal", scratch);
-    int wal_fd = copy_file(directory, "raft.db-wal", scratch_wal);
-    bool has_intact_wal = disk_survey_wal(wal_fd).is_intact;
+    /* In the copy, unreadable frames at the end would look like old ones. */
+    bool has_intact_wal = copy_file(directory, "raft.db-wal", scratch_wal) &&
+                          is_intact_wal(scratch_wal);
     struct metadata metadata;
 
-    close(wal_fd);
-    close(copy_file(directory, "raft.db", scratch));
+    /* The checksums of the entries reveal unreadable sectors of this file. */
+    (void)copy_file(directory, "raft.db", scratch);
     /* The file is only a second copy, and the result is zero without it. */
     (void)metadata_read(directory, &metadata);
     *log = (struct member_log){.directory = mem_strdup(directory),

@@ -29,9 +29,9 @@ static void check_export(enum statedb_status st, const struct exporter *e)
     }
 }
 
-void output_backup(const char *path, const char *state_path)
+void output_backup(const char *path, const char *state_path, bool is_stale)
 {
-    struct exporter *e = export_new(state_path, false);
+    struct exporter *e = export_new(state_path, is_stale);
     EVP_MD_CTX *hash = EVP_MD_CTX_new();
     bool is_hashed =
         hash != NULL && EVP_DigestInit_ex(hash, EVP_sha256(), NULL) == 1;

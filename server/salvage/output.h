@@ -8,8 +8,9 @@
 #include "server/salvage/merge.h"
 
 /* Turn the closed state.db at state_path into a backup, as `pawlctl snapshot
- * save` would write it. */
-void output_backup(const char *path, const char *state_path);
+ * save` would write it. With is_stale, a restore warns that the backup may lack
+ * acknowledged writes. */
+void output_backup(const char *path, const char *state_path, bool is_stale);
 
 struct exported {
     size_t n_written;

@@ -12,7 +12,6 @@
  *
  * SQLite does not erase what it deletes. So free pages, free blocks and unused
  * space have old rows, whose checksums are right. The pointer map tells which
- * space have old rows, whose checksums are right. The pointer map tells which
  * pages are free, and has the parent of each other page.
  *
  * Any number in the file may be wrong. So the assertions here are only about

@@ -253,8 +253,10 @@ static enum salvage_status finish_proven(const struct salvage *s,
              "members, or add --accept-loss.");
         return SALVAGE_NEEDS_CONSENT;
     }
-    output_backup(path, s->scratch);
-    printf("Wrote %s. Restore it with 'pawld --restore-from'.\n", path);
+    output_backup(path, s->scratch, r->may_lack_writes);
+    printf("Wrote %s. Restore it with 'pawld --restore-from', without "
+           "--keep-revisions.\n",
+           path);
     return SALVAGE_OK;
 }
 
@@ -273,7 +275,9 @@ static enum salvage_status finish_unproven(const struct salvage *s,
            "They are possibly outdated: keys may be missing or old, and "
            "deleted keys may be back.\n"
            "The file lacks %zu keys with a lease, and all users, roles and "
-           "guards.\n",
+           "guards.\n"
+           "Import them into a restored cluster: a new one would repeat "
+           "fencing tokens.\n",
            e.n_written, path, e.n_leased);
     return SALVAGE_UNPROVEN;
 }

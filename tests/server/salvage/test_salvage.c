@@ -8,6 +8,7 @@
  * the environment choose the random damage.
  */
 #include <endian.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <json-c/json.h>
 #include <linux/magic.h>
@@ -15,6 +16,7 @@
 #include <sqlite3.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/vfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -1169,6 +1171,36 @@ TEST(F2_damage_in_the_last_write_of_the_log_is_reported)
     fd = open("1/raft.db-wal", O_RDONLY);
     flip_bit("1/raft.db-wal", disk_survey_wal(fd).n_frames * FRAME_BYTES, 0);
     close(fd);
+    (void)assert_loss("1", "truncated or damaged");
+}
+
+/* The last byte of this file cannot be read; st_ino is 0 if there is none. */
+static struct stat unreadable;
+
+/* This replaces the function of the C library. */
+ssize_t pread(int fd, void *bytes, size_t size, off_t offset)
+{
+    struct stat st;
+
+    if (unreadable.st_ino != 0 && fstat(fd, &st) == 0 &&
+        st.st_ino == unreadable.st_ino &&
+        offset + (off_t)size >= unreadable.st_size) {
+        errno = EIO;
+        return -1;
+    }
+    return syscall(SYS_pread64, fd, bytes, size, offset);
+}
+
+/* The zeros that replace such a sector look like an unused frame. */
+TEST(F2_unreadable_end_of_the_wal_of_the_log_is_reported)
+{
+    struct stat st;
+
+    make_cluster((struct shape){1, .has_crashed = true});
+    ck_assert_int_eq(stat("1/raft.db-wal", &st), 0);
+    ck_assert_int_eq(truncate("1/raft.db-wal", st.st_size + FRAME_BYTES), 0);
+    assert_complete("1");
+    ck_assert_int_eq(stat("1/raft.db-wal", &unreadable), 0);
     (void)assert_loss("1", "truncated or damaged");
 }
 
