@@ -267,7 +267,8 @@ static const char *find_obstacle(const struct joiner *j,
         return call->error;
     }
     ASSERT(!rs->has_data);
-    /* The restore has left this server out, so it will be added later. */
+    /* The restore has left this server out, so it will be added later. If it
+     * has a backup too, only the operator can tell which one should count. */
     if (members_find(&j->founders, call->server->id) == NULL) {
         return rs->backup_hash != 0
                    ? "it was restored as a separate cluster: restore all "

@@ -306,8 +306,8 @@ static inline bool create(struct identity *s, num i)
     REQUIRE(r->kind == CONFIRMING);
     for (num j = 0; j < MACHINES; j++) {
         if (v->flags & ~v->founders & BIT(j)) {
-            /* The restore has left j out. It must have no data at all. */
-            REQUIRE(r->from[j].key != 0 && r->from[j].backup == 0);
+            /* The restore has left j out. It must be in no cluster. */
+            REQUIRE(r->from[j].key != 0);
         }
         if (j != i && (v->founders & BIT(j))) {
             REQUIRE(r->from[j].founders == v->founders);
