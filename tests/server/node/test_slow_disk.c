@@ -124,6 +124,8 @@ static void renew_and_read_for(unsigned seconds)
         struct fake_read read;
 
         three_nodes_pass_ms(w, 3000);
+        ck_assert(raft_role(node_raft(w->members[leader - 1].node)) ==
+                  RAFT_LEADER);
         three_nodes_start_renew(w, at, &renewal, 77);
         three_nodes_start_read(w, at, &read);
         three_nodes_settle(w);
