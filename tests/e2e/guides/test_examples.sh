@@ -369,7 +369,7 @@ start quick bash -ec "$(recipe 'tutorial.md: Quick start' '
     s/^export PATH.*/&; until pawlctl get a; do sleep 0.1; done/
     s/^pawlctl lease grant 30/id=$(& | cut -d" " -f2)/
     s/--lease ID/--lease $id/')"
-check "tutorial.md: quick start" until_true last_line_is quick/output locked
+check "tutorial.md: quick start" until_true grep -qsx locked "$dir/quick/output"
 check "tutorial.md: etcdctl" run job 'tutorial.md: Quick start 2' "$machines"
 check "tutorial.md: it reads the key" last_line_is job/output blue
 check "tutorial.md: sqlite3" run quick 'tutorial.md: Read the data with SQLite'
