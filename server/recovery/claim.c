@@ -138,7 +138,7 @@ char *claim_create_for_owner(const char *data_dir, const char *path)
     error = files_make_directory(path);
     if (error == 0 && geteuid() == 0 &&
         (stat(data_dir, &parent) != 0 ||
-         chown(path, parent.st_uid, parent.st_gid) != 0)) {
+         lchown(path, parent.st_uid, parent.st_gid) != 0)) {
         error = errno;
     }
     return error != 0 ? describe_failure("create", path, error) : NULL;
