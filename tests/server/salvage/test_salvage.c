@@ -1178,17 +1178,17 @@ TEST(F2_damage_in_the_last_write_of_the_log_is_reported)
 static struct stat unreadable;
 
 /* This replaces the function of the C library. */
-ssize_t pread(int fd, void *bytes, size_t size, off_t offset)
+ssize_t pread(int fd, void *buf, size_t nbytes, off_t offset)
 {
     struct stat st;
 
     if (unreadable.st_ino != 0 && fstat(fd, &st) == 0 &&
         st.st_ino == unreadable.st_ino &&
-        offset + (off_t)size >= unreadable.st_size) {
+        offset + (off_t)nbytes >= unreadable.st_size) {
         errno = EIO;
         return -1;
     }
-    return syscall(SYS_pread64, fd, bytes, size, offset);
+    return syscall(SYS_pread64, fd, buf, nbytes, offset);
 }
 
 /* The zeros that replace such a sector look like an unused frame. */
