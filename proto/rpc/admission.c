@@ -63,7 +63,7 @@ bool server_evict(struct client_link *l)
     if (l == NULL) {
         return false;
     }
-    connection->server->figures.evicted++;
+    connection->server->stats.evicted++;
     h2_evict(connection->h2);
     return true;
 }
@@ -154,7 +154,7 @@ static void close_large_clients(struct rpc_server *s, size_t slack_bytes)
     while (n > 0 && used_bytes(s) + slack_bytes > s->clients.memory->max) {
         n--;
         (void)server_evict(all[n].link); /* it fails only for NULL */
-        s->figures.out_of_memory++;
+        s->stats.out_of_memory++;
     }
     free(all);
     s->lowest_bytes = used_bytes(s);
@@ -194,7 +194,7 @@ static void close_old_strangers(struct rpc_server *s)
         if (!server_evict(server_oldest_stranger(s, true))) {
             return;
         }
-        s->figures.out_of_memory++;
+        s->stats.out_of_memory++;
     }
 }
 
@@ -251,7 +251,7 @@ bool server_make_room_for_stranger(struct rpc_server *s)
          */
         max += strangers_part(max) + 1;
     }
-    return s->figures.connections_now < max ||
+    return s->stats.connections_now < max ||
            server_evict(server_oldest_stranger(s, false));
 }
 
@@ -332,7 +332,7 @@ bool server_admit(struct rpc_call *c)
     ASSERT(c->connection->is_stranger);
     if (!make_room_for_client(c->connection)) {
         c->connection->was_refused = true;
-        c->connection->server->figures.refused++;
+        c->connection->server->stats.refused++;
         return false;
     }
     rpc_call_admit(c);

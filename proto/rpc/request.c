@@ -326,7 +326,7 @@ static void open_call(struct rpc_call *c)
 {
     const struct rpc_method *m = c->entry->method;
 
-    c->entry->figures.started++;
+    c->entry->stats.started++;
     c->started_us = clock_us();
     c->receives = m->request;
     c->stream.is_finite = !m->client_streams;
@@ -553,12 +553,11 @@ static struct h2_stream *on_request(struct h2 *h2)
         clients_set_idle(&connection->client, false);
     }
     if (connection->n_calls == s->limits.streams_max && !h2_is_http1(h2)) {
-        s->figures.at_streams_max++;
-        memcpy(s->figures.last_at_streams_max, connection->peer,
-               NET_NAME_BYTES);
+        s->stats.at_streams_max++;
+        memcpy(s->stats.last_at_streams_max, connection->peer, NET_NAME_BYTES);
     }
-    s->figures.calls++;
-    s->figures.calls_now++;
+    s->stats.calls++;
+    s->stats.calls_now++;
     server_call_count(c);
     arena_count_in(&c->arena, connection->client.memory);
     buffer_count_in(&c->in, connection->client.memory);
@@ -583,7 +582,7 @@ static void on_closed(struct h2_stream *stream, uint32_t error)
     if (--c->connection->n_calls == 0) {
         clients_set_idle(&c->connection->client, true);
     }
-    c->connection->server->figures.calls_now--;
+    c->connection->server->stats.calls_now--;
     call_free(c);
 }
 

@@ -154,7 +154,7 @@ void server_call_send_trailers_only(struct rpc_call *c, int http_status,
     h2_stream_headers(&c->stream, headers, n, true);
 }
 
-static void count_time(struct rpc_method_figures *f, uint64_t us)
+static void count_time(struct rpc_method_stats *f, uint64_t us)
 {
     size_t i = 0;
 
@@ -185,8 +185,8 @@ static void count_end(struct rpc_call *c, enum grpc_code code)
 
     rpc_call_set_blocked(c, false);
     us = c->started_us != 0 ? clock_us() - c->started_us : 0;
-    c->entry->figures.ended[gave_up ? GRPC_CANCELLED : code]++;
-    count_time(&c->entry->figures, us);
+    c->entry->stats.ended[gave_up ? GRPC_CANCELLED : code]++;
+    count_time(&c->entry->stats, us);
     if (s->on_slow != NULL && us / 1000 > s->slow_ms && !m->client_streams &&
         !m->server_streams) {
         s->on_slow(s->slow_context, c, code, us / 1000);

@@ -291,7 +291,7 @@ void rpc_server_set_accepting(struct rpc_server *s, bool accepts);
 void rpc_server_set_detail(struct rpc_server *s,
                            const char *(*detail)(void *context), void *context);
 
-struct rpc_figures {
+struct rpc_stats {
     uint64_t connections, connections_now, calls, calls_now;
     uint64_t refused; /* new connections that were closed for lack of room */
     uint64_t evicted; /* connections that were closed for a new one */
@@ -311,7 +311,7 @@ struct rpc_figures {
     char last_at_streams_max[NET_NAME_BYTES];
     struct net_traffic traffic;
 };
-void rpc_server_get_figures(const struct rpc_server *s, struct rpc_figures *f);
+void rpc_server_get_stats(const struct rpc_server *s, struct rpc_stats *f);
 
 /* The buckets of grpc_server_handling_seconds, as in etcd. */
 #define RPC_TIME_LIMITS 11
@@ -319,7 +319,7 @@ static const uint64_t rpc_time_limits_ms[RPC_TIME_LIMITS] = {
     5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10000};
 
 /* The calls of one method. */
-struct rpc_method_figures {
+struct rpc_method_stats {
     uint64_t started;
     uint64_t ended[GRPC_CODES]; /* by enum grpc_code */
     /*
@@ -332,7 +332,7 @@ struct rpc_method_figures {
 void rpc_server_each_method(const struct rpc_server *s,
                             void (*each)(void *context,
                                          const struct rpc_method *m,
-                                         const struct rpc_method_figures *f),
+                                         const struct rpc_method_stats *f),
                             void *context);
 /* Bytes on the connections of all channels. */
 struct net_traffic rpc_loop_channel_traffic(const struct rpc_loop *l);
@@ -412,7 +412,7 @@ uint64_t rpc_call_deadline(const struct rpc_call *c);
 /*
  * Mark the start or the end of a wait for another client, as for a lock. Such a
  * wait is not a fault of the server. So the time does not count in struct
- * rpc_method_figures, and if such a call ends with DEADLINE_EXCEEDED, it is
+ * rpc_method_stats, and if such a call ends with DEADLINE_EXCEEDED, it is
  * counted as CANCELLED. The client gets the real code.
  */
 void rpc_call_set_blocked(struct rpc_call *c, bool is_blocked);

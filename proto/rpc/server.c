@@ -77,7 +77,7 @@ static void remove_connection(struct server_connection *connection)
     if (connection->is_stranger) {
         TAILQ_REMOVE(&s->main->all_strangers, connection, stranger_link);
     }
-    s->figures.connections_now--;
+    s->stats.connections_now--;
     clients_remove(connection->is_stranger ? &s->strangers : &s->clients,
                    &connection->client);
     TAILQ_REMOVE(&s->connections, connection, link);
@@ -179,7 +179,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
         .is_starting = s->starting != NULL,
         .after_io = {server_keep_limit, s},
         .counts_socket = s->main->limits.counts_sockets,
-        .traffic = &s->figures.traffic,
+        .traffic = &s->stats.traffic,
         .http1 = s->http != NULL ? s->http->protocol : NULL,
         .streams_max = s->limits.streams_max,
         .header_bytes_max = s->limits.header_bytes_max,
@@ -192,7 +192,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     };
 
     if (!server_make_room_for_stranger(s)) {
-        s->figures.refused++;
+        s->stats.refused++;
         evutil_closesocket(fd);
         return;
     }
@@ -216,8 +216,8 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     if (!s->sweep.is_set) {
         set_sweep(s);
     }
-    connection->number = ++s->figures.connections;
-    s->figures.connections_now++;
+    connection->number = ++s->stats.connections;
+    s->stats.connections_now++;
     server_keep_limit(s);
 }
 
@@ -237,7 +237,7 @@ static void on_accept(struct evconnlistener *ev, evutil_socket_t fd,
     (void)ev;
     (void)size;
     server_accept(l->server, fd, address, l->tls);
-    if (l->server->figures.connections % ACCEPTS_PER_ROUND == 0) {
+    if (l->server->stats.connections % ACCEPTS_PER_ROUND == 0) {
         pause_accepting(l, 0); /* until the next round */
     }
 }
@@ -266,7 +266,7 @@ static void on_accept_error(struct evconnlistener *ev, void *context)
     if (!is_awaited(ev)) {
         return;
     }
-    s->figures.refused++;
+    s->stats.refused++;
     if (!server_evict(server_oldest_stranger(s, true)) &&
         !s->limits.limits_strangers) {
         (void)server_evict(clients_longest_idle(&s->clients));
@@ -328,7 +328,7 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
 void rpc_server_share_limit(struct rpc_server *s, struct rpc_server *other)
 {
     ASSERT(s->loop == other->loop);
-    ASSERT(s->figures.connections == 0);
+    ASSERT(s->stats.connections == 0);
     ASSERT(other->main == other);
     s->main = other;
     s->strangers.memory = other->stranger_memory;
@@ -479,11 +479,11 @@ void rpc_server_free(struct rpc_server *s)
     free(s);
 }
 
-void rpc_server_get_figures(const struct rpc_server *s, struct rpc_figures *f)
+void rpc_server_get_stats(const struct rpc_server *s, struct rpc_stats *f)
 {
     const struct server_connection *connection;
 
-    *f = s->figures;
+    *f = s->stats;
     f->memory_bytes = s->clients.memory->used + s->stranger_memory->used;
     TAILQ_FOREACH(connection, &s->connections, link)
     {

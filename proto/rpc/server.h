@@ -32,7 +32,7 @@ struct method_entry {
     UT_hash_handle hh; /* by method->path */
     const struct rpc_method *method;
     void *service;
-    struct rpc_method_figures figures;
+    struct rpc_method_stats stats;
 };
 
 struct server_connection {
@@ -74,7 +74,7 @@ struct rpc_server {
     /* The least memory in use since the last search for large clients. */
     size_t lowest_bytes;
     struct timer sweep;
-    struct rpc_figures figures;
+    struct rpc_stats stats;
     struct timer accept_pause;
     struct tls *tls; /* for listeners that are added from now on */
     void (*on_rejected)(void *context, const char *client, const char *reason);
@@ -162,7 +162,7 @@ const char *server_call_outcome(const struct rpc_call *c);
 void server_call_send_trailers_only(struct rpc_call *c, int http_status,
                                     enum grpc_code code, const char *text);
 /*
- * Record the end of a call in its method's figures, and call the interceptor.
+ * Record the end of a call in its method's stats, and call the interceptor.
  */
 void server_call_note_end(struct rpc_call *c, enum grpc_code code,
                           const char *text);

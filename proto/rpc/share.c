@@ -18,9 +18,9 @@ static void report_refused(const struct server_connection *connection,
                            const char *text)
 {
     struct rpc_server *s = connection->server;
-    char *client = s->figures.last_over_share;
+    char *client = s->stats.last_over_share;
 
-    s->figures.over_share++;
+    s->stats.over_share++;
     (void)clients_memory(&connection->client, client);
     if (s->on_refused != NULL) {
         s->on_refused(s->refused_context, client, text);

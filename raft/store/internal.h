@@ -1,7 +1,7 @@
 /*
  * internal.h - what the files of this folder share.
  *
- *     store.c       identity, errors, figures
+ *     store.c       identity, errors, stats
  *     sql.c         helpers for any SQL statement, also for state.db
  *     statements.c  the prepared statements on raft.db
  *     open.c        tables and settings; open and close
@@ -116,7 +116,7 @@ struct raft_store {
     enum raft_store_status failed;
     raft_index
         scrubbed; /* the last entry that raft_store_scrub() has checked */
-    struct raft_store_figures figures;
+    struct raft_store_stats stats;
     char error[STORE_ERROR_SIZE];
 };
 

@@ -203,7 +203,7 @@ bool raft_store_is_new(const struct raft_store *s)
            s->hard_state.commit == 0;
 }
 
-/* ---- figures ------------------------------------------------------------- */
+/* ---- stats ------------------------------------------------------------- */
 
 static uint64_t file_bytes(sqlite3 *db, int which)
 {
@@ -219,10 +219,10 @@ static uint64_t file_bytes(sqlite3 *db, int which)
     return (uint64_t)size;
 }
 
-void raft_store_get_figures(const struct raft_store *s,
-                            struct raft_store_figures *f)
+void raft_store_get_stats(const struct raft_store *s,
+                          struct raft_store_stats *f)
 {
-    *f = s->figures;
+    *f = s->stats;
     f->database_bytes = file_bytes(s->db, SQLITE_FCNTL_FILE_POINTER);
     f->wal_bytes = file_bytes(s->db, SQLITE_FCNTL_JOURNAL_POINTER);
 }

@@ -224,13 +224,13 @@ enum raft_store_status raft_store_scrub(struct raft_store *s, size_t n_max);
 /* One line about the last failure. Valid until the next call. */
 const char *raft_store_error(const struct raft_store *s);
 
-/* Figures for status and metrics. */
-struct raft_store_figures {
+/* Stats for status and metrics. */
+struct raft_store_stats {
     uint64_t database_bytes, wal_bytes;
     uint64_t transactions, entries_written, checkpoints;
 };
-void raft_store_get_figures(const struct raft_store *s,
-                            struct raft_store_figures *f);
+void raft_store_get_stats(const struct raft_store *s,
+                          struct raft_store_stats *f);
 
 #ifdef __GNUC__
 #pragma GCC visibility pop

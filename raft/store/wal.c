@@ -85,7 +85,7 @@ static enum raft_store_status move_wal(struct raft_store *s, int mode,
                           *n_frames);
     }
     s->wal_frames = 0;
-    s->figures.checkpoints++;
+    s->stats.checkpoints++;
     return note_moved(s);
 }
 
@@ -391,7 +391,7 @@ void raft_store_postpone_checkpoints(struct raft_store *s, bool is_on)
  * the file than a checkpoint that is not postponed. */
 static enum raft_store_status can_postpone(struct raft_store *s, bool *can)
 {
-    struct raft_store_figures f;
+    struct raft_store_stats f;
     int64_t n_all, n_free, n_only_in_wal;
     bool is_log_short;
     enum raft_store_status st;
@@ -400,7 +400,7 @@ static enum raft_store_status can_postpone(struct raft_store *s, bool *can)
         (st = store_query_number(s, "PRAGMA freelist_count", &n_free))) {
         return st;
     }
-    raft_store_get_figures(s, &f);
+    raft_store_get_stats(s, &f);
     is_log_short = n_all - n_free <= SHORT_LOG_WALS * (int64_t)s->wal_pages;
     n_only_in_wal = n_all - (int64_t)(f.database_bytes / RAFT_STORE_PAGE_SIZE);
     *can = is_log_short && n_only_in_wal < s->wal_pages;

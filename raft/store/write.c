@@ -117,7 +117,7 @@ static enum raft_store_status commit(struct raft_store *s)
     if (st == RAFT_STORE_OK) {
         st = store_run(s, SQL_COMMIT, "commit");
     }
-    s->figures.transactions += st == RAFT_STORE_OK;
+    s->stats.transactions += st == RAFT_STORE_OK;
     s->has_marker = false;
     return st;
 }
@@ -202,7 +202,7 @@ static enum raft_store_status append_entry(struct raft_store *s,
     if (s->first_row == 0) {
         s->first_row = e->index;
     }
-    s->figures.entries_written++;
+    s->stats.entries_written++;
     return st;
 }
 

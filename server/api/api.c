@@ -71,7 +71,7 @@ struct api *api_new(struct rpc_loop *loop, struct node *node,
     logins_init(&api->logins, s, c.login.bcrypt_cost);
     api->waiters = api->elections.waiters = waiters_new(s);
     api->follows = follow_streams_new(s);
-    api->figures = figures_new(s, api->waiters);
+    api->stats = stats_new(s, api->waiters);
     api->watches = watch_streams_new(s, &api->watch_config);
     return api;
 }
@@ -86,7 +86,7 @@ void api_free(struct api *api)
     node_on_permissions(api->service.node, NULL, NULL);
     watch_streams_free(api->watches);
     storage_calls_stop(&api->storage);
-    figures_free(api->figures);
+    stats_free(api->stats);
     cursors_release(&api->responses.cursors);
     follow_streams_free(api->follows);
     heartbeats_free(api->service.heartbeats);
@@ -128,7 +128,7 @@ void api_serve(struct api *api, struct rpc_server *server)
         {&lease_service, &api->keep_alives},
         {&pawl_lease_service, &api->keep_alives},
         {&cluster_service, NULL},
-        {&figures_service, api->figures},
+        {&stats_service, api->stats},
         {&maintenance_service, &api->moves},
         {&storage_service, &api->storage},
         {&lock_service, api->waiters},
@@ -224,7 +224,7 @@ void api_tick(struct api *api)
     end_calls_if_stale(api);
     health_watches_tick(&api->health_watches, &api->service);
     leader_moves_tick(&api->moves, &api->service);
-    figures_tick(api->figures);
+    stats_tick(api->stats);
     storage_calls_tick(&api->storage);
     waiters_tick(api->waiters);
     follow_streams_tick(api->follows);

@@ -44,7 +44,7 @@ struct api {
     struct election_calls elections;
     /* server/monitor/ */
     struct member_parts parts;
-    struct member_figures *figures;
+    struct member_stats *stats;
     struct health_counts health;
     /* server/api/ */
     struct logins logins;

@@ -9,8 +9,8 @@
 #include <string.h>
 
 #include "server/log/space.h"
-#include "server/monitor/figures.h"
 #include "server/monitor/parts.h"
+#include "server/monitor/stats.h"
 #include "server/node/read.h"
 #include "server/node/reports/memory.h"
 #include "server/node/transfer.h"
@@ -158,7 +158,7 @@ static void on_status(struct rpc_call *c, const void *m)
     rs.errors = arena_alloc(arena, (4 + alarms.n_alarms) * sizeof(char *));
     add_error(&rs, rs.leader == 0 ? status_text(ST_NO_LEADER) : NULL);
     add_error(&rs, problem);
-    add_error(&rs, figures_waits_for(s, arena));
+    add_error(&rs, stats_waits_for(s, arena));
     for (size_t i = 0; i < alarms.n_alarms; i++) {
         const Etcdserverpb__AlarmMember *a = alarms.alarms[i];
         bool is_corrupt = a->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT;

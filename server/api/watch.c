@@ -743,9 +743,9 @@ void watch_streams_touch(struct watch_streams *ws)
     }
 }
 
-struct watch_figures watch_streams_figures(const struct watch_streams *ws)
+struct watch_stats watch_streams_stats(const struct watch_streams *ws)
 {
-    struct watch_figures f = {0};
+    struct watch_stats f = {0};
     const struct watch_stream *st;
 
     LIST_FOREACH(st, &ws->streams, link)

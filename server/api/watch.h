@@ -35,7 +35,7 @@ void watch_streams_fail_stale(struct watch_streams *ws, enum status st);
 /* Call this after each change of permissions. It cancels the watches that are
  * no longer permitted. */
 void watch_streams_check(struct watch_streams *ws);
-struct watch_figures watch_streams_figures(const struct watch_streams *ws);
+struct watch_stats watch_streams_stats(const struct watch_streams *ws);
 /* Assert the invariants of the hub, for the simulator: see hub_check(). */
 void watch_streams_check_hub(struct watch_streams *ws);
 

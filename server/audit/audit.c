@@ -63,7 +63,7 @@ struct audit {
     uint64_t reported; /* lost lines that text reports */
     /* clock_ms() when lost lines were last logged as an error; 0: never. */
     uint64_t complained_ms;
-    struct audit_figures figures;
+    struct audit_stats stats;
 };
 
 /* ---- the thread ---------------------------------------------------------- */
@@ -127,13 +127,13 @@ static void lose(struct audit *a, uint64_t n_lines, const char *why)
     uint64_t now_ms = clock_ms();
 
     a->missing += n_lines;
-    a->figures.lost += n_lines;
+    a->stats.lost += n_lines;
     if (a->complained_ms == 0 || now_ms - a->complained_ms >= COMPLAIN_MS) {
         a->complained_ms = now_ms;
         log_line(LOG_ERROR,
                  "cannot write the audit log to %s: %s; %" PRIu64
                  " requests since the start are missing there",
-                 name_of(a), why, a->figures.lost);
+                 name_of(a), why, a->stats.lost);
     }
 }
 
@@ -149,7 +149,7 @@ static void batch_done(struct job *j)
         a->missing += b->missing;
         lose(a, b->n_lines, strerror(b->error));
     } else {
-        a->figures.written += b->n_lines;
+        a->stats.written += b->n_lines;
     }
     if (b->reopen_error != 0) {
         log_line(LOG_ERROR,
@@ -237,9 +237,9 @@ void audit_free(struct audit *a)
     free(a);
 }
 
-struct audit_figures audit_figures(const struct audit *a)
+struct audit_stats audit_stats(const struct audit *a)
 {
-    return a->figures;
+    return a->stats;
 }
 
 /* ---- lines --------------------------------------------------------------- */

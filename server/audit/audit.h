@@ -45,9 +45,9 @@ struct audit_entry {
 };
 void audit_record(struct audit *a, const struct audit_entry *e);
 
-struct audit_figures {
+struct audit_stats {
     uint64_t written, lost; /* numbers of lines */
 };
-struct audit_figures audit_figures(const struct audit *a);
+struct audit_stats audit_stats(const struct audit *a);
 
 #endif

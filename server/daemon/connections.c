@@ -90,20 +90,20 @@ static bool is_due(uint64_t reported_ms, uint64_t now_ms)
  * line. */
 static bool take_report(struct connections_report *r,
                         const struct rpc_server *s, uint64_t now_ms,
-                        struct rpc_figures *since)
+                        struct rpc_stats *since)
 {
-    struct rpc_figures f;
+    struct rpc_stats f;
 
-    rpc_server_get_figures(s, &f);
-    if ((f.refused == r->figures.refused && f.evicted == r->figures.evicted) ||
+    rpc_server_get_stats(s, &f);
+    if ((f.refused == r->stats.refused && f.evicted == r->stats.evicted) ||
         !is_due(r->reported_ms, now_ms)) {
         return false;
     }
     *since = f;
-    since->refused -= r->figures.refused;
-    since->evicted -= r->figures.evicted;
-    since->out_of_memory -= r->figures.out_of_memory;
-    r->figures = f;
+    since->refused -= r->stats.refused;
+    since->evicted -= r->stats.evicted;
+    since->out_of_memory -= r->stats.out_of_memory;
+    r->stats = f;
     r->reported_ms = now_ms;
     return true;
 }
@@ -112,7 +112,7 @@ bool connections_report(struct connections_report *r,
                         const struct rpc_server *clients, uint64_t now_ms,
                         char *text, size_t size)
 {
-    struct rpc_figures f;
+    struct rpc_stats f;
     char address[CLIENT_NAME_BYTES] = "no client";
     size_t held;
 
@@ -142,7 +142,7 @@ bool connections_report_members(struct connections_report *r,
                                 const struct rpc_server *members,
                                 uint64_t now_ms, char *text, size_t size)
 {
-    struct rpc_figures f;
+    struct rpc_stats f;
     char address[CLIENT_NAME_BYTES] = "no address";
     size_t held;
 
@@ -159,10 +159,10 @@ bool connections_report_members(struct connections_report *r,
 }
 
 bool connections_report_streams(struct connections_report *r,
-                                const struct rpc_figures *f, size_t streams_max,
+                                const struct rpc_stats *f, size_t streams_max,
                                 uint64_t now_ms, char *text, size_t size)
 {
-    if (f->at_streams_max == r->figures.at_streams_max ||
+    if (f->at_streams_max == r->stats.at_streams_max ||
         !is_due(r->reported_ms, now_ms)) {
         return false;
     }
@@ -171,7 +171,7 @@ bool connections_report_streams(struct connections_report *r,
              "connection, so its further requests wait: raise "
              "--max-concurrent-streams",
              f->last_at_streams_max, streams_max);
-    r->figures = *f;
+    r->stats = *f;
     r->reported_ms = now_ms;
     return true;
 }

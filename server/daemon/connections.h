@@ -23,7 +23,7 @@ connections_new_metrics_server(struct rpc_loop *loop,
 /* The time and the counters of the last log line. Zero-initialise it. */
 struct connections_report {
     uint64_t reported_ms;
-    struct rpc_figures figures;
+    struct rpc_stats stats;
 };
 
 /*
@@ -44,7 +44,7 @@ bool connections_report_members(struct connections_report *r,
  * the log shows this, because the clients get no error: HTTP/2 makes their
  * further requests wait. */
 bool connections_report_streams(struct connections_report *r,
-                                const struct rpc_figures *f, size_t streams_max,
+                                const struct rpc_stats *f, size_t streams_max,
                                 uint64_t now_ms, char *text, size_t size);
 
 /* The subjects of the log lines of the last minute: reasons of TLS failures, or

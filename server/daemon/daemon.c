@@ -176,7 +176,7 @@ static void env_report(void *context, const Pawl__Peer__V1__Report *of_node)
     arena_init(&arena);
     /* The service is NULL while the member is stopping. */
     if (d->service != NULL) {
-        report.figures = figures_of_self(d->api->figures, &arena);
+        report.stats = stats_of_self(d->api->stats, &arena);
     }
     peers_report(d->peers, &report);
     arena_release(&arena);

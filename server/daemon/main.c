@@ -52,7 +52,7 @@
 #define CERTIFICATES_MS 1000
 /* A check that lasts for this many intervals is logged. */
 #define CERTIFICATES_LATE_TICKS 5
-/* How often the figures of the connections are checked. That visits all
+/* How often the stats of the connections are checked. That visits all
  * connections, which is too slow for each tick. */
 #define CONNECTIONS_CHECK_MS 500
 /* At most this much of state.db, or a quarter of the memory, is read ahead. It
@@ -669,15 +669,15 @@ static int report_refusal(const struct pawld *p, enum peers_refusal why)
 
 static void report_connections(struct pawld *p)
 {
-    struct rpc_figures figures;
+    struct rpc_stats stats;
     char text[512];
 
     if (clock_ms() - p->connections_checked_ms < CONNECTIONS_CHECK_MS) {
         return;
     }
     p->connections_checked_ms = clock_ms();
-    rpc_server_get_figures(p->clients, &figures);
-    if (connections_report_streams(&p->reported_streams, &figures,
+    rpc_server_get_stats(p->clients, &stats);
+    if (connections_report_streams(&p->reported_streams, &stats,
                                    p->options.streams_max, clock_ms(), text,
                                    sizeof(text))) {
         log_line(LOG_WARN, "%s", text);

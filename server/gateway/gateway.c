@@ -22,8 +22,8 @@ static void page_metrics(struct page_request *r)
     metrics_print(&out, &(struct metrics_sources){
                             .service = r->service,
                             .waiters = r->api->waiters,
-                            .figures = r->api->figures,
-                            .watches = watch_streams_figures(r->api->watches),
+                            .stats = r->api->stats,
+                            .watches = watch_streams_stats(r->api->watches),
                             .health = r->api->health,
                             .client_tls = r->config->tls,
                             .start_time = r->config->start_time,

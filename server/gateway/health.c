@@ -225,8 +225,7 @@ static bool is_wanted(struct page_request *r, const struct check *check)
 /* quorum is the reason why the linearizable read has failed, or NULL. */
 static void respond_checks(struct page_request *r, const char *quorum)
 {
-    const char *awaited =
-        figures_waits_for(r->service, rpc_call_arena(r->call));
+    const char *awaited = stats_waits_for(r->service, rpc_call_arena(r->call));
     const char *lines = "";
     bool failed = false;
 

@@ -84,8 +84,8 @@ static const struct path {
     {"/maintenance/snapshot", MAINTENANCE, "Snapshot"},
     {"/maintenance/transfer-leadership", MAINTENANCE, "MoveLeader"},
     {"/maintenance/downgrade", MAINTENANCE, "Downgrade"},
-    {"/pawl/maintenance/clusterfigures", &pawl__v1__maintenance__descriptor,
-     "ClusterFigures"},
+    {"/pawl/maintenance/clusterstats", &pawl__v1__maintenance__descriptor,
+     "ClusterStats"},
 #define AUTH &etcdserverpb__auth__descriptor
     {"/auth/enable", AUTH, "AuthEnable"},
     {"/auth/disable", AUTH, "AuthDisable"},

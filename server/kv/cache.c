@@ -99,12 +99,12 @@ static size_t cache_bytes(const struct cache *c)
     return c->bytes[UNSAVED] + c->bytes[SAVED] + c->bytes[HELD];
 }
 
-struct kv_cache_figures kv_cache_figures(const struct kv *kv)
+struct kv_cache_stats kv_cache_stats(const struct kv *kv)
 {
     const struct cache *c = kv->cache;
 
-    return (struct kv_cache_figures){cache_bytes(c), c->bytes_max, c->hits,
-                                     c->misses};
+    return (struct kv_cache_stats){cache_bytes(c), c->bytes_max, c->hits,
+                                   c->misses};
 }
 
 bool kv_cache_needs_write(const struct kv *kv)

@@ -27,12 +27,12 @@ void kv_set_cache_max(struct kv *kv, size_t bytes);
 void kv_set_stays(struct kv *kv,
                   bool (*stays)(struct slice key, int64_t lease));
 
-struct kv_cache_figures {
+struct kv_cache_stats {
     size_t bytes, bytes_max;
     uint64_t hits;   /* reads of a long value that the cache had */
     uint64_t misses; /* cold values that were read from state.db */
 };
-struct kv_cache_figures kv_cache_figures(const struct kv *kv);
+struct kv_cache_stats kv_cache_stats(const struct kv *kv);
 /* True if the values that state.db does not have yet exceed the cache. */
 bool kv_cache_needs_write(const struct kv *kv);
 

@@ -87,7 +87,7 @@ static void histogram(struct buffer *out, const char *name, const char *help,
 static void print_server(struct buffer *out, const struct service *s)
 {
     const struct raft *raft = node_raft(s->node);
-    struct node_figures f = node_figures(s->node);
+    struct node_stats f = node_stats(s->node);
     bool is_leader = raft_role(raft) == RAFT_LEADER;
     const char *version = ETCD_VERSION;
 
@@ -146,7 +146,7 @@ static void print_server(struct buffer *out, const struct service *s)
 static void print_delays(struct buffer *out, const struct service *s,
                          struct health_counts health)
 {
-    struct node_figures f = node_figures(s->node);
+    struct node_stats f = node_stats(s->node);
 
     counter(out, "etcd_server_slow_apply_total",
             "Entries and ranges that took longer than "
@@ -171,7 +171,7 @@ static void print_delays(struct buffer *out, const struct service *s,
 
 /* Only the leader has the progress of the other members. */
 static void print_lag(struct buffer *out, const struct service *s,
-                      const struct member_figures *figures)
+                      const struct member_stats *stats)
 {
     const struct raft *raft = node_raft(s->node);
     struct raft_progress p;
@@ -185,8 +185,7 @@ static void print_lag(struct buffer *out, const struct service *s,
              "confirmed. On the leader; absent if the member has been "
              "down since the leader's process started. Label: member.");
     for (size_t i = 0; raft_progress_at(raft, i, &p); i++) {
-        if (p.id != s->config.member_id &&
-            figures_lag_entries(figures, &p, &n)) {
+        if (p.id != s->config.member_id && stats_lag_entries(stats, &p, &n)) {
             text_printf(
                 out, "pawl_member_lag_entries{member=\"%" PRIx64 "\"} %.15g\n",
                 p.id, (double)n);
@@ -242,7 +241,7 @@ static double size_limit(const struct service *s, double size)
     return (double)(uint64_t)limit;
 }
 
-static void print_cache(struct buffer *out, struct kv_cache_figures f)
+static void print_cache(struct buffer *out, struct kv_cache_stats f)
 {
     gauge(out, "pawl_value_cache_bytes", "Memory for values above 512 bytes.",
           (double)f.bytes);
@@ -281,7 +280,7 @@ static void print_store(struct buffer *out, const struct service *s)
     gauge(out, "pawl_data_memory_quota_bytes",
           "The lowest --quota-memory-bytes of all voters.",
           (double)node_memory(s->node).quota_bytes);
-    print_cache(out, kv_cache_figures(kv));
+    print_cache(out, kv_cache_stats(kv));
     gauge(out, "etcd_debugging_mvcc_keys_total", "Keys in the store.",
           (double)kv_count(kv));
     gauge(out, "etcd_debugging_mvcc_current_revision",
@@ -299,7 +298,7 @@ struct served {
 };
 
 static void add_served(void *context, const struct rpc_method *m,
-                       const struct rpc_method_figures *f)
+                       const struct rpc_method_stats *f)
 {
     struct served *served = context;
 
@@ -312,7 +311,7 @@ static void add_served(void *context, const struct rpc_method *m,
 
 static void print_operations(struct buffer *out, const struct service *s)
 {
-    struct applier_figures f = applier_figures(s->applier);
+    struct applier_stats f = applier_stats(s->applier);
     struct served served = {0};
 
     rpc_server_each_method(s->server, add_served, &served);
@@ -331,7 +330,7 @@ static void print_operations(struct buffer *out, const struct service *s)
             "Leases that have expired.", f.leases_expired);
 }
 
-static void print_watches(struct buffer *out, struct watch_figures f)
+static void print_watches(struct buffer *out, struct watch_stats f)
 {
     gauge(out, "etcd_debugging_mvcc_watch_stream_total",
           "Watch streams on this member.", (double)f.streams);
@@ -357,17 +356,17 @@ static void print_locks(struct buffer *out, const struct service *s,
           (double)oldest_ms / 1000);
     counter(out, "pawl_fenced_writes_refused_total",
             "Writes with a fencing token whose lock has another holder now.",
-            node_figures(s->node).fenced_writes);
+            node_stats(s->node).fenced_writes);
     gauge(out, "pawl_leases", "Leases that exist.",
           (double)leases_count(applier_leases(s->applier)));
 }
 
 static void print_audit(struct buffer *out, const struct service *s)
 {
-    struct audit_figures f;
+    struct audit_stats f;
 
     if (s->config.audit != NULL) {
-        f = audit_figures(s->config.audit);
+        f = audit_stats(s->config.audit);
         counter(out, "pawl_audit_requests_total",
                 "Requests that were written to the audit log.", f.written);
         counter(out, "pawl_audit_lost_total",
@@ -377,10 +376,10 @@ static void print_audit(struct buffer *out, const struct service *s)
 
 static void print_backups(struct buffer *out, const struct service *s)
 {
-    struct snapshots_figures f = {0};
+    struct snapshots_stats f = {0};
 
     if (s->parts->snapshots != NULL) {
-        snapshots_get_figures(s->parts->snapshots, &f);
+        snapshots_get_stats(s->parts->snapshots, &f);
     }
     gauge(out, "pawl_last_backup_timestamp_seconds",
           "When this member last sent a complete backup; 0: not since its "
@@ -438,7 +437,7 @@ static void format_labels(const struct rpc_method *m, char *text, size_t size)
 }
 
 static void print_started(void *out, const struct rpc_method *m,
-                          const struct rpc_method_figures *f)
+                          const struct rpc_method_stats *f)
 {
     char labels[256];
 
@@ -452,7 +451,7 @@ struct request_counts {
 };
 
 static void count_requests(void *context, const struct rpc_method *m,
-                           const struct rpc_method_figures *f)
+                           const struct rpc_method_stats *f)
 {
     struct request_counts *n = context;
 
@@ -483,7 +482,7 @@ static void print_requests(struct buffer *out, const struct rpc_server *clients)
  * always printed, so that the rates of requests and of failures begin at 0 and
  * not with a gap. */
 static void print_handled(void *out, const struct rpc_method *m,
-                          const struct rpc_method_figures *f)
+                          const struct rpc_method_stats *f)
 {
     char labels[256];
 
@@ -501,7 +500,7 @@ static void print_handled(void *out, const struct rpc_method *m,
 /* Methods without a completed call are left out, because they would make up
  * most of the output. */
 static void print_handling(void *out, const struct rpc_method *m,
-                           const struct rpc_method_figures *f)
+                           const struct rpc_method_stats *f)
 {
     static const char name[] = "grpc_server_handling_seconds";
     char labels[256];
@@ -529,7 +528,7 @@ static void print_handling(void *out, const struct rpc_method *m,
 /* Only the client that uses the most memory gets a label, because there may be
  * very many clients. */
 static void print_client_memory(struct buffer *out, const struct rpc_server *s,
-                                const struct rpc_figures *f)
+                                const struct rpc_stats *f)
 {
     char client[CLIENT_NAME_BYTES];
     size_t bytes = rpc_server_largest_memory(s, client);
@@ -577,10 +576,10 @@ static void print_network(struct buffer *out, const struct service *s)
 {
     const struct rpc_server *clients = s->server;
     struct net_traffic channels = rpc_loop_channel_traffic(s->loop);
-    struct rpc_figures f, members;
+    struct rpc_stats f, members;
 
-    rpc_server_get_figures(clients, &f);
-    rpc_server_get_figures(s->parts->members, &members);
+    rpc_server_get_stats(clients, &f);
+    rpc_server_get_stats(s->parts->members, &members);
     counter(out, "etcd_network_client_grpc_received_bytes_total",
             "Bytes received from clients.", f.traffic.received);
     counter(out, "etcd_network_client_grpc_sent_bytes_total",
@@ -751,7 +750,7 @@ void metrics_print(struct buffer *out, const struct metrics_sources *from)
 
     print_server(out, s);
     print_delays(out, s, from->health);
-    print_lag(out, s, from->figures);
+    print_lag(out, s, from->stats);
     print_store(out, s);
     print_operations(out, s);
     print_watches(out, from->watches);

@@ -4,9 +4,9 @@
 #ifndef PAWL_MONITOR_METRICS_H
 #define PAWL_MONITOR_METRICS_H
 
-#include "server/monitor/figures.h"
+#include "server/monitor/stats.h"
 
-struct watch_figures {
+struct watch_stats {
     size_t streams, watches;
     size_t behind; /* watches that have not received all events */
 };
@@ -20,8 +20,8 @@ struct health_counts {
 struct metrics_sources {
     const struct service *service;
     const struct waiters *waiters;
-    const struct member_figures *figures;
-    struct watch_figures watches;
+    const struct member_stats *stats;
+    struct watch_stats watches;
     struct health_counts health;
     const struct tls *client_tls; /* NULL without TLS */
     int64_t start_time; /* when the process started, in seconds since 1970 */

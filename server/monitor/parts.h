@@ -7,7 +7,7 @@
 
 #include <stdbool.h>
 
-/* How the ports are protected. FiguresResponse of pawl.proto explains the
+/* How the ports are protected. StatsResponse of pawl.proto explains the
  * flags. */
 struct service_ports {
     const struct tls *client_tls; /* borrowed; NULL without TLS */
@@ -24,7 +24,7 @@ struct member_parts {
     struct peers *peers;              /* NULL only in tests */
     struct snapshots *snapshots;      /* if NULL, backups are refused */
     struct service_ports ports;
-    /* As in FiguresResponse. The texts change in place. May be NULL. */
+    /* As in StatsResponse. The texts change in place. May be NULL. */
     const char *foreign_server, *foreign_caller;
 };
 

@@ -30,14 +30,14 @@
 
 #define SEVERITY(x) PAWL__V1__PROBLEM__SEVERITY__##x
 
-typedef Pawl__V1__FiguresResponse figures;
+typedef Pawl__V1__StatsResponse stats;
 
 struct checkup {
     const struct service *service;
     int64_t now_s;
     struct arena *arena;
     const struct member *members;
-    Pawl__V1__MemberFigures *const *reports; /* one for each member */
+    Pawl__V1__MemberStats *const *reports; /* one for each member */
     size_t n;
     Pawl__V1__Problem **problems; /* from malloc */
     size_t n_problems;
@@ -185,8 +185,7 @@ static void check_members(struct checkup *c)
     }
 }
 
-static void check_other_clusters(struct checkup *c, raft_id id,
-                                 const figures *f)
+static void check_other_clusters(struct checkup *c, raft_id id, const stats *f)
 {
     if (f->foreign_server[0] != '\0') {
         add(c, SEVERITY(WARNING), "flags", id,
@@ -208,7 +207,7 @@ static void check_other_clusters(struct checkup *c, raft_id id,
 static bool is_reached_by_any_member(const struct checkup *c, raft_id id)
 {
     for (size_t i = 0; i < c->n; i++) {
-        const figures *f = c->reports[i]->figures;
+        const stats *f = c->reports[i]->stats;
 
         for (size_t j = 0; f != NULL && j < f->n_links; j++) {
             if (f->links[j]->member == id && f->links[j]->failure[0] == '\0') {
@@ -225,10 +224,10 @@ static bool is_reached_by_any_member(const struct checkup *c, raft_id id)
  * numbers, so that `pawlctl doctor` recognises the same problem in the
  * responses of several members.
  */
-static void check_links(struct checkup *c, raft_id id, const figures *f)
+static void check_links(struct checkup *c, raft_id id, const stats *f)
 {
     for (size_t i = 0; i < f->n_links; i++) {
-        const Pawl__V1__FiguresResponse__Link *k = f->links[i];
+        const Pawl__V1__StatsResponse__Link *k = f->links[i];
         const struct member *to =
             members_find(applier_member_set(c->service->applier), k->member);
 
@@ -248,13 +247,13 @@ static void check_links(struct checkup *c, raft_id id, const figures *f)
 }
 
 /* Returns the lag of that member as the leader has reported it, or NULL. */
-static const Pawl__V1__FiguresResponse__Lag *lag_of(const struct checkup *c,
-                                                    raft_id id)
+static const Pawl__V1__StatsResponse__Lag *lag_of(const struct checkup *c,
+                                                  raft_id id)
 {
     raft_id leader = raft_leader(node_raft(c->service->node));
 
     for (size_t i = 0; i < c->n; i++) {
-        const figures *f = c->reports[i]->figures;
+        const stats *f = c->reports[i]->stats;
 
         for (size_t j = 0;
              c->members[i].id == leader && f != NULL && j < f->n_lags; j++) {
@@ -266,9 +265,9 @@ static const Pawl__V1__FiguresResponse__Lag *lag_of(const struct checkup *c,
     return NULL;
 }
 
-static void check_lag(struct checkup *c, raft_id id, const figures *f)
+static void check_lag(struct checkup *c, raft_id id, const stats *f)
 {
-    const Pawl__V1__FiguresResponse__Lag *lag = lag_of(c, id);
+    const Pawl__V1__StatsResponse__Lag *lag = lag_of(c, id);
     bool is_far_behind =
         lag != NULL && (lag->entries > LAG_ENTRIES_MAX || lag->ms > LAG_MS_MAX);
     bool is_unready = f->waits_for[0] != '\0';
@@ -295,7 +294,7 @@ static void check_lag(struct checkup *c, raft_id id, const figures *f)
     "keys that are not needed, and run 'pawlctl compaction REVISION' with "    \
     "the newest revision"
 
-static void check_disk(struct checkup *c, raft_id id, const figures *f)
+static void check_disk(struct checkup *c, raft_id id, const stats *f)
 {
     if (f->has_lost_files) {
         add(c, SEVERITY(ERROR), "disk", id,
@@ -321,7 +320,7 @@ static void check_disk(struct checkup *c, raft_id id, const figures *f)
     }
 }
 
-static void check_scrub(struct checkup *c, raft_id id, const figures *f)
+static void check_scrub(struct checkup *c, raft_id id, const stats *f)
 {
     if (f->scrub_pass_s > DAY_S) {
         add(c, SEVERITY(WARNING), "scrub", id,
@@ -332,7 +331,7 @@ static void check_scrub(struct checkup *c, raft_id id, const figures *f)
     }
 }
 
-static void check_reader(struct checkup *c, raft_id id, const figures *f)
+static void check_reader(struct checkup *c, raft_id id, const stats *f)
 {
     if (f->pinned_wal_bytes > 0) {
         add(c, SEVERITY(WARNING), "reader", id,
@@ -345,7 +344,7 @@ static void check_reader(struct checkup *c, raft_id id, const figures *f)
     }
 }
 
-static void check_space(struct checkup *c, raft_id id, const figures *f)
+static void check_space(struct checkup *c, raft_id id, const stats *f)
 {
     if (node_member_is_full(c->service->node, id)) {
         add(c, SEVERITY(ERROR), "space", id,
@@ -404,7 +403,7 @@ static void check_alarms(struct checkup *c)
 
 /* ---- security ------------------------------------------------------------ */
 
-static void check_certificates(struct checkup *c, raft_id id, const figures *f)
+static void check_certificates(struct checkup *c, raft_id id, const stats *f)
 {
     int64_t expires = f->certificate_expires;
 
@@ -436,7 +435,7 @@ static void check_ports(struct checkup *c)
     const char *any_client = NULL, *clear_text = NULL, *any_peer = NULL;
 
     for (size_t i = 0; i < c->n; i++) {
-        const figures *f = c->reports[i]->figures;
+        const stats *f = c->reports[i]->stats;
         const char *name = name_of(c, c->members[i].id);
 
         if (f != NULL) {
@@ -478,11 +477,11 @@ static void check_ports(struct checkup *c)
  * all the others. */
 static void check_clocks(struct checkup *c)
 {
-    const Pawl__V1__MemberFigures *late = NULL;
+    const Pawl__V1__MemberStats *late = NULL;
     uint64_t ms = CLOCK_MS_MAX;
 
     for (size_t i = 0; i < c->n; i++) {
-        const figures *f = c->reports[i]->figures;
+        const stats *f = c->reports[i]->stats;
 
         if (f != NULL && f->ahead_ms > ms) {
             late = c->reports[i];
@@ -492,7 +491,7 @@ static void check_clocks(struct checkup *c)
     if (late != NULL) {
         add(c, SEVERITY(WARNING), "clock", 0,
             TEXT("The clock of %s is %.0f s ahead of that of %s",
-                 name_of(c, late->figures->ahead_member), (double)ms / 1000,
+                 name_of(c, late->stats->ahead_member), (double)ms / 1000,
                  name_of(c, late->id)),
             "Leases and locks do not depend on it, but certificates, JWT and "
             "the "
@@ -506,7 +505,7 @@ static void check_versions(struct checkup *c)
     bool differ = false;
 
     for (size_t i = 0; i < c->n; i++) {
-        const figures *f = c->reports[i]->figures;
+        const stats *f = c->reports[i]->stats;
 
         if (f != NULL) {
             differ |= strcmp(f->pawl_version, PAWL_VERSION) != 0;
@@ -546,7 +545,7 @@ static void check_backup(struct checkup *c, struct backup_times times)
 
 void problems_find(const struct service *s, struct backup_times times,
                    int64_t now_s, struct arena *arena,
-                   Pawl__V1__ClusterFiguresResponse *r)
+                   Pawl__V1__ClusterStatsResponse *r)
 {
     struct checkup c = {
         .service = s, .now_s = now_s, .arena = arena, .reports = r->members};
@@ -559,7 +558,7 @@ void problems_find(const struct service *s, struct backup_times times,
     check_alarms(&c);
     check_memory(&c);
     for (size_t i = 0; i < c.n; i++) {
-        const figures *f = c.reports[i]->figures;
+        const stats *f = c.reports[i]->stats;
 
         if (f != NULL) {
             check_other_clusters(&c, c.members[i].id, f);

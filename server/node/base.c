@@ -6,9 +6,9 @@
 
 #include "server/node/internal.h"
 
-struct node_figures node_figures(const struct node *n)
+struct node_stats node_stats(const struct node *n)
 {
-    return n->figures;
+    return n->stats;
 }
 
 struct raft *node_raft(struct node *n)

@@ -150,7 +150,7 @@ struct node_config {
 };
 
 /* Counters for the metrics, since the start of the process. */
-struct node_figures {
+struct node_stats {
     uint64_t leader_changes;
 
     /* Proposals that lacked a leader, a quorum or time. */
@@ -167,7 +167,7 @@ struct node_figures {
      * changed before the response came. */
     uint64_t slow_read_indexes, failed_read_indexes;
 };
-struct node_figures node_figures(const struct node *n);
+struct node_stats node_stats(const struct node *n);
 
 struct raft *node_raft(struct node *n);
 struct applier *node_applier(struct node *n);

@@ -31,7 +31,7 @@ struct node {
     double disk_load;     /* only compact.c uses it: see node_set_disk_load() */
     bool memory_was_full; /* at the last tick; only reports/memory.c uses it */
     struct tasks tasks;
-    struct node_figures figures;
+    struct node_stats stats;
 
     struct node_round *round;         /* node.c */
     struct node_apply *apply;         /* apply.c */

@@ -240,7 +240,7 @@ static void notice_role(struct node *n)
     } else if (leader == 0 && r->leader != 0 && r->leader != n->config.id) {
         log_line(LOG_WARN, "no leader in term %" PRIu64, term);
     }
-    n->figures.leader_changes += leader != r->leader && leader != 0;
+    n->stats.leader_changes += leader != r->leader && leader != 0;
     if (leader != 0 && term != r->leader_term) {
         r->leader_term = term;
         r->led_ms = node_now_ms(n) - r->leader_ms;

@@ -219,7 +219,7 @@ static void end_proposal(struct node *n, struct node_proposal *p,
     node_cancel_proposal(n, p);
     /* As in etcd, a refusal, such as for a quota, is not counted as a failure.
      */
-    n->figures.failed_proposals +=
+    n->stats.failed_proposals +=
         result == NULL && status_code(st) == GRPC_UNAVAILABLE;
     p->done(p, st, result);
 }

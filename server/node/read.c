@@ -352,7 +352,7 @@ void node_read_result(struct node *n, const struct raft_read_result *result)
             serve_index(b);
         } else if (b->context == result->context) {
             if (b->leader != raft_leader(n->raft)) {
-                n->figures.failed_read_indexes += !b->is_probe;
+                n->stats.failed_read_indexes += !b->is_probe;
                 n->reads->probe_ms = 0; /* ask the next leader at once */
             }
             remove_batch(n->reads, b);
@@ -468,7 +468,7 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
         if (is_useless(n, b)) {
             remove_batch(n->reads, b);
         } else if (is_unconfirmed(b) && now_ms - b->asked_ms >= READ_RETRY_MS) {
-            n->figures.slow_read_indexes += !b->is_slow;
+            n->stats.slow_read_indexes += !b->is_slow;
             b->is_slow = true;
             b->asked_ms = now_ms;
             /*
@@ -478,8 +478,8 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
             (void)ask(n);
         }
     }
-    n->figures.slow_read_indexes += expire_reads(
-        n, &n->reads->unbatched, now_ms, raft_leader(n->raft) != 0);
+    n->stats.slow_read_indexes += expire_reads(n, &n->reads->unbatched, now_ms,
+                                               raft_leader(n->raft) != 0);
     end_revision_reads(n, -1, now_ms, ST_NOT_CAUGHT_UP);
     expire_until_current(n, now_ms);
 }

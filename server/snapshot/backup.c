@@ -126,13 +126,13 @@ static void finish(struct backup *b)
              " bytes in %" PRIu64 " ms",
              b->is_stale ? "possibly stale " : "", rpc_call_peer(c),
              b->copy->header.index, b->sent, clock_ms() - b->started_ms);
-    b->owner->figures.backups++;
+    b->owner->stats.backups++;
     /*
      * Record the time only of a current backup: a stale one must not silence
      * the alert for old backups.
      */
     if (!b->is_stale) {
-        b->owner->figures.backup_time = clock_wall_ms() / 1000;
+        b->owner->stats.backup_time = clock_wall_ms() / 1000;
     }
     detach_call(b);
     rpc_call_finish(c, GRPC_OK, NULL);

@@ -125,7 +125,7 @@ static void described(struct file_job *j)
         return;
     }
     c->state = COPY_READY;
-    c->owner->figures.copies++;
+    c->owner->stats.copies++;
     c->used_ms = clock_ms();
     log_line(LOG_INFO,
              "copied state.db for a snapshot: entry %" PRIu64 ", %" PRIu64

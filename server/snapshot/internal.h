@@ -60,7 +60,7 @@ struct snapshots {
      */
     raft_index oversized_index;
     uint64_t copy_failed_ms; /* when a copy last failed; or 0 */
-    struct snapshots_figures figures;
+    struct snapshots_stats stats;
 };
 
 /* Returns the lower one of two indexes, where 0 stands for no index. */

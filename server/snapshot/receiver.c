@@ -176,7 +176,7 @@ static void end(struct incoming *in, enum grpc_code code, const char *text,
         log_line(LOG_WARN,
                  "receiving a snapshot from member %" PRIx64 " failed: %s",
                  in->from, text);
-        in->owner->figures.refused++;
+        in->owner->stats.refused++;
     }
     end_call(in, code, text);
     node_expect_snapshot(in->owner->parts.node, 0);
@@ -246,7 +246,7 @@ static void installed(void *context)
     }
     statedb_installed(s->parts.statedb);
     node_restore_end(s->parts.node, true, in->loaded);
-    s->figures.installed++;
+    s->stats.installed++;
     log_line(LOG_INFO,
              "installed a snapshot from member %" PRIx64 ": entry %" PRIu64
              " of term %" PRIu64 ", %" PRIu64 " bytes",
@@ -468,7 +468,7 @@ static void opened(struct file_job *j)
     }
     in->state = RECEIVING;
     in->received = in->stored;
-    in->owner->figures.resumed += in->stored > 0;
+    in->owner->stats.resumed += in->stored > 0;
     log_line(LOG_INFO,
              "receiving a snapshot from member %" PRIx64 ": entry %" PRIu64
              ", from byte %" PRIu64 " of %" PRIu64,
@@ -555,7 +555,7 @@ static void refuse(struct snapshots *s, struct rpc_call *c, raft_id from,
 {
     log_line(LOG_INFO, "rejected a snapshot from member %" PRIx64 ": %s", from,
              why);
-    s->figures.refused++;
+    s->stats.refused++;
     rpc_call_finish(c, code, why);
 }
 

@@ -152,7 +152,7 @@ static void end(struct transfer *t, enum transfer_state outcome)
     bool ok = outcome == INSTALLED;
 
     s->request_failed |= t->wanted != 0 && !ok && t->state != SENDING;
-    s->figures.sent += ok && t->state != DELEGATED;
+    s->stats.sent += ok && t->state != DELEGATED;
     set_state(t, outcome);
     if (t->wanted != 0 && ok) {
         report_installed(t);

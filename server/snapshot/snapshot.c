@@ -111,8 +111,7 @@ void snapshots_free(struct snapshots *s)
     free(s);
 }
 
-void snapshots_get_figures(const struct snapshots *s,
-                           struct snapshots_figures *f)
+void snapshots_get_stats(const struct snapshots *s, struct snapshots_stats *f)
 {
-    *f = s->figures;
+    *f = s->stats;
 }

@@ -104,13 +104,12 @@ bool snapshots_want_room(const struct snapshots *s);
  * that this member is receiving. Returns NULL if it is not receiving one. */
 const char *snapshots_progress(const struct snapshots *s, struct arena *arena);
 
-struct snapshots_figures {
+struct snapshots_stats {
     uint64_t copies, sent, installed, refused;
     uint64_t resumed;   /* snapshots received from an offset above 0 */
     uint64_t backups;   /* complete backups sent to clients */
     time_t backup_time; /* when the newest backup was completed */
 };
-void snapshots_get_figures(const struct snapshots *s,
-                           struct snapshots_figures *f);
+void snapshots_get_stats(const struct snapshots *s, struct snapshots_stats *f);
 
 #endif

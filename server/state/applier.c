@@ -76,9 +76,9 @@ void applier_free(struct applier *a)
     free(a);
 }
 
-struct applier_figures applier_figures(const struct applier *a)
+struct applier_stats applier_stats(const struct applier *a)
 {
-    return a->figures;
+    return a->stats;
 }
 
 struct kv *applier_kv(struct applier *a)
@@ -395,7 +395,7 @@ void applier_swap(struct applier *a, struct applier *other)
     leases_cancel_claims(a->leases);
     *a = *other;
     *other = was;
-    a->figures = was.figures;
+    a->stats = was.stats;
     kv_take_over(a->kv, was.kv);
     locks_take_over(a->locks, was.locks);
     other->level_max = a->level_max;

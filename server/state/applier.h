@@ -123,12 +123,12 @@ void applier_limit_level(struct applier *a, unsigned level_max);
 
 /* Counters of what this process has applied, for the metrics. They are not part
  * of the replicated state. */
-struct applier_figures {
+struct applier_stats {
     uint64_t keys_put, keys_deleted;
     uint64_t leases_granted, leases_revoked;
     uint64_t leases_expired; /* these count as revoked, too */
 };
-struct applier_figures applier_figures(const struct applier *a);
+struct applier_stats applier_stats(const struct applier *a);
 
 struct kv *applier_kv(struct applier *a);
 struct leases *applier_leases(struct applier *a);

@@ -66,7 +66,7 @@ struct applier {
     uint64_t n_removals, n_removals_taken, n_removals_persisted;
     struct mark *marks; /* changesets taken but not persisted, in order */
     size_t n_marks, marks_capacity;
-    struct applier_figures figures;
+    struct applier_stats stats;
 };
 
 /* ---- note.c -------------------------------------------------------------- */

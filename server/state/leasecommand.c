@@ -34,7 +34,7 @@ static enum status grant(struct applier *a, int64_t id, int64_t ttl_s,
     if (st == ST_OK) {
         lease_set_owner(a->leases, id, owner);
         note_lease(a, CHANGESET_LEASE_GRANTED, id);
-        a->figures.leases_granted++;
+        a->stats.leases_granted++;
         /* applier_foresee() must inspect the waiting entries again: it could
          * not mark a lease that did not exist yet. */
         a->foreseen = 0;
@@ -98,7 +98,7 @@ void command_continue_revoke(struct applier *a)
     note_removed_slots(a, a->revoking);
     st = lease_revoke(a->leases, a->revoking);
     ASSERT(st == ST_OK);
-    a->figures.leases_revoked++;
+    a->stats.leases_revoked++;
     note_lease(a, CHANGESET_LEASE_REVOKED, a->revoking);
     a->revoking = 0;
 }
@@ -163,7 +163,7 @@ enum status command_lease_revoke(struct applier *a, const command *c,
         lease_expire_again(a->leases, rq->id, 0);
         return ST_CORRUPT;
     }
-    a->figures.leases_expired += rq->expiry_term != 0;
+    a->stats.leases_expired += rq->expiry_term != 0;
     revoke(a, rq->id);
     return ST_OK;
 }

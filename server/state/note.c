@@ -60,8 +60,8 @@ void applier_note_keys(struct applier *a)
         }
         applier_note(a,
                      &(struct changeset_row){.kind = CHANGESET_KV, .kv = *c});
-        a->figures.keys_put += !c->deleted;
-        a->figures.keys_deleted += c->deleted;
+        a->stats.keys_put += !c->deleted;
+        a->stats.keys_deleted += c->deleted;
     }
 }
 

@@ -49,8 +49,8 @@ struct generator {
     uint64_t n_loaded, n_to_load, n_load_failed;
     uint64_t interval_ns; /* open loop: between requests; 0: closed loop */
     uint64_t next_due_ns;
-    uint64_t counted;        /* answers */
-    struct figures *figures; /* measuring */
+    uint64_t counted;    /* answers */
+    struct stats *stats; /* measuring */
 };
 
 static uint64_t clock_now_ns(void)
@@ -182,7 +182,7 @@ static void set_timer(struct generator *g)
 static void count(struct generator *g, const struct request *r,
                   enum outcome how)
 {
-    struct figures *f = g->figures;
+    struct stats *f = g->stats;
 
     if (r->op == OP_UNLOCK && how == OUTCOME_OK) {
         return; /* only the time to acquire counts */
@@ -445,8 +445,7 @@ bool generator_load(struct generator *g, enum op op, uint64_t timeout_ms,
  * Put all keys in turn, count times in all, and wait for the events. Returns
  * false if events are missing or duplicated; then another burst makes no sense.
  */
-static bool run_burst(struct generator *g, uint64_t count,
-                      struct figures *figures)
+static bool run_burst(struct generator *g, uint64_t count, struct stats *stats)
 {
     uint64_t begin_ns = clock_now_ns(), events = count * g->config.watches;
     uint64_t end_ns = begin_ns + g->config.timeout_ms * NS_PER_MS;
@@ -457,10 +456,10 @@ static bool run_burst(struct generator *g, uint64_t count,
            g->now_ns < end_ns) {
         run_round(g, end_ns);
     }
-    figures->outcomes[OUTCOME_OK] += seen < events ? seen : events;
-    figures->outcomes[OUTCOME_SHORT] +=
+    stats->outcomes[OUTCOME_OK] += seen < events ? seen : events;
+    stats->outcomes[OUTCOME_SHORT] +=
         seen < events ? events - seen : seen - events;
-    histogram_add(&figures->latency_ns, g->now_ns - begin_ns);
+    histogram_add(&stats->latency_ns, g->now_ns - begin_ns);
     return seen == events;
 }
 
@@ -479,16 +478,16 @@ static void start(struct generator *g, const struct generator_run *run)
 }
 
 void generator_measure(struct generator *g, const struct generator_run *run,
-                       struct figures *figures)
+                       struct stats *stats)
 {
     uint64_t begin_ns, end_ns, server_us, own_us;
 
-    memset(figures, 0, sizeof(*figures));
-    g->figures = figures;
+    memset(stats, 0, sizeof(*stats));
+    g->stats = stats;
     g->counted = 0;
     if (run->burst > 0) {
-        (void)run_burst(g, run->burst, figures);
-        memset(figures, 0, sizeof(*figures));
+        (void)run_burst(g, run->burst, stats);
+        memset(stats, 0, sizeof(*stats));
     } else {
         start(g, run);
         run_until(g, g->now_ns + run->warmup_ms * NS_PER_MS, 0);
@@ -499,7 +498,7 @@ void generator_measure(struct generator *g, const struct generator_run *run,
     begin_ns = g->now_ns = clock_now_ns();
     end_ns = begin_ns + run->duration_ms * NS_PER_MS;
     while (run->burst > 0 && g->now_ns < end_ns &&
-           run_burst(g, run->burst, figures)) {
+           run_burst(g, run->burst, stats)) {
     }
     if (run->burst == 0) {
         g->phase = PHASE_MEASURING;
@@ -507,12 +506,12 @@ void generator_measure(struct generator *g, const struct generator_run *run,
     }
 
     g->phase = PHASE_IDLE;
-    figures->elapsed_ns = g->now_ns - begin_ns;
-    figures->own_cpu_us = cpu_of_self_us() - own_us;
-    figures->server_cpu_us =
+    stats->elapsed_ns = g->now_ns - begin_ns;
+    stats->own_cpu_us = cpu_of_self_us() - own_us;
+    stats->server_cpu_us =
         cpu_of_processes_us(g->config.pids, g->config.n_pids) - server_us;
     if (g->interval_ns > 0 && g->next_due_ns < g->now_ns) {
-        figures->unsent = (g->now_ns - g->next_due_ns) / g->interval_ns;
+        stats->unsent = (g->now_ns - g->next_due_ns) / g->interval_ns;
     }
     g->interval_ns = 0;
     drain(g, g->now_ns + g->config.timeout_ms * NS_PER_MS);

@@ -48,7 +48,7 @@ struct generator_run {
                              this key be watched */
 };
 
-struct figures {
+struct stats {
     uint64_t elapsed_ns;
     uint64_t outcomes[OUTCOME_COUNT];
     uint64_t codes[GRPC_CODES]; /* of OUTCOME_STATUS, by gRPC status */
@@ -75,6 +75,6 @@ void generator_free(struct generator *g);
 bool generator_load(struct generator *g, enum op op, uint64_t timeout_ms,
                     char *error, size_t error_size);
 void generator_measure(struct generator *g, const struct generator_run *run,
-                       struct figures *figures);
+                       struct stats *stats);
 
 #endif

@@ -39,7 +39,7 @@ static struct generator *start(const struct options *o, struct tls *tls,
 
 int main(int argc, char **argv)
 {
-    static struct figures figures;
+    static struct stats stats;
     /* The generator accepts any certificate. */
     const struct tls_config any = {.check = TLS_CHECK_NONE};
     struct tls *tls = NULL;
@@ -60,10 +60,10 @@ int main(int argc, char **argv)
         workload_free(w);
         return 1;
     }
-    generator_measure(g, &o.run, &figures);
-    (o.json ? report_json : report_text)(stdout, &figures, o.n_pids > 0);
+    generator_measure(g, &o.run, &stats);
+    (o.json ? report_json : report_text)(stdout, &stats, o.n_pids > 0);
     generator_free(g);
     workload_free(w);
     tls_free(tls);
-    return figures.outcomes[OUTCOME_OK] > 0 ? 0 : 1;
+    return stats.outcomes[OUTCOME_OK] > 0 ? 0 : 1;
 }

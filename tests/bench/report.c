@@ -20,21 +20,21 @@ static const struct {
     {"p50", 0.5}, {"p90", 0.9}, {"p99", 0.99}, {"p999", 0.999}, {"max", 1},
 };
 
-static double per_second(const struct figures *f)
+static double per_second(const struct stats *f)
 {
     double seconds = (double)f->elapsed_ns / 1e9;
 
     return seconds > 0 ? (double)f->outcomes[OUTCOME_OK] / seconds : 0;
 }
 
-static double per_request(const struct figures *f, uint64_t amount)
+static double per_request(const struct stats *f, uint64_t amount)
 {
     uint64_t n = f->outcomes[OUTCOME_OK];
 
     return n > 0 ? (double)amount / (double)n : 0;
 }
 
-static uint64_t errors(const struct figures *f)
+static uint64_t errors(const struct stats *f)
 {
     uint64_t sum = 0;
 
@@ -44,12 +44,12 @@ static uint64_t errors(const struct figures *f)
     return sum;
 }
 
-static double quantile_us(const struct figures *f, double share)
+static double quantile_us(const struct stats *f, double share)
 {
     return (double)histogram_quantile(&f->latency_ns, share) / 1e3;
 }
 
-static void errors_text(FILE *to, const struct figures *f)
+static void errors_text(FILE *to, const struct stats *f)
 {
     fprintf(to, "errors       %" PRIu64, errors(f));
     for (int i = OUTCOME_OK + 1; i < OUTCOME_COUNT; i++) {
@@ -65,7 +65,7 @@ static void errors_text(FILE *to, const struct figures *f)
     fputc('\n', to);
 }
 
-void report_text(FILE *to, const struct figures *f, bool with_cpu)
+void report_text(FILE *to, const struct stats *f, bool with_cpu)
 {
     fprintf(to, "requests     %" PRIu64 " in %.2f s, %.0f/s\n",
             f->outcomes[OUTCOME_OK], (double)f->elapsed_ns / 1e9,
@@ -89,7 +89,7 @@ void report_text(FILE *to, const struct figures *f, bool with_cpu)
     fprintf(to, "%.2f us of this program\n", per_request(f, f->own_cpu_us));
 }
 
-void report_json(FILE *to, const struct figures *f, bool with_cpu)
+void report_json(FILE *to, const struct stats *f, bool with_cpu)
 {
     fprintf(to, "{\"requests\": %" PRIu64 ", \"seconds\": %.3f",
             f->outcomes[OUTCOME_OK], (double)f->elapsed_ns / 1e9);

@@ -207,7 +207,7 @@ static void stop_server(void)
 
 static struct workload *workload;
 static struct generator *generator;
-static struct figures figures;
+static struct stats stats;
 static char error[256];
 
 static void open_with(const struct workload_config *mix, uint64_t n_watched,
@@ -249,7 +249,7 @@ static void measure(uint64_t requests, uint64_t rate_per_s)
     struct generator_run run = {
         .duration_ms = 20000, .requests = requests, .rate_per_s = rate_per_s};
 
-    generator_measure(generator, &run, &figures);
+    generator_measure(generator, &run, &stats);
 }
 
 TEST(responses_are_counted)
@@ -257,11 +257,11 @@ TEST(responses_are_counted)
     start_server(ANSWER);
     open_generator(50, 10000);
     measure(5000, 0);
-    ck_assert_uint_ge(figures.outcomes[OUTCOME_OK], 5000);
-    ck_assert_uint_lt(figures.outcomes[OUTCOME_OK], 5000 + 3 * 4);
-    ck_assert_uint_eq(figures.latency_ns.total, figures.outcomes[OUTCOME_OK]);
-    ck_assert_uint_gt(figures.elapsed_ns, 0);
-    ck_assert_uint_gt(figures.own_cpu_us, 0);
+    ck_assert_uint_ge(stats.outcomes[OUTCOME_OK], 5000);
+    ck_assert_uint_lt(stats.outcomes[OUTCOME_OK], 5000 + 3 * 4);
+    ck_assert_uint_eq(stats.latency_ns.total, stats.outcomes[OUTCOME_OK]);
+    ck_assert_uint_gt(stats.elapsed_ns, 0);
+    ck_assert_uint_gt(stats.own_cpu_us, 0);
     close_generator();
     stop_server();
 }
@@ -281,10 +281,10 @@ TEST(grpc_status_is_counted_as_its_own_error)
     start_server(REFUSE);
     open_generator(0, 10000);
     measure(100, 0);
-    ck_assert_uint_eq(figures.outcomes[OUTCOME_OK], 0);
-    ck_assert_uint_ge(figures.outcomes[OUTCOME_STATUS], 100);
-    ck_assert_uint_eq(figures.codes[GRPC_UNAVAILABLE],
-                      figures.outcomes[OUTCOME_STATUS]);
+    ck_assert_uint_eq(stats.outcomes[OUTCOME_OK], 0);
+    ck_assert_uint_ge(stats.outcomes[OUTCOME_STATUS], 100);
+    ck_assert_uint_eq(stats.codes[GRPC_UNAVAILABLE],
+                      stats.outcomes[OUTCOME_STATUS]);
     close_generator();
     stop_server();
 }
@@ -294,8 +294,8 @@ TEST(response_without_the_value_is_an_error)
     start_server(ANSWER_WITHOUT_VALUE);
     open_generator(0, 10000);
     measure(100, 0);
-    ck_assert_uint_eq(figures.outcomes[OUTCOME_OK], 0);
-    ck_assert_uint_ge(figures.outcomes[OUTCOME_SHORT], 100);
+    ck_assert_uint_eq(stats.outcomes[OUTCOME_OK], 0);
+    ck_assert_uint_ge(stats.outcomes[OUTCOME_SHORT], 100);
     close_generator();
     stop_server();
 }
@@ -305,7 +305,7 @@ TEST(missing_response_is_a_timeout)
     start_server(KEEP_SILENT);
     open_generator(0, 50);
     measure(12, 0);
-    ck_assert_uint_ge(figures.outcomes[OUTCOME_TIMEOUT], 12);
+    ck_assert_uint_ge(stats.outcomes[OUTCOME_TIMEOUT], 12);
     close_generator();
     stop_server();
 }
@@ -315,8 +315,8 @@ TEST(open_loop_does_not_exceed_its_rate)
     start_server(ANSWER);
     open_generator(100, 10000);
     measure(500, 1000); /* half a second, however fast the answers come */
-    ck_assert_uint_ge(figures.elapsed_ns, UINT64_C(450) * 1000000);
-    ck_assert_uint_ge(figures.outcomes[OUTCOME_OK], 500);
+    ck_assert_uint_ge(stats.elapsed_ns, UINT64_C(450) * 1000000);
+    ck_assert_uint_ge(stats.outcomes[OUTCOME_OK], 500);
     close_generator();
     stop_server();
 }
@@ -327,11 +327,11 @@ TEST(burst_ends_with_the_last_event)
 
     start_server(ANSWER);
     open_with(&(struct workload_config){.put_percent = 100}, WATCHES, 10000);
-    generator_measure(generator, &run, &figures);
-    ck_assert_uint_gt(figures.latency_ns.total, 0);
-    ck_assert_uint_eq(figures.outcomes[OUTCOME_OK],
-                      figures.latency_ns.total * 30 * WATCHES);
-    ck_assert_uint_eq(figures.outcomes[OUTCOME_SHORT], 0);
+    generator_measure(generator, &run, &stats);
+    ck_assert_uint_gt(stats.latency_ns.total, 0);
+    ck_assert_uint_eq(stats.outcomes[OUTCOME_OK],
+                      stats.latency_ns.total * 30 * WATCHES);
+    ck_assert_uint_eq(stats.outcomes[OUTCOME_SHORT], 0);
     close_generator();
     stop_server();
 }
@@ -342,9 +342,9 @@ TEST(missing_event_is_an_error)
 
     start_server(ANSWER_WITHOUT_VALUE);
     open_with(&(struct workload_config){.put_percent = 100}, WATCHES, 500);
-    generator_measure(generator, &run, &figures);
-    ck_assert_uint_eq(figures.outcomes[OUTCOME_OK], 30 * (WATCHES - 1));
-    ck_assert_uint_eq(figures.outcomes[OUTCOME_SHORT], 30);
+    generator_measure(generator, &run, &stats);
+    ck_assert_uint_eq(stats.outcomes[OUTCOME_OK], 30 * (WATCHES - 1));
+    ck_assert_uint_eq(stats.outcomes[OUTCOME_SHORT], 30);
     close_generator();
     stop_server();
 }
@@ -356,8 +356,8 @@ TEST(lock_that_was_acquired_is_released)
     ck_assert(generator_load(generator, OP_GRANT, 10000, error, sizeof(error)));
     ck_assert_uint_eq(grants_seen, 100);
     measure(500, 0);
-    ck_assert_uint_ge(figures.outcomes[OUTCOME_OK], 500);
-    ck_assert_uint_ge(locks_seen, figures.outcomes[OUTCOME_OK]);
+    ck_assert_uint_ge(stats.outcomes[OUTCOME_OK], 500);
+    ck_assert_uint_ge(locks_seen, stats.outcomes[OUTCOME_OK]);
     ck_assert_uint_eq(locks_seen, unlocks_seen);
     close_generator();
     stop_server();
@@ -370,15 +370,15 @@ TEST(lost_connections_are_counted_and_reopened)
     start_server(ANSWER);
     open_generator(100, 10000);
     measure(100, 0);
-    ck_assert_uint_ge(figures.outcomes[OUTCOME_OK], 100);
+    ck_assert_uint_ge(stats.outcomes[OUTCOME_OK], 100);
     stop_server();
-    generator_measure(generator, &run, &figures);
-    ck_assert_uint_eq(figures.outcomes[OUTCOME_OK], 0);
+    generator_measure(generator, &run, &stats);
+    ck_assert_uint_eq(stats.outcomes[OUTCOME_OK], 0);
     /* Each place sends once, and not again until the server is back. */
-    ck_assert_uint_eq(figures.outcomes[OUTCOME_LOST], 3 * 4);
+    ck_assert_uint_eq(stats.outcomes[OUTCOME_LOST], 3 * 4);
     start_server_again(ANSWER);
     measure(100, 0);
-    ck_assert_uint_ge(figures.outcomes[OUTCOME_OK], 100);
+    ck_assert_uint_ge(stats.outcomes[OUTCOME_OK], 100);
     close_generator();
     stop_server();
 }

@@ -53,7 +53,7 @@ static const struct cause {
     X(PROPOSALS, "the number of proposals", node_pending_proposals(s->node))   \
     X(WAITERS, "the number of waiters", count_waiters(api))                    \
     X(WATCHES, "the number of watches",                                        \
-      watch_streams_figures(api->watches).watches)                             \
+      watch_streams_stats(api->watches).watches)                               \
     X(KEEP_ALIVES, "the number of keepalives", api->keep_alives.n_started)
 
 #define AS_ENUM(name, text, value) name,
@@ -87,13 +87,13 @@ static size_t count_waiters(const struct api *api)
 }
 
 static void count_errors(void *context, const struct rpc_method *m,
-                         const struct rpc_method_figures *figures)
+                         const struct rpc_method_stats *stats)
 {
     struct view *v = context;
 
     for (size_t code = GRPC_UNKNOWN; m == v->method && code < GRPC_CODES;
          code++) {
-        v->n_errors += figures->ended[code];
+        v->n_errors += stats->ended[code];
     }
 }
 

@@ -413,7 +413,7 @@ static void make_values_cold(void)
     struct kv *kv = applier_kv(state());
 
     kv_set_cache_max(kv, 1);
-    while (kv_cache_figures(kv).bytes > 0) {
+    while (kv_cache_stats(kv).bytes > 0) {
         (void)step();
     }
 }
@@ -684,10 +684,10 @@ static void attack(bool may_remove)
 /* ---- a run --------------------------------------------------------------- */
 
 static void add_method(void *context, const struct rpc_method *m,
-                       const struct rpc_method_figures *figures)
+                       const struct rpc_method_stats *stats)
 {
     (void)context;
-    (void)figures;
+    (void)stats;
     ASSERT(run.n_methods < ARRAY_LENGTH(run.methods));
     run.methods[run.n_methods++] = m;
 }

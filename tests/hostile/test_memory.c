@@ -319,11 +319,11 @@ static bool run_round(void)
     return is_busy;
 }
 
-static struct rpc_figures figures(void)
+static struct rpc_stats stats(void)
 {
-    struct rpc_figures f;
+    struct rpc_stats f;
 
-    rpc_server_get_figures(member.clients, &f);
+    rpc_server_get_stats(member.clients, &f);
     return f;
 }
 
@@ -334,10 +334,10 @@ static struct rpc_figures figures(void)
 static void run_until_quiet(size_t n_rounds, size_t n_readers)
 {
     for (size_t quiet = 0; quiet < n_rounds; quiet++) {
-        uint64_t sent = figures().traffic.sent;
+        uint64_t sent = stats().traffic.sent;
         bool is_busy = run_round();
 
-        if (read_all(n_readers) || is_busy || figures().traffic.sent > sent) {
+        if (read_all(n_readers) || is_busy || stats().traffic.sent > sent) {
             quiet = 0;
         }
     }
@@ -435,7 +435,7 @@ TEST(J6_memory_for_slow_clients_is_counted_and_limited,
         run_until_quiet(2, shape->reads_window ? i + 1 : 0);
     }
     run_until_quiet(20, 0);
-    ck_assert_uint_ge(figures().calls, shape->n_clients);
+    ck_assert_uint_ge(stats().calls, shape->n_clients);
     for (size_t i = 0; i < shape->puts_after; i++) {
         put(shape->has_many_keys ? i + 1 : 1);
     }
@@ -578,9 +578,9 @@ TEST(J5_memory_for_floods_is_limited_and_other_clients_are_served,
         (void)run_round();
     }
     do {
-        received = figures().traffic.received;
+        received = stats().traffic.received;
         run_until_quiet(2, 0);
-    } while (send_all(&b) || figures().traffic.received > received);
+    } while (send_all(&b) || stats().traffic.received > received);
     ck_assert_uint_gt(member.memory.peak, MEMORY_LIMIT / 4);
     check_that_another_client_is_served();
     end_clients();

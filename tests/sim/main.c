@@ -44,9 +44,9 @@ struct sums {
     uint64_t runs;
     uint64_t simulated_us[ALL], election_timeouts[ALL]; /* of each target */
     struct raft_actions raft_actions[ALL];
-    struct core_figures core;
-    struct cluster_figures node;
-    struct site_figures site;
+    struct core_stats core;
+    struct cluster_stats node;
+    struct site_stats site;
 };
 
 /* The series of runs that the command line asks for. */
@@ -136,8 +136,8 @@ static void on_crash(int signal_number)
     _exit(1);
 }
 
-/* A struct of figures consists of uint64_t only, so it is added as an array. */
-static void add_figures(void *sum, const void *one, size_t size)
+/* A struct of stats consists of uint64_t only, so it is added as an array. */
+static void add_stats(void *sum, const void *one, size_t size)
 {
     for (size_t i = 0; i < size; i += sizeof(uint64_t)) {
         uint64_t a, b;
@@ -149,7 +149,7 @@ static void add_figures(void *sum, const void *one, size_t size)
     }
 }
 
-static void show_core(const struct core_figures *f)
+static void show_core(const struct core_stats *f)
 {
     (void)printf("core: %" PRIu64 " kills, %" PRIu64 " power failures, %" PRIu64
                  " pauses (%" PRIu64 " after the clock was read), %" PRIu64
@@ -181,7 +181,7 @@ static void show_core(const struct core_figures *f)
                  f->messages, f->events, f->quorum_only, f->some_links);
 }
 
-static void show_node_faults(const struct cluster_figures *f)
+static void show_node_faults(const struct cluster_stats *f)
 {
     (void)printf("node: %" PRIu64 " kills, %" PRIu64 " power failures, %" PRIu64
                  " stops, %" PRIu64 " pauses, %" PRIu64 " suspends, %" PRIu64
@@ -197,7 +197,7 @@ static void show_node_faults(const struct cluster_figures *f)
                  f->isolating_transfers, f->elections, f->targeted_faults);
 }
 
-static void show_node_requests(const struct cluster_figures *f)
+static void show_node_requests(const struct cluster_stats *f)
 {
     (void)printf(
         "node: %" PRIu64 " writes, %" PRIu64 " reads, %" PRIu64
@@ -227,7 +227,7 @@ static void show_node_requests(const struct cluster_figures *f)
                  f->increments, f->replays, f->monotonic_reads);
 }
 
-static void show_node_locks(const struct cluster_figures *f)
+static void show_node_locks(const struct cluster_stats *f)
 {
     (void)printf("node: %" PRIu64 " writes of locks replayed, %" PRIu64
                  " writes in the session of another user, %" PRIu64
@@ -251,10 +251,10 @@ static void show_node_locks(const struct cluster_figures *f)
     (void)printf("node: %" PRIu64 " signs of life, %" PRIu64
                  " streams at a member that fell behind\n",
                  f->signs_of_life, f->streams_behind);
-    follow_locks_show_figures("node", &f->locks_spec);
+    follow_locks_show_stats("node", &f->locks_spec);
 }
 
-static void show_node_members(const struct cluster_figures *f)
+static void show_node_members(const struct cluster_stats *f)
 {
     (void)printf(
         "node: %" PRIu64 " membership changes requested: %" PRIu64
@@ -268,7 +268,7 @@ static void show_node_members(const struct cluster_figures *f)
         f->refounded, f->disowned);
 }
 
-static void show_node_storage(const struct cluster_figures *f)
+static void show_node_storage(const struct cluster_stats *f)
 {
     (void)printf("node: %" PRIu64 " bits flipped, %" PRIu64
                  " sectors misplaced, %" PRIu64 " writes lost, %" PRIu64
@@ -296,7 +296,7 @@ static void show_node_storage(const struct cluster_figures *f)
                  f->full_volumes, f->full_starts, f->ballasts);
 }
 
-static void show_node_outages(const struct cluster_figures *f)
+static void show_node_outages(const struct cluster_stats *f)
 {
     (void)printf(
         "outages: %" PRIu64 " thin links, %" PRIu64
@@ -316,7 +316,7 @@ static void show_node_outages(const struct cluster_figures *f)
                  f->distant_connections, f->lookups, f->failed_lookups);
 }
 
-static void show_node_upgrades_and_limits(const struct cluster_figures *f)
+static void show_node_upgrades_and_limits(const struct cluster_stats *f)
 {
     (void)printf("upgrades: %" PRIu64 " rollbacks, %" PRIu64
                  " runs that used the next level, %" PRIu64
@@ -331,7 +331,7 @@ static void show_node_upgrades_and_limits(const struct cluster_figures *f)
                  f->delegated_snapshots);
 }
 
-static void show_node_snapshots(const struct cluster_figures *f)
+static void show_node_snapshots(const struct cluster_stats *f)
 {
     (void)printf("node: %" PRIu64 " snapshots needed, %" PRIu64
                  " copies, %" PRIu64 " sent, %" PRIu64 " refused, %" PRIu64
@@ -344,7 +344,7 @@ static void show_node_snapshots(const struct cluster_figures *f)
                  f->restores);
 }
 
-static void show_node(const struct cluster_figures *f)
+static void show_node(const struct cluster_stats *f)
 {
     show_node_faults(f);
     show_node_requests(f);
@@ -389,8 +389,8 @@ static void add_time(struct sums *sums, enum target target, uint64_t us,
 
 static void add_actions(struct sums *sums, enum target target)
 {
-    add_figures(&sums->raft_actions[target], &current.oracle->raft_actions,
-                sizeof(struct raft_actions));
+    add_stats(&sums->raft_actions[target], &current.oracle->raft_actions,
+              sizeof(struct raft_actions));
 }
 
 static bool run_core(uint64_t seed, const struct series *series,
@@ -411,7 +411,7 @@ static bool run_core(uint64_t seed, const struct series *series,
     ok = end_run(core_run(cl), series->show);
     add_time(sums, CORE, core_now(cl), &o);
     add_actions(sums, CORE);
-    add_figures(&sums->core, &cl->figures, sizeof cl->figures);
+    add_stats(&sums->core, &cl->stats, sizeof cl->stats);
     core_free(cl);
     return ok;
 }
@@ -464,7 +464,7 @@ static bool run_node(uint64_t seed, const struct series *series,
     ok = end_run(cluster_run(c), series->show);
     add_time(sums, NODE, cluster_now(c), &o);
     add_actions(sums, NODE);
-    add_figures(&sums->node, &c->figures, sizeof c->figures);
+    add_stats(&sums->node, &c->stats, sizeof c->stats);
     cluster_free(c);
     return ok;
 }
@@ -485,9 +485,9 @@ static bool run_operator(uint64_t seed, const struct series *series,
     c->trace.off = !series->show && !series->keep;
     ok = end_run(site_run(s), series->show);
     add_time(sums, OPERATOR, cluster_now(c), &c->options);
-    s->figures.identity = c->figures.identity;
+    s->stats.identity = c->stats.identity;
     add_actions(sums, OPERATOR);
-    add_figures(&sums->site, &s->figures, sizeof s->figures);
+    add_stats(&sums->site, &s->stats, sizeof s->stats);
     site_free(s);
     return ok;
 }
@@ -533,7 +533,7 @@ static void add_up(struct sums *all, unsigned jobs)
 {
     *all = (struct sums){0};
     for (unsigned k = 0; k < jobs; k++) {
-        add_figures(all, &shared->sums[k], sizeof *all);
+        add_stats(all, &shared->sums[k], sizeof *all);
     }
 }
 
@@ -651,11 +651,11 @@ static int run_all(const struct series *s)
     }
     if (includes(s, NODE)) {
         show_node(&all.node);
-        follow_identity_show_figures("node", &all.node.identity);
+        follow_identity_show_stats("node", &all.node.identity);
     }
     if (includes(s, OPERATOR)) {
-        site_show_figures(&all.site);
-        follow_identity_show_figures("operator", &all.site.identity);
+        site_show_stats(&all.site);
+        follow_identity_show_stats("operator", &all.site.identity);
     }
     for (enum target target = CORE; target < ALL; target++) {
         if (includes(s, target)) {

@@ -45,28 +45,29 @@ TEST(same_seed_gives_the_same_run, .runs = 3)
 
 /* What must have happened in a sample, and how often at least. */
 struct wanted {
-    const uint64_t *figure;
+    const uint64_t *counter;
     uint64_t least;
 };
 
-static void add_figures(void *sum, const void *one, size_t size)
+static void add_stats(void *sum, const void *one, size_t size)
 {
     for (size_t i = 0; i < size / sizeof(uint64_t); i++) {
         ((uint64_t *)sum)[i] += ((const uint64_t *)one)[i];
     }
 }
 
-static void check_figures(const struct wanted *wanted, size_t n)
+static void check_stats(const struct wanted *wanted, size_t n)
 {
     for (size_t i = 0; i < n; i++) {
-        ck_assert_msg(*wanted[i].figure >= wanted[i].least,
-                      "figure %zu is %u only", i, (unsigned)*wanted[i].figure);
+        ck_assert_msg(*wanted[i].counter >= wanted[i].least,
+                      "counter %zu is %u only", i,
+                      (unsigned)*wanted[i].counter);
     }
 }
 
-static bool has_figures(const struct wanted *wanted, size_t n)
+static bool has_stats(const struct wanted *wanted, size_t n)
 {
-    while (n > 0 && *wanted[n - 1].figure >= wanted[n - 1].least) {
+    while (n > 0 && *wanted[n - 1].counter >= wanted[n - 1].least) {
         n--;
     }
     return n == 0;
@@ -75,7 +76,7 @@ static bool has_figures(const struct wanted *wanted, size_t n)
 /* A simulator in which nothing happens would find nothing. */
 TEST(sample_has_every_kind_of_fault, .tags = "slow")
 {
-    struct core_figures sum = {0};
+    struct core_stats sum = {0};
     uint64_t n_lost = 0, n_duplicated = 0;
     const struct wanted wanted[] = {
         {&sum.kills, 50},          {&sum.power_failures, 50},
@@ -99,12 +100,12 @@ TEST(sample_has_every_kind_of_fault, .tags = "slow")
     for (uint64_t seed = 0; seed < 200; seed++) {
         struct core_cluster *w = run(seed);
 
-        add_figures(&sum, &w->figures, sizeof sum);
+        add_stats(&sum, &w->stats, sizeof sum);
         n_lost += w->net.n_lost;
         n_duplicated += w->net.n_duplicated;
         core_free(w);
     }
-    check_figures(wanted, sizeof wanted / sizeof wanted[0]);
+    check_stats(wanted, sizeof wanted / sizeof wanted[0]);
 }
 
 /* ---- whole nodes --------------------------------------------------------- */
@@ -134,7 +135,7 @@ TEST(invariants_of_whole_nodes_hold_under_faults, .runs = 6, .tags = "search")
 /* Only runs in which data is damaged. */
 TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage, .tags = "slow")
 {
-    struct cluster_figures sum = {0};
+    struct cluster_stats sum = {0};
     const struct wanted wanted[] = {
         {&sum.rots, 50},         {&sum.misdirected, 10}, {&sum.lost_writes, 10},
         {&sum.repairs, 10},      {&sum.lost_ends, 5},    {&sum.states_anew, 5},
@@ -144,7 +145,7 @@ TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage, .tags = "slow")
     };
 
     for (uint64_t seed = 1000;
-         seed < 1300 && !has_figures(wanted, sizeof wanted / sizeof wanted[0]);
+         seed < 1300 && !has_stats(wanted, sizeof wanted / sizeof wanted[0]);
          seed++) {
         struct run_options o;
         struct cluster *c;
@@ -152,21 +153,21 @@ TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage, .tags = "slow")
         options_draw_cluster(&o, seed);
         if (o.rots + o.misplaced + o.lost_writes + o.disjoint > 0) {
             c = run_cluster(seed);
-            add_figures(&sum, &c->figures, sizeof sum);
+            add_stats(&sum, &c->stats, sizeof sum);
             cluster_free(c);
         }
     }
-    check_figures(wanted, sizeof wanted / sizeof wanted[0]);
+    check_stats(wanted, sizeof wanted / sizeof wanted[0]);
 }
 
 TEST(F7_puts_work_again_after_the_volumes_were_full, .tags = "slow")
 {
-    struct cluster_figures sum = {0};
+    struct cluster_stats sum = {0};
     const struct wanted wanted[] = {
         {&sum.full_volumes, 3}, {&sum.full_starts, 3}, {&sum.ballasts, 1}};
 
     for (uint64_t seed = 1;
-         seed < 250 && !has_figures(wanted, sizeof wanted / sizeof wanted[0]);
+         seed < 250 && !has_stats(wanted, sizeof wanted / sizeof wanted[0]);
          seed++) {
         struct run_options o;
         struct cluster *c;
@@ -174,18 +175,18 @@ TEST(F7_puts_work_again_after_the_volumes_were_full, .tags = "slow")
         options_draw_cluster(&o, seed);
         if (o.volume_bytes > 0) {
             c = run_cluster(seed);
-            add_figures(&sum, &c->figures, sizeof sum);
+            add_stats(&sum, &c->stats, sizeof sum);
             cluster_free(c);
         }
     }
-    check_figures(wanted, sizeof wanted / sizeof wanted[0]);
+    check_stats(wanted, sizeof wanted / sizeof wanted[0]);
 }
 
 /* Only runs in which members have limits, until each kind has occurred. */
 TEST(F7_writes_succeed_and_members_catch_up_with_different_limits,
      .tags = "slow")
 {
-    struct cluster_figures sum = {0};
+    struct cluster_stats sum = {0};
     const struct wanted wanted[] = {
         {&sum.quotas_freed, 1},
         {&sum.too_small_exits, 1},
@@ -204,33 +205,33 @@ TEST(F7_writes_succeed_and_members_catch_up_with_different_limits,
         options_draw_cluster(&o, seed);
         if (o.has_limits) {
             c = run_cluster(seed);
-            add_figures(&sum, &c->figures, sizeof sum);
+            add_stats(&sum, &c->stats, sizeof sum);
             cluster_free(c);
         }
     }
-    check_figures(wanted, sizeof wanted / sizeof wanted[0]);
+    check_stats(wanted, sizeof wanted / sizeof wanted[0]);
 }
 
 TEST(O12_slow_minority_does_not_delay_the_other_members, .tags = "slow")
 {
-    struct cluster_figures sum = {0};
+    struct cluster_stats sum = {0};
     const struct wanted wanted[] = {{&sum.minority_faults, 50},
                                     {&sum.timed_requests, 5000},
                                     {&sum.timed_grants, 20}};
 
     for (uint64_t seed = 1;
-         seed < 1000 && !has_figures(wanted, ARRAY_LENGTH(wanted)); seed++) {
+         seed < 1000 && !has_stats(wanted, ARRAY_LENGTH(wanted)); seed++) {
         struct run_options o;
         struct cluster *c;
 
         options_draw_cluster(&o, seed);
         if (o.has_slow_minority) {
             c = run_cluster(seed);
-            add_figures(&sum, &c->figures, sizeof sum);
+            add_stats(&sum, &c->stats, sizeof sum);
             cluster_free(c);
         }
     }
-    check_figures(wanted, ARRAY_LENGTH(wanted));
+    check_stats(wanted, ARRAY_LENGTH(wanted));
 }
 
 TEST(same_seed_gives_the_same_run_of_whole_nodes, .runs = 2)
@@ -250,7 +251,7 @@ TEST(same_seed_gives_the_same_run_of_whole_nodes, .runs = 2)
 
 TEST(sample_of_whole_nodes_has_every_kind_of_fault, .tags = "slow")
 {
-    struct cluster_figures sum = {0};
+    struct cluster_stats sum = {0};
     const struct wanted wanted[] = {
         {&sum.kills, 3},
         {&sum.power_failures, 3},
@@ -349,14 +350,14 @@ TEST(sample_of_whole_nodes_has_every_kind_of_fault, .tags = "slow")
     /* Each change of the code gives other runs, so the sample has no fixed
      * size. */
     for (uint64_t seed = 100;
-         seed < 400 && !has_figures(wanted, sizeof wanted / sizeof wanted[0]);
+         seed < 400 && !has_stats(wanted, sizeof wanted / sizeof wanted[0]);
          seed++) {
         struct cluster *c = run_cluster(seed);
 
-        add_figures(&sum, &c->figures, sizeof sum);
+        add_stats(&sum, &c->stats, sizeof sum);
         cluster_free(c);
     }
-    check_figures(wanted, sizeof wanted / sizeof wanted[0]);
+    check_stats(wanted, sizeof wanted / sizeof wanted[0]);
 }
 
 /* ---- an operator --------------------------------------------------------- */
@@ -385,7 +386,7 @@ TEST(same_seed_gives_the_same_run_with_an_operator)
 /* The sample ends as soon as everything has happened. */
 TEST(sample_with_an_operator_has_every_kind_of_incident, .tags = "slow")
 {
-    struct site_figures sum = {0};
+    struct site_stats sum = {0};
     const struct wanted wanted[] = {
         {&sum.forces, 2},
         {&sum.restored_backups, 2},
@@ -425,13 +426,13 @@ TEST(sample_with_an_operator_has_every_kind_of_incident, .tags = "slow")
     };
     const size_t n = sizeof wanted / sizeof wanted[0];
 
-    for (uint64_t seed = 100; seed < 400 && !has_figures(wanted, n); seed++) {
+    for (uint64_t seed = 100; seed < 400 && !has_stats(wanted, n); seed++) {
         struct site *s = run_site(seed);
 
-        add_figures(&sum, &s->figures, sizeof sum);
+        add_stats(&sum, &s->stats, sizeof sum);
         site_free(s);
     }
-    check_figures(wanted, n);
+    check_stats(wanted, n);
 }
 
 int main(void)

@@ -9,10 +9,10 @@ const {addresses, call, check, directory, encode, equal, goTo, killMember, put, 
 const TRIES = 7, SLOW_TRIES_MAX = 2;
 const STEP_MS = 50; // an idle machine needs less: see stepMs()
 
-// While run() runs, the page gets the figures of the cluster as change() has changed them.
-async function withFigures(page, change, run) {
-  await page.route('**/clusterfigures', async route => {
-    const json = await call('pawl/maintenance/clusterfigures', {});
+// While run() runs, the page gets the stats of the cluster as change() has changed them.
+async function withStats(page, change, run) {
+  await page.route('**/clusterstats', async route => {
+    const json = await call('pawl/maintenance/clusterstats', {});
     change(json);
     await route.fulfill({json}).catch(() => {}); // the route may have been removed meanwhile
   });
@@ -111,18 +111,18 @@ async function testCluster(page) {
   await test('a link is broken if only one of its ends reports a failure', async () => {
     const {members} = await call('cluster/member/list', {});
     const [n2, n3] = ['n2', 'n3'].map(name => members.find(m => m.name === name).ID);
-    await withFigures(page, figures => {
-      figures.members.find(({id}) => id === n3).figures.links = [{member: n2, failure: 'no route'}];
+    await withStats(page, stats => {
+      stats.members.find(({id}) => id === n3).stats.links = [{member: n2, failure: 'no route'}];
     }, async () => {
       await page.waitForSelector('.links figcaption:text-is("1 of 3 links is broken.")');
       equal(await page.textContent('.link.broken[data-link="n2 n3"] title'), 'n3 cannot reach n2: no route');
     });
   });
   await test('a cluster with a warning, or without a leader, is not called healthy', async () => {
-    await withFigures(page, figures => {
-      figures.problems = [{severity: 'WARNING', check: 'disk', title: 'Slow', advice: 'Wait.'}];
+    await withStats(page, stats => {
+      stats.problems = [{severity: 'WARNING', check: 'disk', title: 'Slow', advice: 'Wait.'}];
     }, () => page.waitForSelector('.verdict.warn:has-text("with 1 warning")'));
-    await withFigures(page, figures => figures.members.forEach(m => delete m.figures.leader),
+    await withStats(page, stats => stats.members.forEach(m => delete m.stats.leader),
       () => page.waitForSelector('.verdict.warn:has-text("has no leader")'));
   });
   await test('the last backup is shown with its age, by the clock of the member', async () => {
@@ -130,7 +130,7 @@ async function testCluster(page) {
     execFileSync(process.env.PAWLCTL, ['--endpoints', addresses[1], 'snapshot', 'save', `${directory}/backup.db`],
                  {stdio: 'pipe'});
     await page.waitForSelector('[data-tile="Last backup"] time');
-    await withFigures(page, figures => figures.members.forEach(({figures: f}) => {
+    await withStats(page, stats => stats.members.forEach(({stats: f}) => {
       f.time_ms = 1000 * f.backup_time + 200000;
     }), () => page.waitForSelector('[data-tile="Last backup"] time:text-is("3 min ago")'));
   });

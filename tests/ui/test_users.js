@@ -136,9 +136,9 @@ async function testCertificate(page) {
     const [text] = await texts(page.locator('.history summary'));
     check(text, /(just now|\d+ (s|min) ago) by root$/.test(text));
   });
-  await test('all members have their figures, though the browser reaches one', async () => {
+  await test('all members have their stats, though the browser reaches one', async () => {
     await goTo(page, '#/cluster');
-    await untilTrue('three members with figures', async () =>
+    await untilTrue('three members with stats', async () =>
       await page.locator('.members [data-label=Requests]:has-text("/s")').count() === 3);
     equal(await texts(page.locator('.problem')), []);
     await page.waitForSelector('#summary:text-is("Healthy")');

@@ -303,7 +303,7 @@ void ctl_answers_release(struct ctl_answers *all)
         pawl_free(all->list[i].status);
         pawl_free(all->list[i].hash);
         pawl_free(all->list[i].members);
-        pawl_free(all->list[i].figures);
+        pawl_free(all->list[i].stats);
         pawl_free(all->list[i].problems);
     }
     free(all->list);
@@ -317,13 +317,13 @@ enum pawl_status ctl_ask_status(const struct ctl *ctl, struct pawl *p,
     return ctl_call_endpoint(p, 0, "Maintenance/Status", NULL, &a->status);
 }
 
-enum pawl_status ctl_ask_figures(const struct ctl *ctl, struct pawl *p,
-                                 struct ctl_answer *a)
+enum pawl_status ctl_ask_stats(const struct ctl *ctl, struct pawl *p,
+                               struct ctl_answer *a)
 {
     enum pawl_status st = ctl_ask_status(ctl, p, a);
 
-    if (st == PAWL_OK) { /* a->figures stays NULL for an etcd */
-        (void)ctl_call_endpoint(p, 0, "Maintenance/Figures", NULL, &a->figures);
+    if (st == PAWL_OK) { /* a->stats stays NULL for an etcd */
+        (void)ctl_call_endpoint(p, 0, "Maintenance/Stats", NULL, &a->stats);
     }
     return st;
 }

@@ -29,8 +29,7 @@ struct pawl_options ctl_pawl_options(const struct ctl *ctl,
 typedef enum pawl_status ctl_ask(const struct ctl *ctl, struct pawl *p,
                                  struct ctl_answer *a);
 ctl_ask ctl_ask_status, ctl_ask_health;
-ctl_ask
-    ctl_ask_figures; /* the status, and the figures if the server is pawld */
+ctl_ask ctl_ask_stats; /* the status, and the stats if the server is pawld */
 /* Sets a->error and a->symptoms from the last call of p. */
 void ctl_note_error(struct ctl_answer *a, const struct pawl *p);
 /* If a->status shows no leader, replaces a->error by "no leader; ..." with the

@@ -29,8 +29,8 @@ static const struct {
     {"Auth/RoleList", false},         {"Auth/UserGet", false},
     {"Auth/UserList", false},         {"Cluster/MemberList", false},
     {"Guards/List", false},           {"KV/Range", false},
-    {"Maintenance/Alarm", false},     {"Maintenance/ClusterFigures", false},
-    {"Maintenance/Defragment", true}, {"Maintenance/Figures", false},
+    {"Maintenance/Alarm", false},     {"Maintenance/ClusterStats", false},
+    {"Maintenance/Defragment", true}, {"Maintenance/Stats", false},
     {"Maintenance/HashKV", true},     {"Maintenance/MoveLeader", true},
     {"Maintenance/Status", false},
 };

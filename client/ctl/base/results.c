@@ -537,7 +537,7 @@ void ctl_backup_result(struct ctl_printer *p, const void *result)
 
 const char *ctl_version_of(const struct ctl_answer *a)
 {
-    return a->figures != NULL ? a->figures->pawl_version : a->status->version;
+    return a->stats != NULL ? a->stats->pawl_version : a->status->version;
 }
 
 /* Prints the endpoint, and its response as an object with that name. */
@@ -560,9 +560,8 @@ void ctl_status_answer(struct ctl_printer *p, const void *result)
 {
     const struct ctl_answer *a = result;
     const Etcdserverpb__StatusResponse *r = a->status;
-    const Pawl__V1__FiguresResponse none = PAWL__V1__FIGURES_RESPONSE__INIT;
-    const Pawl__V1__FiguresResponse *f =
-        a->figures != NULL ? a->figures : &none;
+    const Pawl__V1__StatsResponse none = PAWL__V1__STATS_RESPONSE__INIT;
+    const Pawl__V1__StatsResponse *f = a->stats != NULL ? a->stats : &none;
 
     if (r != NULL) {
         uint64_t id = r->header->member_id;

@@ -19,8 +19,8 @@ struct ctl_answer {
     Etcdserverpb__StatusResponse *status;
     Etcdserverpb__HashKVResponse *hash;
     Etcdserverpb__MemberListResponse *members;
-    Pawl__V1__FiguresResponse *figures;
-    Pawl__V1__ClusterFiguresResponse *problems;
+    Pawl__V1__StatsResponse *stats;
+    Pawl__V1__ClusterStatsResponse *problems;
     uint64_t took_us; /* the duration of a health check */
     uint64_t end_ms;  /* clock_ms() after the last response */
 };

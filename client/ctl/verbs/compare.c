@@ -371,7 +371,7 @@ static struct pawl_get_result *read_page(struct comparison *c,
 
 static bool is_pawl(struct pawl *p)
 {
-    return ctl_call_endpoint(p, 0, "Maintenance/Figures", NULL, NULL) !=
+    return ctl_call_endpoint(p, 0, "Maintenance/Stats", NULL, NULL) !=
            PAWL_UNSUPPORTED;
 }
 

@@ -52,7 +52,7 @@ static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
     }
     /* Each result stays NULL if its request fails. An etcd does not report
      * problems. */
-    (void)ctl_call_endpoint(p, 0, "Maintenance/ClusterFigures", NULL,
+    (void)ctl_call_endpoint(p, 0, "Maintenance/ClusterStats", NULL,
                             &a->problems);
     if (!a->status->islearner) {
         (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", NULL, &a->members);
@@ -168,7 +168,7 @@ static bool has(const struct doctor *d, const char *check, uint64_t member)
 /*
  * Ranks an answer as a source of the cluster's problems. A partitioned member
  * reports all other members as down, so it ranks lowest. The leader ranks
- * highest: it is connected to a majority, and has the newest figures of their
+ * highest: it is connected to a majority, and has the newest stats of their
  * lag.
  */
 static int rank(const struct ctl_answer *a)
@@ -181,11 +181,11 @@ static int rank(const struct ctl_answer *a)
                                                                : 3;
 }
 
-/* Adds the broken links that one endpoint reports. A member has no figures of a
+/* Adds the broken links that one endpoint reports. A member has no stats of a
  * member that it cannot reach, so the view from the other end of a broken link
  * must come from another endpoint. */
 static void add_links(struct doctor *d,
-                      const Pawl__V1__ClusterFiguresResponse *problems)
+                      const Pawl__V1__ClusterStatsResponse *problems)
 {
     for (size_t i = 0; problems != NULL && i < problems->n_problems; i++) {
         if (strcmp(problems->problems[i]->check, "link") == 0) {

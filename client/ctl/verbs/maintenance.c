@@ -47,8 +47,8 @@ static int compare_endpoints(struct ctl *ctl, int code)
 
 static int run_status(struct ctl *ctl)
 {
-    return compare_endpoints(
-        ctl, report_all(ctl, ctl_ask_figures, ctl_status_answer));
+    return compare_endpoints(ctl,
+                             report_all(ctl, ctl_ask_stats, ctl_status_answer));
 }
 
 /* As in etcdctl, an alarm of any member makes each endpoint unhealthy. */

@@ -2,8 +2,8 @@
  * top.c - an overview of the cluster, updated every second.
  *
  * Each round asks all members at the same time, for their status, the member
- * list and their figures. The member list of one round has the addresses for
- * the next.
+ * list and their stats. The member list of one round has the addresses for the
+ * next.
  */
 #include <inttypes.h>
 #include <poll.h>
@@ -37,7 +37,7 @@ struct top {
 static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
                             struct ctl_answer *a)
 {
-    enum pawl_status st = ctl_ask_figures(ctl, p, a);
+    enum pawl_status st = ctl_ask_stats(ctl, p, a);
 
     if (st == PAWL_OK) { /* a->members stays NULL if this request fails */
         (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", NULL, &a->members);
@@ -108,12 +108,11 @@ static double request_rate(const struct ctl_answers *before,
     for (size_t i = 0; i < before->n; i++) {
         const struct ctl_answer *b = &before->list[i];
 
-        if (a->figures != NULL && b->figures != NULL &&
+        if (a->stats != NULL && b->stats != NULL &&
             b->status->header->member_id == a->status->header->member_id &&
-            a->figures->requests >= b->figures->requests &&
-            a->end_ms > b->end_ms) {
-            return (double)(a->figures->requests - b->figures->requests) *
-                   1000 / (double)(a->end_ms - b->end_ms);
+            a->stats->requests >= b->stats->requests && a->end_ms > b->end_ms) {
+            return (double)(a->stats->requests - b->stats->requests) * 1000 /
+                   (double)(a->end_ms - b->end_ms);
         }
     }
     return -1;
@@ -132,12 +131,12 @@ static const char *role(const struct ctl_answer *a)
 static void print_lag(char *text, const struct ctl_answer *leader,
                       uint64_t member)
 {
-    for (size_t i = 0; leader != NULL && leader->figures != NULL &&
-                       i < leader->figures->n_lags;
+    for (size_t i = 0;
+         leader != NULL && leader->stats != NULL && i < leader->stats->n_lags;
          i++) {
-        if (leader->figures->lags[i]->member == member) {
+        if (leader->stats->lags[i]->member == member) {
             snprintf(text, CELL_BYTES, "%" PRIu64 "ms",
-                     leader->figures->lags[i]->ms);
+                     leader->stats->lags[i]->ms);
         }
     }
 }
@@ -177,9 +176,8 @@ static void print_member(FILE *out, const struct top *t, int name_width,
         double per_second = request_rate(&t->before, a);
 
         ctl_bytes(size, sizeof(size), a->status->dbsize);
-        if (a->figures != NULL) {
-            ctl_bytes(space, sizeof(space),
-                      (int64_t)a->figures->disk_free_bytes);
+        if (a->stats != NULL) {
+            ctl_bytes(space, sizeof(space), (int64_t)a->stats->disk_free_bytes);
         }
         if (per_second >= 0) {
             snprintf(rate, sizeof(rate), "%.0f", per_second);
@@ -196,21 +194,21 @@ static void print_locks(FILE *out, const struct ctl_answers *r)
     const struct ctl_answer *leader = find_leader(r);
     uint64_t oldest_ms = 0;
 
-    if (leader == NULL || leader->figures == NULL) {
+    if (leader == NULL || leader->stats == NULL) {
         fputs("locks: unknown\n", out);
         return;
     }
     ASSERT(r->list != NULL);
     /* Each member reports its own waiters. */
     for (size_t i = 0; i < r->n; i++) {
-        const Pawl__V1__FiguresResponse *f = r->list[i].figures;
+        const Pawl__V1__StatsResponse *f = r->list[i].stats;
 
         if (f != NULL && f->oldest_wait_ms > oldest_ms) {
             oldest_ms = f->oldest_wait_ms;
         }
     }
     fprintf(out, "locks: %" PRIu64 " held, %" PRIu64 " waiting",
-            leader->figures->locks_held, leader->figures->locks_waiting);
+            leader->stats->locks_held, leader->stats->locks_waiting);
     if (oldest_ms > 0) {
         fprintf(out, ", the oldest for %.0f s", (double)oldest_ms / 1000);
     }

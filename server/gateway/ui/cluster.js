@@ -9,17 +9,17 @@ import {count, idOf, milliseconds, number, size} from './text.js';
 const READS_KEPT = 60;
 
 export const cluster = {
-  members: [], // as the API has them, and what readFigures() adds
+  members: [], // as the API has them, and what readStats() adds
   problems: [], // as the API has them
   readsMs: [], // the durations of the last linearizable reads
   failure: undefined, // of the last linearizable read
 };
 
-// Polls the members and their figures until the page is closed. changed() is called after each
+// Polls the members and their stats until the page is closed. changed() is called after each
 // response.
 export function readCluster(changed) {
   const forever = new AbortController().signal;
-  for (const read of [readMembers, readFigures]) { // separately, because readMembers() waits for a quorum
+  for (const read of [readMembers, readStats]) { // separately, because readMembers() waits for a quorum
     repeat(forever, async () => {
       await read();
       changed();
@@ -58,18 +58,18 @@ function setMembers(list) {
   applyReports();
 }
 
-let reports = []; // of the last readFigures()
+let reports = []; // of the last readStats()
 
-// Each member has the figures of all. If the current member does not respond, the page
+// Each member has the stats of all. If the current member does not respond, the page
 // switches to another one.
-async function readFigures() {
+async function readStats() {
   const urls = cluster.members.flatMap(m => m.clientURLs ?? []).filter(url => /^http/i.test(url));
   for (const url of new Set([server, '', ...urls])) {
     try {
-      const response = await call('pawl/maintenance/clusterfigures', {}, url);
+      const response = await call('pawl/maintenance/clusterstats', {}, url);
       reports = response.members ?? [];
       cluster.problems = response.problems ?? [];
-      setClock(Number(reports.find(({id}) => id === response.header.member_id)?.figures?.time_ms ?? Date.now()));
+      setClock(Number(reports.find(({id}) => id === response.header.member_id)?.stats?.time_ms ?? Date.now()));
       useMember(url);
       break;
     } catch (failure) {
@@ -85,8 +85,8 @@ function applyReports() {
     const report = reports.find(({id}) => id === member.ID);
     member.failure = member.clientURLs ? report?.failure : 'it has not started yet';
     member.isUp = report !== undefined && !member.failure;
-    member.figures = report?.figures;
-    if (member.figures) {
+    member.stats = report?.stats;
+    if (member.stats) {
       findRates(member);
     }
   }
@@ -95,7 +95,7 @@ function applyReports() {
 const RATE_MS = 2000;
 
 function findRates(member) {
-  const {figures: now, measured: before} = member;
+  const {stats: now, measured: before} = member;
   const added = name => (now[name] ?? 0) - (before[name] ?? 0);
   if (before && added('clock_ms') >= 0 && added('clock_ms') < RATE_MS) {
     return;
@@ -110,14 +110,14 @@ function findRates(member) {
 }
 
 // Returns a responding member with the newest term, preferably one that has a leader.
-const newest = () => cluster.members.filter(m => m.figures).sort(({figures: a}, {figures: b}) =>
+const newest = () => cluster.members.filter(m => m.stats).sort(({stats: a}, {stats: b}) =>
   b.header.raft_term - a.header.raft_term || Boolean(b.leader) - Boolean(a.leader))[0];
 
-export const isUp = member => member.isUp; // true even before its first figures arrive
+export const isUp = member => member.isUp; // true even before its first stats arrive
 
-export const leader = () => cluster.members.find(m => m.ID === newest()?.figures.leader && isUp(m));
+export const leader = () => cluster.members.find(m => m.ID === newest()?.stats.leader && isUp(m));
 
-const lagOf = member => leader()?.figures?.lags?.find(({member: id}) => id === member.ID);
+const lagOf = member => leader()?.stats?.lags?.find(({member: id}) => id === member.ID);
 
 // Returns the number of entries that a member lacks, or undefined if the leader has not
 // reported it.
@@ -136,7 +136,7 @@ export function clusterView() {
   return members.length > 0 && [
     h('div', {class: members.length > 7 ? 'overview large' : 'overview'},
       drawLinks(members.map(m =>
-        ({id: m.ID, name: nameOf(m), role: roleOf(m), isLearner: m.isLearner, links: m.figures?.links}))),
+        ({id: m.ID, name: nameOf(m), role: roleOf(m), isLearner: m.isLearner, links: m.stats?.links}))),
       h('dl', {class: 'tiles'}, tiles().map(([name, value, note]) =>
         h('div', {class: 'card', 'data-tile': name}, h('dt', {}, name), h('dd', {}, value), h('dd', {class: 'hint'}, note))))),
     h('div', {class: 'card list members'}, drawTable(COLUMNS, members.map(member =>
@@ -146,17 +146,17 @@ export function clusterView() {
 
 // Returns [[name, value, note]...].
 function tiles() {
-  const first = leader()?.figures ? leader() : newest();
-  const figure = name => first ? number(first.figures[name] ?? 0) : '–';
+  const first = leader()?.stats ? leader() : newest();
+  const stat = name => first ? number(first.stats[name] ?? 0) : '–';
   const reads = cluster.failure ? [] : [...cluster.readsMs].sort((a, b) => a - b);
-  const backupTime = Math.max(...cluster.members.map(m => Number(m.figures?.backup_time ?? 0)));
+  const backupTime = Math.max(...cluster.members.map(m => Number(m.stats?.backup_time ?? 0)));
   const isBackupLate = cluster.problems.some(({check, severity}) => check === 'backup' && severity === 'WARNING');
   return [
-    ['Keys', figure('keys'), first && `at revision ${first.figures.header.revision}`],
+    ['Keys', stat('keys'), first && `at revision ${first.stats.header.revision}`],
     ['Changes', rateText(first?.entryRate), 'in the Raft log'],
     ['Read latency', reads.length > 0 ? milliseconds(reads[reads.length >> 1]) : '–', 'from this browser'],
-    ['Locks held', figure('locks_held'), first && `${figure('locks_waiting')} waiting`],
-    ['Leases', figure('leases'), 'not yet expired'],
+    ['Locks held', stat('locks_held'), first && `${stat('locks_waiting')} waiting`],
+    ['Leases', stat('leases'), 'not yet expired'],
     ['Last backup', h('span', {class: isBackupLate && 'late'}, backupTime > 0 ? timeAgo(backupTime) : first ? 'None' : '–'),
      backupTime > 0 ? new Date(1000 * backupTime).toLocaleString([], {dateStyle: 'medium', timeStyle: 'short'})
        : first && 'since the members started'],
@@ -172,7 +172,7 @@ function roleOf(member) {
     : member === leader() ? 'leader' : member.isLearner ? 'learner' : 'follower';
 }
 
-const figureColumn = (name, text) => ({name, isNumber: true, cell: member => member.figures ? text(member) : '–'});
+const statColumn = (name, text) => ({name, isNumber: true, cell: member => member.stats ? text(member) : '–'});
 
 const COLUMNS = [
   {name: 'Member', cell: nameOf},
@@ -180,9 +180,9 @@ const COLUMNS = [
   {name: 'Client address', cell: member =>
     (member.clientURLs ?? ['not started yet']).map(url => h('p', {class: 'address'}, url))},
   {name: 'Lag', isNumber: true, cell: lagText},
-  figureColumn('Requests', ({requestRate}) => rateText(requestRate)),
-  figureColumn('Disk write', ({writeMs}) => writeMs === undefined ? '–' : milliseconds(writeMs)),
-  figureColumn('Data', ({figures}) => size(figures.db_bytes_in_use ?? 0)),
-  figureColumn('Free disk', ({figures}) => size(figures.disk_free_bytes ?? 0)),
-  figureColumn('Version', ({figures}) => figures.pawl_version),
+  statColumn('Requests', ({requestRate}) => rateText(requestRate)),
+  statColumn('Disk write', ({writeMs}) => writeMs === undefined ? '–' : milliseconds(writeMs)),
+  statColumn('Data', ({stats}) => size(stats.db_bytes_in_use ?? 0)),
+  statColumn('Free disk', ({stats}) => size(stats.disk_free_bytes ?? 0)),
+  statColumn('Version', ({stats}) => stats.pawl_version),
 ];

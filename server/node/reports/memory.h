@@ -22,7 +22,7 @@ struct node_memory {
     bool is_full;
 };
 struct node_memory node_memory(const struct node *n);
-/* If the memory is full, returns a text in the arena with the figures and the
+/* If the memory is full, returns a text in the arena with the numbers and the
  * remedy. Otherwise returns NULL. */
 const char *node_memory_problem(const struct node *n, struct arena *arena);
 

@@ -25,7 +25,7 @@ void node_check_apply_time(struct node *n, uint64_t start_ms, const char *what,
     uint64_t now_ms = node_now_ms(n), took_ms = now_ms - start_ms;
 
     if (n->config.slow_apply_ms > 0 && took_ms > n->config.slow_apply_ms) {
-        n->figures.slow_applies++;
+        n->stats.slow_applies++;
         slowlog_add(&n->slow->applies, now_ms, took_ms,
                     "slow apply: %s %" PRIu64 " took %" PRIu64
                     " ms, and --warning-apply-duration is %" PRIu64
@@ -52,7 +52,7 @@ void node_check_heartbeats(struct node *n, const struct raft_ready *rd)
     n->slow->sends_heartbeats = true;
     n->slow->heartbeat_sent_ms = now_ms;
     if (gap_ms > 2 * (uint64_t)n->config.heartbeat_ms) {
-        n->figures.late_heartbeats += n_heartbeats;
+        n->stats.late_heartbeats += n_heartbeats;
         slowlog_add(&n->slow->heartbeats, now_ms, gap_ms,
                     "slow leader: it sent no heartbeat for %" PRIu64
                     " ms, and --heartbeat-interval is %u ms; the process was "

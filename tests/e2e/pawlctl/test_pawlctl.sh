@@ -277,16 +277,16 @@ for word in app:read app:read: app:raed:/a :read:/a; do
 done
 
 # ---- limits -------------------------------------------------------------------
-figures() { # FILTER: of the figures of all members, at n2
-    at n2 post pawl/maintenance/clusterfigures '' |
-        jq -e "[.members[].figures] | $1" >/dev/null
+stats() { # FILTER: of the stats of all members, at n2
+    at n2 post pawl/maintenance/clusterstats '' |
+        jq -e "[.members[].stats] | $1" >/dev/null
 }
-check "one member has the figures of all" until_true figures \
+check "one member has the stats of all" until_true stats \
     'length == 4 and all and (map(.applied_index) | unique | length == 1)'
 cluster_kill "$dir" n4
 until_true move_leader "$(cut -d, -f2 <<<"$PAWLCTL_ENDPOINTS")" n2
 # shellcheck disable=SC2016 # for jq
-check "a new leader knows which entries a dead member has" until_true figures \
+check "a new leader knows which entries a dead member has" until_true stats \
     'map(select(.lags)) | length == 1 and (.[0] | (.applied_index | tonumber) as $all |
         .leader == .header.member_id and
         (.lags | map(.entries // 0 | tonumber) | max | . > 0 and . < $all / 2))'

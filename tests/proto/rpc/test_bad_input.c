@@ -49,9 +49,9 @@ static bool input_has(const char *text)
 
 static size_t connections_now(void)
 {
-    struct rpc_figures f;
+    struct rpc_stats f;
 
-    rpc_server_get_figures(w.server, &f);
+    rpc_server_get_stats(w.server, &f);
     return f.connections_now;
 }
 

@@ -194,7 +194,7 @@ TEST(J5_client_that_does_not_read_leaves_memory_for_others)
     enum { N = 90, ADDRESSES = 3, LIMIT = 16000000 };
     static struct raw clients[N], other;
     struct rpc_limits limits = w.limits;
-    struct rpc_figures f;
+    struct rpc_stats f;
     size_t queued[ADDRESSES] = {0};
     char name[CLIENT_NAME_BYTES];
 
@@ -210,7 +210,7 @@ TEST(J5_client_that_does_not_read_leaves_memory_for_others)
         status = ask_and_stop_reading(&clients[i], 350000);
         queued[which] += status == -1;
         ck_assert(status == -1 || status == GRPC_RESOURCE_EXHAUSTED);
-        rpc_server_get_figures(w.server, &f);
+        rpc_server_get_stats(w.server, &f);
         ck_assert_uint_le(f.memory_bytes, LIMIT);
     }
     ck_assert_uint_ge(queued[0], 10); /* of the 30 that it asked for */
@@ -226,8 +226,7 @@ TEST(J5_client_that_does_not_read_leaves_memory_for_others)
         raw_close(&clients[i]);
     }
     raw_close(&other);
-    world_until(&w,
-                (rpc_server_get_figures(w.server, &f), f.queued_bytes == 0));
+    world_until(&w, (rpc_server_get_stats(w.server, &f), f.queued_bytes == 0));
 }
 
 static const struct {
@@ -243,7 +242,7 @@ TEST(busy_clients_share_the_input_limit_of_a_round,
     static const uint8_t frame[9 + 16000] = {0, 0x3e, 0x80, 0xee};
     static struct raw clients[64];
     struct rpc_limits limits = w.limits;
-    struct rpc_figures f;
+    struct rpc_stats f;
     uint64_t end;
 
     teardown();
@@ -253,17 +252,17 @@ TEST(busy_clients_share_the_input_limit_of_a_round,
         raw_open(&clients[i], &w);
         raw_until(&clients[i], clients[i].settings);
     }
-    rpc_server_get_figures(w.server, &f);
+    rpc_server_get_stats(w.server, &f);
     end = f.traffic.received + (uint64_t)n_frames * sizeof(frame);
     for (int i = 0; i < n_frames; i++) {
         raw_write(&clients[i % n], frame, sizeof(frame));
     }
-    rpc_server_get_figures(w.server, &f);
+    rpc_server_get_stats(w.server, &f);
     while (f.traffic.received < end) {
         uint64_t before = f.traffic.received;
 
         world_round(&w);
-        rpc_server_get_figures(w.server, &f);
+        rpc_server_get_stats(w.server, &f);
         ck_assert_uint_le(f.traffic.received - before,
                           senders[_i].round_bytes_max);
     }
@@ -351,7 +350,7 @@ TEST(unread_response_times_out)
     static char key[100000];
     struct rpc_limits limits = w.limits;
     struct raw_stream *s;
-    struct rpc_figures f;
+    struct rpc_stats f;
 
     teardown();
     limits.client_timeout_ms = 200;
@@ -362,7 +361,7 @@ TEST(unread_response_times_out)
     raw_until(&raw, s->closed);
     ck_assert(s->reset);
     ck_assert_uint_eq(s->reset_code, H2_CANCEL);
-    rpc_server_get_figures(w.server, &f);
+    rpc_server_get_stats(w.server, &f);
     ck_assert_uint_eq(f.queued_bytes, 0);
     ck_assert_uint_eq(f.connections_now, 1);
 }
@@ -409,7 +408,7 @@ TEST(incomplete_request_times_out, .runs = ARRAY_LENGTH(incomplete))
 {
     struct rpc_limits limits = w.limits;
     struct raw_stream *s, *idle;
-    struct rpc_figures f;
+    struct rpc_stats f;
 
     teardown();
     limits.client_timeout_ms = 200;
@@ -422,7 +421,7 @@ TEST(incomplete_request_times_out, .runs = ARRAY_LENGTH(incomplete))
     raw_until(&raw, s->closed);
     ck_assert_int_eq(s->grpc_status, GRPC_DEADLINE_EXCEEDED);
     ck_assert(!idle->ended); /* between two messages */
-    rpc_server_get_figures(w.server, &f);
+    rpc_server_get_stats(w.server, &f);
     ck_assert_uint_eq(f.calls_now, 1);
 }
 
@@ -443,7 +442,7 @@ TEST(J5_new_connection_replaces_an_idle_one)
     enum { N = 4 };
     struct rpc_limits limits = w.limits;
     struct raw own, other, hoard[N - 1];
-    struct rpc_figures f;
+    struct rpc_stats f;
     char name[CLIENT_NAME_BYTES];
     int32_t chat;
 
@@ -466,7 +465,7 @@ TEST(J5_new_connection_replaces_an_idle_one)
     ck_assert(hoard[0].goaway);
     ck_assert(is_served(&hoard[1]));
     ck_assert(!raw.eof); /* the first of all, with an open call */
-    rpc_server_get_figures(w.server, &f);
+    rpc_server_get_stats(w.server, &f);
     ck_assert_uint_eq(f.refused, 1);
     ck_assert_uint_eq(f.evicted, 2); /* own, and hoard[0] */
     ck_assert_uint_eq(rpc_server_largest_client(w.server, name), N - 1);
@@ -512,7 +511,7 @@ TEST(J5_new_connection_replaces_the_connection_with_most_memory)
     static char key[200000];
     struct rpc_limits limits = w.limits;
     struct raw hoard[N], other;
-    struct rpc_figures f;
+    struct rpc_stats f;
 
     teardown();
     memory.max = 16000000;
@@ -524,7 +523,7 @@ TEST(J5_new_connection_replaces_the_connection_with_most_memory)
 
         raw_open_from(&hoard[i], &w, 2 + i);
         (void)raw_post(&hoard[i], "/test.T/Echo", body.data, size, false);
-        raw_until(&hoard[i], (rpc_server_get_figures(w.server, &f),
+        raw_until(&hoard[i], (rpc_server_get_stats(w.server, &f),
                               f.calls_now == (size_t)i + 1 &&
                                   memory.used >= before + size));
     }
@@ -533,7 +532,7 @@ TEST(J5_new_connection_replaces_the_connection_with_most_memory)
     raw_message(&body, "k", 1, 0);
     raw_open_from(&other, &w, 9);
     ck_assert(is_served(&other));
-    rpc_server_get_figures(w.server, &f);
+    rpc_server_get_stats(w.server, &f);
     ck_assert_uint_eq(f.calls_now, N - 1);
     raw_until(&hoard[1], hoard[1].eof);
     for (int i = 0; i < N; i++) {
@@ -548,7 +547,7 @@ TEST(unfinished_handshakes_leave_room_for_clients)
     enum { N = 8 };
     struct rpc_limits limits = w.limits;
     struct raw silent[3 * N], other;
-    struct rpc_figures f;
+    struct rpc_stats f;
 
     teardown();
     limits.connections_max = N;
@@ -563,7 +562,7 @@ TEST(unfinished_handshakes_leave_room_for_clients)
     ck_assert(is_served(&other));
     ck_assert(is_served(&raw));
     raw_until(&silent[0], silent[0].eof);
-    rpc_server_get_figures(w.server, &f);
+    rpc_server_get_stats(w.server, &f);
     ck_assert_uint_eq(f.refused, 0);
     ck_assert_uint_le(f.connections_now, N + 1);
     for (int i = 0; i < 3 * N; i++) {
@@ -579,7 +578,7 @@ TEST(unfinished_handshakes_leave_room_for_clients)
 TEST(lost_idle_client_times_out)
 {
     struct rpc_limits limits = w.limits;
-    struct rpc_figures f;
+    struct rpc_stats f;
     int on = 1;
 
     teardown();
@@ -591,7 +590,7 @@ TEST(lost_idle_client_times_out)
         close(raw.fd); /* silently, which needs CAP_NET_ADMIN */
         raw.fd = -1;
         world_until(
-            &w, (rpc_server_get_figures(w.server, &f), f.connections_now == 0));
+            &w, (rpc_server_get_stats(w.server, &f), f.connections_now == 0));
     }
 }
 
@@ -649,7 +648,7 @@ TEST(server_stops_reading_from_a_client_that_does_not_read)
     static const char hello[] = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
                                 "\0\0\0\4\0\0\0\0\0";
     struct sockaddr nobody = {.sa_family = AF_UNIX};
-    struct rpc_figures f;
+    struct rpc_stats f;
     char drop[65536];
     size_t sent = 0;
     int fds[2], small = 4096, quiet = 0;
@@ -671,7 +670,7 @@ TEST(server_stops_reading_from_a_client_that_does_not_read)
         quiet = n > 0 ? 0 : quiet + 1;
         world_round(&w);
     }
-    rpc_server_get_figures(w.server, &f);
+    rpc_server_get_stats(w.server, &f);
     ck_assert_uint_lt(f.calls_now, 4000);
     ck_assert_uint_lt(f.calls, N / 2);
     world_until(&w, ({ /* now it does */
@@ -683,7 +682,7 @@ TEST(server_stops_reading_from_a_client_that_does_not_read)
                        sent += n > 0 ? (size_t)n : 0;
                        while (recv(fds[1], drop, sizeof(drop), 0) > 0) {
                        }
-                       rpc_server_get_figures(w.server, &f);
+                       rpc_server_get_stats(w.server, &f);
                        f.calls == N &&f.calls_now == 0;
     }));
     close(fds[1]);
@@ -697,7 +696,7 @@ TEST(client_that_accepts_no_bytes_times_out)
 {
     static char key[500000];
     struct rpc_limits limits = w.limits;
-    struct rpc_figures f;
+    struct rpc_stats f;
     struct raw_stream *s;
     int32_t id;
 
@@ -711,7 +710,7 @@ TEST(client_that_accepts_no_bytes_times_out)
     nghttp2_session_set_local_window_size(raw.session, 0, 0, 1 << 30);
     nghttp2_session_set_local_window_size(raw.session, 0, id, 1 << 30);
     raw_until(&raw, s->data.size > 65535);
-    world_until(&w, (rpc_server_get_figures(w.server, &f),
+    world_until(&w, (rpc_server_get_stats(w.server, &f),
                      f.connections_now == 0)); /* and it reads no more */
 }
 
@@ -847,9 +846,9 @@ TEST(error_text_is_sent_only_while_the_server_has_memory, .runs = 2)
 
 static uint64_t n_over_share(void)
 {
-    struct rpc_figures f;
+    struct rpc_stats f;
 
-    rpc_server_get_figures(w.server, &f);
+    rpc_server_get_stats(w.server, &f);
     return f.over_share;
 }
 
@@ -941,7 +940,7 @@ TEST(J5_flood_of_strangers_closes_only_its_own_oldest_connections, .runs = 2)
     enum { N = 100 };
     static struct raw flood[N];
     struct rpc_limits limits = w.limits;
-    struct rpc_figures f;
+    struct rpc_stats f;
     struct raw slow;
 
     teardown();
@@ -956,7 +955,7 @@ TEST(J5_flood_of_strangers_closes_only_its_own_oldest_connections, .runs = 2)
     for (int i = 0; i < N; i++) {
         raw_open(&flood[i], &w);
         raw_until(&flood[i], flood[i].settings);
-        rpc_server_get_figures(w.server, &f);
+        rpc_server_get_stats(w.server, &f);
         ck_assert_uint_le(f.memory_bytes, memory.max);
     }
     ck_assert(!is_served(&flood[0]));
@@ -1008,7 +1007,7 @@ TEST(one_search_for_large_clients_frees_memory_for_many_reads)
     enum { N = 200 };
     static struct raw large[N];
     struct budget *all = rpc_server_memory(w.server);
-    struct rpc_figures f;
+    struct rpc_stats f;
 
     raw_message(&body, "k", 1, 0);
     for (int i = 0; i < N; i++) {
@@ -1019,7 +1018,7 @@ TEST(one_search_for_large_clients_frees_memory_for_many_reads)
     }
     all->max = all->used;
     ck_assert(is_served(&raw));
-    rpc_server_get_figures(w.server, &f);
+    rpc_server_get_stats(w.server, &f);
     ck_assert_uint_ge(f.evicted, 3);
     ck_assert_uint_le(f.evicted, 4);
     for (int i = 0; i < N; i++) {

@@ -366,7 +366,7 @@ TEST(channel_respects_the_stream_limit_of_the_server)
 {
     enum { N = 50 };
     struct result results[N] = {0};
-    struct rpc_figures figures;
+    struct rpc_stats stats;
 
     teardown();
     world_init(&w);
@@ -379,8 +379,8 @@ TEST(channel_respects_the_stream_limit_of_the_server)
     for (int i = 0; i < 5; i++) {
         world_round(&w);
     }
-    rpc_server_get_figures(w.server, &figures);
-    ck_assert_uint_eq(figures.calls_now, 3);
+    rpc_server_get_stats(w.server, &stats);
+    ck_assert_uint_eq(stats.calls_now, 3);
     for (int i = 0; i < N; i++) {
         world_until(&w, results[i].n_messages == 1);
         rpc_call_half_close(results[i].call);
@@ -688,8 +688,8 @@ TEST(calls_of_clients_beyond_the_limit_are_refused)
     ck_assert_str_eq(got.text, "pawl: too many client connections");
     rpc_channel_free(first);
     world_until(&w, ({
-        struct rpc_figures f;
-        rpc_server_get_figures(w.server, &f);
+        struct rpc_stats f;
+        rpc_server_get_stats(w.server, &f);
         f.connections_now == 1;
     }));
     got = (struct result){.key = got.key};
@@ -712,10 +712,10 @@ TEST(round_trip_is_measured_by_a_ping)
 
 TEST(server_counts_connections_and_calls)
 {
-    struct rpc_figures f;
+    struct rpc_stats f;
 
     world_unary(&w, &r, "/test.T/List", "0123456789", 100);
-    rpc_server_get_figures(w.server, &f);
+    rpc_server_get_stats(w.server, &f);
     ck_assert_uint_eq(f.connections, 1);
     ck_assert_uint_eq(f.connections_now, 1);
     ck_assert_uint_eq(f.calls, 1);
@@ -723,7 +723,7 @@ TEST(server_counts_connections_and_calls)
     rpc_channel_free(w.channel);
     w.channel = NULL;
     world_until(&w,
-                (rpc_server_get_figures(w.server, &f), f.connections_now == 0));
+                (rpc_server_get_stats(w.server, &f), f.connections_now == 0));
 }
 
 int main(void)

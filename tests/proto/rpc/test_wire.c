@@ -357,7 +357,7 @@ TEST(deadline_of_an_unread_response_resets_the_stream)
                              NULL};
     char key[1000];
     struct raw_stream *s;
-    struct rpc_figures f;
+    struct rpc_stats f;
 
     memset(key, 'k', sizeof(key));
     body.size = 0;
@@ -367,7 +367,7 @@ TEST(deadline_of_an_unread_response_resets_the_stream)
     raw_until(&raw, s->closed);
     ck_assert(s->reset);
     ck_assert_uint_eq(s->reset_code, NGHTTP2_CANCEL);
-    world_until(&w, (rpc_server_get_figures(w.server, &f), f.calls_now == 0));
+    world_until(&w, (rpc_server_get_stats(w.server, &f), f.calls_now == 0));
 }
 
 TEST(client_reset_closes_the_handler)
@@ -534,7 +534,7 @@ TEST(reading_pauses_while_the_peer_does_not_read)
     enum { N = 100 };
     char key[2000];
     struct raw_stream *s[N];
-    struct rpc_figures f;
+    struct rpc_stats f;
     size_t n_done = 0;
 
     restart_with_share(12000000);
@@ -559,7 +559,7 @@ TEST(reading_pauses_while_the_peer_does_not_read)
         }
         world_round(&w); /* nothing is received here */
     }
-    rpc_server_get_figures(w.server, &f);
+    rpc_server_get_stats(w.server, &f);
     ck_assert_uint_lt(f.calls, N);
     raw_until(&raw, ({
         n_done = 0;

@@ -186,11 +186,11 @@ TEST(batches_of_one_write_are_applied_in_order)
     struct raft_store_batch batches[] = {{0, first, 2, &one, NULL},
                                          {2, second, 1, &two, NULL},
                                          {0, NULL, 0, NULL, NULL}};
-    struct raft_store_figures f;
+    struct raft_store_stats f;
 
     open_ok();
     ck_assert_int_eq(raft_store_write(store, batches, 3), RAFT_STORE_OK);
-    raft_store_get_figures(store, &f);
+    raft_store_get_stats(store, &f);
     ck_assert_uint_eq(f.transactions, 1);
     close_store();
     open_ok();
@@ -245,7 +245,7 @@ TEST(F7_space_of_compacted_entries_is_returned_in_small_steps)
     static const uint8_t data[10000];
     struct raft_server servers[] = {{1, RAFT_VOTER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 1};
-    struct raft_store_figures figures;
+    struct raft_store_stats stats;
     size_t left = 1;
     bool more = true;
 
@@ -268,9 +268,9 @@ TEST(F7_space_of_compacted_entries_is_returned_in_small_steps)
     while (more) {
         ck_assert_int_eq(raft_store_shrink(store, &more), RAFT_STORE_OK);
     }
-    raft_store_get_figures(store, &figures);
-    ck_assert_uint_le(figures.database_bytes, 20 * sizeof(data));
-    ck_assert_uint_le(figures.wal_bytes, 40 * RAFT_STORE_PAGE_SIZE);
+    raft_store_get_stats(store, &stats);
+    ck_assert_uint_le(stats.database_bytes, 20 * sizeof(data));
+    ck_assert_uint_le(stats.wal_bytes, 40 * RAFT_STORE_PAGE_SIZE);
     close_store();
     open_ok();
     load_ok();
@@ -877,7 +877,7 @@ TEST(work_of_the_core_is_written_and_starts_it_again)
                             .n_entries = 2,
                             .hard_state_changed = true,
                             .hard_state = {.term = 2, .voted_for = 3}};
-    struct raft_store_figures before, after;
+    struct raft_store_stats before, after;
     struct raft_start start;
 
     ck_assert_int_eq(open_as(1, 1, true), RAFT_STORE_OK);
@@ -886,9 +886,9 @@ TEST(work_of_the_core_is_written_and_starts_it_again)
     ck_assert_int_eq(raft_store_write_ready(store, &rd), RAFT_STORE_OK);
 
     rd = (struct raft_ready){0};
-    raft_store_get_figures(store, &before);
+    raft_store_get_stats(store, &before);
     ck_assert_int_eq(raft_store_write_ready(store, &rd), RAFT_STORE_OK);
-    raft_store_get_figures(store, &after);
+    raft_store_get_stats(store, &after);
     ck_assert_uint_eq(after.transactions, before.transactions);
 
     ck_assert_int_eq(raft_store_load(store, &content), RAFT_STORE_OK);

@@ -599,7 +599,7 @@ TEST(RST2_slow_client_limits_what_is_queued)
     Etcdserverpb__RangeResponse *rs;
     char *value = mem_alloc(1, LARGE + 1), key[8];
     struct stream_call q;
-    struct rpc_figures figures;
+    struct rpc_stats stats;
     unsigned ticks = one_node.n_ticks;
 
     memset(value, 'v', LARGE);
@@ -615,9 +615,9 @@ TEST(RST2_slow_client_limits_what_is_queued)
     do {
         node_round(one_node.node);
         event_base_loop(one_node.base, EVLOOP_ONCE);
-        rpc_server_get_figures(one_node.server, &figures);
-        ck_assert_uint_lt(figures.queued_bytes, 20 * LARGE);
-        if (figures.queued_bytes < 10 * LARGE) {
+        rpc_server_get_stats(one_node.server, &stats);
+        ck_assert_uint_lt(stats.queued_bytes, 20 * LARGE);
+        if (stats.queued_bytes < 10 * LARGE) {
             ticks = one_node.n_ticks;
         }
     } while (one_node.n_ticks < ticks + 30);

@@ -487,7 +487,7 @@ TEST(I8_change_of_the_members_cannot_be_guarded)
 /* The request is empty, so some methods reject it before they read the fence.
  */
 static void call_guarded(void *context, const struct rpc_method *m,
-                         const struct rpc_method_figures *f)
+                         const struct rpc_method_stats *f)
 {
     ProtobufCMessage *rq = protobuf_c_message_unpack(m->request, NULL, 0, NULL);
     struct call r;

@@ -9,13 +9,13 @@
 
 static bool warns(void)
 {
-    const Pawl__V1__ClusterFiguresResponse *r;
+    const Pawl__V1__ClusterStatsResponse *r;
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     struct call c;
     bool is_found = false;
 
-    call_and_wait(&c, "/pawl.v1.Maintenance/ClusterFigures", &request.base);
-    r = (const Pawl__V1__ClusterFiguresResponse *)c.message;
+    call_and_wait(&c, "/pawl.v1.Maintenance/ClusterStats", &request.base);
+    r = (const Pawl__V1__ClusterStatsResponse *)c.message;
     for (size_t i = 0; i < r->n_problems; i++) {
         is_found |= strcmp(r->problems[i]->check, "scrub") == 0;
     }

@@ -830,7 +830,7 @@ TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
     struct stream s;
     uint8_t *value = mem_alloc(1, VALUE_BYTES);
     struct rpc_channel *channel;
-    struct rpc_figures f;
+    struct rpc_stats f;
 
     rpc_server_memory(one_node.server)->max = 32 << 20;
     slow_base = event_base_new();
@@ -843,7 +843,7 @@ TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
     wait_until(s.n_responses > 0, slow_round());
     for (int i = 0; i < N; i++) {
         put_bytes("a", (ProtobufCBinaryData){VALUE_BYTES, value});
-        rpc_server_get_figures(one_node.server, &f);
+        rpc_server_get_stats(one_node.server, &f);
         ck_assert_uint_le(f.queued_bytes, 1000000);
     }
     ck_assert_uint_gt(f.queued_bytes, 0); /* it really did not read */
@@ -889,7 +889,7 @@ TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
 {
     enum { N = 2000 };
     static struct stream streams[N];
-    struct rpc_figures f;
+    struct rpc_stats f;
 
     for (int i = 0; i < N; i++) {
         open_stream(&streams[i]);
@@ -902,7 +902,7 @@ TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
     one_node_put("a", "x", 0);
     one_node_round();
     one_node_until(
-        (rpc_server_get_figures(one_node.server, &f), f.calls_now == 0));
+        (rpc_server_get_stats(one_node.server, &f), f.calls_now == 0));
 }
 
 /* ---- without a leader ---------------------------------------------------- */

@@ -34,7 +34,7 @@ static void teardown(void)
 
 static void wait_for_lines(uint64_t n)
 {
-    one_node_until(audit_figures(audit).written >= n);
+    one_node_until(audit_stats(audit).written >= n);
 }
 
 /* The content of a file; the next call replaces it. */
@@ -247,12 +247,12 @@ TEST(flood_of_lines_does_not_push_out_those_of_another_client)
 {
     struct audit_entry e = {.client = "10.0.0.1:1", .method = "m", .text = ""};
 
-    while (audit_figures(audit).lost == 0) {
+    while (audit_stats(audit).lost == 0) {
         audit_record(audit, &e);
     }
     e.client = "10.0.0.2:1";
     audit_record(audit, &e);
-    ck_assert_uint_eq(audit_figures(audit).lost, 1);
+    ck_assert_uint_eq(audit_stats(audit).lost, 1);
 }
 
 TEST(many_urls_are_counted)
@@ -293,7 +293,7 @@ TEST(requests_are_served_and_counted_while_the_log_cannot_be_written)
     ck_assert_int_eq(unlink(path), 0);
     ck_assert_int_eq(symlink("/dev/full", path), 0);
     audit_reopen(audit);
-    wait_until(audit_figures(audit).lost >= 3, {
+    wait_until(audit_stats(audit).lost >= 3, {
         users_call(&x, "/etcdserverpb.KV/Range", "anna", "{\"key\":<a/1>}");
         ck_assert_int_eq(x.code, GRPC_OK);
         one_node_round();

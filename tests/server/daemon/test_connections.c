@@ -81,8 +81,8 @@ TEST(lack_of_memory_is_reported_with_the_memory_limit_flag)
     limits.memory = &memory;
     s = rpc_server_new(loop, &limits);
     ends[0] = come(base, s);
-    rpc_server_get_figures(s, &r.figures);
-    memory.max = r.figures.memory_bytes * 3 / 2;
+    rpc_server_get_stats(s, &r.stats);
+    memory.max = r.stats.memory_bytes * 3 / 2;
     ends[1] = come(base, s);
     ck_assert(connections_report(&r, s, 1000, text, sizeof(text)));
     ck_assert_ptr_nonnull(strstr(text, "--client-memory-bytes"));
@@ -98,7 +98,7 @@ TEST(lack_of_memory_is_reported_with_the_memory_limit_flag)
 TEST(limit_of_streams_is_reported_once_a_minute)
 {
     struct connections_report r = {0};
-    struct rpc_figures f = {.last_at_streams_max = "10.0.0.7:1"};
+    struct rpc_stats f = {.last_at_streams_max = "10.0.0.7:1"};
     char text[256];
 
 #define REPORT(ms) connections_report_streams(&r, &f, 8, ms, text, sizeof(text))

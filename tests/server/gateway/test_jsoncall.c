@@ -107,7 +107,7 @@ TEST(stream_for_nginx_begins_after_the_body_and_forbids_buffering)
     dprintf(c.fd,
             "POST /v3/watch HTTP/1.1\r\nContent-Length: %zu\r\n\r\n" WATCH,
             strlen(WATCH "\n"));
-    one_node_until(watch_streams_figures(one_node.api->watches).watches == 1);
+    one_node_until(watch_streams_stats(one_node.api->watches).watches == 1);
     one_node_settle();
     ck_assert(!has_received(&c, "HTTP"));
     dprintf(c.fd, "\n");
@@ -122,12 +122,12 @@ static const char *const methods_without_path[] = {
     /* Only pawlctl calls these two. Scripts have etcd's cluster/member/add. */
     "/pawl.v1.Cluster/Add",
     "/pawl.v1.Cluster/Replace",
-    /* The page for operators gets the figures from ClusterFigures. */
-    "/pawl.v1.Maintenance/Figures",
+    /* The page for operators gets the stats from ClusterStats. */
+    "/pawl.v1.Maintenance/Stats",
 };
 
 static void check_json_path(void *n_exempt, const struct rpc_method *m,
-                            const struct rpc_method_figures *f)
+                            const struct rpc_method_stats *f)
 {
     bool is_exempt = false;
 

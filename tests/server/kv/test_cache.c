@@ -30,7 +30,7 @@ static struct {
 
 static size_t cache_bytes(void)
 {
-    return kv_cache_figures(state_machine_kv(&m)).bytes;
+    return kv_cache_stats(state_machine_kv(&m)).bytes;
 }
 
 static bool fetch(void *context, int64_t mod_revision, int64_t sub,
@@ -304,7 +304,7 @@ TEST(random_writes_have_the_same_results_with_cold_values, .runs = 2)
             save_and_evict();
         }
     }
-    ck_assert_uint_gt(kv_cache_figures(state_machine_kv(&m)).misses, 500);
+    ck_assert_uint_gt(kv_cache_stats(state_machine_kv(&m)).misses, 500);
 }
 
 TEST(start_reads_only_the_long_values_of_lock_entries)
@@ -346,7 +346,7 @@ TEST(value_that_was_read_last_is_evicted_last)
     evict();
     ck_assert(!kv_is_cold(kv, slice_of_text("a")));
     ck_assert(kv_is_cold(kv, slice_of_text("b")));
-    ck_assert_uint_eq(kv_cache_figures(kv).hits, 1);
+    ck_assert_uint_eq(kv_cache_stats(kv).hits, 1);
 }
 
 static const struct {

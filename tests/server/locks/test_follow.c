@@ -275,7 +275,7 @@ TEST(work_of_a_round_does_not_grow_with_the_queue)
 /* Nothing is written to the connection during the turns of this test. */
 TEST(slow_reader_gets_a_window_of_reports_and_later_the_rest)
 {
-    struct rpc_figures figures;
+    struct rpc_stats stats;
     struct fake_write x;
 
     follow_as(NULL);
@@ -286,8 +286,8 @@ TEST(slow_reader_gets_a_window_of_reports_and_later_the_rest)
         node_round(one_node.node);
         fake_node_sync(&one_node);
     });
-    rpc_server_get_figures(one_node.server, &figures);
-    ck_assert_uint_lt(figures.queued_bytes, 35000);
+    rpc_server_get_stats(one_node.server, &stats);
+    ck_assert_uint_lt(stats.queued_bytes, 35000);
     wait_until(seen.states[KEYS - 1] == ENDED, one_node_pass_ms(50));
 }
 

@@ -10,9 +10,9 @@
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
-static struct node_figures figures_of(const struct three_nodes *w, raft_id id)
+static struct node_stats stats_of(const struct three_nodes *w, raft_id id)
 {
-    return node_figures(w->members[id - 1].node);
+    return node_stats(w->members[id - 1].node);
 }
 
 TEST(healthy_cluster_counts_nothing_as_slow_or_failed)
@@ -32,7 +32,7 @@ TEST(healthy_cluster_counts_nothing_as_slow_or_failed)
         three_nodes_pass_ms(w, 1000);
     }
     for (raft_id id = 1; id <= THREE_NODES; id++) {
-        struct node_figures f = figures_of(w, id);
+        struct node_stats f = stats_of(w, id);
 
         ck_assert_uint_eq(f.slow_applies, 0);
         ck_assert_uint_eq(f.late_heartbeats, 0);
@@ -54,7 +54,7 @@ TEST(paused_leader_counts_a_late_heartbeat_for_each_follower)
     three_nodes_pass_ms(w, 300);
     w->members[leader - 1].stopped = false;
     three_nodes_pass_ms(w, 1000);
-    ck_assert_uint_eq(figures_of(w, leader).late_heartbeats, 2);
+    ck_assert_uint_eq(stats_of(w, leader).late_heartbeats, 2);
     three_nodes_free(w);
 }
 
@@ -68,13 +68,13 @@ TEST(read_index_without_a_response_is_slow_and_fails_with_its_leader)
     w->disconnected[follower][leader] = true; /* heartbeats still arrive */
     three_nodes_start_read(w, follower, &read);
     three_nodes_pass_ms(w, 400);
-    ck_assert_uint_eq(figures_of(w, follower).slow_read_indexes, 0);
+    ck_assert_uint_eq(stats_of(w, follower).slow_read_indexes, 0);
     three_nodes_pass_ms(w, 300);
-    ck_assert_uint_eq(figures_of(w, follower).slow_read_indexes, 1);
-    ck_assert_uint_eq(figures_of(w, follower).failed_read_indexes, 0);
+    ck_assert_uint_eq(stats_of(w, follower).slow_read_indexes, 1);
+    ck_assert_uint_eq(stats_of(w, follower).failed_read_indexes, 0);
     three_nodes_isolate(w, follower, true);
     three_nodes_pass_ms(w, 3000);
-    ck_assert_uint_eq(figures_of(w, follower).failed_read_indexes, 1);
+    ck_assert_uint_eq(stats_of(w, follower).failed_read_indexes, 1);
     three_nodes_free(w);
 }
 
@@ -102,7 +102,7 @@ TEST(entry_that_takes_long_to_apply_is_counted_once)
     w->now_ms += 101;
     three_nodes_settle(w);
     ck_assert_int_eq(write.done, 1);
-    ck_assert_uint_eq(figures_of(w, leader).slow_applies, 1);
+    ck_assert_uint_eq(stats_of(w, leader).slow_applies, 1);
     three_nodes_free(w);
 }
 
@@ -119,11 +119,11 @@ TEST(write_refused_for_space_is_not_a_failed_proposal)
     }
     three_nodes_pass_ms(w, 50); /* the leader gets the reports */
     ck_assert_int_eq(three_nodes_put_at(w, follower), ST_NO_SPACE);
-    ck_assert_uint_eq(figures_of(w, follower).failed_proposals, 0);
+    ck_assert_uint_eq(stats_of(w, follower).failed_proposals, 0);
     three_nodes_isolate(w, follower, true);
     three_nodes_start_put(w, follower, &write, "k", "v");
     three_nodes_pass_ms(w, 8000);
-    ck_assert_uint_eq(figures_of(w, follower).failed_proposals, 1);
+    ck_assert_uint_eq(stats_of(w, follower).failed_proposals, 1);
     three_nodes_free(w);
 }
 

@@ -476,11 +476,11 @@ TEST(F6_rejected_member_uses_a_new_connection)
 {
     const struct raft_message m = {
         .type = RAFT_HEARTBEAT_RESPONSE, .from = 1, .to = LEADER, .term = TERM};
-    struct rpc_figures figures = {0};
+    struct rpc_stats stats = {0};
 
-    wait_until(figures.connections >= 3,
+    wait_until(stats.connections >= 3,
                (peers_send(me.peers, &m, 1), round_without_time(),
-                rpc_server_get_figures(leader, &figures)));
+                rpc_server_get_stats(leader, &stats)));
 }
 
 /* ---- two processes of one member ----------------------------------------- */

@@ -100,19 +100,19 @@ TEST(F2_pass_ends_although_the_member_restarts_after_each_step, .runs = 2)
 TEST(F7_log_thread_gets_its_step_while_the_state_thread_waits)
 {
     struct space *space = space_new(suite_directory(), 1 << 20);
-    struct raft_store_figures before, after;
+    struct raft_store_stats before, after;
 
     ck_assert(space_release_reserve(space, "writing state.db"));
     logthread_set_space(log_thread, space);
     ck_assert_int_eq(raft_store_write_marker(dir.store), RAFT_STORE_OK);
-    raft_store_get_figures(dir.store, &before);
+    raft_store_get_stats(dir.store, &before);
 
     scrub.is_running = true;
     scrub_step(&scrub, log_thread, state_thread, false);
     logthread_free(log_thread); /* it finishes its jobs first */
     log_thread = NULL;
 
-    raft_store_get_figures(dir.store, &after);
+    raft_store_get_stats(dir.store, &after);
     ck_assert_uint_gt(after.checkpoints, before.checkpoints);
     space_free(space);
 }

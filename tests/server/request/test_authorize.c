@@ -217,9 +217,9 @@ static const struct row {
 
     {MAINTENANCE "Status", "nina", "{}", NULL},
     {MAINTENANCE "Status", NULL, "{}", NOBODY},
-    {"/pawl.v1.Maintenance/Figures", "nina", "{}", NULL},
-    {"/pawl.v1.Maintenance/Figures", NULL, "{}", NOBODY},
-    {"/pawl.v1.Maintenance/ClusterFigures", NULL, "{}", NOBODY},
+    {"/pawl.v1.Maintenance/Stats", "nina", "{}", NULL},
+    {"/pawl.v1.Maintenance/Stats", NULL, "{}", NOBODY},
+    {"/pawl.v1.Maintenance/ClusterStats", NULL, "{}", NOBODY},
     {MAINTENANCE "Alarm", "nina", "{}", NULL},
     {MAINTENANCE "Alarm", NULL, "{}", NOBODY},
     {MAINTENANCE "Alarm", "anna", "{\"action\":\"DEACTIVATE\"}", DENIED},
@@ -378,7 +378,7 @@ TEST(J4_write_is_authorized_when_it_is_applied, .runs = ARRAY_LENGTH(rows),
 }
 
 static void check_has_row(void *context, const struct rpc_method *m,
-                          const struct rpc_method_figures *f)
+                          const struct rpc_method_stats *f)
 {
     bool has_row = access_rule(m->request) == ACCESS_ANYBODY;
 

@@ -12,11 +12,11 @@
 #define PUT "/etcdserverpb.KV/Put"
 #define GRANT "/etcdserverpb.Lease/LeaseGrant"
 
-static struct rpc_figures figures(void)
+static struct rpc_stats stats(void)
 {
-    struct rpc_figures f;
+    struct rpc_stats f;
 
-    rpc_server_get_figures(one_node.server, &f);
+    rpc_server_get_stats(one_node.server, &f);
     return f;
 }
 
@@ -31,7 +31,7 @@ static void send_and_cancel(const char *method, const char *user,
     one_node_until(raft_uncommitted_bytes(node_raft(one_node.node)) > 0 ||
                    one_node.forwarded != 0);
     rpc_call_cancel(x.call);
-    one_node_until(figures().calls_now == 0);
+    one_node_until(stats().calls_now == 0);
     one_node.disk_hangs = false;
 }
 
@@ -46,7 +46,7 @@ TEST(canceled_write_counts_until_it_is_applied)
     one_node.disk_hangs = true;
     rpc_channel_free(one_node.channel);
     one_node.channel = NULL;
-    one_node_until(figures().connections_now == 0);
+    one_node_until(stats().connections_now == 0);
     ck_assert_uint_gt(memory->used, 0);
     ck_assert_uint_gt(node_bulk_bytes(one_node.node), 0);
     one_node.disk_hangs = false;
@@ -88,7 +88,7 @@ TEST(audit_log_has_the_outcome_of_a_canceled_write)
     snprintf(path, sizeof(path), "%s/audit", suite_directory());
     one_node.service->config.audit = audit = audit_new(one_node.base, path);
     send_and_cancel(PUT, "anna", "{\"key\":<a/1>}");
-    one_node_until(audit_figures(audit).written > 0);
+    one_node_until(audit_stats(audit).written > 0);
     one_node.service->config.audit = NULL;
     audit_free(audit);
     f = fopen(path, "r");

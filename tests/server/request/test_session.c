@@ -189,7 +189,7 @@ TEST(J1_every_method_with_a_sequence_is_replayed,
 }
 
 static void check_listed(void *context, const struct rpc_method *m,
-                         const struct rpc_method_figures *figures)
+                         const struct rpc_method_stats *stats)
 {
     enum method_kind kind = ((const struct method *)m)->kind;
     bool is_write = kind == METHOD_WRITE || kind == METHOD_GUARDED;
@@ -197,7 +197,7 @@ static void check_listed(void *context, const struct rpc_method *m,
     bool is_listed = false;
 
     (void)context;
-    (void)figures;
+    (void)stats;
     for (size_t i = 0; i < ARRAY_LENGTH(every_write); i++) {
         is_listed |= strcmp(every_write[i][0], m->path) == 0;
     }

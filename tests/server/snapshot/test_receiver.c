@@ -717,7 +717,7 @@ TEST(F1_copy_whose_sync_has_failed_does_not_count_as_damage)
 TEST(F2_copy_of_a_damaged_file_is_reported_and_not_sent)
 {
     char *path = mem_printf("%s/state.db", member_dir);
-    struct snapshots_figures f = {0};
+    struct snapshots_stats f = {0};
     sqlite3 *db;
 
     send_header();
@@ -732,7 +732,7 @@ TEST(F2_copy_of_a_damaged_file_is_reported_and_not_sent)
     while (n_unsound == 0 && f.copies == 0) {
         snapshots_send_requested(snapshots, SENDER, 1);
         turn();
-        snapshots_get_figures(snapshots, &f);
+        snapshots_get_stats(snapshots, &f);
     }
     ck_assert_uint_eq(f.copies, 0);
     free(path);
@@ -816,7 +816,7 @@ TEST(F7_member_without_space_for_a_copy_refuses_a_snapshot_request)
 
 TEST(F7_copy_for_other_members_leaves_free_space)
 {
-    struct snapshots_figures f;
+    struct snapshots_stats f;
     char outgoing[340];
     bool begun = false;
 
@@ -827,7 +827,7 @@ TEST(F7_copy_for_other_members_leaves_free_space)
         begun = begun || access(outgoing, F_OK) == 0;
         turn();
     }
-    snapshots_get_figures(snapshots, &f);
+    snapshots_get_stats(snapshots, &f);
     ck_assert_uint_eq(f.copies, 0);
 }
 

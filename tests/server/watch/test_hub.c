@@ -544,7 +544,7 @@ static size_t put_cold_keys(struct kvhistory *history)
         one_node_until(
             (kvhistory_supply_entry(history, kv), !kv_is_waiting(kv)));
     }
-    one_node_until(kv_cache_figures(kv).bytes == 0);
+    one_node_until(kv_cache_stats(kv).bytes == 0);
     return n_fetches;
 }
 

@@ -320,8 +320,8 @@ static void read_txn(struct process *p, uint64_t attempt, const struct op *op,
         mismatch(p, op, "result", revision);
     }
     txn_note_parts(c, attempt, rq, rs);
-    c->figures.txns++;
-    c->figures.txns_else += !rs->succeeded;
+    c->stats.txns++;
+    c->stats.txns_else += !rs->succeeded;
 }
 
 static void read_grant(struct process *p, const struct op *op,
@@ -414,7 +414,7 @@ static void read_renewal(struct process *p, const struct op *op,
     }
     a->ttl_s = rs->ttls[1];
     a->unknown = a->ttl_s < 0;
-    p->cluster->figures.renewals++;
+    p->cluster->stats.renewals++;
     if (a->ttl_s > 0) {
         currency_check_sign(p, currency_behind_us(p), "a renewal");
     }

@@ -90,7 +90,7 @@ struct op_answer counter_check_response(struct process *p, uint64_t attempt,
                     " otherwise than entry %" PRIu64 ", which executed it",
                     p->id, at->op, executed);
     }
-    c->figures.replays += at->committed != executed;
+    c->stats.replays += at->committed != executed;
     return (struct op_answer){.revision = rs->header->revision,
                               .changed = rs->succeeded};
 }
@@ -126,7 +126,7 @@ struct op_answer counter_check_read(struct process *p, const struct op *op,
                     " to a read that needs %" PRId64 ", or with another pair",
                     p->id, revision, op->floor);
     }
-    c->figures.monotonic_reads++;
+    c->stats.monotonic_reads++;
     return (struct op_answer){.revision = revision};
 }
 

@@ -32,7 +32,7 @@ static void end_tenures(struct cluster *c, bool is_attack)
             t->last = c->model.index;
             t->end_us = cluster_now(c);
             t->broken = is_attack;
-            c->figures.locks_broken += is_attack;
+            c->stats.locks_broken += is_attack;
         }
         e->first_open += i == e->first_open && t->last != 0;
     }
@@ -56,18 +56,18 @@ static void begin_tenure(struct cluster *c, size_t lock, int64_t token)
                                          .token = token,
                                          .first = c->model.index,
                                          .begin_us = cluster_now(c)};
-    c->figures.joint_grants += c->model.locks[lock].n_holders > 1;
+    c->stats.joint_grants += c->model.locks[lock].n_holders > 1;
 }
 
 void elections_note(struct cluster *c, const struct model_outcome *m,
                     bool is_attack)
 {
-    c->figures.attacks += is_attack;
-    c->figures.attacks_refused +=
+    c->stats.attacks += is_attack;
+    c->stats.attacks_refused +=
         m->status == ST_LOCK_KEY_LEASE || m->status == ST_LOCK_KEY_TWICE;
-    c->figures.modes_refused +=
+    c->stats.modes_refused +=
         m->status == ST_LOCK_MODE || m->status == ST_SHARED_TOKEN;
-    c->figures.guarded += m->status == ST_GUARDED;
+    c->stats.guarded += m->status == ST_GUARDED;
     end_tenures(c, is_attack);
     for (size_t i = 0; i < c->model.n_locks; i++) {
         const struct model_lock *l = &c->model.locks[i];
@@ -211,8 +211,8 @@ void elections_check_proclaim(struct cluster *c, const struct op *op,
                     op->key, op->token, succeeded ? "succeeds" : "fails",
                     revision);
     }
-    c->figures.proclaims += succeeded;
-    c->figures.late_proclaims += !succeeded;
+    c->stats.proclaims += succeeded;
+    c->stats.late_proclaims += !succeeded;
 }
 
 void elections_check_leader(struct cluster *c, const char *name,
@@ -276,5 +276,5 @@ void elections_check_observed(struct cluster *c, struct observed *o,
     memcpy(o->key, key, sizeof key);
     o->create_revision = created;
     o->mod_revision = changed;
-    c->figures.observed++;
+    c->stats.observed++;
 }

@@ -224,7 +224,7 @@ void engine_wake(struct cluster *c, const struct event *e)
     } else if (e->value == CHECK_SILENCE && cluster_now(c) < silent_at_us(s)) {
         check_silence_later(s);
     } else if (e->value == CHECK_SILENCE) {
-        c->figures.silent_follows++;
+        c->stats.silent_follows++;
         move_to_next_member(s);
     }
 }

@@ -39,8 +39,8 @@ void outcomes_note(struct cluster *c, uint64_t attempt,
                     "entry %" PRIu64 " applies it",
                     op_name(op->kind), a->op, c->model.index);
     }
-    c->figures.lock_replays += result->is_replay && op->kind != OP_INCREMENT;
-    c->figures.intrusions += op->intrudes;
+    c->stats.lock_replays += result->is_replay && op->kind != OP_INCREMENT;
+    c->stats.intrusions += op->intrudes;
     if (!result->is_recorded || result->is_replay) {
         return;
     }
@@ -50,7 +50,7 @@ void outcomes_note(struct cluster *c, uint64_t attempt,
                     c->model.index);
     }
     op->executed = c->model.index;
-    c->figures.increments += op->kind == OP_INCREMENT;
+    c->stats.increments += op->kind == OP_INCREMENT;
 }
 
 /* Has op's entry at this index made a lasting change? */
@@ -114,8 +114,8 @@ void outcomes_check(struct process *p, uint64_t attempt,
     }
     observe_response(p);
     a->is_reported_not_applied = outcome == RPC_OUTCOME_NOT_APPLIED;
-    c->figures.outcomes++;
-    c->figures.lost_comparisons += outcome == RPC_OUTCOME_COMPARISON_FAILED;
+    c->stats.outcomes++;
+    c->stats.lost_comparisons += outcome == RPC_OUTCOME_COMPARISON_FAILED;
     if (!is_true(c, a, outcome)) {
         oracle_fail(&c->oracle,
                     "J1: n%" PRIu64 " reports %s #%" PRIu64

@@ -149,8 +149,8 @@ static void check_report(struct cluster *c, struct reports *r,
         return;
     }
     k->report = report_of(x);
-    c->figures.reports++;
-    c->figures.reported_breaks += x->reason.len > 0;
+    c->stats.reports++;
+    c->stats.reported_breaks += x->reason.len > 0;
 }
 
 static void check_list(struct cluster *c, struct reports *r, int64_t listed,
@@ -174,7 +174,7 @@ static void check_list(struct cluster *c, struct reports *r, int64_t listed,
                         " lacks %s",
                         listed, k->key);
         }
-        c->figures.listed_keys += exists;
+        c->stats.listed_keys += exists;
     }
 }
 

@@ -724,7 +724,7 @@ void session_expired(struct cluster *c, int64_t lease)
 {
     struct lease_record *r = record_of(c, lease);
 
-    c->figures.expiries++;
+    c->stats.expiries++;
     r->ended_us = cluster_now(c);
     check_expiry(c, r);
 }
@@ -810,7 +810,7 @@ static void hold(struct cluster *c, unsigned client, enum lock_service service,
     (void)snprintf(name, sizeof name, "l/%u", s->lock);
     (void)snprintf(s->lock_key, sizeof s->lock_key, "%s/%" PRIx64, name,
                    s->lease);
-    c->figures.grants_of_locks++;
+    c->stats.grants_of_locks++;
     follow_locks_granted(c->follow_locks, name, token);
     s->holds = true;
     s->service = service;
@@ -842,11 +842,11 @@ void session_take_reports(struct cluster *c, unsigned client)
     }
     state = engine_key_state(&s->engine, s->wait.token);
     if (state == KEY_HAS_ENDED) {
-        c->figures.reported_losses += s->holds;
+        c->stats.reported_losses += s->holds;
         s->wait.state = WAIT_OVER;
         s->holds = false;
     } else if (state == KEY_IS_GRANTED && s->wait.state == WAIT_QUEUED) {
-        c->figures.reported_grants++;
+        c->stats.reported_grants++;
         s->wait.state = WAIT_GRANTED;
     }
     trust_grant(c, client);
@@ -960,7 +960,7 @@ static void conclude(struct cluster *c, struct op *op)
     case OP_PROCLAIM:
         if (a->status == ST_FENCED || a->status == ST_ELECTION_NOT_LEADER) {
             take_refusal(s, op);
-            c->figures.fenced += a->status == ST_FENCED;
+            c->stats.fenced += a->status == ST_FENCED;
         } else if (a->status == ST_LEASE_NOT_FOUND && !op->attacks_queue) {
             forget_lease(s);
         }
@@ -1035,13 +1035,13 @@ static void count(struct cluster *c, const struct op *op)
     case OP_PUT:
     case OP_DELETE:
     case OP_INCREMENT:
-        c->figures.writes++;
+        c->stats.writes++;
         break;
     case OP_ACQUIRE:
     case OP_RELEASE:
     case OP_PROCLAIM:
     case OP_LEADER:
-        c->figures.lock_ops++;
+        c->stats.lock_ops++;
         break;
     case OP_GET:
     case OP_RANGE:
@@ -1049,10 +1049,10 @@ static void count(struct cluster *c, const struct op *op)
     case OP_OLD_RANGE:
     case OP_MONOTONIC:
     case OP_HEALTH:
-        c->figures.reads++;
+        c->stats.reads++;
         break;
     default:
-        c->figures.lease_ops++;
+        c->stats.lease_ops++;
     }
 }
 
@@ -1080,8 +1080,8 @@ static void try_again(struct cluster *c, struct op *op, bool refused)
         start_attempt(c, (uint64_t)(op - c->ops));
         return;
     }
-    c->figures.refused += refused;
-    c->figures.unknown += !refused;
+    c->stats.refused += refused;
+    c->stats.unknown += !refused;
     /* An earlier attempt may still be in the network. */
     end(c, op, refused && !may_repeat ? OP_REFUSED : OP_UNKNOWN);
 }

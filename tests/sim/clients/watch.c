@@ -141,8 +141,8 @@ void watch_check_events(struct cluster *c, struct watch *w,
         check_event(c, w, rs->events[i]);
     }
     check_size(c, w, rs);
-    c->figures.events += rs->n_events;
-    c->figures.fragments += w->is_joining || rs->fragment;
+    c->stats.events += rs->n_events;
+    c->stats.fragments += w->is_joining || rs->fragment;
     w->is_joining = rs->fragment;
     if (rs->fragment || c->oracle.failed) {
         return;
@@ -186,7 +186,7 @@ void watch_check_compacted(struct cluster *c, struct watch *w,
                     ", the newest one was at %" PRId64,
                     w->next, compacted, c->model.compacted);
     }
-    c->figures.watches_compacted++;
+    c->stats.watches_compacted++;
     w->next = compacted; /* what is lost has to be read */
 }
 

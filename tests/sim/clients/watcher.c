@@ -132,7 +132,7 @@ static void on_progress(struct watcher *w,
                         const Etcdserverpb__WatchResponse *rs,
                         uint64_t behind_us)
 {
-    w->cluster->figures.progress++;
+    w->cluster->stats.progress++;
     if (w->ask.requires_leader) {
         currency_check_sign(&w->cluster->processes[w->place], behind_us,
                             "the progress of a watch");
@@ -375,7 +375,7 @@ static void open_stream(struct watcher *w, struct process *p)
         observe(w, p);
         return;
     }
-    w->cluster->figures.watch_streams++;
+    w->cluster->stats.watch_streams++;
     calls_open_stream(p, "/etcdserverpb.Watch/Watch", &w->ask);
 }
 

@@ -127,7 +127,7 @@ void core_respond(struct core_cluster *cl, uint64_t operation,
 
     if (answer == ANSWER_NOT_APPLIED) {
         oracle_refuse(&cl->oracle, operation);
-        cl->figures.refused++;
+        cl->stats.refused++;
     }
     if (c == NULL) {
         return;
@@ -138,8 +138,8 @@ void core_respond(struct core_cluster *cl, uint64_t operation,
         TRACE(cl, "%s %" PRIu64 " answers revision %" PRIu64,
               is_write ? "write" : "read", operation, revision);
         oracle_answer(&cl->oracle, operation, revision);
-        cl->figures.writes += is_write;
-        cl->figures.reads += !is_write;
+        cl->stats.writes += is_write;
+        cl->stats.reads += !is_write;
     }
     if (leader != 0) {
         c->hint = (unsigned)leader - 1;
@@ -156,7 +156,7 @@ static void give_up(struct core_cluster *cl, unsigned k, uint64_t operation)
     if (c->operation != operation) {
         return;
     }
-    cl->figures.given_up++;
+    cl->stats.given_up++;
     c->hint = draw_place(cl);
     end_operation(cl, c);
 }
@@ -330,7 +330,7 @@ void core_run_until(struct core_cluster *cl, uint64_t end_us,
            (done == NULL || !done(cl)) && events_take(&cl->events, &e)) {
         handle(cl, &e);
         work(cl);
-        cl->figures.events++;
+        cl->stats.events++;
     }
 }
 
@@ -357,11 +357,11 @@ bool core_run(struct core_cluster *cl)
     if (!cl->oracle.failed) {
         core_check_liveness(cl);
     }
-    cl->figures.messages = cl->net.n_sent;
-    cl->figures.election_timeouts =
+    cl->stats.messages = cl->net.n_sent;
+    cl->stats.election_timeouts =
         core_now(cl) / (cl->options.raft.election_ticks * cl->options.tick_us);
     for (unsigned i = 0; i < cl->options.n_places; i++) {
-        cl->figures.disk_errors += disk_errors(cl->nodes[i].disk);
+        cl->stats.disk_errors += disk_errors(cl->nodes[i].disk);
     }
     if (cl->oracle.failed) {
         TRACE(cl, "%s", cl->oracle.failure);

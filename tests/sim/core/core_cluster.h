@@ -19,7 +19,7 @@ struct client {
     unsigned hint;      /* place of the last known leader */
 };
 
-struct core_figures {
+struct core_stats {
     uint64_t kills, power_failures, pauses, pauses_between, partitions, clogs;
     uint64_t bad_disks, stalls, transfers, isolating_transfers,
         connection_losses, clocks;
@@ -62,7 +62,7 @@ struct core_cluster {
     bool requests_over;    /* clients begin nothing new */
     uint64_t
         first_write; /* its commit proves that the cluster makes progress */
-    struct core_figures figures;
+    struct core_stats stats;
 };
 
 struct core_cluster *core_new(const struct run_options *o);

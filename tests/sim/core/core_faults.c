@@ -59,8 +59,8 @@ static void crash(struct core_cluster *cl, struct replica *n,
     }
     TRACE(cl, "n%" PRIu64 " %s, %zu jobs with its disk", n->id,
           power_failure ? "loses power" : "is killed", n->n_running);
-    cl->figures.kills += !power_failure;
-    cl->figures.power_failures += power_failure;
+    cl->stats.kills += !power_failure;
+    cl->stats.power_failures += power_failure;
     if (cl->options.connection_losses > 0 && !power_failure) {
         break_connections(cl, n);
     }
@@ -81,7 +81,7 @@ static void cut_power(struct core_cluster *cl, struct replica *n)
 static void pause_node(struct core_cluster *cl, struct replica *n)
 {
     n->paused_until_us = core_now(cl) + core_draw_time(cl, 10000, 3000000);
-    cl->figures.pauses++;
+    cl->stats.pauses++;
     TRACE(cl, "n%" PRIu64 " pauses", n->id);
     if (core_between(cl, 0, 1)) {
         replica_hold_clock(cl, n, n->paused_until_us);
@@ -92,7 +92,7 @@ static void change_clock(struct core_cluster *cl, struct replica *n)
 {
     bool jumps = core_between(cl, 0, 1);
 
-    cl->figures.clocks++;
+    cl->stats.clocks++;
     TRACE(cl, "n%" PRIu64 " has another clock", n->id);
     replica_set_clock(cl, n, jumps ? core_draw_time(cl, 0, 2000000) : 0,
                       core_draw_clock_rate(cl));
@@ -101,7 +101,7 @@ static void change_clock(struct core_cluster *cl, struct replica *n)
 /* A connection that breaks without a reason. */
 static void break_connection(struct core_cluster *cl, struct replica *n)
 {
-    cl->figures.connection_losses++;
+    cl->stats.connection_losses++;
     core_schedule(cl, EVENT_CONNECTION_LOST, (unsigned)n->id - 1, 0,
                   core_between(cl, 1, cl->options.n_places));
 }
@@ -118,7 +118,7 @@ static void partition(struct core_cluster *cl, bool one_way)
         return;
     }
     net_break(&cl->net, one_way, text, sizeof text);
-    cl->figures.partitions++;
+    cl->stats.partitions++;
     TRACE(cl, "%s", text);
 }
 
@@ -136,7 +136,7 @@ static void partition_one_way(struct core_cluster *cl, struct replica *n)
 
 static void delay_links(struct core_cluster *cl, struct replica *n)
 {
-    cl->figures.clogs++;
+    cl->stats.clogs++;
     TRACE(cl, "links of n%" PRIu64 " are clogged", n->id);
     net_clog(&cl->net, (unsigned)n->id - 1,
              core_now(cl) + core_draw_time(cl, 10000, 1000000));
@@ -156,7 +156,7 @@ static void fail_disk(struct core_cluster *cl, struct replica *n)
 {
     n->bad_disk_until_us = core_now(cl) + core_draw_time(cl, 100000, 3000000);
     disk_set_faults(n->disk, &cl->options.disk);
-    cl->figures.bad_disks++;
+    cl->stats.bad_disks++;
     TRACE(cl, "n%" PRIu64 " has a bad disk", n->id);
 }
 
@@ -178,7 +178,7 @@ static void transfer(struct core_cluster *cl, struct replica *n)
     raft_id to = core_between(cl, 1, cl->options.n_places);
 
     if (is_running(cl, n) && to != n->id) {
-        cl->figures.transfers++;
+        cl->stats.transfers++;
         replica_transfer(cl, n, to);
         cl->busy = n;
     }
@@ -208,7 +208,7 @@ static void transfer_and_isolate(struct core_cluster *cl, struct replica *n)
     }
     replica_transfer(cl, n, to);
     cl->busy = n;
-    cl->figures.isolating_transfers++;
+    cl->stats.isolating_transfers++;
     e.at_us = core_now(cl) + core_between(cl, cl->options.net.delay_min_us,
                                           2 * cl->options.net.delay_max_us);
     events_put(&cl->events, e);
@@ -223,7 +223,7 @@ void core_inject_targeted_fault(struct core_cluster *cl, struct replica *n,
     if (cl->faults_over || n->life != e->life || !replica_is_up(n)) {
         return;
     }
-    cl->figures.targeted_faults++;
+    cl->stats.targeted_faults++;
     if (e->value == TARGET_DEPOSED) {
         isolate(cl, n);
         return;
@@ -255,7 +255,7 @@ void core_on_elected(struct core_cluster *cl, const struct replica *n)
                       .target = (unsigned)n->id - 1,
                       .life = n->life};
 
-    cl->figures.elections++;
+    cl->stats.elections++;
     if (core_between(cl, 0, 99) < o->leader_fault_percent) {
         e.at_us = core_now(cl) +
                   core_between(cl, 0, 2 * o->net.delay_max_us + o->disk_max_us);

@@ -206,7 +206,7 @@ static void restore_a_quorum(struct core_cluster *cl)
             }
         }
     }
-    cl->figures.quorum_only++;
+    cl->stats.quorum_only++;
 }
 
 /* ---- a graph of links ---------------------------------------------------- */
@@ -280,7 +280,7 @@ static bool restore_some_links(struct core_cluster *cl)
               list, n);
     net_show(&cl->net, text, sizeof text);
     TRACE(cl, "n%u can win; %s", list[0] + 1, text);
-    cl->figures.some_links++;
+    cl->stats.some_links++;
     return true;
 }
 
@@ -325,10 +325,10 @@ static void expect(struct core_cluster *cl, uint64_t bound_us,
                    const char *claim)
 {
     for (int i = 0; !cl->oracle.failed && !done(cl); i++) {
-        uint64_t applied = cl->figures.applied;
+        uint64_t applied = cl->stats.applied;
 
         core_run_until(cl, core_now(cl) + bound_us, done);
-        if (!done(cl) && (cl->figures.applied == applied || i >= 100)) {
+        if (!done(cl) && (cl->stats.applied == applied || i >= 100)) {
             oracle_fail(&cl->oracle, "O12: faults are over, but not: %s",
                         claim);
         }

@@ -134,8 +134,8 @@ void core_change_members(struct core_cluster *cl)
     TRACE(cl, "n%" PRIu64 " is asked for %zu members, entry %" PRIu64 ": %s",
           leader->id, target.n_servers, index, raft_status_text(st));
     if (st == RAFT_OK) {
-        cl->figures.changes++;
-        cl->figures.joint_changes +=
+        cl->stats.changes++;
+        cl->stats.joint_changes +=
             raft_configuration_is_joint(raft_configuration_now(leader->raft));
         start_new(cl, &target);
         cl->busy = leader;

@@ -201,7 +201,7 @@ void replica_retire(struct core_cluster *cl, struct replica *n)
 {
     TRACE(cl, "n%" PRIu64 " was removed and ends", n->id);
     oracle_removed(&cl->oracle, n->id);
-    cl->figures.retired++;
+    cl->stats.retired++;
     n->is_retired = true;
     end_process(cl, n, false);
 }
@@ -215,7 +215,7 @@ static void die_of_disk(struct core_cluster *cl, struct replica *n,
         oracle_fail(&cl->oracle, "the disk is fine, and %s",
                     raft_store_error(n->store));
     }
-    cl->figures.disk_deaths++;
+    cl->stats.disk_deaths++;
     forget_process(cl, n);
     disk_restart(n->disk, false);
     start_later(cl, n);
@@ -313,7 +313,7 @@ void replica_start(struct core_cluster *cl, struct replica *n)
         if (disk_errors(n->disk) == n_errors) {
             oracle_fail(&cl->oracle, "the disk is fine, and %s", error);
         }
-        cl->figures.failed_starts++;
+        cl->stats.failed_starts++;
         forget_process(cl, n);
         disk_restart(n->disk, false);
         start_later(cl, n);
@@ -395,7 +395,7 @@ static void apply(struct core_cluster *cl, struct replica *n,
             XXH3_64bits_withSeed(e->data, e->size, n->state.digest);
     }
     oracle_applies(&cl->oracle, n->id, &n->state, operation);
-    cl->figures.applied++;
+    cl->stats.applied++;
     settle_proposals(cl, n, e);
 }
 
@@ -536,7 +536,7 @@ void replica_work(struct core_cluster *cl, struct replica *n)
         replica_resume(cl, n);
         return;
     }
-    cl->figures.pauses_between++;
+    cl->stats.pauses_between++;
     e.at_us = core_now(cl) + core_draw_time(cl, 10000, 3000000);
     n->paused_until_us = e.at_us + 1;
     events_put(&cl->events, e);

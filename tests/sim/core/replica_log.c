@@ -93,7 +93,7 @@ void replica_compact_log(struct core_cluster *cl, struct replica *n,
     member_bytes_encode(&job->members, raft_configuration_at(n->raft, to));
     n->compacted = to;
     raft_compact(n->raft, to);
-    cl->figures.compactions++;
+    cl->stats.compactions++;
     TRACE(cl, "n%" PRIu64 " compacts to %" PRIu64, n->id, to);
 }
 
@@ -104,7 +104,7 @@ uint64_t replica_draw_disk_time(struct core_cluster *cl)
     const struct run_options *o = &cl->options;
 
     if (!cl->faults_over && core_chance(cl, o->disk_stall)) {
-        cl->figures.stalls++;
+        cl->stats.stalls++;
         return core_between(cl, o->disk_max_us, o->disk_stall_max_us);
     }
     return core_between(cl, o->disk_min_us, o->disk_max_us);

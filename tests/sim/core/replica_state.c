@@ -129,7 +129,7 @@ void replica_send_snapshot(struct core_cluster *cl, struct replica *n,
     t.image.is_copy = true;
     TRACE(cl, "n%" PRIu64 " sends n%" PRIu64 " a snapshot at %" PRIu64, n->id,
           to, t.image.state.applied);
-    cl->figures.snapshots++;
+    cl->stats.snapshots++;
     t.is_told = !cl->faults_over && core_chance(cl, o->snapshot_loss);
     add_transfer(cl, &t);
     if (t.is_told) {
@@ -194,7 +194,7 @@ static void try_broken(struct core_cluster *cl, struct replica *n,
     }
     if (s.index <= raft_commit_index(n->raft) || s.term == 0 ||
         s.configuration.n_servers == 0) {
-        cl->figures.broken_snapshots++;
+        cl->stats.broken_snapshots++;
         if (raft_restore_begin(n->raft, &s) == RAFT_OK) {
             oracle_fail(&cl->oracle, "D5: %" PRIu64 " takes a broken snapshot",
                         n->id);
@@ -240,7 +240,7 @@ void replica_take_snapshot(struct core_cluster *cl, struct replica *n,
           n->id, t->image.state.applied, t->from, raft_status_text(st));
     /* The member does not need it, or is installing another. */
     if (st != RAFT_OK) {
-        cl->figures.stale_snapshots++;
+        cl->stats.stale_snapshots++;
         tell_sender(cl, t, st == RAFT_STALE_SNAPSHOT);
         return;
     }
@@ -287,13 +287,13 @@ void replica_installed(struct core_cluster *cl, struct replica *n, bool ok)
         replace_state(n);
         if (!cl->faults_over && core_chance(cl, cl->options.install_crash)) {
             tell_sender(cl, t, false);
-            cl->figures.torn_installs++;
+            cl->stats.torn_installs++;
             replica_stop(cl, n, core_between(cl, 0, 1));
             return;
         }
         n->state = n->saved.state;
         n->state_term = n->saved.term;
-        cl->figures.installs++;
+        cl->stats.installs++;
     }
     TRACE(cl, "n%" PRIu64 " %s the state at %" PRIu64, n->id,
           ok ? "installs" : "can not install", n->incoming.state.applied);
@@ -314,7 +314,7 @@ void replica_settle_state(struct core_cluster *cl, struct replica *n)
         n->saved = n->saving;
     } else if (n->is_installing && core_between(cl, 0, 1)) {
         replace_state(n);
-        cl->figures.torn_installs++;
+        cl->stats.torn_installs++;
     }
     n->is_saving = n->is_installing = false;
 }

@@ -333,7 +333,7 @@ TEST(F2_damaged_last_transaction_is_detected_after_an_empty_one,
     static struct wanted w;
     struct disk *d = disk_new(1, 4096);
     struct raft_store *s = open_ok(d);
-    struct raft_store_figures f;
+    struct raft_store_stats f;
     uint64_t n;
     size_t begin, end;
 
@@ -348,10 +348,10 @@ TEST(F2_damaged_last_transaction_is_detected_after_an_empty_one,
                      RAFT_STORE_OK);
     end = frame_at(n_frames(d));
     ck_assert_int_eq(raft_store_write_marker(s), RAFT_STORE_OK);
-    raft_store_get_figures(s, &f);
+    raft_store_get_stats(s, &f);
     n = f.transactions;
     ck_assert_int_eq(raft_store_write_marker(s), RAFT_STORE_OK); /* once */
-    raft_store_get_figures(s, &f);
+    raft_store_get_stats(s, &f);
     ck_assert_uint_eq(f.transactions, n);
     ck_assert(store_holds(s, &w));
     raft_store_close(s);

@@ -86,7 +86,7 @@ static void accept_lost_end(struct process *p,
                     p->id, c->first_prev_index);
     } else {
         check_next_term(p, &h);
-        p->cluster->figures.lost_ends++;
+        p->cluster->stats.lost_ends++;
         if (committed_part(&p->cluster->oracle, &p->durable) >=
             committed_part(&p->cluster->oracle, &p->damaged.lost)) {
             history_copy(&p->damaged.lost, &p->durable);
@@ -336,11 +336,11 @@ static void check_state(struct process *p)
                     p->id, applied);
     }
     if (is_elsewhere(p, applied)) {
-        p->cluster->figures.states_anew++;
+        p->cluster->stats.states_anew++;
     }
     p->damaged.rebuilt = false;
     p->damaged.stateless = applied < first_prev;
-    p->cluster->figures.torn_installs += applied > p->durable.last;
+    p->cluster->stats.torn_installs += applied > p->durable.last;
     p->saved = applied;
     p->n_saving = 0;
 }
@@ -356,7 +356,7 @@ static void fail(struct process *p, bool may_fail)
                     "n%" PRIu64 ": the disk is fine, and %s", p->id,
                     start_error(p->start));
     }
-    p->cluster->figures.failed_starts++;
+    p->cluster->stats.failed_starts++;
     process_end(p, cluster_chance(p->cluster, 500000));
 }
 
@@ -368,7 +368,7 @@ static void check_damage(struct process *p)
 
     TRACE(c, "n%" PRIu64 " reports damage: %s", p->id,
           p->start->dir.damage.text);
-    c->figures.repairs++;
+    c->stats.repairs++;
     if (!p->damaged.log && !p->damaged.state && !p->damaged.rebuilt &&
         !p->damaged.diverged &&
         (p->durable.last > 1 || disk_errors(p->disk) == 0)) {
@@ -410,8 +410,8 @@ static void enter(struct process *p)
     bool joined = p->flags.member_id != p->cluster->machines[p->place].id;
 
     p->id = p->flags.member_id;
-    p->cluster->figures.rejoined += p->was_wiped && joined;
-    p->cluster->figures.refounded += p->was_wiped && !joined;
+    p->cluster->stats.rejoined += p->was_wiped && joined;
+    p->cluster->stats.refounded += p->was_wiped && !joined;
     p->was_wiped = false;
     TRACE(p->cluster, "machine %u is n%" PRIu64 "%s", p->place + 1, p->id,
           joined ? ", as others say" : "");
@@ -430,7 +430,7 @@ static void end_as_removed(struct process *p)
 {
     if (boot_is_repairing(p)) {
         oracle_removed(&p->cluster->oracle, p->id);
-        p->cluster->figures.retired++;
+        p->cluster->stats.retired++;
     }
     process_end_for_good(p, "it was removed");
 }
@@ -475,7 +475,7 @@ static void note_repair(struct process *p)
 
     TRACE(p->cluster, "n%" PRIu64 " is repaired %s", p->id,
           is_exact ? "exactly" : "without the end of its log");
-    p->cluster->figures.exact_repairs += is_exact;
+    p->cluster->stats.exact_repairs += is_exact;
     p->damaged.begins_anew |= !is_exact;
     p->is_replaced = true;
     maybe_stop(p);

@@ -254,8 +254,8 @@ static void note_configuration(struct cluster *c, const struct raft_entry *e)
     char text[300] = "";
     size_t size = 0;
 
-    c->figures.changed++;
-    c->figures.joint += seen_config_is_joint(s);
+    c->stats.changed++;
+    c->stats.joint += seen_config_is_joint(s);
     for (unsigned i = 0; i < s->n && size < sizeof text; i++) {
         size +=
             (size_t)snprintf(text + size, sizeof text - size, " %" PRIu64 "%c",
@@ -675,17 +675,17 @@ static void expect(struct cluster *c, uint64_t bound_us,
                    bool (*done)(const struct cluster *c), const char *claim)
 {
     for (int i = 0; !c->oracle.failed && !done(c); i++) {
-        uint64_t applied = c->figures.applied;
+        uint64_t applied = c->stats.applied;
         uint64_t before_us = snapshots_us(c), now_us;
 
         run_until(c, cluster_now(c) + bound_us + before_us, done);
         now_us = snapshots_us(c);
-        if (!c->oracle.failed && !done(c) && c->figures.applied == applied &&
+        if (!c->oracle.failed && !done(c) && c->stats.applied == applied &&
             now_us > before_us) {
             run_until(c, cluster_now(c) + now_us, done);
         }
         if (!c->oracle.failed && !done(c) &&
-            (c->figures.applied == applied || i >= 100)) {
+            (c->stats.applied == applied || i >= 100)) {
             fail_to(c, claim);
         }
     }
@@ -705,10 +705,10 @@ static void let_leases_end(struct cluster *c, uint64_t bound_us)
     int leaders = 0;
 
     do {
-        elections = c->figures.elections;
+        elections = c->stats.elections;
         run_until(c, cluster_now(c) + bound_us, leases_are_gone);
     } while (!c->oracle.failed && !leases_are_gone(c) &&
-             c->figures.elections > elections && ++leaders < 10);
+             c->stats.elections > elections && ++leaders < 10);
     if (!c->oracle.failed && c->model.n_leases > 0) {
         oracle_fail(&c->oracle,
                     "I2: %zu leases without keepalives are alive: "
@@ -774,7 +774,7 @@ static void let_leadership_settle(struct cluster *c, uint64_t bound_us,
         term = leader_term(c);
         run_until(c, cluster_now(c) + 20 * timeout_us, NULL);
         if (leader_term(c) == term) {
-            c->figures.settled_by_priority = count_by_priority(c, -1) > 0;
+            c->stats.settled_by_priority = count_by_priority(c, -1) > 0;
             return;
         }
     }
@@ -832,7 +832,7 @@ static void check_liveness(struct cluster *c)
 
 /* ---- the run ------------------------------------------------------------- */
 
-static void sum_up_damage(struct cluster_figures *f)
+static void sum_up_damage(struct cluster_stats *f)
 {
     f->damaged_runs =
         f->rots + f->misdirected + f->lost_writes + f->disjoint + f->diverged >
@@ -845,11 +845,11 @@ static void sum_up_damage(struct cluster_figures *f)
 
 static void sum_up(struct cluster *c)
 {
-    c->figures.corrupted_chunks = c->calls.n_corrupted;
+    c->stats.corrupted_chunks = c->calls.n_corrupted;
     for (unsigned i = 0; i < c->n_places; i++) {
-        c->figures.disk_errors += disk_errors(c->processes[i].disk);
+        c->stats.disk_errors += disk_errors(c->processes[i].disk);
     }
-    sum_up_damage(&c->figures);
+    sum_up_damage(&c->stats);
     if (c->oracle.failed) {
         TRACE(c, "%s", c->oracle.failure);
     }
@@ -1022,7 +1022,7 @@ struct cluster *cluster_new(const struct run_options *o)
                                NULL);
     c->n_places = o->n_places > o->n_nodes ? o->n_places : o->n_nodes;
     machines_init(c);
-    c->identity = follow_identity_new(&c->figures.identity);
+    c->identity = follow_identity_new(&c->stats.identity);
     for (size_t i = 0; i < IDS_MAX; i++) {
         history_init(&c->gone[i]);
     }
@@ -1032,7 +1032,7 @@ struct cluster *cluster_new(const struct run_options *o)
     arena_init(&c->arena);
     c->follow_locks = follow_locks_new(&(struct follow_locks_config){
         .oracle = &c->oracle,
-        .figures = &c->figures.locks_spec,
+        .stats = &c->stats.locks_spec,
         .is_relied_on = session_relies_on,
         .context = c,
     });

@@ -33,7 +33,7 @@
 
 #define SESSIONS_MAX 16
 
-struct cluster_figures { /* uint64_t only: they are added up as an array */
+struct cluster_stats { /* uint64_t only: they are added up as an array */
     uint64_t kills, power_failures, stops, pauses, suspends, clocks, partitions,
         breaks, bad_disks, transfers, isolating_transfers, targeted_faults;
     uint64_t hangs[DISK_WORKS]; /* batches, by their work */
@@ -86,8 +86,8 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     /* The number of runs in which each of these happened. */
     uint64_t damaged_runs, disjoint_runs, changed_too, snapshots_too;
     uint64_t checked_keys, checked_ops, undecided;
-    struct follow_locks_figures locks_spec;
-    struct identity_figures identity;
+    struct follow_locks_stats locks_spec;
+    struct identity_stats identity;
 };
 
 #define PAUSE_US 4000000 /* the longest pause of a process */
@@ -153,7 +153,7 @@ struct cluster {
     raft_index faults_over_index;
     uint64_t stalled_until_us; /* the end of the last stall of a disk */
     uint64_t faults_end_us;    /* as planned */
-    struct cluster_figures figures;
+    struct cluster_stats stats;
 };
 
 struct request_key {

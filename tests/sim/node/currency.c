@@ -108,7 +108,7 @@ uint64_t currency_behind_us(const struct process *p)
 void currency_check_sign(const struct process *p, uint64_t behind_us,
                          const char *what)
 {
-    p->cluster->figures.signs_of_life++;
+    p->cluster->stats.signs_of_life++;
     if (behind_us > 0) {
         oracle_fail(&p->cluster->oracle,
                     "E5: n%" PRIu64 " sends %s, and has not applied an entry "
@@ -129,7 +129,7 @@ static void check_stream(struct process *p, struct ask *a)
         a->ticks_behind = 0;
         return;
     }
-    c->figures.streams_behind += a->ticks_behind++ == 0;
+    c->stats.streams_behind += a->ticks_behind++ == 0;
     if (a->ticks_behind >
         BOUND_ELECTIONS * c->options.raft.election_ticks + SPARE_TICKS) {
         oracle_fail(&c->oracle,

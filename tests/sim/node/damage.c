@@ -261,7 +261,7 @@ static void rot_anywhere(struct process *p)
                   p->id, names[f], at, size);
         }
     }
-    c->figures.rots++;
+    c->stats.rots++;
 }
 
 /* ---- sectors ------------------------------------------------------------- */
@@ -303,7 +303,7 @@ static void misplace(struct process *p)
         disk_put_bytes(p->disk, names[f], a, second, size);
     }
     note(p, f);
-    c->figures.misdirected++;
+    c->stats.misdirected++;
     TRACE(c, "n%" PRIu64 " has %zu bytes of %s at %zu %s %zu", p->id, size,
           names[f], a, exchange ? "exchanged with those at" : "also at", b);
 }
@@ -325,7 +325,7 @@ static void lose(struct process *p)
         if (at + size <= size_to_harm(p, f) && !is_spared(f, at, size) &&
             disk_take_back(p->disk, names[f], k)) {
             note(p, f);
-            c->figures.lost_writes++;
+            c->stats.lost_writes++;
             TRACE(c, "n%" PRIu64 " has lost a write of %zu bytes to %s at %zu",
                   p->id, size, names[f], at);
             return;
@@ -364,7 +364,7 @@ static bool forget_vote(struct process *p)
         disk_put_bytes(p->disk, name, at, zeros, FRAME_SIZE);
     }
     p->damaged.log = true;
-    c->figures.lost_votes++;
+    c->stats.lost_votes++;
     TRACE(c,
           "n%" PRIu64 " has forgotten term %" PRIu64 " and a vote for %" PRIu64,
           p->id, p->durable.hard_state.term, p->durable.hard_state.voted_for);
@@ -455,7 +455,7 @@ static void rot(struct process *p)
         if (last >= first &&
             rot_entry(p, raft_entry_at(node_raft(p->node),
                                        cluster_between(c, first, last)))) {
-            c->figures.rots++;
+            c->stats.rots++;
             if (rng_below(&c->rng,
                           2)) { /* else a scrub detects it, or nothing does */
                 process_kill(p, rng_below(&c->rng, 2));
@@ -536,8 +536,8 @@ static void disjoin(struct cluster *c, const struct process *p)
         n_done += is_member(c, &c->processes[i]) &&
                   disjoin_one(c, p, &c->processes[i], end - i, n);
     }
-    c->figures.disjoint += n_done > 1;
-    c->figures.disjoint_runs |= n_done > 1;
+    c->stats.disjoint += n_done > 1;
+    c->stats.disjoint_runs |= n_done > 1;
     for (unsigned i = 0; i < n; i++) {
         struct process *q = &c->processes[i];
 
@@ -601,7 +601,7 @@ static void diverge(struct process *p)
     arena_release(&arena);
     p->damaged.diverged = true;
     watchers_distrust(c, p);
-    c->figures.diverged++;
+    c->stats.diverged++;
     TRACE(c, "n%" PRIu64 " has a key that no client wrote", p->id);
 }
 

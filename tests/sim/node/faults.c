@@ -16,8 +16,8 @@ static void crash(struct cluster *c, struct process *p, bool power_failure)
     }
     TRACE(c, "n%" PRIu64 " %s", p->id,
           power_failure ? "loses power" : "is killed");
-    c->figures.kills += !power_failure;
-    c->figures.power_failures += power_failure;
+    c->stats.kills += !power_failure;
+    c->stats.power_failures += power_failure;
     process_kill(p, power_failure);
 }
 
@@ -25,7 +25,7 @@ static void stop(struct cluster *c, struct process *p)
 {
     if (process_is_up(p) && p->paused_until_us <= cluster_now(c)) {
         TRACE(c, "n%" PRIu64 " gets SIGTERM", p->id);
-        c->figures.stops++;
+        c->stats.stops++;
         process_stop(p);
     }
 }
@@ -35,8 +35,8 @@ static void pause_process(struct cluster *c, struct process *p, bool suspend)
     uint64_t until_us = cluster_now(c) + cluster_between(c, 10000, PAUSE_US);
 
     TRACE(c, "n%" PRIu64 " %s", p->id, suspend ? "is suspended" : "pauses");
-    c->figures.pauses += !suspend;
-    c->figures.suspends += suspend;
+    c->stats.pauses += !suspend;
+    c->stats.suspends += suspend;
     process_pause(p, until_us, suspend);
 }
 
@@ -49,7 +49,7 @@ uint64_t faults_draw_rate(struct cluster *c)
 
 static void change_clock(struct cluster *c, struct process *p)
 {
-    c->figures.clocks++;
+    c->stats.clocks++;
     process_set_clock(p, faults_draw_rate(c));
     TRACE(c, "n%" PRIu64 " has a clock at %" PRIu64 " ppm", p->id, p->rate_ppm);
 }
@@ -64,14 +64,14 @@ static void partition(struct cluster *c, bool one_way)
         return;
     }
     net_break(&c->net, one_way, text, sizeof text);
-    c->figures.partitions++;
+    c->stats.partitions++;
     TRACE(c, "%s", text);
 }
 
 static void break_stream(struct cluster *c)
 {
     if (calls_break_one(&c->calls)) {
-        c->figures.breaks++;
+        c->stats.breaks++;
         TRACE(c, "a connection breaks");
     }
 }
@@ -80,7 +80,7 @@ static void fail_disk(struct cluster *c, struct process *p)
 {
     p->bad_disk_until_us = cluster_now(c) + cluster_between(c, 100000, 3000000);
     disk_set_faults(p->disk, &c->options.disk);
-    c->figures.bad_disks++;
+    c->stats.bad_disks++;
     TRACE(c, "n%" PRIu64 " has a bad disk", p->id);
 }
 
@@ -91,7 +91,7 @@ static void transfer(struct cluster *c, struct process *p)
 
     if (process_is_up(p) && to != 0 && to != p->id &&
         p->paused_until_us <= cluster_now(c)) {
-        c->figures.transfers++;
+        c->stats.transfers++;
         st = raft_transfer(node_raft(p->node), to);
         TRACE(c, "n%" PRIu64 " hands over to n%" PRIu64 ": %s", p->id, to,
               raft_status_text(st));
@@ -119,7 +119,7 @@ static void transfer_and_isolate(struct cluster *c, struct process *p)
     if (!process_leads(p) || p->paused_until_us > cluster_now(c)) {
         return;
     }
-    c->figures.isolating_transfers++;
+    c->stats.isolating_transfers++;
     transfer(c, p);
     cluster_put(
         c, EVENT_ISOLATE, p->place,
@@ -144,7 +144,7 @@ static struct process *draw_process(struct cluster *c)
 
 void cluster_elected(struct cluster *c, const struct process *p)
 {
-    c->figures.elections++;
+    c->stats.elections++;
     if (cluster_between(c, 0, 99) < c->options.leader_fault_percent) {
         cluster_schedule_targeted_fault(c, p);
     }
@@ -158,7 +158,7 @@ void faults_inject_targeted(struct cluster *c, struct process *p, uint64_t life)
     if (c->faults_over || p->life != life || !process_is_up(p)) {
         return;
     }
-    c->figures.targeted_faults++;
+    c->stats.targeted_faults++;
     switch (cluster_between(c, 0, 6)) {
     case 0:
         crash(c, p, true);

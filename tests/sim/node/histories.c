@@ -127,8 +127,8 @@ static void check_key(struct cluster *c, const char *key)
             n++;
         }
     }
-    c->figures.checked_keys++;
-    c->figures.checked_ops += n;
+    c->stats.checked_keys++;
+    c->stats.checked_ops += n;
     switch (checker_run(ops, n, CHECKER_STEPS)) {
     case CHECK_BAD:
         oracle_fail(&c->oracle,
@@ -136,7 +136,7 @@ static void check_key(struct cluster *c, const char *key)
                     key);
         break;
     case CHECK_UNDECIDED:
-        c->figures.undecided++;
+        c->stats.undecided++;
         break;
     case CHECK_GOOD:
         break;

@@ -183,7 +183,7 @@ bool limits_tick(struct process *p)
         return true;
     }
     TRACE(c, "the read replica n%" PRIu64 " dies", p->id);
-    c->figures.dead_replicas++;
+    c->stats.dead_replicas++;
     p->limits.stays_down = true;
     process_kill(p, true);
     return false;
@@ -196,7 +196,7 @@ void limits_note_too_small(struct process *p)
     struct cluster *c = p->cluster;
 
     TRACE(c, "n%" PRIu64 " is too small", p->id);
-    c->figures.too_small_exits++;
+    c->stats.too_small_exits++;
     if (!c->faults_over && cluster_chance(c, 500000)) {
         return;
     }
@@ -350,7 +350,7 @@ void limits_check(struct cluster *c, uint64_t bound_us)
     cluster_run_until(c, cluster_now(c) + c->options.net.detour_max_us, NULL);
     cluster_expect(c, bound_us, is_settled, claim);
     if (is_a_voter_full(c)) {
-        c->figures.quotas_freed++;
+        c->stats.quotas_freed++;
         free_space(c, bound_us);
         put(c, bound_us, "after deletes and a compaction");
     } else {

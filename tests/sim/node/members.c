@@ -327,7 +327,7 @@ void machines_wipe(struct cluster *c, struct process *p)
     }
     c->wiped_founders |= is_founding ? bit(p->place) : 0;
     TRACE(c, "n%" PRIu64 " loses its disk", p->id);
-    c->figures.wipes++;
+    c->stats.wipes++;
     c->loss_is_known_us = cluster_now(c) + knowing_us(c);
     if (process_is_running(p)) {
         process_kill(p, true);
@@ -370,7 +370,7 @@ static void start_machine(struct cluster *c, unsigned place)
     p->was_wiped = false;
     p->in_use = p->joins = true;
     p->over = false;
-    c->figures.entered++;
+    c->stats.entered++;
     process_start_within(p, 2000000);
 }
 
@@ -427,13 +427,13 @@ static unsigned machine_at(struct cluster *c, raft_id id)
 
 static void note(struct cluster *c, enum change_kind kind)
 {
-    uint64_t *const figures[CHANGE_KINDS] = {
-        [ADD_LEARNER] = &c->figures.adds, [ADD_VOTER] = &c->figures.adds,
-        [REMOVE] = &c->figures.removals,  [PROMOTE] = &c->figures.promotions,
-        [UPDATE] = &c->figures.updates,   [REPLACE] = &c->figures.swaps,
+    uint64_t *const counters[CHANGE_KINDS] = {
+        [ADD_LEARNER] = &c->stats.adds, [ADD_VOTER] = &c->stats.adds,
+        [REMOVE] = &c->stats.removals,  [PROMOTE] = &c->stats.promotions,
+        [UPDATE] = &c->stats.updates,   [REPLACE] = &c->stats.swaps,
     };
 
-    ++*figures[kind];
+    ++*counters[kind];
 }
 
 /* End the request. sure is true if its outcome is known. */
@@ -499,7 +499,7 @@ static struct change_request *change_new(struct cluster *c,
     arena_init(&o->arena);
     o->next = c->change_requests;
     c->change_requests = o;
-    c->figures.changes++;
+    c->stats.changes++;
     if (place >= 0) {
         c->processes[place].promised = true;
     }

@@ -98,7 +98,7 @@ void minority_inject(struct cluster *c, struct process *p)
     if (is_affected(p) || !may_affect_another(c)) {
         return;
     }
-    if (c->figures.minority_faults++ == 0) {
+    if (c->stats.minority_faults++ == 0) {
         c->minority_since_us = cluster_now(c);
     }
     *f = (struct minority_fault){.until_us = cluster_now(c)};
@@ -138,7 +138,7 @@ static uint64_t held_since_us(struct cluster *c, const struct op *op)
     pair = model_at(&c->model, key, c->model.revision);
     for (size_t i = 0; pair != NULL && i < c->elections.n; i++) {
         if (c->elections.tenures[i].token == pair->create_revision) {
-            c->figures.timed_grants++;
+            c->stats.timed_grants++;
             return c->elections.tenures[i].begin_us;
         }
     }
@@ -162,7 +162,7 @@ void minority_check(struct process *p, uint64_t attempt, uint64_t arrived_us)
 
         from_us = MAX(from_us, held_us);
     }
-    c->figures.timed_requests++;
+    c->stats.timed_requests++;
     if (has_failed || cluster_now(c) - from_us > BOUND_US) {
         oracle_fail(&c->oracle,
                     "O12: only a minority is slow, but %s #%" PRIu64

@@ -148,7 +148,7 @@ static void note_batch(struct process *p, const struct raft_ready *rd)
     bounds_note_log(p);
     if (rd->restore != NULL) {
         p->log_prev = rd->restore->index;
-        p->cluster->figures.restores++;
+        p->cluster->stats.restores++;
         TRACE(p->cluster,
               "n%" PRIu64 " replaces its log by a snapshot at %" PRIu64, p->id,
               rd->restore->index);
@@ -238,7 +238,7 @@ static void persisted(void *context, raft_index index)
     p->saved = index;
     p->n_saving--;
     memmove(p->saving, p->saving + 1, p->n_saving * sizeof *p->saving);
-    p->cluster->figures.saves++;
+    p->cluster->stats.saves++;
 }
 
 /*
@@ -262,7 +262,7 @@ static void look_at_installed(struct process *p)
 
     p->saved = applied;
     p->damaged.state = false; /* a new file */
-    c->figures.states_given += p->damaged.stateless;
+    c->stats.states_given += p->damaged.stateless;
     p->damaged.stateless = false;
     if (applied > c->model.index ||
         process_content(p) != c->model.outcomes[applied].content) {
@@ -275,10 +275,10 @@ static void look_at_installed(struct process *p)
 
 void observe_snapshots(struct process *p)
 {
-    struct cluster_figures *sum = &p->cluster->figures;
-    struct snapshots_figures now, *seen = &p->snapshots_seen;
+    struct cluster_stats *sum = &p->cluster->stats;
+    struct snapshots_stats now, *seen = &p->snapshots_seen;
 
-    snapshots_get_figures(p->daemon->snapshots, &now);
+    snapshots_get_stats(p->daemon->snapshots, &now);
     if (now.installed > seen->installed) {
         look_at_installed(p);
     }
@@ -377,7 +377,7 @@ void observe_state(struct process *p)
                     "O5: n%" PRIu64 " has another state at %" PRIu64, p->id,
                     applied);
     }
-    c->figures.applied += applied - p->applied;
+    c->stats.applied += applied - p->applied;
     p->applied = applied;
     p->revision = revision;
 }
@@ -431,7 +431,7 @@ static void env_log_compact(void *context, raft_index index,
     }
     oracle_configuration_at(o, p->id, index, configuration);
     p->log_prev = index;
-    p->cluster->figures.compactions++;
+    p->cluster->stats.compactions++;
     TRACE(p->cluster, "n%" PRIu64 " compacts to %" PRIu64, p->id, index);
     p->effects.log_compact(context, index, configuration);
 }
@@ -453,7 +453,7 @@ static void env_send(void *context, const struct raft_message *messages,
         follow_raft_send(c->oracle.raft_spec, m);
         oracle_sends(&c->oracle, m, &p->durable);
         boot_check_message(p, m);
-        c->figures.messages++;
+        c->stats.messages++;
         p->effects.send(context, m, 1); /* so that each may get lost alone */
     }
 }
@@ -465,7 +465,7 @@ static void env_forward(void *context, raft_id to,
 
     TRACE(p->cluster, "n%" PRIu64 " forwards %" PRIx64 " to n%" PRIu64 " of %d",
           p->id, item->request, to, (int)item->what_case);
-    p->cluster->figures.forwards++;
+    p->cluster->stats.forwards++;
     p->effects.forward(context, to, item);
 }
 
@@ -521,7 +521,7 @@ static void env_snapshots(void *context, const raft_id *members, size_t n)
         TRACE(p->cluster, "n%" PRIu64 " is to send n%" PRIu64 " a snapshot",
               p->id, members[i]);
     }
-    p->cluster->figures.snapshots_asked += n;
+    p->cluster->stats.snapshots_asked += n;
     if (p->damaged.diverged) {
         p->owes_snapshot = true; /* a diverged state would spread */
         return;

@@ -75,7 +75,7 @@ uint64_t outages_hang_us(const struct process *p, const char *thread)
     }
     works = works_of(p, thread) & o->hanging_works;
     for (unsigned i = 0; i < DISK_WORKS; i++) {
-        c->figures.hangs[i] += works >> i & 1;
+        c->stats.hangs[i] += works >> i & 1;
     }
     return works != 0 ? o->hang_until_us - cluster_now(c) : 0;
 }
@@ -95,7 +95,7 @@ void outages_thin_link(struct cluster *c, const struct process *p)
         .bytes_per_s = bytes_per_s / c->options.slowdown + 1,
         .until_us = draw_end_us(c),
     };
-    c->figures.thin_links++;
+    c->stats.thin_links++;
     TRACE(c,
           "n%" PRIu64 " has a link of %" PRIu64 " bytes/s until %" PRIu64 " us",
           p->id, l->bytes_per_s, l->until_us);
@@ -113,7 +113,7 @@ void outages_freeze(struct cluster *c, struct process *p)
         return;
     }
     TRACE(c, "n%" PRIu64 " is frozen until %" PRIu64 " us", p->id, until_us);
-    c->figures.freezes++;
+    c->stats.freezes++;
     c->outages.freeze_until_us = until_us;
     process_pause(p, until_us, false);
     if (now_us + pings_us < until_us) {
@@ -133,7 +133,7 @@ void outages_handle(struct cluster *c, const struct event *e)
         calls_fail_pings(&c->calls, p->place);
     } else if (process_is_running(p)) {
         TRACE(c, "n%" PRIu64 " was dead, and boots", p->id);
-        c->figures.dead_machines++;
+        c->stats.dead_machines++;
         process_kill(p, true);
     }
 }

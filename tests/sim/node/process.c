@@ -133,7 +133,7 @@ void process_clean(struct process *p)
     if (p->id != 0) {
         history_copy(&p->cluster->gone[p->id - 1], &p->durable);
     }
-    p->cluster->figures.disk_errors += disk_errors(p->disk);
+    p->cluster->stats.disk_errors += disk_errors(p->disk);
     files_unmount(p->disk);
     disk_free(p->disk);
     new_disk(p);
@@ -307,7 +307,7 @@ static void die_of_disk(struct process *p, const char *error, bool corrupt,
         oracle_fail(&p->cluster->oracle,
                     "n%" PRIu64 ": the disk is fine, and %s", p->id, error);
     }
-    p->cluster->figures.disk_deaths++;
+    p->cluster->stats.disk_deaths++;
     process_end(p, false);
 }
 
@@ -325,7 +325,7 @@ static void on_diverged(void *context, raft_index index)
     }
     if (disk_file_size(p->disk, "diverged") >= 0) {
         p->damaged.state = true;
-        p->cluster->figures.divergences++;
+        p->cluster->stats.divergences++;
     }
     p->is_over = true;
 }
@@ -402,7 +402,7 @@ void process_begin(struct process *p)
     p->applied = applier_index(p->applier);
     p->applied_times.last = 0;
     p->revision = kv_revision(applier_kv(p->applier));
-    p->snapshots_seen = (struct snapshots_figures){0};
+    p->snapshots_seen = (struct snapshots_stats){0};
     TRACE(p->cluster,
           "n%" PRIu64 " starts: term %" PRIu64 " log %" PRIu64 "..%" PRIu64
           " applied %" PRIu64 "%s",
@@ -449,11 +449,11 @@ static bool goes_on(struct process *p, enum peers_refusal verdict)
     case PEERS_REMOVED:
         TRACE(c, "n%" PRIu64 " was removed and ends", p->id);
         oracle_removed(&c->oracle, p->id);
-        c->figures.retired++;
+        c->stats.retired++;
         stop(p, true);
         return false;
     case PEERS_LOST_DATA:
-        c->figures.disowned++;
+        c->stats.disowned++;
         process_end_for_good(p,
                              "it is known to have had another data directory");
         machines_disowned(c, p);
@@ -519,7 +519,7 @@ void process_work_done(struct process *p, uint64_t number)
     raft_index saved = p->saved;
 
     if (!threads_work_done(p, number)) {
-        p->cluster->figures.scrub_finds +=
+        p->cluster->stats.scrub_finds +=
             p->daemon->scrub.is_running && disk_errors(p->disk) == n_errors;
         die_of_disk(p, p->exit_message, false, n_errors);
         return;
@@ -575,10 +575,10 @@ static void count_cache_use(struct process *p)
 {
     const struct kv *kv = applier_kv(p->applier);
 
-    p->cluster->figures.cache_misses +=
-        kv_cache_figures(kv).misses - p->cache_misses;
-    p->cache_misses = kv_cache_figures(kv).misses;
-    p->cluster->figures.cold_rounds += kv_is_waiting(kv);
+    p->cluster->stats.cache_misses +=
+        kv_cache_stats(kv).misses - p->cache_misses;
+    p->cache_misses = kv_cache_stats(kv).misses;
+    p->cluster->stats.cold_rounds += kv_is_waiting(kv);
 }
 
 /* These checks visit every key and watcher, so they skip most rounds. */

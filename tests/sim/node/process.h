@@ -76,7 +76,7 @@ struct process {
     unsigned n_aside;     /* files of state.db that were set aside */
     uint64_t boot_errors; /* disk errors before this start */
     uint64_t n_rounds;
-    uint64_t cache_misses; /* already added to the cluster's figures */
+    uint64_t cache_misses; /* already added to the cluster's stats */
     struct worker *workers[PROCESS_WORKERS_MAX]; /* see threads.h */
     size_t n_workers;
     struct looptimer *timers;
@@ -109,7 +109,7 @@ struct process {
      */
     raft_index *saving;
     size_t n_saving, room_saving;
-    struct snapshots_figures snapshots_seen;
+    struct snapshots_stats snapshots_seen;
 
     struct history submitted; /* what the core handed out */
     struct history durable;   /* what is surely on the disk */

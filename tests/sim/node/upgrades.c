@@ -15,7 +15,7 @@ const struct release *upgrades_draw_release(struct process *p)
     bool is_next = percent > 0 && (p->must_upgrade || c->faults_over ||
                                    cluster_between(c, 0, 99) < percent);
 
-    c->figures.rollbacks += p->was_upgraded && !is_next;
+    c->stats.rollbacks += p->was_upgraded && !is_next;
     p->was_upgraded |= is_next;
     p->must_upgrade = false;
     if (is_next) {
@@ -30,7 +30,7 @@ void upgrades_check_first_use(struct cluster *c)
     const struct members *ms = applier_member_set(c->reference);
 
     c->level_index = applier_index(c->reference);
-    c->figures.levels_used++;
+    c->stats.levels_used++;
     for (unsigned i = 0; i < c->options.n_nodes; i++) {
         if (!c->processes[i].was_upgraded &&
             members_find(ms, c->machines[i].id) != NULL) {
@@ -77,6 +77,6 @@ void upgrades_note_too_old(struct process *p)
                     p->id);
     }
     p->must_upgrade = true;
-    c->figures.too_old_exits += process_is_up(p);
-    c->figures.too_old_starts += !process_is_up(p);
+    c->stats.too_old_exits += process_is_up(p);
+    c->stats.too_old_starts += !process_is_up(p);
 }

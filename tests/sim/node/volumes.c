@@ -166,7 +166,7 @@ void volumes_inject(struct cluster *c, struct process *p)
     if (cluster_chance(c, c->options.ballast_percent * 10000) &&
         p->volume.ballast_until_us == 0 && held_bytes(p) > 0) {
         TRACE(c, "another program fills the disk of n%" PRIu64, p->id);
-        c->figures.ballasts++;
+        c->stats.ballasts++;
         p->volume.ballast_until_us =
             cluster_now(c) + cluster_between(c, 100000, 5000000);
         p->volume.must_start = false; /* a start that is in progress */
@@ -303,7 +303,7 @@ static void fill(struct cluster *c, uint64_t bound_us)
         }
         end_us = st == ST_OK ? cluster_now(c) + bound_us : end_us;
     }
-    c->figures.full_volumes += st == ST_NO_SPACE;
+    c->stats.full_volumes += st == ST_NO_SPACE;
 }
 
 static void maybe_restart(struct cluster *c)
@@ -319,7 +319,7 @@ static void maybe_restart(struct cluster *c)
             continue;
         }
         TRACE(c, "n%" PRIu64 " is restarted on its full disk", p->id);
-        c->figures.full_starts += space_is_low(p->start->space);
+        c->stats.full_starts += space_is_low(p->start->space);
         if (cluster_chance(c, 300000)) {
             process_stop(p);
         } else {

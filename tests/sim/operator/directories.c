@@ -152,7 +152,7 @@ static void exchange(struct shuffle *x, struct machine *m)
 
     pawld_disable(m, site_one_in(x->site, 2));
     note_times(at, m);
-    x->site->figures.returns += at->is_aside_real;
+    x->site->stats.returns += at->is_aside_real;
     pawld_exchange(m, &at->aside);
     at->is_real = at->is_aside_real;
     at->is_aside_real = was_real;
@@ -171,7 +171,7 @@ static void swap(struct shuffle *x, struct machine *a, struct machine *b)
         !slot_of(x, a)->is_real || !slot_of(x, b)->is_real) {
         return;
     }
-    x->site->figures.swaps++;
+    x->site->stats.swaps++;
     pawld_swap_disks(a, b);
     pawld_enable(a);
     pawld_enable(b);
@@ -235,7 +235,7 @@ static bool return_all(struct shuffle *x)
         struct slot *at = slot_of(x, m);
 
         pawld_disable(m, false);
-        x->site->figures.calls_to_empty += m->is_rejected;
+        x->site->stats.calls_to_empty += m->is_rejected;
         if (at->is_aside_real) {
             exchange(x, m);
         }

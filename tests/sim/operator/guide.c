@@ -192,7 +192,7 @@ void guide_rejoin(struct site *s, struct machine *m, unsigned set)
     s->members |= set_of(m);
     set_flags(m, set, !s->shares_flags);
     if (s->shares_flags) {
-        s->figures.joins_with_shared_flags++;
+        s->stats.joins_with_shared_flags++;
         FOR_MACHINES (other, s, set) {
             other->initial_cluster = set;
         }
@@ -243,7 +243,7 @@ void guide_begin_add(struct site *s, struct machine *m)
 
 static void add_with_old_flags(struct site *s, struct machine *m)
 {
-    s->figures.added_with_old_flags++;
+    s->stats.added_with_old_flags++;
     add_to_list(s, m);
     wait_until_applied(s);
     s->members |= set_of(m);
@@ -341,7 +341,7 @@ void guide_set_frozen(struct site *s, bool is_frozen)
     Etcdserverpb__AlarmRequest rq = ETCDSERVERPB__ALARM_REQUEST__INIT;
 
     TRACE(s->cluster, "the operator %s", is_frozen ? "freezes" : "disarms");
-    s->figures.freezes += is_frozen;
+    s->stats.freezes += is_frozen;
     rq.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT;
     rq.action = is_frozen
                     ? ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE
@@ -367,7 +367,7 @@ void guide_force(struct site *s, struct machine *m)
     bool has_all = set_size(s->members) <= 2 && !s->is_changing;
 
     TRACE(s->cluster, "the operator forces a new cluster on n%u", m->number);
-    s->figures.forces++;
+    s->stats.forces++;
     stop_all(s);
     users_note_recovery(s);
     users_promise_revision(s, has_all ? INT64_MAX : m->revision);
@@ -416,7 +416,7 @@ static unsigned restore_beside_empty(struct site *s, unsigned backup,
     unsigned empty =
         site_draw_set(s, ALL_MACHINES & ~set_of(m) & ~s->old_members, 2);
 
-    s->figures.lone_restores++;
+    s->stats.lone_restores++;
     guide_restore_alone(s, backup, m, empty | set_of(m));
     FOR_MACHINES (other, s, empty) {
         pawld_wipe(other);
@@ -434,7 +434,7 @@ void guide_restore_backup(struct site *s, unsigned backup, unsigned set)
         return;
     }
     TRACE(s->cluster, "the operator restores backup %u", backup);
-    s->figures.restored_backups++;
+    s->stats.restored_backups++;
     stop_all(s);
     users_note_recovery(s);
     users_note_restored_data(s, s->backups[backup].revision);
@@ -471,7 +471,7 @@ void guide_restore_state(struct site *s, struct machine *source, unsigned set)
 
     TRACE(s->cluster, "the operator restores the state.db of n%u",
           source->number);
-    s->figures.restored_states++;
+    s->stats.restored_states++;
     /* After a clean stop, the file has all that the member has applied. */
     if (process_is_up(source->process) && site_one_in(s, 2)) {
         applied = kv_revision(applier_kv(source->process->applier));
@@ -508,7 +508,7 @@ void guide_move(struct site *s, unsigned set)
     }
     (void)site_wait(s, site_between(s, 0, 5 * SECOND_US), NULL);
     TRACE(s->cluster, "the operator restores with --keep-revisions");
-    s->figures.moves++;
+    s->stats.moves++;
     stop_all(s);
     users_note_move(s);
     users_note_frozen(s, false);

@@ -133,7 +133,7 @@ static void check_founding(struct machine *m, const struct raft_entry *last)
     struct site *s = m->site;
     struct fact_key key = key_of(m, FOUNDING, 0, 0);
 
-    s->figures.second_clusters +=
+    s->stats.second_clusters +=
         find(m, key) == NULL && !(s->members & set_of(m));
     if (!record(m, key, last->checksum)) {
         SITE_FAIL(s,
@@ -223,7 +223,7 @@ static void check_entry(struct machine *m, const struct raft_entry *e)
 {
     if (e->term == m->led_term) {
         record_prefix(m, e);
-        m->site->figures.forks +=
+        m->site->stats.forks +=
             !record(m, key_of(m, ENTRY, e->index, e->term), e->checksum);
     } else if (find(m, key_of(m, PREFIX, e->index, e->checksum)) == NULL) {
         SITE_FAIL(m->site,

@@ -75,7 +75,7 @@ static void maybe_start_old_members(struct site *s, unsigned set)
         return;
     }
     s->old_members = site_draw_set(s, set, quorum_of(s->members) - 1);
-    s->figures.old_members += set_size(s->old_members);
+    s->stats.old_members += set_size(s->old_members);
 }
 
 static void stop_other_machines(struct site *s)
@@ -148,7 +148,7 @@ static void give_up_during_change(struct site *s)
         return;
     }
     m = site_draw_machine(s, ALL_MACHINES & ~s->members);
-    s->figures.unfinished_changes++;
+    s->stats.unfinished_changes++;
     guide_begin_add(s, m);
     site_disturb(s, site_between(s, 0, SECOND_US));
     recover(s, m->revision > 1 ? s->members : s->members & ~set_of(m));
@@ -164,7 +164,7 @@ static void force_by_mistake(struct site *s)
     guide_expect_health(s);
     m = site_draw_machine(s, s->members);
     TRACE(s->cluster, "the operator forces n%u by mistake", m->number);
-    s->figures.wrong_forces++;
+    s->stats.wrong_forces++;
     pawld_disable(m, true);
     s->members &= ~set_of(m);
     s->allows_second_cluster = true;
@@ -190,7 +190,7 @@ static void restore_by_mistake(struct site *s)
     all = s->members;
     m = site_draw_machine(s, all);
     TRACE(s->cluster, "the operator restores n%u by mistake", m->number);
-    s->figures.wrong_restores++;
+    s->stats.wrong_restores++;
     s->members &= ~set_of(m);
     guide_restore_alone(s, s->n_backups - 1, m, all);
     s->founders = founders;
@@ -290,8 +290,8 @@ static void wipe(struct site *s)
 
     disturb(s);
     net_heal(&s->cluster->net);
-    s->figures.wipes++;
-    s->figures.total_losses += survivors == 0;
+    s->stats.wipes++;
+    s->stats.total_losses += survivors == 0;
     FOR_MACHINES (m, s, wiped) {
         pawld_wipe(m);
         s->members &= rejoins_by_itself(m, old, survivors) ? ~0u : ~set_of(m);
@@ -333,7 +333,7 @@ static void lose_log(struct site *s)
         return;
     }
     m = site_draw_machine(s, s->members);
-    s->figures.lost_logs++;
+    s->stats.lost_logs++;
     pawld_lose_log(m);
     m->initial_cluster |= s->members;
     (void)site_wait(s, INSTALLATION_US, NULL);
@@ -367,7 +367,7 @@ static void start_afresh(struct site *s)
     unsigned all = s->members, last = set_of(site_draw_machine(s, all));
 
     TRACE(s->cluster, "the operator starts afresh");
-    s->figures.fresh_starts++;
+    s->stats.fresh_starts++;
     s->members = 0;
     s->allows_second_cluster = true;
     start_empty(s, all & ~last, all);
@@ -431,7 +431,7 @@ static void roll_back(struct site *s)
 
     grow_to(s, 3);
     m = site_draw_machine(s, s->members);
-    s->figures.rollbacks++;
+    s->stats.rollbacks++;
     run_only(s, site_one_in(s, 4) ? s->members : 0);
     pawld_take_image(m);
     run_only(s, draw_quorum_with(s, m));
@@ -451,7 +451,7 @@ static void roll_back(struct site *s)
 static void roll_back_all(struct site *s)
 {
     grow_to(s, 3);
-    s->figures.rollbacks++;
+    s->stats.rollbacks++;
     FOR_MACHINES (m, s, s->members) {
         pawld_take_image(m);
         pawld_enable(m);
@@ -493,7 +493,7 @@ static void set_back_founders(struct site *s)
 {
     unsigned founders = s->members;
 
-    s->figures.founders_set_back++;
+    s->stats.founders_set_back++;
     FOR_MACHINES (m, s, founders) {
         pawld_take_image(m);
     }

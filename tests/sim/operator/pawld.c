@@ -180,7 +180,7 @@ static void continue_start(struct machine *m)
     }
     if (disk_stopped(p->disk)) {
         TRACE(p->cluster, "n%u crashes during its start", m->number);
-        m->site->figures.interrupted_starts++;
+        m->site->stats.interrupted_starts++;
         process_end(p, site_one_in(m->site, 2));
     } else if (status == START_WAITING) {
         process_schedule_tick(p);
@@ -284,7 +284,7 @@ void pawld_init(struct machine *m)
     struct process *p = m->process;
 
     TRACE(p->cluster, "the operator runs pawld --init on n%u", m->number);
-    m->site->figures.inits++;
+    m->site->stats.inits++;
     threads_enter(p);
     ASSERT(notes_write_init(p->root) == NULL);
     threads_enter(NULL);
@@ -408,10 +408,10 @@ static void tick(struct machine *m)
     if (refusal == PEERS_SPLIT_BRAIN) {
         follow_identity_stop(p);
         m->is_rejected = true;
-        m->site->figures.history_conflicts +=
+        m->site->stats.history_conflicts +=
             raft_has_history_conflict(node_raft(p->node));
     }
-    m->site->figures.rejections += refusal != PEERS_REMOVED;
+    m->site->stats.rejections += refusal != PEERS_REMOVED;
     note_exit(m, refusal == PEERS_REMOVED ? "it was removed"
                                           : "another member rejects it");
     process_stop(p);

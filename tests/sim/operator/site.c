@@ -80,14 +80,14 @@ static void inject_fault(struct site *s)
     case 0:
         net_break(&c->net, site_one_in(s, 4), text, sizeof text);
         TRACE(c, "%s", text);
-        s->figures.partitions++;
+        s->stats.partitions++;
         break;
     case 1:
         net_heal(&c->net);
         TRACE(c, "all partitions end");
         break;
     default:
-        s->figures.crashes += process_is_running(m->process);
+        s->stats.crashes += process_is_running(m->process);
         pawld_kill(m);
     }
 }
@@ -191,7 +191,7 @@ struct site *site_new(uint64_t seed)
     s->users = users_new(s);
     s->follow_locks = follow_locks_new(&(struct follow_locks_config){
         .oracle = &s->cluster->oracle,
-        .figures = &s->figures.locks_spec,
+        .stats = &s->stats.locks_spec,
         .has_recoveries = true,
         .is_relied_on = users_rely_on,
         .context = s,
@@ -229,7 +229,7 @@ void site_show(const struct site *s, char *text, size_t size)
         s->shares_flags ? " shared-flags" : "");
 }
 
-void site_show_figures(const struct site_figures *f)
+void site_show_stats(const struct site_stats *f)
 {
     (void)printf("operator: %" PRIu64 " forced clusters, %" PRIu64
                  " restores of a backup, %" PRIu64 " of a state.db, %" PRIu64
@@ -269,5 +269,5 @@ void site_show_figures(const struct site_figures *f)
                  " history conflicts\n",
                  f->inits, f->fresh_starts, f->lone_restores, f->wrong_restores,
                  f->lost_logs, f->history_conflicts);
-    follow_locks_show_figures("operator", &f->locks_spec);
+    follow_locks_show_stats("operator", &f->locks_spec);
 }

@@ -24,7 +24,7 @@
 
 #define SITE_FAIL(s, ...) oracle_fail(&(s)->cluster->oracle, __VA_ARGS__)
 
-struct site_figures { /* uint64_t only: they are added up as an array */
+struct site_stats { /* uint64_t only: they are added up as an array */
     uint64_t forces, restored_backups, restored_states, moves, freezes;
     uint64_t wipes, total_losses, old_members, rollbacks, founders_set_back;
     uint64_t crashes, partitions, interrupted_starts;
@@ -40,8 +40,8 @@ struct site_figures { /* uint64_t only: they are added up as an array */
     /* The grants that a client relied on during a recovery. */
     uint64_t kept_grants, lost_grants, moved_grants;
     uint64_t old_tokens_refused;
-    struct follow_locks_figures locks_spec;
-    struct identity_figures identity;
+    struct follow_locks_stats locks_spec;
+    struct identity_stats identity;
 };
 
 struct machine {
@@ -102,7 +102,7 @@ struct site {
     struct lineage *lineage;
     struct users *users;
     struct follow_locks *follow_locks; /* follows the real cluster */
-    struct site_figures figures;
+    struct site_stats stats;
 };
 
 struct site *site_new(uint64_t seed);
@@ -110,7 +110,7 @@ void site_free(struct site *s);
 /* The options of the run, as one line. */
 void site_show(const struct site *s, char *text, size_t size);
 /* Print the sums of many runs. */
-void site_show_figures(const struct site_figures *f);
+void site_show_stats(const struct site_stats *f);
 
 /*
  * Run to the end. Returns false if an oracle failed; s->cluster->oracle.failure

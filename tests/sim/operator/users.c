@@ -112,7 +112,7 @@ static void on_put(struct query *q)
     u->writes[w->number].is_promised = true;
     u->revision = revision > u->revision ? revision : u->revision;
     u->has_written = true;
-    s->figures.writes++;
+    s->stats.writes++;
 }
 
 /* The value of a write: its number, and in runs with a small cache enough
@@ -218,7 +218,7 @@ static void on_acquire(struct query *q)
         u->tokens[l->lock] = l->token;
     }
     u->granted_locks |= 1u << l->lock;
-    s->figures.grants++;
+    s->stats.grants++;
 }
 
 /* The real cluster has accepted or refused a renewal, or a write with the
@@ -240,7 +240,7 @@ static void check_verdict(struct locker *l, bool is_accepted, const char *what)
         SITE_FAIL(s, "R1: n%u refuses the %s of client %u, which holds %s",
                   l->query.machine->number, what, l->number, l->key);
     }
-    s->figures.old_tokens_refused += is_old;
+    s->stats.old_tokens_refused += is_old;
     l->is_refused |= !is_accepted;
 }
 
@@ -445,7 +445,7 @@ void users_note_backup(struct site *s, unsigned backup)
 
 static void set_promise(struct site *s, struct write *w, bool is_promised)
 {
-    s->figures.lost_writes += w->is_promised && !is_promised;
+    s->stats.lost_writes += w->is_promised && !is_promised;
     w->is_promised = is_promised;
 }
 
@@ -488,8 +488,8 @@ static void note_grant(struct site *s, struct locker *l, bool is_in_data)
         TRACE(s->cluster, "the recovered data %s %s",
               is_in_data ? "has" : "lacks", l->key);
         l->is_exempt = !is_in_data;
-        s->figures.kept_grants += is_in_data;
-        s->figures.lost_grants += !is_in_data;
+        s->stats.kept_grants += is_in_data;
+        s->stats.lost_grants += !is_in_data;
     }
 }
 
@@ -542,7 +542,7 @@ void users_note_move(struct site *s)
     struct users *u = s->users;
 
     for (struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
-        s->figures.moved_grants += counts_on_lock(s, l);
+        s->stats.moved_grants += counts_on_lock(s, l);
     }
 }
 
@@ -612,7 +612,7 @@ static void compare_writes(struct machine *m,
         if (!writes[i].is_promised || writes[i].revision > newest) {
             continue;
         }
-        s->figures.checked_writes++;
+        s->stats.checked_writes++;
         if (found[i] != writes[i].revision) {
             SITE_FAIL(s,
                       "R4: n%u should have w/%zu with revision %" PRId64

@@ -56,14 +56,14 @@ struct identity_follower {
     struct identity spec;
     struct real_cluster clusters[CLUSTERS + 1];
     struct seen machines[MACHINES];
-    struct identity_figures *figures;
+    struct identity_stats *stats;
 };
 
-struct identity_follower *follow_identity_new(struct identity_figures *figures)
+struct identity_follower *follow_identity_new(struct identity_stats *stats)
 {
     struct identity_follower *f = mem_alloc(1, sizeof *f);
 
-    f->figures = figures;
+    f->stats = stats;
     return f;
 }
 
@@ -72,16 +72,16 @@ void follow_identity_free(struct identity_follower *f)
     free(f);
 }
 
-void follow_identity_show_figures(const char *target,
-                                  const struct identity_figures *figures)
+void follow_identity_show_stats(const char *target,
+                                const struct identity_stats *stats)
 {
-    (void)printf(
-        "%s: %" PRIu64 " steps of identity.h: %" PRIu64
-        " clusters created, %" PRIu64 " forced, %" PRIu64
-        " founders copied entry 1, %" PRIu64 " servers joined, %" PRIu64
-        " promotions, %" PRIu64 " members stopped\n",
-        target, figures->steps, figures->creations, figures->forces,
-        figures->copies, figures->joins, figures->promotions, figures->stops);
+    (void)printf("%s: %" PRIu64 " steps of identity.h: %" PRIu64
+                 " clusters created, %" PRIu64 " forced, %" PRIu64
+                 " founders copied entry 1, %" PRIu64
+                 " servers joined, %" PRIu64 " promotions, %" PRIu64
+                 " members stopped\n",
+                 target, stats->steps, stats->creations, stats->forces,
+                 stats->copies, stats->joins, stats->promotions, stats->stops);
 }
 
 /* ---- steps, and the names of things -------------------------------------- */
@@ -95,7 +95,7 @@ static void refuse(struct process *p, const char *action, const char *rule)
 
 static void count_step(struct process *p, bool is_allowed, const char *action)
 {
-    p->cluster->identity->figures->steps++;
+    p->cluster->identity->stats->steps++;
     if (!is_allowed) {
         refuse(p, action, spec_refusal);
     }
@@ -261,7 +261,7 @@ static void note_creation(struct identity_follower *f, struct process *p)
     struct real_cluster *real;
 
     STEP(p, create(&f->spec, p->place));
-    f->figures->creations++;
+    f->stats->creations++;
     real = name_cluster(f, p);
     for (num i = 0; i < MACHINES; i++) {
         real->member_ids[i] = f->machines[i].founder_id;
@@ -278,7 +278,7 @@ static void note_force(struct identity_follower *f, struct process *p)
         return;
     }
     STEP(p, force(&f->spec, p->place));
-    f->figures->forces++;
+    f->stats->forces++;
     name_cluster(f, p)->member_ids[v->id] = member_id;
 }
 
@@ -296,7 +296,7 @@ static void note_entry(struct identity_follower *f, struct process *p, num k)
             (joins ? join(&f->spec, i, j, id) : copy_founding(&f->spec, i, j));
     }
     count_step(p, is_allowed, joins ? "join()" : "copy_founding()");
-    ++*(joins ? &f->figures->joins : &f->figures->copies);
+    ++*(joins ? &f->stats->joins : &f->stats->copies);
 }
 
 /* The other properties assume that a machine keeps its flags, or follow from
@@ -379,7 +379,7 @@ static void note_member(struct identity_follower *f, struct process *p,
     }
     if (!m->is_learner && !c->members[id].is_voter) {
         STEP(p, promote(&f->spec, k, id));
-        f->figures->promotions++;
+        f->stats->promotions++;
     }
 }
 
@@ -442,7 +442,7 @@ void follow_identity_stop(struct process *p)
     if (f == NULL) {
         return;
     }
-    f->figures->stops++;
+    f->stats->stops++;
     if (raft_has_history_conflict(node_raft(p->node))) {
         /* The writes are not followed, so the property is checked instead. */
         struct server *v = &f->spec.servers[p->place];

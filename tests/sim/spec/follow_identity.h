@@ -10,16 +10,16 @@
 
 struct process;
 
-struct identity_figures { /* uint64_t only: they are added up as an array */
-    uint64_t steps;       /* all actions; some kinds are counted below */
+struct identity_stats { /* uint64_t only: they are added up as an array */
+    uint64_t steps;     /* all actions; some kinds are counted below */
     uint64_t creations, copies, joins, promotions, forces, stops;
 };
 
-/* The steps are counted in *figures, which is borrowed. */
-struct identity_follower *follow_identity_new(struct identity_figures *figures);
+/* The steps are counted in *stats, which is borrowed. */
+struct identity_follower *follow_identity_new(struct identity_stats *stats);
 void follow_identity_free(struct identity_follower *f);
-void follow_identity_show_figures(const char *target,
-                                  const struct identity_figures *figures);
+void follow_identity_show_stats(const char *target,
+                                const struct identity_stats *stats);
 
 /* Call this after each start_step() in which p may have got its member id. */
 void follow_identity_start_step(struct process *p);

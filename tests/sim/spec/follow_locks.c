@@ -69,7 +69,7 @@ struct follow_locks {
 
 static void step(struct follow_locks *f, bool is_allowed, const char *action)
 {
-    f->config.figures->steps++;
+    f->config.stats->steps++;
     if (!is_allowed) {
         FAIL(f, "%.*s() requires %s", (int)strcspn(action, "("), action,
              spec_refusal);
@@ -280,7 +280,7 @@ static void follow_session(struct follow_locks *f, const command *c,
 {
     if (result->is_replay) {
         STEP(f, replay(&f->spec, request_of(f, c), result->revision));
-        f->config.figures->replays++;
+        f->config.stats->replays++;
     } else if (result->is_recorded || result->status == ST_OK) {
         STEP(f, execute(&f->spec, request_of(f, c), result->revision));
     }
@@ -292,7 +292,7 @@ static void follow_fence(struct follow_locks *f,
     struct entry e = entry_of_key(f, slice_of(fence->key));
 
     STEP(f, accept_token(&f->spec, e.lock, e.lease, fence->token, is_write));
-    f->config.figures->tokens_accepted++;
+    f->config.stats->tokens_accepted++;
 }
 
 static void follow_grant(struct follow_locks *f, int64_t id)
@@ -312,7 +312,7 @@ static void follow_expiry(struct follow_locks *f, int64_t id)
         }
     }
     STEP(f, expire_lease(&f->spec, id));
-    f->config.figures->expiries++;
+    f->config.stats->expiries++;
 }
 
 /* A forced member may commit an expiry that the old cluster has discarded. The
@@ -374,7 +374,7 @@ static void follow_skip(struct follow_locks *f, const struct raft_entry *e,
         }
     }
     STEP(f, recover(&f->spec, revision));
-    f->config.figures->recoveries++;
+    f->config.stats->recoveries++;
 }
 
 /* Take the actions of a command that has succeeded. is_write: it has made a new
@@ -448,7 +448,7 @@ static void grant_locks(struct follow_locks *f, struct applier *a)
             find_entry(&f->spec.relied, e->lock, e->lease) == NULL) {
             STEP(f, grant_lock(&f->spec, e->lock, e->lease));
             ARRAY_PUSH(f->grants, f->n_grants, f->room_grants, *e);
-            f->config.figures->grants++;
+            f->config.stats->grants++;
         }
     }
 }
@@ -550,8 +550,8 @@ void follow_locks_start(struct follow_locks *f, struct applier *a)
     compare_states(f, a);
 }
 
-void follow_locks_show_figures(const char *target,
-                               const struct follow_locks_figures *sum)
+void follow_locks_show_stats(const char *target,
+                             const struct follow_locks_stats *sum)
 {
     (void)printf("%s: %" PRIu64 " actions of locks.h: %" PRIu64
                  " grants, %" PRIu64 " tokens accepted, %" PRIu64

@@ -15,13 +15,13 @@
 struct oracle;
 
 /* The actions that were taken. uint64_t only: they are added up as an array. */
-struct follow_locks_figures {
+struct follow_locks_stats {
     uint64_t steps, grants, tokens_accepted, expiries, replays, recoveries;
 };
 
 struct follow_locks_config {
     struct oracle *oracle; /* gets the failures */
-    struct follow_locks_figures *figures;
+    struct follow_locks_stats *stats;
     bool has_recoveries; /* keep the earlier states, to go back to them */
     /* Returns true if a client relies on this grant now, by its own clock. */
     bool (*is_relied_on)(void *context, int64_t lease, int64_t token);
@@ -48,7 +48,7 @@ void follow_locks_stop(struct follow_locks *f);
 void follow_locks_start(struct follow_locks *f, struct applier *a);
 
 /* Print the sums of many runs as one line that begins with `target`. */
-void follow_locks_show_figures(const char *target,
-                               const struct follow_locks_figures *sum);
+void follow_locks_show_stats(const char *target,
+                             const struct follow_locks_stats *sum);
 
 #endif

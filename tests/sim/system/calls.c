@@ -297,7 +297,7 @@ static void transmit(struct calls *s, struct pair *pair, int direction,
     }
     end_us = start_us + item->size * n_sharing * 1000000 / l->bytes_per_s;
     end_us = MIN(end_us, l->until_us);
-    s->cluster->figures.overtakes += end_us < others_us;
+    s->cluster->stats.overtakes += end_us < others_us;
     pair->pipes[direction].busy_until_us = end_us;
     item->starts_us = start_us;
     item->leaves_us = end_us;
@@ -976,10 +976,10 @@ void rpc_channel_free(struct rpc_channel *ch)
 void rpc_server_each_method(const struct rpc_server *s,
                             void (*each)(void *context,
                                          const struct rpc_method *m,
-                                         const struct rpc_method_figures *f),
+                                         const struct rpc_method_stats *f),
                             void *context)
 {
-    const struct rpc_method_figures none = {0};
+    const struct rpc_method_stats none = {0};
 
     for (size_t i = 0; i < s->n_sets; i++) {
         for (size_t j = 0; j < s->sets[i].n; j++) {

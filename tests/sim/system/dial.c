@@ -96,8 +96,8 @@ static void look_up(struct cluster *c, struct dial_name *name)
     name->done_us = name->started_us + c->options.lookup_us;
     name->succeeds =
         c->faults_over || !cluster_chance(c, c->options.lookup_failure);
-    c->figures.lookups++;
-    c->figures.failed_lookups += !name->succeeds;
+    c->stats.lookups++;
+    c->stats.failed_lookups += !name->succeeds;
 }
 
 /*
@@ -147,6 +147,6 @@ const char *dial(struct process *p, struct dial_names *names,
         return "the handshake timed out";
     }
     *end_us += handshake_us;
-    c->figures.distant_connections += c->options.round_trip_us > 0;
+    c->stats.distant_connections += c->options.round_trip_us > 0;
     return NULL;
 }

@@ -1,11 +1,11 @@
 /*
- * figures.c - pawl.v1.Maintenance: what `pawlctl top`, `pawlctl doctor` and the
+ * stats.c - pawl.v1.Maintenance: what `pawlctl top`, `pawlctl doctor` and the
  * page for operators show of the members.
  *
- * The report of each member has its figures. So every member has the figures of
+ * The report of each member has its stats. So every member has the stats of
  * all, and a browser needs a connection to only one member.
  */
-#include "server/monitor/figures.h"
+#include "server/monitor/stats.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -48,7 +48,7 @@ struct link_state {
     uint64_t since_ms;
 };
 
-struct member_figures {
+struct member_stats {
     const struct service *service;
     const struct waiters *waiters;
     struct link_state *links; /* to the other members */
@@ -67,13 +67,13 @@ struct member_figures {
 
 /* Returns the reason why another member does not respond, or NULL if it
  * responds. */
-static const char *failure_of(const struct member_figures *mf, raft_id id,
+static const char *failure_of(const struct member_stats *stats, raft_id id,
                               struct arena *arena)
 {
-    const struct member_report *r = node_report_of(mf->service->node, id);
+    const struct member_report *r = node_report_of(stats->service->node, id);
     struct peers_state peer;
 
-    for (size_t i = 0; peers_state_at(mf->service->parts->peers, i, &peer);
+    for (size_t i = 0; peers_state_at(stats->service->parts->peers, i, &peer);
          i++) {
         if (peer.id == id && !peer.up) {
             return arena_printf(arena, "%s",
@@ -85,54 +85,54 @@ static const char *failure_of(const struct member_figures *mf, raft_id id,
         return NULL;
     }
     return arena_printf(arena, "no response for %" PRIu64 " s",
-                        (node_now_ms(mf->service->node) - r->received_ms) /
+                        (node_now_ms(stats->service->node) - r->received_ms) /
                             1000);
 }
 
 /* Notes for each other member since when it has been responding, or not
  * responding. */
-static void watch_links(struct member_figures *mf, struct arena *arena)
+static void watch_links(struct member_stats *stats, struct arena *arena)
 {
-    const struct service *s = mf->service;
+    const struct service *s = stats->service;
     size_t n, n_links = 0;
     const struct member *members = applier_members(s->applier, &n);
     struct link_state *links = mem_alloc(n + 1, sizeof(*links));
 
     for (size_t i = 0; i < n; i++) {
         struct link_state k = {members[i].id,
-                               failure_of(mf, members[i].id, arena) != NULL,
+                               failure_of(stats, members[i].id, arena) != NULL,
                                node_now_ms(s->node)};
 
-        for (size_t j = 0; j < mf->n_links; j++) {
-            if (mf->links[j].id == k.id &&
-                mf->links[j].is_broken == k.is_broken) {
-                k = mf->links[j];
+        for (size_t j = 0; j < stats->n_links; j++) {
+            if (stats->links[j].id == k.id &&
+                stats->links[j].is_broken == k.is_broken) {
+                k = stats->links[j];
             }
         }
         if (k.id != s->config.member_id) {
             links[n_links++] = k;
         }
     }
-    free(mf->links);
-    mf->links = links;
-    mf->n_links = n_links;
+    free(stats->links);
+    stats->links = links;
+    stats->n_links = n_links;
 }
 
-static void add_links(const struct member_figures *mf, struct arena *arena,
-                      Pawl__V1__FiguresResponse *f)
+static void add_links(const struct member_stats *stats, struct arena *arena,
+                      Pawl__V1__StatsResponse *f)
 {
-    f->links = arena_alloc(arena, mf->n_links * sizeof(f->links[0]));
-    for (size_t i = 0; i < mf->n_links; i++) {
-        const struct link_state *k = &mf->links[i];
-        const char *failure = failure_of(mf, k->id, arena);
-        Pawl__V1__FiguresResponse__Link *link;
+    f->links = arena_alloc(arena, stats->n_links * sizeof(f->links[0]));
+    for (size_t i = 0; i < stats->n_links; i++) {
+        const struct link_state *k = &stats->links[i];
+        const char *failure = failure_of(stats, k->id, arena);
+        Pawl__V1__StatsResponse__Link *link;
 
         if (k->is_broken != (failure != NULL) ||
             f->clock_ms - k->since_ms < LINK_SETTLED_MS) {
             continue;
         }
         link = arena_alloc(arena, sizeof(*link));
-        pawl__v1__figures_response__link__init(link);
+        pawl__v1__stats_response__link__init(link);
         link->member = k->id;
         if (failure != NULL) {
             link->failure = (char *)(uintptr_t)failure; /* only read */
@@ -141,32 +141,32 @@ static void add_links(const struct member_figures *mf, struct arena *arena,
     }
 }
 
-/* ---- the figures of this member ------------------------------------------ */
+/* ---- the stats of this member ------------------------------------------ */
 
 /* A new leader's match index for a member is 0 until that member responds,
  * which never happens if it is down. Then the applied index of its last report
  * is used: those entries are committed, so they are in this log too. */
-bool figures_lag_entries(const struct member_figures *mf,
-                         const struct raft_progress *p, uint64_t *entries)
+bool stats_lag_entries(const struct member_stats *stats,
+                       const struct raft_progress *p, uint64_t *entries)
 {
-    const struct member_report *r = node_report_of(mf->service->node, p->id);
+    const struct member_report *r = node_report_of(stats->service->node, p->id);
     const struct member *m =
-        members_find(applier_member_set(mf->service->applier), p->id);
-    raft_index last = raft_last_index(node_raft(mf->service->node)),
+        members_find(applier_member_set(stats->service->applier), p->id);
+    raft_index last = raft_last_index(node_raft(stats->service->node)),
                has = p->match_index;
 
-    if (has == 0 && r != NULL && r->last->figures != NULL) {
-        has = r->last->figures->applied_index;
+    if (has == 0 && r != NULL && r->last->stats != NULL) {
+        has = r->last->stats->applied_index;
     }
     *entries = has < last ? last - has : 0;
     /* A member without client URLs has never started, so its log is empty. */
     return has > 0 || r != NULL || m == NULL || m->n_client_urls == 0;
 }
 
-static void add_lags(const struct member_figures *mf, struct arena *arena,
-                     Pawl__V1__FiguresResponse *f)
+static void add_lags(const struct member_stats *stats, struct arena *arena,
+                     Pawl__V1__StatsResponse *f)
 {
-    const struct service *s = mf->service;
+    const struct service *s = stats->service;
     const struct raft *raft = node_raft(s->node);
     struct raft_progress p;
     size_t n = 0;
@@ -178,13 +178,13 @@ static void add_lags(const struct member_figures *mf, struct arena *arena,
     f->lags = arena_alloc(arena, n * sizeof(f->lags[0]));
     for (size_t i = 0; raft_progress_at(raft, i, &p); i++) {
         if (p.id != s->config.member_id) {
-            Pawl__V1__FiguresResponse__Lag *lag =
+            Pawl__V1__StatsResponse__Lag *lag =
                 arena_alloc(arena, sizeof(*lag));
 
-            pawl__v1__figures_response__lag__init(lag);
+            pawl__v1__stats_response__lag__init(lag);
             lag->member = p.id;
             lag->ms = node_lag_ms(s->node, &p);
-            lag->is_unknown = !figures_lag_entries(mf, &p, &lag->entries);
+            lag->is_unknown = !stats_lag_entries(stats, &p, &lag->entries);
             lag->entries = lag->is_unknown ? 0 : lag->entries;
             f->lags[f->n_lags++] = lag;
         }
@@ -192,9 +192,9 @@ static void add_lags(const struct member_figures *mf, struct arena *arena,
 }
 
 static void count_requests(void *context, const struct rpc_method *m,
-                           const struct rpc_method_figures *counts)
+                           const struct rpc_method_stats *counts)
 {
-    Pawl__V1__FiguresResponse *f = context;
+    Pawl__V1__StatsResponse *f = context;
 
     if (strstr(m->path, ".Maintenance/") == NULL &&
         strstr(m->path, ".Cluster/") == NULL) {
@@ -202,8 +202,7 @@ static void count_requests(void *context, const struct rpc_method *m,
     }
 }
 
-static void add_log_writes(const struct service *s,
-                           Pawl__V1__FiguresResponse *f)
+static void add_log_writes(const struct service *s, Pawl__V1__StatsResponse *f)
 {
     if (s->parts->logthread != NULL) {
         const struct histogram *h = logthread_write_times(s->parts->logthread);
@@ -218,15 +217,15 @@ static void add_log_writes(const struct service *s,
 /* Adds this member's time, and the member whose clock is furthest ahead of it.
  * A delayed report only makes another clock seem earlier. So a clock that seems
  * to be ahead is really ahead. */
-static void add_clocks(const struct member_figures *mf,
-                       Pawl__V1__FiguresResponse *f)
+static void add_clocks(const struct member_stats *stats,
+                       Pawl__V1__StatsResponse *f)
 {
-    const struct node *node = mf->service->node;
+    const struct node *node = stats->service->node;
 
     f->time_ms = clock_wall_ms();
     for (size_t i = 0; i < node_report_count(node); i++) {
         const struct member_report *r = node_report_at(node, i);
-        const Pawl__V1__FiguresResponse *other = r->last->figures;
+        const Pawl__V1__StatsResponse *other = r->last->stats;
         /* When the report arrived, by this member's wall clock. */
         int64_t received_ms =
             f->time_ms - (int64_t)(f->clock_ms - r->received_ms);
@@ -243,7 +242,7 @@ static void add_clocks(const struct member_figures *mf,
 
 static void keep_first_expiry(void *context, const char *file, int64_t expires)
 {
-    Pawl__V1__FiguresResponse *f = context;
+    Pawl__V1__StatsResponse *f = context;
 
     if (f->certificate_expires == 0 || expires < f->certificate_expires) {
         f->certificate_expires = expires;
@@ -257,7 +256,7 @@ static void keep_first_expiry(void *context, const char *file, int64_t expires)
  */
 static void add_certificates(const struct tls *tls, bool always,
                              char *const *urls, size_t n,
-                             Pawl__V1__FiguresResponse *f)
+                             Pawl__V1__StatsResponse *f)
 {
     if (tls == NULL) {
         return;
@@ -280,7 +279,7 @@ static const char *snapshot_progress(const struct service *s,
                : NULL;
 }
 
-const char *figures_waits_for(const struct service *s, struct arena *arena)
+const char *stats_waits_for(const struct service *s, struct arena *arena)
 {
     const char *snapshot = snapshot_progress(s, arena);
     bool lags = service_check_local(s) != ST_OK ||
@@ -295,29 +294,29 @@ const char *figures_waits_for(const struct service *s, struct arena *arena)
                         applier_index(s->applier));
 }
 
-/* Adds the figures that only problems.c needs. */
-static void add_condition(const struct member_figures *mf, struct arena *arena,
-                          Pawl__V1__FiguresResponse *f)
+/* Adds the stats that only problems.c needs. */
+static void add_condition(const struct member_stats *stats, struct arena *arena,
+                          Pawl__V1__StatsResponse *f)
 {
-    const struct service *s = mf->service;
+    const struct service *s = stats->service;
     const struct service_ports *ports = &s->parts->ports;
     const struct member *self = s->config.self;
-    const char *awaited = figures_waits_for(s, arena);
+    const char *awaited = stats_waits_for(s, arena);
 
     if (awaited != NULL) {
         f->waits_for = (char *)(uintptr_t)awaited; /* only read */
         f->is_only_stale = service_check_local(s) == ST_OK &&
                            snapshot_progress(s, arena) == NULL;
     }
-    if (f->clock_ms - mf->log_written_ms < LOG_WRITE_KEPT_MS) {
-        f->log_write_ms = mf->log_write_ms;
+    if (f->clock_ms - stats->log_written_ms < LOG_WRITE_KEPT_MS) {
+        f->log_write_ms = stats->log_write_ms;
     }
     f->has_lost_files = node_has_lost_files(s->node);
     f->is_disk_stalled = node_disk_is_stalled(s->node);
     f->db_data_bytes = statedb_data_bytes(s->config.statedb);
     f->pinned_wal_bytes = statedb_pinned_wal_bytes(s->config.statedb);
     f->scrub_pass_s = statedb_scrub_run_ms(s->config.statedb) / 1000;
-    f->backup_time = mf->times.backup_s;
+    f->backup_time = stats->times.backup_s;
     f->admits_any_client = ports->admits_any_client;
     f->has_clear_text = ports->has_clear_text;
     f->admits_any_peer = ports->admits_any_peer;
@@ -327,9 +326,9 @@ static void add_condition(const struct member_figures *mf, struct arena *arena,
     if (s->parts->foreign_caller != NULL) {
         f->foreign_caller = (char *)(uintptr_t)s->parts->foreign_caller;
     }
-    add_clocks(mf, f);
+    add_clocks(stats, f);
     if (s->parts->peers != NULL) {
-        add_links(mf, arena, f);
+        add_links(stats, arena, f);
         add_certificates(ports->client_tls, false, self->client_urls,
                          self->n_client_urls, f);
         /* Members use TLS with each other, even with http:// URLs. */
@@ -338,15 +337,15 @@ static void add_condition(const struct member_figures *mf, struct arena *arena,
     }
 }
 
-Pawl__V1__FiguresResponse *figures_of_self(const struct member_figures *mf,
-                                           struct arena *arena)
+Pawl__V1__StatsResponse *stats_of_self(const struct member_stats *stats,
+                                       struct arena *arena)
 {
-    const struct service *s = mf->service;
+    const struct service *s = stats->service;
     const struct kv *kv = applier_kv(s->applier);
-    Pawl__V1__FiguresResponse *f = arena_alloc(arena, sizeof(*f));
+    Pawl__V1__StatsResponse *f = arena_alloc(arena, sizeof(*f));
     size_t n_waiters;
 
-    pawl__v1__figures_response__init(f);
+    pawl__v1__stats_response__init(f);
     f->header = arena_alloc(arena, sizeof(*f->header));
     service_fill_header(s, f->header, kv_revision(kv));
     f->clock_ms = node_now_ms(s->node);
@@ -365,32 +364,32 @@ Pawl__V1__FiguresResponse *figures_of_self(const struct member_figures *mf,
     f->leases = leases_count(applier_leases(s->applier));
     f->locks_held = locks_held(applier_locks(s->applier));
     f->locks_waiting = locks_waiting(applier_locks(s->applier));
-    f->oldest_wait_ms = waiters_oldest_ms(mf->waiters, &n_waiters);
-    add_lags(mf, arena, f);
-    add_condition(mf, arena, f);
+    f->oldest_wait_ms = waiters_oldest_ms(stats->waiters, &n_waiters);
+    add_lags(stats, arena, f);
+    add_condition(stats, arena, f);
     return f;
 }
 
-static void on_figures(struct rpc_call *c, const void *m)
+static void on_stats(struct rpc_call *c, const void *m)
 {
     (void)m; /* has no fields */
     rpc_call_reply(c,
-                   &figures_of_self(service_state(c), rpc_call_arena(c))->base);
+                   &stats_of_self(service_state(c), rpc_call_arena(c))->base);
 }
 
 /* ---- measurements -------------------------------------------------------- */
 
-static void measure_log_writes(struct member_figures *mf)
+static void measure_log_writes(struct member_stats *stats)
 {
-    Pawl__V1__FiguresResponse f = PAWL__V1__FIGURES_RESPONSE__INIT;
+    Pawl__V1__StatsResponse f = PAWL__V1__STATS_RESPONSE__INIT;
 
-    add_log_writes(mf->service, &f);
-    if (f.log_writes > mf->log_writes) {
-        mf->log_write_ms = (f.log_writes_us - mf->log_writes_us) /
-                           (f.log_writes - mf->log_writes) / 1000;
-        mf->log_writes = f.log_writes;
-        mf->log_writes_us = f.log_writes_us;
-        mf->log_written_ms = node_now_ms(mf->service->node);
+    add_log_writes(stats->service, &f);
+    if (f.log_writes > stats->log_writes) {
+        stats->log_write_ms = (f.log_writes_us - stats->log_writes_us) /
+                              (f.log_writes - stats->log_writes) / 1000;
+        stats->log_writes = f.log_writes;
+        stats->log_writes_us = f.log_writes_us;
+        stats->log_written_ms = node_now_ms(stats->service->node);
     }
 }
 
@@ -399,101 +398,100 @@ static void measure_log_writes(struct member_figures *mf)
  * survives the restart of any one of them. A time in the future comes from a
  * wrong clock. It is dropped, because it would hide that backups have stopped.
  */
-static void note_backup(struct member_figures *mf, int64_t time_s)
+static void note_backup(struct member_stats *stats, int64_t time_s)
 {
     int64_t now_s = clock_wall_ms() / 1000;
 
-    if (mf->times.backup_s > now_s) {
-        mf->times.backup_s = 0;
+    if (stats->times.backup_s > now_s) {
+        stats->times.backup_s = 0;
     }
-    if (time_s > mf->times.backup_s && time_s <= now_s) {
-        mf->times.backup_s = time_s;
+    if (time_s > stats->times.backup_s && time_s <= now_s) {
+        stats->times.backup_s = time_s;
     }
 }
 
-static void note_backups(struct member_figures *mf)
+static void note_backups(struct member_stats *stats)
 {
-    const struct node *node = mf->service->node;
-    struct snapshots_figures f = {0};
+    const struct node *node = stats->service->node;
+    struct snapshots_stats f = {0};
 
-    if (mf->service->parts->snapshots != NULL) {
-        snapshots_get_figures(mf->service->parts->snapshots, &f);
+    if (stats->service->parts->snapshots != NULL) {
+        snapshots_get_stats(stats->service->parts->snapshots, &f);
     }
-    note_backup(mf, f.backup_time);
+    note_backup(stats, f.backup_time);
     for (size_t i = 0; i < node_report_count(node); i++) {
         const struct member_report *r = node_report_at(node, i);
 
-        if (!r->is_expired && r->last->figures != NULL) {
-            note_backup(mf, r->last->figures->backup_time);
+        if (!r->is_expired && r->last->stats != NULL) {
+            note_backup(stats, r->last->stats->backup_time);
         }
     }
 }
 
-struct member_figures *figures_new(const struct service *s,
-                                   const struct waiters *waiters)
+struct member_stats *stats_new(const struct service *s,
+                               const struct waiters *waiters)
 {
-    struct member_figures *mf = mem_alloc(1, sizeof(*mf));
+    struct member_stats *stats = mem_alloc(1, sizeof(*stats));
 
-    mf->service = s;
-    mf->waiters = waiters;
-    mf->times.start_s = clock_wall_ms() / 1000;
-    return mf;
+    stats->service = s;
+    stats->waiters = waiters;
+    stats->times.start_s = clock_wall_ms() / 1000;
+    return stats;
 }
 
-void figures_tick(struct member_figures *mf)
+void stats_tick(struct member_stats *stats)
 {
-    const struct service *s = mf->service;
+    const struct service *s = stats->service;
     uint64_t now_ms = node_now_ms(s->node);
     struct arena arena;
 
-    note_backups(mf);
-    if (s->parts->peers == NULL || now_ms - mf->measured_ms < MEASURE_MS) {
+    note_backups(stats);
+    if (s->parts->peers == NULL || now_ms - stats->measured_ms < MEASURE_MS) {
         return;
     }
-    mf->measured_ms = now_ms;
-    measure_log_writes(mf);
+    stats->measured_ms = now_ms;
+    measure_log_writes(stats);
     arena_init(&arena);
-    watch_links(mf, &arena);
+    watch_links(stats, &arena);
     arena_release(&arena);
 }
 
-void figures_free(struct member_figures *mf)
+void stats_free(struct member_stats *stats)
 {
-    free(mf->links);
-    free(mf);
+    free(stats->links);
+    free(stats);
 }
 
-/* ---- the figures of all members ------------------------------------------ */
+/* ---- the stats of all members ------------------------------------------ */
 
-static Pawl__V1__MemberFigures *describe(const struct member_figures *mf,
-                                         raft_id id, struct arena *arena)
+static Pawl__V1__MemberStats *describe(const struct member_stats *stats,
+                                       raft_id id, struct arena *arena)
 {
-    const struct member_report *r = node_report_of(mf->service->node, id);
-    Pawl__V1__MemberFigures *m = arena_alloc(arena, sizeof(*m));
+    const struct member_report *r = node_report_of(stats->service->node, id);
+    Pawl__V1__MemberStats *m = arena_alloc(arena, sizeof(*m));
     const char *failure;
 
-    pawl__v1__member_figures__init(m);
+    pawl__v1__member_stats__init(m);
     m->id = id;
-    if (id == mf->service->config.member_id) {
-        m->figures = figures_of_self(mf, arena);
+    if (id == stats->service->config.member_id) {
+        m->stats = stats_of_self(stats, arena);
         return m;
     }
-    failure = failure_of(mf, id, arena);
+    failure = failure_of(stats, id, arena);
     if (failure != NULL) {
         m->failure = (char *)(uintptr_t)failure; /* only read */
     } else if (r != NULL) {
-        m->figures = r->last->figures;
+        m->stats = r->last->stats;
     }
     return m;
 }
 
-static void on_cluster_figures(struct rpc_call *c, const void *m)
+static void on_cluster_stats(struct rpc_call *c, const void *m)
 {
-    const struct member_figures *mf = service_state(c);
-    const struct service *s = mf->service;
+    const struct member_stats *stats = service_state(c);
+    const struct service *s = stats->service;
     struct arena *arena = rpc_call_arena(c);
-    Pawl__V1__ClusterFiguresResponse rs =
-        PAWL__V1__CLUSTER_FIGURES_RESPONSE__INIT;
+    Pawl__V1__ClusterStatsResponse rs = PAWL__V1__CLUSTER_STATS_RESPONSE__INIT;
     const struct member *members = applier_members(s->applier, &rs.n_members);
     int64_t compacted = kv_compacted(applier_kv(s->applier));
 
@@ -501,13 +499,13 @@ static void on_cluster_figures(struct rpc_call *c, const void *m)
     rs.header = service_header_now(c);
     rs.members = arena_alloc(arena, rs.n_members * sizeof(rs.members[0]));
     for (size_t i = 0; i < rs.n_members; i++) {
-        rs.members[i] = describe(mf, members[i].id, arena);
+        rs.members[i] = describe(stats, members[i].id, arena);
     }
     rs.oldest_revision = MAX(compacted, 1);
     /* Revision 1, the empty store, has no time. It lasted until revision 2. */
     rs.oldest_time =
         stamps_find(applier_stamps(s->applier), MAX(compacted, 2)).time_s;
-    problems_find(s, mf->times, clock_wall_ms() / 1000, arena, &rs);
+    problems_find(s, stats->times, clock_wall_ms() / 1000, arena, &rs);
     rpc_call_reply(c, &rs.base);
 }
 
@@ -516,10 +514,10 @@ static void on_cluster_figures(struct rpc_call *c, const void *m)
  * permissions as Status.
  */
 static const struct method methods[] = {
-    METHOD("/pawl.v1.Maintenance/Figures", etcdserverpb__status_request,
-           METHOD_ANY_MEMBER, NULL, on_figures),
-    METHOD("/pawl.v1.Maintenance/ClusterFigures", etcdserverpb__status_request,
-           METHOD_ANY_MEMBER, NULL, on_cluster_figures),
+    METHOD("/pawl.v1.Maintenance/Stats", etcdserverpb__status_request,
+           METHOD_ANY_MEMBER, NULL, on_stats),
+    METHOD("/pawl.v1.Maintenance/ClusterStats", etcdserverpb__status_request,
+           METHOD_ANY_MEMBER, NULL, on_cluster_stats),
 };
 
-const struct method_table figures_service = {methods, ARRAY_LENGTH(methods)};
+const struct method_table stats_service = {methods, ARRAY_LENGTH(methods)};

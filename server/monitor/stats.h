@@ -1,0 +1,36 @@
+/*
+ * stats.h - the stats and condition of all members: those of this member, and
+ * the last report of each other member. It is the state of pawl.v1.Maintenance.
+ * Main thread.
+ */
+#ifndef PAWL_MONITOR_STATS_H
+#define PAWL_MONITOR_STATS_H
+
+#include "pawl.pb-c.h"
+#include "server/request/method.h"
+
+struct member_stats;
+struct waiters;
+
+extern const struct method_table stats_service;
+
+struct member_stats *stats_new(const struct service *s,
+                               const struct waiters *waiters);
+void stats_free(struct member_stats *stats);
+void stats_tick(struct member_stats *stats);
+/* Returns the stats of this member, in the arena. They borrow strings that are
+ * valid until the end of the round. */
+Pawl__V1__StatsResponse *stats_of_self(const struct member_stats *stats,
+                                       struct arena *arena);
+/* Returns a text in the arena: what this member waits for before it can serve
+ * reads, and its progress. A stale member is included. Returns NULL if it needs
+ * nothing, or only a quorum.
+ */
+const char *stats_waits_for(const struct service *s, struct arena *arena);
+/* On the leader: sets *entries to the number of log entries that another member
+ * lacks. Returns false if that is unknown, because the member has been down
+ * since this process started. */
+bool stats_lag_entries(const struct member_stats *stats,
+                       const struct raft_progress *p, uint64_t *entries);
+
+#endif
