@@ -251,7 +251,7 @@ static void show_node_locks(const struct cluster_stats *f)
     (void)printf("node: %" PRIu64 " signs of life, %" PRIu64
                  " streams at a member that fell behind\n",
                  f->signs_of_life, f->streams_behind);
-    follow_locks_show_stats("node", &f->locks_spec);
+    validate_locks_show_stats("node", &f->locks_spec);
 }
 
 static void show_node_members(const struct cluster_stats *f)
@@ -651,16 +651,16 @@ static int run_all(const struct series *s)
     }
     if (includes(s, NODE)) {
         show_node(&all.node);
-        follow_identity_show_stats("node", &all.node.identity);
+        validate_identity_show_stats("node", &all.node.identity);
     }
     if (includes(s, OPERATOR)) {
         site_show_stats(&all.site);
-        follow_identity_show_stats("operator", &all.site.identity);
+        validate_identity_show_stats("operator", &all.site.identity);
     }
     for (enum target target = CORE; target < ALL; target++) {
         if (includes(s, target)) {
-            follow_raft_show_actions(target_names[target],
-                                     &all.raft_actions[target]);
+            validate_raft_show_actions(target_names[target],
+                                       &all.raft_actions[target]);
         }
     }
     return ok ? EXIT_SUCCESS : EXIT_FAILURE;

@@ -18,7 +18,7 @@ struct known {
 void oracle_init(struct oracle *o, unsigned n_nodes)
 {
     *o = (struct oracle){.n_nodes = n_nodes};
-    o->raft_spec = follow_raft_new(o);
+    o->raft_spec = validate_raft_new(o);
     history_init(&o->committed);
     o->n_operations = 1; /* number 0 is none */
     o->room_operations = 64;
@@ -27,7 +27,7 @@ void oracle_init(struct oracle *o, unsigned n_nodes)
 
 void oracle_release(struct oracle *o)
 {
-    follow_raft_free(o->raft_spec);
+    validate_raft_free(o->raft_spec);
     raft_mem_free(o->leaders);
     for (unsigned i = 0; i < IDS_MAX; i++) {
         raft_mem_free(o->votes[i]);

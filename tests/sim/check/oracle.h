@@ -24,7 +24,7 @@
 #include "tests/sim/check/history.h"
 #include "tests/sim/configs.h"
 #include "tests/sim/net.h"
-#include "tests/sim/spec/follow_raft.h"
+#include "tests/sim/spec/validate_raft.h"
 
 /*
  * The whole state of the state machine: the number of applied commands, and
@@ -56,7 +56,7 @@ struct oracle {
     raft_id *votes[IDS_MAX]; /* by term */
     size_t n_votes[IDS_MAX];
 
-    struct follow_raft *raft_spec; /* of the targets with one history */
+    struct raft_validator *raft_spec; /* of the targets with one history */
     struct raft_actions raft_actions;
 
     struct configs configs;

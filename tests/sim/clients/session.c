@@ -811,7 +811,7 @@ static void hold(struct cluster *c, unsigned client, enum lock_service service,
     (void)snprintf(s->lock_key, sizeof s->lock_key, "%s/%" PRIx64, name,
                    s->lease);
     c->stats.grants_of_locks++;
-    follow_locks_granted(c->follow_locks, name, token);
+    validate_locks_granted(c->locks_validator, name, token);
     s->holds = true;
     s->service = service;
     s->mode = mode;

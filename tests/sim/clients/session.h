@@ -194,7 +194,7 @@ void session_timeout(struct cluster *c, uint64_t number, uint64_t attempt);
 /* The grant of a lease, or its expiry, was committed. */
 void session_granted(struct cluster *c, int64_t lease);
 void session_expired(struct cluster *c, int64_t lease);
-/* For struct follow_locks_config. */
+/* For struct locks_validator_config. */
 bool session_relies_on(void *cluster, int64_t lease, int64_t token);
 
 #endif

@@ -247,7 +247,7 @@ static void begin_raft(struct core_cluster *cl, struct replica *n,
     }
     config.id = n->id;
     config.seed = rng_next(&cl->rng);
-    follow_raft_start(cl->oracle.raft_spec, n->id, &start);
+    validate_raft_start(cl->oracle.raft_spec, n->id, &start);
     n->raft = raft_new(&config, &start);
     n->raft->now = cl->options.uptime_ticks;
     n->raft->no_pre_vote = cl->options.no_pre_vote;
@@ -343,7 +343,7 @@ static void send_messages(struct core_cluster *cl, struct replica *n,
             oracle_fail(&cl->oracle, "%" PRIu64 " sends as %" PRIu64, n->id,
                         rd->messages[i].from);
         }
-        follow_raft_send(cl->oracle.raft_spec, &rd->messages[i]);
+        validate_raft_send(cl->oracle.raft_spec, &rd->messages[i]);
         oracle_sends(&cl->oracle, &rd->messages[i], &n->durable);
         if (rd->messages[i].type == RAFT_REQUEST_VOTE && i == 0) {
             core_on_campaign(cl, n);
@@ -445,7 +445,7 @@ static void check_standing(struct core_cluster *cl, struct replica *n)
     raft_term term = raft_current_term(n->raft);
     raft_index commit = raft_commit_index(n->raft);
 
-    follow_raft_commit(cl->oracle.raft_spec, n->id, n->raft);
+    validate_raft_commit(cl->oracle.raft_spec, n->id, n->raft);
     if (commit < n->commit_index) {
         oracle_fail(&cl->oracle, "O7: commit index of %" PRIu64 " fell", n->id);
     }
@@ -591,7 +591,7 @@ void replica_disk_done(struct core_cluster *cl, struct replica *n)
         n->n_jobs -= n->n_running;
         memmove(n->jobs, n->jobs + n->n_running, n->n_jobs * sizeof *n->jobs);
         n->n_running = 0;
-        follow_raft_stable(cl->oracle.raft_spec, n->id, batch);
+        validate_raft_stable(cl->oracle.raft_spec, n->id, batch);
         raft_stable(n->raft, batch); /* 0 changes nothing */
         raft_store_postpone_checkpoints(n->store, cl->options.wal_pages % 2);
         st = raft_store_checkpoint(n->store, core_chance(cl, 20000));

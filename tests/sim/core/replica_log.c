@@ -66,7 +66,7 @@ void replica_submit(struct core_cluster *cl, struct replica *n,
         .entries = rd->entries,
         .n_entries = rd->n_entries,
         .hard_state = rd->hard_state_changed ? &job->hard_state : NULL};
-    follow_raft_submit(cl->oracle.raft_spec, n->id, rd);
+    validate_raft_submit(cl->oracle.raft_spec, n->id, rd);
     write_history(cl, n, &n->submitted, &job->write);
     for (size_t i = 0; i < rd->n_entries && !cl->oracle.failed; i++) {
         note_entry(cl, n, &rd->entries[i]);

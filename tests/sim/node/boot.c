@@ -384,7 +384,7 @@ static void finish(struct process *p)
 
     p->id = p->flags.member_id;
     p->applier = p->start->dir.applier;
-    follow_identity_run(p, false);
+    validate_identity_run(p, false);
     check_log(p);
     if (!c->oracle.failed) {
         check_state(p);
@@ -491,7 +491,7 @@ void boot_step(struct process *p)
         note_repair(p);
     }
     status = start_step(s);
-    follow_identity_start_step(p);
+    validate_identity_start_step(p);
     if (status == START_IDENTIFIED && !disk_stopped(p->disk)) {
         if (!s->dir.has_log && !s->dir.has_state) {
             enter(p);

@@ -285,7 +285,7 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
     }
     c->digests[e->index] = applier_digest(c->reference);
     index_times_reach(&c->commit_times, e->index, cluster_now(c));
-    follow_locks_applied(c->follow_locks, c->reference, e, &result);
+    validate_locks_applied(c->locks_validator, c->reference, e, &result);
     if (c->level_index == 0 && result.level > LEVEL_MAX) {
         upgrades_check_first_use(c);
     }
@@ -1022,7 +1022,7 @@ struct cluster *cluster_new(const struct run_options *o)
                                NULL);
     c->n_places = o->n_places > o->n_nodes ? o->n_places : o->n_nodes;
     machines_init(c);
-    c->identity = follow_identity_new(&c->stats.identity);
+    c->identity = validate_identity_new(&c->stats.identity);
     for (size_t i = 0; i < IDS_MAX; i++) {
         history_init(&c->gone[i]);
     }
@@ -1030,7 +1030,7 @@ struct cluster *cluster_new(const struct run_options *o)
     calls_init(&c->calls, c, rng_next(&c->rng), o->stream_break,
                o->chunk_corruption);
     arena_init(&c->arena);
-    c->follow_locks = follow_locks_new(&(struct follow_locks_config){
+    c->locks_validator = validate_locks_new(&(struct locks_validator_config){
         .oracle = &c->oracle,
         .stats = &c->stats.locks_spec,
         .is_relied_on = session_relies_on,
@@ -1066,12 +1066,12 @@ void cluster_free(struct cluster *c)
     }
     member_changes_release(c);
     machines_release(c);
-    follow_identity_free(c->identity);
+    validate_identity_free(c->identity);
     for (size_t i = 0; i < IDS_MAX; i++) {
         history_release(&c->gone[i]);
     }
     applier_free(c->reference);
-    follow_locks_free(c->follow_locks);
+    validate_locks_free(c->locks_validator);
     watchers_release(c);
     engines_release(c);
     arena_release(&c->arena);

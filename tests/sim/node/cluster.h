@@ -26,8 +26,8 @@
 #include "tests/sim/node/outages.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/options.h"
-#include "tests/sim/spec/follow_identity.h"
-#include "tests/sim/spec/follow_locks.h"
+#include "tests/sim/spec/validate_identity.h"
+#include "tests/sim/spec/validate_locks.h"
 #include "tests/sim/system/calls.h"
 #include "tests/sim/trace.h"
 
@@ -86,7 +86,7 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
     /* The number of runs in which each of these happened. */
     uint64_t damaged_runs, disjoint_runs, changed_too, snapshots_too;
     uint64_t checked_keys, checked_ops, undecided;
-    struct follow_locks_stats locks_spec;
+    struct locks_validator_stats locks_spec;
     struct identity_stats identity;
 };
 
@@ -100,7 +100,7 @@ struct cluster {
     struct calls calls;
     struct trace trace;
     struct oracle oracle;
-    struct identity_follower *identity;
+    struct identity_validator *identity;
     uint64_t wiped_founders; /* while only entry 1 was committed; bit: place */
     /*
      * The flags of each machine; id is its id as a founding member. The
@@ -119,7 +119,7 @@ struct cluster {
 
     struct model model;
     struct applier *reference;
-    struct follow_locks *follow_locks; /* follows the reference */
+    struct locks_validator *locks_validator; /* observes the reference */
     struct arena arena;
     uint64_t *digests; /* the reference's, by index */
     size_t room_digests;

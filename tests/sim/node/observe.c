@@ -130,7 +130,7 @@ static void note_batch(struct process *p, const struct raft_ready *rd)
         .restore = rd->restore};
     bool may_change_voters = rd->truncate_from != 0 || rd->restore != NULL;
 
-    follow_raft_submit(o->raft_spec, p->id, rd);
+    validate_raft_submit(o->raft_spec, p->id, rd);
     note_write(p, &p->submitted, &b);
     for (size_t i = 0; i < rd->n_entries; i++) {
         const struct raft_entry *e = &rd->entries[i];
@@ -220,7 +220,7 @@ static void stable(void *context, uint64_t batch)
     struct process *p = process_of(context);
 
     if (!p->dying) { /* a dying process reports nothing */
-        follow_raft_stable(p->cluster->oracle.raft_spec, p->id, batch);
+        validate_raft_stable(p->cluster->oracle.raft_spec, p->id, batch);
         oracle_votes(&p->cluster->oracle, p->id, p->durable.hard_state.term,
                      p->durable.hard_state.voted_for);
     }
@@ -320,7 +320,7 @@ static void look_at_commit(struct process *p)
     const struct history *durable[IDS_MAX];
     raft_index commit = raft_commit_index(r);
 
-    follow_raft_commit(c->oracle.raft_spec, p->id, r);
+    validate_raft_commit(c->oracle.raft_spec, p->id, r);
     if (commit < p->commit_index) {
         oracle_fail(&c->oracle, "O7: commit index of n%" PRIu64 " fell", p->id);
     }
@@ -450,7 +450,7 @@ static void env_send(void *context, const struct raft_message *messages,
             oracle_fail(&c->oracle, "n%" PRIu64 " sends as %" PRIu64, p->id,
                         m->from);
         }
-        follow_raft_send(c->oracle.raft_spec, m);
+        validate_raft_send(c->oracle.raft_spec, m);
         oracle_sends(&c->oracle, m, &p->durable);
         boot_check_message(p, m);
         c->stats.messages++;
@@ -496,7 +496,7 @@ static void check_state_write(struct process *p, const struct changeset *cs)
                     " to state.db, but its synced log ends at %" PRIu64,
                     p->id, cs->index, p->durable.last);
     }
-    follow_raft_save(o->raft_spec, p->id, cs->term, cs->index);
+    validate_raft_save(o->raft_spec, p->id, cs->term, cs->index);
 }
 
 static void env_state_write(void *context, struct changeset *cs)

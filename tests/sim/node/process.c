@@ -395,7 +395,7 @@ void process_begin(struct process *p)
     struct raft_start start = datadir_start(dir);
     struct daemon_config config;
 
-    follow_raft_start(p->cluster->oracle.raft_spec, p->id, &start);
+    validate_raft_start(p->cluster->oracle.raft_spec, p->id, &start);
     p->commit_index = 0; /* so that the initial commit index is checked too */
     p->led_term = 0;
     p->cache_misses = 0;

@@ -30,7 +30,7 @@ struct fact {
  */
 struct cluster_spec {
     uint64_t cluster_id;
-    struct follow_raft *raft;
+    struct raft_validator *raft;
     struct cluster_spec *next;
 };
 
@@ -57,13 +57,13 @@ void lineage_free(struct lineage *l)
         struct cluster_spec *spec = l->specs;
 
         l->specs = spec->next;
-        follow_raft_free(spec->raft);
+        validate_raft_free(spec->raft);
         free(spec);
     }
     free(l);
 }
 
-static struct follow_raft *raft_spec_of(struct site *s, uint64_t cluster_id)
+static struct raft_validator *raft_spec_of(struct site *s, uint64_t cluster_id)
 {
     struct cluster_spec *spec = s->lineage->specs;
 
@@ -73,21 +73,21 @@ static struct follow_raft *raft_spec_of(struct site *s, uint64_t cluster_id)
     if (spec == NULL) {
         spec = mem_alloc(1, sizeof *spec);
         *spec = (struct cluster_spec){cluster_id,
-                                      follow_raft_new(&s->cluster->oracle),
+                                      validate_raft_new(&s->cluster->oracle),
                                       s->lineage->specs};
         s->lineage->specs = spec;
     }
     return spec->raft;
 }
 
-static struct follow_raft *raft_spec(const struct machine *m)
+static struct raft_validator *raft_spec(const struct machine *m)
 {
     return raft_spec_of(m->site, m->process->flags.cluster_id);
 }
 
 void lineage_note_rollback(struct site *s)
 {
-    follow_raft_end(raft_spec_of(s, s->cluster_id));
+    validate_raft_end(raft_spec_of(s, s->cluster_id));
 }
 
 static struct fact_key key_of(const struct machine *m, enum fact_kind kind,
@@ -156,7 +156,7 @@ void lineage_note_start(struct machine *m)
     if (m->is_new && log->n_entries > 0) {
         check_founding(m, &log->entries[log->n_entries - 1]);
     }
-    follow_raft_start(raft_spec(m), m->process->flags.member_id, &start);
+    validate_raft_start(raft_spec(m), m->process->flags.member_id, &start);
 }
 
 void lineage_note_role(struct machine *m)
@@ -241,7 +241,7 @@ static void log_append(void *context, const struct raft_ready *rd)
     for (size_t i = 0; i < rd->n_entries; i++) {
         check_entry(m, &rd->entries[i]);
     }
-    follow_raft_submit(raft_spec(m), m->process->flags.member_id, rd);
+    validate_raft_submit(raft_spec(m), m->process->flags.member_id, rd);
     m->process->effects.log_append(context, rd);
 }
 
@@ -253,7 +253,8 @@ static void applied(void *context, const struct raft_entry *e,
     struct site *s = m->site;
 
     if (m->process->flags.cluster_id == s->cluster_id && !s->is_rolled_back) {
-        follow_locks_applied(s->follow_locks, m->process->applier, e, result);
+        validate_locks_applied(s->locks_validator, m->process->applier, e,
+                               result);
     }
 }
 
@@ -262,7 +263,7 @@ static void stable(void *context, uint64_t batch)
     struct machine *m = machine_of(context);
 
     if (!m->process->dying) {
-        follow_raft_stable(raft_spec(m), m->process->flags.member_id, batch);
+        validate_raft_stable(raft_spec(m), m->process->flags.member_id, batch);
     }
 }
 
@@ -272,7 +273,7 @@ static void send_messages(void *context, const struct raft_message *messages,
     struct machine *m = machine_of(context);
 
     for (size_t i = 0; i < n; i++) {
-        follow_raft_send(raft_spec(m), &messages[i]);
+        validate_raft_send(raft_spec(m), &messages[i]);
     }
     m->process->effects.send(context, messages, n);
 }
@@ -311,8 +312,8 @@ void lineage_check_state(struct machine *m)
 {
     const struct applier *a = m->process->applier;
 
-    follow_raft_commit(raft_spec(m), m->process->flags.member_id,
-                       node_raft(m->process->node));
+    validate_raft_commit(raft_spec(m), m->process->flags.member_id,
+                         node_raft(m->process->node));
     if (!record(m, key_of(m, STATE, applier_index(a), applier_checksum(a)),
                 applier_digest(a))) {
         SITE_FAIL(m->site,

@@ -8,8 +8,8 @@
  *     member that has committed an entry which its leader lacks gets no read
  *     index, and stops.
  *
- * Until one of its disks is set back, each cluster also follows the
- * specification of Raft (follow_raft.h).
+ * Until one of its disks is set back, each cluster is also validated against
+ * the specification of Raft (validate_raft.h).
  */
 #ifndef TESTS_SIM_LINEAGE_H
 #define TESTS_SIM_LINEAGE_H

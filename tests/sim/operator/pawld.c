@@ -133,7 +133,8 @@ static void note_cluster(struct machine *m)
     }
     if (s->cluster_id == 0) {
         s->cluster_id = id;
-        follow_locks_start(s->follow_locks, m->process->start->dir.applier);
+        validate_locks_start(s->locks_validator,
+                             m->process->start->dir.applier);
     } else if (id != s->cluster_id) {
         SITE_FAIL(s,
                   "R2: n%u should be a member of cluster %" PRIx64
@@ -148,7 +149,7 @@ static void begin(struct machine *m)
     struct process *p = m->process;
     struct daemon_config config;
 
-    follow_identity_run(p, m->is_new && m->forces);
+    validate_identity_run(p, m->is_new && m->forces);
     note_cluster(m);
     lineage_note_start(m);
     if (m->is_new && m->forces && (m->site->members & set_of(m))) {
@@ -174,7 +175,7 @@ static void continue_start(struct machine *m)
     struct process *p = m->process;
     enum start_status status = start_step(p->start);
 
-    follow_identity_start_step(p);
+    validate_identity_start_step(p);
     if (status == START_IDENTIFIED && !disk_stopped(p->disk)) {
         status = start_step(p->start);
     }
@@ -276,7 +277,7 @@ void pawld_lose_log(struct machine *m)
     ASSERT(notes_write_founding(p->root, note) == NULL);
     ASSERT(peer_key_save(&key, p->root) == 0);
     threads_enter(NULL);
-    follow_identity_lose_log(p);
+    validate_identity_lose_log(p);
 }
 
 void pawld_init(struct machine *m)
@@ -288,7 +289,7 @@ void pawld_init(struct machine *m)
     threads_enter(p);
     ASSERT(notes_write_init(p->root) == NULL);
     threads_enter(NULL);
-    follow_identity_init(p);
+    validate_identity_init(p);
 }
 
 static void restore(void *context)
@@ -343,7 +344,7 @@ void pawld_set_back(struct machine *m)
     lineage_note_rollback(m->site);
     disk_free(replace_disk(m, m->image));
     m->image = NULL;
-    follow_identity_set_back(p);
+    validate_identity_set_back(p);
 }
 
 static struct disk *empty_disk(struct cluster *c)
@@ -366,7 +367,7 @@ void pawld_exchange(struct machine *m, struct data_directory *other)
     m->is_new = next.is_new;
     m->is_rejected = next.is_rejected;
     m->revision = next.revision;
-    follow_identity_exchange(m->process);
+    validate_identity_exchange(m->process);
 }
 
 void pawld_swap_disks(struct machine *a, struct machine *b)
@@ -400,13 +401,13 @@ static void tick(struct machine *m)
     struct process *p = m->process;
     enum peers_refusal refusal = daemon_tick(p->daemon);
 
-    follow_identity_look(p);
+    validate_identity_look(p);
     if (refusal == 0) {
         process_schedule_tick(p);
         return;
     }
     if (refusal == PEERS_SPLIT_BRAIN) {
-        follow_identity_stop(p);
+        validate_identity_stop(p);
         m->is_rejected = true;
         m->site->stats.history_conflicts +=
             raft_has_history_conflict(node_raft(p->node));

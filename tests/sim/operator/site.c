@@ -189,7 +189,7 @@ struct site *site_new(uint64_t seed)
     }
     s->lineage = lineage_new();
     s->users = users_new(s);
-    s->follow_locks = follow_locks_new(&(struct follow_locks_config){
+    s->locks_validator = validate_locks_new(&(struct locks_validator_config){
         .oracle = &s->cluster->oracle,
         .stats = &s->stats.locks_spec,
         .has_recoveries = true,
@@ -208,7 +208,7 @@ void site_free(struct site *s)
     for (unsigned i = 0; i < s->n_backups; i++) {
         buffer_release(&s->backups[i].bytes);
     }
-    follow_locks_free(s->follow_locks);
+    validate_locks_free(s->locks_validator);
     users_free(s->users);
     lineage_free(s->lineage);
     cluster_free(s->cluster);
@@ -269,5 +269,5 @@ void site_show_stats(const struct site_stats *f)
                  " history conflicts\n",
                  f->inits, f->fresh_starts, f->lone_restores, f->wrong_restores,
                  f->lost_logs, f->history_conflicts);
-    follow_locks_show_stats("operator", &f->locks_spec);
+    validate_locks_show_stats("operator", &f->locks_spec);
 }

@@ -40,7 +40,7 @@ struct site_stats { /* uint64_t only: they are added up as an array */
     /* The grants that a client relied on during a recovery. */
     uint64_t kept_grants, lost_grants, moved_grants;
     uint64_t old_tokens_refused;
-    struct follow_locks_stats locks_spec;
+    struct locks_validator_stats locks_spec;
     struct identity_stats identity;
 };
 
@@ -101,7 +101,7 @@ struct site {
 
     struct lineage *lineage;
     struct users *users;
-    struct follow_locks *follow_locks; /* follows the real cluster */
+    struct locks_validator *locks_validator; /* observes the real cluster */
     struct site_stats stats;
 };
 

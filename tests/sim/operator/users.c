@@ -172,7 +172,7 @@ static void check_grant(struct site *s, const struct locker *l)
     char name[16];
 
     (void)snprintf(name, sizeof name, "lock%u", l->lock);
-    follow_locks_granted(s->follow_locks, name, l->token);
+    validate_locks_granted(s->locks_validator, name, l->token);
     for (const struct locker *o = u->lockers; o < u->lockers + LOCKERS; o++) {
         if (o != l && o->lock == l->lock && counts_on_lock(s, o) &&
             !o->is_exempt) {
@@ -476,7 +476,7 @@ void users_note_recovery(struct site *s)
     struct users *u = s->users;
 
     u->recoveries++;
-    follow_locks_stop(s->follow_locks);
+    validate_locks_stop(s->locks_validator);
     for (struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
         l->is_cut_off |= site_one_in(s, 2);
     }

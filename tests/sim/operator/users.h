@@ -48,7 +48,7 @@ void users_note_frozen(struct site *s, bool is_frozen);
 
 /* ---- checks -------------------------------------------------------------- */
 
-/* For struct follow_locks_config. */
+/* For struct locks_validator_config. */
 bool users_rely_on(void *site, int64_t lease, int64_t token);
 
 /* From now on users_have_progressed() waits for a write, and for a grant of

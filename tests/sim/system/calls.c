@@ -607,8 +607,8 @@ static void hand_message(struct rpc_call *c, const struct item *item)
         const struct rpc_call *client = c->pair->ends[TO_CLIENT];
 
         c->method->on_message(c, m);
-        follow_identity_request(c->process, m,
-                                client != NULL ? client->process : NULL);
+        validate_identity_request(c->process, m,
+                                  client != NULL ? client->process : NULL);
     } else if (c->events->on_message != NULL) {
         c->events->on_message(c, m);
     }
@@ -1248,7 +1248,7 @@ static uint8_t *send_message(struct rpc_call *c, const ProtobufCMessage *m,
     struct item item = {.kind = ITEM_MESSAGE, .size = size};
     uint8_t *queued;
 
-    follow_identity_send(c->process, m, c->context);
+    validate_identity_send(c->process, m, c->context);
     if (pair == NULL || pair->pipes[direction].closed || c->process->dying) {
         s->n_lost++;
         return NULL;

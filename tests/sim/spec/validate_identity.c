@@ -1,5 +1,5 @@
 /*
- * follow_identity.c - translates what servers do into the actions of
+ * validate_identity.c - translates what servers do into the actions of
  * tests/spec/identity.h.
  *
  * Some actions are taken later than the real steps, in an order that the
@@ -9,12 +9,12 @@
  *   - create(), copy_founding() and join(), when the member first runs. A first
  *     log that a crash has lost was never seen by another server.
  *   - commit_write(), add(), publish() and promote(), before a member that has
- *     applied them sends a message. Only a cluster's first write is followed.
+ *     applied them sends a message. Only a cluster's first write is validated.
  *
- * A response is recorded when its request arrives. The follower does not read
+ * A response is recorded when its request arrives. The validator does not read
  * the real response, so a wrong one shows as a decision that is not allowed.
  */
-#include "tests/sim/spec/follow_identity.h"
+#include "tests/sim/spec/validate_identity.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -41,7 +41,7 @@ struct real_cluster {
     raft_index founded_at;
 };
 
-/* What the follower has seen of a machine. */
+/* What the validator has seen of a machine. */
 struct seen {
     raft_id founder_id;   /* the member id that flags give to this machine */
     uint64_t incarnation; /* of the last process that started without a log */
@@ -52,28 +52,28 @@ struct seen {
     const char *stop_refusal;
 };
 
-struct identity_follower {
+struct identity_validator {
     struct identity spec;
     struct real_cluster clusters[CLUSTERS + 1];
     struct seen machines[MACHINES];
     struct identity_stats *stats;
 };
 
-struct identity_follower *follow_identity_new(struct identity_stats *stats)
+struct identity_validator *validate_identity_new(struct identity_stats *stats)
 {
-    struct identity_follower *f = mem_alloc(1, sizeof *f);
+    struct identity_validator *v = mem_alloc(1, sizeof *v);
 
-    f->stats = stats;
-    return f;
+    v->stats = stats;
+    return v;
 }
 
-void follow_identity_free(struct identity_follower *f)
+void validate_identity_free(struct identity_validator *v)
 {
-    free(f);
+    free(v);
 }
 
-void follow_identity_show_stats(const char *target,
-                                const struct identity_stats *stats)
+void validate_identity_show_stats(const char *target,
+                                  const struct identity_stats *stats)
 {
     (void)printf("%s: %" PRIu64 " steps of identity.h: %" PRIu64
                  " clusters created, %" PRIu64 " forced, %" PRIu64
@@ -104,7 +104,7 @@ static void count_step(struct process *p, bool is_allowed, const char *action)
 #define STEP(p, action) count_step(p, action, #action)
 
 /* Returns NULL if the run has failed, or if p is crashing. */
-static struct identity_follower *follower_of(const struct process *p)
+static struct identity_validator *validator_of(const struct process *p)
 {
     return p->cluster->oracle.failed || p->dying ? NULL : p->cluster->identity;
 }
@@ -123,11 +123,11 @@ static num machine_of(const struct member *m)
 }
 
 /* Returns 0 if no member has run in a cluster with this id. */
-static num find_cluster(const struct identity_follower *f, uint64_t id)
+static num find_cluster(const struct identity_validator *v, uint64_t id)
 {
-    num k = f->spec.n_clusters;
+    num k = v->spec.n_clusters;
 
-    while (k > 0 && f->clusters[k].id != id) {
+    while (k > 0 && v->clusters[k].id != id) {
         k--;
     }
     return k;
@@ -135,14 +135,14 @@ static num find_cluster(const struct identity_follower *f, uint64_t id)
 
 /* Returns the member's id in the specification. For a member that is not in
  * cluster k, it returns an id that is not used yet. */
-static num find_member(const struct identity_follower *f, num k, raft_id real)
+static num find_member(const struct identity_validator *v, num k, raft_id real)
 {
-    set used = f->spec.clusters[k].ids;
+    set used = v->spec.clusters[k].ids;
 
     for (set rest = used; rest != 0; rest &= rest - 1) {
         num id = (num)__builtin_ctzll(rest);
 
-        if (f->clusters[k].member_ids[id] == real) {
+        if (v->clusters[k].member_ids[id] == real) {
             return id;
         }
     }
@@ -158,19 +158,19 @@ static bool is_asking(const struct process *p)
 }
 
 /* Returns the machines of these initial members, and records their ids. */
-static set note_founders(struct identity_follower *f, const struct member *list,
-                         size_t n)
+static set note_founders(struct identity_validator *v,
+                         const struct member *list, size_t n)
 {
     set machines = 0;
 
     for (size_t k = 0; k < n; k++) {
         machines |= BIT(machine_of(&list[k]));
-        f->machines[machine_of(&list[k])].founder_id = list[k].id;
+        v->machines[machine_of(&list[k])].founder_id = list[k].id;
     }
     return machines;
 }
 
-static void note_empty_start(struct identity_follower *f, struct process *p)
+static void note_empty_start(struct identity_validator *v, struct process *p)
 {
     const struct founding_note *note = &p->start->note;
     const struct members *restored = &p->start->restored.founders;
@@ -178,48 +178,48 @@ static void note_empty_start(struct identity_follower *f, struct process *p)
     num backup = note->revision != 0 ? note->backup_hash | 1 : 0;
     set flags, founders;
 
-    if (f->machines[i].incarnation == p->incarnation) {
+    if (v->machines[i].incarnation == p->incarnation) {
         return;
     }
-    f->machines[i].incarnation = p->incarnation;
-    flags = note_founders(f, p->flags.founders, p->flags.n_founders);
+    v->machines[i].incarnation = p->incarnation;
+    flags = note_founders(v, p->flags.founders, p->flags.n_founders);
     founders =
-        backup != 0 ? note_founders(f, restored->list, restored->n) : flags;
-    if (key != f->spec.servers[i].key) {
-        STEP(p, wipe(&f->spec, i, key, backup));
+        backup != 0 ? note_founders(v, restored->list, restored->n) : flags;
+    if (key != v->spec.servers[i].key) {
+        STEP(p, wipe(&v->spec, i, key, backup));
     }
-    STEP(p, start_empty(&f->spec, i, flags | founders, founders));
+    STEP(p, start_empty(&v->spec, i, flags | founders, founders));
 }
 
-static void note_round(struct identity_follower *f, struct process *p,
+static void note_round(struct identity_validator *v, struct process *p,
                        enum round_kind kind)
 {
     bool has_state_new = !p->flags.join_existing && !p->flags.waits_for_init;
 
-    note_empty_start(f, p);
-    if (has_state_new || f->spec.servers[p->place].backup != 0 ||
-        f->machines[p->place].has_init) {
-        STEP(p, request(&f->spec, p->place));
+    note_empty_start(v, p);
+    if (has_state_new || v->spec.servers[p->place].backup != 0 ||
+        v->machines[p->place].has_init) {
+        STEP(p, request(&v->spec, p->place));
     }
-    STEP(p, ask(&f->spec, p->place, kind));
+    STEP(p, ask(&v->spec, p->place, kind));
 }
 
 /* A server that lists only itself has rounds without calls. */
-void follow_identity_start_step(struct process *p)
+void validate_identity_start_step(struct process *p)
 {
-    struct identity_follower *f = follower_of(p);
+    struct identity_validator *v = validator_of(p);
     bool has_id = p->start->joined.member_id != 0;
 
-    if (f == NULL || (!has_id && !is_asking(p))) {
+    if (v == NULL || (!has_id && !is_asking(p))) {
         return;
     }
-    note_empty_start(f, p);
-    if (has_id && f->spec.servers[p->place].flags == BIT(p->place)) {
-        note_round(f, p, CONFIRMING);
+    note_empty_start(v, p);
+    if (has_id && v->spec.servers[p->place].flags == BIT(p->place)) {
+        note_round(v, p, CONFIRMING);
     }
 }
 
-static void note_request(struct identity_follower *f, struct process *p,
+static void note_request(struct identity_validator *v, struct process *p,
                          const Pawl__Peer__V1__IdentifyRequest *rq,
                          const struct identify_call *call)
 {
@@ -228,230 +228,230 @@ static void note_request(struct identity_follower *f, struct process *p,
                                             : PLAIN;
 
     if (call == &call->round->calls[0]) {
-        note_round(f, p, kind);
+        note_round(v, p, kind);
     }
 }
 
-static void note_response(struct identity_follower *f, struct process *p,
+static void note_response(struct identity_validator *v, struct process *p,
                           num caller)
 {
     if (p->start->identify.founder != NULL) {
-        STEP(p, respond_empty(&f->spec, p->place, caller));
+        STEP(p, respond_empty(&v->spec, p->place, caller));
     } else if (p->start->identify.node != NULL) {
-        STEP(p, respond_as_member(&f->spec, p->place, caller));
+        STEP(p, respond_as_member(&v->spec, p->place, caller));
     }
 }
 
 /* ---- the first run of a member ------------------------------------------- */
 
 /* The newest cluster of the specification is the one in which p starts. */
-static struct real_cluster *name_cluster(struct identity_follower *f,
+static struct real_cluster *name_cluster(struct identity_validator *v,
                                          const struct process *p)
 {
     const struct raft_store_content *log = &p->start->dir.log;
-    struct real_cluster *real = &f->clusters[f->spec.n_clusters];
+    struct real_cluster *real = &v->clusters[v->spec.n_clusters];
 
     real->id = p->flags.cluster_id;
     real->founded_at = log->first_prev_index + log->n_entries;
     return real;
 }
 
-static void note_creation(struct identity_follower *f, struct process *p)
+static void note_creation(struct identity_validator *v, struct process *p)
 {
     struct real_cluster *real;
 
-    STEP(p, create(&f->spec, p->place));
-    f->stats->creations++;
-    real = name_cluster(f, p);
+    STEP(p, create(&v->spec, p->place));
+    v->stats->creations++;
+    real = name_cluster(v, p);
     for (num i = 0; i < MACHINES; i++) {
-        real->member_ids[i] = f->machines[i].founder_id;
+        real->member_ids[i] = v->machines[i].founder_id;
     }
 }
 
-static void note_force(struct identity_follower *f, struct process *p)
+static void note_force(struct identity_validator *v, struct process *p)
 {
-    const struct server *v = &f->spec.servers[p->place];
-    raft_id member_id = f->clusters[v->cluster].member_ids[v->id];
+    const struct server *server = &v->spec.servers[p->place];
+    raft_id member_id = v->clusters[server->cluster].member_ids[server->id];
 
-    if (find_cluster(f, p->flags.cluster_id) != 0) {
+    if (find_cluster(v, p->flags.cluster_id) != 0) {
         refuse(p, "force()", "that a new cluster has a new id");
         return;
     }
-    STEP(p, force(&f->spec, p->place));
-    f->stats->forces++;
-    name_cluster(f, p)->member_ids[v->id] = member_id;
+    STEP(p, force(&v->spec, p->place));
+    v->stats->forces++;
+    name_cluster(v, p)->member_ids[server->id] = member_id;
 }
 
 /* One of the responses from cluster k must allow p to take its member id. */
-static void note_entry(struct identity_follower *f, struct process *p, num k)
+static void note_entry(struct identity_validator *v, struct process *p, num k)
 {
-    num i = p->place, id = find_member(f, k, p->flags.member_id);
-    const struct round *r = &f->spec.servers[i].round;
+    num i = p->place, id = find_member(v, k, p->flags.member_id);
+    const struct round *r = &v->spec.servers[i].round;
     bool joins = r->kind == LINEARIZABLE, is_allowed = false;
 
     spec_refusal = "that a member of the cluster has responded";
     for (num j = 0; j < MACHINES && !is_allowed; j++) {
         is_allowed =
             r->from[j].cluster == k &&
-            (joins ? join(&f->spec, i, j, id) : copy_founding(&f->spec, i, j));
+            (joins ? join(&v->spec, i, j, id) : copy_founding(&v->spec, i, j));
     }
     count_step(p, is_allowed, joins ? "join()" : "copy_founding()");
-    ++*(joins ? &f->stats->joins : &f->stats->copies);
+    ++*(joins ? &v->stats->joins : &v->stats->copies);
 }
 
 /* The other properties assume that a machine keeps its flags, or follow from
  * one guard. */
-static void check_server(const struct identity_follower *f, struct process *p)
+static void check_server(const struct identity_validator *v, struct process *p)
 {
-    const struct server *v = &f->spec.servers[p->place];
-    const struct real_cluster *real = &f->clusters[v->cluster];
+    const struct server *server = &v->spec.servers[p->place];
+    const struct real_cluster *real = &v->clusters[server->cluster];
 
     if (real->id != p->flags.cluster_id ||
-        real->member_ids[v->id] != p->flags.member_id ||
-        v->key != key_number(p->key.hash)) {
+        real->member_ids[server->id] != p->flags.member_id ||
+        server->key != key_number(p->key.hash)) {
         refuse(p, "the start", "that a data directory keeps its key and ids");
-    } else if (!keeps_its_votes(&f->spec, p->place)) {
+    } else if (!keeps_its_votes(&v->spec, p->place)) {
         refuse(p, "the start", "keeps_its_votes()");
     }
 }
 
-void follow_identity_run(struct process *p, bool is_forced)
+void validate_identity_run(struct process *p, bool is_forced)
 {
-    struct identity_follower *f = follower_of(p);
+    struct identity_validator *v = validator_of(p);
     struct seen *seen;
     num k;
 
-    if (f == NULL) {
+    if (v == NULL) {
         return;
     }
-    ASSERT(f->spec.n_clusters < CLUSTERS);
-    k = find_cluster(f, p->flags.cluster_id);
+    ASSERT(v->spec.n_clusters < CLUSTERS);
+    k = find_cluster(v, p->flags.cluster_id);
     if (is_forced) {
-        note_force(f, p);
-    } else if (f->spec.servers[p->place].cluster == 0 && k == 0) {
-        note_creation(f, p);
-    } else if (f->spec.servers[p->place].cluster == 0) {
-        note_entry(f, p, k);
+        note_force(v, p);
+    } else if (v->spec.servers[p->place].cluster == 0 && k == 0) {
+        note_creation(v, p);
+    } else if (v->spec.servers[p->place].cluster == 0) {
+        note_entry(v, p, k);
     }
-    check_server(f, p);
-    seen = &f->machines[p->place];
+    check_server(v, p);
+    seen = &v->machines[p->place];
     seen->applied = 0;
     seen->has_init = seen->suspects = false;
 }
 
-void follow_identity_set_back(struct process *p)
+void validate_identity_set_back(struct process *p)
 {
-    struct identity_follower *f = p->cluster->identity;
+    struct identity_validator *v = p->cluster->identity;
 
-    STEP(p, set_back(&f->spec, p->place));
+    STEP(p, set_back(&v->spec, p->place));
 }
 
-void follow_identity_lose_log(struct process *p)
+void validate_identity_lose_log(struct process *p)
 {
     STEP(p, lose_log(&p->cluster->identity->spec, p->place));
 }
 
-void follow_identity_init(struct process *p)
+void validate_identity_init(struct process *p)
 {
     p->cluster->identity->machines[p->place].has_init = true;
 }
 
-void follow_identity_exchange(struct process *p)
+void validate_identity_exchange(struct process *p)
 {
     STEP(p, exchange(&p->cluster->identity->spec, p->place));
 }
 
 /* ---- a running member ---------------------------------------------------- */
 
-static void note_member(struct identity_follower *f, struct process *p,
+static void note_member(struct identity_validator *v, struct process *p,
                         const struct member *m)
 {
-    num k = f->spec.servers[p->place].cluster, id = find_member(f, k, m->id);
-    const struct spec_cluster *c = &f->spec.clusters[k];
+    num k = v->spec.servers[p->place].cluster, id = find_member(v, k, m->id);
+    const struct spec_cluster *c = &v->spec.clusters[k];
 
     if (!(c->ids & BIT(id))) {
-        STEP(p, add(&f->spec, k, id, machine_of(m)));
-        f->clusters[k].member_ids[id] = m->id;
+        STEP(p, add(&v->spec, k, id, machine_of(m)));
+        v->clusters[k].member_ids[id] = m->id;
     }
     if (member_key(m).size > 0 &&
         key_number(m->peer_key) != c->members[id].key) {
-        STEP(p, publish(&f->spec, k, id, key_number(m->peer_key)));
+        STEP(p, publish(&v->spec, k, id, key_number(m->peer_key)));
     }
     if (!m->is_learner && !c->members[id].is_voter) {
-        STEP(p, promote(&f->spec, k, id));
-        f->stats->promotions++;
+        STEP(p, promote(&v->spec, k, id));
+        v->stats->promotions++;
     }
 }
 
-static void note_members(struct identity_follower *f, struct process *p)
+static void note_members(struct identity_validator *v, struct process *p)
 {
     const struct members *ms = applier_member_set(p->applier);
     raft_index applied = applier_index(p->applier);
-    const struct server *v = &f->spec.servers[p->place];
+    const struct server *server = &v->spec.servers[p->place];
 
-    if (v->writes.length == 0 && kv_revision(applier_kv(p->applier)) > 1) {
-        if (f->spec.clusters[v->cluster].writes.length == 0) {
-            STEP(p, commit_write(&f->spec, v->cluster));
+    if (server->writes.length == 0 && kv_revision(applier_kv(p->applier)) > 1) {
+        if (v->spec.clusters[server->cluster].writes.length == 0) {
+            STEP(p, commit_write(&v->spec, server->cluster));
         }
-        STEP(p, replicate(&f->spec, p->place));
+        STEP(p, replicate(&v->spec, p->place));
     }
-    if (applied == f->machines[p->place].applied ||
-        applied < f->clusters[v->cluster].founded_at) {
+    if (applied == v->machines[p->place].applied ||
+        applied < v->clusters[server->cluster].founded_at) {
         return;
     }
-    f->machines[p->place].applied = applied;
+    v->machines[p->place].applied = applied;
     for (size_t i = 0; i < ms->n; i++) {
-        note_member(f, p, &ms->list[i]);
+        note_member(v, p, &ms->list[i]);
     }
 }
 
 /* A member stops some time after a call. Its read index shows at least the
  * state at the time of that call, so the guards are evaluated then. */
-static void note_caller(struct identity_follower *f, struct process *p)
+static void note_caller(struct identity_validator *v, struct process *p)
 {
     const struct splitbrain *real = &p->daemon->splitbrain;
-    struct seen *seen = &f->machines[p->place];
+    struct seen *seen = &v->machines[p->place];
     bool suspects = real->state != SPLITBRAIN_IDLE;
 
     if (suspects && !seen->suspects) {
-        num i = p->place, k = find_cluster(f, real->caller_cluster);
+        num i = p->place, k = find_cluster(v, real->caller_cluster);
         bool may_stop =
-            k == f->spec.servers[i].cluster
-                ? stop_for_member(&f->spec, i, find_member(f, k, real->caller))
-                : stop_for_cluster(&f->spec, i, k);
+            k == v->spec.servers[i].cluster
+                ? stop_for_member(&v->spec, i, find_member(v, k, real->caller))
+                : stop_for_cluster(&v->spec, i, k);
 
         seen->stop_refusal = may_stop ? NULL : spec_refusal;
     }
     seen->suspects = suspects;
 }
 
-void follow_identity_look(struct process *p)
+void validate_identity_look(struct process *p)
 {
-    struct identity_follower *f = follower_of(p);
+    struct identity_validator *v = validator_of(p);
 
-    if (f != NULL && p->daemon != NULL) {
-        note_members(f, p);
-        note_caller(f, p);
+    if (v != NULL && p->daemon != NULL) {
+        note_members(v, p);
+        note_caller(v, p);
     }
 }
 
-void follow_identity_stop(struct process *p)
+void validate_identity_stop(struct process *p)
 {
-    struct identity_follower *f = follower_of(p);
+    struct identity_validator *v = validator_of(p);
 
-    if (f == NULL) {
+    if (v == NULL) {
         return;
     }
-    f->stats->stops++;
+    v->stats->stops++;
     if (raft_has_history_conflict(node_raft(p->node))) {
-        /* The writes are not followed, so the property is checked instead. */
-        struct server *v = &f->spec.servers[p->place];
+        /* The writes are not validated, so the property is checked instead. */
+        struct server *server = &v->spec.servers[p->place];
 
-        v->stopped_by = v->cluster;
+        server->stopped_by = server->cluster;
         spec_refusal = "stops_only_with_proof()";
-        count_step(p, stops_only_with_proof(&f->spec, p->place), "the stop");
+        count_step(p, stops_only_with_proof(&v->spec, p->place), "the stop");
     } else {
-        spec_refusal = f->machines[p->place].stop_refusal;
+        spec_refusal = v->machines[p->place].stop_refusal;
         count_step(p, spec_refusal == NULL, "the stop");
     }
 }
@@ -464,27 +464,27 @@ static bool is_identify(const ProtobufCMessage *m)
            m->descriptor == &pawl__peer__v1__identify_request__descriptor;
 }
 
-void follow_identity_send(struct process *p, const ProtobufCMessage *m,
-                          const void *context)
+void validate_identity_send(struct process *p, const ProtobufCMessage *m,
+                            const void *context)
 {
-    struct identity_follower *f = follower_of(p);
+    struct identity_validator *v = validator_of(p);
 
-    if (f != NULL && p->daemon != NULL) {
-        note_members(f, p);
-    } else if (f != NULL && is_asking(p) && is_identify(m)) {
-        note_request(f, p, (const Pawl__Peer__V1__IdentifyRequest *)m, context);
+    if (v != NULL && p->daemon != NULL) {
+        note_members(v, p);
+    } else if (v != NULL && is_asking(p) && is_identify(m)) {
+        note_request(v, p, (const Pawl__Peer__V1__IdentifyRequest *)m, context);
     }
 }
 
-void follow_identity_request(struct process *p, const ProtobufCMessage *m,
-                             const struct process *caller)
+void validate_identity_request(struct process *p, const ProtobufCMessage *m,
+                               const struct process *caller)
 {
-    struct identity_follower *f = follower_of(p);
+    struct identity_validator *v = validator_of(p);
 
-    if (f != NULL && is_identify(m) && caller != NULL && is_asking(caller)) {
-        note_response(f, p, caller->place);
+    if (v != NULL && is_identify(m) && caller != NULL && is_asking(caller)) {
+        note_response(v, p, caller->place);
     }
-    if (f != NULL && p->daemon != NULL) {
-        note_caller(f, p);
+    if (v != NULL && p->daemon != NULL) {
+        note_caller(v, p);
     }
 }

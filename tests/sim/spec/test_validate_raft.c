@@ -1,5 +1,6 @@
 /*
- * test_follow_raft.c - events that the specification does not allow fail a run.
+ * test_validate_raft.c - events that the specification does not allow fail a
+ * run.
  */
 #include <string.h>
 
@@ -20,7 +21,7 @@ static void start_members(struct oracle *o)
     e.data = data;
     oracle_init(o, 3);
     for (raft_id id = 1; id <= 3; id++) {
-        follow_raft_start(o->raft_spec, id, &start);
+        validate_raft_start(o->raft_spec, id, &start);
     }
     raft_mem_free(data);
 }
@@ -32,7 +33,7 @@ static void submit_vote(struct oracle *o, raft_id id, raft_id candidate)
                             .hard_state_changed = true,
                             .hard_state = {2, candidate, 1}};
 
-    follow_raft_submit(o->raft_spec, id, &rd);
+    validate_raft_submit(o->raft_spec, id, &rd);
 }
 
 /* Member 1 campaigns and appends its no-op; member 2 has voted for it. */
@@ -42,12 +43,12 @@ static void elect(struct oracle *o, bool vote_is_synced)
     struct raft_ready rd = {.batch = 2, .entries = &noop, .n_entries = 1};
 
     submit_vote(o, 1, 1);
-    follow_raft_stable(o->raft_spec, 1, 1);
+    validate_raft_stable(o->raft_spec, 1, 1);
     submit_vote(o, 2, 1);
     if (vote_is_synced) {
-        follow_raft_stable(o->raft_spec, 2, 1);
+        validate_raft_stable(o->raft_spec, 2, 1);
     }
-    follow_raft_submit(o->raft_spec, 1, &rd);
+    validate_raft_submit(o->raft_spec, 1, &rd);
 }
 
 TEST(election_by_a_quorum_is_accepted)
@@ -82,7 +83,7 @@ TEST(acknowledgement_of_an_entry_that_is_not_synced_is_refused)
 
     start_members(&o);
     elect(&o, true);
-    follow_raft_send(o.raft_spec, &m);
+    validate_raft_send(o.raft_spec, &m);
     ck_assert_ptr_nonnull(strstr(o.failure, "a guard of acknowledge()"));
     oracle_release(&o);
 }
