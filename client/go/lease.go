@@ -73,8 +73,8 @@ var (
 	errKeyGone    = fmt.Errorf("%w: its key was deleted", ErrLockLost)
 )
 
-// stamp returns a request.prepare that stores when the last attempt was sent.
-func stamp(sentAt *time.Duration) func() error {
+// recordSendTime returns a request.prepare that stores when the last attempt was sent.
+func recordSendTime(sentAt *time.Duration) func() error {
 	return func() error {
 		*sentAt = now()
 		return nil
@@ -95,7 +95,7 @@ func (ls *leases) nextID() int64 {
 // grant returns a new lease in the client's block.
 func (c *Client) grant(ctx context.Context, ttl, delay time.Duration) (*lease, error) {
 	var sentAt time.Duration
-	r := request{method: pb.Lease_LeaseGrant_FullMethodName, prepare: stamp(&sentAt), deadline: time.Now().Add(c.timeout)}
+	r := request{method: pb.Lease_LeaseGrant_FullMethodName, prepare: recordSendTime(&sentAt), deadline: time.Now().Add(c.timeout)}
 	r.metadata = []string{"pawl-exact-ttl", "true"}
 	for {
 		r.in = &pb.LeaseGrantRequest{ID: c.leases.nextID(), TTL: seconds(ttl) + seconds(delay)}

@@ -60,7 +60,7 @@ func (c *Client) openSession(ctx context.Context) (*session, error) {
 		out, err := call[openResponse](ctx, c, request{
 			method:  "/pawl.v1.Session/Open",
 			in:      &pb.LeaseGrantRequest{TTL: seconds(2*c.timeout) + 10},
-			prepare: stamp(&sentAt),
+			prepare: recordSendTime(&sentAt),
 		})
 		if err != nil {
 			return nil, err

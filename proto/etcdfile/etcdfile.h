@@ -46,7 +46,7 @@ extern const char *const etcdfile_buckets[BUCKET_COUNT];
 #define ETCDFILE_STALE "backup/stale"
 #define ETCDFILE_LEVEL "cluster-level/"
 #define ETCDFILE_GUARD "guard/"
-#define ETCDFILE_STAMP "stamp/"
+#define ETCDFILE_REVMETA "stamp/" /* the name in existing backups */
 
 /* The value of ETCDFILE_FORMAT. It rises if an older pawl would lose data. */
 #define ETCDFILE_FORMAT_NOW "1"

@@ -345,12 +345,12 @@ static bool load_all(const struct tls *t, struct contents *c, char **error)
 
 /* ---- changed files ------------------------------------------------------- */
 
-static struct stamp stamp_of(const char *file)
+static struct file_state file_state_of(const char *file)
 {
-    struct stamp s;
+    struct file_state s;
     struct stat st;
 
-    /* Zero the padding too, because stamps are compared with memcmp(). */
+    /* Zero the padding too, because states are compared with memcmp(). */
     memset(&s, 0, sizeof(s));
     if (file != NULL && stat(file, &st) == 0) {
         s.device = st.st_dev;
@@ -361,12 +361,12 @@ static struct stamp stamp_of(const char *file)
     return s;
 }
 
-/* The stamps are read before the files. So a change in between is noticed the
+/* The states are read before the files. So a change in between is noticed the
  * next time. */
-static void get_stamps(const struct tls *t, struct stamp *stamps)
+static void get_file_states(const struct tls *t, struct file_state *states)
 {
     for (size_t i = 0; i < N_FILES; i++) {
-        stamps[i] = stamp_of(t->files[i]);
+        states[i] = file_state_of(t->files[i]);
     }
 }
 
@@ -388,15 +388,16 @@ static void report(struct tls *t, char *error)
  */
 void tls_read_files(struct tls *t)
 {
-    struct stamp stamps[N_FILES];
+    struct file_state states[N_FILES];
     char *error = NULL;
 
-    get_stamps(t, stamps);
-    if (t->error == NULL && memcmp(stamps, t->stamps, sizeof(stamps)) == 0) {
+    get_file_states(t, states);
+    if (t->error == NULL &&
+        memcmp(states, t->file_states, sizeof(states)) == 0) {
         return;
     }
     if (load_all(t, &t->next, &error)) {
-        memcpy(t->stamps, stamps, sizeof(stamps));
+        memcpy(t->file_states, states, sizeof(states));
     } else {
         report(t, error);
     }
@@ -465,7 +466,7 @@ struct tls *tls_new(const struct tls_config *config, char **error)
     t->mutex = mem_alloc(1, sizeof(pthread_mutex_t));
     pthread_mutex_init(t->mutex, NULL);
     t->bio = tls_new_bio_method();
-    get_stamps(t, t->stamps);
+    get_file_states(t, t->file_states);
     t->min_version = version_of(config->min_version, TLS1_2_VERSION);
     t->max_version = version_of(config->max_version, 0);
     if (config->cipher_suites != NULL) {

@@ -12,9 +12,9 @@
 #include "proto/tls/tls.h"
 
 /*
- * The identity of a file's content: if the stamp differs, the file has changed.
+ * The identity of a file's content: if it differs, the file has changed.
  */
-struct stamp {
+struct file_state {
     dev_t device;
     ino_t inode;
     off_t size;
@@ -61,8 +61,8 @@ struct tls {
     /* tls_read_files() writes only the following fields. */
     /* What was read, but is not in use yet; next.ctx is NULL if nothing is. */
     struct contents next;
-    /* The stamps of the files when they were last loaded. */
-    struct stamp stamps[N_FILES];
+    /* The states of the files when they were last loaded. */
+    struct file_state file_states[N_FILES];
     /* The last reported error; set while the files cannot be used. */
     char *error;
 };

@@ -36,7 +36,7 @@ static bool find_change(const struct service *s, struct slice key,
                         int64_t before, Pawl__V1__Change *change, uint32_t *sub)
 {
     const struct kv *kv = applier_kv(s->applier);
-    struct stamp stamp;
+    struct revmeta_record record;
 
     pawl__v1__change__init(change);
     change->deleted =
@@ -45,9 +45,9 @@ static bool find_change(const struct service *s, struct slice key,
         (change->deleted && change->revision <= kv_compacted(kv))) {
         return false;
     }
-    stamp = stamps_find(applier_stamps(s->applier), change->revision);
-    change->time = stamp.time_s;
-    change->user = (char *)(uintptr_t)stamp.user.data; /* only read */
+    record = revmeta_find(applier_revmeta(s->applier), change->revision);
+    change->time = record.time_s;
+    change->user = (char *)(uintptr_t)record.user.data; /* only read */
     return true;
 }
 
@@ -102,7 +102,8 @@ static void on_changes(struct rpc_call *c, const void *m)
     pawl__v1__changes_response__init(head);
     head->compact_revision = kv_compacted(kv) > 0 ? kv_compacted(kv) : 0;
     head->compact_time =
-        stamps_find(applier_stamps(s->applier), head->compact_revision).time_s;
+        revmeta_find(applier_revmeta(s->applier), head->compact_revision)
+            .time_s;
     cursor = response_start(c, &head->base, &head->header, newest, false);
     for (; find_change(s, slice_of(rq->key), before, &change, &sub); n++) {
         if (n == limit || work >= work_max) {
@@ -151,40 +152,42 @@ static void fail_as_compacted(struct rpc_call *c, int64_t oldest, time_t time_s)
  * requested time that is later than this member's clock replaces that clock,
  * which may be behind.
  */
-static struct stamp present(const struct service *s, int64_t requested_s)
+static struct revmeta_record present(const struct service *s,
+                                     int64_t requested_s)
 {
     int64_t wall_s = clock_wall_ms() / 1000;
 
-    return (struct stamp){.time_s = MAX(wall_s, MIN(requested_s, UINT32_MAX)),
-                          .uptime_s = node_estimate_uptime_s(s->node)};
+    return (struct revmeta_record){
+        .time_s = MAX(wall_s, MIN(requested_s, UINT32_MAX)),
+        .uptime_s = node_estimate_uptime_s(s->node)};
 }
 
 static void on_revision_at(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__RevisionAtRequest *rq = m;
     const struct service *s = service_of(c);
-    const struct stamps *stamps = applier_stamps(s->applier);
+    const struct revmeta *revmeta = applier_revmeta(s->applier);
     const struct kv *kv = applier_kv(s->applier);
     Pawl__V1__RevisionAtResponse rs = PAWL__V1__REVISION_AT_RESPONSE__INIT;
     int64_t oldest = kv_compacted(kv);
-    const struct stamp now = present(s, rq->time);
-    int64_t found = stamps_revision_at_time(stamps, &now, rq->time);
+    const struct revmeta_record now = present(s, rq->time);
+    int64_t found = revmeta_revision_at_time(revmeta, &now, rq->time);
 
-    if (found == STAMPS_UNCERTAIN) {
+    if (found == REVMETA_UNCERTAIN) {
         service_fail(c, ST_COMPACTED,
                      "pawl: the revision of that time is not known, because a "
                      "member's clock was wrong; give a revision");
         return;
     }
     if (found < oldest) {
-        fail_as_compacted(c, oldest, stamps_find(stamps, oldest).time_s);
+        fail_as_compacted(c, oldest, revmeta_find(revmeta, oldest).time_s);
         return;
     }
     rs.header = service_header(c, kv_revision(kv));
     rs.revision = found < kv_revision(kv) ? found : kv_revision(kv);
-    rs.time = stamps_find(stamps, rs.revision).time_s;
+    rs.time = revmeta_find(revmeta, rs.revision).time_s;
     if (rs.time == 0 && rs.revision > 1) {
-        /* Revisions from an etcd backup have no time stamps, so any of them may
+        /* Revisions from an etcd backup have no timestamps, so any of them may
          * be the revision of the requested time. */
         service_fail(
             c, ST_COMPACTED,

@@ -100,9 +100,9 @@ static bool put_guard(struct exporter *e, const struct guard *g)
     return put(e, BUCKET_PAWL);
 }
 
-static bool put_stamp(struct exporter *e, const struct stamp *s)
+static bool put_revmeta(struct exporter *e, const struct revmeta_record *s)
 {
-    append(&e->key, slice_of_text(ETCDFILE_STAMP));
+    append(&e->key, slice_of_text(ETCDFILE_REVMETA));
     etcdfile_put_number(&e->key, s->revision);
     etcdfile_put_number(&e->value, s->time_s);
     etcdfile_put_number(&e->value, s->uptime_s);
@@ -199,8 +199,8 @@ static bool put_row(struct exporter *e, const struct changeset_row *row)
         return put_level(e, row->level);
     case CHANGESET_GUARD:
         return put_guard(e, &row->guard);
-    case CHANGESET_STAMP:
-        return put_stamp(e, &row->stamp);
+    case CHANGESET_REVMETA:
+        return put_revmeta(e, &row->revmeta);
     default:
         return true; /* a backup omits what describes the cluster */
     }

@@ -155,17 +155,17 @@ static bool read_auth(struct importer *im, struct etcdfile *f)
 
 /* ---- the bucket pawl ----------------------------------------------------- */
 
-static bool read_stamp(struct importer *im, struct slice key,
-                       struct slice value)
+static bool read_revmeta(struct importer *im, struct slice key,
+                         struct slice value)
 {
-    struct changeset_row row = {.kind = CHANGESET_STAMP};
+    struct changeset_row row = {.kind = CHANGESET_REVMETA};
 
-    if (!etcdfile_take_number(&key, &row.stamp.revision) || key.size > 0 ||
-        !etcdfile_take_number(&value, &row.stamp.time_s) ||
-        !etcdfile_take_number(&value, &row.stamp.uptime_s)) {
+    if (!etcdfile_take_number(&key, &row.revmeta.revision) || key.size > 0 ||
+        !etcdfile_take_number(&value, &row.revmeta.time_s) ||
+        !etcdfile_take_number(&value, &row.revmeta.uptime_s)) {
         return false;
     }
-    row.stamp.user = value;
+    row.revmeta.user = value;
     im->visit(im->context, &row);
     return true;
 }
@@ -195,8 +195,8 @@ static bool read_own(void *context, struct slice key, struct slice value)
                                                        .guard = {key, value}});
         return true;
     }
-    return !slice_take_prefix(&key, ETCDFILE_STAMP) ||
-           read_stamp(im, key, value);
+    return !slice_take_prefix(&key, ETCDFILE_REVMETA) ||
+           read_revmeta(im, key, value);
 }
 
 bool import_rows(struct etcdfile *f, import_visit *visit, void *context)

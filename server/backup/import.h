@@ -13,9 +13,9 @@ typedef void import_visit(void *context, const struct changeset_row *row);
 
 /*
  * Visit the rows in this order: leases (with a granted_index of 1 or
- * LEASE_ORPHANED), users and roles, levels, guards, stamps, and the changes of
- * keys. The rows are not checked against each other. Returns false if the file
- * is damaged; f->error has the reason.
+ * LEASE_ORPHANED), users and roles, levels, guards, revision metadata, and the
+ * changes of keys. The rows are not checked against each other. Returns false
+ * if the file is damaged; f->error has the reason.
  */
 bool import_rows(struct etcdfile *f, import_visit *visit, void *context);
 

@@ -274,7 +274,7 @@ static void take_row(void *context, const struct changeset_row *row)
             add_row(r, row);
         }
         break;
-    case CHANGESET_STAMP:
+    case CHANGESET_REVMETA:
         add_row(r, row);
         break;
     default:

@@ -504,7 +504,7 @@ static void on_cluster_stats(struct rpc_call *c, const void *m)
     rs.oldest_revision = MAX(compacted, 1);
     /* Revision 1, the empty store, has no time. It lasted until revision 2. */
     rs.oldest_time =
-        stamps_find(applier_stamps(s->applier), MAX(compacted, 2)).time_s;
+        revmeta_find(applier_revmeta(s->applier), MAX(compacted, 2)).time_s;
     problems_find(s, stats->times, clock_wall_ms() / 1000, arena, &rs);
     rpc_call_reply(c, &rs.base);
 }

@@ -1,7 +1,7 @@
 /*
  * compact.c - automatic compaction, which the leader proposes.
  *
- * The age of a revision is measured in the cluster's uptime (stamps.h), not by
+ * The age of a revision is measured in the cluster's uptime (revmeta.h), not by
  * the wall clock. So the age continues to grow after elections and restarts,
  * and a wrong clock cannot make a revision seem old. Time without a leader does
  * not count.
@@ -60,7 +60,7 @@ static int64_t oldest_to_keep(struct node *n)
         return newest;
     }
     found =
-        stamps_revision_at_uptime(applier_stamps(n->applier), now_s - keep_s);
+        revmeta_revision_at_uptime(applier_revmeta(n->applier), now_s - keep_s);
     return now_s < keep_s ? 0 : found < newest ? found : newest;
 }
 

@@ -154,7 +154,7 @@ static const struct row *select_row(const struct search *s,
     const struct row *first = g->copies[0];
     /* This also leaves out the unfinished revisions of the base itself. */
     bool is_too_new =
-        (first->table == T_REVISIONS || first->table == T_STAMPS) &&
+        (first->table == T_REVISIONS || first->table == T_REVMETA) &&
         first->numbers[0] > s->state->revision;
 
     if (g->chosen != NULL || is_too_new ||

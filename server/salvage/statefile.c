@@ -23,7 +23,7 @@ static const struct {
     bool has_rowid; /* the first column is NULL, and the rowid has its value */
 } layouts[T_PARTS + 1] = {
     [T_REVISIONS] = {4, false},  [T_PARTS] = {5, true},
-    [T_STAMPS] = {6, true},      [T_LEASES] = {7, true},
+    [T_REVMETA] = {6, true},     [T_LEASES] = {7, true},
     [T_LEASE_TIMES] = {8, true}, [T_SLOTS] = {9, false},
     [T_AUTH] = {10, false},      [T_MEMBERS] = {11, false},
     [T_REMOVED] = {12, false},   [T_ALARMS] = {13, false},

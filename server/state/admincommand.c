@@ -41,7 +41,7 @@ static struct auth_login_change login_change(struct applier *a, uint64_t ttl_s,
                                              struct arena *arena)
 {
     return (struct auth_login_change){
-        .uptime_s = (uint64_t)a->stamp.uptime_s,
+        .uptime_s = (uint64_t)a->current_revmeta.uptime_s,
         .ttl_s = ttl_s,
         .arena = arena,
         .on_record = note_login,

@@ -47,7 +47,7 @@ struct applier *applier_new(void)
     a->leases = leases_new();
     a->locks = locks_new();
     a->auth = auth_new();
-    a->stamps = stamps_new();
+    a->revmeta = revmeta_new();
     a->changes = changeset_new();
     return a;
 }
@@ -68,7 +68,7 @@ void applier_free(struct applier *a)
     locks_free(a->locks);
     guards_release(&a->guards);
     auth_free(a->auth);
-    stamps_free(a->stamps);
+    revmeta_free(a->revmeta);
     members_release(&a->members);
     free(a->alarms);
     changeset_free(a->changes);
@@ -111,14 +111,14 @@ const struct auth *applier_auth(const struct applier *a)
     return a->auth;
 }
 
-const struct stamps *applier_stamps(const struct applier *a)
+const struct revmeta *applier_revmeta(const struct applier *a)
 {
-    return a->stamps;
+    return a->revmeta;
 }
 
 int64_t applier_uptime_s(const struct applier *a)
 {
-    return a->stamp.uptime_s;
+    return a->current_revmeta.uptime_s;
 }
 
 enum status applier_permits(const struct applier *a, struct auth_subject who,
@@ -325,11 +325,11 @@ bool applier_keeps_lease(const struct applier *a, int64_t id, raft_index index)
 
 /* ---- background work ----------------------------------------------------- */
 
-static void note_removed_stamp(void *context, int64_t revision)
+static void note_removed_revmeta(void *context, int64_t revision)
 {
     struct applier *a = context;
-    const struct changeset_row row = {.kind = CHANGESET_STAMP_REMOVED,
-                                      .stamp.revision = revision};
+    const struct changeset_row row = {.kind = CHANGESET_REVMETA_REMOVED,
+                                      .revmeta.revision = revision};
 
     (void)changeset_append(a->changes, &row, 0); /* not in the digest */
     a->n_removals++;
@@ -358,18 +358,18 @@ static bool trim(struct applier *a, size_t n_max)
             &(struct changeset_row){.kind = CHANGESET_KV_REMOVED,
                                     .removed = places[i]},
             0);
-        stamps_count(a->stamps, places[i].mod_revision, -1);
+        revmeta_count(a->revmeta, places[i].mod_revision, -1);
     }
     a->n_removals += n;
-    return more ||
-           (kv_is_trimmed(a->kv) && stamps_trim(a->stamps, kv_compacted(a->kv),
-                                                n_max, note_removed_stamp, a));
+    return more || (kv_is_trimmed(a->kv) &&
+                    revmeta_trim(a->revmeta, kv_compacted(a->kv), n_max,
+                                 note_removed_revmeta, a));
 }
 
 bool applier_is_compacted(const struct applier *a)
 {
     return kv_is_trimmed(a->kv) &&
-           stamps_are_trimmed(a->stamps, kv_compacted(a->kv)) &&
+           revmeta_is_trimmed(a->revmeta, kv_compacted(a->kv)) &&
            a->n_removals_persisted == a->n_removals;
 }
 
@@ -437,7 +437,7 @@ bool applier_has_changes(const struct applier *a)
 size_t applier_memory_bytes(const struct applier *a)
 {
     return kv_memory_bytes(a->kv) + leases_memory_bytes(a->leases) +
-           locks_memory_bytes(a->locks) + stamps_memory_bytes(a->stamps);
+           locks_memory_bytes(a->locks) + revmeta_memory_bytes(a->revmeta);
 }
 
 /*
@@ -534,7 +534,7 @@ static bool attach_loaded(void *context, const struct kv_change *pair)
         return false;
     }
     lease_attach(a->leases, pair->lease, pair->key);
-    locks_load(a->locks, pair, a->stamps);
+    locks_load(a->locks, pair, a->revmeta);
     return true;
 }
 
@@ -543,26 +543,27 @@ void applier_load_removed(struct applier *a, uint64_t id)
     members_put_removed(&a->members, id);
 }
 
-bool applier_load_stamp(struct applier *a, const struct stamp *stamp)
+bool applier_load_revmeta(struct applier *a,
+                          const struct revmeta_record *record)
 {
-    if (stamp->uptime_s < 0 || stamp->uptime_s > UINT32_MAX) {
+    if (record->uptime_s < 0 || record->uptime_s > UINT32_MAX) {
         return false;
     }
-    if (stamp->revision == 0) {
-        a->stamp.uptime_s = stamp->uptime_s;
+    if (record->revision == 0) {
+        a->current_revmeta.uptime_s = record->uptime_s;
         return true;
     }
-    if (stamp->revision <= stamps_find(a->stamps, INT64_MAX).revision) {
+    if (record->revision <= revmeta_find(a->revmeta, INT64_MAX).revision) {
         return false;
     }
-    stamps_append(a->stamps, stamp);
+    revmeta_append(a->revmeta, record);
     return true;
 }
 
 struct record *applier_load_change(struct applier *a,
                                    const struct kv_change *change)
 {
-    stamps_count(a->stamps, change->mod_revision, 1);
+    revmeta_count(a->revmeta, change->mod_revision, 1);
     return kv_load(a->kv, change);
 }
 
@@ -570,7 +571,7 @@ bool applier_loaded(struct applier *a, raft_index index, raft_term term,
                     uint64_t checksum, int64_t revision, uint64_t digest)
 {
     if (revision < kv_revision(a->kv) || revision < kv_compacted(a->kv) ||
-        revision < stamps_find(a->stamps, INT64_MAX).revision ||
+        revision < revmeta_find(a->revmeta, INT64_MAX).revision ||
         !kv_each(a->kv, attach_loaded, a)) {
         return false;
     }

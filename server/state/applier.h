@@ -19,7 +19,7 @@
 #include "server/state/lease.h"
 #include "server/state/level.h"
 #include "server/state/lock.h"
-#include "server/state/stamps.h"
+#include "server/state/revmeta.h"
 
 struct applier;
 
@@ -137,8 +137,8 @@ const struct locks *applier_locks(const struct applier *a);
 void applier_listen_to_locks(struct applier *a, struct lock_listener listener);
 const struct guards *applier_guards(const struct applier *a);
 const struct auth *applier_auth(const struct applier *a);
-const struct stamps *applier_stamps(const struct applier *a);
-/* The uptime of the cluster (stamps.h) at the last applied command. */
+const struct revmeta *applier_revmeta(const struct applier *a);
+/* The uptime of the cluster (revmeta.h) at the last applied command. */
 int64_t applier_uptime_s(const struct applier *a);
 /* Check whether the user `who` may send this request now. See
  * access_check(). */
@@ -282,8 +282,8 @@ bool applier_has_changes(const struct applier *a);
 /* Returns the size of the changes that wait to be taken. */
 size_t applier_changes_bytes(const struct applier *a);
 
-/* The memory for keys, leases, locks and stamps; it does not include the
- * changes that wait to be taken, or the cache of long values. */
+/* The memory for keys, leases, locks and revision metadata; it does not include
+ * the changes that wait to be taken, or the cache of long values. */
 size_t applier_memory_bytes(const struct applier *a);
 /* The most disk space that is needed to delete all keys and leases. */
 size_t applier_delete_bytes(const struct applier *a);
@@ -324,16 +324,17 @@ bool applier_load_alarm(struct applier *a, struct alarm alarm);
 bool applier_load_guard(struct applier *a, const struct guard *g);
 void applier_load_member(struct applier *a, const struct member *m);
 void applier_load_removed(struct applier *a, uint64_t id);
-/* Stamps must be loaded in ascending order of revisions. The stamp with
- * revision 0 has the uptime. */
-bool applier_load_stamp(struct applier *a, const struct stamp *stamp);
+/* Revision metadata must be loaded in ascending order of revisions. The record
+ * with revision 0 has the uptime. */
+bool applier_load_revmeta(struct applier *a,
+                          const struct revmeta_record *record);
 /* As kv_load(). */
 struct record *applier_load_change(struct applier *a,
                                    const struct kv_change *change);
 /*
  * Finish loading the state at index. Returns false if the state is invalid: a
- * key is attached to a lease that does not exist, or a change, a stamp or the
- * compacted revision is after revision.
+ * key is attached to a lease that does not exist, or a change, a revision
+ * metadata record or the compacted revision is after revision.
  */
 bool applier_loaded(struct applier *a, raft_index index, raft_term term,
                     uint64_t checksum, int64_t revision, uint64_t digest);

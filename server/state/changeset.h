@@ -14,7 +14,7 @@
 #include "server/kv/kv.h"
 #include "server/state/guard.h"
 #include "server/state/lease.h"
-#include "server/state/stamps.h"
+#include "server/state/revmeta.h"
 
 enum changeset_kind {
     CHANGESET_KV = 1,
@@ -35,12 +35,12 @@ enum changeset_kind {
     CHANGESET_AUTH,       /* a user or role, new, changed or deleted */
     CHANGESET_ALARM,      /* an alarm was activated or deactivated */
     CHANGESET_GUARD,      /* a guard was added, or removed if lock is empty */
-    CHANGESET_STAMP,      /* a new stamp, or with revision 0 the uptime */
+    CHANGESET_REVMETA,    /* revision metadata; revision 0: the uptime */
     /*
-     * A stamp that compaction has removed. Only stamp.revision is set. It is
-     * not in the digest.
+     * Revision metadata that compaction has removed. Only revmeta.revision is
+     * set. It is not in the digest.
      */
-    CHANGESET_STAMP_REMOVED,
+    CHANGESET_REVMETA_REMOVED,
     /* A slot of a session, as of the end of the changeset. It is not in the
      * digest, which includes each write to the slot instead. */
     CHANGESET_SLOT,
@@ -72,7 +72,7 @@ struct changeset_row {
         struct changeset_member member;
         struct slice configuration;
         struct kv_place removed;
-        struct stamp stamp;
+        struct revmeta_record revmeta;
         struct guard guard;
         struct auth_record auth;
         struct lease_slot slot;

@@ -195,7 +195,7 @@ void command_apply(struct applier *a, const command *c, struct arena *arena,
     out->incarnation = c->incarnation;
     out->request = c->request;
     applier_raise_level(a, c->level);
-    applier_stamp(a, c);
+    applier_set_revmeta(a, c);
     out->status = access_check_command(&state, kind->access, c);
     /* The session is checked before the fencing token, so that a write that has
      * succeeded is replayed even if its lock has been lost since. */

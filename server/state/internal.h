@@ -38,10 +38,11 @@ struct applier {
     struct locks *locks;
     struct guards guards;
     struct auth *auth;
-    struct stamps *stamps;
-    /* The stamp for the changes of the entry in progress. Its user is in the
-     * arena of that entry. Its uptime carries over from entry to entry. */
-    struct stamp stamp;
+    struct revmeta *revmeta;
+    /* The revision metadata for the changes of the entry in progress. Its user
+     * is in the arena of that entry. Its uptime carries over from entry to
+     * entry. */
+    struct revmeta_record current_revmeta;
     struct members members;
     struct alarm *alarms; /* as applier_alarms() returns them */
     size_t n_alarms;
@@ -74,9 +75,11 @@ struct applier {
 /* Add a row of the current entry to the changeset and to the digest. */
 void applier_note(struct applier *a, const struct changeset_row *row);
 /* Take the times and the user from a command, before it changes anything. */
-void applier_stamp(struct applier *a, const Pawl__Command__V1__Command *c);
-/* Give the current stamp to a revision, and count n more changes for it. */
-void applier_stamp_revision(struct applier *a, int64_t revision, size_t n);
+void applier_set_revmeta(struct applier *a,
+                         const Pawl__Command__V1__Command *c);
+/* Record the current metadata for a revision, and count n more changes for
+ * it. */
+void applier_note_revision(struct applier *a, int64_t revision, size_t n);
 /* Process the new changes of keys: add them to the changeset, and update the
  * keys of leases and the lock queues. */
 void applier_note_keys(struct applier *a);

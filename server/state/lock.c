@@ -503,16 +503,16 @@ void locks_update(struct locks *l, const struct kv_change *change,
     }
 }
 
-/* The time of a loaded entry is that of its last write, because the stamp of
- * its creation may have been compacted. */
+/* The time of a loaded entry is that of its last write, because the metadata of
+ * its create revision may have been compacted. */
 void locks_load(struct locks *l, const struct kv_change *pair,
-                const struct stamps *stamps)
+                const struct revmeta *revmeta)
 {
     struct slice name;
 
     if (lock_is_entry(pair->key, pair->lease, &name)) {
         (void)insert(l, pair, name,
-                     stamps_find(stamps, pair->mod_revision).time_s);
+                     revmeta_find(revmeta, pair->mod_revision).time_s);
     }
 }
 

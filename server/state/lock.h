@@ -26,7 +26,7 @@
 #define PAWL_LOCK_H
 
 #include "server/kv/kv.h"
-#include "server/state/stamps.h"
+#include "server/state/revmeta.h"
 
 /*
  * The longest name of a lock. The text of ST_LOCK_NAME_TOO_LONG repeats this
@@ -119,7 +119,7 @@ void locks_update(struct locks *l, const struct kv_change *change,
 /* At start, call this for each live pair in any order, and then call
  * locks_loaded(). */
 void locks_load(struct locks *l, const struct kv_change *pair,
-                const struct stamps *stamps);
+                const struct revmeta *revmeta);
 void locks_loaded(struct locks *l);
 
 /* The slices of these two structs are valid until the next write. */
@@ -143,9 +143,9 @@ struct lock_entry {
     bool holds;
     /*
      * When the entry began to hold the lock, or to wait, as time_s in struct
-     * stamp. The time of a grant is not stored: for an entry that was loaded as
-     * a holder, this is when its key was last written. So the value may differ
-     * between members.
+     * revmeta_record. The time of a grant is not stored: for an entry that was
+     * loaded as a holder, this is when its key was last written. So the value
+     * may differ between members.
      */
     int64_t since_s;
 };

@@ -1,7 +1,7 @@
 /*
  * note.c - records what the current entry has changed: in the changeset, the
- * digest and the stamps, and in the indexes of leases and locks. All commands
- * use it, and it calls none of them.
+ * digest and the revision metadata, and in the indexes of leases and locks. All
+ * commands use it, and it calls none of them.
  */
 #include "server/state/internal.h"
 
@@ -16,30 +16,32 @@ void applier_note(struct applier *a, const struct changeset_row *row)
     a->changes->digest += changeset_append(a->changes, row, entry);
 }
 
-static void note_stamp(struct applier *a, struct stamp stamp)
+static void note_revmeta(struct applier *a, struct revmeta_record record)
 {
-    applier_note(
-        a, &(struct changeset_row){.kind = CHANGESET_STAMP, .stamp = stamp});
+    applier_note(a, &(struct changeset_row){.kind = CHANGESET_REVMETA,
+                                            .revmeta = record});
 }
 
-void applier_stamp(struct applier *a, const Pawl__Command__V1__Command *c)
+void applier_set_revmeta(struct applier *a, const Pawl__Command__V1__Command *c)
 {
-    a->stamp.time_s = c->time;
-    a->stamp.user = slice_of_text(c->user);
+    a->current_revmeta.time_s = c->time;
+    a->current_revmeta.user = slice_of_text(c->user);
     if (c->uptime_added > 0) {
-        a->stamp.uptime_s = (uint32_t)(a->stamp.uptime_s + c->uptime_added);
-        note_stamp(a, (struct stamp){.uptime_s = a->stamp.uptime_s});
+        a->current_revmeta.uptime_s =
+            (uint32_t)(a->current_revmeta.uptime_s + c->uptime_added);
+        note_revmeta(a, (struct revmeta_record){
+                            .uptime_s = a->current_revmeta.uptime_s});
     }
 }
 
-void applier_stamp_revision(struct applier *a, int64_t revision, size_t n)
+void applier_note_revision(struct applier *a, int64_t revision, size_t n)
 {
-    a->stamp.revision = revision;
-    if (!stamps_newest_is(a->stamps, &a->stamp)) {
-        stamps_append(a->stamps, &a->stamp);
-        note_stamp(a, a->stamp);
+    a->current_revmeta.revision = revision;
+    if (!revmeta_newest_is(a->revmeta, &a->current_revmeta)) {
+        revmeta_append(a->revmeta, &a->current_revmeta);
+        note_revmeta(a, a->current_revmeta);
     }
-    stamps_count(a->stamps, revision, (int64_t)n);
+    revmeta_count(a->revmeta, revision, (int64_t)n);
 }
 
 void applier_note_keys(struct applier *a)
@@ -48,7 +50,7 @@ void applier_note_keys(struct applier *a)
     const struct kv_change *changes = kv_changes(a->kv, &n);
 
     if (a->n_noted < n) {
-        applier_stamp_revision(a, changes[n - 1].mod_revision, n - a->n_noted);
+        applier_note_revision(a, changes[n - 1].mod_revision, n - a->n_noted);
     }
     for (; a->n_noted < n; a->n_noted++) {
         const struct kv_change *c = &changes[a->n_noted];
@@ -56,7 +58,7 @@ void applier_note_keys(struct applier *a)
         if (c->lease != c->previous_lease) {
             lease_detach(a->leases, c->previous_lease, c->key);
             lease_attach(a->leases, c->lease, c->key);
-            locks_update(a->locks, c, a->stamp.time_s);
+            locks_update(a->locks, c, a->current_revmeta.time_s);
         }
         applier_note(a,
                      &(struct changeset_row){.kind = CHANGESET_KV, .kv = *c});

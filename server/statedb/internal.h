@@ -73,7 +73,7 @@ enum table_id {
     T_AUTH,
     T_ALARMS,
     T_GUARDS,
-    T_STAMPS,
+    T_REVMETA,
     T_REVISIONS,
     T_COUNT
 };
@@ -128,8 +128,9 @@ extern const struct table statedb_tables[T_COUNT];
       "SELECT " STORED_NAMES " FROM revisions "                                \
       "WHERE (mod_revision, sub) > (?1, ?2) AND mod_revision <= ?3 "           \
       "ORDER BY mod_revision, sub")                                            \
-    X(PACK_STAMPS, "SELECT * FROM stamps "                                     \
-                   "WHERE revision > ?1 AND revision <= ?3 ORDER BY revision") \
+    X(PACK_REVMETA,                                                            \
+      "SELECT * FROM revmeta "                                                 \
+      "WHERE revision > ?1 AND revision <= ?3 ORDER BY revision")              \
     X(PAGES, "PRAGMA page_count")                                              \
     X(FREE_PAGES, "PRAGMA freelist_count")
 
@@ -218,7 +219,7 @@ struct statedb {
     size_t n_waiting;
     struct kv_place *removals; /* the revisions that write_all() will delete */
     size_t n_removals, removals_capacity;
-    bool removes_stamps; /* write_all() will also delete stamps */
+    bool removes_revmeta; /* write_all() will also delete from revmeta */
     /*
      * The file may have revisions of a write that did not finish; see write.c.
      */
@@ -364,8 +365,9 @@ bool statedb_begin(struct statedb *db);
 bool statedb_write_configuration(struct statedb *db, struct slice encoded);
 bool statedb_write_state(struct statedb *db, const struct changeset *c);
 /*
- * Delete *n revisions or stamps, and add them again. If the transaction becomes
- * full, *n is lowered to the number of rows done, which is at least one.
+ * Delete *n rows of revisions or of revision metadata, and add them again. If
+ * the transaction becomes full, *n is lowered to the number of rows done, which
+ * is at least one.
  */
 bool statedb_write_again(struct statedb *db, const struct changeset_row *rows,
                          size_t *n);

@@ -99,8 +99,8 @@ static bool load_row(struct applier *a, enum table_id t,
                               (Etcdserverpb__AlarmType)row->alarm.type});
     case T_GUARDS:
         return applier_load_guard(a, &row->guard);
-    case T_STAMPS:
-        return applier_load_stamp(a, &row->stamp);
+    case T_REVMETA:
+        return applier_load_revmeta(a, &row->revmeta);
     default:
         *key = applier_load_change(a, &row->kv);
         return *key != NULL;

@@ -5,7 +5,7 @@
  * are empty. So the space of a compacted row between two live rows is not used
  * again.
  *
- * A pass goes through the revisions, and then through their stamps. Each step
+ * A pass goes through the revisions, and then through their metadata. Each step
  * is one transaction, which deletes some consecutive rows and adds them again.
  * They then fill their pages as new rows do. Only the ids of their parts
  * change. SQLite does not report how full a page is. So a step is tried in
@@ -37,10 +37,10 @@ struct step {
 
 static struct kv_place place_of(const struct changeset_row *row)
 {
-    ASSERT(row->kind == CHANGESET_KV || row->kind == CHANGESET_STAMP);
+    ASSERT(row->kind == CHANGESET_KV || row->kind == CHANGESET_REVMETA);
     return row->kind == CHANGESET_KV
                ? (struct kv_place){row->kv.mod_revision, row->kv.sub}
-               : (struct kv_place){row->stamp.revision, 0};
+               : (struct kv_place){row->revmeta.revision, 0};
 }
 
 /* Copy a string of the current row, which SQLite reuses for the next row. */
@@ -66,8 +66,8 @@ static enum statedb_status take_row(struct statedb *db, sqlite3_stmt *q,
     }
     s->end = place_of(&row);
     s->bytes += ROW_BYTES;
-    if (row.kind == CHANGESET_STAMP) {
-        keep_string(s, &row.stamp.user);
+    if (row.kind == CHANGESET_REVMETA) {
+        keep_string(s, &row.revmeta.user);
     } else if (statedb_parts_of(q).size <= VALUE_BYTES_MAX) {
         st = statedb_read_value(db, q, &row);
         keep_string(s, &row.kv.key);
@@ -83,7 +83,7 @@ static enum statedb_status read_rows(struct statedb *db, struct step *s)
 {
     const struct pack *p = &db->pack;
     sqlite3_stmt *q =
-        db->q[p->table == T_STAMPS ? Q_PACK_STAMPS : Q_PACK_REVISIONS];
+        db->q[p->table == T_REVMETA ? Q_PACK_REVMETA : Q_PACK_REVISIONS];
     uint64_t bytes_max =
         (uint64_t)db->transaction_pages * db->page_bytes / STEP_DIVISOR;
     enum statedb_status st = STATEDB_OK;
@@ -140,7 +140,7 @@ static void advance_pass(struct pack *p, const struct step *s)
     if (!s->is_last) {
         p->at = s->end;
     } else if (p->table == T_REVISIONS) {
-        p->table = T_STAMPS;
+        p->table = T_REVMETA;
         p->at = (struct kv_place){0};
     } else {
         p->is_running = false;
@@ -154,7 +154,7 @@ static enum statedb_status pack_next_rows(struct statedb *db)
     enum statedb_status st;
     bool is_uncommitted;
 
-    ASSERT(db->pack.table == T_REVISIONS || db->pack.table == T_STAMPS);
+    ASSERT(db->pack.table == T_REVISIONS || db->pack.table == T_REVMETA);
     if (!statedb_begin(db)) {
         return statedb_fail(db, "pack its pages");
     }

@@ -178,7 +178,7 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
     switch (row->kind) {
     case CHANGESET_KV:
     case CHANGESET_KV_REMOVED:
-    case CHANGESET_STAMP_REMOVED:
+    case CHANGESET_REVMETA_REMOVED:
         return true; /* phases 1 and 3 handle these rows */
     case CHANGESET_LEASE_GRANTED:
         return add_row(db, T_LEASES, row);
@@ -208,9 +208,9 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
     case CHANGESET_GUARD:
         return row->guard.lock.size > 0 ? add_row(db, T_GUARDS, row)
                                         : remove_row(db, T_GUARDS, row);
-    case CHANGESET_STAMP:
-        return (row->stamp.revision != 0 || remove_row(db, T_STAMPS, row)) &&
-               add_row(db, T_STAMPS, row);
+    case CHANGESET_REVMETA:
+        return (row->revmeta.revision != 0 || remove_row(db, T_REVMETA, row)) &&
+               add_row(db, T_REVMETA, row);
     case CHANGESET_LEVEL:
         return add_row(db, T_LEVELS, row);
     }
@@ -414,11 +414,11 @@ static bool split_removal_if_full(struct statedb *db, const struct changeset *c)
            (commit_state(db, c) && statedb_begin(db));
 }
 
-/* row is a revision or a stamp. */
+/* row is a revision or revision metadata. */
 static bool remove_to_pack(struct statedb *db, const struct changeset_row *row)
 {
-    if (row->kind == CHANGESET_STAMP) {
-        return remove_row(db, T_STAMPS, row);
+    if (row->kind == CHANGESET_REVMETA) {
+        return remove_row(db, T_REVMETA, row);
     }
     ASSERT(row->kind == CHANGESET_KV);
     return remove_revision(
@@ -437,8 +437,9 @@ bool statedb_write_again(struct statedb *db, const struct changeset_row *rows,
     *n = n_removed;
     db->n_waiting = 0;
     for (size_t i = 0; ok && i < n_removed; i++) {
-        ok = rows[i].kind == CHANGESET_STAMP ? add_row(db, T_STAMPS, &rows[i])
-                                             : write_kv(db, &rows[i]);
+        ok = rows[i].kind == CHANGESET_REVMETA
+                 ? add_row(db, T_REVMETA, &rows[i])
+                 : write_kv(db, &rows[i]);
     }
     return ok && add_revisions(db, db->q[Q_ADD + T_REVISIONS], 1);
 }
@@ -506,9 +507,9 @@ static bool write_others(struct statedb *db, struct rows rows)
 {
     struct changeset_row row;
 
-    db->removes_stamps = false;
+    db->removes_revmeta = false;
     while (next_row(&rows, &row)) {
-        db->removes_stamps |= row.kind == CHANGESET_STAMP_REMOVED;
+        db->removes_revmeta |= row.kind == CHANGESET_REVMETA_REMOVED;
         if (!write_row(db, &row)) {
             return false;
         }
@@ -518,8 +519,8 @@ static bool write_others(struct statedb *db, struct rows rows)
 
 /*
  * Phase 3. Rows are deleted in the order of the file, so each page is changed
- * once, and the tombstone of a key is not removed before its puts. Stamps are
- * removed after their revisions.
+ * once, and the tombstone of a key is not removed before its puts. Revision
+ * metadata is removed after its revisions.
  */
 static bool remove_compacted(struct statedb *db, struct rows rows)
 {
@@ -527,7 +528,7 @@ static bool remove_compacted(struct statedb *db, struct rows rows)
     struct changeset_row row;
     bool ok = true;
 
-    db->pack.has_holes |= db->n_removals > 0 || db->removes_stamps;
+    db->pack.has_holes |= db->n_removals > 0 || db->removes_revmeta;
     if (db->n_removals > 0) {
         qsort(db->removals, db->n_removals, sizeof(db->removals[0]),
               compare_places);
@@ -536,10 +537,10 @@ static bool remove_compacted(struct statedb *db, struct rows rows)
         ok = split_removal_if_full(db, last) &&
              remove_revision(db, db->removals[i]);
     }
-    while (ok && db->removes_stamps && next_row(&rows, &row)) {
-        ok =
-            row.kind != CHANGESET_STAMP_REMOVED ||
-            (split_removal_if_full(db, last) && remove_row(db, T_STAMPS, &row));
+    while (ok && db->removes_revmeta && next_row(&rows, &row)) {
+        ok = row.kind != CHANGESET_REVMETA_REMOVED ||
+             (split_removal_if_full(db, last) &&
+              remove_row(db, T_REVMETA, &row));
     }
     return ok;
 }

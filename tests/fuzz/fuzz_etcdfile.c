@@ -45,8 +45,8 @@ static bool load_row(struct applier *a, const struct changeset_row *row)
         return applier_load_auth(a, &row->auth);
     case CHANGESET_GUARD:
         return applier_load_guard(a, &row->guard);
-    case CHANGESET_STAMP:
-        return applier_load_stamp(a, &row->stamp);
+    case CHANGESET_REVMETA:
+        return applier_load_revmeta(a, &row->revmeta);
     default:
         ASSERT(row->kind == CHANGESET_KV);
         return applier_load_change(a, &row->kv) != NULL;

@@ -933,10 +933,11 @@ static size_t free_leaf(const struct buffer *file)
     ck_abort_msg("no leaf of the revisions is free");
 }
 
-/* A restore needs no stamps, but without them the other rows have no proof. */
+/* A restore needs no revision metadata, but without it the other rows have no
+ * proof. */
 static void prevent_proof(void)
 {
-    (void)sql("1/state.db", "UPDATE stamps SET checksum = 0");
+    (void)sql("1/state.db", "UPDATE revmeta SET checksum = 0");
 }
 static size_t count_exported(const char *text)
 {
@@ -1072,7 +1073,7 @@ static unsigned setting(const char *name, unsigned otherwise)
 /* The members have stopped at the same entry. */
 TEST(F2_three_members_that_each_lost_another_table_lose_nothing)
 {
-    static const char *const tables[] = {"state",         "checks", "stamps",
+    static const char *const tables[] = {"state",         "checks", "revmeta",
                                          "session_slots", "auth",   "raft",
                                          "revisions"};
     const size_t n = ARRAY_LENGTH(tables);
@@ -1492,8 +1493,8 @@ TEST(F2_files_of_another_cluster_are_refused)
 /* ---- what the damage has left, according to SQLite ----------------------- */
 
 static const char *const small_tables[] = {
-    "state",  "raft",    "checks", "stamps", "leases",       "lease_times",
-    "alarms", "members", "auth",   "guards", "session_slots"};
+    "state",  "raft",    "checks", "revmeta", "leases",       "lease_times",
+    "alarms", "members", "auth",   "guards",  "session_slots"};
 
 /* Hashes of the rows that SQLite reads from a state.db; 0: it reads none. */
 struct contents {

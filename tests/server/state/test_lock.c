@@ -466,7 +466,7 @@ static void assert_queue(const struct locks *locks, const char *wanted)
 
 static bool load_pair(void *locks, const struct kv_change *pair)
 {
-    locks_load(locks, pair, applier_stamps(m.applier));
+    locks_load(locks, pair, applier_revmeta(m.applier));
     return true;
 }
 

@@ -31,7 +31,7 @@ static struct {
 static size_t n_keys;
 static uint64_t live_bytes;
 static size_t value_bytes; /* the size of new values; 0: random */
-static bool has_stamps;    /* each put has a stamp of its own */
+static bool has_revmeta;   /* each put has its own revision metadata */
 
 static void open_store(const char *name)
 {
@@ -114,7 +114,7 @@ static void set(size_t key, size_t size)
     keys[key].size = size;
     keys[key].revision = state_machine_revision(&m) + 1;
     put->put->value = value_of(key);
-    put->time = has_stamps ? (uint32_t)keys[key].revision : 0;
+    put->time = has_revmeta ? (uint32_t)keys[key].revision : 0;
     if (size > 0) {
         state_machine_command(&m, put);
     } else {
@@ -255,7 +255,7 @@ TEST(F7_store_that_reaches_its_quota_twenty_times_keeps_its_room,
 /* Each nth value is deleted. Then percent_min of its bytes must fit again. */
 static const struct {
     size_t value_bytes, nth;
-    bool has_stamps;
+    bool has_revmeta;
     uint64_t percent_min;
 } patterns[] = {
     {2000, 2, false, 67},
@@ -277,7 +277,7 @@ TEST(F7_most_of_the_deleted_bytes_fit_again, .runs = ARRAY_LENGTH(patterns))
     uint64_t full, left;
 
     value_bytes = patterns[_i].value_bytes;
-    has_stamps = patterns[_i].has_stamps;
+    has_revmeta = patterns[_i].has_revmeta;
     fill();
     full = live_bytes;
     delete_each(patterns[_i].nth);

@@ -595,9 +595,9 @@ static void diverge(struct process *p)
     kv_begin(applier_kv(p->applier));
     (void)kv_put(applier_kv(p->applier), &put, &arena, &response);
     (void)kv_end(applier_kv(p->applier));
-    /* A compaction subtracts the change from its stamp. */
-    stamps_count((struct stamps *)applier_stamps(p->applier),
-                 kv_revision(applier_kv(p->applier)), 1);
+    /* A compaction subtracts the change from its revision metadata record. */
+    revmeta_count((struct revmeta *)applier_revmeta(p->applier),
+                  kv_revision(applier_kv(p->applier)), 1);
     arena_release(&arena);
     p->damaged.diverged = true;
     watchers_distrust(c, p);

@@ -15,7 +15,7 @@
 static struct state_machine m;
 static struct statedb *db;
 static struct rng g;
-static struct stamp now, written[COMMANDS + 3]; /* by revision */
+static struct revmeta_record now, written[COMMANDS + 3]; /* by revision */
 
 static void setup(void)
 {
@@ -25,7 +25,7 @@ static void setup(void)
     ck_assert_int_eq(statedb_open(path, NULL, 1, 1, &db, error, sizeof(error)),
                      STATEDB_OK);
     state_machine_init(&m, NULL, NULL);
-    now = (struct stamp){.time_s = 1000000, .user = slice_of_text("")};
+    now = (struct revmeta_record){.time_s = 1000000, .user = slice_of_text("")};
 }
 
 static void teardown(void)
@@ -85,12 +85,13 @@ static void put_at(int64_t time_s, uint32_t uptime_added)
 
 static void check_revision(int64_t revision)
 {
-    struct stamp got = stamps_find(applier_stamps(m.applier), revision);
+    struct revmeta_record got =
+        revmeta_find(applier_revmeta(m.applier), revision);
 
     if (got.time_s != written[revision].time_s ||
         got.uptime_s != written[revision].uptime_s ||
         !slice_equal(got.user, written[revision].user)) {
-        ck_abort_msg("revision %lld has another stamp", (long long)revision);
+        ck_abort_msg("revision %lld has other metadata", (long long)revision);
     }
 }
 
@@ -123,18 +124,18 @@ static void restart(void)
     ck_assert_int_eq(statedb_load(db, m.applier), STATEDB_OK);
 }
 
-static size_t count_stamps(void)
+static size_t count_records(void)
 {
-    const struct stamps *s = applier_stamps(m.applier);
+    const struct revmeta *s = applier_revmeta(m.applier);
     size_t n = 0;
 
-    for (int64_t r = stamps_find(s, INT64_MAX).revision; r > 0; n++) {
-        r = stamps_find(s, r - 1).revision;
+    for (int64_t r = revmeta_find(s, INT64_MAX).revision; r > 0; n++) {
+        r = revmeta_find(s, r - 1).revision;
     }
     return n;
 }
 
-TEST(stamps_stay_as_long_as_their_changes_and_no_longer, .runs = 4)
+TEST(records_stay_as_long_as_their_changes_and_no_longer, .runs = 4)
 {
     rng_init(&g, (uint64_t)_i + 1);
     m.work_max = 1; /* a delete takes several steps */
@@ -156,10 +157,10 @@ TEST(stamps_stay_as_long_as_their_changes_and_no_longer, .runs = 4)
     }
     restart();
     check_all();
-    ck_assert_uint_le(count_stamps(), kv_count(state_machine_kv(&m)) + 1);
+    ck_assert_uint_le(count_records(), kv_count(state_machine_kv(&m)) + 1);
 }
 
-TEST(writes_of_one_user_within_a_second_share_a_stamp)
+TEST(writes_of_one_user_within_a_second_share_a_record)
 {
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -172,7 +173,7 @@ TEST(writes_of_one_user_within_a_second_share_a_stamp)
         c.time = 1 + i / 50;
         ck_assert_int_eq(state_machine_command(&m, &c), ST_OK);
     }
-    ck_assert_uint_eq(count_stamps(), 2);
+    ck_assert_uint_eq(count_records(), 2);
 }
 
 /* ---- wrong clocks -------------------------------------------------------- */
@@ -200,15 +201,15 @@ static const struct wrong_clock {
 
 static void check_searches(const struct wrong_clock *w, int64_t compacted)
 {
-    const struct stamp present = {.time_s = START_S + LAST_REVISION * STEP_S,
-                                  .uptime_s = now.uptime_s};
+    const struct revmeta_record present = {
+        .time_s = START_S + LAST_REVISION * STEP_S, .uptime_s = now.uptime_s};
 
     for (int64_t t = START_S + STEP_S; t <= present.time_s; t += STEP_S / 4) {
         int64_t right = (t - START_S) / STEP_S;
         int64_t found =
-            stamps_revision_at_time(applier_stamps(m.applier), &present, t);
+            revmeta_revision_at_time(applier_revmeta(m.applier), &present, t);
 
-        if (found == STAMPS_UNCERTAIN) {
+        if (found == REVMETA_UNCERTAIN) {
             ck_assert(right <= w->last || right < compacted);
         } else if (found >= compacted || right >= compacted) {
             ck_assert_int_eq(MIN(found, LAST_REVISION), right);

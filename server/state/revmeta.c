@@ -1,14 +1,14 @@
 /*
- * stamps.c - an array of stamps, ascending by revision. A stamp records when
- * and by which user a run of revisions was written.
+ * revmeta.c - an array of revision metadata records, ascending by revision. A
+ * record says when and by which user a run of revisions was written.
  *
- * After a compaction, one pass removes the unused stamps, in steps. Between two
- * steps the array has a gap, which moves towards its end:
+ * After a compaction, one pass removes the unused records, in steps. Between
+ * two steps the array has a gap, which moves towards its end:
  *
  *     | kept ... | gap | not visited yet ... |
  *     0       n_kept                      n_items
  */
-#include "server/state/stamps.h"
+#include "server/state/revmeta.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -23,7 +23,7 @@
 #define CLOCK_SKEW_S_MAX 60
 
 /*
- * A stamp in memory. If users write in turn, each revision has its own stamp.
+ * A record in memory. If users write in turn, each revision has its own record.
  */
 struct item {
     int64_t revision;
@@ -40,7 +40,7 @@ struct user {
     uint8_t name[];
 };
 
-struct stamps {
+struct revmeta {
     struct item *items;
     size_t n_items, capacity; /* n_items includes the gap */
     size_t n_kept, n_gap;     /* see the drawing above; both 0 between passes */
@@ -50,16 +50,16 @@ struct stamps {
     size_t n_users, users_capacity;
 };
 
-struct stamps *stamps_new(void)
+struct revmeta *revmeta_new(void)
 {
-    struct stamps *s = mem_alloc(1, sizeof(*s));
+    struct revmeta *s = mem_alloc(1, sizeof(*s));
 
     s->trimmed = -1;
     s->names = index_new();
     return s;
 }
 
-void stamps_free(struct stamps *s)
+void revmeta_free(struct revmeta *s)
 {
     index_free(s->names, free);
     free(s->users);
@@ -69,12 +69,12 @@ void stamps_free(struct stamps *s)
 
 /* ---- reading ------------------------------------------------------------- */
 
-static size_t length(const struct stamps *s)
+static size_t length(const struct revmeta *s)
 {
     return s->n_items - s->n_gap;
 }
 
-static struct item *item_at(const struct stamps *s, size_t i)
+static struct item *item_at(const struct revmeta *s, size_t i)
 {
     ASSERT(i < length(s));
     return &s->items[i < s->n_kept ? i : i + s->n_gap];
@@ -87,9 +87,9 @@ static bool is_after(const struct item *item, enum order by, int64_t value)
     return (by == BY_REVISION ? item->revision : item->uptime_s) > value;
 }
 
-/* Returns the first position whose stamp is after value, or
+/* Returns the first position whose record is after value, or
  * length() if there is none. */
-static size_t first_after(const struct stamps *s, enum order by, int64_t value)
+static size_t first_after(const struct revmeta *s, enum order by, int64_t value)
 {
     size_t low = 0, high = length(s);
 
@@ -105,46 +105,46 @@ static size_t first_after(const struct stamps *s, enum order by, int64_t value)
     return low;
 }
 
-/* Returns NULL if the revision is older than all stamps. */
-static struct item *item_of(const struct stamps *s, int64_t revision)
+/* Returns NULL if the revision is older than all records. */
+static struct item *item_of(const struct revmeta *s, int64_t revision)
 {
     size_t end = length(s);
 
     if (end > 0 && item_at(s, end - 1)->revision > revision) {
         /*
          * Search only for an old revision: a new write always has the last
-         * stamp.
+         * record.
          */
         end = first_after(s, BY_REVISION, revision);
     }
     return end > 0 ? item_at(s, end - 1) : NULL;
 }
 
-struct stamp stamps_find(const struct stamps *s, int64_t revision)
+struct revmeta_record revmeta_find(const struct revmeta *s, int64_t revision)
 {
     const struct item *item = item_of(s, revision);
-    struct stamp stamp = {.user = slice_of_text("")};
+    struct revmeta_record record = {.user = slice_of_text("")};
 
     if (item == NULL) {
-        return stamp;
+        return record;
     }
-    stamp.revision = item->revision;
-    stamp.time_s = item->time_s;
-    stamp.uptime_s = item->uptime_s;
+    record.revision = item->revision;
+    record.time_s = item->time_s;
+    record.uptime_s = item->uptime_s;
     if (item->user != 0) {
         const struct user *u = s->users[item->user - 1];
 
-        stamp.user = (struct slice){u->name, u->item.key_size};
+        record.user = (struct slice){u->name, u->item.key_size};
     }
-    return stamp;
+    return record;
 }
 
-static int64_t revision_before(const struct stamps *s, size_t i)
+static int64_t revision_before(const struct revmeta *s, size_t i)
 {
     return i < length(s) ? item_at(s, i)->revision - 1 : INT64_MAX;
 }
 
-/* Returns how far the wall clock has fallen behind the uptime since a stamp.
+/* Returns how far the wall clock has fallen behind the uptime since a record.
  * The uptime is never faster than real time, so a right clock loses nothing. */
 static int64_t lost_s(const struct item *since, int64_t time_s,
                       int64_t uptime_s)
@@ -152,26 +152,26 @@ static int64_t lost_s(const struct item *since, int64_t time_s,
     return (uptime_s - since->uptime_s) - (time_s - since->time_s);
 }
 
-/* Returns true if the clock of the earlier stamp was ahead, or that of the
- * later one was behind. The two stamps do not show which. */
+/* Returns true if the clock of the earlier record was ahead, or that of the
+ * later one was behind. The two records do not show which. */
 static bool conflict(const struct item *earlier, const struct item *later)
 {
     return earlier->time_s > later->time_s ||
            lost_s(earlier, later->time_s, later->uptime_s) > CLOCK_SKEW_S_MAX;
 }
 
-static bool was_ahead(const struct item *item, const struct stamp *now)
+static bool was_ahead(const struct item *item, const struct revmeta_record *now)
 {
     return lost_s(item, now->time_s, now->uptime_s) > CLOCK_SKEW_S_MAX;
 }
 
 /*
- * Returns true if the time of stamp i may be wrong. A conflict with a stamp
+ * Returns true if the time of record i may be wrong. A conflict with a record
  * that is known to be ahead does not count. Otherwise one write with a future
  * clock would make all later times uncertain.
  */
-static bool is_uncertain(const struct stamps *s, size_t i,
-                         const struct stamp *now)
+static bool is_uncertain(const struct revmeta *s, size_t i,
+                         const struct revmeta_record *now)
 {
     const struct item *item = item_at(s, i);
 
@@ -189,9 +189,10 @@ static bool is_uncertain(const struct stamps *s, size_t i,
 }
 
 /* Revisions are in the order of real time. So the result is right if the two
- * stamps around time_s are right, whatever the other stamps say. */
-int64_t stamps_revision_at_time(const struct stamps *s, const struct stamp *now,
-                                int64_t time_s)
+ * records around time_s are right, whatever the other records say. */
+int64_t revmeta_revision_at_time(const struct revmeta *s,
+                                 const struct revmeta_record *now,
+                                 int64_t time_s)
 {
     size_t next = length(s);
 
@@ -200,24 +201,24 @@ int64_t stamps_revision_at_time(const struct stamps *s, const struct stamp *now,
     }
     if ((next > 0 && is_uncertain(s, next - 1, now)) ||
         (next < length(s) && is_uncertain(s, next, now))) {
-        return STAMPS_UNCERTAIN;
+        return REVMETA_UNCERTAIN;
     }
     return revision_before(s, next);
 }
 
-int64_t stamps_revision_at_uptime(const struct stamps *s, int64_t uptime_s)
+int64_t revmeta_revision_at_uptime(const struct revmeta *s, int64_t uptime_s)
 {
     return revision_before(s, first_after(s, BY_UPTIME, uptime_s));
 }
 
-size_t stamps_memory_bytes(const struct stamps *s)
+size_t revmeta_memory_bytes(const struct revmeta *s)
 {
     return length(s) * sizeof(struct item);
 }
 
 /* ---- changing ------------------------------------------------------------ */
 
-static uint32_t number_of_user(struct stamps *s, struct slice name)
+static uint32_t number_of_user(struct revmeta *s, struct slice name)
 {
     struct user *u;
 
@@ -236,30 +237,31 @@ static uint32_t number_of_user(struct stamps *s, struct slice name)
     return u->number;
 }
 
-bool stamps_newest_is(const struct stamps *s, const struct stamp *stamp)
+bool revmeta_newest_is(const struct revmeta *s,
+                       const struct revmeta_record *record)
 {
-    const struct stamp newest = stamps_find(s, INT64_MAX);
+    const struct revmeta_record newest = revmeta_find(s, INT64_MAX);
 
-    return stamp->time_s == newest.time_s &&
-           stamp->uptime_s == newest.uptime_s &&
-           slice_equal(stamp->user, newest.user);
+    return record->time_s == newest.time_s &&
+           record->uptime_s == newest.uptime_s &&
+           slice_equal(record->user, newest.user);
 }
 
-void stamps_append(struct stamps *s, const struct stamp *stamp)
+void revmeta_append(struct revmeta *s, const struct revmeta_record *record)
 {
-    const struct stamp newest = stamps_find(s, INT64_MAX);
+    const struct revmeta_record newest = revmeta_find(s, INT64_MAX);
 
-    ASSERT(stamp->revision > newest.revision);
+    ASSERT(record->revision > newest.revision);
     ARRAY_PUSH(s->items, s->n_items, s->capacity,
                (struct item){
-                   .revision = stamp->revision,
-                   .time_s = (uint32_t)stamp->time_s,
-                   .uptime_s = (uint32_t)stamp->uptime_s,
-                   .user = number_of_user(s, stamp->user),
+                   .revision = record->revision,
+                   .time_s = (uint32_t)record->time_s,
+                   .uptime_s = (uint32_t)record->uptime_s,
+                   .user = number_of_user(s, record->user),
                });
 }
 
-void stamps_count(struct stamps *s, int64_t revision, int64_t n)
+void revmeta_count(struct revmeta *s, int64_t revision, int64_t n)
 {
     struct item *item = item_of(s, revision);
 
@@ -271,24 +273,24 @@ void stamps_count(struct stamps *s, int64_t revision, int64_t n)
 
 /* ---- trimming ------------------------------------------------------------ */
 
-/* Returns true if the clock went back after stamp i, and had not caught up at
- * the compacted revision. Without this stamp, that clock would seem right. */
-static bool shows_wrong_clock(const struct stamps *s, size_t i)
+/* Returns true if the clock went back after record i, and had not caught up at
+ * the compacted revision. Without this record, that clock would seem right. */
+static bool shows_wrong_clock(const struct revmeta *s, size_t i)
 {
     return conflict(item_at(s, i), item_at(s, i + 1)) &&
            conflict(item_at(s, i), item_of(s, s->trimmed));
 }
 
-/* Returns true if stamp i can be removed. The stamp of the compacted revision
+/* Returns true if record i can be removed. The record of the compacted revision
  * stays, because that revision can be read even if it has no change. */
-static bool is_unused(const struct stamps *s, size_t i)
+static bool is_unused(const struct revmeta *s, size_t i)
 {
     return item_at(s, i)->n_changes == 0 && i + 1 < length(s) &&
            item_at(s, i + 1)->revision <= s->trimmed &&
            !shows_wrong_clock(s, i);
 }
 
-static void end_pass(struct stamps *s)
+static void end_pass(struct revmeta *s)
 {
     s->n_items -= s->n_gap;
     s->n_kept = s->n_gap = 0;
@@ -298,11 +300,11 @@ static void end_pass(struct stamps *s)
     }
 }
 
-bool stamps_trim(struct stamps *s, int64_t compacted, size_t work_max,
-                 void (*on_removed)(void *context, int64_t revision),
-                 void *context)
+bool revmeta_trim(struct revmeta *s, int64_t compacted, size_t work_max,
+                  void (*on_removed)(void *context, int64_t revision),
+                  void *context)
 {
-    if (stamps_are_trimmed(s, compacted)) {
+    if (revmeta_is_trimmed(s, compacted)) {
         return false;
     }
     if (s->n_kept + s->n_gap == 0) {
@@ -326,7 +328,7 @@ bool stamps_trim(struct stamps *s, int64_t compacted, size_t work_max,
     return true;
 }
 
-bool stamps_are_trimmed(const struct stamps *s, int64_t compacted)
+bool revmeta_is_trimmed(const struct revmeta *s, int64_t compacted)
 {
     return s->trimmed == compacted && s->n_kept + s->n_gap == 0;
 }
