@@ -241,7 +241,7 @@ install: all ## install them below PREFIX (/usr/local), in DESTDIR
 	$(INSTALL) -m 644 docs/*.md docs/*.png $(DESTDIR)$(DOCDIR)/docs
 	$(INSTALL) -m 644 docs/reference/*.md $(DESTDIR)$(DOCDIR)/docs/reference
 	$(INSTALL) -m 644 examples/* $(DESTDIR)$(DOCDIR)/examples
-	packaging/mend-links $(DESTDIR)$(DOCDIR) *.md docs/*.md docs/reference/*.md examples/*.md
+	packaging/fix-links $(DESTDIR)$(DOCDIR) *.md docs/*.md docs/reference/*.md examples/*.md
 
 uninstall: ## remove the files that `make install` has created
 	rm -f $(addprefix $(DESTDIR),$(INSTALLED))

@@ -6,7 +6,7 @@
  * at most an election timeout. But an idle time above suspect_ticks counts as
  * an outage, which must not slow down the next failover. Only if outages recur
  * does each add one tick, so that an overloaded cluster or a lossy link does
- * not cause elections for ever. After an election, only the new leader gets a
+ * not cause elections forever. After an election, only the new leader gets a
  * message from the old one, so only that member counts the outage.
  *
  *     messages of the leader   |  |  |     |  |  |  |  |

@@ -596,7 +596,7 @@ static void respond_to_old_term(struct raft *r, const struct raft_message *m)
     case RAFT_APPEND_ENTRIES:
     case RAFT_HEARTBEAT:
         /* Without a response that leader would never step down, and we would
-         * ignore its messages for ever. */
+         * ignore its messages forever. */
         response.type = RAFT_APPEND_ENTRIES_RESPONSE;
         break;
     case RAFT_READ_INDEX:

@@ -43,7 +43,7 @@ struct pawl_keepalive {
     uint64_t acquired_ms;   /* when it has last done so */
     bool is_in_renewal;     /* the running attempt of its renewer has it */
     size_t place;           /* its index in that request and in the response */
-    bool is_relied_on;   /* the lease is lost for good once it is not valid */
+    bool is_relied_on; /* the lease is permanently lost once it is not valid */
     bool lacks_evidence; /* ready_ms is before valid_ms */
     bool is_missing;     /* the grant has failed: there is nothing to revoke */
     bool may_pass;       /* in ENDED: another lease may succeed */

@@ -276,7 +276,7 @@ static int run_verb(struct ctl *ctl, const struct ctl_verb *v, int argc,
         dashes++;
     }
     /* A final "--" is refused, because `pawlctl lock NAME -- $COMMAND` with an
-     * empty COMMAND would hold the lock for ever. */
+     * empty COMMAND would hold the lock forever. */
     if (dashes == argc - 1) {
         return ctl_usage(ctl, v, "no command after --");
     }

@@ -261,7 +261,7 @@ func TestAWriteThatWasNeverSent(t *testing.T) {
 }
 
 // After a pause of the process, no timer has run yet, and a late response may arrive.
-func TestALeaseEndsByTheClockForGood(t *testing.T) {
+func TestALeaseExpiresPermanentlyByTheClock(t *testing.T) {
 	l := &lease{client: (&fake{}).connect(t, Config{}), ttl: time.Hour, renewedAt: now() - time.Hour, isTimed: true}
 	l.ctx, l.end = context.WithCancelCause(t.Context())
 	l.extend(now(), now())

@@ -62,7 +62,7 @@ func (cur *cursor) fail() {
 }
 
 // advance passes whole revisions to consume, until that returns false. It fails if ctx
-// or the client ends, a read is refused for good, or no watch can bring the next change.
+// or the client ends, a read is refused permanently, or no watch can bring the next change.
 //
 // Each failed watch is followed by a read. So the retry loop in call logs in
 // again, and the error has a name that shows whether it is final.

@@ -18,7 +18,7 @@ import (
 // returned, ignores its error, and campaigns again.
 //
 // If f returns while it still leads, Lead resigns and returns the error of f.
-// Lead also returns if ctx ends, or a campaign fails for good, as with
+// Lead also returns if ctx ends, or a campaign fails permanently, as with
 // [ErrDenied] or [ErrOtherCluster]. [TTL], [Delay] and [Timeout] apply to each campaign.
 func (c *Client) Lead(ctx context.Context, name, value string, f func(context.Context, *Lock) error, options ...LockOption) error {
 	options = append(slices.Clone(options), func(o *lockOptions) {

@@ -132,8 +132,8 @@ func (c *Client) followLocks() {
 		}
 		start := time.Now()
 		f := stream(c.ctx, c, laneLeases, "/pawl.v1.Lock/Follow", send, c.leases.receive)
-		isDeniedForGood := f.kind == ErrDenied && !f.mayRetry && !c.canPass(f.err)
-		if isDeniedForGood {
+		isPermanentlyDenied := f.kind == ErrDenied && !f.mayRetry && !c.canPass(f.err)
+		if isPermanentlyDenied {
 			c.leases.failWaiters(because(f.kind, f.err))
 		}
 		if time.Since(start) > c.timeout {

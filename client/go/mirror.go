@@ -54,7 +54,7 @@ func (m *mirror) apply(events []*mvccpb.Event, changed onChange) bool {
 }
 
 // maintain keeps m up to date until changed returns false, or with an error until
-// ctx or the client ends or a read is refused for good.
+// ctx or the client ends or a read is refused permanently.
 func (c *Client) maintain(ctx context.Context, m *mirror, changed onChange) error {
 	for {
 		if m.keys == nil {

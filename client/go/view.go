@@ -87,7 +87,7 @@ func (v *View) Snapshot() *Snapshot { return v.snapshot.Load() }
 
 // IsCurrent reports whether the view has caught up with a member that serves it.
 // It turns false when the connection breaks or is silent for [Config.Timeout],
-// and for good when the view ends: see [View.Err].
+// and permanently when the view ends: see [View.Err].
 func (v *View) IsCurrent() bool { return v.StaleSince().IsZero() }
 
 // StaleSince returns when the view was last known to be current, or the zero

@@ -28,7 +28,7 @@
  * the socket is not full, the flow control windows are closed. WINDOW_UPDATE
  * frames open them, so we must go on reading; requests are refused when the
  * client's share of memory is used up (window_blocked). A client always reads:
- * if both sides stopped reading, they would wait for ever.
+ * if both sides stopped reading, they would wait forever.
  */
 static void update_pause(struct h2 *c)
 {

@@ -114,7 +114,7 @@ static void set_sweep(struct rpc_server *s)
 
 /*
  * End a call whose request stays incomplete; otherwise the client could keep
- * its memory in use for ever. HTTP/1 has its own timer for this.
+ * its memory in use forever. HTTP/1 has its own timer for this.
  */
 static void end_if_incomplete(void *context, struct h2_stream *stream)
 {

@@ -417,7 +417,7 @@ static void listen_to_clients(struct pawld *p)
     rpc_server_on_rejected(p->metrics, connections_log_rejected, &p->rejected);
     listen_on(p, p->metrics, p->options.listen_metrics_urls,
               "listen-metrics-urls");
-    /* Warn of certificates now, because the start may wait for ever. */
+    /* Warn of certificates now, because the start may wait forever. */
     check_certificates(p);
     serve_ports(p, &limits);
 }

@@ -13,7 +13,8 @@ struct removal {
     uint64_t leaderless_ms; /* since when there is no leader; or 0 */
 };
 
-/* Call this on each tick. Returns true if the member must exit for good. */
+/* Call this on each tick. Returns true if the member must exit and not restart.
+ */
 bool removal_is_due(struct removal *s, const struct raft *r, uint64_t now_ms,
                     unsigned election_ms);
 

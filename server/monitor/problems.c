@@ -123,7 +123,7 @@ static void check_quorum(struct checkup *c)
                  (int)strcspn(problem, ";"), problem),
             "Reads and writes fail until a majority of the voting members run "
             "and reach each other. Start those that are down: their data is on "
-            "their disks. If they are lost for good, see docs/recovery.md.");
+            "their disks. If they are permanently lost, see docs/recovery.md.");
     } else if (n_up < n_voters && n_up <= quorum) {
         add(c, SEVERITY(ERROR), "redundancy", 0,
             "The cluster does not survive another failure",
@@ -178,7 +178,7 @@ static void check_members(struct checkup *c)
             add(c, SEVERITY(WARNING), "member", m->id,
                 TEXT("%s does not respond: %s", name, c->reports[i]->failure),
                 TEXT("Start it if it is down. If it runs, read its log, and "
-                     "check the network to %s. If it is lost for good, see "
+                     "check the network to %s. If it is permanently lost, see "
                      "%s.",
                      url, if_lost));
         }

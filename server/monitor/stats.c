@@ -39,7 +39,7 @@
  */
 #define LINK_SETTLED_MS 3000
 /* The duration of the last writes is reported for this time. Otherwise an idle
- * member would report one slow write for ever. */
+ * member would report one slow write forever. */
 #define LOG_WRITE_KEPT_MS 60000
 
 struct link_state {
@@ -141,7 +141,7 @@ static void add_links(const struct member_stats *stats, struct arena *arena,
     }
 }
 
-/* ---- the stats of this member ------------------------------------------ */
+/* ---- the stats of this member -------------------------------------------- */
 
 /* A new leader's match index for a member is 0 until that member responds,
  * which never happens if it is down. Then the applied index of its last report
@@ -462,7 +462,7 @@ void stats_free(struct member_stats *stats)
     free(stats);
 }
 
-/* ---- the stats of all members ------------------------------------------ */
+/* ---- the stats of all members -------------------------------------------- */
 
 static Pawl__V1__MemberStats *describe(const struct member_stats *stats,
                                        raft_id id, struct arena *arena)

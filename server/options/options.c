@@ -175,7 +175,7 @@ static const struct flag flags[] = {
            "as a learner, serve all requests as a follower does; add the "
            "member with --learner"),
     SWITCH(force_new_cluster, "force-new-cluster",
-           "after a quorum is lost for good: continue with this data as the "
+           "after a quorum is permanently lost: continue with this data as the "
            "only member"),
     FLAG(restore_from, "restore-from", "FILE", NULL,
          "create a data directory from a backup of pawl or a snapshot of etcd, "

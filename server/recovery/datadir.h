@@ -39,7 +39,7 @@
 enum datadir_status {
     DATADIR_OK,
     DATADIR_DAMAGED, /* raft.db must be repaired; damage has the reason */
-    DATADIR_REMOVED, /* the member was removed from its cluster, for good */
+    DATADIR_REMOVED, /* the member was permanently removed from its cluster */
     DATADIR_FAILED,
     DATADIR_BEYOND_REPAIR, /* the member needs a backup, or must be replaced */
     DATADIR_TOO_NEW,       /* only a newer version of pawl can use the data */
@@ -49,7 +49,7 @@ enum datadir_status {
  * follows from each kind. */
 enum finding_kind {
     FOUND_NOTHING,
-    FOUND_ERROR, /* an I/O error, or a fault that only the operator can mend */
+    FOUND_ERROR, /* an I/O error, or a fault that only the operator can fix */
     FOUND_NEWER_DATA,
     FOUND_REMOVAL,
 

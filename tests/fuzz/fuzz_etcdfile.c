@@ -15,7 +15,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 /* Returns the size of a page, if the file has a meta page at offset. */
-static size_t mend_meta(uint8_t *file, size_t size, size_t offset)
+static size_t fix_meta(uint8_t *file, size_t size, size_t offset)
 {
     struct meta_page m;
 
@@ -85,7 +85,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     file = memcpy(mem_alloc(size, 1), data, size);
-    (void)mend_meta(file, size, mend_meta(file, size, 0));
+    (void)fix_meta(file, size, fix_meta(file, size, 0));
     if (etcdfile_open_bytes(&f, (struct slice){file, size})) {
         load(&f);
     }

@@ -146,5 +146,5 @@ thaw_holder() {
     wait "$old_holder" || true
 }
 
-# A holder that is blocked for ever must fail the test, and not hang it.
+# A holder that is blocked forever must fail the test, and not hang it.
 next_holder() { quietly timeout 120 "$@"; }

@@ -254,7 +254,7 @@ static void draw_length(struct run_options *o, struct rng *g)
 /*
  * The lowest stall limit that a merely busy disk does not reach: a batch may
  * wait for another batch and for compactions, and the clock may be fast. With a
- * lower limit, leaders would transfer their leadership for ever, and nothing
+ * lower limit, leaders would transfer their leadership forever, and nothing
  * would commit.
  */
 static unsigned stall_ticks_min(const struct run_options *o,

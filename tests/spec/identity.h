@@ -4,7 +4,7 @@
  * invariants of server/join/README.md.
  *
  * Raft is taken for granted (raft.h), so each cluster has one committed list of
- * members. Any action may be delayed for ever, which covers crashes and lost
+ * members. Any action may be delayed forever, which covers crashes and lost
  * messages. The properties at the end rely on these assumptions:
  *
  *   - Keys and cluster ids are random, so none occurs twice.

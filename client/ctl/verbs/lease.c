@@ -123,7 +123,7 @@ static void print_change(void *context, bool is_registered)
 
     pawl_registration_error(s->registration, why, sizeof(why));
     if (why[0] != '\0') {
-        state = "lost for good: ";
+        state = "permanently lost: ";
     }
     fprintf(s->ctl->err, "Key '%s' is %s%s\n", s->ctl->arguments[0], state,
             why);

@@ -450,7 +450,7 @@ static int listen_to(struct ctl *ctl, const char *name)
     enum pawl_status st;
 
     /* This first read fails within --command-timeout if no server is reachable.
-     * The observation itself would retry for ever. */
+     * The observation itself would retry forever. */
     st = pawl_election_leader(ctl->pawl, pawl_text(name), NULL);
     if (st == PAWL_OK || st == PAWL_NOT_FOUND) {
         int signals = ctl_child_block();

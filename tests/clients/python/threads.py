@@ -286,7 +286,7 @@ def _():
     def acquire(lock):
         while True:
             try:
-                # Not for ever: etcd3 may begin to wait after the release.
+                # The wait is limited: etcd3 may begin to wait after the release.
                 if lock.acquire(timeout=1):
                     return
             except (*UNANSWERED, AttributeError):

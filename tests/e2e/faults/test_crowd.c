@@ -230,7 +230,7 @@ static void hold(struct client_thread *c, struct lock *lock, enum mode mode,
 }
 
 /* The leases of half of the clients never expire, so a key that a late request
- * has left in the queue would stop the lock for good. */
+ * has left in the queue would stop the lock forever. */
 static void lock_once(struct client_thread *c)
 {
     size_t lock = c->id % LOCKS;

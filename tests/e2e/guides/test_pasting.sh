@@ -61,7 +61,7 @@ END
 
 paste() { # BLOCK FAILING: succeeds if the shell goes on after the block
     : >"$dir/home/steps"
-    # The limit ends a block that loops for ever.
+    # The limit ends a block that loops forever.
     timeout 300 env -i -C "$dir/home" HOME="$dir/home" PATH=/nonexistent FAILING="$2" FILE=a "$BASH" -c \
         "$(<"$dir/stubs.bash")"$'\n'"$(<"$dir/blocks/$1")"$'\nwait; exit 77' </dev/null >/dev/null
     [ $? = 77 ] || ! echo "the shell has ended"

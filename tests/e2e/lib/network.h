@@ -18,7 +18,7 @@
 struct network;
 
 /*
- * Create the network. The calling process enters it for good, so each test
+ * Create the network. The calling process enters it permanently, so each test
  * creates its own.
  */
 struct network *network_new(size_t n);

@@ -569,7 +569,7 @@ TEST(orphans_are_reaped_as_pid_1, ONE_CLUSTER)
     assert_ctl_ends_with(128 + SIGTERM);
 }
 
-/* ---- verbs that run for ever --------------------------------------------- */
+/* ---- verbs that run forever ---------------------------------------------- */
 
 /* In words, $n is a key and a lock, $n-held a lock of the test, and $l a lease.
  */

@@ -124,7 +124,7 @@ settles() { # VOTERS [LEARNERS]
     eventually has_ready_pods $(($1 + ${2:-0})) && eventually has_members "$1" "${2:-0}"
 }
 
-# kubectl may wait for ever for the deletion of a pod that was created again.
+# kubectl may wait forever for the deletion of a pod that was created again.
 lose_volumes() { # POD...
     k delete pvc "${@/#/data-}" --wait=false && k delete pod "$@" --wait=false
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_mistakes.sh - wrong values reach a running cluster, and are mended while it serves.
+# test_mistakes.sh - wrong values reach a running cluster, and are fixed while it serves.
 . tests/kubernetes/chart/release.bash
 
 good=$small,$(make_room_for 3)
@@ -14,13 +14,13 @@ image.tag=typo                ImagePull
 extraArgs={--typo}            Error|CrashLoop
 resources.requests.cpu=1000   Pending
 END
-step "the values are mended" upgrade --wait --reset-values --set "$good"
+step "the values are fixed" upgrade --wait --reset-values --set "$good"
 step "there are three voters" settles 3
 
 check "Kubernetes refuses another storage class" prints_line Forbidden upgrade --set storage.className=typo
 step "too many members are wanted" upgrade --set storage.className=,replicas=7
 step "the new ones do not vote" eventually has_members 3 4
-step "the number is mended" upgrade --wait --set replicas=3
+step "the number is fixed" upgrade --wait --set replicas=3
 step "the new members are gone" settles 3
 
 # The operator sees a typing error, and presses Ctrl-C. The job goes on.

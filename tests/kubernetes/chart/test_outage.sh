@@ -24,7 +24,7 @@ check "no pod was replaced" has_same_pods "$ids"
 
 step "a wrong flag is set" upgrade --set 'extraArgs={--typo}'
 step "the update stops at the first pod" pod_is pawl-2 'Error|CrashLoop'
-step "a rollback mends it" helm rollback pawl 1 --wait
+step "a rollback fixes it" helm rollback pawl 1 --wait
 check "the cluster has its data" has_value v
 
 # The node has room for only one pod of this size.

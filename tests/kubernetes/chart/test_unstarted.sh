@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_unstarted.sh - mistakes keep a new cluster from starting, and the guide mends each.
+# test_unstarted.sh - mistakes keep a new cluster from starting, and the guide fixes each.
 # Then the cluster secret is changed, which also replaces all pods at once.
 . tests/kubernetes/chart/release.bash
 

@@ -344,7 +344,7 @@ TEST(memory_is_returned_after_many_clients)
 }
 
 /* The connection lives, and its other calls go on: an answer that nobody reads
- * must not stay for ever. */
+ * must not stay forever. */
 TEST(unread_response_times_out)
 {
     static char key[100000];

@@ -146,8 +146,8 @@ TEST(C9_voter_is_not_added_if_another_voter_has_just_failed)
     three_nodes_free(w);
 }
 
-/* A probe of a refused request must not delay the removal that mends the
- * cluster for ever. */
+/* A probe of a refused request must not delay the removal that fixes the
+ * cluster forever. */
 TEST(dead_voter_is_removed_after_a_refused_removal)
 {
     struct three_nodes *w = three_nodes_new();

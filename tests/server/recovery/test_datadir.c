@@ -539,7 +539,7 @@ static enum raft_store_status append_next(raft_index i)
 
 /*
  * F2: everything that a start reads is valid, but the first write ends the
- * process. That would repeat for ever without a note for the next start. Even a
+ * process. That would repeat forever without a note for the next start. Even a
  * single member repairs this without peers.
  */
 static void write_log_anew(size_t n_founders)

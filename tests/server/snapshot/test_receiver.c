@@ -537,7 +537,8 @@ TEST(D4_an_install_that_fails_half_way_ends_the_process_at_once,
 
 /*
  * The next snapshot is the same copy or another one. If the partial one kept
- * its space, one broken stream would leave the member without a state for good.
+ * its space, one broken stream would leave the member permanently without a
+ * state.
  */
 TEST(D8_partly_received_snapshot_uses_no_space_of_the_next, .runs = 2)
 {

@@ -231,7 +231,7 @@ TEST(G3_D6_a_copy_needs_no_pause_of_the_writer_and_holds_no_wal)
     snapshot_header_release(&h);
 }
 
-/* Otherwise a leader whose own file is damaged would send it for ever. */
+/* Otherwise a leader whose own file is damaged would send it forever. */
 TEST(F2_sender_finds_damage_that_a_receiver_would_reject)
 {
     static const char *const damage[] = {

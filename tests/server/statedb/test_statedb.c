@@ -845,7 +845,7 @@ TEST(F4_F11_changed_lost_or_added_row_is_detected)
 
 /*
  * This damage must not look like a foreign or an unowned file. The start would
- * then be refused for good, instead of setting the file aside.
+ * then be refused permanently, instead of setting the file aside.
  */
 TEST(F2_damage_is_not_taken_for_another_members_file)
 {

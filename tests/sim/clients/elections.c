@@ -141,7 +141,7 @@ static void check_waiter(void *context, const struct waiter_options *options,
            oldest.create_revision == token)))) {
         oracle_fail(&c->oracle,
                     "O12: a call at n%" PRIu64
-                    " waits for ever for %s: token %" PRId64
+                    " waits forever for %s: token %" PRId64
                     " holds it or is gone",
                     p->id, name, token);
     }

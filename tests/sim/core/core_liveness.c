@@ -365,10 +365,11 @@ void core_check_liveness(struct core_cluster *cl)
     }
     cl->first_write = cl->oracle.n_operations;
     expect(cl, bound, write_commits, "a write commits");
-    TRACE(cl, "all is mended");
+    TRACE(cl, "all faults are fixed");
     net_heal(&cl->net);
     cl->first_write = cl->oracle.n_operations;
-    expect(cl, bound, write_commits, "a write commits when all is mended");
+    expect(cl, bound, write_commits,
+           "a write commits when all faults are fixed");
     cl->requests_over = true;
     expect(cl, bound, have_caught_up, "all members catch up");
     core_run_until(cl,

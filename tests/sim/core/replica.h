@@ -75,7 +75,7 @@ struct replica {
     struct raft *raft;
     uint64_t life;   /* counts starts from 1; 0 in an event matches any */
     bool is_used;    /* it was started once */
-    bool is_retired; /* it was removed: down for ever */
+    bool is_retired; /* it was removed: permanently down */
     uint64_t paused_until_us;
     uint64_t bad_disk_until_us;
     struct clock clock;
@@ -121,7 +121,7 @@ void replica_start(struct core_cluster *cl, struct replica *n);
  */
 void replica_stop(struct core_cluster *cl, struct replica *n,
                   bool power_failure);
-/* Stop a removed member for good. */
+/* Stop a removed member permanently. */
 void replica_retire(struct core_cluster *cl, struct replica *n);
 
 /* ---- incoming events; replica_work() follows after the last one ---------- */

@@ -500,8 +500,8 @@ static int file_sync(sqlite3_file *base, int flags)
         return rc;
     }
     if (rc != SQLITE_OK) {
-        /* A file system whose journal cannot be written stops for good. If it
-         * goes on, only data was lost. */
+        /* A file system whose journal cannot be written stops permanently. If
+         * it goes on, only data was lost. */
         settle_file(d, h->file, (struct chance){draw_percent(d), true});
         if (rng_below(&d->rng, 2)) { /* some file systems forget the rest */
             bytes_copy(&h->file->seen, &h->file->platter);
@@ -576,7 +576,7 @@ static int file_check_reserved(sqlite3_file *base, int *out)
     return SQLITE_OK;
 }
 
-/* ---- shared memory ------------------------------------------------------ */
+/* ---- shared memory ------------------------------------------------------- */
 
 /* It exists while a handle maps it; after a crash it is created again. */
 

@@ -417,13 +417,13 @@ static void enter(struct process *p)
           joined ? ", as others say" : "");
 }
 
-/* The member's queries to the other members have failed for good. */
+/* The member's queries to the other members have failed permanently. */
 static void give_up(struct process *p, const char *why)
 {
     char text[DATADIR_ERROR_BYTES];
 
     (void)snprintf(text, sizeof text, "%s", why);
-    process_end_for_good(p, text);
+    process_end_permanently(p, text);
 }
 
 static void end_as_removed(struct process *p)
@@ -432,7 +432,7 @@ static void end_as_removed(struct process *p)
         oracle_removed(&p->cluster->oracle, p->id);
         p->cluster->stats.retired++;
     }
-    process_end_for_good(p, "it was removed");
+    process_end_permanently(p, "it was removed");
 }
 
 /* Check the result of the start. */

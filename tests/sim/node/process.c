@@ -422,7 +422,7 @@ void process_begin(struct process *p)
     process_wake(p);
 }
 
-void process_end_for_good(struct process *p, const char *why)
+void process_end_permanently(struct process *p, const char *why)
 {
     TRACE(p->cluster, "n%" PRIu64 " is not to go on: %s", p->id, why);
     disk_stop_at(p->disk, 1);
@@ -454,8 +454,8 @@ static bool goes_on(struct process *p, enum peers_refusal verdict)
         return false;
     case PEERS_LOST_DATA:
         c->stats.disowned++;
-        process_end_for_good(p,
-                             "it is known to have had another data directory");
+        process_end_permanently(
+            p, "it is known to have had another data directory");
         machines_disowned(c, p);
         return false;
     case PEERS_TOO_OLD:

@@ -144,7 +144,7 @@ void process_start_within(struct process *p, uint64_t max_us);
 void process_begin(struct process *p);
 void process_schedule_tick(struct process *p);
 /* End the process. Its machine needs a new disk before it can start again. */
-void process_end_for_good(struct process *p, const char *why);
+void process_end_permanently(struct process *p, const char *why);
 /*
  * Kill the process in the middle of its work. With power_failure, its page
  * cache is lost too.

@@ -506,7 +506,7 @@ class View:
         """The newest snapshot.
 
         Raises:
-            NotApplied: The view has failed for good, as with `Denied` or `OtherCluster`.
+            NotApplied: The view has failed permanently, as with `Denied` or `OtherCluster`.
                 A forked process gets this too.
         """
         self._thread.check_process()
@@ -537,7 +537,7 @@ class View:
         Return None if `timeout` passes first, or if the view is closed.
 
         Raises:
-            NotApplied: The view has failed for good, as with `Denied` or `OtherCluster`.
+            NotApplied: The view has failed permanently, as with `Denied` or `OtherCluster`.
         """
         return self._thread.wait_if_open(self._core.wait(after, timeout))
 

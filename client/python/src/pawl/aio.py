@@ -296,7 +296,7 @@ class View:
         """The newest snapshot.
 
         Raises:
-            NotApplied: The view has failed for good, as with `Denied` or `OtherCluster`.
+            NotApplied: The view has failed permanently, as with `Denied` or `OtherCluster`.
             RuntimeError: The view is not open yet.
         """
         if self._error:
@@ -322,7 +322,7 @@ class View:
         Return None if `timeout` passes first, or if the view is closed.
 
         Raises:
-            NotApplied: The view has failed for good, as with `Denied` or `OtherCluster`.
+            NotApplied: The view has failed permanently, as with `Denied` or `OtherCluster`.
             RuntimeError: The view is not open yet.
         """
         with suppress(asyncio.TimeoutError):

@@ -13,7 +13,7 @@ import java.util.Objects;
  *
  * @param ttl how long the lock outlives the last renewal that a member has confirmed; 10 s by
  *     default
- * @param timeout how long to wait for the lock; for ever by default
+ * @param timeout how long to wait for the lock; indefinitely by default
  * @param delay how long the lock stays taken after the TTL of a failed holder; none by default
  * @param shared whether other shared holders are allowed; such a lock cannot write
  * @param permits the number of holders of a semaphore; 0 for other locks

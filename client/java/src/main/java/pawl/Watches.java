@@ -163,7 +163,7 @@ final class Watches {
     return !uncreated.isEmpty() || byId.values().stream().anyMatch(Watch::isBehind);
   }
 
-  /** New watches do not wait for ever for one that cannot catch up. It has made some progress. */
+  /** New watches do not wait forever for one that cannot catch up. It has made some progress. */
   private void replaceIfOverdue() {
     if (isOutdated && openedAt.plus(transport.heartbeat).hasPassed()) {
       call.cancelStream();
