@@ -53,7 +53,7 @@ static void stop_own_entries(struct engine *g)
     for (size_t i = 0; i < LEASE_GROUPS; i++) {
         entry_stop(g->renewers[i]);
     }
-    entry_stop(g->follower);
+    entry_stop(g->subscription);
     entry_stop(g->detector);
 }
 

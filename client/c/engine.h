@@ -77,13 +77,13 @@ struct engine {
     _Atomic bool has_failed; /* its endpoints differ, so each call fails */
     /* The lease id that was chosen last. All ids have the same block. */
     int64_t last_lease;
-    /* When the last message arrived on a Follow stream whose list was complete;
-     * 0: never. */
-    uint64_t followed_ms;
+    /* When the last message arrived on a Subscribe stream whose list was
+     * complete; 0: never. */
+    uint64_t last_message_ms;
     struct pawl_keepalive *leases; /* a hash table */
     /* The engine's own entries, which are NULL until they are needed. */
     struct entry *renewers[LEASE_GROUPS]; /* keepalive.c */
-    struct entry *follower;               /* hold.c */
+    struct entry *subscription;           /* hold.c */
     struct entry *detector;               /* watch.c */
 };
 

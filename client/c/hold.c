@@ -13,7 +13,7 @@
  * LEAVING    revokes the lease, so a delayed request cannot take the lock again
  * OVER       the status of the entry has the outcome
  *
- * One further entry, the follower, keeps the stream Lock/Follow open. It
+ * One further entry, the subscription, keeps the stream Lock/Subscribe open. It
  * receives the reports, which are the grants and the ends of the keys of all
  * waiters.
  */
@@ -65,9 +65,9 @@ struct pawl_waiter {
     size_t n_reports;
 };
 
-struct follower {
+struct subscription {
     struct entry entry;
-    Pawl__V1__FollowRequest message;
+    Pawl__V1__SubscribeRequest message;
     /* The present stream has reported each key that existed at this revision.
      * It is 0 until that list is complete. */
     int64_t listed_revision;
@@ -85,7 +85,7 @@ static void give_up(struct pawl_waiter *w, enum pawl_status st,
     entry_wake(&w->entry);
 }
 
-/* ---- the follower -------------------------------------------------------- */
+/* ---- the subscription ---------------------------------------------------- */
 
 /* Returns the waiter of a lease, or NULL. k may be NULL. */
 static struct pawl_waiter *waiter_of(const struct pawl_keepalive *k)
@@ -129,10 +129,11 @@ static void store_report(struct engine *g, struct pawl_header header,
 static void note_evidence(struct engine *g)
 {
     uint64_t now_ms = clock_boot_ms();
-    bool was_old = g->followed_ms == 0 ||
-                   now_ms > g->followed_ms + pawl_scaled_ms(g->p, SILENCE_MS);
+    bool was_old =
+        g->last_message_ms == 0 ||
+        now_ms > g->last_message_ms + pawl_scaled_ms(g->p, SILENCE_MS);
 
-    g->followed_ms = now_ms;
+    g->last_message_ms = now_ms;
     if (!was_old) {
         return;
     }
@@ -145,25 +146,25 @@ static void note_evidence(struct engine *g)
 
 static bool take_reports(void *context, const ProtobufCMessage *message)
 {
-    const Pawl__V1__FollowResponse *m = (const void *)message;
-    struct follower *f = context;
-    struct engine *g = f->entry.engine;
+    const Pawl__V1__SubscribeResponse *m = (const void *)message;
+    struct subscription *s = context;
+    struct engine *g = s->entry.engine;
 
-    entry_lock(&f->entry);
+    entry_lock(&s->entry);
     for (size_t i = 0; i < m->n_reports; i++) {
         store_report(g, header_of(message), m->reports[i]);
     }
     if (m->listed_revision != 0) {
-        f->listed_revision = m->listed_revision;
+        s->listed_revision = m->listed_revision;
         /* Each waiter checks now whether the list lacks its key. */
         for (struct pawl_keepalive *k = g->leases; k != NULL; k = k->hh.next) {
             entry_wake(k->entry.owner);
         }
     }
-    if (f->listed_revision != 0) {
+    if (s->listed_revision != 0) {
         note_evidence(g);
     }
-    entry_unlock(&f->entry);
+    entry_unlock(&s->entry);
     return true;
 }
 
@@ -174,9 +175,9 @@ static bool waits_for_report(const struct pawl_waiter *w)
 
 /* The end of a stream ends no lock. But if the stream is refused, a waiter
  * would never get its grant. */
-static void on_follow_end(struct entry *e, struct reply *reply)
+static void on_subscription_end(struct entry *e, struct reply *reply)
 {
-    ((struct follower *)e)->listed_revision = 0;
+    ((struct subscription *)e)->listed_revision = 0;
     for (struct pawl_keepalive *k = e->engine->leases; k != NULL;
          k = k->hh.next) {
         struct pawl_waiter *w = waiter_of(k);
@@ -193,31 +194,31 @@ static void on_follow_end(struct entry *e, struct reply *reply)
     }
 }
 
-static void step_follower(struct entry *e)
+static void step_subscription(struct entry *e)
 {
-    struct follower *f = (struct follower *)e;
+    struct subscription *s = (struct subscription *)e;
 
     if (e->call == NULL && e->engine->leases != NULL) {
-        pawl__v1__follow_request__init(&f->message);
-        f->message.block = e->engine->last_lease >> LEASE_COUNTER_BITS;
+        pawl__v1__subscribe_request__init(&s->message);
+        s->message.block = e->engine->last_lease >> LEASE_COUNTER_BITS;
         entry_call(e,
-                   &(struct request){REQUEST("/pawl.v1.Lock/Follow",
-                                             &f->message, pawl__v1, follow),
+                   &(struct request){REQUEST("/pawl.v1.Lock/Subscribe",
+                                             &s->message, pawl__v1, subscribe),
                                      .is_patient = true, .is_stream = true,
                                      .take = take_reports},
-                   on_follow_end);
+                   on_subscription_end);
     }
 }
 
-static void start_following(struct engine *g)
+static void subscribe(struct engine *g)
 {
-    static const struct entry_kind kind = {sizeof(struct follower),
-                                           step_follower, NULL};
+    static const struct entry_kind kind = {sizeof(struct subscription),
+                                           step_subscription, NULL};
 
-    if (g->follower == NULL) {
-        g->follower = entry_new(g, NULL, &kind);
+    if (g->subscription == NULL) {
+        g->subscription = entry_new(g, NULL, &kind);
     }
-    entry_wake(g->follower);
+    entry_wake(g->subscription);
 }
 
 /* ---- the key of a waiter or holder --------------------------------------- */
@@ -273,14 +274,15 @@ static const struct report *newest_report(const struct pawl_waiter *w)
 /* Finds out from the reports whether the key was granted or has ended. */
 static void check_key(struct pawl_waiter *w)
 {
-    const struct follower *f = (struct follower *)w->entry.engine->follower;
+    const struct subscription *s =
+        (struct subscription *)w->entry.engine->subscription;
     const struct report *r = newest_report(w);
 
-    ASSERT(f != NULL); /* on_acquired() has started it */
+    ASSERT(s != NULL); /* on_acquired() has started it */
     if (r == NULL) {
         /* A token is the revision that has created the key. So the list would
          * have had this key if it still existed. */
-        if (w->lock->token <= f->listed_revision) {
+        if (w->lock->token <= s->listed_revision) {
             ask_why_key_ended(w);
         }
     } else if (r->ended) {
@@ -375,7 +377,7 @@ static void take_key(struct pawl_waiter *w, const Pawl__V1__AcquireResponse *r)
     k->has_lock_key = true;
     k->acquired_ms = clock_boot_ms();
     keepalive_update(k);
-    start_following(w->entry.engine);
+    subscribe(w->entry.engine);
 }
 
 static void on_acquired(struct entry *e, struct reply *reply)

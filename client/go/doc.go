@@ -25,6 +25,6 @@ package pawl
 // failure.go interprets the error of an attempt.
 //
 // Three things run in the background: one loop renews all leases (lease.go), one
-// stream reports on all locks (follow.go), and one stream has all watches (watch.go).
+// stream reports on all locks (subscription.go), and one stream has all watches (watch.go).
 // Above a watch are a cursor (changes.go), a mirror (mirror.go), and then views,
 // observers and registrations.

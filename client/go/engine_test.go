@@ -52,7 +52,7 @@ func TestReportsAndResponsesAgreeInEachOrder(t *testing.T) {
 			steps := []func(){
 				func() { l.queued(&acquireResponse{Token: 7, Acquired: test.acquired}) },
 				func() {
-					c.leases.receive(&followResponse{Reports: []*lockReport{&test.report}, ListedRevision: test.listed})
+					c.leases.receive(&subscribeResponse{Reports: []*lockReport{&test.report}, ListedRevision: test.listed})
 				},
 			}
 			steps[first]()
@@ -70,8 +70,8 @@ func TestALockNeedsEvidenceOfItsKey(t *testing.T) {
 		l := idleLease(c, 0, 0)
 		l.queued(&acquireResponse{Token: 7, Acquired: true})
 		l.hold()
-		l.place.queuedAt, c.leases.followedAt = now()-2*time.Hour, now()-2*time.Hour
-		c.leases.receive(&followResponse{ListedRevision: listed})
+		l.place.queuedAt, c.leases.lastMessageAt = now()-2*time.Hour, now()-2*time.Hour
+		c.leases.receive(&subscribeResponse{ListedRevision: listed})
 		if isLost := l.err() == errNoEvidence; isLost != (listed == 0) {
 			t.Errorf("with the list at revision %d, the error is %v", listed, l.err())
 		}

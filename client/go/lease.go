@@ -36,13 +36,13 @@ type leases struct {
 	revokedAt atomic.Int64   // when a member has last confirmed a revocation
 	unrevoked sync.WaitGroup // counts the leases that are not done
 
-	mu          sync.Mutex
-	byID        map[int64]*lease
-	counter     int64         // of the last id
-	wakeAt      time.Duration // when renewLeases runs next
-	isFollowing bool          // followLocks runs.
-	followedAt  time.Duration // when a stream with a complete list has last sent a message
-	listed      int64         // the listed_revision of its stream, or 0
+	mu            sync.Mutex
+	byID          map[int64]*lease
+	counter       int64         // of the last id
+	wakeAt        time.Duration // when renewLeases runs next
+	isSubscribed  bool          // subscribe runs.
+	lastMessageAt time.Duration // when a stream with a complete list has last sent a message
+	listed        int64         // the listed_revision of its stream, or 0
 }
 
 // A lease belongs to a lock, a registered key or the session. It is renewed

@@ -38,7 +38,7 @@ type acquireResponse struct {
 	HolderToken int64              `protobuf:"varint,8,opt,name=holder_token,proto3"`
 }
 
-type followRequest struct {
+type subscribeRequest struct {
 	message
 	Block int64 `protobuf:"varint,1,opt,name=block,proto3"`
 }
@@ -53,7 +53,7 @@ type lockReport struct {
 	Reason      []byte `protobuf:"bytes,6,opt,name=reason,proto3"`
 }
 
-type followResponse struct {
+type subscribeResponse struct {
 	message
 	Header         *pb.ResponseHeader `protobuf:"bytes,1,opt,name=header,proto3"`
 	Reports        []*lockReport      `protobuf:"bytes,2,rep,name=reports,proto3"`
@@ -132,10 +132,10 @@ type changesResponse struct {
 	More    bool               `protobuf:"varint,3,opt,name=more,proto3"`
 }
 
-func (r *acquireResponse) GetHeader() *pb.ResponseHeader { return r.Header }
-func (r *leaderResponse) GetHeader() *pb.ResponseHeader  { return r.Header }
-func (r *openResponse) GetHeader() *pb.ResponseHeader    { return r.Header }
-func (r *changesResponse) GetHeader() *pb.ResponseHeader { return r.Header }
-func (r *followResponse) GetHeader() *pb.ResponseHeader  { return r.Header }
-func (r *renewResponse) GetHeader() *pb.ResponseHeader   { return r.Header }
-func (r *inspectResponse) GetHeader() *pb.ResponseHeader { return r.Header }
+func (r *acquireResponse) GetHeader() *pb.ResponseHeader   { return r.Header }
+func (r *leaderResponse) GetHeader() *pb.ResponseHeader    { return r.Header }
+func (r *openResponse) GetHeader() *pb.ResponseHeader      { return r.Header }
+func (r *changesResponse) GetHeader() *pb.ResponseHeader   { return r.Header }
+func (r *subscribeResponse) GetHeader() *pb.ResponseHeader { return r.Header }
+func (r *renewResponse) GetHeader() *pb.ResponseHeader     { return r.Header }
+func (r *inspectResponse) GetHeader() *pb.ResponseHeader   { return r.Header }

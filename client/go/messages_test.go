@@ -28,7 +28,8 @@ func TestMessagesAreThoseOfPawlProto(t *testing.T) {
 	}
 	for _, m := range []any{
 		acquireRequest{}, acquireResponse{}, leaderRequest{}, leaderResponse{}, openResponse{}, changesRequest{}, change{}, changesResponse{},
-		followRequest{}, lockReport{}, followResponse{}, renewRequest{}, renewResponse{}, inspectRequest{}, lockEntry{}, inspectResponse{},
+		subscribeRequest{}, lockReport{}, subscribeResponse{},
+		renewRequest{}, renewResponse{}, inspectRequest{}, lockEntry{}, inspectResponse{},
 	} {
 		typ := reflect.TypeOf(m)
 		definition := regexp.MustCompile(`(?is)\nmessage ` + typ.Name() + ` \{.*?\n\}`).Find(proto)

@@ -70,7 +70,7 @@ struct api *api_new(struct rpc_loop *loop, struct node *node,
     responses_init(&api->responses, s);
     logins_init(&api->logins, s, c.login.bcrypt_cost);
     api->waiters = api->elections.waiters = waiters_new(s);
-    api->follows = follow_streams_new(s);
+    api->subscriptions = subscriptions_new(s);
     api->stats = stats_new(s, api->waiters);
     api->watches = watch_streams_new(s, &api->watch_config);
     return api;
@@ -88,7 +88,7 @@ void api_free(struct api *api)
     storage_calls_stop(&api->storage);
     stats_free(api->stats);
     cursors_release(&api->responses.cursors);
-    follow_streams_free(api->follows);
+    subscriptions_free(api->subscriptions);
     heartbeats_free(api->service.heartbeats);
     health_watches_stop(&api->health_watches);
     waiters_free(api->waiters);
@@ -132,7 +132,7 @@ void api_serve(struct api *api, struct rpc_server *server)
         {&maintenance_service, &api->moves},
         {&storage_service, &api->storage},
         {&lock_service, api->waiters},
-        {&follow_service, api->follows},
+        {&subscribe_service, api->subscriptions},
         {&v3lock_service, api->waiters},
         {&election_service, &api->elections},
         {&health_service, &api->health_watches},
@@ -156,7 +156,7 @@ void api_serve(struct api *api, struct rpc_server *server)
 
 bool api_round(struct api *api)
 {
-    bool more = follow_streams_round(api->follows);
+    bool more = subscriptions_round(api->subscriptions);
 
     more = heartbeats_round(api->service.heartbeats) || more;
     return waiters_round(api->waiters) || more;
@@ -169,7 +169,7 @@ static bool calls_need_current(const struct api *api)
     return keep_alives_need_current(&api->keep_alives) ||
            elections_need_current(&api->elections) ||
            waiters_need_current(api->waiters) ||
-           follow_streams_need_current(api->follows) ||
+           subscriptions_need_current(api->subscriptions) ||
            watch_streams_need_current(api->watches);
 }
 
@@ -195,7 +195,7 @@ static void end_calls_if_stale(struct api *api)
         keep_alives_fail_stale(&api->keep_alives, stale);
         elections_fail_stale(&api->elections, stale);
         waiters_fail_all(api->waiters);
-        follow_streams_fail_all(api->follows, stale);
+        subscriptions_fail_all(api->subscriptions, stale);
         watch_streams_fail_stale(api->watches, stale);
     }
 }
@@ -227,7 +227,7 @@ void api_tick(struct api *api)
     stats_tick(api->stats);
     storage_calls_tick(&api->storage);
     waiters_tick(api->waiters);
-    follow_streams_tick(api->follows);
+    subscriptions_tick(api->subscriptions);
     elections_tick(&api->elections);
     watch_streams_tick(api->watches);
     touch_idle_calls(api);

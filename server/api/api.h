@@ -16,8 +16,8 @@
 #include "server/api/publish.h"
 #include "server/api/storage.h"
 #include "server/api/watch.h"
-#include "server/locks/follow.h"
 #include "server/locks/services.h"
+#include "server/locks/subscriptions.h"
 #include "server/monitor/parts.h"
 #include "server/request/authorize.h"
 #include "server/request/response.h"
@@ -40,7 +40,7 @@ struct api {
     struct responses responses;
     /* server/locks/ */
     struct waiters *waiters;
-    struct follow_streams *follows;
+    struct subscriptions *subscriptions;
     struct election_calls elections;
     /* server/monitor/ */
     struct member_parts parts;

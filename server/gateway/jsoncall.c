@@ -119,7 +119,7 @@ static const struct path {
     {"/pawl/lock/check", PAWL_LOCK, "Check"},
     {"/pawl/lock/inspect", PAWL_LOCK, "Inspect"},
     {"/pawl/lock/list", PAWL_LOCK, "List"},
-    {"/pawl/lock/follow", PAWL_LOCK, "Follow"},
+    {"/pawl/lock/subscribe", PAWL_LOCK, "Subscribe"},
     {"/pawl/lease/renew", &pawl__v1__lease__descriptor, "Renew"},
     {"/pawl/election/leader", &pawl__v1__election__descriptor, "Leader"},
     {"/pawl/election/observe", &pawl__v1__election__descriptor, "Observe"},

@@ -370,7 +370,7 @@ static const struct row rows[] = {
     {PAWL(inspect_request), ACCESS_KEYS, on_inspect},
     /* The handler omits the locks that the user may not read. */
     {PAWL(list_request), ACCESS_USER, NULL},
-    {PAWL(follow_request), ACCESS_USER, NULL},
+    {PAWL(subscribe_request), ACCESS_USER, NULL},
     {LOCK(lock_request), ACCESS_KEYS, on_lock},
     {LOCK(unlock_request), ACCESS_KEYS, on_unlock},
     {ELECTION(campaign_request), ACCESS_KEYS, on_campaign},

@@ -600,12 +600,12 @@ static void on_acquire(struct rpc_call *c, const ProtobufCMessage *m)
 }
 
 /* The stream gets one heartbeat. */
-static void on_follow(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_subscribe(struct rpc_call *c, const ProtobufCMessage *m)
 {
-    Pawl__V1__FollowResponse to = PAWL__V1__FOLLOW_RESPONSE__INIT;
+    Pawl__V1__SubscribeResponse to = PAWL__V1__SUBSCRIBE_RESPONSE__INIT;
 
     (void)m;
-    if (begin(c, FAKE_FOLLOW)) {
+    if (begin(c, FAKE_SUBSCRIBE)) {
         to.listed_revision = ((struct fake *)rpc_call_service(c))->lists_locks;
         rpc_call_send(c, &to.base);
     }
@@ -747,7 +747,7 @@ static const struct rpc_method pawl_methods[] = {
     UNARY("/pawl.v1.Session/Open", etcdserverpb__lease_grant_request, on_open),
     UNARY("/pawl.v1.Lock/Acquire", pawl__v1__acquire_request, on_acquire),
     UNARY("/pawl.v1.Lease/Renew", pawl__v1__renew_request, on_renew_many),
-    UNARY("/pawl.v1.Lock/Follow", pawl__v1__follow_request, on_follow),
+    UNARY("/pawl.v1.Lock/Subscribe", pawl__v1__subscribe_request, on_subscribe),
     UNARY("/pawl.v1.Lock/Release", pawl__v1__release_request, on_release),
     UNARY("/pawl.v1.Lock/Check", pawl__v1__check_request, on_check),
     UNARY("/pawl.v1.Lock/Inspect", pawl__v1__inspect_request, on_queue),

@@ -29,7 +29,7 @@ enum fake_method {
     FAKE_LOGIN,
     FAKE_OPEN,
     FAKE_WATCH,
-    FAKE_FOLLOW,
+    FAKE_SUBSCRIBE,
     FAKE_PROBE,
     FAKE_METHODS
 };
@@ -77,7 +77,7 @@ struct fake {
     _Atomic bool has_sessions;     /* else Open is not implemented */
     _Atomic bool confirms_watches; /* with the response "created" */
     _Atomic bool garbles_watch; /* the next one gets an event without a key */
-    _Atomic bool lists_locks;   /* Follow completes its list, which is empty */
+    _Atomic bool lists_locks; /* Subscribe completes its list, which is empty */
 
     /* the one pair that it stores */
     uint8_t key[FAKE_BYTES], value[FAKE_BYTES];

@@ -163,7 +163,7 @@ static const struct attack attacks[] = {
      "Lease/LeaseKeepAlive", "\10\1", 1, .n_requests = 5000,
      .n_connections = 1, .n_ranges = 300},
     {{"lists of one block", .n_keys = 1},
-     "/pawl.v1.Lock/Follow", "\10\1", 1, .n_requests = 50, .n_connections = 40,
+     "/pawl.v1.Lock/Subscribe", "\10\1", 1, .n_requests = 50, .n_connections = 40,
      .does_not_read = true, .first = &waiters_of_one_block,
      .n_block_leases = 2000},
     {{"waiting renewals", .n_keys = 1},

@@ -64,7 +64,7 @@ class MetadataFilter:
 class Requests:
     """Splits the requests of one connection into pieces, and appends their names to a list.
 
-    A name is the last word of the path in lower case, such as "put", "follow" or "version".
+    A name is the last word of the path in lower case, such as "put", "subscribe" or "version".
     """
 
     def __init__(self, names):

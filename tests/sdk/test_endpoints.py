@@ -22,7 +22,7 @@ def check_lock_outlasts_its_connections(start, network, choose_target):
     network.set(reads_requests=True)
     client = start(timeout_s=60)
     assert client("lock job ttl=12").isdigit()
-    until(lambda: network.count("follow") and network.count("renew"))
+    until(lambda: network.count("subscribe") and network.count("renew"))
     network.forget_connections()
     network.set(reset=False, choose_target=choose_target)
     time.sleep(12)  # the TTL passes; nothing must happen

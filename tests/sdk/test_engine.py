@@ -142,7 +142,7 @@ def test_lock_is_lost_when_only_its_lease_has_evidence(start, cluster, network):
     assert client("lock job ttl=6").isdigit()
     time.sleep(10)  # the response of Acquire becomes too old; nothing must happen
     assert client("held") == "true"
-    network.set(delays_s={"follow": math.inf})
+    network.set(delays_s={"subscribe": math.inf})
     n_renewals = network.count("renew")
     assert client.event("lost") != ""
     assert network.count("renew") > n_renewals
@@ -151,7 +151,7 @@ def test_lock_is_lost_when_only_its_lease_has_evidence(start, cluster, network):
 
 
 def test_delay_follows_a_loss_of_evidence(start, cluster, network):
-    network.set(reads_requests=True, delays_s={"follow": math.inf})
+    network.set(reads_requests=True, delays_s={"subscribe": math.inf})
     client = start(timeout_s=3)
     token = int(client("lock job ttl=6 delay=600"))
     client.event("lost")
@@ -161,7 +161,7 @@ def test_delay_follows_a_loss_of_evidence(start, cluster, network):
 
 
 def test_waiter_gets_its_grant_without_any_report(start, cluster, network):
-    network.set(reads_requests=True, delays_s={"follow": math.inf})
+    network.set(reads_requests=True, delays_s={"subscribe": math.inf})
     holder, waiter = start(endpoints=cluster.endpoints), start(timeout_s=3)
     assert holder("lock job ttl=600").isdigit()
     waiter.send("lock job ttl=6")

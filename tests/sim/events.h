@@ -41,13 +41,13 @@ enum event_kind {
     EVENT_KEEPALIVE, /* a client renews its lease */
     EVENT_WATCH,     /* a client that watches reads, or does something else */
     EVENT_WATCH_REQUEST, /* of such a client, arrives at a member */
-    EVENT_FOLLOW, /* a client reads from Lock/Follow, or has waited for it */
-    EVENT_FOLLOW_REQUEST, /* of such a client, arrives at a member */
-    EVENT_SCRUB,          /* a member reads a few rows again */
-    EVENT_ISOLATE,        /* isolate a member during a leadership transfer */
-    EVENT_PINGS_FAIL,     /* the connections of a frozen machine break */
-    EVENT_POWER_OFF,      /* a frozen machine turns out to be dead */
-    EVENT_MOVE,           /* a machine is started at another address */
+    EVENT_SUBSCRIPTION,  /* a client reads from Lock/Subscribe, or times out */
+    EVENT_SUBSCRIBE_REQUEST, /* of such a client, arrives at a member */
+    EVENT_SCRUB,             /* a member reads a few rows again */
+    EVENT_ISOLATE,           /* isolate a member during a leadership transfer */
+    EVENT_PINGS_FAIL,        /* the connections of a frozen machine break */
+    EVENT_POWER_OFF,         /* a frozen machine turns out to be dead */
+    EVENT_MOVE,              /* a machine is started at another address */
     EVENT_GIVE_UP, /* a member learns that a client is gone, or has waited long
                       enough */
 };

@@ -246,8 +246,8 @@ static void show_node_locks(const struct cluster_stats *f)
                  " grants and %" PRIu64 " losses by a report, %" PRIu64
                  " silent streams, %" PRIu64 " renewals\n",
                  f->reports, f->reported_breaks, f->listed_keys,
-                 f->reported_grants, f->reported_losses, f->silent_follows,
-                 f->renewals);
+                 f->reported_grants, f->reported_losses,
+                 f->silent_subscriptions, f->renewals);
     (void)printf("node: %" PRIu64 " signs of life, %" PRIu64
                  " streams at a member that fell behind\n",
                  f->signs_of_life, f->streams_behind);

@@ -152,12 +152,12 @@ TEST(other_input_does_not_hide_the_silence_of_a_stream)
     one.has_pair = true;
     one.value_zeros = 100000;
     pass_time(7000, read_keys);
-    ck_assert_uint_eq(fake_calls(&one, FAKE_FOLLOW), 2);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_SUBSCRIBE), 2);
     ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
 }
 
 /* Each stream gets one message, and the next stream follows after 6 s. */
-TEST(lock_is_lost_unless_follow_completes_its_list, .runs = 2)
+TEST(lock_is_lost_unless_the_subscription_completes_its_list, .runs = 2)
 {
     char text[PAWL_ERROR_BYTES];
     struct pawl_hold *h;

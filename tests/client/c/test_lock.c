@@ -485,7 +485,7 @@ TEST(refusal_that_may_pass_ends_a_try_but_no_wait,
 TEST(wait_ends_if_the_stream_of_grants_is_denied)
 {
     one.held_by_other = true;
-    refuse(&one, FAKE_FOLLOW, ST_PERMISSION_DENIED);
+    refuse(&one, FAKE_SUBSCRIBE, ST_PERMISSION_DENIED);
     ck_assert_int_eq(hold_once(&(struct pawl_lock_options){.wait_ms = -1}),
                      PAWL_DENIED);
 }

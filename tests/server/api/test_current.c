@@ -55,7 +55,7 @@ static void expect_not_caught_up(struct call *c)
 static const struct {
     const char *metadata, *method, *request;
 } streams[] = {
-    {"pawl-progress-ms", "/pawl.v1.Lock/Follow", "{\"block\":1}"},
+    {"pawl-progress-ms", "/pawl.v1.Lock/Subscribe", "{\"block\":1}"},
     {"pawl-progress-ms", WATCH, CREATE},
     {"hasleader", WATCH, CREATE},
     {"hasleader", "/pawl.v1.Election/Observe", "{\"name\":<e>}"},

@@ -159,16 +159,17 @@ TEST(every_method_of_pawl_v1_has_a_json_path)
     ck_assert_uint_eq(n_exempt, ARRAY_LENGTH(methods_without_path));
 }
 
-TEST(renew_and_follow_have_json_paths)
+TEST(renew_and_subscribe_have_json_paths)
 {
-    struct client renew, follow = post("pawl/lock/follow", "{\"block\":\"1\"}");
+    struct client renew;
+    struct client subscribe = post("pawl/lock/subscribe", "{\"block\":\"1\"}");
 
     one_node_grant(1, 60);
     renew = post("pawl/lease/renew", "{\"leases\":[\"2\",1]}");
     one_node_until(has_received(&renew, "\"ttls\":[\"0\",\"60\"]"));
-    one_node_until(has_received(&follow, "\"listed_revision\":\"1\""));
+    one_node_until(has_received(&subscribe, "\"listed_revision\":\"1\""));
     close(renew.fd);
-    close(follow.fd);
+    close(subscribe.fd);
 }
 
 TEST(idle_watch_gets_the_heartbeats_that_it_asks_for)

@@ -181,7 +181,7 @@ static const struct row {
     {ETCD_LOCK "Unlock", "anna", "{\"key\":<b>}", DENIED},
     {ELECTION "Campaign", "anna", "{\"name\":<a/e>,\"value\":<v>}", NULL},
     {"/pawl.v1.Election/Leader", "anna", "{\"name\":<b>}", DENIED},
-    {LOCK "Follow", NULL, "{\"block\":1}", NOBODY},
+    {LOCK "Subscribe", NULL, "{\"block\":1}", NOBODY},
     {"/pawl.v1.Lease/Renew", NULL, "{\"leases\":[11]}", NOBODY},
     {"/pawl.v1.Election/Observe", "anna", "{\"name\":<b>}", DENIED},
     {ELECTION "Campaign", "anna", "{\"name\":<b>,\"value\":<v>}", DENIED},

@@ -8,9 +8,9 @@
 
 static struct call greedy[MANY], modest;
 
-static void follow(struct call *c, const char *user, int block)
+static void subscribe(struct call *c, const char *user, int block)
 {
-    users_start(c, "/pawl.v1.Lock/Follow", user,
+    users_start(c, "/pawl.v1.Lock/Subscribe", user,
                 arena_printf(&one_node.arena, "{\"block\":%d}", block));
 }
 
@@ -36,10 +36,10 @@ TEST(one_round_serves_a_modest_client_and_a_part_of_a_greedy_one)
     call_metadata[0] = "pawl-progress-ms";
     call_metadata[1] = "100";
     for (int i = 0; i < MANY; i++) {
-        follow(&greedy[i], "nina", 1 + i);
+        subscribe(&greedy[i], "nina", 1 + i);
     }
     one_node_until(count_greedy_messages() == MANY);
-    follow(&modest, "anna", 1);
+    subscribe(&modest, "anna", 1);
     one_node_until(modest.n_messages == 1);
     one_node.now_ms += 100;
     ck_assert(heartbeats_round(one_node.service->heartbeats));
@@ -52,7 +52,7 @@ TEST(heartbeats_keep_their_interval_after_a_late_round)
 {
     call_metadata[0] = "pawl-progress-ms";
     call_metadata[1] = "100";
-    follow(&modest, "anna", 1);
+    subscribe(&modest, "anna", 1);
     one_node_until(modest.n_messages == 1);
     one_node.now_ms += 150;
     one_node_until(modest.n_messages == 2);

@@ -1,5 +1,5 @@
 /*
- * engine.c - the streams of Lock/Follow, and the client's rules for reports.
+ * engine.c - the streams of Lock/Subscribe, and the client's rules for reports.
  */
 #include "tests/sim/clients/engine.h"
 
@@ -11,7 +11,7 @@
 
 /* A client leaves a stream that is silent for this many heartbeat intervals. */
 #define SILENT_INTERVALS 3
-#define CHECK_SILENCE 1 /* the value of an EVENT_FOLLOW from that timer */
+#define CHECK_SILENCE 1 /* the value of the events of that timer */
 
 /* It is the current stream of its engine until the client leaves it. */
 struct stream {
@@ -87,7 +87,7 @@ static void send_request(const struct stream *s, uint64_t after_us)
 {
     struct cluster *c = s->inbox.cluster;
 
-    cluster_put(c, EVENT_FOLLOW_REQUEST, s->place,
+    cluster_put(c, EVENT_SUBSCRIBE_REQUEST, s->place,
                 after_us + cluster_between(c, 10, 2000), s->number, 0);
 }
 
@@ -100,8 +100,8 @@ static void check_silence_later(const struct stream *s)
 {
     struct cluster *c = s->inbox.cluster;
 
-    cluster_put(c, EVENT_FOLLOW, s->number, silent_at_us(s) - cluster_now(c),
-                CHECK_SILENCE, 0);
+    cluster_put(c, EVENT_SUBSCRIPTION, s->number,
+                silent_at_us(s) - cluster_now(c), CHECK_SILENCE, 0);
 }
 
 static void open_stream(struct cluster *c, unsigned client, unsigned place)
@@ -116,7 +116,7 @@ static void open_stream(struct cluster *c, unsigned client, unsigned place)
     s->read_us = cluster_now(c) + pause_us;
     s->inbox = (struct inbox){
         .cluster = c,
-        .kind = EVENT_FOLLOW,
+        .kind = EVENT_SUBSCRIPTION,
         .target = s->number,
         .messages_max = cluster_chance(c, 200000) ? 2 : SIZE_MAX,
     };
@@ -168,7 +168,7 @@ static void check_heartbeat(struct stream *s, const struct inbox_message *m,
     const struct block_key *missing;
 
     currency_check_sign(&c->processes[s->place], m->behind_us,
-                        "a heartbeat of Follow");
+                        "a heartbeat of Subscribe");
     if (r->listed == 0 || m->is_within_entry || s->inbox.was_full) {
         s->heartbeats[0] = s->heartbeats[1] = 0;
         return;
@@ -176,7 +176,7 @@ static void check_heartbeat(struct stream *s, const struct inbox_message *m,
     missing = reports_missing(r, s->heartbeats[0], revision);
     if (missing != NULL) {
         oracle_fail(&c->oracle,
-                    "O10: Follow is at revision %" PRId64
+                    "O10: Subscribe is at revision %" PRId64
                     ", and has not reported that %s was granted at %" PRId64
                     ", or has ended at %" PRId64,
                     revision, missing->key, missing->granted, missing->ended);
@@ -188,13 +188,15 @@ static void check_heartbeat(struct stream *s, const struct inbox_message *m,
 static void read_message(struct stream *s, const struct inbox_message *m)
 {
     struct cluster *c = s->inbox.cluster;
-    Pawl__V1__FollowResponse *rs;
+    Pawl__V1__SubscribeResponse *rs;
     struct arena arena;
 
     arena_init(&arena);
-    rs = pawl__v1__follow_response__unpack(&arena.allocator, m->size, m->data);
+    rs = pawl__v1__subscribe_response__unpack(&arena.allocator, m->size,
+                                              m->data);
     ASSERT(rs != NULL);
-    TRACE(c, "c%u follows: %zu reports, list %" PRId64 ", revision %" PRId64,
+    TRACE(c,
+          "c%u subscription: %zu reports, list %" PRId64 ", revision %" PRId64,
           s->client, rs->n_reports, rs->listed_revision, rs->header->revision);
     s->read_us = cluster_now(c);
     reports_check(c, &engine_of(s)->reports, rs);
@@ -224,7 +226,7 @@ void engine_wake(struct cluster *c, const struct event *e)
     } else if (e->value == CHECK_SILENCE && cluster_now(c) < silent_at_us(s)) {
         check_silence_later(s);
     } else if (e->value == CHECK_SILENCE) {
-        c->stats.silent_follows++;
+        c->stats.silent_subscriptions++;
         move_to_next_member(s);
     }
 }
@@ -256,7 +258,7 @@ static void ended(struct ask *a, enum grpc_code code, const char *text,
 void engine_request(struct process *p, uint64_t number)
 {
     struct stream *s = p->cluster->engines.streams[number];
-    Pawl__V1__FollowRequest rq = PAWL__V1__FOLLOW_REQUEST__INIT;
+    Pawl__V1__SubscribeRequest rq = PAWL__V1__SUBSCRIBE_REQUEST__INIT;
 
     if (is_current(s)) {
         s->ask = (struct ask){.done = ended,
@@ -265,7 +267,7 @@ void engine_request(struct process *p, uint64_t number)
                               .metadata = s->metadata.items,
                               .n_metadata = ARRAY_LENGTH(s->metadata.items)};
         rq.block = block_of(s->client);
-        calls_send_request(p, "/pawl.v1.Lock/Follow", &rq.base, &s->ask);
+        calls_send_request(p, "/pawl.v1.Lock/Subscribe", &rq.base, &s->ask);
     } else {
         calls_cancel(&s->ask);
     }

@@ -1,5 +1,5 @@
 /*
- * engine.h - the stream Lock/Follow of a client that takes locks as pawl's
+ * engine.h - the stream Lock/Subscribe of a client that takes locks as pawl's
  * libraries do (docs/lock-protocol.md). The client opens it with its first
  * request for a lock. If the stream ends or is silent, the client opens it at
  * the next member. session.c sends the client's other calls.
@@ -37,10 +37,10 @@ int64_t engine_new_lease(const struct cluster *c, unsigned client);
 void engine_start(struct cluster *c, unsigned client);
 enum key_state engine_key_state(const struct engine *e, int64_t token);
 
-/* EVENT_FOLLOW: a message arrives, or a timer of the client fires. */
+/* EVENT_SUBSCRIPTION: a message arrives, or a timer of the client fires. */
 void engine_wake(struct cluster *c, const struct event *e);
-/* EVENT_FOLLOW_REQUEST reaches a member, or is refused because no process runs.
- * It opens a stream, or cancels one that its client has left. */
+/* EVENT_SUBSCRIBE_REQUEST reaches a member, or is refused because no process
+ * runs. It opens a stream, or cancels one that its client has left. */
 void engine_request(struct process *p, uint64_t number);
 void engine_refuse(struct cluster *c, uint64_t number);
 

@@ -143,7 +143,7 @@ static void check_report(struct cluster *c, struct reports *r,
 
     if (error != NULL) {
         oracle_fail(&c->oracle,
-                    "O10: Follow reports token %" PRId64 " of lease %" PRIx64
+                    "O10: Subscribe reports token %" PRId64 " of lease %" PRIx64
                     " at revision %" PRId64 " with holds %d, ended %d, but %s",
                     x->token, x->lease, revision, x->holds, x->ended, error);
         return;
@@ -158,7 +158,7 @@ static void check_list(struct cluster *c, struct reports *r, int64_t listed,
 {
     if (r->listed != 0 || listed < r->floor || listed > revision) {
         oracle_fail(&c->oracle,
-                    "O10: Follow lists revision %" PRId64 " at %" PRId64
+                    "O10: Subscribe lists revision %" PRId64 " at %" PRId64
                     "; it has listed %" PRId64 ", and %" PRId64
                     " was seen before it began",
                     listed, revision, r->listed, r->floor);
@@ -170,7 +170,7 @@ static void check_list(struct cluster *c, struct reports *r, int64_t listed,
 
         if (exists && k->report == REPORT_NONE) {
             oracle_fail(&c->oracle,
-                        "O10: the list of Follow at revision %" PRId64
+                        "O10: the list of Subscribe at revision %" PRId64
                         " lacks %s",
                         listed, k->key);
         }
@@ -189,7 +189,7 @@ static void skip_ended_keys(struct reports *r)
 }
 
 void reports_check(struct cluster *c, struct reports *r,
-                   const Pawl__V1__FollowResponse *rs)
+                   const Pawl__V1__SubscribeResponse *rs)
 {
     for (size_t i = 0; i < rs->n_reports; i++) {
         check_report(c, r, rs->reports[i], rs->header->revision);

@@ -1,5 +1,5 @@
 /*
- * reports.h - the messages of Lock/Follow for one block of leases, compared
+ * reports.h - the messages of Lock/Subscribe for one block of leases, compared
  * with the model (O10). The rules are those of docs/lock-protocol.md:
  *
  * - A report is about a key of the block, and is true at the revision of its
@@ -51,7 +51,7 @@ void reports_note_commit(struct reports *r, const struct model *m);
 void reports_begin(struct cluster *c, struct reports *r);
 /* Check a message of the current stream, and store its reports. */
 void reports_check(struct cluster *c, struct reports *r,
-                   const Pawl__V1__FollowResponse *rs);
+                   const Pawl__V1__SubscribeResponse *rs);
 /* The stored report for a token. */
 enum report reports_find(const struct reports *r, int64_t token);
 /*

@@ -379,7 +379,7 @@ static void tell_process(struct cluster *c, struct process *p,
     case EVENT_WATCH_REQUEST:
         watcher_request(p, e->value);
         break;
-    case EVENT_FOLLOW_REQUEST:
+    case EVENT_SUBSCRIBE_REQUEST:
         engine_request(p, e->value);
         break;
     default:
@@ -417,7 +417,7 @@ static void handle_at_process(struct cluster *c, struct event *e)
             refuse_request(c, p, e->attempt);
         } else if (e->kind == EVENT_WATCH_REQUEST) {
             watcher_refuse(c, e->value);
-        } else if (e->kind == EVENT_FOLLOW_REQUEST) {
+        } else if (e->kind == EVENT_SUBSCRIBE_REQUEST) {
             engine_refuse(c, e->value);
         }
         return;
@@ -442,7 +442,7 @@ static void handle(struct cluster *c, struct event *e)
     case EVENT_WATCH:
         watcher_wake(c, e);
         break;
-    case EVENT_FOLLOW:
+    case EVENT_SUBSCRIPTION:
         engine_wake(c, e);
         break;
     case EVENT_ANSWER:
@@ -821,7 +821,8 @@ static void check_liveness(struct cluster *c)
     }
     expect(c, bound_us, have_caught_up, "all members catch up");
     expect(c, bound_us, watchers_are_complete, "O9: watches get all events");
-    expect(c, bound_us, engines_are_complete, "O10: Follow reports all keys");
+    expect(c, bound_us, engines_are_complete,
+           "O10: Subscribe reports all keys");
     engines_end(c);
     watchers_end(c);
     expect(c, bound_us, watchers_are_gone, "watches end");

@@ -54,7 +54,7 @@ class Lease:
 
 
 class Leases:
-    """The sections "Leases" and "Follow" of docs/lock-protocol.md have the rules."""
+    """The sections "Leases" and "Subscribe" of docs/lock-protocol.md have the rules."""
 
     def __init__(self, connection: "Connection") -> None:
         self._connection = connection
@@ -99,9 +99,9 @@ class Leases:
     def forget(self, lease: Lease) -> None:
         self._leases.pop(lease.id, None)
 
-    def follow(self, lease: Lease, response: Json) -> None:
+    def track_key(self, lease: Lease, response: Json) -> None:
         """Keep `lease` up to date with the key that Acquire has returned."""
-        self._stream = self._stream or self._connection.start_loop("the reports", self._follow)
+        self._stream = self._stream or self._connection.start_loop("the reports", self._run_subscription)
         if lease.token != int(response["token"]):  # A repeated Acquire may have made a new key.
             lease.holder_token = 0
         lease.token, lease.acquired_at, lease.error = int(response["token"]), now(), None
@@ -175,12 +175,12 @@ class Leases:
         """Return the seconds for one attempt to renew a lease with this TTL."""
         return max(min(ttl / 3, self._connection.timeout), _ELECTION)
 
-    async def _follow(self) -> None:
+    async def _run_subscription(self) -> None:
         body = [{"block": str(self._block)}]
         while not self._connection.end:
             try:
                 error = await self._connection.stream(
-                    self._reports, "pawl/lock/follow", body, self._receive
+                    self._reports, "pawl/lock/subscribe", body, self._receive
                 )
             finally:
                 self._listed = 0

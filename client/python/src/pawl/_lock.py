@@ -203,7 +203,7 @@ class Lock(Writer):
         response = await connection.call("pawl/lock/acquire", request, check=check)
         if "token" not in response:
             raise NotAcquired(f"lock {self.name!r} is not free")
-        connection.leases.follow(lease, response)
+        connection.leases.track_key(lease, response)
         while not lease.end:
             check()
             # While no reports arrive, only another Acquire can show a grant.

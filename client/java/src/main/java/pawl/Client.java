@@ -24,7 +24,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
 
   final Transport transport;
   final Leases leases;
-  final Follower follower;
+  final Subscription subscription;
   final Watches watches;
   final Session session;
   final Set<Lock> locks = ConcurrentHashMap.newKeySet();
@@ -34,7 +34,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
   Client(Transport transport) {
     this.transport = transport;
     leases = new Leases(transport);
-    follower = new Follower(leases);
+    subscription = new Subscription(leases);
     watches = new Watches(transport);
     session = new Session(leases);
     transport.ended.thenRun(transport.background.guarded(this::loseLocks));

@@ -7,7 +7,7 @@ import java.util.concurrent.locks.ReentrantLock;
 final class Lease {
   final long id;
   final Duration ttl;
-  final Follower.Place place = new Follower.Place();
+  final Subscription.Place place = new Subscription.Place();
 
   /** Runs after each change of the validity or of the place, in any thread. It must not block. */
   volatile Runnable onChange = () -> {};

@@ -50,7 +50,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
 
   /** Runs after each renewal. The lease has a timer for its own end, but not for the evidence. */
   private void review() {
-    Deadline evidenceUntil = client.follower.evidenceUntil(lease);
+    Deadline evidenceUntil = client.subscription.evidenceUntil(lease);
     if (isHeld() && evidenceUntil.isBefore(lease.validUntil)) {
       client.transport.background.at(evidenceUntil, this::isHeld);
     }
@@ -86,7 +86,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
       lose("its lease has ended");
     } else if (!lease.isValid()) {
       lose("no member has confirmed a renewal within the TTL");
-    } else if (client.follower.evidenceUntil(lease).hasPassed()) {
+    } else if (client.subscription.evidenceUntil(lease).hasPassed()) {
       lose(NO_EVIDENCE);
     }
     return !ended.isDone();

@@ -72,7 +72,7 @@ final class Waiter {
       client.checkOpen();
       boolean isGranted = lease.place.grant != null;
       boolean hasEvidence =
-          client.follower.evidenceUntil(lease).nanosLeft() > lease.ttl.toNanos() / 3;
+          client.subscription.evidenceUntil(lease).nanosLeft() > lease.ttl.toNanos() / 3;
       if (isGranted && hasEvidence && lease.beginToCount()) {
         return client.addLock(
             new Lock(client, name, lease, options, request.flag("campaign"), queued));
@@ -100,7 +100,7 @@ final class Waiter {
       Json queued =
           persist(
               () -> transport.callInterruptibly(transport.newCall("pawl/lock/acquire", request)));
-      client.follower.queued(lease, queued);
+      client.subscription.queued(lease, queued);
       return queued;
     } catch (NotAppliedException e) {
       if (e.is("LEASE_NOT_FOUND", "LOCK_LOST")) {

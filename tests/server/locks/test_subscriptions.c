@@ -1,5 +1,5 @@
 /*
- * test_follow.c - Lock/Follow, and Acquire with queue_only.
+ * test_subscriptions.c - Lock/Subscribe, and Acquire with queue_only.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,9 +10,9 @@
 #include "tests/server/fixture/lockers.h"
 #include "tests/server/fixture/users.h"
 
-#define FOLLOW "/pawl.v1.Lock/Follow"
-#define FIRST                                                                  \
-    (INT64_C(1) << FOLLOW_BLOCK_SHIFT) /* the first lease of block 1 */
+#define SUBSCRIBE "/pawl.v1.Lock/Subscribe"
+/* The first lease of block 1. */
+#define FIRST (INT64_C(1) << LEASE_BLOCK_SHIFT)
 #define KEYS 3000
 
 enum state { MISSING, WAITS, HOLDS, ENDED };
@@ -29,7 +29,7 @@ static struct call stream;
 
 static void store_reports(struct call *c)
 {
-    const Pawl__V1__FollowResponse *rs = (const void *)c->message;
+    const Pawl__V1__SubscribeResponse *rs = (const void *)c->message;
 
     for (size_t k = 0; k < rs->n_reports; k++) {
         const Pawl__V1__LockReport *r = rs->reports[k];
@@ -57,11 +57,11 @@ static void open_as(const char *user)
         rpc_call_cancel(stream.call);
     }
     memset(&seen, 0, sizeof(seen));
-    users_start(&stream, FOLLOW, user, "{\"block\":1}");
+    users_start(&stream, SUBSCRIBE, user, "{\"block\":1}");
     stream.on_message = store_reports;
 }
 
-static void follow_as(const char *user)
+static void subscribe_as(const char *user)
 {
     open_as(user);
     one_node_until(seen.listed != 0);
@@ -111,7 +111,7 @@ TEST(list_has_the_entries_of_its_block_and_no_other_keys)
     one_node_grant(FIRST + 2, 60);
     one_node_put("a", "", FIRST + 1);
     one_node_put("job/plain", "", FIRST + 2);
-    follow_as(NULL);
+    subscribe_as(NULL);
     ck_assert_int_eq(seen.listed, token + 5);
     ck_assert_int_eq(seen.states[0], HOLDS);
     ck_assert_int_eq(seen.states[1], WAITS);
@@ -123,7 +123,7 @@ TEST(break_reports_its_reason_and_the_grants_of_all_readers)
     struct call x;
     int64_t first_reader;
 
-    follow_as(NULL);
+    subscribe_as(NULL);
     join("job", 0, "");
     first_reader = join("job", 1, "pawl-lock: shared");
     join("job", 2, "pawl-lock: shared");
@@ -140,7 +140,7 @@ TEST(break_reports_its_reason_and_the_grants_of_all_readers)
 
 TEST(delete_of_a_queue_grants_nothing, .runs = 2)
 {
-    follow_as(NULL);
+    subscribe_as(NULL);
     for (int i = 0; i < 5; i++) {
         join("job", i, "");
     }
@@ -211,7 +211,7 @@ TEST(idle_stream_gets_heartbeats)
 {
     call_metadata[0] = "pawl-progress-ms";
     call_metadata[1] = "100";
-    follow_as(NULL);
+    subscribe_as(NULL);
     wait_until(stream.n_messages >= 3, one_node_pass_ms(50));
 }
 
@@ -227,7 +227,7 @@ TEST(user_gets_only_its_own_leases_and_readable_queues, .no_fixture = true)
     users_apply(
         "{\"lock_acquire\":{\"name\":<a/l>,\"lease\":16777217,\"ttl\":600}}");
     users_apply("{\"lock_acquire\":{\"name\":<b/l>,\"lease\":16777218}}");
-    follow_as("rita");
+    subscribe_as("rita");
     ck_assert_int_eq(seen.states[1], HOLDS);
     users_apply("{\"lease_revoke\":{\"id\":16777216}}");
     one_node_until(seen.states[2] == HOLDS);
@@ -246,9 +246,9 @@ TEST(fifth_stream_ends_the_oldest_of_the_same_user, .no_fixture = true)
     struct call others[5];
 
     users_setup();
-    follow_as("anna");
+    subscribe_as("anna");
     for (size_t i = 0; i < ARRAY_LENGTH(others); i++) {
-        users_start(&others[i], FOLLOW, "nina", "{\"block\":1}");
+        users_start(&others[i], SUBSCRIBE, "nina", "{\"block\":1}");
         one_node_until(others[i].n_messages > 0);
     }
     expect_end(&others[0], ST_OVERLOADED);
@@ -265,7 +265,7 @@ TEST(work_of_a_round_does_not_grow_with_the_queue)
     one_node.in_steps = true;
     tasks->allowance = 100;
     tasks->spent_max = 0;
-    follow_as(NULL);
+    subscribe_as(NULL);
     ck_assert_int_eq(seen.states[KEYS - 1], WAITS);
     one_node_revoke(FIRST);
     one_node_until(seen.states[1] == HOLDS);
@@ -278,7 +278,7 @@ TEST(slow_reader_gets_a_window_of_reports_and_later_the_rest)
     struct rpc_stats stats;
     struct fake_write x;
 
-    follow_as(NULL);
+    subscribe_as(NULL);
     join_all();
     one_node_propose(&x,
                      DELETE_COMMAND(.key = ZERO_BYTE, .range_end = ZERO_BYTE));
@@ -295,7 +295,7 @@ TEST(stream_ends_if_its_notices_exceed_the_share)
 {
     struct budget *memory = rpc_server_memory(one_node.server);
 
-    follow_as(NULL);
+    subscribe_as(NULL);
     join_all();
     memory->max = 400000;
     memory->peak = 0;
@@ -311,7 +311,7 @@ TEST(snapshot_ends_the_stream_and_the_next_one_works, .no_fixture = true)
     one_node_setup_with_state();
     join("job", 0, "");
     join("job", 1, "");
-    follow_as(NULL);
+    subscribe_as(NULL);
     one_node_pass_ms(1000);
     one_node_settle();
     node_flush_state(one_node.node);
@@ -321,7 +321,7 @@ TEST(snapshot_ends_the_stream_and_the_next_one_works, .no_fixture = true)
     one_node_settle();
     ck_assert(stream.closed);
     expect_end(&stream, ST_NOT_CAUGHT_UP);
-    follow_as(NULL);
+    subscribe_as(NULL);
     one_node_revoke(FIRST);
     one_node_until(seen.states[1] == HOLDS);
     one_node_teardown();

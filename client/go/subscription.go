@@ -9,7 +9,7 @@ import (
 )
 
 // A place is the key of a lease in the queue of a lock. The response of Acquire and
-// the reports of Follow arrive in any order: see "Follow" in docs/lock-protocol.md.
+// the reports of Subscribe arrive in any order: see "Subscribe" in docs/lock-protocol.md.
 type place struct {
 	reports     map[int64]*lockReport // of the present stream, by token
 	key         string
@@ -29,9 +29,9 @@ func (l *lease) expectReports() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l.place = &place{reports: map[int64]*lockReport{}}
-	if !ls.isFollowing {
-		ls.isFollowing = true
-		go l.client.followLocks()
+	if !ls.isSubscribed {
+		ls.isSubscribed = true
+		go l.client.subscribe()
 	}
 }
 
@@ -48,7 +48,7 @@ func (l *lease) queued(out *acquireResponse) {
 // evidentUntil returns when the newest evidence of the key of a lock becomes too
 // old. Renewals are none, because a break leaves the lease. It needs leases.mu.
 func (l *lease) evidentUntil() time.Duration {
-	return max(l.place.queuedAt, l.client.leases.followedAt) + l.ttl + l.client.silenceMax()
+	return max(l.place.queuedAt, l.client.leases.lastMessageAt) + l.ttl + l.client.silenceMax()
 }
 
 // needsEvidence reports whether l goes on, but the evidence of its key is nearly used up.
@@ -120,10 +120,10 @@ func (l *lease) explainLoss(key string) {
 	}
 }
 
-// followLocks keeps one stream of reports open, until that fails while there is no lock.
-func (c *Client) followLocks() {
+// subscribe keeps one stream of reports open, until that fails while there is no lock.
+func (c *Client) subscribe() {
 	send := func(s grpc.ClientStream) {
-		_ = s.SendMsg(&followRequest{Block: c.leases.block})
+		_ = s.SendMsg(&subscribeRequest{Block: c.leases.block})
 		_ = s.CloseSend()
 	}
 	for failures := 1; c.ctx.Err() == nil; failures++ {
@@ -131,7 +131,7 @@ func (c *Client) followLocks() {
 			return
 		}
 		start := time.Now()
-		f := stream(c.ctx, c, laneLeases, "/pawl.v1.Lock/Follow", send, c.leases.receive)
+		f := stream(c.ctx, c, laneLeases, "/pawl.v1.Lock/Subscribe", send, c.leases.receive)
 		isPermanentlyDenied := f.kind == ErrDenied && !f.mayRetry && !c.canPass(f.err)
 		if isPermanentlyDenied {
 			c.leases.failWaiters(because(f.kind, f.err))
@@ -147,17 +147,17 @@ func (c *Client) followLocks() {
 func (ls *leases) forgetReports() bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.listed, ls.isFollowing = 0, false
+	ls.listed, ls.isSubscribed = 0, false
 	for _, l := range ls.byID {
 		if l.place != nil {
 			clear(l.place.reports)
-			ls.isFollowing = true
+			ls.isSubscribed = true
 		}
 	}
-	return ls.isFollowing
+	return ls.isSubscribed
 }
 
-func (ls *leases) receive(out *followResponse) {
+func (ls *leases) receive(out *subscribeResponse) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for _, report := range out.Reports {
@@ -174,7 +174,7 @@ func (ls *leases) receive(out *followResponse) {
 		}
 	}
 	if ls.listed != 0 {
-		ls.followedAt = now()
+		ls.lastMessageAt = now()
 	}
 }
 

@@ -4,12 +4,12 @@ import java.util.HashMap;
 import java.util.Map;
 
 /**
- * The one stream with the grants and losses of all locks: "Follow" in docs/lock-protocol.md.
+ * The one stream with the grants and losses of all locks: "Subscribe" in docs/lock-protocol.md.
  *
  * <p>Each stream first lists the keys that exist. After that, each of its messages is
  * <i>evidence</i> that the keys without a report of their end still exist.
  */
-final class Follower {
+final class Subscription {
   /** What is known about the key of a lease in the queue of a lock. */
   static final class Place {
     /** The response or report with the grant, or null. */
@@ -32,7 +32,7 @@ final class Follower {
   private long listed; // the revision of the present stream's list; 0 until that is complete
   private volatile Deadline heardAt = Deadline.now(); // from a stream whose list is complete
 
-  Follower(Leases leases) {
+  Subscription(Leases leases) {
     this.leases = leases;
     transport = leases.transport;
   }
@@ -44,7 +44,7 @@ final class Follower {
     lease.place.grant = response.flag("acquired") ? response : null;
     decide(lease);
     if (!isStarted) {
-      transport.repeat("pawl-follow", this::follow);
+      transport.repeat("pawl-subscribe", this::subscribe);
       isStarted = true;
     }
   }
@@ -54,13 +54,13 @@ final class Follower {
     return lease.place.queuedAt.max(heardAt).plus(lease.ttl.plus(transport.maxSilence));
   }
 
-  private void follow() throws InterruptedException {
+  private void subscribe() throws InterruptedException {
     synchronized (this) {
       listed = 0;
       leases.byId.values().forEach(lease -> lease.place.reports.clear());
     }
     try {
-      Call call = transport.newCall("pawl/lock/follow", new Json().with("block", leases.block));
+      Call call = transport.newCall("pawl/lock/subscribe", new Json().with("block", leases.block));
       transport.stream(call, transport.heartbeat, this::receive);
     } catch (NotAppliedException e) {
       for (Lease lease : leases.byId.values()) {

@@ -1,0 +1,587 @@
+/*
+ * subscriptions.c - pawl.v1.Lock/Subscribe.
+ *
+ * A stream subscribes to one block of lease ids (subscriptions.h). It starts
+ * when its read index is applied, and then sends two kinds of reports:
+ *
+ * - the list: one report for each lock entry that the leases of the block have
+ * - notices: one report for each grant or end of such an entry since the start
+ *
+ * The state machine only queues the notices. A stream sends reports in its
+ * turns, each of which does a limited amount of work. A turn reads the present
+ * state of an entry, so no report is older than an earlier one, and the list
+ * needs no fixed revision.
+ *
+ * A stream with something to send is in one of three queues:
+ *
+ *     ready      it gets a turn as soon as a round has work left
+ *     gathering  its notices are not urgent; the next tick makes it ready
+ *     blocked    its client had no room at its turn; a tick makes it ready
+ *
+ * A stream that would miss a notice fails. Its client then gets a new list.
+ */
+#include "server/locks/subscriptions.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "pawl.pb-c.h"
+#include "proto/base/bytes.h"
+#include "server/kv/index.h"
+#include "server/kv/pack.h"
+#include "server/locks/waiters.h"
+#include "server/request/caller.h"
+#include "server/request/heartbeat.h"
+#include "server/request/read.h"
+
+/* One user may have this many streams of one block. The limit bounds the work
+ * of a change. It is above 1 because two clients may choose the same block. */
+#define SAME_STREAMS_MAX 4
+/* A stream gets no turn while this size is queued for its client. */
+#define WINDOW_BYTES ((size_t)32 << 10)
+/* The units of work (task.h) of a turn: for notices, and again for the list. */
+#define TURN_WORK 256
+#define REPORT_WORK 3      /* the searches for one report */
+#define HEARTBEAT_MS 10000 /* without pawl-progress-ms */
+#define FIELD_REPORTS 2    /* a field number in SubscribeResponse */
+
+/* A grant or an end that is not sent yet. */
+struct notice {
+    STAILQ_ENTRY(notice) link;
+    uint64_t lock_number; /* with token and lease, it identifies the entry */
+    int64_t token, lease;
+    bool has_ended;
+    size_t reason_size;
+    uint8_t reason[]; /* see struct lock_event */
+};
+
+TAILQ_HEAD(subscription_queue, subscription);
+
+/* A call of Subscribe. In the call's arena. */
+struct subscription {
+    struct index_item item; /* must be first, for casts; its key is id */
+    struct {
+        int64_t block;
+        uint64_t number; /* rises with each stream */
+    } id;
+    LIST_ENTRY(subscription) link;
+    struct subscription_queue *queue; /* one of struct subscriptions, or NULL */
+    TAILQ_ENTRY(subscription) queue_link;
+    struct subscriptions *owner;
+    struct rpc_call *call;
+    uint64_t user; /* auth_user_id(); 0 without authentication */
+    struct node_read read;
+    bool is_reading;        /* that read is in progress */
+    bool is_started;        /* it has succeeded, and item is in the index */
+    int64_t start_revision; /* the revision of the store at the start */
+    struct heartbeat heartbeat;
+    STAILQ_HEAD(, notice) notices;
+    /* While is_listing, the list continues at this key of this lease. */
+    bool is_listing;
+    int64_t next_lease;
+    struct buffer next_key;
+    enum status failure; /* if not ST_OK, the next turn ends the stream */
+    uint64_t end_tick;   /* subscriptions.tick when an entry last ended */
+};
+
+struct subscriptions {
+    struct service *service;
+    LIST_HEAD(, subscription) all;
+    /* The started streams. Those of one block are neighbours, in no useful
+     * order, because the key is in the byte order of the machine. */
+    struct index *started;
+    struct subscription_queue ready, gathering, blocked;
+    uint64_t tick;        /* counts the ticks, from 1 */
+    uint64_t last_number; /* the id.number of the newest stream */
+};
+
+/* ---- streams ------------------------------------------------------------- */
+
+/* Returns NULL unless item is a stream of this block. */
+static struct subscription *in_block(struct index_item *item, int64_t block)
+{
+    struct subscription *sub = (struct subscription *)item;
+
+    return sub != NULL && sub->id.block == block ? sub : NULL;
+}
+
+static struct subscription *first_in_block(const struct subscriptions *subs,
+                                           int64_t block,
+                                           struct index_cursor *cursor)
+{
+    struct slice prefix = {(const uint8_t *)&block, sizeof(block)};
+
+    return in_block(index_seek(subs->started, prefix, true, cursor), block);
+}
+
+/* Moves f to the end of another queue, or out of its queue if that is NULL. */
+static void set_queue(struct subscription *sub,
+                      struct subscription_queue *queue)
+{
+    if (sub->queue == queue) {
+        return;
+    }
+    if (sub->queue != NULL) {
+        TAILQ_REMOVE(sub->queue, sub, queue_link);
+    }
+    if (queue != NULL) {
+        TAILQ_INSERT_TAIL(queue, sub, queue_link);
+    }
+    sub->queue = queue;
+}
+
+static void set_ready(struct subscription *sub)
+{
+    set_queue(sub, &sub->owner->ready);
+}
+
+static bool has_more(const struct subscription *sub)
+{
+    return sub->is_listing || !STAILQ_EMPTY(&sub->notices);
+}
+
+static void drop_first_notice(struct subscription *sub)
+{
+    struct notice *n = STAILQ_FIRST(&sub->notices);
+
+    ASSERT(n != NULL);
+    STAILQ_REMOVE_HEAD(&sub->notices, link);
+    rpc_call_drop(sub->call, sizeof(*n) + n->reason_size);
+    free(n);
+}
+
+static void release(struct subscription *sub)
+{
+    if (sub->is_started) {
+        index_remove(sub->owner->started, &sub->item);
+    }
+    if (sub->is_reading) {
+        node_read_cancel(&sub->read);
+    }
+    while (!STAILQ_EMPTY(&sub->notices)) {
+        drop_first_notice(sub);
+    }
+    set_queue(sub, NULL);
+    LIST_REMOVE(sub, link);
+    heartbeat_stop(&sub->heartbeat);
+    buffer_release(&sub->next_key);
+    rpc_call_set_context(sub->call, NULL);
+}
+
+static void fail(struct subscription *sub, enum status st)
+{
+    release(sub);
+    rpc_call_fail_with(sub->call, st,
+                       st == ST_OVER_SHARE ? rpc_call_over_share(sub->call)
+                                           : NULL);
+}
+
+/* A user gets the entries of its own leases even after it has lost the
+ * permission to read. Otherwise its waiter could hold a lock unawares. */
+static bool may_see(const struct subscription *sub, const struct lock_entry *e)
+{
+    const struct leases *leases = applier_leases(sub->owner->service->applier);
+    struct slice name;
+    bool is_own;
+
+    if (!auth_is_enabled(service_auth(sub->call))) {
+        return true;
+    }
+    is_own = sub->user != 0 && lease_owner(leases, e->lease).user == sub->user;
+    return is_own || (lock_name_of_key(e->key, &name) &&
+                      waiters_may_read(sub->call, name));
+}
+
+/* ---- notices: these functions run inside the state machine --------------- */
+
+/* The stream cannot end at once, because the caller walks over the streams. */
+static void fail_soon(struct subscription *sub, enum status st)
+{
+    ASSERT(st != ST_OK);
+    sub->failure = st;
+    set_ready(sub);
+}
+
+static void add_notice(struct subscription *sub, const struct lock_event *e)
+{
+    struct notice *n = mem_alloc(1, sizeof(*n) + e->reason.size);
+    /* Most ends are the client's own releases. Those that follow each other
+     * closely wait for the next tick, and share one message. */
+    bool is_plain_end = e->has_ended && e->reason.size == 0;
+    bool can_wait = is_plain_end && sub->end_tick == sub->owner->tick;
+
+    ASSERT(sub->is_started);
+    n->lock_number = e->entry.lock_number;
+    n->token = e->entry.token;
+    n->lease = e->entry.lease;
+    n->has_ended = e->has_ended;
+    n->reason_size = e->reason.size;
+    if (e->reason.size > 0) {
+        memcpy(n->reason, e->reason.data, e->reason.size);
+    }
+    STAILQ_INSERT_TAIL(&sub->notices, n, link);
+    if (!rpc_call_hold(sub->call, sizeof(*n) + n->reason_size)) {
+        fail_soon(sub, ST_OVER_SHARE);
+    }
+    if (!can_wait) {
+        set_ready(sub);
+    } else if (sub->queue == NULL) {
+        set_queue(sub, &sub->owner->gathering);
+    }
+    if (e->has_ended) {
+        sub->end_tick = sub->owner->tick;
+    }
+}
+
+static void on_event(void *context, const struct lock_event *e)
+{
+    struct subscriptions *subs = context;
+    int64_t block = e->entry.lease >> LEASE_BLOCK_SHIFT;
+    struct index_cursor cursor;
+
+    for (struct subscription *sub = first_in_block(subs, block, &cursor);
+         sub != NULL; sub = in_block(index_next(&cursor), block)) {
+        /* The permission for an end is checked now, while its key is known.
+         * add_entry() checks the permission for a grant. */
+        if (sub->failure == ST_OK &&
+            (!e->has_ended || may_see(sub, &e->entry))) {
+            add_notice(sub, e);
+        }
+    }
+}
+
+/* A snapshot has replaced the state, so each stream may have missed notices. */
+static void on_replaced(void *context)
+{
+    struct subscriptions *subs = context;
+    struct subscription *sub;
+
+    LIST_FOREACH(sub, &subs->all, link)
+    {
+        if (sub->is_started) {
+            fail_soon(sub, ST_NOT_CAUGHT_UP);
+        }
+    }
+}
+
+/* ---- turns: these functions return their units of work ------------------- */
+
+/* Appends the report of an existing entry. If a recovery has orphaned its
+ * lease (state/lease.h), it is reported as ended. */
+static size_t add_entry(const struct subscription *sub,
+                        const struct lock_entry *e, struct buffer *out)
+{
+    struct applier *applier = sub->owner->service->applier;
+    Pawl__V1__LockReport report = PAWL__V1__LOCK_REPORT__INIT;
+    struct lock_state ls;
+    struct slice name;
+
+    report.lease = e->lease;
+    report.token = e->token;
+    report.ended = lease_is_orphaned(applier_leases(applier), e->lease);
+    report.holds = e->holds && !report.ended;
+    if (report.holds && lock_name_of_key(e->key, &name)) {
+        lock_inspect(applier_locks(applier), name, &ls);
+        report.holder_token = ls.token;
+    }
+    if (may_see(sub, e)) {
+        pack_item(out, FIELD_REPORTS, &report.base);
+    }
+    return REPORT_WORK + e->key.size / LOCK_SEARCH_UNIT_BYTES;
+}
+
+/* A grant counts only if its entry still exists. A delete of a whole queue
+ * passes the lock to each waiter, and deletes that in the same revision. */
+static size_t add_first_notice(struct subscription *sub, struct buffer *out)
+{
+    const struct locks *locks = applier_locks(sub->owner->service->applier);
+    struct notice *n = STAILQ_FIRST(&sub->notices);
+    Pawl__V1__LockReport report = PAWL__V1__LOCK_REPORT__INIT;
+    size_t work = 1 + n->reason_size / LOCK_SEARCH_UNIT_BYTES;
+    struct lock_entry e;
+
+    if (n->has_ended) {
+        report.lease = n->lease;
+        report.token = n->token;
+        report.ended = true;
+        report.reason = (ProtobufCBinaryData){n->reason_size, n->reason};
+        pack_item(out, FIELD_REPORTS, &report.base);
+    } else if (locks_find_entry(locks, n->lock_number, n->token, n->lease,
+                                &e)) {
+        work += add_entry(sub, &e, out);
+    }
+    drop_first_notice(sub);
+    return work;
+}
+
+/* Moves the list to the next lease of the block, or completes it. */
+static void list_next_lease(struct subscription *sub, struct buffer *out)
+{
+    const struct leases *leases = applier_leases(sub->owner->service->applier);
+    Pawl__V1__SubscribeResponse end = PAWL__V1__SUBSCRIBE_RESPONSE__INIT;
+    bool has_lease =
+        sub->next_lease < INT64_MAX &&
+        leases_ids_from(leases, sub->next_lease + 1, &sub->next_lease, 1) > 0;
+
+    sub->next_key.size = 0;
+    if (!has_lease || sub->next_lease >> LEASE_BLOCK_SHIFT != sub->id.block) {
+        sub->is_listing = false;
+        end.listed_revision = sub->start_revision;
+        pack_fields(out, &end.base);
+    }
+}
+
+/* Advances the list by one key, and reports that key if it is a lock entry. */
+static size_t list_next_key(struct subscription *sub, struct buffer *out)
+{
+    struct applier *applier = sub->owner->service->applier;
+    struct slice key, name;
+    struct kv_change pair;
+    struct lock_entry e;
+
+    ASSERT(sub->is_listing);
+    if (lease_keys_from(applier_leases(applier), sub->next_lease,
+                        slice_of_buffer(&sub->next_key), &key, 1) == 0) {
+        list_next_lease(sub, out);
+        return 1;
+    }
+    sub->next_key.size = 0;
+    buffer_append(&sub->next_key, key.data, key.size);
+    buffer_append(&sub->next_key, "", 1); /* the first possible key after it */
+    if (lock_is_entry(key, sub->next_lease, &name) &&
+        kv_get(applier_kv(applier), key, &pair) &&
+        lock_seek_entry(applier_locks(applier), name, pair.create_revision,
+                        &e)) {
+        return add_entry(sub, &e, out);
+    }
+    return 1 + key.size / LOCK_SEARCH_UNIT_BYTES;
+}
+
+/* Sends a header, followed by fields, which are encoded already. */
+static void send_fields(const struct subscription *sub, struct slice fields)
+{
+    const struct service *s = sub->owner->service;
+    Pawl__V1__SubscribeResponse rs = PAWL__V1__SUBSCRIBE_RESPONSE__INIT;
+    Etcdserverpb__ResponseHeader header;
+    uint8_t *out;
+
+    service_fill_header(s, &header, kv_revision(applier_kv(s->applier)));
+    rs.header = &header;
+    out = rpc_call_reserve_with_tail(
+        sub->call, protobuf_c_message_get_packed_size(&rs.base), fields, NULL);
+    if (out != NULL) {
+        protobuf_c_message_pack(&rs.base, out);
+    }
+}
+
+static size_t take_turn(struct subscription *sub)
+{
+    struct buffer out = {0};
+    size_t work = 1, list_work = 0;
+
+    ASSERT(sub->is_started);
+    set_queue(sub, NULL);
+    if (sub->failure != ST_OK) {
+        fail(sub, sub->failure);
+        return work;
+    }
+    if (!rpc_call_has_room(sub->call, WINDOW_BYTES, 0)) {
+        set_queue(sub, &sub->owner->blocked);
+        return work;
+    }
+    while (work < TURN_WORK && !STAILQ_EMPTY(&sub->notices)) {
+        work += add_first_notice(sub, &out);
+    }
+    while (list_work < TURN_WORK && sub->is_listing) {
+        list_work += list_next_key(sub, &out);
+    }
+    if (has_more(sub)) {
+        set_ready(sub);
+    }
+    if (out.size > 0) {
+        send_fields(sub, slice_of_buffer(&out));
+    }
+    buffer_release(&out);
+    return work + list_work;
+}
+
+/* ---- the method ---------------------------------------------------------- */
+
+static size_t send_heartbeat(struct heartbeat *h)
+{
+    const struct subscription *sub =
+        CONTAINER_OF(h, struct subscription, heartbeat);
+
+    if (rpc_call_queued(sub->call) == 0) {
+        send_fields(sub, (struct slice){0});
+    }
+    return 0;
+}
+
+/* Keeps the streams of one user and block within SAME_STREAMS_MAX. The oldest
+ * one is ended, because its connection may be dead. */
+static void make_room_for(const struct subscription *newest)
+{
+    int64_t block = newest->id.block;
+    struct subscription *oldest = NULL;
+    struct index_cursor cursor;
+    size_t n = 0;
+
+    for (struct subscription *sub =
+             first_in_block(newest->owner, block, &cursor);
+         sub != NULL; sub = in_block(index_next(&cursor), block)) {
+        if (sub->user != newest->user) {
+            continue;
+        }
+        n++;
+        if (oldest == NULL || sub->id.number < oldest->id.number) {
+            oldest = sub;
+        }
+    }
+    if (n >= SAME_STREAMS_MAX) {
+        rpc_call_set_detail(oldest->call,
+                            "newer streams have subscribed to the same block");
+        fail(oldest, ST_OVERLOADED);
+    }
+}
+
+static void start(struct node_read *r, enum status st)
+{
+    struct subscription *sub = CONTAINER_OF(r, struct subscription, read);
+    const struct service *s = sub->owner->service;
+    const char *user = caller_subject(sub->call).user;
+    uint64_t heartbeat_ms = metadata_progress_ms(sub->call);
+
+    ASSERT(sub->is_reading && !sub->is_started);
+    sub->is_reading = false;
+    if (st != ST_OK) {
+        fail(sub, st);
+        return;
+    }
+    sub->user = user != NULL ? auth_user_id(service_auth(sub->call), user) : 0;
+    make_room_for(sub);
+    sub->item = (struct index_item){(const uint8_t *)&sub->id, sizeof(sub->id),
+                                    .live = true};
+    index_insert(sub->owner->started, &sub->item);
+    sub->is_started = sub->is_listing = true;
+    sub->start_revision = kv_revision(applier_kv(s->applier));
+    ASSERT(sub->start_revision > 0); /* listed_revision marks the list's end */
+    sub->next_lease = sub->id.block << LEASE_BLOCK_SHIFT;
+    sub->heartbeat.send = send_heartbeat;
+    heartbeat_start(&sub->heartbeat, sub->call,
+                    heartbeat_ms > 0 ? heartbeat_ms : HEARTBEAT_MS);
+    set_ready(sub);
+}
+
+static void on_subscribe(struct rpc_call *c, const void *m)
+{
+    const Pawl__V1__SubscribeRequest *rq = m;
+    struct subscription *sub = arena_alloc(rpc_call_arena(c), sizeof(*sub));
+    enum status stale = node_check_stale(service_of(c)->node);
+
+    if (rq->block < 1 || rq->block > INT64_MAX >> LEASE_BLOCK_SHIFT) {
+        rpc_call_finish(c, GRPC_INVALID_ARGUMENT,
+                        "pawl: the block must be from 1 to 2^39 - 1");
+        return;
+    }
+    if (stale != ST_OK) {
+        rpc_call_fail(c, stale);
+        return;
+    }
+    sub->owner = service_state(c);
+    sub->call = c;
+    sub->id.block = rq->block;
+    sub->id.number = ++sub->owner->last_number;
+    STAILQ_INIT(&sub->notices);
+    buffer_count_in(&sub->next_key, rpc_call_memory(c));
+    LIST_INSERT_HEAD(&sub->owner->all, sub, link);
+    rpc_call_set_context(c, sub);
+    sub->is_reading = true;
+    sub->read.done = start;
+    sub->read.give_up_ms = service_give_up_ms(c);
+    node_read(service_of(c)->node, &sub->read);
+}
+
+static void on_close(struct rpc_call *c)
+{
+    if (rpc_call_context(c) != NULL) {
+        release(rpc_call_context(c));
+    }
+}
+
+static const struct method methods[] = {
+    METHOD_WITH("/pawl.v1.Lock/Subscribe", pawl__v1__subscribe_request,
+                METHOD_VOTER, NULL, on_subscribe, .server_streams = true,
+                .on_message = method_dispatch, .on_close = on_close),
+};
+
+const struct method_table subscribe_service = {methods, ARRAY_LENGTH(methods)};
+
+/* ---- all streams --------------------------------------------------------- */
+
+struct subscriptions *subscriptions_new(struct service *s)
+{
+    struct subscriptions *subs = mem_alloc(1, sizeof(*subs));
+
+    subs->service = s;
+    subs->started = index_new();
+    subs->tick = 1;
+    TAILQ_INIT(&subs->ready);
+    TAILQ_INIT(&subs->gathering);
+    TAILQ_INIT(&subs->blocked);
+    applier_listen_to_locks(
+        s->applier, (struct lock_listener){on_event, on_replaced, subs});
+    return subs;
+}
+
+void subscriptions_free(struct subscriptions *subs)
+{
+    subscriptions_fail_all(subs, ST_STOPPED);
+    applier_listen_to_locks(subs->service->applier, (struct lock_listener){0});
+    ASSERT(index_count(subs->started) == 0);
+    index_free(subs->started, NULL);
+    free(subs);
+}
+
+/* As in waiters_round(), the turns do not wait for bulk work. */
+bool subscriptions_round(struct subscriptions *subs)
+{
+    struct tasks *tasks = node_tasks(subs->service->node);
+    size_t work = 0;
+
+    if (!read_is_settled(subs->service)) {
+        return false;
+    }
+    while (work < tasks->allowance && !TAILQ_EMPTY(&subs->ready)) {
+        work += take_turn(TAILQ_FIRST(&subs->ready));
+    }
+    tasks_spend(tasks, work);
+    return !TAILQ_EMPTY(&subs->ready);
+}
+
+/* A client may keep any number of streams blocked, so a tick retries only as
+ * many as one round can serve. */
+void subscriptions_tick(struct subscriptions *subs)
+{
+    size_t retries_max = node_tasks(subs->service->node)->allowance;
+
+    subs->tick++;
+    while (!TAILQ_EMPTY(&subs->gathering)) {
+        set_ready(TAILQ_FIRST(&subs->gathering));
+    }
+    for (size_t i = 0; i < retries_max && !TAILQ_EMPTY(&subs->blocked); i++) {
+        set_ready(TAILQ_FIRST(&subs->blocked));
+    }
+}
+
+bool subscriptions_need_current(const struct subscriptions *subs)
+{
+    return !LIST_EMPTY(&subs->all);
+}
+
+void subscriptions_fail_all(struct subscriptions *subs, enum status st)
+{
+    while (!LIST_EMPTY(&subs->all)) {
+        fail(LIST_FIRST(&subs->all), st);
+    }
+}

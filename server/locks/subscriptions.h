@@ -1,0 +1,27 @@
+/*
+ * subscriptions.h - the streams of pawl.v1.Lock/Subscribe. Each reports the
+ * grants and ends of the lock entries whose leases are in one block of ids.
+ * docs/lock-protocol.md states what a client may rely on. Main thread.
+ */
+#ifndef PAWL_LOCKS_SUBSCRIPTIONS_H
+#define PAWL_LOCKS_SUBSCRIPTIONS_H
+
+#include "server/request/method.h"
+
+/* A lease id, shifted right by this number of bits, is its block. */
+#define LEASE_BLOCK_SHIFT 24
+
+/* The state of subscribe_service. */
+struct subscriptions;
+
+extern const struct method_table subscribe_service;
+
+struct subscriptions *subscriptions_new(struct service *s);
+void subscriptions_free(struct subscriptions *subs);  /* ends all streams */
+bool subscriptions_round(struct subscriptions *subs); /* see api_round() */
+void subscriptions_tick(struct subscriptions *subs);
+/* Is any stream open? All of them need a current member. */
+bool subscriptions_need_current(const struct subscriptions *subs);
+void subscriptions_fail_all(struct subscriptions *subs, enum status st);
+
+#endif
