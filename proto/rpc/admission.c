@@ -1,20 +1,21 @@
 /*
  * admission.c - which connections a server keeps.
  *
- *     accepted ---> stranger ---a call of a known caller---> client
+ *     accepted ---> unauthenticated ---a call of a known caller---> client
  *
  * Shares (share.c) refuse requests. But a connection also grows without a
  * request: in OpenSSL, in nghttp2 and in its socket. So the sum is checked
  * after each read and write, and connections are closed until it fits.
  *
- * Strangers have a budget of their own, so they do not reduce any share. A part
- * of the limit is reserved for them, and they may borrow what clients do not
- * use. With a small fixed budget, thousands of clients that reconnect at once
- * would close each other's handshakes.
+ * Unauthenticated connections have a budget of their own, so they do not reduce
+ * any share. A part of the limit is reserved for them, and they may borrow what
+ * clients do not use. With a small fixed budget, thousands of clients that
+ * reconnect at once would close each other's handshakes.
  *
- * While clients and strangers together exceed the limit, these are closed:
+ * While all connections together exceed the limit, these are closed:
  *
- *     1. old strangers, until the strangers use only their reserved part;
+ *     1. the oldest unauthenticated connections, until the rest of them use
+ *        only their reserved part;
  *     2. large clients, which are those that use more than RESERVED_BYTES.
  */
 #include <malloc.h>
@@ -35,23 +36,24 @@
  * each, the slack, or every read of a full server would need another search.
  */
 #define SLACK_BYTES 1024
-/* The stranger to close is chosen from this many of the oldest. */
-#define STRANGERS_SEARCHED 256
+/* How many of the oldest unauthenticated connections are candidates to be
+ * closed. */
+#define UNAUTHENTICATED_SEARCHED 256
 /*
- * Free memory is returned to the system when the strangers' use has fallen by
- * this part of the limit.
+ * Free memory is returned to the system when the use by unauthenticated
+ * connections has fallen by this part of the limit.
  */
 #define RETURNED_PART 4
 
-/* The part of a number of bytes or connections that is kept for strangers. */
-static size_t strangers_part(size_t whole)
+/* The part of a limit that is reserved for unauthenticated connections. */
+static size_t unauthenticated_part(size_t whole)
 {
-    return whole / STRANGERS_PART;
+    return whole / UNAUTHENTICATED_PART;
 }
 
 size_t rpc_connections_max(size_t memory_bytes)
 {
-    return (memory_bytes - strangers_part(memory_bytes)) / RESERVED_BYTES;
+    return (memory_bytes - unauthenticated_part(memory_bytes)) / RESERVED_BYTES;
 }
 
 /* ---- the connection to close --------------------------------------------- */
@@ -68,26 +70,28 @@ bool server_evict(struct client_link *l)
     return true;
 }
 
-struct client_link *server_oldest_stranger(const struct rpc_server *s,
-                                           bool of_any_port)
+struct client_link *server_oldest_unauthenticated(const struct rpc_server *s,
+                                                  bool of_any_port)
 {
     struct server_connection *connection;
     struct client_link *oldest = NULL;
     size_t n = 0;
 
-    TAILQ_FOREACH(connection, &s->main->all_strangers, stranger_link)
+    TAILQ_FOREACH(connection, &s->main->all_unauthenticated,
+                  unauthenticated_link)
     {
-        ASSERT(connection->is_stranger);
+        ASSERT(connection->is_unauthenticated);
         if (!of_any_port && connection->server != s) {
             continue;
         }
-        if (clients_count_at_address(&connection->client) > FEW_STRANGERS) {
+        if (clients_count_at_address(&connection->client) >
+            FEW_UNAUTHENTICATED) {
             return &connection->client;
         }
         if (oldest == NULL) {
             oldest = &connection->client;
         }
-        if (++n == STRANGERS_SEARCHED) {
+        if (++n == UNAUTHENTICATED_SEARCHED) {
             break;
         }
     }
@@ -96,7 +100,7 @@ struct client_link *server_oldest_stranger(const struct rpc_server *s,
 
 static bool is_large_client(const struct server_connection *c)
 {
-    return !c->is_stranger && c->client.memory->used > RESERVED_BYTES;
+    return !c->is_unauthenticated && c->client.memory->used > RESERVED_BYTES;
 }
 
 static bool has_large_client(const struct rpc_server *s)
@@ -129,10 +133,11 @@ static int compare_large(const void *left, const void *right)
     return (a->bytes > b->bytes) - (a->bytes < b->bytes);
 }
 
-/* The memory of clients and strangers together. The limit is for this sum. */
+/* The memory of clients and unauthenticated connections together. The limit is
+ * for this sum. */
 static size_t used_bytes(const struct rpc_server *s)
 {
-    return s->clients.memory->used + s->stranger_memory->used;
+    return s->clients.memory->used + s->unauthenticated_memory->used;
 }
 
 /* The largest connection of the largest address or user is closed first. */
@@ -185,13 +190,15 @@ static bool exceeds_limit(const struct rpc_server *s)
     return used_bytes(s) > s->clients.memory->max;
 }
 
-/* Take back what the strangers have borrowed, as far as the limit needs it. */
-static void close_old_strangers(struct rpc_server *s)
+/* Take back the memory that unauthenticated connections have borrowed, as far
+ * as the limit requires. */
+static void close_old_unauthenticated(struct rpc_server *s)
 {
-    size_t reserved_bytes = strangers_part(s->clients.memory->max);
+    size_t reserved_bytes = unauthenticated_part(s->clients.memory->max);
 
-    while (exceeds_limit(s) && s->stranger_memory->used > reserved_bytes) {
-        if (!server_evict(server_oldest_stranger(s, true))) {
+    while (exceeds_limit(s) &&
+           s->unauthenticated_memory->used > reserved_bytes) {
+        if (!server_evict(server_oldest_unauthenticated(s, true))) {
             return;
         }
         s->stats.out_of_memory++;
@@ -206,17 +213,19 @@ void server_keep_limit(void *server)
     bool has_grown;
 
     /*
-     * A full budget refuses requests, but old strangers are to be closed for
-     * new ones instead. So their budget is larger than the limit, which is
-     * reached first. The owner of the server may change the limit at any time.
+     * A full budget refuses requests, but old unauthenticated connections are
+     * to be closed for new ones instead. So their budget is larger than the
+     * limit, which is reached first. The owner of the server may change the
+     * limit at any time.
      */
-    s->stranger_memory->max = limit_bytes + strangers_part(limit_bytes);
+    s->unauthenticated_memory->max =
+        limit_bytes + unauthenticated_part(limit_bytes);
     s->lowest_bytes = MIN(s->lowest_bytes, used_bytes(s));
     if (!exceeds_limit(s)) {
         return;
     }
     measure(s); /* sockets may have become empty */
-    close_old_strangers(s);
+    close_old_unauthenticated(s);
     /*
      * The last search may have found too few large clients to reach the limit.
      * Another one is worth its time only after the use has grown by the slack.
@@ -225,8 +234,10 @@ void server_keep_limit(void *server)
     if (exceeds_limit(s) && has_grown) {
         close_large_clients(s, slack_bytes);
     }
-    /* The large blocks of clients cannot reuse the small ones of strangers. */
-    server_return_memory(s, s->stranger_memory, limit_bytes / RETURNED_PART);
+    /* The large blocks of clients cannot reuse the small ones of
+     * unauthenticated connections. */
+    server_return_memory(s, s->unauthenticated_memory,
+                         limit_bytes / RETURNED_PART);
 }
 
 void server_on_measure(struct timer *t)
@@ -240,19 +251,19 @@ void server_on_measure(struct timer *t)
 
 /* ---- the number of connections ------------------------------------------- */
 
-bool server_make_room_for_stranger(struct rpc_server *s)
+bool server_make_room_for_unauthenticated(struct rpc_server *s)
 {
     size_t max = s->limits.connections_max;
 
-    if (!s->limits.limits_strangers) {
+    if (!s->limits.limits_unauthenticated) {
         /*
-         * A server that is full of clients must still accept a stranger. Only
-         * its first call shows whether a client may be closed for it.
+         * A server that is full of clients must still accept a new connection.
+         * Only its first call shows whether a client may be closed for it.
          */
-        max += strangers_part(max) + 1;
+        max += unauthenticated_part(max) + 1;
     }
     return s->stats.connections_now < max ||
-           server_evict(server_oldest_stranger(s, false));
+           server_evict(server_oldest_unauthenticated(s, false));
 }
 
 /* Returns false if no client may be closed for this new connection. */
@@ -306,10 +317,12 @@ void rpc_call_admit(struct rpc_call *c)
     struct rpc_server *s = connection->server;
 
     c->message_bytes_max = s->limits.message_bytes_max;
-    if (connection->is_stranger && s->clients.n < s->limits.connections_max) {
-        connection->is_stranger = false;
-        TAILQ_REMOVE(&s->main->all_strangers, connection, stranger_link);
-        clients_move(&s->strangers, &s->clients, &connection->client);
+    if (connection->is_unauthenticated &&
+        s->clients.n < s->limits.connections_max) {
+        connection->is_unauthenticated = false;
+        TAILQ_REMOVE(&s->main->all_unauthenticated, connection,
+                     unauthenticated_link);
+        clients_move(&s->unauthenticated, &s->clients, &connection->client);
     }
 }
 
@@ -319,8 +332,10 @@ bool server_should_admit(struct rpc_call *c)
     bool knows_every_caller =
         s->interceptor == NULL || s->interceptor->is_known == NULL;
 
-    /* With limits_strangers, a method decides, and calls rpc_call_admit(). */
-    if (!c->connection->is_stranger || s->limits.limits_strangers) {
+    /* With limits_unauthenticated, a method decides, and calls
+     * rpc_call_admit(). */
+    if (!c->connection->is_unauthenticated ||
+        s->limits.limits_unauthenticated) {
         return false;
     }
     return knows_every_caller ||
@@ -329,7 +344,7 @@ bool server_should_admit(struct rpc_call *c)
 
 bool server_admit(struct rpc_call *c)
 {
-    ASSERT(c->connection->is_stranger);
+    ASSERT(c->connection->is_unauthenticated);
     if (!make_room_for_client(c->connection)) {
         c->connection->was_refused = true;
         c->connection->server->stats.refused++;

@@ -515,10 +515,10 @@ static void refuse_size(struct rpc_call *c, size_t size)
     const char *text = arena_printf(&c->arena, "%s (%zu vs. %zu)",
                                     status_text(ST_MESSAGE_TOO_LARGE), size,
                                     c->message_bytes_max);
-    bool is_limit_of_strangers =
-        c->message_bytes_max == RPC_STRANGER_MESSAGE_BYTES;
+    bool is_unauthenticated_limit =
+        c->message_bytes_max == RPC_UNAUTHENTICATED_MESSAGE_BYTES;
 
-    if (is_limit_of_strangers) {
+    if (is_unauthenticated_limit) {
         rpc_call_report_refused(c, text);
     }
     abort_with(c, ST_MESSAGE_TOO_LARGE, text);
@@ -546,9 +546,10 @@ static struct h2_stream *on_request(struct h2 *h2)
     c = call_new(s->loop, &side);
     c->connection = connection;
     c->http = h2_is_http1(h2) ? s->http : NULL;
-    c->message_bytes_max = connection->is_stranger && s->limits.limits_strangers
-                               ? RPC_STRANGER_MESSAGE_BYTES
-                               : s->limits.message_bytes_max;
+    c->message_bytes_max =
+        connection->is_unauthenticated && s->limits.limits_unauthenticated
+            ? RPC_UNAUTHENTICATED_MESSAGE_BYTES
+            : s->limits.message_bytes_max;
     if (connection->n_calls++ == 0) {
         clients_set_idle(&connection->client, false);
     }

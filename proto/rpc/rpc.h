@@ -105,7 +105,8 @@ struct rpc_limits {
     size_t streams_max;      /* concurrent streams on one connection */
     /*
      * Beyond this number a client is closed; clients.h chooses which. Without
-     * limits_strangers, there is room for a sixteenth more strangers.
+     * limits_unauthenticated, there is room for a sixteenth more connections,
+     * if they are unauthenticated.
      */
     size_t connections_max;
     /*
@@ -122,8 +123,9 @@ struct rpc_limits {
      * over a long distance.
      */
     bool has_large_window;
-    /* Server: stricter rules for strangers; see rpc_call_admit(). */
-    bool limits_strangers;
+    /* Server: stricter rules for unauthenticated connections; see
+     * rpc_call_admit(). */
+    bool limits_unauthenticated;
     /*
      * Ping a peer after this time without input; 0: never. A channel pings only
      * while it has calls.
@@ -202,8 +204,9 @@ enum rpc_verdict {
 
 struct rpc_interceptor {
     /*
-     * Called when the headers of a stranger's call are complete. Returns false
-     * if the caller has yet to log in. If it is NULL, every caller is known.
+     * Called when the headers of a call on an unauthenticated connection are
+     * complete. Returns false if the caller has yet to log in. If it is NULL,
+     * every caller is known.
      */
     bool (*is_known)(void *context, struct rpc_call *c);
     enum rpc_verdict (*decide)(void *context, struct rpc_call *c,
@@ -219,8 +222,9 @@ struct rpc_interceptor {
 struct rpc_server *rpc_server_new(struct rpc_loop *l,
                                   const struct rpc_limits *limits);
 /*
- * Count the strangers of s in the memory limit of other, which has the same
- * loop. Call this before the first connection, and free s before other.
+ * Count the unauthenticated connections of s in the memory limit of other,
+ * which has the same loop. Call this before the first connection, and free s
+ * before other.
  */
 void rpc_server_share_limit(struct rpc_server *s, struct rpc_server *other);
 /* methods is borrowed until the server is freed. */
@@ -377,17 +381,18 @@ void rpc_call_set_caller(struct rpc_call *c, void *caller);
  */
 void rpc_call_set_user(struct rpc_call *c, const char *name);
 /*
- * A new connection is a stranger until it is admitted, which happens at the
- * first call of a known caller. Strangers are closed first if memory or
- * connections run out; admission.c has the rules.
+ * A new connection is unauthenticated until it is admitted, which happens at
+ * the first call of a known caller. Unauthenticated connections are closed
+ * first if memory or connections run out; admission.c has the rules.
  *
- * With limits_strangers, only rpc_call_admit() admits. A stranger may then send
- * only small messages, and is closed after client_timeout_ms.
+ * With limits_unauthenticated, only rpc_call_admit() admits. An unauthenticated
+ * connection may then send only small messages, and is closed after
+ * client_timeout_ms.
  *
  * rpc_call_admit() admits the connection of c, unless the server has
  * connections_max clients.
  */
-#define RPC_STRANGER_MESSAGE_BYTES ((size_t)256 << 10)
+#define RPC_UNAUTHENTICATED_MESSAGE_BYTES ((size_t)256 << 10)
 void rpc_call_admit(struct rpc_call *c);
 /* Pass a request to its method after RPC_HOLD. */
 void rpc_call_pass(struct rpc_call *c);

@@ -74,11 +74,13 @@ static void remove_connection(struct server_connection *connection)
 {
     struct rpc_server *s = connection->server;
 
-    if (connection->is_stranger) {
-        TAILQ_REMOVE(&s->main->all_strangers, connection, stranger_link);
+    if (connection->is_unauthenticated) {
+        TAILQ_REMOVE(&s->main->all_unauthenticated, connection,
+                     unauthenticated_link);
     }
     s->stats.connections_now--;
-    clients_remove(connection->is_stranger ? &s->strangers : &s->clients,
+    clients_remove(connection->is_unauthenticated ? &s->unauthenticated
+                                                  : &s->clients,
                    &connection->client);
     TAILQ_REMOVE(&s->connections, connection, link);
     free(connection);
@@ -131,19 +133,20 @@ static void end_if_incomplete(void *context, struct h2_stream *stream)
 
 /*
  * Is the connection closed unless it is admitted within client_timeout_ms?
- * Other strangers may stay: a client may connect long before its first call.
+ * Other unauthenticated connections may stay: a client may connect long before
+ * its first call.
  */
 static bool has_admission_deadline(const struct server_connection *connection)
 {
-    return connection->is_stranger &&
-           (connection->server->limits.limits_strangers ||
+    return connection->is_unauthenticated &&
+           (connection->server->limits.limits_unauthenticated ||
             connection->was_refused);
 }
 
 /*
- * The sweep is a periodic check that ends stalled calls and old strangers, and
- * returns free memory. It runs twice in client_timeout_ms, while there are
- * connections.
+ * The sweep is a periodic check that ends stalled calls and old unauthenticated
+ * connections, and returns free memory. It runs twice in client_timeout_ms,
+ * while there are connections.
  */
 static void on_sweep(struct timer *t)
 {
@@ -163,7 +166,7 @@ static void on_sweep(struct timer *t)
         }
     }
     server_return_memory(s, s->clients.memory, TRIM_BYTES);
-    server_return_memory(s, s->main->stranger_memory, TRIM_BYTES);
+    server_return_memory(s, s->main->unauthenticated_memory, TRIM_BYTES);
     if (!TAILQ_EMPTY(&s->connections)) {
         set_sweep(s);
     }
@@ -191,7 +194,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
         .client_timeout_ms = s->limits.client_timeout_ms,
     };
 
-    if (!server_make_room_for_stranger(s)) {
+    if (!server_make_room_for_unauthenticated(s)) {
         s->stats.refused++;
         evutil_closesocket(fd);
         return;
@@ -204,15 +207,16 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     connection = mem_alloc(1, sizeof(*connection));
     connection->server = s;
     net_format(connection->peer, address);
-    clients_add(&s->strangers, &connection->client, address);
+    clients_add(&s->unauthenticated, &connection->client, address);
     config.is_one_of_many =
-        clients_count_at_address(&connection->client) > FEW_STRANGERS;
+        clients_count_at_address(&connection->client) > FEW_UNAUTHENTICATED;
     config.owner = connection;
     config.memory = connection->client.memory;
     connection->h2 = h2_new_server(&s->loop->h2, &config, fd);
     TAILQ_INSERT_TAIL(&s->connections, connection, link);
-    TAILQ_INSERT_TAIL(&s->main->all_strangers, connection, stranger_link);
-    connection->is_stranger = true;
+    TAILQ_INSERT_TAIL(&s->main->all_unauthenticated, connection,
+                      unauthenticated_link);
+    connection->is_unauthenticated = true;
     if (!s->sweep.is_set) {
         set_sweep(s);
     }
@@ -255,8 +259,9 @@ static bool is_awaited(struct evconnlistener *ev)
 
 /*
  * accept() has failed for lack of file descriptors or memory. The client waits
- * in the system's queue, and a stranger or an idle client is closed for it. The
- * listener pauses: its descriptor stays readable, so the event loop would spin.
+ * in the system's queue, and an unauthenticated connection or an idle client is
+ * closed for it. The listener pauses: its descriptor stays readable, so the
+ * event loop would spin.
  */
 static void on_accept_error(struct evconnlistener *ev, void *context)
 {
@@ -267,8 +272,8 @@ static void on_accept_error(struct evconnlistener *ev, void *context)
         return;
     }
     s->stats.refused++;
-    if (!server_evict(server_oldest_stranger(s, true)) &&
-        !s->limits.limits_strangers) {
+    if (!server_evict(server_oldest_unauthenticated(s, true)) &&
+        !s->limits.limits_unauthenticated) {
         (void)server_evict(clients_longest_idle(&s->clients));
     }
     pause_accepting(l, ACCEPT_PAUSE_MS);
@@ -309,15 +314,15 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
     s->events.on_lost = on_lost;
     s->memory = budget_open(NULL, NULL);
     s->memory->max = MEMORY_BYTES;
-    s->stranger_memory = budget_open(NULL, NULL);
-    s->strangers.memory = s->stranger_memory;
+    s->unauthenticated_memory = budget_open(NULL, NULL);
+    s->unauthenticated.memory = s->unauthenticated_memory;
     s->main = s;
     s->clients.memory = limits->memory != NULL ? limits->memory : s->memory;
     s->accept_pause.fire = on_accept_pause;
     s->sweep.fire = on_sweep;
     LIST_INIT(&s->listeners);
     TAILQ_INIT(&s->connections);
-    TAILQ_INIT(&s->all_strangers);
+    TAILQ_INIT(&s->all_unauthenticated);
     s->measure.fire = server_on_measure;
     if (limits->counts_sockets) {
         timer_set(l->h2.base, &s->measure, clock_ms());
@@ -331,7 +336,7 @@ void rpc_server_share_limit(struct rpc_server *s, struct rpc_server *other)
     ASSERT(s->stats.connections == 0);
     ASSERT(other->main == other);
     s->main = other;
-    s->strangers.memory = other->stranger_memory;
+    s->unauthenticated.memory = other->unauthenticated_memory;
 }
 
 /* The listener takes over fd. path is copied, and may be NULL. */
@@ -474,7 +479,7 @@ void rpc_server_free(struct rpc_server *s)
         remove_connection(connection);
     }
     budget_close(s->memory);
-    budget_close(s->stranger_memory);
+    budget_close(s->unauthenticated_memory);
     server_free_methods(s);
     free(s);
 }
@@ -484,7 +489,7 @@ void rpc_server_get_stats(const struct rpc_server *s, struct rpc_stats *f)
     const struct server_connection *connection;
 
     *f = s->stats;
-    f->memory_bytes = s->clients.memory->used + s->stranger_memory->used;
+    f->memory_bytes = s->clients.memory->used + s->unauthenticated_memory->used;
     TAILQ_FOREACH(connection, &s->connections, link)
     {
         f->queued_bytes += h2_queued(connection->h2);
@@ -493,19 +498,19 @@ void rpc_server_get_stats(const struct rpc_server *s, struct rpc_stats *f)
 
 size_t rpc_server_largest_client(const struct rpc_server *s, char *name)
 {
-    bool are_strangers_more = s->strangers.n > s->clients.n;
+    bool most_are_unauthenticated = s->unauthenticated.n > s->clients.n;
 
-    return clients_largest(are_strangers_more ? &s->strangers : &s->clients,
-                           name);
+    return clients_largest(
+        most_are_unauthenticated ? &s->unauthenticated : &s->clients, name);
 }
 
 size_t rpc_server_largest_memory(const struct rpc_server *s, char *name)
 {
-    bool strangers_use_more =
-        s->stranger_memory->used > s->clients.memory->used;
+    bool unauthenticated_use_more =
+        s->unauthenticated_memory->used > s->clients.memory->used;
 
     return clients_largest_memory(
-        strangers_use_more ? &s->strangers : &s->clients, name);
+        unauthenticated_use_more ? &s->unauthenticated : &s->clients, name);
 }
 
 void rpc_server_set_refused(struct rpc_server *s,

@@ -20,10 +20,11 @@
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
-/* The part of the memory and of the connections that strangers always get. */
-#define STRANGERS_PART 16
+/* The part of the memory limit and of the connection limit that is reserved for
+ * unauthenticated connections. */
+#define UNAUTHENTICATED_PART 16
 /* A member or a client opens no more connections than this at once. */
-#define FEW_STRANGERS 8
+#define FEW_UNAUTHENTICATED 8
 
 struct listener;
 
@@ -38,12 +39,12 @@ struct method_entry {
 struct server_connection {
     struct client_link client; /* must be first: it is cast to the connection */
     TAILQ_ENTRY(server_connection) link;
-    TAILQ_ENTRY(server_connection) stranger_link;
-    bool is_stranger; /* until rpc_call_admit() */
-    /* How many periodic checks (on_sweep()) found it a stranger. */
+    TAILQ_ENTRY(server_connection) unauthenticated_link;
+    bool is_unauthenticated; /* until rpc_call_admit() */
+    /* How many periodic checks (on_sweep()) found it unauthenticated. */
     unsigned n_sweeps;
     bool was_refused; /* server_admit() has found no room for it */
-    /* When a stranger may search for room again, by clock_ms(). */
+    /* When it may search for room again, by clock_ms(). */
     uint64_t next_search_ms;
     struct rpc_server *server;
     struct h2 *h2;
@@ -60,15 +61,16 @@ struct rpc_server {
     LIST_HEAD(, listener) listeners;
     TAILQ_HEAD(, server_connection) connections;
     /* The connections by address, after and before rpc_call_admit(). */
-    struct clients clients, strangers;
+    struct clients clients, unauthenticated;
     struct budget *memory; /* used if limits.memory is NULL */
     /*
      * This server, or that of rpc_server_share_limit(). Only the main server
-     * uses the next five fields, for the strangers and sockets of all ports.
+     * uses the next five fields, for the unauthenticated connections and the
+     * sockets of all ports.
      */
     struct rpc_server *main;
-    TAILQ_HEAD(, server_connection) all_strangers; /* the oldest is first */
-    struct budget *stranger_memory;
+    TAILQ_HEAD(, server_connection) all_unauthenticated; /* oldest first */
+    struct budget *unauthenticated_memory;
     struct timer measure; /* for server_on_measure() */
     uint64_t measured_ms; /* when the sockets were last measured */
     /* The least memory in use since the last search for large clients. */
@@ -118,24 +120,26 @@ extern const struct h2_events request_events;
 /* Close the connection at once. Returns false if l is NULL. */
 bool server_evict(struct client_link *l);
 /*
- * The stranger to close first, or NULL. Addresses with few strangers come last,
- * so a flood does not interrupt the handshakes of other machines.
+ * The unauthenticated connection to close first, or NULL. Addresses with few
+ * such connections come last, so a flood does not interrupt the handshakes of
+ * other machines.
  */
-struct client_link *server_oldest_stranger(const struct rpc_server *s,
-                                           bool of_any_port);
+struct client_link *server_oldest_unauthenticated(const struct rpc_server *s,
+                                                  bool of_any_port);
 /* Return free memory to the system, if b has fallen by more than bytes. */
 void server_return_memory(struct rpc_server *s, struct budget *b, size_t bytes);
-/* Close connections until clients and strangers fit into the memory limit. */
+/* Close connections until the remaining ones fit into the memory limit. */
 void server_keep_limit(void *server);
 /* Measure the buffers of the sockets, keep the limit, and set t again. */
 void server_on_measure(struct timer *t);
-/* Returns false if the server is full, and has no stranger to close. */
-bool server_make_room_for_stranger(struct rpc_server *s);
-/* Do the headers of c show that a stranger is a known caller? */
+/* Returns false if the server is full, and has no unauthenticated connection to
+ * close. */
+bool server_make_room_for_unauthenticated(struct rpc_server *s);
+/* Do the headers of c show that its connection has a known caller? */
 bool server_should_admit(struct rpc_call *c);
 /*
  * Make the connection of c a client. This may close another connection. Returns
- * false if the server has no room; the connection then stays a stranger.
+ * false if the server has no room; the connection then stays unauthenticated.
  */
 bool server_admit(struct rpc_call *c);
 
@@ -145,7 +149,8 @@ bool server_admit(struct rpc_call *c);
  * count themselves. */
 void server_call_count(struct rpc_call *c);
 bool server_call_exceeds_share(const struct rpc_call *c);
-/* Have the clients used up all memory except the strangers' part? */
+/* Have the clients used up all memory except the part that is reserved for
+ * unauthenticated connections? */
 bool server_lacks_memory(const struct rpc_server *s);
 /*
  * Returns true if a new call must get only REFUSED_STREAM, and records that

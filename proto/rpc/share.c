@@ -40,7 +40,7 @@ static void report_over_share(const struct server_connection *connection,
     char client[CLIENT_NAME_BYTES];
     size_t bytes = clients_memory(&connection->client, client);
 
-    if (connection->is_stranger) {
+    if (connection->is_unauthenticated) {
         snprintf(text, SHARE_TEXT_BYTES,
                  "pawl: too many requests before authentication");
     } else {
@@ -64,7 +64,7 @@ const char *rpc_call_over_share(struct rpc_call *c)
 bool server_lacks_memory(const struct rpc_server *s)
 {
     return budget_room(s->clients.memory) <
-           s->clients.memory->max / STRANGERS_PART;
+           s->clients.memory->max / UNAUTHENTICATED_PART;
 }
 
 /*
@@ -95,7 +95,7 @@ bool server_call_exceeds_share(const struct rpc_call *c)
 
 void rpc_call_set_user(struct rpc_call *c, const char *name)
 {
-    if (!c->connection->is_stranger) {
+    if (!c->connection->is_unauthenticated) {
         clients_set_user(&c->connection->server->clients,
                          &c->connection->client, name);
     }

@@ -435,7 +435,7 @@ static void listen_to_members(struct pawld *p)
     rpc_limits_defaults(&limits);
     connections_limit_members(&limits);
     limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
-    limits.limits_strangers = true;
+    limits.limits_unauthenticated = true;
     limits.has_large_window = true;
     limits.handshake_ms =
         deadline_scaled_ms(limits.handshake_ms, p->options.election_ms);
@@ -601,7 +601,7 @@ static void begin(struct pawld *p)
         .admits_any_client = (ca == NULL || ca[0] == '\0') &&
                              is_exposed_to_clients(&p->options, false),
         .has_clear_text = is_exposed_to_clients(&p->options, true),
-        .admits_any_peer = config.is_exposed && !p->peertls.rejects_strangers,
+        .admits_any_peer = config.is_exposed && !p->peertls.rejects_outsiders,
     };
     config.audit = p->audit;
     config.on_diverged = on_diverged;

@@ -23,7 +23,7 @@ struct peertls {
         key; /* The key of the data directory. A new key is not saved yet. */
     struct trust *trust;
     /* The handshake requires the secret, or a certificate of the CA. */
-    bool rejects_strangers;
+    bool rejects_outsiders;
 };
 
 /* Returns false on a failure. Then *error is a text for the operator, which the

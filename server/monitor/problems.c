@@ -464,8 +464,8 @@ static void check_ports(struct checkup *c)
     if (any_peer != NULL) {
         add(c, SEVERITY(NOTE), "ports", 0,
             TEXT("The peer port of %s needs no secret", any_peer),
-            "Members check each other's keys, but a stranger at the address of "
-            "a stopped member could join. --cluster-secret-file prevents "
+            "Members check each other's keys, but any server at the address "
+            "of a stopped member could join. --cluster-secret-file prevents "
             "that. All members must restart together to add it: see "
             "docs/tls.md.");
     }

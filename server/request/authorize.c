@@ -369,14 +369,14 @@ static void refuse_other_cluster(const struct service *s, struct rpc_call *c)
 }
 
 /* Returns true if the caller has logged in, or need not. Its connection is then
- * no longer a stranger: see rpc_call_admit(). */
+ * admitted as a client: see rpc_call_admit(). */
 static bool is_known(void *context, struct rpc_call *c)
 {
     bool is_health_check = rpc_call_method(c)->request ==
                            &grpc__health__v1__health_check_request__descriptor;
     struct caller *g;
 
-    /* A health check stays a stranger. So a member that has its maximum of
+    /* A health check stays unauthenticated. So a member that has its maximum of
      * clients still responds to it, and closes no client for it. */
     if (is_health_check) {
         return false;

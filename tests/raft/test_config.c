@@ -135,12 +135,12 @@ TEST(quorum_of_ids_is_recognized)
                                     {3, RAFT_LEARNER},
                                     {4, RAFT_VOTER_JOINING}};
     const struct raft_configuration c = {.servers = servers, .n_servers = 4};
-    const raft_id both[] = {2, 4, 1}, old[] = {1, 2, 3}, strangers[] = {2, 8};
+    const raft_id both[] = {2, 4, 1}, old[] = {1, 2, 3}, non_members[] = {2, 8};
 
     ck_assert(raft_configuration_is_quorum(&c, both, 3));
     ck_assert(!raft_configuration_is_quorum(&c, both, 2));
     ck_assert(!raft_configuration_is_quorum(&c, old, 3));
-    ck_assert(!raft_configuration_is_quorum(&c, strangers, 2));
+    ck_assert(!raft_configuration_is_quorum(&c, non_members, 2));
 }
 
 static const struct {

@@ -434,11 +434,11 @@ static const struct {
     {"from ourselves", {.type = RAFT_HEARTBEAT, .from = 1, .to = 1, .term = 7}},
     {"from nobody", {.type = RAFT_HEARTBEAT, .from = 0, .to = 1, .term = 7}},
     {"term 0", {.type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 0}},
-    {"a stranger's answer",
+    {"a non-member's answer",
      {.type = RAFT_HEARTBEAT_RESPONSE, .from = 77, .to = 1, .term = 7}},
-    {"a stranger's read",
+    {"a non-member's read",
      {.type = RAFT_READ_INDEX, .from = 77, .to = 1, .term = 7}},
-    {"a stranger's wish",
+    {"a non-member's wish",
      {.type = RAFT_TIMEOUT_NOW, .from = 77, .to = 1, .term = 7}},
 };
 

@@ -134,7 +134,7 @@ static const struct quorum quorums[] = {
      {V, V, V, L, L, NO},
      IDS(1, 0, 0, 1, 1, 0),
      false},
-    {"nor do strangers", {V, V, V, NO, NO, NO}, IDS(1, 0, 0, 1, 1, 1), false},
+    {"nor do non-members", {V, V, V, NO, NO, NO}, IDS(1, 0, 0, 1, 1, 1), false},
     {"the old voters alone", {O, O, O, J, J, J}, IDS(1, 1, 1, 0, 0, 0), false},
     {"the new voters alone", {O, O, O, J, J, J}, IDS(0, 0, 0, 1, 1, 1), false},
     {"a majority of each", {O, O, O, J, J, J}, IDS(1, 1, 0, 0, 1, 1), true},

@@ -71,7 +71,7 @@ async function runTests(run) {
   const browser = await chromium.launch({executablePath: '/usr/bin/chromium', args: [
     '--no-sandbox', '--disable-gpu', '--disable-quic', '--no-first-run',
     '--disable-background-networking', '--disable-component-update', '--disable-sync']});
-  const errors = [], strangers = new Set();
+  const errors = [], otherHosts = new Set();
 
   await run(async options => {
     const page = await browser.newPage(options);
@@ -85,13 +85,13 @@ async function runTests(run) {
     page.on('request', request => {
       const {host} = new URL(request.url());
       if (!addresses.includes(host)) {
-        strangers.add(host);
+        otherHosts.add(host);
       }
     });
     return page;
   });
   await test('no script failed', () => equal(errors, []));
-  await test('all requests went to members', () => equal([...strangers], []));
+  await test('all requests went to members', () => equal([...otherHosts], []));
   await browser.close();
   process.exit(failed > 0 ? 1 : 0);
 }

@@ -51,7 +51,7 @@ struct client *client_new(const char *address)
     return new_client(address, NULL);
 }
 
-struct client *client_new_stranger(const char *address)
+struct client *client_new_outsider(const char *address)
 {
     const struct cert_request request = {.uses = CERT_SERVER | CERT_CLIENT,
                                          .common_name = "pawl member",

@@ -16,7 +16,7 @@ struct client; /* a connection to one address */
 
 struct client *client_new(const char *address);
 /* A client for the peer port, with a key that no member knows. */
-struct client *client_new_stranger(const char *address);
+struct client *client_new_outsider(const char *address);
 /* Calls that are not done yet are canceled. c may be NULL. */
 void client_free(struct client *c);
 /* Set the timeout of all later calls. It is 5000 ms at first. */

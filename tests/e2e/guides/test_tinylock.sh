@@ -148,7 +148,7 @@ perl -MSocket -e '
         socket(my $udp, PF_INET, SOCK_DGRAM, 0) or die;
         send($udp, "S9999 99 0 0 0 forged", 0, $member) or die;
     }' "$host" || require "bad input is sent" false
-require "bad clients and a stranger's snapshot change nothing" each_member_has first
+require "bad clients and a snapshot from a non-member change nothing" each_member_has first
 
 # ---- a write without a quorum ---------------------------------------------------
 # The old leader has the longest log, so it wins the election and commits the write.

@@ -198,11 +198,11 @@ TEST(client_port_does_not_serve_peers)
 
 enum lie { WRONG_CLUSTER, WRONG_TO, WRONG_FROM, WRONG_VERSION, NO_HELLO };
 
-static const struct stranger {
+static const struct bad_peer {
     enum lie lie;
     bool forward;
     const char *text;
-} strangers[] = {
+} bad_peers[] = {
     {WRONG_CLUSTER, false, "pawl: cluster ID mismatch"},
     {WRONG_CLUSTER, true, "pawl: cluster ID mismatch"},
     {WRONG_TO, false,
@@ -218,7 +218,7 @@ static const struct stranger {
  * Messages are ignored if they come from a non-member that claims to lead in a
  * much later term.
  */
-static void speak(const struct stranger *s, Pawl__Peer__V1__Hello *h,
+static void speak(const struct bad_peer *s, Pawl__Peer__V1__Hello *h,
                   struct call *call, struct client *c)
 {
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
@@ -246,15 +246,15 @@ static void speak(const struct stranger *s, Pawl__Peer__V1__Hello *h,
 }
 
 TEST(unknown_member_on_the_peer_port_is_rejected,
-     .runs = ARRAY_LENGTH(strangers), .setup = set_up_three)
+     .runs = ARRAY_LENGTH(bad_peers), .setup = set_up_three)
 {
-    const struct stranger *s = &strangers[_i];
+    const struct bad_peer *s = &bad_peers[_i];
     /* A member that is new may be known a moment later. */
     enum grpc_code code =
         s->lie == WRONG_FROM ? GRPC_UNAVAILABLE : GRPC_FAILED_PRECONDITION;
     struct member_status here, there, later;
     Pawl__Peer__V1__Hello h = PAWL__PEER__V1__HELLO__INIT;
-    struct client *c = client_new_stranger(cluster_peer_address(cluster, 0));
+    struct client *c = client_new_outsider(cluster_peer_address(cluster, 0));
     struct call call;
 
     ck_assert(cluster_status(cluster, 0, &here));

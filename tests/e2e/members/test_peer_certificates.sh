@@ -2,18 +2,18 @@
 # test_peer_certificates.sh - three members with --peer-cert-file. Each attack on the peer
 # port is refused and logged, and a renewed certificate needs no restart.
 #
-# Attackers that complete the handshake: test_strangers.c.
+# Attackers that complete the handshake: test_outsiders.c.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
 
 cd "$dir" || exit
-mkdir stranger
+mkdir other-ca
 {
     pawlctl cert all 127.0.0.1 && pawlctl cert client member &&
         sign expired ca 0 serverAuth,clientAuth IP:127.0.0.1 &&
         sign server-only ca 1 serverAuth IP:127.0.0.1 &&
-        (cd stranger && pawlctl cert all 127.0.0.1)
+        (cd other-ca && pawlctl cert all 127.0.0.1)
 } >created.log 2>&1 || exit
 
 member_flags=(--peer-cert-file server.crt --peer-key-file server.key
@@ -34,7 +34,7 @@ broken() { # REASON BYTES
     printf %b "$2" >"/dev/tcp/127.0.0.1/$port" && until_true logged n1 "rejected: .*$1"
 }
 check "no certificate" refused "has sent no certificate"
-check "a certificate of another CA" refused "unknown CA" stranger/server
+check "a certificate of another CA" refused "unknown CA" other-ca/server
 check "an expired certificate" refused "has expired" expired
 check "the certificate of a client" refused "for clients only" root
 check "clear text" broken "does not use TLS" 'PRI * HTTP/2.0'

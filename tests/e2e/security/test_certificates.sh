@@ -12,9 +12,9 @@ etcd=${ETCD:-etcd}
 mapfile -t ports < <(free_ports 2)
 url=https://127.0.0.1:${ports[0]}
 peer_url=https://127.0.0.1:${ports[1]}
-mkdir "$dir/stranger"
+mkdir "$dir/other-ca"
 (cd "$dir" && pawlctl cert all 127.0.0.1 &&
-    pawlctl cert client alice && cd stranger && pawlctl cert all 127.0.0.1) \
+    pawlctl cert client alice && cd other-ca && pawlctl cert all 127.0.0.1) \
     >"$dir/created.log" || exit
 
 check "openssl accepts them" openssl verify -x509_strict -purpose sslserver \
@@ -39,10 +39,10 @@ put() { # USER
 
 check "etcdctl writes with the certificate of root" until_true put root
 check "etcdctl writes with the certificate of a user" put alice
-stranger_is_refused() {
-    ! put stranger/root && grep -q "signed by unknown authority" "$dir/server.log"
+other_ca_is_refused() {
+    ! put other-ca/root && grep -q "signed by unknown authority" "$dir/server.log"
 }
-check "a certificate of another CA is refused" stranger_is_refused
+check "a certificate of another CA is refused" other_ca_is_refused
 check "curl accepts the server" curl -sf --cacert "$dir/ca.crt" \
     --cert "$dir/root.crt" --key "$dir/root.key" -o "$dir/health" "$url/health"
 

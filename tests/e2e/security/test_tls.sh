@@ -7,10 +7,10 @@ test_begin
 
 cluster_use_tls "$dir" || exit
 cd "$PAWL_CERTS" || exit
-mkdir stranger
+mkdir other-ca
 (pawlctl cert client alice && pawlctl cert server 127.0.0.1 --out peer &&
     pawlctl cert renew --days 30 server.crt && pawlctl cert renew --days 9 peer.crt &&
-    cd stranger && pawlctl cert all 127.0.0.1 && pawlctl cert client alice) \
+    cd other-ca && pawlctl cert all 127.0.0.1 && pawlctl cert client alice) \
     >"$dir/created.log" || exit
 ETCDCTL_CERT=alice.crt ETCDCTL_KEY=alice.key
 
@@ -60,11 +60,11 @@ check "without a certificate" prints "requires a client certificate" echo "$refu
 check "its log line" until_true logged server "the client has sent no certificate"
 check "it names the flags" prints "Set --cert and --key" echo "$refusal"
 check "with the key of another certificate" prints "alice.key: this key does not belong" \
-    bare_ctl --cert alice.crt --key stranger/alice.key get k
+    bare_ctl --cert alice.crt --key other-ca/alice.key get k
 check "with the certificate of another CA" prints "does not trust the CA" \
-    bare_ctl --cacert ca.crt --cert stranger/alice.crt --key stranger/alice.key get k
+    bare_ctl --cacert ca.crt --cert other-ca/alice.crt --key other-ca/alice.key get k
 check "with another CA for the server" prints "--cacert" \
-    bare_ctl --cacert stranger/ca.crt get k
+    bare_ctl --cacert other-ca/ca.crt get k
 check "in clear text" prints "This port needs TLS" curl -sS "http://${url#https://}/health"
 check "pawlctl in clear text" prints "its URL may begin with https://" \
     bare_ctl --endpoints "http://${url#https://}" get k

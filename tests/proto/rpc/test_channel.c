@@ -281,7 +281,7 @@ TEST(lost_connection_is_not_opened_again_by_itself)
 static const struct {
     const char *text;
     size_t size;
-} strangers[] = {
+} other_protocols[] = {
 #define ROW(s)                                                                 \
     {                                                                          \
         s, sizeof(s) - 1                                                       \
@@ -294,11 +294,11 @@ static const struct {
 };
 
 TEST(calls_to_a_server_without_http2_are_not_processed,
-     .runs = ARRAY_LENGTH(strangers))
+     .runs = ARRAY_LENGTH(other_protocols))
 {
     start(0, 0);
     world_until(&w, try_accept());
-    send_bytes(strangers[_i].text, strangers[_i].size);
+    send_bytes(other_protocols[_i].text, other_protocols[_i].size);
     wait_all(1);
     ck_assert_int_eq(results[0].code, GRPC_UNAVAILABLE);
     ck_assert(!results[0].maybe_processed);

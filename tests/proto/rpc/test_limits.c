@@ -842,7 +842,7 @@ TEST(error_text_is_sent_only_while_the_server_has_memory, .runs = 2)
     }
 }
 
-/* ---- strangers ----------------------------------------------------------- */
+/* ---- unauthenticated connections ----------------------------------------- */
 
 static uint64_t n_over_share(void)
 {
@@ -858,7 +858,7 @@ static void admit(struct world *world, struct rpc_call *c)
     rpc_call_admit(c);
 }
 
-TEST(stranger_gets_little_memory_until_it_is_admitted)
+TEST(unauthenticated_connection_gets_little_memory_until_it_is_admitted)
 {
     static char key[1 << 20];
     struct rpc_limits limits = w.limits;
@@ -866,12 +866,12 @@ TEST(stranger_gets_little_memory_until_it_is_admitted)
     struct rpc_call *c;
 
     teardown();
-    limits.limits_strangers = true;
+    limits.limits_unauthenticated = true;
     limits.message_bytes_max = 2 * sizeof(key);
     memory.max = 16 << 20;
     limits.memory = &memory;
     start(limits);
-    raw_message(&body, key, RPC_STRANGER_MESSAGE_BYTES - 100, 0);
+    raw_message(&body, key, RPC_UNAUTHENTICATED_MESSAGE_BYTES - 100, 0);
     for (size_t sent = 0; sent < memory.max / 3; sent += body.size) {
         (void)raw_post(&raw, "/test.T/Echo", body.data, body.size, false);
     }
@@ -900,13 +900,13 @@ static void open_chat(struct raw *r, bool with_message)
                      (with_message ? s->data.size > 0 : w.n_opened > n_opened));
 }
 
-TEST(new_connection_replaces_the_oldest_stranger_and_no_other)
+TEST(new_connection_replaces_only_the_oldest_unauthenticated_one)
 {
     struct rpc_limits limits = w.limits;
     struct raw member, old, young, late[3];
 
     teardown();
-    limits.limits_strangers = true;
+    limits.limits_unauthenticated = true;
     limits.connections_max = 4;
     start(limits);
     w.in_message = admit;
@@ -921,7 +921,7 @@ TEST(new_connection_replaces_the_oldest_stranger_and_no_other)
     for (int i = 0; i < 3; i++) {
         raw_open_from(&late[i], &w, 4 + i);
         open_chat(&late[i], true);
-        ck_assert_int_eq(late[i].eof, i == 2); /* no stranger is left */
+        ck_assert_int_eq(late[i].eof, i == 2); /* all others are clients */
         raw_until(&old, old.eof);
     }
     ck_assert(is_served(&raw));
@@ -935,7 +935,7 @@ TEST(new_connection_replaces_the_oldest_stranger_and_no_other)
 }
 
 /* Row 0: memory runs out. Row 1: connections do. */
-TEST(J5_flood_of_strangers_closes_only_its_own_oldest_connections, .runs = 2)
+TEST(J5_unauthenticated_flood_closes_only_its_own_oldest_connections, .runs = 2)
 {
     enum { N = 100 };
     static struct raw flood[N];
@@ -1040,23 +1040,23 @@ TEST(refused_connection_times_out)
     raw_until(&raw, raw.eof);
 }
 
-TEST(stranger_that_is_not_admitted_times_out)
+TEST(unauthenticated_connection_that_is_not_admitted_times_out)
 {
     struct rpc_limits limits = w.limits;
-    struct raw stranger;
+    struct raw unauthenticated;
 
     teardown();
-    limits.limits_strangers = true;
+    limits.limits_unauthenticated = true;
     limits.client_timeout_ms = 200;
     start(limits);
     w.in_message = admit;
     raw_message(&body, "k", 1, 0);
     open_chat(&raw, true);
-    raw_open(&stranger, &w);
-    open_chat(&stranger, false);
-    raw_until(&stranger, stranger.eof);
+    raw_open(&unauthenticated, &w);
+    open_chat(&unauthenticated, false);
+    raw_until(&unauthenticated, unauthenticated.eof);
     ck_assert(is_served(&raw));
-    raw_close(&stranger);
+    raw_close(&unauthenticated);
 }
 
 int main(void)

@@ -41,7 +41,7 @@ TEST(address_with_most_connections_is_reported_once_a_minute)
     int ends[4];
 
     rpc_limits_defaults(&limits);
-    limits.connections_max = 1; /* and one stranger */
+    limits.connections_max = 1; /* and an unauthenticated one */
     s = rpc_server_new(loop, &limits);
     ends[0] = come(base, s);
     ends[1] = come(base, s);

@@ -223,7 +223,7 @@ static const struct {
 } secrets[] = {
     {secret_a, secret_a, true},
     {secret_a, secret_b, false},
-    {secret_a, NULL, false}, /* a stranger */
+    {secret_a, NULL, false}, /* an outsider */
     {NULL, secret_a, false}, /* a server that pretends to be a member */
 };
 

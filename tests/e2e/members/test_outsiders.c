@@ -1,5 +1,5 @@
 /*
- * test_strangers.c - an attacker at the peer port: it knows all ids, and has no
+ * test_outsiders.c - an attacker at the peer port: it knows all ids, and has no
  * key of a member. Each request is rejected, and the cluster does not notice.
  */
 #include <endian.h>
@@ -240,7 +240,7 @@ static void teardown(void)
     event_base_free(base);
 }
 
-TEST(strangers_are_rejected_by_every_method)
+TEST(outsiders_are_rejected_by_every_method)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 3});
     size_t leader = cluster_leader(c), other = (leader + 1) % 3;
@@ -327,7 +327,7 @@ static uint64_t token_hash(const struct cluster *c)
     return be64toh(hash);
 }
 
-/* The Hello has all that a stranger can learn or guess. */
+/* The Hello has all that an outsider can learn or guess. */
 static enum status call_as_member(struct cluster *c, uint64_t cluster,
                                   uint64_t to)
 {
@@ -348,7 +348,7 @@ static enum status call_as_member(struct cluster *c, uint64_t cluster,
 }
 
 /* The member's peer port is not on loopback. */
-TEST(F06_stranger_stops_only_a_founding_member_without_data)
+TEST(F06_outsider_stops_only_a_founding_member_without_data)
 {
     /* With these flags, the member waits for longer than the test runs. */
     static const char *const slow[] = {"--election-timeout", "50000", NULL};
@@ -388,7 +388,7 @@ TEST(F06_stranger_stops_only_a_founding_member_without_data)
  * The founding entries contain the cookie, and after a restore the key that
  * signs tokens.
  */
-TEST(stranger_does_not_get_the_founding_entries)
+TEST(outsider_does_not_get_the_founding_entries)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 1});
     Pawl__Peer__V1__IdentifyRequest rq = PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
@@ -404,7 +404,7 @@ TEST(stranger_does_not_get_the_founding_entries)
 
 /* ---- limits -------------------------------------------------------------- */
 
-TEST(large_message_of_a_stranger_is_refused_and_logged)
+TEST(large_message_of_an_outsider_is_refused_and_logged)
 {
     static char url[1 << 20];
     char *urls = memset(url, 'x', sizeof(url) - 1);
