@@ -163,18 +163,19 @@ bool api_round(struct api *api)
 }
 
 /* Returns true if a call is open whose client concludes from its silence that
- * nothing has changed. That is right only at a current member (node/read.h). */
-static bool calls_need_current(const struct api *api)
+ * nothing has changed. That is right only if the member is in sync
+ * (node/read.h). */
+static bool calls_need_in_sync(const struct api *api)
 {
-    return keep_alives_need_current(&api->keep_alives) ||
-           elections_need_current(&api->elections) ||
-           waiters_need_current(api->waiters) ||
+    return keep_alives_need_in_sync(&api->keep_alives) ||
+           elections_need_in_sync(&api->elections) ||
+           waiters_need_in_sync(api->waiters) ||
            subscriptions_need_current(api->subscriptions) ||
-           watch_streams_need_current(api->watches);
+           watch_streams_need_in_sync(api->watches);
 }
 
 /*
- * Keeps this member current while calls depend on that. If the member is stale,
+ * Keeps this member in sync while calls depend on that. If the member is stale,
  * these calls fail, so that their clients try another member before their
  * leases expire.
  *
@@ -188,8 +189,8 @@ static void end_calls_if_stale(struct api *api)
     bool is_starting = !node_has_caught_up(node);
     bool has_leader = raft_leader(node_raft(node)) != 0;
 
-    if (calls_need_current(api) || is_starting || !has_leader) {
-        node_stay_current(node);
+    if (calls_need_in_sync(api) || is_starting || !has_leader) {
+        node_stay_in_sync(node);
     }
     if (stale != ST_OK) {
         keep_alives_fail_stale(&api->keep_alives, stale);

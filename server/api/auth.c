@@ -86,8 +86,8 @@ void logins_tick(struct logins *l)
         now_ms < l->renewal_due_ms) {
         return;
     }
-    /* A member can check new tokens only if it was current within the TTL. */
-    node_stay_current(s->node);
+    /* A member can check new tokens only if it was in sync within the TTL. */
+    node_stay_in_sync(s->node);
     if (raft_leader(node_raft(s->node)) != 0 && !l->is_renewing) {
         l->renewal_due_ms = now_ms + tokens_renewal_interval_ms(s->tokens);
         renew_logins(l);

@@ -1,9 +1,9 @@
 /*
  * health.c - grpc.health.v1.Health, for load balancers.
  *
- * The status is SERVING while this member has a leader, is current, and its
+ * The status is SERVING while this member has a leader, is in sync, and its
  * disk is not stalled. Only the empty service name, which stands for the whole
- * server, has a status. server/node/read.h explains "current" and "stale".
+ * server, has a status. server/node/read.h explains "in sync" and "stale".
  */
 #include "server/api/health.h"
 
@@ -26,18 +26,18 @@ struct health_watch {
 
 #define STATUS(x) GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__##x
 
-/* Returns UNKNOWN while the member waits for a confirmation that it is current.
+/* Returns UNKNOWN while the member waits for a confirmation that it is in sync.
  * That status is never sent. */
 static serving_status find_status(const struct service *s)
 {
     bool has_leader = raft_leader(node_raft(s->node)) != 0;
 
-    node_stay_current(s->node);
+    node_stay_in_sync(s->node);
     if (!has_leader || node_disk_fault(s->node) != NULL ||
         node_check_stale(s->node) != ST_OK) {
         return STATUS(NOT_SERVING);
     }
-    return node_is_current(s->node) ? STATUS(SERVING) : STATUS(UNKNOWN);
+    return node_is_in_sync(s->node) ? STATUS(SERVING) : STATUS(UNKNOWN);
 }
 
 static Grpc__Health__V1__HealthCheckResponse
@@ -71,7 +71,7 @@ static void reply(struct rpc_call *c, serving_status status)
     rpc_call_reply(c, &rs.base);
 }
 
-static void on_current(struct node_read *r, enum status st)
+static void on_in_sync(struct node_read *r, enum status st)
 {
     reply(CONTAINER_OF(r, struct health_check, read)->call,
           st == ST_OK ? STATUS(SERVING) : STATUS(NOT_SERVING));
@@ -101,10 +101,10 @@ static void on_check(struct rpc_call *c, const void *m)
     }
     check = arena_alloc(rpc_call_arena(c), sizeof(*check));
     check->context.cancel = cancel_check;
-    check->read.done = on_current;
+    check->read.done = on_in_sync;
     check->call = c;
     rpc_call_set_context(c, check);
-    node_read_current(service_of(c)->node, &check->read);
+    node_await_in_sync(service_of(c)->node, &check->read);
 }
 
 /* ---- Watch --------------------------------------------------------------- */
@@ -158,7 +158,7 @@ void health_watches_tick(struct health_watches *hw, const struct service *s)
     serving_status status;
     struct health_watch *w;
 
-    /* find_status() keeps the member current, which is not free. */
+    /* find_status() keeps the member in sync, which is not free. */
     if (LIST_EMPTY(&hw->all)) {
         return;
     }

@@ -277,7 +277,7 @@ static void on_keep_alive(struct rpc_call *c, const ProtobufCMessage *m)
     k->stream = ks;
     k->revision = kv_revision(applier_kv(ks->service->applier));
     k->query.renew = true;
-    k->query.needs_current = ks->requires_leader;
+    k->query.needs_in_sync = ks->requires_leader;
     k->query.id = rq->id;
     k->query.done = keep_alive_done;
     TAILQ_INSERT_TAIL(&ks->list, k, link);
@@ -302,7 +302,7 @@ static void on_keep_alive_close(struct rpc_call *c)
     release_stream(rpc_call_context(c));
 }
 
-bool keep_alives_need_current(const struct keep_alives *all)
+bool keep_alives_need_in_sync(const struct keep_alives *all)
 {
     return !LIST_EMPTY(&all->leader_streams);
 }
@@ -409,7 +409,7 @@ static void on_time_to_live(struct rpc_call *c, const void *m)
     t->call = c;
     t->query.id = rq->id;
     /* The TTL is new, so the permission to see it must not be old. */
-    t->query.needs_current = auth_is_enabled(service_auth(c));
+    t->query.needs_in_sync = auth_is_enabled(service_auth(c));
     t->query.read.give_up_ms = redirect_give_up_ms(c);
     t->query.done = time_to_live_done;
     rpc_call_set_context(c, t);

@@ -29,8 +29,8 @@ struct keep_alives {
 
 extern const struct method_table lease_service, pawl_lease_service;
 
-/* Is a stream open that requires a leader, and so a current member? */
-bool keep_alives_need_current(const struct keep_alives *all);
+/* Is a stream open that requires a leader, and so a member that is in sync? */
+bool keep_alives_need_in_sync(const struct keep_alives *all);
 /* Ends those streams with st, the result of node_check_stale(). */
 void keep_alives_fail_stale(struct keep_alives *all, enum status st);
 

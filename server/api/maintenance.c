@@ -137,7 +137,7 @@ static void on_status(struct rpc_call *c, const void *m)
 
     (void)m; /* has no fields */
     /* The response does not wait, but a later one reports a stale member. */
-    node_stay_current(s->node);
+    node_stay_in_sync(s->node);
     rs.header = service_header_now(c);
     rs.version = (char *)ETCD_VERSION; /* only read */
     rs.storageversion = (char *)SERVICE_STORAGE_VERSION;

@@ -12,7 +12,7 @@
  * - A query fails before any has succeeded. The call fails with that status.
  *
  * The response is a sign of life. So results that have waited for other queries
- * are sent only if the member is still current; otherwise they do not count.
+ * are sent only if the member is still in sync; otherwise they do not count.
  */
 #include <stdlib.h>
 
@@ -106,7 +106,7 @@ static void respond(struct renew_call *rc)
 /* May the call respond now, although its last query has not succeeded? */
 static bool may_respond_in_part(const struct renew_call *rc)
 {
-    return rc->has_result && node_is_current(service_of(rc->call)->node);
+    return rc->has_result && node_is_in_sync(service_of(rc->call)->node);
 }
 
 static void respond_if_stalled(void *context)
@@ -208,7 +208,7 @@ static void start_next(struct renew_call *rc)
     r->result = &rc->ttls[rc->next];
     r->query.id = rc->request->leases[rc->next++];
     r->query.renew = may_renew(rc, r->query.id);
-    r->query.needs_current = true;
+    r->query.needs_in_sync = true;
     r->query.read.give_up_ms = service_give_up_ms(rc->call);
     r->query.done = renewal_done;
     LIST_INSERT_HEAD(&rc->started, r, link);
@@ -267,7 +267,7 @@ static void start_call(struct rpc_call *c, const void *m)
 /* The call waits as a whole, so that may_renew() has current permissions. */
 static void on_renew(struct rpc_call *c, const void *m)
 {
-    read_current(c, m, start_call);
+    read_when_in_sync(c, m, start_call);
 }
 
 static const struct method methods[] = {

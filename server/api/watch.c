@@ -70,8 +70,8 @@ struct watch_stream {
     size_t n_progress_requests; /* answered at the end of the round */
     struct heartbeat heartbeat; /* for pawl-progress-ms */
     /* The client has sent hasleader or pawl-progress-ms. So the stream reports
-     * progress only while this member is current, and ends if it is stale. */
-    bool needs_current;
+     * progress only while this member is in sync, and ends if it is stale. */
+    bool needs_in_sync;
 };
 
 /* An event is sent to many watches, so the header of their responses is encoded
@@ -90,7 +90,7 @@ struct watch_streams {
     /* The header of the last events that were sent. */
     struct packed_header header;
     LIST_HEAD(, watch_stream) streams;
-    size_t n_needing_current; /* among the streams */
+    size_t n_needing_in_sync; /* among the streams */
     /* A pass checks all streams, in steps. */
     struct task checker;
     struct watch_stream *next_to_check; /* NULL between the passes */
@@ -99,9 +99,9 @@ struct watch_streams {
      * collide. */
     uint64_t seed;
     struct looptimer *progress; /* the timer that answers n_progress_requests */
-    /* Progress requests wait with this read until the member is current. */
-    struct node_read until_current;
-    bool awaits_current; /* that read is in progress */
+    /* Progress requests wait with this read until the member is in sync. */
+    struct node_read until_in_sync;
+    bool awaits_in_sync; /* that read is in progress */
 };
 
 /* ---- responses ----------------------------------------------------------- */
@@ -463,26 +463,26 @@ static bool is_in_sync(const struct watch *w, int64_t revision)
 
 static bool may_report_progress(const struct watch_stream *st)
 {
-    return !st->needs_current || node_is_current(st->owner->service->node);
+    return !st->needs_in_sync || node_is_in_sync(st->owner->service->node);
 }
 
-static void on_current(struct node_read *r, enum status status)
+static void on_in_sync(struct node_read *r, enum status status)
 {
     struct watch_streams *ws =
-        CONTAINER_OF(r, struct watch_streams, until_current);
+        CONTAINER_OF(r, struct watch_streams, until_in_sync);
 
     (void)status; /* after an error, the requests wait again */
-    ASSERT(ws->awaits_current);
-    ws->awaits_current = false;
+    ASSERT(ws->awaits_in_sync);
+    ws->awaits_in_sync = false;
     looptimer_start(ws->progress, 0);
 }
 
-static void await_current(struct watch_streams *ws)
+static void await_in_sync(struct watch_streams *ws)
 {
-    if (!ws->awaits_current) {
-        ws->awaits_current = true;
-        ws->until_current.done = on_current;
-        node_read_current(ws->service->node, &ws->until_current);
+    if (!ws->awaits_in_sync) {
+        ws->awaits_in_sync = true;
+        ws->until_in_sync.done = on_in_sync;
+        node_await_in_sync(ws->service->node, &ws->until_in_sync);
     }
 }
 
@@ -495,7 +495,7 @@ static void respond_progress(struct watch_stream *st)
     size_t n = st->n_progress_requests;
 
     if (!may_report_progress(st)) {
-        await_current(st->owner);
+        await_in_sync(st->owner);
         return;
     }
     st->n_progress_requests = 0;
@@ -646,14 +646,14 @@ static void on_open(struct rpc_call *c, const void *m)
 {
     struct watch_streams *ws = service_state(c);
     uint64_t heartbeat_ms = metadata_progress_ms(c);
-    bool needs_current =
+    bool needs_in_sync =
         caller_of(c)->metadata.requires_leader || heartbeat_ms > 0;
     enum status status = service_check_local(ws->service);
     struct watch_stream *st;
 
     (void)m;
-    if (status == ST_OK && needs_current) {
-        node_stay_current(ws->service->node);
+    if (status == ST_OK && needs_in_sync) {
+        node_stay_in_sync(ws->service->node);
         status = node_check_stale(ws->service->node);
     }
     if (status != ST_OK) {
@@ -664,8 +664,8 @@ static void on_open(struct rpc_call *c, const void *m)
     hub_stream_init(ws->hub, &st->hub_stream, rpc_call_memory(c));
     st->owner = ws;
     st->call = c;
-    st->needs_current = needs_current;
-    ws->n_needing_current += needs_current;
+    st->needs_in_sync = needs_in_sync;
+    ws->n_needing_in_sync += needs_in_sync;
     LIST_INSERT_HEAD(&ws->streams, st, link);
     rpc_call_set_context(c, st);
     if (heartbeat_ms > 0) {
@@ -687,9 +687,9 @@ static void stream_release(struct watch_stream *st)
         st->owner->next_to_check = LIST_NEXT(st, link);
     }
     LIST_REMOVE(st, link);
-    if (st->needs_current) {
-        ASSERT(st->owner->n_needing_current > 0);
-        st->owner->n_needing_current--;
+    if (st->needs_in_sync) {
+        ASSERT(st->owner->n_needing_in_sync > 0);
+        st->owner->n_needing_in_sync--;
     }
 }
 
@@ -795,19 +795,19 @@ void watch_streams_tick(struct watch_streams *ws)
     }
 }
 
-bool watch_streams_need_current(const struct watch_streams *ws)
+bool watch_streams_need_in_sync(const struct watch_streams *ws)
 {
-    return ws->n_needing_current > 0;
+    return ws->n_needing_in_sync > 0;
 }
 
 void watch_streams_fail_stale(struct watch_streams *ws, enum status status)
 {
     struct watch_stream *st, *next;
 
-    for (st = LIST_FIRST(&ws->streams); ws->n_needing_current > 0; st = next) {
+    for (st = LIST_FIRST(&ws->streams); ws->n_needing_in_sync > 0; st = next) {
         ASSERT(st != NULL); /* the count says that such a stream follows */
         next = LIST_NEXT(st, link);
-        if (st->needs_current) {
+        if (st->needs_in_sync) {
             fail_stream(st, status);
         }
     }
@@ -860,8 +860,8 @@ void watch_streams_free(struct watch_streams *ws)
     while ((st = LIST_FIRST(&ws->streams)) != NULL) {
         fail_stream(st, ST_STOPPED);
     }
-    if (ws->awaits_current) {
-        node_read_cancel(&ws->until_current);
+    if (ws->awaits_in_sync) {
+        node_read_cancel(&ws->until_in_sync);
     }
     task_stop(&ws->checker);
     looptimer_free(ws->progress);

@@ -28,8 +28,8 @@ void watch_streams_free(struct watch_streams *ws); /* ends all streams */
 void watch_streams_tick(struct watch_streams *ws);
 void watch_streams_touch(struct watch_streams *ws); /* see rpc_call_touch() */
 /* Is a stream open that requires a leader or has heartbeats? Such a stream
- * needs a current member. */
-bool watch_streams_need_current(const struct watch_streams *ws);
+ * needs a member that is in sync. */
+bool watch_streams_need_in_sync(const struct watch_streams *ws);
 /* Ends those streams with st, the result of node_check_stale(). */
 void watch_streams_fail_stale(struct watch_streams *ws, enum status st);
 /* Call this after each change of permissions. It cancels the watches that are

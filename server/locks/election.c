@@ -493,7 +493,7 @@ static void on_observe_closed(struct rpc_call *c)
     }
 }
 
-bool elections_need_current(const struct election_calls *es)
+bool elections_need_in_sync(const struct election_calls *es)
 {
     return es->n_requiring_leader > 0;
 }
@@ -502,7 +502,7 @@ void elections_fail_stale(struct election_calls *es, enum status st)
 {
     struct observer *o, *next;
 
-    for (o = LIST_FIRST(&es->observers); elections_need_current(es); o = next) {
+    for (o = LIST_FIRST(&es->observers); elections_need_in_sync(es); o = next) {
         ASSERT(o != NULL); /* the count says that such an observer follows */
         next = LIST_NEXT(o, link);
         if (o->requires_leader) {

@@ -20,8 +20,9 @@ struct election_calls {
 
 void elections_tick(struct election_calls *es);
 void elections_touch(struct election_calls *es); /* see rpc_call_touch() */
-/* Is a call of Observe open that requires a leader, and so a current member? */
-bool elections_need_current(const struct election_calls *es);
+/* Is a call of Observe open that requires a leader, and so a member that is in
+ * sync? */
+bool elections_need_in_sync(const struct election_calls *es);
 /* Ends those calls with st, the result of node_check_stale(). */
 void elections_fail_stale(struct election_calls *es, enum status st);
 

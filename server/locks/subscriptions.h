@@ -20,7 +20,7 @@ struct subscriptions *subscriptions_new(struct service *s);
 void subscriptions_free(struct subscriptions *subs);  /* ends all streams */
 bool subscriptions_round(struct subscriptions *subs); /* see api_round() */
 void subscriptions_tick(struct subscriptions *subs);
-/* Is any stream open? All of them need a current member. */
+/* Is any stream open? All of them need a member that is in sync. */
 bool subscriptions_need_current(const struct subscriptions *subs);
 void subscriptions_fail_all(struct subscriptions *subs, enum status st);
 

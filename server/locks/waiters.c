@@ -531,7 +531,7 @@ static void query_lease(struct waiter *w)
     w->is_querying = true;
     w->query = (struct node_lease_query){
         .id = w->lease,
-        .needs_current = true,
+        .needs_in_sync = true,
         .done = lease_query_done,
     };
     node_lease_query(node, &w->query);
@@ -786,13 +786,13 @@ void waiters_tick(struct waiters *ws)
     }
 }
 
-bool waiters_need_current(const struct waiters *ws)
+bool waiters_need_in_sync(const struct waiters *ws)
 {
     return !LIST_EMPTY(&ws->all);
 }
 
-/* The calls fail because their clients may find a current member elsewhere. A
- * call in the state PROPOSED ends by the deadline of its proposal. */
+/* The calls fail because their clients may find another member that is in sync.
+ * A call in the state PROPOSED ends by the deadline of its proposal. */
 void waiters_fail_all(struct waiters *ws)
 {
     struct waiter *w, *next;

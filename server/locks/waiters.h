@@ -110,7 +110,7 @@ void waiters_free(struct waiters *ws);
 bool waiters_round(struct waiters *ws); /* see api_round() */
 void waiters_tick(struct waiters *ws);
 void waiters_touch(struct waiters *ws);              /* see rpc_call_touch() */
-bool waiters_need_current(const struct waiters *ws); /* is there a waiter? */
+bool waiters_need_in_sync(const struct waiters *ws); /* is there a waiter? */
 /* Ends all waits with an error, because this member is stale. */
 void waiters_fail_all(struct waiters *ws);
 

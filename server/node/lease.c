@@ -10,8 +10,8 @@
  * TTL, and longer than a lock waiter accepts a response. So a query waits for
  * these entries only if one of them may grant or end its lease.
  *
- * A member that is not current cannot tell a holder that its lock was broken.
- * So it must not keep the lease alive either: see needs_current.
+ * A member that is not in sync cannot tell a holder that its lock was broken.
+ * So it must not keep the lease alive either: see needs_in_sync.
  */
 #include "server/node/lease.h"
 
@@ -147,17 +147,17 @@ static void end_query(struct node_lease_query *q, enum status st, int64_t ttl_s,
     q->done(q, st, ttl_s, granted_ttl_s);
 }
 
-/* Must this member be confirmed as current (read.h) before q goes on? */
-static bool must_await_current(const struct node_lease_query *q)
+/* Must this member be confirmed to be in sync (read.h) before q goes on? */
+static bool must_await_in_sync(const struct node_lease_query *q)
 {
-    return q->needs_current && !node_is_current(q->node);
+    return q->needs_in_sync && !node_is_in_sync(q->node);
 }
 
 /* End q with the leader's result, if this member may still pass that on. */
 static void complete_query(struct node_lease_query *q, int64_t ttl_s,
                            int64_t granted_ttl_s)
 {
-    if (must_await_current(q)) {
+    if (must_await_in_sync(q)) {
         q->sent_ms = 0; /* the next tick sends the query again */
     } else {
         end_query(q, ST_OK, ttl_s, granted_ttl_s);
@@ -276,8 +276,8 @@ static bool awaits_log(const struct node *n, struct node_lease_query *q)
 
 static void send_query(struct node *n, struct node_lease_query *q);
 
-/* The wait for must_await_current() has ended. */
-static void on_current(struct node_read *r, enum status st)
+/* The wait for must_await_in_sync() has ended. */
+static void on_in_sync(struct node_read *r, enum status st)
 {
     struct node_lease_query *q = CONTAINER_OF(r, struct node_lease_query, read);
 
@@ -296,10 +296,10 @@ static void send_query(struct node *n, struct node_lease_query *q)
     if (q->reading) {
         return;
     }
-    if (must_await_current(q)) {
+    if (must_await_in_sync(q)) {
         q->reading = true;
-        q->read.done = on_current;
-        node_read_current(n, &q->read);
+        q->read.done = on_in_sync;
+        node_await_in_sync(n, &q->read);
         return;
     }
     if (leader == 0 || awaits_log(n, q)) {
@@ -325,8 +325,8 @@ void node_lease_query(struct node *n, struct node_lease_query *q)
     q->deadline_ms = node_now_ms(n) + n->config.request_timeout_ms;
     LIST_INSERT_HEAD(&n->leases->queries, q, link);
     HASH_ADD(hh, n->leases->by_request, request, sizeof(q->request), q);
-    if (q->needs_current) {
-        node_stay_current(n);
+    if (q->needs_in_sync) {
+        node_stay_in_sync(n);
     }
     send_query(n, q);
 }

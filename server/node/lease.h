@@ -20,8 +20,8 @@ struct node_lease_query {
     /* The caller sets these fields, and read.give_up_ms. */
     int64_t id;
     bool renew; /* if false, get the remaining TTL */
-    /* The query is sent, and succeeds, only while this member is current. */
-    bool needs_current;
+    /* The query is sent, and succeeds, only while this member is in sync. */
+    bool needs_in_sync;
     void (*done)(struct node_lease_query *q, enum status st, int64_t ttl_s,
                  int64_t granted_ttl_s);
 
@@ -37,7 +37,7 @@ struct node_lease_query {
     LIST_ENTRY(node_lease_query) link;
     UT_hash_handle hh; /* in a hash table, by request number */
     struct node *node;
-    struct node_read read; /* confirms that this member leads, or is current */
+    struct node_read read; /* confirms that this member leads, or is in sync */
     bool reading;          /* that read is in progress */
     bool awaits_log;  /* the query waits for the log: see LEASE_RENEWS_LATER */
     raft_index index; /* the first read index of the query, or 0 */

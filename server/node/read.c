@@ -3,7 +3,7 @@
  * share one read index, and are completed when that index is applied. A read
  * with a minimum revision waits only until this member has the revision.
  *
- * Each read index that is reached also confirms that this member is current. If
+ * Each read index that is reached also confirms that this member is in sync. If
  * there are no reads, and a client depends on that, a probe requests an index.
  */
 #include "server/node/read.h"
@@ -22,7 +22,7 @@
 #define READ_BATCHES_MAX 2
 #define REVISION_WAIT_MS 1000
 /* A read index may need two round trips of an election timeout each. With this
- * rate, the next one still arrives within CURRENT_ELECTIONS. */
+ * rate, the next one still arrives within IN_SYNC_ELECTIONS. */
 #define PROBES_PER_ELECTION 2
 
 LIST_HEAD(read_list, node_read);
@@ -39,9 +39,9 @@ struct read_batch {
     /* The batch never had reads. It is not repeated, and it does not count for
      * READ_BATCHES_MAX, so it delays no read. */
     bool is_probe;
-    /* The time of its first request + CURRENT_ELECTIONS, by node_boot_ms(). */
+    /* The time of its first request + IN_SYNC_ELECTIONS, by node_boot_ms(). */
     uint64_t expiry_ms;
-    raft_index applied_elsewhere; /* see confirms_current() */
+    raft_index applied_elsewhere; /* see confirms_in_sync() */
     struct read_list reads;
 };
 
@@ -51,14 +51,14 @@ struct node_reads {
     size_t n_unconfirmed; /* batches without a read index, except probes */
     uint64_t context;     /* the number of the last read index request */
     struct read_list by_revision;   /* see node_read_revision() */
-    struct read_list until_current; /* see node_read_current() */
+    struct read_list until_in_sync; /* see node_await_in_sync() */
 
     /* The following times are those of node_boot_ms(). */
     /* The expiry of the newest batch that was reached; 0 before the first. */
-    uint64_t current_until_ms;
+    uint64_t in_sync_until_ms;
     uint64_t probe_ms; /* no probe starts before this time */
 
-    bool needs_confirmation; /* see node_stay_current() */
+    bool needs_confirmation; /* see node_stay_in_sync() */
     /* The ticks since it was set. With a clock, a process that was paused
      * during a probe would be stale before it has tried again. */
     uint64_t unconfirmed_ticks;
@@ -109,7 +109,7 @@ void node_read_cancel(struct node_read *r)
 
 bool node_has_caught_up(const struct node *n)
 {
-    return n->reads->current_until_ms != 0; /* it has been current once */
+    return n->reads->in_sync_until_ms != 0; /* it has been in sync once */
 }
 
 bool node_has_reads(const struct node *n)
@@ -117,14 +117,14 @@ bool node_has_reads(const struct node *n)
     return !LIST_EMPTY(&n->reads->unbatched) ||
            !TAILQ_EMPTY(&n->reads->batches) ||
            !LIST_EMPTY(&n->reads->by_revision) ||
-           !LIST_EMPTY(&n->reads->until_current);
+           !LIST_EMPTY(&n->reads->until_in_sync);
 }
 
-/* ---- is this member current? --------------------------------------------- */
+/* ---- is this member in sync? --------------------------------------------- */
 
-static uint64_t current_ms(const struct node *n)
+static uint64_t in_sync_ms(const struct node *n)
 {
-    return CURRENT_ELECTIONS * (uint64_t)n->config.election_ms;
+    return IN_SYNC_ELECTIONS * (uint64_t)n->config.election_ms;
 }
 
 static uint64_t probe_interval_ms(const struct node *n)
@@ -132,26 +132,26 @@ static uint64_t probe_interval_ms(const struct node *n)
     return n->config.election_ms / PROBES_PER_ELECTION;
 }
 
-bool node_is_current(const struct node *n)
+bool node_is_in_sync(const struct node *n)
 {
-    return node_boot_ms(n) < n->reads->current_until_ms;
+    return node_boot_ms(n) < n->reads->in_sync_until_ms;
 }
 
-void node_stay_current(struct node *n)
+void node_stay_in_sync(struct node *n)
 {
     struct node_reads *rs = n->reads;
     /* A read index that is requested now would count until expiry_ms. It is
      * worth its messages if that is later by at least one interval. */
-    uint64_t expiry_ms = node_boot_ms(n) + current_ms(n);
+    uint64_t expiry_ms = node_boot_ms(n) + in_sync_ms(n);
 
-    if (expiry_ms >= rs->current_until_ms + probe_interval_ms(n)) {
+    if (expiry_ms >= rs->in_sync_until_ms + probe_interval_ms(n)) {
         rs->needs_confirmation = true;
     }
 }
 
 uint64_t node_unconfirmed_ms(const struct node *n)
 {
-    uint64_t until_ms = n->reads->current_until_ms, now_ms = node_boot_ms(n);
+    uint64_t until_ms = n->reads->in_sync_until_ms, now_ms = node_boot_ms(n);
 
     return until_ms == 0 ? UINT64_MAX : now_ms - MIN(now_ms, until_ms);
 }
@@ -160,17 +160,17 @@ enum status node_check_stale(const struct node *n)
 {
     uint64_t unconfirmed_ms = n->reads->unconfirmed_ticks * n->config.tick_ms;
 
-    if (unconfirmed_ms < current_ms(n)) {
+    if (unconfirmed_ms < in_sync_ms(n)) {
         return ST_OK;
     }
     return raft_leader(n->raft) == 0 ? ST_NO_LEADER : ST_NOT_CAUGHT_UP;
 }
 
-void node_read_current(struct node *n, struct node_read *r)
+void node_await_in_sync(struct node *n, struct node_read *r)
 {
-    node_stay_current(n);
+    node_stay_in_sync(n);
     r->deadline_ms = node_now_ms(n) + n->config.request_timeout_ms;
-    LIST_INSERT_HEAD(&n->reads->until_current, r, link);
+    LIST_INSERT_HEAD(&n->reads->until_in_sync, r, link);
 }
 
 /* Returns the highest applied index that another voter has reported. Without
@@ -207,7 +207,7 @@ static raft_index applied_elsewhere(const struct node *n)
  * voters. This does not hold for the first index after a start, because all
  * members may still be replaying what they had applied before.
  */
-static bool confirms_current(const struct node *n, const struct read_batch *b)
+static bool confirms_in_sync(const struct node *n, const struct read_batch *b)
 {
     raft_index applied = applier_index(n->applier);
     bool has_entries = raft_commit_index(n->raft) >= b->index;
@@ -216,29 +216,29 @@ static bool confirms_current(const struct node *n, const struct read_batch *b)
     return applied >= b->index || (keeps_up && node_has_caught_up(n));
 }
 
-/* Extend the time for which this member is current, by the batches that it has
+/* Extend the time for which this member is in sync, by the batches that it has
  * reached. Then complete the reads that wait for that. */
-static void notice_current(struct node *n)
+static void notice_in_sync(struct node *n)
 {
     struct node_reads *rs = n->reads;
-    uint64_t before_ms = rs->current_until_ms;
+    uint64_t before_ms = rs->in_sync_until_ms;
     const struct read_batch *b;
 
     TAILQ_FOREACH(b, &rs->batches, link)
     {
-        if (b->confirmed && b->expiry_ms > rs->current_until_ms &&
-            confirms_current(n, b)) {
-            rs->current_until_ms = b->expiry_ms;
+        if (b->confirmed && b->expiry_ms > rs->in_sync_until_ms &&
+            confirms_in_sync(n, b)) {
+            rs->in_sync_until_ms = b->expiry_ms;
         }
     }
-    if (rs->current_until_ms != before_ms && node_is_current(n)) {
+    if (rs->in_sync_until_ms != before_ms && node_is_in_sync(n)) {
         struct read_list served = LIST_HEAD_INITIALIZER(served);
 
         rs->needs_confirmation = false;
         rs->unconfirmed_ticks = 0;
         /* The reads are collected first: a done() callback may wait again. */
-        while (!LIST_EMPTY(&rs->until_current)) {
-            move_read(LIST_FIRST(&rs->until_current), &served);
+        while (!LIST_EMPTY(&rs->until_in_sync)) {
+            move_read(LIST_FIRST(&rs->until_in_sync), &served);
         }
         end_reads(&served, ST_OK);
     }
@@ -300,7 +300,7 @@ void node_reads_start(struct node *n)
     b->context = rs->context;
     b->leader = raft_leader(n->raft);
     b->asked_ms = node_now_ms(n);
-    b->expiry_ms = boot_ms + current_ms(n);
+    b->expiry_ms = boot_ms + in_sync_ms(n);
     b->is_probe = !takes_reads;
     if (takes_reads) {
         /* The batch takes over the whole list, whose first read points back to
@@ -384,7 +384,7 @@ void node_reads_serve(struct node *n)
     raft_index applied = applier_index(n->applier);
     struct read_batch *b, *next;
 
-    notice_current(n);
+    notice_in_sync(n);
     if (!applier_is_settled(n->applier)) {
         return;
     }
@@ -434,14 +434,14 @@ static bool is_useless(const struct node *n, const struct read_batch *b)
     return has_expired && LIST_EMPTY(&b->reads) && !is_kept;
 }
 
-/* End the reads that wait in vain for this member to become current. */
-static void expire_until_current(struct node *n, uint64_t now_ms)
+/* End the reads that wait in vain for this member to be in sync. */
+static void expire_until_in_sync(struct node *n, uint64_t now_ms)
 {
     struct read_list ended = LIST_HEAD_INITIALIZER(ended);
     bool is_stale = node_check_stale(n) != ST_OK;
     struct node_read *r, *next;
 
-    for (r = LIST_FIRST(&n->reads->until_current); r != NULL; r = next) {
+    for (r = LIST_FIRST(&n->reads->until_in_sync); r != NULL; r = next) {
         next = LIST_NEXT(r, link);
         if (is_stale || r->deadline_ms <= now_ms ||
             node_gives_up(n, r, now_ms)) {
@@ -481,7 +481,7 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
     n->stats.slow_read_indexes += expire_reads(n, &n->reads->unbatched, now_ms,
                                                raft_leader(n->raft) != 0);
     end_revision_reads(n, -1, now_ms, ST_NOT_CAUGHT_UP);
-    expire_until_current(n, now_ms);
+    expire_until_in_sync(n, now_ms);
 }
 
 void node_reads_stop(struct node *n)
@@ -493,5 +493,5 @@ void node_reads_stop(struct node *n)
     }
     end_reads(&n->reads->unbatched, ST_STOPPED);
     end_reads(&n->reads->by_revision, ST_STOPPED);
-    end_reads(&n->reads->until_current, ST_STOPPED);
+    end_reads(&n->reads->until_in_sync, ST_STOPPED);
 }

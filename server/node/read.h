@@ -1,7 +1,7 @@
 /*
  * read.h - reads that wait until this member's state is new enough: for a read
- * index, or for a revision. Read indexes also show whether this member is
- * current, which it must be to give a client any sign of life. Main thread.
+ * index, or for a revision. Read indexes also show whether this member is in
+ * sync, which it must be to give a client any sign of life. Main thread.
  */
 #ifndef PAWL_NODE_READ_H
 #define PAWL_NODE_READ_H
@@ -10,9 +10,9 @@
 
 #include "server/node/base.h"
 
-/* A read index keeps this member current for this number of election timeouts
+/* A read index keeps this member in sync for this number of election timeouts
  * after its request. */
-#define CURRENT_ELECTIONS 3
+#define IN_SYNC_ELECTIONS 3
 
 struct node_read {
     /* The caller sets these fields. */
@@ -49,34 +49,34 @@ bool node_has_caught_up(const struct node *n);
 /* Is any read, or any request for a read index, in progress? */
 bool node_has_reads(const struct node *n);
 
-/* ---- is this member current? --------------------------------------------- */
+/* ---- is this member in sync? --------------------------------------------- */
 
 /*
- * docs/failures.md defines "current". A member that is not current is either
+ * docs/failures.md defines "in sync". A member that is not in sync is either
  * unconfirmed, and then its clients wait, or stale, and then they must leave:
  *
- *               time passes                  node_stay_current(), and then
- *     current --------------> unconfirmed    CURRENT_ELECTIONS in vain
+ *               time passes                  node_stay_in_sync(), and then
+ *     in sync --------------> unconfirmed    IN_SYNC_ELECTIONS in vain
  *        ^                       |    '-----------------------------> stale
  *        '------- a recent read index is reached -----------------------'
  */
 
 /* Call this at the moment at which a sign of life is sent, because the process
  * may have been suspended since the last tick. */
-bool node_is_current(const struct node *n);
-/* Returns the time since this member was last current: 0 if it is current, and
+bool node_is_in_sync(const struct node *n);
+/* Returns the time since this member was last in sync: 0 if it is in sync, and
  * UINT64_MAX if it has not been since its start. */
 uint64_t node_unconfirmed_ms(const struct node *n);
 /* Request read indexes until the member is confirmed again, unless it was just
  * confirmed. Call this on each tick while a client depends on it. */
-void node_stay_current(struct node *n);
+void node_stay_in_sync(struct node *n);
 /* Returns ST_OK unless this member is stale. Then it returns the error for its
  * clients: ST_NO_LEADER if it has no leader, or else ST_NOT_CAUGHT_UP. */
 enum status node_check_stale(const struct node *n);
-/* Wait until this member is current. Call this only if it is not. An entry may
+/* Wait until this member is in sync. Call this only if it is not. An entry may
  * be in progress during done(ST_OK). The errors are those of node_check_stale()
  * and of node_read(). */
-void node_read_current(struct node *n, struct node_read *r);
+void node_await_in_sync(struct node *n, struct node_read *r);
 
 /* ---- for the other parts of the node ------------------------------------- */
 

@@ -126,7 +126,7 @@ static size_t take_turn(struct heartbeat_client *client, uint64_t now_ms)
 
     ASSERT(h != NULL && h->client == client);
     if (h->place.due_ms <= now_ms) {
-        if (node_is_current(hs->service->node)) {
+        if (node_is_in_sync(hs->service->node)) {
             work += h->send(h);
         }
         /* The interval counts from the due time, so that delays do not add up.

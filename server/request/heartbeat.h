@@ -1,6 +1,6 @@
 /*
  * heartbeat.h - the heartbeats of all streams. They are sent only while this
- * member is current (server/node/read.h).
+ * member is in sync (server/node/read.h).
  *
  * Heartbeats are work like any other (task.h). A round sends as many as its
  * allowance permits, and clients take turns. So a client that asks for too many

@@ -60,15 +60,15 @@ void read_linearizable(struct rpc_call *c, const void *argument,
     node_read(service_of(c)->node, read_call_new(c, argument, serve));
 }
 
-void read_current(struct rpc_call *c, const void *argument,
-                  method_handler *serve)
+void read_when_in_sync(struct rpc_call *c, const void *argument,
+                       method_handler *serve)
 {
     struct node *node = service_of(c)->node;
 
-    if (node_is_current(node)) {
+    if (node_is_in_sync(node)) {
         serve(c, argument);
     } else {
-        node_read_current(node, read_call_new(c, argument, serve));
+        node_await_in_sync(node, read_call_new(c, argument, serve));
     }
 }
 

@@ -17,10 +17,10 @@
 /* Waits for a read index. serve() gets argument as its request. */
 void read_linearizable(struct rpc_call *c, const void *argument,
                        method_handler *serve);
-/* Waits until this member is current (server/node/read.h). The state need not
+/* Waits until this member is in sync (server/node/read.h). The state need not
  * be settled then. */
-void read_current(struct rpc_call *c, const void *argument,
-                  method_handler *serve);
+void read_when_in_sync(struct rpc_call *c, const void *argument,
+                       method_handler *serve);
 
 enum read_mode {
     READ_LINEARIZABLE,

@@ -74,7 +74,7 @@ void redirect_set_limits(struct rpc_call *c, struct node_proposal *p)
 
     p->give_up_ms = service_give_up_ms(c);
     if (is_redirectable(c)) {
-        node_stay_current(s->node); /* or it would not notice that it lags */
+        node_stay_in_sync(s->node); /* or it would not notice that it lags */
         p->redirect_ms = redirect_ms(s);
     }
 }

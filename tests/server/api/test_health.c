@@ -70,7 +70,7 @@ TEST(watch_sends_the_status_and_each_change)
     one_node_start(2);
     start_check("/grpc.health.v1.Health/Watch", "");
     ck_assert_int_eq(r.health->status, STATUS(NOT_SERVING));
-    one_node_confirm_current();
+    one_node_confirm_in_sync();
     wait_until(r.n_messages == 2, one_node_pass_ms(50));
     ck_assert_int_eq(r.health->status, STATUS(SERVING));
     ck_assert(!r.closed);

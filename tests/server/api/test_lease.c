@@ -176,7 +176,7 @@ TEST(stream_with_hasleader_ends_after_a_long_time_without_a_leader,
 {
     struct call with, without;
 
-    one_node_confirm_current();
+    one_node_confirm_in_sync();
     open_keep_alive(&with, true);
     open_keep_alive(&without, false);
     keep_alive(&with, 1);
@@ -322,7 +322,7 @@ TEST(keys_of_a_lease_include_all_acknowledged_writes,
     Pawl__Peer__V1__ForwardResult left = PAWL__PEER__V1__FORWARD_RESULT__INIT;
 
     ck_assert(applier_load_lease(one_node.applier, 1, 60, 1));
-    one_node_confirm_current();
+    one_node_confirm_in_sync();
     start_time_to_live(&a, 1);
     one_node_until(one_node.forwarded != 0);
     left.request = one_node.forwarded;

@@ -98,7 +98,7 @@ TEST(lease_without_a_result_does_not_hold_back_the_others)
     struct call c;
 
     one_node_setup_without_leader();
-    one_node_confirm_current();
+    one_node_confirm_in_sync();
     start_renew(&c, 2);
     one_node_until(one_node.api->keep_alives.n_started == 2);
     result.request = node_newest_lease_query(one_node.node)->request;
@@ -113,7 +113,7 @@ TEST(call_without_a_leader_fails_or_is_canceled_and_leaves_no_query)
     struct call failed, canceled;
 
     one_node_setup_without_leader();
-    one_node_confirm_current();
+    one_node_confirm_in_sync();
     start_renew(&failed, 50);
     start_renew(&canceled, 50);
     one_node_until(one_node.api->keep_alives.n_started == 100);

@@ -930,7 +930,7 @@ TEST(WAT9_stream_with_hasleader_ends_after_a_long_time_without_a_leader,
     struct stream s, moved, without;
     uint64_t end_ms = one_node.now_ms + 3500;
 
-    one_node_confirm_current();
+    one_node_confirm_in_sync();
     open_stream_with(&s, true);
     open_stream(&without);
     watch_from(&s, "a", "", 0);

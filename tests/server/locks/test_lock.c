@@ -55,11 +55,11 @@ TEST(grant_after_a_sleep_is_sent_when_the_lease_is_confirmed, .runs = 2)
     one_node_until(queued("job") == 2);
     one_node_pass_ms(100);
     one_node.slept_ms = 30000;
-    ck_assert(!node_is_current(one_node.node));
+    ck_assert(!node_is_in_sync(one_node.node));
     propose_release(&release, &holder);
     one_node_until(waiter.closed);
     ck_assert(waiter.acquired);
-    ck_assert(node_is_current(one_node.node)); /* it has asked the leader */
+    ck_assert(node_is_in_sync(one_node.node)); /* it has asked the leader */
 }
 
 TEST(acquire_without_a_name_or_a_lease_has_its_own_error)
@@ -370,7 +370,7 @@ TEST(wait_fails_after_a_long_time_without_a_leader, .setup = setup_with_holder)
     struct call waiter;
 
     wait_after_holder(&waiter);
-    one_node_confirm_current();
+    one_node_confirm_in_sync();
     one_node_pass_ms(3400);
     ck_assert(!waiter.closed);
     one_node_pass_ms(100);
@@ -404,7 +404,7 @@ static void wait_for_lease_query(struct call *waiter)
 {
     wait_after_holder(waiter);
     one_node.slept_ms += 3000;
-    one_node_confirm_current();
+    one_node_confirm_in_sync();
     one_node.forwarded = 0;
     one_node_receive_entry(DELETE_COMMAND(.key = text_bytes("job/9")), true);
     one_node_until(one_node.forwarded != 0);

@@ -301,7 +301,7 @@ static void setup_follower(void)
 {
     setup_follower_without_auth();
     receive(ENABLE);
-    one_node_confirm_current();
+    one_node_confirm_in_sync();
 }
 
 /* The state of a member that has just started may be of any age. */

@@ -416,7 +416,7 @@ static void read_renewal(struct process *p, const struct op *op,
     a->unknown = a->ttl_s < 0;
     p->cluster->stats.renewals++;
     if (a->ttl_s > 0) {
-        currency_check_sign(p, currency_behind_us(p), "a renewal");
+        check_staleness(p, staleness_behind_us(p), "a renewal");
     }
 }
 
@@ -429,7 +429,7 @@ static void read_health(struct process *p, struct arena *arena,
 
     if (rs->status ==
         GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING) {
-        currency_check_sign(p, currency_behind_us(p), "the status SERVING");
+        check_staleness(p, staleness_behind_us(p), "the status SERVING");
     }
 }
 

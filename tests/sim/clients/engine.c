@@ -167,8 +167,8 @@ static void check_heartbeat(struct stream *s, const struct inbox_message *m,
     const struct reports *r = &engine_of(s)->reports;
     const struct block_key *missing;
 
-    currency_check_sign(&c->processes[s->place], m->behind_us,
-                        "a heartbeat of Subscribe");
+    check_staleness(&c->processes[s->place], m->behind_us,
+                    "a heartbeat of Subscribe");
     if (r->listed == 0 || m->is_within_entry || s->inbox.was_full) {
         s->heartbeats[0] = s->heartbeats[1] = 0;
         return;

@@ -55,7 +55,7 @@ uint8_t *inbox_add(struct inbox *in, const struct process *p, size_t size)
 
     m->has_diverged = p->damaged.diverged;
     m->is_within_entry = !applier_is_settled(p->applier);
-    m->behind_us = currency_behind_us(p);
+    m->behind_us = staleness_behind_us(p);
     return m->data;
 }
 

@@ -28,7 +28,7 @@ struct inbox_message {
     /* The member's state when it sent the message: */
     bool has_diverged;
     bool is_within_entry; /* a part of an entry was applied */
-    uint64_t behind_us;   /* see currency_behind_us() */
+    uint64_t behind_us;   /* see staleness_behind_us() */
 };
 
 /* The client sets the first four fields. */

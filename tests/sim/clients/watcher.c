@@ -134,8 +134,8 @@ static void on_progress(struct watcher *w,
 {
     w->cluster->stats.progress++;
     if (w->ask.requires_leader) {
-        currency_check_sign(&w->cluster->processes[w->place], behind_us,
-                            "the progress of a watch");
+        check_staleness(&w->cluster->processes[w->place], behind_us,
+                        "the progress of a watch");
     }
     for (size_t i = 0; i < w->n_watches; i++) {
         struct watch *x = &w->watches[i];

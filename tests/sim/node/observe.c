@@ -143,7 +143,7 @@ static void note_batch(struct process *p, const struct raft_ready *rd)
         }
     }
     if (may_change_voters) {
-        currency_doubt_reports(p, cluster_now(p->cluster));
+        staleness_doubt_reports(p, cluster_now(p->cluster));
     }
     bounds_note_log(p);
     if (rd->restore != NULL) {

@@ -221,7 +221,7 @@ void process_pause(struct process *p, uint64_t until_us, bool clock_stops)
         return;
     }
     p->paused_until_us = until_us;
-    currency_doubt_reports(p, until_us);
+    staleness_doubt_reports(p, until_us);
     if (clock_stops) {
         process_set_clock(p, p->rate_ppm);
         if (until_us > p->since_us) {
@@ -506,7 +506,7 @@ void process_tick(struct process *p)
         (void)node_transfer_leadership(p->node);
     }
     bounds_tick(p);
-    currency_tick(p);
+    staleness_tick(p);
     if (goes_on(p, verdict) && limits_tick(p)) {
         process_schedule_tick(p);
         process_wake(p);

@@ -11,9 +11,9 @@
 #include "server/peers/key.h"
 #include "tests/sim/check/history.h"
 #include "tests/sim/disk/files.h"
-#include "tests/sim/node/currency.h"
 #include "tests/sim/node/limits.h"
 #include "tests/sim/node/minority.h"
+#include "tests/sim/node/staleness.h"
 #include "tests/sim/node/volumes.h"
 
 #define PROCESS_WORKERS_MAX 14
@@ -127,7 +127,7 @@ struct process {
     raft_index applied;
     int64_t revision;
     struct index_times applied_times; /* since this start */
-    uint64_t reports_doubted_us;      /* see currency_doubt_reports() */
+    uint64_t reports_doubted_us;      /* see staleness_doubt_reports() */
 };
 
 void process_init(struct process *p, unsigned place, struct cluster *c);

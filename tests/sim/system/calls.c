@@ -647,7 +647,7 @@ static void hand_over(struct calls *s, struct rpc_call *c,
     }
     switch (item->kind) {
     case ITEM_MESSAGE:
-        currency_note_arrival(c->process, item->sent_us);
+        staleness_note_arrival(c->process, item->sent_us);
         hand_message(c, item);
         break;
     case ITEM_HALF_CLOSE:

@@ -44,7 +44,7 @@ struct ask {
     uint8_t *(*take)(struct ask *a, size_t size);
     bool (*has_room)(struct ask *a);
     bool requires_leader;     /* set at the start: metadata has hasleader */
-    unsigned ticks_behind;    /* see currency.h */
+    unsigned ticks_behind;    /* see staleness.h */
     enum status status;       /* during done(), as rpc_call_status() */
     enum rpc_outcome outcome; /* likewise, as rpc_call_outcome() */
 };

@@ -1,5 +1,5 @@
 /*
- * test_current.c - what clients get from a follower that lags. Its leader still
+ * test_in_sync.c - what clients get from a follower that lags. Its leader still
  * sends heartbeats and read indexes, but the follower lacks an entry, as on a
  * slow link. The election timeout is 1 s.
  */
@@ -18,7 +18,7 @@ static raft_index leader_commit;
 static void setup(void)
 {
     one_node_setup_without_leader();
-    one_node_confirm_current();
+    one_node_confirm_in_sync();
     leader_commit = applier_index(one_node.applier);
 }
 
@@ -162,7 +162,7 @@ TEST(renewal_at_an_idle_member_waits_for_a_read_index)
     rpc_call_cancel(c.call);
 }
 
-TEST(result_of_a_renewal_is_withheld_if_the_member_is_no_longer_current)
+TEST(result_of_a_renewal_is_withheld_if_the_member_is_no_longer_in_sync)
 {
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
     struct call c;

@@ -1,5 +1,5 @@
 /*
- * test_current.c - when a member is current, and when it is stale. The election
+ * test_in_sync.c - when a member is in sync, and when it is stale. The election
  * timeout is 1 s.
  */
 #include "server/node/reports/table.h"
@@ -19,7 +19,7 @@ static void pass_with_clients(unsigned ms)
 {
     for (unsigned i = 0; i < ms; i += 50) {
         for (raft_id id = 1; id <= THREE_NODES; id++) {
-            node_stay_current(node_of(id));
+            node_stay_in_sync(node_of(id));
         }
         three_nodes_pass_ms(w, 50);
     }
@@ -31,7 +31,7 @@ static void setup(void)
     leader = three_nodes_elect(w);
     follower = three_nodes_follower_of(leader);
     pass_with_clients(2 * REPORT_INTERVAL_MS);
-    ck_assert(node_is_current(node_of(follower)));
+    ck_assert(node_is_in_sync(node_of(follower)));
 }
 
 static void teardown(void)
@@ -42,36 +42,36 @@ static void teardown(void)
 TEST(idle_member_requests_nothing_and_is_not_stale)
 {
     three_nodes_pass_ms(w, 10000);
-    ck_assert(!node_is_current(node_of(follower)));
+    ck_assert(!node_is_in_sync(node_of(follower)));
     ck_assert_int_eq(node_check_stale(node_of(follower)), ST_OK);
 }
 
-TEST(any_read_makes_a_member_current)
+TEST(any_read_confirms_that_a_member_is_in_sync)
 {
     struct fake_read read;
 
     three_nodes_pass_ms(w, 10000);
     three_nodes_start_read(w, follower, &read);
     three_nodes_settle(w);
-    ck_assert(node_is_current(node_of(follower)));
+    ck_assert(node_is_in_sync(node_of(follower)));
 }
 
-TEST(suspended_member_is_not_current_before_its_next_tick)
+TEST(suspended_member_is_not_in_sync_before_its_next_tick)
 {
     w->members[follower - 1].slept_ms += 3000;
-    ck_assert(!node_is_current(node_of(follower)));
+    ck_assert(!node_is_in_sync(node_of(follower)));
 }
 
 TEST(member_that_is_suspended_during_a_probe_is_not_stale)
 {
     three_nodes_pass_ms(w, 500);
-    node_stay_current(node_of(follower));
+    node_stay_in_sync(node_of(follower));
     (void)node_round(node_of(follower));
     w->members[follower - 1].slept_ms += 10000;
     three_nodes_pass_tick(w);
     ck_assert_int_eq(node_check_stale(node_of(follower)), ST_OK);
     three_nodes_settle(w);
-    ck_assert(node_is_current(node_of(follower)));
+    ck_assert(node_is_in_sync(node_of(follower)));
 }
 
 TEST(failover_makes_only_the_old_leader_stale)
@@ -81,7 +81,7 @@ TEST(failover_makes_only_the_old_leader_stale)
         pass_with_clients(50);
         ck_assert_int_eq(node_check_stale(node_of(follower)), ST_OK);
     }
-    ck_assert(node_is_current(node_of(follower)));
+    ck_assert(node_is_in_sync(node_of(follower)));
     ck_assert_int_eq(node_check_stale(node_of(leader)), ST_NO_LEADER);
 }
 
@@ -90,12 +90,12 @@ TEST(E5_follower_whose_disk_hangs_is_stale_until_it_has_caught_up)
     three_nodes_block_apply(w, follower);
     ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
     pass_with_clients(3000 + REPORT_INTERVAL_MS);
-    ck_assert(!node_is_current(node_of(follower)));
+    ck_assert(!node_is_in_sync(node_of(follower)));
     pass_with_clients(600);
     ck_assert_int_eq(node_check_stale(node_of(follower)), ST_NOT_CAUGHT_UP);
     w->members[follower - 1].disk_hangs = false;
     pass_with_clients(50);
-    ck_assert(node_is_current(node_of(follower)));
+    ck_assert(node_is_in_sync(node_of(follower)));
     ck_assert_int_eq(node_check_stale(node_of(follower)), ST_OK);
 }
 
@@ -120,17 +120,17 @@ TEST(redirectable_write_keeps_waiting_once_there_is_a_leader)
  * longer than the time between two probes. The test delivers messages in
  * bursts, whereas a distant link delivers heartbeats steadily, so it reports
  * those itself. */
-TEST(distant_follower_stays_current)
+TEST(distant_follower_stays_in_sync)
 {
     for (int i = 0; i < 20; i++) {
         for (int tick = 0; tick < 9; tick++) {
-            node_stay_current(node_of(follower));
+            node_stay_in_sync(node_of(follower));
             three_nodes_pass_tick(w);
             for (raft_id id = 1; id <= THREE_NODES; id++) {
                 raft_report_receiving(node_raft(node_of(id)), leader);
                 (void)node_round(node_of(id));
             }
-            ck_assert(node_is_current(node_of(follower)));
+            ck_assert(node_is_in_sync(node_of(follower)));
         }
         (void)three_nodes_deliver_all(w);
     }
@@ -162,7 +162,7 @@ static void setup_with_little_memory(void)
     setup();
 }
 
-TEST(I13_members_with_the_same_backlog_stay_current,
+TEST(I13_members_with_the_same_backlog_stay_in_sync,
      .setup = setup_with_little_memory)
 {
     block_all_members();
@@ -170,7 +170,7 @@ TEST(I13_members_with_the_same_backlog_stay_current,
     for (raft_id id = 1; id <= THREE_NODES; id++) {
         ck_assert_uint_lt(applier_index(w->members[id - 1].applier),
                           raft_commit_index(node_raft(node_of(leader))));
-        ck_assert(node_is_current(node_of(id)));
+        ck_assert(node_is_in_sync(node_of(id)));
     }
 }
 
@@ -181,7 +181,7 @@ TEST(leader_that_is_left_alone_with_a_backlog_is_stale,
     w->members[follower - 1].state_hangs = false;
     pass_with_clients(3600 + REPORT_INTERVAL_MS);
     ck_assert_int_eq(node_check_stale(node_of(leader)), ST_NOT_CAUGHT_UP);
-    ck_assert(node_is_current(node_of(follower)));
+    ck_assert(node_is_in_sync(node_of(follower)));
 }
 
 int main(void)

@@ -1,7 +1,7 @@
 /*
- * currency.c - compares members that give signs of life with the cluster.
+ * staleness.c - compares members that give signs of life with the cluster.
  */
-#include "tests/sim/node/currency.h"
+#include "tests/sim/node/staleness.h"
 
 #include <inttypes.h>
 
@@ -44,15 +44,15 @@ static uint64_t by_slowest_clock(const struct cluster *c, uint64_t us)
     return (us + COARSE_US) * 100 / (100 - c->options.drift_percent);
 }
 
-void currency_doubt_reports(struct process *p, uint64_t at_us)
+void staleness_doubt_reports(struct process *p, uint64_t at_us)
 {
     p->reports_doubted_us = MAX(p->reports_doubted_us, at_us);
 }
 
-void currency_note_arrival(struct process *p, uint64_t sent_us)
+void staleness_note_arrival(struct process *p, uint64_t sent_us)
 {
     if (sent_us + TRANSIT_US < cluster_now(p->cluster)) {
-        currency_doubt_reports(p, cluster_now(p->cluster));
+        staleness_doubt_reports(p, cluster_now(p->cluster));
     }
 }
 
@@ -84,7 +84,7 @@ static bool is_behind_each_quorum(const struct process *p, uint64_t bound_us)
     return n_voters - n_ahead <= n_voters / 2;
 }
 
-/* As currency_behind_us(), with a bound that is longer by spare_ticks. */
+/* As staleness_behind_us(), with a bound that is longer by spare_ticks. */
 static uint64_t behind_us(const struct process *p, unsigned spare_ticks)
 {
     const struct cluster *c = p->cluster;
@@ -100,13 +100,13 @@ static uint64_t behind_us(const struct process *p, unsigned spare_ticks)
     return is_behind ? cluster_now(c) - c->commit_times.us[applied + 1] : 0;
 }
 
-uint64_t currency_behind_us(const struct process *p)
+uint64_t staleness_behind_us(const struct process *p)
 {
     return behind_us(p, 0);
 }
 
-void currency_check_sign(const struct process *p, uint64_t behind_us,
-                         const char *what)
+void check_staleness(const struct process *p, uint64_t behind_us,
+                     const char *what)
 {
     p->cluster->stats.signs_of_life++;
     if (behind_us > 0) {
@@ -118,7 +118,7 @@ void currency_check_sign(const struct process *p, uint64_t behind_us,
 }
 
 /* A member that is behind at two ticks in a row, by the longer bound, was not
- * current in between, unless it was paused. */
+ * in sync in between, unless it was paused. */
 static void check_stream(struct process *p, struct ask *a)
 {
     struct cluster *c = p->cluster;
@@ -139,7 +139,7 @@ static void check_stream(struct process *p, struct ask *a)
     }
 }
 
-void currency_tick(struct process *p)
+void staleness_tick(struct process *p)
 {
     calls_each_ask(p, check_stream);
 }

@@ -1,5 +1,5 @@
 /*
- * currency.h - E5: what a member vouches for is never older than the bound of
+ * staleness.h - E5: what a member vouches for is never older than the bound of
  * docs/failures.md. The oracle sees when entries are committed and applied, and
  * knows nothing of read indexes.
  *
@@ -13,8 +13,8 @@
  * Such a member gives no sign of life. After 3 more election timeouts it has
  * ended each stream whose client has sent hasleader.
  */
-#ifndef TESTS_SIM_CURRENCY_H
-#define TESTS_SIM_CURRENCY_H
+#ifndef TESTS_SIM_STALENESS_H
+#define TESTS_SIM_STALENESS_H
 
 #include "raft/raft.h"
 
@@ -35,18 +35,18 @@ void index_times_release(struct index_times *t);
 
 /* The reports that p has may be older than usual, or come from other voters,
  * as of this time. */
-void currency_doubt_reports(struct process *p, uint64_t at_us);
+void staleness_doubt_reports(struct process *p, uint64_t at_us);
 /* A message of another member arrives, which was sent at that time. */
-void currency_note_arrival(struct process *p, uint64_t sent_us);
+void staleness_note_arrival(struct process *p, uint64_t sent_us);
 
 /* If p is behind, returns the age of the first entry that it has not applied.
  * Otherwise returns 0. */
-uint64_t currency_behind_us(const struct process *p);
+uint64_t staleness_behind_us(const struct process *p);
 /* p has given the sign of life `what`, with this result of
- * currency_behind_us(). */
-void currency_check_sign(const struct process *p, uint64_t behind_us,
-                         const char *what);
+ * staleness_behind_us(). */
+void check_staleness(const struct process *p, uint64_t behind_us,
+                     const char *what);
 /* After a tick of p: check its streams. */
-void currency_tick(struct process *p);
+void staleness_tick(struct process *p);
 
 #endif
