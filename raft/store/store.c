@@ -203,7 +203,7 @@ bool raft_store_is_new(const struct raft_store *s)
            s->hard_state.commit == 0;
 }
 
-/* ---- stats ------------------------------------------------------------- */
+/* ---- stats --------------------------------------------------------------- */
 
 static uint64_t file_bytes(sqlite3 *db, int which)
 {
