@@ -1,7 +1,7 @@
 /*
  * abbreviations.c - etcdctl accepts any prefix that only one of its commands
  * has. The prefixes are compared with etcdctl's commands, and not with those of
- * pawlctl, so that a new verb cannot break a script.
+ * pawlctl, so that a new subcommand cannot break a script.
  */
 #include "client/ctl/abbreviations.h"
 

@@ -1,6 +1,6 @@
 /*
- * completion.c - the candidates for a word of a command line, and the verbs
- * about pawlctl itself: its scripts for shells, and its version.
+ * completion.c - the candidates for a word of a command line, and the
+ * subcommands about pawlctl itself: its scripts for shells, and its version.
  */
 #include "client/ctl/completion.h"
 
@@ -18,15 +18,15 @@ enum { OFFER_WORDS = 0, OFFER_FILES = 1 };
 #define NAMES_PER_REQUEST 500
 #define REQUESTS_MAX 20
 
-/* The verb and the flag that the complete words of a command line have
+/* The subcommand and the flag that the complete words of a command line have
  * selected. */
 struct line {
-    const struct ctl_verb *const *verbs;
-    const char *name; /* the verb's first word; NULL: not given yet */
-    const struct ctl_verb *verb; /* NULL until all its words are given */
-    const struct ctl_flag *flag; /* the last flag that was given */
-    bool needs_value;            /* that flag still lacks its value */
-    size_t n_arguments;          /* the complete arguments of the verb */
+    const struct ctl_subcommand *const *subcommands;
+    const char *name; /* the subcommand's first word; NULL: not given yet */
+    const struct ctl_subcommand *subcommand; /* NULL while it is incomplete */
+    const struct ctl_flag *flag;             /* the last flag that was given */
+    bool needs_value;   /* that flag still lacks its value */
+    size_t n_arguments; /* the complete arguments of the subcommand */
 };
 
 static bool names_file(const char *arguments)
@@ -35,43 +35,46 @@ static bool names_file(const char *arguments)
            strstr(arguments, "DIR") != NULL;
 }
 
-/* ---- verbs --------------------------------------------------------------- */
+/* ---- subcommands --------------------------------------------------------- */
 
-/* Takes the next word of the verb. Returns false if no verb begins with these
- * words. */
-static bool read_verb(struct line *l, const char *word)
+/* Takes the next word of the subcommand. Returns false if no subcommand begins
+ * with these words. */
+static bool read_subcommand(struct line *l, const char *word)
 {
-    for (const struct ctl_verb *const *v = l->verbs; *v != NULL; v++) {
+    for (const struct ctl_subcommand *const *v = l->subcommands; *v != NULL;
+         v++) {
         if (l->name == NULL && strcmp((*v)->name, word) == 0) {
             l->name = word;
-            l->verb = (*v)->subname == NULL ? *v : NULL;
+            l->subcommand = (*v)->subname == NULL ? *v : NULL;
             return true;
         }
         if (l->name != NULL && strcmp((*v)->name, l->name) == 0 &&
             strcmp((*v)->subname, word) == 0) {
-            l->verb = *v;
+            l->subcommand = *v;
             return true;
         }
     }
     return false;
 }
 
-/* A first word that several verbs share is offered once. Its description lists
- * their second words. */
+/* A first word that several subcommands share is offered once. Its description
+ * lists their second words. */
 static void offer_name(FILE *out, const struct line *l,
-                       const struct ctl_verb *verb)
+                       const struct ctl_subcommand *subcommand)
 {
     bool is_offered = false;
 
-    for (const struct ctl_verb *const *v = l->verbs; *v != NULL; v++) {
-        if (strcmp((*v)->name, verb->name) != 0) {
+    for (const struct ctl_subcommand *const *v = l->subcommands; *v != NULL;
+         v++) {
+        if (strcmp((*v)->name, subcommand->name) != 0) {
             continue;
         }
         if (is_offered) {
             fprintf(out, ", %s", (*v)->subname);
-        } else if (*v == verb) {
-            fprintf(out, "%s\t%s", verb->name,
-                    verb->subname != NULL ? verb->subname : verb->summary);
+        } else if (*v == subcommand) {
+            fprintf(out, "%s\t%s", subcommand->name,
+                    subcommand->subname != NULL ? subcommand->subname
+                                                : subcommand->summary);
             is_offered = true;
         } else {
             return;
@@ -80,9 +83,10 @@ static void offer_name(FILE *out, const struct line *l,
     fprintf(out, "\n");
 }
 
-static void offer_verbs(FILE *out, const struct line *l, const char *word)
+static void offer_subcommands(FILE *out, const struct line *l, const char *word)
 {
-    for (const struct ctl_verb *const *v = l->verbs; *v != NULL; v++) {
+    for (const struct ctl_subcommand *const *v = l->subcommands; *v != NULL;
+         v++) {
         if (l->name == NULL && text_begins_with((*v)->name, word)) {
             offer_name(out, l, *v);
         } else if (l->name != NULL && strcmp((*v)->name, l->name) == 0 &&
@@ -96,7 +100,7 @@ static void offer_verbs(FILE *out, const struct line *l, const char *word)
 
 static const struct ctl_flag *flag_at(const struct line *l, size_t i)
 {
-    return ctl_flag_at(l->verb != NULL ? l->verb->flags : NULL, i);
+    return ctl_flag_at(l->subcommand != NULL ? l->subcommand->flags : NULL, i);
 }
 
 /* Looks up a word such as "-w", "--write-out" or "--write-out=json". Returns
@@ -246,17 +250,18 @@ static bool connect_as_command(struct ctl *ctl, int argc, char **argv)
            ctl_open(ctl) == CTL_OK;
 }
 
-/* The usage of the verb, such as "KEY [END]", shows what argument number n is.
- * argv[argc] is the incomplete word. */
+/* The usage of the subcommand, such as "KEY [END]", shows what argument number
+ * n is. argv[argc] is the incomplete word. */
 static int offer_argument(struct ctl *ctl, size_t n, int argc, char **argv)
 {
-    const char *name = ctl->verb->name, *word = argv[argc];
+    const char *name = ctl->subcommand->name, *word = argv[argc];
     size_t n_kinds;
-    char **kinds = ctl_split(ctl, ctl->verb->arguments, " []", &n_kinds);
+    char **kinds = ctl_split(ctl, ctl->subcommand->arguments, " []", &n_kinds);
     const char *kind = n < n_kinds ? kinds[n] : "";
     bool (*offer_names)(struct ctl *, const char *) = NULL;
 
-    if (names_file(kind) || strcmp(ctl->verb->arguments, "FILE...") == 0) {
+    if (names_file(kind) ||
+        strcmp(ctl->subcommand->arguments, "FILE...") == 0) {
         return OFFER_FILES;
     }
     if (strcmp(kind, "LOCK") == 0 ||
@@ -290,21 +295,21 @@ static int offer(struct ctl *ctl, struct line *l, int argc, char **argv)
     if (word[0] == '-' && equals != NULL && read_flag(l, word)) {
         return offer_values(ctl->out, l->flag, word, equals + 1);
     }
-    ctl->verb = l->verb;
+    ctl->subcommand = l->subcommand;
     if (word[0] == '-') {
         offer_flags(ctl->out, l, word);
-    } else if (l->verb == NULL) {
-        offer_verbs(ctl->out, l, word);
+    } else if (l->subcommand == NULL) {
+        offer_subcommands(ctl->out, l, word);
     } else {
         return offer_argument(ctl, l->n_arguments, argc, argv);
     }
     return OFFER_WORDS;
 }
 
-int ctl_complete(struct ctl *ctl, const struct ctl_verb *const *verbs,
-                 char **argv)
+int ctl_complete(struct ctl *ctl,
+                 const struct ctl_subcommand *const *subcommands, char **argv)
 {
-    struct line l = {.verbs = verbs};
+    struct line l = {.subcommands = subcommands};
     int i = 1, result;
 
     for (; argv[i] != NULL && argv[i + 1] != NULL; i++) {
@@ -316,9 +321,9 @@ int ctl_complete(struct ctl *ctl, const struct ctl_verb *const *verbs,
             return OFFER_FILES; /* a command follows */
         } else if (word[0] == '-') {
             l.needs_value = read_flag(&l, word) && strchr(word, '=') == NULL;
-        } else if (l.verb != NULL) {
+        } else if (l.subcommand != NULL) {
             l.n_arguments++;
-        } else if (strcmp(word, "help") != 0 && !read_verb(&l, word)) {
+        } else if (strcmp(word, "help") != 0 && !read_subcommand(&l, word)) {
             return OFFER_WORDS;
         }
     }
@@ -361,7 +366,7 @@ static int run_version(struct ctl *ctl)
     return CTL_OK;
 }
 
-const struct ctl_verb ctl_program_verbs[] = {
+const struct ctl_subcommand ctl_program_subcommands[] = {
     {"version", NULL, "", "print the version of this program", .is_local = true,
      .run = run_version},
     {"completion", "bash", "", "print the completion script for bash",

@@ -1,7 +1,7 @@
 /*
  * completion.h - what a shell offers when Tab is pressed.
  *
- * The scripts in shells/ contain no verbs or flags. They run
+ * The scripts in shells/ contain no subcommands or flags. They run
  * `pawlctl __complete WORD...`, which reads the tables of the program. So they
  * need no change when a table changes. Keys, locks and members come from the
  * servers that the command would use.
@@ -13,14 +13,14 @@
 
 /*
  * argv is the command line up to the cursor; argv[0] is skipped. The last word
- * is incomplete, and may be empty. verbs and argv end with NULL.
+ * is incomplete, and may be empty. subcommands and argv end with NULL.
  *
  * Prints a line for each candidate: the word, and maybe a tab and a
  * description. Returns 0; or 1 if the shell should offer file names instead.
  */
-int ctl_complete(struct ctl *ctl, const struct ctl_verb *const *verbs,
-                 char **argv);
+int ctl_complete(struct ctl *ctl,
+                 const struct ctl_subcommand *const *subcommands, char **argv);
 
-extern const struct ctl_verb ctl_program_verbs[];
+extern const struct ctl_subcommand ctl_program_subcommands[];
 
 #endif

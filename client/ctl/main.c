@@ -1,5 +1,5 @@
 /*
- * main.c - finds the verb of a command line and runs it; help.
+ * main.c - finds the subcommand of a command line and runs it; help.
  */
 #include "client/ctl/main.h"
 
@@ -10,33 +10,33 @@
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
 #include "client/ctl/completion.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 
-/* The tables of verbs in the order of --help, where everyday commands come
- * first. A table without a heading continues the group before it. */
+/* The tables of subcommands in the order of --help, where everyday commands
+ * come first. A table without a heading continues the group before it. */
 static const struct {
-    const struct ctl_verb *verbs;
+    const struct ctl_subcommand *subcommands;
     const char *heading;
 } tables[] = {
-    {ctl_kv_verbs, "keys"},
-    {ctl_watch_verbs, NULL},
-    {ctl_txn_verbs, NULL},
-    {ctl_doctor_verbs, "the state of the cluster"},
-    {ctl_top_verbs, NULL},
-    {ctl_endpoint_verbs, NULL},
-    {ctl_lock_verbs, "locks and elections"},
-    {ctl_guard_verbs, NULL},
-    {ctl_history_verbs, "history and configuration"},
-    {ctl_export_verbs, NULL},
-    {ctl_lease_verbs, "leases"},
-    {ctl_member_verbs, "members"},
-    {ctl_snapshot_verbs, "backups and maintenance"},
-    {ctl_maintenance_verbs, NULL},
-    {ctl_compare_verbs, NULL},
-    {ctl_auth_verbs, "users and roles"},
-    {ctl_cert_verbs, "certificates"},
-    {ctl_program_verbs, "this program"},
+    {ctl_kv_subcommands, "keys"},
+    {ctl_watch_subcommands, NULL},
+    {ctl_txn_subcommands, NULL},
+    {ctl_doctor_subcommands, "the state of the cluster"},
+    {ctl_top_subcommands, NULL},
+    {ctl_endpoint_subcommands, NULL},
+    {ctl_lock_subcommands, "locks and elections"},
+    {ctl_guard_subcommands, NULL},
+    {ctl_history_subcommands, "history and configuration"},
+    {ctl_export_subcommands, NULL},
+    {ctl_lease_subcommands, "leases"},
+    {ctl_member_subcommands, "members"},
+    {ctl_snapshot_subcommands, "backups and maintenance"},
+    {ctl_maintenance_subcommands, NULL},
+    {ctl_compare_subcommands, NULL},
+    {ctl_auth_subcommands, "users and roles"},
+    {ctl_cert_subcommands, "certificates"},
+    {ctl_program_subcommands, "this program"},
 };
 
 /* Commands that people know from other tools, with advice on what to run
@@ -61,16 +61,17 @@ static const struct {
     {"options", "use 'pawlctl --help'"},
 };
 
-#define VERBS_MAX 128
+#define SUBCOMMANDS_MAX 128
 
-/* Returns verb n of all tables, or NULL after the last verb. */
-const struct ctl_verb *ctl_verb_at(size_t n)
+/* Returns subcommand n of all tables, or NULL after the last subcommand. */
+const struct ctl_subcommand *ctl_subcommand_at(size_t n)
 {
-    ASSERT(n < VERBS_MAX);
+    ASSERT(n < SUBCOMMANDS_MAX);
     for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
-        for (const struct ctl_verb *v = tables[i].verbs; v->name != NULL; v++) {
+        for (const struct ctl_subcommand *sub = tables[i].subcommands;
+             sub->name != NULL; sub++) {
             if (n-- == 0) {
-                return v;
+                return sub;
             }
         }
     }
@@ -79,12 +80,13 @@ const struct ctl_verb *ctl_verb_at(size_t n)
 
 /* ---- help ---------------------------------------------------------------- */
 
-static void print_summary(FILE *out, const struct ctl_verb *v)
+static void print_summary(FILE *out, const struct ctl_subcommand *sub)
 {
     char name[CTL_NAME_BYTES], left[80];
 
-    snprintf(left, sizeof(left), "%s %s", ctl_verb_name(v, name), v->arguments);
-    fprintf(out, "  %-38s %s\n", left, v->summary);
+    snprintf(left, sizeof(left), "%s %s", ctl_subcommand_name(sub, name),
+             sub->arguments);
+    fprintf(out, "  %-38s %s\n", left, sub->summary);
 }
 
 static void print_help(FILE *out)
@@ -96,8 +98,9 @@ static void print_help(FILE *out)
         if (tables[i].heading != NULL) {
             fprintf(out, "\n%s:\n", tables[i].heading);
         }
-        for (const struct ctl_verb *v = tables[i].verbs; v->name != NULL; v++) {
-            print_summary(out, v);
+        for (const struct ctl_subcommand *sub = tables[i].subcommands;
+             sub->name != NULL; sub++) {
+            print_summary(out, sub);
         }
     }
     fprintf(out, "\nflags, before or after the command:\n");
@@ -123,57 +126,58 @@ static void print_help(FILE *out)
         "has examples.\n");
 }
 
-static void print_verb_help(FILE *out, const struct ctl_verb *v)
+static void print_subcommand_help(FILE *out, const struct ctl_subcommand *sub)
 {
-    fprintf(out, "%s\n\n", v->summary);
-    ctl_print_usage(out, v);
-    if (v->help != NULL) {
-        fprintf(out, "\n%s", v->help);
+    fprintf(out, "%s\n\n", sub->summary);
+    ctl_print_usage(out, sub);
+    if (sub->help != NULL) {
+        fprintf(out, "\n%s", sub->help);
     }
-    if (v->flags[0] != 0) {
+    if (sub->flags[0] != 0) {
         fprintf(out, "\nflags:\n");
-        ctl_flags_help(out, v->flags);
+        ctl_flags_help(out, sub->flags);
     }
     fprintf(out, "\nflags of all commands:\n");
     ctl_flags_help(out, NULL);
 }
 
-/* ---- verbs --------------------------------------------------------------- */
+/* ---- subcommands --------------------------------------------------------- */
 
-const struct ctl_verb *ctl_find_verb(const char *name, const char *subname)
+const struct ctl_subcommand *ctl_find_subcommand(const char *name,
+                                                 const char *subname)
 {
-    const struct ctl_verb *v;
+    const struct ctl_subcommand *sub;
 
-    for (size_t i = 0; (v = ctl_verb_at(i)) != NULL; i++) {
-        if (strcmp(v->name, name) == 0 &&
-            (v->subname == NULL ||
-             (subname != NULL && strcmp(v->subname, subname) == 0))) {
+    for (size_t i = 0; (sub = ctl_subcommand_at(i)) != NULL; i++) {
+        if (strcmp(sub->name, name) == 0 &&
+            (sub->subname == NULL ||
+             (subname != NULL && strcmp(sub->subname, subname) == 0))) {
             break;
         }
     }
-    return v;
+    return sub;
 }
 
-/* Lists the second words of the verbs that begin with name, or the first words
- * of all verbs if name is NULL. Returns their number. */
+/* Lists the second words of the subcommands that begin with name, or the first
+ * words of all subcommands if name is NULL. Returns their number. */
 static size_t list_words(const char *name, const char **words)
 {
-    const struct ctl_verb *v;
+    const struct ctl_subcommand *sub;
     size_t n = 0;
 
-    for (size_t i = 0; (v = ctl_verb_at(i)) != NULL; i++) {
+    for (size_t i = 0; (sub = ctl_subcommand_at(i)) != NULL; i++) {
         if (name == NULL) {
-            words[n++] = v->name;
-        } else if (strcmp(v->name, name) == 0 && v->subname != NULL) {
-            words[n++] = v->subname;
+            words[n++] = sub->name;
+        } else if (strcmp(sub->name, name) == 0 && sub->subname != NULL) {
+            words[n++] = sub->subname;
         }
     }
     return n;
 }
 
-/* Handles a verb of two words whose second word is wrong, missing, or
+/* Handles a subcommand of two words whose second word is wrong, missing, or
  * --help. */
-static int unknown_subverb(struct ctl *ctl, const char *name, const char *word,
+static int unknown_subname(struct ctl *ctl, const char *name, const char *word,
                            const char **words, size_t n)
 {
     bool asked = word != NULL &&
@@ -193,21 +197,22 @@ static int unknown_subverb(struct ctl *ctl, const char *name, const char *word,
     }
     fprintf(out, "commands:\n");
     for (size_t i = 0; i < n; i++) {
-        print_summary(out, ctl_find_verb(name, words[i]));
+        print_summary(out, ctl_find_subcommand(name, words[i]));
     }
     return asked ? CTL_OK : CTL_USAGE;
 }
 
-static int unknown_verb(struct ctl *ctl, struct ctl_words w)
+static int unknown_subcommand(struct ctl *ctl, struct ctl_words w)
 {
-    const char *words[VERBS_MAX];
+    const char *words[SUBCOMMANDS_MAX];
     size_t n = list_words(w.name, words);
     const char *nearest;
     char given[CTL_NAME_BYTES];
 
     /* The second word counts only if the first one names a group. */
-    ctl_verb_name(
-        &(struct ctl_verb){.name = w.name, .subname = n > 0 ? w.subname : NULL},
+    ctl_subcommand_name(
+        &(struct ctl_subcommand){.name = w.name,
+                                 .subname = n > 0 ? w.subname : NULL},
         given);
     for (size_t i = 0; i < ARRAY_LENGTH(substitutes); i++) {
         if (strcmp(substitutes[i].words, given) == 0) {
@@ -216,7 +221,7 @@ static int unknown_verb(struct ctl *ctl, struct ctl_words w)
         }
     }
     if (n > 0) {
-        return unknown_subverb(ctl, w.name, w.subname, words, n);
+        return unknown_subname(ctl, w.name, w.subname, words, n);
     }
     n = list_words(NULL, words);
     nearest = ctl_nearest(w.name, words, n);
@@ -227,9 +232,9 @@ static int unknown_verb(struct ctl *ctl, struct ctl_words w)
     return ctl_usage(ctl, NULL, "unknown command '%s'", w.name);
 }
 
-static int help_verb(struct ctl *ctl, char **words)
+static int help_subcommand(struct ctl *ctl, char **words)
 {
-    const struct ctl_verb *v;
+    const struct ctl_subcommand *sub;
     struct ctl_words w;
 
     if (words[0] == NULL) {
@@ -237,38 +242,38 @@ static int help_verb(struct ctl *ctl, char **words)
         return CTL_OK;
     }
     w = ctl_expand_abbreviations(words[0], words[1]);
-    v = ctl_find_verb(w.name, w.subname);
-    if (v == NULL) {
+    sub = ctl_find_subcommand(w.name, w.subname);
+    if (sub == NULL) {
         w.subname = w.subname != NULL ? w.subname : "--help";
-        return unknown_verb(ctl, w);
+        return unknown_subcommand(ctl, w);
     }
-    print_verb_help(ctl->out, v);
+    print_subcommand_help(ctl->out, sub);
     return CTL_OK;
 }
 
 static int complete(struct ctl *ctl, char **argv)
 {
-    const struct ctl_verb *verbs[VERBS_MAX];
+    const struct ctl_subcommand *subcommands[SUBCOMMANDS_MAX];
     size_t n = 0;
 
-    while ((verbs[n] = ctl_verb_at(n)) != NULL) {
+    while ((subcommands[n] = ctl_subcommand_at(n)) != NULL) {
         n++;
     }
-    return ctl_complete(ctl, verbs, argv);
+    return ctl_complete(ctl, subcommands, argv);
 }
 
 /* libpawl compares the endpoints only before a call that may go to any of them,
- * but many verbs choose the endpoint. With --cluster, the request for the
+ * but many subcommands choose the endpoint. With --cluster, the request for the
  * member list has compared them. */
 static bool needs_comparison(const struct ctl *ctl)
 {
-    return !ctl->verb->is_local && !ctl->verb->compares_endpoints &&
+    return !ctl->subcommand->is_local && !ctl->subcommand->compares_endpoints &&
            !ctl->options.cluster;
 }
 
-/* argv[0] is the last word of the verb. */
-static int run_verb(struct ctl *ctl, const struct ctl_verb *v, int argc,
-                    char **argv)
+/* argv[0] is the last word of the subcommand. */
+static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
+                          int argc, char **argv)
 {
     int dashes = 1, code;
 
@@ -278,38 +283,38 @@ static int run_verb(struct ctl *ctl, const struct ctl_verb *v, int argc,
     /* A final "--" is refused, because `pawlctl lock NAME -- $COMMAND` with an
      * empty COMMAND would hold the lock forever. */
     if (dashes == argc - 1) {
-        return ctl_usage(ctl, v, "no command after --");
+        return ctl_usage(ctl, sub, "no command after --");
     }
-    ctl->verb = v;
+    ctl->subcommand = sub;
     if (ctl_parse(ctl, true, argc, argv) != CTL_OK) {
         return CTL_USAGE;
     }
     if (ctl->options.help) {
-        print_verb_help(ctl->out, v);
+        print_subcommand_help(ctl->out, sub);
         return CTL_OK;
     }
     if (ctl_options_conflict(&ctl->options) != NULL) {
         return ctl_usage(ctl, NULL, "%s", ctl_options_conflict(&ctl->options));
     }
-    if (v->takes_command && dashes < argc) {
+    if (sub->takes_command && dashes < argc) {
         ctl->n -= argc - 1 - dashes;
     }
     ctl->command = ctl->arguments + ctl->n;
     code = ctl_count_arguments(ctl);
-    if (code == CTL_OK && v->prepare != NULL) {
-        code = v->prepare(ctl);
+    if (code == CTL_OK && sub->prepare != NULL) {
+        code = sub->prepare(ctl);
     }
-    if (code == CTL_OK && !v->is_local) {
+    if (code == CTL_OK && !sub->is_local) {
         code = ctl_open(ctl);
     }
     if (code == CTL_OK && needs_comparison(ctl)) {
         code = ctl_finish(ctl, pawl_compare_endpoints(ctl->pawl));
     }
-    if (code == CTL_OK && v->names_member) {
+    if (code == CTL_OK && sub->names_member) {
         code = ctl_find_member(ctl);
     }
     if (code == CTL_OK) {
-        code = v->run != NULL ? v->run(ctl) : ctl_run_method(ctl);
+        code = sub->run != NULL ? sub->run(ctl) : ctl_run_method(ctl);
     }
     pawl_close(ctl->pawl);
     pawl_txn_free(ctl->txn);
@@ -320,7 +325,7 @@ static int run_verb(struct ctl *ctl, const struct ctl_verb *v, int argc,
 
 int ctl_main(struct ctl *ctl, int argc, char **argv)
 {
-    const struct ctl_verb *v;
+    const struct ctl_subcommand *sub;
     struct ctl_words w;
     char **words;
     int skip;
@@ -329,7 +334,8 @@ int ctl_main(struct ctl *ctl, int argc, char **argv)
     ctl_child_init();
     ctl_options_init(&ctl->options);
     if (argc == 2 && strcmp(argv[1], "--version") == 0) {
-        return run_verb(ctl, ctl_find_verb("version", NULL), 1, argv);
+        return run_subcommand(ctl, ctl_find_subcommand("version", NULL), 1,
+                              argv);
     }
     if (argc >= 2 && strcmp(argv[1], "__complete") == 0) {
         return complete(ctl, argv + 1);
@@ -339,20 +345,20 @@ int ctl_main(struct ctl *ctl, int argc, char **argv)
     }
     words = ctl->arguments;
     if (words[0] == NULL) {
-        return ctl->options.help ? help_verb(ctl, words)
+        return ctl->options.help ? help_subcommand(ctl, words)
                                  : ctl_usage(ctl, NULL, "no command given");
     }
     w = ctl_expand_abbreviations(words[0], words[1]);
     if (strcmp(w.name, "help") == 0) {
-        return help_verb(ctl, words + 1);
+        return help_subcommand(ctl, words + 1);
     }
     if (ctl->options.help) {
-        return help_verb(ctl, words);
+        return help_subcommand(ctl, words);
     }
-    v = ctl_find_verb(w.name, w.subname);
-    if (v == NULL) {
-        return unknown_verb(ctl, w);
+    sub = ctl_find_subcommand(w.name, w.subname);
+    if (sub == NULL) {
+        return unknown_subcommand(ctl, w);
     }
-    skip = v->subname != NULL;
-    return run_verb(ctl, v, ctl->n - skip, words + skip);
+    skip = sub->subname != NULL;
+    return run_subcommand(ctl, sub, ctl->n - skip, words + skip);
 }

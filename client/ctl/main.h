@@ -9,10 +9,12 @@
 /* Runs a command line; argv ends with NULL. ctl needs only out and err. Returns
  * the exit code. */
 int ctl_main(struct ctl *ctl, int argc, char **argv);
-/* Finds a verb by its words, for example "lease" and "grant". subname may be
- * NULL. Returns NULL if there is no such verb. */
-const struct ctl_verb *ctl_find_verb(const char *name, const char *subname);
-/* Returns verb number n in the order of --help, or NULL after the last one. */
-const struct ctl_verb *ctl_verb_at(size_t n);
+/* Finds a subcommand by its words, for example "lease" and "grant". subname may
+ * be NULL. Returns NULL if there is no such subcommand. */
+const struct ctl_subcommand *ctl_find_subcommand(const char *name,
+                                                 const char *subname);
+/* Returns subcommand number n in the order of --help, or NULL after the last
+ * one. */
+const struct ctl_subcommand *ctl_subcommand_at(size_t n);
 
 #endif

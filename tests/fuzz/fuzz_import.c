@@ -2,7 +2,8 @@
  * fuzz_import.c - the input of pawlctl import, with each value of --format. It
  * is refused with a message, or its keys survive an export and another import.
  */
-#include "client/ctl/verbs/export.c" /* NOLINT(bugprone-suspicious-include) */
+/* NOLINTNEXTLINE(bugprone-suspicious-include) */
+#include "client/ctl/subcommands/export.c"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

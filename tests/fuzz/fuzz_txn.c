@@ -3,7 +3,7 @@
  */
 #include <stdlib.h>
 
-#include "client/ctl/verbs/txn.h"
+#include "client/ctl/subcommands/txn.h"
 #include "proto/base/base.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

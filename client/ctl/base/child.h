@@ -6,9 +6,9 @@
 
 #include "client/ctl/base/ctl.h"
 
-/* Must be called for every verb, before the first thread is started. From then
- * on SIGUSR1 and SIGUSR2 do not end pawlctl, and other signals have their usual
- * effect even if pawlctl has pid 1. */
+/* Must be called for every subcommand, before the first thread is started. From
+ * then on SIGUSR1 and SIGUSR2 do not end pawlctl, and other signals have their
+ * usual effect even if pawlctl has pid 1. */
 void ctl_child_init(void);
 
 /*

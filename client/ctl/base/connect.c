@@ -504,13 +504,14 @@ static void describe_exchange(struct ctl_printer *p, const void *result)
 int ctl_send(struct ctl *ctl, const void *request, const char *text)
 {
     ProtobufCMessage *r;
-    enum pawl_status st = ctl_call(ctl->pawl, ctl->verb->method, request, &r);
+    enum pawl_status st =
+        ctl_call(ctl->pawl, ctl->subcommand->method, request, &r);
 
     if (st == PAWL_EXISTS && ctl->options.if_not_exists) {
         return CTL_OK;
     }
-    if (st != PAWL_OK || ctl->verb->describe != NULL) {
-        return ctl_report(ctl, st, ctl->verb->describe, r);
+    if (st != PAWL_OK || ctl->subcommand->describe != NULL) {
+        return ctl_report(ctl, st, ctl->subcommand->describe, r);
     }
     ctl_print(ctl->out, &ctl->options, describe_exchange,
               &(struct exchange){request, r, text});
@@ -520,7 +521,8 @@ int ctl_send(struct ctl *ctl, const void *request, const char *text)
 
 int ctl_run_method(struct ctl *ctl)
 {
-    ProtobufCMessage *m = ctl_request_new(ctl->verb->method, ctl->arguments);
+    ProtobufCMessage *m =
+        ctl_request_new(ctl->subcommand->method, ctl->arguments);
 
-    return ctl_send(ctl, ctl_keep(ctl, m), ctl->verb->text);
+    return ctl_send(ctl, ctl_keep(ctl, m), ctl->subcommand->text);
 }

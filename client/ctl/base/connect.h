@@ -1,6 +1,6 @@
 /*
- * connect.h - the handle of a verb, requests to all of its endpoints, and the
- * report of a result or a failure.
+ * connect.h - the handle of a subcommand, requests to all of its endpoints, and
+ * the report of a result or a failure.
  */
 #ifndef PAWL_CTL_CONNECT_H
 #define PAWL_CTL_CONNECT_H
@@ -79,12 +79,13 @@ int ctl_report_with(struct ctl *ctl, enum pawl_status status,
                     ctl_describe *describe, void *result, const char *format,
                     ...) __attribute__((format(printf, 5, 6)));
 
-/* Sends a request with the verb's method, and prints the response. In text, {X}
- * stands for that field of the response, or a string of the request. */
+/* Sends a request with the subcommand's method, and prints the response. In
+ * text, {X} stands for that field of the response, or a string of the
+ * request. */
 int ctl_send(struct ctl *ctl, const void *request, const char *text);
-/* Runs a verb that has no run() of its own. The arguments of the verb become
- * the first fields of its request, which is passed to ctl_send() with the
- * verb's text. */
+/* Runs a subcommand that has no run() of its own. The arguments of the
+ * subcommand become the first fields of its request, which is passed to
+ * ctl_send() with the subcommand's text. */
 int ctl_run_method(struct ctl *ctl);
 
 #endif

@@ -1,6 +1,6 @@
 /*
- * ctl.c - what all verbs share before they connect: their command line, errors
- * in it, and passwords.
+ * ctl.c - what all subcommands share before they connect: their command line,
+ * errors in it, and passwords.
  */
 #include "client/ctl/base/ctl.h"
 
@@ -75,20 +75,22 @@ char **ctl_split(struct ctl *ctl, const char *text, const char *separators,
     return words;
 }
 
-const char *ctl_verb_name(const struct ctl_verb *v, char name[CTL_NAME_BYTES])
+const char *ctl_subcommand_name(const struct ctl_subcommand *sub,
+                                char name[CTL_NAME_BYTES])
 {
-    snprintf(name, CTL_NAME_BYTES, "%s%s%s", v->name,
-             v->subname != NULL ? " " : "",
-             v->subname != NULL ? v->subname : "");
+    snprintf(name, CTL_NAME_BYTES, "%s%s%s", sub->name,
+             sub->subname != NULL ? " " : "",
+             sub->subname != NULL ? sub->subname : "");
     return name;
 }
 
-void ctl_print_usage(FILE *out, const struct ctl_verb *v)
+void ctl_print_usage(FILE *out, const struct ctl_subcommand *sub)
 {
     char name[CTL_NAME_BYTES];
 
-    fprintf(out, "usage: pawlctl %s [FLAGS]%s%s\n", ctl_verb_name(v, name),
-            v->arguments[0] != '\0' ? " " : "", v->arguments);
+    fprintf(out, "usage: pawlctl %s [FLAGS]%s%s\n",
+            ctl_subcommand_name(sub, name),
+            sub->arguments[0] != '\0' ? " " : "", sub->arguments);
 }
 
 int ctl_error(const struct ctl *ctl, const char *format, ...)
@@ -106,45 +108,47 @@ int ctl_error(const struct ctl *ctl, const char *format, ...)
     return CTL_FAILED;
 }
 
-int ctl_usage(struct ctl *ctl, const struct ctl_verb *v, const char *format,
-              ...)
+int ctl_usage(struct ctl *ctl, const struct ctl_subcommand *sub,
+              const char *format, ...)
 {
     char name[CTL_NAME_BYTES] = "";
     va_list ap;
 
     fprintf(ctl->err, "pawlctl: ");
-    if (v != NULL) {
-        fprintf(ctl->err, "%s: ", ctl_verb_name(v, name));
+    if (sub != NULL) {
+        fprintf(ctl->err, "%s: ", ctl_subcommand_name(sub, name));
     }
     va_start(ap, format);
     vfprintf(ctl->err, format, ap);
     va_end(ap);
     fputc('\n', ctl->err);
-    if (v != NULL) {
-        ctl_print_usage(ctl->err, v);
+    if (sub != NULL) {
+        ctl_print_usage(ctl->err, sub);
     }
-    fprintf(ctl->err, "try 'pawlctl %s%s--help'\n", name, v != NULL ? " " : "");
+    fprintf(ctl->err, "try 'pawlctl %s%s--help'\n", name,
+            sub != NULL ? " " : "");
     return CTL_USAGE;
 }
 
 int ctl_wrong_arguments(struct ctl *ctl)
 {
-    const struct ctl_verb *v = ctl->verb;
+    const struct ctl_subcommand *sub = ctl->subcommand;
 
-    return ctl_usage(ctl, v, "expected %s",
-                     v->expected != NULL ? v->expected
-                     : v->max > 0        ? v->arguments
-                                         : "no argument");
+    return ctl_usage(ctl, sub, "expected %s",
+                     sub->expected != NULL ? sub->expected
+                     : sub->max > 0        ? sub->arguments
+                                           : "no argument");
 }
 
 /* An unknown flag is often a negative number, or a flag of the command that
- * the verb runs. Returns a line that explains this, or an empty text. */
-static const char *hint_of(const struct ctl_verb *v, const char *error)
+ * the subcommand runs. Returns a line that explains this, or an empty text. */
+static const char *hint_of(const struct ctl_subcommand *sub, const char *error)
 {
-    if (v == NULL || v->max == 0 || strstr(error, "unknown flag") != error) {
+    if (sub == NULL || sub->max == 0 ||
+        strstr(error, "unknown flag") != error) {
         return "";
     }
-    if (strstr(v->arguments, "-- COMMAND") != NULL) {
+    if (strstr(sub->arguments, "-- COMMAND") != NULL) {
         return "\nif the flag belongs to COMMAND, write -- before COMMAND: "
                "... -- sh -c date";
     }
@@ -155,13 +159,14 @@ static const char *hint_of(const struct ctl_verb *v, const char *error)
 
 int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv)
 {
-    const struct ctl_verb *v = ctl->verb;
+    const struct ctl_subcommand *sub = ctl->subcommand;
     int rest;
-    char *error = ctl_parse_flags(&ctl->options, v != NULL ? v->flags : NULL,
-                                  is_global, argc, argv, &rest);
+    char *error =
+        ctl_parse_flags(&ctl->options, sub != NULL ? sub->flags : NULL,
+                        is_global, argc, argv, &rest);
 
     if (error != NULL) {
-        ctl_usage(ctl, v, "%s%s", error, hint_of(v, error));
+        ctl_usage(ctl, sub, "%s%s", error, hint_of(sub, error));
         free(error);
         return CTL_USAGE;
     }
@@ -172,7 +177,7 @@ int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv)
 
 int ctl_count_arguments(struct ctl *ctl)
 {
-    return ctl->n < ctl->verb->min || ctl->n > ctl->verb->max
+    return ctl->n < ctl->subcommand->min || ctl->n > ctl->subcommand->max
                ? ctl_wrong_arguments(ctl)
                : CTL_OK;
 }

@@ -1,8 +1,8 @@
 /*
- * ctl.h - a verb, and the state of the command line that runs it. Functions
- * that take a struct ctl print their errors to ctl->err. If they return an int,
- * it is an exit code. Only the main thread uses them, except where a file says
- * otherwise.
+ * ctl.h - a subcommand, and the state of the command line that runs it.
+ * Functions that take a struct ctl print their errors to ctl->err. If they
+ * return an int, it is an exit code. Only the main thread uses them, except
+ * where a file says otherwise.
  */
 #ifndef PAWL_CTL_CTL_H
 #define PAWL_CTL_CTL_H
@@ -18,8 +18,8 @@ enum ctl_exit {
     CTL_FAILED = 1,
     CTL_USAGE = 2,
     CTL_NOT_FOUND = 3,
-    CTL_DIFFERENT = 4,      /* from the verb compare */
-    CTL_WARNINGS_FOUND = 4, /* from the verb doctor */
+    CTL_DIFFERENT = 4,      /* from the subcommand compare */
+    CTL_WARNINGS_FOUND = 4, /* from the subcommand doctor */
     CTL_UNAVAILABLE = 5,
     CTL_MAYBE_APPLIED = 6,
     CTL_FENCED = 7,
@@ -36,16 +36,16 @@ struct ctl {
     FILE *out, *err; /* stdout and stderr, or a test's */
     char **argv;     /* the whole command line; ends with NULL */
     struct ctl_options options;
-    const struct ctl_verb *verb;
+    const struct ctl_subcommand *subcommand;
     char **arguments;
     int n;
     char **command; /* the words after the arguments; ends with NULL */
-    /* The verb's prepare() sets these for its run(). */
+    /* The subcommand's prepare() sets these for its run(). */
     int64_t number; /* an argument: an id, a TTL, a revision or a token */
     char *input;    /* a value or a password */
     size_t input_size;
     struct pawl_txn *txn;
-    struct ctl_import *import; /* the keys that the verb import has read */
+    struct ctl_import *import; /* the keys that `pawlctl import` has read */
     struct pawl_fence fence;   /* its token is 0 for an unguarded write */
     /* ctl_open() sets these fields. */
     char *user, *password; /* NULL: none */
@@ -53,11 +53,11 @@ struct ctl {
     struct ctl_deferred *deferred; /* see ctl_defer() */
 };
 
-/* Calls release(object) when the verb has ended, in reverse order, and returns
- * object. Only the main thread may use this. */
+/* Calls release(object) when the subcommand has ended, in reverse order, and
+ * returns object. Only the main thread may use this. */
 void *ctl_defer(struct ctl *ctl, void (*release)(void *), void *object);
-/* Returns memory, which is from malloc or NULL, and frees it when the verb has
- * ended. */
+/* Returns memory, which is from malloc or NULL, and frees it when the
+ * subcommand has ended. */
 void *ctl_keep(struct ctl *ctl, void *memory);
 /* Releases all that was deferred or kept. ctl_main() calls it. */
 void ctl_release(struct ctl *ctl);
@@ -70,13 +70,13 @@ char **ctl_split(struct ctl *ctl, const char *text, const char *separators,
 #define CTL_ANY INT_MAX
 
 /*
- * A verb is a row of a table, which is also the source of its help and of its
- * usage errors. ctl_main() parses its flags, counts its arguments, calls
+ * A subcommand is a row of a table, which is also the source of its help and of
+ * its usage errors. ctl_main() parses its flags, counts its arguments, calls
  * prepare(), opens ctl->pawl, finds the member, and calls run(). It stops at
  * the first step that fails. So a wrong command line is refused before a
  * password is read or a server is asked.
  */
-struct ctl_verb {
+struct ctl_subcommand {
     const char *name;      /* "lease"; NULL ends the table */
     const char *subname;   /* "grant", or NULL */
     const char *arguments; /* for the usage: "KEY [END]" */
@@ -90,10 +90,10 @@ struct ctl_verb {
     bool takes_command; /* the words after "--" are not arguments */
     bool is_local;      /* needs no connection */
     /* run() reports endpoints of different clusters itself, after their states.
-     * No other verb runs with such endpoints. */
+     * No other subcommand runs with such endpoints. */
     bool compares_endpoints;
     bool names_member; /* the first argument is a member: ctl->number */
-    size_t flags[CTL_FLAGS_MAX + 1]; /* the verb's own flags: CTL_FLAG() */
+    size_t flags[CTL_FLAGS_MAX + 1]; /* its own flags: CTL_FLAG() */
     int (*prepare)(struct ctl *ctl); /* checks, reads input; may be NULL */
     int (*run)(struct ctl *ctl);     /* NULL: ctl_run_method() */
     const char *method, *text;       /* for ctl_run_method() and ctl_send() */
@@ -101,24 +101,26 @@ struct ctl_verb {
         *describe; /* prints the response in place of text; may be NULL */
 };
 
-/* Writes the words of a verb, such as "lease grant", to name, and returns
+/* Writes the words of a subcommand, such as "lease grant", to name, and returns
  * name. */
 #define CTL_NAME_BYTES 32
-const char *ctl_verb_name(const struct ctl_verb *v, char name[CTL_NAME_BYTES]);
-void ctl_print_usage(FILE *out, const struct ctl_verb *v);
+const char *ctl_subcommand_name(const struct ctl_subcommand *sub,
+                                char name[CTL_NAME_BYTES]);
+void ctl_print_usage(FILE *out, const struct ctl_subcommand *sub);
 /* Prints "Error: " and this line. Returns CTL_FAILED. */
 int ctl_error(const struct ctl *ctl, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* Prints an error in the command line, with the usage of v unless that is NULL.
- * Returns CTL_USAGE. */
-int ctl_usage(struct ctl *ctl, const struct ctl_verb *v, const char *format,
-              ...) __attribute__((format(printf, 3, 4)));
-/* Prints a usage error that names the arguments which ctl->verb expects. */
+/* Prints an error in the command line, with the usage of sub unless that is
+ * NULL. Returns CTL_USAGE. */
+int ctl_usage(struct ctl *ctl, const struct ctl_subcommand *sub,
+              const char *format, ...) __attribute__((format(printf, 3, 4)));
+/* Prints a usage error that names the arguments which ctl->subcommand
+ * expects. */
 int ctl_wrong_arguments(struct ctl *ctl);
 
-/* Parses the flags of ctl->verb, as ctl_parse_flags() does, and sets
- * ctl->arguments. While ctl->verb is NULL, parsing stops at the first argument,
- * which is the name of the verb. */
+/* Parses the flags of ctl->subcommand, as ctl_parse_flags() does, and sets
+ * ctl->arguments. While ctl->subcommand is NULL, parsing stops at the first
+ * argument, which is the name of the subcommand. */
 int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv);
 /* Checks the number of arguments. */
 int ctl_count_arguments(struct ctl *ctl);

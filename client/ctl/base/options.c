@@ -269,8 +269,8 @@ static const struct ctl_flag etcdctl_flags[] = {
      .offset = CTL_FLAG(insecure_discovery)},
 };
 
-/* Each verb accepts only the flags of this table that its row lists. */
-static const struct ctl_flag verb_flags[] = {
+/* Each subcommand accepts only the flags of this table that its row lists. */
+static const struct ctl_flag subcommand_flags[] = {
     {"prefix", NULL, &a_switch, CTL_FLAG(prefix),
      .help = "all keys that begin with KEY"},
     {"from-key", NULL, &a_switch, CTL_FLAG(from_key),
@@ -399,7 +399,7 @@ static const struct ctl_flag verb_flags[] = {
 
 #define N_FLAGS                                                                \
     (ARRAY_LENGTH(global_flags) + ARRAY_LENGTH(etcdctl_flags) +                \
-     ARRAY_LENGTH(verb_flags))
+     ARRAY_LENGTH(subcommand_flags))
 
 /* Fills flags, which has room for N_FLAGS, with the flags that a command
  * accepts. Returns their number. */
@@ -414,11 +414,11 @@ static size_t select_flags(const size_t *list, bool is_global,
     for (; list != NULL && *list != 0; list++) {
         size_t i = 0;
 
-        while (verb_flags[i].offset != *list) {
+        while (subcommand_flags[i].offset != *list) {
             i++;
-            ASSERT(i < ARRAY_LENGTH(verb_flags));
+            ASSERT(i < ARRAY_LENGTH(subcommand_flags));
         }
-        flags[n++] = &verb_flags[i];
+        flags[n++] = &subcommand_flags[i];
     }
     return n;
 }
@@ -577,7 +577,7 @@ const char *ctl_nearest(const char *word, const char *const *words, size_t n)
 }
 
 static char *unknown_flag(const char *word, const struct option *options,
-                          bool is_before_verb)
+                          bool is_before_subcommand)
 {
     size_t size = strcspn(word + 2, "="), n = 0;
     const char *names[N_FLAGS], *nearest = NULL;
@@ -593,9 +593,9 @@ static char *unknown_flag(const char *word, const struct option *options,
     if (nearest != NULL) {
         return mem_printf("unknown flag %s; did you mean --%s?", word, nearest);
     }
-    return mem_printf("unknown flag %s%s", word,
-                      is_before_verb ? " (a command's own flags come after it)"
-                                     : "");
+    return mem_printf(
+        "unknown flag %s%s", word,
+        is_before_subcommand ? " (a command's own flags come after it)" : "");
 }
 
 char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,

@@ -30,7 +30,7 @@ struct ctl_moment {
 
 /* The values of all flags. Texts are borrowed from argv or the environment. */
 struct ctl_options {
-    /* all verbs */
+    /* all subcommands */
     const char *endpoints;
     const char *discovery_srv, *discovery_srv_name; /* NULL: not given */
     const char *user;     /* NAME or NAME:PASSWORD; NULL: none */
@@ -114,7 +114,7 @@ void ctl_options_init(struct ctl_options *o);
 /* Checks the flags after all are parsed. Returns NULL, or the reason why they
  * cannot be used together. */
 const char *ctl_options_conflict(const struct ctl_options *o);
-/* True if the output is for people: a verb may add lines of its own. */
+/* True if the output is for people: a subcommand may add lines of its own. */
 bool ctl_is_for_people(const struct ctl_options *o);
 /* Sets the variables for endpoints and TLS, so that a pawlctl in a command uses
  * the same servers. Call it before a thread is started. */
@@ -124,8 +124,8 @@ void ctl_export_options(const struct ctl_options *o);
  * Parses the flags that list names, and with is_global also the global flags,
  * up to "--". argv[0] is skipped. Flags are moved before the arguments, and
  * *rest gets the index of the first argument. If the list is NULL, the first
- * argument is the verb, and ends the flags. Returns NULL, or an error from
- * malloc.
+ * argument is the subcommand, and ends the flags. Returns NULL, or an error
+ * from malloc.
  */
 char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
                       int argc, char **argv, int *rest);

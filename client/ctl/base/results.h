@@ -1,7 +1,7 @@
 /*
  * results.h - the descriptions of results, for ctl_print(). Text and JSON have
  * the same form as in etcdctl. The results of users, roles and certificates are
- * described beside their verbs.
+ * described beside their subcommands.
  */
 #ifndef PAWL_CTL_RESULTS_H
 #define PAWL_CTL_RESULTS_H

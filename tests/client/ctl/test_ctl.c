@@ -90,7 +90,8 @@ TEST(unreadable_backup_does_not_replace_the_old_file)
     ck_assert_int_eq(rmdir(directory), 0); /* the new file is gone */
 }
 
-/* The arguments of each verb for which the least number of "1" is not valid. */
+/* The arguments of each subcommand for which the least number of "1" is not
+ * valid. */
 static const char *const valid_arguments[][2] = {
     {"lock-break", "1 --reason=r"},
     {"revert", "1 --to=1"},
@@ -105,15 +106,15 @@ static const char *const valid_arguments[][2] = {
     {"role grant-permission", "1 read 1"},
 };
 
-/* Runs the verb with valid arguments and these endpoints. */
-static int run_at(const struct ctl_verb *v, const char *endpoints)
+/* Runs the subcommand with valid arguments and these endpoints. */
+static int run_at(const struct ctl_subcommand *sub, const char *endpoints)
 {
     char name[64], line[256], *argv[16], *rest;
-    const char *arguments = &"1 1 1"[v->min > 0 ? 6 - 2 * v->min : 5];
+    const char *arguments = &"1 1 1"[sub->min > 0 ? 6 - 2 * sub->min : 5];
     size_t n = 0;
 
-    snprintf(name, sizeof(name), "%s%s%s", v->name, v->subname ? " " : "",
-             v->subname ? v->subname : "");
+    snprintf(name, sizeof(name), "%s%s%s", sub->name, sub->subname ? " " : "",
+             sub->subname ? sub->subname : "");
     for (size_t i = 0; i < ARRAY_LENGTH(valid_arguments); i++) {
         if (strcmp(name, valid_arguments[i][0]) == 0) {
             arguments = valid_arguments[i][1];
@@ -129,35 +130,35 @@ static int run_at(const struct ctl_verb *v, const char *endpoints)
     return run(argv);
 }
 
-TEST(every_verb_fails_with_the_endpoints_of_two_clusters)
+TEST(every_subcommand_fails_with_the_endpoints_of_two_clusters)
 {
     static struct fake other;
-    const struct ctl_verb *v;
+    const struct ctl_subcommand *sub;
     char both[80];
 
     fake_start(&other);
     fake.cluster_id = 1;
     other.cluster_id = 2;
     snprintf(both, sizeof(both), "%s,%s", fake.address, other.address);
-    for (size_t i = 0; (v = ctl_verb_at(i)) != NULL; i++) {
+    for (size_t i = 0; (sub = ctl_subcommand_at(i)) != NULL; i++) {
         FILE *input = tmpfile();
         int code;
 
-        fputs(strcmp(v->name, "import") == 0
+        fputs(strcmp(sub->name, "import") == 0
                   ? "[{\"key\":\"1\",\"value\":\"\"}]"
-              : strcmp(v->name, "txn") == 0 ? "\nget 1\n\n\n"
-                                            : "1\n1\n",
+              : strcmp(sub->name, "txn") == 0 ? "\nget 1\n\n\n"
+                                              : "1\n1\n",
               input);
         rewind(input);
         ck_assert_int_eq(dup2(fileno(input), STDIN_FILENO), STDIN_FILENO);
         clearerr(stdin);
-        if (!v->is_local) {
-            code = run_at(v, both);
+        if (!sub->is_local) {
+            code = run_at(sub, both);
             ck_assert_msg(code != CTL_OK &&
                               (strstr(err, "different clusters") ||
                                strstr(out, "different clusters")),
-                          "%s %s: %d, %s", v->name,
-                          v->subname ? v->subname : "", code, err);
+                          "%s %s: %d, %s", sub->name,
+                          sub->subname ? sub->subname : "", code, err);
         }
         fclose(input);
     }

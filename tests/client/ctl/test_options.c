@@ -123,7 +123,7 @@ static struct ctl_options parse(const char *line, int *n_arguments)
     int argc = split(line, copy, argv);
 
     ctl_options_init(&ctl.options);
-    ctl.verb = ctl_find_verb(argv[0], argv[1]);
+    ctl.subcommand = ctl_find_subcommand(argv[0], argv[1]);
     ck_assert_int_eq(ctl_parse(&ctl, true, argc, argv), CTL_OK);
     *n_arguments = ctl.n;
     return ctl.options;

@@ -190,7 +190,7 @@ END
     waits_for_pawlctl elect "$p/queue2" value
 }
 
-# waits_for_pawlctl VERB NAME ARGUMENT: etcdctl gets the lock once pawlctl's
+# waits_for_pawlctl SUBCOMMAND NAME ARGUMENT: etcdctl gets the lock once pawlctl's
 # command has ended, which waits until etcdctl is in the queue.
 waits_for_pawlctl() {
     local name=$2 waiter

@@ -73,7 +73,7 @@ check "it sees only candidates" exits_with 1 '' grep -vxE '[0-9]+ host[1-3]' "$d
 check "it never returns to an earlier leader" tokens_rise "$dir/seen"
 
 # The lease outlasts the test: only the key is gone.
-ends_without_its_key() { # VERB
+ends_without_its_key() { # SUBCOMMAND
     local pid
     pawlctl "$1" "$1" --ttl=1h -- \
         sh -c "touch '$dir/$1.runs'; exec sleep 1000" 2>"$dir/$1.log" &

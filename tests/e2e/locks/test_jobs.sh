@@ -79,13 +79,13 @@ leaves_daemon() { # SUBCOMMAND LAST_COMMAND
         -- sh -c 'setsid sleep 1000 >/dev/null 2>&1 & echo $! >>daemons; '"$2"
 }
 daemon_runs() { grep -qsE '^State:\s+[RSD]' "/proc/$(tail -n 1 daemons)/status"; }
-for verb in lock elect; do
-    check "$verb ends with its command, and warns" exits_with 0 'without the lock' leaves_daemon $verb true
+for subcommand in lock elect; do
+    check "$subcommand ends with its command, and warns" exits_with 0 'without the lock' leaves_daemon $subcommand true
     check "the lock is free" exits_with 3 '' ctl lock-check agent
     check "the daemon runs on" daemon_runs
-    check "$verb warns after a failed command" exits_with 5 'killing them' leaves_daemon $verb 'exit 5'
+    check "$subcommand warns after a failed command" exits_with 5 'killing them' leaves_daemon $subcommand 'exit 5'
     check "a failed command leaves no process" fails daemon_runs
-    check "$verb warns after a killed command" exits_with 137 'killing them' leaves_daemon $verb 'kill -9 $$'
+    check "$subcommand warns after a killed command" exits_with 137 'killing them' leaves_daemon $subcommand 'kill -9 $$'
     check "a killed command leaves no process" fails daemon_runs
 done
 check "without a daemon, there is no warning" prints_exactly '' ctl lock agent --ttl 1h --leave-daemons -q -- true

@@ -1,6 +1,7 @@
 /*
- * test_supervisor.c - pawlctl as a supervisor: each verb that runs a command,
- * with each signal or failure, each shape of the process tree, and as pid 1.
+ * test_supervisor.c - pawlctl as a supervisor: each subcommand that runs a
+ * command, with each signal or failure, each shape of the process tree, and as
+ * pid 1.
  *
  * The command is this program again, and starts a worker. Both connect to the
  * test and report each signal that they get. The command ends on a signal that
@@ -278,7 +279,7 @@ static bool check_lock(const char *reason)
     return is_held;
 }
 
-/* ---- verbs with a command ------------------------------------------------ */
+/* ---- subcommands with a command ------------------------------------------ */
 
 struct process {
     int fd; /* the listening socket, then the connection */
@@ -339,7 +340,7 @@ static pid_t parent_of(const struct process *x)
     return (pid_t)strtol(strrchr(text, ')') + strlen(") S "), NULL, 10);
 }
 
-static const char *const verbs[] = {"lock", "elect", "watch"};
+static const char *const subcommands[] = {"lock", "elect", "watch"};
 
 static const struct incident {
     const char *name;
@@ -354,13 +355,13 @@ static const struct incident {
     {"SIGUSR2", SIGNAL, SIGUSR2},
     {"the command exits", EXIT, 0},
     {"pawlctl is killed", KILL_CTL, 0},
-    /* The following cases are only for verbs with a lock. */
+    /* The following cases are only for subcommands with a lock. */
     {"the supervisor is killed", KILL_SUPERVISOR, 0},
     {"the lock is broken", BREAK, 0},
 };
 
 #define EVENTS_WITHOUT_LOCK 8
-#define VERBS_AND_EVENTS (2 * ARRAY_LENGTH(events) + EVENTS_WITHOUT_LOCK)
+#define SUBCOMMANDS_AND_EVENTS (2 * ARRAY_LENGTH(events) + EVENTS_WITHOUT_LOCK)
 
 static struct process command, worker;
 
@@ -373,13 +374,13 @@ static int use_terminal(void)
     return keyboard;
 }
 
-static void start_job(const char *verb, const char *shape, bool is_init)
+static void start_job(const char *subcommand, const char *shape, bool is_init)
 {
-    char *words =
-        mem_printf("%s %s %s=%lld -- %s %s %s", verb, name,
-                   strcmp(verb, "watch") == 0 ? "--rev" : "--quiet --ttl",
-                   strcmp(verb, "watch") == 0 ? (long long)put_key() : 3600,
-                   self, name, shape);
+    char *words = mem_printf(
+        "%s %s %s=%lld -- %s %s %s", subcommand, name,
+        strcmp(subcommand, "watch") == 0 ? "--rev" : "--quiet --ttl",
+        strcmp(subcommand, "watch") == 0 ? (long long)put_key() : 3600, self,
+        name, shape);
 
     command = listen_for("command");
     worker = listen_for("worker");
@@ -424,19 +425,19 @@ static void send_signal(int signal, bool has_lock)
 }
 
 TEST(lock_is_held_until_the_whole_process_tree_has_ended,
-     .runs = VERBS_AND_EVENTS * ARRAY_LENGTH(shapes) * 2, ONE_CLUSTER)
+     .runs = SUBCOMMANDS_AND_EVENTS * ARRAY_LENGTH(shapes) * 2, ONE_CLUSTER)
 {
     size_t i = (size_t)_i;
     bool is_init = i % 2 == 1;
     const char *shape = shapes[i / 2 % ARRAY_LENGTH(shapes)];
     size_t pair = i / 2 / ARRAY_LENGTH(shapes);
     const struct incident *e = &events[pair % ARRAY_LENGTH(events)];
-    const char *verb = verbs[pair / ARRAY_LENGTH(events)];
-    bool has_lock = strcmp(verb, "watch") != 0;
+    const char *subcommand = subcommands[pair / ARRAY_LENGTH(events)];
+    bool has_lock = strcmp(subcommand, "watch") != 0;
 
-    snprintf(row, sizeof(row), "%s%s, %s, %s", verb, is_init ? " as pid 1" : "",
-             shape, e->name);
-    start_job(verb, shape, is_init);
+    snprintf(row, sizeof(row), "%s%s, %s, %s", subcommand,
+             is_init ? " as pid 1" : "", shape, e->name);
+    start_job(subcommand, shape, is_init);
     switch (e->kind) {
     case SIGNAL:
         send_signal(e->signal, has_lock);
@@ -498,12 +499,12 @@ TEST(ctrl_c_reaches_each_process_once, .runs = 20 * ARRAY_LENGTH(shapes),
 }
 
 /* A calling script and a pager are in the group of pawlctl too. */
-TEST(command_shares_the_terminal_with_its_job, .runs = ARRAY_LENGTH(verbs),
-     ONE_CLUSTER)
+TEST(command_shares_the_terminal_with_its_job,
+     .runs = ARRAY_LENGTH(subcommands), ONE_CLUSTER)
 {
     int keyboard = use_terminal();
 
-    start_job(verbs[_i], "child", false);
+    start_job(subcommands[_i], "child", false);
     ck_assert_int_eq(tcgetpgrp(keyboard), ctl);
     ck_assert_int_eq(getpgid(command.pid), ctl);
 }
@@ -569,7 +570,7 @@ TEST(orphans_are_reaped_as_pid_1, ONE_CLUSTER)
     assert_ctl_ends_with(128 + SIGTERM);
 }
 
-/* ---- verbs that run forever ---------------------------------------------- */
+/* ---- subcommands that run forever ---------------------------------------- */
 
 /* In words, $n is a key and a lock, $n-held a lock of the test, and $l a lease.
  */
@@ -586,7 +587,7 @@ static const struct {
     {"lock $n-held -- true", false},
 };
 
-TEST(endless_verb_survives_sigusr1_and_ends_on_sigterm_or_sigint,
+TEST(endless_subcommand_survives_sigusr1_and_ends_on_sigterm_or_sigint,
      .runs = ARRAY_LENGTH(endless) * 4, ONE_CLUSTER)
 {
     bool is_init = _i % 2 == 1;

@@ -7,12 +7,12 @@
 
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/subcommands.h"
 
 static int parse_id(struct ctl *ctl)
 {
     if (!ctl_parse_id(ctl->arguments[0], &ctl->number)) {
-        return ctl_usage(ctl, ctl->verb, "'%s' is not a lease id in hex",
+        return ctl_usage(ctl, ctl->subcommand, "'%s' is not a lease id in hex",
                          ctl->arguments[0]);
     }
     return CTL_OK;
@@ -21,7 +21,7 @@ static int parse_id(struct ctl *ctl)
 static int parse_ttl(struct ctl *ctl)
 {
     if (!ctl_parse_seconds(ctl->arguments[0], &ctl->number)) {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "'%s' is not a duration above 0, such as 60s",
                          ctl->arguments[0]);
     }
@@ -135,7 +135,7 @@ static int prepare_register(struct ctl *ctl)
     ctl_export_options(&ctl->options);
     return ctl->command[0] != NULL
                ? CTL_OK
-               : ctl_usage(ctl, ctl->verb, "expected a command after --");
+               : ctl_usage(ctl, ctl->subcommand, "expected a command after --");
 }
 
 static int run_register(struct ctl *ctl)
@@ -165,7 +165,7 @@ static int run_register(struct ctl *ctl)
     return code;
 }
 
-const struct ctl_verb ctl_lease_verbs[] = {
+const struct ctl_subcommand ctl_lease_subcommands[] = {
     {"lease", "grant", "TTL", "grant a lease and print its id",
      "TTL is a duration such as 60s, 5m or 60 (seconds). The server may grant\n"
      "a longer one.\n",

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "client/ctl/base/connect.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/arena.h"
 #include "proto/base/array.h"
 
@@ -491,7 +491,7 @@ static int run_doctor(struct ctl *ctl)
                                              : CTL_OK;
 }
 
-const struct ctl_verb ctl_doctor_verbs[] = {
+const struct ctl_subcommand ctl_doctor_subcommands[] = {
     {"doctor", NULL, "", "explain what is wrong with the cluster",
      "Checks quorum, members, the links between them, lag, disks, memory,\n"
      "certificates, open ports, clocks, versions and backups. One endpoint is\n"

@@ -1,12 +1,13 @@
 /*
- * auth.c - the verbs auth, user and role, with the same output as in etcdctl.
+ * auth.c - the subcommands auth, user and role, with the same output as in
+ * etcdctl.
  */
 #include <stdlib.h>
 #include <string.h>
 
 #include "client/c/range.h"
 #include "client/ctl/base/connect.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 
 /* ---- auth ---------------------------------------------------------------- */
@@ -100,7 +101,7 @@ static int run_user_add(struct ctl *ctl)
 static int run_passwd(struct ctl *ctl)
 {
     char *words[] = {ctl->arguments[0], ctl->input, NULL};
-    ProtobufCMessage *m = ctl_request_new(ctl->verb->method, words);
+    ProtobufCMessage *m = ctl_request_new(ctl->subcommand->method, words);
 
     return ctl_send(ctl, ctl_keep(ctl, m), "Password updated\n");
 }
@@ -213,10 +214,10 @@ static int run_user_get(struct ctl *ctl)
 /* The last arguments are KEY [END], and only END is optional. */
 static int check_range(struct ctl *ctl)
 {
-    bool has_end = ctl->n == ctl->verb->max;
+    bool has_end = ctl->n == ctl->subcommand->max;
 
     if (has_end + ctl->options.prefix + ctl->options.from_key > 1) {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "only one of END, --prefix and --from-key is allowed");
     }
     return CTL_OK;
@@ -260,8 +261,8 @@ static int check_permission(struct ctl *ctl)
     const char *access = ctl->arguments[1];
 
     if (!permits(access, "read") && !permits(access, "write")) {
-        return ctl_usage(ctl, ctl->verb, "'%s' is not read, write or readwrite",
-                         access);
+        return ctl_usage(ctl, ctl->subcommand,
+                         "'%s' is not read, write or readwrite", access);
     }
     return check_range(ctl);
 }
@@ -328,7 +329,7 @@ static int check_provisions(struct ctl *ctl)
 
         if (p.user[0] == '\0' || (p.access != NULL && !has_permission)) {
             return ctl_usage(
-                ctl, ctl->verb,
+                ctl, ctl->subcommand,
                 "'%s' is not USER or USER:read|write|readwrite:PREFIX",
                 ctl->arguments[i]);
         }
@@ -380,7 +381,7 @@ static int run_provision(struct ctl *ctl)
     return ctl_finish(ctl, st);
 }
 
-const struct ctl_verb ctl_auth_verbs[] = {
+const struct ctl_subcommand ctl_auth_subcommands[] = {
     {"auth", "enable", "", "turn authentication on",
      "Needs a user root. Every request needs a user from then on: --user.\n",
      .run = run_enable},

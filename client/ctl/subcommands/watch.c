@@ -1,5 +1,5 @@
 /*
- * watch.c - the verb watch: prints each change, or runs a command for it.
+ * watch.c - the subcommand watch: prints each change, or runs a command for it.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -10,8 +10,8 @@
 
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
-#include "client/ctl/verbs/kv.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/kv.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/arena.h"
 #include "proto/base/array.h"
 
@@ -202,7 +202,7 @@ static int run_watch(struct ctl *ctl)
     return code;
 }
 
-const struct ctl_verb ctl_watch_verbs[] = {
+const struct ctl_subcommand ctl_watch_subcommands[] = {
     {"watch", NULL, "KEY [END] [-- COMMAND ...]", "print the changes of keys",
      "Prints each change from now on, or from the revision --rev on, until it\n"
      "is interrupted (Ctrl-C). If a server fails, it continues at another one\n"

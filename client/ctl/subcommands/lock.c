@@ -14,7 +14,7 @@
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
 #include "client/ctl/base/period.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 
 #define LOST_TIMEOUT_MS 500
@@ -291,22 +291,22 @@ static int prepare_lock(struct ctl *ctl)
     bool has_period = ctl->options.period_s != 0;
 
     if (has_period && ctl->arguments[1] == NULL) {
-        return ctl_usage(ctl, ctl->verb, "--once-per needs a COMMAND");
+        return ctl_usage(ctl, ctl->subcommand, "--once-per needs a COMMAND");
     }
     if (has_period && (ctl->options.shared || ctl->options.permits != 0)) {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "--once-per excludes --shared and --permits");
     }
     if (ctl->options.period_s > CTL_PERIOD_MAX_S) {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "--once-per is at most 28d, because months differ in "
                          "length; for a job that cron starts monthly, use 1d");
     }
     if (ctl->options.try_only && ctl->options.wait_ms >= 0) {
-        return ctl_usage(ctl, ctl->verb, "--try excludes --timeout");
+        return ctl_usage(ctl, ctl->subcommand, "--try excludes --timeout");
     }
     if (ctl->options.shared && ctl->options.permits != 0) {
-        return ctl_usage(ctl, ctl->verb, "--shared excludes --permits");
+        return ctl_usage(ctl, ctl->subcommand, "--shared excludes --permits");
     }
     ctl_export_options(&ctl->options);
     return CTL_OK;
@@ -324,7 +324,7 @@ static int parse_token(struct ctl *ctl)
 {
     if (ctl->n == 2 &&
         !ctl_parse_int(ctl->arguments[1], 1, INT64_MAX, &ctl->options.token)) {
-        return ctl_usage(ctl, ctl->verb, "'%s' is not a fencing token",
+        return ctl_usage(ctl, ctl->subcommand, "'%s' is not a fencing token",
                          ctl->arguments[1]);
     }
     return CTL_OK;
@@ -365,7 +365,7 @@ static int run_check(struct ctl *ctl)
 static int prepare_break(struct ctl *ctl)
 {
     if (ctl->options.reason == NULL || ctl->options.reason[0] == '\0') {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "--reason is missing: the holder receives it");
     }
     return parse_token(ctl);
@@ -474,14 +474,15 @@ static int prepare_elect(struct ctl *ctl)
     if (o->listen &&
         (o->wait_ms >= 0 || o->try_only || o->ttl_s > 0 || o->delay_s > 0)) {
         return ctl_usage(
-            ctl, ctl->verb,
+            ctl, ctl->subcommand,
             "--listen excludes --timeout, --try, --ttl and --delay");
     }
     if (!o->listen && o->print_value_only) {
-        return ctl_usage(ctl, ctl->verb, "--print-value-only needs --listen");
+        return ctl_usage(ctl, ctl->subcommand,
+                         "--print-value-only needs --listen");
     }
     if (o->listen && ctl->arguments[1] != NULL) {
-        return ctl_usage(ctl, ctl->verb, "--listen needs only a name");
+        return ctl_usage(ctl, ctl->subcommand, "--listen needs only a name");
     }
     return prepare_lock(ctl);
 }
@@ -495,7 +496,7 @@ static int run_elect(struct ctl *ctl)
                      ctl->n == 2 ? ctl->arguments[1] : "", ctl->command);
 }
 
-const struct ctl_verb ctl_lock_verbs[] = {
+const struct ctl_subcommand ctl_lock_subcommands[] = {
     {"lock", NULL, "NAME [-- COMMAND ...]",
      "take a lock, run COMMAND, release it",
      "Without COMMAND, prints the lock's key and its fencing token, and holds\n"

@@ -8,9 +8,9 @@
 #include <unistd.h>
 
 #include "client/ctl/base/connect.h"
-#include "client/ctl/verbs/kv.h"
-#include "client/ctl/verbs/txn.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/kv.h"
+#include "client/ctl/subcommands/subcommands.h"
+#include "client/ctl/subcommands/txn.h"
 #include "proto/base/base.h"
 
 /* ---- words --------------------------------------------------------------- */
@@ -189,13 +189,13 @@ reject(struct ctl *ctl, const char *format, ...)
 
 static bool add_operation(struct ctl *line, struct pawl_txn *t)
 {
-    const struct ctl_verb *v = line->verb;
+    const struct ctl_subcommand *sub = line->subcommand;
 
     /*
      * Within a transaction, the value of a put is never read from standard
      * input.
      */
-    if (strcmp(v->name, "put") == 0) {
+    if (strcmp(sub->name, "put") == 0) {
         struct pawl_put_options put = ctl_put_options(line);
 
         if (line->n != (put.ignore_value ? 1 : 2)) {
@@ -205,9 +205,9 @@ static bool add_operation(struct ctl *line, struct pawl_txn *t)
         pawl_txn_put(t, pawl_text(line->arguments[0]),
                      pawl_text(line->n == 2 ? line->arguments[1] : ""), &put);
     } else if (ctl_count_arguments(line) != CTL_OK ||
-               v->prepare(line) != CTL_OK) {
+               sub->prepare(line) != CTL_OK) {
         return false;
-    } else if (strcmp(v->name, "get") == 0) {
+    } else if (strcmp(sub->name, "get") == 0) {
         struct pawl_get_options get = ctl_get_options(line);
 
         pawl_txn_get(t, pawl_text(line->arguments[0]), &get);
@@ -223,26 +223,28 @@ static bool add_operation(struct ctl *line, struct pawl_txn *t)
  * error and returns false on failure. */
 static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
 {
-    struct ctl line = {.out = ctl->out, .err = ctl->err, .verb = ctl_kv_verbs};
+    struct ctl line = {
+        .out = ctl->out, .err = ctl->err, .subcommand = ctl_kv_subcommands};
     char *words[WORDS_MAX + 1] = {NULL}, *at = text;
-    const char *verb;
+    const char *name;
     bool bad = false;
     int n = 0;
 
     while (n < WORDS_MAX && (words[n] = take_word(&at, &bad)) != NULL) {
         n++;
     }
-    verb = n > 0 ? words[0] : "";
+    name = n > 0 ? words[0] : "";
     if (bad || n == WORDS_MAX) {
-        return reject(ctl, "%s: %s", verb,
+        return reject(ctl, "%s: %s", name,
                       bad ? "a quoted word does not end, or has a wrong escape"
                           : "too many words");
     }
-    while (line.verb->name != NULL && strcmp(line.verb->name, verb) != 0) {
-        line.verb++;
+    while (line.subcommand->name != NULL &&
+           strcmp(line.subcommand->name, name) != 0) {
+        line.subcommand++;
     }
-    if (line.verb->name == NULL) {
-        return reject(ctl, "%s: expected get, put, del, or txn alone", verb);
+    if (line.subcommand->name == NULL) {
+        return reject(ctl, "%s: expected get, put, del, or txn alone", name);
     }
     ctl_options_init(&line.options);
     if (ctl_parse(&line, false, n, words) != CTL_OK) {
@@ -372,7 +374,7 @@ static int run_txn(struct ctl *ctl)
     return ctl_report(ctl, st, ctl_txn_result, r);
 }
 
-const struct ctl_verb ctl_txn_verbs[] = {
+const struct ctl_subcommand ctl_txn_subcommands[] = {
     {"txn", NULL, "", "compare, read and write in one step",
      "Reads three lists from standard input, each ended by an empty line:\n"
      "comparisons, the commands if all of them hold, the commands if not.\n"

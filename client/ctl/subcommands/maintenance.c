@@ -6,7 +6,7 @@
 #include <inttypes.h>
 
 #include "client/ctl/base/connect.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 
 #define CATCH_UP_MS 5000
@@ -231,7 +231,7 @@ static int run_freeze(struct ctl *ctl)
     return CTL_OK;
 }
 
-const struct ctl_verb ctl_endpoint_verbs[] = {
+const struct ctl_subcommand ctl_endpoint_subcommands[] = {
     {"endpoint", "status", "", "print the state of each endpoint",
      "Queries all of --endpoints at the same time. Exit code 5: one or more\n"
      "did not respond.\n",
@@ -246,7 +246,7 @@ const struct ctl_verb ctl_endpoint_verbs[] = {
     {0},
 };
 
-const struct ctl_verb ctl_maintenance_verbs[] = {
+const struct ctl_subcommand ctl_maintenance_subcommands[] = {
     {"compaction", NULL, "REVISION", "remove the revisions before this one",
      "Later revisions, and the newest value of every key, stay. pawld "
      "compacts\n"

@@ -5,13 +5,14 @@
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/base/diff.h"
-#include "client/ctl/verbs/kv.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/kv.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/array.h"
 
 /* ---- reading the history ------------------------------------------------- */
 
-/* A change. Its pointers are into responses, which last until the verb ends. */
+/* A change. Its pointers are into responses, which last until the subcommand
+ * ends. */
 struct entry {
     struct pawl_bytes key;
     struct pawl_change change;
@@ -340,7 +341,7 @@ static int prepare_diff(struct ctl *ctl)
     for (int i = 1; i < ctl->n; i++) {
         if (!ctl_parse_moment(ctl->arguments[i],
                               i == 1 ? &ctl->options.at : &ctl->options.to)) {
-            return ctl_usage(ctl, ctl->verb, "'%s' is not " CTL_A_MOMENT,
+            return ctl_usage(ctl, ctl->subcommand, "'%s' is not " CTL_A_MOMENT,
                              ctl->arguments[i]);
         }
     }
@@ -398,7 +399,7 @@ static void describe_revert(struct ctl_printer *p, const void *result)
 static int prepare_revert(struct ctl *ctl)
 {
     if (ctl->options.to.revision == 0 && ctl->options.to.time_s == 0) {
-        return ctl_usage(ctl, ctl->verb, "--to is needed");
+        return ctl_usage(ctl, ctl->subcommand, "--to is needed");
     }
     return ctl_prepare_fence(ctl);
 }
@@ -475,7 +476,7 @@ static int run_revert(struct ctl *ctl)
     return code;
 }
 
-const struct ctl_verb ctl_history_verbs[] = {
+const struct ctl_subcommand ctl_history_subcommands[] = {
     {"history", NULL, "KEY", "print the changes of a key",
      "Of a text with line ends, it prints the lines that have changed.\n"
      "The newest change is first. Times are those of the leader's clock, in\n"

@@ -1,6 +1,6 @@
 /*
- * cert.c - the verbs `cert ...`: certificates for TLS, as files in the current
- * directory. They need no server.
+ * cert.c - the subcommands `cert ...`: certificates for TLS, as files in the
+ * current directory. They need no server.
  *
  *     NAME.crt, NAME.key   a certificate and its private key
  *     ca.crt, ca.key       the CA; while it is replaced, ca.crt has the new
@@ -21,7 +21,7 @@
 #include <unistd.h>
 
 #include "client/ctl/base/print.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/array.h"
 #include "proto/base/base.h"
 #include "proto/base/outfile.h"
@@ -225,7 +225,7 @@ static void release_cert(void *cert)
     cert_release(cert);
 }
 
-/* Returns an empty certificate. Its key is wiped when the verb ends. */
+/* Returns an empty certificate. Its key is wiped when the subcommand ends. */
 static struct cert *new_cert(struct ctl *ctl)
 {
     return ctl_defer(ctl, release_cert,
@@ -345,14 +345,14 @@ static int create_client(struct ctl *ctl, const char *name, const char *user)
         (struct cert_request){.uses = CERT_CLIENT, .common_name = user});
 }
 
-/* ---- the verbs that create ----------------------------------------------- */
+/* ---- the subcommands that create ----------------------------------------- */
 
 static int check_hosts_from(struct ctl *ctl, int first)
 {
     for (int i = first; i < ctl->n; i++) {
         if (!cert_is_host(ctl->arguments[i])) {
             return ctl_usage(
-                ctl, ctl->verb,
+                ctl, ctl->subcommand,
                 "'%s' is not a host name or IP address; give it without "
                 "scheme and port",
                 ctl->arguments[i]);
@@ -381,7 +381,7 @@ static int run_client(struct ctl *ctl)
         return ctl_wrong_arguments(ctl);
     }
     if (out == NULL && strchr(user, '/') != NULL) {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "no file can be named '%s': choose one with --out",
                          user);
     }
@@ -744,7 +744,7 @@ static int run_show(struct ctl *ctl)
     return each_file(ctl, show);
 }
 
-const struct ctl_verb ctl_cert_verbs[] = {
+const struct ctl_subcommand ctl_cert_subcommands[] = {
     {"cert", "all", "HOST...", "create all certificates of a cluster",
      "The same as 'cert ca', 'cert server HOST...' and 'cert client root'.\n"
      "If the directory has ca.crt and ca.key already, that CA is used.\n"

@@ -2,7 +2,7 @@
  * member.c - member add, remove, update, promote, replace, scale, list.
  */
 #include "client/ctl/base/connect.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 #include <errno.h>
 #include <inttypes.h>
@@ -17,10 +17,10 @@ static int check_urls(struct ctl *ctl)
     const char *urls = ctl->options.peer_urls;
 
     if (urls == NULL) {
-        return ctl_usage(ctl, ctl->verb, "--peer-urls is needed");
+        return ctl_usage(ctl, ctl->subcommand, "--peer-urls is needed");
     }
     if (strncmp(urls, "http://", 7) != 0 && strncmp(urls, "https://", 8) != 0) {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "--peer-urls '%s': expected http://HOST:PORT", urls);
     }
     return CTL_OK;
@@ -76,7 +76,7 @@ static void print_environment(const struct ctl *ctl, const char *name,
     fprintf(out, "%s_INITIAL_CLUSTER_STATE=\"existing\"\n", prefix);
 }
 
-/* ---- the verbs ----------------------------------------------------------- */
+/* ---- the subcommands ----------------------------------------------------- */
 
 /* Sends a membership change, and prints it; as JSON, it prints the new member
  * list. what is the verb of the message. If name is not NULL, the variables
@@ -109,8 +109,8 @@ static int change(struct ctl *ctl, const char *method, const void *request,
     return CTL_OK;
 }
 
-/* This uses etcd's request where that is enough, so that the verb works with
- * etcd too. */
+/* This uses etcd's request where that is enough, so that the subcommand works
+ * with etcd too. */
 static int run_add(struct ctl *ctl)
 {
     Etcdserverpb__MemberAddRequest m = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
@@ -171,11 +171,12 @@ static int check_scale(struct ctl *ctl)
     int min = ctl->options.learner ? 0 : 1;
 
     if (!ctl_parse_int(ctl->arguments[0], min, SCALE_MAX, &ctl->number)) {
-        return ctl_usage(ctl, ctl->verb, "N must be a number from %d to %d",
-                         min, SCALE_MAX);
+        return ctl_usage(ctl, ctl->subcommand,
+                         "N must be a number from %d to %d", min, SCALE_MAX);
     }
     if (url != NULL && strstr(url, "{}") == NULL) {
-        return ctl_usage(ctl, ctl->verb, "--peer-urls needs {} for the number");
+        return ctl_usage(ctl, ctl->subcommand,
+                         "--peer-urls needs {} for the number");
     }
     return check_urls(ctl);
 }
@@ -353,7 +354,7 @@ static int run_list(struct ctl *ctl)
     return code;
 }
 
-const struct ctl_verb ctl_member_verbs[] = {
+const struct ctl_subcommand ctl_member_subcommands[] = {
     {"member", "add", "[NAME]", "add a member and print how to start it",
      "Start pawld with the environment variables that this command prints, "
      "its\n"

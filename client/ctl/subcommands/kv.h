@@ -1,13 +1,13 @@
 /*
- * kv.h - what other verbs share with put, get and del.
+ * kv.h - what other subcommands share with put, get and del.
  */
 #ifndef PAWL_CTL_KV_H
 #define PAWL_CTL_KV_H
 
 #include "client/ctl/base/ctl.h"
 
-/* ctl_check_range() is for a verb with the arguments KEY [END]. It refuses more
- * than one of END, --prefix and --from-key. */
+/* ctl_check_range() is for a subcommand with the arguments KEY [END]. It
+ * refuses more than one of END, --prefix and --from-key. */
 #define CTL_RANGE_EXPECTED "a key, or a key and the end of a range"
 int ctl_check_range(struct ctl *ctl);
 struct pawl_bytes ctl_range_end(const struct ctl *ctl); /* empty: none */

@@ -3,7 +3,7 @@
  */
 
 #include "client/ctl/base/connect.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/subcommands.h"
 
 static int run_remove(struct ctl *ctl)
 {
@@ -45,7 +45,7 @@ static void describe_list(struct ctl_printer *p, const void *result)
     ctl_message(p, r, more, "{guards}");
 }
 
-const struct ctl_verb ctl_guard_verbs[] = {
+const struct ctl_subcommand ctl_guard_subcommands[] = {
     {"guard", "add", "PREFIX LOCK", "let only LOCK's holder write there",
      "From now on, a write of a key that begins with PREFIX needs the fencing\n"
      "token of a holder of LOCK, as with 'put --fenced'. That holds for every\n"

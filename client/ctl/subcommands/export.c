@@ -18,8 +18,8 @@
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/base/diff.h"
-#include "client/ctl/verbs/kv.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/kv.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/arena.h"
 #include "proto/base/array.h"
 #include "proto/h2/grpc.h"
@@ -429,7 +429,7 @@ static int check_separator(struct ctl *ctl, const char *prefix)
         prefix[0] != '\0' ? (unsigned char)prefix[strlen(prefix) - 1] : '/';
 
     if (!isascii(last) || isalnum(last)) {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "PREFIX must end with a separator; did you mean "
                          "'%s/'?",
                          prefix);
@@ -447,10 +447,10 @@ static int read_source(struct ctl *ctl, const char *name, const char *prefix)
     } else if (stat(name, &s) != 0 || !S_ISDIR(s.st_mode)) {
         code = read_file(ctl, name);
     } else if (prefix == NULL) {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "a directory needs a PREFIX for its keys");
     } else if (ctl->options.source != CTL_FROM_UNKNOWN) {
-        return ctl_usage(ctl, ctl->verb, "--format excludes a directory");
+        return ctl_usage(ctl, ctl->subcommand, "--format excludes a directory");
     } else {
         code = check_separator(ctl, prefix);
         return code == CTL_OK ? read_directory(ctl) : code;
@@ -477,7 +477,7 @@ static int prepare_import(struct ctl *ctl)
     int code;
 
     if (ctl->options.delete_others && prefix == NULL) {
-        return ctl_usage(ctl, ctl->verb, "--delete needs a PREFIX");
+        return ctl_usage(ctl, ctl->subcommand, "--delete needs a PREFIX");
     }
     if ((ctl->options.delete_others &&
          check_separator(ctl, prefix) != CTL_OK) ||
@@ -526,7 +526,7 @@ static int run_import(struct ctl *ctl)
     return ctl_report(ctl, st, describe_import, r);
 }
 
-const struct ctl_verb ctl_export_verbs[] = {
+const struct ctl_subcommand ctl_export_subcommands[] = {
     {"export", NULL, "PREFIX", "print keys as JSON, for import",
      "One line for each key, in key order, all of one revision. Binary data\n"
      "is in base64. Keys with a lease, such as locks, are left out.\n",

@@ -15,7 +15,7 @@
 
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 
 #define PERIOD_MS 1000
@@ -501,7 +501,7 @@ static int run_top(struct ctl *ctl)
     return code;
 }
 
-const struct ctl_verb ctl_top_verbs[] = {
+const struct ctl_subcommand ctl_top_subcommands[] = {
     {"top", NULL, "", "show the cluster, updated every second",
      "Asks one of --endpoints for the members, and then all members at their\n"
      "client URLs. LAG: for how long a member has lacked entries. DB: the\n"

@@ -1,9 +1,9 @@
 /*
  * compare.c - compare: do two stores have the same keys, leases and users?
  *
- * The verb only reads, and uses only etcd's API. Keys are read in pages, at one
- * revision. Leases, users and roles have no revision. So a summary of each
- * store is read before and after, and the comparison has a result only if
+ * The subcommand only reads, and uses only etcd's API. Keys are read in pages,
+ * at one revision. Leases, users and roles have no revision. So a summary of
+ * each store is read before and after, and the comparison has a result only if
  * neither summary has changed.
  */
 #include <inttypes.h>
@@ -11,7 +11,7 @@
 #include <stdlib.h>
 
 #include "client/ctl/base/connect.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/arena.h"
 #include "proto/base/base.h"
 #include "proto/base/text.h"
@@ -565,7 +565,7 @@ static void compare_items(struct comparison *c, enum kind k)
     end_kind(c, kinds[k].noun);
 }
 
-/* ---- the verb ------------------------------------------------------------ */
+/* ---- the subcommand ------------------------------------------------------ */
 
 static int print_result(const struct comparison *c)
 {
@@ -632,7 +632,7 @@ static int run_compare(struct ctl *ctl)
     return code;
 }
 
-const struct ctl_verb ctl_compare_verbs[] = {
+const struct ctl_subcommand ctl_compare_subcommands[] = {
     {"compare", NULL, "ENDPOINTS ENDPOINTS", "check that two stores are equal",
      "Each store is pawl or etcd. Compares the revision; all keys with their\n"
      "values, revisions, versions and leases; leases with their granted TTLs\n"

@@ -7,8 +7,8 @@
 #include <unistd.h>
 
 #include "client/ctl/base/connect.h"
-#include "client/ctl/verbs/kv.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/kv.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 
 /* This limit for a value is higher than the limit of any server. */
@@ -25,21 +25,21 @@ int ctl_prepare_fence(struct ctl *ctl)
         const char *text = getenv("PAWL_FENCING_TOKEN");
 
         if (key != NULL || token != 0) {
-            return ctl_usage(ctl, ctl->verb,
+            return ctl_usage(ctl, ctl->subcommand,
                              "--fenced excludes --fence-key and --fence-token");
         }
         key = getenv("PAWL_LOCK_KEY");
         if (key == NULL || text == NULL ||
             !ctl_parse_int(text, 1, INT64_MAX, &token)) {
             return ctl_usage(
-                ctl, ctl->verb,
+                ctl, ctl->subcommand,
                 "--fenced needs PAWL_LOCK_KEY and PAWL_FENCING_TOKEN, as "
                 "'pawlctl lock NAME -- COMMAND' sets them");
         }
     }
     if ((key != NULL) != (token != 0)) {
         return ctl_usage(
-            ctl, ctl->verb,
+            ctl, ctl->subcommand,
             "--fence-key and --fence-token must be given together");
     }
     if (key != NULL) {
@@ -97,7 +97,8 @@ static int prepare_put(struct ctl *ctl)
     int code;
 
     if (ctl->options.ignore_value && ctl->n == 2) {
-        return ctl_usage(ctl, ctl->verb, "--ignore-value excludes a value");
+        return ctl_usage(ctl, ctl->subcommand,
+                         "--ignore-value excludes a value");
     }
     if (ctl_prepare_fence(ctl) != CTL_OK) {
         return CTL_USAGE;
@@ -113,7 +114,7 @@ static int prepare_put(struct ctl *ctl)
     code = ctl_read_input(ctl, stdin, "standard input", STDIN_BYTES_MAX);
     /* A command that fails before the pipe must not empty the key. */
     if (code == CTL_OK && ctl->input_size == 0) {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "standard input is empty; to store an empty value, "
                          "give '' as VALUE");
     }
@@ -137,7 +138,7 @@ int ctl_check_range(struct ctl *ctl)
 {
     if ((ctl->n == 2) + ctl->options.prefix + ctl->options.from_key > 1) {
         return ctl_usage(
-            ctl, ctl->verb,
+            ctl, ctl->subcommand,
             "only one of END, --prefix and --from-key can be given");
     }
     return CTL_OK;
@@ -193,10 +194,10 @@ static int prepare_get(struct ctl *ctl)
     }
     if (ctl->options.revision != 0 &&
         (ctl->options.at.revision != 0 || ctl->options.at.time_s != 0)) {
-        return ctl_usage(ctl, ctl->verb, "--at excludes --rev");
+        return ctl_usage(ctl, ctl->subcommand, "--at excludes --rev");
     }
     if (ctl->options.keys_only && ctl->options.print_value_only) {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "--keys-only excludes --print-value-only");
     }
     return CTL_OK;
@@ -255,7 +256,7 @@ static int run_del(struct ctl *ctl)
     return ctl_report(ctl, st, ctl_delete_result, r);
 }
 
-const struct ctl_verb ctl_kv_verbs[] = {
+const struct ctl_subcommand ctl_kv_subcommands[] = {
     {"put", NULL, "KEY [VALUE]", "store a value",
      "Without VALUE, or if it is -, the value is read from standard input up\n"
      "to its end; an empty input is refused. Put -- before a value that\n"

@@ -11,7 +11,7 @@
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
 #include "client/ctl/base/download.h"
-#include "client/ctl/verbs/verbs.h"
+#include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/outfile.h"
 #include "proto/etcdfile/etcdfile.h"
 
@@ -82,7 +82,7 @@ static int print_status(struct ctl *ctl, const char *path)
     return code;
 }
 
-/* ---- the verbs ----------------------------------------------------------- */
+/* ---- the subcommands ----------------------------------------------------- */
 
 struct progress {
     FILE *terminal;
@@ -186,15 +186,15 @@ static int prepare_save(struct ctl *ctl)
     bool is_directory = stat(path, &st) == 0 && S_ISDIR(st.st_mode);
 
     if (is_directory && ctl->options.keep == 0) {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "'%s' is a directory: that needs --keep", path);
     }
     if (!is_directory && ctl->options.keep > 0) {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "--keep needs a directory, and '%s' is not one", path);
     }
     if (is_directory && ctl->options.stale) {
-        return ctl_usage(ctl, ctl->verb,
+        return ctl_usage(ctl, ctl->subcommand,
                          "--stale needs a FILE: such a backup must not take "
                          "the place of a complete one");
     }
@@ -222,7 +222,7 @@ static int run_status(struct ctl *ctl)
     return print_status(ctl, ctl->arguments[0]);
 }
 
-const struct ctl_verb ctl_snapshot_verbs[] = {
+const struct ctl_subcommand ctl_snapshot_subcommands[] = {
     {"snapshot", "save", "FILE|DIR", "save a backup of the cluster to a file",
      "The file contains every write that was acknowledged before the command\n"
      "began, with all history. It is a snapshot in etcd's format: 'pawld\n"
