@@ -386,7 +386,7 @@ void raft_options_defaults(struct raft_options *o);
  * The persistent state at the start. entries are contiguous and start at
  * first_prev_index + 1. All pointers are borrowed for the call.
  *
- * A founding member starts with one entry: a RAFT_ENTRY_CONFIG at index 1 of
+ * An initial member starts with one entry: a RAFT_ENTRY_CONFIG at index 1 of
  * term 1, with the same bytes on all of them, and hard_state {1, 0, 1}. A
  * server that is added later starts with all fields zero, and gets that entry
  * or a snapshot from the leader.

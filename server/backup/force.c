@@ -52,8 +52,8 @@ char *force_prepare(struct datadir *d, struct member self)
     struct raft_store_options ids = {.path = d->raft_path,
                                      .member_id = self.id};
     struct cluster_identity identity;
-    struct founding_note note = {.step = FOUNDING_FORCING};
-    struct founding f = {0};
+    struct bootstrap_note note = {.step = BOOTSTRAP_FORCING};
+    struct bootstrap f = {0};
     char *error;
 
     ASSERT(self.id == d->member_id);
@@ -81,31 +81,31 @@ char *force_prepare(struct datadir *d, struct member self)
         self.peer_urls = listed->peer_urls;
         self.n_peer_urls = listed->n_peer_urls;
     }
-    ids.cluster_id = founding_make(&f, &self, 1, identity,
-                                   kv_revision(applier_kv(d->applier)));
-    founding_append(&f, &d->log);
-    founding_release(&f);
+    ids.cluster_id = bootstrap_make(&f, &self, 1, identity,
+                                    kv_revision(applier_kv(d->applier)));
+    bootstrap_append(&f, &d->log);
+    bootstrap_release(&f);
     error = replace_write_log(ids, &d->log);
     note.cluster_id = ids.cluster_id;
-    return error != NULL ? error : notes_write_founding(d->path, note);
+    return error != NULL ? error : notes_write_bootstrap(d->path, note);
 }
 
 /* Each step can be repeated after a crash. The file "metadata" keeps the old
  * cluster id, so the next load ignores and replaces it. */
-char *force_finish(const char *member_dir, struct founding_note *note)
+char *force_finish(const char *member_dir, struct bootstrap_note *note)
 {
-    char *error = notes_read_founding(member_dir, note), *log;
+    char *error = notes_read_bootstrap(member_dir, note), *log;
 
-    if (error != NULL || note->step != FOUNDING_FORCING) {
+    if (error != NULL || note->step != BOOTSTRAP_FORCING) {
         return error;
     }
     log = mem_printf("%s/raft.db", member_dir);
     /* The process that wrote the note may have ended before it synced it. */
-    if ((error = notes_write_founding(member_dir, *note)) == NULL &&
-        (error = founding_set_cluster(member_dir, note->cluster_id)) == NULL &&
+    if ((error = notes_write_bootstrap(member_dir, *note)) == NULL &&
+        (error = bootstrap_set_cluster(member_dir, note->cluster_id)) == NULL &&
         (error = replace_overwrite(log)) == NULL) {
-        note->step = FOUNDING_FORCED;
-        error = notes_write_founding(member_dir, *note);
+        note->step = BOOTSTRAP_FORCED;
+        error = notes_write_bootstrap(member_dir, *note);
     }
     if (error == NULL) {
         log_line(LOG_WARN,

@@ -6,7 +6,7 @@
  *     force_prepare()   with the loaded data, whose files it does not change
  *     force_finish()    after datadir_release()
  *
- * The last step of force_prepare() writes the note FOUNDING_FORCING. A crash
+ * The last step of force_prepare() writes the note BOOTSTRAP_FORCING. A crash
  * before it has changed nothing; after it, the next start finishes the change.
  *
  * Functions that return text return NULL, or an error, from malloc.
@@ -14,7 +14,7 @@
 #ifndef PAWL_FORCE_H
 #define PAWL_FORCE_H
 
-#include "server/join/founding.h"
+#include "server/join/bootstrap.h"
 #include "server/recovery/datadir.h"
 
 /* The new log keeps all entries, because any of them may have been
@@ -23,6 +23,6 @@
 char *force_prepare(struct datadir *d, struct member self);
 /* Finish the change if one was prepared. In any case, *note gets the note of
  * the data directory. */
-char *force_finish(const char *member_dir, struct founding_note *note);
+char *force_finish(const char *member_dir, struct bootstrap_note *note);
 
 #endif

@@ -147,7 +147,8 @@ static void add_row(struct rebuild *r, const struct changeset_row *row)
  * index. So the new cluster knows no session of the old one: it refuses a
  * repeated write, and never applies it twice.
  *
- * Unless --keep-revisions is set, the founding entries will orphan every lease.
+ * Unless --keep-revisions is set, the bootstrap entries will orphan every
+ * lease.
  */
 static void add_lease(struct rebuild *r, int64_t id, int64_t ttl_s,
                       bool is_orphaned)

@@ -12,7 +12,7 @@
 #include "server/backup/rebuild.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
-#include "server/join/founding.h"
+#include "server/join/bootstrap.h"
 #include "server/recovery/claim.h"
 #include "server/statedb/statedb.h"
 
@@ -23,8 +23,8 @@ static void adopt(const char *path, const struct options *o)
     struct buffer c = {0};
     char error[512];
 
-    founding_encode(o->founders, o->n_founders, (struct cluster_identity){0},
-                    &c);
+    bootstrap_encode(o->initial_members, o->n_initial_members,
+                     (struct cluster_identity){0}, &c);
     if (statedb_adopt(path, o->member_id, RESTORED_INDEX,
                       (struct slice){c.data, c.size}, error,
                       sizeof(error)) != STATEDB_OK) {
@@ -78,8 +78,8 @@ void restore_backup(const struct options *o)
 {
     char *state_path = mem_printf("%s/state.db", o->member_dir);
     char *draft = mem_printf("%s/" RESTORE_DRAFT, o->member_dir);
-    struct founding_note note = {.step = FOUNDING_FIRST_START,
-                                 .keeps_revisions = o->keeps_revisions};
+    struct bootstrap_note note = {.step = BOOTSTRAP_FIRST_START,
+                                  .keeps_revisions = o->keeps_revisions};
     struct rebuilt state;
     char *error;
 
@@ -88,7 +88,7 @@ void restore_backup(const struct options *o)
     note.revision = state.revision;
     note.backup_hash = state.digest | 1;
     adopt(draft, o);
-    error = notes_write_founding(o->member_dir, note);
+    error = notes_write_bootstrap(o->member_dir, note);
     if (error != NULL) {
         log_die("restore: %s", error);
     }
@@ -103,7 +103,7 @@ void restore_backup(const struct options *o)
     }
     log_line(LOG_INFO, "created member %" PRIx64 " of a new cluster in %s: %s",
              o->member_id, o->data_dir,
-             o->n_founders > 1
+             o->n_initial_members > 1
                  ? "restore the same backup for each member of "
                    "--initial-cluster, then start them all"
                  : "start pawld with this data directory, then add members");
@@ -113,7 +113,8 @@ void restore_backup(const struct options *o)
 
 /* ---- the first start after it -------------------------------------------- */
 
-static bool decode_founders(struct restored *r, const struct buffer *encoded)
+static bool decode_initial_members(struct restored *r,
+                                   const struct buffer *encoded)
 {
     struct arena arena;
 
@@ -122,12 +123,12 @@ static bool decode_founders(struct restored *r, const struct buffer *encoded)
         return false;
     }
     arena_init(&arena);
-    members_update(&r->founders, &r->log.configuration,
+    members_update(&r->initial_members, &r->log.configuration,
                    members_decode(&r->log.configuration, &arena));
     arena_release(&arena);
     r->log.first_prev_index = RESTORED_INDEX;
     r->log.first_prev_term = RESTORED_TERM;
-    return members_find(&r->founders, r->member_id) != NULL;
+    return members_find(&r->initial_members, r->member_id) != NULL;
 }
 
 char *restored_read(struct restored *r, const char *member_dir)
@@ -143,7 +144,7 @@ char *restored_read(struct restored *r, const char *member_dir)
                      sizeof(why)) != STATEDB_OK ||
         statedb_get_log_start(db, &start) != STATEDB_OK ||
         start.installed_index != RESTORED_INDEX ||
-        !decode_founders(r, &start.configuration)) {
+        !decode_initial_members(r, &start.configuration)) {
         error = mem_printf("cannot read the restored %s: %s; empty the data "
                            "directory and restore again",
                            path, why);
@@ -156,6 +157,6 @@ char *restored_read(struct restored *r, const char *member_dir)
 
 void restored_release(struct restored *r)
 {
-    members_release(&r->founders);
+    members_release(&r->initial_members);
     raft_store_content_release(&r->log);
 }

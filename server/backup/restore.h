@@ -1,6 +1,6 @@
 /*
- * restore.h - --restore-from: a backup becomes the state.db of a founding
- * member of a new cluster. Its first start founds that cluster (join.h).
+ * restore.h - --restore-from: a backup becomes the state.db of an initial
+ * member of a new cluster. Its first start bootstraps that cluster (join.h).
  */
 #ifndef PAWL_RESTORE_H
 #define PAWL_RESTORE_H
@@ -17,7 +17,7 @@ void restore_backup(const struct options *o);
 /* What restore_backup() has left for the first start. */
 struct restored {
     uint64_t member_id;
-    struct members founders; /* without keys */
+    struct members initial_members; /* without keys */
     /* The first log: it has no entries, and starts after the restored state. */
     struct raft_store_content log;
 };

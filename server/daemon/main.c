@@ -422,7 +422,7 @@ static void listen_to_clients(struct pawld *p)
     serve_ports(p, &limits);
 }
 
-/* The peer port opens before all other steps of the start, because founding
+/* The peer port opens before all other steps of the start, because initial
  * members that start at the same time need responses from each other. */
 static void listen_to_members(struct pawld *p)
 {
@@ -980,7 +980,7 @@ static int request_init(struct options *o)
     }
     log_line(LOG_INFO,
              "the member in %s will create a new, empty cluster, once all "
-             "founding members run and none of them has data",
+             "initial members run and none of them has data",
              o->data_dir);
     options_release(o);
     return 0;

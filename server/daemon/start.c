@@ -18,7 +18,7 @@
 #include "server/base/logger.h"
 #include "server/join/advertise.h"
 #include "server/options/discovery.h"
-#include "server/options/founders.h"
+#include "server/options/initialcluster.h"
 #include "server/peers/trust.h"
 #include "server/recovery/claim.h"
 #include "server/snapshot/snapshot.h"
@@ -172,18 +172,18 @@ static char *plan_from_flags(const struct start *s, struct join_config *c)
 {
     const struct options *o = s->config.options;
 
-    c->servers = c->founders = o->founders;
-    c->n_servers = c->n_founders = o->n_founders;
+    c->servers = c->initial_members = o->initial_members;
+    c->n_servers = c->n_initial_members = o->n_initial_members;
     c->self = start_describe_self(s);
     c->joins_existing = o->join_existing;
     if (o->member_id == 0 ||
-        (!o->join_existing && !founders_have_own_urls(o))) {
+        (!o->join_existing && !initialcluster_have_own_urls(o))) {
         return mem_printf("the peer URLs of %s in --initial-cluster differ "
                           "from --initial-advertise-peer-urls %s: they must be "
                           "the same; check --name too",
                           o->name, o->initial_advertise_peer_urls);
     }
-    return o->join_existing && o->n_founders == 1
+    return o->join_existing && o->n_initial_members == 1
                ? mem_strdup("--initial-cluster-state existing needs an "
                             "--initial-cluster that names the members to join")
                : NULL;
@@ -207,48 +207,50 @@ static bool lists_server(const struct members *ms, const struct member *server)
 static void list_servers_to_ask(struct start *s)
 {
     const struct options *o = s->config.options;
-    const struct members *founders = &s->restored.founders;
+    const struct members *initial_members = &s->restored.initial_members;
 
     members_release(&s->asked);
-    for (size_t i = 0; i < founders->n; i++) {
-        members_put(&s->asked, &founders->list[i]);
+    for (size_t i = 0; i < initial_members->n; i++) {
+        members_put(&s->asked, &initial_members->list[i]);
     }
-    for (size_t i = 0; i < o->n_founders && !o->force; i++) {
-        const struct member *server = &o->founders[i];
+    for (size_t i = 0; i < o->n_initial_members && !o->force; i++) {
+        const struct member *server = &o->initial_members[i];
 
-        if (server->id != o->member_id && !lists_server(founders, server)) {
+        if (server->id != o->member_id &&
+            !lists_server(initial_members, server)) {
             members_put(&s->asked, server);
         }
     }
 }
 
-/* After a restore, the founding members are those that the restore has stored
+/* After a restore, the initial members are those that the restore has stored
  * in state.db, not those of this start's flags. */
 static char *plan_from_restore(struct start *s, struct join_config *c)
 {
     const struct options *o = s->config.options;
-    const struct members *founders = &s->restored.founders;
+    const struct members *initial_members = &s->restored.initial_members;
     char *error = restored_read(&s->restored, o->member_dir);
 
     if (error != NULL) {
         return error;
     }
-    /* Refuse the flag: this member would leave the other founders at once. */
-    if (founders->n > 1 && o->force) {
+    /* Refuse the flag: this member would leave the other initial members at
+     * once. */
+    if (initial_members->n > 1 && o->force) {
         return mem_printf("--force-new-cluster: %s was restored as one of %zu "
                           "members, and this member would form a second "
                           "cluster. Start it without the flag",
-                          o->data_dir, founders->n);
+                          o->data_dir, initial_members->n);
     }
     list_servers_to_ask(s);
     c->servers = s->asked.list;
     c->n_servers = s->asked.n;
-    c->founders = founders->list;
-    c->n_founders = founders->n;
-    c->self = *members_find(founders, s->restored.member_id);
+    c->initial_members = initial_members->list;
+    c->n_initial_members = initial_members->n;
+    c->self = *members_find(initial_members, s->restored.member_id);
     member_set_key(&c->self, trust_own_key(s->config.trust));
-    /* For a single founder, advertise_check() logs this warning. */
-    if (founders->n > 1) {
+    /* For a single initial member, advertise_check() logs this warning. */
+    if (initial_members->n > 1) {
         advertise_warn_unless_listening(o, &c->self);
     }
     return NULL;
@@ -294,12 +296,12 @@ static enum start_status begin_asking(struct start *s)
 {
     struct join_config c = {.identify = &s->identify, .restored = s->note};
 
-    s->note.step = FOUNDING_FIRST_START;
+    s->note.step = BOOTSTRAP_FIRST_START;
     if (!succeeds(s, was_restored(s) ? plan_from_restore(s, &c)
                                      : plan_from_flags(s, &c)) ||
         (s->dir_fd < 0 && !lock_dir(s, true)) ||
         !succeeds(
-            s, notes_write_founding(s->config.options->member_dir, s->note)) ||
+            s, notes_write_bootstrap(s->config.options->member_dir, s->note)) ||
         !save_key(s)) {
         return START_FAILED;
     }
@@ -371,12 +373,12 @@ static bool create_log(struct start *s)
                                       member_dir));
     }
     if (had_state && /* a restore wrote state.db */
-        !succeeds(s, founding_set_cluster(member_dir, options.cluster_id))) {
+        !succeeds(s, bootstrap_set_cluster(member_dir, options.cluster_id))) {
         return false;
     }
     options.path = s->dir.raft_path;
-    return succeeds(s, founding_create_log(options, &s->restored.log,
-                                           &s->joined.founding)) &&
+    return succeeds(s, bootstrap_create_log(options, &s->restored.log,
+                                            &s->joined.bootstrap)) &&
            look(s);
 }
 
@@ -430,9 +432,9 @@ static enum datadir_status load_directory(struct start *s)
     struct options *o = s->config.options;
     const struct datadir_config config = {
         .level = s->config.release->level,
-        .founder_id = o->member_id,
-        .founders = o->founders,
-        .n_founders = o->n_founders,
+        .initial_member_id = o->member_id,
+        .initial_members = o->initial_members,
+        .n_initial_members = o->n_initial_members,
         .force = o->force,
         .wal_pages =
             wal_pages(s, s->config.log_wal_pages, RAFT_STORE_PAGE_SIZE),
@@ -531,17 +533,17 @@ static enum start_status use_directory(struct start *s,
 }
 
 /*
- * Remove the note "founding", unless --force-new-cluster has taken effect and
+ * Remove the note "bootstrap", unless --force-new-cluster has taken effect and
  * is still set. The note then makes this start ignore the flag. Otherwise a
  * service manager that keeps the flag would, at each restart, exclude the
  * members that have joined since.
  */
-static bool end_founding(struct start *s)
+static bool end_bootstrap(struct start *s)
 {
     struct options *o = s->config.options;
 
-    if (s->note.step != FOUNDING_FORCED || !o->force) {
-        return succeeds(s, notes_remove_founding(o->member_dir));
+    if (s->note.step != BOOTSTRAP_FORCED || !o->force) {
+        return succeeds(s, notes_remove_bootstrap(o->member_dir));
     }
     log_line(LOG_WARN,
              "--force-new-cluster is ignored: an earlier start has created "
@@ -556,13 +558,13 @@ static enum start_status open_directory(struct start *s)
     struct options *o = s->config.options;
 
     /* The Identify service must no longer report "no data". */
-    ASSERT(s->identify.founder == NULL);
+    ASSERT(s->identify.initial_member == NULL);
     if (s->joined.member_id != 0 && !create_log(s)) {
         return START_FAILED;
     }
     s->space = space_new(o->member_dir, o->disk_reserve_bytes);
     snapshots_clean(o->member_dir, space_is_low(s->space));
-    if (!succeeds(s, notes_remove_init(o->member_dir)) || !end_founding(s) ||
+    if (!succeeds(s, notes_remove_init(o->member_dir)) || !end_bootstrap(s) ||
         !save_key(s)) {
         return START_FAILED;
     }
@@ -593,7 +595,7 @@ static enum start_status ask_other_members(struct start *s, char *cluster)
     joiner_free(s->joiner);
     s->joiner = NULL;
     s->state = STATE_LOOKING;
-    return founders_replace(s->config.options, cluster)
+    return initialcluster_replace(s->config.options, cluster)
                ? inspect_directory(s)
                : fail(s, "the SRV records of --discovery-srv are not valid");
 }

@@ -82,8 +82,8 @@ struct start {
     struct identify identify;
     struct repair *repair;
 
-    /* The file "founding", as the start has found or written it. */
-    struct founding_note note;
+    /* The file "bootstrap", as the start has found or written it. */
+    struct bootstrap_note note;
     /* These fields are used only in the first start of a member. */
     struct restored restored;
     struct members asked;        /* the servers that a restored member asks */

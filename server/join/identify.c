@@ -11,7 +11,7 @@
 #include "proto/base/bytes.h"
 #include "proto/base/url.h"
 #include "server/base/logger.h"
-#include "server/join/founding.h"
+#include "server/join/bootstrap.h"
 #include "server/node/member.h"
 #include "server/node/proposal.h"
 #include "server/node/read.h"
@@ -62,7 +62,7 @@ static raft_id find_caller(const struct identify *s, const request *rq)
 static void respond(struct identify *s, struct rpc_call *c, const request *rq)
 {
     response rs = PAWL__PEER__V1__IDENTIFY_RESPONSE__INIT;
-    ProtobufCBinaryData founding[FOUNDING_ENTRIES_MAX];
+    ProtobufCBinaryData entries[BOOTSTRAP_ENTRIES_MAX];
     const struct raft *r = node_raft(s->node);
 
     rs.has_data = true;
@@ -72,10 +72,10 @@ static void respond(struct identify *s, struct rpc_call *c, const request *rq)
     rs.members = peers_list_members(s->peers, rpc_call_arena(c), &rs.n_members);
     rs.applied_index = applier_index(node_applier(s->node));
     rs.flags_hash = members_identity(raft_configuration_now(r)).flags_hash;
-    rs.founding = founding;
+    rs.bootstrap_entries = entries;
     if (trust_check_caller(s->trust, peers_key_of(s->peers, rq->member), NULL,
                            c) == ST_OK) {
-        rs.n_founding = founding_find(r, founding);
+        rs.n_bootstrap_entries = bootstrap_find(r, entries);
     }
     rpc_call_reply(c, &rs.base);
 }
@@ -90,8 +90,8 @@ static void respond_without_data(struct identify *s, struct rpc_call *c,
     rs.flags_hash = s->flags_hash;
     rs.backup_hash = s->backup_hash;
     rs.is_requested = s->is_requested;
-    rs.member = s->founder->id;
-    rs.key = bytes_of(member_key(s->founder));
+    rs.member = s->initial_member->id;
+    rs.key = bytes_of(member_key(s->initial_member));
     rpc_call_reply(c, &rs.base);
 }
 
@@ -188,7 +188,7 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
 {
     struct identify *s = rpc_call_service(c);
 
-    if (s->founder != NULL) {
+    if (s->initial_member != NULL) {
         respond_without_data(s, c, (const request *)m);
     } else if (s->node != NULL && applied_members(s)->n > 0) {
         serve_with_data(s, c, (const request *)m);
@@ -360,8 +360,8 @@ static bool is_unlisted(const struct identify *s, const struct member *server)
 /* Does --initial-cluster name a server that is not a member? */
 static bool flags_name_others(const struct identify *s)
 {
-    for (size_t i = 0; i < s->options->n_founders; i++) {
-        if (is_unlisted(s, &s->options->founders[i])) {
+    for (size_t i = 0; i < s->options->n_initial_members; i++) {
+        if (is_unlisted(s, &s->options->initial_members[i])) {
             return true;
         }
     }
@@ -429,7 +429,8 @@ void identify_tick(struct identify *s)
         s->asked_ms = clock_ms();
         s->check_ms = MIN(s->check_ms + CHECK_STEP_MS, CHECK_MS_MAX);
         s->is_introduction = false;
-        s->round = identify_ask(s, o->founders, o->n_founders, o->name, &rq);
+        s->round = identify_ask(s, o->initial_members, o->n_initial_members,
+                                o->name, &rq);
     }
     if (s->round == NULL) {
         return;

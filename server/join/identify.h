@@ -10,17 +10,18 @@
 #include "server/peers/peers.h"
 #include "server/state/members.h"
 
-/* The state of the service. While founder and node are NULL, it rejects each
- * request: a member that cannot read its data yet must not be taken for a
+/* The state of the service. While initial_member and node are NULL, it rejects
+ * each request: a member that cannot read its data yet must not be taken for a
  * member without data. */
 struct identify {
     struct rpc_loop *loop;
     struct trust *trust;
     const struct options *options;
-    /* While this server has no data, this is the member that it would be as a
-     * founder. Otherwise it is NULL. */
-    const struct member *founder;
-    uint64_t flags_hash, backup_hash; /* valid with founder; see peer.proto */
+    /* While this server has no data, this is the member that it would be as an
+     * initial member. Otherwise it is NULL. */
+    const struct member *initial_member;
+    /* These are valid while initial_member is set; see peer.proto. */
+    uint64_t flags_hash, backup_hash;
     uint64_t n_creates; /* responses to requests that had `creates` set */
     /* The operator has asked this server for a new cluster. The start may set
      * this at any time. */

@@ -22,9 +22,9 @@ typedef Pawl__Peer__V1__IdentifyResponse response;
 
 struct joiner {
     struct join_config config;
-    uint64_t flags_hash; /* the hash of config.founders */
-    /* The founders, with the keys from their last responses. */
-    struct members founders;
+    uint64_t flags_hash; /* the hash of config.initial_members */
+    /* The initial members, with the keys from their last responses. */
+    struct members initial_members;
     Pawl__Peer__V1__IdentifyRequest request;
     struct identify_round *round; /* NULL: the next round begins at next_ms */
     uint64_t next_ms;
@@ -124,7 +124,8 @@ static enum join_outcome become(const struct joiner *j, const response *rs,
     out->member_id = id;
     members_put_all(&out->members, rs->members, rs->n_members);
     if (!j->request.linearizable) {
-        founding_copy(&out->founding, rs->founding, rs->n_founding);
+        bootstrap_copy(&out->bootstrap, rs->bootstrap_entries,
+                       rs->n_bootstrap_entries);
     }
     log_line(LOG_INFO, "joining cluster %" PRIx64 " as member %" PRIx64,
              rs->cluster, id);
@@ -242,18 +243,18 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
     const struct cluster_identity identity = {
         .flags_hash = j->flags_hash,
         .token_hash =
-            founding_token_hash(c->identify->options->initial_cluster_token)};
+            bootstrap_token_hash(c->identify->options->initial_cluster_token)};
 
     ASSERT(c->identify->is_requested);
-    out->cluster_id =
-        founding_make(&out->founding, j->founders.list, j->founders.n, identity,
-                      c->restored.keeps_revisions ? 0 : c->restored.revision);
+    out->cluster_id = bootstrap_make(
+        &out->bootstrap, j->initial_members.list, j->initial_members.n,
+        identity, c->restored.keeps_revisions ? 0 : c->restored.revision);
     out->member_id = c->self.id;
     if (c->restored.revision != 0) {
-        founding_add_token_key(&out->founding);
+        bootstrap_add_token_key(&out->bootstrap);
     }
     log_line(LOG_INFO, "creating cluster %" PRIx64 " with %zu member(s)",
-             out->cluster_id, j->founders.n);
+             out->cluster_id, j->initial_members.n);
     return JOIN_DONE;
 }
 
@@ -269,7 +270,7 @@ static const char *find_obstacle(const struct joiner *j,
     ASSERT(!rs->has_data);
     /* The restore has left this server out, so it will be added later. If it
      * has a backup too, only the operator can tell which one should count. */
-    if (members_find(&j->founders, call->server->id) == NULL) {
+    if (members_find(&j->initial_members, call->server->id) == NULL) {
         return rs->backup_hash != 0
                    ? "it was restored as a separate cluster: restore all "
                      "members with the same --initial-cluster"
@@ -340,8 +341,8 @@ static bool collect_keys(struct joiner *j, const struct identify_round *r)
 {
     bool are_same = true;
 
-    for (size_t i = 0; i < j->founders.n; i++) {
-        struct member *m = &j->founders.list[i];
+    for (size_t i = 0; i < j->initial_members.n; i++) {
+        struct member *m = &j->initial_members.list[i];
         const struct identify_call *call = find_call(j, r, m->id);
 
         if (call != NULL) {
@@ -357,8 +358,8 @@ static bool collect_keys(struct joiner *j, const struct identify_round *r)
 static const struct member *find_creator(const struct joiner *j,
                                          const struct identify_round *r)
 {
-    for (size_t i = 0; i < j->founders.n; i++) {
-        const struct member *m = &j->founders.list[i];
+    for (size_t i = 0; i < j->initial_members.n; i++) {
+        const struct member *m = &j->initial_members.list[i];
         const struct identify_call *call = find_call(j, r, m->id);
 
         if (call != NULL ? call->response->is_requested
@@ -433,15 +434,16 @@ static struct findings examine(const struct joiner *j,
         f.has_successor |= rs->member != 0 && rs->member != self->id;
         if (member_has_key(self, listed_key(rs, self->id))) {
             f.has_lost_log |= has_lost_log(j, rs, self->id);
-            f.own = f.own == NULL || rs->n_founding > 0 ? rs : f.own;
+            f.own = f.own == NULL || rs->n_bootstrap_entries > 0 ? rs : f.own;
         }
     }
     return f;
 }
 
-static enum join_outcome judge_founding(struct joiner *j,
-                                        const struct identify_round *r,
-                                        bool is_second, struct join_result *out)
+static enum join_outcome judge_bootstrap(struct joiner *j,
+                                         const struct identify_round *r,
+                                         bool is_second,
+                                         struct join_result *out)
 {
     struct findings f = examine(j, r);
 
@@ -476,7 +478,7 @@ static enum join_outcome judge_founding(struct joiner *j,
 void join_result_release(struct join_result *r)
 {
     members_release(&r->members);
-    founding_release(&r->founding);
+    bootstrap_release(&r->bootstrap);
 }
 
 struct joiner *joiner_new(const struct join_config *config)
@@ -487,15 +489,16 @@ struct joiner *joiner_new(const struct join_config *config)
     j->config = *config;
     ASSERT(member_key(self).size > 0 && self->n_peer_urls > 0);
     ASSERT(!config->joins_existing || config->n_servers > 1);
-    for (size_t i = 0; i < config->n_founders; i++) {
-        members_put(&j->founders, &config->founders[i]);
+    for (size_t i = 0; i < config->n_initial_members; i++) {
+        members_put(&j->initial_members, &config->initial_members[i]);
         /*
          * The hash of the ids covers the flags, because each id is a hash of
          * the peer URLs and the token.
          */
-        j->flags_hash = 31 * j->flags_hash + config->founders[i].id;
+        j->flags_hash = 31 * j->flags_hash + config->initial_members[i].id;
     }
-    member_set_key(members_find(&j->founders, self->id), member_key(self));
+    member_set_key(members_find(&j->initial_members, self->id),
+                   member_key(self));
     pawl__peer__v1__identify_request__init(&j->request);
     j->request.member = self->id;
     j->request.peer_urls = self->peer_urls;
@@ -504,16 +507,16 @@ struct joiner *joiner_new(const struct join_config *config)
     startup_report("waiting for the responses of the other members");
     config->identify->flags_hash = j->flags_hash;
     config->identify->backup_hash = config->restored.backup_hash;
-    config->identify->founder = self;
+    config->identify->initial_member = self;
     return j;
 }
 
 void joiner_free(struct joiner *j)
 {
     if (j != NULL) {
-        j->config.identify->founder = NULL;
+        j->config.identify->initial_member = NULL;
         identify_round_free(j->round);
-        members_release(&j->founders);
+        members_release(&j->initial_members);
         free(j);
     }
 }
@@ -538,7 +541,7 @@ static enum join_outcome judge(struct joiner *j, const struct identify_round *r,
         return JOIN_WAITING;
     }
     return asked.linearizable ? judge_joining(j, r, out)
-                              : judge_founding(j, r, asked.creates, out);
+                              : judge_bootstrap(j, r, asked.creates, out);
 }
 
 enum join_outcome joiner_step(struct joiner *j, struct join_result *out)

@@ -12,7 +12,7 @@
 #ifndef PAWL_JOIN_H
 #define PAWL_JOIN_H
 
-#include "server/join/founding.h"
+#include "server/join/bootstrap.h"
 #include "server/join/identify.h"
 
 /* All pointers are borrowed until joiner_free(). */
@@ -24,25 +24,25 @@ struct join_config {
     size_t n_servers;
     /* The initial members of a new cluster, ascending by id. They are the
      * servers, unless a restore has named only some of them. */
-    const struct member *founders;
-    size_t n_founders;
-    struct member self;            /* id and name are as in servers */
-    bool joins_existing;           /* --initial-cluster-state existing */
-    struct founding_note restored; /* its revision is 0 without a restore */
+    const struct member *initial_members;
+    size_t n_initial_members;
+    struct member self;             /* id and name are as in servers */
+    bool joins_existing;            /* --initial-cluster-state existing */
+    struct bootstrap_note restored; /* its revision is 0 without a restore */
 };
 
 enum join_outcome {
     JOIN_WAITING,
     JOIN_DONE,
-    JOIN_REMOVED, /* this founding member was removed from its cluster */
+    JOIN_REMOVED, /* this initial member was removed from its cluster */
     JOIN_FAILED,
 };
 
 struct join_result {
     /* These fields are set for JOIN_DONE. */
     uint64_t cluster_id, member_id;
-    struct members members;   /* the members, with their keys */
-    struct founding founding; /* the cluster's first entries; may be empty */
+    struct members members;     /* the members, with their keys */
+    struct bootstrap bootstrap; /* the cluster's first entries; may be empty */
     /* One line: what the server waits for (JOIN_WAITING), or why it has failed
      * (JOIN_FAILED). */
     char text[512];

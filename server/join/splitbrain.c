@@ -9,7 +9,7 @@
 #include <stdio.h>
 
 #include "server/base/logger.h"
-#include "server/join/founding.h"
+#include "server/join/bootstrap.h"
 #include "server/node/append.h"
 #include "server/peers/peers.h"
 
@@ -100,7 +100,7 @@ static bool claims_this_server(const struct splitbrain *s,
 {
     return h->has_data && member_has_address(s->self, h->to_address) &&
            h->token_hash ==
-               founding_token_hash(s->options->initial_cluster_token);
+               bootstrap_token_hash(s->options->initial_cluster_token);
 }
 
 static bool is_suspicious(const struct splitbrain *s,

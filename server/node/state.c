@@ -284,9 +284,9 @@ static void maybe_compact(struct node *n, raft_index persisted)
 
     /*
      * Do not compact before an entry of a later term than 1 is applied. The
-     * founding entries, of term 1, may be on no other member until a leader has
-     * committed an entry. The other founding members copy them from this log,
-     * and could elect no leader without them (F6).
+     * bootstrap entries, of term 1, may be on no other member until a leader
+     * has committed an entry. The other initial members copy them from this
+     * log, and could elect no leader without them (F6).
      */
     if (applier_term(n->applier) <= 1) {
         return;

@@ -89,7 +89,7 @@ static const struct etcd_flag flags[] = {
 
     /*
      * Discovery. The first flags are refused, because without the service each
-     * member would found a cluster of its own.
+     * member would bootstrap a cluster of its own.
      */
     REFUSED("discovery", "", NO_DISCOVERY),
     REFUSED("discovery-token", "", NO_DISCOVERY),

@@ -14,9 +14,9 @@
 #include "server/base/version.h"
 #include "server/options/configfile.h"
 #include "server/options/etcdflags.h"
-#include "server/options/founders.h"
 #include "server/options/gonumber.h"
 #include "server/options/images.h"
+#include "server/options/initialcluster.h"
 #include "server/options/report.h"
 #include "server/options/unknown.h"
 #include "server/options/values.h"
@@ -104,7 +104,7 @@ static const struct flag flags[] = {
     SWITCH(peer_auto_tls, "peer-auto-tls",
            "always on without --peer-cert-file"),
     FLAG(initial_cluster, "initial-cluster", "NAME=URL,...", NULL,
-         "all founding members, or the members of the cluster to join "
+         "all initial members, or the members of the cluster to join "
          "(default: only this member)"),
     FLAG(initial_cluster_state, "initial-cluster-state", "new|wait|existing",
          "new",
@@ -814,7 +814,7 @@ void options_release(struct options *o)
         free(*field(o, &flags[i]));
     }
     free(o->member_dir);
-    founders_release(o);
+    initialcluster_release(o);
     *o = (struct options){0};
 }
 

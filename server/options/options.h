@@ -96,9 +96,9 @@ struct options {
      * From --initial-cluster, ascending by id. With join_existing, these are
      * the members to ask.
      */
-    struct member *founders;
-    size_t n_founders;
-    bool cluster_is_from_dns; /* founders are those of --discovery-srv */
+    struct member *initial_members;
+    size_t n_initial_members;
+    bool cluster_is_from_dns; /* the list is from --discovery-srv */
     uint64_t cluster_id;      /* 0 until the start has found it */
     uint64_t member_id;       /* the id of this member, found by --name */
 };

@@ -12,8 +12,8 @@
 #include "server/base/utf8.h"
 #include "server/login/passwords.h"
 #include "server/login/tokens.h"
-#include "server/options/founders.h"
 #include "server/options/gonumber.h"
+#include "server/options/initialcluster.h"
 #include "server/options/report.h"
 #include "server/options/tls.h"
 
@@ -443,7 +443,7 @@ static bool check_restore(const struct options *o)
         return report_bad("init", o->init,
                           "use either this flag or --restore-from");
     }
-    if (!founders_have_own_urls(o)) {
+    if (!initialcluster_have_own_urls(o)) {
         return report_bad("initial-cluster", o->initial_cluster,
                           "must have the URLs of "
                           "--initial-advertise-peer-urls for this member");
@@ -509,7 +509,7 @@ bool values_parse(struct options *o)
         !parse_auth(o)) {
         return false;
     }
-    founders_replace_peer_sockets(o);
+    initialcluster_replace_peer_sockets(o);
     return check_name(o->name) &&
            check_urls("listen-client-urls", &o->listen_client_urls,
                       FOR_CLIENTS) &&
@@ -521,6 +521,6 @@ bool values_parse(struct options *o)
            check_urls("listen-peer-urls", &o->listen_peer_urls, FOR_PEERS) &&
            check_urls("initial-advertise-peer-urls",
                       &o->initial_advertise_peer_urls, FOR_PEERS) &&
-           check_ports_differ(o) && founders_parse(o) && check_restore(o) &&
-           options_check_tls(o);
+           check_ports_differ(o) && initialcluster_parse(o) &&
+           check_restore(o) && options_check_tls(o);
 }

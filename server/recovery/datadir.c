@@ -370,7 +370,7 @@ enum datadir_status datadir_begin_next_term(struct datadir *d,
     log->abstain_term = 0;
     log->hard_state = (struct raft_hard_state){
         .term = term + 1,
-        /* Entry 1, which founds the cluster, is always committed. */
+        /* Entry 1, which bootstraps the cluster, is always committed. */
         .commit = log->first_prev_index > 0 ? log->first_prev_index
                                             : log->n_entries > 0,
     };

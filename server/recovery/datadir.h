@@ -4,7 +4,7 @@
  *
  *     datadir_look()      finishes an interrupted repair, and checks which
  *                         databases exist. Without any, the directory must be
- *                         unused; server/join/founding.h creates the first log
+ *                         unused; server/join/bootstrap.h creates the first log
  *     datadir_load()      reads the ids; loads and checks the state and the log
  *       DATADIR_DAMAGED   raft.db must be replaced:
  *           datadir_repair_begin()   reads what is left of it into salvage;
@@ -81,9 +81,9 @@ struct datadir_config {
     unsigned level; /* the highest feature level that this program supports */
     /* The members of --initial-cluster, and the id of this member among them.
      * A repair asks these members if state.db does not list any. */
-    const struct member *founders;
-    size_t n_founders;
-    raft_id founder_id;
+    const struct member *initial_members;
+    size_t n_initial_members;
+    raft_id initial_member_id;
     /* --force-new-cluster is set: other members cannot help with a repair, and
      * a lost vote does not matter. */
     bool force;

@@ -71,9 +71,9 @@ static char *check_no_leftovers(const char *member_dir)
 {
     static const char *const none[] = {NULL};
     static const char *const keys[] = {PEER_KEY_FILES, NULL};
-    struct founding_note note;
-    char *error = notes_read_founding(member_dir, &note);
-    bool is_first_start = note.step == FOUNDING_FIRST_START;
+    struct bootstrap_note note;
+    char *error = notes_read_bootstrap(member_dir, &note);
+    bool is_first_start = note.step == BOOTSTRAP_FIRST_START;
 
     return error != NULL
                ? error
@@ -341,8 +341,8 @@ static void find_others(struct datadir *d, const struct raft_store_content *log)
 
     members_release(&d->others);
     if (n == 0) {
-        add_others(d, d->config.founders, d->config.n_founders,
-                   d->config.founder_id);
+        add_others(d, d->config.initial_members, d->config.n_initial_members,
+                   d->config.initial_member_id);
     }
     add_others(d, list, n, d->member_id);
     if (log->first_prev_index > applied) {

@@ -1,5 +1,5 @@
 /*
- * notes.c - reads and writes the notes. Except for "founding", a note is an
+ * notes.c - reads and writes the notes. Except for "bootstrap", a note is an
  * empty file, which needs no block of the disk and cannot be damaged.
  */
 #include "server/recovery/notes.h"
@@ -14,7 +14,7 @@
 #include "server/base/smallfile.h"
 #include "server/state/level.h"
 
-#define FOUNDING_KIND "pawl-founding-1"
+#define BOOTSTRAP_KIND "pawl-bootstrap-1"
 #define INIT_NOTE "init"
 
 static const char *const names[] = {
@@ -123,34 +123,34 @@ char *notes_remove_init(const char *member_dir)
     return describe(files_exist(path) ? files_remove(path) : 0, "remove", path);
 }
 
-char *notes_write_founding(const char *member_dir, struct founding_note note)
+char *notes_write_bootstrap(const char *member_dir, struct bootstrap_note note)
 {
-    char *path = mem_printf("%s/" FOUNDING_NOTE, member_dir);
+    char *path = mem_printf("%s/" BOOTSTRAP_NOTE, member_dir);
     const uint64_t n[] = {note.step, note.cluster_id, (uint64_t)note.revision,
                           note.backup_hash, note.keeps_revisions};
 
-    return describe(smallfile_write(path, FOUNDING_KIND, n, ARRAY_LENGTH(n)),
+    return describe(smallfile_write(path, BOOTSTRAP_KIND, n, ARRAY_LENGTH(n)),
                     "write", path);
 }
 
-char *notes_read_founding(const char *member_dir, struct founding_note *note)
+char *notes_read_bootstrap(const char *member_dir, struct bootstrap_note *note)
 {
-    char *path = mem_printf("%s/" FOUNDING_NOTE, member_dir);
+    char *path = mem_printf("%s/" BOOTSTRAP_NOTE, member_dir);
     uint64_t n[5] = {0};
     enum smallfile_status st =
-        smallfile_read(path, FOUNDING_KIND, n, ARRAY_LENGTH(n));
+        smallfile_read(path, BOOTSTRAP_KIND, n, ARRAY_LENGTH(n));
 
-    *note = (struct founding_note){(enum founding_step)n[0], n[1],
-                                   (int64_t)n[2], n[3], n[4] != 0};
+    *note = (struct bootstrap_note){(enum bootstrap_step)n[0], n[1],
+                                    (int64_t)n[2], n[3], n[4] != 0};
     return describe(st == SMALLFILE_FAILED    ? errno
                     : st == SMALLFILE_DAMAGED ? EBADMSG
                                               : 0,
                     "read", path);
 }
 
-char *notes_remove_founding(const char *member_dir)
+char *notes_remove_bootstrap(const char *member_dir)
 {
-    char *path = mem_printf("%s/" FOUNDING_NOTE, member_dir);
+    char *path = mem_printf("%s/" BOOTSTRAP_NOTE, member_dir);
 
     return describe(files_remove(path), "remove", path);
 }

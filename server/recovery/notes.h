@@ -48,19 +48,19 @@ char *notes_write_init(const char *member_dir);
 bool notes_have_init(const char *member_dir);
 char *notes_remove_init(const char *member_dir);
 
-/* The file "founding" records an unfinished first start, restore or
- * --force-new-cluster. server/join/founding.h has the order of the steps. */
-#define FOUNDING_NOTE "founding"
+/* The file "bootstrap" records an unfinished first start, restore or
+ * --force-new-cluster. server/join/bootstrap.h has the order of the steps. */
+#define BOOTSTRAP_NOTE "bootstrap"
 
-enum founding_step {
-    FOUNDING_NONE,        /* the file does not exist */
-    FOUNDING_FIRST_START, /* the member has never run */
-    FOUNDING_FORCING,     /* --force-new-cluster has written the new log */
-    FOUNDING_FORCED,      /* the new log is also in place */
+enum bootstrap_step {
+    BOOTSTRAP_NONE,        /* the file does not exist */
+    BOOTSTRAP_FIRST_START, /* the member has never run */
+    BOOTSTRAP_FORCING,     /* --force-new-cluster has written the new log */
+    BOOTSTRAP_FORCED,      /* the new log is also in place */
 };
 
-struct founding_note {
-    enum founding_step step;
+struct bootstrap_note {
+    enum bootstrap_step step;
     uint64_t cluster_id; /* the new id from --force-new-cluster */
     /* The other fields are zero, unless a restore has written the note. */
     int64_t revision;     /* the newest revision in the restored state.db */
@@ -69,8 +69,8 @@ struct founding_note {
 };
 
 /* These functions return NULL, or an error from malloc. */
-char *notes_write_founding(const char *member_dir, struct founding_note note);
-char *notes_read_founding(const char *member_dir, struct founding_note *note);
-char *notes_remove_founding(const char *member_dir);
+char *notes_write_bootstrap(const char *member_dir, struct bootstrap_note note);
+char *notes_read_bootstrap(const char *member_dir, struct bootstrap_note *note);
+char *notes_remove_bootstrap(const char *member_dir);
 
 #endif

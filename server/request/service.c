@@ -26,7 +26,7 @@ bool service_is_learner(const struct service *s)
     const struct member *m = service_own_member(s);
 
     /* Before the first entry is applied, the list of members is empty, so the
-     * log decides. Requests to a founding member should wait then. */
+     * log decides. Requests to an initial member should wait then. */
     if (applier_member_set(s->applier)->n == 0) {
         return !node_is_voter(s->node, s->config.member_id);
     }

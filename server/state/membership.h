@@ -53,7 +53,7 @@ void membership_promotion(const struct members *ms, const struct member *m,
 bool membership_urls_are_good(char *const *urls, size_t n);
 /*
  * Compute a member id as etcd does: the first bytes of SHA-1 over the sorted
- * URLs, the cluster's token and the time (CLU1). It is never 0. For a founding
+ * URLs, the cluster's token and the time (CLU1). It is never 0. For an initial
  * member, time_ns is 0, and the time is left out.
  */
 uint64_t membership_new_id(char *const *urls, size_t n, const char *token,

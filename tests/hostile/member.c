@@ -69,7 +69,7 @@ static void begin_start(struct pawld *m, size_t i, const char *directory,
     m->start = start_new(&config);
 }
 
-void members_found(struct pawld *members, size_t n, const char *directory)
+void members_bootstrap(struct pawld *members, size_t n, const char *directory)
 {
     char *cluster = mem_strdup("");
 

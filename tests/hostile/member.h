@@ -22,9 +22,9 @@ struct pawld {
     uint64_t tick_ms;      /* when the next tick is due */
 };
 
-/* Begin to found a cluster of n, with its data below this directory. The
+/* Begin to bootstrap a cluster of n, with its data below this directory. The
  * members last as long as the process. */
-void members_found(struct pawld *members, size_t n, const char *directory);
+void members_bootstrap(struct pawld *members, size_t n, const char *directory);
 /*
  * Run one round of the main loop. Returns true if the loop or a worker has more
  * to do.

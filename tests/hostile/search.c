@@ -698,7 +698,7 @@ static void start_cluster(const char *directory, bool has_users,
     struct rpc_channel_config config = {.connect_timeout_ms = 10000};
     char address[32];
 
-    members_found(run.members, run.n_members, directory);
+    members_bootstrap(run.members, run.n_members, directory);
     for (size_t i = 0; i < run.n_members; i++) {
         while (run.members[i].daemon == NULL) {
             (void)step();

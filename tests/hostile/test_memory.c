@@ -383,7 +383,7 @@ static void start_member(void)
     struct gateway *gateway =
         gateway_new(&(struct gateway_config){.serves_json = true});
 
-    members_found(&member, 1, directory);
+    members_bootstrap(&member, 1, directory);
     shrink_send_buffers();
     gateway_serve(gateway, member.clients);
     while (member.daemon == NULL ||

@@ -19,7 +19,7 @@ static void require(bool ok, const char *what)
     }
 }
 
-static void found(struct raft_store *store)
+static void bootstrap(struct raft_store *store)
 {
     static struct raft_configuration configuration;
     static struct raft_store_content log;
@@ -79,7 +79,7 @@ int main(int argc, char **argv)
                 RAFT_STORE_OK,
             error);
     if (raft_store_is_new(store)) {
-        found(store);
+        bootstrap(store);
     }
     require(raft_store_load(store, &log) == RAFT_STORE_OK, "cannot load");
     raft_options_defaults(&options);

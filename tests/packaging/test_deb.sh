@@ -127,7 +127,7 @@ for name in n1 n2 n3; do
         [ ! -e /var/lib/pawl ] && ! systemctl is-enabled pawld pawl-backup.timer'
     check "$name: the start does not wait for other members" on "$name" "$(guide install.md "$step3" 3)"
     [ "$name" = n3 ] || check "$name: the status names a missing member" \
-        shows "$name" StatusText '*waiting*founding*refused'
+        shows "$name" StatusText '*waiting*initial-cluster*refused'
 done
 check "users" on desk "$(guide install.md '4. Turn on users')"
 check "a fenced write" on desk "cd pawl; $(guide install.md '5. Use it')"

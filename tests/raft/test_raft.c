@@ -43,7 +43,7 @@ TEST(ready_without_work_is_false_and_zero)
                       zero.n_messages);
 }
 
-TEST(founding_configuration_is_returned_as_committed)
+TEST(initial_configuration_is_returned_as_committed)
 {
     ck_assert_uint_eq(raft_configuration_now(s.raft)->n_servers, 3);
     ck_assert_uint_eq(s.server->applied, 1);

@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "raft/base.h"
-#include "server/join/founding.h"
+#include "server/join/bootstrap.h"
 #include "server/state/membership.h"
 #include "tests/suite.h"
 
@@ -29,9 +29,9 @@ struct datadir_config damaged_dir_config(void)
 {
     return (struct datadir_config){
         .level = LEVEL_MAX,
-        .founder_id = DAMAGED_DIR_SELF,
-        .founders = damaged_dir_members,
-        .n_founders = 3,
+        .initial_member_id = DAMAGED_DIR_SELF,
+        .initial_members = damaged_dir_members,
+        .n_initial_members = 3,
         .wal_pages = 16,
     };
 }
@@ -137,9 +137,10 @@ void damaged_dir_break_free_list(const char *name, const char *table)
 
 /* ---- the log ------------------------------------------------------------- */
 
-/* The entry that founds the cluster, as founding_make() makes it, without keys.
+/* The entry that bootstraps the cluster, as bootstrap_make() makes it, without
+ * keys.
  */
-static struct raft_entry founding_entry(void)
+static struct raft_entry bootstrap_entry(void)
 {
     static uint8_t *data;
     static size_t size;
@@ -163,7 +164,7 @@ struct raft_entry damaged_dir_entry(raft_index i)
 
     ck_assert_uint_le(i, DAMAGED_DIR_ENTRIES);
     memset(data[i], (int)(0x40 + i), sizeof(data[i]));
-    return i == 1 ? founding_entry()
+    return i == 1 ? bootstrap_entry()
                   : (struct raft_entry){
                         i, 2, RAFT_ENTRY_COMMAND, sizeof(data[i]), data[i], 0};
 }
@@ -191,19 +192,20 @@ void damaged_dir_make(void)
     datadir_release(&d);
 }
 
-static void found(const struct datadir *d, const struct datadir_config *config)
+static void bootstrap(const struct datadir *d,
+                      const struct datadir_config *config)
 {
     const struct raft_store_options ids = {.path = d->raft_path,
                                            .cluster_id = DAMAGED_DIR_CLUSTER,
                                            .member_id = DAMAGED_DIR_SELF};
     struct raft_store_content log = {0};
-    struct founding f = {.n = 1};
+    struct bootstrap f = {.n = 1};
 
-    founding_encode(config->founders, config->n_founders,
-                    (struct cluster_identity){0}, &f.entries[0]);
-    ck_assert_ptr_null(founding_create_log(ids, &log, &f));
+    bootstrap_encode(config->initial_members, config->n_initial_members,
+                     (struct cluster_identity){0}, &f.entries[0]);
+    ck_assert_ptr_null(bootstrap_create_log(ids, &log, &f));
     raft_store_content_release(&log);
-    founding_release(&f);
+    bootstrap_release(&f);
 }
 
 enum datadir_status damaged_dir_start_with(struct datadir *d,
@@ -214,7 +216,7 @@ enum datadir_status damaged_dir_start_with(struct datadir *d,
     *d = (struct datadir){0};
     status = datadir_look(d, suite_directory(), NULL);
     if (status == DATADIR_OK && !d->has_log && !d->has_state) {
-        found(d, config);
+        bootstrap(d, config);
     }
     return status == DATADIR_OK ? datadir_load(d, config) : status;
 }

@@ -208,7 +208,7 @@ static void group_init(struct group *g)
         append(&g->logs[i], &e);
         g->durable[i] = &g->logs[i];
     }
-    oracle_founds(&g->o, &e);
+    oracle_bootstrap(&g->o, &e);
     raft_mem_free((void *)e.data);
 }
 

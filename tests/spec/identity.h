@@ -13,8 +13,8 @@
  *     lose_log().
  *   - All clusters have the same token, which is the worst case.
  *   - Servers follow the rules. There are no attackers.
- *   - For founders_agree(): a machine's --initial-cluster only grows, and no
- *     data directory returns.
+ *   - For initial_members_agree(): a machine's --initial-cluster only grows,
+ * and no data directory returns.
  *
  * --initial-cluster-state only decides whether a start includes request(). Each
  * server may try to bootstrap a cluster, and to join one, in any order.
@@ -39,7 +39,7 @@ enum round_kind {
 struct response {
     /* From a server without a log. */
     num key, backup;
-    set founders;
+    set initial_members;
     /* From a member. */
     num cluster;
     set published; /* the members whose keys it certainly lists */
@@ -69,7 +69,8 @@ struct server {
     /* The machines of --initial-cluster, at its last start without a log. */
     set flags;
     /* Its process, while it has no log. */
-    set founders;      /* the flags, unless a restore has named fewer members */
+    /* The flags, unless a restore has named fewer members. */
+    set initial_members;
     bool is_requested; /* the operator has asked it for a new cluster */
     struct round round;
 };
@@ -77,20 +78,20 @@ struct server {
 struct spec_member {
     num machine; /* at its peer URL */
     num key;     /* 0: not published yet */
-    bool is_founder, is_voter, has_joined;
+    bool is_initial_member, is_voter, has_joined;
     bool is_announced; /* all members know that it has run */
     /* These two are a record for the properties; no guard reads them. */
     bool has_lost_votes, has_second_key;
 };
 
 struct spec_cluster {
-    set flags; /* with which it was founded */
+    set flags; /* with which it was bootstrapped */
     num backup;
     bool is_forced, is_set_back, is_forked;
     struct spec_writes writes; /* recovered data counts as one write */
     set ids; /* of all members, including those that were removed */
     struct spec_member
-        members[MEMBERS]; /* a founder's id is its machine's number */
+        members[MEMBERS]; /* an initial member's id is its machine's number */
 };
 
 struct identity {
@@ -114,7 +115,7 @@ static inline bool has_been_on(const struct spec_cluster *c, num machine)
     for (num id = 0; id < MEMBERS; id++) {
         const struct spec_member *m = &c->members[id];
 
-        if (m->machine == machine && (m->is_founder || m->has_joined)) {
+        if (m->machine == machine && (m->is_initial_member || m->has_joined)) {
             return true;
         }
     }
@@ -201,12 +202,12 @@ static inline bool force(struct identity *s, num i)
                                .is_forced = true,
                                .writes.length = 1,
                                .ids = BIT(v->id)};
-    c->members[v->id] =
-        (struct spec_member){.machine = i,
-                             .key = v->key,
-                             .is_founder = old->members[v->id].is_founder,
-                             .has_joined = old->members[v->id].has_joined,
-                             .is_voter = true};
+    c->members[v->id] = (struct spec_member){
+        .machine = i,
+        .key = v->key,
+        .is_initial_member = old->members[v->id].is_initial_member,
+        .has_joined = old->members[v->id].has_joined,
+        .is_voter = true};
     write_log(v, s->n_clusters, v->id);
     return true;
 }
@@ -215,14 +216,14 @@ static inline bool force(struct identity *s, num i)
 
 /* A process starts without a log. Its key is on disk from now on. */
 static inline bool start_empty(struct identity *s, num i, set flags,
-                               set founders)
+                               set initial_members)
 {
     struct server *v = &s->servers[i];
 
     /* A directory that has had a log never gets a new, empty one. */
     REQUIRE(v->cluster == 0);
     v->flags = flags;
-    v->founders = founders;
+    v->initial_members = initial_members;
     v->is_requested = false;
     v->round = (struct round){0};
     return true;
@@ -259,8 +260,9 @@ static inline bool respond_empty(struct identity *s, num j, num i)
     struct round *r = &s->servers[i].round;
 
     REQUIRE(v->cluster == 0);
-    r->from[j] = (struct response){
-        .key = v->key, .backup = v->backup, .founders = v->founders};
+    r->from[j] = (struct response){.key = v->key,
+                                   .backup = v->backup,
+                                   .initial_members = v->initial_members};
     /* Server j discards the responses that are on their way to it. They may
      * come from an earlier cluster, whose disks are all wiped by now. */
     if (r->kind == CONFIRMING) {
@@ -293,7 +295,8 @@ static inline bool respond_as_member(struct identity *s, num j, num i)
 
 /* ---- the three ways to a first log --------------------------------------- */
 
-/* Server i creates a cluster. Entry 1 lists each founder with its key. */
+/* Server i creates a cluster. Entry 1 lists each initial member with its key.
+ */
 static inline bool create(struct identity *s, num i)
 {
     struct server *v = &s->servers[i];
@@ -301,25 +304,25 @@ static inline bool create(struct identity *s, num i)
     struct spec_cluster c = {.flags = v->flags,
                              .backup = v->backup,
                              .writes.length = v->backup != 0,
-                             .ids = v->founders};
+                             .ids = v->initial_members};
 
     REQUIRE(r->kind == CONFIRMING);
     for (num j = 0; j < MACHINES; j++) {
-        if (v->flags & ~v->founders & BIT(j)) {
+        if (v->flags & ~v->initial_members & BIT(j)) {
             /* The restore has left j out. It must be in no cluster. */
             REQUIRE(r->from[j].key != 0);
         }
-        if (j != i && (v->founders & BIT(j))) {
-            REQUIRE(r->from[j].founders == v->founders);
+        if (j != i && (v->initial_members & BIT(j))) {
+            REQUIRE(r->from[j].initial_members == v->initial_members);
             REQUIRE(r->from[j].backup == v->backup); /* J7 */
             /* The same key shows that j had no data between the rounds. */
             REQUIRE(r->from[j].key == r->earlier_key[j]);
         }
-        if (v->founders & BIT(j)) {
+        if (v->initial_members & BIT(j)) {
             c.members[j] =
                 (struct spec_member){.machine = j,
                                      .key = j == i ? v->key : r->from[j].key,
-                                     .is_founder = true,
+                                     .is_initial_member = true,
                                      .is_voter = true};
         }
     }
@@ -328,22 +331,22 @@ static inline bool create(struct identity *s, num i)
     return true;
 }
 
-/* Founder i takes its place in the cluster of j's response. */
-static inline bool copy_founding(struct identity *s, num i, num j)
+/* Initial member i takes its place in the cluster of j's response. */
+static inline bool copy_bootstrap_entry(struct identity *s, num i, num j)
 {
     struct server *v = &s->servers[i];
     num cluster = v->round.from[j].cluster;
     const struct spec_member *m = &s->clusters[cluster].members[i];
 
-    /* A founder that was wiped is listed with another key. */
-    REQUIRE(m->is_founder && m->key == v->key);
+    /* An initial member that was wiped is listed with another key. */
+    REQUIRE(m->is_initial_member && m->key == v->key);
     REQUIRE(!(v->round.from[j].announced & BIT(i)));
     write_log(v, cluster, i);
     return true;
 }
 
 /* Server i becomes the member `id` of the cluster of j's response. That cluster
- * may have been founded with any flags. */
+ * may have been bootstrapped with any flags. */
 static inline bool join(struct identity *s, num i, num j, num id)
 {
     struct server *v = &s->servers[i];
@@ -487,8 +490,10 @@ static inline bool stop_for_member(struct identity *s, num i, num caller)
 
 /* ---- the properties, for a machine i that has a log ---------------------- */
 
-/* Do the flags of a founder of c name a machine that is not a founder? This is
- * how an operator leads the founders of a second cluster back to the real one.
+/*
+ * Do the flags of an initial member of c name a machine that is not an initial
+ * member? This is how an operator ends a split brain: such flags lead the
+ * initial members of the wrong cluster back to the real one.
  */
 static inline bool asks_others(const struct identity *s,
                                const struct spec_cluster *c)
@@ -507,7 +512,7 @@ static inline bool asks_others(const struct identity *s,
  * other machines. So flags create a second cluster only if all machines that
  * they name are without data.
  */
-static inline bool founders_agree(const struct identity *s, num i)
+static inline bool initial_members_agree(const struct identity *s, num i)
 {
     for (num k = s->servers[i].cluster + 1; k <= s->n_clusters; k++) {
         if (!s->clusters[k].is_forced && (s->clusters[k].flags & BIT(i)) &&
@@ -536,13 +541,14 @@ static inline bool keeps_its_votes(const struct identity *s, num i)
            ((!m->has_lost_votes || is_rejected) && !m->has_second_key);
 }
 
-/* All founders start from the same backup, and other members from none. */
+/* All initial members start from the same backup, and other members from none.
+ */
 static inline bool has_right_data(const struct identity *s, num i)
 {
     const struct server *v = &s->servers[i];
     const struct spec_cluster *c = &s->clusters[v->cluster];
 
-    return v->backup == (c->members[v->id].is_founder ? c->backup : 0);
+    return v->backup == (c->members[v->id].is_initial_member ? c->backup : 0);
 }
 
 /* Invariant 1. A cluster with client data loses no member, not even one that

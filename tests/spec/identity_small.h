@@ -1,11 +1,11 @@
 /*
  * identity_small.h - identity.h at a size that Spin can search completely.
  *
- * identity_checks.txt sets the bounds. The first FOUNDERS machines have the
- * same --initial-cluster. The other machines name all machines, so they can
+ * identity_checks.txt sets the bounds. The first INITIAL_MEMBERS machines have
+ * the same --initial-cluster. The other machines name all machines, so they can
  * only join. With LONER=1, the last machine names only itself. With GROWS=1,
- * a founder may get the list of all machines at any start, as from a new
- * manifest.
+ * an initial member may get the list of all machines at any start, as from a
+ * new manifest.
  *
  * By default the first machine of a list has --initial-cluster-state new. With
  * WAITS=1 all machines wait for `pawld --init` or a restore, and a restore may
@@ -43,7 +43,8 @@
 #ifndef INITS
 #define INITS 0
 #endif
-#define FIRST_ADDED (GROWS ? MACHINES : FOUNDERS + LONER) /* a member id */
+#define FIRST_ADDED                                                            \
+    (GROWS ? MACHINES : INITIAL_MEMBERS + LONER) /* a member id */
 /* WIPES counts for all machines together, and ADDS for all clusters. */
 #define MEMBERS (FIRST_ADDED + ADDS)
 
@@ -64,7 +65,7 @@ static set first_flags(num i)
     if (LONER && i == MACHINES - 1) {
         return BIT(i);
     }
-    return BIT(i < FOUNDERS ? FOUNDERS : MACHINES) - 1;
+    return BIT(i < INITIAL_MEMBERS ? INITIAL_MEMBERS : MACHINES) - 1;
 }
 
 static bool start_with(struct identity *s, num i, set flags)
@@ -145,7 +146,7 @@ static void steps_without_log(const STATE *now, num i)
                 now->is.servers[j].cluster);
         }
         if (cluster != 0 && i < MEMBERS) {
-            TRY(copy_founding(&s->is, i, j),
+            TRY(copy_bootstrap_entry(&s->is, i, j),
                 "n%d copies entry 1 of cluster %d from n%d", i + 1, cluster,
                 j + 1);
         }
@@ -269,8 +270,8 @@ static const char *violation(const STATE *s)
         if (s->is.servers[i].cluster == 0) {
             continue;
         }
-        if (!founders_agree(&s->is, i)) {
-            return "the founders are in one cluster";
+        if (!initial_members_agree(&s->is, i)) {
+            return "the initial members are in one cluster";
         }
         if (!keeps_its_votes(&s->is, i)) {
             return "a voter keeps its key and its votes";

@@ -153,7 +153,7 @@ static inline bool is_quorum(const struct raft_spec *s, struct entry log,
 /* ---- the first state ----------------------------------------------------- */
 
 /* All members begin with the same committed log. s is zeroed. */
-static inline void found(struct raft_spec *s, struct entry log, set voters)
+static inline void bootstrap(struct raft_spec *s, struct entry log, set voters)
 {
     for (int i = 0; i < MEMBERS; i++) {
         s->members[i].term = log.term;

@@ -4,8 +4,9 @@
  * raft_checks.txt sets the bounds. The last four count over a whole run.
  *
  *     MEMBERS      the members, with those that are not voters
- *     FOUNDERS     the voters of the first configuration
- *     ELECTIONS    the terms after the founding term
+ *     INITIAL_MEMBERS
+ *                  the voters of the first configuration
+ *     ELECTIONS    the terms after the bootstrap term
  *     APPENDS      entries other than changes and the no-ops of new leaders
  *     NEW_VOTERS   entries that change the voters; a joint change needs two
  *     LOSSES       logs that lose their end
@@ -16,8 +17,8 @@
 #ifndef MEMBERS
 #define MEMBERS 3
 #endif
-#ifndef FOUNDERS
-#define FOUNDERS MEMBERS
+#ifndef INITIAL_MEMBERS
+#define INITIAL_MEMBERS MEMBERS
 #endif
 #ifndef APPENDS
 #define APPENDS 0
@@ -47,7 +48,7 @@ struct small {
 
 static void start(STATE *s)
 {
-    found(&s->raft, (struct entry){1, 1}, BIT(FOUNDERS) - 1);
+    bootstrap(&s->raft, (struct entry){1, 1}, BIT(INITIAL_MEMBERS) - 1);
 }
 
 /* ---- the actions that Spin tries ----------------------------------------- */

@@ -243,7 +243,7 @@ TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
     struct cluster *c = cluster_new(&(struct cluster_config){
         .n = 2, .heartbeat_ms = "30", .election_ms = "250"});
 
-    member_found_with(c, 0, 1, flags);
+    member_bootstrap_with(c, 0, 1, flags);
     (void)member_id(c, 0);
     for (unsigned i = 0; i < N_KEYS; i++) {
         while (put_key(c, 0, i) != GRPC_OK) {
@@ -255,12 +255,12 @@ TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
     }
     cluster_stop(c, 0);
     wear_out(c, 0, &w);
-    member_found_with(c, 0, 1, flags);
+    member_bootstrap_with(c, 0, 1, flags);
     (void)member_id(c, 0);
     (void)member_add(c, 0, 1, false);
     member_join(c, 1, 1);
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
-    member_found_with(c, 0, 1, flags);
+    member_bootstrap_with(c, 0, 1, flags);
     members_wait(c, 0, 2);
     ck_assert(cluster_log_has(c, 0, w.logged));
     assert_holds(c, N_KEYS);

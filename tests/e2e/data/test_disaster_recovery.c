@@ -27,9 +27,9 @@ static void assert_compacted(struct cluster *c, size_t i, int64_t revision)
     client_free(client);
 }
 
-static struct cluster *up(size_t n, size_t n_founders)
+static struct cluster *up(size_t n, size_t n_initial_members)
 {
-    struct cluster *c = members_up(n, n_founders);
+    struct cluster *c = members_up(n, n_initial_members);
 
     step_put_with_retries(c, 0, "k", "old");
     step_put_with_retries(c, 0, "k", "new");
@@ -75,7 +75,7 @@ static const char *const damages[] = {
  */
 static void assert_does_not_start(struct cluster *c, size_t i)
 {
-    member_found(c, i, i + 1);
+    member_bootstrap(c, i, i + 1);
     ck_assert_int_eq(cluster_wait_exit(c, i), 1);
     ck_assert(cluster_log_has(c, i, "repeat it (--restore-from)"));
 }
@@ -130,7 +130,7 @@ TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
     step_assert_value(c, 2, "k2", 0, "x");
     step_assert_value(c, 2, "k", 0, "new");
     cluster_stop(c, 1);
-    member_found(c, 1, 3); /* a list counts only at the first start */
+    member_bootstrap(c, 1, 3); /* a list counts only at the first start */
     step_put_with_retries(c, 1, "k3", "x");
     free(backup);
     cluster_free(c);
@@ -142,12 +142,12 @@ TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
  */
 static void restore_one_of_three(struct cluster *c, const char *file, size_t i)
 {
-    char *founders = members_list(c, 3, 0);
+    char *initial_cluster = members_list(c, 3, 0);
 
     member_wipe(c, i);
-    member_restore(c, i, file, founders);
+    member_restore(c, i, file, initial_cluster);
     member_join(c, i, 0);
-    free(founders);
+    free(initial_cluster);
 }
 
 /* All three are one cluster, at one revision. Returns the status of one. */
@@ -191,7 +191,7 @@ TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
     }
     cluster_kill(c, 2); /* a wiped member finds it with the same flags */
     member_wipe(c, 2);
-    member_found(c, 2, 3);
+    member_bootstrap(c, 2, 3);
     (void)member_id(c, 2); /* it runs, as a learner at first */
     members_wait(c, 0, 3);
     step_assert_value(c, 2, "k", 0, "new");
@@ -207,7 +207,7 @@ TEST(J07_members_restored_from_different_backups_refuse_each_other)
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
     restore_one_of_three(c, backup, 2);
-    member_found(c, 0, 1);
+    member_bootstrap(c, 0, 1);
     step_put_with_retries(c, 0, "later", "x");
     cluster_stop(c, 0);
     free(backup_of(c, 0)); /* to the same file */
@@ -252,9 +252,9 @@ TEST(restored_member_does_not_start_beside_a_listed_member_with_data)
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
     member_restore(c, 1, backup, NULL);
-    member_found(c, 1, 2);
+    member_bootstrap(c, 1, 2);
     step_wait_for_log(c, 1, "waiting for all members of --initial-cluster");
-    member_found(c, 0, 1);
+    member_bootstrap(c, 0, 1);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
     ck_assert(cluster_log_has(c, 1, "was restored from a backup, but"));
     member_join(c, 1, 1);
@@ -278,7 +278,7 @@ TEST(J07_leftover_wal_counts_as_existing_data)
     cluster_kill(c, 0);
     ck_assert_int_eq(run_program(make, PATIENCE_MS, NULL, 0), 0);
     ck_assert_int_eq(run_program(leave, PATIENCE_MS, NULL, 0), 0);
-    member_found(c, 0, 1);
+    member_bootstrap(c, 0, 1);
     step_put_with_retries(c, 0, "k", "newest");
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
@@ -317,7 +317,7 @@ TEST(restored_member_asks_nobody_with_force_new_cluster)
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
     member_restore(c, 1, backup, NULL);
-    member_found_with(c, 1, 2, forced);
+    member_bootstrap_with(c, 1, 2, forced);
     step_put_with_retries(c, 1, "k2", "x");
     free(backup);
     cluster_free(c);
@@ -354,21 +354,21 @@ TEST(J08_repeated_force_new_cluster_keeps_members_that_joined)
     struct cluster *c = up(2, 1);
 
     cluster_kill(c, 0);
-    member_found_with(c, 0, 1, forced);
+    member_bootstrap_with(c, 0, 1, forced);
     step_put_with_retries(c, 0, "k2", "x");
     (void)member_add(c, 0, 1, false);
     member_join(c, 1, 1);
     members_wait(c, 0, 2);
     cluster_kill(c, 0);
-    member_found_with(c, 0, 1, forced);
+    member_bootstrap_with(c, 0, 1, forced);
     step_put_with_retries(c, 1, "k3", "x"); /* needs both */
     step_assert_value(c, 0, "k3", 0, "x");
     cluster_kill(c, 0);
     cluster_kill(c, 1);
-    member_found(c, 0, 1); /* without the flag, so it counts again */
+    member_bootstrap(c, 0, 1); /* without the flag, so it counts again */
     ck_assert_uint_ne(member_id(c, 0), 0);
     cluster_kill(c, 0);
-    member_found_with(c, 0, 1, forced);
+    member_bootstrap_with(c, 0, 1, forced);
     step_put_with_retries(c, 0, "k4", "x"); /* alone */
     cluster_free(c);
 }
@@ -381,7 +381,7 @@ TEST(J08_removed_member_rejects_force_new_cluster)
 
     member_remove(c, 0, member_id(c, 1));
     ck_assert_int_eq(cluster_wait_exit(c, 1), REMOVED_STATUS);
-    member_found_with(c, 1, 2, forced);
+    member_bootstrap_with(c, 1, 2, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 1), REMOVED_STATUS);
     backup = backup_of(c, 1);
     member_restore(c, 2, backup, NULL);
@@ -403,7 +403,7 @@ TEST(J08_force_new_cluster_without_a_log_reports_the_state)
     cluster_stop(c, 0);
     cluster_kill(c, 1);
     ck_assert_int_eq(run_program(lose, PATIENCE_MS, NULL, 0), 0);
-    member_found_with(c, 0, 2, forced);
+    member_bootstrap_with(c, 0, 2, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 0), BEYOND_REPAIR_STATUS);
     ck_assert(cluster_log_has(c, 0, "pawl-salvage"));
     free(log);
@@ -419,10 +419,10 @@ TEST(J08_force_new_cluster_without_the_key_reports_the_state)
 
     cluster_stop(c, 0);
     ck_assert_int_eq(run_program(lose, PATIENCE_MS, NULL, 0), 0);
-    member_found_with(c, 0, 1, forced);
+    member_bootstrap_with(c, 0, 1, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
     ck_assert(cluster_log_has(c, 0, "has lost its key"));
-    member_found(c, 0, 1);
+    member_bootstrap(c, 0, 1);
     step_wait_for_log(c, 0, "a member that joins may reject it");
     cluster_free(c);
 }
@@ -437,12 +437,12 @@ TEST(J08_member_restored_with_others_rejects_force_new_cluster)
     backup = backup_of(c, 0);
     restore_one_of_three(c, backup, 0);
     cluster_kill(c, 0);
-    member_found_with(c, 0, 3, forced);
+    member_bootstrap_with(c, 0, 3, forced);
     restore_one_of_three(c, backup, 1);
     restore_one_of_three(c, backup, 2);
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
     ck_assert(cluster_log_has(c, 0, "would form a second cluster"));
-    member_found(c, 0, 3);
+    member_bootstrap(c, 0, 3);
     (void)assert_one_cluster(c);
     free(backup);
     cluster_free(c);

@@ -10,10 +10,10 @@ test_begin
 # 6 + i. The last one leads to the client port of member 0.
 mapfile -t ports < <(free_ports 10)
 routes=("${ports[9]}:${ports[0]}")
-founders=
+initial_cluster=
 for i in 0 1 2; do
     routes+=("${ports[6 + i]}:${ports[3 + i]}")
-    founders+=${founders:+,}n$i=http://127.0.0.1:${ports[6 + i]}
+    initial_cluster+=${initial_cluster:+,}n$i=http://127.0.0.1:${ports[6 + i]}
 done
 setpriv --pdeathsig KILL perl tests/e2e/faults/relay.pl 700 "$dir" "${routes[@]}" &
 for i in 0 1 2; do
@@ -21,7 +21,7 @@ for i in 0 1 2; do
         --listen-client-urls "http://127.0.0.1:${ports[i]}" \
         --listen-peer-urls "http://127.0.0.1:${ports[3 + i]}" \
         --initial-advertise-peer-urls "http://127.0.0.1:${ports[6 + i]}" \
-        --initial-cluster "$founders" --max-request-bytes 4000000
+        --initial-cluster "$initial_cluster" --max-request-bytes 4000000
 done
 
 via() { # PORT_INDEX ARGUMENT...

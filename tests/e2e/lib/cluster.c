@@ -226,7 +226,7 @@ struct cluster *cluster_up(const struct cluster_config *config)
     for (size_t i = 0; i < config->n; i++) {
         cluster_start(c, i);
     }
-    /* A leader is not enough: a founding member that has not created its data
+    /* A leader is not enough: an initial member that has not created its data
      * yet needs all others, so none may be stopped before. */
     cluster_settle(c);
     return c;

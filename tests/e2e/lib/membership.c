@@ -1,5 +1,5 @@
 /*
- * membership.c - starts members that found a cluster or join one.
+ * membership.c - starts members that bootstrap a cluster or join one.
  */
 #include "tests/e2e/lib/membership.h"
 
@@ -40,15 +40,15 @@ static void start(struct cluster *c, size_t i, char *list, const char *state,
     free(list);
 }
 
-void member_found(struct cluster *c, size_t i, size_t n_founders)
+void member_bootstrap(struct cluster *c, size_t i, size_t n_initial_members)
 {
-    member_found_with(c, i, n_founders, NULL);
+    member_bootstrap_with(c, i, n_initial_members, NULL);
 }
 
-void member_found_with(struct cluster *c, size_t i, size_t n_founders,
-                       const char *const *flags)
+void member_bootstrap_with(struct cluster *c, size_t i,
+                           size_t n_initial_members, const char *const *flags)
 {
-    start(c, i, members_list(c, n_founders, 0), "new", flags);
+    start(c, i, members_list(c, n_initial_members, 0), "new", flags);
 }
 
 void member_join(struct cluster *c, size_t i, size_t n)
@@ -62,21 +62,21 @@ void member_join_with(struct cluster *c, size_t i, size_t n,
     start(c, i, members_list(c, n, i), "existing", flags);
 }
 
-struct cluster *members_up(size_t n, size_t n_founders)
+struct cluster *members_up(size_t n, size_t n_initial_members)
 {
     struct cluster *c = cluster_new(&(struct cluster_config){
         .n = n, .heartbeat_ms = "30", .election_ms = "250"});
 
-    for (size_t i = 0; i < n_founders; i++) {
-        member_found(c, i, n_founders);
+    for (size_t i = 0; i < n_initial_members; i++) {
+        member_bootstrap(c, i, n_initial_members);
     }
     step_put_with_retries(c, 0, "first", "1");
-    members_wait(c, 0, n_founders);
+    members_wait(c, 0, n_initial_members);
     return c;
 }
 
 static void restore(struct cluster *c, size_t i, const char *file,
-                    const char *founders, int wanted, const char *text)
+                    const char *initial_cluster, int wanted, const char *text)
 {
     char *name = mem_printf("m%zu", i + 1);
     char *peer = mem_printf("http://%s", cluster_peer_address(c, i));
@@ -91,8 +91,8 @@ static void restore(struct cluster *c, size_t i, const char *file,
                           strrchr(cluster_dir(c), '/') + 1,
                           "--name",
                           name,
-                          founders != NULL ? "--initial-cluster" : NULL,
-                          founders,
+                          initial_cluster != NULL ? "--initial-cluster" : NULL,
+                          initial_cluster,
                           NULL};
     char output[4096];
     int status = run_program(argv, PATIENCE_MS, output, sizeof(output));
@@ -104,9 +104,9 @@ static void restore(struct cluster *c, size_t i, const char *file,
 }
 
 void member_restore(struct cluster *c, size_t i, const char *file,
-                    const char *founders)
+                    const char *initial_cluster)
 {
-    restore(c, i, file, founders, 0, "");
+    restore(c, i, file, initial_cluster, 0, "");
 }
 
 void member_restore_fails(struct cluster *c, size_t i, const char *file,

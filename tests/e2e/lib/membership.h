@@ -1,6 +1,6 @@
 /*
  * membership.h - a cluster whose membership changes: each place of a struct
- * cluster may found, join, be wiped and join again.
+ * cluster may bootstrap, join, be wiped and join again.
  *
  * Main thread only. An unexpected failure fails the test.
  */
@@ -15,24 +15,24 @@
  */
 char *members_list(struct cluster *c, size_t n, size_t also);
 /*
- * Start place i as one of the first n_founders. flags has additional flags, as
- * pairs that end with NULL, and may be NULL.
+ * Start place i as one of the first n_initial_members. flags has additional
+ * flags, as pairs that end with NULL, and may be NULL.
  */
-void member_found(struct cluster *c, size_t i, size_t n_founders);
-void member_found_with(struct cluster *c, size_t i, size_t n_founders,
-                       const char *const *flags);
+void member_bootstrap(struct cluster *c, size_t i, size_t n_initial_members);
+void member_bootstrap_with(struct cluster *c, size_t i,
+                           size_t n_initial_members, const char *const *flags);
 /*
  * Start place i as a joining member, which asks the first n members for its id.
  */
 void member_join(struct cluster *c, size_t i, size_t n);
 void member_join_with(struct cluster *c, size_t i, size_t n,
                       const char *const *flags);
-/* Create n places with short timeouts, start the first n_founders, and put the
- * key "first" with the value "1". */
-struct cluster *members_up(size_t n, size_t n_founders);
-/* Restore a backup at place i. founders is a members_list(), or NULL. */
+/* Create n places with short timeouts, start the first n_initial_members, and
+ * put the key "first" with the value "1". */
+struct cluster *members_up(size_t n, size_t n_initial_members);
+/* Restore a backup at place i. initial_cluster is a members_list(), or NULL. */
 void member_restore(struct cluster *c, size_t i, const char *file,
-                    const char *founders);
+                    const char *initial_cluster);
 /* The restore must exit with status 1, and print the text. */
 void member_restore_fails(struct cluster *c, size_t i, const char *file,
                           const char *text);

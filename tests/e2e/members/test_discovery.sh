@@ -35,7 +35,7 @@ publish() { # NUMBER
 }
 
 server_start x pawld --data-dir "$dir/x.data" --discovery-srv broken.test
-check "a member does not found a cluster of a part of the records" \
+check "a member does not bootstrap a cluster from a part of the records" \
     until_true grep -qs "waiting for DNS.*has failed" "$dir/x.log"
 member_stop "$dir" x
 
@@ -58,7 +58,7 @@ check "a member with an incomplete list waits for the others" \
 publish 3
 check "it asks for the records again" until_true grep -q "records have changed" "$dir/n1.log"
 member_restart "$dir" n2
-check "the members found one cluster, and publish their names" until_true all_are_named
+check "the members bootstrap one cluster, and publish their names" until_true all_are_named
 check "a client finds them" discover put k v
 check "a client with TLS uses no record without" fails_with "no SRV record _etcd-client-ssl-a" \
     discover --insecure-transport=false get k

@@ -1,6 +1,6 @@
 /*
  * test_join.c - members without data: one that joins after log compaction, two
- * that share one copy of the state, founding members that lose their data after
+ * that share one copy of the state, initial members that lose their data after
  * the first start (D8, F6).
  */
 #include <inttypes.h>
@@ -26,12 +26,13 @@ static struct cluster *new_cluster(size_t n, const char *election)
         .n = n, .heartbeat_ms = heartbeat_ms, .election_ms = election});
 }
 
-static struct cluster *up(size_t n, size_t n_founders, const char *election)
+static struct cluster *up(size_t n, size_t n_initial_members,
+                          const char *election)
 {
     struct cluster *c = new_cluster(n, election);
 
-    for (size_t i = 0; i < n_founders; i++) {
-        member_found_with(c, i, n_founders, flags);
+    for (size_t i = 0; i < n_initial_members; i++) {
+        member_bootstrap_with(c, i, n_initial_members, flags);
     }
     return c;
 }
@@ -106,7 +107,7 @@ TEST(D8_member_that_joins_after_log_compaction_gets_a_snapshot_and_votes)
     /* Its data survives a restart. */
     cluster_kill(c, 3);
     member_join_with(c, 3, 3, flags);
-    member_found_with(c, 0, 3, flags);
+    member_bootstrap_with(c, 0, 3, flags);
     cluster_settle(c);
     ck_assert_uint_eq(member_id(c, 3), id);
     assert_all_there(c, 3);
@@ -162,7 +163,7 @@ TEST(D6_one_copy_serves_two_members)
     put_many(c, leader);
     wait_for_state(c, leader);
     for (size_t i = 0; i < 2; i++) {
-        member_found_with(c, behind[i], 5, flags);
+        member_bootstrap_with(c, behind[i], 5, flags);
     }
     for (size_t i = 0; i < 2; i++) {
         step_wait_for_log(c, behind[i], "installed a snapshot");
@@ -178,7 +179,7 @@ TEST(D6_one_copy_serves_two_members)
     cluster_free(c);
 }
 
-/* ---- founders in their first moments ------------------------------------- */
+/* ---- initial members in their first moments ------------------------------ */
 
 /*
  * Put keys until moment_ms after the first acknowledgement. Returns the number
@@ -238,12 +239,12 @@ static bool is_known(struct cluster *c, size_t victim, uint64_t id)
 }
 
 /*
- * A founding member is wiped at a random moment. It may have voted and
+ * An initial member is wiped at a random moment. It may have voted and
  * acknowledged entries, and the other members may or may not know its data yet.
  * Acknowledged writes survive, and the member rejoins, under its old id or a
  * new one.
  */
-TEST(F06_founding_member_wiped_after_its_first_start_rejoins, .runs = 6)
+TEST(F06_initial_member_wiped_after_its_first_start_rejoins, .runs = 6)
 {
     /*
      * The times count from the first write, except for the first two, which
@@ -259,7 +260,7 @@ TEST(F06_founding_member_wiped_after_its_first_start_rejoins, .runs = 6)
     unsigned n;
 
     for (size_t i = 0; i < 3; i++) {
-        member_found(c, i, 3);
+        member_bootstrap(c, i, 3);
     }
     if (_i < 2) {
         struct timespec moment = {.tv_nsec = (long)moment_ms * 1000000};
@@ -274,7 +275,7 @@ TEST(F06_founding_member_wiped_after_its_first_start_rejoins, .runs = 6)
     if (n > 0) { /* otherwise the other two may still wait for it */
         step_put_with_retries(c, 0, "k", "1");
     }
-    member_found(c, victim, 3);
+    member_bootstrap(c, victim, 3);
     id = member_id(c, victim);
     printf("wiped after %" PRIu64 " ms and %u writes: %s id%s\n", moment_ms, n,
            id == s.member ? "the same" : "another", known ? ", known" : "");

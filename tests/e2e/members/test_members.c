@@ -95,7 +95,7 @@ static void verify(struct run *r, struct writers *w)
 static void assert_stays_down(struct cluster *c, size_t i)
 {
     ck_assert_int_eq(cluster_wait_exit(c, i), REMOVED_STATUS);
-    member_found(c, i, cluster_size(c));
+    member_bootstrap(c, i, cluster_size(c));
     ck_assert_int_eq(cluster_wait_exit(c, i), REMOVED_STATUS);
     ck_assert(cluster_log_has(c, i, "removed from its cluster"));
 }
@@ -120,7 +120,7 @@ TEST(C07_members_grow_from_one_to_five_and_shrink_under_load)
         cluster_stop(r.cluster, i);
     }
     for (size_t i = 0; i < 5; i++) {
-        member_found(r.cluster, i, 1 + (i > 0) * 4);
+        member_bootstrap(r.cluster, i, 1 + (i > 0) * 4);
     }
     step_put_with_retries(r.cluster, 4, "again", "1");
     members_wait(r.cluster, 4, 5);
@@ -176,7 +176,7 @@ TEST(C06_dead_member_is_replaced_in_one_step)
     ck_assert(members_count(c, 0, id).has);
     step_assert_value(c, 3, "first", 0, "1");
     /* The replaced member starts again and learns of its removal. */
-    member_found(c, 2, 3);
+    member_bootstrap(c, 2, 3);
     ck_assert_int_eq(cluster_wait_exit(c, 2), REMOVED_STATUS);
     cluster_free(c);
 }
@@ -422,7 +422,7 @@ TEST(C11_snapshot_is_sent_to_the_new_address)
                            "--initial-advertise-peer-urls", url, NULL};
 
     for (size_t i = 0; i < 3; i++) {
-        member_found_with(c, i, 3, brief);
+        member_bootstrap_with(c, i, 3, brief);
     }
     step_put_with_retries(c, 0, "first", "1");
     members_wait(c, 0, 3);
@@ -456,7 +456,7 @@ TEST(F06_wiped_member_rejoins_as_a_learner_with_a_new_id)
     run_wait_for_writes(&r, 50);
     cluster_kill(r.cluster, victim);
     member_wipe(r.cluster, victim);
-    member_found(r.cluster, victim, 3); /* as its unit file always has */
+    member_bootstrap(r.cluster, victim, 3); /* as its unit file always has */
     ck_assert_uint_ne(member_id(r.cluster, victim), id);
     members_wait(r.cluster, other, 3);
     ck_assert(!members_count(r.cluster, other, id).has);
@@ -478,7 +478,7 @@ TEST(initial_flags_count_only_at_the_first_start)
     const char *list[] = {"--initial-cluster", "x=http://127.0.0.1:1", NULL};
 
     cluster_kill(c, 1);
-    member_found_with(c, 1, 2, flags);
+    member_bootstrap_with(c, 1, 2, flags);
     step_put_with_retries(c, 1, "k", "v");
     step_wait_for_log(c, 1, "if it has moved, run 'pawlctl member update");
     cluster_kill(c, 1);
@@ -506,13 +506,13 @@ TEST(start_with_the_name_of_another_member_is_refused)
     ck_assert_int_eq(cluster_wait_exit(c, 2), 1);
     ck_assert(cluster_log_has(c, 2, "--name m1 is the name of member"));
     cluster_stop(c, 1);
-    member_found_with(c, 1, 2, taken);
+    member_bootstrap_with(c, 1, 2, taken);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
     ck_assert(cluster_log_has(c, 1, "--name m1 is the name of member"));
-    member_found_with(c, 1, 2, forced);
+    member_bootstrap_with(c, 1, 2, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
     ck_assert(!cluster_log_has(c, 1, "the only one of the new cluster"));
-    member_found_with(c, 1, 2, unused);
+    member_bootstrap_with(c, 1, 2, unused);
     step_put_with_retries(c, 1, "k", "v");
     free(list);
     cluster_free(c);
@@ -527,7 +527,7 @@ TEST(name_of_another_member_is_refused_if_only_the_log_has_it)
 
     cluster_stop(c, 1);
     ck_assert_int_eq(unlink(state), 0);
-    member_found_with(c, 1, 2, taken);
+    member_bootstrap_with(c, 1, 2, taken);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
     ck_assert(cluster_log_has(c, 1, "--name m1 is the name of member"));
     free(state);
@@ -547,11 +547,11 @@ TEST(A15_wiped_member_waits_until_peers_are_reachable)
         cluster_kill(c, i);
     }
     member_wipe(c, 2);
-    member_found(c, 2, 3);
+    member_bootstrap(c, 2, 3);
     step_wait_for_log(c, 2, "waiting for all members of --initial-cluster");
     ck_assert(!cluster_status(c, 2, &s)); /* it has no member id yet */
-    member_found(c, 0, 3);
-    member_found(c, 1, 3);
+    member_bootstrap(c, 0, 3);
+    member_bootstrap(c, 1, 3);
     step_put_with_retries(c, 0, "k2", "v2");
     ck_assert_uint_ne(member_id(c, 2), id);
     members_wait(c, 0, 3);
@@ -573,12 +573,12 @@ TEST(data_that_came_while_a_member_waited_is_not_replaced)
     }
     ck_assert_int_eq(rename(log, kept), 0);
     member_wipe(c, 2);
-    member_found(c, 2, 3);
+    member_bootstrap(c, 2, 3);
     step_wait_for_log(c, 2,
                       "waiting for all members of --initial-cluster: 0 of 2");
     ck_assert_int_eq(rename(kept, log), 0);
-    member_found(c, 0, 3);
-    member_found(c, 1, 3);
+    member_bootstrap(c, 0, 3);
+    member_bootstrap(c, 1, 3);
     ck_assert_int_eq(cluster_wait_exit(c, 2), 1);
     ck_assert(cluster_log_has(c, 2, "contains data now"));
     free(log);
@@ -591,9 +591,9 @@ TEST(data_that_came_while_a_member_waited_is_not_replaced)
 TEST(J08_member_starts_with_force_new_cluster)
 {
     struct cluster *c = members_up(4, 3);
-    char *founders = members_list(c, 3, 0);
-    const char *flags[] = {"--initial-cluster", founders, "--force-new-cluster",
-                           NULL};
+    char *initial_cluster = members_list(c, 3, 0);
+    const char *flags[] = {"--initial-cluster", initial_cluster,
+                           "--force-new-cluster", NULL};
     uint64_t learner = member_add(c, 0, 3, true);
 
     step_put_with_retries(c, 0, "k", "v");
@@ -606,18 +606,19 @@ TEST(J08_member_starts_with_force_new_cluster)
     ck_assert_uint_eq(members_count(c, 2, learner).voters, 1);
     ck_assert_uint_eq(members_count(c, 2, learner).learners, 0);
     cluster_stop(c, 2);
-    member_found(c, 2, 3); /* without the flag */
+    member_bootstrap(c, 2, 3); /* without the flag */
     step_put_with_retries(c, 2, "k3", "v3");
     members_wait(c, 2, 1);
-    member_found(c, 0, 3); /* it was left out, and is of another cluster now */
+    /* It was left out, and belongs to another cluster now. */
+    member_bootstrap(c, 0, 3);
     step_wait_for_log(c, 0, status_text(ST_OTHER_CLUSTER));
     cluster_kill(c, 0);
     member_wipe(c, 0);
     (void)member_add(c, 2, 0, false);
-    member_found(c, 0, 3); /* its old flags will do */
+    member_bootstrap(c, 0, 3); /* its old flags will do */
     members_wait(c, 2, 2);
     step_assert_value(c, 0, "k3", 0, "v3");
-    free(founders);
+    free(initial_cluster);
     cluster_free(c);
 }
 

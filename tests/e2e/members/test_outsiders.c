@@ -52,7 +52,7 @@ struct result {
     bool is_over, answered;
     enum grpc_code code;
     enum status status;
-    size_t n_founding; /* of a response to Identify */
+    size_t n_bootstrap_entries; /* of a response to Identify */
 };
 
 static void on_message(struct rpc_call *c, const ProtobufCMessage *m)
@@ -61,8 +61,8 @@ static void on_message(struct rpc_call *c, const ProtobufCMessage *m)
 
     r->answered = true;
     if (m->descriptor == &pawl__peer__v1__identify_response__descriptor) {
-        r->n_founding =
-            ((const Pawl__Peer__V1__IdentifyResponse *)m)->n_founding;
+        r->n_bootstrap_entries =
+            ((const Pawl__Peer__V1__IdentifyResponse *)m)->n_bootstrap_entries;
     }
 }
 
@@ -348,7 +348,7 @@ static enum status call_as_member(struct cluster *c, uint64_t cluster,
 }
 
 /* The member's peer port is not on loopback. */
-TEST(F06_outsider_stops_only_a_founding_member_without_data)
+TEST(F06_outsider_stops_only_an_initial_member_without_data)
 {
     /* With these flags, the member waits for longer than the test runs. */
     static const char *const slow[] = {"--election-timeout", "50000", NULL};
@@ -385,10 +385,10 @@ TEST(F06_outsider_stops_only_a_founding_member_without_data)
 }
 
 /*
- * The founding entries contain the cookie, and after a restore the key that
+ * The bootstrap entries contain the cookie, and after a restore the key that
  * signs tokens.
  */
-TEST(outsider_does_not_get_the_founding_entries)
+TEST(outsider_does_not_get_the_bootstrap_entries)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 1});
     Pawl__Peer__V1__IdentifyRequest rq = PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
@@ -398,7 +398,7 @@ TEST(outsider_does_not_get_the_founding_entries)
     r = send_request(cluster_peer_address(c, 0), own_key, PEER "Identify",
                      &rq.base);
     ck_assert(r.answered);
-    ck_assert_uint_eq(r.n_founding, 0);
+    ck_assert_uint_eq(r.n_bootstrap_entries, 0);
     cluster_free(c);
 }
 

@@ -30,7 +30,7 @@ static void assert_stays_down(struct cluster *c, size_t i)
             cluster_kill(c, k);
         }
     }
-    member_found(c, i, cluster_size(c));
+    member_bootstrap(c, i, cluster_size(c));
     assert_ends(c, i);
 }
 
@@ -65,7 +65,7 @@ TEST(C11_learner_removed_while_suspended_stops)
         cluster_kill(c, i);
     }
     for (size_t i = 0; i < 2; i++) {
-        member_found(c, i, 2);
+        member_bootstrap(c, i, 2);
     }
     step_put_with_retries(c, 0, "k", "v");
     cluster_resume(c, 2);
@@ -88,11 +88,11 @@ TEST(C11_removed_member_is_notified_by_a_member_that_it_does_not_list)
     for (size_t i = 0; i < 3; i++) {
         cluster_kill(c, i);
         member_wipe(c, i);
-        member_found(c, i, 4); /* replaced by a new one at its address */
+        member_bootstrap(c, i, 4); /* replaced by a new one at its address */
         (void)member_id(c, i);
         members_wait(c, (i + 1) % 3, 3);
     }
-    member_found(c, 3, 4);
+    member_bootstrap(c, 3, 4);
     assert_ends(c, 3);
     assert_stays_down(c, 3);
     cluster_free(c);
@@ -168,11 +168,11 @@ TEST(A15_removed_member_without_data_stops)
     member_remove(c, 0, id);
     member_wipe(c, 2);
     for (int starts = 0; starts < 2; starts++) {
-        member_found(c, 2, 3);
+        member_bootstrap(c, 2, 3);
         assert_ends(c, 2);
     }
     id = member_add(c, 0, 2, false);
-    member_found(c, 2, 3);
+    member_bootstrap(c, 2, 3);
     ck_assert_uint_eq(member_id(c, 2), id);
     members_wait(c, 0, 3);
     cluster_free(c);
@@ -184,24 +184,24 @@ TEST(A15_removed_member_without_data_stops)
 TEST(C11_forced_new_cluster_does_not_stop_the_quorum)
 {
     struct cluster *c = members_up(3, 3);
-    char *founders = members_list(c, 3, 0);
-    const char *flags[] = {"--initial-cluster", founders, "--force-new-cluster",
-                           NULL};
+    char *initial_cluster = members_list(c, 3, 0);
+    const char *flags[] = {"--initial-cluster", initial_cluster,
+                           "--force-new-cluster", NULL};
 
     cluster_kill(c, 2);
     cluster_start_with(c, 2, flags);
     step_put_with_retries(c, 2, "alone", "v");
     for (size_t i = 0; i < 2; i++) {
-        cluster_kill(
-            c, i); /* there is an election, and it gets messages of both */
-        member_found(c, i, 3);
+        /* There is an election, and it gets messages of both. */
+        cluster_kill(c, i);
+        member_bootstrap(c, i, 3);
         step_wait_for_log(c, i, status_text(ST_OTHER_CLUSTER));
         step_put_with_retries(c, 1 - i, "k", "v");
         step_put_with_retries(c, i, "k", "v");
     }
     cluster_stop(c, 0);
     cluster_stop(c, 1);
-    free(founders);
+    free(initial_cluster);
     cluster_free(c);
 }
 

@@ -48,17 +48,17 @@ static void put(size_t i)
     wait_until(try_put(i), short_pause());
 }
 
-static void found(size_t n_founders)
+static void bootstrap(size_t n_initial_members)
 {
-    for (size_t i = 0; i < n_founders; i++) {
-        member_found_with(c, i, n_founders, flags);
+    for (size_t i = 0; i < n_initial_members; i++) {
+        member_bootstrap_with(c, i, n_initial_members, flags);
     }
 }
 
-static void add_the_others(size_t n_founders)
+static void add_the_others(size_t n_initial_members)
 {
-    members_wait(c, 0, n_founders);
-    for (size_t i = n_founders; i < cluster_size(c); i++) {
+    members_wait(c, 0, n_initial_members);
+    for (size_t i = n_initial_members; i < cluster_size(c); i++) {
         (void)member_add(c, 0, i, false);
         member_join_with(c, i, i, flags);
         members_wait(c, 0, i + 1);
@@ -90,7 +90,7 @@ static void assert_stops(size_t i)
 static void bootstrap_twice(bool has_secret)
 {
     begin(2, has_secret);
-    found(1);
+    bootstrap(1);
     put(0);
     (void)member_add(c, 0, 1, true);
     start_from(1);
@@ -98,7 +98,7 @@ static void bootstrap_twice(bool has_secret)
     cluster_stop(c, 1);
     cluster_kill(c, 0);
     member_wipe(c, 0);
-    found(1);
+    bootstrap(1);
     members_wait(c, 0, 1);
 }
 
@@ -109,7 +109,7 @@ TEST(F06_empty_cluster_yields_to_a_former_member_with_data, .runs = 2)
     start_from(1);
     assert_stops(0);
     kill_from(1); /* a later start ends without a caller */
-    found(1);
+    bootstrap(1);
     assert_stops(0);
     cluster_free(c);
 }
@@ -138,14 +138,14 @@ static void move_directory(size_t i, bool is_return)
 TEST(F06_directories_that_return_are_not_stopped_by_the_new_cluster, .runs = 2)
 {
     begin(3, true);
-    found(3);
+    bootstrap(3);
     put(0);
     step_put(c, 0, "old", "1");
     for (size_t i = 0; i < 3; i++) {
         cluster_stop(c, i);
         move_directory(i, false);
     }
-    found(3);
+    bootstrap(3);
     for (size_t i = 0; i < 3; i++) {
         members_wait(c, i, 3);
         if (_i == 1) {
@@ -156,7 +156,7 @@ TEST(F06_directories_that_return_are_not_stopped_by_the_new_cluster, .runs = 2)
         cluster_kill(c, i);
         member_wipe(c, i);
         move_directory(i, true);
-        member_found_with(c, i, 3, flags);
+        member_bootstrap_with(c, i, 3, flags);
         if (i == 0 && _i == 0) { /* the empty cluster loses its quorum */
             wait_until(cluster_log_has(c, 1, SECOND_CLUSTER) ||
                            cluster_log_has(c, 2, SECOND_CLUSTER),
@@ -196,18 +196,18 @@ static void return_to_image(size_t i)
 }
 
 /* _i: with a secret. */
-TEST(F06_founding_member_that_was_rolled_back_stops, .runs = 2)
+TEST(F06_initial_member_that_was_rolled_back_stops, .runs = 2)
 {
     begin(3, _i == 1);
-    found(1);
+    bootstrap(1);
     put(0);
     cluster_stop(c, 0);
     take_image(0);
-    found(1);
+    bootstrap(1);
     add_the_others(1);
     cluster_kill(c, 0);
     return_to_image(0);
-    found(1);
+    bootstrap(1);
     assert_stops(0);
     put(1);
     cluster_free(c);
@@ -218,12 +218,12 @@ TEST(F06_founding_member_that_was_rolled_back_stops, .runs = 2)
 TEST(F04_member_with_an_abandoned_history_stops, .runs = 2)
 {
     begin(3, false);
-    found(3);
+    bootstrap(3);
     put(0);
     kill_from(0);
     take_image(0);
     take_image(1);
-    found(3);
+    bootstrap(3);
     for (int i = 0; i < 20; i++) {
         put(2);
     }
@@ -232,12 +232,12 @@ TEST(F04_member_with_an_abandoned_history_stops, .runs = 2)
     cluster_kill(c, 1);
     for (size_t i = 0; i < 2; i++) {
         return_to_image(i);
-        member_found_with(c, i, 3, flags);
+        member_bootstrap_with(c, i, 3, flags);
     }
     for (int i = 0; i < (_i == 1 ? 40 : 1); i++) {
         step_put_with_retries(c, 0, "new", "history");
     }
-    member_found_with(c, 2, 3, flags);
+    member_bootstrap_with(c, 2, 3, flags);
     assert_stops(2);
     ck_assert(cluster_log_has(c, 2, "different histories"));
     put(0);
@@ -250,16 +250,16 @@ TEST(F06_image_with_a_key_but_no_log_joins_under_a_new_id)
     uint64_t old_id;
 
     begin(3, false);
-    member_found_with(c, 2, 3, flags);
+    member_bootstrap_with(c, 2, 3, flags);
     step_wait_for_log(c, 2, "waiting for all members");
     cluster_kill(c, 2);
     take_image(2);
-    found(3);
+    bootstrap(3);
     members_wait(c, 0, 3);
     old_id = member_id(c, 2);
     cluster_kill(c, 2);
     return_to_image(2);
-    member_found_with(c, 2, 3, flags);
+    member_bootstrap_with(c, 2, 3, flags);
     ck_assert_uint_ne(member_id(c, 2), old_id);
     wait_until(!members_count(c, 0, old_id).has, short_pause());
     put(2);
@@ -277,22 +277,22 @@ TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
     begin(3, true);
     forced[0] = flags[0];
     forced[1] = flags[1];
-    found(1);
+    bootstrap(1);
     add_the_others(1);
     cluster_kill(c, 0);
     put(1);
-    member_found_with(c, 0, 1, forced);
+    member_bootstrap_with(c, 0, 1, forced);
     wait_until(cluster_log_has(c, 1, status_text(ST_OTHER_CLUSTER)) &&
                    cluster_log_has(c, 2, status_text(ST_OTHER_CLUSTER)),
                short_pause());
     member_assert_goes_on(c, 0);
     cluster_stop(c, 0);
-    found(1);
+    bootstrap(1);
     put(0);
     cluster_free(c);
 }
 
-/* The other founding members still have a quorum, as when an operator tries a
+/* The other initial members still have a quorum, as when an operator tries a
  * recovery on a copy. The forced member calls them for a short time. */
 TEST(J08_forced_member_does_not_stop_its_old_cluster)
 {
@@ -301,11 +301,11 @@ TEST(J08_forced_member_does_not_stop_its_old_cluster)
     begin(3, true);
     forced[0] = flags[0];
     forced[1] = flags[1];
-    found(3);
+    bootstrap(3);
     put(0);
     cluster_stop(c, 0); /* so state.db has the members that it calls */
     put(1);
-    member_found_with(c, 0, 3, forced);
+    member_bootstrap_with(c, 0, 3, forced);
     wait_until(cluster_log_has(c, 1, status_text(ST_OTHER_CLUSTER)) &&
                    cluster_log_has(c, 2, status_text(ST_OTHER_CLUSTER)),
                short_pause());

@@ -23,7 +23,7 @@ cluster_start "$dir" true n1 n2 # only writes the flags
 sed -i "1c $build/pawld" "$dir"/n?.command
 
 start_n1
-check "a founding member that waits for the others is ready" until_true reported \
+check "an initial member that waits for the others is ready" until_true reported \
     'waiting for all members of --initial-cluster.*|WATCHDOG=1|READY=1$'
 member_restart "$dir" n2
 check "a running member feeds the watchdog and names the leader" until_true reported \

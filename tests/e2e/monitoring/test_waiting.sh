@@ -22,7 +22,7 @@ writes_succeed() {
     done
 }
 
-# ---- it waits for the other founding members ---------------------------------
+# ---- it waits for the other initial members ---------------------------------
 
 cluster_use_tls "$dir"
 member_flags+=(--snapshot-catchup-entries 15 --snapshot-bytes-per-second 1024)

@@ -169,7 +169,7 @@ check "after a reload, a member warns of a peer URL that its certificate lacks" 
 run 'pawlctl cert add-host peer.crt 127.0.0.3 && send peer.crt 127.0.0.3'
 check "with a new certificate it serves again" until_true is_healthy
 
-# ---- a founding member that the others would reject ---------------------------
+# ---- an initial member that the others would reject ---------------------------
 echo "n5=$(url 5 1),n6=$(url 6 1)" >"$dir/members"
 member_start "$dir" pawld n5 "$(url 5)" "$(url 5 1)"
 check "a member warns while it waits for the others" \

@@ -71,7 +71,7 @@ start_writers
 step "the numbers are raised" sync replicas=5,readReplicas=1
 step "the new pods join" settles 5 1
 lose_volumes pawl-0
-step "a founder that has lost its volume joins with the longer list" settles 5 1
+step "an initial member that has lost its volume joins with the longer list" settles 5 1
 step "replicas is lowered below a quorum of five" sync replicas=2,readReplicas=1
 step "there are two voters" settles 2 1
 check_writers

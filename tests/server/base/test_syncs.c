@@ -299,7 +299,8 @@ TEST(G4_new_data_directory_is_durable)
 TEST(G4_restored_data_directory_is_durable)
 {
     struct member self = {.id = 1, .name = (char *)"n1"};
-    struct options o = {.founders = &self, .n_founders = 1, .member_id = 1};
+    struct options o = {
+        .initial_members = &self, .n_initial_members = 1, .member_id = 1};
     char data[320], state[330], note[340];
     struct snapshot_header h = {0};
 
@@ -308,7 +309,7 @@ TEST(G4_restored_data_directory_is_durable)
     n_unsynced = 0;
     snprintf(data, sizeof(data), "%s/data", suite_directory());
     snprintf(state, sizeof(state), "%s/state.db", data);
-    snprintf(note, sizeof(note), "%s/founding", data);
+    snprintf(note, sizeof(note), "%s/bootstrap", data);
     o.data_dir = o.member_dir = data;
     o.restore_from = copy_path;
     ck_assert_int_eq(files_make_directory(data), 0);

@@ -35,9 +35,9 @@ static struct event_base *base;
 static struct rpc_loop *loop;
 static struct event *timer;
 static struct other others[2];
-static struct member founders[3];
+static struct member initial_members[3];
 static char *urls[3];
-static struct founding entries; /* of the others' logs */
+static struct bootstrap entries; /* of the others' logs */
 static const struct options options = {
     .election_ms = 1000, .initial_cluster_token = (char *)"token"};
 static struct identify identify;
@@ -76,8 +76,8 @@ static void on_identify(struct rpc_call *c, const ProtobufCMessage *m)
     listed.n_client_urls = o->member_ran ? 1 : 0;
     listed.peer_key = rs.key;
     rs.members = &list;
-    rs.founding = &entry;
-    rs.n_members = rs.n_founding = o->has_data && o->member != 0;
+    rs.bootstrap_entries = &entry;
+    rs.n_members = rs.n_bootstrap_entries = o->has_data && o->member != 0;
     rpc_call_reply(c, &rs.base);
     if (o->after != NULL) {
         o->after(o);
@@ -91,7 +91,7 @@ static void on_time(evutil_socket_t fd, short what, void *arg)
     (void)arg;
 }
 
-/* The server under test is the founding member with that id, of 1 to 3. */
+/* The server under test is the initial member with that id, of 1 to 3. */
 static void prepare(raft_id self)
 {
     static const struct rpc_method method = {
@@ -122,22 +122,22 @@ static void prepare(raft_id self)
             o++;
         }
         urls[id - 1] = mem_printf("http://127.0.0.1:%d", port);
-        founders[id - 1] = (struct member){.id = id,
-                                           .name = names[id - 1],
-                                           .peer_urls = &urls[id - 1],
-                                           .n_peer_urls = 1};
+        initial_members[id - 1] = (struct member){.id = id,
+                                                  .name = names[id - 1],
+                                                  .peer_urls = &urls[id - 1],
+                                                  .n_peer_urls = 1};
     }
     identify = (struct identify){
         .loop = loop, .options = &options, .is_requested = true};
     config = (struct join_config){.identify = &identify,
-                                  .servers = founders,
+                                  .servers = initial_members,
                                   .n_servers = 3,
-                                  .founders = founders,
-                                  .n_founders = 3,
-                                  .self = founders[self - 1]};
+                                  .initial_members = initial_members,
+                                  .n_initial_members = 3,
+                                  .self = initial_members[self - 1]};
     memset(config.self.peer_key, OWN_KEY, PEER_KEY_BYTES);
-    (void)founding_make(&entries, &config.self, 1, (struct cluster_identity){0},
-                        0);
+    (void)bootstrap_make(&entries, &config.self, 1,
+                         (struct cluster_identity){0}, 0);
 }
 
 static void setup(void)
@@ -150,7 +150,7 @@ static void teardown(void)
 {
     joiner_free(joiner);
     join_result_release(&result);
-    founding_release(&entries);
+    bootstrap_release(&entries);
     for (size_t i = 0; i < 3; i++) {
         free(urls[i]);
     }
@@ -191,11 +191,12 @@ static void assert_text(const char *part)
     ck_assert_msg(strstr(result.text, part) != NULL, "%s", result.text);
 }
 
-/* ---- founding ------------------------------------------------------------ */
+/* ---- bootstrap ----------------------------------------------------------- */
 
-TEST(F6_cluster_is_created_with_the_keys_of_all_founders_once_they_respond)
+TEST(
+    F6_cluster_is_created_with_the_keys_of_all_initial_members_once_they_respond)
 {
-    const struct buffer *entry = &result.founding.entries[0];
+    const struct buffer *entry = &result.bootstrap.entries[0];
     const uint8_t keys[] = {OWN_KEY, 2, 3};
     struct members ms = {0};
     struct raft_configuration c;
@@ -233,7 +234,7 @@ TEST(F6_same_flags_create_clusters_with_different_ids)
     ck_assert_uint_ne(result.cluster_id, first);
 }
 
-TEST(F6_only_the_lowest_id_creates_the_founding_entry_and_others_copy_it)
+TEST(F6_only_the_lowest_id_creates_the_bootstrap_entry_and_others_copy_it)
 {
     prepare(2);
     ck_assert_int_eq(run(), JOIN_WAITING);
@@ -242,7 +243,7 @@ TEST(F6_only_the_lowest_id_creates_the_founding_entry_and_others_copy_it)
     give_data(&others[1], 2, OWN_KEY);
     ck_assert_int_eq(run(), JOIN_DONE);
     ck_assert_uint_eq(result.member_id, 2);
-    ck_assert(slice_equal(slice_of_buffer(&result.founding.entries[0]),
+    ck_assert(slice_equal(slice_of_buffer(&result.bootstrap.entries[0]),
                           slice_of_buffer(&entries.entries[0])));
 }
 
@@ -305,8 +306,8 @@ TEST(J7_members_restored_from_different_backups_do_not_form_a_cluster)
 TEST(J7_member_that_was_restored_alone_asks_all_listed_servers, .runs = 2)
 {
     prepare(1);
-    config.n_founders = 1;
-    config.restored = (struct founding_note){.revision = 5, .backup_hash = 1};
+    config.n_initial_members = 1;
+    config.restored = (struct bootstrap_note){.revision = 5, .backup_hash = 1};
     others[0].has_other_flags = others[1].has_other_flags = true;
     others[1].is_up = false;
     ck_assert_int_eq(run(), JOIN_WAITING);
@@ -348,8 +349,8 @@ TEST(server_with_state_existing_takes_part_in_a_requested_bootstrap)
 
 /* ---- a cluster that exists ----------------------------------------------- */
 
-/* The first founding member, and a later one. */
-TEST(F6_wiped_founding_member_gets_a_new_id)
+/* The first initial member, and a later one. */
+TEST(F6_wiped_initial_member_gets_a_new_id)
 {
     for (raft_id self = 1; self <= 2; self++) {
         prepare(self);
@@ -403,7 +404,7 @@ TEST(A15_removal_from_another_cluster_does_not_count)
     assert_text("no member of the cluster has the peer URL");
 }
 
-TEST(F6_founder_joins_a_cluster_with_other_flags_under_a_new_id)
+TEST(F6_initial_member_joins_a_cluster_with_other_flags_under_a_new_id)
 {
     prepare(1);
     give_data(&others[0], 1, 9);

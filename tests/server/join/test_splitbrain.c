@@ -4,7 +4,7 @@
 
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"
-#include "server/join/founding.h"
+#include "server/join/bootstrap.h"
 #include "tests/server/fixture/fake_node.h"
 #include "tests/suite.h"
 
@@ -58,9 +58,9 @@ static void start(const struct situation *x)
 
     fake_node_init(&me, 1);
     log = fake_node_first_log(&me.arena, NULL, 1);
-    founding_encode(voters, x->lacks_leader ? 2 : 1,
-                    (struct cluster_identity){.cookie = COOKIE},
-                    &configuration);
+    bootstrap_encode(voters, x->lacks_leader ? 2 : 1,
+                     (struct cluster_identity){.cookie = COOKIE},
+                     &configuration);
     entries[0] = log.entries[0];
     entries[0].data = configuration.data;
     entries[0].size = configuration.size;
@@ -110,7 +110,7 @@ static void call(const struct situation *x)
     h.cookie = x->was_set_back && !x->lacks_cookie ? COOKIE : COOKIE + 1;
     h.from = 9;
     h.has_data = !x->caller_is_empty;
-    h.token_hash = founding_token_hash(x->has_other_token ? "other" : "ours");
+    h.token_hash = bootstrap_token_hash(x->has_other_token ? "other" : "ours");
     h.to_address =
         (char *)(x->has_other_address ? "10.0.0.2:2380" : "10.0.0.1:2380");
     splitbrain_on_hello(&splitbrain, &h, "10.0.0.9:1234");

@@ -46,7 +46,7 @@ static struct raft_store *open_store(void)
     return s;
 }
 
-static void write_founding(raft_term term)
+static void write_bootstrap(raft_term term)
 {
     const struct raft_server servers[] = {{.id = LEADER, .role = RAFT_VOTER},
                                           {.id = SELF, .role = RAFT_VOTER},
@@ -262,7 +262,7 @@ static void refuse_each_call(const struct raft_message *m, raft_index last,
         ck_assert_int_lt(after, CALLS_MAX);
         suite_cleanup();
         setup();
-        write_founding(before);
+        write_bootstrap(before);
         status = run_follower(m, &planned, &said);
         if (status == 0) {
             break; /* it needs no more calls than that */

@@ -153,7 +153,7 @@ TEST(B11_each_write_is_one_entry)
         ck_assert_int_eq(chains[at - 1].left, 0);
         ck_assert_int_eq(chains[at - 1].write.st, ST_OK);
         ck_assert_int_eq(three_nodes_version_of(w, at, "k"), 5 * THREE_NODES);
-        /* The two other entries are the founding entry and the leader's first
+        /* The two other entries are the bootstrap entry and the leader's first
          * one. */
         ck_assert_uint_eq(raft_last_index(node_raft(w->members[at - 1].node)),
                           5 * THREE_NODES + 2);

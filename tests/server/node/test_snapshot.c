@@ -149,8 +149,8 @@ TEST(leader_refuses_writes_of_a_member_that_needs_a_snapshot)
     three_nodes_log_keep_entries = 5000;
 }
 
-/* Founding members that start later copy the founding entry from the log. */
-TEST(F6_founding_entry_is_compacted_only_after_an_election)
+/* Initial members that start later copy the bootstrap entry from the log. */
+TEST(F6_bootstrap_entry_is_compacted_only_after_an_election)
 {
     struct three_nodes *w;
 

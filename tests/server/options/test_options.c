@@ -1,5 +1,5 @@
 /*
- * test_options.c - flags, environment, and the founding members.
+ * test_options.c - flags, environment, and the initial members.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -42,9 +42,9 @@ TEST(no_flags_give_a_cluster_of_one_member)
     ck_assert_int_eq(parse(&o, (const char *const[]){NULL}), OPTIONS_RUN);
     ck_assert_str_eq(o.data_dir, "default.pawl");
     ck_assert_str_eq(o.listen_client_urls, "http://127.0.0.1:2379");
-    ck_assert_uint_eq(o.n_founders, 1);
-    ck_assert_str_eq(o.founders[0].name, "default");
-    ck_assert_uint_eq(o.member_id, o.founders[0].id);
+    ck_assert_uint_eq(o.n_initial_members, 1);
+    ck_assert_str_eq(o.initial_members[0].name, "default");
+    ck_assert_uint_eq(o.member_id, o.initial_members[0].id);
     ck_assert(!o.cluster_given);
     options_release(&o);
 }
@@ -79,10 +79,10 @@ TEST(ids_are_the_same_on_every_member)
               "--initial-cluster=n2=http://127.0.0.1:2,n1=http://127.0.0.1:1",
               "--initial-advertise-peer-urls=http://127.0.0.1:2", ),
         OPTIONS_RUN);
-    ck_assert_uint_eq(a.founders[1].id, b.founders[1].id);
+    ck_assert_uint_eq(a.initial_members[1].id, b.initial_members[1].id);
     ck_assert_uint_ne(a.member_id, b.member_id);
-    ck_assert_uint_eq(a.founders[0].id, b.founders[0].id);
-    ck_assert_uint_lt(a.founders[0].id, a.founders[1].id);
+    ck_assert_uint_eq(a.initial_members[0].id, b.initial_members[0].id);
+    ck_assert_uint_lt(a.initial_members[0].id, a.initial_members[1].id);
     options_release(&a);
     options_release(&b);
 }
@@ -384,7 +384,7 @@ TEST(empty_value_counts_as_not_set)
         OPTIONS_RUN);
     ck_assert_str_eq(o.data_dir, "default.pawl");
     ck_assert_str_eq(o.advertise_client_urls, "http://127.0.0.1:2379");
-    ck_assert_uint_eq(o.n_founders, 1);
+    ck_assert_uint_eq(o.n_initial_members, 1);
     ck_assert(!o.cluster_given);
     ck_assert(o.restore_from == NULL && o.audit_log == NULL);
     ck_assert_uint_eq(o.compact_keep_ms, 3600000);
@@ -399,7 +399,7 @@ TEST(a_peer_url_that_is_given_twice_counts_once)
                            "http://127.0.0.1:1,http://127.0.0.1:1",
                            "--log-level=warning", ),
                      OPTIONS_RUN);
-    ck_assert_uint_eq(o.founders[0].n_peer_urls, 1);
+    ck_assert_uint_eq(o.initial_members[0].n_peer_urls, 1);
     options_release(&o);
 }
 

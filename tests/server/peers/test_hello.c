@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "server/base/logger.h"
-#include "server/join/founding.h"
+#include "server/join/bootstrap.h"
 #include "server/peers/peers.h"
 #include "server/peers/quorum.h"
 #include "server/state/members.h"
@@ -83,11 +83,11 @@ static void start_node(const struct raft_start *start)
  * configuration once or twice, and `commit` (0 to 2) is its commit index. */
 static void build_node(raft_index commit)
 {
-    const struct founder founders[] = {
+    const struct initial_member initial_members[] = {
         {.name = "", .is_learner = true},
         {.name = "two", .peer_url = other_url},
     };
-    struct raft_start log = fake_node_first_log(&me.arena, founders, 2);
+    struct raft_start log = fake_node_first_log(&me.arena, initial_members, 2);
     struct raft_entry entries[] = {log.entries[0], log.entries[0]};
 
     entries[1].index = 2;
@@ -167,8 +167,8 @@ static bool sends_identity(raft_id first, raft_id last)
     Pawl__Peer__V1__Hello hello;
     bool is_sent;
 
-    founding_encode(&voters[first - 1], last - first + 1, identity,
-                    &configuration);
+    bootstrap_encode(&voters[first - 1], last - first + 1, identity,
+                     &configuration);
     entry.data = arena_copy(&me.arena, configuration.data, configuration.size);
     entry.size = configuration.size;
     buffer_release(&configuration);

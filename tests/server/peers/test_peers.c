@@ -44,12 +44,13 @@ static void forward(void *context, raft_id to,
 
 static void start_member(void)
 {
-    const struct founder founders[] = {
+    const struct initial_member initial_members[] = {
         {.name = "", .peer_url = "http://" HOST ":1"},
         {.name = "",
          .peer_url = arena_printf(&me.arena, "http://%s", leader_address)},
     };
-    const struct raft_start log = fake_node_first_log(&me.arena, founders, 2);
+    const struct raft_start log =
+        fake_node_first_log(&me.arena, initial_members, 2);
 
     me.now_ms = 1000;
     me.env.forward = forward;

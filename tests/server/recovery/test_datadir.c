@@ -18,7 +18,7 @@
 #include "server/backup/force.h"
 #include "server/backup/restore.h"
 #include "server/base/files.h"
-#include "server/join/founding.h"
+#include "server/join/bootstrap.h"
 #include "server/recovery/claim.h"
 #include "tests/server/damaged_dir.h"
 #include "tests/server/faulty_vfs.h"
@@ -107,7 +107,7 @@ static void finish_force(void)
 {
     datadir_release(&dir);
     ck_assert_pstr_eq(
-        force_finish(suite_directory(), &(struct founding_note){0}), NULL);
+        force_finish(suite_directory(), &(struct bootstrap_note){0}), NULL);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_ne(dir.cluster_id, DAMAGED_DIR_CLUSTER);
     ck_assert_uint_eq(dir.member_id, DAMAGED_DIR_SELF);
@@ -162,7 +162,7 @@ static void start_as_another_and_repair(void)
 {
     struct datadir_config config = damaged_dir_config();
 
-    config.founder_id = 2;
+    config.initial_member_id = 2;
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
     ck_assert_uint_eq(dir.member_id, DAMAGED_DIR_SELF);
     ck_assert_uint_eq(dir.cluster_id, DAMAGED_DIR_CLUSTER);
@@ -208,7 +208,7 @@ static void make_file(const char *name)
 }
 
 /*
- * Founding or joining there would give clients an empty store, and let the
+ * Bootstrapping or joining there would give clients an empty store, and let the
  * member vote a second time.
  */
 TEST(F6_directory_that_is_not_empty_gets_no_new_member)
@@ -271,15 +271,15 @@ TEST(data_of_etcd_is_refused_beside_a_member,
     check_refusal_of_etcd(files_of_etcd[_i]);
 }
 
-static void write_step(enum founding_step step)
+static void write_step(enum bootstrap_step step)
 {
-    ck_assert_ptr_null(notes_write_founding(
-        suite_directory(), (struct founding_note){.step = step}));
+    ck_assert_ptr_null(notes_write_bootstrap(
+        suite_directory(), (struct bootstrap_note){.step = step}));
 }
 
 TEST(F6_key_of_a_forced_member_gets_no_new_log)
 {
-    write_step(FOUNDING_FORCED);
+    write_step(BOOTSTRAP_FORCED);
     make_file("peerkey");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, "contains peerkey"));
@@ -296,7 +296,7 @@ TEST(interrupted_first_start_is_repeated)
         {"peerkey", "raft.db.repairing", "raft.db.repairing-wal"}};
 
     for (size_t i = 0; i < ARRAY_LENGTH(states); i++) {
-        write_step(FOUNDING_FIRST_START);
+        write_step(BOOTSTRAP_FIRST_START);
         for (size_t k = 0; k < 4 && states[i][k] != NULL; k++) {
             make_file(states[i][k]);
         }
@@ -457,7 +457,7 @@ TEST(F2_damaged_sole_member_does_not_start)
 {
     struct datadir_config config = damaged_dir_config();
 
-    config.n_founders = 1;
+    config.n_initial_members = 1;
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
     datadir_release(&dir);
     damaged_dir_sql("UPDATE state SET term = 7");
@@ -501,7 +501,7 @@ TEST(F2_F10_failed_read_does_not_change_the_member_id_of_a_lost_log)
     struct datadir_config config = damaged_dir_config();
     enum datadir_status st = DATADIR_FAILED;
 
-    config.founder_id = 2;
+    config.initial_member_id = 2;
     faulty_vfs_install();
     for (long n = 0; st != DATADIR_DAMAGED; n++) {
         char *path;
@@ -542,11 +542,11 @@ static enum raft_store_status append_next(raft_index i)
  * process. That would repeat forever without a note for the next start. Even a
  * single member repairs this without peers.
  */
-static void write_log_anew(size_t n_founders)
+static void write_log_anew(size_t n_initial_members)
 {
     struct datadir_config config = damaged_dir_config();
 
-    config.n_founders = n_founders;
+    config.n_initial_members = n_initial_members;
     damaged_dir_break_page("raft.db", "entry");
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
     ck_assert_int_eq(append_next(DAMAGED_DIR_ENTRIES + 1), RAFT_STORE_CORRUPT);
@@ -941,7 +941,7 @@ TEST(force_ends_abstention_and_replaces_metadata)
  */
 static void install_state(raft_index index)
 {
-    const struct raft_entry founding = damaged_dir_entry(1);
+    const struct raft_entry bootstrap = damaged_dir_entry(1);
     char *path = damaged_dir_path("state.db"), error[DATADIR_ERROR_BYTES];
 
     damaged_dir_make();
@@ -953,10 +953,11 @@ static void install_state(raft_index index)
     }
     datadir_release(&dir);
     state_machine_release(&machine);
-    ck_assert_int_eq(statedb_adopt(path, DAMAGED_DIR_SELF, index,
-                                   (struct slice){founding.data, founding.size},
-                                   error, sizeof(error)),
-                     STATEDB_OK);
+    ck_assert_int_eq(
+        statedb_adopt(path, DAMAGED_DIR_SELF, index,
+                      (struct slice){bootstrap.data, bootstrap.size}, error,
+                      sizeof(error)),
+        STATEDB_OK);
     free(path);
 }
 
@@ -1064,7 +1065,7 @@ TEST(force_needs_entries)
         .path = path, .cluster_id = 1, .member_id = 1};
     struct raft_store_content log = {0};
 
-    ck_assert_ptr_null(founding_create_log(ids, &log, &(struct founding){0}));
+    ck_assert_ptr_null(bootstrap_create_log(ids, &log, &(struct bootstrap){0}));
     raft_store_content_release(&log);
     free(path);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
@@ -1096,7 +1097,8 @@ static void make_backup(void)
 static void restore(void)
 {
     struct member self = {.id = 9, .name = (char *)"m9"};
-    struct options o = {.founders = &self, .n_founders = 1, .member_id = 9};
+    struct options o = {
+        .initial_members = &self, .n_initial_members = 1, .member_id = 9};
 
     o.data_dir = o.member_dir = mem_strdup(suite_directory());
     o.restore_from = damaged_dir_path(".backup.db");
@@ -1109,7 +1111,7 @@ TEST(revision_of_the_clock_has_14_digits_in_2088)
 {
     const struct timespec january_2088 = {.tv_sec = 3723753600};
 
-    ck_assert_int_lt(founding_clock_revision(january_2088), 100000000000000);
+    ck_assert_int_lt(bootstrap_clock_revision(january_2088), 100000000000000);
 }
 
 /*

@@ -115,8 +115,8 @@ static void turn(void)
     event_base_loop(me.base, EVLOOP_ONCE);
 }
 
-/* The sender's state: the founding entry, and some keys. */
-static void make_copy(const struct raft_entry *founding)
+/* The sender's state: the bootstrap entry, and some keys. */
+static void make_copy(const struct raft_entry *bootstrap)
 {
     char source[340], value[2000];
     struct statedb *db;
@@ -127,7 +127,8 @@ static void make_copy(const struct raft_entry *founding)
 
     snprintf(source, sizeof(source), "%s/source.db", member_dir);
     snprintf(copy_path, sizeof(copy_path), "%s/copy.db", member_dir);
-    state_machine_entry(&m, RAFT_ENTRY_CONFIG, founding->data, founding->size);
+    state_machine_entry(&m, RAFT_ENTRY_CONFIG, bootstrap->data,
+                        bootstrap->size);
     memset(value, 'x', sizeof(value) - 1);
     value[sizeof(value) - 1] = '\0';
     for (int i = 0; i < 200; i++) {

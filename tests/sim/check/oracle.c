@@ -69,7 +69,7 @@ static void *grow(void *array, size_t *n, size_t number, size_t size)
     return array;
 }
 
-void oracle_founds(struct oracle *o, const struct raft_entry *e)
+void oracle_bootstrap(struct oracle *o, const struct raft_entry *e)
 {
     if (o->committed.last == 0) {
         history_append(&o->committed, e);
@@ -266,7 +266,7 @@ void oracle_appends(struct oracle *o, raft_id id, const struct history *log,
 
     oracle_holds(o, index, &log->places[index]);
     if (term == 1 || (term < o->n_leaders && o->leaders[term] != 0)) {
-        return; /* the founding term has no leader */
+        return; /* the bootstrap term has no leader */
     }
     at_election.last = index;
     oracle_leads(o, id, term);

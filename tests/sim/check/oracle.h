@@ -83,7 +83,7 @@ __attribute__((format(printf, 2, 3))) void oracle_fail(struct oracle *o,
                                                        const char *format, ...);
 
 /* The first entry of all logs counts as committed from the start. */
-void oracle_founds(struct oracle *o, const struct raft_entry *e);
+void oracle_bootstrap(struct oracle *o, const struct raft_entry *e);
 /* O1: this member leads this term. */
 void oracle_leads(struct oracle *o, raft_id id, raft_term term);
 /*

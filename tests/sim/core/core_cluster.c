@@ -383,8 +383,8 @@ struct core_cluster *core_new(const struct run_options *o)
         cl->servers[i] = (struct raft_server){i + 1, RAFT_VOTER};
         replica_init(&cl->nodes[i], i + 1, cl);
     }
-    cl->founders = (struct raft_configuration){.servers = cl->servers,
-                                               .n_servers = o->n_nodes};
+    cl->initial_members = (struct raft_configuration){.servers = cl->servers,
+                                                      .n_servers = o->n_nodes};
     return cl;
 }
 

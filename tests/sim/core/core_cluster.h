@@ -50,7 +50,7 @@ struct core_cluster {
     struct net net;
     struct trace trace;
     struct oracle oracle;
-    struct raft_configuration founders;
+    struct raft_configuration initial_members;
     struct raft_server servers[NODES_MAX];
     struct replica nodes[NODES_MAX];
     struct client clients[CLIENTS_MAX];

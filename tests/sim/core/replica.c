@@ -262,7 +262,8 @@ static void begin_raft(struct core_cluster *cl, struct replica *n,
     cl->oracle.stood_by[n->id - 1] = (struct seen_config){0};
 }
 
-static bool is_founder(const struct core_cluster *cl, const struct replica *n)
+static bool is_initial_member(const struct core_cluster *cl,
+                              const struct replica *n)
 {
     return n->id <= cl->options.n_nodes;
 }
@@ -284,8 +285,8 @@ static enum raft_store_status open_and_load(struct core_cluster *cl,
     if (st != RAFT_STORE_OK) {
         return st;
     }
-    if (raft_store_is_new(n->store) && is_founder(cl, n)) {
-        st = replica_found(cl, n);
+    if (raft_store_is_new(n->store) && is_initial_member(cl, n)) {
+        st = replica_bootstrap(cl, n);
     }
     if (st == RAFT_STORE_OK) {
         st = raft_store_load(n->store, c);

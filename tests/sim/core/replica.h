@@ -171,9 +171,9 @@ enum raft_store_status replica_run_disk(struct core_cluster *cl,
 /* O6, O7: the disk holds the confirmed log, with or without the last write. */
 void replica_check_loaded(struct core_cluster *cl, struct replica *n,
                           const struct raft_store_content *c);
-/* Write the initial log of a founding member. */
-enum raft_store_status replica_found(struct core_cluster *cl,
-                                     struct replica *n);
+/* Write the initial log of an initial member. */
+enum raft_store_status replica_bootstrap(struct core_cluster *cl,
+                                         struct replica *n);
 uint64_t replica_draw_disk_time(struct core_cluster *cl);
 
 /* ---- replica_state.c ----------------------------------------------------- */

@@ -219,11 +219,12 @@ void replica_check_loaded(struct core_cluster *cl, struct replica *n,
     }
 }
 
-enum raft_store_status replica_found(struct core_cluster *cl, struct replica *n)
+enum raft_store_status replica_bootstrap(struct core_cluster *cl,
+                                         struct replica *n)
 {
     static const struct raft_hard_state hard_state = {1, 0, 1};
     size_t size;
-    uint8_t *data = raft_configuration_encode(&cl->founders, &size);
+    uint8_t *data = raft_configuration_encode(&cl->initial_members, &size);
     struct raft_entry e = {1, 1, RAFT_ENTRY_CONFIG, size, data, 0};
     struct raft_store_batch b = {
         .entries = &e, .n_entries = 1, .hard_state = &hard_state};
@@ -232,7 +233,7 @@ enum raft_store_status replica_found(struct core_cluster *cl, struct replica *n)
     if (n->durable.last > 0) {
         oracle_fail(&cl->oracle, "O6: %" PRIu64 " lost its whole log", n->id);
     }
-    oracle_founds(&cl->oracle, &e);
+    oracle_bootstrap(&cl->oracle, &e);
     history_copy(&n->maybe, &n->durable);
     history_write(&n->maybe, &b);
     n->has_maybe = true;

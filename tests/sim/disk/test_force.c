@@ -6,7 +6,7 @@
 
 #include "server/backup/force.h"
 #include "server/base/logger.h"
-#include "server/join/founding.h"
+#include "server/join/bootstrap.h"
 #include "tests/sim/disk/files.h"
 #include "tests/suite.h"
 
@@ -15,7 +15,7 @@
 #define SELF 1
 
 static char root[FILES_ROOT_SIZE];
-static struct founding_note note;
+static struct bootstrap_note note;
 static const struct member voters[] = {
     {.id = SELF, .name = (char *)"m1", .peer_key = {1}},
     {.id = 2, .name = (char *)"m2", .peer_key = {2}}};
@@ -45,18 +45,19 @@ static struct disk *make_member(void)
     struct disk *disk = disk_new(1, 4096);
     struct raft_store_options ids = {.cluster_id = CLUSTER, .member_id = SELF};
     struct raft_store_content log = {0};
-    struct founding f = {0};
+    struct bootstrap f = {0};
     struct datadir d = {0};
     char *path;
 
     files_mount(disk, "force", root);
     ids.path = path = mem_printf("%s/raft.db", root);
-    (void)founding_make(&f, voters, ARRAY_LENGTH(voters),
-                        (struct cluster_identity){.flags_hash = FLAGS_HASH}, 0);
-    ck_assert(succeeds(founding_create_log(ids, &log, &f)));
+    (void)bootstrap_make(&f, voters, ARRAY_LENGTH(voters),
+                         (struct cluster_identity){.flags_hash = FLAGS_HASH},
+                         0);
+    ck_assert(succeeds(bootstrap_create_log(ids, &log, &f)));
     ck_assert_msg(load(&d), "%s", d.error);
     datadir_release(&d);
-    founding_release(&f);
+    bootstrap_release(&f);
     raft_store_content_release(&log);
     free(path);
     files_unmount(disk);
@@ -92,7 +93,7 @@ static bool is_forced(struct disk *disk)
     forced = d.cluster_id != CLUSTER;
     ck_assert_uint_eq(d.log.n_entries, forced ? 3 : 1);
     ck_assert_uint_eq(d.log.hard_state.commit, d.log.n_entries);
-    ck_assert_int_eq(note.step, forced ? FOUNDING_FORCED : FOUNDING_NONE);
+    ck_assert_int_eq(note.step, forced ? BOOTSTRAP_FORCED : BOOTSTRAP_NONE);
     e = &d.log.entries[forced ? 1 : 0];
     ck_assert(raft_configuration_decode(&c, e->data, e->size));
     ck_assert_uint_eq(members_identity(&c).flags_hash, FLAGS_HASH);

@@ -664,7 +664,7 @@ static void apply_publish(struct model *m,
     }
 }
 
-/* The keys of the founding members are in the first configuration. */
+/* The keys of the initial members are in the first configuration. */
 static void take_keys(struct model *m, const struct raft_configuration *c)
 {
     Pawl__Command__V1__MemberList *list =

@@ -411,7 +411,7 @@ static void enter(struct process *p)
 
     p->id = p->flags.member_id;
     p->cluster->stats.rejoined += p->was_wiped && joined;
-    p->cluster->stats.refounded += p->was_wiped && !joined;
+    p->cluster->stats.bootstrapped_again += p->was_wiped && !joined;
     p->was_wiped = false;
     TRACE(p->cluster, "machine %u is n%" PRIu64 "%s", p->place + 1, p->id,
           joined ? ", as others say" : "");
@@ -518,7 +518,7 @@ static void set_flags(struct process *p)
     struct cluster *c = p->cluster;
     struct member *self = &c->machines[p->place];
 
-    p->joins = p->joins || machines_would_found_again(c);
+    p->joins = p->joins || machines_would_bootstrap_again(c);
     p->flags = (struct options){
         .name = self->name,
         .data_dir = p->root,
@@ -539,8 +539,8 @@ static void set_flags(struct process *p)
         .progress_interval_ms = 2000,
         .cluster_given = true,
         .join_existing = p->joins,
-        .founders = c->machines,
-        .n_founders = p->joins ? c->n_places : c->options.n_nodes,
+        .initial_members = c->machines,
+        .n_initial_members = p->joins ? c->n_places : c->options.n_nodes,
         .member_id = self->id,
     };
 }

@@ -189,7 +189,7 @@ void bounds_check_compaction(struct process *p, raft_index index)
     raft_index hold =
         may_hold ? RETAIN_TAILS_MAX * keep + RETAIN_ENTRIES_MAX : 0;
 
-    /* The founding entry stays until a leader has committed another one. */
+    /* The bootstrap entry stays until a leader has committed another one. */
     if (index > 1 && index >= first + 2 * keep + hold) {
         oracle_fail(&p->cluster->oracle,
                     "O12: n%" PRIu64 " keeps its log from %" PRIu64

@@ -856,8 +856,8 @@ static void sum_up(struct cluster *c)
     }
 }
 
-/* Crashes and lost disks in the few ticks that the founding takes. */
-static void disturb_founding(struct cluster *c)
+/* Crashes and lost disks in the few ticks that the bootstrap takes. */
+static void disturb_bootstrap(struct cluster *c)
 {
     while (!c->oracle.failed && cluster_chance(c, 600000)) {
         unsigned last = cluster_chance(c, 400000) ? 0 : c->options.n_nodes - 1;
@@ -890,13 +890,13 @@ bool cluster_run(struct cluster *c)
                     cluster_between(c, 0, c->options.think_us), 0, 0);
     }
     watchers_init(c);
-    disturb_founding(c);
+    disturb_bootstrap(c);
     /*
-     * All founding members must run at the same time once. In most runs they do
+     * All initial members must run at the same time once. In most runs they do
      * so before the faults begin.
      */
     if (cluster_chance(c, 800000)) {
-        run_until(c, c->options.length_us, machines_founders_had_data);
+        run_until(c, c->options.length_us, machines_initial_members_had_data);
     }
     if (c->options.fault_every_us > 0) {
         cluster_put(c, EVENT_FAULT, 0, c->options.fault_every_us, 0, 0);
@@ -914,20 +914,20 @@ bool cluster_run(struct cluster *c)
     return !c->oracle.failed;
 }
 
-static void commit_founding(struct cluster *c, const struct raft_entry *e)
+static void commit_bootstrap(struct cluster *c, const struct raft_entry *e)
 {
     oracle_init(&c->oracle, IDS_MAX);
     model_init(&c->model);
     c->reference = applier_new();
-    oracle_founds(&c->oracle, e);
+    oracle_bootstrap(&c->oracle, e);
     cluster_commit(c, e);
 }
 
 /*
- * Until a member writes the founding entry, the oracles use one without keys in
- * its place.
+ * Until a member writes the bootstrap entry, the oracles use one without keys
+ * in its place.
  */
-static void expect_founding(struct cluster *c)
+static void expect_bootstrap(struct cluster *c)
 {
     struct buffer b = {0};
 
@@ -935,18 +935,18 @@ static void expect_founding(struct cluster *c)
         c->processes[i].in_use = true;
     }
     c->last_id = c->n_places;
-    founding_encode(c->machines, c->options.n_nodes,
-                    (struct cluster_identity){0}, &b);
-    commit_founding(c, &(struct raft_entry){.index = 1,
-                                            .term = 1,
-                                            .type = RAFT_ENTRY_CONFIG,
-                                            .size = b.size,
-                                            .data = b.data});
+    bootstrap_encode(c->machines, c->options.n_nodes,
+                     (struct cluster_identity){0}, &b);
+    commit_bootstrap(c, &(struct raft_entry){.index = 1,
+                                             .term = 1,
+                                             .type = RAFT_ENTRY_CONFIG,
+                                             .size = b.size,
+                                             .data = b.data});
     buffer_release(&b);
 }
 
-void cluster_note_founding(struct cluster *c, const struct process *p,
-                           const struct raft_entry *e)
+void cluster_note_bootstrap(struct cluster *c, const struct process *p,
+                            const struct raft_entry *e)
 {
     const struct history *committed = &c->oracle.committed;
     const struct place first = place_of(&committed->places[0], e);
@@ -968,7 +968,7 @@ void cluster_note_founding(struct cluster *c, const struct process *p,
     oracle_release(&c->oracle);
     model_release(&c->model);
     applier_free(c->reference);
-    commit_founding(c, e);
+    commit_bootstrap(c, e);
     c->gone[0].last = 0; /* no member has got anything from it */
 }
 
@@ -1046,7 +1046,7 @@ struct cluster *cluster_new(const struct run_options *o)
         process_set_clock(&c->processes[i], faults_draw_rate(c));
     }
     limits_draw(c);
-    expect_founding(c);
+    expect_bootstrap(c);
     for (unsigned k = 0; k < o->n_clients; k++) {
         struct session *s = &c->sessions[k];
 

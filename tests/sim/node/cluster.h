@@ -68,7 +68,7 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
         snapshots_refused, snapshots_resumed, corrupted_chunks, installed,
         restores, torn_installs;
     uint64_t changes, changed, adds, removals, promotions, updates, swaps,
-        joint, retired, disowned, entered, wipes, rejoined, refounded;
+        joint, retired, disowned, entered, wipes, rejoined, bootstrapped_again;
     uint64_t applied, saves, compactions, messages, forwards;
     uint64_t repairs, exact_repairs, states_given, lost_ends, states_anew,
         scrub_finds, rots, misdirected, lost_writes, disjoint, diverged,
@@ -101,10 +101,11 @@ struct cluster {
     struct trace trace;
     struct oracle oracle;
     struct identity_validator *identity;
-    uint64_t wiped_founders; /* while only entry 1 was committed; bit: place */
+    /* Wiped while only entry 1 was committed; one bit for each place. */
+    uint64_t wiped_initial_members;
     /*
-     * The flags of each machine; id is its id as a founding member. The
-     * founding members come first.
+     * The flags of each machine; id is its id as an initial member. The
+     * initial members come first.
      */
     struct member machines[NODES_MAX];
     /* Only a running member publishes this URL, so `machines` lacks it. */
@@ -172,8 +173,8 @@ bool cluster_run(struct cluster *c);
 
 /* The first start of p writes this entry. It may differ from an earlier first
  * entry only if that one is on no disk any more (F6). */
-void cluster_note_founding(struct cluster *c, const struct process *p,
-                           const struct raft_entry *e);
+void cluster_note_bootstrap(struct cluster *c, const struct process *p,
+                            const struct raft_entry *e);
 
 /* Run until end_us, or until done() returns true. done may be NULL. */
 void cluster_run_until(struct cluster *c, uint64_t end_us,

@@ -80,7 +80,8 @@ static bool others_can_help(const struct cluster *c, const struct process *p)
         }
     }
     return n_whole_beside(c, p) > 0 && p->durable.last > 0 &&
-           machines_founders_had_data(c) && machines_can_do_without(c, p);
+           machines_initial_members_had_data(c) &&
+           machines_can_do_without(c, p);
 }
 
 /* If the log loses its end, the member needs its metadata, which an interrupted
@@ -391,7 +392,8 @@ static raft_index common_end(const struct cluster *c)
 {
     const struct history *h = &c->oracle.committed;
     /* Otherwise no member might have an intact copy of a damaged entry. */
-    bool may = machines_founders_had_data(c) && machines_voters_have_data(c);
+    bool may =
+        machines_initial_members_had_data(c) && machines_voters_have_data(c);
     raft_index end = may ? h->last : 0;
     unsigned n = 0;
 

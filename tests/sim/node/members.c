@@ -72,7 +72,7 @@ void machines_release(struct cluster *c)
     }
 }
 
-bool machines_founders_had_data(const struct cluster *c)
+bool machines_initial_members_had_data(const struct cluster *c)
 {
     for (unsigned i = 0; i < c->options.n_nodes; i++) {
         if (c->processes[i].durable.last == 0 && c->gone[i].last == 0) {
@@ -82,20 +82,20 @@ bool machines_founders_had_data(const struct cluster *c)
     return true;
 }
 
-/* A founding member may have been replaced before it ever had data. */
-static bool founding_is_over(const struct cluster *c)
+/* An initial member may have been replaced before it ever had data. */
+static bool bootstrap_is_over(const struct cluster *c)
 {
-    return c->oracle.committed.last > 1 || machines_founders_had_data(c);
+    return c->oracle.committed.last > 1 || machines_initial_members_had_data(c);
 }
 
-bool machines_would_found_again(const struct cluster *c)
+bool machines_would_bootstrap_again(const struct cluster *c)
 {
     for (unsigned i = 0; i < c->options.n_nodes; i++) {
         if (c->processes[i].durable.last > 0) {
             return false;
         }
     }
-    return founding_is_over(c);
+    return bootstrap_is_over(c);
 }
 
 void machines_need_new_disk(struct cluster *c, struct process *p)
@@ -223,11 +223,12 @@ static bool is_one_ill(const struct cluster *c)
     return false;
 }
 
-/* While the cluster is founded: any minority of the founding members, whatever
- * they have written so far. */
-static bool may_wipe_founder(const struct cluster *c, const struct process *p)
+/* While the cluster is bootstrapped: any minority of the initial members,
+ * whatever they have written so far. */
+static bool may_wipe_initial_member(const struct cluster *c,
+                                    const struct process *p)
 {
-    int n = __builtin_popcountll(c->wiped_founders | bit(p->place));
+    int n = __builtin_popcountll(c->wiped_initial_members | bit(p->place));
 
     return p->place < c->options.n_nodes && 2 * n < (int)c->options.n_nodes &&
            c->change_requests == NULL && !is_one_ill(c);
@@ -319,13 +320,13 @@ static uint64_t knowing_us(const struct cluster *c)
 
 void machines_wipe(struct cluster *c, struct process *p)
 {
-    bool is_founding = c->oracle.committed.last == 1;
+    bool is_bootstrapping = c->oracle.committed.last == 1;
 
     if (!p->in_use ||
-        !(is_founding ? may_wipe_founder(c, p) : may_wipe(c, p))) {
+        !(is_bootstrapping ? may_wipe_initial_member(c, p) : may_wipe(c, p))) {
         return;
     }
-    c->wiped_founders |= is_founding ? bit(p->place) : 0;
+    c->wiped_initial_members |= is_bootstrapping ? bit(p->place) : 0;
     TRACE(c, "n%" PRIu64 " loses its disk", p->id);
     c->stats.wipes++;
     c->loss_is_known_us = cluster_now(c) + knowing_us(c);
@@ -594,8 +595,9 @@ static void update(struct cluster *c, struct process *p)
     char url[40], *urls[] = {url, c->machines[place].peer_urls[0]};
     struct change_request *o;
 
-    /* All founders have the same flags, with the addresses of the beginning. */
-    if (c->processes[place].id != id || !machines_founders_had_data(c)) {
+    /* All initial members have the same flags, with the addresses of the
+     * beginning. */
+    if (c->processes[place].id != id || !machines_initial_members_had_data(c)) {
         return;
     }
     (void)snprintf(url, sizeof url, "%s", urls[1]);
@@ -695,7 +697,7 @@ static raft_id draw_lost(const struct cluster *c)
 
 /*
  * True if p knows other members only from its flags, because it has no member
- * id or no entry yet, and all founding members in these flags are gone. It then
+ * id or no entry yet, and all initial members in these flags are gone. It then
  * needs other flags.
  */
 static bool asks_those_gone(const struct cluster *c, const struct process *p)
@@ -711,7 +713,7 @@ static bool asks_those_gone(const struct cluster *c, const struct process *p)
             return false;
         }
     }
-    return needs_flags && !p->joins && founding_is_over(c);
+    return needs_flags && !p->joins && bootstrap_is_over(c);
 }
 
 static void correct_flags(struct cluster *c)

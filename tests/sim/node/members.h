@@ -24,17 +24,17 @@ void machines_release(struct cluster *c);
  */
 bool machines_voters_have_data(const struct cluster *c);
 /*
- * True if all founding members have had data. Before that, no disk may be lost:
+ * True if all initial members have had data. Before that, no disk may be lost:
  * a member that cannot read its data cannot confirm that another member never
  * had data, so the other member waits. A member under repair waits for that
  * member in turn, because it may be wiped (join.c).
  */
-bool machines_founders_had_data(const struct cluster *c);
+bool machines_initial_members_had_data(const struct cluster *c);
 /*
- * True if no founding member has data any more. With flags that name only each
+ * True if no initial member has data any more. With flags that name only each
  * other, their machines would create another cluster.
  */
-bool machines_would_found_again(const struct cluster *c);
+bool machines_would_bootstrap_again(const struct cluster *c);
 /* The undamaged members except p are a quorum of each possible configuration.
  */
 bool machines_have_quorum_without(const struct cluster *c,

@@ -57,7 +57,7 @@ static void writing(struct process *p, const struct raft_store_batch *batches,
     p->has_maybe = true;
     for (size_t i = 0; i < n; i++) {
         if (p->daemon == NULL && batches[i].n_entries > 0) {
-            cluster_note_founding(p->cluster, p, &batches[i].entries[0]);
+            cluster_note_bootstrap(p->cluster, p, &batches[i].entries[0]);
         }
         note_write(p, &p->maybe, &batches[i]);
     }

@@ -130,7 +130,8 @@ static void note_requests(struct shuffle *x)
     }
 }
 
-/* The request is noted first, because a single founder starts at once. */
+/* The request is noted first, because a single initial member starts at once.
+ */
 static void start(struct shuffle *x, struct machine *m)
 {
     m->is_enabled = true;

@@ -4,9 +4,9 @@
  *
  * R5  No member serves an empty store, or lower tokens, in the place of one
  *     that had data, unless the operator has asked for a new cluster: by
- *     starting a founder whose flags name only machines without data. Even
- *     then an empty cluster stops when a member with the real data calls it. A
- *     member with the real data never stops for another cluster.
+ *     starting an initial member whose flags name only machines without data.
+ *     Even then an empty cluster stops when a member with the real data calls
+ * it. A member with the real data never stops for another cluster.
  */
 #ifndef TESTS_SIM_DIRECTORIES_H
 #define TESTS_SIM_DIRECTORIES_H

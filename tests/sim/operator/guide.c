@@ -176,9 +176,9 @@ void guide_request_cluster(struct site *s, unsigned set)
     }
 }
 
-void guide_found(struct site *s, unsigned set)
+void guide_bootstrap(struct site *s, unsigned set)
 {
-    s->founders = set;
+    s->initial_members = set;
     FOR_MACHINES (m, s, set) {
         set_flags(m, set, false);
     }
@@ -224,7 +224,7 @@ static void add_to_list(struct site *s, struct machine *m)
     s->is_changing = true;
 }
 
-/* A founding member that a forced cluster has left out can be added again with
+/* An initial member that a forced cluster has left out can be added again with
  * its old flags. It would exit if it contacted a member that has not applied
  * the addition yet. */
 static void wait_until_applied(struct site *s)
@@ -235,7 +235,7 @@ static void wait_until_applied(struct site *s)
 void guide_begin_add(struct site *s, struct machine *m)
 {
     add_to_list(s, m);
-    if (s->shares_flags && (s->members | set_of(m)) == s->founders) {
+    if (s->shares_flags && (s->members | set_of(m)) == s->initial_members) {
         wait_until_applied(s);
     }
     guide_rejoin(s, m, s->members | set_of(m));
@@ -252,8 +252,9 @@ static void add_with_old_flags(struct site *s, struct machine *m)
 
 void guide_add_member(struct site *s, struct machine *m)
 {
-    if (!s->shares_flags && !m->joins && m->initial_cluster == s->founders &&
-        (s->founders & s->members) != 0 && site_one_in(s, 2)) {
+    if (!s->shares_flags && !m->joins &&
+        m->initial_cluster == s->initial_members &&
+        (s->initial_members & s->members) != 0 && site_one_in(s, 2)) {
         add_with_old_flags(s, m);
     } else {
         guide_begin_add(s, m);
@@ -379,7 +380,7 @@ static void restore_on(struct machine *m, unsigned set, const char *path,
                        bool keeps_revisions)
 {
     pawld_wipe(m);
-    m->site->founders = set;
+    m->site->initial_members = set;
     set_flags(m, set, false);
     pawld_restore(m, path, keeps_revisions);
 }

@@ -17,7 +17,7 @@ void guide_expect_health(struct site *s);
  * machines, which are empty. */
 void guide_request_cluster(struct site *s, unsigned set);
 /* Create a cluster on these machines, which are empty. */
-void guide_found(struct site *s, unsigned set);
+void guide_bootstrap(struct site *s, unsigned set);
 /* Run 'pawlctl member add' for m, which is not a member, and start it empty. */
 void guide_add_member(struct site *s, struct machine *m);
 /* Like guide_add_member(), but returns as soon as m is started. */
@@ -48,7 +48,7 @@ void guide_restore_alone(struct site *s, unsigned backup, struct machine *m,
  * stays on its command line.
  */
 void guide_force(struct site *s, struct machine *m);
-/* Restore a backup. set has the founding members of the new cluster. */
+/* Restore a backup. set has the initial members of the new cluster. */
 void guide_restore_backup(struct site *s, unsigned backup, unsigned set);
 void guide_restore_state(struct site *s, struct machine *source, unsigned set);
 /* Freeze the cluster, save a backup, and restore it with --keep-revisions. */

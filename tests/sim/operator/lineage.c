@@ -10,10 +10,10 @@
 #include <uthash.h>
 
 enum fact_kind {
-    FOUNDING, /* its value is the checksum of the last founding entry */
-    PREFIX,   /* of an index and a checksum; it has no value */
-    STATE,    /* of an index and a checksum; its value is the digest */
-    ENTRY,    /* of an index and a term; its value is the first checksum */
+    BOOTSTRAP, /* its value is the checksum of the last bootstrap entry */
+    PREFIX,    /* of an index and a checksum; it has no value */
+    STATE,     /* of an index and a checksum; its value is the digest */
+    ENTRY,     /* of an index and a term; its value is the first checksum */
 };
 
 struct fact_key {
@@ -26,7 +26,7 @@ struct fact {
     uint64_t value;
 };
 
-/* Each founding, restore and forced cluster begins a run of the specification.
+/* Each bootstrap, restore and forced cluster begins a run of the specification.
  */
 struct cluster_spec {
     uint64_t cluster_id;
@@ -124,14 +124,14 @@ static void record_prefix(const struct machine *m, const struct raft_entry *e)
 }
 
 /*
- * The first log of a founding member ends with the founding entries. They
- * differ for each founding: they have the keys of new data directories, or a
+ * The first log of an initial member ends with the bootstrap entries. They
+ * differ for each bootstrap: they have the keys of new data directories, or a
  * revision from the clock. The first log of another member is empty.
  */
-static void check_founding(struct machine *m, const struct raft_entry *last)
+static void check_bootstrap(struct machine *m, const struct raft_entry *last)
 {
     struct site *s = m->site;
-    struct fact_key key = key_of(m, FOUNDING, 0, 0);
+    struct fact_key key = key_of(m, BOOTSTRAP, 0, 0);
 
     s->stats.second_clusters +=
         find(m, key) == NULL && !(s->members & set_of(m));
@@ -143,7 +143,7 @@ static void check_founding(struct machine *m, const struct raft_entry *last)
     }
 }
 
-/* The entries of a log on disk are founding entries, or were checked when they
+/* The entries of a log on disk are bootstrap entries, or were checked when they
  * were appended. */
 void lineage_note_start(struct machine *m)
 {
@@ -154,7 +154,7 @@ void lineage_note_start(struct machine *m)
         record_prefix(m, &log->entries[i]);
     }
     if (m->is_new && log->n_entries > 0) {
-        check_founding(m, &log->entries[log->n_entries - 1]);
+        check_bootstrap(m, &log->entries[log->n_entries - 1]);
     }
     validate_raft_start(raft_spec(m), m->process->flags.member_id, &start);
 }

@@ -40,7 +40,7 @@ static unsigned draw_subset(struct site *s, unsigned set)
     return site_draw_set(s, set, (unsigned)site_between(s, 1, set_size(set)));
 }
 
-static unsigned draw_founders(struct site *s)
+static unsigned draw_initial_members(struct site *s)
 {
     static const unsigned sizes[] = {1, 1, 2, 2, 3, 3, 3, 5};
 
@@ -108,14 +108,15 @@ static void force(struct site *s, unsigned survivors)
 /* Restore a new cluster. survivors may be empty. */
 static void restore(struct site *s, unsigned survivors)
 {
-    unsigned founders = draw_founders(s);
+    unsigned initial_members = draw_initial_members(s);
 
-    maybe_start_old_members(s, survivors & ~founders);
+    maybe_start_old_members(s, survivors & ~initial_members);
     if (survivors != 0 && site_one_in(s, 2)) {
-        guide_restore_state(s, site_draw_machine(s, survivors), founders);
+        guide_restore_state(s, site_draw_machine(s, survivors),
+                            initial_members);
     } else {
         guide_restore_backup(s, (unsigned)site_between(s, 0, s->n_backups - 1),
-                             founders);
+                             initial_members);
     }
     grow(s);
 }
@@ -179,7 +180,7 @@ static void force_by_mistake(struct site *s)
  * member must not start a cluster of its own. */
 static void restore_by_mistake(struct site *s)
 {
-    unsigned founders = s->founders, all;
+    unsigned initial_members = s->initial_members, all;
     struct machine *m;
 
     grow_to(s, 3);
@@ -193,7 +194,7 @@ static void restore_by_mistake(struct site *s)
     s->stats.wrong_restores++;
     s->members &= ~set_of(m);
     guide_restore_alone(s, s->n_backups - 1, m, all);
-    s->founders = founders;
+    s->initial_members = initial_members;
     pawld_enable(m);
     disturb(s);
     net_heal(&s->cluster->net);
@@ -209,7 +210,7 @@ static void restore_new_backup(struct site *s)
 {
     guide_save_backup(s);
     pass_time(s, 0, 2);
-    guide_restore_backup(s, s->n_backups - 1, draw_founders(s));
+    guide_restore_backup(s, s->n_backups - 1, draw_initial_members(s));
     grow(s);
 }
 
@@ -221,7 +222,7 @@ static void freeze(struct site *s)
         net_heal(&s->cluster->net);
         guide_set_frozen(s, false);
     } else {
-        guide_move(s, draw_founders(s));
+        guide_move(s, draw_initial_members(s));
         grow(s);
     }
 }
@@ -229,14 +230,14 @@ static void freeze(struct site *s)
 /* ---- wipes --------------------------------------------------------------- */
 
 /* The members that have created the cluster, or were restored. */
-static unsigned find_founders(struct site *s)
+static unsigned find_initial_members(struct site *s)
 {
     unsigned set = 0;
 
     FOR_MACHINES (m, s, s->members) {
         set |= m->joins ? 0 : set_of(m);
     }
-    return s->shares_flags ? set & s->founders : set;
+    return s->shares_flags ? set & s->initial_members : set;
 }
 
 static unsigned draw_wiped(struct site *s)
@@ -247,7 +248,8 @@ static unsigned draw_wiped(struct site *s)
     case 1:
         return set_of(site_draw_machine(s, s->members));
     default:
-        return find_founders(s) != 0 ? find_founders(s) : s->members;
+        return find_initial_members(s) != 0 ? find_initial_members(s)
+                                            : s->members;
     }
 }
 
@@ -489,30 +491,31 @@ static void separate(struct site *s, unsigned set)
 
 /* The cluster grows. Then all of its earlier members are set back to a time at
  * which they were a quorum without the new ones, which continue to run. */
-static void set_back_founders(struct site *s)
+static void set_back_initial_members(struct site *s)
 {
-    unsigned founders = s->members;
+    unsigned initial_members = s->members;
 
-    s->stats.founders_set_back++;
-    FOR_MACHINES (m, s, founders) {
+    s->stats.initial_members_set_back++;
+    FOR_MACHINES (m, s, initial_members) {
         pawld_take_image(m);
     }
     guide_expect_health(s);
-    grow_to(s, (unsigned)site_between(s, set_size(founders) + 1, MACHINES));
+    grow_to(s,
+            (unsigned)site_between(s, set_size(initial_members) + 1, MACHINES));
     guide_expect_health(s);
     s->is_rolled_back = true;
-    FOR_MACHINES (m, s, founders) {
+    FOR_MACHINES (m, s, initial_members) {
         pawld_set_back(m);
     }
     (void)site_wait(s, INSTALLATION_US, NULL);
-    start_machines(s, founders);
+    start_machines(s, initial_members);
     if (site_one_in(s, 2)) { /* the calls come while they have no leader */
-        separate(s, founders);
+        separate(s, initial_members);
         (void)site_wait(s, OBSERVATION_US, NULL);
         net_heal(&s->cluster->net);
     }
     (void)site_wait(s, OBSERVATION_US, NULL);
-    expect_one_history(s, founders, s->members & ~founders);
+    expect_one_history(s, initial_members, s->members & ~initial_members);
     restore(s, 0);
 }
 
@@ -538,13 +541,13 @@ bool site_run(struct site *s)
         start_afresh,
         roll_back,
         roll_back_all,
-        set_back_founders,
+        set_back_initial_members,
     };
     char text[200];
 
     site_show(s, text, sizeof text);
     TRACE(s->cluster, "%s", text);
-    guide_found(s, draw_founders(s));
+    guide_bootstrap(s, draw_initial_members(s));
     grow(s);
     for (uint64_t n = site_between(s, 1, INCIDENTS_MAX);
          n > 0 && !site_has_failed(s); n--) {

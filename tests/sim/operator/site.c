@@ -242,13 +242,13 @@ void site_show_stats(const struct site_stats *f)
     (void)printf("operator: %" PRIu64 " wipes (%" PRIu64
                  " of all members), %" PRIu64 " second clusters, %" PRIu64
                  " processes rejected; %" PRIu64 " rollbacks, %" PRIu64
-                 " founders set back, %" PRIu64
+                 " initial members set back, %" PRIu64
                  " entries with the index and term of another\n",
                  f->wipes, f->total_losses, f->second_clusters, f->rejections,
-                 f->rollbacks, f->founders_set_back, f->forks);
+                 f->rollbacks, f->initial_members_set_back, f->forks);
     (void)printf("operator: %" PRIu64
                  " recoveries during a membership change, %" PRIu64
-                 " members added with their founding flags, %" PRIu64
+                 " members added with their initial flags, %" PRIu64
                  " with shared flags, %" PRIu64 " forced beside a quorum\n",
                  f->unfinished_changes, f->added_with_old_flags,
                  f->joins_with_shared_flags, f->wrong_forces);

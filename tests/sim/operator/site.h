@@ -26,7 +26,8 @@
 
 struct site_stats { /* uint64_t only: they are added up as an array */
     uint64_t forces, restored_backups, restored_states, moves, freezes;
-    uint64_t wipes, total_losses, old_members, rollbacks, founders_set_back;
+    uint64_t wipes, total_losses, old_members, rollbacks,
+        initial_members_set_back;
     uint64_t crashes, partitions, interrupted_starts;
     uint64_t unfinished_changes, added_with_old_flags, wrong_forces;
     uint64_t joins_with_shared_flags;
@@ -82,8 +83,9 @@ struct site {
     /* The real cluster is the one that the operator wants to run. */
     uint64_t cluster_id; /* 0: it is being created */
     unsigned members;    /* machines whose pawld must not fail, and must join */
-    unsigned founders;   /* the --initial-cluster of its founding or restore */
-    bool is_changing;    /* one of the members may not be a voter yet */
+    /* The --initial-cluster of its bootstrap or restore. */
+    unsigned initial_members;
+    bool is_changing; /* one of the members may not be a voter yet */
     /* Will start with their old data beside the next cluster. */
     unsigned old_members;
 

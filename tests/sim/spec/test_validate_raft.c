@@ -7,7 +7,7 @@
 #include "tests/sim/check/oracle.h"
 #include "tests/suite.h"
 
-/* Three voters start with the founding entry. */
+/* Three voters start with the bootstrap entry. */
 static void start_members(struct oracle *o)
 {
     struct raft_server servers[] = {

@@ -6,8 +6,8 @@
  * specification allows too:
  *
  *   - wipe(), when a server shows a new key.
- *   - create(), copy_founding() and join(), when the member first runs. A first
- *     log that a crash has lost was never seen by another server.
+ *   - create(), copy_bootstrap_entry() and join(), when the member first runs.
+ * A first log that a crash has lost was never seen by another server.
  *   - commit_write(), add(), publish() and promote(), before a member that has
  *     applied them sends a message. Only a cluster's first write is validated.
  *
@@ -36,14 +36,15 @@ _Static_assert(IDS_MAX < MEMBERS, "each member of the target node has a bit");
 struct real_cluster {
     uint64_t id;
     raft_id member_ids[MEMBERS];
-    /* The last founding entry. The entries before it may be those of the
+    /* The last bootstrap entry. The entries before it may be those of the
      * cluster that a recovery has left. */
-    raft_index founded_at;
+    raft_index bootstrapped_at;
 };
 
 /* What the validator has seen of a machine. */
 struct seen {
-    raft_id founder_id;   /* the member id that flags give to this machine */
+    /* The member id that flags give to this machine. */
+    raft_id initial_member_id;
     uint64_t incarnation; /* of the last process that started without a log */
     raft_index applied;   /* at the last look */
     bool has_init;        /* the operator has run `pawld --init` for it */
@@ -77,7 +78,7 @@ void validate_identity_show_stats(const char *target,
 {
     (void)printf("%s: %" PRIu64 " steps of identity.h: %" PRIu64
                  " clusters created, %" PRIu64 " forced, %" PRIu64
-                 " founders copied entry 1, %" PRIu64
+                 " initial members copied entry 1, %" PRIu64
                  " servers joined, %" PRIu64 " promotions, %" PRIu64
                  " members stopped\n",
                  target, stats->steps, stats->creations, stats->forces,
@@ -158,37 +159,39 @@ static bool is_asking(const struct process *p)
 }
 
 /* Returns the machines of these initial members, and records their ids. */
-static set note_founders(struct identity_validator *v,
-                         const struct member *list, size_t n)
+static set note_initial_members(struct identity_validator *v,
+                                const struct member *list, size_t n)
 {
     set machines = 0;
 
     for (size_t k = 0; k < n; k++) {
         machines |= BIT(machine_of(&list[k]));
-        v->machines[machine_of(&list[k])].founder_id = list[k].id;
+        v->machines[machine_of(&list[k])].initial_member_id = list[k].id;
     }
     return machines;
 }
 
 static void note_empty_start(struct identity_validator *v, struct process *p)
 {
-    const struct founding_note *note = &p->start->note;
-    const struct members *restored = &p->start->restored.founders;
+    const struct bootstrap_note *note = &p->start->note;
+    const struct members *restored = &p->start->restored.initial_members;
     num i = p->place, key = key_number(p->key.hash);
     num backup = note->revision != 0 ? note->backup_hash | 1 : 0;
-    set flags, founders;
+    set flags, initial_members;
 
     if (v->machines[i].incarnation == p->incarnation) {
         return;
     }
     v->machines[i].incarnation = p->incarnation;
-    flags = note_founders(v, p->flags.founders, p->flags.n_founders);
-    founders =
-        backup != 0 ? note_founders(v, restored->list, restored->n) : flags;
+    flags = note_initial_members(v, p->flags.initial_members,
+                                 p->flags.n_initial_members);
+    initial_members = backup != 0
+                          ? note_initial_members(v, restored->list, restored->n)
+                          : flags;
     if (key != v->spec.servers[i].key) {
         STEP(p, wipe(&v->spec, i, key, backup));
     }
-    STEP(p, start_empty(&v->spec, i, flags | founders, founders));
+    STEP(p, start_empty(&v->spec, i, flags | initial_members, initial_members));
 }
 
 static void note_round(struct identity_validator *v, struct process *p,
@@ -235,7 +238,7 @@ static void note_request(struct identity_validator *v, struct process *p,
 static void note_response(struct identity_validator *v, struct process *p,
                           num caller)
 {
-    if (p->start->identify.founder != NULL) {
+    if (p->start->identify.initial_member != NULL) {
         STEP(p, respond_empty(&v->spec, p->place, caller));
     } else if (p->start->identify.node != NULL) {
         STEP(p, respond_as_member(&v->spec, p->place, caller));
@@ -252,7 +255,7 @@ static struct real_cluster *name_cluster(struct identity_validator *v,
     struct real_cluster *real = &v->clusters[v->spec.n_clusters];
 
     real->id = p->flags.cluster_id;
-    real->founded_at = log->first_prev_index + log->n_entries;
+    real->bootstrapped_at = log->first_prev_index + log->n_entries;
     return real;
 }
 
@@ -264,7 +267,7 @@ static void note_creation(struct identity_validator *v, struct process *p)
     v->stats->creations++;
     real = name_cluster(v, p);
     for (num i = 0; i < MACHINES; i++) {
-        real->member_ids[i] = v->machines[i].founder_id;
+        real->member_ids[i] = v->machines[i].initial_member_id;
     }
 }
 
@@ -291,11 +294,11 @@ static void note_entry(struct identity_validator *v, struct process *p, num k)
 
     spec_refusal = "that a member of the cluster has responded";
     for (num j = 0; j < MACHINES && !is_allowed; j++) {
-        is_allowed =
-            r->from[j].cluster == k &&
-            (joins ? join(&v->spec, i, j, id) : copy_founding(&v->spec, i, j));
+        is_allowed = r->from[j].cluster == k &&
+                     (joins ? join(&v->spec, i, j, id)
+                            : copy_bootstrap_entry(&v->spec, i, j));
     }
-    count_step(p, is_allowed, joins ? "join()" : "copy_founding()");
+    count_step(p, is_allowed, joins ? "join()" : "copy_bootstrap_entry()");
     ++*(joins ? &v->stats->joins : &v->stats->copies);
 }
 
@@ -396,7 +399,7 @@ static void note_members(struct identity_validator *v, struct process *p)
         STEP(p, replicate(&v->spec, p->place));
     }
     if (applied == v->machines[p->place].applied ||
-        applied < v->clusters[server->cluster].founded_at) {
+        applied < v->clusters[server->cluster].bootstrapped_at) {
         return;
     }
     v->machines[p->place].applied = applied;

@@ -50,8 +50,8 @@ struct observed {
 struct raft_validator {
     struct oracle *oracle;
     struct raft_spec *spec;
-    size_t n_terms;        /* of spec->terms */
-    struct entry founding; /* index 0: not known yet */
+    size_t n_terms;         /* of spec->terms */
+    struct entry bootstrap; /* index 0: not known yet */
     bool has_ended;
     struct observed members[MEMBERS]; /* in the order of the specification */
     int n_members;
@@ -148,16 +148,16 @@ static int number_of(struct raft_validator *v, raft_id id)
 static bool is_validated(const struct raft_validator *v, int i)
 {
     ASSERT(i >= 0);
-    return v->founding.index != 0 && !v->has_ended && !v->oracle->failed &&
+    return v->bootstrap.index != 0 && !v->has_ended && !v->oracle->failed &&
            !v->members[i].is_wiped;
 }
 
-/* A new member counts as having the founding log while it receives that. */
+/* A new member counts as having the initial log while it receives that. */
 static struct entry entry_of(const struct raft_validator *v, raft_term term,
                              raft_index index)
 {
-    return index <= v->founding.index ? v->founding
-                                      : (struct entry){term, index};
+    return index <= v->bootstrap.index ? v->bootstrap
+                                       : (struct entry){term, index};
 }
 
 static bool is_same(struct entry a, struct entry b)
@@ -341,18 +341,18 @@ static void sync_disk(struct raft_validator *v, int i,
 
 /* ---- the events ---------------------------------------------------------- */
 
-static void found_cluster(struct raft_validator *v,
-                          const struct raft_start *start)
+static void bootstrap_cluster(struct raft_validator *v,
+                              const struct raft_start *start)
 {
     const struct raft_entry *e = &start->entries[start->n_entries - 1];
 
-    v->founding = (struct entry){e->term, e->index};
+    v->bootstrap = (struct entry){e->term, e->index};
     while (e->type != RAFT_ENTRY_CONFIG) {
         ASSERT(e > start->entries);
         e--;
     }
-    make_room_for(v, v->founding.term);
-    found(v->spec, v->founding, voters_of(v, e).to);
+    make_room_for(v, v->bootstrap.term);
+    bootstrap(v->spec, v->bootstrap, voters_of(v, e).to);
 }
 
 static struct disk_state disk_at_start(const struct raft_validator *v,
@@ -378,8 +378,8 @@ void validate_raft_start(struct raft_validator *v, raft_id id,
     struct observed *o = &v->members[i];
     struct disk_state d;
 
-    if (v->founding.index == 0 && start->n_entries > 0) {
-        found_cluster(v, start);
+    if (v->bootstrap.index == 0 && start->n_entries > 0) {
+        bootstrap_cluster(v, start);
     }
     if (!is_validated(v, i)) {
         return;
@@ -392,8 +392,8 @@ void validate_raft_start(struct raft_validator *v, raft_id id,
      * A wiped machine may start under its old id. The others must reject it
      * (F6), so its votes and acknowledgements do not count here.
      */
-    if (d.term <= v->founding.term &&
-        v->spec->members[i].term > v->founding.term) {
+    if (d.term <= v->bootstrap.term &&
+        v->spec->members[i].term > v->bootstrap.term) {
         o->is_wiped = true;
         return;
     }
@@ -421,8 +421,8 @@ void validate_raft_submit(struct raft_validator *v, raft_id id,
         d.voted_for = rd->hard_state.voted_for;
         make_room_for(v, d.term);
     }
-    if (d.log.index == 0) { /* it has started before the founding */
-        d.log = v->founding;
+    if (d.log.index == 0) { /* it has started before the bootstrap */
+        d.log = v->bootstrap;
     }
     if (rd->restore != NULL) {
         d.log = entry_of(v, rd->restore->term, rd->restore->index);

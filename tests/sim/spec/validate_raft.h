@@ -28,7 +28,7 @@ void validate_raft_show_actions(const char *target,
 
 /*
  * A member starts with this content of its disk. The first log that is not
- * empty is the founding log of the cluster.
+ * empty is the initial log of the cluster.
  */
 void validate_raft_start(struct raft_validator *v, raft_id id,
                          const struct raft_start *start);

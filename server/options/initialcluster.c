@@ -1,7 +1,8 @@
 /*
- * founders.c - parses --initial-cluster, and derives the ids of the members.
+ * initialcluster.c - parses --initial-cluster, and derives the ids of the
+ * members.
  */
-#include "server/options/founders.h"
+#include "server/options/initialcluster.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -21,30 +22,31 @@ static int compare_members(const void *a, const void *b)
     return x->id < y->id ? -1 : x->id > y->id;
 }
 
-/* The URLs are sorted, so that all founding members derive the same id. */
+/* The URLs are sorted, so that all initial members derive the same id. */
 static uint64_t make_member_id(struct member *m, const char *token)
 {
     qsort(m->peer_urls, m->n_peer_urls, sizeof(*m->peer_urls), text_compare);
     return membership_new_id(m->peer_urls, m->n_peer_urls, token, 0);
 }
 
-static struct member *founder(struct options *o, const char *name, size_t size)
+static struct member *find_or_add_member(struct options *o, const char *name,
+                                         size_t size)
 {
     struct member *m;
 
-    for (size_t i = 0; i < o->n_founders; i++) {
-        m = &o->founders[i];
+    for (size_t i = 0; i < o->n_initial_members; i++) {
+        m = &o->initial_members[i];
         if (strlen(m->name) == size && memcmp(m->name, name, size) == 0) {
             return m;
         }
     }
-    ARRAY_APPEND(o->founders, o->n_founders,
+    ARRAY_APPEND(o->initial_members, o->n_initial_members,
                  (struct member){.name = mem_printf("%.*s", (int)size, name)});
-    m = &o->founders[o->n_founders - 1];
+    m = &o->initial_members[o->n_initial_members - 1];
     return m;
 }
 
-static bool add_founder(struct options *o, const char *text)
+static bool add_initial_member(struct options *o, const char *text)
 {
     const char *equals = strchr(text, '=');
     char *address = equals != NULL ? url_address(equals + 1) : NULL;
@@ -57,7 +59,7 @@ static bool add_founder(struct options *o, const char *text)
                           "expected NAME=http://host:port for each member");
     }
     free(address);
-    m = founder(o, text, (size_t)(equals - text));
+    m = find_or_add_member(o, text, (size_t)(equals - text));
     ARRAY_APPEND(m->peer_urls, m->n_peer_urls, mem_strdup(equals + 1));
     return true;
 }
@@ -66,9 +68,9 @@ static size_t count_url(const struct options *o, const char *url)
 {
     size_t n = 0;
 
-    for (size_t i = 0; i < o->n_founders; i++) {
-        for (size_t j = 0; j < o->founders[i].n_peer_urls; j++) {
-            n += strcmp(o->founders[i].peer_urls[j], url) == 0;
+    for (size_t i = 0; i < o->n_initial_members; i++) {
+        for (size_t j = 0; j < o->initial_members[i].n_peer_urls; j++) {
+            n += strcmp(o->initial_members[i].peer_urls[j], url) == 0;
         }
     }
     return n;
@@ -78,9 +80,9 @@ static size_t count_url(const struct options *o, const char *url)
  * one. */
 static bool has_url_twice(const struct options *o)
 {
-    for (size_t i = 0; i < o->n_founders; i++) {
-        for (size_t j = 0; j < o->founders[i].n_peer_urls; j++) {
-            if (count_url(o, o->founders[i].peer_urls[j]) > 1) {
+    for (size_t i = 0; i < o->n_initial_members; i++) {
+        for (size_t j = 0; j < o->initial_members[i].n_peer_urls; j++) {
+            if (count_url(o, o->initial_members[i].peer_urls[j]) > 1) {
                 return true;
             }
         }
@@ -88,7 +90,7 @@ static bool has_url_twice(const struct options *o)
     return false;
 }
 
-/* Without --initial-cluster, this member founds a cluster alone. */
+/* Without --initial-cluster, this member bootstraps a cluster alone. */
 static char *cluster_of_one(const struct options *o)
 {
     size_t n;
@@ -138,12 +140,12 @@ static bool has_file(const struct options *o, const char *name)
 }
 
 /* A restored member has a state.db before its first start, but also the marker
- * file "founding". It needs the list, to ask the other servers, unless it has
+ * file "bootstrap". It needs the list, to ask the other servers, unless it has
  * --force-new-cluster. */
 static bool has_started_before(const struct options *o)
 {
     return has_file(o, "raft.db") ||
-           (has_file(o, "state.db") && (o->force || !has_file(o, "founding")));
+           (has_file(o, "state.db") && (o->force || !has_file(o, "bootstrap")));
 }
 
 static bool check_for_first_start(const struct options *o)
@@ -193,23 +195,23 @@ static bool parse_list(struct options *o, bool is_first_start)
     bool ok = true;
 
     for (size_t i = 0; ok && i < n; i++) {
-        ok = add_founder(o, list[i]);
+        ok = add_initial_member(o, list[i]);
     }
     url_list_free(list, n);
     if (!ok) {
         return false;
     }
-    for (size_t i = 0; i < o->n_founders; i++) {
-        struct member *m = &o->founders[i];
+    for (size_t i = 0; i < o->n_initial_members; i++) {
+        struct member *m = &o->initial_members[i];
 
         m->id = make_member_id(m, o->initial_cluster_token);
         if (strcmp(m->name, o->name) == 0) {
             o->member_id = m->id;
         }
     }
-    if (o->n_founders > 0) {
-        qsort(o->founders, o->n_founders, sizeof(*o->founders),
-              compare_members);
+    if (o->n_initial_members > 0) {
+        qsort(o->initial_members, o->n_initial_members,
+              sizeof(*o->initial_members), compare_members);
     }
     return !is_first_start || check_for_first_start(o);
 }
@@ -240,7 +242,7 @@ static bool replace_socket(char **text, size_t start)
     return true;
 }
 
-void founders_replace_peer_sockets(struct options *o)
+void initialcluster_replace_peer_sockets(struct options *o)
 {
     /* The only item of --initial-cluster is NAME=URL. */
     const char *equals =
@@ -263,35 +265,37 @@ void founders_replace_peer_sockets(struct options *o)
     }
 }
 
-bool founders_parse(struct options *o)
+bool initialcluster_parse(struct options *o)
 {
     bool is_first_start = o->restore_from != NULL || !has_started_before(o);
 
     return complete_list(o, is_first_start) && parse_list(o, is_first_start);
 }
 
-bool founders_replace(struct options *o, char *initial_cluster)
+bool initialcluster_replace(struct options *o, char *initial_cluster)
 {
-    founders_release(o);
+    initialcluster_release(o);
     free(o->initial_cluster);
     o->initial_cluster = initial_cluster;
     return parse_list(o, true);
 }
 
-void founders_release(struct options *o)
+void initialcluster_release(struct options *o)
 {
-    for (size_t i = 0; i < o->n_founders; i++) {
-        free(o->founders[i].name);
-        url_list_free(o->founders[i].peer_urls, o->founders[i].n_peer_urls);
+    for (size_t i = 0; i < o->n_initial_members; i++) {
+        free(o->initial_members[i].name);
+        url_list_free(o->initial_members[i].peer_urls,
+                      o->initial_members[i].n_peer_urls);
     }
-    free(o->founders);
-    o->founders = NULL;
-    o->n_founders = 0;
+    free(o->initial_members);
+    o->initial_members = NULL;
+    o->n_initial_members = 0;
 }
 
-bool founders_have_own_urls(const struct options *o)
+bool initialcluster_have_own_urls(const struct options *o)
 {
-    const struct members all = {.list = o->founders, .n = o->n_founders};
+    const struct members all = {.list = o->initial_members,
+                                .n = o->n_initial_members};
     const struct member *self = members_find(&all, o->member_id);
     size_t n;
     char **urls = url_list(o->initial_advertise_peer_urls, &n);

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_founding.sh - after the first install, no command of Helm creates a cluster.
+# test_bootstrap.sh - after the first install, no command of Helm creates a cluster.
 . tests/kubernetes/chart/release.bash
 
 step "the chart is installed" install --wait

@@ -1,7 +1,7 @@
 /*
- * founding.c - builds the founding entries, and writes a member's first log.
+ * bootstrap.c - builds the bootstrap entries, and writes a member's first log.
  */
-#include "server/join/founding.h"
+#include "server/join/bootstrap.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -12,9 +12,9 @@
 #include "server/state/membership.h"
 #include "server/statedb/statedb.h"
 
-/* The term of the founding entries. It has no leader, because the first
+/* The term of the bootstrap entries. It has no leader, because the first
  * election is for the next term. */
-#define FOUNDING_TERM 1
+#define BOOTSTRAP_TERM 1
 
 /* After a recovery, the revision is computed from the clock. docs/recovery.md,
  * "Revisions after a recovery", has the reasons. */
@@ -24,7 +24,7 @@
 
 /* ---- the entries --------------------------------------------------------- */
 
-int64_t founding_clock_revision(struct timespec now)
+int64_t bootstrap_clock_revision(struct timespec now)
 {
     return ((int64_t)now.tv_sec - CLOCK_START_S) * CLOCK_REVISIONS_PER_S +
            now.tv_nsec / (1000000000 / CLOCK_REVISIONS_PER_S);
@@ -47,7 +47,7 @@ static void encode_skip(int64_t newest, struct buffer *out)
     struct timespec now;
 
     clock_gettime(CLOCK_REALTIME, &now);
-    skip.revision = founding_clock_revision(now);
+    skip.revision = bootstrap_clock_revision(now);
     if (skip.revision <= newest) {
         skip.n_min = STEP_WITHOUT_CLOCK;
         log_line(LOG_WARN,
@@ -63,8 +63,8 @@ static void encode_skip(int64_t newest, struct buffer *out)
     encode_command(&c, out);
 }
 
-void founding_encode(const struct member *voters, size_t n,
-                     struct cluster_identity identity, struct buffer *out)
+void bootstrap_encode(const struct member *voters, size_t n,
+                      struct cluster_identity identity, struct buffer *out)
 {
     struct raft_configuration c = {.n_servers = n};
     uint8_t *data;
@@ -82,9 +82,9 @@ void founding_encode(const struct member *voters, size_t n,
     membership_target_release(&c);
 }
 
-uint64_t founding_make(struct founding *f, const struct member *voters,
-                       size_t n, struct cluster_identity identity,
-                       int64_t revision)
+uint64_t bootstrap_make(struct bootstrap *f, const struct member *voters,
+                        size_t n, struct cluster_identity identity,
+                        int64_t revision)
 {
     ASSERT(f->n == 0 && n > 0);
     for (size_t i = 0; i < n; i++) {
@@ -92,14 +92,14 @@ uint64_t founding_make(struct founding *f, const struct member *voters,
         ASSERT(member_key(&voters[i]).size > 0);
     }
     identity.cookie = random_u64();
-    founding_encode(voters, n, identity, &f->entries[f->n++]);
+    bootstrap_encode(voters, n, identity, &f->entries[f->n++]);
     if (revision != 0) {
         encode_skip(revision, &f->entries[f->n++]);
     }
     return random_u64() | 1;
 }
 
-uint64_t founding_token_hash(const char *token)
+uint64_t bootstrap_token_hash(const char *token)
 {
     char *const no_urls[] = {NULL};
 
@@ -107,13 +107,13 @@ uint64_t founding_token_hash(const char *token)
     return membership_new_id(no_urls, 0, token, 0);
 }
 
-void founding_add_token_key(struct founding *f)
+void bootstrap_add_token_key(struct bootstrap *f)
 {
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__AuthChange change = PAWL__COMMAND__V1__AUTH_CHANGE__INIT;
     uint64_t key[] = {random_u64(), random_u64(), random_u64(), random_u64()};
 
-    ASSERT(f->n > 0 && f->n < FOUNDING_ENTRIES_MAX);
+    ASSERT(f->n > 0 && f->n < BOOTSTRAP_ENTRIES_MAX);
     change.change_case = PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_TOKEN_KEY;
     change.token_key = (ProtobufCBinaryData){sizeof(key), (uint8_t *)key};
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH;
@@ -121,13 +121,13 @@ void founding_add_token_key(struct founding *f)
     encode_command(&c, &f->entries[f->n++]);
 }
 
-void founding_copy(struct founding *f, const ProtobufCBinaryData *entries,
-                   size_t n)
+void bootstrap_copy(struct bootstrap *f, const ProtobufCBinaryData *entries,
+                    size_t n)
 {
     struct raft_configuration c;
 
     ASSERT(f->n == 0);
-    if (n == 0 || n > FOUNDING_ENTRIES_MAX ||
+    if (n == 0 || n > BOOTSTRAP_ENTRIES_MAX ||
         !raft_configuration_decode(&c, entries[0].data, entries[0].len)) {
         return;
     }
@@ -137,21 +137,21 @@ void founding_copy(struct founding *f, const ProtobufCBinaryData *entries,
     }
 }
 
-void founding_release(struct founding *f)
+void bootstrap_release(struct bootstrap *f)
 {
     for (size_t i = 0; i < f->n; i++) {
         buffer_release(&f->entries[i]);
     }
-    *f = (struct founding){0};
+    *f = (struct bootstrap){0};
 }
 
-void founding_append(const struct founding *f, struct raft_store_content *log)
+void bootstrap_append(const struct bootstrap *f, struct raft_store_content *log)
 {
     struct raft_hard_state *hs = &log->hard_state;
 
     hs->commit = log->first_prev_index + log->n_entries;
     if (hs->term == 0 && hs->commit + f->n > 0) {
-        hs->term = FOUNDING_TERM;
+        hs->term = BOOTSTRAP_TERM;
     }
     for (size_t i = 0; i < f->n; i++) {
         const struct raft_entry e = {
@@ -166,15 +166,15 @@ void founding_append(const struct founding *f, struct raft_store_content *log)
     }
 }
 
-size_t founding_find(const struct raft *r,
-                     ProtobufCBinaryData entries[FOUNDING_ENTRIES_MAX])
+size_t bootstrap_find(const struct raft *r,
+                      ProtobufCBinaryData entries[BOOTSTRAP_ENTRIES_MAX])
 {
     size_t n = 0;
 
-    for (; n < FOUNDING_ENTRIES_MAX; n++) {
+    for (; n < BOOTSTRAP_ENTRIES_MAX; n++) {
         const struct raft_entry *e = raft_entry_at(r, raft_first_index(r) + n);
 
-        if (e == NULL || e->term != FOUNDING_TERM ||
+        if (e == NULL || e->term != BOOTSTRAP_TERM ||
             (n == 0 && e->type != RAFT_ENTRY_CONFIG)) {
             break;
         }
@@ -185,7 +185,7 @@ size_t founding_find(const struct raft *r,
 
 /* ---- the files ----------------------------------------------------------- */
 
-char *founding_set_cluster(const char *member_dir, uint64_t cluster_id)
+char *bootstrap_set_cluster(const char *member_dir, uint64_t cluster_id)
 {
     char *path = mem_printf("%s/state.db", member_dir), why[512];
     enum statedb_status st =
@@ -195,14 +195,14 @@ char *founding_set_cluster(const char *member_dir, uint64_t cluster_id)
     return st != STATEDB_OK ? mem_strdup(why) : NULL;
 }
 
-char *founding_create_log(struct raft_store_options options,
-                          struct raft_store_content *log,
-                          const struct founding *f)
+char *bootstrap_create_log(struct raft_store_options options,
+                           struct raft_store_content *log,
+                           const struct bootstrap *f)
 {
     char *error;
 
     ASSERT(log->n_entries == 0 && log->hard_state.term == 0);
-    founding_append(f, log);
+    bootstrap_append(f, log);
     error = replace_write_log(options, log);
     return error != NULL ? error : replace_commit(options.path);
 }
