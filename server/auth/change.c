@@ -16,7 +16,7 @@ struct changed {
     size_t n, capacity;
 };
 
-/* ---- notes --------------------------------------------------------------- */
+/* ---- changed records ----------------------------------------------------- */
 
 static struct auth_record *
 add_record(struct changed *c, enum auth_record_kind kind, const char *name)

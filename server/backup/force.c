@@ -52,7 +52,7 @@ char *force_prepare(struct datadir *d, struct member self)
     struct raft_store_options ids = {.path = d->raft_path,
                                      .member_id = self.id};
     struct cluster_identity identity;
-    struct bootstrap_note note = {.step = BOOTSTRAP_FORCING};
+    struct bootstrap_marker marker = {.step = BOOTSTRAP_FORCING};
     struct bootstrap f = {0};
     char *error;
 
@@ -86,26 +86,27 @@ char *force_prepare(struct datadir *d, struct member self)
     bootstrap_append(&f, &d->log);
     bootstrap_release(&f);
     error = replace_write_log(ids, &d->log);
-    note.cluster_id = ids.cluster_id;
-    return error != NULL ? error : notes_write_bootstrap(d->path, note);
+    marker.cluster_id = ids.cluster_id;
+    return error != NULL ? error : markers_write_bootstrap(d->path, marker);
 }
 
 /* Each step can be repeated after a crash. The file "metadata" keeps the old
  * cluster id, so the next load ignores and replaces it. */
-char *force_finish(const char *member_dir, struct bootstrap_note *note)
+char *force_finish(const char *member_dir, struct bootstrap_marker *marker)
 {
-    char *error = notes_read_bootstrap(member_dir, note), *log;
+    char *error = markers_read_bootstrap(member_dir, marker), *log;
 
-    if (error != NULL || note->step != BOOTSTRAP_FORCING) {
+    if (error != NULL || marker->step != BOOTSTRAP_FORCING) {
         return error;
     }
     log = mem_printf("%s/raft.db", member_dir);
-    /* The process that wrote the note may have ended before it synced it. */
-    if ((error = notes_write_bootstrap(member_dir, *note)) == NULL &&
-        (error = bootstrap_set_cluster(member_dir, note->cluster_id)) == NULL &&
+    /* The process that wrote the marker may have ended before it synced it. */
+    if ((error = markers_write_bootstrap(member_dir, *marker)) == NULL &&
+        (error = bootstrap_set_cluster(member_dir, marker->cluster_id)) ==
+            NULL &&
         (error = replace_overwrite(log)) == NULL) {
-        note->step = BOOTSTRAP_FORCED;
-        error = notes_write_bootstrap(member_dir, *note);
+        marker->step = BOOTSTRAP_FORCED;
+        error = markers_write_bootstrap(member_dir, *marker);
     }
     if (error == NULL) {
         log_line(LOG_WARN,
@@ -113,7 +114,7 @@ char *force_finish(const char *member_dir, struct bootstrap_note *note)
                  "cluster %" PRIx64 ". Add the others as new members with new "
                  "data directories. Keep the old ones, which may have later "
                  "writes. Start this member without the flag from now on",
-                 note->cluster_id);
+                 marker->cluster_id);
     }
     free(log);
     return error;

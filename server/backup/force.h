@@ -6,8 +6,9 @@
  *     force_prepare()   with the loaded data, whose files it does not change
  *     force_finish()    after datadir_release()
  *
- * The last step of force_prepare() writes the note BOOTSTRAP_FORCING. A crash
- * before it has changed nothing; after it, the next start finishes the change.
+ * The last step of force_prepare() writes the bootstrap marker with the step
+ * BOOTSTRAP_FORCING. A crash before it has changed nothing; after it, the next
+ * start finishes the change.
  *
  * Functions that return text return NULL, or an error, from malloc.
  */
@@ -21,8 +22,8 @@
  * acknowledged. self has the id and the key of this member. Its peer URLs are
  * used only if the state does not list the member. */
 char *force_prepare(struct datadir *d, struct member self);
-/* Finish the change if one was prepared. In any case, *note gets the note of
- * the data directory. */
-char *force_finish(const char *member_dir, struct bootstrap_note *note);
+/* Finish the change if one was prepared. In any case, *marker gets the
+ * bootstrap marker of the data directory. */
+char *force_finish(const char *member_dir, struct bootstrap_marker *marker);
 
 #endif

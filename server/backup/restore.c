@@ -78,17 +78,17 @@ void restore_backup(const struct options *o)
 {
     char *state_path = mem_printf("%s/state.db", o->member_dir);
     char *draft = mem_printf("%s/" RESTORE_DRAFT, o->member_dir);
-    struct bootstrap_note note = {.step = BOOTSTRAP_FIRST_START,
-                                  .keeps_revisions = o->keeps_revisions};
+    struct bootstrap_marker marker = {.step = BOOTSTRAP_FIRST_START,
+                                      .keeps_revisions = o->keeps_revisions};
     struct rebuilt state;
     char *error;
 
     begin(o->member_dir, draft);
     state = rebuild_state(o, draft);
-    note.revision = state.revision;
-    note.backup_hash = state.digest | 1;
+    marker.revision = state.revision;
+    marker.backup_hash = state.digest | 1;
     adopt(draft, o);
-    error = notes_write_bootstrap(o->member_dir, note);
+    error = markers_write_bootstrap(o->member_dir, marker);
     if (error != NULL) {
         log_die("restore: %s", error);
     }

@@ -75,34 +75,34 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
     c->snapshots.bytes_per_second = o->snapshot_rate;
 }
 
-/* ---- notes for the next start -------------------------------------------- */
+/* ---- marker files for the next start ------------------------------------- */
 
-static void write_note(const struct daemon *d, enum note note)
+static void write_marker_file(const struct daemon *d, enum marker marker)
 {
-    notes_write(d->start->dir.path, note, d->start->space);
+    markers_write(d->start->dir.path, marker, d->start->space);
 }
 
 static void on_log_damage(void *context)
 {
-    write_note(context, NOTE_REWRITE_LOG);
+    write_marker_file(context, MARKER_REWRITE_LOG);
 }
 
 static void on_statedb_damage(void *context)
 {
-    write_note(context, NOTE_REWRITE_STATE);
+    write_marker_file(context, MARKER_REWRITE_STATE);
 }
 
 /*
  * The process must end if it cannot make a valid copy of state.db: as a leader
- * it would block each member that needs a snapshot. The note for the next start
- * (notes.h) asks for a rewrite, not for a new file, because the file may still
- * be readable, and may be the only copy of the state.
+ * it would block each member that needs a snapshot. The marker for the next
+ * start (markers.h) asks for a rewrite, not for a new file, because the file
+ * may still be readable, and may be the only copy of the state.
  */
 static void on_state_damaged(void *context, const char *why)
 {
     const struct daemon *d = context;
 
-    write_note(d, NOTE_REWRITE_STATE);
+    write_marker_file(d, MARKER_REWRITE_STATE);
     d->config.on_state_damaged(d->config.context, why);
 }
 
@@ -226,7 +226,7 @@ static void env_diverged(void *context, raft_index index)
 {
     const struct daemon *d = context;
 
-    write_note(d, NOTE_DIVERGED);
+    write_marker_file(d, MARKER_DIVERGED);
     d->config.on_diverged(d->config.context, index);
 }
 
@@ -235,7 +235,7 @@ static unsigned env_member_level(void *context, raft_id id)
     return peers_level_of(((struct daemon *)context)->peers, id);
 }
 
-struct level_note {
+struct level_marker {
     const char *member_dir;
     unsigned level;
 };
@@ -244,22 +244,22 @@ struct level_note {
  * Runs on the state thread, before it writes data of that level. A failure is
  * harmless, because an older version also finds the level in state.db.
  */
-static void write_level_note(void *context, struct statedb *db)
+static void write_level_marker(void *context, struct statedb *db)
 {
-    const struct level_note *note = context;
-    const char *path = note->member_dir;
-    unsigned level = note->level;
+    const struct level_marker *marker = context;
+    const char *path = marker->member_dir;
+    unsigned level = marker->level;
     int error;
 
     (void)db;
-    if (notes_have_level(path, level)) {
+    if (markers_have_level(path, level)) {
         return;
     }
     log_line(LOG_INFO,
              "the cluster has used a feature of level %u: versions of pawl "
              "with a lower level can no longer be members",
              level);
-    error = notes_write_level(path, level);
+    error = markers_write_level(path, level);
     if (error != 0) {
         log_line(LOG_ERROR,
                  "cannot write %s/level-%u: %s; the next start tries again",
@@ -270,10 +270,11 @@ static void write_level_note(void *context, struct statedb *db)
 static void env_level_reached(void *context, unsigned level)
 {
     const struct daemon *d = context;
-    struct level_note *note = mem_alloc(1, sizeof(*note));
+    struct level_marker *marker = mem_alloc(1, sizeof(*marker));
 
-    *note = (struct level_note){d->start->config.options->member_dir, level};
-    statethread_call(d->statethread, write_level_note, free, note);
+    *marker =
+        (struct level_marker){d->start->config.options->member_dir, level};
+    statethread_call(d->statethread, write_level_marker, free, marker);
 }
 
 static struct node_env effects(struct daemon *d)
@@ -559,10 +560,10 @@ enum peers_refusal daemon_tick(struct daemon *d)
     api_tick(d->api);
     if (splitbrain_tick(&d->splitbrain)) {
         /*
-         * Write a note, so that later starts stop too. By then the real cluster
-         * may be down, and unable to stop this member.
+         * Write a marker file, so that later starts stop too. By then the real
+         * cluster may be down, and unable to stop this member.
          */
-        write_note(d, NOTE_REJECTED);
+        write_marker_file(d, MARKER_REJECTED);
         d->refusal = PEERS_SPLIT_BRAIN;
     }
     if (node_is_too_old(d->node)) {

@@ -42,9 +42,10 @@ struct daemon_config {
     void *context;
     /* on_diverged is called if the state of this member differs from that of a
      * majority, at this entry or earlier. on_state_damaged is called if no
-     * valid copy of state.db can be made. In both cases a note was written, so
-     * the next start rebuilds the file. The process must not serve any more
-     * requests: end it at once, or as soon as daemon_round() returns. */
+     * valid copy of state.db can be made. In both cases a marker file was
+     * written, so the next start rebuilds the file. The process must not serve
+     * any more requests: end it at once, or as soon as daemon_round() returns.
+     */
     void (*on_diverged)(void *context, raft_index index);
     void (*on_state_damaged)(void *context, const char *why);
     /* This hook lets a simulator observe the node: it may wrap the functions in

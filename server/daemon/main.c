@@ -544,7 +544,7 @@ static void start(struct pawld *p)
 }
 
 /* The process ends at once, so that it serves no request and gives no vote with
- * a wrong state. A note on disk makes the next start rebuild state.db. */
+ * a wrong state. A marker file makes the next start rebuild state.db. */
 static void on_diverged(void *context, raft_index index)
 {
     (void)context;
@@ -973,7 +973,7 @@ static int request_init(struct options *o)
         error = claim_create_for_owner(o->data_dir, o->member_dir);
     }
     if (error == NULL) {
-        error = notes_write_init(o->member_dir);
+        error = markers_write_init(o->member_dir);
     }
     if (error != NULL) {
         log_die("--init: %s", error);

@@ -107,7 +107,7 @@ static bool lock_dir(struct start *s, bool create)
 /* Is this the first start after --restore-from? */
 static bool was_restored(const struct start *s)
 {
-    return s->note.revision != 0;
+    return s->marker.revision != 0;
 }
 
 /* Check again which files the data directory has. */
@@ -263,7 +263,7 @@ static bool is_bootstrap_requested(const struct start *s)
     const struct options *o = s->config.options;
     bool has_state_new = !o->join_existing && !o->waits_for_init;
 
-    return has_state_new || was_restored(s) || notes_have_init(o->member_dir);
+    return has_state_new || was_restored(s) || markers_have_init(o->member_dir);
 }
 
 static enum start_status continue_asking(struct start *s)
@@ -294,14 +294,14 @@ static enum start_status continue_asking(struct start *s)
 
 static enum start_status begin_asking(struct start *s)
 {
-    struct join_config c = {.identify = &s->identify, .restored = s->note};
+    struct join_config c = {.identify = &s->identify, .restored = s->marker};
 
-    s->note.step = BOOTSTRAP_FIRST_START;
+    s->marker.step = BOOTSTRAP_FIRST_START;
     if (!succeeds(s, was_restored(s) ? plan_from_restore(s, &c)
                                      : plan_from_flags(s, &c)) ||
         (s->dir_fd < 0 && !lock_dir(s, true)) ||
-        !succeeds(
-            s, notes_write_bootstrap(s->config.options->member_dir, s->note)) ||
+        !succeeds(s, markers_write_bootstrap(s->config.options->member_dir,
+                                             s->marker)) ||
         !save_key(s)) {
         return START_FAILED;
     }
@@ -324,18 +324,18 @@ static enum start_status inspect_directory(struct start *s)
         return START_FAILED;
     }
     /*
-     * The notes of earlier processes (notes.h) are checked before any step that
-     * may change a file.
+     * The marker files of earlier processes (markers.h) are checked before any
+     * step that may change a file.
      */
-    if (notes_have_level(o->member_dir, s->config.release->level + 1)) {
+    if (markers_have_level(o->member_dir, s->config.release->level + 1)) {
         (void)fail(s, DATADIR_TOO_NEW_FORMAT, o->member_dir,
                    s->config.release->level);
         return START_TOO_OLD;
     }
-    if (notes_have(o->member_dir, NOTE_REJECTED)) {
+    if (markers_have(o->member_dir, MARKER_REJECTED)) {
         return START_REJECTED;
     }
-    if (!succeeds(s, force_finish(o->member_dir, &s->note)) || !look(s)) {
+    if (!succeeds(s, force_finish(o->member_dir, &s->marker)) || !look(s)) {
         return START_FAILED;
     }
     /* A state.db without a raft.db belongs to a member that has lost its log,
@@ -462,7 +462,7 @@ static bool force_new_cluster(struct start *s)
     }
     o->force = false;
     datadir_release(&s->dir);
-    return succeeds(s, force_finish(o->member_dir, &s->note)) && look(s);
+    return succeeds(s, force_finish(o->member_dir, &s->marker)) && look(s);
 }
 
 /* Put the members of the newest configuration in the log into ms. */
@@ -533,17 +533,17 @@ static enum start_status use_directory(struct start *s,
 }
 
 /*
- * Remove the note "bootstrap", unless --force-new-cluster has taken effect and
- * is still set. The note then makes this start ignore the flag. Otherwise a
- * service manager that keeps the flag would, at each restart, exclude the
+ * Remove the marker "bootstrap", unless --force-new-cluster has taken effect
+ * and is still set. The marker then makes this start ignore the flag. Otherwise
+ * a service manager that keeps the flag would, at each restart, exclude the
  * members that have joined since.
  */
 static bool end_bootstrap(struct start *s)
 {
     struct options *o = s->config.options;
 
-    if (s->note.step != BOOTSTRAP_FORCED || !o->force) {
-        return succeeds(s, notes_remove_bootstrap(o->member_dir));
+    if (s->marker.step != BOOTSTRAP_FORCED || !o->force) {
+        return succeeds(s, markers_remove_bootstrap(o->member_dir));
     }
     log_line(LOG_WARN,
              "--force-new-cluster is ignored: an earlier start has created "
@@ -564,7 +564,7 @@ static enum start_status open_directory(struct start *s)
     }
     s->space = space_new(o->member_dir, o->disk_reserve_bytes);
     snapshots_clean(o->member_dir, space_is_low(s->space));
-    if (!succeeds(s, notes_remove_init(o->member_dir)) || !end_bootstrap(s) ||
+    if (!succeeds(s, markers_remove_init(o->member_dir)) || !end_bootstrap(s) ||
         !save_key(s)) {
         return START_FAILED;
     }

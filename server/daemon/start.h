@@ -39,7 +39,7 @@ enum start_status {
     START_READY,
     START_FAILED,
     START_REMOVED,       /* the member was removed from its cluster */
-    START_REJECTED,      /* see NOTE_REJECTED */
+    START_REJECTED,      /* see MARKER_REJECTED */
     START_BEYOND_REPAIR, /* see DATADIR_BEYOND_REPAIR */
     START_TOO_OLD,       /* the data needs a newer version of pawl */
 };
@@ -83,7 +83,7 @@ struct start {
     struct repair *repair;
 
     /* The file "bootstrap", as the start has found or written it. */
-    struct bootstrap_note note;
+    struct bootstrap_marker marker;
     /* These fields are used only in the first start of a member. */
     struct restored restored;
     struct members asked;        /* the servers that a restored member asks */

@@ -2,11 +2,11 @@
  * bootstrap.h - the entries with which a cluster begins, and the first log of a
  * member. Main thread. A first start takes these steps:
  *
- *     notes_write_bootstrap()    BOOTSTRAP_FIRST_START; then the key is saved
+ *     markers_write_bootstrap()    BOOTSTRAP_FIRST_START; then the key is saved
  *     bootstrap_create_log()     once the member id is known (join.h)
- *     notes_remove_bootstrap()   before the member runs
+ *     markers_remove_bootstrap()   before the member runs
  *
- * A key without a raft.db is used only while the note has the step
+ * A key without a raft.db is used only while the marker file has the step
  * BOOTSTRAP_FIRST_START. So a key that has voted never gets a new, empty log
  * (F6).
  */
@@ -16,7 +16,7 @@
 #include <time.h>
 
 #include "raft/store/store.h"
-#include "server/recovery/notes.h"
+#include "server/recovery/markers.h"
 #include "server/state/members.h"
 
 #define BOOTSTRAP_ENTRIES_MAX 3

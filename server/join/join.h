@@ -26,9 +26,9 @@ struct join_config {
      * servers, unless a restore has named only some of them. */
     const struct member *initial_members;
     size_t n_initial_members;
-    struct member self;             /* id and name are as in servers */
-    bool joins_existing;            /* --initial-cluster-state existing */
-    struct bootstrap_note restored; /* its revision is 0 without a restore */
+    struct member self;               /* id and name are as in servers */
+    bool joins_existing;              /* --initial-cluster-state existing */
+    struct bootstrap_marker restored; /* its revision is 0 without a restore */
 };
 
 enum join_outcome {

@@ -47,7 +47,7 @@ void logthread_set_metadata(struct logthread *t, const char *member_dir,
  */
 void logthread_set_space(struct logthread *t, struct space *s);
 /* on_damage is called on the log thread before the process ends because raft.db
- * is damaged, to leave a note for the next start. */
+ * is damaged, to leave a marker file for the next start. */
 void logthread_set_on_damage(struct logthread *t,
                              void (*on_damage)(void *context), void *context);
 /* Write a batch; rd.batch is not 0. The entries are borrowed until

@@ -16,7 +16,7 @@
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/recovery/inspect.h"
-#include "server/recovery/notes.h"
+#include "server/recovery/markers.h"
 #include "server/recovery/replace.h"
 #include "server/statedb/dump.h"
 
@@ -253,15 +253,15 @@ enum datadir_status datadir_look(struct datadir *d, const char *path,
     return run(d, steps);
 }
 
-/* A note is removed only after the repair that it requests is durable. */
-static struct finding remove_diverged_note(struct datadir *d)
+/* A marker is removed only after the repair that it requests is durable. */
+static struct finding remove_diverged_marker(struct datadir *d)
 {
-    return finding_of_error(notes_remove(d->path, NOTE_DIVERGED));
+    return finding_of_error(markers_remove(d->path, MARKER_DIVERGED));
 }
 
-static struct finding remove_rewrite_note(struct datadir *d)
+static struct finding remove_rewrite_marker(struct datadir *d)
 {
-    return finding_of_error(notes_remove(d->path, NOTE_REWRITE_STATE));
+    return finding_of_error(markers_remove(d->path, MARKER_REWRITE_STATE));
 }
 
 /* Term and vote are written to raft.db first, and then to "metadata". After a
@@ -314,9 +314,9 @@ enum datadir_status datadir_load(struct datadir *d,
                                  const struct datadir_config *config)
 {
     static step *const read_ids[] = {inspect_metadata, inspect_log_file, NULL};
-    static step *const load_state[] = {inspect_divergence, remove_diverged_note,
-                                       inspect_state_file, remove_rewrite_note,
-                                       NULL};
+    static step *const load_state[] = {
+        inspect_divergence, remove_diverged_marker, inspect_state_file,
+        remove_rewrite_marker, NULL};
     enum datadir_status of_log, of_state;
 
     d->config = *config;
@@ -385,7 +385,7 @@ static struct finding replace_log(struct datadir *d)
 
     if ((error = replace_write_log(inspect_log_options(d), log)) != NULL ||
         (error = replace_commit(d->raft_path)) != NULL ||
-        (error = notes_remove(d->path, NOTE_REWRITE_LOG)) != NULL) {
+        (error = markers_remove(d->path, MARKER_REWRITE_LOG)) != NULL) {
         return finding_of_error(error);
     }
     if (d->salvage.has_end) {

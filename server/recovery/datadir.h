@@ -54,8 +54,8 @@ enum finding_kind {
     FOUND_REMOVAL,
 
     FOUND_STATE_DAMAGED,
-    FOUND_STATE_UNWRITABLE, /* see NOTE_REWRITE_STATE */
-    FOUND_STATE_DIVERGED,   /* see NOTE_DIVERGED */
+    FOUND_STATE_UNWRITABLE, /* see MARKER_REWRITE_STATE */
+    FOUND_STATE_DIVERGED,   /* see MARKER_DIVERGED */
     FOUND_STATE_BEHIND_LOG, /* the entries that state.db lacks are compacted */
 
     FOUND_LOG_MISSING,

@@ -15,7 +15,7 @@
 #include "server/base/logger.h"
 #include "server/peers/key.h"
 #include "server/recovery/claim.h"
-#include "server/recovery/notes.h"
+#include "server/recovery/markers.h"
 
 struct finding finding_make(enum finding_kind kind, const char *format, ...)
 {
@@ -71,9 +71,9 @@ static char *check_no_leftovers(const char *member_dir)
 {
     static const char *const none[] = {NULL};
     static const char *const keys[] = {PEER_KEY_FILES, NULL};
-    struct bootstrap_note note;
-    char *error = notes_read_bootstrap(member_dir, &note);
-    bool is_first_start = note.step == BOOTSTRAP_FIRST_START;
+    struct bootstrap_marker marker;
+    char *error = markers_read_bootstrap(member_dir, &marker);
+    bool is_first_start = marker.step == BOOTSTRAP_FIRST_START;
 
     return error != NULL
                ? error
@@ -199,7 +199,7 @@ struct finding inspect_log_file(struct datadir *d)
 
 struct finding inspect_divergence(struct datadir *d)
 {
-    if (notes_have(d->path, NOTE_DIVERGED) && files_exist(d->state_path)) {
+    if (markers_have(d->path, MARKER_DIVERGED) && files_exist(d->state_path)) {
         return finding_make(
             FOUND_STATE_DIVERGED,
             "state.db differs from that of a majority of the members");
@@ -245,8 +245,8 @@ struct finding inspect_open_state(struct datadir *d)
     }
     /*
      * The level is checked first, because rows of a newer level may look like
-     * damage. Usually the note of that level has stopped the start before this
-     * point.
+     * damage. Usually the marker file of that level has stopped the start
+     * before this point.
      */
     if (applier_level(d->applier) > d->config.level) {
         f = finding_make(FOUND_NEWER_DATA, DATADIR_TOO_NEW_FORMAT, d->path,
@@ -269,7 +269,7 @@ struct finding inspect_state_file(struct datadir *d)
         return f;
     }
     st = statedb_check_unused_pages(d->statedb);
-    if (st == STATEDB_CORRUPT || notes_have(d->path, NOTE_REWRITE_STATE)) {
+    if (st == STATEDB_CORRUPT || markers_have(d->path, MARKER_REWRITE_STATE)) {
         return (struct finding){.kind = FOUND_STATE_UNWRITABLE};
     }
     return st == STATEDB_OK ? f : state_failure(st, statedb_error(d->statedb));
@@ -448,7 +448,7 @@ struct finding inspect_entries(struct datadir *d)
                                                      : FOUND_ERROR,
                             "%s", raft_store_error(d->store));
     }
-    if (notes_have(d->path, NOTE_REWRITE_LOG)) {
+    if (markers_have(d->path, MARKER_REWRITE_LOG)) {
         return finding_make(
             FOUND_LOG_DAMAGED,
             "%s can be read but not written: it has damaged pages",

@@ -29,7 +29,7 @@ struct finding inspect_installation(struct datadir *d);
 /* After DATADIR_DAMAGED, read what is left of raft.db, which must be closed. */
 struct finding inspect_salvage(struct datadir *d);
 
-/* Open and load state.db, without regard to notes. After any finding but
+/* Open and load state.db, without regard to marker files. After any finding but
  * FOUND_NOTHING the file is closed. */
 struct finding inspect_open_state(struct datadir *d);
 void inspect_close_state(struct datadir *d);

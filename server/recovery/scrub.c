@@ -9,7 +9,7 @@
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/base/smallfile.h"
-#include "server/recovery/notes.h"
+#include "server/recovery/markers.h"
 
 #define STEP_ROWS 500
 /* A step returns this many pages to the file system. If space is urgently
@@ -156,7 +156,7 @@ static void check_state(struct scrub *s, struct statedb *db)
     }
     space_check(s->space);
     if (st == STATEDB_CORRUPT) {
-        notes_write(s->member_dir, NOTE_REWRITE_STATE, s->space);
+        markers_write(s->member_dir, MARKER_REWRITE_STATE, s->space);
     }
     if (st != STATEDB_OK && st != STATEDB_LOCKED) {
         log_die("checking state.db failed: %s; exiting, so that no damaged "

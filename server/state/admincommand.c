@@ -22,8 +22,8 @@ enum status command_auth(struct applier *a, const command *c,
     (void)auth_roles(a->auth, &n_roles);
     out->work += n > 0 ? n_users + n_roles : 0;
     for (size_t i = 0; i < n; i++) {
-        applier_note(a, &(struct changeset_row){.kind = CHANGESET_AUTH,
-                                                .auth = records[i]});
+        applier_record(a, &(struct changeset_row){.kind = CHANGESET_AUTH,
+                                                  .auth = records[i]});
     }
     out->permissions_changed = n > 0;
     return st;
@@ -31,10 +31,10 @@ enum status command_auth(struct applier *a, const command *c,
 
 /* ---- logins -------------------------------------------------------------- */
 
-static void note_login(void *applier, const struct auth_record *record)
+static void record_login(void *applier, const struct auth_record *record)
 {
-    applier_note(applier, &(struct changeset_row){.kind = CHANGESET_AUTH,
-                                                  .auth = *record});
+    applier_record(applier, &(struct changeset_row){.kind = CHANGESET_AUTH,
+                                                    .auth = *record});
 }
 
 static struct auth_login_change login_change(struct applier *a, uint64_t ttl_s,
@@ -44,7 +44,7 @@ static struct auth_login_change login_change(struct applier *a, uint64_t ttl_s,
         .uptime_s = (uint64_t)a->current_revmeta.uptime_s,
         .ttl_s = ttl_s,
         .arena = arena,
-        .on_record = note_login,
+        .on_record = record_login,
         .context = a,
     };
 }
@@ -106,7 +106,7 @@ enum status command_guard(struct applier *a, const command *c,
         out->text = command_describe_guard(st, old, arena);
     }
     if (out->guard_changed) {
-        applier_note(
+        applier_record(
             a, &(struct changeset_row){.kind = CHANGESET_GUARD, .guard = g});
     }
     return st;
@@ -140,7 +140,7 @@ static void note_member(struct applier *a, const struct member *m,
     row.member.name = slice_of_text(m->name);
     row.member.peer_urls = urls_join(m->peer_urls, m->n_peer_urls, arena);
     row.member.client_urls = urls_join(m->client_urls, m->n_client_urls, arena);
-    applier_note(a, &row);
+    applier_record(a, &row);
 }
 
 /*
@@ -189,7 +189,8 @@ enum status command_member_publish(struct applier *a, const command *c,
 
 static void note_members(struct applier *a, struct arena *arena)
 {
-    applier_note(a, &(struct changeset_row){.kind = CHANGESET_MEMBERS_CLEARED});
+    applier_record(a,
+                   &(struct changeset_row){.kind = CHANGESET_MEMBERS_CLEARED});
     for (size_t i = 0; i < a->members.n; i++) {
         note_member(a, &a->members.list[i], arena);
     }
@@ -197,7 +198,7 @@ static void note_members(struct applier *a, struct arena *arena)
         struct changeset_row row = {.kind = CHANGESET_MEMBER_REMOVED};
 
         row.member.id = a->members.removed[i];
-        applier_note(a, &row);
+        applier_record(a, &row);
     }
 }
 

@@ -76,7 +76,7 @@ enum status command_alarm(struct applier *a, const command *c,
     out->has_alarm = is_known(x) && row.alarm.is_active;
     if (is_known(x) && set_alarm(a, x, row.alarm.is_active)) {
         out->has_alarm = true;
-        applier_note(a, &row);
+        applier_record(a, &row);
     }
     return ST_OK;
 }

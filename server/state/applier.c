@@ -4,10 +4,11 @@
  *
  * Invariants, which applier_check() asserts: An entry is partly applied exactly
  * while a delete, a transaction or the end of a lease has work left. At all
- * other times the digest includes every row that was passed to applier_note().
- * After each step, the keys of the leases are exactly the keys of the store
- * that name a lease, and each lock entry is in its queue. Changes are taken
- * only after they are applied, and are persisted only after they are taken.
+ * other times the digest includes every row that was passed to
+ * applier_record(). After each step, the keys of the leases are exactly the
+ * keys of the store that name a lease, and each lock entry is in its queue.
+ * Changes are taken only after they are applied, and are persisted only after
+ * they are taken.
  */
 #include "server/state/applier.h"
 
@@ -249,13 +250,13 @@ bool applier_step(struct applier *a, const struct raft_entry *e,
                   size_t work_max, struct arena *arena, struct applied *out)
 {
     ASSERT(e->index == a->index + 1);
-    a->n_noted = 0;
+    a->n_recorded = 0;
     if (!applier_is_settled(a)) {
         next_step(a, work_max, out);
     } else if (!first_step(a, e, work_max, arena, out)) {
         return false;
     }
-    applier_note_keys(a);
+    applier_record_keys(a);
     out->work += kv_step_work(a->kv);
     if (has_work_left(a)) {
         ASSERT(out->status == ST_OK && kv_step_is_full(a->kv));

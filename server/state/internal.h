@@ -7,7 +7,7 @@
  *     session.c, level.c, previous.c
  *     commandtable.c                               a row for each kind
  *     keycommand.c, admincommand.c, leasecommand.c, alarm.c
- *     note.c                                       records the changes
+ *     changes.c                                    records the changes
  */
 #ifndef PAWL_STATE_INTERNAL_H
 #define PAWL_STATE_INTERNAL_H
@@ -53,8 +53,8 @@ struct applier {
     /* The changes since applier_take_changes(). Their digest includes the entry
      * in progress. */
     struct changeset *changes;
-    raft_index taken; /* the index of the last changeset that was taken */
-    size_t n_noted;   /* how many of kv_changes() are in the changeset */
+    raft_index taken;  /* the index of the last changeset that was taken */
+    size_t n_recorded; /* how many of kv_changes() are in the changeset */
     /* The work that the next step continues, in addition to an unfinished
      * delete in the store. At most one of these two is set. */
     struct txn_result *txn; /* a transaction with operations left */
@@ -70,10 +70,10 @@ struct applier {
     struct applier_stats stats;
 };
 
-/* ---- note.c -------------------------------------------------------------- */
+/* ---- changes.c ----------------------------------------------------------- */
 
 /* Add a row of the current entry to the changeset and to the digest. */
-void applier_note(struct applier *a, const struct changeset_row *row);
+void applier_record(struct applier *a, const struct changeset_row *row);
 /* Take the times and the user from a command, before it changes anything. */
 void applier_set_revmeta(struct applier *a,
                          const Pawl__Command__V1__Command *c);
@@ -82,7 +82,7 @@ void applier_set_revmeta(struct applier *a,
 void applier_note_revision(struct applier *a, int64_t revision, size_t n);
 /* Process the new changes of keys: add them to the changeset, and update the
  * keys of leases and the lock queues. */
-void applier_note_keys(struct applier *a);
+void applier_record_keys(struct applier *a);
 /* Set the error text of out from why, and return ST_NOT_APPLIED. */
 enum status command_refuse(const char *why, struct arena *arena,
                            struct applied *out);

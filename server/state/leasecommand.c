@@ -23,7 +23,7 @@ static void note_lease(struct applier *a, enum changeset_kind kind, int64_t id)
     row.lease.ttl_s = lease_ttl_s(a->leases, id);
     row.lease.granted_index = lease_granted_index(a->leases, id);
     row.lease.owner = lease_owner(a->leases, id);
-    applier_note(a, &row);
+    applier_record(a, &row);
 }
 
 static enum status grant(struct applier *a, int64_t id, int64_t ttl_s,
@@ -48,7 +48,7 @@ static void note_lease_time(struct applier *a, int64_t id, uint64_t ms)
 
     row.lease_time.id = id;
     row.lease_time.ms = (int64_t)ms;
-    applier_note(a, &row);
+    applier_record(a, &row);
 }
 
 static void record_end(struct applier *a, int64_t id, uint64_t end_ms)
@@ -70,7 +70,7 @@ static void note_removed_slots(struct applier *a, int64_t lease)
     for (uint64_t used = lease_used_slots(a->leases, lease); used != 0;
          used >>= 1, row.slot.slot++) {
         if ((used & 1) != 0) {
-            applier_note(a, &row);
+            applier_record(a, &row);
         }
     }
 }
@@ -93,7 +93,7 @@ void command_continue_revoke(struct applier *a)
             kv_delete(a->kv, keys[i]);
         }
     } while (n > REVOKED_KEYS);
-    applier_note_keys(a); /* detaches the keys from the lease */
+    applier_record_keys(a); /* detaches the keys from the lease */
     record_end(a, a->revoking, 0);
     note_removed_slots(a, a->revoking);
     st = lease_revoke(a->leases, a->revoking);
@@ -295,7 +295,7 @@ static bool enqueue(struct applier *a,
     }
     st = kv_put(a->kv, &rq, arena, &rs);
     ASSERT(st == ST_OK);
-    applier_note_keys(a); /* adds the entry to the lock's queue */
+    applier_record_keys(a); /* adds the entry to the lock's queue */
     return !exists;
 }
 

@@ -35,7 +35,7 @@ void applier_raise_level(struct applier *a, unsigned level)
 {
     if (level > a->level) {
         a->level = level;
-        applier_note(a, &(struct changeset_row){.kind = CHANGESET_LEVEL,
-                                                .level = level});
+        applier_record(a, &(struct changeset_row){.kind = CHANGESET_LEVEL,
+                                                  .level = level});
     }
 }

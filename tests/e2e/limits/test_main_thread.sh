@@ -35,7 +35,7 @@ until_true is_healthy || exit
 use_endpoints n1
 
 check "the level rises" until_true quietly ctl guard add /p/ lock
-check "its note is written" until_true test -e "$dir/n1.data/member/level-2"
+check "its marker file is written" until_true test -e "$dir/n1.data/member/level-2"
 member_stop "$dir" n3
 for i in {1..8}; do
     until_true quietly ctl put cold "$(printf %02000d "$i")"

@@ -101,11 +101,11 @@ until_true is_healthy
 stop n3
 check "it does not restore the state.db" old_version_refuses "$dir/n3.data/member/state.db"
 rm "$dir/n3.data/member/level-$next"
-check "without the note, it finds the level in state.db" \
+check "without the marker file, it finds the level in state.db" \
     old_version_exits n3 'data of a newer version'
 check "and does not take it for damage" test ! -e "$dir/n3.data/member/state.db.damaged-1"
 start n3 "$new"
-check "the new version writes the note again" until_true test -e "$dir/n3.data/member/level-$next"
+check "the new version writes the marker file again" until_true test -e "$dir/n3.data/member/level-$next"
 
 # The log is compacted, so a new member needs a snapshot.
 until_true is_healthy
@@ -115,5 +115,5 @@ check "it exits" old_version_exits n4 "has used a feature of level $next"
 start n4 "$new"
 PAWLCTL_ENDPOINTS+=,$(endpoint n4)
 check "it catches up after an upgrade" until_true is_healthy
-check "its directory has the note" test -e "$dir/n4.data/member/level-$next"
+check "its directory has the marker file" test -e "$dir/n4.data/member/level-$next"
 check "all members have the same keys" until_true have_one_state

@@ -301,7 +301,7 @@ TEST(G4_restored_data_directory_is_durable)
     struct member self = {.id = 1, .name = (char *)"n1"};
     struct options o = {
         .initial_members = &self, .n_initial_members = 1, .member_id = 1};
-    char data[320], state[330], note[340];
+    char data[320], state[330], marker[340];
     struct snapshot_header h = {0};
 
     make_copy(&h);
@@ -309,13 +309,13 @@ TEST(G4_restored_data_directory_is_durable)
     n_unsynced = 0;
     snprintf(data, sizeof(data), "%s/data", suite_directory());
     snprintf(state, sizeof(state), "%s/state.db", data);
-    snprintf(note, sizeof(note), "%s/bootstrap", data);
+    snprintf(marker, sizeof(marker), "%s/bootstrap", data);
     o.data_dir = o.member_dir = data;
     o.restore_from = copy_path;
     ck_assert_int_eq(files_make_directory(data), 0);
     restore_backup(&o);
     ck_assert_uint_eq(n_early, 0);
-    ck_assert(!is_unsynced(state) && !is_unsynced(note));
+    ck_assert(!is_unsynced(state) && !is_unsynced(marker));
     ck_assert(!is_unsynced(data));
     ck_assert(!is_unsynced(suite_directory()));
 }

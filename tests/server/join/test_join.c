@@ -307,7 +307,8 @@ TEST(J7_member_that_was_restored_alone_asks_all_listed_servers, .runs = 2)
 {
     prepare(1);
     config.n_initial_members = 1;
-    config.restored = (struct bootstrap_note){.revision = 5, .backup_hash = 1};
+    config.restored =
+        (struct bootstrap_marker){.revision = 5, .backup_hash = 1};
     others[0].has_other_flags = others[1].has_other_flags = true;
     others[1].is_up = false;
     ck_assert_int_eq(run(), JOIN_WAITING);

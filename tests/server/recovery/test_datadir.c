@@ -107,7 +107,7 @@ static void finish_force(void)
 {
     datadir_release(&dir);
     ck_assert_pstr_eq(
-        force_finish(suite_directory(), &(struct bootstrap_note){0}), NULL);
+        force_finish(suite_directory(), &(struct bootstrap_marker){0}), NULL);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_ne(dir.cluster_id, DAMAGED_DIR_CLUSTER);
     ck_assert_uint_eq(dir.member_id, DAMAGED_DIR_SELF);
@@ -273,8 +273,8 @@ TEST(data_of_etcd_is_refused_beside_a_member,
 
 static void write_step(enum bootstrap_step step)
 {
-    ck_assert_ptr_null(notes_write_bootstrap(
-        suite_directory(), (struct bootstrap_note){.step = step}));
+    ck_assert_ptr_null(markers_write_bootstrap(
+        suite_directory(), (struct bootstrap_marker){.step = step}));
 }
 
 TEST(F6_key_of_a_forced_member_gets_no_new_log)
@@ -309,10 +309,10 @@ TEST(interrupted_first_start_is_repeated)
 
 /* ---- the state ----------------------------------------------------------- */
 
-TEST(F11_state_that_was_noted_as_diverged_is_set_aside)
+TEST(F11_state_that_was_marked_as_diverged_is_set_aside)
 {
     damaged_dir_make();
-    notes_write(suite_directory(), NOTE_DIVERGED, NULL);
+    markers_write(suite_directory(), MARKER_DIVERGED, NULL);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert(damaged_dir_exists("state.db.damaged-1"));
     ck_assert(!damaged_dir_exists("diverged"));
@@ -539,8 +539,8 @@ static enum raft_store_status append_next(raft_index i)
 
 /*
  * F2: everything that a start reads is valid, but the first write ends the
- * process. That would repeat forever without a note for the next start. Even a
- * single member repairs this without peers.
+ * process. That would repeat forever without a marker file for the next start.
+ * Even a single member repairs this without peers.
  */
 static void write_log_anew(size_t n_initial_members)
 {
@@ -550,7 +550,7 @@ static void write_log_anew(size_t n_initial_members)
     damaged_dir_break_page("raft.db", "entry");
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
     ck_assert_int_eq(append_next(DAMAGED_DIR_ENTRIES + 1), RAFT_STORE_CORRUPT);
-    notes_write(suite_directory(), NOTE_REWRITE_LOG, NULL);
+    markers_write(suite_directory(), MARKER_REWRITE_LOG, NULL);
     datadir_release(&dir);
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
     ck_assert_int_eq(damaged_dir_repair(&dir, DAMAGED_DIR_ENTRIES + 1),
@@ -583,7 +583,7 @@ TEST(F4_unwritable_log_that_is_also_outdated_is_repaired)
 {
     damaged_dir_make();
     write_metadata(7, 2);
-    notes_write(suite_directory(), NOTE_REWRITE_LOG, NULL);
+    markers_write(suite_directory(), MARKER_REWRITE_LOG, NULL);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
 
     ck_assert_int_eq(repair(), DATADIR_OK);
@@ -667,7 +667,7 @@ static void make_unwritable_state(void)
     damaged_dir_break_page("state.db", "revisions");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_int_eq(put_into(dir.statedb), STATEDB_CORRUPT);
-    notes_write(suite_directory(), NOTE_REWRITE_STATE, NULL);
+    markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
     datadir_release(&dir);
 }
 
@@ -772,7 +772,7 @@ TEST(F2_state_that_cannot_be_written_and_has_a_bad_row_is_set_aside)
     state_machine_release(&machine);
     damaged_dir_sql_in("state.db", "UPDATE revisions SET value = x'00' "
                                    "WHERE mod_revision = 3");
-    notes_write(suite_directory(), NOTE_REWRITE_STATE, NULL);
+    markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
     ck_assert(damaged_dir_exists("state.db.damaged-1"));
@@ -793,7 +793,7 @@ TEST(F2_state_whose_damage_survives_a_rewrite_is_set_aside)
         "PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = "
         "replace(sql, 'index INTEGER', 'index INTEGER NOT NULL') WHERE name = "
         "'raft'");
-    notes_write(suite_directory(), NOTE_REWRITE_STATE, NULL);
+    markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
 }
@@ -1136,10 +1136,10 @@ TEST(interrupted_restore_is_refused_until_it_is_repeated)
 }
 
 /*
- * The next start may have nothing to note, so it would not overwrite these
+ * The next start may have no marker to write, so it would not overwrite these
  * files.
  */
-TEST(partly_written_notes_are_removed_at_the_start)
+TEST(partly_written_marker_files_are_removed_at_the_start)
 {
     static const char *const names[] = {"raft.db.rewrite.new",
                                         "state.db.rewrite.new", "diverged.new"};

@@ -15,7 +15,7 @@
 #define SELF 1
 
 static char root[FILES_ROOT_SIZE];
-static struct bootstrap_note note;
+static struct bootstrap_marker marker;
 static const struct member voters[] = {
     {.id = SELF, .name = (char *)"m1", .peer_key = {1}},
     {.id = 2, .name = (char *)"m2", .peer_key = {2}}};
@@ -34,7 +34,7 @@ static bool load(struct datadir *d)
     const struct datadir_config config = {.level = LEVEL_MAX, .wal_pages = 16};
 
     datadir_release(d);
-    return succeeds(force_finish(root, &note)) &&
+    return succeeds(force_finish(root, &marker)) &&
            datadir_look(d, root, NULL) == DATADIR_OK &&
            datadir_load(d, &config) == DATADIR_OK;
 }
@@ -93,7 +93,7 @@ static bool is_forced(struct disk *disk)
     forced = d.cluster_id != CLUSTER;
     ck_assert_uint_eq(d.log.n_entries, forced ? 3 : 1);
     ck_assert_uint_eq(d.log.hard_state.commit, d.log.n_entries);
-    ck_assert_int_eq(note.step, forced ? BOOTSTRAP_FORCED : BOOTSTRAP_NONE);
+    ck_assert_int_eq(marker.step, forced ? BOOTSTRAP_FORCED : BOOTSTRAP_NONE);
     e = &d.log.entries[forced ? 1 : 0];
     ck_assert(raft_configuration_decode(&c, e->data, e->size));
     ck_assert_uint_eq(members_identity(&c).flags_hash, FLAGS_HASH);

@@ -121,7 +121,7 @@ bool process_has_log(const struct process *p)
  */
 static void forget_unfinished_log(struct process *p)
 {
-    if (!process_has_log(p) && disk_file_size(p->disk, BOOTSTRAP_NOTE) >= 0) {
+    if (!process_has_log(p) && disk_file_size(p->disk, BOOTSTRAP_MARKER) >= 0) {
         forget(&p->durable);
         p->has_maybe = false;
     }

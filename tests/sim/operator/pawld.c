@@ -266,7 +266,7 @@ void pawld_wipe(struct machine *m)
 
 void pawld_lose_log(struct machine *m)
 {
-    const struct bootstrap_note note = {.step = BOOTSTRAP_FIRST_START};
+    const struct bootstrap_marker marker = {.step = BOOTSTRAP_FIRST_START};
     struct process *p = m->process;
     struct peer_key key = p->key;
 
@@ -274,7 +274,7 @@ void pawld_lose_log(struct machine *m)
     TRACE(p->cluster, "n%u gets its old key", m->number);
     key.is_saved = false;
     threads_enter(p);
-    ASSERT(notes_write_bootstrap(p->root, note) == NULL);
+    ASSERT(markers_write_bootstrap(p->root, marker) == NULL);
     ASSERT(peer_key_save(&key, p->root) == 0);
     threads_enter(NULL);
     validate_identity_lose_log(p);
@@ -287,7 +287,7 @@ void pawld_init(struct machine *m)
     TRACE(p->cluster, "the operator runs pawld --init on n%u", m->number);
     m->site->stats.inits++;
     threads_enter(p);
-    ASSERT(notes_write_init(p->root) == NULL);
+    ASSERT(markers_write_init(p->root) == NULL);
     threads_enter(NULL);
     validate_identity_init(p);
 }

@@ -173,10 +173,10 @@ static set note_initial_members(struct identity_validator *v,
 
 static void note_empty_start(struct identity_validator *v, struct process *p)
 {
-    const struct bootstrap_note *note = &p->start->note;
+    const struct bootstrap_marker *marker = &p->start->marker;
     const struct members *restored = &p->start->restored.initial_members;
     num i = p->place, key = key_number(p->key.hash);
-    num backup = note->revision != 0 ? note->backup_hash | 1 : 0;
+    num backup = marker->revision != 0 ? marker->backup_hash | 1 : 0;
     set flags, initial_members;
 
     if (v->machines[i].incarnation == p->incarnation) {

@@ -1,8 +1,9 @@
 /*
- * notes.c - reads and writes the notes. Except for "bootstrap", a note is an
- * empty file, which needs no block of the disk and cannot be damaged.
+ * markers.c - reads and writes the marker files. Except for "bootstrap", a
+ * marker is an empty file, which needs no block of the disk and cannot be
+ * damaged.
  */
-#include "server/recovery/notes.h"
+#include "server/recovery/markers.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -15,13 +16,13 @@
 #include "server/state/level.h"
 
 #define BOOTSTRAP_KIND "pawl-bootstrap-1"
-#define INIT_NOTE "init"
+#define INIT_MARKER "init"
 
 static const char *const names[] = {
-    [NOTE_REWRITE_LOG] = "raft.db.rewrite",
-    [NOTE_REWRITE_STATE] = "state.db.rewrite",
-    [NOTE_DIVERGED] = "diverged",
-    [NOTE_REJECTED] = "rejected",
+    [MARKER_REWRITE_LOG] = "raft.db.rewrite",
+    [MARKER_REWRITE_STATE] = "state.db.rewrite",
+    [MARKER_DIVERGED] = "diverged",
+    [MARKER_REJECTED] = "rejected",
 };
 
 /* Returns the text for an errno, or NULL if it is 0. Frees path. */
@@ -35,16 +36,17 @@ static char *describe(int error, const char *doing, char *path)
     return text;
 }
 
-void notes_write(const char *member_dir, enum note note, struct space *space)
+void markers_write(const char *member_dir, enum marker marker,
+                   struct space *space)
 {
-    char *path = mem_printf("%s/%s", member_dir, names[note]);
+    char *path = mem_printf("%s/%s", member_dir, names[marker]);
     int error = files_replace(path, "", 0);
 
     if (files_is_no_space(error) && space != NULL &&
         space_release_reserve(space, "marking a damaged file for repair")) {
         error = files_replace(path, "", 0);
     }
-    if (error != 0 && note == NOTE_REJECTED) {
+    if (error != 0 && marker == MARKER_REJECTED) {
         log_line(LOG_ERROR,
                  "cannot write %s: %s; do not start this member again with "
                  "this data directory",
@@ -58,9 +60,9 @@ void notes_write(const char *member_dir, enum note note, struct space *space)
     free(path);
 }
 
-bool notes_have(const char *member_dir, enum note note)
+bool markers_have(const char *member_dir, enum marker marker)
 {
-    char *path = mem_printf("%s/%s", member_dir, names[note]);
+    char *path = mem_printf("%s/%s", member_dir, names[marker]);
     bool exists = files_exist(path);
 
     smallfile_remove_temporary(path);
@@ -68,15 +70,15 @@ bool notes_have(const char *member_dir, enum note note)
     return exists;
 }
 
-char *notes_remove(const char *member_dir, enum note note)
+char *markers_remove(const char *member_dir, enum marker marker)
 {
-    char *path = mem_printf("%s/%s", member_dir, names[note]);
+    char *path = mem_printf("%s/%s", member_dir, names[marker]);
 
-    return describe(notes_have(member_dir, note) ? files_remove(path) : 0,
+    return describe(markers_have(member_dir, marker) ? files_remove(path) : 0,
                     "remove", path);
 }
 
-int notes_write_level(const char *member_dir, unsigned level)
+int markers_write_level(const char *member_dir, unsigned level)
 {
     int error = 0;
 
@@ -89,7 +91,7 @@ int notes_write_level(const char *member_dir, unsigned level)
     return error;
 }
 
-bool notes_have_level(const char *member_dir, unsigned level)
+bool markers_have_level(const char *member_dir, unsigned level)
 {
     char *path = mem_printf("%s/level-%u", member_dir, level);
     bool exists = files_exist(path);
@@ -98,59 +100,62 @@ bool notes_have_level(const char *member_dir, unsigned level)
     return exists;
 }
 
-char *notes_write_init(const char *member_dir)
+char *markers_write_init(const char *member_dir)
 {
-    char *path = mem_printf("%s/" INIT_NOTE, member_dir);
+    char *path = mem_printf("%s/" INIT_MARKER, member_dir);
 
     return describe(files_replace(path, "", 0), "write", path);
 }
 
-/* Unlike notes_have(), this leaves a temporary file, which `pawld --init` may
+/* Unlike markers_have(), this leaves a temporary file, which `pawld --init` may
  * be about to rename. */
-bool notes_have_init(const char *member_dir)
+bool markers_have_init(const char *member_dir)
 {
-    char *path = mem_printf("%s/" INIT_NOTE, member_dir);
+    char *path = mem_printf("%s/" INIT_MARKER, member_dir);
     bool exists = files_exist(path);
 
     free(path);
     return exists;
 }
 
-char *notes_remove_init(const char *member_dir)
+char *markers_remove_init(const char *member_dir)
 {
-    char *path = mem_printf("%s/" INIT_NOTE, member_dir);
+    char *path = mem_printf("%s/" INIT_MARKER, member_dir);
 
     return describe(files_exist(path) ? files_remove(path) : 0, "remove", path);
 }
 
-char *notes_write_bootstrap(const char *member_dir, struct bootstrap_note note)
+char *markers_write_bootstrap(const char *member_dir,
+                              struct bootstrap_marker marker)
 {
-    char *path = mem_printf("%s/" BOOTSTRAP_NOTE, member_dir);
-    const uint64_t n[] = {note.step, note.cluster_id, (uint64_t)note.revision,
-                          note.backup_hash, note.keeps_revisions};
+    char *path = mem_printf("%s/" BOOTSTRAP_MARKER, member_dir);
+    const uint64_t n[] = {marker.step, marker.cluster_id,
+                          (uint64_t)marker.revision, marker.backup_hash,
+                          marker.keeps_revisions};
 
     return describe(smallfile_write(path, BOOTSTRAP_KIND, n, ARRAY_LENGTH(n)),
                     "write", path);
 }
 
-char *notes_read_bootstrap(const char *member_dir, struct bootstrap_note *note)
+char *markers_read_bootstrap(const char *member_dir,
+                             struct bootstrap_marker *marker)
 {
-    char *path = mem_printf("%s/" BOOTSTRAP_NOTE, member_dir);
+    char *path = mem_printf("%s/" BOOTSTRAP_MARKER, member_dir);
     uint64_t n[5] = {0};
     enum smallfile_status st =
         smallfile_read(path, BOOTSTRAP_KIND, n, ARRAY_LENGTH(n));
 
-    *note = (struct bootstrap_note){(enum bootstrap_step)n[0], n[1],
-                                    (int64_t)n[2], n[3], n[4] != 0};
+    *marker = (struct bootstrap_marker){(enum bootstrap_step)n[0], n[1],
+                                        (int64_t)n[2], n[3], n[4] != 0};
     return describe(st == SMALLFILE_FAILED    ? errno
                     : st == SMALLFILE_DAMAGED ? EBADMSG
                                               : 0,
                     "read", path);
 }
 
-char *notes_remove_bootstrap(const char *member_dir)
+char *markers_remove_bootstrap(const char *member_dir)
 {
-    char *path = mem_printf("%s/" BOOTSTRAP_NOTE, member_dir);
+    char *path = mem_printf("%s/" BOOTSTRAP_MARKER, member_dir);
 
     return describe(files_remove(path), "remove", path);
 }

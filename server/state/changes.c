@@ -1,11 +1,11 @@
 /*
- * note.c - records what the current entry has changed: in the changeset, the
+ * changes.c - records what the current entry has changed: in the changeset, the
  * digest and the revision metadata, and in the indexes of leases and locks. All
  * commands use it, and it calls none of them.
  */
 #include "server/state/internal.h"
 
-void applier_note(struct applier *a, const struct changeset_row *row)
+void applier_record(struct applier *a, const struct changeset_row *row)
 {
     /*
      * The digest must depend on the entry of each row. A change of a key needs
@@ -16,10 +16,10 @@ void applier_note(struct applier *a, const struct changeset_row *row)
     a->changes->digest += changeset_append(a->changes, row, entry);
 }
 
-static void note_revmeta(struct applier *a, struct revmeta_record record)
+static void record_revmeta(struct applier *a, struct revmeta_record record)
 {
-    applier_note(a, &(struct changeset_row){.kind = CHANGESET_REVMETA,
-                                            .revmeta = record});
+    applier_record(a, &(struct changeset_row){.kind = CHANGESET_REVMETA,
+                                              .revmeta = record});
 }
 
 void applier_set_revmeta(struct applier *a, const Pawl__Command__V1__Command *c)
@@ -29,8 +29,8 @@ void applier_set_revmeta(struct applier *a, const Pawl__Command__V1__Command *c)
     if (c->uptime_added > 0) {
         a->current_revmeta.uptime_s =
             (uint32_t)(a->current_revmeta.uptime_s + c->uptime_added);
-        note_revmeta(a, (struct revmeta_record){
-                            .uptime_s = a->current_revmeta.uptime_s});
+        record_revmeta(a, (struct revmeta_record){
+                              .uptime_s = a->current_revmeta.uptime_s});
     }
 }
 
@@ -39,29 +39,30 @@ void applier_note_revision(struct applier *a, int64_t revision, size_t n)
     a->current_revmeta.revision = revision;
     if (!revmeta_newest_is(a->revmeta, &a->current_revmeta)) {
         revmeta_append(a->revmeta, &a->current_revmeta);
-        note_revmeta(a, a->current_revmeta);
+        record_revmeta(a, a->current_revmeta);
     }
     revmeta_count(a->revmeta, revision, (int64_t)n);
 }
 
-void applier_note_keys(struct applier *a)
+void applier_record_keys(struct applier *a)
 {
     size_t n;
     const struct kv_change *changes = kv_changes(a->kv, &n);
 
-    if (a->n_noted < n) {
-        applier_note_revision(a, changes[n - 1].mod_revision, n - a->n_noted);
+    if (a->n_recorded < n) {
+        applier_note_revision(a, changes[n - 1].mod_revision,
+                              n - a->n_recorded);
     }
-    for (; a->n_noted < n; a->n_noted++) {
-        const struct kv_change *c = &changes[a->n_noted];
+    for (; a->n_recorded < n; a->n_recorded++) {
+        const struct kv_change *c = &changes[a->n_recorded];
 
         if (c->lease != c->previous_lease) {
             lease_detach(a->leases, c->previous_lease, c->key);
             lease_attach(a->leases, c->lease, c->key);
             locks_update(a->locks, c, a->current_revmeta.time_s);
         }
-        applier_note(a,
-                     &(struct changeset_row){.kind = CHANGESET_KV, .kv = *c});
+        applier_record(a,
+                       &(struct changeset_row){.kind = CHANGESET_KV, .kv = *c});
         a->stats.keys_put += !c->deleted;
         a->stats.keys_deleted += c->deleted;
     }
