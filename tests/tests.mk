@@ -345,11 +345,11 @@ check-sdk: $(PROGRAMS) $(PAWL_SO) ## all four client libraries in the same scena
 bench-sdk: $(PROGRAMS) $(PAWL_SO) ## speed and failover times, for each library beside etcd's Go client
 	@B=$(B) tests/sdk/run bench
 
-check-ui: $(PROGRAMS) ## the page for operators in a browser: a minute
+check-ui: $(PROGRAMS) ## the web UI in a browser: a minute
 	@B=$(B) tests/ui/run
 
-picture: $(PROGRAMS) ## take docs/page.png, the README's picture of the page, again
-	@B=$(B) tests/ui/run --picture docs/page.png
+picture: $(PROGRAMS) ## take docs/web-ui.png, the README's picture of the web UI, again
+	@B=$(B) tests/ui/run --picture docs/web-ui.png
 
 check-kubernetes: $(PROGRAMS) ## the chart under a real kubelet, kubeadm and several clusters (needs root): a quarter of an hour
 	@scripts/deps --kubernetes

@@ -105,10 +105,9 @@ const struct tls_session *rpc_call_tls(const struct rpc_call *c)
 
 /*
  * A browser presents its certificate with requests that a page of another site
- * makes. The browser marks the requests of this server's own page, with a
- * header that no script can set. A program marks its requests with Pawl-Client.
- * A page can add that header only to a request to which the browser adds
- * Origin.
+ * makes. The browser marks the requests of this server's web UI, with a header
+ * that no script can set. A program marks its requests with Pawl-Client. A page
+ * can add that header only to a request to which the browser adds Origin.
  */
 bool rpc_call_ignores_certificate(const struct rpc_call *c)
 {

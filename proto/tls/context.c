@@ -163,7 +163,7 @@ static int accept_any(X509_STORE_CTX *store, void *context)
 /*
  * A server prefers HTTP/1.1 in ALPN. HTTP/2 is for gRPC only, whose clients
  * offer nothing else. Clients that offer both, such as browsers and curl, want
- * the HTTP pages.
+ * the HTTP/1.1 routes.
  */
 static const unsigned char protocols[] = "\x08http/1.1\x02h2";
 

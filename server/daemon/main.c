@@ -87,7 +87,7 @@ struct pawld {
     struct rpc_loop *loop;
     struct rpc_server *clients, *members; /* the two ports */
     struct rpc_server *metrics;           /* serves only health and metrics */
-    /* The HTTP pages of the client port, and of the metrics port. */
+    /* The HTTP routes of the client port, and of the metrics port. */
     struct gateway *gateway, *metrics_gateway;
     struct peertls peertls;
     struct start *start;
@@ -371,7 +371,7 @@ static void serve_ports(struct pawld *p, const struct rpc_limits *limits)
         .origins = p->options.cors,
         .hosts = p->options.host_whitelist,
         .serves_json = p->options.serves_json,
-        .page_writes = p->options.page_writes,
+        .ui_can_write = p->options.ui_can_write,
         .start_time = p->start_time,
     };
     struct waiting_port ports[] = {{p->clients, config}, {p->metrics, config}};
@@ -412,7 +412,7 @@ static void listen_to_clients(struct pawld *p)
               "listen-client-urls");
     listen_on(p, p->clients, p->options.listen_client_http_urls,
               "listen-client-http-urls");
-    /* The metrics port gets no gRPC methods, so it serves only HTTP pages. */
+    /* The metrics port gets no gRPC methods, so it serves only HTTP routes. */
     p->metrics = connections_new_metrics_server(p->loop, p->clients, &limits);
     rpc_server_on_rejected(p->metrics, connections_log_rejected, &p->rejected);
     listen_on(p, p->metrics, p->options.listen_metrics_urls,

@@ -1,5 +1,6 @@
 /*
- * gateway.c - passes each request of HTTP/1.1 to the JSON API or to a page.
+ * gateway.c - passes each request of HTTP/1.1 to the JSON API or to the handler
+ * of its route.
  */
 #include "server/gateway/gateway.h"
 
@@ -15,7 +16,7 @@ struct gateway {
     struct gateway_config config;
 };
 
-static void page_metrics(struct page_request *r)
+static void serve_metrics(struct http_request *r)
 {
     struct buffer out = {0};
 
@@ -28,7 +29,7 @@ static void page_metrics(struct page_request *r)
                             .client_tls = r->config->tls,
                             .start_time = r->config->start_time,
                         });
-    page_respond(r, 200, "text/plain; version=0.0.4; charset=utf-8", out.data,
+    http_respond(r, 200, "text/plain; version=0.0.4; charset=utf-8", out.data,
                  out.size);
     buffer_release(&out);
 }
@@ -37,27 +38,27 @@ static void page_metrics(struct page_request *r)
  * A path that ends with '/' also serves all paths below it. The path "/" is an
  * exception.
  */
-static const struct page {
+static const struct route {
     const char *path;
-    void (*serve)(struct page_request *r);
+    void (*serve)(struct http_request *r);
     bool needs_service;
-} pages[] = {
-    {"/version", page_version, false}, {"/health", page_health, false},
-    {"/livez", page_checks, false},    {"/livez/", page_checks, false},
-    {"/readyz", page_checks, false},   {"/readyz/", page_checks, false},
-    {"/metrics", page_metrics, true},  {"/", page_home, true},
-    {"/ui", page_home, true},          {"/ui/", page_ui, true},
+} routes[] = {
+    {"/version", serve_version, false}, {"/health", serve_health, false},
+    {"/livez", serve_checks, false},    {"/livez/", serve_checks, false},
+    {"/readyz", serve_checks, false},   {"/readyz/", serve_checks, false},
+    {"/metrics", serve_metrics, true},  {"/", serve_home, true},
+    {"/ui", serve_home, true},          {"/ui/", serve_ui, true},
 };
 
-static const struct page *find_page(const char *path)
+static const struct route *find_route(const char *path)
 {
-    for (size_t i = 0; i < ARRAY_LENGTH(pages); i++) {
-        size_t size = strlen(pages[i].path);
-        bool is_folder = size > 1 && pages[i].path[size - 1] == '/';
+    for (size_t i = 0; i < ARRAY_LENGTH(routes); i++) {
+        size_t size = strlen(routes[i].path);
+        bool is_folder = size > 1 && routes[i].path[size - 1] == '/';
 
-        if (is_folder ? strncmp(path, pages[i].path, size) == 0
-                      : strcmp(path, pages[i].path) == 0) {
-            return &pages[i];
+        if (is_folder ? strncmp(path, routes[i].path, size) == 0
+                      : strcmp(path, routes[i].path) == 0) {
+            return &routes[i];
         }
     }
     return NULL;
@@ -68,27 +69,27 @@ static bool is_method(const struct rpc_call *c, const char *method)
     return strcmp(rpc_http_method(c), method) == 0;
 }
 
-static void serve_page(struct page_request *r)
+static void serve_route(struct http_request *r)
 {
-    const struct page *page = find_page(r->path);
+    const struct route *route = find_route(r->path);
 
-    if (page == NULL) {
-        page_respond_text(r, 404, "404 page not found\n");
+    if (route == NULL) {
+        http_respond_text(r, 404, "404 page not found\n");
     } else if (!is_method(r->call, "GET") && !is_method(r->call, "HEAD")) {
-        page_respond_text(r, 405, "Method Not Allowed\n");
-    } else if (r->service == NULL && page->needs_service) {
-        page_respond_text(
+        http_respond_text(r, 405, "Method Not Allowed\n");
+    } else if (r->service == NULL && route->needs_service) {
+        http_respond_text(
             r, 503,
             arena_printf(rpc_call_arena(r->call), "%s\n", startup_text().text));
     } else {
-        page->serve(r);
+        route->serve(r);
     }
 }
 
 static void on_request(struct rpc_call *c)
 {
     const struct gateway *g = rpc_http_context(c);
-    struct page_request *r = arena_alloc(rpc_call_arena(c), sizeof(*r));
+    struct http_request *r = arena_alloc(rpc_call_arena(c), sizeof(*r));
     const char *target = rpc_http_target(c);
     size_t size = strcspn(target, "?");
 
@@ -103,17 +104,17 @@ static void on_request(struct rpc_call *c)
         return;
     }
     if (is_method(c, "OPTIONS")) {
-        page_respond_text(r, 200, "");
+        http_respond_text(r, 200, "");
     } else if (g->config.serves_json && json_call_has_path(r->path)) {
         json_call_open(r);
     } else {
-        serve_page(r);
+        serve_route(r);
     }
 }
 
 static void on_close(struct rpc_call *c)
 {
-    struct page_request *r = rpc_http_state(c);
+    struct http_request *r = rpc_http_state(c);
 
     if (r->cancel != NULL) {
         r->cancel(r);

@@ -1,9 +1,9 @@
 /*
- * gateway.h - what the client port serves beside gRPC: health checks and other
- * pages, over HTTP/1.1.
+ * gateway.h - what the client port serves beside gRPC: health checks, metrics,
+ * the JSON API and the web UI, over HTTP/1.1.
  *
- * A path is served by the function in its row of pages[] (gateway.c), which
- * responds through page.h, at once or later. Main thread.
+ * A path is served by the function in its row of routes[] (gateway.c), which
+ * responds through http_request.h, at once or later. Main thread.
  */
 #ifndef PAWL_GATEWAY_H
 #define PAWL_GATEWAY_H
@@ -19,9 +19,9 @@ struct gateway_config {
     const struct tls *tls; /* the client port's TLS, for the metrics */
     const char *origins;   /* --cors; NULL allows none */
     const char *hosts;     /* --host-whitelist; NULL allows all */
-    /* The JSON API is served, and the page for operators, which needs it. */
+    /* The JSON API is served, and the web UI, which needs it. */
     bool serves_json;
-    bool page_writes;   /* the page for operators may change keys */
+    bool ui_can_write;  /* the web UI may change keys */
     int64_t start_time; /* when the process started, in seconds since 1970 */
 };
 

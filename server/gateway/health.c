@@ -5,7 +5,7 @@
  * reaches a quorum. The response comes within two seconds, because load
  * balancers do not wait for longer.
  */
-#include "server/gateway/page.h"
+#include "server/gateway/http_request.h"
 
 #include <string.h>
 
@@ -22,10 +22,10 @@
 /* A linearizable read with a time limit. In the call's arena. */
 struct probe {
     struct node_read read;
-    struct page_request *request;
+    struct http_request *request;
     struct looptimer *timer;
     /* why is the reason of the failure, or NULL if the read succeeded. */
-    void (*done)(struct page_request *r, const char *why);
+    void (*done)(struct http_request *r, const char *why);
 };
 
 static void finish(struct probe *p, const char *why)
@@ -50,7 +50,7 @@ static void on_timeout(void *context)
                   : status_text(ST_TIMEOUT));
 }
 
-static void on_cancel(struct page_request *r)
+static void on_cancel(struct http_request *r)
 {
     struct probe *p = r->context;
 
@@ -58,8 +58,8 @@ static void on_cancel(struct page_request *r)
     looptimer_free(p->timer);
 }
 
-static void probe_quorum(struct page_request *r,
-                         void (*done)(struct page_request *r, const char *why))
+static void probe_quorum(struct http_request *r,
+                         void (*done)(struct http_request *r, const char *why))
 {
     struct probe *p = arena_alloc(rpc_call_arena(r->call), sizeof(*p));
     const char *fault = node_disk_fault(r->service->node);
@@ -82,19 +82,19 @@ static void probe_quorum(struct page_request *r,
 
 /* ---- /version ------------------------------------------------------------ */
 
-void page_version(struct page_request *r)
+void serve_version(struct http_request *r)
 {
     static const char text[] =
         "{\"etcdserver\":\"" ETCD_VERSION "\","
         "\"etcdcluster\":\"" SERVICE_STORAGE_VERSION "\","
         "\"storage\":\"" SERVICE_STORAGE_VERSION "\"}";
 
-    page_respond(r, 200, "application/json", text, sizeof(text) - 1);
+    http_respond(r, 200, "application/json", text, sizeof(text) - 1);
 }
 
 /* ---- /health ------------------------------------------------------------- */
 
-static void respond_health(struct page_request *r, const char *why)
+static void respond_health(struct http_request *r, const char *why)
 {
     const char *text = arena_printf(
         rpc_call_arena(r->call), "{\"health\":\"%s\",\"reason\":\"%s\"}%s",
@@ -105,10 +105,10 @@ static void respond_health(struct page_request *r, const char *why)
         r->api->health.successes += why == NULL;
         r->api->health.failures += why != NULL;
     }
-    page_respond_text(r, why == NULL ? 200 : 503, text);
+    http_respond_text(r, why == NULL ? 200 : 503, text);
 }
 
-static void on_health(struct page_request *r, const char *why)
+static void on_health(struct http_request *r, const char *why)
 {
     if (why != NULL) {
         why = arena_printf(rpc_call_arena(r->call), "RANGE ERROR:%s", why);
@@ -116,11 +116,11 @@ static void on_health(struct page_request *r, const char *why)
     respond_health(r, why);
 }
 
-static bool has(struct page_request *r, const char *name, const char *value)
+static bool has(struct http_request *r, const char *name, const char *value)
 {
     const char *found;
 
-    for (size_t i = 0; (found = page_parameter(r, name, i)) != NULL; i++) {
+    for (size_t i = 0; (found = http_parameter(r, name, i)) != NULL; i++) {
         if (strcmp(found, value) == 0) {
             return true;
         }
@@ -149,7 +149,7 @@ static const char *check_serializable(const struct service *s)
     return st == ST_OK ? NULL : status_text(st);
 }
 
-void page_health(struct page_request *r)
+void serve_health(struct http_request *r)
 {
     const struct service *s = r->service;
 
@@ -206,14 +206,14 @@ static const struct check {
 };
 
 /* Returns the name of the check in the path, or "" for all checks. */
-static const char *wanted_check(const struct page_request *r)
+static const char *wanted_check(const struct http_request *r)
 {
     const char *name = strchr(r->path + 1, '/');
 
     return name != NULL ? name + 1 : "";
 }
 
-static bool is_wanted(struct page_request *r, const struct check *check)
+static bool is_wanted(struct http_request *r, const struct check *check)
 {
     const char *wanted = wanted_check(r);
 
@@ -223,7 +223,7 @@ static bool is_wanted(struct page_request *r, const struct check *check)
 }
 
 /* quorum is the reason why the linearizable read has failed, or NULL. */
-static void respond_checks(struct page_request *r, const char *quorum)
+static void respond_checks(struct http_request *r, const char *quorum)
 {
     const char *awaited = stats_waits_for(r->service, rpc_call_arena(r->call));
     const char *lines = "";
@@ -254,26 +254,26 @@ static void respond_checks(struct page_request *r, const char *quorum)
     } else if (!failed) {
         lines =
             arena_printf(rpc_call_arena(r->call), "%sok\n",
-                         page_parameter(r, "verbose", 0) != NULL ? lines : "");
+                         http_parameter(r, "verbose", 0) != NULL ? lines : "");
     }
-    page_respond_text(r, failed ? 503 : 200, lines);
+    http_respond_text(r, failed ? 503 : 200, lines);
 }
 
 /* A member that is still starting counts as alive, because a restart would only
  * make it begin again. */
-static void respond_starting(struct page_request *r)
+static void respond_starting(struct http_request *r)
 {
     if (r->path[1] == 'l') {
-        page_respond_text(r, 200, "ok\n");
+        http_respond_text(r, 200, "ok\n");
         return;
     }
-    page_respond_text(r, 503,
+    http_respond_text(r, 503,
                       arena_printf(rpc_call_arena(r->call),
                                    "[-]started failed: %s\n",
                                    startup_text().text));
 }
 
-void page_checks(struct page_request *r)
+void serve_checks(struct http_request *r)
 {
     bool is_known = strchr(r->path + 1, '/') == NULL;
     bool needs_quorum = false;
@@ -287,7 +287,7 @@ void page_checks(struct page_request *r)
             needs_quorum || (checks[i].run == NULL && is_wanted(r, &checks[i]));
     }
     if (!is_known) {
-        page_respond_text(r, 404, "404 page not found\n");
+        http_respond_text(r, 404, "404 page not found\n");
     } else if (r->service == NULL) {
         respond_starting(r);
     } else if (needs_quorum) {

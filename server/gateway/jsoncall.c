@@ -130,7 +130,7 @@ static const struct path {
 };
 
 struct json_call {
-    struct page_request *request;
+    struct http_request *request;
     struct rpc_call *call;
     const ProtobufCMethodDescriptor *method;
 
@@ -152,10 +152,10 @@ struct json_call {
     size_t held_bytes;
 };
 
-/* Returns NULL if the request is for a page. */
+/* Returns NULL if the request is not for the JSON API. */
 static struct json_call *json_of(const struct rpc_call *c)
 {
-    return ((struct page_request *)rpc_http_state(c))->json;
+    return ((struct http_request *)rpc_http_state(c))->json;
 }
 
 /* ---- errors -------------------------------------------------------------- */
@@ -219,7 +219,7 @@ static void append_stream_error(struct buffer *b, enum status st,
 }
 
 /* Clients of etcd up to 3.5 read the text from "error". */
-static void respond_with_error(struct page_request *r, int status,
+static void respond_with_error(struct http_request *r, int status,
                                enum grpc_code code, const char *text)
 {
     const char *detail = rpc_http_detail(r->call);
@@ -232,7 +232,7 @@ static void respond_with_error(struct page_request *r, int status,
         json_write_string(&body, detail, strlen(detail));
     }
     append_error(&body, rpc_call_status(r->call), code, text);
-    page_respond(r, status, "application/json", body.data, body.size);
+    http_respond(r, status, "application/json", body.data, body.size);
     buffer_release(&body);
 }
 
@@ -296,7 +296,7 @@ static const struct path *find_path(const char *path)
     return NULL;
 }
 
-void json_call_open(struct page_request *r)
+void json_call_open(struct http_request *r)
 {
     struct arena *arena = rpc_call_arena(r->call);
     const struct path *path = find_path(r->path);
@@ -362,7 +362,7 @@ void json_call_data(struct rpc_call *c, const uint8_t *data, size_t size)
     struct json_call *j = json_of(c);
 
     if (j == NULL) {
-        return; /* a page ignores the body */
+        return; /* other routes ignore the body */
     }
     while (size > 0 && !j->is_finished &&
            (rpc_http_called(c)->client_streams || !j->has_request)) {
@@ -436,9 +436,9 @@ void json_call_start(struct rpc_call *c)
 
     j->has_started = true;
     if (has_stream(j)) { /* Otherwise nginx keeps messages in its buffer. */
-        page_add_header(j->request, "X-Accel-Buffering", "no");
+        http_add_header(j->request, "X-Accel-Buffering", "no");
     }
-    page_start_response(j->request, "application/json");
+    http_start_response(j->request, "application/json");
 }
 
 void json_call_finish(struct rpc_call *c, enum grpc_code code, const char *text)
@@ -448,7 +448,7 @@ void json_call_finish(struct rpc_call *c, enum grpc_code code, const char *text)
     j->is_finished = true;
     if (!j->has_started) {
         if (code == GRPC_OK) { /* a stream without messages */
-            page_respond(j->request, 200, "application/json", NULL, 0);
+            http_respond(j->request, 200, "application/json", NULL, 0);
         } else {
             respond_with_error(j->request, http_status(code), code, text);
         }

@@ -5,7 +5,7 @@
 #ifndef PAWL_GATEWAY_JSONCALL_H
 #define PAWL_GATEWAY_JSONCALL_H
 
-#include "server/gateway/page.h"
+#include "server/gateway/http_request.h"
 
 struct json_call;
 
@@ -16,7 +16,7 @@ bool json_call_has_path(const char *path);
 bool json_call_has_method(const char *method);
 /* Calls the method of the path, or responds with an error. Sets r->json if the
  * path has a method. */
-void json_call_open(struct page_request *r);
+void json_call_open(struct http_request *r);
 /* These functions handle the events of struct rpc_http. */
 void json_call_data(struct rpc_call *c, const uint8_t *data, size_t size);
 void json_call_end(struct rpc_call *c);

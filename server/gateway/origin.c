@@ -7,11 +7,10 @@
  * other clients send none.
  *
  * A page can also point its own host name at this member (DNS rebinding). Then
- * Origin and Host agree, as they do for the page for operators. So their
- * agreement is accepted only for a host name that an attacker cannot point at
- * this member.
+ * Origin and Host agree, as they do for the web UI. So their agreement is
+ * accepted only for a host name that an attacker cannot point at this member.
  */
-#include "server/gateway/page.h"
+#include "server/gateway/http_request.h"
 
 #include <arpa/inet.h>
 #include <string.h>
@@ -27,7 +26,7 @@
 #define ORIGIN_BYTES_MAX 512
 
 /* Returns the value of a header in the call's arena, or "" if it is absent. */
-static const char *header(const struct page_request *r, const char *name)
+static const char *header(const struct http_request *r, const char *name)
 {
     struct slice value;
 
@@ -54,7 +53,7 @@ static bool is_listed(const char *list, const char *text, size_t size)
 }
 
 /* Turns "[::1]:2379" into "::1", in the call's arena. */
-static const char *without_port(const struct page_request *r, const char *host)
+static const char *without_port(const struct http_request *r, const char *host)
 {
     bool is_ipv6 = host[0] == '[';
 
@@ -68,7 +67,7 @@ static bool has(const char *list, const char *item)
     return is_listed(list, item, strlen(item));
 }
 
-static bool is_host_allowed(const struct page_request *r)
+static bool is_host_allowed(const struct http_request *r)
 {
     const char *hosts = r->config->hosts;
 
@@ -78,7 +77,7 @@ static bool is_host_allowed(const struct page_request *r)
 
 /* Returns true if an attacker's DNS cannot have led the browser to this member.
  * With TLS, the handshake fails for an attacker's host name. */
-static bool is_host_trusted(const struct page_request *r)
+static bool is_host_trusted(const struct http_request *r)
 {
     const char *host = without_port(r, header(r, "host"));
 
@@ -87,7 +86,7 @@ static bool is_host_trusted(const struct page_request *r)
 }
 
 /* A request in clear text may come from a proxy that serves https://. */
-static bool is_same_origin(const struct page_request *r, const char *origin)
+static bool is_same_origin(const struct http_request *r, const char *origin)
 {
     const char *host = header(r, "host");
 
@@ -101,7 +100,7 @@ static bool is_same_origin(const struct page_request *r, const char *origin)
 
 /* Returns true if origin is on the browser's own machine, and has the same port
  * as url. */
-static bool is_on_loopback(const struct page_request *r, const char *origin,
+static bool is_on_loopback(const struct http_request *r, const char *origin,
                            const char *url)
 {
     const char *host = strstr(origin, "://"), *port = strrchr(origin, ':');
@@ -111,9 +110,9 @@ static bool is_on_loopback(const struct page_request *r, const char *origin,
            has(LOOPBACK_HOSTS, without_port(r, host + 3));
 }
 
-/* The origins of all members are allowed, because the page for operators that
- * one member has served sends requests to all members. */
-static bool is_of_member(const struct page_request *r, const char *origin)
+/* The origins of all members are allowed, because the web UI that one member
+ * has served sends requests to all members. */
+static bool is_of_member(const struct http_request *r, const char *origin)
 {
     const struct members *ms = applier_member_set(r->service->applier);
 
@@ -134,7 +133,7 @@ static bool is_of_member(const struct page_request *r, const char *origin)
     return false;
 }
 
-static bool is_origin_allowed(const struct page_request *r, const char *origin)
+static bool is_origin_allowed(const struct http_request *r, const char *origin)
 {
     return strlen(origin) <= ORIGIN_BYTES_MAX &&
            (has(r->config->origins, origin) ||
@@ -142,24 +141,24 @@ static bool is_origin_allowed(const struct page_request *r, const char *origin)
             (r->service != NULL && is_of_member(r, origin)));
 }
 
-bool origin_admit(struct page_request *r)
+bool origin_admit(struct http_request *r)
 {
     const char *origin = header(r, "origin");
 
     if (!is_host_allowed(r)) {
-        page_respond_text(r, 421, "this Host is not in --host-whitelist\n");
+        http_respond_text(r, 421, "this Host is not in --host-whitelist\n");
         return false;
     }
     if (strncmp(r->path, "/ui/", 4) == 0) {
-        /* The files of the page are always served. Without its scripts, the
-         * page could not explain why its requests are refused. */
+        /* The files of the web UI are always served. Without its scripts, the
+         * web UI could not explain why its requests are refused. */
         return true;
     }
     if (has(r->config->origins, "*")) {
         r->origin = "*";
     } else if (origin[0] != '\0') {
         if (!is_origin_allowed(r, origin)) {
-            page_respond_text(r, 403, "this Origin is not in --cors\n");
+            http_respond_text(r, 403, "this Origin is not in --cors\n");
             return false;
         }
         r->origin = origin;

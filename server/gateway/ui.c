@@ -1,10 +1,10 @@
 /*
- * ui.c - serves the page for operators. The files of ui/ are embedded in pawld.
+ * ui.c - serves the web UI. The files of ui/ are embedded in pawld.
  *
- * The page reads the cluster through the JSON API, as any client
- * does, so it shows only what its user may read.
+ * The web UI reads the cluster through the JSON API, as any client does, so it
+ * shows only what its user may read.
  */
-#include "server/gateway/page.h"
+#include "server/gateway/http_request.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -18,7 +18,7 @@
 
 #define EMBED(symbol, file) EMBED_FILE(symbol, "server/gateway/ui/" file)
 
-/* The files NAME.js of the page. */
+/* The files NAME.js of the web UI. */
 /* clang-format off */
 #define SCRIPTS(X) \
     X(main) X(api) X(text) X(dom) X(table) X(cluster) X(health) X(links) \
@@ -85,10 +85,10 @@ static void append_addresses(const struct members *ms, struct buffer *out)
 }
 
 /*
- * The page may run only the scripts of this server, and may connect only to
+ * The web UI may run only the scripts of this server, and may connect only to
  * members of the cluster.
  */
-static const char *make_policy(const struct page_request *r)
+static const char *make_policy(const struct http_request *r)
 {
     static const char policy[] =
         "default-src 'none'; script-src 'self'; style-src 'self'; "
@@ -107,7 +107,7 @@ static const char *make_policy(const struct page_request *r)
 
 /* The ETag covers the policy too, because after a 304 a browser keeps its old
  * policy. */
-static const char *make_tag(const struct page_request *r, const struct file *f,
+static const char *make_tag(const struct http_request *r, const struct file *f,
                             const char *policy)
 {
     XXH64_hash_t hash =
@@ -118,26 +118,26 @@ static const char *make_tag(const struct page_request *r, const struct file *f,
                         (uint64_t)hash);
 }
 
-static void respond(struct page_request *r, const struct file *f)
+static void respond(struct http_request *r, const struct file *f)
 {
     const char *policy = make_policy(r);
     const char *tag = make_tag(r, f, policy);
     struct slice known;
 
-    page_add_header(r, "Content-Security-Policy", policy);
-    page_add_header(r, "ETag", tag);
+    http_add_header(r, "Content-Security-Policy", policy);
+    http_add_header(r, "ETag", tag);
     /* The browser must revalidate its copy, with the ETag. */
-    page_add_header(r, "Cache-Control", "no-cache");
+    http_add_header(r, "Cache-Control", "no-cache");
     if (rpc_call_metadata(r->call, "if-none-match", &known) &&
         memmem(known.data, known.size, tag, strlen(tag)) != NULL) {
-        page_respond(r, 304, f->type, NULL, 0);
+        http_respond(r, 304, f->type, NULL, 0);
     } else {
-        page_respond(r, 200, f->type, f->begin, (size_t)(f->end - f->begin));
+        http_respond(r, 200, f->type, f->begin, (size_t)(f->end - f->begin));
     }
 }
 
 /* Returns the user that the browser's certificate names, or "". */
-static const char *certificate_user(const struct page_request *r)
+static const char *certificate_user(const struct http_request *r)
 {
     const struct auth *auth = applier_auth(r->service->applier);
     const char *name = rpc_call_tls_name(r->call);
@@ -148,14 +148,14 @@ static const char *certificate_user(const struct page_request *r)
                : "";
 }
 
-static void respond_with_flags(struct page_request *r)
+static void respond_with_flags(struct http_request *r)
 {
     const char *user = certificate_user(r);
     struct buffer b = {0};
 
     text_printf(&b,
                 "export const mayWrite = %s;\nexport const certificateUser = ",
-                r->config->page_writes ? "true" : "false");
+                r->config->ui_can_write ? "true" : "false");
     json_write_string(&b, user, strlen(user));
     text_add(&b, ";\n");
     respond(r, &(struct file){r->path, JAVASCRIPT, (const char *)b.data,
@@ -163,10 +163,10 @@ static void respond_with_flags(struct page_request *r)
     buffer_release(&b);
 }
 
-void page_ui(struct page_request *r)
+void serve_ui(struct http_request *r)
 {
     if (!r->config->serves_json) {
-        page_respond_text(r, 404, "the page needs --enable-grpc-gateway\n");
+        http_respond_text(r, 404, "the web UI needs --enable-grpc-gateway\n");
         return;
     }
     if (strcmp(r->path, "/ui/flags.js") == 0) {
@@ -179,13 +179,13 @@ void page_ui(struct page_request *r)
             return;
         }
     }
-    page_respond_text(r, 404, "404 page not found\n");
+    http_respond_text(r, 404, "404 page not found\n");
 }
 
 /* The location is relative, so that it works behind a proxy which adds a prefix
  * to the path. */
-void page_home(struct page_request *r)
+void serve_home(struct http_request *r)
 {
-    page_add_header(r, "Location", "ui/");
-    page_respond_text(r, 302, "See ui/\n");
+    http_add_header(r, "Location", "ui/");
+    http_respond_text(r, 302, "See ui/\n");
 }

@@ -1,6 +1,6 @@
 /*
  * stats.c - pawl.v1.Maintenance: what `pawlctl top`, `pawlctl doctor` and the
- * page for operators show of the members.
+ * web UI show of the members.
  *
  * The report of each member has its stats. So every member has the stats of
  * all, and a browser needs a connection to only one member.

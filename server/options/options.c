@@ -57,18 +57,17 @@ static const struct flag flags[] = {
          "URLs that serve health checks and metrics only"),
     FLAG(cors, "cors", "ORIGINS", "none",
          "web pages that may send requests, such as https://app.example:8443, "
-         "or * for all; the page for operators needs it only at a host name "
+         "or * for all; the web UI needs it only at a host name "
          "that is in no client URL"
-         "; other pages get status 403"),
+         "; other origins get status 403"),
     FLAG(host_whitelist, "host-whitelist", "HOSTS", "*",
          "host names and addresses by which HTTP/1.1 clients without TLS may "
          "reach this member"
          "; others get status 421, except on --listen-metrics-urls"),
     FLAG(enable_grpc_gateway, "enable-grpc-gateway", NULL, "true",
-         "on by default; with =false, the JSON API and the page for operators "
+         "on by default; with =false, the JSON API and the web UI "
          "are not served"),
-    SWITCH(ui_write, "ui-write",
-           "the page for operators can edit keys and break locks"),
+    SWITCH(ui_write, "ui-write", "the web UI can edit keys and break locks"),
     FLAG(listen_peer_urls, "listen-peer-urls", "URLS", "http://127.0.0.1:2380",
          "URLs to listen on for other members"),
     FLAG(initial_advertise_peer_urls, "initial-advertise-peer-urls", "URLS",

@@ -89,7 +89,7 @@ struct options {
     bool is_read_replica;  /* --read-replica */
     bool dumpable;         /* --core-dumps */
     bool serves_json;      /* --enable-grpc-gateway */
-    bool page_writes;      /* --ui-write */
+    bool ui_can_write;     /* --ui-write */
     int64_t revision_step; /* --bump-revision */
     bool keeps_revisions;  /* --keep-revisions */
     /*

@@ -503,7 +503,7 @@ bool values_parse(struct options *o)
         !gonumber_parse_switch("core-dumps", o->core_dumps, &o->dumpable) ||
         !gonumber_parse_switch("enable-grpc-gateway", o->enable_grpc_gateway,
                                &o->serves_json) ||
-        !gonumber_parse_switch("ui-write", o->ui_write, &o->page_writes) ||
+        !gonumber_parse_switch("ui-write", o->ui_write, &o->ui_can_write) ||
         !parse_numbers(o) || !parse_retention(o) || !parse_quota(o) ||
         !parse_progress_interval(o) || !parse_warning_times(o) ||
         !parse_auth(o)) {

@@ -1,5 +1,5 @@
 // pictures.js --picture FILE | --screenshots DIR - fills a cluster as a small site would, and
-// takes pictures of its page: the one in the README, or all views.
+// takes pictures of its web UI: the one in the README, or all views.
 //
 // CLUSTER is a directory of scripts/cluster.bash with n1, n2 and n3, and with the user root.
 'use strict';
@@ -42,7 +42,7 @@ async function fill() {
   ctl('snapshot', 'save', `${directory}/backup.db`);
 }
 
-// Clients write to all members, so that the page has rates to show.
+// Clients write to all members, so that the web UI has rates to show.
 async function writeForever(address) {
   for (let i = 0; ; i++) {
     await call('kv/put', {key: encode(`/jobs/${address.at(-1)}${i % 500}`), value: encode('done')}, address);

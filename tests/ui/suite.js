@@ -1,4 +1,4 @@
-// suite.js - what the tests of the page share: a browser, and assertions.
+// suite.js - what the tests of the web UI share: a browser, and assertions.
 //
 // CLUSTER is a directory of scripts/cluster.bash.
 'use strict';

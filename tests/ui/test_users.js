@@ -1,4 +1,4 @@
-// test_users.js - the page with TLS, client certificates and users.
+// test_users.js - the web UI with TLS, client certificates and users.
 //
 // CLUSTER and PAWL_CERTS are directories of scripts/cluster.bash; pawlctl is root.
 'use strict';
@@ -10,7 +10,7 @@ const certificates = process.env.PAWL_CERTS;
 const ctl = (words, input) =>
   execFileSync(process.env.PAWLCTL, ['--endpoints', addresses.join(), ...words.split(' ')], {encoding: 'utf8', input});
 
-// As browsers do, the driver presents the certificate only to the address of the page.
+// As browsers do, the driver presents the certificate only to the address of the web UI.
 const withCertificateOf = name => ({
   ignoreHTTPSErrors: true,
   clientCertificates: addresses.slice(0, 1).map(address => ({
@@ -29,7 +29,7 @@ async function signIn(page, name, password) {
 }
 
 async function testLogin(page) {
-  await test('without a user, the page shows a login and nothing else', async () => {
+  await test('without a user, the web UI shows a login and nothing else', async () => {
     await page.goto(`https://${addresses[0]}/`);
     await page.waitForSelector('#sign-in:visible');
     equal(await page.locator('main:visible, .problem').count(), 0);
@@ -115,7 +115,7 @@ async function testNewToken(page) {
     await page.waitForSelector('.value:has-text("blue")');
     equal(await page.locator('#sign-in:visible').count(), 0);
   });
-  await test('after a change of the password, the page asks again and continues', async () => {
+  await test('after a change of the password, the web UI asks again and continues', async () => {
     ctl('user passwd app', 'new\nnew\n');
     await page.waitForSelector('#sign-in:visible');
     await signIn(page, 'app', 'new');

@@ -2,8 +2,8 @@
  * doctor.c - checks a cluster, and prints what is wrong and what to do.
  *
  * The checks of the cluster are those of pawld (server/monitor/problems.c), so
- * they are the same as on the page for operators. This file adds what only a
- * client can find out: which endpoints it cannot use, and why.
+ * they are the same as in the web UI. This file adds what only a client can
+ * find out: which endpoints it cannot use, and why.
  */
 #include <inttypes.h>
 #include <stdlib.h>

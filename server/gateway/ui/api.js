@@ -230,7 +230,7 @@ export function readEach(items, read) {
 const PERIOD_MS = 700;
 
 // Repeats work() until the signal aborts it, but not while the page is hidden. Slow work is
-// done less often, so that a page does not keep a member busy.
+// done less often, so that the web UI does not keep a member busy.
 export async function repeat(signal, work, periodMs = PERIOD_MS) {
   while (!signal.aborted) {
     const start = performance.now();

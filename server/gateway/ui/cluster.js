@@ -60,7 +60,7 @@ function setMembers(list) {
 
 let reports = []; // of the last readStats()
 
-// Each member has the stats of all. If the current member does not respond, the page
+// Each member has the stats of all. If the current member does not respond, the web UI
 // switches to another one.
 async function readStats() {
   const urls = cluster.members.flatMap(m => m.clientURLs ?? []).filter(url => /^http/i.test(url));

@@ -63,7 +63,7 @@ check_equal "it does not serve keys" 501 \
     "$(request /v3/kv/range -d '{"key":"Zm9v"}' | tail -c 3)"
 server=${servers[0]}
 
-# ---- the page for operators --------------------------------------------------
+# ---- the web UI --------------------------------------------------------------
 
 # fields PATH ARGUMENT...: the status, and the values of some headers.
 fields() {
@@ -71,18 +71,18 @@ fields() {
         sed -nE 's/^HTTP.1.1 ([0-9]+).*/\1/p; s/^(Location|Content-Type|Content-Length): /\1: /p'
 }
 
-check_equal "/ leads to the page" $'302\nContent-Type: text/plain; charset=utf-8\nLocation: ui/\nContent-Length: 8' \
+check_equal "/ leads to the web UI" $'302\nContent-Type: text/plain; charset=utf-8\nLocation: ui/\nContent-Length: 8' \
     "$(fields /)"
-check_equal "the page" 200 "$(fields /ui/ | head -n 1)"
-responds "a file that the page does not have" $'404 page not found\n 404' /ui/nothing
+check_equal "the web UI" 200 "$(fields /ui/ | head -n 1)"
+responds "a file that the web UI does not have" $'404 page not found\n 404' /ui/nothing
 tag=$(curl -sI "http://$server/ui/main.js" | tr -d '\r' | sed -n 's/^ETag: //p')
 check_equal "a known file is not sent again" $'304\nContent-Type: text/javascript; charset=utf-8' \
     "$(fields /ui/main.js -H "If-None-Match: W/$tag")"
-page_connects_to() { # N members: those that have client URLs
+ui_connects_to() { # N members: those that have client URLs
     [ "$(curl -sI "http://$server/ui/" | sed -n 's/^Content-Security-Policy:.*connect-src//p' |
         grep -o 'http://127.0.0.1:[0-9]*' | wc -l)" -eq "$1" ]
 }
-check "the page may connect to all members" until_true page_connects_to 3
+check "the web UI may connect to all members" until_true ui_connects_to 3
 
 # ---- streams -----------------------------------------------------------------
 

@@ -57,21 +57,21 @@ for host in localhost LocalHost:80 '[::1]:80'; do
 done
 check "--listen-client-http-urls with a host name serves the JSON API" \
     gets 200 "$named/v3/kv/range" -d '{"key":"YQ=="}'
-check "the page's own origin is served" gets 200 "$named/version" -H "Origin: $named"
+check "the web UI's own origin is served" gets 200 "$named/version" -H "Origin: $named"
 check "the origin of a member is served" gets 200 "$named/version" -H "Origin: $url"
 check "with TLS, the same host in clear text is another origin" \
     gets 403 "$secure/version" -H "Origin: ${secure/https/http}"
 long=$(printf '%06000d' 0)
 check "a very long origin is refused" \
     gets 403 "$secure/version" -H "Host: $long" -H "Origin: https://$long"
-check "with TLS the page works at any name" \
+check "with TLS the web UI works at any name" \
     gets 200 "$secure/version" -H 'Host: other.test' -H 'Origin: https://other.test'
 check "with TLS any host is served" gets 200 "$secure/version" -H 'Host: other.test'
 check "the port for metrics serves any host" \
     gets 200 "$metrics/metrics" -H 'Host: other.test'
 
 start --host-whitelist proxy.test,127.0.0.1
-check "the page works at a listed name, behind a proxy with TLS" \
+check "the web UI works at a listed name, behind a proxy with TLS" \
     put_gets 200 -H 'Origin: https://proxy.test' -H 'Host: proxy.test'
 
 # ---- without the JSON API ----------------------------------------------------
@@ -81,7 +81,7 @@ check "--cors '*' serves all pages" gets 200 "$url/version" -H 'Origin: http://o
 check "all may read the response" allows '*'
 check "the JSON API is off" put_gets 404
 check "its old prefix is off" gets 404 "$url/v3beta/kv/put" -d '{"key":"YQ=="}'
-check "the page is off" gets 404 "$url/ui/"
+check "the web UI is off" gets 404 "$url/ui/"
 check "gRPC is served" test "$(ctl put a 1)" = OK
 
 # ---- without flags -----------------------------------------------------------
@@ -108,12 +108,12 @@ for host in other.test 127.0.0.1.other.test localhost.other.test; do
             from_page 403 "$protocol://$host:$port" "$host:$port"
     done
 done
-check "at such a name, the page gets its scripts to give advice" \
+check "at such a name, the web UI gets its scripts to give advice" \
     gets 200 "$url/ui/main.js" -H 'Origin: http://other.test' -H 'Host: other.test'
 check "a GET, which has no Origin, reads no keys" gets 501 "$url/v3/kv/range"
 check "it may not be read by another page" allows ""
 for host in "127.0.0.1:$port" localhost:8080 10.0.0.1:2379 '[::1]:2379'; do
-    check "the page for operators works at $host" from_page 200 "http://$host" "$host"
+    check "the web UI works at $host" from_page 200 "http://$host" "$host"
 done
 check "at localhost, it reaches the client URLs of the members" \
     from_page 200 "http://localhost:$port" "127.0.0.1:$port"

@@ -119,7 +119,7 @@ prometheus_has() { # PATH JQ_CONDITION
 
 scrapes_all() { prometheus_has targets '[.activeTargets[] | select(.health == "up")] | length == 3'; }
 
-# The headers are those that a browser sends for the page of a member.
+# The headers are those that a browser sends for the web UI of a member.
 browser() { # PATH [FLAG...]
     as_root "curl -sSf --cacert ca.crt --cert-type P12 --cert anna.p12:secret \
         -H 'Origin: https://10.0.0.1:2379' -H 'Sec-Fetch-Site: same-origin' https://10.0.0.1:2379$*"
@@ -131,7 +131,7 @@ use_and_monitor() {
     step "the timer is started" on n3 'test -e /etc/pawl-backup.timer.started'
 
     step "a file for the browser" on desk "$(block monitoring 'A certificate for the browser')"
-    step "it opens the page" browser /
+    step "it opens the web UI" browser /
     step "its user reads keys" browser /v3/kv/range -d "'{\"key\": \"$(printf app/result | base64)\"}'"
 
     step "a certificate for Prometheus" on desk "$(block monitoring Prometheus)"

@@ -50,7 +50,7 @@ check "and that of the CA" has_expiry client ca.crt
 check "a warning in the log" until_true warned server.crt 30
 check "and for members" until_true warned peer.crt 9
 check "none for the CA" test "$(grep -c "the certificate expires" "$dir/server.log")" = 2
-check "curl gets the page for operators" prints '<html' http /ui/
+check "curl gets the web UI" prints '<html' http /ui/
 check "curl over HTTP/1.1" prints '"health":"true"' http /health --http1.1
 check "the other port is in clear text" prints '"health":"true"' curl -sS "$clear_url/health"
 
@@ -107,7 +107,7 @@ check "the JSON API does not take the user from a certificate" \
     prints "user name is empty" with_headers
 check "the error names the header that a program must send" prints "Pawl-Client" with_headers
 check "it takes the user for a program" prints '"kvs"' with_headers "Pawl-Client: curl"
-check "and for its own page" prints '"kvs"' with_headers "Sec-Fetch-Site: same-origin"
+check "and for its own web UI" prints '"kvs"' with_headers "Sec-Fetch-Site: same-origin"
 check "but not for a page of another site" prints "user name is empty" \
     with_headers "Pawl-Client: page" "Sec-Fetch-Site: same-site"
 check "nor for a page in a browser that sends only Origin" prints "user name is empty" \

@@ -122,7 +122,7 @@ static const char *const methods_without_path[] = {
     /* Only pawlctl calls these two. Scripts have etcd's cluster/member/add. */
     "/pawl.v1.Cluster/Add",
     "/pawl.v1.Cluster/Replace",
-    /* The page for operators gets the stats from ClusterStats. */
+    /* The web UI gets the stats from ClusterStats. */
     "/pawl.v1.Maintenance/Stats",
 };
 

@@ -1,17 +1,17 @@
 /*
- * page.h - one request of HTTP/1.1, and how to respond to it. The functions
- * that serve the paths are declared here too. Main thread.
+ * http_request.h - one request of HTTP/1.1, and how to respond to it. The
+ * functions that serve the paths are declared here too. Main thread.
  */
-#ifndef PAWL_GATEWAY_PAGE_H
-#define PAWL_GATEWAY_PAGE_H
+#ifndef PAWL_GATEWAY_HTTP_REQUEST_H
+#define PAWL_GATEWAY_HTTP_REQUEST_H
 
 #include "server/gateway/gateway.h"
 #include "server/request/service.h"
 
-#define PAGE_HEADERS_MAX 3
+#define HTTP_EXTRA_HEADERS_MAX 3
 
 /* One request. In the call's arena. */
-struct page_request {
+struct http_request {
     struct rpc_call *call;
     /* These two are NULL until the member has started. */
     struct service *service;
@@ -21,43 +21,43 @@ struct page_request {
     const char *origin;
     const char *path;  /* such as "/livez/serializable_read" */
     const char *query; /* such as "verbose&exclude=x"; may be "" */
-    /* A page that responds later sets this function. It is called if the client
-     * disconnects before the response. */
-    void (*cancel)(struct page_request *r);
-    void *context;          /* for the page's own use */
+    /* A handler that responds later sets this function. It is called if the
+     * client disconnects before the response. */
+    void (*cancel)(struct http_request *r);
+    void *context;          /* for the handler's own use */
     struct json_call *json; /* NULL unless it is for the JSON API */
-    /* The headers that page_add_header() has added. */
-    struct rpc_http_header headers[PAGE_HEADERS_MAX];
+    /* The headers that http_add_header() has added. */
+    struct rpc_http_header headers[HTTP_EXTRA_HEADERS_MAX];
     size_t n_headers;
 };
 
 /* Adds a header to those that all responses have. Both strings are borrowed
  * until the response is sent. */
-void page_add_header(struct page_request *r, const char *name,
+void http_add_header(struct http_request *r, const char *name,
                      const char *value);
 
 /* Sends the response; r must not be used afterwards. type is the content type.
  * body is copied. */
-void page_respond(struct page_request *r, int status, const char *type,
+void http_respond(struct http_request *r, int status, const char *type,
                   const void *body, size_t size);
 /* Sends only the headers, with the status 200. The JSON API uses this, and
  * translates the body from messages. */
-void page_start_response(struct page_request *r, const char *type);
-void page_respond_text(struct page_request *r, int status, const char *text);
+void http_start_response(struct http_request *r, const char *type);
+void http_respond_text(struct http_request *r, int status, const char *text);
 
 /* Returns the i-th value of a parameter of the query, decoded, in the call's
  * arena. A parameter without a value gives "". Returns NULL if the parameter
  * occurs fewer times. */
-const char *page_parameter(struct page_request *r, const char *name, size_t i);
+const char *http_parameter(struct http_request *r, const char *name, size_t i);
 
 /* Checks the headers Host and Origin, and sets r->origin. Returns false if it
  * has refused the request; then r must not be used. */
-bool origin_admit(struct page_request *r);
+bool origin_admit(struct http_request *r);
 
-void page_version(struct page_request *r);
-void page_health(struct page_request *r);
-void page_checks(struct page_request *r); /* /livez and /readyz */
-void page_ui(struct page_request *r);     /* a file of the page for operators */
-void page_home(struct page_request *r);   /* redirects to that page */
+void serve_version(struct http_request *r);
+void serve_health(struct http_request *r);
+void serve_checks(struct http_request *r); /* /livez and /readyz */
+void serve_ui(struct http_request *r);     /* a file of the web UI */
+void serve_home(struct http_request *r);   /* redirects to the web UI */
 
 #endif

@@ -1,14 +1,14 @@
 /*
- * page.c - the responses to requests of HTTP/1.1, and the parameters of their
- * queries.
+ * http_request.c - the responses to requests of HTTP/1.1, and the parameters of
+ * their queries.
  */
-#include "server/gateway/page.h"
+#include "server/gateway/http_request.h"
 
 #include <event2/http.h>
 #include <stdlib.h>
 #include <string.h>
 
-void page_add_header(struct page_request *r, const char *name,
+void http_add_header(struct http_request *r, const char *name,
                      const char *value)
 {
     ASSERT(r->n_headers < ARRAY_LENGTH(r->headers));
@@ -16,9 +16,9 @@ void page_add_header(struct page_request *r, const char *name,
 }
 
 /* Fills headers, and returns their number. Up to seven of them are set here,
- * and the page may add more. */
-#define HEADERS_MAX (7 + PAGE_HEADERS_MAX)
-static size_t make_headers(const struct page_request *r,
+ * and the handler may add more. */
+#define HEADERS_MAX (7 + HTTP_EXTRA_HEADERS_MAX)
+static size_t make_headers(const struct http_request *r,
                            struct rpc_http_header *headers, int status,
                            const char *type)
 {
@@ -45,7 +45,7 @@ static size_t make_headers(const struct page_request *r,
     return n;
 }
 
-void page_respond(struct page_request *r, int status, const char *type,
+void http_respond(struct http_request *r, int status, const char *type,
                   const void *body, size_t size)
 {
     struct rpc_http_header headers[HEADERS_MAX];
@@ -55,7 +55,7 @@ void page_respond(struct page_request *r, int status, const char *type,
     rpc_http_respond(r->call, status, headers, n, body, size);
 }
 
-void page_start_response(struct page_request *r, const char *type)
+void http_start_response(struct http_request *r, const char *type)
 {
     struct rpc_http_header headers[HEADERS_MAX];
     size_t n = make_headers(r, headers, 200, type);
@@ -63,14 +63,14 @@ void page_start_response(struct page_request *r, const char *type)
     rpc_http_start(r->call, headers, n);
 }
 
-void page_respond_text(struct page_request *r, int status, const char *text)
+void http_respond_text(struct http_request *r, int status, const char *text)
 {
-    page_respond(r, status, "text/plain; charset=utf-8", text, strlen(text));
+    http_respond(r, status, "text/plain; charset=utf-8", text, strlen(text));
 }
 
 /* The query is parsed here, because libevent's parser refuses parameters
  * without a value. */
-const char *page_parameter(struct page_request *r, const char *name, size_t i)
+const char *http_parameter(struct http_request *r, const char *name, size_t i)
 {
     size_t size = strlen(name);
     const char *at = r->query;

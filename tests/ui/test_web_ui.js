@@ -1,4 +1,4 @@
-// test_page.js - what the page shows, while the cluster changes.
+// test_web_ui.js - what the web UI shows, while the cluster changes.
 //
 // CLUSTER is a directory of scripts/cluster.bash with n1, n2 and n3.
 'use strict';
@@ -9,7 +9,7 @@ const {addresses, call, check, directory, encode, equal, goTo, killMember, put, 
 const TRIES = 7, SLOW_TRIES_MAX = 2;
 const STEP_MS = 50; // an idle machine needs less: see stepMs()
 
-// While run() runs, the page gets the stats of the cluster as change() has changed them.
+// While run() runs, the web UI gets the stats of the cluster as change() has changed them.
 async function withStats(page, change, run) {
   await page.route('**/clusterstats', async route => {
     const json = await call('pawl/maintenance/clusterstats', {});
@@ -42,7 +42,7 @@ async function checkDangerous(page) {
 }
 
 // The time of a request and a frame in the browser: what the load of the machine
-// adds to each step, without any code of the page.
+// adds to each step, without any code of the web UI.
 async function stepMs(page) {
   const start = Date.now();
   await page.evaluate(async () => {
@@ -52,7 +52,7 @@ async function stepMs(page) {
   return Date.now() - start;
 }
 
-// change(i) changes the cluster, and returns the selector of what the page must show.
+// change(i) changes the cluster, and returns the selector of what the web UI must show.
 // Most tries must take less than a second. If steps are slow during a try, its limit
 // grows by the same factor.
 async function isFast(page, change) {
@@ -93,7 +93,7 @@ async function moveLeader() {
 }
 
 async function testCluster(page) {
-  await test('the page at / shows three members, one of them leads', async () => {
+  await test('the web UI at / shows three members, one of them leads', async () => {
     await page.goto(`http://${addresses[0]}/`);
     await page.waitForSelector('.leader');
     await untilTrue('three members respond', async () =>
@@ -138,7 +138,7 @@ async function testCluster(page) {
     equal(await page.evaluate(async () => [-5, 9, 59.9, 60, 3599, 3600, 172799, 172800].map((await import('./text.js')).ago)),
           ['just now', 'just now', '59 s ago', '1 min ago', '59 min ago', '1 h ago', '47 h ago', '2 days ago']);
   });
-  await test('all files of the page have less than 150 kB', async () => {
+  await test('all files of the web UI have less than 150 kB', async () => {
     const bytes = await page.evaluate(() => performance.getEntries()
       .filter(({entryType, name}) => /navigation|resource/.test(entryType) && name.includes('/ui/'))
       .reduce((total, entry) => total + entry.decodedBodySize, 0));
@@ -511,7 +511,7 @@ async function testNarrow(page) {
 }
 
 async function testFailure(page) {
-  await test('the page works on when the member that served it is killed', async () => {
+  await test('the web UI works on when the member that served it is killed', async () => {
     await goTo(page, '#/cluster');
     killMember('n1');
     await page.waitForSelector('.problem:has-text("n1 does not respond")');
