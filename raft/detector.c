@@ -1,6 +1,7 @@
 /*
- * detector.c - the failure detector: for how long a follower waits for a silent
- * leader before it suspects that leader. Pure; election.c acts on the result.
+ * detector.c - the failure detector: for how long a follower waits for an
+ * unresponsive leader before it suspects that leader. Pure; election.c acts on
+ * the result.
  *
  * The wait is twice the longest recent idle time, at least suspect_ticks, and
  * at most an election timeout. But an idle time above suspect_ticks counts as
@@ -10,7 +11,7 @@
  * message from the old one, so only that member counts the outage.
  *
  *     messages of the leader   |  |  |     |  |  |  |  |
- *     silence in ticks           2  2   5    2  2  2  2 ...... the leader dies
+ *     idle time in ticks         2  2   5    2  2  2  2 ...... the leader dies
  *     wait in ticks              6  6  10   10 10 10 10 ......... suspected
  *
  * The wait only decides when a member campaigns, so no value of it is unsafe.
@@ -19,7 +20,7 @@
 
 /*
  * The part of the wait above its minimum is halved after this number of
- * heartbeat intervals in which no silence has confirmed it. So a link that
+ * heartbeat intervals in which no idle time has confirmed it. So a link that
  * loses one heartbeat in a hundred keeps its longer wait, and a single pause is
  * forgotten after about a thousand heartbeats.
  */
@@ -37,21 +38,21 @@ void detector_init(struct detector *d, const struct raft_options *o)
     d->wait = d->wait_min;
 }
 
-/* The watched member has returned from a silence of this many ticks. */
-static void learn(struct detector *d, uint64_t silence, uint64_t now)
+/* The watched member has returned after an idle time of this many ticks. */
+static void learn(struct detector *d, uint64_t idle_ticks, uint64_t now)
 {
-    uint64_t wanted = 2 * silence;
+    uint64_t wanted = 2 * idle_ticks;
 
-    if (silence >= d->wait_max) {
+    if (idle_ticks >= d->wait_max) {
         return; /* no wait would have been long enough */
     }
-    if (silence > d->wait_min) {
+    if (idle_ticks > d->wait_min) {
         uint64_t most = now < d->outage_recurs_until ? d->wait + 1 : 0;
 
         wanted = wanted < most ? wanted : most;
         d->outage_recurs_until = now + d->memory;
     }
-    /* A silence that needs exactly the present wait confirms it. */
+    /* An idle time that needs exactly the present wait confirms it. */
     if (wanted >= d->wait) {
         d->wait = wanted < d->wait_max ? (unsigned)wanted : d->wait_max;
         d->confirmed_at = now;

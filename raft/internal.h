@@ -332,17 +332,17 @@ bool progress_rejected(struct progress *p, raft_index rejected,
 
 /* All times are in ticks. */
 struct detector {
-    /* A follower suspects its leader after a silence of this length. */
+    /* A follower suspects its leader after an idle time of this length. */
     unsigned wait;
     unsigned wait_min, wait_max;
-    uint64_t confirmed_at; /* when wait last fell, or a silence justified it */
+    uint64_t confirmed_at; /* when wait last fell, or was last justified */
     uint64_t memory;       /* wait falls after this time */
     /* An outage that ends before this tick is not the first in a row. */
     uint64_t outage_recurs_until;
     /*
-     * The member whose silence is being measured, or 0. It is the last leader,
-     * and stays so after it is suspected, until it sends a message or another
-     * leader does.
+     * The member whose idle time is being measured, or 0. It is the last
+     * leader, and stays so after it is suspected, until it sends a message or
+     * another leader does.
      */
     raft_id watched;
     uint64_t received_at; /* its last message */
@@ -352,9 +352,9 @@ void detector_init(struct detector *d, const struct raft_options *o);
 /* A message has arrived. is_leader: this member now follows its sender. */
 void detector_received(struct detector *d, raft_id from, bool is_leader,
                        uint64_t now);
-/* The connection to id is lost, so its silence shows nothing about the link. */
+/* The connection to id is lost, so its idle time says nothing of the link. */
 void detector_forget(struct detector *d, raft_id id);
-/* Has this leader, which may be 0, been silent for the whole wait? */
+/* Has this leader, which may be 0, been unresponsive for the whole wait? */
 bool detector_suspects(const struct detector *d, raft_id leader, uint64_t now);
 void detector_tick(struct detector *d, uint64_t now);
 

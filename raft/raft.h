@@ -341,11 +341,11 @@ struct raft_options {
     unsigned election_ticks;  /* timeouts are random in [n, 2n) */
     unsigned heartbeat_ticks; /* < election_ticks */
     /*
-     * A follower treats a leader that has been silent for this many ticks as
-     * unreachable: see raft_report_unreachable(). The wait grows by itself on a
-     * link that has shown longer silences, up to election_ticks. It must exceed
-     * heartbeat_ticks; three times that is a good value if the transport lets
-     * heartbeats overtake appends. 0 turns this off.
+     * A follower treats a leader that has been unresponsive for this many ticks
+     * as unreachable: see raft_report_unreachable(). The wait grows by itself
+     * on a link that has shown longer idle times, up to election_ticks. It must
+     * exceed heartbeat_ticks; three times that is a good value if the transport
+     * lets heartbeats overtake appends. 0 turns this off.
      */
     unsigned suspect_ticks;
     /*

@@ -64,9 +64,9 @@ static void on_wake(evutil_socket_t fd, short what, void *context)
 
     (void)what;
     pthread_mutex_lock(&g->mutex);
-    if (g->silent != NULL) {
-        silence_leave(g->silent);
-        g->silent = NULL;
+    if (g->unresponsive != NULL) {
+        liveness_leave(g->unresponsive);
+        g->unresponsive = NULL;
     }
     run_steps(g);
     if (g->n_users == 0) {
@@ -150,16 +150,15 @@ void engine_release(struct engine *g)
 
 /* ---- entries ------------------------------------------------------------- */
 
-/* Passes on to the engine that a call of the program has left a silent
- * endpoint. The engine's streams would notice the silence only after seconds.
- */
-static void on_silent(struct pawl *p, size_t endpoint)
+/* Passes on to the engine that a call of the program has left an unresponsive
+ * endpoint. The engine's streams would notice that only after seconds. */
+static void on_unresponsive(struct pawl *p, size_t endpoint)
 {
     struct engine *g = p->engine;
 
     if (g != NULL) {
         pthread_mutex_lock(&g->mutex);
-        g->silent = &g->p->silences[endpoint];
+        g->unresponsive = &g->p->liveness[endpoint];
         wake_thread(g);
         pthread_mutex_unlock(&g->mutex);
     }
@@ -179,7 +178,7 @@ void *entry_open(struct pawl *p, const struct entry_kind *kind)
         return NULL;
     }
     (void)pawl_succeed(p);
-    p->on_silent = on_silent;
+    p->on_unresponsive = on_unresponsive;
     pthread_mutex_lock(&p->engine->mutex);
     p->engine->n_users++;
     p->engine->p->call_timeout_ms = p->call_timeout_ms;

@@ -70,9 +70,10 @@ struct engine {
     size_t n_users;            /* the handle, and the entries of the program */
     TAILQ_HEAD(, entry) woken; /* the entries that wait for their step */
     int wake_fd; /* an eventfd that makes the thread look at these fields */
-    /* The endpoint that a call of the program has just found silent, or NULL.
+    /* The endpoint that a call of the program has just found to be
+     * unresponsive, or NULL.
      */
-    struct silence *silent;
+    struct liveness *unresponsive;
     bool has_ended;          /* the thread leaves its loop */
     _Atomic bool has_failed; /* its endpoints differ, so each call fails */
     /* The lease id that was chosen last. All ids have the same block. */

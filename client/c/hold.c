@@ -125,13 +125,13 @@ static void store_report(struct engine *g, struct pawl_header header,
 }
 
 /* Each message after the list is evidence that the keys still exist. Only
- * evidence that was older than SILENCE_MS can have shortened a lease. */
+ * evidence that was older than IDLE_TIMEOUT_MS can have shortened a lease. */
 static void note_evidence(struct engine *g)
 {
     uint64_t now_ms = clock_boot_ms();
     bool was_old =
         g->last_message_ms == 0 ||
-        now_ms > g->last_message_ms + pawl_scaled_ms(g->p, SILENCE_MS);
+        now_ms > g->last_message_ms + pawl_scaled_ms(g->p, IDLE_TIMEOUT_MS);
 
     g->last_message_ms = now_ms;
     if (!was_old) {

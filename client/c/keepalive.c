@@ -58,7 +58,7 @@ uint64_t keepalive_evident_ms(const struct pawl_keepalive *k)
     const struct engine *g = k->entry.engine;
 
     return MAX(k->acquired_ms, g->last_message_ms) + k->ttl_ms +
-           pawl_scaled_ms(g->p, SILENCE_MS);
+           pawl_scaled_ms(g->p, IDLE_TIMEOUT_MS);
 }
 
 /* Moves the loss of the lease to until_ms. Returns false if it is too late for

@@ -60,8 +60,8 @@ struct pawl_keepalive *keepalive_grant(struct entry *owner, int64_t ttl_s,
                                        bool is_patient);
 /*
  * Returns until when a lease with the key of a lock may count as valid: its
- * TTL + SILENCE_MS after the newest evidence of that key, which is acquired_ms
- * or the engine's last_message_ms.
+ * TTL + IDLE_TIMEOUT_MS after the newest evidence of that key, which is
+ * acquired_ms or the engine's last_message_ms.
  */
 uint64_t keepalive_evident_ms(const struct pawl_keepalive *k);
 /* Sets ready_ms again, after new evidence. Each renewal calls this too. */

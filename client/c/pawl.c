@@ -172,9 +172,9 @@ static struct pawl *handle_new(struct endpoints endpoints)
     p->endpoints = endpoints;
     p->connections = mem_alloc(CONNECTIONS_PER_ENDPOINT * endpoints.n,
                                sizeof(*p->connections));
-    p->silences = mem_alloc(endpoints.n, sizeof(*p->silences));
+    p->liveness = mem_alloc(endpoints.n, sizeof(*p->liveness));
     for (size_t i = 0; i < endpoints.n; i++) {
-        silence_init(&p->silences[i], p, i);
+        liveness_init(&p->liveness[i], p, i);
     }
     p->breakers = mem_alloc(endpoints.n, sizeof(*p->breakers));
     return p;
@@ -303,7 +303,7 @@ struct pawl *pawl_clone(const struct pawl *p)
     clone->call_timeout_ms = p->call_timeout_ms;
     memcpy(clone->breakers, p->breakers, endpoints.n * sizeof(*p->breakers));
     for (size_t i = 0; i < endpoints.n; i++) {
-        clone->silences[i].round_trip_ms = p->silences[i].round_trip_ms;
+        clone->liveness[i].round_trip_ms = p->liveness[i].round_trip_ms;
     }
     clone->current = p->current;
     clone->endpoints_agree = p->endpoints_agree;
@@ -332,7 +332,7 @@ void pawl_close_clone(struct pawl *p)
         free(p->common);
     }
     free(p->connections);
-    free(p->silences);
+    free(p->liveness);
     free(p->breakers);
     free(p->token);
     free(p->error);

@@ -807,7 +807,8 @@ PAWL_API enum pawl_status pawl_watch_next(struct pawl_watch *w, int64_t wait_ms,
  * call this. */
 PAWL_API void pawl_watch_request_progress(struct pawl_watch *w);
 /* Has the watch a server, and has it received all changes that it has missed?
- * They may still wait for pawl_watch_next(). A silent server is noticed after
+ * They may still wait for pawl_watch_next(). An unresponsive server is noticed
+ * after
  * 6 s; an etcd only if it does not respond to pings either. */
 PAWL_API bool pawl_watch_is_current(struct pawl_watch *w);
 /* When the watch was last known to be current, or was started, in milliseconds

@@ -214,7 +214,7 @@ static void set_current(struct pawl_watch *w)
     w->is_current = true;
     w->current_ms = clock_wall_ms();
     w->starved_ms =
-        clock_boot_ms() + pawl_scaled_ms(w->entry.engine->p, SILENCE_MS);
+        clock_boot_ms() + pawl_scaled_ms(w->entry.engine->p, IDLE_TIMEOUT_MS);
 }
 
 static void take_created(struct pawl_watch *w, int64_t revision)
@@ -302,7 +302,7 @@ static void on_watch_reply(struct entry *e, struct reply *reply)
 
 /* ---- the detector -------------------------------------------------------- */
 
-/* A silent watch is normal at an etcd, and a fault at a pawld. This entry finds
+/* An idle watch is normal at an etcd, and a fault at a pawld. This entry finds
  * out which it is, by a renewal without leases: an etcd lacks that method. */
 struct detector {
     struct entry entry;
@@ -400,7 +400,7 @@ static void open_stream(struct pawl_watch *w)
 
     if (w->is_current) {
         /* The watch is current by its read, which lasts for this time. */
-        r.timeout_ms = pawl_scaled_ms(w->entry.engine->p, SILENCE_MS);
+        r.timeout_ms = pawl_scaled_ms(w->entry.engine->p, IDLE_TIMEOUT_MS);
     }
     entry_call(&w->entry, &r, on_watch_reply);
 }

@@ -91,7 +91,7 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 
 		out := new(T)
 		f := c.attempt(ctx, r.lane, min(limit, time.Until(r.deadline)), func(bound context.Context, l *link, token *string) *failure {
-			if r.isOnce { // It stays at a silent member, because no other one may get it.
+			if r.isOnce { // It stays at an unresponsive member, because no other one may get it.
 				bound = ctx
 			}
 			return c.invoke(bound, l, r.method, r.in, R(out), c.metadata(token, r.metadata...), min(limit, time.Until(r.deadline)))
@@ -135,9 +135,9 @@ func (c *Client) backoff(failures int, limit time.Duration) time.Duration {
 	return rand.N(bound + 1)
 }
 
-// pauseAfter is like backoff, but has no pause after a silent member was left.
+// pauseAfter is like backoff, but has no pause after an unresponsive member was left.
 func (c *Client) pauseAfter(err error, failures int, limit time.Duration) time.Duration {
-	if errors.Is(err, errSilent) {
+	if errors.Is(err, errUnresponsive) {
 		return 0
 	}
 	return c.backoff(failures, limit)
@@ -171,7 +171,7 @@ func (c *Client) persist(ctx context.Context, f func() error) error {
 
 // attempt connects and logs in within limit, and calls send. It moves the lane to
 // the next endpoint if that may do better. It returns nil for a success.
-// The context of send also ends when the client leaves the member as silent.
+// The context of send also ends when the client leaves the member because it is unresponsive.
 func (c *Client) attempt(ctx context.Context, lane lane, limit time.Duration, send func(context.Context, *link, *string) *failure) *failure {
 	start := now()
 	l, err := c.links.take(ctx, lane, limit)
@@ -198,12 +198,12 @@ func (c *Client) attempt(ctx context.Context, lane lane, limit time.Duration, se
 		c.end(because(f.kind, f.err))
 	case ctx.Err() == context.Canceled: // The member is not at fault.
 	case f.mayRetry:
-		if context.Cause(bound) == errSilent {
-			f.err = errSilent
+		if context.Cause(bound) == errUnresponsive {
+			f.err = errUnresponsive
 		}
 		// A short deadline of the program or a short TTL alone does not move the other lanes.
 		hasWaitedLong := now()-start >= c.timeout/4
-		allLanes := f.isTimeout && (hasWaitedLong || l.member.isSilent.Load())
+		allLanes := f.isTimeout && (hasWaitedLong || l.member.isUnresponsive.Load())
 		c.links.leave(lane, l, allLanes)
 		c.noteUnserved(start, now())
 		f.err = fmt.Errorf("%s: %w", c.links.endpoints[l.endpoint].url, f.err)

@@ -105,11 +105,11 @@ func (e *endpoint) setAddresses(addresses []net.IPAddr) {
 	e.members = members
 }
 
-// isSilent reports whether e has members, and all of them are silent.
-func (e *endpoint) isSilent() bool {
+// isUnresponsive reports whether e has members, and all of them are unresponsive.
+func (e *endpoint) isUnresponsive() bool {
 	members := e.known()
 	for _, m := range members {
-		if !m.isSilent.Load() {
+		if !m.isUnresponsive.Load() {
 			return false
 		}
 	}
@@ -119,7 +119,7 @@ func (e *endpoint) isSilent() bool {
 // hasTurn reports whether e may have a member that is neither left in this round nor unresponsive.
 func (e *endpoint) hasTurn() bool {
 	members := e.known()
-	return members == nil || slices.ContainsFunc(members, func(m *member) bool { return !m.isLeft.Load() && !m.isSilent.Load() })
+	return members == nil || slices.ContainsFunc(members, func(m *member) bool { return !m.isLeft.Load() && !m.isUnresponsive.Load() })
 }
 
 // resolve returns the members of e, or the last ones if the lookup fails or is

@@ -118,7 +118,7 @@ func TestARefusedWatchDoesNotInterruptTheOthers(t *testing.T) {
 	}
 }
 
-func TestALargeMessageOfAWatchIsNoSilence(t *testing.T) {
+func TestALargeMessageOfAWatchIsNotIdleTime(t *testing.T) {
 	for lane, want := range map[lane]time.Duration{laneWatches: 4 * time.Second, laneLeases: time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			l, start, done := &link{}, time.Now(), make(chan struct{})
@@ -129,7 +129,7 @@ func TestALargeMessageOfAWatchIsNoSilence(t *testing.T) {
 					l.received.Add(progressBytes)
 				}
 			}()
-			(&Client{timeout: time.Second}).awaitSilence(t.Context(), lane, l, newSignal())
+			(&Client{timeout: time.Second}).awaitIdleTimeout(t.Context(), lane, l, newSignal())
 			if got := time.Since(start); got != want {
 				t.Errorf("a stream of the lane %d has failed after %v, want %v", lane, got, want)
 			}
@@ -147,7 +147,7 @@ func TestProgressSkipsAWatchThatIsNotCreated(t *testing.T) {
 	}
 }
 
-func TestSilenceClosesIdleLinksButNoAttempt(t *testing.T) {
+func TestATimeoutClosesIdleLinksButNoAttempt(t *testing.T) {
 	f := newFake(t)
 	f.endpoints = f.endpoints[:1]
 	ls := &f.connect(t, Config{}).links
@@ -168,7 +168,7 @@ func TestSilenceClosesIdleLinksButNoAttempt(t *testing.T) {
 }
 
 // The leader hangs, and another member refuses until the election is over.
-func TestARefusalIsRepeatedBesideASilentEndpoint(t *testing.T) {
+func TestARefusalIsRepeatedBesideAnUnresponsiveEndpoint(t *testing.T) {
 	hasRefused := false
 	_, err := race([]int{0, 1}, 0, func(i int) (*link, error) {
 		switch {

@@ -126,7 +126,7 @@ func (ls *links) linkOrSearch(lane lane, limit time.Duration) (*link, *search) {
 // search races the endpoints, and gives the first link to the lane.
 func (ls *links) search(lane lane, s *search, first int, limit time.Duration) {
 	defer s.cancel()
-	order := inTurn(ls.endpoints, first, (*endpoint).isSilent)
+	order := inTurn(ls.endpoints, first, (*endpoint).isUnresponsive)
 	l, err := race(order, limit/3, func(i int) (*link, error) { return ls.raceAddresses(s.ctx, i, limit) })
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -147,7 +147,7 @@ func (ls *links) raceAddresses(ctx context.Context, i int, limit time.Duration) 
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", e.url, err)
 	}
-	order := inTurn(members, int(e.first.Load()), func(m *member) bool { return m.isSilent.Load() })
+	order := inTurn(members, int(e.first.Load()), func(m *member) bool { return m.isUnresponsive.Load() })
 	return race(order, limit/3, func(j int) (*link, error) {
 		if members[j].isLeft.Load() { // It starts late, or it would win again if it is the nearest.
 			sleep(ctx, min(limit/3, time.Second))
@@ -204,12 +204,12 @@ func (ls *links) adopt(lane lane, l *link) {
 	ls.endpoints[l.endpoint].first.Store(int64(l.address))
 }
 
-// inTurn returns the indexes of the candidates from first on, with the silent ones last.
-func inTurn[T any](candidates []T, first int, isSilent func(T) bool) []int {
+// inTurn returns the indexes of the candidates from first on, with the unresponsive ones last.
+func inTurn[T any](candidates []T, first int, isUnresponsive func(T) bool) []int {
 	var order, last []int
 	for turn := range candidates {
 		i := (first + turn) % len(candidates)
-		if isSilent(candidates[i]) {
+		if isUnresponsive(candidates[i]) {
 			last = append(last, i)
 		} else {
 			order = append(order, i)
@@ -220,7 +220,7 @@ func inTurn[T any](candidates []T, first int, isSilent func(T) bool) []int {
 
 // race returns the link of the first candidate that connects. They start
 // in the given order, all within spread, and earlier after a failure. Those
-// that fail try again until all have failed, so a silent one does not hold them up.
+// that fail try again until all have failed, so an unresponsive one does not hold them up.
 func race(order []int, spread time.Duration, connect func(int) (*link, error)) (*link, error) {
 	n := len(order)
 	won, failed, over := make(chan *link), make(chan error, n), make(chan struct{})

@@ -11,19 +11,19 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// A member is one address of an endpoint. Its fields tell a silent member from a busy
-// one: see "Leave a silent member" in docs/lock-protocol.md. The times are by now().
+// A member is one address of an endpoint. Its fields tell an unresponsive member from a busy
+// one: see "Leave an unresponsive member" in docs/lock-protocol.md. The times are by now().
 //
 // If a call waits and nothing arrives for a pause, a probe is sent. A member that
-// answers it is busy. One that sends nothing within the wait is silent.
+// answers it is busy. One that sends nothing within the wait is unresponsive.
 type member struct {
-	address  string
-	heardAt  atomic.Int64 // when anything last arrived, on any connection
-	isSilent atomic.Bool  // It has missed a probe, and nothing has arrived since.
-	isLeft   atomic.Bool  // It has failed in the present round: see links.drop.
+	address        string
+	heardAt        atomic.Int64 // when anything last arrived, on any connection
+	isUnresponsive atomic.Bool  // It has missed a probe, and nothing has arrived since.
+	isLeft         atomic.Bool  // It has failed in the present round: see links.drop.
 
 	// links.mu guards the other fields.
-	trust        context.Context // ends with errSilent; nil until a link needs it
+	trust        context.Context // ends with errUnresponsive; nil until a link needs it
 	distrust     context.CancelCauseFunc
 	waiting      map[*link]int // the calls that wait for a response
 	waitingSince time.Duration
@@ -44,12 +44,12 @@ const (
 	probeStepsMax = 8 * stepsPerWait        // for which a late response is awaited
 )
 
-var errSilent = errors.New("the member is silent")
+var errUnresponsive = errors.New("the member is unresponsive")
 
 // hear records that something has arrived from m.
 func (m *member) hear() {
 	m.heardAt.Store(int64(now()))
-	m.isSilent.Store(false)
+	m.isUnresponsive.Store(false)
 }
 
 // measure records a response time. The round trip falls at once and rises slowly.
@@ -60,7 +60,8 @@ func (m *member) measure(d time.Duration) {
 	m.roundTrip = d
 }
 
-// firstPause returns the silence after which the first probe is due. A response within it is prompt.
+// firstPause returns the idle time after which the first probe is due. A response within it is
+// prompt.
 func (m *member) firstPause() time.Duration { return max(probePauseMin, 2*m.roundTrip) }
 
 // probeAt returns when the next probe is due, if a call still waits then.
@@ -183,7 +184,7 @@ func (ls *links) probe(l *link, wait time.Duration) {
 		}
 		if quietSteps == stepsPerWait && !hasLeft {
 			hasLeft = true
-			ls.leaveSilent(l)
+			ls.leaveUnresponsive(l)
 		}
 		if isDecided := hasLeft || heardAt >= sentAt; hasFailed && isDecided {
 			return
@@ -219,19 +220,19 @@ func (m *member) noteProbeTime(took time.Duration) {
 // lengthened returns the wait that follows one without a response.
 func lengthened(wait time.Duration) time.Duration { return wait * 5 / 4 }
 
-// leaveSilent drops the links of all lanes to the member of l.
+// leaveUnresponsive drops the links of all lanes to the member of l.
 // The attempts there end. Only a write without a sequence stays, because it cannot be repeated.
-func (ls *links) leaveSilent(l *link) {
+func (ls *links) leaveUnresponsive(l *link) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	m := l.member
-	m.isSilent.Store(true)
+	m.isUnresponsive.Store(true)
 	if isLeftAlready := m.trust == nil || m.trust != l.trust; isLeftAlready {
 		return
 	}
 	m.noteProbeTime(lengthened(m.probeWait()) / 2)
 	const allLanes = true
 	ls.drop(l, allLanes)
-	m.distrust(errSilent)
+	m.distrust(errUnresponsive)
 	m.trust = nil
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // Without the probe, an attempt would take 20 minutes.
-func TestASilentMemberIsLeftWithAllLanes(t *testing.T) {
+func TestAnUnresponsiveMemberIsLeftWithAllLanes(t *testing.T) {
 	t.Parallel()
 	for _, usesEtcd := range []bool{false, true} {
 		f := newFake(t, die, success)
@@ -28,12 +28,12 @@ func TestASilentMemberIsLeftWithAllLanes(t *testing.T) {
 		wantKind(t, err, nil)
 		f.wantPuts(t, "a/s/64 b/s/64")
 		if calls.trust.Err() == nil {
-			t.Error("the other attempts at the silent member go on")
+			t.Error("the other attempts at the unresponsive member go on")
 		}
 	}
 }
 
-func TestAWriteWithoutASequenceStaysAtASilentMember(t *testing.T) {
+func TestAWriteWithoutASequenceStaysAtAnUnresponsiveMember(t *testing.T) {
 	t.Parallel()
 	f := newFake(t, die)
 	f.open = noSpace
@@ -71,8 +71,8 @@ func TestAFailedProbeIsNoAnswer(t *testing.T) {
 	if took := now() - start; took < probeWaitMin {
 		t.Errorf("the next probe may follow after %v", took)
 	}
-	if !m.isSilent.Load() {
-		t.Error("the member is not silent")
+	if !m.isUnresponsive.Load() {
+		t.Error("the member is not marked as unresponsive")
 	}
 	if m.heardAt.Load() != 0 || m.busyProbes != 0 || m.slowestProbe != 0 {
 		t.Error("the failure counts as an answer")
@@ -83,8 +83,8 @@ func TestAnArrivalDuringAFailedProbeKeepsTheMember(t *testing.T) {
 	t.Parallel()
 	ls, m := &links{ctx: t.Context()}, &member{}
 	ls.probe(brokenLink(t, m, m.hear), time.Hour)
-	if m.isSilent.Load() {
-		t.Error("the member is silent")
+	if m.isUnresponsive.Load() {
+		t.Error("the member is unresponsive")
 	}
 }
 
@@ -110,8 +110,8 @@ func TestProbesAdaptToABusyOrDistantMember(t *testing.T) {
 	want(600*ms, 250*ms)
 }
 
-func TestSilentCandidatesAreTriedLast(t *testing.T) {
-	order := inTurn([]bool{false, true, false}, 1, func(isSilent bool) bool { return isSilent })
+func TestUnresponsiveCandidatesAreTriedLast(t *testing.T) {
+	order := inTurn([]bool{false, true, false}, 1, func(isUnresponsive bool) bool { return isUnresponsive })
 	if !slices.Equal(order, []int{2, 0, 1}) {
 		t.Errorf("the order is %v", order)
 	}

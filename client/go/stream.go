@@ -11,22 +11,22 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// silenceMax is the time of three heartbeats, after which a stream has failed.
-func (c *Client) silenceMax() time.Duration { return max(c.timeout, 300*time.Millisecond) }
+// idleTimeout is the time of three heartbeats, after which a stream has failed.
+func (c *Client) idleTimeout() time.Duration { return max(c.timeout, 300*time.Millisecond) }
 
 // progressBytes is more than the control frames that a proxy sends for a dead member.
 const progressBytes = 4096
 
-// awaitSilence returns when ctx ends, or no message of a stream has arrived for silenceMax.
+// awaitIdleTimeout returns when ctx ends, or no message of a stream has arrived for idleTimeout.
 // A message of a watch may take longer, and a new stream would only begin it again.
-func (c *Client) awaitSilence(ctx context.Context, lane lane, l *link, arrived signal) {
+func (c *Client) awaitIdleTimeout(ctx context.Context, lane lane, l *link, arrived signal) {
 	for {
 		before := l.received.Load()
 		select {
 		case <-arrived:
 		case <-ctx.Done():
 			return
-		case <-time.After(c.silenceMax()):
+		case <-time.After(c.idleTimeout()):
 			isReceiving := lane == laneWatches && l.received.Load()-before >= progressBytes
 			if !isReceiving {
 				return
@@ -39,14 +39,14 @@ func (c *Client) awaitSilence(ctx context.Context, lane lane, l *link, arrived s
 // own, and may ignore errors, because they also end the stream. receive must not block.
 func stream[T any, R response[T]](ctx context.Context, c *Client, lane lane, method string, send func(grpc.ClientStream), receive func(*T)) *failure {
 	return c.attempt(ctx, lane, c.timeout/3, func(ctx context.Context, l *link, token *string) *failure {
-		interval := strconv.FormatInt(c.silenceMax().Milliseconds()/3, 10)
+		interval := strconv.FormatInt(c.idleTimeout().Milliseconds()/3, 10)
 		md := c.metadata(token, "hasleader", "true", "pawl-progress-ms", interval)
 		ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, md))
 		defer cancel()
 		arrived := newSignal()
 		go func() {
 			defer cancel()
-			c.awaitSilence(ctx, lane, l, arrived)
+			c.awaitIdleTimeout(ctx, lane, l, arrived)
 		}()
 
 		s, err := l.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method, anySize)
@@ -58,7 +58,7 @@ func stream[T any, R response[T]](ctx context.Context, c *Client, lane lane, met
 			out := new(T)
 			switch err := s.RecvMsg(out); {
 			case ctx.Err() != nil:
-				return &failure{err: errors.New("a stream is silent"), kind: ErrNotApplied, mayRetry: true, isTimeout: true}
+				return &failure{err: errors.New("a stream has reached its idle timeout"), kind: ErrNotApplied, mayRetry: true, isTimeout: true}
 			case err == io.EOF:
 				return &failure{err: errors.New("a stream has ended"), kind: ErrNotApplied, mayRetry: true}
 			case err != nil:

@@ -48,7 +48,7 @@ func (l *lease) queued(out *acquireResponse) {
 // evidentUntil returns when the newest evidence of the key of a lock becomes too
 // old. Renewals are none, because a break leaves the lease. It needs leases.mu.
 func (l *lease) evidentUntil() time.Duration {
-	return max(l.place.queuedAt, l.client.leases.lastMessageAt) + l.ttl + l.client.silenceMax()
+	return max(l.place.queuedAt, l.client.leases.lastMessageAt) + l.ttl + l.client.idleTimeout()
 }
 
 // needsEvidence reports whether l goes on, but the evidence of its key is nearly used up.

@@ -86,7 +86,7 @@ func (c *Client) View(ctx context.Context, prefix string) (*View, error) {
 func (v *View) Snapshot() *Snapshot { return v.snapshot.Load() }
 
 // IsCurrent reports whether the view has caught up with a member that serves it.
-// It turns false when the connection breaks or is silent for [Config.Timeout],
+// It turns false when the connection breaks or receives nothing for [Config.Timeout],
 // and permanently when the view ends: see [View.Err].
 func (v *View) IsCurrent() bool { return v.StaleSince().IsZero() }
 
@@ -94,8 +94,8 @@ func (v *View) IsCurrent() bool { return v.StaleSince().IsZero() }
 // time if it is current.
 func (v *View) StaleSince() time.Time {
 	f := v.cursor.freshness.Load()
-	isSilent := time.Since(f.confirmedAt) > v.client.silenceMax()
-	if f.hasFailed || isSilent || v.Err() != nil {
+	isIdle := time.Since(f.confirmedAt) > v.client.idleTimeout()
+	if f.hasFailed || isIdle || v.Err() != nil {
 		return f.confirmedAt
 	}
 	return time.Time{}

@@ -174,7 +174,7 @@ func (s *watchStream) deliver(id int64, b batch) {
 	w.batches <- b // It has room, since only the holder of s.mu sends.
 }
 
-// remove ends a watch, and after the last one the stream, which would be silent.
+// remove ends a watch, and after the last one the stream, which would be idle.
 func (s *watchStream) remove(id int64, err error) {
 	w := s.byID[id]
 	if w == nil {

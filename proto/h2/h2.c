@@ -430,7 +430,7 @@ static void on_timer(struct timer *t)
 {
     struct h2 *c = CONTAINER_OF(t, struct h2, timer);
     uint64_t now = clock_ms();
-    uint64_t silent_ms = now - c->active_ms;
+    uint64_t idle_ms = now - c->active_ms;
 
     if (c->state != H2_OPEN || (!c->server && !c->up)) {
         c->rejected = c->rejected || c->state == H2_HANDSHAKE;
@@ -446,7 +446,7 @@ static void on_timer(struct timer *t)
         h2_mark_dirty(c);
     }
     if (c->config.ping_interval_ms == 0 ||
-        silent_ms < c->config.ping_interval_ms) {
+        idle_ms < c->config.ping_interval_ms) {
         h2_start_keepalive(c);
         return;
     }

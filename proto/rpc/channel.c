@@ -576,8 +576,9 @@ static bool try_next_address(struct rpc_channel *ch)
 
 /*
  * Returns a copy of addresses that begins where the last channel to this name
- * has stopped. A caller may give up on a silent address before the connect
- * timeout, and its next channel must not wait for the same address again.
+ * has stopped. A caller may give up on an unresponsive address before the
+ * connect timeout, and its next channel must not wait for the same address
+ * again.
  */
 static char *rotate(const struct rpc_channel *ch, const char *addresses)
 {

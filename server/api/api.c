@@ -162,9 +162,9 @@ bool api_round(struct api *api)
     return waiters_round(api->waiters) || more;
 }
 
-/* Returns true if a call is open whose client concludes from its silence that
- * nothing has changed. That is right only if the member is in sync
- * (node/read.h). */
+/* Returns true if a call is open whose client concludes from the absence of
+ * messages that nothing has changed. That is right only if the member is in
+ * sync (node/read.h). */
 static bool calls_need_in_sync(const struct api *api)
 {
     return keep_alives_need_in_sync(&api->keep_alives) ||

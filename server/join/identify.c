@@ -151,7 +151,7 @@ static void replace(struct identify *s, struct waiting *w, raft_id id)
     change.n_peer_urls = w->request->n_peer_urls;
     change.new_id =
         node_new_member_id(s->node, change.peer_urls, change.n_peer_urls);
-    change.only_if_silent = true;
+    change.only_if_unresponsive = true;
     log_line(LOG_WARN,
              "member %" PRIx64
              " reports that it has lost its data: replacing it by a new member",

@@ -137,7 +137,7 @@ static enum status check(const struct node *n, const member_change *change)
 
     free(active);
     free(caught_up);
-    if (!is_complete && (st == ST_UNHEALTHY || change->only_if_silent)) {
+    if (!is_complete && (st == ST_UNHEALTHY || change->only_if_unresponsive)) {
         return NODE_TRY_LATER;
     }
     return st;

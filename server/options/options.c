@@ -128,8 +128,8 @@ static const struct flag flags[] = {
          "time between a leader's heartbeats; three that are missing start an "
          "election, or more on a link that has lost some before"),
     FLAG(election_timeout, "election-timeout", "MS", "1000",
-         "the longest wait for a silent member; it also scales the limits for "
-         "slow disks and distant members"),
+         "the longest wait for an unresponsive member; it also scales the "
+         "limits for slow disks and distant members"),
     FLAG(max_request_bytes, "max-request-bytes", "BYTES", "1572864",
          "maximum size of a client request"),
     FLAG(max_txn_ops, "max-txn-ops", "N", "128",

@@ -66,7 +66,7 @@ bool peers_state_at(const struct peers *p, size_t i, struct peers_state *s)
             .id = k->id,
             .address = k->address,
             .up = k->raft.up,
-            .silent_ms = clock_ms() - k->received_ms,
+            .idle_ms = clock_ms() - k->received_ms,
             .failure = k->failure,
             .round_trips = &k->round_trips,
             .n_unsent = k->n_unsent,

@@ -181,7 +181,7 @@ struct peers_state {
     bool up;
 
     /* Time since the last byte was received, or since the link was made. */
-    uint64_t silent_ms;
+    uint64_t idle_ms;
 
     /* Why the connection was lost or could not be opened; or "". */
     const char *failure;

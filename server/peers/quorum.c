@@ -15,10 +15,10 @@
 #define LOG_MS 60000
 /*
  * A member counts as unreachable after this time without a byte from it. An
- * idle connection is pinged after 2 s (link.c), so a longer silence means that
- * the member's process hangs, or the network is down.
+ * idle connection is pinged after 2 s (link.c), so a longer idle time means
+ * that the member's process hangs, or the network is down.
  */
-#define SILENT_MS 3000
+#define IDLE_TIMEOUT_MS 3000
 
 struct quorum {
     struct node *node;
@@ -63,14 +63,14 @@ static bool votes(const struct raft_configuration *c, raft_id id)
     return c->n_servers == 0;
 }
 
-static uint64_t silent_ms(const struct quorum *q)
+static uint64_t idle_timeout_ms(const struct quorum *q)
 {
-    return deadline_scaled_ms(SILENT_MS, q->election_ms);
+    return deadline_scaled_ms(IDLE_TIMEOUT_MS, q->election_ms);
 }
 
 static bool is_reachable(const struct quorum *q, const struct peers_state *s)
 {
-    return s->up && s->silent_ms < silent_ms(q);
+    return s->up && s->idle_ms < idle_timeout_ms(q);
 }
 
 static void print_peer(const struct quorum *q, const struct peers_state *s,
@@ -85,7 +85,7 @@ static void print_peer(const struct quorum *q, const struct peers_state *s,
         fprintf(out, "; %" PRIx64, s->id);
     }
     fprintf(out, " (%s): %s%sno response for %" PRIu64 " s", s->address,
-            s->failure, s->failure[0] != '\0' ? ", " : "", s->silent_ms / 1000);
+            s->failure, s->failure[0] != '\0' ? ", " : "", s->idle_ms / 1000);
 }
 
 static void describe(const struct quorum *q, FILE *out)
@@ -162,7 +162,7 @@ void quorum_tick(struct quorum *q)
         q->since_ms = now_ms;
     }
     if (q->logged_ms != 0 ? now_ms - q->logged_ms >= LOG_MS
-                          : now_ms - q->since_ms >= silent_ms(q)) {
+                          : now_ms - q->since_ms >= idle_timeout_ms(q)) {
         q->logged_ms = now_ms;
         log_line(LOG_WARN, "%s", quorum_problem(q));
     }

@@ -39,7 +39,7 @@
 
 /*
  * The longest time between two acknowledgements to the sender. It is well below
- * SILENCE_MS in sender.c.
+ * IDLE_TIMEOUT_MS in sender.c.
  */
 #define ALIVE_MS 1000
 /* The file is synced after this many windows of data. With a sync for each

@@ -32,7 +32,7 @@
 
 /* A transfer fails after this time without a message. A working receiver sends
  * an acknowledgement at least every second. */
-#define SILENCE_MS 15000
+#define IDLE_TIMEOUT_MS 15000
 /* A delegated transfer moves on to the next member after this many requests
  * without a response. One is not enough, because it may arrive before the
  * state.db of that member has the entry. */
@@ -482,7 +482,8 @@ static void transfer_tick(struct transfer *t, bool leading)
     } else if (t->state == WAITING) {
         find_copy(t);
     } else if (clock_ms() - t->received_ms >=
-               deadline_scaled_ms(SILENCE_MS, t->owner->config.election_ms)) {
+               deadline_scaled_ms(IDLE_TIMEOUT_MS,
+                                  t->owner->config.election_ms)) {
         fail_transfer(t, "the member does not respond");
     } else {
         send_next_chunk(t);

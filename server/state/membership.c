@@ -238,7 +238,7 @@ static enum status check_replace(const struct membership_view *v,
     if (st != ST_OK) {
         return st;
     }
-    if (change->only_if_silent && v->active[place(v->members, m)]) {
+    if (change->only_if_unresponsive && v->active[place(v->members, m)]) {
         return ST_MEMBER_ALIVE;
     }
     if (replacement_of(v->members, m->id) != 0) {

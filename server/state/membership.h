@@ -29,7 +29,7 @@ struct membership_view {
  * fields. In addition to etcd's statuses, there are:
  *
  * ST_MEMBER_REPLACED  a learner is already waiting to replace the member
- * ST_MEMBER_ALIVE     only_if_silent is set, and the member responds
+ * ST_MEMBER_ALIVE     only_if_unresponsive is set, and the member responds
  */
 enum status membership_check(const struct membership_view *v,
                              const Pawl__Command__V1__MemberChange *change);

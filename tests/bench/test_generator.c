@@ -21,7 +21,7 @@ enum { VALUE_SIZE = 64, WATCHES = 25 };
 /* ---- the server ---------------------------------------------------------- */
 
 /* How the server handles gets and watches. Puts are always answered. */
-enum behaviour { ANSWER, ANSWER_WITHOUT_VALUE, REFUSE, KEEP_SILENT };
+enum behaviour { ANSWER, ANSWER_WITHOUT_VALUE, REFUSE, NO_RESPONSE };
 
 static enum behaviour behaviour;
 static atomic_uint puts_seen, grants_seen, locks_seen, unlocks_seen;
@@ -113,7 +113,7 @@ static void on_get(struct rpc_call *c, const ProtobufCMessage *m)
     rs.kvs = kvs;
     if (behaviour == REFUSE) {
         rpc_call_finish(c, GRPC_UNAVAILABLE, "etcdserver: no leader");
-    } else if (behaviour != KEEP_SILENT) {
+    } else if (behaviour != NO_RESPONSE) {
         rpc_call_reply(c, &rs.base);
     }
 }
@@ -302,7 +302,7 @@ TEST(response_without_the_value_is_an_error)
 
 TEST(missing_response_is_a_timeout)
 {
-    start_server(KEEP_SILENT);
+    start_server(NO_RESPONSE);
     open_generator(0, 50);
     measure(12, 0);
     ck_assert_uint_ge(stats.outcomes[OUTCOME_TIMEOUT], 12);

@@ -954,7 +954,7 @@ void dead_address(char address[32], int *fd)
     *fd = bound(address); /* bound, so nobody else's; not listening */
 }
 
-void silent_address(char address[32], int *fd)
+void unresponsive_address(char address[32], int *fd)
 {
     *fd = bound(address);
     ck_assert_int_eq(listen(*fd, 16), 0);

@@ -36,11 +36,11 @@ enum fake_method {
 
 enum fake_response {
     FAKE_RESPOND,
-    FAKE_FAIL,     /* with code and text */
-    FAKE_DROP,     /* lose all connections, listen again on the same port */
-    FAKE_SILENT,   /* never respond */
-    FAKE_HELD,     /* respond after fake_let_go() */
-    FAKE_RECORDED, /* as FAKE_FAIL, and the session has recorded that */
+    FAKE_FAIL,        /* with code and text */
+    FAKE_DROP,        /* lose all connections, listen again on the same port */
+    FAKE_NO_RESPONSE, /* never respond */
+    FAKE_HELD,        /* respond after fake_let_go() */
+    FAKE_RECORDED,    /* as FAKE_FAIL, and the session has recorded that */
 };
 
 struct fake_step {
@@ -140,6 +140,6 @@ unsigned fake_lose_silently(const struct fake *f);
 void dead_address(char address[32], int *fd);
 /* A port that accepts connections and never responds, as long as *fd is open.
  */
-void silent_address(char address[32], int *fd);
+void unresponsive_address(char address[32], int *fd);
 
 #endif

@@ -80,7 +80,7 @@ def conversations(port):
         return h2 + b"".join(call(2 * i + 1, *args, **options) for i in range(n))
 
     return {
-        "silence": b"",
+        "idle": b"",
         "large hello": b"".join(
             b"\x16\3\1" + len(p).to_bytes(2, "big") + p for p in pieces(hello)
         ),
@@ -277,7 +277,7 @@ def attack(member, port, name, count, part=0.995, flights=2, addresses=1, leaves
     """Open count connections. Each sends a part of a conversation, and reads nothing."""
     print(f"  {port} port, {name}: {count=} {part=:.3f} {flights=} {addresses=} {leaves=}")
     text = conversations(port)[name]
-    uses_tls = (member.uses_tls or port == "peer") and name not in ("silence", "large hello")
+    uses_tls = (member.uses_tls or port == "peer") and name not in ("idle", "large hello")
     member.peak = 0
     with contextlib.ExitStack() as callers:
         for i in range(count):

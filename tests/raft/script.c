@@ -178,7 +178,7 @@ static void print_progress(struct script *s, const struct server *v)
         print(s, "%llu match=%llu next=%llu inflight=%zu%s%s\n", (ull)p.id,
               (ull)p.match_index, (ull)p.next_index, p.inflight_messages,
               p.state == RAFT_PROGRESS_SNAPSHOT ? " snapshot" : "",
-              p.recently_active ? "" : " silent");
+              p.recently_active ? "" : " inactive");
     }
 }
 

@@ -1,5 +1,6 @@
 /*
- * test_detector.c - when a follower suspects a silent leader, and what follows.
+ * test_detector.c - when a follower suspects an unresponsive leader, and what
+ * follows.
  */
 #include "proto/base/base.h"
 #include "raft/internal.h" /* to read the wait */
@@ -65,8 +66,8 @@ static unsigned ticks_until_suspicion(void)
 
 static const struct {
     const char *why;
-    unsigned silence, wait;
-} silences[] = {
+    unsigned idle_ticks, wait;
+} idle_times[] = {
     {"a punctual heartbeat", HEARTBEAT, SUSPECT},
     {"the phases of the ticks differ", HEARTBEAT + 1, SUSPECT},
     {"a heartbeat was lost", 2 * HEARTBEAT, 4 * HEARTBEAT},
@@ -76,12 +77,12 @@ static const struct {
     {"no wait would have been long enough", ELECTION, SUSPECT},
 };
 
-TEST(wait_is_twice_the_longest_silence, .runs = ARRAY_LENGTH(silences))
+TEST(wait_is_twice_the_longest_idle_time, .runs = ARRAY_LENGTH(idle_times))
 {
-    heartbeat_after(silences[_i].silence);
+    heartbeat_after(idle_times[_i].idle_ticks);
     heartbeat_after(HEARTBEAT);
-    ck_assert_msg(ticks_until_suspicion() == silences[_i].wait, "%s",
-                  silences[_i].why);
+    ck_assert_msg(ticks_until_suspicion() == idle_times[_i].wait, "%s",
+                  idle_times[_i].why);
 }
 
 TEST(wait_falls_slowly_while_heartbeats_are_punctual)
@@ -172,7 +173,7 @@ static bool leads(struct cluster *c, raft_id id)
 
 /* Both followers tick at the same moment here. So in a third of the runs their
  * pre-votes cross, as they do if a round trip is long. */
-TEST(silent_leader_is_replaced_in_one_term_whatever_the_election_timeout,
+TEST(unresponsive_leader_is_replaced_in_one_term_whatever_the_election_timeout,
      .runs = 20)
 {
     struct cluster *c =

@@ -154,7 +154,7 @@ TEST(pre_vote_is_granted_or_rejected_by_term_and_log,
 
     (void)single_append(&s, 2, 2, 1, 1, "222", 1);
     single_sync(&s);
-    single_tick(&s, 10); /* the leader is silent for long enough */
+    single_tick(&s, 10); /* the leader is unresponsive for long enough */
     (void)single_step(&s, ask(RAFT_PRE_VOTE, 3, pre_votes[_i].term,
                               pre_votes[_i].log_index, pre_votes[_i].log_term));
     answer = single_sent(&s, RAFT_PRE_VOTE_RESPONSE, 3);
@@ -180,7 +180,7 @@ TEST(A5_vote_needs_an_up_to_date_log, .runs = sizeof(votes) / sizeof(votes[0]))
 {
     (void)single_append(&s, 2, 2, 1, 1, "222", 1);
     single_sync(&s);
-    single_tick(&s, 10); /* the leader is silent for long enough */
+    single_tick(&s, 10); /* the leader is unresponsive for long enough */
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 3, 4, votes[_i].log_index,
                               votes[_i].log_term));
     single_sync(&s);

@@ -32,7 +32,7 @@ class Network:
         self.set(reset=False, drops_responses=True)
 
     def forget_connections(self):
-        """As a NAT does: the present connections fall silent, and new ones work."""
+        """As a NAT does: the present connections stop delivering data, and new ones work."""
         for proxy in self.proxies:
             proxy.forgotten = proxy.sockets.copy()
 

@@ -161,7 +161,7 @@ def test_two_clients_work_with_green_threads(cluster, patch):
     until(lambda: cluster.get("child"))
 
 
-def test_one_silent_attempt_ends_all_idle_connections(start_driver, network):
+def test_one_unanswered_attempt_ends_all_idle_connections(start_driver, network):
     """A retry has a new connection anyway, so only the proxy sees the use of a dead one."""
     client, (proxy,) = start_driver("asyncio", timeout_s=9), network.proxies
     assert client("gets k 16") == "ok"

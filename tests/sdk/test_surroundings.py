@@ -108,7 +108,7 @@ def test_client_without_its_ca_file_does_not_trust_the_system(
     assert not any(impostor.was_trusted)
 
 
-def silent_address(stack, host="127.0.0.1", connects=False):
+def unresponsive_address(stack, host="127.0.0.1", connects=False):
     """A server that never responds. If its backlog is full, not even a connection comes about."""
     listener = stack.enter_context(socket.create_server((host, 0), backlog=64 if connects else 0))
     if not connects:
@@ -118,13 +118,13 @@ def silent_address(stack, host="127.0.0.1", connects=False):
 
 @pytest.mark.parametrize("host", ["pawl.test", "pawl_1"])
 def test_each_address_of_a_name_is_tried(start, cluster, stack, tmp_path, host):
-    """The first address refuses, and the second is silent. Resolvers prefer both to the third."""
+    """The first address refuses, and the second hangs. Resolvers prefer both to the third."""
     member = cluster.members[0]
-    silent, port = silent_address(stack, "127.0.0.3")
+    hung, port = unresponsive_address(stack, "127.0.0.3")
     working = free_addresses(1)[0][0]
     stack.callback(Proxy(member.address, (working, port)).close)
     hosts = tmp_path / "hosts"
-    hosts.write_text("".join(f"{address} {host}\n" for address in ("127.0.0.2", silent, working)))
+    hosts.write_text("".join(f"{address} {host}\n" for address in ("127.0.0.2", hung, working)))
     client = start(
         endpoints=f"{host}:{port}",
         environment={"RESOLV_MULTI": "on", "NO_PROXY": "*"},
@@ -134,20 +134,20 @@ def test_each_address_of_a_name_is_tried(start, cluster, stack, tmp_path, host):
     check_lock_and_view(client, cluster)
 
 
-def test_one_working_endpoint_among_many_silent_ones_is_reached_in_time(start, cluster, stack):
-    endpoints = ["{}:{}".format(*silent_address(stack, connects=n % 2)) for n in range(24)]
+def test_working_endpoint_among_many_unresponsive_ones_is_reached_in_time(start, cluster, stack):
+    endpoints = ["{}:{}".format(*unresponsive_address(stack, connects=n % 2)) for n in range(24)]
     endpoints.insert(18, cluster.endpoints)
     client = start(endpoints=",".join(endpoints), timeout_s=9)
     assert client("put k v") == "ok"
     check_lock_and_view(client, cluster)
 
 
-def test_lock_outlasts_a_short_refusal_beside_a_silent_endpoint(start, network, stack):
-    silent = "{}:{}".format(*silent_address(stack))
-    client = start(endpoints=f"{network.endpoints},{silent}", timeout_s=60)
+def test_lock_outlasts_a_short_refusal_beside_an_unresponsive_endpoint(start, network, stack):
+    unresponsive = "{}:{}".format(*unresponsive_address(stack))
+    client = start(endpoints=f"{network.endpoints},{unresponsive}", timeout_s=60)
     assert client("lock job ttl=9").isdigit()
     network.cut()
-    # One refusal may come before the search for a member, which includes the silent endpoint.
+    # One refusal may come before the search for a member, which includes the unresponsive endpoint.
     until(lambda: all(proxy.n_refused >= 2 for proxy in network.proxies))
     network.heal()
     time.sleep(9)  # the TTL passes; nothing must happen

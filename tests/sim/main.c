@@ -241,13 +241,12 @@ static void show_node_locks(const struct cluster_stats *f)
                  " commands refused for their mode, %" PRIu64 " by a guard\n",
                  f->attacks, f->attacks_refused, f->locks_broken,
                  f->joint_grants, f->modes_refused, f->guarded);
-    (void)printf("libraries: %" PRIu64 " reports (%" PRIu64
-                 " of breaks), %" PRIu64 " keys listed, %" PRIu64
-                 " grants and %" PRIu64 " losses by a report, %" PRIu64
-                 " silent streams, %" PRIu64 " renewals\n",
-                 f->reports, f->reported_breaks, f->listed_keys,
-                 f->reported_grants, f->reported_losses,
-                 f->silent_subscriptions, f->renewals);
+    (void)printf(
+        "libraries: %" PRIu64 " reports (%" PRIu64 " of breaks), %" PRIu64
+        " keys listed, %" PRIu64 " grants and %" PRIu64
+        " losses by a report, %" PRIu64 " idle streams, %" PRIu64 " renewals\n",
+        f->reports, f->reported_breaks, f->listed_keys, f->reported_grants,
+        f->reported_losses, f->idle_subscriptions, f->renewals);
     (void)printf("node: %" PRIu64 " signs of life, %" PRIu64
                  " streams at a member that fell behind\n",
                  f->signs_of_life, f->streams_behind);

@@ -287,7 +287,7 @@ TEST(sample_of_whole_nodes_has_every_kind_of_fault, .tags = "slow")
         {&sum.reported_losses, 3},
         {&sum.reported_breaks, 1},
         {&sum.listed_keys, 5},
-        {&sum.silent_subscriptions, 3},
+        {&sum.idle_subscriptions, 3},
         {&sum.renewals, 50},
         {&sum.signs_of_life, 500},
         {&sum.streams_behind, 10},

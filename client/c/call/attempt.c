@@ -21,11 +21,11 @@ static void set_timer(struct attempt *a, void (*fire)(struct timer *t),
  */
 static bool is_suspect(const struct attempt *a)
 {
-    uint64_t idle_max_ms = pawl_scaled_ms(a->p, SILENCE_MS) - HEARTBEAT_MS;
+    uint64_t idle_max_ms = pawl_scaled_ms(a->p, IDLE_TIMEOUT_MS) - HEARTBEAT_MS;
 
     return a->connection->n_attempts == 0 ||
            rpc_channel_idle_ms(a->connection->channel) > idle_max_ms ||
-           silence_is_probe_overdue(&a->p->silences[a->endpoint]);
+           liveness_is_probe_overdue(&a->p->liveness[a->endpoint]);
 }
 
 /* Records a timeout. A request that has only waited for a free stream casts no
@@ -48,8 +48,8 @@ static void time_out(struct attempt *a)
     }
 }
 
-/* Ends a silent stream, unless a large message is still arriving. */
-static void on_silence(struct timer *t)
+/* Ends an idle stream, unless a large message is still arriving. */
+static void on_idle_timeout(struct timer *t)
 {
     struct attempt *a = CONTAINER_OF(t, struct attempt, timer);
     /* An etcd confirms a watch, but sends no heartbeats after that. */
@@ -57,7 +57,8 @@ static void on_silence(struct timer *t)
 
     if (rpc_call_partial_bytes(a->rpc) > a->partial_bytes) {
         a->partial_bytes = rpc_call_partial_bytes(a->rpc);
-        set_timer(a, on_silence, clock_ms() + pawl_scaled_ms(a->p, SILENCE_MS));
+        set_timer(a, on_idle_timeout,
+                  clock_ms() + pawl_scaled_ms(a->p, IDLE_TIMEOUT_MS));
     } else if (expects_message) {
         rpc_call_cancel(a->rpc);
         time_out(a);
@@ -88,7 +89,7 @@ static void note_response(struct attempt *a)
     if (is_first && r->is_stream) {
         a->p->breakers[a->endpoint] = (struct breaker){0};
     }
-    silence_end(a, is_first);
+    liveness_end(a, is_first);
     a->has_response = true;
     if (request_needs_pawl(r)) {
         a->p->common->is_pawl = true;
@@ -119,7 +120,8 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
     }
     if (r->is_stream) {
         a->partial_bytes = 0;
-        set_timer(a, on_silence, clock_ms() + pawl_scaled_ms(a->p, SILENCE_MS));
+        set_timer(a, on_idle_timeout,
+                  clock_ms() + pawl_scaled_ms(a->p, IDLE_TIMEOUT_MS));
     }
     if (r->take != NULL && !r->take(r->context, m)) {
         a->is_cancelled = true;
@@ -147,9 +149,9 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
     a->rpc = NULL;
     ASSERT(a->connection->n_attempts > 0);
     a->connection->n_attempts--;
-    a->has_left = a->p->silences[a->endpoint].is_leaving;
+    a->has_left = a->p->liveness[a->endpoint].is_leaving;
     is_error_of_server = outcome_error(&a->outcome) != ST_OK;
-    silence_end(a, is_error_of_server && !a->has_response);
+    liveness_end(a, is_error_of_server && !a->has_response);
     if (a->has_left) {
         a->outcome.code = GRPC_DEADLINE_EXCEEDED;
     } else if (strcmp(a->text, DEADLINE_TEXT) == 0) {
@@ -171,10 +173,10 @@ void attempt_start(struct attempt *a)
     a->rpc = rpc_call_start(pawl_channel(a->p, a->endpoint, r->is_bulk),
                             r->path, r->response, a->metadata, a->n_metadata,
                             r->is_stream ? 0 : a->timeout_ms, &events, a);
-    silence_begin(a);
+    liveness_begin(a);
     if (r->is_stream) {
         /* Its timeout lasts only until the first message: the RPC has none. */
-        set_timer(a, on_silence, a->start_ms + a->timeout_ms);
+        set_timer(a, on_idle_timeout, a->start_ms + a->timeout_ms);
     }
     rpc_call_send(a->rpc, r->message);
     if (!r->stays_open) {

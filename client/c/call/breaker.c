@@ -9,18 +9,18 @@
 
 /* A new call does not begin at an endpoint that has failed within this time. */
 #define OPEN_MS 500
-/* The other members may refuse many attempts while they replace a silent
- * leader. That must not bring the silent one to the front again. */
-#define SILENT_MS 2000
+/* The other members may refuse many attempts while they replace an unresponsive
+ * leader. That must not bring the unresponsive one to the front again. */
+#define UNRESPONSIVE_MS 2000
 
 void breaker_trip(struct breaker *b, uint64_t now_ms)
 {
     b->open_until_ms = MAX(b->open_until_ms, now_ms + OPEN_MS);
 }
 
-void breaker_mark_silent(struct breaker *b, uint64_t now_ms)
+void breaker_mark_unresponsive(struct breaker *b, uint64_t now_ms)
 {
-    b->open_until_ms = now_ms + SILENT_MS + OPEN_MS;
+    b->open_until_ms = now_ms + UNRESPONSIVE_MS + OPEN_MS;
 }
 
 size_t breaker_choose(const struct breaker *all, size_t n, size_t last)

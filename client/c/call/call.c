@@ -24,7 +24,7 @@
 /* The most patient requests in flight. Thousands of waiters that start together
  * would otherwise use up the client's share of a server, and delay renewals. */
 #define PATIENT_MAX 64
-/* An attempt that fails after this time may have met a silent endpoint. */
+/* If an attempt fails after this time, its endpoint may be unresponsive. */
 #define SLOW_MS 200
 #define RENEWAL_MIN_MS 600 /* an attempt to renew must outlast an election */
 /* proto/rpc has this text for a response above the limit, which stays so. */
@@ -335,7 +335,7 @@ static uint64_t backoff_ms(const struct call *c, size_t n_endpoints, bool wait,
 
     ASSERT(kept <= remaining);
     if (c->attempt.has_left) {
-        return 0; /* the wait for the silent member was pause enough */
+        return 0; /* the wait for the unresponsive member was pause enough */
     }
     if (c->request->renewal_ms > 0) {
         delay = MIN(delay, retry_renewal_delay_ms(3 * c->request->renewal_ms));
@@ -343,7 +343,7 @@ static uint64_t backoff_ms(const struct call *c, size_t n_endpoints, bool wait,
     return MIN(delay, remaining - kept);
 }
 
-static bool may_have_met_silence(const struct attempt *a)
+static bool endpoint_may_be_unresponsive(const struct attempt *a)
 {
     return outcome_error(&a->outcome) == ST_OK &&
            clock_ms() - a->start_ms >= SLOW_MS;
@@ -369,7 +369,7 @@ static bool back_off(struct call *c, enum step step, bool wait)
     if (n > 1) {
         c->endpoint = breaker_choose(c->p->breakers, n, c->endpoint);
     }
-    if (n > FEW_ENDPOINTS && may_have_met_silence(&c->attempt)) {
+    if (n > FEW_ENDPOINTS && endpoint_may_be_unresponsive(&c->attempt)) {
         identity_start_probes(c->p, c->p->connect_timeout_ms);
     }
     return true;

@@ -9,8 +9,8 @@
 #include "client/c/call/handle.h"
 #include "client/c/call/result.h"
 
-#define HEARTBEAT_MS 2000 /* the interval that a stream asks for */
-#define SILENCE_MS 6000   /* a stream ends after this time without input */
+#define HEARTBEAT_MS 2000    /* the interval that a stream asks for */
+#define IDLE_TIMEOUT_MS 6000 /* a stream ends after this time without input */
 
 /*
  * Whether a request gets a sequence, which is its number within the handle's
@@ -65,8 +65,8 @@ struct request {
     uint64_t timeout_ms;    /* 0: the handle's call timeout; or NO_DEADLINE */
     unsigned attempts_max;  /* 0: only the timeout limits the attempts */
     /* Not 0 for a renewal, to which a healthy server responds at once: a
-     * third of the TTL. It limits an attempt, even at a member that is not
-     * silent. */
+     * third of the TTL. It limits an attempt, even at a member that responds to
+     * probes. */
     uint64_t renewal_ms;
     const int *cancel_fd; /* the call ends once it is readable; NULL: none */
     const struct rpc_metadata *metadata;
@@ -104,7 +104,7 @@ struct reply {
     enum cause cause;
     bool may_pass;   /* a later call may succeed */
     bool is_refusal; /* a server has decided on the request */
-    bool has_left;   /* its member was silent */
+    bool has_left;   /* its member was unresponsive */
 };
 
 /* Makes all attempts of a call. On failure pawl_error() has the text. */

@@ -111,8 +111,8 @@ struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint, bool is_bulk)
         .address = endpoint_address(url),
         .tls = url_uses_tls(url) ? p->common->tls : NULL,
         .connect_timeout_ms = p->connect_timeout_ms,
-        .on_state = silence_on_state,
-        .context = &p->silences[endpoint],
+        .on_state = liveness_on_state,
+        .context = &p->liveness[endpoint],
     };
 
     if (c->channel == NULL) {
@@ -141,9 +141,9 @@ static void prune(struct connection *c, bool is_needed)
 void pawl_prune(struct pawl *p)
 {
     for (size_t i = 0; i < p->endpoints.n; i++) {
-        struct silence *s = &p->silences[i];
+        struct liveness *s = &p->liveness[i];
 
-        silence_cancel_unneeded_probe(s);
+        liveness_cancel_unneeded_probe(s);
         prune(pawl_connection(p, i, false),
               i == p->current || s->probe != NULL);
         prune(pawl_connection(p, i, true), i == p->current);

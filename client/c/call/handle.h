@@ -53,8 +53,8 @@ struct connection {
     bool is_suspect;             /* it may be lost, so it is to be closed */
 };
 
-/* The state of silence.c for one endpoint. Times are by clock_ms(). */
-struct silence {
+/* The state of liveness.c for one endpoint. Times are by clock_ms(). */
+struct liveness {
     struct pawl *p;
     size_t endpoint;
     /* The attempts that wait for a response and may leave, the oldest first. */
@@ -66,7 +66,7 @@ struct silence {
     uint64_t round_trip_ms; /* 0: unknown */
     /* The longest response time of a probe, and when it is forgotten. */
     uint64_t slowest_ms, slowest_until_ms;
-    bool is_leaving; /* the attempts that end now do so because of silence */
+    bool is_leaving; /* liveness_leave() is ending the attempts */
 };
 
 /* One connection is for requests with is_bulk, and one for all others. */
@@ -75,13 +75,14 @@ struct silence {
 struct pawl {
     struct common *common;
     struct engine *engine; /* NULL until it is needed */
-    /* This is called when a call has left a silent endpoint; may be NULL. */
-    void (*on_silent)(struct pawl *p, size_t endpoint);
+    /* This is called when a call has left an unresponsive endpoint; may be
+     * NULL. */
+    void (*on_unresponsive)(struct pawl *p, size_t endpoint);
     struct event_base *base;
     struct rpc_loop *loop;
     struct endpoints endpoints;
     struct connection *connections; /* CONNECTIONS_PER_ENDPOINT for each */
-    struct silence *silences;       /* for each endpoint */
+    struct liveness *liveness;      /* for each endpoint */
     struct attempt *probes;   /* for each endpoint; NULL: there are none */
     struct breaker *breakers; /* for each endpoint */
     size_t current;           /* endpoint of the last attempt */
@@ -142,16 +143,16 @@ void pawl_run_events(struct pawl *p, const bool *done, const int *cancel_fd);
  * retry_may_replace(). */
 bool login_again(struct pawl *p, unsigned n_tokens, unsigned *refusals);
 
-/* ---- silence.c ----------------------------------------------------------- */
+/* ---- liveness.c ---------------------------------------------------------- */
 
-void silence_init(struct silence *s, struct pawl *p, size_t endpoint);
+void liveness_init(struct liveness *s, struct pawl *p, size_t endpoint);
 /* Ends all attempts at the endpoint, and tries it last. A callback of rpc.h
  * must not call this function or the next. */
-void silence_leave(struct silence *s);
+void liveness_leave(struct liveness *s);
 /* Cancels the probe if no attempt waits any more. */
-void silence_cancel_unneeded_probe(struct silence *s);
+void liveness_cancel_unneeded_probe(struct liveness *s);
 /* The on_state() of the endpoint's channels. */
-void silence_on_state(void *silence, bool is_up, const char *reason);
+void liveness_on_state(void *liveness, bool is_up, const char *reason);
 
 /* ---- identity.c ---------------------------------------------------------- */
 

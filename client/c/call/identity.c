@@ -22,7 +22,7 @@
 
 static void on_probe_end(struct attempt *a)
 {
-    /* The error of a server also shows that the endpoint is not silent. */
+    /* An error from the server also shows that the endpoint responds. */
     bool has_responded = a->has_response || outcome_error(&a->outcome) != ST_OK;
 
     if (a->p->endpoints.n > FEW_ENDPOINTS && has_responded) {
@@ -96,7 +96,7 @@ static bool has_connected(const struct attempt *probe)
  * has, is tried last. The first call would otherwise wait for it a second time.
  * A response is not required, because it needs a leader.
  */
-static void avoid_silent_endpoints(struct pawl *p)
+static void avoid_unresponsive_endpoints(struct pawl *p)
 {
     bool is_any_connected = false;
 
@@ -109,7 +109,7 @@ static void avoid_silent_endpoints(struct pawl *p)
     for (size_t i = 0; i < p->endpoints.n; i++) {
         if (p->probes[i].outcome.code == GRPC_DEADLINE_EXCEEDED &&
             !has_connected(&p->probes[i])) {
-            breaker_mark_silent(&p->breakers[i], clock_ms());
+            breaker_mark_unresponsive(&p->breakers[i], clock_ms());
         }
     }
 }
@@ -140,7 +140,7 @@ static enum pawl_status compare(struct pawl *p)
                              p->endpoints.addresses[i], h->cluster_id);
         }
     }
-    avoid_silent_endpoints(p);
+    avoid_unresponsive_endpoints(p);
     /* If the handle has another cluster already, its next request fails. */
     (void)pawl_note_header(p, first);
     return pawl_succeed(p);

@@ -34,11 +34,11 @@ struct attempt {
     struct timer timer;
     uint64_t start_ms;    /* by clock_ms() */
     size_t partial_bytes; /* of a stream, when its timer was set */
-    bool is_waiting;      /* it is in silence->waiting */
+    bool is_waiting;      /* it is in liveness->waiting */
     TAILQ_ENTRY(attempt) link;
     /* These fields describe how the attempt has ended. */
     bool has_ended, has_response;
-    bool has_left;     /* its member was silent */
+    bool has_left;     /* its member was unresponsive */
     bool is_cancelled; /* by attempt_stop() or take() */
     struct outcome outcome;
     char *text;   /* the memory of outcome.text; the caller frees it */
@@ -52,16 +52,17 @@ void attempt_pause(struct attempt *a, uint64_t ms);
 /* Ends the RPC or the pause. on_end() is not called. */
 void attempt_stop(struct attempt *a);
 
-/* ---- silence.c ----------------------------------------------------------- */
+/* ---- liveness.c ---------------------------------------------------------- */
 
 /* The attempt waits for its first response. If it may leave, it ends when its
- * member turns out to be silent. */
-void silence_begin(struct attempt *a);
+ * member turns out to be unresponsive. */
+void liveness_begin(struct attempt *a);
 /* The attempt waits no longer; this may be repeated. If the member has just
  * responded to it for the first time, that measures the round trip. */
-void silence_end(struct attempt *a, bool is_first_response);
-/* Has a probe been in flight for so long that the member counts as silent? */
-bool silence_is_probe_overdue(const struct silence *s);
+void liveness_end(struct attempt *a, bool is_first_response);
+/* Has a probe been in flight for so long that the member counts as
+ * unresponsive? */
+bool liveness_is_probe_overdue(const struct liveness *s);
 
 /* ---- identity.c ---------------------------------------------------------- */
 

@@ -86,8 +86,8 @@ struct breaker {
 
 /* Opens the breaker, because the endpoint could not serve a request. */
 void breaker_trip(struct breaker *b, uint64_t now_ms);
-/* Opens the breaker, because the endpoint is silent. */
-void breaker_mark_silent(struct breaker *b, uint64_t now_ms);
+/* Opens the breaker, because the endpoint is unresponsive. */
+void breaker_mark_unresponsive(struct breaker *b, uint64_t now_ms);
 /* Chooses which of n endpoints to try after the endpoint last has failed. If n
  * > 1, it is another endpoint. */
 size_t breaker_choose(const struct breaker *all, size_t n, size_t last);

@@ -184,19 +184,19 @@ int ctl_count_arguments(struct ctl *ctl)
 
 char *ctl_read_password(const struct ctl *ctl, const char *prompt)
 {
-    struct termios before, silent;
+    struct termios before, no_echo;
     bool is_terminal = tcgetattr(STDIN_FILENO, &before) == 0;
     char *line = NULL;
     size_t capacity = 0;
     ssize_t size;
 
     if (is_terminal) {
-        silent = before;
-        silent.c_lflag &= ~(tcflag_t)ECHO;
+        no_echo = before;
+        no_echo.c_lflag &= ~(tcflag_t)ECHO;
         fprintf(ctl->err, "%s", prompt);
         fflush(ctl->err);
         /* If this call fails, the input is still read, but with echo. */
-        (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent);
+        (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &no_echo);
     }
     size = getline(&line, &capacity, stdin);
     if (is_terminal) {

@@ -8,7 +8,7 @@
 #include <inttypes.h>
 
 #define RESPONSE_TIMEOUT_MS 1000 /* for the status of each member */
-/* A member that is silent for this long counts as down. */
+/* A member that is unresponsive for this long counts as down. */
 #define RUNNING_TIMEOUT_MS 10000
 #define SCALE_MAX 64 /* 'member scale' has numbers below this one */
 
@@ -273,7 +273,8 @@ static int read_deployed(struct ctl *ctl, int64_t *n)
 /*
  * A deployment runs this before each change, and the change may be the one that
  * repairs the cluster. So a quorum is needed only if the number of servers
- * changes. Silence proves nothing: the members may be down, and have data.
+ * changes. A missing response proves nothing: the members may be down, and have
+ * data.
  */
 static int scale_deployed(struct ctl *ctl)
 {

@@ -188,7 +188,7 @@ export async function* watch(key, end, revision, signal) {
   const message = {create_request: {
     key: btoa(key), range_end: end === undefined ? undefined : btoa(end),
     start_revision: revision}};
-  const headers = {'pawl-progress-ms': '20000'}; // a proxy would close a silent stream
+  const headers = {'pawl-progress-ms': '20000'}; // a proxy would close an idle stream
   const response = await request(`${member || '..'}/v3/watch`, {...post(message), headers}, () => signal);
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let parts = [];

@@ -145,7 +145,7 @@ TEST(watch_goes_on_in_a_new_stream_after_an_event_without_a_key)
     pawl_watch_stop(w);
 }
 
-TEST(other_input_does_not_hide_the_silence_of_a_stream)
+TEST(other_input_does_not_hide_that_a_stream_is_idle)
 {
     struct pawl_hold *h = hold();
 
@@ -180,8 +180,8 @@ TEST(watch_whose_stream_does_not_begin_is_stale_despite_a_long_timeout)
     struct pawl_watch *w;
 
     pawl_set_call_timeout(p, 600000);
-    fake_respond_with(&one, FAKE_WATCH, FAKE_SILENT, GRPC_OK, NULL);
-    fake_respond_with(&one, FAKE_WATCH, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_WATCH, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_WATCH, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     w = watch((struct pawl_watch_options){.current_keys = true});
     fake_await_calls(&one, FAKE_WATCH, 1);
     pass_time(7000, hold_once);
@@ -221,7 +221,7 @@ TEST(J1_each_write_of_a_registration_has_one_sequence)
     open_at(list);
     fake_respond_with(&two, FAKE_TXN, FAKE_DROP, GRPC_OK, NULL);
     fake_respond_with(&one, FAKE_TXN, FAKE_RESPOND, GRPC_OK, NULL);
-    fake_respond_with(&one, FAKE_TXN, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_TXN, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     ck_assert_int_eq(pawl_register(p, pawl_text("a"), pawl_text("1"), 0, &r),
                      PAWL_OK);
     fake_await_calls(&one, FAKE_TXN, 2);

@@ -128,8 +128,8 @@ TEST(idempotent_write_without_a_response_is_maybe_applied,
      */
     fake_respond_with(&one, m, FAKE_DROP, GRPC_OK, NULL);
     for (int i = 1; i < FAKE_STEPS; i++) {
-        fake_respond_with(&one, m, FAKE_SILENT, GRPC_OK, NULL);
-        fake_respond_with(&two, m, FAKE_SILENT, GRPC_OK, NULL);
+        fake_respond_with(&one, m, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+        fake_respond_with(&two, m, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     }
     pawl_set_call_timeout(p, 300);
     ck_assert_int_eq(repeated[_i].call(), PAWL_MAYBE_APPLIED);
@@ -212,8 +212,8 @@ TEST(lease_is_lost_after_a_ttl_without_a_renewal)
     char text[PAWL_ERROR_BYTES];
 
     for (int i = 0; i < FAKE_STEPS; i++) {
-        fake_respond_with(&one, FAKE_RENEW, FAKE_SILENT, GRPC_OK, NULL);
-        fake_respond_with(&two, FAKE_RENEW, FAKE_SILENT, GRPC_OK, NULL);
+        fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+        fake_respond_with(&two, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     }
     k = pawl_keepalive_start(p, 7, 1);
     ck_assert(fd_is_readable(pawl_keepalive_fd(k), -1));
@@ -281,7 +281,7 @@ TEST(I5_lease_is_lost_when_the_machine_sleeps_for_its_ttl)
 {
     struct pawl_keepalive *k;
 
-    fake_respond_with(&one, FAKE_RENEW, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     k = pawl_keepalive_start(p, 7, 1000);
     forward_s = 1000;
     ck_assert_int_eq(pawl_keepalive_status(k), PAWL_LOST);
@@ -344,7 +344,7 @@ TEST(leases_at_an_etcd_are_renewed_one_by_one)
     ck_assert_uint_eq(fake_calls(&one, FAKE_RENEW), 2);
 }
 
-TEST(keepalive_survives_a_silently_lost_connection)
+TEST(keepalive_survives_an_unresponsively_lost_connection)
 {
     struct pawl *single = open_single();
     struct pawl_keepalive *k;
@@ -368,7 +368,7 @@ TEST(renewal_without_a_response_is_repeated_over_a_new_connection)
 {
     struct pawl *single = open_single();
 
-    fake_respond_with(&one, FAKE_RENEW, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     ck_assert_int_eq(pawl_lease_keepalive(single, 7, NULL), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RENEW), 2);
     pawl_close(single);
@@ -379,7 +379,7 @@ TEST(keepalive_stops_during_a_renewal)
     struct pawl_keepalive *k;
     uint64_t start = clock_ms();
 
-    fake_respond_with(&one, FAKE_RENEW, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     k = pawl_keepalive_start(p, 7, 1000);
     fake_await_calls(&one, FAKE_RENEW, 1);
     pawl_keepalive_stop(k);
@@ -571,7 +571,7 @@ TEST(cancelled_wait_revokes_its_lease)
     struct pawl_lock_options o = {.wait_ms = -1, .cancel_fd = &fd};
     pthread_t thread;
 
-    fake_respond_with(&one, FAKE_ACQUIRE, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_ACQUIRE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     pthread_create(&thread, NULL, cancel_after_request, &fd);
     ck_assert_int_eq(hold_once(&o), PAWL_TIMEOUT);
     ck_assert_str_eq(pawl_error(p), "interrupted");
@@ -673,7 +673,7 @@ TEST(watch_without_a_recent_message_is_not_current)
     ck_assert_int_eq(pawl_watch_start(p, pawl_text("a"), &o, &w), PAWL_OK);
     ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_OK);
     ck_assert(pawl_watch_is_current(w));
-    forward_s = SILENCE_MS / 1000;
+    forward_s = IDLE_TIMEOUT_MS / 1000;
     ck_assert(!pawl_watch_is_current(w));
     pawl_watch_stop(w);
 }

@@ -309,7 +309,7 @@ TEST(server_without_a_leader_is_printed_with_its_reason)
 {
     fake.no_leader = "no quorum: 1 of 3 members reachable";
     for (int i = 0; i < FAKE_STEPS; i++) {
-        fake_respond_with(&fake, FAKE_RANGE, FAKE_SILENT, GRPC_OK, NULL);
+        fake_respond_with(&fake, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     }
     ck_assert_int_eq(RUN(W("get"), W("k"), W("--command-timeout=1s")),
                      CTL_UNAVAILABLE);
@@ -557,8 +557,8 @@ TEST(all_endpoints_get_the_request_at_the_same_time,
     pid_t pid;
 
     snprintf(word, sizeof(word), "%s", asked_together[_i]);
-    silent_address(first, &fds[0]);
-    silent_address(second, &fds[1]);
+    unresponsive_address(first, &fds[0]);
+    unresponsive_address(second, &fds[1]);
     snprintf(both, sizeof(both), "%s,%s", first, second);
     setenv("PAWLCTL_ENDPOINTS", both, 1);
     pid = START(&fd, W("endpoint"), word, W("--command-timeout=1h"));
@@ -593,8 +593,8 @@ TEST(keep_alive_continues_after_a_short_outage)
     setenv("PAWLCTL_ENDPOINTS", both, 1);
     fake_set_ttl(&fake, 6);
     fake_respond_with(&fake, FAKE_RENEW, FAKE_RESPOND, GRPC_OK, NULL);
-    fake_respond_with(&fake, FAKE_RENEW, FAKE_SILENT, GRPC_OK, NULL);
-    fake_respond_with(&fake, FAKE_RENEW, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&fake, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&fake, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     pid = START(&fd, W("lease"), W("keep-alive"), W("7"),
                 W("--command-timeout=500ms"));
     f = fdopen(fd, "r");
@@ -615,7 +615,7 @@ TEST(waiting_lock_prints_the_holder)
     fake.held_by_other = true;
     fake_respond_with(&fake, FAKE_ACQUIRE, FAKE_RESPOND, GRPC_OK,
                       NULL); /* the try */
-    fake_respond_with(&fake, FAKE_ACQUIRE, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&fake, FAKE_ACQUIRE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     pid = START(&fd, W("lock"), W("n"));
     f = fdopen(fd, "r");
     ck_assert_next_line(
@@ -743,7 +743,8 @@ TEST(command_gets_sigterm_while_the_lock_is_held)
     fake_set_ttl(&fake, 3);
     for (int i = 0; i < FAKE_STEPS; i++) {
         fake_respond_with(&fake, FAKE_RENEW,
-                          i == 0 ? FAKE_RESPOND : FAKE_SILENT, GRPC_OK, NULL);
+                          i == 0 ? FAKE_RESPOND : FAKE_NO_RESPONSE, GRPC_OK,
+                          NULL);
     }
     ctl =
         START(&fd, W("lock"), W("n"), W("--ttl=3s"), W("--"), W("sh"), W("-c"),

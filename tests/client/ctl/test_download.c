@@ -147,8 +147,8 @@ TEST(canceled_backup_leaves_no_file)
     struct ctl_download_options o = {.cancel_fd =
                                          &(int){eventfd(1, EFD_CLOEXEC)}};
 
-    fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_SILENT, GRPC_OK, NULL);
-    fake_respond_with(&two, FAKE_SNAPSHOT, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&two, FAKE_SNAPSHOT, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     ck_assert_int_eq(ctl_download(p, path, &o), PAWL_TIMEOUT);
     ck_assert_int_ne(access(path, F_OK), 0);
     close(*o.cancel_fd);

@@ -13,7 +13,7 @@
 #define N 3
 
 /* How the resolver fails. */
-static const char *const failures[] = {"fail", "silent"};
+static const char *const failures[] = {"fail", "hang"};
 
 static char resolver_path[256];
 

@@ -19,7 +19,7 @@ static const char heartbeat_ms[] = "30", election_ms[] = "300";
 /* The bounds that docs/failures.md promises, in election timeouts. */
 #define STALL_ELECTIONS 5
 #define HAND_OVER_ELECTIONS 2
-#define SILENCE_ELECTIONS 6
+#define UNRESPONSIVE_ELECTIONS 6
 
 static struct cluster *cluster;
 
@@ -224,7 +224,7 @@ TEST(A12_paused_leader_is_replaced_and_returns_without_an_election)
     waited_ms = cluster_waited_ms(cluster);
     ms = until_replaced_ms(other, &before);
     printf("a leader that is stopped: writes pause for %" PRIu64 " ms\n", ms);
-    cluster_assert_within(cluster, ms, SILENCE_ELECTIONS * ELECTION_MS,
+    cluster_assert_within(cluster, ms, UNRESPONSIVE_ELECTIONS * ELECTION_MS,
                           waited_ms);
     before = step_status(cluster, other);
     assert_calm(other, &before, 2 * ELECTION_MS);

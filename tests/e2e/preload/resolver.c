@@ -1,7 +1,7 @@
 /*
  * resolver.c - intercepts the C library's getaddrinfo() for host names that end
  * with ".test". The file that RESOLVER_ENV names decides each result. It holds
- * an address, "fail", or "silent", which blocks lookups until the file changes.
+ * an address, "fail", or "hang", which blocks lookups until the file changes.
  * A number after an address is the duration of each lookup, in ms.
  */
 #include <dlfcn.h>
@@ -41,7 +41,7 @@ int getaddrinfo(const char *node, const char *service,
         (hints->ai_flags & AI_NUMERICHOST) != 0) {
         return real(node, service, hints, result);
     }
-    for (look(answer, sizeof(answer)); strcmp(answer, "silent") == 0;
+    for (look(answer, sizeof(answer)); strcmp(answer, "hang") == 0;
          look(answer, sizeof(answer))) {
         usleep(10000);
     }

@@ -14,7 +14,7 @@
 #include "tests/proto/rpc/world.h"
 #include "tests/suite.h"
 
-enum resolver { WORKS, FAILS, SILENT };
+enum resolver { WORKS, FAILS, HANGS };
 
 static struct world w;
 static struct result r;
@@ -40,7 +40,7 @@ int getaddrinfo(const char *node, const char *service,
         (hints->ai_flags & AI_NUMERICHOST) != 0) {
         return real(node, service, hints, result);
     }
-    while (resolver == SILENT) {
+    while (resolver == HANGS) {
         poll(NULL, 0, 1); /* in a thread of its own, as the real one would */
     }
     if (resolver == FAILS) {
@@ -85,7 +85,7 @@ static void connect_anew(void)
 
 /* _i: how the resolver fails. The channel's connect timeout is 5 s. */
 TEST(name_that_stops_resolving_uses_its_last_known_address, .first = FAILS,
-     .runs = SILENT + 1 - FAILS)
+     .runs = HANGS + 1 - FAILS)
 {
     uint64_t start_ms;
 
@@ -94,7 +94,7 @@ TEST(name_that_stops_resolving_uses_its_last_known_address, .first = FAILS,
     connect_anew();
     start_ms = clock_ms();
     ck_assert_int_eq(echo(), GRPC_OK);
-    ck_assert_uint_eq(clock_ms() - start_ms, _i == SILENT ? 100 : 0);
+    ck_assert_uint_eq(clock_ms() - start_ms, _i == HANGS ? 100 : 0);
 }
 
 TEST(name_that_never_resolved_fails_and_is_resolved_again)
@@ -114,7 +114,7 @@ TEST(name_that_resolves_to_a_new_address_uses_it)
 
     snprintf(gone, sizeof(gone), "127.0.0.9:%d", w.port);
     dns_cache_set(rpc_loop_dns_cache(w.loop), name, gone);
-    resolver = SILENT;
+    resolver = HANGS;
     ck_assert_int_eq(echo(), GRPC_UNAVAILABLE);
     ck_assert_ptr_nonnull(strstr(r.text, gone));
     resolver = WORKS; /* the lookup that was late ends as well */
@@ -129,7 +129,7 @@ TEST(late_lookup_does_not_delay_the_next_attempts)
 
     snprintf(gone, sizeof(gone), "127.0.0.9:%d", w.port);
     dns_cache_set(rpc_loop_dns_cache(w.loop), name, gone);
-    resolver = SILENT;
+    resolver = HANGS;
     ck_assert_int_eq(echo(), GRPC_UNAVAILABLE);
     start_ms = clock_ms();
     for (int i = 0; i < 100; i++) {
@@ -144,7 +144,7 @@ TEST(late_response_is_kept_for_other_channels)
     struct rpc_channel_config config = {.address = name,
                                         .connect_timeout_ms = 10};
 
-    resolver = SILENT;
+    resolver = HANGS;
     rpc_limits_defaults(&config.limits);
     rpc_channel_free(w.channel);
     w.channel = rpc_channel_new(w.loop, &config);
@@ -153,13 +153,13 @@ TEST(late_response_is_kept_for_other_channels)
     connect_anew();
     resolver = WORKS;
     world_until(&w, dns_cache_find(rpc_loop_dns_cache(w.loop), name) != NULL);
-    resolver = SILENT;
+    resolver = HANGS;
     ck_assert_int_eq(echo(), GRPC_OK);
 }
 
 TEST(deadline_that_passes_during_a_lookup_names_dns)
 {
-    resolver = SILENT;
+    resolver = HANGS;
     (void)world_call(&w, &r, "/test.T/Echo", 10);
     world_wait(&w, &r.closed);
     ck_assert_int_eq(r.code, GRPC_DEADLINE_EXCEEDED);

@@ -546,7 +546,7 @@ TEST(unfinished_handshakes_leave_room_for_clients)
 {
     enum { N = 8 };
     struct rpc_limits limits = w.limits;
-    struct raw silent[3 * N], other;
+    struct raw idle[3 * N], other;
     struct rpc_stats f;
 
     teardown();
@@ -555,18 +555,18 @@ TEST(unfinished_handshakes_leave_room_for_clients)
     raw_message(&body, "k", 1, 0);
     ck_assert(is_served(&raw));
     for (int i = 0; i < 3 * N; i++) {
-        raw_connect(&silent[i], &w);
-        raw_write(&silent[i], "PRI", 3);
+        raw_connect(&idle[i], &w);
+        raw_write(&idle[i], "PRI", 3);
     }
     raw_open(&other, &w);
     ck_assert(is_served(&other));
     ck_assert(is_served(&raw));
-    raw_until(&silent[0], silent[0].eof);
+    raw_until(&idle[0], idle[0].eof);
     rpc_server_get_stats(w.server, &f);
     ck_assert_uint_eq(f.refused, 0);
     ck_assert_uint_le(f.connections_now, N + 1);
     for (int i = 0; i < 3 * N; i++) {
-        raw_close(&silent[i]);
+        raw_close(&idle[i]);
     }
     raw_close(&other);
 }

@@ -109,7 +109,7 @@ TEST(client_in_clear_text_is_rejected)
     raw_close(&raw);
 }
 
-TEST(silent_client_is_closed_after_the_handshake_time)
+TEST(idle_client_is_closed_after_the_handshake_time)
 {
     struct raw raw;
 

@@ -79,7 +79,7 @@ static void call(const char *path, const char *body)
     close(c.fd);
 }
 
-static void expect_silence(struct client *c)
+static void expect_no_data(struct client *c)
 {
     c->size = 0;
     one_node_pass_ms(2 * IDLE_MS);
@@ -88,13 +88,13 @@ static void expect_silence(struct client *c)
     ck_assert_str_eq(c->text, "");
 }
 
-/* A client may use the silence to leave a member that is cut off. */
+/* A client may use the absence of data to leave a member that is cut off. */
 TEST(idle_watch_gets_no_bytes_until_its_event)
 {
     struct client c = post("watch", WATCH);
 
     one_node_until(has_received(&c, "}\n\r\n"));
-    expect_silence(&c);
+    expect_no_data(&c);
     call("kv/put", "{\"key\":\"YQ==\"}");
     one_node_until(has_received(&c, "\"events\""));
     close(c.fd);
@@ -191,7 +191,7 @@ TEST(observer_without_a_leader_gets_no_bytes)
     struct client c = post("election/observe", "{\"name\":\"YQ==\"}");
 
     one_node_until(!LIST_EMPTY(&one_node.api->elections.observers));
-    expect_silence(&c);
+    expect_no_data(&c);
     close(c.fd);
 }
 

@@ -185,7 +185,7 @@ TEST(member_that_has_not_responded_yet_is_not_replaced)
     change.new_id = 4;
     change.peer_urls = urls;
     change.n_peer_urls = 1;
-    change.only_if_silent = true;
+    change.only_if_unresponsive = true;
     start_change(w, three_nodes_leader_of(w, 1), &replacement, &change);
     three_nodes_pass_ms(w, 500);
     ck_assert_int_eq(replacement.done, 1);

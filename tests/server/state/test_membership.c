@@ -108,7 +108,7 @@ static enum status check_id(int kind, uint64_t id)
  */
 static const struct {
     size_t voters, started, active;
-    enum status add, remove_active, remove_silent;
+    enum status add, remove_active, remove_unresponsive;
 } quorums[] = {
     {1, 1, 1, ST_OK, ST_MEMBER_NOT_ENOUGH_STARTED, 0},
     /* etcd's exception is for a single started one, not for two */
@@ -136,7 +136,7 @@ TEST(C09_change_of_voters_needs_an_active_quorum)
         ck_assert_int_eq(check_id(KIND(REMOVE), 1), quorums[q].remove_active);
         if (quorums[q].active < voters) {
             ck_assert_int_eq(check_id(KIND(REMOVE), voters),
-                             quorums[q].remove_silent);
+                             quorums[q].remove_unresponsive);
         }
         members_release(&members);
     }
@@ -220,7 +220,7 @@ TEST(F06_member_can_replace_itself_only_while_it_is_inactive)
     (void)join(true, true);
     (void)join(true, true);
     c.new_id = 9;
-    c.only_if_silent = true;
+    c.only_if_unresponsive = true;
     c.peer_urls = &urls[1]; /* the same URL is fine: its owner is replaced */
     c.n_peer_urls = 1;
     ck_assert_int_eq(check(&c), ST_MEMBER_ALIVE);
@@ -246,7 +246,7 @@ TEST(F06_learner_that_replaces_a_member_can_replace_itself)
     join_learner(false)->replaces = 2;
     active[2] = false;
     c.new_id = 9;
-    c.only_if_silent = true;
+    c.only_if_unresponsive = true;
     c.peer_urls = &urls[1];
     c.n_peer_urls = 1;
     ck_assert_int_eq(check(&c), ST_OK);
@@ -318,7 +318,7 @@ TEST(C06_replacement_that_is_promoted_by_name_still_replaces)
     (void)join(true, false);
     join_learner(true)->replaces = 2;
     caught_up[2] = true;
-    ck_assert_int_eq(check(&c), ST_OK); /* the silent one goes */
+    ck_assert_int_eq(check(&c), ST_OK); /* the unresponsive one goes */
     membership_target(&members, &c, &target);
     ck_assert_uint_eq(target.n_servers, 2);
     ck_assert_int_eq(role_of(&target, 3), RAFT_VOTER);

@@ -9,9 +9,9 @@
 #include "proto/base/array.h"
 #include "tests/sim/node/cluster.h"
 
-/* A client leaves a stream that is silent for this many heartbeat intervals. */
-#define SILENT_INTERVALS 3
-#define CHECK_SILENCE 1 /* the value of the events of that timer */
+/* A client leaves a stream that is idle for this many heartbeat intervals. */
+#define IDLE_INTERVALS 3
+#define CHECK_IDLE_TIMEOUT 1 /* the value of the events of that timer */
 
 /* It is the current stream of its engine until the client leaves it. */
 struct stream {
@@ -91,17 +91,17 @@ static void send_request(const struct stream *s, uint64_t after_us)
                 after_us + cluster_between(c, 10, 2000), s->number, 0);
 }
 
-static uint64_t silent_at_us(const struct stream *s)
+static uint64_t idle_deadline_us(const struct stream *s)
 {
-    return s->read_us + SILENT_INTERVALS * s->metadata.progress_ms * 1000;
+    return s->read_us + IDLE_INTERVALS * s->metadata.progress_ms * 1000;
 }
 
-static void check_silence_later(const struct stream *s)
+static void check_idle_timeout_later(const struct stream *s)
 {
     struct cluster *c = s->inbox.cluster;
 
     cluster_put(c, EVENT_SUBSCRIPTION, s->number,
-                silent_at_us(s) - cluster_now(c), CHECK_SILENCE, 0);
+                idle_deadline_us(s) - cluster_now(c), CHECK_IDLE_TIMEOUT, 0);
 }
 
 static void open_stream(struct cluster *c, unsigned client, unsigned place)
@@ -125,7 +125,7 @@ static void open_stream(struct cluster *c, unsigned client, unsigned place)
     engine_of(s)->stream = s;
     reports_begin(c, &engine_of(s)->reports);
     send_request(s, pause_us);
-    check_silence_later(s);
+    check_idle_timeout_later(s);
 }
 
 void engine_start(struct cluster *c, unsigned client)
@@ -223,10 +223,11 @@ void engine_wake(struct cluster *c, const struct event *e)
     }
     if (!is_current(s)) {
         inbox_clear(&s->inbox);
-    } else if (e->value == CHECK_SILENCE && cluster_now(c) < silent_at_us(s)) {
-        check_silence_later(s);
-    } else if (e->value == CHECK_SILENCE) {
-        c->stats.silent_subscriptions++;
+    } else if (e->value == CHECK_IDLE_TIMEOUT &&
+               cluster_now(c) < idle_deadline_us(s)) {
+        check_idle_timeout_later(s);
+    } else if (e->value == CHECK_IDLE_TIMEOUT) {
+        c->stats.idle_subscriptions++;
         move_to_next_member(s);
     }
 }

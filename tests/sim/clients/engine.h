@@ -1,7 +1,7 @@
 /*
  * engine.h - the stream Lock/Subscribe of a client that takes locks as pawl's
  * libraries do (docs/lock-protocol.md). The client opens it with its first
- * request for a lock. If the stream ends or is silent, the client opens it at
+ * request for a lock. If the stream ends or stays idle, the client opens it at
  * the next member. session.c sends the client's other calls.
  */
 #ifndef TESTS_SIM_ENGINE_H

@@ -55,8 +55,8 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
     /* Grants beside another holder; commands that the rules of modes refused.
      */
     uint64_t joint_grants, modes_refused;
-    /* Of Lock/Subscribe: reports; keys in lists; streams that were silent. */
-    uint64_t reports, reported_breaks, listed_keys, silent_subscriptions;
+    /* Of Lock/Subscribe: reports; keys in lists; streams that timed out. */
+    uint64_t reports, reported_breaks, listed_keys, idle_subscriptions;
     /* What libraries have learned from reports; their calls of Lease/Renew. */
     uint64_t reported_grants, reported_losses, renewals;
     /* Signs that were checked; streams at a member that fell behind. */

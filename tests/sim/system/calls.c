@@ -18,8 +18,8 @@
 #define RAFT_PATH "/pawl.peer.v1.Peer/Raft"
 #define SNAPSHOT_PATH "/pawl.peer.v1.Peer/Snapshot"
 /* The time until pings detect that the other side is gone. */
-#define SILENCE_MIN_US 4000000
-#define SILENCE_MAX_US 6000000
+#define IDLE_TIMEOUT_MIN_US 4000000
+#define IDLE_TIMEOUT_MAX_US 6000000
 
 enum item_kind {
     ITEM_MESSAGE,
@@ -388,11 +388,11 @@ static void cut_somewhere(struct calls *s, struct pipe *p)
     p->n = kept;
 }
 
-static uint64_t draw_silence(struct calls *s, const struct pair *pair)
+static uint64_t draw_idle_timeout(struct calls *s, const struct pair *pair)
 {
-    return draw(s, SILENCE_MIN_US,
-                pair->pings_us > SILENCE_MAX_US ? pair->pings_us
-                                                : SILENCE_MAX_US);
+    return draw(s, IDLE_TIMEOUT_MIN_US,
+                pair->pings_us > IDLE_TIMEOUT_MAX_US ? pair->pings_us
+                                                     : IDLE_TIMEOUT_MAX_US);
 }
 
 /*
@@ -417,7 +417,7 @@ static void lose(struct calls *s, struct pair *pair, int direction, bool slow)
     }
     p->closed = true;
     item.at_us = cluster_now(s->cluster) +
-                 (slow ? draw_silence(s, pair) : draw_delay(s));
+                 (slow ? draw_idle_timeout(s, pair) : draw_delay(s));
     put_in_order(s, pair, direction, item);
 }
 

@@ -135,7 +135,7 @@ class Connection:
 
     def __init__(self, settings: Settings) -> None:
         self.timeout = settings.timeout
-        self.silence = max(self.timeout, 0.3)  # The seconds after which a stream has failed.
+        self.idle_timeout = max(self.timeout, 0.3)  # In seconds. A stream fails after it.
         self.end: errors.NotApplied | None = None  # Why no call can be made any more.
         self.on_end: set[Callable[[], object]] = set()
         self._settings = settings
@@ -248,8 +248,8 @@ class Connection:
         try:
             async with self._logged_in(channel, path) as token:
                 route, headers = self._members.route, self._headers(token)
-                headers["pawl-progress-ms"] = str(int(1000 * min(self.silence / 3, heartbeat)))
-                await channel.stream(route, path, body, headers, self.silence, accept)
+                headers["pawl-progress-ms"] = str(int(1000 * min(self.idle_timeout / 3, heartbeat)))
+                await channel.stream(route, path, body, headers, self.idle_timeout, accept)
         except errors.PawlError as error:
             channel.failures += 1
             self.warn(f"the stream {path} is interrupted", error, channel.alive_at)

@@ -106,14 +106,14 @@ class Member:
         self.url, self.on_wait = url, on_wait
         self.attempts: set[Channel] = set()
         self.heard_at = -math.inf  # When anything has last arrived.
-        self.is_silent = False
+        self.is_unresponsive = False
         self.n_probes = 0  # Those answered while a call has waited, since a prompt response.
         self.time_to_connect = 0.0  # That of the first connection.
         self._response_time = math.inf  # It falls at once and rises slowly.
         self._slowest_probe, self._slowest_at = 0.0, -math.inf
 
     def hear(self) -> None:
-        self.heard_at, self.is_silent = now(), False
+        self.heard_at, self.is_unresponsive = now(), False
 
     def note_response(self, duration: float, *, is_probe: bool) -> None:
         self.hear()
@@ -133,7 +133,7 @@ class Member:
         return min((channel.waiting_since for channel in self.attempts), default=math.inf)
 
     def pause(self) -> float:
-        """Return the silence after which the first probe is due."""
+        """Return the idle time after which the first probe is due."""
         return max(0.15, 2 * self._round_trip())
 
     def wait(self) -> float:
@@ -253,7 +253,7 @@ class Channel:
         limit: float,
         receive: Callable[[Json], None],
     ) -> NoReturn:
-        """Pass on the messages of a stream. It fails after `limit` seconds of silence."""
+        """Pass on the messages of a stream. It fails if it is idle for `limit` seconds."""
         with self._attempt(route, is_repeatable=True):
             async with time_limit(limit / 3):
                 response = await self._send(route, path, body, headers)
@@ -361,7 +361,7 @@ class Channel:
 
     @contextmanager
     def _attempt(self, route: Route, is_repeatable: bool) -> Iterator[None]:
-        """Let the member know of the attempt, so that it is interrupted if the member is silent."""
+        """Register the attempt, so that it is interrupted if its member is unresponsive."""
         task = asyncio.current_task()
         earlier_cancels = 0
         assert task
@@ -381,7 +381,7 @@ class Channel:
                 if sys.version_info >= (3, 11) and is_own_cancel:
                     is_own_cancel = task.uncancel() <= earlier_cancels
                 if is_own_cancel:
-                    raise TimeoutError("the member is silent") from None
+                    raise TimeoutError("the member is unresponsive") from None
                 raise
             finally:
                 route.member.attempts.discard(self)

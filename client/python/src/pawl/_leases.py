@@ -112,7 +112,7 @@ class Leases:
     def evidence_left(self, lease: Lease) -> float:
         """Return the seconds until the last evidence of its key is too old. Any thread may ask."""
         newest = max(lease.acquired_at, self._reported_at)
-        return newest + lease.ttl + self._connection.silence - now()
+        return newest + lease.ttl + self._connection.idle_timeout - now()
 
     async def _expire(self) -> None:
         """Notify the owner of each lease whose time or evidence has run out."""
@@ -137,7 +137,7 @@ class Leases:
                     await self._renew([lease for lease in leases if lease.is_due_soon()])
             except PawlError as error:
                 self._connection.warn("leases are not renewed", error, due_at)
-                # An attempt that has waited for a silent member has had its pause.
+                # An attempt that has waited for an unresponsive member has had its pause.
                 await asyncio.sleep(began + random.uniform(0, pause) - now())
             else:
                 await asyncio.sleep(max(pause, min(due_at - now(), 3 * pause)))

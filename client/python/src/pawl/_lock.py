@@ -81,7 +81,7 @@ class Lock(Writer):
         self._ended = asyncio.Event()
         self._expiry = self._lost(f"no member has renewed its lease for {ttl:g} s")
         self._no_evidence = self._lost(
-            f"no member has reported its key for {ttl + connection.silence:g} s"
+            f"no member has reported its key for {ttl + connection.idle_timeout:g} s"
         )
         self._inside: asyncio.Task[Any] | None = None  # The task in `async with`.
         self._was_entered = False

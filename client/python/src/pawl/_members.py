@@ -1,4 +1,4 @@
-"""The choice of a member: see "Leave a silent member" in docs/lock-protocol.md."""
+"""The choice of a member: see "Leave an unresponsive member" in docs/lock-protocol.md."""
 
 import asyncio
 import math
@@ -15,7 +15,7 @@ _PROBE_WAITS = 8  # A probe stays open for this many waits, because a late respo
 
 
 class Members:
-    """All attempts use one route. It moves on after a failure, or when its member is silent."""
+    """All attempts use one route. It changes after a failure, or if its member is unresponsive."""
 
     def __init__(self, connection: "Connection", urls: list[str]) -> None:
         self._connection = connection
@@ -26,7 +26,7 @@ class Members:
         self.route = Route(self._members, 0)
 
     def leave(self, route: Route) -> None:
-        """Go on to the next member. A silent one is passed over until it answers a probe."""
+        """Go on to the next member. An unresponsive one is skipped until it answers a probe."""
         if self.route is not route:  # Another call has moved on already.
             return
         numbers = range(route.number + 1, route.number + 1 + len(self._members))
@@ -34,13 +34,13 @@ class Members:
         self.route = min(routes, key=self._doubts)
         for other in routes:
             # Other machines may have died with this one. Their waits must not add up.
-            may_be_dead_too = route.member.is_silent and other is not self.route
-            if other.member.is_silent or may_be_dead_too:
+            may_be_dead_too = route.member.is_unresponsive and other is not self.route
+            if other.member.is_unresponsive or may_be_dead_too:
                 self._probe(other, keeps_connection=False)
 
     def _doubts(self, route: Route) -> tuple[bool, bool]:
-        """Return a key that sorts the silent members last, after those with an open probe."""
-        return route.member.is_silent, route.member in self._probes
+        """Return a key that sorts the unresponsive members last, after those with an open probe."""
+        return route.member.is_unresponsive, route.member in self._probes
 
     def _watch(self, route: Route) -> None:
         if route.member not in self._watched:
@@ -60,8 +60,8 @@ class Members:
                 route = self.route
             if await self._responds(route):
                 continue
-            log.debug("%s is silent", member.url)
-            member.is_silent = True
+            log.debug("%s is unresponsive", member.url)
+            member.is_unresponsive = True
             if self.route.member is member:
                 self.leave(self.route)
             member.interrupt()

@@ -59,8 +59,8 @@ class Watch:
         current_at, stale_since = self._current_at, self._stale_since
         if stale_since is not None:
             return stale_since
-        is_silent = time.time() - current_at > self._connection.silence
-        return current_at if is_silent else None
+        is_idle = time.time() - current_at > self._connection.idle_timeout
+        return current_at if is_idle else None
 
     async def probe(self) -> None:
         """Read one key. That renews the login, or fails with a named error."""

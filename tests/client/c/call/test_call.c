@@ -1,6 +1,6 @@
 /*
  * test_call.c - the library against a server that answers, refuses, falls
- * silent or loses its connections.
+ * unresponsive or loses its connections.
  */
 #include <poll.h>
 #include <stdio.h>
@@ -392,11 +392,11 @@ TEST(unreachable_endpoint_is_skipped)
 TEST(write_leaves_an_endpoint_that_does_not_connect, .runs = 2)
 {
     uint64_t start;
-    char silent[32];
+    char unresponsive[32];
     int fd;
 
-    silent_address(silent, &fd);
-    reopen(silent, two.address, 60000);
+    unresponsive_address(unresponsive, &fd);
+    reopen(unresponsive, two.address, 60000);
     p->session.is_unsupported = true;
     ck_assert_int_eq(pawl_compare_endpoints(p), PAWL_OK);
     if (_i == 1) {
@@ -414,7 +414,7 @@ TEST(write_leaves_an_endpoint_that_does_not_connect, .runs = 2)
 TEST(unresponsive_server_uses_half_of_the_time_of_a_read)
 {
     reopen(one.address, two.address, 600);
-    fake_respond_with(&one, FAKE_RANGE, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     ck_assert_int_eq(get("k"), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_RANGE), 1);
@@ -518,7 +518,7 @@ TEST(write_without_a_response_is_maybe_applied_at_the_deadline)
     uint64_t start = clock_ms();
 
     pawl_set_call_timeout(p, 150);
-    fake_respond_with(&one, FAKE_PUT, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     ck_assert_int_eq(put("k", "v"), PAWL_MAYBE_APPLIED);
     ck_assert_uint_eq(clock_ms() - start, 150);
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
@@ -536,7 +536,7 @@ TEST(write_after_the_server_restarted_while_idle_is_applied)
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
 }
 
-TEST(read_over_a_silently_lost_connection_uses_a_new_one)
+TEST(read_over_an_unresponsively_lost_connection_uses_a_new_one)
 {
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     ck_assert_uint_eq(fake_lose_silently(&one), 1);
@@ -578,7 +578,7 @@ TEST(write_after_an_unanswered_write_uses_a_new_connection)
 TEST(slow_read_is_not_repeated)
 {
     pawl_set_call_timeout(p, 1500);
-    fake_respond_with(&one, FAKE_RANGE, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     ck_assert_int_eq(get("k"), PAWL_TIMEOUT);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 1);
 }
@@ -586,8 +586,8 @@ TEST(slow_read_is_not_repeated)
 TEST(read_ends_at_its_deadline)
 {
     pawl_set_call_timeout(p, 150);
-    fake_respond_with(&one, FAKE_RANGE, FAKE_SILENT, GRPC_OK, NULL);
-    fake_respond_with(&one, FAKE_RANGE, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     ck_assert_int_eq(get("k"), PAWL_TIMEOUT);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 1);
 }

@@ -57,8 +57,8 @@ static struct model {
     unsigned applied;     /* how often the request of the call took effect */
     struct sent delayed[SCRIPT_MAX];
     size_t n_delayed;
-    bool was_silent; /* an attempt had no response */
-    bool was_unsafe; /* the script had an event that may end a call */
+    bool was_unresponsive; /* an attempt had no response */
+    bool was_unsafe;       /* the script had an event that may end a call */
     size_t n_attempts;
 } model;
 
@@ -244,7 +244,7 @@ void attempt_start(struct attempt *a)
     } else if (e == RESPONSE_LOST || e == DELAYED || e == CANCELLED) {
         a->outcome =
             (struct outcome){GRPC_UNAVAILABLE, "lost", true, .error = ST_OK};
-        model.was_silent = true;
+        model.was_unresponsive = true;
     } else if (st != ST_OK) {
         a->outcome = (struct outcome){status_code(st),
                                       status_text(st),
@@ -343,7 +343,7 @@ static const char *judge(size_t call, enum pawl_status st)
     if (st != PAWL_MAYBE_APPLIED && has_effect) {
         return "the status says that nothing was changed";
     }
-    if (st == PAWL_MAYBE_APPLIED && !model.was_silent) {
+    if (st == PAWL_MAYBE_APPLIED && !model.was_unresponsive) {
         return "each attempt had a response";
     }
     if (calls[call].is_patient && !model.was_unsafe && !ends_down) {

@@ -283,11 +283,11 @@ TEST(read_leaves_time_for_another_endpoint_and_a_write_does_not)
         retry_attempt_timeout_ms(RETRY_IDEMPOTENT, NO_DEADLINE, 2), 0);
 }
 
-TEST(silent_endpoint_is_tried_last_however_often_the_others_fail)
+TEST(unresponsive_endpoint_is_tried_last_however_often_the_others_fail)
 {
     struct breaker all[3] = {0};
 
-    breaker_mark_silent(&all[0], 1000);
+    breaker_mark_unresponsive(&all[0], 1000);
     for (int i = 0; i < 10; i++) {
         breaker_trip(&all[1], 2999);
         breaker_trip(&all[2], 2999);

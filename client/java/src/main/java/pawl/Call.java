@@ -108,9 +108,9 @@ final class Call {
     attemptLimit = doubled.compareTo(maxAttemptLimit) < 0 ? doubled : maxAttemptLimit;
   }
 
-  /** Returns whether the last attempt went to a member that is silent now. */
-  boolean hasSilentMember() {
-    return member != null && member.isSilent();
+  /** Returns whether the last attempt went to a member that is unresponsive now. */
+  boolean hasUnresponsiveMember() {
+    return member != null && member.isUnresponsive();
   }
 
   /** Ends an open stream. Any thread may call it. */

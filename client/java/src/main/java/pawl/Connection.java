@@ -83,7 +83,7 @@ final class Connection {
   }
 
   /** Makes later reads fail if no byte arrives for this time. A large message may take longer. */
-  void limitSilence(Duration limit) throws IOException {
+  void setIdleTimeout(Duration limit) throws IOException {
     socket.setSoTimeout((int) limit.toMillis());
   }
 

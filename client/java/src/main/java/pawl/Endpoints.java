@@ -148,11 +148,11 @@ final class Endpoints {
   private int sortByTurn(List<Member> order, Set<Member> tried) {
     int first = order.indexOf(previous) + 1; // It is 0 if the list lacks that member.
     Collections.rotate(order, -first);
-    List<Member> silent = order.stream().filter(Member::isSilent).toList();
-    order.removeAll(silent);
+    List<Member> unresponsive = order.stream().filter(Member::isUnresponsive).toList();
+    order.removeAll(unresponsive);
     order.sort(Comparator.comparing(tried::contains));
     int untried = (int) order.stream().filter(member -> !tried.contains(member)).count();
-    order.addAll(silent);
+    order.addAll(unresponsive);
     return untried;
   }
 
@@ -177,8 +177,8 @@ final class Endpoints {
 
   /**
    * Returns the first member that responds. The probes start in turn, within half of the time.
-   * While one of them is silent, those that have failed are repeated. The untried members get a
-   * head start, or near ones that refuse each call would always win.
+   * While one of them is unresponsive, those that have failed are repeated. The untried members get
+   * a head start, or near ones that refuse each call would always win.
    */
   private Member race(List<Member> order, int untried, Deadline deadline) throws IOException {
     long headStart = Math.min(MAX_HEAD_START_NANOS, deadline.nanosLeft() / 3);

@@ -9,11 +9,12 @@ import java.util.List;
 import java.util.Set;
 
 /**
- * One address of an endpoint. It tells a silent member from a busy one, and closes the connections
- * to a silent one: "Leave a silent member" in docs/lock-protocol.md. The timer drives its probe.
+ * One address of an endpoint. It tells an unresponsive member from a busy one, and closes the
+ * connections to an unresponsive one: "Leave an unresponsive member" in docs/lock-protocol.md. The
+ * timer drives its probe.
  *
  * <p>If an attempt waits and nothing arrives for the <i>quiet time</i>, a {@link Probe} is sent. A
- * member that answers it is busy. One that sends nothing within the <i>wait</i> is silent.
+ * member that answers it is busy. One that sends nothing within the <i>wait</i> is unresponsive.
  */
 final class Member {
   private static final long MIN_QUIET_NANOS = MILLISECONDS.toNanos(150);
@@ -46,7 +47,7 @@ final class Member {
   /** When anything last arrived, or when a request began to wait while no other one did. */
   private volatile Deadline quietSince = Deadline.now();
 
-  private volatile boolean isSilent;
+  private volatile boolean isUnresponsive;
   private boolean isWatched; // whether the timer will run watch()
   private int doublings; // of the pause before a probe
 
@@ -67,11 +68,11 @@ final class Member {
   }
 
   /** Returns whether a probe is overdue. That ends with the probe, or when anything arrives. */
-  boolean isSilent() {
-    return isSilent;
+  boolean isUnresponsive() {
+    return isUnresponsive;
   }
 
-  /** Notes that an attempt waits on a connection, which is closed if the member is silent. */
+  /** Notes that an attempt waits on a connection, which is closed if the member is unresponsive. */
   synchronized void begin(Connection connection) {
     if (waiting.isEmpty() && probe == null) {
       quietSince = Deadline.now();
@@ -84,7 +85,7 @@ final class Member {
     }
   }
 
-  /** Keeps a connection open even if the member is silent, for a write that cannot be repeated. */
+  /** Keeps a connection to an unresponsive member open, for a write that cannot be repeated. */
   synchronized void pin(Connection connection) {
     movable.remove(connection);
   }
@@ -102,7 +103,7 @@ final class Member {
 
   void noteArrival() {
     quietSince = Deadline.now();
-    isSilent = false;
+    isUnresponsive = false;
   }
 
   /** Takes the time to connect. A proxy may be nearer than its member, so a response is better. */
@@ -195,7 +196,7 @@ final class Member {
     }
   }
 
-  /** Advances the probe, and leaves the member if the wait has passed in silence. */
+  /** Advances the probe, and leaves the member if the wait has passed without any input. */
   private void poll() {
     probeNanos += Math.min(polledAt.nanosAgo(), MAX_POLL_NANOS);
     polledAt = Deadline.now();
@@ -204,15 +205,15 @@ final class Member {
       doublings = Math.min(doublings + 1, MAX_DOUBLINGS);
       endProbe();
     } else if (probeNanos >= waitNanos()) {
-      boolean isLeftAlready = isSilent; // Newer connections may lead to another member.
-      isSilent = quietSince.isBefore(probedAt);
-      if (isSilent && !isLeftAlready) {
+      boolean isLeftAlready = isUnresponsive; // Newer connections may lead to another member.
+      isUnresponsive = quietSince.isBefore(probedAt);
+      if (isUnresponsive && !isLeftAlready) {
         noteMissedProbe();
         endpoints.leave(this);
         List.copyOf(movable).forEach(Connection::close);
       }
       boolean mayStillRespond = probe.isOpen() && probeNanos < WAITS_OF_PROBE * waitNanos();
-      boolean awaitsLateResponse = isSilent && mayStillRespond && !endpoints.isClosed();
+      boolean awaitsLateResponse = isUnresponsive && mayStillRespond && !endpoints.isClosed();
       if (!awaitsLateResponse) {
         endProbe();
       }
@@ -222,6 +223,6 @@ final class Member {
   private void endProbe() {
     probe.close();
     probe = null;
-    isSilent = false;
+    isUnresponsive = false;
   }
 }

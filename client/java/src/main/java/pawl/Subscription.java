@@ -51,7 +51,7 @@ final class Subscription {
 
   /** Returns until when there is recent evidence of the key that a lease has queued. */
   Deadline evidenceUntil(Lease lease) {
-    return lease.place.queuedAt.max(heardAt).plus(lease.ttl.plus(transport.maxSilence));
+    return lease.place.queuedAt.max(heardAt).plus(lease.ttl.plus(transport.idleTimeout));
   }
 
   private void subscribe() throws InterruptedException {

@@ -47,7 +47,7 @@ final class Transport {
   final CompletableFuture<Supplier<NotAppliedException>> ended = new CompletableFuture<>();
 
   /** A stream has failed if nothing arrives for this time. */
-  final Duration maxSilence;
+  final Duration idleTimeout;
 
   /** The usual interval of a stream's heartbeats. */
   final Duration heartbeat;
@@ -77,8 +77,8 @@ final class Transport {
   Transport(List<Endpoint> all, Tls tls, Duration timeout, Json credentials) {
     endpoints = new Endpoints(all, tls, background);
     reachable = new Signal(background.listeners);
-    maxSilence = Duration.ofMillis(Math.max(300, timeout.toMillis()));
-    heartbeat = maxSilence.dividedBy(3);
+    idleTimeout = Duration.ofMillis(Math.max(300, timeout.toMillis()));
+    heartbeat = idleTimeout.dividedBy(3);
     this.timeout = timeout;
     this.credentials = credentials;
   }
@@ -359,7 +359,7 @@ final class Transport {
 
   /**
    * Opens a stream with heartbeats at an interval, and passes on its messages. Returns true when it
-   * is cancelled, and false when it has failed or is silent.
+   * is cancelled, and false when it has failed or has reached its idle timeout.
    */
   boolean stream(Call call, Duration interval, Consumer<Json> receiver)
       throws InterruptedException {
@@ -370,7 +370,7 @@ final class Transport {
     Json message = callInterruptibly(call);
     try {
       streams.add(call);
-      call.stream.limitSilence(maxSilence);
+      call.stream.setIdleTimeout(idleTimeout);
       while (message.has("header") && !ended.isDone()) {
         noteServed();
         receiver.accept(message);
@@ -386,7 +386,7 @@ final class Transport {
       call.stream.close();
     }
     endpoints.leave(call.member);
-    if (!call.hasSilentMember()) {
+    if (!call.hasUnresponsiveMember()) {
       TimeUnit.NANOSECONDS.sleep(FIRST_PAUSE_NANOS); // The next stream may fail at once too.
     }
     return false;

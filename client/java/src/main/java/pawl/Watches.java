@@ -124,7 +124,7 @@ final class Watches {
 
   /** Returns when a watch was last known to be current, or nothing if it is. */
   synchronized Optional<Instant> staleSince(Watch watch) {
-    if (watch.confirmedAt.plus(transport.maxSilence).hasPassed()) {
+    if (watch.confirmedAt.plus(transport.idleTimeout).hasPassed()) {
       markStale(watch);
     }
     return Optional.ofNullable(watch.staleSince);

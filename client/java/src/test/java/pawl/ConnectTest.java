@@ -84,7 +84,7 @@ class ConnectTest {
     InetAddress local = InetAddress.getByName("127.0.0.1");
     var factory = Tls.context(null, cert, key, false).getServerSocketFactory();
     try (ServerSocket server = factory.createServerSocket(0, 9, local);
-        ServerSocket silent = new ServerSocket(0, 9, local)) {
+        ServerSocket unresponsive = new ServerSocket(0, 9, local)) {
       Programs.inThread(
           () -> {
             while (true) {
@@ -100,7 +100,8 @@ class ConnectTest {
         trusting.secure(new Socket(local, port), wrong).close();
       }
       Pawl.Builder builder = Pawl.builder().environment(Map.of()).ca(Path.of(cert));
-      builder.endpoints("127.0.0.1:1", "127.0.0.1:" + silent.getLocalPort(), "127.0.0.1:" + port);
+      builder.endpoints(
+          "127.0.0.1:1", "127.0.0.1:" + unresponsive.getLocalPort(), "127.0.0.1:" + port);
       try (Client client = builder.timeout(Duration.ofHours(1)).connect()) {
         assertTrue(client.get("k").isEmpty());
       }

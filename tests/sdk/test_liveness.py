@@ -1,4 +1,4 @@
-"""A client leaves a silent member, and stays at a busy or distant one.
+"""A client leaves an unresponsive member, and stays at a busy or distant one.
 
 The timeout of a call is longer than the patience of a test, so no client is saved by it.
 bench.py measures the times.
@@ -15,7 +15,7 @@ PROBES = ("version", "check")
 
 @pytest.mark.parametrize("role", ["follower", "leader"])
 @pytest.mark.parametrize("first", ["call", "renewal"])
-def test_silent_member_is_left_with_everything(start, cluster, network, role, first):
+def test_unresponsive_member_is_left_with_everything(start, cluster, network, role, first):
     """The first request that waits is a call or a renewal. The streams must follow it."""
     leader = cluster.leader()
     own = next(m for m in cluster.members if (m is leader) == (role == "leader"))

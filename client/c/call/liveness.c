@@ -1,9 +1,9 @@
 /*
- * silence.c - tells a dead member from a busy one, and leaves the dead one.
+ * liveness.c - tells a dead member from a busy one, and leaves the dead one.
  * docs/lock-protocol.md has the rule.
  *
  *     the last input, or the
- *     start of an attempt        probe                    silent
+ *     start of an attempt        probe                 unresponsive
  *     |--------- pause --------->|--------- wait -------->|
  *
  * The probe is a health check, not an HTTP/2 ping. A proxy would respond to a
@@ -28,7 +28,7 @@
 
 /* A member that has never responded is taken to be as distant as the most
  * distant one. Returns 0 if none has responded. */
-static uint64_t round_trip_ms(const struct silence *s)
+static uint64_t round_trip_ms(const struct liveness *s)
 {
     uint64_t longest_ms = 0;
 
@@ -36,14 +36,14 @@ static uint64_t round_trip_ms(const struct silence *s)
         return s->round_trip_ms;
     }
     for (size_t i = 0; i < s->p->endpoints.n; i++) {
-        longest_ms = MAX(longest_ms, s->p->silences[i].round_trip_ms);
+        longest_ms = MAX(longest_ms, s->p->liveness[i].round_trip_ms);
     }
     return longest_ms;
 }
 
 /* The round trip falls at once and rises slowly, so it follows the shortest
  * recent response time. */
-static void note_round_trip(struct silence *s, uint64_t ms)
+static void note_round_trip(struct liveness *s, uint64_t ms)
 {
     if (s->round_trip_ms > 0) {
         ms = MIN(ms, s->round_trip_ms + s->round_trip_ms / 8 + 1);
@@ -51,12 +51,12 @@ static void note_round_trip(struct silence *s, uint64_t ms)
     s->round_trip_ms = MAX(ms, 1);
 }
 
-static uint64_t slowest_probe_ms(const struct silence *s)
+static uint64_t slowest_probe_ms(const struct liveness *s)
 {
     return clock_ms() < s->slowest_until_ms ? s->slowest_ms : 0;
 }
 
-static void note_probe_time(struct silence *s, uint64_t ms)
+static void note_probe_time(struct liveness *s, uint64_t ms)
 {
     ms = MIN(ms, pawl_scaled_ms(s->p, PROBE_MAX_MS));
     if (ms >= slowest_probe_ms(s)) {
@@ -65,7 +65,7 @@ static void note_probe_time(struct silence *s, uint64_t ms)
     }
 }
 
-static bool is_connected(const struct silence *s, bool is_bulk)
+static bool is_connected(const struct liveness *s, bool is_bulk)
 {
     const struct rpc_channel *channel =
         pawl_connection(s->p, s->endpoint, is_bulk)->channel;
@@ -74,7 +74,7 @@ static bool is_connected(const struct silence *s, bool is_bulk)
 }
 
 /* When anything last arrived on that connection; 0 if it is not up. */
-static uint64_t input_ms(const struct silence *s, bool is_bulk)
+static uint64_t input_ms(const struct liveness *s, bool is_bulk)
 {
     const struct connection *c = pawl_connection(s->p, s->endpoint, is_bulk);
 
@@ -83,13 +83,13 @@ static uint64_t input_ms(const struct silence *s, bool is_bulk)
                : 0;
 }
 
-static uint64_t first_pause_ms(const struct silence *s)
+static uint64_t first_pause_ms(const struct liveness *s)
 {
     return MAX(PAUSE_MIN_MS, 2 * round_trip_ms(s));
 }
 
-/* How long a probe may take before its member counts as silent. */
-static uint64_t wait_ms(const struct silence *s)
+/* How long a probe may take before its member counts as unresponsive. */
+static uint64_t wait_ms(const struct liveness *s)
 {
     uint64_t round_trips = is_connected(s, false) ? 2 : CONNECT_ROUND_TRIPS;
 
@@ -103,7 +103,7 @@ static uint64_t wait_ms(const struct silence *s)
  * load balancer it may come from another member, so it replaces neither the
  * probe nor the handshake of the other connection.
  */
-static uint64_t heard_ms(const struct silence *s, const struct attempt *a)
+static uint64_t heard_ms(const struct liveness *s, const struct attempt *a)
 {
     bool is_probe_sent = s->probe != NULL && is_connected(s, false);
     bool counts_bulk = a->request->is_bulk || is_probe_sent;
@@ -113,7 +113,7 @@ static uint64_t heard_ms(const struct silence *s, const struct attempt *a)
 
 /* When the next probe is due, or the member is left. A member is not left
  * quickly while no distance is known. */
-static uint64_t due_ms(const struct silence *s)
+static uint64_t due_ms(const struct liveness *s)
 {
     uint64_t least_ms = round_trip_ms(s) > 0 ? 0 : s->p->call_timeout_ms / 3;
     const struct attempt *oldest = TAILQ_FIRST(&s->waiting);
@@ -140,7 +140,7 @@ static bool is_late(const struct timer *t)
 static void on_probe_end(struct rpc_call *rpc, enum grpc_code code,
                          const char *text, bool maybe_processed)
 {
-    struct silence *s = rpc_call_context(rpc);
+    struct liveness *s = rpc_call_context(rpc);
 
     (void)code;
     (void)text;
@@ -156,14 +156,14 @@ static void on_probe_end(struct rpc_call *rpc, enum grpc_code code,
     s->probed_ms = clock_ms();
 }
 
-static void send_probe(struct silence *s)
+static void send_probe(struct liveness *s)
 {
     static const struct rpc_call_events events = {NULL, on_probe_end};
     Grpc__Health__V1__HealthCheckRequest request =
         GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
 
     /* A member refuses an unknown service at once. For its own status it may
-     * ask the leader, and would seem silent during an election. */
+     * ask the leader, and would seem unresponsive during an election. */
     request.service = (char *)"probe";
     ASSERT(s->probe == NULL);
     s->probed_ms = clock_ms();
@@ -178,19 +178,19 @@ static void send_probe(struct silence *s)
 /* A missed probe lengthens the wait by a quarter, because the member may be
  * slow. Its connection is closed, so no late response can show how slow. To
  * adapt in few attempts, the longer wait applies to all endpoints. */
-static void note_missed_probe(const struct silence *s)
+static void note_missed_probe(const struct liveness *s)
 {
     uint64_t longer_ms = wait_ms(s) * 5 / 4;
 
     for (size_t i = 0; i < s->p->endpoints.n; i++) {
-        note_probe_time(&s->p->silences[i], longer_ms / 2);
+        note_probe_time(&s->p->liveness[i], longer_ms / 2);
     }
 }
 
 /* Closing both connections ends all attempts and streams at the member. */
-void silence_leave(struct silence *s)
+void liveness_leave(struct liveness *s)
 {
-    breaker_mark_silent(&s->p->breakers[s->endpoint], clock_ms());
+    breaker_mark_unresponsive(&s->p->breakers[s->endpoint], clock_ms());
     pawl_connection(s->p, s->endpoint, false)->is_suspect = true;
     pawl_connection(s->p, s->endpoint, true)->is_suspect = true;
     s->is_leaving = true;
@@ -201,7 +201,7 @@ void silence_leave(struct silence *s)
 
 static void on_due(struct timer *t)
 {
-    struct silence *s = CONTAINER_OF(t, struct silence, timer);
+    struct liveness *s = CONTAINER_OF(t, struct liveness, timer);
 
     if (s->probe != NULL && is_late(t)) {
         /* The response may be in the socket, so the wait starts again. */
@@ -214,27 +214,27 @@ static void on_due(struct timer *t)
         timer_set(s->p->base, t, due_ms(s));
     } else {
         note_missed_probe(s);
-        silence_leave(s);
-        if (s->p->on_silent != NULL) {
-            s->p->on_silent(s->p, s->endpoint);
+        liveness_leave(s);
+        if (s->p->on_unresponsive != NULL) {
+            s->p->on_unresponsive(s->p, s->endpoint);
         }
     }
 }
 
-void silence_init(struct silence *s, struct pawl *p, size_t endpoint)
+void liveness_init(struct liveness *s, struct pawl *p, size_t endpoint)
 {
-    *s = (struct silence){.p = p, .endpoint = endpoint, .timer.fire = on_due};
+    *s = (struct liveness){.p = p, .endpoint = endpoint, .timer.fire = on_due};
     TAILQ_INIT(&s->waiting);
 }
 
-void silence_cancel_unneeded_probe(struct silence *s)
+void liveness_cancel_unneeded_probe(struct liveness *s)
 {
     if (s->probe != NULL && TAILQ_EMPTY(&s->waiting)) {
         rpc_call_cancel(s->probe);
     }
 }
 
-bool silence_is_probe_overdue(const struct silence *s)
+bool liveness_is_probe_overdue(const struct liveness *s)
 {
     return s->probe != NULL && clock_ms() >= s->probed_ms + wait_ms(s);
 }
@@ -248,9 +248,9 @@ static bool must_stay(const struct attempt *a)
                              rpc_channel_is_up(a->connection->channel));
 }
 
-void silence_begin(struct attempt *a)
+void liveness_begin(struct attempt *a)
 {
-    struct silence *s = &a->p->silences[a->endpoint];
+    struct liveness *s = &a->p->liveness[a->endpoint];
 
     if (must_stay(a)) {
         return;
@@ -263,9 +263,9 @@ void silence_begin(struct attempt *a)
     }
 }
 
-void silence_end(struct attempt *a, bool is_first_response)
+void liveness_end(struct attempt *a, bool is_first_response)
 {
-    struct silence *s = &a->p->silences[a->endpoint];
+    struct liveness *s = &a->p->liveness[a->endpoint];
     uint64_t ms = clock_ms() - a->start_ms;
 
     if (is_first_response) {
@@ -283,9 +283,9 @@ void silence_end(struct attempt *a, bool is_first_response)
     }
 }
 
-void silence_on_state(void *silence, bool is_up, const char *reason)
+void liveness_on_state(void *liveness, bool is_up, const char *reason)
 {
-    struct silence *s = silence;
+    struct liveness *s = liveness;
     struct attempt *next;
 
     (void)reason;
@@ -296,7 +296,7 @@ void silence_on_state(void *silence, bool is_up, const char *reason)
     for (struct attempt *a = TAILQ_FIRST(&s->waiting); a != NULL; a = next) {
         next = TAILQ_NEXT(a, link);
         if (must_stay(a)) {
-            silence_end(a, false);
+            liveness_end(a, false);
         }
     }
 }

@@ -1,6 +1,7 @@
 /*
- * test_silence.c - the library leaves a silent member, and stays at a busy one.
- * FAKE_HELD stops the whole server, and FAKE_SILENT only one call.
+ * test_liveness.c - the library leaves an unresponsive member, and stays at a
+ * busy one. FAKE_HELD stops the whole server, and FAKE_NO_RESPONSE only one
+ * call.
  */
 #include <stdio.h>
 
@@ -48,7 +49,7 @@ static uint64_t time_put(void)
     return clock_ms() - start_ms;
 }
 
-TEST(write_with_a_sequence_leaves_a_silent_member)
+TEST(write_with_a_sequence_leaves_an_unresponsive_member)
 {
     fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, NULL);
     ck_assert_uint_eq(time_put(), LEAVE_MS);
@@ -58,7 +59,7 @@ TEST(write_with_a_sequence_leaves_a_silent_member)
 }
 
 /* In the first run the write has to open its connection. */
-TEST(write_without_a_sequence_stays_at_a_silent_member, .runs = 2)
+TEST(write_without_a_sequence_stays_at_an_unresponsive_member, .runs = 2)
 {
     uint64_t start_ms = clock_ms();
 
@@ -76,15 +77,15 @@ TEST(write_without_a_sequence_stays_at_a_silent_member, .runs = 2)
 TEST(busy_member_keeps_its_call_and_gets_ever_fewer_probes)
 {
     pawl_set_call_timeout(p, 3000);
-    fake_respond_with(&one, FAKE_PUT, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     ck_assert_uint_eq(time_put(), 1500);
     ck_assert_uint_eq(fake_calls(&one, FAKE_PROBE), 3);
 }
 
 TEST(member_that_was_left_gets_a_longer_wait)
 {
-    fake_respond_with(&one, FAKE_PUT, FAKE_SILENT, GRPC_OK, NULL);
-    fake_respond_with(&one, FAKE_PROBE, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PROBE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     ck_assert_uint_eq(time_put(), LEAVE_MS);
     p->breakers[0] = (struct breaker){0};
     p->current = 0;
@@ -143,8 +144,8 @@ TEST(renewal_that_times_out_at_a_busy_member_ends_no_other_call)
 {
     struct pawl_keepalive *slow, *fast;
 
-    fake_respond_with(&one, FAKE_RENEW, FAKE_SILENT, GRPC_OK, NULL);
-    fake_respond_with(&one, FAKE_RENEW, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     slow = pawl_keepalive_start(p, 7, 1000);
     fake_await_calls(&one, FAKE_RENEW, 1);
     fast = pawl_keepalive_start(p, 8, 2);
