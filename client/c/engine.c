@@ -1,5 +1,5 @@
 /*
- * engine.c - the thread of an engine, and what all its entries have in common.
+ * engine.c - the thread of an engine, and what all its jobs have in common.
  */
 #include "client/c/engine.h"
 
@@ -9,7 +9,7 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
-/* The pauses before the next call of an entry whose last call has failed. */
+/* The pauses before the next call of a job whose last call has failed. */
 #define FAILURE_PAUSE_MAX_MS 100
 #define REFUSAL_PAUSE_MS 250
 
@@ -18,43 +18,43 @@ static void wake_thread(struct engine *g)
     (void)eventfd_write(g->wake_fd, 1); /* only a full counter would fail */
 }
 
-static void free_entry(struct entry *e)
+static void free_job(struct job *j)
 {
-    ASSERT(e->is_stopped);
-    entry_cancel_call(e);
-    timer_cancel(&e->timer);
-    if (e->kind->release != NULL) {
-        e->kind->release(e);
+    ASSERT(j->is_stopped);
+    job_cancel_call(j);
+    timer_cancel(&j->timer);
+    if (j->kind->release != NULL) {
+        j->kind->release(j);
     }
-    pthread_cond_destroy(&e->changed);
-    free(e->error);
-    pawl_free(e);
+    pthread_cond_destroy(&j->changed);
+    free(j->error);
+    pawl_free(j);
 }
 
 static void run_steps(struct engine *g)
 {
-    struct entry *e;
+    struct job *j;
 
-    while ((e = TAILQ_FIRST(&g->woken)) != NULL) {
-        ASSERT(e->is_woken);
-        TAILQ_REMOVE(&g->woken, e, link);
-        if (e->is_stopped) {
-            /* is_woken stays set, so that nothing queues e again meanwhile. */
-            free_entry(e);
+    while ((j = TAILQ_FIRST(&g->woken)) != NULL) {
+        ASSERT(j->is_woken);
+        TAILQ_REMOVE(&g->woken, j, link);
+        if (j->is_stopped) {
+            /* is_woken stays set, so that nothing queues j again meanwhile. */
+            free_job(j);
         } else {
-            e->is_woken = false;
-            e->kind->step(e);
+            j->is_woken = false;
+            j->kind->step(j);
         }
     }
 }
 
-static void stop_own_entries(struct engine *g)
+static void stop_own_jobs(struct engine *g)
 {
     for (size_t i = 0; i < LEASE_GROUPS; i++) {
-        entry_stop(g->renewers[i]);
+        job_stop(g->renewers[i]);
     }
-    entry_stop(g->subscription);
-    entry_stop(g->detector);
+    job_stop(g->subscription);
+    job_stop(g->detector);
 }
 
 static void on_wake(evutil_socket_t fd, short what, void *context)
@@ -70,7 +70,7 @@ static void on_wake(evutil_socket_t fd, short what, void *context)
     }
     run_steps(g);
     if (g->n_users == 0) {
-        stop_own_entries(g);
+        stop_own_jobs(g);
         run_steps(g);
         g->has_ended = true;
     }
@@ -148,7 +148,7 @@ void engine_release(struct engine *g)
     }
 }
 
-/* ---- entries ------------------------------------------------------------- */
+/* ---- jobs ---------------------------------------------------------------- */
 
 /* Passes on to the engine that a call of the program has left an unresponsive
  * endpoint. The engine's streams would notice that only after seconds. */
@@ -164,7 +164,7 @@ static void on_unresponsive(struct pawl *p, size_t endpoint)
     }
 }
 
-void *entry_open(struct pawl *p, const struct entry_kind *kind)
+void *job_open(struct pawl *p, const struct job_kind *kind)
 {
     if (p->engine != NULL && p->engine->has_failed) {
         engine_release(p->engine); /* a new one compares the endpoints again */
@@ -182,66 +182,65 @@ void *entry_open(struct pawl *p, const struct entry_kind *kind)
     pthread_mutex_lock(&p->engine->mutex);
     p->engine->n_users++;
     p->engine->p->call_timeout_ms = p->call_timeout_ms;
-    return entry_new(p->engine, NULL, kind);
+    return job_new(p->engine, NULL, kind);
 }
 
-void entry_close(struct entry *e)
+void job_close(struct job *j)
 {
-    struct engine *g = e->engine;
+    struct engine *g = j->engine;
 
     pthread_mutex_lock(&g->mutex);
-    entry_stop(e);
+    job_stop(j);
     pthread_mutex_unlock(&g->mutex);
     engine_release(g);
 }
 
-void entry_lock(const struct entry *e)
+void job_lock(const struct job *j)
 {
-    pthread_mutex_lock(&e->engine->mutex);
+    pthread_mutex_lock(&j->engine->mutex);
 }
 
-void entry_unlock(const struct entry *e)
+void job_unlock(const struct job *j)
 {
-    pthread_mutex_unlock(&e->engine->mutex);
+    pthread_mutex_unlock(&j->engine->mutex);
 }
 
-int entry_fd(struct entry *e)
+int job_fd(struct job *j)
 {
     int fd;
 
-    entry_lock(e);
-    if (e->fd < 0) {
-        e->fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
-        entry_set_ready(e, e->ready_ms); /* starts the new timer */
+    job_lock(j);
+    if (j->fd < 0) {
+        j->fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
+        job_set_ready(j, j->ready_ms); /* starts the new timer */
     }
-    fd = e->fd;
-    entry_unlock(e);
+    fd = j->fd;
+    job_unlock(j);
     return fd;
 }
 
-void entry_copy_error(const struct entry *e, char *text, size_t text_bytes)
+void job_copy_error(const struct job *j, char *text, size_t text_bytes)
 {
-    entry_lock(e);
-    snprintf(text, text_bytes, "%s", e->error);
-    entry_unlock(e);
+    job_lock(j);
+    snprintf(text, text_bytes, "%s", j->error);
+    job_unlock(j);
 }
 
 static void on_due(struct timer *t)
 {
-    struct entry *e = CONTAINER_OF(t, struct entry, timer);
+    struct job *j = CONTAINER_OF(t, struct job, timer);
 
-    entry_lock(e);
-    entry_wake(e);
-    entry_unlock(e);
+    job_lock(j);
+    job_wake(j);
+    job_unlock(j);
 }
 
-void *entry_new(struct engine *g, struct entry *owner,
-                const struct entry_kind *kind)
+void *job_new(struct engine *g, struct job *owner, const struct job_kind *kind)
 {
-    struct entry *e = result_new(kind->size);
+    struct job *j = result_new(kind->size);
 
-    ASSERT(kind->size >= sizeof(*e));
-    *e = (struct entry){
+    ASSERT(kind->size >= sizeof(*j));
+    *j = (struct job){
         .kind = kind,
         .engine = g,
         .owner = owner,
@@ -250,41 +249,41 @@ void *entry_new(struct engine *g, struct entry *owner,
         .ready_ms = READY_NEVER,
         .fd = -1,
     };
-    pthread_cond_init(&e->changed, NULL);
-    entry_wake(e);
-    return e;
+    pthread_cond_init(&j->changed, NULL);
+    job_wake(j);
+    return j;
 }
 
-void entry_close_fd(struct entry *e)
+void job_close_fd(struct job *j)
 {
-    if (e->fd >= 0) {
-        close(e->fd);
+    if (j->fd >= 0) {
+        close(j->fd);
     }
-    e->fd = -1;
+    j->fd = -1;
 }
 
-void entry_stop(void *entry)
+void job_stop(void *object)
 {
-    struct entry *e = entry;
+    struct job *j = object;
 
-    if (e != NULL) {
-        entry_close_fd(e);
-        e->owner = NULL;
-        e->is_stopped = true;
-        entry_wake(e);
+    if (j != NULL) {
+        job_close_fd(j);
+        j->owner = NULL;
+        j->is_stopped = true;
+        job_wake(j);
     }
 }
 
-void entry_wake(struct entry *e)
+void job_wake(struct job *j)
 {
-    if (e == NULL || e->is_woken) {
+    if (j == NULL || j->is_woken) {
         return;
     }
-    if (TAILQ_EMPTY(&e->engine->woken)) {
-        wake_thread(e->engine);
+    if (TAILQ_EMPTY(&j->engine->woken)) {
+        wake_thread(j->engine);
     }
-    e->is_woken = true;
-    TAILQ_INSERT_TAIL(&e->engine->woken, e, link);
+    j->is_woken = true;
+    TAILQ_INSERT_TAIL(&j->engine->woken, j, link);
 }
 
 static struct timespec timespec_of(uint64_t ms)
@@ -292,75 +291,75 @@ static struct timespec timespec_of(uint64_t ms)
     return (struct timespec){(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
 }
 
-bool entry_postpone_ready(struct entry *e, uint64_t at_ms)
+bool job_postpone_ready(struct job *j, uint64_t at_ms)
 {
     struct itimerspec due = {.it_value = timespec_of(at_ms)}, old;
 
-    e->ready_ms = at_ms;
-    pthread_cond_broadcast(&e->changed);
-    entry_wake(e->owner);
-    if (e->fd < 0) {
+    j->ready_ms = at_ms;
+    pthread_cond_broadcast(&j->changed);
+    job_wake(j->owner);
+    if (j->fd < 0) {
         return true;
     }
-    if (timerfd_settime(e->fd, TFD_TIMER_ABSTIME, &due, &old) != 0) {
+    if (timerfd_settime(j->fd, TFD_TIMER_ABSTIME, &due, &old) != 0) {
         return false;
     }
     /* old has the time that was left, which is 0 if the timer has fired. */
     return old.it_value.tv_sec != 0 || old.it_value.tv_nsec != 0;
 }
 
-void entry_set_ready(struct entry *e, uint64_t at_ms)
+void job_set_ready(struct job *j, uint64_t at_ms)
 {
-    (void)entry_postpone_ready(e, at_ms); /* it may have been ready before */
+    (void)job_postpone_ready(j, at_ms); /* it may have been ready before */
 }
 
-bool entry_is_ready(const struct entry *e)
+bool job_is_ready(const struct job *j)
 {
-    return e->ready_ms == READY_NOW;
+    return j->ready_ms == READY_NOW;
 }
 
-bool entry_await(struct entry *e, int64_t ms)
+bool job_await(struct job *j, int64_t ms)
 {
     struct timespec end = timespec_of(clock_ms() + (uint64_t)MAX(ms, 0));
-    pthread_mutex_t *mutex = &e->engine->mutex;
+    pthread_mutex_t *mutex = &j->engine->mutex;
     bool has_time = ms != 0;
 
-    while (!entry_is_ready(e) && has_time) {
-        int error = ms < 0 ? pthread_cond_wait(&e->changed, mutex)
-                           : pthread_cond_clockwait(&e->changed, mutex,
+    while (!job_is_ready(j) && has_time) {
+        int error = ms < 0 ? pthread_cond_wait(&j->changed, mutex)
+                           : pthread_cond_clockwait(&j->changed, mutex,
                                                     CLOCK_MONOTONIC, &end);
 
         has_time = error == 0;
     }
-    return entry_is_ready(e);
+    return job_is_ready(j);
 }
 
-void entry_set_status(struct entry *e, enum pawl_status st, const char *text)
+void job_set_status(struct job *j, enum pawl_status st, const char *text)
 {
-    char *old = e->error; /* it is freed last, because text may point to it */
+    char *old = j->error; /* it is freed last, because text may point to it */
 
-    e->status = st;
-    e->error = mem_strdup(text != NULL ? text : e->engine->p->error);
-    e->symptoms = text != NULL ? 0 : e->engine->p->symptoms;
+    j->status = st;
+    j->error = mem_strdup(text != NULL ? text : j->engine->p->error);
+    j->symptoms = text != NULL ? 0 : j->engine->p->symptoms;
     free(old);
 }
 
-enum pawl_status entry_report(struct pawl *p, const struct entry *e)
+enum pawl_status job_report(struct pawl *p, const struct job *j)
 {
-    p->symptoms = e->symptoms;
-    return pawl_fail(p, e->status, "%s", e->error);
+    p->symptoms = j->symptoms;
+    return pawl_fail(p, j->status, "%s", j->error);
 }
 
-void entry_wake_at(struct entry *e, uint64_t at_ms)
+void job_wake_at(struct job *j, uint64_t at_ms)
 {
     uint64_t now_ms = clock_boot_ms();
 
-    timer_cancel(&e->timer);
+    timer_cancel(&j->timer);
     if (at_ms != NO_DEADLINE) {
         uint64_t left_ms = at_ms > now_ms ? at_ms - now_ms : 0;
 
         /* Timers use clock_ms(), which stops while the machine sleeps. */
-        timer_set(e->engine->p->base, &e->timer, clock_ms() + left_ms);
+        timer_set(j->engine->p->base, &j->timer, clock_ms() + left_ms);
     }
 }
 
@@ -376,34 +375,34 @@ static uint64_t pause_after(const struct reply *reply)
 
 static void on_call_end(void *context, struct reply *reply)
 {
-    struct entry *e = context;
+    struct job *j = context;
 
-    entry_lock(e);
-    ASSERT(e->call != NULL);
-    e->call = NULL;
-    e->pause_ms = pause_after(reply);
-    if (!e->is_stopped) {
-        e->on_reply(e, reply);
-        entry_wake(e);
+    job_lock(j);
+    ASSERT(j->call != NULL);
+    j->call = NULL;
+    j->pause_ms = pause_after(reply);
+    if (!j->is_stopped) {
+        j->on_reply(j, reply);
+        job_wake(j);
     }
-    entry_unlock(e);
+    job_unlock(j);
 }
 
-void entry_call(struct entry *e, const struct request *r,
-                void (*on_reply)(struct entry *e, struct reply *reply))
+void job_call(struct job *j, const struct request *r,
+              void (*on_reply)(struct job *j, struct reply *reply))
 {
-    ASSERT(e->call == NULL);
-    e->request = *r;
-    e->request.context = e;
-    e->on_reply = on_reply;
-    e->call = call_begin(e->engine->p, &e->request, e->pause_ms, on_call_end);
+    ASSERT(j->call == NULL);
+    j->request = *r;
+    j->request.context = j;
+    j->on_reply = on_reply;
+    j->call = call_begin(j->engine->p, &j->request, j->pause_ms, on_call_end);
 }
 
-void entry_cancel_call(struct entry *e)
+void job_cancel_call(struct job *j)
 {
-    if (e->call != NULL) {
-        call_interrupt(e->call);
+    if (j->call != NULL) {
+        call_interrupt(j->call);
     }
-    ASSERT(e->call == NULL);
-    e->pause_ms = 0;
+    ASSERT(j->call == NULL);
+    j->pause_ms = 0;
 }

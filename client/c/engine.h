@@ -1,18 +1,18 @@
 /*
  * engine.h - the one thread that does all background work of a handle.
  *
- * Keepalives, holds, watches and registrations are entries of the engine. An
- * entry has a function step(), which looks at its state and starts the next
- * call. Whoever changes that state wakes the entry.
+ * Each keepalive, lock, watch and registration is a job of the engine. A job
+ * has a function step(), which looks at its state and starts the next call.
+ * Whoever changes that state wakes the job.
  *
- * An entry may own others, as a hold owns its lease. It is woken when they
+ * A job may own others, as a hold owns its lease. It is woken when they
  * change, and stops them when it is freed.
  *
- * An entry is *ready* when it has something for the program: a grant, an event
- * or the loss of a lease. The program waits for that with entry_await(), or on
+ * A job is *ready* when it has something for the program: a grant, an event
+ * or the loss of a lease. The program waits for that with job_await(), or on
  * a descriptor. A lease is set to become ready at a future time, its expiry.
  *
- * One recursive mutex protects all entries. The engine holds it during step()
+ * One recursive mutex protects all jobs. The engine holds it during step()
  * and on_reply(), but never during input or output. The prepare() and take() of
  * a request must lock it themselves. Times are by clock_boot_ms().
  */
@@ -29,36 +29,36 @@
 #define READY_NEVER 0
 #define READY_NOW 1
 
-#define WAIT_FOREVER (-1) /* for entry_await() */
+#define WAIT_FOREVER (-1) /* for job_await() */
 
-struct entry;
+struct job;
 
-struct entry_kind {
-    size_t size; /* of a struct that begins with a struct entry */
+struct job_kind {
+    size_t size; /* of a struct that begins with a struct job */
     /* A step may also run when nothing has changed. */
-    void (*step)(struct entry *e);
-    /* Frees what the entry owns, after its call has ended. May be NULL. */
-    void (*release)(struct entry *e);
+    void (*step)(struct job *j);
+    /* Frees what the job owns, after its call has ended. May be NULL. */
+    void (*release)(struct job *j);
 };
 
-struct entry {
-    const struct entry_kind *kind;
+struct job {
+    const struct job_kind *kind;
     struct engine *engine;
-    struct entry *owner;     /* NULL: the program or the engine */
-    TAILQ_ENTRY(entry) link; /* in engine->woken */
-    bool is_woken;           /* it is in engine->woken, or is being freed */
-    bool is_stopped;         /* it gets no further step or reply */
-    struct timer timer;      /* for entry_wake_at() */
-    /* An entry has at most one call at a time. */
+    struct job *owner;     /* NULL: the program or the engine */
+    TAILQ_ENTRY(job) link; /* in engine->woken */
+    bool is_woken;         /* it is in engine->woken, or is being freed */
+    bool is_stopped;       /* it gets no further step or reply */
+    struct timer timer;    /* for job_wake_at() */
+    /* A job has at most one call at a time. */
     struct call *call; /* NULL: none is running */
     struct request request;
-    void (*on_reply)(struct entry *e, struct reply *reply);
+    void (*on_reply)(struct job *j, struct reply *reply);
     uint64_t pause_ms; /* the pause before the next call */
     /* What the program sees. */
     enum pawl_status status;
     char *error;       /* never NULL; with PAWL_OK, a failure that may pass */
     unsigned symptoms; /* of that error; see cause.h */
-    uint64_t ready_ms; /* when the entry becomes ready, and fd readable */
+    uint64_t ready_ms; /* when the job becomes ready, and fd readable */
     int fd;            /* a timerfd; -1 until the program asks for it */
     pthread_cond_t changed; /* signalled when ready_ms is set */
 };
@@ -67,8 +67,8 @@ struct engine {
     struct pawl *p; /* a clone, which only the thread uses */
     pthread_t thread;
     pthread_mutex_t mutex;
-    size_t n_users;            /* the handle, and the entries of the program */
-    TAILQ_HEAD(, entry) woken; /* the entries that wait for their step */
+    size_t n_users;          /* the handle, and the jobs of the program */
+    TAILQ_HEAD(, job) woken; /* the jobs that wait for their step */
     int wake_fd; /* an eventfd that makes the thread look at these fields */
     /* The endpoint that a call of the program has just found to be
      * unresponsive, or NULL.
@@ -82,10 +82,10 @@ struct engine {
      * complete; 0: never. */
     uint64_t last_message_ms;
     struct pawl_keepalive *leases; /* a hash table */
-    /* The engine's own entries, which are NULL until they are needed. */
-    struct entry *renewers[LEASE_GROUPS]; /* keepalive.c */
-    struct entry *subscription;           /* hold.c */
-    struct entry *detector;               /* watch.c */
+    /* The engine's own jobs, which are NULL until they are needed. */
+    struct job *renewers[LEASE_GROUPS]; /* keepalive.c */
+    struct job *subscription;           /* hold.c */
+    struct job *detector;               /* watch.c */
 };
 
 /* The last user ends the thread. NULL is fine. */
@@ -93,56 +93,55 @@ void engine_release(struct engine *g);
 
 /* ---- for the program's threads, without the mutex ------------------------ */
 
-/* Returns a new entry, with the mutex locked. Returns NULL and fails p with
+/* Returns a new job, with the mutex locked. Returns NULL and fails p with
  * PAWL_LIMIT if the engine cannot be started. */
-void *entry_open(struct pawl *p, const struct entry_kind *kind);
-/* Stops an entry of entry_open(). The last one may end the engine. */
-void entry_close(struct entry *e);
-void entry_lock(const struct entry *e);
-void entry_unlock(const struct entry *e);
+void *job_open(struct pawl *p, const struct job_kind *kind);
+/* Stops a job of job_open(). The last one may end the engine. */
+void job_close(struct job *j);
+void job_lock(const struct job *j);
+void job_unlock(const struct job *j);
 /* Returns -1 if the process has no descriptor left. */
-int entry_fd(struct entry *e);
-void entry_copy_error(const struct entry *e, char *text, size_t text_bytes);
+int job_fd(struct job *j);
+void job_copy_error(const struct job *j, char *text, size_t text_bytes);
 
 /* ---- with the mutex ------------------------------------------------------ */
 
-/* The entry is zeroed and woken. It is a result (result.h), with an arena. */
-void *entry_new(struct engine *g, struct entry *owner,
-                const struct entry_kind *kind);
-/* The engine cancels the call of e, and frees e. NULL is fine for both. */
-void entry_stop(void *entry);
-void entry_wake(struct entry *e);
-void entry_close_fd(struct entry *e);
+/* The job is zeroed and woken. It is a result (result.h), with an arena. */
+void *job_new(struct engine *g, struct job *owner, const struct job_kind *kind);
+/* The engine cancels the call of j, and frees j. NULL is fine for both. */
+void job_stop(void *object);
+void job_wake(struct job *j);
+void job_close_fd(struct job *j);
 /* Sets ready_ms, and wakes the owner. */
-void entry_set_ready(struct entry *e, uint64_t at_ms);
-/* As entry_set_ready(), for an entry that was to become ready in the future.
+void job_set_ready(struct job *j, uint64_t at_ms);
+/* As job_set_ready(), for a job that was to become ready in the future.
  * Returns false if that was too late: the descriptor has been readable. */
-bool entry_postpone_ready(struct entry *e, uint64_t at_ms);
+bool job_postpone_ready(struct job *j, uint64_t at_ms);
 /* Is ready_ms READY_NOW? A time that has passed does not count. */
-bool entry_is_ready(const struct entry *e);
-/* Waits for entry_is_ready(), and returns false if ms pass first. A negative ms
+bool job_is_ready(const struct job *j);
+/* Waits for job_is_ready(), and returns false if ms pass first. A negative ms
  * has no limit. Unless ms is 0, the mutex must be locked exactly once. */
-bool entry_await(struct entry *e, int64_t ms);
+bool job_await(struct job *j, int64_t ms);
 /* Sets the outcome. With text NULL, it is that of the call that has just ended.
  */
-void entry_set_status(struct entry *e, enum pawl_status st, const char *text);
+void job_set_status(struct job *j, enum pawl_status st, const char *text);
 /* Makes the outcome that of the program's call. */
-enum pawl_status entry_report(struct pawl *p, const struct entry *e);
+enum pawl_status job_report(struct pawl *p, const struct job *j);
 
 /* ---- for step() ---------------------------------------------------------- */
 
 /* Replaces the time of the next step; NO_DEADLINE: none. */
-void entry_wake_at(struct entry *e, uint64_t at_ms);
-/* Starts the call, whose context is e. The message is borrowed until
+void job_wake_at(struct job *j, uint64_t at_ms);
+/* Starts the call, whose context is j. The message is borrowed until
  * on_reply(), which is followed by a step. */
-void entry_call(struct entry *e, const struct request *r,
-                void (*on_reply)(struct entry *e, struct reply *reply));
+void job_call(struct job *j, const struct request *r,
+              void (*on_reply)(struct job *j, struct reply *reply));
 /* Ends the call, if there is one. Its on_reply() gets PAWL_TIMEOUT. */
-void entry_cancel_call(struct entry *e);
+void job_cancel_call(struct job *j);
 
 /* ---- watch.c ------------------------------------------------------------- */
 
 /* Starts a watch of one key, with current_keys. It wakes its owner. */
-struct pawl_watch *watch_key(struct entry *owner, struct pawl_bytes key);
+struct pawl_watch *watch_key(struct job *owner, struct pawl_bytes key);
 
 #endif

@@ -5,15 +5,15 @@
  *        |            '---- it was lost --------^ ^
  *        '---- a refusal, the deadline, a cancel -'
  *
- * A waiter is the entry of one lock, from the request until the release.
+ * A waiter is the job of one lock, from the request until the release.
  *
  * WAITING    grants a lease, queues its key, and starts again if either ends
  * HOLDING    lasts until the program releases the lock, also after a loss
  * RELEASING  deletes the key
  * LEAVING    revokes the lease, so a delayed request cannot take the lock again
- * OVER       the status of the entry has the outcome
+ * OVER       the status of the job has the outcome
  *
- * One further entry, the subscription, keeps the stream Lock/Subscribe open. It
+ * One further job, the subscription, keeps the stream Lock/Subscribe open. It
  * receives the reports, which are the grants and the ends of the keys of all
  * waiters.
  */
@@ -46,7 +46,7 @@ struct report {
 };
 
 struct pawl_waiter {
-    struct entry entry;
+    struct job job;
     enum { WAITING, HOLDING, RELEASING, LEAVING, OVER } state;
     struct pawl_hold hold; /* its keepalive is the present lease, or NULL */
     int64_t ttl_s, delay_s;
@@ -66,23 +66,23 @@ struct pawl_waiter {
 };
 
 struct subscription {
-    struct entry entry;
+    struct job job;
     Pawl__V1__SubscribeRequest message;
     /* The present stream has reported each key that existed at this revision.
      * It is 0 until that list is complete. */
     int64_t listed_revision;
 };
 
-static void step_waiter(struct entry *e);
+static void step_waiter(struct job *j);
 
-/* Gives up the wait. text is as for entry_set_status(). */
+/* Gives up the wait. text is as for job_set_status(). */
 static void give_up(struct pawl_waiter *w, enum pawl_status st,
                     const char *text)
 {
     ASSERT(w->state == WAITING || w->state == HOLDING);
-    entry_set_status(&w->entry, st, text);
+    job_set_status(&w->job, st, text);
     w->state = LEAVING;
-    entry_wake(&w->entry);
+    job_wake(&w->job);
 }
 
 /* ---- the subscription ---------------------------------------------------- */
@@ -90,10 +90,10 @@ static void give_up(struct pawl_waiter *w, enum pawl_status st,
 /* Returns the waiter of a lease, or NULL. k may be NULL. */
 static struct pawl_waiter *waiter_of(const struct pawl_keepalive *k)
 {
-    struct entry *e = k != NULL ? k->entry.owner : NULL;
-    bool is_waiter = e != NULL && e->kind->step == step_waiter;
+    struct job *j = k != NULL ? k->job.owner : NULL;
+    bool is_waiter = j != NULL && j->kind->step == step_waiter;
 
-    return is_waiter ? (struct pawl_waiter *)e : NULL;
+    return is_waiter ? (struct pawl_waiter *)j : NULL;
 }
 
 /* A report may arrive before the response of Acquire, so it is stored until
@@ -121,7 +121,7 @@ static void store_report(struct engine *g, struct pawl_header header,
                      .ended = r->ended,
                      .reason = r->ended ? result_bytes(w, r->reason).data : "",
                  });
-    entry_wake(&w->entry);
+    job_wake(&w->job);
 }
 
 /* Each message after the list is evidence that the keys still exist. Only
@@ -148,9 +148,9 @@ static bool take_reports(void *context, const ProtobufCMessage *message)
 {
     const Pawl__V1__SubscribeResponse *m = (const void *)message;
     struct subscription *s = context;
-    struct engine *g = s->entry.engine;
+    struct engine *g = s->job.engine;
 
-    entry_lock(&s->entry);
+    job_lock(&s->job);
     for (size_t i = 0; i < m->n_reports; i++) {
         store_report(g, header_of(message), m->reports[i]);
     }
@@ -158,13 +158,13 @@ static bool take_reports(void *context, const ProtobufCMessage *message)
         s->listed_revision = m->listed_revision;
         /* Each waiter checks now whether the list lacks its key. */
         for (struct pawl_keepalive *k = g->leases; k != NULL; k = k->hh.next) {
-            entry_wake(k->entry.owner);
+            job_wake(k->job.owner);
         }
     }
     if (s->listed_revision != 0) {
         note_evidence(g);
     }
-    entry_unlock(&s->entry);
+    job_unlock(&s->job);
     return true;
 }
 
@@ -175,10 +175,10 @@ static bool waits_for_report(const struct pawl_waiter *w)
 
 /* The end of a stream ends no lock. But if the stream is refused, a waiter
  * would never get its grant. */
-static void on_subscription_end(struct entry *e, struct reply *reply)
+static void on_subscription_end(struct job *j, struct reply *reply)
 {
-    ((struct subscription *)e)->listed_revision = 0;
-    for (struct pawl_keepalive *k = e->engine->leases; k != NULL;
+    ((struct subscription *)j)->listed_revision = 0;
+    for (struct pawl_keepalive *k = j->engine->leases; k != NULL;
          k = k->hh.next) {
         struct pawl_waiter *w = waiter_of(k);
 
@@ -194,31 +194,31 @@ static void on_subscription_end(struct entry *e, struct reply *reply)
     }
 }
 
-static void step_subscription(struct entry *e)
+static void step_subscription(struct job *j)
 {
-    struct subscription *s = (struct subscription *)e;
+    struct subscription *s = (struct subscription *)j;
 
-    if (e->call == NULL && e->engine->leases != NULL) {
+    if (j->call == NULL && j->engine->leases != NULL) {
         pawl__v1__subscribe_request__init(&s->message);
-        s->message.block = e->engine->last_lease >> LEASE_COUNTER_BITS;
-        entry_call(e,
-                   &(struct request){REQUEST("/pawl.v1.Lock/Subscribe",
-                                             &s->message, pawl__v1, subscribe),
-                                     .is_patient = true, .is_stream = true,
-                                     .take = take_reports},
-                   on_subscription_end);
+        s->message.block = j->engine->last_lease >> LEASE_COUNTER_BITS;
+        job_call(j,
+                 &(struct request){REQUEST("/pawl.v1.Lock/Subscribe",
+                                           &s->message, pawl__v1, subscribe),
+                                   .is_patient = true, .is_stream = true,
+                                   .take = take_reports},
+                 on_subscription_end);
     }
 }
 
 static void subscribe(struct engine *g)
 {
-    static const struct entry_kind kind = {sizeof(struct subscription),
-                                           step_subscription, NULL};
+    static const struct job_kind kind = {sizeof(struct subscription),
+                                         step_subscription, NULL};
 
     if (g->subscription == NULL) {
-        g->subscription = entry_new(g, NULL, &kind);
+        g->subscription = job_new(g, NULL, &kind);
     }
-    entry_wake(g->subscription);
+    job_wake(g->subscription);
 }
 
 /* ---- the key of a waiter or holder --------------------------------------- */
@@ -237,12 +237,12 @@ static void lose_key(struct pawl_waiter *w, const char *reason)
                   reason[0] != '\0' ? text : "its key was deleted");
 }
 
-static void on_last_change(struct entry *e, struct reply *reply)
+static void on_last_change(struct job *j, struct reply *reply)
 {
     const struct pawl_history_result *r = reply->result;
     bool has_change = r != NULL && r->n_changes > 0;
 
-    lose_key((struct pawl_waiter *)e, has_change ? r->changes[0].reason : "");
+    lose_key((struct pawl_waiter *)j, has_change ? r->changes[0].reason : "");
 }
 
 /* The key has ended while no stream was open, so only its history has the
@@ -252,12 +252,12 @@ static void ask_why_key_ended(struct pawl_waiter *w)
     pawl__v1__changes_request__init(&w->changes);
     w->changes.key = bytes_to(w->lock->key);
     w->changes.limit = 1;
-    entry_call(&w->entry,
-               &(struct request){REQUEST("/pawl.v1.History/Changes",
-                                         &w->changes, pawl__v1, changes),
-                                 .timeout_ms = REASON_MS,
-                                 .convert = history_convert},
-               on_last_change);
+    job_call(&w->job,
+             &(struct request){REQUEST("/pawl.v1.History/Changes", &w->changes,
+                                       pawl__v1, changes),
+                               .timeout_ms = REASON_MS,
+                               .convert = history_convert},
+             on_last_change);
 }
 
 /* Returns NULL if the present stream has not reported the waiter's key. */
@@ -275,7 +275,7 @@ static const struct report *newest_report(const struct pawl_waiter *w)
 static void check_key(struct pawl_waiter *w)
 {
     const struct subscription *s =
-        (struct subscription *)w->entry.engine->subscription;
+        (struct subscription *)w->job.engine->subscription;
     const struct report *r = newest_report(w);
 
     ASSERT(s != NULL); /* on_acquired() has started it */
@@ -295,12 +295,12 @@ static void check_key(struct pawl_waiter *w)
 }
 
 /* Frees the lease, and all that describes its key. Nothing is revoked. */
-static void forget_lease(struct entry *e)
+static void forget_lease(struct job *j)
 {
-    struct pawl_waiter *w = (struct pawl_waiter *)e;
+    struct pawl_waiter *w = (struct pawl_waiter *)j;
 
-    ASSERT(e->call == NULL);
-    entry_stop(w->hold.keepalive);
+    ASSERT(j->call == NULL);
+    job_stop(w->hold.keepalive);
     pawl_free(w->lock);
     free(w->reports);
     w->hold.keepalive = NULL;
@@ -317,7 +317,7 @@ static void forget_lease(struct entry *e)
  * at most the call timeout. */
 static uint64_t request_timeout_ms(const struct pawl_waiter *w)
 {
-    const struct pawl *p = w->entry.engine->p;
+    const struct pawl *p = w->job.engine->p;
     uint64_t now_ms = clock_boot_ms();
     uint64_t left_ms = w->deadline_ms > now_ms ? w->deadline_ms - now_ms : 0;
 
@@ -327,7 +327,7 @@ static uint64_t request_timeout_ms(const struct pawl_waiter *w)
 
 static uint64_t cleanup_timeout_ms(const struct pawl_waiter *w)
 {
-    const struct pawl *p = w->entry.engine->p;
+    const struct pawl *p = w->job.engine->p;
 
     return MIN(pawl_scaled_ms(p, CLEANUP_MS),
                w->is_ending ? w->end_timeout_ms : p->call_timeout_ms);
@@ -377,12 +377,12 @@ static void take_key(struct pawl_waiter *w, const Pawl__V1__AcquireResponse *r)
     k->has_lock_key = true;
     k->acquired_ms = clock_boot_ms();
     keepalive_update(k);
-    subscribe(w->entry.engine);
+    subscribe(w->job.engine);
 }
 
-static void on_acquired(struct entry *e, struct reply *reply)
+static void on_acquired(struct job *j, struct reply *reply)
 {
-    struct pawl_waiter *w = (struct pawl_waiter *)e;
+    struct pawl_waiter *w = (struct pawl_waiter *)j;
     const Pawl__V1__AcquireResponse *r = reply->result; /* NULL: a failure */
     bool has_key = r != NULL && r->token != 0;
     bool is_failed_try = r != NULL && !r->acquired && w->acquire.try_only;
@@ -394,7 +394,7 @@ static void on_acquired(struct entry *e, struct reply *reply)
         return;
     }
     if (is_failed_try) {
-        give_up(w, lock_not_acquired(e->engine->p, w->acquire.campaign, r),
+        give_up(w, lock_not_acquired(j->engine->p, w->acquire.campaign, r),
                 NULL);
     } else if (r != NULL) {
         take_key(w, r);
@@ -408,13 +408,13 @@ static void on_acquired(struct entry *e, struct reply *reply)
 static void send_acquire(struct pawl_waiter *w, const struct pawl_keepalive *k)
 {
     w->acquire.lease = k->lease;
-    entry_call(&w->entry,
-               &(struct request){REQUEST("/pawl.v1.Lock/Acquire", &w->acquire,
-                                         pawl__v1, acquire),
-                                 .is_patient = !w->acquire.try_only,
-                                 .timeout_ms = request_timeout_ms(w),
-                                 .convert = message_convert},
-               on_acquired);
+    job_call(&w->job,
+             &(struct request){REQUEST("/pawl.v1.Lock/Acquire", &w->acquire,
+                                       pawl__v1, acquire),
+                               .is_patient = !w->acquire.try_only,
+                               .timeout_ms = request_timeout_ms(w),
+                               .convert = message_convert},
+             on_acquired);
 }
 
 static void begin_hold(struct pawl_waiter *w)
@@ -427,7 +427,7 @@ static void begin_hold(struct pawl_waiter *w)
     w->lock->delay_s = w->delay_s;
     w->hold.lock = w->lock;
     w->hold.fence = (struct pawl_fence){w->lock->key, w->lock->token};
-    entry_set_ready(&w->entry, READY_NOW);
+    job_set_ready(&w->job, READY_NOW);
 }
 
 /* The lease has ended. Unless that ends the wait, the lease is revoked and
@@ -435,13 +435,13 @@ static void begin_hold(struct pawl_waiter *w)
 static void replace_lease(struct pawl_waiter *w, struct pawl_keepalive *k)
 {
     ASSERT(k->state >= LEASE_ENDED);
-    if (k->state == LEASE_ENDED && !waits_on(w, k->entry.status, k->may_pass)) {
-        give_up(w, k->entry.status, k->entry.error);
-        w->entry.symptoms = k->entry.symptoms;
+    if (k->state == LEASE_ENDED && !waits_on(w, k->job.status, k->may_pass)) {
+        give_up(w, k->job.status, k->job.error);
+        w->job.symptoms = k->job.symptoms;
     } else if (keepalive_revoke(k, cleanup_timeout_ms(w))) {
-        w->entry.pause_ms = k->entry.pause_ms;
-        forget_lease(&w->entry);
-        entry_wake(&w->entry);
+        w->job.pause_ms = k->job.pause_ms;
+        forget_lease(&w->job);
+        job_wake(&w->job);
     }
 }
 
@@ -467,13 +467,13 @@ static void wait_for_grant(struct pawl_waiter *w, struct pawl_keepalive *k)
         /* While no reports arrive, only another Acquire can show a grant. */
         pawl_free(w->lock);
         w->lock = NULL;
-        entry_wake(&w->entry);
+        job_wake(&w->job);
     } else {
         if (w->is_granted && k->due_ms <= clock_boot_ms()) {
             /* The timer of the lease is late if the machine has slept. */
             keepalive_wake_renewer(k);
         }
-        entry_wake_at(&w->entry, w->deadline_ms);
+        job_wake_at(&w->job, w->deadline_ms);
     }
 }
 
@@ -486,9 +486,9 @@ static void go_on_waiting(struct pawl_waiter *w)
     if (w->is_ending) {
         give_up(w, PAWL_TIMEOUT, "interrupted");
     } else if (k == NULL) {
-        w->hold.keepalive = keepalive_grant(&w->entry, w->ttl_s, w->delay_s,
+        w->hold.keepalive = keepalive_grant(&w->job, w->ttl_s, w->delay_s,
                                             request_timeout_ms(w), is_patient);
-    } else if (w->entry.call != NULL || k->state == LEASE_GRANTING) {
+    } else if (w->job.call != NULL || k->state == LEASE_GRANTING) {
         return; /* the reply wakes the waiter */
     } else if (k->state != LEASE_RENEWING) {
         replace_lease(w, k);
@@ -501,12 +501,12 @@ static void go_on_waiting(struct pawl_waiter *w)
 
 /* ---- leaving ------------------------------------------------------------- */
 
-static void on_released(struct entry *e, struct reply *reply)
+static void on_released(struct job *j, struct reply *reply)
 {
-    struct pawl_waiter *w = (struct pawl_waiter *)e;
+    struct pawl_waiter *w = (struct pawl_waiter *)j;
 
     ASSERT(w->state == RELEASING);
-    entry_set_status(e, reply->status, NULL);
+    job_set_status(j, reply->status, NULL);
     w->state = reply->status == PAWL_OK ? LEAVING : OVER;
 }
 
@@ -515,10 +515,9 @@ static void end_lost_hold(struct pawl_waiter *w)
     char why[PAWL_ERROR_BYTES];
 
     pawl_keepalive_error(w->hold.keepalive, why, sizeof(why));
-    give_up(
-        w,
-        pawl_fail(w->entry.engine->p, PAWL_LOST, "the lock is lost: %s", why),
-        NULL);
+    give_up(w,
+            pawl_fail(w->job.engine->p, PAWL_LOST, "the lock is lost: %s", why),
+            NULL);
     w->may_exist = false; /* a failed revoke must not hide the loss */
     if (w->delay_s > 0) {
         w->state = OVER; /* a revoke would skip the lock-delay */
@@ -532,7 +531,7 @@ static void end_hold(struct pawl_waiter *w)
 {
     ASSERT(w->state == HOLDING);
     ASSERT(w->lock != NULL);
-    entry_cancel_call(&w->entry);
+    job_cancel_call(&w->job);
     if (pawl_keepalive_status(w->hold.keepalive) == PAWL_LOST) {
         end_lost_hold(w);
         return;
@@ -542,54 +541,54 @@ static void end_hold(struct pawl_waiter *w)
     pawl__v1__release_request__init(&w->release);
     w->release.key = bytes_to(w->lock->key);
     w->release.token = w->lock->token;
-    entry_call(&w->entry,
-               &(struct request){REQUEST("/pawl.v1.Lock/Release", &w->release,
-                                         pawl__v1, release),
-                                 .has_effect = true,
-                                 .timeout_ms = w->end_timeout_ms},
-               on_released);
+    job_call(&w->job,
+             &(struct request){REQUEST("/pawl.v1.Lock/Release", &w->release,
+                                       pawl__v1, release),
+                               .has_effect = true,
+                               .timeout_ms = w->end_timeout_ms},
+             on_released);
 }
 
 /* The revoke has failed, so the key may stay until its lease expires. */
 static void report_lease_left(struct pawl_waiter *w)
 {
-    struct entry *e = &w->entry;
+    struct job *j = &w->job;
     enum pawl_status st =
-        pawl_fail(e->engine->p, PAWL_MAYBE_APPLIED,
+        pawl_fail(j->engine->p, PAWL_MAYBE_APPLIED,
                   "maybe applied: %s; its lease may be left: %s",
-                  e->status == PAWL_OK ? "the lock is released" : e->error,
-                  w->hold.keepalive->entry.error);
+                  j->status == PAWL_OK ? "the lock is released" : j->error,
+                  w->hold.keepalive->job.error);
 
-    entry_set_status(e, st, NULL);
+    job_set_status(j, st, NULL);
 }
 
 static void leave(struct pawl_waiter *w)
 {
     struct pawl_keepalive *k = w->hold.keepalive;
-    struct entry *e = &w->entry;
-    bool is_released = e->status == PAWL_OK;
+    struct job *j = &w->job;
+    bool is_released = j->status == PAWL_OK;
     uint64_t timeout_ms =
         is_released ? w->end_timeout_ms : cleanup_timeout_ms(w);
     bool has_revoke_failed;
 
-    entry_cancel_call(e);
+    job_cancel_call(j);
     if (k != NULL && !keepalive_revoke(k, timeout_ms)) {
         return; /* the lease wakes the waiter when the revoke has ended */
     }
     w->state = OVER;
-    has_revoke_failed = k != NULL && k->entry.status != PAWL_OK;
-    if (has_revoke_failed && w->may_exist && e->status != PAWL_OTHER_CLUSTER) {
+    has_revoke_failed = k != NULL && k->job.status != PAWL_OK;
+    if (has_revoke_failed && w->may_exist && j->status != PAWL_OTHER_CLUSTER) {
         report_lease_left(w);
     }
 }
 
-static void step_waiter(struct entry *e)
+static void step_waiter(struct job *j)
 {
-    struct pawl_waiter *w = (struct pawl_waiter *)e;
+    struct pawl_waiter *w = (struct pawl_waiter *)j;
     bool has_live_key =
         w->lock != NULL && w->hold.keepalive->state == LEASE_RENEWING;
 
-    if (has_live_key && e->call == NULL) {
+    if (has_live_key && j->call == NULL) {
         check_key(w);
     }
     if (w->state == WAITING) {
@@ -599,8 +598,8 @@ static void step_waiter(struct entry *e)
     } else if (w->state == LEAVING) {
         leave(w);
     }
-    if (w->state == OVER && !entry_is_ready(e)) {
-        entry_set_ready(e, READY_NOW);
+    if (w->state == OVER && !job_is_ready(j)) {
+        job_set_ready(j, READY_NOW);
     }
 }
 
@@ -631,8 +630,8 @@ static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
                               const struct pawl_lock_options *options,
                               struct pawl_waiter **waiter)
 {
-    static const struct entry_kind kind = {sizeof(struct pawl_waiter),
-                                           step_waiter, forget_lease};
+    static const struct job_kind kind = {sizeof(struct pawl_waiter),
+                                         step_waiter, forget_lease};
     struct pawl_lock_options o;
     struct pawl_waiter *w;
     const char *error;
@@ -643,7 +642,7 @@ static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
     if (error != NULL) {
         return pawl_fail(p, PAWL_INVALID, "%s", error);
     }
-    w = entry_open(p, &kind);
+    w = job_open(p, &kind);
     if (w == NULL) {
         return PAWL_LIMIT;
     }
@@ -661,7 +660,7 @@ static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
     w->delay_s = o.delay_s;
     w->deadline_ms =
         o.wait_ms <= 0 ? NO_DEADLINE : clock_boot_ms() + (uint64_t)o.wait_ms;
-    entry_unlock(&w->entry);
+    job_unlock(&w->job);
     return PAWL_OK;
 }
 
@@ -681,16 +680,16 @@ enum pawl_status pawl_election_hold_start(
 
 int pawl_waiter_fd(struct pawl_waiter *w)
 {
-    return entry_fd(&w->entry);
+    return job_fd(&w->job);
 }
 
 bool pawl_waiter_wait(struct pawl_waiter *w, int64_t wait_ms)
 {
     bool is_over;
 
-    entry_lock(&w->entry);
-    is_over = entry_await(&w->entry, wait_ms);
-    entry_unlock(&w->entry);
+    job_lock(&w->job);
+    is_over = job_await(&w->job, wait_ms);
+    job_unlock(&w->job);
     return is_over;
 }
 
@@ -701,25 +700,25 @@ static enum pawl_status finish(struct pawl *p, struct pawl_waiter *w)
 
     w->is_ending = true;
     w->end_timeout_ms = p->call_timeout_ms;
-    entry_wake(&w->entry);
-    (void)entry_await(&w->entry, WAIT_FOREVER); /* each call has a timeout */
-    st = entry_report(p, &w->entry);
-    entry_unlock(&w->entry);
-    entry_close(&w->entry);
+    job_wake(&w->job);
+    (void)job_await(&w->job, WAIT_FOREVER); /* each call has a timeout */
+    st = job_report(p, &w->job);
+    job_unlock(&w->job);
+    job_close(&w->job);
     return st;
 }
 
 enum pawl_status pawl_waiter_finish(struct pawl *p, struct pawl_waiter *w,
                                     struct pawl_hold **hold)
 {
-    entry_lock(&w->entry);
+    job_lock(&w->job);
     *hold = w->state == HOLDING ? &w->hold : NULL;
     if (*hold == NULL) {
         return finish(p, w);
     }
-    entry_close_fd(&w->entry);
-    w->entry.ready_ms = READY_NEVER; /* until the release is over */
-    entry_unlock(&w->entry);
+    job_close_fd(&w->job);
+    w->job.ready_ms = READY_NEVER; /* until the release is over */
+    job_unlock(&w->job);
     return pawl_succeed(p);
 }
 
@@ -787,6 +786,6 @@ enum pawl_status pawl_hold_release(struct pawl *p, struct pawl_hold *hold)
         return PAWL_OK;
     }
     w = CONTAINER_OF(hold, struct pawl_waiter, hold);
-    entry_lock(&w->entry);
+    job_lock(&w->job);
     return finish(p, w);
 }

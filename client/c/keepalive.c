@@ -1,5 +1,5 @@
 /*
- * keepalive.c - the leases of an engine, and the entries that renew them.
+ * keepalive.c - the leases of an engine, and the jobs that renew them.
  *
  * Leases whose TTLs differ by less than a factor of two form a group, and share
  * a renewer. So a short TTL does not shorten the attempts for a long one, and
@@ -24,7 +24,7 @@
     "no server has recently given evidence of the lock's key"
 
 struct renewer {
-    struct entry entry;
+    struct job job;
     Pawl__V1__RenewRequest message;
     int64_t leases[BATCH_MAX];
     uint64_t sent_ms; /* when the last attempt began */
@@ -39,8 +39,8 @@ void keepalive_end(struct pawl_keepalive *k, enum pawl_status st,
     if (k->state < LEASE_ENDED) {
         k->state = LEASE_ENDED;
         k->may_pass = st == PAWL_LOST;
-        entry_set_status(&k->entry, st, text);
-        entry_set_ready(&k->entry, READY_NOW);
+        job_set_status(&k->job, st, text);
+        job_set_ready(&k->job, READY_NOW);
     }
 }
 
@@ -50,12 +50,12 @@ static const char *expiry_reason(const struct pawl_keepalive *k)
     if (k->lacks_evidence && k->state == LEASE_RENEWING) {
         return NO_EVIDENCE_ERROR;
     }
-    return k->entry.error[0] != '\0' ? k->entry.error : EXPIRED_ERROR;
+    return k->job.error[0] != '\0' ? k->job.error : EXPIRED_ERROR;
 }
 
 uint64_t keepalive_evident_ms(const struct pawl_keepalive *k)
 {
-    const struct engine *g = k->entry.engine;
+    const struct engine *g = k->job.engine;
 
     return MAX(k->acquired_ms, g->last_message_ms) + k->ttl_ms +
            pawl_scaled_ms(g->p, IDLE_TIMEOUT_MS);
@@ -72,7 +72,7 @@ static bool move_loss(struct pawl_keepalive *k, uint64_t until_ms)
     }
     k->lacks_evidence = until_ms < k->valid_ms;
     /* The descriptor may have become readable since the clock was read. */
-    is_in_time = entry_postpone_ready(&k->entry, until_ms);
+    is_in_time = job_postpone_ready(&k->job, until_ms);
     return is_in_time || !k->is_relied_on;
 }
 
@@ -89,7 +89,7 @@ void keepalive_update(struct pawl_keepalive *k)
     if (!move_loss(k, until_ms)) {
         keepalive_end(k, PAWL_LOST, expiry_reason(k));
     }
-    entry_wake(&k->entry);
+    job_wake(&k->job);
 }
 
 /* A server has confirmed ttl_s for a request that was sent at sent_ms. */
@@ -99,14 +99,14 @@ static void set_valid(struct pawl_keepalive *k, uint64_t sent_ms, int64_t ttl_s)
     k->ttl_ms = (uint64_t)MAX(ttl_s - k->delay_s, 1) * 1000;
     k->due_ms = sent_ms + k->ttl_ms / 3;
     k->valid_ms = sent_ms + k->ttl_ms;
-    entry_set_status(&k->entry, PAWL_OK, "");
+    job_set_status(&k->job, PAWL_OK, "");
     keepalive_update(k);
 }
 
 /* ---- renewals ------------------------------------------------------------ */
 
 /* Returns the engine's pointer to the renewer of the lease's group. */
-static struct entry **renewer_of(const struct pawl_keepalive *k)
+static struct job **renewer_of(const struct pawl_keepalive *k)
 {
     uint64_t group_end_ms = FIRST_GROUP_MS;
     size_t group = 0;
@@ -115,12 +115,12 @@ static struct entry **renewer_of(const struct pawl_keepalive *k)
         group_end_ms *= 2;
         group++;
     }
-    return &k->entry.engine->renewers[group];
+    return &k->job.engine->renewers[group];
 }
 
 static bool renews(const struct renewer *r, const struct pawl_keepalive *k)
 {
-    return k->state == LEASE_RENEWING && *renewer_of(k) == &r->entry;
+    return k->state == LEASE_RENEWING && *renewer_of(k) == &r->job;
 }
 
 static int compare_due(const struct pawl_keepalive *a,
@@ -134,11 +134,11 @@ static int compare_due(const struct pawl_keepalive *a,
 static void choose_leases(void *context)
 {
     struct renewer *r = context;
-    struct engine *g = r->entry.engine;
+    struct engine *g = r->job.engine;
     size_t n = 0, n_max = r->is_etcd ? 1 : BATCH_MAX;
 
     r->sent_ms = clock_boot_ms();
-    entry_lock(&r->entry);
+    job_lock(&r->job);
     HASH_SORT(g->leases, compare_due);
     for (struct pawl_keepalive *k = g->leases; k != NULL; k = k->hh.next) {
         bool is_due_soon = k->due_ms <= r->sent_ms + k->ttl_ms / 6;
@@ -152,7 +152,7 @@ static void choose_leases(void *context)
             r->leases[n++] = k->lease;
         }
     }
-    entry_unlock(&r->entry);
+    job_unlock(&r->job);
     pawl__v1__renew_request__init(&r->message);
     r->message.leases = r->leases;
     r->message.n_leases = n;
@@ -188,18 +188,18 @@ static void take_ttl(const struct renewer *r, struct pawl_keepalive *k,
         keepalive_end(k, PAWL_LOST, status_text(ST_LEASE_NOT_FOUND));
     } else {
         k->due_ms = clock_boot_ms() + retry_renewal_delay_ms(k->ttl_ms);
-        entry_set_status(&k->entry, PAWL_OK,
-                         "the server has not confirmed the renewal");
-        entry_wake(&k->entry);
+        job_set_status(&k->job, PAWL_OK,
+                       "the server has not confirmed the renewal");
+        job_wake(&k->job);
     }
 }
 
-static void on_renewed(struct entry *e, struct reply *reply)
+static void on_renewed(struct job *j, struct reply *reply)
 {
-    struct renewer *r = (struct renewer *)e;
+    struct renewer *r = (struct renewer *)j;
     bool lacks_method = reply->status == PAWL_UNSUPPORTED && !reply->may_pass;
 
-    for (struct pawl_keepalive *k = e->engine->leases; k != NULL;
+    for (struct pawl_keepalive *k = j->engine->leases; k != NULL;
          k = k->hh.next) {
         if (k->state != LEASE_RENEWING) {
             continue;
@@ -213,12 +213,12 @@ static void on_renewed(struct entry *e, struct reply *reply)
             take_ttl(r, k, reply->result);
         } else if (reply->status != PAWL_OK && k->due_ms <= clock_boot_ms()) {
             /* The lease is still valid, but the program can read the error. */
-            entry_set_status(&k->entry, PAWL_OK, NULL);
+            job_set_status(&k->job, PAWL_OK, NULL);
         }
     }
     if (lacks_method && !r->is_etcd) {
         r->is_etcd = true;
-        e->pause_ms = 0;
+        j->pause_ms = 0;
     }
 }
 
@@ -242,22 +242,22 @@ static struct request renewal_request(struct renewer *r, uint64_t ttl_ms)
     return request;
 }
 
-static void step_renewer(struct entry *e)
+static void step_renewer(struct job *j)
 {
-    struct renewer *r = (struct renewer *)e;
+    struct renewer *r = (struct renewer *)j;
     uint64_t first_due_ms = NO_DEADLINE, shortest_ttl_ms = UINT32_MAX;
 
-    for (struct pawl_keepalive *k = e->engine->leases; k != NULL;
+    for (struct pawl_keepalive *k = j->engine->leases; k != NULL;
          k = k->hh.next) {
         if (renews(r, k)) {
             first_due_ms = MIN(first_due_ms, k->due_ms);
             shortest_ttl_ms = MIN(shortest_ttl_ms, k->ttl_ms);
         }
     }
-    if (e->call == NULL && first_due_ms <= clock_boot_ms()) {
+    if (j->call == NULL && first_due_ms <= clock_boot_ms()) {
         struct request request = renewal_request(r, shortest_ttl_ms);
 
-        entry_call(e, &request, on_renewed);
+        job_call(j, &request, on_renewed);
     }
 }
 
@@ -265,7 +265,7 @@ static void step_renewer(struct entry *e)
 
 void keepalive_wake_renewer(struct pawl_keepalive *k)
 {
-    entry_wake(*renewer_of(k));
+    job_wake(*renewer_of(k));
 }
 
 /* Returns at_ms, or NO_DEADLINE if that time has passed. */
@@ -275,43 +275,43 @@ static uint64_t if_future(uint64_t at_ms, uint64_t now_ms)
 }
 
 /* A lease has two times: when its renewal is due, and when it is lost. */
-static void step_lease(struct entry *e)
+static void step_lease(struct job *j)
 {
-    static const struct entry_kind renewer = {sizeof(struct renewer),
-                                              step_renewer, NULL};
-    struct pawl_keepalive *k = (struct pawl_keepalive *)e;
+    static const struct job_kind renewer = {sizeof(struct renewer),
+                                            step_renewer, NULL};
+    struct pawl_keepalive *k = (struct pawl_keepalive *)j;
     uint64_t now_ms = clock_boot_ms();
 
     if (k->state != LEASE_RENEWING) {
         return;
     }
     if (*renewer_of(k) == NULL) {
-        *renewer_of(k) = entry_new(e->engine, NULL, &renewer);
+        *renewer_of(k) = job_new(j->engine, NULL, &renewer);
     }
     if (now_ms >= k->due_ms) {
         keepalive_wake_renewer(k);
     }
-    if (now_ms >= e->ready_ms && k->is_relied_on) {
+    if (now_ms >= j->ready_ms && k->is_relied_on) {
         keepalive_end(k, PAWL_LOST, expiry_reason(k));
     }
-    entry_wake(e->owner);
-    entry_wake_at(
-        e, MIN(if_future(k->due_ms, now_ms), if_future(e->ready_ms, now_ms)));
+    job_wake(j->owner);
+    job_wake_at(
+        j, MIN(if_future(k->due_ms, now_ms), if_future(j->ready_ms, now_ms)));
 }
 
-static void release_lease(struct entry *e)
+static void release_lease(struct job *j)
 {
-    buffer_release(&((struct pawl_keepalive *)e)->session);
-    HASH_DEL(e->engine->leases, (struct pawl_keepalive *)e);
+    buffer_release(&((struct pawl_keepalive *)j)->session);
+    HASH_DEL(j->engine->leases, (struct pawl_keepalive *)j);
 }
 
-static const struct entry_kind kind = {sizeof(struct pawl_keepalive),
-                                       step_lease, release_lease};
+static const struct job_kind kind = {sizeof(struct pawl_keepalive), step_lease,
+                                     release_lease};
 
 static void add_lease(struct pawl_keepalive *k, int64_t key)
 {
     k->key = key;
-    HASH_ADD(hh, k->entry.engine->leases, key, sizeof(k->key), k);
+    HASH_ADD(hh, k->job.engine->leases, key, sizeof(k->key), k);
 }
 
 /* Returns an unused id in the engine's block. Its counter wraps around. */
@@ -331,9 +331,9 @@ static int64_t next_id(struct engine *g)
     return g->last_lease;
 }
 
-static void on_granted(struct entry *e, struct reply *reply)
+static void on_granted(struct job *j, struct reply *reply)
 {
-    struct pawl_keepalive *k = (struct pawl_keepalive *)e;
+    struct pawl_keepalive *k = (struct pawl_keepalive *)j;
     const Etcdserverpb__LeaseGrantResponse *r = reply->result;
 
     if (reply->status != PAWL_OK) {
@@ -344,7 +344,7 @@ static void on_granted(struct entry *e, struct reply *reply)
         if (reply->status == PAWL_EXISTS) {
             /* The id is taken. The owner tries the next, as after a loss. */
             k->may_pass = true;
-            e->status = PAWL_LOST;
+            j->status = PAWL_LOST;
         }
     } else if (k->state == LEASE_GRANTING) {
         k->state = LEASE_RENEWING;
@@ -352,13 +352,13 @@ static void on_granted(struct entry *e, struct reply *reply)
     }
 }
 
-struct pawl_keepalive *keepalive_grant(struct entry *owner, int64_t ttl_s,
+struct pawl_keepalive *keepalive_grant(struct job *owner, int64_t ttl_s,
                                        int64_t delay_s, uint64_t timeout_ms,
                                        bool is_patient)
 {
     static const struct rpc_metadata exact_ttl = {"pawl-exact-ttl",
                                                   {(const uint8_t *)"true", 4}};
-    struct pawl_keepalive *k = entry_new(owner->engine, owner, &kind);
+    struct pawl_keepalive *k = job_new(owner->engine, owner, &kind);
 
     etcdserverpb__lease_grant_request__init(&k->grant);
     k->lease = next_id(owner->engine);
@@ -366,52 +366,52 @@ struct pawl_keepalive *keepalive_grant(struct entry *owner, int64_t ttl_s,
     k->grant.ttl = ttl_s + delay_s;
     k->delay_s = delay_s;
     k->grant_sent_ms = clock_boot_ms();
-    k->entry.pause_ms = owner->pause_ms;
+    k->job.pause_ms = owner->pause_ms;
     owner->pause_ms = 0;
     add_lease(k, k->lease);
-    entry_call(&k->entry,
-               &(struct request){
-                   ETCD_REQUEST("Lease/LeaseGrant", &k->grant, lease_grant),
-                   .is_patient = is_patient, .timeout_ms = timeout_ms,
-                   .metadata = &exact_ttl, .n_metadata = 1,
-                   .session = &k->session, .convert = message_convert},
-               on_granted);
+    job_call(&k->job,
+             &(struct request){
+                 ETCD_REQUEST("Lease/LeaseGrant", &k->grant, lease_grant),
+                 .is_patient = is_patient, .timeout_ms = timeout_ms,
+                 .metadata = &exact_ttl, .n_metadata = 1,
+                 .session = &k->session, .convert = message_convert},
+             on_granted);
     return k;
 }
 
-static void on_revoked(struct entry *e, struct reply *reply)
+static void on_revoked(struct job *j, struct reply *reply)
 {
-    struct pawl_keepalive *k = (struct pawl_keepalive *)e;
+    struct pawl_keepalive *k = (struct pawl_keepalive *)j;
     bool is_gone = reply->status == PAWL_OK || reply->status == PAWL_NOT_FOUND;
 
     ASSERT(k->state == LEASE_REVOKING);
     k->state = LEASE_GONE;
     if (is_gone) {
-        entry_set_status(e, PAWL_OK, "");
+        job_set_status(j, PAWL_OK, "");
     } else {
-        entry_set_status(e, reply->status, NULL);
+        job_set_status(j, reply->status, NULL);
     }
-    entry_wake(e->owner);
+    job_wake(j->owner);
 }
 
 bool keepalive_revoke(struct pawl_keepalive *k, uint64_t timeout_ms)
 {
     if (k->is_missing) {
         k->state = LEASE_GONE;
-        entry_set_status(&k->entry, PAWL_OK, "");
+        job_set_status(&k->job, PAWL_OK, "");
     } else if (k->state < LEASE_REVOKING) {
         keepalive_end(k, PAWL_LOST, "the lease is revoked");
-        entry_cancel_call(&k->entry);
+        job_cancel_call(&k->job);
         k->state = LEASE_REVOKING;
         etcdserverpb__lease_revoke_request__init(&k->revoke);
         k->revoke.id = k->lease;
-        entry_call(&k->entry,
-                   &(struct request){ETCD_REQUEST("Lease/LeaseRevoke",
-                                                  &k->revoke, lease_revoke),
-                                     .has_effect = true,
-                                     .done_if = CAUSE_NO_LEASE,
-                                     .timeout_ms = timeout_ms},
-                   on_revoked);
+        job_call(&k->job,
+                 &(struct request){ETCD_REQUEST("Lease/LeaseRevoke", &k->revoke,
+                                                lease_revoke),
+                                   .has_effect = true,
+                                   .done_if = CAUSE_NO_LEASE,
+                                   .timeout_ms = timeout_ms},
+                 on_revoked);
     }
     return k->state == LEASE_GONE;
 }
@@ -421,7 +421,7 @@ bool keepalive_revoke(struct pawl_keepalive *k, uint64_t timeout_ms)
 struct pawl_keepalive *pawl_keepalive_start(struct pawl *p, int64_t lease,
                                             int64_t ttl_s)
 {
-    struct pawl_keepalive *k = entry_open(p, &kind);
+    struct pawl_keepalive *k = job_open(p, &kind);
 
     if (k != NULL) {
         k->state = LEASE_RENEWING;
@@ -431,26 +431,26 @@ struct pawl_keepalive *pawl_keepalive_start(struct pawl *p, int64_t lease,
         /* The age of the lease is unknown. So it is renewed at once, and counts
          * as valid for only half of its TTL until then. */
         k->due_ms = 0;
-        k->entry.ready_ms = clock_boot_ms() + k->ttl_ms / 2;
+        k->job.ready_ms = clock_boot_ms() + k->ttl_ms / 2;
         add_lease(k, (int64_t)random_u64() | INT64_MIN);
-        entry_unlock(&k->entry);
+        job_unlock(&k->job);
     }
     return k;
 }
 
 int pawl_keepalive_fd(struct pawl_keepalive *k)
 {
-    return entry_fd(&k->entry);
+    return job_fd(&k->job);
 }
 
 uint64_t pawl_keepalive_left_ms(struct pawl_keepalive *k)
 {
     uint64_t now, left;
 
-    entry_lock(&k->entry);
+    job_lock(&k->job);
     now = clock_boot_ms();
-    left = k->entry.ready_ms > now ? k->entry.ready_ms - now : 0;
-    entry_unlock(&k->entry);
+    left = k->job.ready_ms > now ? k->job.ready_ms - now : 0;
+    job_unlock(&k->job);
     return left;
 }
 
@@ -462,15 +462,15 @@ enum pawl_status pawl_keepalive_status(struct pawl_keepalive *k)
 void pawl_keepalive_error(struct pawl_keepalive *k, char *text,
                           size_t text_bytes)
 {
-    entry_lock(&k->entry);
+    job_lock(&k->job);
     snprintf(text, text_bytes, "%s",
-             pawl_keepalive_left_ms(k) > 0 ? k->entry.error : expiry_reason(k));
-    entry_unlock(&k->entry);
+             pawl_keepalive_left_ms(k) > 0 ? k->job.error : expiry_reason(k));
+    job_unlock(&k->job);
 }
 
 void pawl_keepalive_stop(struct pawl_keepalive *k)
 {
     if (k != NULL) {
-        entry_close(&k->entry);
+        job_close(&k->job);
     }
 }

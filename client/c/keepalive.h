@@ -5,7 +5,7 @@
  *
  *     GRANTING ---> RENEWING ---> ENDED ---> REVOKING ---> GONE
  *
- * Any state may be skipped. In ENDED the status of the entry has the reason,
+ * Any state may be skipped. In ENDED the status of the job has the reason,
  * and in GONE the outcome of the revoke.
  */
 #ifndef PAWL_CLIENT_KEEPALIVE_H
@@ -18,9 +18,9 @@
 #define LEASE_COUNTER_BITS 24 /* the other bits of an id are its block */
 
 struct pawl_keepalive {
-    /* The entry becomes ready when the lease is lost: at valid_ms, or earlier
+    /* The job becomes ready when the lease is lost: at valid_ms, or earlier
      * at keepalive_evident_ms(). */
-    struct entry entry;
+    struct job job;
     enum {
         LEASE_GRANTING,
         LEASE_RENEWING,
@@ -54,8 +54,8 @@ struct pawl_keepalive {
 
 /* Grants a lease in the engine's block, and renews it. timeout_ms and
  * is_patient are for the grant, as in struct request. The grant takes over the
- * owner's pause. The owner frees the lease with entry_stop(). */
-struct pawl_keepalive *keepalive_grant(struct entry *owner, int64_t ttl_s,
+ * owner's pause. The owner frees the lease with job_stop(). */
+struct pawl_keepalive *keepalive_grant(struct job *owner, int64_t ttl_s,
                                        int64_t delay_s, uint64_t timeout_ms,
                                        bool is_patient);
 /*
@@ -68,7 +68,7 @@ uint64_t keepalive_evident_ms(const struct pawl_keepalive *k);
 void keepalive_update(struct pawl_keepalive *k);
 /* Starts a renewal if one is due. */
 void keepalive_wake_renewer(struct pawl_keepalive *k);
-/* Stops the renewals. text is as for entry_set_status(). */
+/* Stops the renewals. text is as for job_set_status(). */
 void keepalive_end(struct pawl_keepalive *k, enum pawl_status st,
                    const char *text);
 /* Revokes the lease, unless that has begun. Returns true once it is GONE. */

@@ -28,7 +28,7 @@
 #define TTL_S 10
 
 struct pawl_registration {
-    struct entry entry; /* it is ready unless the program waits for a write */
+    struct job job; /* it is ready unless the program waits for a write */
     enum { TAKING, KEEPING, FAILED, CLOSING } state;
     struct pawl_bytes key;
     struct buffer value;
@@ -59,7 +59,7 @@ static bool is_active(const struct pawl_registration *r)
 
 static struct listeners *listeners_of(const struct pawl_registration *r)
 {
-    return r->entry.engine->p->common->listeners;
+    return r->job.engine->p->common->listeners;
 }
 
 /* kv is NULL if the key does not exist at that revision. */
@@ -77,16 +77,16 @@ static void note_key(struct pawl_registration *r, int64_t revision,
     r->has_value = kv != NULL && slice_equal(slice_from(kv->value), wanted);
 }
 
-/* Ends the program's wait, if any. text is as for entry_set_status(). */
+/* Ends the program's wait, if any. text is as for job_set_status(). */
 static void respond(struct pawl_registration *r, enum pawl_status st,
                     const char *text)
 {
-    bool is_awaited = !entry_is_ready(&r->entry);
+    bool is_awaited = !job_is_ready(&r->job);
 
     /* The reason of a failure is kept for pawl_registration_error(). */
     if (is_awaited || r->state == FAILED) {
-        entry_set_status(&r->entry, st, text);
-        entry_set_ready(&r->entry, READY_NOW);
+        job_set_status(&r->job, st, text);
+        job_set_ready(&r->job, READY_NOW);
     }
 }
 
@@ -166,9 +166,9 @@ static const struct pawl_get_result *last_read(const struct pawl_txn_result *t)
     return t->responses[t->n_responses - 1].get;
 }
 
-static void on_put(struct entry *e, struct reply *reply)
+static void on_put(struct job *j, struct reply *reply)
 {
-    struct pawl_registration *r = (struct pawl_registration *)e;
+    struct pawl_registration *r = (struct pawl_registration *)j;
     const struct pawl_txn_result *t = reply->result;
     const struct pawl_get_result *got = last_read(t);
 
@@ -207,13 +207,13 @@ static void put_key(struct pawl_registration *r)
     pawl_txn_get(r->txn, r->key, NULL);
     r->message = txn_message(r->txn);
     r->is_outdated = false;
-    entry_call(&r->entry,
-               &(struct request){ETCD_REQUEST("KV/Txn", &r->message, txn),
-                                 .has_effect = true, .metadata = r->metadata,
-                                 .n_metadata = session.size > 0 ? 2 : 0,
-                                 .is_patient = r->state == KEEPING,
-                                 .convert = txn_convert},
-               on_put);
+    job_call(&r->job,
+             &(struct request){ETCD_REQUEST("KV/Txn", &r->message, txn),
+                               .has_effect = true, .metadata = r->metadata,
+                               .n_metadata = session.size > 0 ? 2 : 0,
+                               .is_patient = r->state == KEEPING,
+                               .convert = txn_convert},
+             on_put);
 }
 
 /* A lost lease is always replaced. A grant that has failed is repeated only if
@@ -221,7 +221,7 @@ static void put_key(struct pawl_registration *r)
 static bool may_replace(const struct pawl_registration *r,
                         const struct pawl_keepalive *ended)
 {
-    return ended->entry.status == PAWL_LOST ||
+    return ended->job.status == PAWL_LOST ||
            (r->state != TAKING && ended->may_pass);
 }
 
@@ -232,12 +232,12 @@ static void grant_lease(struct pawl_registration *r)
     bool is_patient = r->state == KEEPING;
 
     if (old != NULL && !may_replace(r, old)) {
-        fail(r, old->entry.status, old->entry.error);
+        fail(r, old->job.status, old->job.error);
         return;
     }
-    r->entry.pause_ms = old != NULL ? old->entry.pause_ms : 0;
-    entry_stop(old);
-    r->lease = keepalive_grant(&r->entry, r->ttl_s, 0, 0, is_patient);
+    r->job.pause_ms = old != NULL ? old->job.pause_ms : 0;
+    job_stop(old);
+    r->lease = keepalive_grant(&r->job, r->ttl_s, 0, 0, is_patient);
 }
 
 static void keep_key(struct pawl_registration *r)
@@ -260,36 +260,36 @@ static void keep_key(struct pawl_registration *r)
     }
 }
 
-static void step_registration(struct entry *e)
+static void step_registration(struct job *j)
 {
-    struct pawl_registration *r = (struct pawl_registration *)e;
+    struct pawl_registration *r = (struct pawl_registration *)j;
 
     if (r->lease == NULL) {
         grant_lease(r);
     }
     read_watch(r);
-    if (is_active(r) && e->call == NULL) {
+    if (is_active(r) && j->call == NULL) {
         keep_key(r);
     }
     if (!is_active(r)) {
         bool is_revoked;
 
-        entry_cancel_call(e);
+        job_cancel_call(j);
         is_revoked = keepalive_revoke(r->lease, 0);
         if (is_revoked && r->state == CLOSING) {
-            respond(r, r->lease->entry.status, r->lease->entry.error);
+            respond(r, r->lease->job.status, r->lease->job.error);
         }
     }
     listener_set(listeners_of(r), &r->listener,
                  pawl_registration_is_registered(r));
 }
 
-static void release_registration(struct entry *e)
+static void release_registration(struct job *j)
 {
-    struct pawl_registration *r = (struct pawl_registration *)e;
+    struct pawl_registration *r = (struct pawl_registration *)j;
 
-    entry_stop(r->lease);
-    entry_stop(r->watch);
+    job_stop(r->lease);
+    job_stop(r->watch);
     pawl_txn_free(r->txn);
     buffer_release(&r->value);
 }
@@ -303,14 +303,14 @@ static enum pawl_status await_response(struct pawl *p,
     enum pawl_status st;
 
     /* A registration that has failed responds with that failure at once. */
-    r->entry.ready_ms = r->state == FAILED ? READY_NOW : READY_NEVER;
-    entry_wake(&r->entry);
-    if (!entry_await(&r->entry, ms)) {
+    r->job.ready_ms = r->state == FAILED ? READY_NOW : READY_NEVER;
+    job_wake(&r->job);
+    if (!job_await(&r->job, ms)) {
         respond(r, PAWL_MAYBE_APPLIED,
                 "maybe applied: no server has accepted the value yet");
     }
-    st = entry_report(p, &r->entry);
-    entry_unlock(&r->entry);
+    st = job_report(p, &r->job);
+    job_unlock(&r->job);
     return st;
 }
 
@@ -318,10 +318,10 @@ enum pawl_status pawl_register(struct pawl *p, struct pawl_bytes key,
                                struct pawl_bytes value, int64_t ttl_s,
                                struct pawl_registration **registration)
 {
-    static const struct entry_kind kind = {sizeof(struct pawl_registration),
-                                           step_registration,
-                                           release_registration};
-    struct pawl_registration *r = entry_open(p, &kind);
+    static const struct job_kind kind = {sizeof(struct pawl_registration),
+                                         step_registration,
+                                         release_registration};
+    struct pawl_registration *r = job_open(p, &kind);
     enum pawl_status st;
 
     *registration = r;
@@ -331,7 +331,7 @@ enum pawl_status pawl_register(struct pawl *p, struct pawl_bytes key,
     r->key = result_bytes(r, bytes_to(key));
     buffer_append(&r->value, value.data, value.size);
     r->ttl_s = ttl_s > 0 ? ttl_s : TTL_S;
-    r->watch = watch_key(&r->entry, key);
+    r->watch = watch_key(&r->job, key);
     /* The grant and the put each have the call timeout. */
     st = await_response(p, r, 2 * (int64_t)p->call_timeout_ms);
     if (st != PAWL_OK) {
@@ -349,7 +349,7 @@ enum pawl_status pawl_registration_update(struct pawl *p,
                                           struct pawl_registration *r,
                                           struct pawl_bytes value)
 {
-    entry_lock(&r->entry);
+    job_lock(&r->job);
     r->value.size = 0;
     buffer_append(&r->value, value.data, value.size);
     r->has_value = false;
@@ -361,19 +361,19 @@ bool pawl_registration_is_registered(struct pawl_registration *r)
 {
     bool is_registered;
 
-    entry_lock(&r->entry);
+    job_lock(&r->job);
     is_registered = r->key_lease == r->lease->lease &&
                     pawl_keepalive_status(r->lease) == PAWL_OK;
-    entry_unlock(&r->entry);
+    job_unlock(&r->job);
     return is_registered;
 }
 
 void pawl_registration_error(struct pawl_registration *r, char *text,
                              size_t text_bytes)
 {
-    entry_lock(&r->entry);
-    snprintf(text, text_bytes, "%s", r->state == FAILED ? r->entry.error : "");
-    entry_unlock(&r->entry);
+    job_lock(&r->job);
+    snprintf(text, text_bytes, "%s", r->state == FAILED ? r->job.error : "");
+    job_unlock(&r->job);
 }
 
 enum pawl_status pawl_registration_on_change(struct pawl_registration *r,
@@ -394,9 +394,9 @@ enum pawl_status pawl_registration_close(struct pawl *p,
         return PAWL_OK;
     }
     (void)pawl_registration_on_change(r, NULL, NULL); /* cannot fail */
-    entry_lock(&r->entry);
+    job_lock(&r->job);
     r->state = CLOSING;
     st = await_response(p, r, WAIT_FOREVER); /* the revoke has a timeout */
-    entry_close(&r->entry);
+    job_close(&r->job);
     return st;
 }

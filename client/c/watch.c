@@ -4,7 +4,7 @@
  *
  * Results go through a queue. When that is full, the watch ends its stream, and
  * the events stay in the server's history. So memory is bounded on both sides,
- * and a slow reader delays no other entry.
+ * and a slow reader delays no other job.
  */
 #include "client/c/engine.h"
 
@@ -28,7 +28,7 @@ struct batch {
 };
 
 struct pawl_watch {
-    struct entry entry; /* the watch has ended if its status is not PAWL_OK */
+    struct job job; /* the watch has ended if its status is not PAWL_OK */
     struct range range;
     struct pawl_watch_options options;
     /* The first revision that was not received. With 0 the watch starts at the
@@ -71,7 +71,7 @@ static void enqueue(struct pawl_watch *w, struct pawl_watch_result *result)
                     kv_bytes(result->events[i].prev_kv);
     }
     if (STAILQ_EMPTY(&w->batches)) {
-        entry_set_ready(&w->entry, READY_NOW);
+        job_set_ready(&w->job, READY_NOW);
     }
     STAILQ_INSERT_TAIL(&w->batches, b, link);
     w->bytes += b->bytes;
@@ -86,11 +86,11 @@ static struct pawl_watch_result *dequeue(struct pawl_watch *w)
     STAILQ_REMOVE_HEAD(&w->batches, link);
     w->bytes -= b->bytes;
     free(b);
-    if (STAILQ_EMPTY(&w->batches) && w->entry.status == PAWL_OK) {
-        entry_set_ready(&w->entry, READY_NEVER);
+    if (STAILQ_EMPTY(&w->batches) && w->job.status == PAWL_OK) {
+        job_set_ready(&w->job, READY_NEVER);
     }
-    if (w->entry.call == NULL) {
-        entry_wake(&w->entry); /* there may be room for a new stream now */
+    if (w->job.call == NULL) {
+        job_wake(&w->job); /* there may be room for a new stream now */
     }
     return result;
 }
@@ -98,8 +98,8 @@ static struct pawl_watch_result *dequeue(struct pawl_watch *w)
 static void end(struct pawl_watch *w, enum pawl_status status, const char *text)
 {
     w->is_current = false;
-    entry_set_status(&w->entry, status, text);
-    entry_set_ready(&w->entry, READY_NOW);
+    job_set_status(&w->job, status, text);
+    job_set_ready(&w->job, READY_NOW);
 }
 
 /* ---- responses ----------------------------------------------------------- */
@@ -131,11 +131,11 @@ result_from(const Etcdserverpb__WatchResponse *from)
     to->events = events;
     to->n_events = from->n_events;
     for (size_t i = 0; i < from->n_events; i++) {
-        const Mvccpb__Event *e = from->events[i];
+        const Mvccpb__Event *j = from->events[i];
 
-        events[i].deleted = e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
-        events[i].kv = kv_from(to, e->kv);
-        events[i].prev_kv = kv_or_null(to, e->prev_kv);
+        events[i].deleted = j->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
+        events[i].kv = kv_from(to, j->kv);
+        events[i].prev_kv = kv_or_null(to, j->prev_kv);
     }
     return to;
 }
@@ -143,7 +143,7 @@ result_from(const Etcdserverpb__WatchResponse *from)
 /* A watch response has no field for the details, so they are added here. */
 static void end_as_denied(struct pawl_watch *w, const char *reason)
 {
-    const char *user = w->entry.engine->p->common->user;
+    const char *user = w->job.engine->p->common->user;
     struct arena arena;
 
     arena_init(&arena);
@@ -160,7 +160,7 @@ static void end_as_denied(struct pawl_watch *w, const char *reason)
 static void take_cancel(struct pawl_watch *w,
                         const Etcdserverpb__WatchResponse *m)
 {
-    struct pawl *p = w->entry.engine->p;
+    struct pawl *p = w->job.engine->p;
     enum cause cause = cause_of_cancel_reason(m->cancel_reason);
     char text[PAWL_ERROR_BYTES];
 
@@ -181,7 +181,7 @@ static void take_cancel(struct pawl_watch *w,
         end(w, PAWL_OUT_OF_RANGE, text);
     } else if (m->created && w->has_begun) {
         /* The same keys were accepted before, so this refusal may pass. */
-        entry_set_status(&w->entry, PAWL_OK, m->cancel_reason);
+        job_set_status(&w->job, PAWL_OK, m->cancel_reason);
     } else {
         end(w, PAWL_INVALID, m->cancel_reason);
     }
@@ -214,7 +214,7 @@ static void set_current(struct pawl_watch *w)
     w->is_current = true;
     w->current_ms = clock_wall_ms();
     w->starved_ms =
-        clock_boot_ms() + pawl_scaled_ms(w->entry.engine->p, IDLE_TIMEOUT_MS);
+        clock_boot_ms() + pawl_scaled_ms(w->job.engine->p, IDLE_TIMEOUT_MS);
 }
 
 static void take_created(struct pawl_watch *w, int64_t revision)
@@ -225,8 +225,8 @@ static void take_created(struct pawl_watch *w, int64_t revision)
     if (w->next_revision <= 0) {
         w->next_revision = revision + 1;
     }
-    entry_set_status(&w->entry, PAWL_OK, "");
-    entry_wake(&w->entry);
+    job_set_status(&w->job, PAWL_OK, "");
+    job_wake(&w->job);
 }
 
 /* protobuf makes every field optional, so a faulty server can leave one out. */
@@ -248,13 +248,13 @@ static bool take_events(void *context, const ProtobufCMessage *message)
     bool ends_stream = m->canceled || is_garbled;
     struct pawl_watch *w = context;
 
-    entry_lock(&w->entry);
+    job_lock(&w->job);
     if (m->canceled) {
         take_cancel(w, m);
     } else if (is_garbled) {
         /* The next stream asks for the same revisions again. */
-        entry_set_status(&w->entry, PAWL_OK,
-                         "the server sent an event without a key");
+        job_set_status(&w->job, PAWL_OK,
+                       "the server sent an event without a key");
     } else if (m->created) {
         take_created(w, revision);
     } else if (m->n_events > 0) {
@@ -271,14 +271,14 @@ static bool take_events(void *context, const ProtobufCMessage *message)
     } else if (w->bytes >= QUEUE_BYTES_MAX) {
         w->stop = STOP_QUEUE_FULL;
     }
-    entry_unlock(&w->entry);
+    job_unlock(&w->job);
     return w->stop == STOP_NONE;
 }
 
 /* Handles the end of a stream or of a read. */
-static void on_watch_reply(struct entry *e, struct reply *reply)
+static void on_watch_reply(struct job *j, struct reply *reply)
 {
-    struct pawl_watch *w = (struct pawl_watch *)e;
+    struct pawl_watch *w = (struct pawl_watch *)j;
     struct pawl_watch_result *keys = reply->result;
 
     w->is_current = false;
@@ -290,10 +290,10 @@ static void on_watch_reply(struct entry *e, struct reply *reply)
         set_current(w);
         enqueue(w, keys);
     } else if (w->stop != STOP_NONE) {
-        e->pause_ms = w->stop == STOP_CANCELLED ? CANCEL_PAUSE_MS : 0;
+        j->pause_ms = w->stop == STOP_CANCELLED ? CANCEL_PAUSE_MS : 0;
         w->stop = STOP_NONE;
     } else if (reply->may_pass && w->has_begun) {
-        entry_set_status(e, PAWL_OK, NULL); /* for pawl_watch_error() */
+        job_set_status(j, PAWL_OK, NULL); /* for pawl_watch_error() */
     } else {
         end(w, reply->status == PAWL_TIMEOUT ? PAWL_UNAVAILABLE : reply->status,
             NULL);
@@ -302,36 +302,36 @@ static void on_watch_reply(struct entry *e, struct reply *reply)
 
 /* ---- the detector -------------------------------------------------------- */
 
-/* An idle watch is normal at an etcd, and a fault at a pawld. This entry finds
+/* An idle watch is normal at an etcd, and a fault at a pawld. This job finds
  * out which it is, by a renewal without leases: an etcd lacks that method. */
 struct detector {
-    struct entry entry;
+    struct job job;
     bool has_decided;
 };
 
-static void on_detected(struct entry *e, struct reply *reply)
+static void on_detected(struct job *j, struct reply *reply)
 {
-    struct detector *d = (struct detector *)e;
+    struct detector *d = (struct detector *)j;
 
     d->has_decided = !reply->may_pass;
-    e->engine->p->is_etcd = d->has_decided && reply->status == PAWL_UNSUPPORTED;
+    j->engine->p->is_etcd = d->has_decided && reply->status == PAWL_UNSUPPORTED;
 }
 
-static void step_detector(struct entry *e)
+static void step_detector(struct job *j)
 {
     static const Pawl__V1__RenewRequest m = PAWL__V1__RENEW_REQUEST__INIT;
 
-    if (!((struct detector *)e)->has_decided) {
-        entry_call(e,
-                   &(struct request){
-                       REQUEST("/pawl.v1.Lease/Renew", &m, pawl__v1, renew),
-                       .is_bulk = true},
-                   on_detected);
+    if (!((struct detector *)j)->has_decided) {
+        job_call(j,
+                 &(struct request){
+                     REQUEST("/pawl.v1.Lease/Renew", &m, pawl__v1, renew),
+                     .is_bulk = true},
+                 on_detected);
     }
 }
 
-static const struct entry_kind detector = {sizeof(struct detector),
-                                           step_detector, NULL};
+static const struct job_kind detector = {sizeof(struct detector), step_detector,
+                                         NULL};
 
 /* ---- requests ------------------------------------------------------------ */
 
@@ -340,7 +340,7 @@ static void prepare_create(void *context)
     struct pawl_watch *w = context;
     Etcdserverpb__WatchCreateRequest *rq = &w->create;
 
-    w->n_tokens = w->entry.engine->p->n_tokens;
+    w->n_tokens = w->job.engine->p->n_tokens;
     etcdserverpb__watch_create_request__init(rq);
     rq->filters = w->filters;
     if (w->options.no_puts) {
@@ -372,18 +372,18 @@ static void ask_for_progress(struct pawl_watch *w)
     m.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
     m.progress_request = &rq;
-    call_send_more(w->entry.call, &m.base);
-    entry_wake_at(&w->entry, clock_boot_ms() + PROGRESS_REPEAT_MS);
+    call_send_more(w->job.call, &m.base);
+    job_wake_at(&w->job, clock_boot_ms() + PROGRESS_REPEAT_MS);
 }
 
 static void read_keys(struct pawl_watch *w)
 {
     w->read = get_message(&w->range, &(struct pawl_get_options){0});
-    entry_call(&w->entry,
-               &(struct request){ETCD_REQUEST("KV/Range", &w->read, range),
-                                 .is_patient = true, .is_bulk = true,
-                                 .convert = keys_convert},
-               on_watch_reply);
+    job_call(&w->job,
+             &(struct request){ETCD_REQUEST("KV/Range", &w->read, range),
+                               .is_patient = true, .is_bulk = true,
+                               .convert = keys_convert},
+             on_watch_reply);
 }
 
 static void open_stream(struct pawl_watch *w)
@@ -400,26 +400,26 @@ static void open_stream(struct pawl_watch *w)
 
     if (w->is_current) {
         /* The watch is current by its read, which lasts for this time. */
-        r.timeout_ms = pawl_scaled_ms(w->entry.engine->p, IDLE_TIMEOUT_MS);
+        r.timeout_ms = pawl_scaled_ms(w->job.engine->p, IDLE_TIMEOUT_MS);
     }
-    entry_call(&w->entry, &r, on_watch_reply);
+    job_call(&w->job, &r, on_watch_reply);
 }
 
-static void step_watch(struct entry *e)
+static void step_watch(struct job *j)
 {
-    struct pawl_watch *w = (struct pawl_watch *)e;
+    struct pawl_watch *w = (struct pawl_watch *)j;
     bool has_stream = w->created_revision > 0;
-    bool has_ended = e->status != PAWL_OK;
+    bool has_ended = j->status != PAWL_OK;
     /* After its read a watch is current, so it needs a stream at once. */
     bool waits_for_room = w->bytes > QUEUE_BYTES_MAX / 2 && !w->is_current;
 
-    if (has_stream && e->engine->detector == NULL) {
-        e->engine->detector = entry_new(e->engine, NULL, &detector);
+    if (has_stream && j->engine->detector == NULL) {
+        j->engine->detector = job_new(j->engine, NULL, &detector);
     }
     if (has_stream && w->wanted_revision > 0) {
         ask_for_progress(w);
     }
-    if (e->call != NULL || has_ended || waits_for_room) {
+    if (j->call != NULL || has_ended || waits_for_room) {
         return;
     }
     if (w->options.current_keys && w->next_revision == 0) {
@@ -429,17 +429,17 @@ static void step_watch(struct entry *e)
     }
 }
 
-static void release_watch(struct entry *e)
+static void release_watch(struct job *j)
 {
-    struct pawl_watch *w = (struct pawl_watch *)e;
+    struct pawl_watch *w = (struct pawl_watch *)j;
 
     while (!STAILQ_EMPTY(&w->batches)) {
         pawl_free(dequeue(w));
     }
 }
 
-static const struct entry_kind kind = {sizeof(struct pawl_watch), step_watch,
-                                       release_watch};
+static const struct job_kind kind = {sizeof(struct pawl_watch), step_watch,
+                                     release_watch};
 
 static void watch_init(struct pawl_watch *w, const struct range *range,
                        const struct pawl_watch_options *o)
@@ -452,9 +452,9 @@ static void watch_init(struct pawl_watch *w, const struct range *range,
     STAILQ_INIT(&w->batches);
 }
 
-struct pawl_watch *watch_key(struct entry *owner, struct pawl_bytes key)
+struct pawl_watch *watch_key(struct job *owner, struct pawl_bytes key)
 {
-    struct pawl_watch *w = entry_new(owner->engine, owner, &kind);
+    struct pawl_watch *w = job_new(owner->engine, owner, &kind);
 
     watch_init(w, &(struct range){.key = key},
                &(struct pawl_watch_options){.current_keys = true});
@@ -479,10 +479,10 @@ enum pawl_status pawl_watch_start(struct pawl *p, struct pawl_bytes key,
     if (!range_init(&range, key, o.end, o.prefix, o.from_key)) {
         return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
     }
-    *watch = entry_open(p, &kind);
+    *watch = job_open(p, &kind);
     if (*watch != NULL) {
         watch_init(*watch, &range, &o);
-        entry_unlock(&(*watch)->entry);
+        job_unlock(&(*watch)->job);
     }
     free(range.own);
     return *watch != NULL ? PAWL_OK : PAWL_LIMIT;
@@ -490,7 +490,7 @@ enum pawl_status pawl_watch_start(struct pawl *p, struct pawl_bytes key,
 
 int pawl_watch_fd(struct pawl_watch *w)
 {
-    return entry_fd(&w->entry);
+    return job_fd(&w->job);
 }
 
 enum pawl_status pawl_watch_next(struct pawl_watch *w, int64_t wait_ms,
@@ -499,25 +499,25 @@ enum pawl_status pawl_watch_next(struct pawl_watch *w, int64_t wait_ms,
     struct pawl_watch_result *next = NULL;
     enum pawl_status status = PAWL_TIMEOUT;
 
-    entry_lock(&w->entry);
-    if (entry_await(&w->entry, wait_ms)) {
+    job_lock(&w->job);
+    if (job_await(&w->job, wait_ms)) {
         /* The results in the queue come before the end of the watch. */
         next = STAILQ_EMPTY(&w->batches) ? NULL : dequeue(w);
-        status = next != NULL ? PAWL_OK : w->entry.status;
+        status = next != NULL ? PAWL_OK : w->job.status;
     }
-    entry_unlock(&w->entry);
+    job_unlock(&w->job);
     result_give(next, result);
     return status;
 }
 
 void pawl_watch_request_progress(struct pawl_watch *w)
 {
-    int64_t known = w->entry.engine->p->common->revision;
+    int64_t known = w->job.engine->p->common->revision;
 
-    entry_lock(&w->entry);
+    job_lock(&w->job);
     w->wanted_revision = MAX(MAX(known, w->options.revision), 1);
-    entry_wake(&w->entry);
-    entry_unlock(&w->entry);
+    job_wake(&w->job);
+    job_unlock(&w->job);
 }
 
 bool pawl_watch_is_current(struct pawl_watch *w)
@@ -532,22 +532,21 @@ int64_t pawl_watch_stale_since(struct pawl_watch *w)
     bool is_starved;
     int64_t ms;
 
-    entry_lock(&w->entry);
-    is_starved =
-        !w->entry.engine->p->is_etcd && clock_boot_ms() >= w->starved_ms;
+    job_lock(&w->job);
+    is_starved = !w->job.engine->p->is_etcd && clock_boot_ms() >= w->starved_ms;
     ms = w->is_current && !is_starved ? 0 : w->current_ms;
-    entry_unlock(&w->entry);
+    job_unlock(&w->job);
     return ms;
 }
 
 void pawl_watch_error(struct pawl_watch *w, char *text, size_t text_bytes)
 {
-    entry_copy_error(&w->entry, text, text_bytes);
+    job_copy_error(&w->job, text, text_bytes);
 }
 
 void pawl_watch_stop(struct pawl_watch *w)
 {
     if (w != NULL) {
-        entry_close(&w->entry);
+        job_close(&w->job);
     }
 }

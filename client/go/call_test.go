@@ -188,7 +188,7 @@ func TestOutcomeOfAWrite(t *testing.T) {
 	}
 }
 
-func TestOnlyAMemberEndsAnEntryOfAClientThatHasReachedIt(t *testing.T) {
+func TestOnlyAMemberEndsAHandleOfAClientThatHasReachedIt(t *testing.T) {
 	const acquire = "/pawl.v1.Lock/Acquire"
 	c, notFound := idleClient(t), status.Error(codes.Unimplemented, "404")
 	wrongPassword := classify(rpctypes.ErrGRPCAuthFailed, nil).err

@@ -1,4 +1,4 @@
-"""An engine goes on, or ends loudly: errors pass, and no entry harms another."""
+"""An engine goes on, or ends loudly: errors pass, and no handle harms another."""
 
 import math
 import time
@@ -10,8 +10,8 @@ from driver import NAMES
 pytestmark = pytest.mark.cluster(size=1)
 
 
-def start_entries(client, holder, cluster):
-    """Give the client one entry of each kind. It waits for the holder's lock."""
+def start_handles(client, holder, cluster):
+    """Give the client one handle of each kind. It waits for the holder's lock."""
     assert holder("lock app/gate ttl=600").isdigit()
     assert client("view app/config/") == client("observe app/db") == "ok"
     assert client(f"changes app/config/ {cluster.revision()}") == "ok"
@@ -30,7 +30,7 @@ def wait_until_leases_have_expired(client, cluster):
     until(lambda: client("stale").isdigit())
 
 
-def check_entries(client, holder, cluster):
+def check_handles(client, holder, cluster):
     def has_ending(beginning, ending):
         assert client.all_events("failed") == []
         return client.all_events(beginning)[-1].endswith(ending)
@@ -45,9 +45,9 @@ def check_entries(client, holder, cluster):
     until(lambda: client("stale") == "-")
 
 
-def test_entries_outlast_a_proxy_that_responds_with_errors(start, cluster, network):
+def test_handles_outlast_a_proxy_that_responds_with_errors(start, cluster, network):
     client, holder = start(timeout_s=4), start(endpoints=cluster.endpoints)
-    start_entries(client, holder, cluster)
+    start_handles(client, holder, cluster)
     network.set(status=404)
     assert client("take 1 app/free") == "ok"
     for status in (404, 400, 401, 403, 502, 200):
@@ -56,25 +56,25 @@ def test_entries_outlast_a_proxy_that_responds_with_errors(start, cluster, netwo
         until(lambda n_requests=n_requests: network.count() >= n_requests + 10)
     wait_until_leases_have_expired(client, cluster)
     network.heal()
-    check_entries(client, holder, cluster)
+    check_handles(client, holder, cluster)
     assert until(lambda: client.all_events("thread 1"))[0].isdigit()
 
 
 @pytest.mark.cluster(size=1, flags=["--bcrypt-cost=4"])
-def test_entries_outlast_a_login_that_is_invalid_for_a_while(start, cluster, network):
+def test_handles_outlast_a_login_that_is_invalid_for_a_while(start, cluster, network):
     def set_password(password):
         cluster.ctl("user", "passwd", "app", "--interactive=false", text=f"{password}\n")
 
     cluster.enable_users()
     client = start(timeout_s=4, environment={"PAWLCTL_USER": "app:app"})
     holder = start(endpoints=cluster.endpoints, environment={"PAWLCTL_USER": "root:root"})
-    start_entries(client, holder, cluster)
+    start_handles(client, holder, cluster)
     set_password("other")
     network.heal()
     wait_until_leases_have_expired(client, cluster)
     assert client("get app/k") == "error denied"
     set_password("app")
-    check_entries(client, holder, cluster)
+    check_handles(client, holder, cluster)
 
 
 def test_changes_outlast_a_login_that_ends_on_an_open_stream(start, cluster):

@@ -616,7 +616,7 @@ TEST(lock_is_released_and_checked_by_its_token)
     pawl_free(released);
 }
 
-/* ---- other entries of the engine ----------------------------------------- */
+/* ---- other jobs of the engine -------------------------------------------- */
 
 TEST(watches_do_not_use_up_the_streams_for_renewals)
 {

@@ -1,7 +1,7 @@
 """The engine of a client, and its retry loop: the choice of a member, the login, the session.
 
-A *call* is one request with all its *attempts*. An *entry* is something that lasts, such as a lock,
-a wait or a view. An error *can pass* if an entry goes on after it: see docs/lock-protocol.md.
+A *call* is one request with all its *attempts*. A *handle* is a long-lived object, such as a lock,
+a wait or a view. An error *can pass* if a handle goes on after it: see docs/lock-protocol.md.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ _BAD_REQUEST = (Code.INVALID_ARGUMENT, Code.RESOURCE_EXHAUSTED)  # A quick retry
 
 
 def can_pass(error: errors.PawlError) -> bool:
-    """Return whether an entry of the engine, such as a wait or a view, goes on after this error."""
+    """Return whether a handle, such as a wait or a view, goes on after this error."""
     if isinstance(error.__cause__, Failure) and error.__cause__.can_pass:
         return True
     passing = errors.Unavailable | errors.MaybeApplied | errors.ResultLost
