@@ -238,8 +238,8 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
      * once. */
     if (initial_members->n > 1 && o->force) {
         return mem_printf("--force-new-cluster: %s was restored as one of %zu "
-                          "members, and this member would form a second "
-                          "cluster. Start it without the flag",
+                          "members, and this member would cause a split "
+                          "brain. Start it without the flag",
                           o->data_dir, initial_members->n);
     }
     list_servers_to_ask(s);

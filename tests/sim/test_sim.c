@@ -396,7 +396,7 @@ TEST(sample_with_an_operator_has_every_kind_of_incident, .tags = "slow")
         {&sum.old_members, 1},
         {&sum.wipes, 3},
         {&sum.total_losses, 1},
-        {&sum.second_clusters, 1},
+        {&sum.split_brains, 1},
         {&sum.rejections, 1},
         {&sum.returns, 3},
         {&sum.calls_to_empty, 1},

@@ -509,7 +509,7 @@ static inline bool asks_others(const struct identity *s,
 /*
  * Invariant 3. Once a cluster is bootstrapped, none of the machines in its
  * flags has or gets the log of an earlier cluster, unless they ask
- * other machines. So flags create a second cluster only if all machines that
+ * other machines. So flags cause a split brain only if all machines that
  * they name are without data.
  */
 static inline bool initial_members_agree(const struct identity *s, num i)

@@ -441,7 +441,7 @@ TEST(J08_member_restored_with_others_rejects_force_new_cluster)
     restore_one_of_three(c, backup, 1);
     restore_one_of_three(c, backup, 2);
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
-    ck_assert(cluster_log_has(c, 0, "would form a second cluster"));
+    ck_assert(cluster_log_has(c, 0, "would cause a split brain"));
     member_bootstrap(c, 0, 3);
     (void)assert_one_cluster(c);
     free(backup);

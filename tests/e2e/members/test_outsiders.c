@@ -311,7 +311,7 @@ TEST(rejected_request_for_entries_is_logged)
     cluster_free(c);
 }
 
-/* ---- a second cluster ---------------------------------------------------- */
+/* ---- split brain --------------------------------------------------------- */
 
 #define OTHER_DATA_STATUS 4
 

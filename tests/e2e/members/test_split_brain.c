@@ -11,7 +11,7 @@
 #include "tests/e2e/lib/steps.h"
 
 #define OTHER_DATA_STATUS 4
-#define SECOND_CLUSTER "has stopped to prevent a split brain"
+#define SPLIT_BRAIN_MESSAGE "has stopped to prevent a split brain"
 
 static struct cluster *c;
 static const char *flags[3]; /* of all members */
@@ -82,7 +82,7 @@ static void start_from(size_t first)
 static void assert_stops(size_t i)
 {
     ck_assert_int_eq(cluster_wait_exit(c, i), OTHER_DATA_STATUS);
-    ck_assert(cluster_log_has(c, i, SECOND_CLUSTER));
+    ck_assert(cluster_log_has(c, i, SPLIT_BRAIN_MESSAGE));
 }
 
 /* The only voter is wiped, and bootstraps again. The learner of its first
@@ -158,8 +158,8 @@ TEST(F06_directories_that_return_are_not_stopped_by_the_new_cluster, .runs = 2)
         move_directory(i, true);
         member_bootstrap_with(c, i, 3, flags);
         if (i == 0 && _i == 0) { /* the empty cluster loses its quorum */
-            wait_until(cluster_log_has(c, 1, SECOND_CLUSTER) ||
-                           cluster_log_has(c, 2, SECOND_CLUSTER),
+            wait_until(cluster_log_has(c, 1, SPLIT_BRAIN_MESSAGE) ||
+                           cluster_log_has(c, 2, SPLIT_BRAIN_MESSAGE),
                        short_pause());
         } else if (i == 0) {
             step_wait_for_log(c, 1, status_text(ST_OTHER_CLUSTER));
@@ -313,7 +313,7 @@ TEST(J08_forced_member_does_not_stop_its_old_cluster)
     cluster_stop(c, 0);
     for (size_t i = 1; i < 3; i++) {
         cluster_stop(c, i);
-        ck_assert(!cluster_log_has(c, i, SECOND_CLUSTER));
+        ck_assert(!cluster_log_has(c, i, SPLIT_BRAIN_MESSAGE));
     }
     cluster_free(c);
 }

@@ -959,7 +959,8 @@ void cluster_note_bootstrap(struct cluster *c, const struct process *p,
         exists |= process_has_log(&c->processes[i]);
     }
     if (exists || p->place != 0) {
-        oracle_fail(&c->oracle, "F6: machine %u begins a second cluster",
+        oracle_fail(&c->oracle,
+                    "F6: split brain: machine %u bootstraps another cluster",
                     p->place + 1);
     }
     if (c->oracle.failed) {

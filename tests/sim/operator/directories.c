@@ -257,7 +257,7 @@ bool directories_shuffle(struct site *s)
     }
     s->shuffle = &x;
     s->members = 0; /* they may exit */
-    s->allows_second_cluster = true;
+    s->allows_split_brain = true;
     s->has_written_elsewhere = false;
     s->avoids_other_clusters = site_one_in(s, 2);
     if (!site_one_in(s, 4)) {
@@ -273,7 +273,7 @@ bool directories_shuffle(struct site *s)
     is_intact = return_all(&x) && !x.may_have_changed;
     s->shuffle = NULL;
     s->members = x.members;
-    s->allows_second_cluster = s->avoids_other_clusters = false;
+    s->allows_split_brain = s->avoids_other_clusters = false;
     FOR_MACHINES (m, s, is_intact ? x.members : 0) {
         pawld_enable(m);
     }

@@ -155,7 +155,7 @@ static void start_new_cluster(struct site *s, unsigned set)
 {
     s->members = set;
     s->cluster_id = 0;
-    s->allows_second_cluster = s->is_rolled_back = s->is_changing = false;
+    s->allows_split_brain = s->is_rolled_back = s->is_changing = false;
     net_heal(&s->cluster->net);
     s->has_faults = site_one_in(s, 2); /* the starts may be interrupted */
     FOR_MACHINES (m, s, set | s->old_members) {

@@ -133,8 +133,7 @@ static void check_bootstrap(struct machine *m, const struct raft_entry *last)
     struct site *s = m->site;
     struct fact_key key = key_of(m, BOOTSTRAP, 0, 0);
 
-    s->stats.second_clusters +=
-        find(m, key) == NULL && !(s->members & set_of(m));
+    s->stats.split_brains += find(m, key) == NULL && !(s->members & set_of(m));
     if (!record(m, key, last->checksum)) {
         SITE_FAIL(s,
                   "R2: n%u starts in a new cluster that has the id of an "

@@ -168,12 +168,12 @@ static void force_by_mistake(struct site *s)
     s->stats.wrong_forces++;
     pawld_disable(m, true);
     s->members &= ~set_of(m);
-    s->allows_second_cluster = true;
+    s->allows_split_brain = true;
     m->forces = m->is_new = true;
     pawld_enable(m);
     (void)site_wait(s, OBSERVATION_US, NULL);
     guide_rejoin(s, m, s->members | set_of(m));
-    s->allows_second_cluster = false;
+    s->allows_split_brain = false;
 }
 
 /* A backup is restored on one member, while the others are a quorum. That
@@ -277,7 +277,7 @@ static void start_unnoticed(struct site *s, unsigned wiped, unsigned survivors)
         pawld_disable(m, false);
     }
     s->members = survivors;
-    s->allows_second_cluster = true;
+    s->allows_split_brain = true;
     start_machines(s, wiped);
     (void)site_wait(s, OBSERVATION_US, NULL);
     start_machines(s, survivors);
@@ -317,7 +317,7 @@ static void wipe(struct site *s)
             pawld_disable(m, false);
         }
     }
-    s->allows_second_cluster = false;
+    s->allows_split_brain = false;
     FOR_MACHINES (m, s, old & ~s->members) {
         guide_rejoin(s, m, old);
     }
@@ -371,7 +371,7 @@ static void start_afresh(struct site *s)
     TRACE(s->cluster, "the operator starts afresh");
     s->stats.fresh_starts++;
     s->members = 0;
-    s->allows_second_cluster = true;
+    s->allows_split_brain = true;
     start_empty(s, all & ~last, all);
     pass_time(s, 1, 10);
     start_empty(s, last, all);

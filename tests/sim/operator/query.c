@@ -40,7 +40,7 @@ static void ended(struct ask *a, enum grpc_code code, const char *text,
         q->response = protobuf_c_message_unpack(q->type, &q->arena.allocator,
                                                 size, reply);
         ASSERT(q->response != NULL);
-        if (!query_is_of_real_cluster(q) && !s->allows_second_cluster) {
+        if (!query_is_of_real_cluster(q) && !s->allows_split_brain) {
             SITE_FAIL(s,
                       "R2: n%u serves cluster %" PRIx64
                       ", although members of cluster %" PRIx64 " can reach it",

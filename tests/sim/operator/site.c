@@ -240,11 +240,11 @@ void site_show_stats(const struct site_stats *f)
                  f->moves, f->old_members, f->crashes, f->interrupted_starts,
                  f->partitions);
     (void)printf("operator: %" PRIu64 " wipes (%" PRIu64
-                 " of all members), %" PRIu64 " second clusters, %" PRIu64
+                 " of all members), %" PRIu64 " split brains, %" PRIu64
                  " processes rejected; %" PRIu64 " rollbacks, %" PRIu64
                  " initial members set back, %" PRIu64
                  " entries with the index and term of another\n",
-                 f->wipes, f->total_losses, f->second_clusters, f->rejections,
+                 f->wipes, f->total_losses, f->split_brains, f->rejections,
                  f->rollbacks, f->initial_members_set_back, f->forks);
     (void)printf("operator: %" PRIu64
                  " recoveries during a membership change, %" PRIu64

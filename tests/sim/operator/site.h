@@ -34,7 +34,7 @@ struct site_stats { /* uint64_t only: they are added up as an array */
     uint64_t inits, lone_restores, wrong_restores, fresh_starts, lost_logs;
     uint64_t history_conflicts; /* processes that ended for their history */
     uint64_t returns, swaps, calls_to_empty; /* see directories.h */
-    uint64_t second_clusters;                /* beside the real one */
+    uint64_t split_brains;                   /* clusters beside the real one */
     uint64_t rejections; /* processes that ended for another cluster */
     uint64_t forks; /* entries with the index and term of another history */
     uint64_t writes, lost_writes, checked_writes, grants;
@@ -91,7 +91,7 @@ struct site {
 
     bool has_faults;
     /* The real cluster cannot reach the other machines, or is lost. */
-    bool allows_second_cluster;
+    bool allows_split_brain;
     /* A disk was set back. Only lineage.h is checked until the next restore. */
     bool is_rolled_back;
     struct shuffle *shuffle;    /* during directories_shuffle(); else NULL */
