@@ -1,6 +1,6 @@
 /*
  * export.h - makes a backup, which is a snapshot file of etcd, from a copy of
- * state.db. It needs no space on a disk. import.h is the way back.
+ * state.db. It needs no space on a disk. import.h does the reverse.
  *
  *     export_new()
  *     export_measure()   until export_size() is not 0

@@ -34,7 +34,7 @@ void metadata_parse(struct call_metadata *m, struct rpc_call *c);
  * arena. It has two hexadecimal numbers with a dot between them: the lease id,
  * and the log index of the grant XOR the cluster id.
  *
- * A recovery sets the log back, so the new cluster may grant the same lease id
+ * A recovery rolls the log back, so the new cluster may grant the same lease id
  * at the same index again. But it has a new random cluster id, so a session of
  * the old cluster names an index that does not exist.
  */

@@ -221,7 +221,8 @@ TEST(F4_append_or_snapshot_of_a_different_log_is_refused)
     ck_assert_int_eq(raft_restore_begin(r, &s), RAFT_BAD_SNAPSHOT);
 }
 
-/* Two leaders had term 5, because a disk was set back. _i: the commit index. */
+/* Two leaders had term 5, because a disk was rolled back. _i: the commit index.
+ */
 TEST(F4_append_that_overlaps_another_history_is_refused, .first = 10, .runs = 2)
 {
     struct raft_entry own = {11, 5, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"a", 0};

@@ -9,7 +9,7 @@
  *
  *   - Keys and cluster ids are random, so none occurs twice.
  *   - A peer URL belongs to one machine, and a machine has one data directory.
- *     No copy of a data directory is started, except by set_back() and
+ *     No copy of a data directory is started, except by roll_back() and
  *     lose_log().
  *   - All clusters have the same token, which is the worst case.
  *   - Servers follow the rules. There are no attackers.
@@ -87,7 +87,7 @@ struct spec_member {
 struct spec_cluster {
     set flags; /* with which it was bootstrapped */
     num backup;
-    bool is_forced, is_set_back, is_forked;
+    bool is_forced, is_rolled_back, is_forked;
     struct spec_writes writes; /* recovered data counts as one write */
     set ids; /* of all members, including those that were removed */
     struct spec_member
@@ -126,7 +126,7 @@ static inline bool has_been_on(const struct spec_cluster *c, num machine)
  * can confirm any old list. */
 static inline set confirmed_ids(const struct spec_cluster *c)
 {
-    return c->is_set_back ? 0 : c->ids;
+    return c->is_rolled_back ? 0 : c->ids;
 }
 
 static inline void lose_votes(struct identity *s, const struct server *v)
@@ -169,10 +169,10 @@ static inline bool exchange(struct identity *s, num i)
 
 /* A member's data directory is replaced by an old image of itself. The image
  * has the right key and ids, so no rule can reject it. */
-static inline bool set_back(struct identity *s, num i)
+static inline bool roll_back(struct identity *s, num i)
 {
     lose_votes(s, &s->servers[i]);
-    s->clusters[s->servers[i].cluster].is_set_back = true;
+    s->clusters[s->servers[i].cluster].is_rolled_back = true;
     s->servers[i].writes = (struct spec_writes){0};
     return true;
 }
@@ -425,7 +425,7 @@ static inline bool fork_history(struct identity *s, num i)
 {
     struct spec_cluster *c = &s->clusters[s->servers[i].cluster];
 
-    REQUIRE(c->is_set_back && !c->is_forked);
+    REQUIRE(c->is_rolled_back && !c->is_forked);
     c->is_forked = true;
     c->writes = s->servers[i].writes;
     return true;
@@ -527,7 +527,7 @@ static inline bool initial_members_agree(const struct identity *s, num i)
  * Invariant 2. A member id gets only one key, and a voter that has lost its
  * data never runs again under that id (F6). A learner may return with its id,
  * because it has not voted. Nothing is promised for a cluster in which a disk
- * was set back.
+ * was rolled back.
  */
 static inline bool keeps_its_votes(const struct identity *s, num i)
 {
@@ -537,7 +537,7 @@ static inline bool keeps_its_votes(const struct identity *s, num i)
      * connection rejects the one whose key was not published. */
     bool is_rejected = s->has_returned && m->key != s->servers[i].key;
 
-    return c->is_set_back ||
+    return c->is_rolled_back ||
            ((!m->has_lost_votes || is_rejected) && !m->has_second_key);
 }
 
@@ -573,7 +573,8 @@ static inline bool stops_only_with_proof(const struct identity *s, num i)
 {
     const struct server *v = &s->servers[i];
 
-    return v->stopped_by != v->cluster || s->clusters[v->cluster].is_set_back;
+    return v->stopped_by != v->cluster ||
+           s->clusters[v->cluster].is_rolled_back;
 }
 
 #endif

@@ -25,8 +25,8 @@
 #ifndef FORCES
 #define FORCES 0
 #endif
-#ifndef SET_BACKS
-#define SET_BACKS 0
+#ifndef ROLLBACKS
+#define ROLLBACKS 0
 #endif
 #ifndef EXCHANGES
 #define EXCHANGES 0
@@ -53,7 +53,7 @@ typedef uint8_t num, set;
 
 struct small {
     struct identity is;
-    num n_wipes, n_adds, n_forces, n_set_backs, n_exchanges, n_lost_logs,
+    num n_wipes, n_adds, n_forces, n_rollbacks, n_exchanges, n_lost_logs,
         n_inits;
 };
 
@@ -165,8 +165,9 @@ static void steps_with_log(const STATE *now, num i)
         TRY(++s->n_forces && force(&s->is, i), "n%d is forced to cluster %d",
             i + 1, s->is.n_clusters);
     }
-    if (now->n_set_backs < SET_BACKS) {
-        TRY(++s->n_set_backs && set_back(&s->is, i), "n%d is set back", i + 1);
+    if (now->n_rollbacks < ROLLBACKS) {
+        TRY(++s->n_rollbacks && roll_back(&s->is, i), "n%d is rolled back",
+            i + 1);
     }
     if (now->n_lost_logs < LOST_LOGS) {
         TRY(++s->n_lost_logs && lose_log(&s->is, i) &&
@@ -261,7 +262,7 @@ static num count_bootstraps(const struct identity *s)
 static const char *violation(const STATE *s)
 {
     bool has_lost_data =
-        s->n_wipes + s->n_exchanges + s->n_set_backs + s->n_lost_logs > 0;
+        s->n_wipes + s->n_exchanges + s->n_rollbacks + s->n_lost_logs > 0;
 
     if (WAITS && count_bootstraps(&s->is) > s->n_inits) {
         return "each cluster was requested";

@@ -86,7 +86,7 @@ struct locks_spec {
     struct data data;
     bool is_recovering; /* between go_back() and recover() */
 
-    /* The rest is outside the cluster, so a recovery does not set it back. */
+    /* The rest is outside the cluster, so a recovery does not roll it back. */
     struct entries relied; /* the grants that clients rely on */
     num highest_revision, highest_grant;
     num recovered_at; /* the revision at which the last recovery ended */
@@ -191,7 +191,7 @@ static inline bool holds(const struct entries *queue, const struct entry *e)
 /*
  * A lease is granted. The number `grant` rises, also across recoveries. It
  * stands for the log index together with the cluster id, because a recovery
- * sets the log back, and creates a new cluster id.
+ * rolls the log back, and creates a new cluster id.
  */
 static inline bool grant_lease(struct locks_spec *s, num id, num grant)
 {

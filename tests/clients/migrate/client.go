@@ -181,7 +181,7 @@ func main() {
 	check("given up", false)
 	fact("the move to pawl, with a compare", follow(steps...))
 	check("pawl", true)
-	fact("the way back, with a compare", follow("The way back"))
+	fact("the rollback to etcd, with a compare", follow("Rollback to etcd"))
 	check("etcd again", false)
 	fact("the waiter gets the lock after its release", holder.Unlock(ctx) == nil && <-waited == nil)
 }

@@ -51,9 +51,9 @@ def _():
                   "5. Switch")
 
 
-@fact("the primary stays on the way back to etcd")
+@fact("the primary stays during the rollback to etcd")
 def _():
-    keeps_primary("The way back")
+    keeps_primary("Rollback to etcd")
 
 
 servers = [Server(f"e{i}", *PORTS[2 * i:2 * i + 2], username="app", password="app")

@@ -19,7 +19,7 @@ struct situation {
     bool stops;
     bool has_data, lacks_leader;
     bool caller_is_empty, has_other_token, has_other_address;
-    bool was_set_back; /* the caller is an unknown member of its cluster */
+    bool was_rolled_back; /* the caller is an unknown member of its cluster */
     bool lacks_cookie;
 };
 
@@ -95,19 +95,20 @@ static const struct situation situations[] = {
     {"both are empty", .caller_is_empty = true},
     {"a new cluster was intended", .has_other_token = true},
     {"the call is for another server", .has_other_address = true},
-    {"it was rolled back", .stops = true, .was_set_back = true,
+    {"it was rolled back", .stops = true, .was_rolled_back = true,
      .has_data = true},
-    {"it may only lag behind the member that was added", .was_set_back = true,
-     .lacks_leader = true},
-    {"the caller is not a member", .was_set_back = true, .lacks_cookie = true},
+    {"it may only lag behind the member that was added",
+     .was_rolled_back = true, .lacks_leader = true},
+    {"the caller is not a member", .was_rolled_back = true,
+     .lacks_cookie = true},
 };
 
 static void call(const struct situation *x)
 {
     Pawl__Peer__V1__Hello h = PAWL__PEER__V1__HELLO__INIT;
 
-    h.cluster = x->was_set_back ? CLUSTER : CLUSTER + 1;
-    h.cookie = x->was_set_back && !x->lacks_cookie ? COOKIE : COOKIE + 1;
+    h.cluster = x->was_rolled_back ? CLUSTER : CLUSTER + 1;
+    h.cookie = x->was_rolled_back && !x->lacks_cookie ? COOKIE : COOKIE + 1;
     h.from = 9;
     h.has_data = !x->caller_is_empty;
     h.token_hash = bootstrap_token_hash(x->has_other_token ? "other" : "ours");
@@ -137,7 +138,7 @@ TEST(F06_caller_stops_a_member_only_with_proof,
     call(x);
     ck_assert_str_eq(
         splitbrain.foreign_caller,
-        x->was_set_back ? "" : "member 9 of cluster 8 at 10.0.0.9:1234");
+        x->was_rolled_back ? "" : "member 9 of cluster 8 at 10.0.0.9:1234");
     ck_assert_msg(stops() == x->stops, "%s", x->why);
 }
 

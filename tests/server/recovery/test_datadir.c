@@ -848,7 +848,7 @@ TEST(F2_damaged_log_is_kept_beside_the_repaired_one)
     }
 }
 
-/* After a repair, the files are set back to each of its steps. */
+/* After a repair, the files are rolled back to each of its steps. */
 TEST(D4_repair_interrupted_between_two_renames_is_finished)
 {
     damaged_dir_make();

@@ -295,7 +295,7 @@ bool machines_can_do_without(const struct cluster *c, const struct process *p)
 /*
  * Until a lost disk can be noticed, no member may be removed that is needed in
  * its place: a removal counts as soon as it is in the leader's log, and then
- * there is no way back. Later on the leader has to reject such a request: that
+ * it cannot be undone. Later on the leader has to reject such a request: that
  * is pawl's part (CLU9).
  */
 static bool may_remove(const struct cluster *c, raft_id id)

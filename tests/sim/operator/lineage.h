@@ -8,7 +8,7 @@
  *     member that has committed an entry which its leader lacks gets no read
  *     index, and stops.
  *
- * Until one of its disks is set back, each cluster is also validated against
+ * Until one of its disks is rolled back, each cluster is also validated against
  * the specification of Raft (validate_raft.h).
  */
 #ifndef TESTS_SIM_LINEAGE_H
@@ -21,7 +21,7 @@ void lineage_free(struct lineage *l);
 
 /* The data directory of m is loaded, and its daemon does not exist yet. */
 void lineage_note_start(struct machine *m);
-/* A disk of the real cluster is set back. */
+/* A disk of the real cluster is rolled back. */
 void lineage_note_rollback(struct site *s);
 /* For struct daemon_config, whose context is the machine. */
 void lineage_observe(void *context, struct node_env *env);

@@ -440,7 +440,7 @@ static void roll_back(struct site *s)
     pass_time(s, 2, 5);
     run_only(s, site_one_in(s, 4) ? s->members : 0);
     s->is_rolled_back = true;
-    pawld_set_back(m);
+    pawld_roll_back(m);
     run_only(s, draw_quorum_with(s, m));
     pass_time(s, 2, 10);
     expect_conflicts_to_end(s);
@@ -461,7 +461,7 @@ static void roll_back_all(struct site *s)
     }
     s->is_rolled_back = true;
     FOR_MACHINES (m, s, s->members) {
-        pawld_set_back(m);
+        pawld_roll_back(m);
     }
     run_only(s, site_draw_set(s, s->members, quorum_of(s->members)));
     pass_time(s, 1, 15);
@@ -489,13 +489,13 @@ static void separate(struct site *s, unsigned set)
     }
 }
 
-/* The cluster grows. Then all of its earlier members are set back to a time at
- * which they were a quorum without the new ones, which continue to run. */
-static void set_back_initial_members(struct site *s)
+/* The cluster grows. Then all of its earlier members are rolled back to a time
+ * at which they were a quorum without the new ones, which continue to run. */
+static void roll_back_initial_members(struct site *s)
 {
     unsigned initial_members = s->members;
 
-    s->stats.initial_members_set_back++;
+    s->stats.initial_member_rollbacks++;
     FOR_MACHINES (m, s, initial_members) {
         pawld_take_image(m);
     }
@@ -505,7 +505,7 @@ static void set_back_initial_members(struct site *s)
     guide_expect_health(s);
     s->is_rolled_back = true;
     FOR_MACHINES (m, s, initial_members) {
-        pawld_set_back(m);
+        pawld_roll_back(m);
     }
     (void)site_wait(s, INSTALLATION_US, NULL);
     start_machines(s, initial_members);
@@ -541,7 +541,7 @@ bool site_run(struct site *s)
         start_afresh,
         roll_back,
         roll_back_all,
-        set_back_initial_members,
+        roll_back_initial_members,
     };
     char text[200];
 

@@ -335,16 +335,16 @@ static struct disk *replace_disk(struct machine *m, struct disk *disk)
     return old;
 }
 
-void pawld_set_back(struct machine *m)
+void pawld_roll_back(struct machine *m)
 {
     struct process *p = m->process;
 
     pawld_disable(m, false);
-    TRACE(p->cluster, "the disk of n%u is set back to its copy", m->number);
+    TRACE(p->cluster, "the disk of n%u is rolled back to its copy", m->number);
     lineage_note_rollback(m->site);
     disk_free(replace_disk(m, m->image));
     m->image = NULL;
-    validate_identity_set_back(p);
+    validate_identity_roll_back(p);
 }
 
 static struct disk *empty_disk(struct cluster *c)

@@ -33,7 +33,7 @@ void pawld_restore(struct machine *m, const char *path, bool keeps_revisions);
 /* Copy the machine's disk to m->image. A running pawld crashes first. */
 void pawld_take_image(struct machine *m);
 /* Replace the machine's disk by m->image, and leave pawld disabled. */
-void pawld_set_back(struct machine *m);
+void pawld_roll_back(struct machine *m);
 
 /* A data directory that is not in use. Zero-initialised, it is an empty one. */
 struct data_directory {

@@ -242,10 +242,10 @@ void site_show_stats(const struct site_stats *f)
     (void)printf("operator: %" PRIu64 " wipes (%" PRIu64
                  " of all members), %" PRIu64 " split brains, %" PRIu64
                  " processes rejected; %" PRIu64 " rollbacks, %" PRIu64
-                 " initial members set back, %" PRIu64
+                 " initial members rolled back, %" PRIu64
                  " entries with the index and term of another\n",
                  f->wipes, f->total_losses, f->split_brains, f->rejections,
-                 f->rollbacks, f->initial_members_set_back, f->forks);
+                 f->rollbacks, f->initial_member_rollbacks, f->forks);
     (void)printf("operator: %" PRIu64
                  " recoveries during a membership change, %" PRIu64
                  " members added with their initial flags, %" PRIu64

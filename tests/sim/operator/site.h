@@ -27,7 +27,7 @@
 struct site_stats { /* uint64_t only: they are added up as an array */
     uint64_t forces, restored_backups, restored_states, moves, freezes;
     uint64_t wipes, total_losses, old_members, rollbacks,
-        initial_members_set_back;
+        initial_member_rollbacks;
     uint64_t crashes, partitions, interrupted_starts;
     uint64_t unfinished_changes, added_with_old_flags, wrong_forces;
     uint64_t joins_with_shared_flags;
@@ -92,7 +92,8 @@ struct site {
     bool has_faults;
     /* The real cluster cannot reach the other machines, or is lost. */
     bool allows_split_brain;
-    /* A disk was set back. Only lineage.h is checked until the next restore. */
+    /* A disk was rolled back. Only lineage.h is checked until the next restore.
+     */
     bool is_rolled_back;
     struct shuffle *shuffle;    /* during directories_shuffle(); else NULL */
     bool avoids_other_clusters; /* clients use only the real cluster */

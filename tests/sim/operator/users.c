@@ -666,7 +666,7 @@ void users_check_replication(struct machine *m, unsigned set)
     }
     if (is_missing) {
         SITE_FAIL(s,
-                  "R2: n%u was set back and accepts writes of its own, "
+                  "R2: n%u was rolled back and accepts writes of its own, "
                   "although the newer members can reach it",
                   m->number);
     }

@@ -342,11 +342,11 @@ void validate_identity_run(struct process *p, bool is_forced)
     seen->has_init = seen->suspects = false;
 }
 
-void validate_identity_set_back(struct process *p)
+void validate_identity_roll_back(struct process *p)
 {
     struct identity_validator *v = p->cluster->identity;
 
-    STEP(p, set_back(&v->spec, p->place));
+    STEP(p, roll_back(&v->spec, p->place));
 }
 
 void validate_identity_lose_log(struct process *p)

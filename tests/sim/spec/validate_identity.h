@@ -27,7 +27,7 @@ void validate_identity_start_step(struct process *p);
  * is_forced: this is its first run after the operator has forced it. */
 void validate_identity_run(struct process *p, bool is_forced);
 /* The disk of p was replaced by an old image. */
-void validate_identity_set_back(struct process *p);
+void validate_identity_roll_back(struct process *p);
 /* The disk of p was replaced by an image that has its key, but no log. */
 void validate_identity_lose_log(struct process *p);
 /* The operator has run `pawld --init` for p. */

@@ -45,8 +45,8 @@ void validate_raft_save(struct raft_validator *v, raft_id id, raft_term term,
 void validate_raft_commit(struct raft_validator *v, raft_id id,
                           const struct raft *r);
 /*
- * A disk of the cluster was set back, which no rule of Raft survives. All later
- * events are ignored.
+ * A disk of the cluster was rolled back, which no rule of Raft survives. All
+ * later events are ignored.
  */
 void validate_raft_end(struct raft_validator *v);
 
