@@ -82,8 +82,8 @@ groups:
         annotations:
           summary: "Member {{ $labels.member }} lags by {{ $value | humanize }} entries"
           description: "It cannot follow the leader, or it is down."
-      - alert: PawlForeignCaller
-        expr: pawl_foreign_caller{job="pawl"} == 1
+      - alert: PawlClusterIDMismatch
+        expr: pawl_cluster_id_mismatch{job="pawl"} == 1
         for: 1m
         labels:
           severity: critical

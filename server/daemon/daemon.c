@@ -335,10 +335,10 @@ static void on_refused(void *context, enum peers_refusal why)
 }
 
 static void on_hello(void *context, const Pawl__Peer__V1__Hello *h,
-                     const char *caller_address)
+                     const char *peer_address)
 {
     splitbrain_on_hello(&((struct daemon *)context)->splitbrain, h,
-                        caller_address);
+                        peer_address);
 }
 
 /* ---- building ------------------------------------------------------------ */
@@ -443,7 +443,7 @@ static void build_service(struct daemon *d)
                   .snapshots = d->snapshots,
                   .ports = d->config.ports,
                   .foreign_server = s->identify.foreign_server,
-                  .foreign_caller = d->splitbrain.foreign_caller},
+                  .foreign_peer = d->splitbrain.foreign_peer},
     };
 
     d->quorum =

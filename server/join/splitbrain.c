@@ -17,7 +17,7 @@
  * Clients wait for one more, which is enough unless the network is very
  * slow. */
 #define WAIT_ELECTIONS 2
-/* A caller from another cluster is reported until it has not called for this
+/* A peer from another cluster is reported until it has not connected for this
  * multiple of peers_attempt_ms(). */
 #define REPORT_ATTEMPTS 2
 
@@ -54,7 +54,7 @@ static bool is_known(const struct splitbrain *s, raft_id id)
     return members_find(ms, id) != NULL || members_is_removed(ms, id);
 }
 
-/* A failed read is retried, because the caller may not send another Hello. */
+/* A failed read is retried, because the peer may not send another Hello. */
 static void on_read(struct node_read *r, enum status st)
 {
     struct splitbrain *s = (struct splitbrain *)r;
@@ -91,9 +91,9 @@ bool splitbrain_is_waiting(const struct splitbrain *s)
     return s->wait_ticks > 0;
 }
 
-/* ---- callers ------------------------------------------------------------- */
+/* ---- peers --------------------------------------------------------------- */
 
-/* Does the caller's cluster have data, and has one of its members run at this
+/* Does the peer's cluster have data, and has one of its members run at this
  * server's address, with the same --initial-cluster-token? */
 static bool claims_this_server(const struct splitbrain *s,
                                const Pawl__Peer__V1__Hello *h)
@@ -115,32 +115,33 @@ static bool is_suspicious(const struct splitbrain *s,
 }
 
 void splitbrain_on_hello(struct splitbrain *s, const Pawl__Peer__V1__Hello *h,
-                         const char *caller_address)
+                         const char *peer_address)
 {
     if (h->cluster != s->options->cluster_id) {
-        (void)snprintf(s->foreign_caller, sizeof(s->foreign_caller),
+        (void)snprintf(s->foreign_peer, sizeof(s->foreign_peer),
                        "member %" PRIx64 " of cluster %" PRIx64 " at %s",
-                       h->from, h->cluster, caller_address);
-        s->foreign_caller_ms = clock_ms();
+                       h->from, h->cluster, peer_address);
+        s->foreign_peer_ms = clock_ms();
     }
     if (s->state == SPLITBRAIN_IDLE && is_suspicious(s, h)) {
         s->state = SPLITBRAIN_SUSPECTS;
-        s->caller_cluster = h->cluster;
-        s->caller = h->from;
+        s->peer_cluster = h->cluster;
+        s->peer = h->from;
     }
 }
 
 /* ---- the decision -------------------------------------------------------- */
 
 /* This member has now applied all that its cluster had committed at the time of
- * the Hello. That includes the entry that added any member which can call. */
+ * the Hello. That includes the entry that added any member which can connect.
+ */
 static bool is_suspicion_confirmed(const struct splitbrain *s)
 {
-    bool is_foreign = s->caller_cluster != s->options->cluster_id;
+    bool is_foreign = s->peer_cluster != s->options->cluster_id;
 
     /* The read may have waited long for a quorum, and the operator may have
-     * stopped the caller meanwhile. */
-    if (is_foreign && s->foreign_caller[0] == '\0') {
+     * stopped the peer meanwhile. */
+    if (is_foreign && s->foreign_peer[0] == '\0') {
         return false;
     }
     if (is_foreign && !has_data(s)) {
@@ -148,14 +149,14 @@ static bool is_suspicion_confirmed(const struct splitbrain *s)
                  "this cluster is empty, but member %" PRIx64
                  " of cluster %" PRIx64 " has data and lists this server: "
                  "this server has probably lost its data directory",
-                 s->caller, s->caller_cluster);
+                 s->peer, s->peer_cluster);
         return true;
     }
-    if (!is_foreign && !is_known(s, s->caller)) {
+    if (!is_foreign && !is_known(s, s->peer)) {
         log_line(LOG_ERROR,
                  "member %" PRIx64 " of this cluster has connected, but the "
                  "data here does not list it: this data was rolled back",
-                 s->caller);
+                 s->peer);
         return true;
     }
     return false;
@@ -169,9 +170,9 @@ bool splitbrain_tick(struct splitbrain *s)
                  "them has lost committed entries, so a disk was rolled back");
         return true;
     }
-    if (clock_ms() - s->foreign_caller_ms >
+    if (clock_ms() - s->foreign_peer_ms >
         REPORT_ATTEMPTS * peers_attempt_ms(s->options->election_ms)) {
-        s->foreign_caller[0] = '\0';
+        s->foreign_peer[0] = '\0';
     }
     switch (s->state) {
     case SPLITBRAIN_IDLE:

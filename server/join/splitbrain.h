@@ -1,9 +1,9 @@
 /*
  * splitbrain.h - decides whether a running member must stop until an operator
- * intervenes, and reports callers from other clusters. README.md has the
+ * intervenes, and reports peers from other clusters. README.md has the
  * invariants. Main thread.
  *
- * A caller can suggest that this member has the wrong data, but the member may
+ * A peer can suggest that this member has the wrong data, but the member may
  * also just lag. So it decides only after a linearizable read:
  *
  *          suspicious Hello            tick           read is done
@@ -31,12 +31,12 @@ struct splitbrain {
     const struct member *self;
     enum splitbrain_state state;
     /* The sender of the suspicious Hello, unless the state is IDLE. */
-    uint64_t caller_cluster;
-    raft_id caller;
+    uint64_t peer_cluster;
+    raft_id peer;
     uint64_t wait_ticks; /* for how much longer clients wait */
-    /* Describes a recent caller from another cluster; or is empty. */
-    char foreign_caller[128];
-    uint64_t foreign_caller_ms; /* when it last called */
+    /* Describes a recent peer from another cluster; or is empty. */
+    char foreign_peer[128];
+    uint64_t foreign_peer_ms; /* when it last connected */
 };
 
 /* Call this at each start. The arguments are borrowed; the node must be freed
@@ -44,14 +44,15 @@ struct splitbrain {
 void splitbrain_init(struct splitbrain *s, const struct options *o,
                      const struct member *self, struct node *node);
 /* If this member's cluster is empty, let clients wait briefly, so that members
- * of an earlier cluster can call before the first write. */
+ * of an earlier cluster can connect before the first write. */
 void splitbrain_delay_clients(struct splitbrain *s, unsigned tick_ms);
 /* Returns true while the member must not accept its first clients. */
 bool splitbrain_is_waiting(const struct splitbrain *s);
 
-/* Call this for the Hello of each caller, whether it is accepted or not. */
+/* Call this for the Hello of each incoming connection, whether it is accepted
+ * or not. */
 void splitbrain_on_hello(struct splitbrain *s, const Pawl__Peer__V1__Hello *h,
-                         const char *caller_address);
+                         const char *peer_address);
 /* Returns true if the member must stop at once. The reason is logged. */
 bool splitbrain_tick(struct splitbrain *s);
 

@@ -122,10 +122,9 @@ static void print_server(struct buffer *out, const struct service *s)
     gauge(out, "pawl_cluster_level",
           "The highest level that the cluster has used.",
           node_levels(s->node).cluster);
-    gauge(out, "pawl_foreign_caller",
+    gauge(out, "pawl_cluster_id_mismatch",
           "1 while a member of another cluster keeps trying to connect.",
-          s->parts->foreign_caller != NULL &&
-              s->parts->foreign_caller[0] != '\0');
+          s->parts->foreign_peer != NULL && s->parts->foreign_peer[0] != '\0');
     counter(out, "etcd_server_leader_changes_seen_total",
             "Leaders that this member has seen.", f.leader_changes);
     gauge(out, "etcd_server_proposals_committed_total",

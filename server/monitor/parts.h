@@ -25,7 +25,7 @@ struct member_parts {
     struct snapshots *snapshots;      /* if NULL, backups are refused */
     struct service_ports ports;
     /* As in StatsResponse. The texts change in place. May be NULL. */
-    const char *foreign_server, *foreign_caller;
+    const char *foreign_server, *foreign_peer;
 };
 
 #endif

@@ -195,10 +195,10 @@ static void check_other_clusters(struct checkup *c, raft_id id, const stats *f)
             "The two clusters share no keys and no locks. If that is intended, "
             "correct the flag. If not, see docs/members.md, \"Split brain\".");
     }
-    if (f->foreign_caller[0] != '\0') {
+    if (f->foreign_peer[0] != '\0') {
         add(c, SEVERITY(WARNING), "split-brain", id,
             TEXT("%s rejects connections from another cluster: %s",
-                 name_of(c, id), f->foreign_caller),
+                 name_of(c, id), f->foreign_peer),
             "If that server is obsolete, stop it. If it may have data that you "
             "need, or serves clients, see docs/members.md, \"Split brain\".");
     }

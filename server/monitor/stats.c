@@ -323,8 +323,8 @@ static void add_condition(const struct member_stats *stats, struct arena *arena,
     if (s->parts->foreign_server != NULL) {
         f->foreign_server = (char *)(uintptr_t)s->parts->foreign_server;
     }
-    if (s->parts->foreign_caller != NULL) {
-        f->foreign_caller = (char *)(uintptr_t)s->parts->foreign_caller;
+    if (s->parts->foreign_peer != NULL) {
+        f->foreign_peer = (char *)(uintptr_t)s->parts->foreign_peer;
     }
     add_clocks(stats, f);
     if (s->parts->peers != NULL) {

@@ -114,10 +114,10 @@ struct peers_config {
     size_t queued_bytes_max;
 
     void (*on_refused)(void *context, enum peers_refusal why); /* may be NULL */
-    /* This is called with the Hello of each caller, even if it is rejected.
-     * The arguments are borrowed. May be NULL. */
+    /* This is called with the Hello of each incoming connection, even if it is
+     * rejected. The arguments are borrowed. May be NULL. */
     void (*on_hello)(void *context, const Pawl__Peer__V1__Hello *h,
-                     const char *caller_address);
+                     const char *peer_address);
     void *context;
 };
 

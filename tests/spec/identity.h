@@ -65,7 +65,7 @@ struct server {
     num cluster, id; /* of its log; cluster is 0 if it has no log */
     struct spec_writes writes;
     bool has_read_wrongly; /* a record for the properties */
-    num stopped_by; /* the cluster of the caller that has stopped it, or 0 */
+    num stopped_by; /* the cluster of the peer that has stopped it, or 0 */
     /* The machines of --initial-cluster, at its last start without a log. */
     set flags;
     /* Its process, while it has no log. */
@@ -475,15 +475,15 @@ static inline bool stop_for_history(struct identity *s, num i)
 }
 
 /* The member on machine i stops, because a member of its own cluster calls it,
- * and a read index does not show that caller. */
-static inline bool stop_for_member(struct identity *s, num i, num caller)
+ * and a read index does not show that peer. */
+static inline bool stop_for_member(struct identity *s, num i, num peer)
 {
     struct server *v = &s->servers[i];
     const struct spec_cluster *own = &s->clusters[v->cluster];
 
-    /* The caller has the cluster's random cookie, which only members know. */
-    REQUIRE(own->ids & BIT(caller));
-    REQUIRE(!(confirmed_ids(own) & BIT(caller)));
+    /* The peer has the cluster's random cookie, which only members know. */
+    REQUIRE(own->ids & BIT(peer));
+    REQUIRE(!(confirmed_ids(own) & BIT(peer)));
     v->stopped_by = v->cluster;
     return true;
 }
@@ -552,7 +552,7 @@ static inline bool has_right_data(const struct identity *s, num i)
 }
 
 /* Invariant 1. A cluster with client data loses no member, not even one that
- * lags, to a caller from another cluster. So it keeps any quorum that it has.
+ * lags, to a peer from another cluster. So it keeps any quorum that it has.
  */
 static inline bool stays_available(const struct identity *s, num i)
 {

@@ -183,7 +183,7 @@ static void steps_with_log(const STATE *now, num i)
     for (num k = 1; k <= now->is.n_clusters; k++) {
         if (k != now->is.servers[i].cluster) {
             TRY(stop_for_cluster(&s->is, i, k),
-                "n%d stops for a caller of cluster %d", i + 1, k);
+                "n%d stops for a peer of cluster %d", i + 1, k);
         }
     }
     for (num id = 0; id < MEMBERS; id++) {

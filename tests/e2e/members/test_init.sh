@@ -81,11 +81,11 @@ mv "$dir/n3.data" "$dir/new"
 mv "$dir/old" "$dir/n3.data"
 start n3
 require "the old member calls" until_true logged n3 'no quorum.*cluster'
-check "doctor names the caller" until_true at n1 prints 'rejects connections from another cluster' doctor
-check "the metric shows it" until_true at n1 prints 'pawl_foreign_caller 1' http /metrics
+check "doctor names the peer" until_true at n1 prints 'rejects connections from another cluster' doctor
+check "the metric shows it" until_true at n1 prints 'pawl_cluster_id_mismatch 1' http /metrics
 check "the cluster with data goes on" quietly at n1 ctl put colour new
 member_stop "$dir" n3
-check "the report ends with the calls" until_true at n1 prints 'pawl_foreign_caller 0' http /metrics
+check "the report ends with the calls" until_true at n1 prints 'pawl_cluster_id_mismatch 0' http /metrics
 check "none of its members is marked" test ! -e "$dir/n1.data/member/rejected" -a ! -e "$dir/n2.data/member/rejected"
 
 wipe n1 n2

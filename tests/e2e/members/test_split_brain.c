@@ -108,7 +108,7 @@ TEST(F06_empty_cluster_yields_to_a_former_member_with_data, .runs = 2)
     bootstrap_twice(_i == 1);
     start_from(1);
     assert_stops(0);
-    kill_from(1); /* a later start ends without a caller */
+    kill_from(1); /* a later start ends without a connection from a peer */
     bootstrap(1);
     assert_stops(0);
     cluster_free(c);

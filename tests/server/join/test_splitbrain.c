@@ -1,4 +1,4 @@
-/* test_splitbrain.c - which callers stop a member, and how long the first
+/* test_splitbrain.c - which peers stop a member, and how long the first
  * clients of a new cluster wait. */
 #include "server/join/splitbrain.h"
 
@@ -18,8 +18,8 @@ struct situation {
     const char *why;
     bool stops;
     bool has_data, lacks_leader;
-    bool caller_is_empty, has_other_token, has_other_address;
-    bool was_rolled_back; /* the caller is an unknown member of its cluster */
+    bool peer_is_empty, has_other_token, has_other_address;
+    bool was_rolled_back; /* the peer is an unknown member of its cluster */
     bool lacks_cookie;
 };
 
@@ -92,15 +92,14 @@ static const struct situation situations[] = {
     {"its cluster is empty", .stops = true},
     {"it may only lag", .lacks_leader = true},
     {"both have data", .has_data = true},
-    {"both are empty", .caller_is_empty = true},
+    {"both are empty", .peer_is_empty = true},
     {"a new cluster was intended", .has_other_token = true},
     {"the call is for another server", .has_other_address = true},
     {"it was rolled back", .stops = true, .was_rolled_back = true,
      .has_data = true},
     {"it may only lag behind the member that was added",
      .was_rolled_back = true, .lacks_leader = true},
-    {"the caller is not a member", .was_rolled_back = true,
-     .lacks_cookie = true},
+    {"the peer is not a member", .was_rolled_back = true, .lacks_cookie = true},
 };
 
 static void call(const struct situation *x)
@@ -110,7 +109,7 @@ static void call(const struct situation *x)
     h.cluster = x->was_rolled_back ? CLUSTER : CLUSTER + 1;
     h.cookie = x->was_rolled_back && !x->lacks_cookie ? COOKIE : COOKIE + 1;
     h.from = 9;
-    h.has_data = !x->caller_is_empty;
+    h.has_data = !x->peer_is_empty;
     h.token_hash = bootstrap_token_hash(x->has_other_token ? "other" : "ours");
     h.to_address =
         (char *)(x->has_other_address ? "10.0.0.2:2380" : "10.0.0.1:2380");
@@ -129,15 +128,14 @@ static bool stops(void)
     return false;
 }
 
-TEST(F06_caller_stops_a_member_only_with_proof,
-     .runs = ARRAY_LENGTH(situations))
+TEST(F06_peer_stops_a_member_only_with_proof, .runs = ARRAY_LENGTH(situations))
 {
     const struct situation *x = &situations[_i];
 
     start(x);
     call(x);
     ck_assert_str_eq(
-        splitbrain.foreign_caller,
+        splitbrain.foreign_peer,
         x->was_rolled_back ? "" : "member 9 of cluster 8 at 10.0.0.9:1234");
     ck_assert_msg(stops() == x->stops, "%s", x->why);
 }
@@ -157,13 +155,13 @@ TEST(F06_member_continues_if_a_write_arrives_before_its_decision)
     ck_assert(!stops());
 }
 
-TEST(F06_member_continues_if_the_caller_has_gone_before_its_decision)
+TEST(F06_member_continues_if_the_peer_has_gone_before_its_decision)
 {
     const struct situation empty = {0};
 
     start(&empty);
     call(&empty);
-    splitbrain.foreign_caller_ms -= 60000;
+    splitbrain.foreign_peer_ms -= 60000;
     ck_assert(!stops());
 }
 
@@ -179,7 +177,7 @@ TEST(F06_first_clients_wait_until_a_suspicion_is_decided)
 
 /* A member of the real cluster calls every second, and pawlctl waits for 5 s.
  */
-TEST(F06_first_clients_wait_for_a_caller_but_not_until_their_timeout)
+TEST(F06_first_clients_wait_for_a_peer_but_not_until_their_timeout)
 {
     unsigned waited_ms = 0;
 

@@ -48,8 +48,8 @@ struct seen {
     uint64_t incarnation; /* of the last process that started without a log */
     raft_index applied;   /* at the last look */
     bool has_init;        /* the operator has run `pawld --init` for it */
-    bool suspects;        /* a caller has made the member check its data */
-    /* The guard that forbids a stop for that caller; or NULL. */
+    bool suspects;        /* a peer has made the member check its data */
+    /* The guard that forbids a stop for that peer; or NULL. */
     const char *stop_refusal;
 };
 
@@ -410,17 +410,17 @@ static void note_members(struct identity_validator *v, struct process *p)
 
 /* A member stops some time after a call. Its read index shows at least the
  * state at the time of that call, so the guards are evaluated then. */
-static void note_caller(struct identity_validator *v, struct process *p)
+static void note_peer(struct identity_validator *v, struct process *p)
 {
     const struct splitbrain *real = &p->daemon->splitbrain;
     struct seen *seen = &v->machines[p->place];
     bool suspects = real->state != SPLITBRAIN_IDLE;
 
     if (suspects && !seen->suspects) {
-        num i = p->place, k = find_cluster(v, real->caller_cluster);
+        num i = p->place, k = find_cluster(v, real->peer_cluster);
         bool may_stop =
             k == v->spec.servers[i].cluster
-                ? stop_for_member(&v->spec, i, find_member(v, k, real->caller))
+                ? stop_for_member(&v->spec, i, find_member(v, k, real->peer))
                 : stop_for_cluster(&v->spec, i, k);
 
         seen->stop_refusal = may_stop ? NULL : spec_refusal;
@@ -434,7 +434,7 @@ void validate_identity_look(struct process *p)
 
     if (v != NULL && p->daemon != NULL) {
         note_members(v, p);
-        note_caller(v, p);
+        note_peer(v, p);
     }
 }
 
@@ -488,6 +488,6 @@ void validate_identity_request(struct process *p, const ProtobufCMessage *m,
         note_response(v, p, caller->place);
     }
     if (v != NULL && p->daemon != NULL) {
-        note_caller(v, p);
+        note_peer(v, p);
     }
 }
