@@ -4,10 +4,9 @@
  *
  * It handles frames, headers and flow control, but not gRPC. Received data is
  * passed to the owner's struct h2_events at once. Output is queued until
- * h2_loop_flush(), which writes once to each connection. A round is one
- * iteration of the event loop, followed by one flush. Large responses are
- * written in parts, the connections taking turns. Only this folder uses
- * nghttp2.
+ * h2_loop_flush(), which writes once to each connection. Each event loop
+ * iteration ends with one flush. Large responses are written in parts, the
+ * connections taking turns. Only this folder uses nghttp2.
  *
  * Everything here belongs to the thread of the event base. A connection can be
  * lost in h2_loop_flush() and when its socket is read, but not inside any other
@@ -46,7 +45,7 @@ struct h2_loop {
     bool busy;
     /*
      * The number of connections with shares_input that had much input: since
-     * the last flush, and in the round before.
+     * the last flush, and in the iteration before.
      */
     size_t n_bulk_readers, n_bulk_readers_before;
     /*

@@ -196,7 +196,8 @@ void h2_loop_check_certificates(struct h2_loop *l)
     }
 }
 
-/* Only wakes the event base: the flush after each round does the work. */
+/* Only wakes the event base: the flush after each event loop iteration does the
+ * work. */
 static void on_again(evutil_socket_t fd, short what, void *context)
 {
     (void)fd;

@@ -7,11 +7,13 @@
 
 #include "proto/h2/internal.h"
 
-/* Each connection may read this much in each round, whatever others send. */
+/* Each connection may read this much in each event loop iteration, whatever
+ * others send. */
 #define OWN_READ_BYTES ((size_t)4 << 10)
-/* One client reads at most this much in a round: about 1000 small requests. */
+/* One client reads at most this much in an iteration: about 1000 small
+ * requests. */
 #define CLIENT_READ_BYTES ((size_t)32 << 10)
-/* The time that one round may spend on TLS handshakes. */
+/* The time that one iteration may spend on TLS handshakes. */
 #define HANDSHAKES_US 3000
 
 void h2_enqueue(struct h2 *c, struct h2_list *queue)
@@ -73,8 +75,8 @@ void h2_measure_socket(struct h2 *c)
 
 /*
  * One full read can be thousands of requests. If hundreds of clients got a full
- * read in each round, heartbeats and small requests would wait for seconds. So
- * clients that send much divide one read among them. The rest stays in their
+ * read in each iteration, heartbeats and small requests would wait for seconds.
+ * So clients that send much divide one read among them. The rest stays in their
  * sockets.
  */
 static size_t read_bytes_max(const struct h2 *c)
@@ -144,8 +146,8 @@ static ssize_t tls_socket_read(struct h2 *c)
 /*
  * Read during a server's TLS handshake. A handshake costs a server up to
  * several milliseconds, but costs nothing for a client that replays its first
- * message. So a round has a limited time for handshakes. The input of further
- * handshakes stays in their sockets.
+ * message. So an iteration has a limited time for handshakes. The input of
+ * further handshakes stays in their sockets.
  */
 static ssize_t handshake_read(struct h2 *c)
 {

@@ -62,10 +62,10 @@ static void release_idle_buffer(struct h2_stream *s)
 }
 
 /*
- * A stream that sends much in each round needs its large buffer again at once,
- * and new pages would halve its rate. But the stream may be idle for long. So
- * the buffer stays only until h2_reset_stalled(), and only if the connection
- * still has most of its largest share.
+ * A stream that sends much in each event loop iteration needs its large buffer
+ * again at once, and new pages would halve its rate. But the stream may be idle
+ * for long. So the buffer stays only until h2_reset_stalled(), and only if the
+ * connection still has most of its largest share.
  */
 static void keep_idle_buffer(struct h2_stream *s)
 {

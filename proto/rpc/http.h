@@ -119,7 +119,8 @@ void rpc_http_skip(struct rpc_call *c); /* drop that message */
  * calls must write nothing after them.
  */
 void rpc_http_begin_chunk(struct rpc_call *c, size_t size);
-/* For translate(): have translate() called again in the next round. */
+/* For translate(): have translate() called again in the next event loop
+ * iteration. */
 void rpc_http_yield(struct rpc_call *c);
 
 #endif

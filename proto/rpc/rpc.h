@@ -11,12 +11,12 @@
  *
  *     for (;;) {
  *         event_base_loop(base, EVLOOP_ONCE);    read, decode, call handlers
- *         ...                                    other work of this round
+ *         ...                                    other work of this iteration
  *         rpc_loop_flush(loop);                  write once to each connection
  *     }
  *
- * One iteration of this loop is called a round. A handler may do anything to
- * its own call and to others, but not free the server, channel or loop.
+ * A handler may do anything to its own call and to others, but not free the
+ * server, channel or loop.
  */
 #ifndef PAWL_RPC_H
 #define PAWL_RPC_H
@@ -116,7 +116,8 @@ struct rpc_limits {
     struct budget *memory;
     /* Server: the kernel's socket buffers count in that budget. */
     bool counts_sockets;
-    /* Server: its connections divide the input of one round among them. */
+    /* Server: its connections divide the input of one event loop iteration
+     * among them. */
     bool shares_input;
     /*
      * The other side may have 16 MiB in flight instead of 1 MiB, for bulk data

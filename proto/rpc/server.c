@@ -19,7 +19,7 @@
  * libevent would accept connections as long as they arrive. A flood would stop
  * the loop, and close new connections before their first read.
  */
-#define ACCEPTS_PER_ROUND 16
+#define ACCEPTS_PER_ITERATION 16
 #define MEMORY_BYTES ((size_t)1 << 30) /* the default budget of all clients */
 /* Return free memory to the system once the use has fallen by this much. */
 #define TRIM_BYTES ((size_t)16 << 20)
@@ -241,8 +241,8 @@ static void on_accept(struct evconnlistener *ev, evutil_socket_t fd,
     (void)ev;
     (void)size;
     server_accept(l->server, fd, address, l->tls);
-    if (l->server->stats.connections % ACCEPTS_PER_ROUND == 0) {
-        pause_accepting(l, 0); /* until the next round */
+    if (l->server->stats.connections % ACCEPTS_PER_ITERATION == 0) {
+        pause_accepting(l, 0); /* until the next event loop iteration */
     }
 }
 

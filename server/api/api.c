@@ -154,12 +154,12 @@ void api_serve(struct api *api, struct rpc_server *server)
     node_on_permissions(s->node, on_permissions, api);
 }
 
-bool api_round(struct api *api)
+bool api_iteration(struct api *api)
 {
-    bool more = subscriptions_round(api->subscriptions);
+    bool more = subscriptions_iteration(api->subscriptions);
 
-    more = heartbeats_round(api->service.heartbeats) || more;
-    return waiters_round(api->waiters) || more;
+    more = heartbeats_iteration(api->service.heartbeats) || more;
+    return waiters_iteration(api->waiters) || more;
 }
 
 /* Returns true if a call is open whose client concludes from the absence of

@@ -3,7 +3,7 @@
  * sees them. Main thread.
  *
  *     api_new(), api_serve()
- *     api_round(), api_tick()   after the same steps of the node
+ *     api_iteration(), api_tick()   after the same steps of the node
  *     api_free()
  */
 #ifndef PAWL_API_API_H
@@ -67,10 +67,10 @@ struct api *api_new(struct rpc_loop *loop, struct node *node,
 void api_free(struct api *api); /* NULL is fine */
 /* Adds the methods of all services to the client port. */
 void api_serve(struct api *api, struct rpc_server *server);
-/* Call this after each node_round(), before the responses are sent. Returns
- * true if the node may have new work, so that the next round must not wait for
- * input. */
-bool api_round(struct api *api);
+/* Call this after each node_iteration(), before the responses are sent. Returns
+ * true if the node may have new work, so that the next event loop iteration
+ * must not wait for input. */
+bool api_iteration(struct api *api);
 /* Call this after each node_tick(). */
 void api_tick(struct api *api);
 

@@ -152,7 +152,7 @@ static size_t start_waiting(struct task *t, size_t work_max)
     if (work > 0) {
         /*
          * The task is woken even if no keepalive waits any more, because the
-         * node needs another round to serve the started ones.
+         * node needs another event loop iteration to serve the started ones.
          */
         task_wake(node_tasks(ks->service->node), t);
     }

@@ -225,7 +225,7 @@ static size_t start_more(struct task *t, size_t work_max)
     for (; work < work_max && can_start(rc); work++) {
         start_next(rc);
     }
-    if (work > 0) { /* The node needs another round for the new queries. */
+    if (work > 0) { /* The new queries need another loop iteration. */
         task_wake(node_tasks(service_of(rc->call)->node), t);
     }
     return work;

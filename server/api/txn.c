@@ -16,10 +16,10 @@
 #include "server/statedb/kvhistory.h"
 
 /* A read-only transaction that compares more keys than this goes through the
- * log. The reason is that a round serves all waiting reads, but spends only a
- * limited amount of work on entries. */
+ * log. The reason is that an event loop iteration serves all waiting reads, but
+ * spends only a limited amount of work on entries. */
 #define READ_COMPARED_KEYS_MAX 1000
-/* The lower limit that applies if the round has little work left. */
+/* The lower limit that applies if the iteration has little work left. */
 #define LATE_COMPARED_KEYS_MAX 64
 
 /*

@@ -37,7 +37,7 @@
  * client's other calls. */
 #define STREAM_PARTS 16
 /* If a stream has more watches than this, all its progress requests of one
- * round share one pass over the watches. */
+ * event loop iteration share one pass over the watches. */
 #define FEW_WATCHES 100
 #define HEADER_BYTES_MAX 64 /* tag, length and four numbers */
 /* The memory that the hub needs for a watch whose range no other watch has. */
@@ -67,7 +67,7 @@ struct watch_stream {
     struct rpc_call *call;
     struct watch *watches; /* by id */
     int64_t next_id;
-    size_t n_progress_requests; /* answered at the end of the round */
+    size_t n_progress_requests; /* answered at the end of the iteration */
     struct heartbeat heartbeat; /* for pawl-progress-ms */
     /* The client has sent hasleader or pawl-progress-ms. So the stream reports
      * progress only while this member is in sync, and ends if it is stale. */

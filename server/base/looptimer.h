@@ -18,7 +18,7 @@ struct looptimer *looptimer_new(struct event_base *base,
 void looptimer_free(struct looptimer *t); /* NULL is fine */
 
 /*
- * Call fn once, after ms; with 0, in the next round of the loop. A running
+ * Call fn once, after ms; with 0, in the next event loop iteration. A running
  * timer is restarted.
  */
 void looptimer_start(struct looptimer *t, uint64_t ms);

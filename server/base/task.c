@@ -30,7 +30,7 @@ void task_stop(struct task *t)
     }
 }
 
-void tasks_begin_round(struct tasks *ts)
+void tasks_begin_iteration(struct tasks *ts)
 {
     ts->spent = 0;
 }

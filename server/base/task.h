@@ -1,16 +1,17 @@
 /*
- * task.h - long work on the main thread is done in steps, and each round of the
- * main loop has one allowance for all work.
+ * task.h - long work on the main thread is done in steps, and each event loop
+ * iteration has one allowance for all work.
  *
- * Work is counted, not timed, so the simulator and the tests see the rounds
+ * Work is counted, not timed, so the simulator and the tests see the iterations
  * that pawld has. One unit is a key or an entry that is visited, or a KiB that
  * is copied: about a microsecond.
  *
- * A round first applies entries, until the allowance is spent. Then the tasks
- * that are ready take turns. They get a sixteenth of the allowance, because a
- * small request waits for them in each of its rounds; and as much again as the
- * entries have cost, so that they keep up with many writes. Last, the waiters
- * and observers of locks that have changed get up to one more allowance.
+ * An iteration first applies entries, until the allowance is spent. Then the
+ * tasks that are ready take turns. They get a sixteenth of the allowance,
+ * because a small request waits for them in each of its iterations; and as much
+ * again as the entries have cost, so that they keep up with many writes. Last,
+ * the waiters and observers of locks that have changed get up to one more
+ * allowance.
  *
  *      task_wake()          its turn
  *   idle -------> ready -----------------> idle, and step() runs
@@ -42,9 +43,9 @@ struct task {
 };
 
 struct tasks {
-    size_t allowance; /* units of work that one round may do */
-    size_t spent;     /* units spent in this round */
-    /* The most units spent in any round so far; the owner may lower it. */
+    size_t allowance; /* units of work that one iteration may do */
+    size_t spent;     /* units spent in this iteration */
+    /* The most units spent in any iteration so far; the owner may lower it. */
     size_t spent_max;
     TAILQ_HEAD(, task) ready;
 };
@@ -56,14 +57,14 @@ void task_wake(struct tasks *ts, struct task *t);
 /* Call this before t is freed. Does nothing if t is idle. */
 void task_stop(struct task *t);
 
-void tasks_begin_round(struct tasks *ts);
-/* Count work of this round that is not a step of a task. */
+void tasks_begin_iteration(struct tasks *ts);
+/* Count work of this iteration that is not a step of a task. */
 void tasks_spend(struct tasks *ts, size_t work);
-/* What is left of the allowance of this round. */
+/* What is left of the allowance of this iteration. */
 size_t tasks_work_left(const struct tasks *ts);
-/* Let the ready tasks take their turns for this round. */
+/* Let the ready tasks take their turns for this iteration. */
 void tasks_run(struct tasks *ts);
-/* If this returns true, the next round must not wait for input. */
+/* If this returns true, the next iteration must not wait for input. */
 bool tasks_are_ready(const struct tasks *ts);
 
 #endif

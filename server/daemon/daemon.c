@@ -511,8 +511,8 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
 
 /* ---- the loop ------------------------------------------------------------ */
 
-/* The expected use of the disk is updated in each round, because clients can
- * fill a disk between two ticks. */
+/* The expected use of the disk is updated in each event loop iteration, because
+ * clients can fill a disk between two ticks. */
 static void expect_disk_use(struct daemon *d)
 {
     space_expect(d->start->space, applier_delete_bytes(node_applier(d->node)),
@@ -520,7 +520,7 @@ static void expect_disk_use(struct daemon *d)
     node_set_disk_low(d->node, space_is_low(d->start->space));
 }
 
-bool daemon_round(struct daemon *d)
+bool daemon_iteration(struct daemon *d)
 {
     bool more;
 
@@ -535,10 +535,10 @@ bool daemon_round(struct daemon *d)
     kvhistory_close_replaced(d->entry_history);
     kvhistory_supply_entry(d->entry_history, applier_kv(node_applier(d->node)));
     expect_disk_use(d);
-    more = node_round(d->node);
+    more = node_iteration(d->node);
     kvhistory_fetch_for_entry(d->entry_history,
                               applier_kv(node_applier(d->node)));
-    more = api_round(d->api) || more;
+    more = api_iteration(d->api) || more;
     peers_flush(d->peers);
     rpc_loop_flush(d->start->config.loop);
     return more || tasks_are_ready(node_tasks(d->node));

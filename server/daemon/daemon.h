@@ -1,14 +1,14 @@
 /*
  * daemon.h - one running member: creates its parts, connects them, and runs one
- * round of its loop. main.c runs it on sockets, the simulator on simulated
- * ones.
+ * iteration of its event loop. main.c runs it on sockets, the simulator on
+ * simulated ones.
  *
- *     start_step()       until it returns START_READY (start.h)
+ *     start_step()         until it returns START_READY (start.h)
  *     daemon_new()
- *     daemon_tick()      every node.tick_ms
- *     daemon_scrub()     every DAEMON_SCRUB_MS
- *     daemon_round()     after all input of a round: requests, messages, ticks
- *     daemon_stop()      the threads write what is left, and end
+ *     daemon_tick()        every node.tick_ms
+ *     daemon_scrub()       every DAEMON_SCRUB_MS
+ *     daemon_iteration()   after all input: requests, messages, ticks
+ *     daemon_stop()        the threads write what is left, and end
  *     daemon_free()
  *
  * Main thread.
@@ -44,7 +44,8 @@ struct daemon_config {
      * majority, at this entry or earlier. on_state_damaged is called if no
      * valid copy of state.db can be made. In both cases a marker file was
      * written, so the next start rebuilds the file. The process must not serve
-     * any more requests: end it at once, or as soon as daemon_round() returns.
+     * any more requests: end it at once, or as soon as daemon_iteration()
+     * returns.
      */
     void (*on_diverged)(void *context, raft_index index);
     void (*on_state_damaged)(void *context, const char *why);
@@ -85,8 +86,8 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
                           struct rpc_server *clients);
 
 /* Returns true if work is left, so that the caller must not wait for events
- * before the next round. */
-bool daemon_round(struct daemon *d);
+ * before the next iteration. */
+bool daemon_iteration(struct daemon *d);
 /* Returns the reason for which the process must end, or 0. */
 enum peers_refusal daemon_tick(struct daemon *d);
 /* Take the next step of server/recovery/scrub.h, and pack state.db if space

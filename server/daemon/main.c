@@ -776,9 +776,10 @@ static void run(struct pawld *p)
     looptimer_repeat(tick, p->daemon->config.node.tick_ms);
     looptimer_repeat(scrub, DAEMON_SCRUB_MS);
     while (!p->stopping) {
-        bool more = daemon_round(p->daemon);
+        bool more = daemon_iteration(p->daemon);
 
-        if (has_shut_down(p)) { /* after the round, which logs the new leader */
+        /* Check after daemon_iteration(), which logs the new leader. */
+        if (has_shut_down(p)) {
             break;
         }
         event_base_loop(p->base, EVLOOP_ONCE | (more ? EVLOOP_NONBLOCK : 0));

@@ -120,7 +120,7 @@ static void on_drained(void *context)
     ((struct waiting *)context)->n_drained++;
 }
 
-static void run_round(struct waiting *w)
+static void run_iteration(struct waiting *w)
 {
     event_base_loop(w->base, EVLOOP_ONCE);
     rpc_loop_flush(w->loop);
@@ -137,7 +137,7 @@ static void drain(struct waiting *w)
     }
     rpc_loop_flush(w->loop);
     while (w->n_drained < WAITING_PORTS && clock_ms() < end_ms) {
-        run_round(w);
+        run_iteration(w);
     }
 }
 
@@ -152,7 +152,7 @@ static void serve(void *context, const struct job_list *jobs)
     looptimer_repeat(tick, TICK_MS);
     looptimer_start(delay, ACCEPT_AFTER_MS);
     while (!atomic_load(&w->has_started)) {
-        run_round(w);
+        run_iteration(w);
     }
     looptimer_free(delay);
     drain(w);

@@ -19,7 +19,7 @@ struct advertise {
     bool is_done;
 };
 
-/* Call this before each round of the node, until is_done is set. self is this
+/* Call this before each node_iteration(), until is_done is set. self is this
  * member as its flags describe it. */
 void advertise_check(struct advertise *a, struct node *n,
                      const struct options *o, const struct member *self);

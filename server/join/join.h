@@ -54,7 +54,7 @@ void join_result_release(struct join_result *r);
  * the key from now on. */
 struct joiner *joiner_new(const struct join_config *config);
 void joiner_free(struct joiner *j); /* NULL is fine */
-/* Call joiner_step() in each round of the loop, at least every JOIN_STEP_MS,
+/* Call joiner_step() in each event loop iteration, at least every JOIN_STEP_MS,
  * until it returns an outcome other than JOIN_WAITING. Do not call it from a
  * callback. Pass the same out each time, zero-initialised at first. */
 #define JOIN_STEP_MS 50

@@ -14,7 +14,7 @@
  *
  * A stream with something to send is in one of three queues:
  *
- *     ready      it gets a turn as soon as a round has work left
+ *     ready      it gets a turn as soon as a loop iteration has work left
  *     gathering  its notices are not urgent; the next tick makes it ready
  *     blocked    its client had no room at its turn; a tick makes it ready
  *
@@ -543,8 +543,8 @@ void subscriptions_free(struct subscriptions *subs)
     free(subs);
 }
 
-/* As in waiters_round(), the turns do not wait for bulk work. */
-bool subscriptions_round(struct subscriptions *subs)
+/* As in waiters_iteration(), the turns do not wait for bulk work. */
+bool subscriptions_iteration(struct subscriptions *subs)
 {
     struct tasks *tasks = node_tasks(subs->service->node);
     size_t work = 0;
@@ -560,7 +560,7 @@ bool subscriptions_round(struct subscriptions *subs)
 }
 
 /* A client may keep any number of streams blocked, so a tick retries only as
- * many as one round can serve. */
+ * many as one iteration can serve. */
 void subscriptions_tick(struct subscriptions *subs)
 {
     size_t retries_max = node_tasks(subs->service->node)->allowance;

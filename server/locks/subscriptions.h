@@ -17,8 +17,9 @@ struct subscriptions;
 extern const struct method_table subscribe_service;
 
 struct subscriptions *subscriptions_new(struct service *s);
-void subscriptions_free(struct subscriptions *subs);  /* ends all streams */
-bool subscriptions_round(struct subscriptions *subs); /* see api_round() */
+void subscriptions_free(struct subscriptions *subs); /* ends all streams */
+/* See api_iteration(). */
+bool subscriptions_iteration(struct subscriptions *subs);
 void subscriptions_tick(struct subscriptions *subs);
 /* Is any stream open? All of them need a member that is in sync. */
 bool subscriptions_need_current(const struct subscriptions *subs);

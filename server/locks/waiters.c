@@ -623,10 +623,10 @@ static size_t check_queue(struct waiters *ws, struct lock_queue *q)
 
 /*
  * The checks are not a task, because a grant must not wait for the turns of
- * bulk work. They get one allowance of work per round, as do the Raft entries
- * that cause them.
+ * bulk work. They get one allowance of work per event loop iteration, as do the
+ * Raft entries that cause them.
  */
-bool waiters_round(struct waiters *ws)
+bool waiters_iteration(struct waiters *ws)
 {
     struct tasks *tasks = node_tasks(ws->service->node);
     size_t work = 0;
@@ -641,10 +641,10 @@ bool waiters_round(struct waiters *ws)
     return work > 0;
 }
 
-/* Schedules one check of the queue at the end of this round, for all its
+/* Schedules one check of the queue at the end of this iteration, for all its
  * changes. If thousands of waiters leave together, checking all others after
  * each of them would take minutes. */
-static void check_after_round(struct waiters *ws, struct lock_queue *q)
+static void check_after_iteration(struct waiters *ws, struct lock_queue *q)
 {
     q->n_changes++;
     wait_for_turn(ws, q);
@@ -658,7 +658,7 @@ static void check_all(struct waiters *ws)
 
     HASH_ITER(hh, ws->queues, q, next)
     {
-        check_after_round(ws, q);
+        check_after_iteration(ws, q);
     }
 }
 
@@ -694,7 +694,7 @@ static size_t notice_change(struct waiters *ws, const struct kv_change *c)
         hash = hash_next(hash, c->key.data[i]);
         work += q != NULL ? 1 + i / WORK_UNIT_BYTES : 0;
         if (q != NULL && is_relevant(q, c)) {
-            check_after_round(ws, q);
+            check_after_iteration(ws, q);
         }
     }
     return work + i / SEARCHED_UNIT_BYTES;

@@ -107,7 +107,7 @@ bool waiters_may_read(struct rpc_call *c, struct slice name);
 
 struct waiters *waiters_new(struct service *s);
 void waiters_free(struct waiters *ws);
-bool waiters_round(struct waiters *ws); /* see api_round() */
+bool waiters_iteration(struct waiters *ws); /* see api_iteration() */
 void waiters_tick(struct waiters *ws);
 void waiters_touch(struct waiters *ws);              /* see rpc_call_touch() */
 bool waiters_need_in_sync(const struct waiters *ws); /* is there a waiter? */

@@ -19,7 +19,7 @@ struct member_stats *stats_new(const struct service *s,
 void stats_free(struct member_stats *stats);
 void stats_tick(struct member_stats *stats);
 /* Returns the stats of this member, in the arena. They borrow strings that are
- * valid until the end of the round. */
+ * valid until the end of the event loop iteration. */
 Pawl__V1__StatsResponse *stats_of_self(const struct member_stats *stats,
                                        struct arena *arena);
 /* Returns a text in the arena: what this member waits for before it can serve

@@ -1,8 +1,8 @@
 /*
  * apply.c - applies committed entries. An entry that needs more work than one
- * round allows is applied in steps, so that heartbeats and other requests do
- * not wait for it. In this folder only this file and read.c, which holds reads
- * back between the steps, depend on these steps.
+ * event loop iteration allows is applied in steps, so that heartbeats and other
+ * requests do not wait for it. In this folder only this file and read.c, which
+ * holds reads back between the steps, depend on these steps.
  */
 #include "server/node/apply.h"
 
@@ -158,10 +158,10 @@ static void complete_entry(struct node *n, const struct node_apply *a,
 
 /*
  * Apply one step of e, and return true if it was the last step. A step may use
- * the whole work allowance of a round, so an entry that fits in one allowance
- * is never divided. After any step of a divided entry, even the last, the round
- * applies nothing more. So the reads that waited for that entry are served
- * before the next divided entry begins.
+ * the whole work allowance of an iteration, so an entry that fits in one
+ * allowance is never divided. After any step of a divided entry, even the last,
+ * the iteration applies nothing more. So the reads that waited for that entry
+ * are served before the next divided entry begins.
  */
 static bool apply_step(struct node *n, const struct raft_entry *e)
 {

@@ -1,6 +1,6 @@
 /*
- * apply.h - applies committed entries within the work allowance (task.h) of a
- * round of the main loop, completes their proposals, and calls the listeners.
+ * apply.h - applies committed entries within the work allowance (task.h) of an
+ * event loop iteration, completes their proposals, and calls the listeners.
  * Main thread.
  */
 #ifndef PAWL_NODE_APPLY_H
@@ -34,15 +34,16 @@ void node_apply_free(struct node_apply *a);
 /* Has the local log synced the next entry to apply? */
 bool node_next_entry_is_synced(const struct node *n);
 /*
- * Returns true if applying waits for something other than the next round: for
- * state.db, for cold values, for an upgrade, or for a log whose file is lost.
+ * Returns true if applying waits for something other than the next iteration:
+ * for state.db, for cold values, for an upgrade, or for a log whose file is
+ * lost.
  */
 bool node_apply_is_blocked(const struct node *n);
-/* Can this round apply more entries? */
+/* Can this iteration apply more entries? */
 bool node_may_apply(const struct node *n);
-/* Apply as much of rd->committed as this round allows. */
+/* Apply as much of rd->committed as this iteration allows. */
 void node_apply_committed(struct node *n, const struct raft_ready *rd);
-/* Give the tasks their turns, after the entries of a round. */
+/* Give the tasks their turns, after the entries of an iteration. */
 void node_run_tasks(struct node *n);
 /* Call this after the applier has received the state of a snapshot. */
 void node_apply_restored(struct node *n);

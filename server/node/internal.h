@@ -33,7 +33,7 @@ struct node {
     struct tasks tasks;
     struct node_stats stats;
 
-    struct node_round *round;         /* node.c */
+    struct node_loop *loop;           /* node.c */
     struct node_apply *apply;         /* apply.c */
     struct node_proposals *proposals; /* proposal.c */
     struct node_reads *reads;         /* read.c */

@@ -60,7 +60,7 @@ struct node_leases {
     struct node_lease_query *by_request;
     uint64_t last_request;
     raft_index foresee_to; /* the highest index that a query has waited for */
-    size_t foresee_work;   /* work that foresee() has done in this round */
+    size_t foresee_work;   /* done by foresee() in this event loop iteration */
 
     struct own_entry expiry; /* the newest revoke of an expired lease */
 
@@ -165,7 +165,7 @@ static void complete_query(struct node_lease_query *q, int64_t ttl_s,
 }
 
 /* Inspect unapplied entries for the leases that they may end, for at most the
- * work allowance of one round. */
+ * work allowance of one iteration. */
 static void foresee(struct node *n)
 {
     while (applier_foreseen(n->applier) < n->leases->foresee_to &&
@@ -515,7 +515,7 @@ static void continue_renewals(struct node *n)
     }
 }
 
-/* ---- ticks and rounds ---------------------------------------------------- */
+/* ---- ticks and iterations ------------------------------------------------ */
 
 /* The overdue queries are collected first, because a done() callback may cancel
  * other queries. A keepalive stream does so when one of its renewals fails. */
@@ -554,10 +554,10 @@ void node_leases_tick(struct node *n, uint64_t now_ms)
     }
 }
 
-void node_leases_begin_round(struct node *n)
+void node_leases_begin_iteration(struct node *n)
 {
     n->leases->foresee_work = 0;
-    foresee(n); /* in each round, so that it gets ahead of applying */
+    foresee(n); /* in each iteration, so that it gets ahead of applying */
 }
 
 void node_leases_continue(struct node *n)

@@ -72,7 +72,7 @@ void node_on_lease_result(struct node *n,
 void node_leases_resend(struct node *n);
 void node_leases_tick(struct node *n, uint64_t now_ms);
 /* Continue to inspect the unapplied entries for which queries wait. */
-void node_leases_begin_round(struct node *n);
+void node_leases_begin_iteration(struct node *n);
 /* Continue the renewals that must wait for a checkpoint entry (see lease.c). */
 void node_leases_continue(struct node *n);
 

@@ -1,6 +1,7 @@
 /*
- * node.c - the round of the main loop, and the wiring: this file creates the
- * parts of a node, and calls them in the right order. No part calls this file.
+ * node.c - the node's part of an event loop iteration, and the wiring: this
+ * file creates the parts of a node, and calls them in the right order. No part
+ * calls this file.
  */
 #include "server/node/node.h"
 
@@ -57,7 +58,7 @@
 /* A report is sent early if its digest covers this number of new entries. */
 #define DIGEST_EVERY_ENTRIES 1000
 
-struct node_round {
+struct node_loop {
     /* The state of the core, as of the last notice_role(). */
     enum raft_election_role role;
     raft_id leader;
@@ -94,7 +95,7 @@ void node_config_defaults(struct node_config *c)
         .request_timeout_ms = 7000,
         .disk_stall_elections = DISK_STALL_ELECTIONS,
         .leader_priority = NODE_PRIORITY_DEFAULT,
-        .round_work_max = 2000,
+        .iteration_work_max = 2000,
         .log_keep_entries = 5000,
     };
     node_config_set_bounds(c, &plenty);
@@ -139,8 +140,8 @@ static void create_parts(struct node *n)
      * apart (Fibonacci hashing). */
     uint64_t seed = n->config.incarnation * UINT64_C(0x9e3779b97f4a7c15);
 
-    n->round = mem_alloc(1, sizeof(*n->round));
-    n->round->leader_ms = node_now_ms(n);
+    n->loop = mem_alloc(1, sizeof(*n->loop));
+    n->loop->leader_ms = node_now_ms(n);
     n->apply = node_apply_new(n);
     n->proposals = node_proposals_new(seed);
     n->reads = node_reads_new(seed);
@@ -177,7 +178,7 @@ struct node *node_new(const struct node_config *config,
     ASSERT(!node_is_too_old(n)); /* the caller has checked the level */
     n->raft = raft_new(&rc, start);
     n->abstain_term = start->abstain_term;
-    tasks_init(&n->tasks, config->round_work_max);
+    tasks_init(&n->tasks, config->iteration_work_max);
     create_parts(n);
     node_announce_members(n);
     return n;
@@ -199,7 +200,7 @@ void node_free(struct node *n)
     node_appender_free(n->appender);
     node_reports_free(n->reports);
     node_lags_free(n->lags);
-    free(n->round);
+    free(n->loop);
     free(n->reads);
     free(n->leases);
     free(n->probe);
@@ -217,7 +218,7 @@ void node_free(struct node *n)
 /* React if the role, the leader or the term has changed in the core. */
 static void notice_role(struct node *n)
 {
-    struct node_round *r = n->round;
+    struct node_loop *r = n->loop;
     enum raft_election_role role = raft_role(n->raft);
     raft_id leader = raft_leader(n->raft);
     raft_term term = raft_current_term(n->raft);
@@ -260,16 +261,16 @@ static void notice_role(struct node *n)
  */
 static void notice_settled(struct node *n)
 {
-    if (n->settled_term != n->round->term && node_leads_and_has_applied(n)) {
-        n->settled_term = n->round->term;
+    if (n->settled_term != n->loop->term && node_leads_and_has_applied(n)) {
+        n->settled_term = n->loop->term;
         node_count_inherited(n, false);
         leases_start_clock(applier_leases(n->applier), node_lease_now_ms(n),
-                           n->config.election_ms, n->round->led_ms);
+                           n->config.election_ms, n->loop->led_ms);
         node_leases_resend(n); /* some queries have waited for the clock */
     }
 }
 
-/* ---- the round ----------------------------------------------------------- */
+/* ---- one iteration ------------------------------------------------------- */
 
 static void start_work(struct node *n)
 {
@@ -278,10 +279,10 @@ static void start_work(struct node *n)
     node_leases_continue(n);
 }
 
-/* Returns true if rd has only entries to apply, and this round cannot apply any
- * more. */
-static bool is_left_for_next_round(const struct node *n,
-                                   const struct raft_ready *rd)
+/* Returns true if rd has only entries to apply, and this iteration cannot apply
+ * any more. */
+static bool is_left_for_next_iteration(const struct node *n,
+                                       const struct raft_ready *rd)
 {
     return !node_may_apply(n) && rd->batch == 0 && rd->n_messages == 0 &&
            rd->n_reads == 0 && rd->n_snapshots == 0;
@@ -311,9 +312,9 @@ static void handle_ready(struct node *n, const struct raft_ready *rd)
 /* Report the newest synced batch of log writes to the core. */
 static void confirm_batch(struct node *n)
 {
-    uint64_t batch = n->round->unconfirmed_batch;
+    uint64_t batch = n->loop->unconfirmed_batch;
 
-    n->round->unconfirmed_batch = 0;
+    n->loop->unconfirmed_batch = 0;
     if (n->env.observer != NULL) {
         n->env.observer->stable(n->env.context, batch);
     }
@@ -331,25 +332,25 @@ static void confirm_batch(struct node *n)
  */
 static bool limit_log(struct node *n, bool has_entries_to_apply)
 {
-    n->round->delays_batches = node_limit_appends(n) && has_entries_to_apply &&
-                               node_next_entry_is_synced(n);
-    if (n->round->delays_batches || n->round->unconfirmed_batch == 0) {
+    n->loop->delays_batches = node_limit_appends(n) && has_entries_to_apply &&
+                              node_next_entry_is_synced(n);
+    if (n->loop->delays_batches || n->loop->unconfirmed_batch == 0) {
         return false;
     }
     confirm_batch(n);
     return true;
 }
 
-bool node_round(struct node *n)
+bool node_iteration(struct node *n)
 {
     struct raft_ready rd;
-    bool more = false; /* entries are left for the next round */
+    bool more = false; /* entries are left for the next iteration */
 
-    tasks_begin_round(&n->tasks);
-    node_leases_begin_round(n);
+    tasks_begin_iteration(&n->tasks);
+    node_leases_begin_iteration(n);
     start_work(n);
     while (!more && raft_get_ready(n->raft, &rd)) {
-        more = is_left_for_next_round(n, &rd);
+        more = is_left_for_next_iteration(n, &rd);
         /* Requests that callbacks start must not change the core now. */
         n->in_ready = true;
         handle_ready(n, &rd);
@@ -363,9 +364,9 @@ bool node_round(struct node *n)
     }
     notice_role(n);
     node_run_tasks(n);
-    node_digests_round(n);
-    node_lags_round(n);
-    node_state_round(n);
+    node_digests_iteration(n);
+    node_lags_iteration(n);
+    node_state_iteration(n);
     return limit_log(n, more) || tasks_are_ready(&n->tasks) ||
            node_can_admit_bulk(n) || (more && !node_apply_is_blocked(n));
 }
@@ -404,7 +405,7 @@ static void add_reached(const struct node *n, Pawl__Peer__V1__Report *report)
 
 static void send_report(struct node *n, uint64_t now_ms)
 {
-    struct node_round *r = n->round;
+    struct node_loop *r = n->loop;
     Pawl__Peer__V1__Report report = PAWL__PEER__V1__REPORT__INIT;
     bool is_due;
 
@@ -445,10 +446,10 @@ void node_tick(struct node *n)
     node_transfer_tick(n, now_ms);
     node_memory_tick(n);
     (void)node_estimate_uptime_s(n); /* notices a change */
-    node_compaction_tick(n, &n->round->compaction_due_ms);
+    node_compaction_tick(n, &n->loop->compaction_due_ms);
     send_report(n, now_ms);
     node_recovery_tick(n, now_ms);
-    node_heartbeats_tick(n, n->round->role == RAFT_LEADER);
+    node_heartbeats_tick(n, n->loop->role == RAFT_LEADER);
     node_proposals_retry(n, false);
 }
 
@@ -467,10 +468,10 @@ enum raft_status node_step(struct node *n, const struct raft_message *m)
 void node_stable(struct node *n, uint64_t batch)
 {
     ASSERT(!n->in_ready);
-    if (batch > n->round->unconfirmed_batch) {
-        n->round->unconfirmed_batch = batch;
+    if (batch > n->loop->unconfirmed_batch) {
+        n->loop->unconfirmed_batch = batch;
     }
-    if (!n->round->delays_batches) {
+    if (!n->loop->delays_batches) {
         confirm_batch(n);
     }
 }
@@ -479,8 +480,8 @@ void node_link_lost(struct node *n, raft_id id)
 {
     node_reports_link_lost(n, id);
     /*
-     * Within a round, this member has closed the connection itself, so there is
-     * nothing to report.
+     * Within an iteration, this member has closed the connection itself, so
+     * there is nothing to report.
      */
     if (!n->in_ready) {
         raft_report_unreachable(n->raft, id);

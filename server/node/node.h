@@ -4,7 +4,7 @@
  *
  *     inputs    node_tick(), node_step(), node_stable(), node_persisted(),
  *               node_on_forward…(), node_propose(), node_read()
- *     round     node_round(): start reads, write, send, apply, complete
+ *     work      node_iteration(): start reads, write, send, apply, complete
  *     effects   struct node_env (base.h): log thread, peers, state thread,
  *               clock
  *
@@ -24,9 +24,9 @@
 /*
  * The defaults are a tick of 50 ms, a heartbeat of 100 ms and an election
  * timeout of 1000 ms. Requests get 5 s plus two election timeouts, and a disk
- * may stall for five election timeouts. A round does 2000 units of work, which
- * takes 1 to 3 ms. The log keeps 5000 entries. The bounds in bytes are those of
- * a machine with plenty of memory.
+ * may stall for five election timeouts. An event loop iteration does 2000 units
+ * of work, which takes 1 to 3 ms. The log keeps 5000 entries. The bounds in
+ * bytes are those of a machine with plenty of memory.
  */
 void node_config_defaults(struct node_config *c);
 /*
@@ -44,11 +44,11 @@ struct node *node_new(const struct node_config *config,
 void node_free(struct node *n);
 
 /*
- * Run one round. Call it once per pass of the main loop, after all inputs. Its
+ * Do the node's work of one event loop iteration. Call it after all inputs. Its
  * work is limited to a few milliseconds. Returns true if work is left; then the
- * next round must not wait for input.
+ * next iteration must not wait for input.
  */
-bool node_round(struct node *n);
+bool node_iteration(struct node *n);
 
 /* ---- inputs -------------------------------------------------------------- */
 

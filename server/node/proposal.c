@@ -226,8 +226,8 @@ static void end_proposal(struct node *n, struct node_proposal *p,
 
 /* ---- new proposals ------------------------------------------------------- */
 
-/* Encode m as the data of p, and put p in its first state. The next round sends
- * it, together with all other new proposals. */
+/* Encode m as the data of p, and put p in its first state. The next event loop
+ * iteration sends it, together with all other new proposals. */
 static void queue_proposal(struct node *n, struct node_proposal *p,
                            const ProtobufCMessage *m, struct arena *arena)
 {

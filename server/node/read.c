@@ -1,7 +1,8 @@
 /*
- * read.c - linearizable reads (6.4). All reads that arrived before a round
- * share one read index, and are completed when that index is applied. A read
- * with a minimum revision waits only until this member has the revision.
+ * read.c - linearizable reads (6.4). All reads that arrived before an event
+ * loop iteration share one read index, and are completed when that index is
+ * applied. A read with a minimum revision waits only until this member has the
+ * revision.
  *
  * Each read index that is reached also confirms that this member is in sync. If
  * there are no reads, and a client depends on that, a probe requests an index.
@@ -293,7 +294,8 @@ void node_reads_start(struct node *n)
     if (!(takes_reads || needs_probe) || !ask(n)) {
         return;
     }
-    /* The request leaves later in this round, so it is not older than this. */
+    /* The request leaves later in this iteration, so it is not older than
+     * this. */
     boot_ms = node_boot_ms(n);
     rs->probe_ms = boot_ms + probe_interval_ms(n);
     b = mem_alloc(1, sizeof(*b));

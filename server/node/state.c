@@ -140,7 +140,7 @@ void node_flush_state(struct node *n)
 /* state.db is written even if the entries have changed nothing. Otherwise it
  * would not get their index, and a log of rejected commands would never be
  * compacted. */
-void node_state_round(struct node *n)
+void node_state_iteration(struct node *n)
 {
     const struct node_state *s = n->state;
     size_t bytes = node_unwritten_bytes(n);

@@ -58,7 +58,7 @@ struct node_state *node_state_new(const struct node *n);
 void node_state_free(struct node_state *s);
 
 /* Write the applied changes to state.db if it is time. */
-void node_state_round(struct node *n);
+void node_state_iteration(struct node *n);
 /* Call this after a snapshot has replaced state.db. */
 void node_state_restored(struct node *n);
 /*

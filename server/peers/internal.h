@@ -134,7 +134,7 @@ struct inbound {
     struct rpc_call *call;
     struct link *link;    /* NULL until its Hello was accepted */
     bool is_raft;         /* Peer.Raft */
-    size_t partial_bytes; /* rpc_call_partial_bytes() in the last round */
+    size_t partial_bytes; /* rpc_call_partial_bytes() in the last iteration */
 };
 
 /*

@@ -1,6 +1,7 @@
 /*
  * peers.c - keeps one link for each other member, and maintains the links in
- * each round. link.c has the outgoing streams, and serve.c the incoming ones.
+ * each event loop iteration. link.c has the outgoing streams, and serve.c the
+ * incoming ones.
  */
 #include <stdlib.h>
 #include <string.h>

@@ -5,7 +5,7 @@
  *     peers_set_members()        at start, and for each new member list
  *     peers_send(), peers_forward(), peers_report(), peers_forward_reply()
  *                                effects of the node (struct node_env)
- *     peers_flush()              once per round of the main loop
+ *     peers_flush()              once per event loop iteration
  *
  * There are four connections to each member: for appends, for all other Raft
  * messages, for requests that are forwarded to the leader, and for forwarded
@@ -237,7 +237,7 @@ void peers_forward(void *context, raft_id to,
 void peers_report(void *context, const Pawl__Peer__V1__Report *report);
 void peers_forward_reply(void *context, raft_id to,
                          const Pawl__Peer__V1__ForwardResult *item);
-/* Call this once per round of the main loop. It sends the collected requests
+/* Call this once per event loop iteration. It sends the collected requests
  * and results, connects again where needed, and frees links that are no longer
  * used. */
 void peers_flush(struct peers *p);

@@ -36,7 +36,8 @@ struct heartbeats {
     struct service *service;
     struct index *by_name, *schedule; /* of struct heartbeat_client */
     uint64_t last_number;             /* see schedule_add() */
-    /* The timer only wakes the main loop, which calls heartbeats_round(). */
+    /* The timer only wakes the main loop, which calls
+     * heartbeats_iteration(). */
     struct looptimer *timer;
     bool is_timer_running;
     uint64_t timer_due_ms; /* if it is running: when it fires */
@@ -140,8 +141,8 @@ static size_t take_turn(struct heartbeat_client *client, uint64_t now_ms)
     return work;
 }
 
-/* As in waiters_round(), the turns do not wait for bulk work. */
-bool heartbeats_round(struct heartbeats *hs)
+/* As in waiters_iteration(), the turns do not wait for bulk work. */
+bool heartbeats_iteration(struct heartbeats *hs)
 {
     struct tasks *tasks = node_tasks(hs->service->node);
     struct scheduled *first = schedule_first(hs->schedule);

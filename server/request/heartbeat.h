@@ -2,9 +2,10 @@
  * heartbeat.h - the heartbeats of all streams. They are sent only while this
  * member is in sync (server/node/read.h).
  *
- * Heartbeats are work like any other (task.h). A round sends as many as its
- * allowance permits, and clients take turns. So a client that asks for too many
- * delays only its own. A client is a user, or else an address. Main thread.
+ * Heartbeats are work like any other (task.h). An event loop iteration sends as
+ * many as its allowance permits, and clients take turns. So a client that asks
+ * for too many delays only its own. A client is a user, or else an address.
+ * Main thread.
  */
 #ifndef PAWL_REQUEST_HEARTBEAT_H
 #define PAWL_REQUEST_HEARTBEAT_H
@@ -33,7 +34,7 @@ struct heartbeats *heartbeats_new(struct service *s);
 /* All heartbeats must be stopped. */
 void heartbeats_free(struct heartbeats *hs);
 /* Sends the heartbeats that are due. Returns true if some are left. */
-bool heartbeats_round(struct heartbeats *hs);
+bool heartbeats_iteration(struct heartbeats *hs);
 
 /* h belongs to the call c, and is borrowed until heartbeat_stop(). */
 void heartbeat_start(struct heartbeat *h, struct rpc_call *c,

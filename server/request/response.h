@@ -40,10 +40,11 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
 void response_count_parts(struct rpc_call *c);
 
 /*
- * A read that is served at once, without a cursor, still uses up the round's
- * allowance of work (task.h). The first function returns how much work such a
- * read may do; a larger one needs a cursor. The second one counts the work that
- * was done. A small get is always served at once, and is not counted.
+ * A read that is served at once, without a cursor, still uses up the event loop
+ * iteration's allowance of work (task.h). The first function returns how much
+ * work such a read may do; a larger one needs a cursor. The second one counts
+ * the work that was done. A small get is always served at once, and is not
+ * counted.
  */
 size_t response_work_at_once(const struct service *s);
 void response_count_work(const struct service *s, size_t work);
@@ -51,8 +52,9 @@ void response_count_work(const struct service *s, size_t work);
 /*
  * For the handler of a read whose response is one item of the given size.
  * Returns true if the handler may send the response now, and counts that work.
- * Returns false if too little of the round's allowance is left. Then serve() is
- * called again later, by read_in_turn(), and this function returns true.
+ * Returns false if too little of the iteration's allowance is left. Then
+ * serve() is called again later, by read_in_turn(), and this function returns
+ * true.
  */
 bool response_take_turn(struct rpc_call *c, size_t bytes,
                         method_handler *serve);

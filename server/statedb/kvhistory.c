@@ -429,7 +429,7 @@ bool history_batch_is_valid(const struct history_batch *b, bool is_compacted)
 
 /*
  * The batches for_entry and for_key need no callback, because their state is
- * polled in each round or tick.
+ * polled in each event loop iteration or tick.
  */
 static void ignore_fetched(void *context)
 {

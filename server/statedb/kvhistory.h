@@ -33,7 +33,7 @@ struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
 void kvhistory_set_on_damage(struct kvhistory *h,
                              void (*on_damage)(void *context), void *context);
 /*
- * Call this in each round of the event loop. If a snapshot has replaced
+ * Call this in each event loop iteration. If a snapshot has replaced
  * state.db, the threads close the old file, which frees its disk space.
  */
 void kvhistory_close_replaced(struct kvhistory *h);
@@ -65,9 +65,9 @@ bool history_batch_is_valid(const struct history_batch *b, bool is_compacted);
  */
 
 /*
- * Call kvhistory_fetch_for_entry() after each round of the node: it fetches the
+ * Call kvhistory_fetch_for_entry() after each node_iteration(): it fetches the
  * values that the next entry waits for. Call kvhistory_supply_entry() before
- * each round: it passes the fetched values to the store.
+ * each iteration: it passes the fetched values to the store.
  */
 void kvhistory_supply_entry(struct kvhistory *h, struct kv *kv);
 void kvhistory_fetch_for_entry(struct kvhistory *h, const struct kv *kv);

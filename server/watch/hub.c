@@ -368,7 +368,7 @@ static void pack_match(struct hub *h, struct match *m, struct event_options o,
 }
 
 /* Returns true if the events of m can be encoded and queued for w in this
- * round. */
+ * event loop iteration. */
 static bool can_send(const struct hub *h, const struct match *m,
                      const struct watcher *w)
 {

@@ -231,7 +231,7 @@ static void tend_connections(struct generator *g)
 }
 
 /* Wait for events, at most until until_ns, and handle them. */
-static void run_round(struct generator *g, uint64_t until_ns)
+static void run_iteration(struct generator *g, uint64_t until_ns)
 {
     struct epoll_event events[EVENTS_MAX];
     uint64_t wait_ns = until_ns > g->now_ns ? until_ns - g->now_ns : 0;
@@ -256,15 +256,15 @@ static void run_round(struct generator *g, uint64_t until_ns)
 }
 
 /*
- * Run rounds until end_ns, or until `requests` answers are counted (0: no
- * limit).
+ * Run the event loop until end_ns, or until `requests` answers are counted (0:
+ * no limit).
  */
 static void run_until(struct generator *g, uint64_t end_ns, uint64_t requests)
 {
     uint64_t tick_ns = g->now_ns + TICK_MS * NS_PER_MS;
 
     while (g->now_ns < end_ns && (requests == 0 || g->counted < requests)) {
-        run_round(g, tick_ns < end_ns ? tick_ns : end_ns);
+        run_iteration(g, tick_ns < end_ns ? tick_ns : end_ns);
         if (g->now_ns >= tick_ns) {
             tend_connections(g);
             tick_ns = g->now_ns + TICK_MS * NS_PER_MS;
@@ -284,7 +284,7 @@ static bool drain(struct generator *g, uint64_t end_ns)
         if (in_flight == 0 || g->now_ns >= end_ns) {
             return in_flight == 0;
         }
-        run_round(g, end_ns);
+        run_iteration(g, end_ns);
     }
 }
 
@@ -300,7 +300,7 @@ static bool wait_until_up(struct generator *g, char *error, size_t error_size)
 
         while (!connection_is_up(c)) {
             if (connection_is_open(c) && g->now_ns < end_ns) {
-                run_round(g, end_ns);
+                run_iteration(g, end_ns);
                 continue;
             }
             snprintf(error, error_size, "%s: %s",
@@ -354,7 +354,7 @@ static bool open_watches(struct generator *g, char *error, size_t error_size)
     g->watches = watches_new(&config, &reason);
     while (g->watches && !watches_are_created(g->watches) &&
            !watches_are_lost(g->watches) && g->now_ns < end_ns) {
-        run_round(g, end_ns);
+        run_iteration(g, end_ns);
         watches_start(g->watches);
     }
     if (!g->watches || !watches_are_created(g->watches)) {
@@ -454,7 +454,7 @@ static bool run_burst(struct generator *g, uint64_t count, struct stats *stats)
     (void)load(g, OP_PUT, count, end_ns); /* a failed put: events are missing */
     while ((seen = watches_events(g->watches) - before) < events &&
            g->now_ns < end_ns) {
-        run_round(g, end_ns);
+        run_iteration(g, end_ns);
     }
     stats->outcomes[OUTCOME_OK] += seen < events ? seen : events;
     stats->outcomes[OUTCOME_SHORT] +=

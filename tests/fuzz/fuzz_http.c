@@ -67,7 +67,8 @@ static const struct rpc_method methods[] = {
 
 /* ---- the client ---------------------------------------------------------- */
 
-/* Send the input in pieces, and run rounds until both sides are idle. */
+/* Send the input in pieces, and run the event loop until both sides are
+ * idle. */
 static void converse(struct rpc_loop *loop, int fd, const uint8_t *data,
                      size_t size, size_t piece)
 {

@@ -87,7 +87,7 @@ void flood_start(struct flood *f, int port)
 }
 
 /* Errors are ignored: a member may close these connections. */
-bool flood_round(struct flood *f)
+bool flood_iteration(struct flood *f)
 {
     bool is_active = false;
 
@@ -129,8 +129,8 @@ void flood_print(const struct flood *f)
 
     request_pack(&f->pattern, f->first_number, &request, &text);
     buffer_append(&text, "", 1);
-    printf("  %zu connections from %zu addresses read %zu bytes a round; each "
-           "sends %zu requests of %zu bytes:\n    %s %s\n",
+    printf("  %zu connections from %zu addresses read %zu bytes per iteration; "
+           "each sends %zu requests of %zu bytes:\n    %s %s\n",
            f->n_connections, f->n_addresses, f->read_bytes, f->n_requests,
            request.size, f->method->path, (const char *)text.data);
     for (size_t i = 0;

@@ -23,7 +23,7 @@ struct flood {
     size_t n_streams;  /* that share them, if the method takes a stream */
     size_t n_connections, n_addresses;
     size_t first_address; /* 0: 127.0.0.2 */
-    size_t read_bytes;    /* by each connection in a round; 0: it never reads */
+    size_t read_bytes;    /* per connection and iteration; 0: it never reads */
 
     /* Set by flood_start(). */
     size_t n_bytes; /* that all connections send */
@@ -38,7 +38,7 @@ struct flood {
 /* Connect, from addresses other than 127.0.0.1. */
 void flood_start(struct flood *f, int port);
 /* Send and read. Returns true if something was sent or read. */
-bool flood_round(struct flood *f);
+bool flood_iteration(struct flood *f);
 void flood_stop(struct flood *f);
 void flood_print(const struct flood *f);
 

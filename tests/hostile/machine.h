@@ -1,13 +1,14 @@
 /*
  * machine.h - the machine of the search. It counts work, and its clock is that
- * count. So a seed gives the same rounds on a fast computer and on a busy one.
+ * count. So a seed gives the same event loop iterations on a fast computer and
+ * on a busy one.
  *
  * The count does not depend on what pawl counts for itself. The compiler
  * reports each basic block, and the linker each byte that is copied, compared
  * or encoded. A unit is that of server/base/task.h: about a microsecond.
  *
  * There is one thread. This file implements server/base/worker.h: a batch runs
- * between two rounds, and returns when the time for its work has passed.
+ * between two iterations, and returns when the time for its work has passed.
  */
 #ifndef TESTS_HOSTILE_MACHINE_H
 #define TESTS_HOSTILE_MACHINE_H

@@ -116,7 +116,7 @@ static void continue_start(struct pawld *m)
     rpc_loop_flush(m->loop);
 }
 
-bool member_round(struct pawld *m)
+bool member_iteration(struct pawld *m)
 {
     struct event_base *base = rpc_loop_base(m->loop);
     bool is_busy = machine_run_workers(base);
@@ -132,5 +132,5 @@ bool member_round(struct pawld *m)
             log_die("the member was rejected");
         }
     }
-    return daemon_round(m->daemon) || is_busy;
+    return daemon_iteration(m->daemon) || is_busy;
 }

@@ -1,6 +1,6 @@
 /*
  * member.h - members in this process: the parts of pawld with its real ports on
- * loopback. The caller runs their rounds.
+ * loopback. The caller runs their event loops.
  */
 #ifndef TESTS_HOSTILE_MEMBER_H
 #define TESTS_HOSTILE_MEMBER_H
@@ -26,9 +26,9 @@ struct pawld {
  * members last as long as the process. */
 void members_bootstrap(struct pawld *members, size_t n, const char *directory);
 /*
- * Run one round of the main loop. Returns true if the loop or a worker has more
+ * Run one event loop iteration. Returns true if the loop or a worker has more
  * to do.
  */
-bool member_round(struct pawld *m);
+bool member_iteration(struct pawld *m);
 
 #endif

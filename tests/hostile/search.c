@@ -1,6 +1,6 @@
 /*
  * search.c - fills a store, attacks it in waves, and checks the oracles after
- * each round.
+ * each event loop iteration.
  */
 #include "tests/hostile/search.h"
 
@@ -21,11 +21,11 @@
 #include "tests/hostile/refusal.h"
 
 /*
- * The limits of the oracles. A round has an allowance of 2,000 units, but
+ * The limits of the oracles. An iteration has an allowance of 2,000 units, but
  * always completes an item or entry. It also serves its input: 256 KiB, and the
- * reads of the round before. A request can be as small as five bytes.
+ * reads of the iteration before. A request can be as small as five bytes.
  */
-#define ROUND_WORK_MAX 40000
+#define ITERATION_WORK_MAX 40000
 #define INPUT_BYTES_MAX ((size_t)512 << 10)
 #define INPUT_UNIT_BYTES 5
 /* The half is for caches and log entries. */
@@ -80,7 +80,7 @@ static struct {
     struct flood floods[2]; /* of this wave */
     size_t n_floods;
     bool wave_lacks_quorum;
-    size_t round_work_max; /* as in struct attack */
+    size_t iteration_work_max; /* as in struct attack */
     bool is_staged;   /* the second flood waits until the first one is idle */
     size_t n_settled; /* floods that have become idle in this way */
 
@@ -92,7 +92,7 @@ static struct {
     uint64_t sampled_work; /* when the memory was measured */
     size_t wave_peak_bytes;
     struct {
-        uint64_t round_work, wait_ms;
+        uint64_t iteration_work, wait_ms;
         size_t held_bytes;
     } worst;
 } run;
@@ -199,7 +199,7 @@ static bool is_due(const struct calls *calls)
            clock_ms() >= calls->started_ms + QUIET_PAUSE_MS;
 }
 
-static void quiet_round(void)
+static void quiet_iteration(void)
 {
     static uint8_t key[] = "a";
     Etcdserverpb__LeaseKeepAliveRequest keepalive =
@@ -227,7 +227,7 @@ static void quiet_round(void)
     event_base_loop(rpc_loop_base(run.loop), EVLOOP_ONCE | EVLOOP_NONBLOCK);
 }
 
-/* ---- rounds -------------------------------------------------------------- */
+/* ---- iterations ---------------------------------------------------------- */
 
 /* Changes that wait for state.db have a limit of their own, at which the puts
  * of the quiet client fail. It includes the batch that is being written, and
@@ -246,30 +246,33 @@ static size_t held_bytes(void)
     return held > unwritten ? held - unwritten : 0;
 }
 
-static size_t round_work_max(void)
+static size_t iteration_work_max(void)
 {
     size_t bytes = 0;
 
     for (size_t i = run.n_settled; i < run.n_floods; i++) {
         bytes += run.floods[i].n_bytes;
     }
-    return (run.round_work_max > 0 ? run.round_work_max : ROUND_WORK_MAX) +
+    return (run.iteration_work_max > 0 ? run.iteration_work_max
+                                       : ITERATION_WORK_MAX) +
            (bytes < INPUT_BYTES_MAX ? bytes : INPUT_BYTES_MAX) /
                INPUT_UNIT_BYTES;
 }
 
-/* The stack shows what the round is doing; addr2line names its functions. */
-static void on_long_round(void)
+/* The stack shows what the iteration is doing; addr2line names its
+ * functions. */
+static void on_long_iteration(void)
 {
     void *stack[16];
 
     backtrace_symbols_fd(stack, backtrace(stack, ARRAY_LENGTH(stack)),
                          STDOUT_FILENO);
-    fail("a round has done more than %zu units of work", round_work_max());
+    fail("an iteration has done more than %zu units of work",
+         iteration_work_max());
 }
 
 /*
- * Run one round of each member and of the quiet client. Returns true if a
+ * Run one iteration of each member and of the quiet client. Returns true if a
  * member is busy.
  */
 static bool step(void)
@@ -284,26 +287,27 @@ static bool step(void)
         if (run.is_alone && m != run.target) {
             continue;
         }
-        machine_limit_work(has_started ? round_work_max() : 0, on_long_round);
-        is_busy |= member_round(m);
+        machine_limit_work(has_started ? iteration_work_max() : 0,
+                           on_long_iteration);
+        is_busy |= member_iteration(m);
         machine_limit_work(0, NULL);
         work = has_started ? machine_work() - before : 0;
         is_busy |= work > 100;
-        run.worst.round_work =
-            work > run.worst.round_work ? work : run.worst.round_work;
+        run.worst.iteration_work =
+            work > run.worst.iteration_work ? work : run.worst.iteration_work;
     }
     if (run.channel != NULL) {
-        quiet_round();
+        quiet_iteration();
     }
     machine_sleep(is_busy ? 200 : 2000);
     return is_busy;
 }
 
 /*
- * Run rounds until the members and the floods are idle, for at least min_ms and
- * at most max_ms. Returns false if they are not idle.
+ * Run the event loops until the members and the floods are idle, for at least
+ * min_ms and at most max_ms. Returns false if they are not idle.
  */
-static bool run_rounds(size_t n_floods, uint64_t min_ms, uint64_t max_ms)
+static bool run_iterations(size_t n_floods, uint64_t min_ms, uint64_t max_ms)
 {
     uint64_t start_ms = clock_ms();
     int n_idle = 0;
@@ -313,7 +317,7 @@ static bool run_rounds(size_t n_floods, uint64_t min_ms, uint64_t max_ms)
         bool is_busy = false;
 
         for (size_t i = 0; i < n_floods; i++) {
-            is_busy |= flood_round(&run.floods[i]);
+            is_busy |= flood_iteration(&run.floods[i]);
         }
         n_idle = step() || is_busy ? 0 : n_idle + 1;
         if (machine_total_work() > run.sampled_work + 5000) { /* it is slow */
@@ -330,7 +334,7 @@ static bool run_rounds(size_t n_floods, uint64_t min_ms, uint64_t max_ms)
 /* Work for clients that have gone must end soon. */
 static void wait_until_idle(uint64_t min_ms)
 {
-    if (!run_rounds(0, min_ms, BUSY_MS_MAX)) {
+    if (!run_iterations(0, min_ms, BUSY_MS_MAX)) {
         fail("the members are still busy after %d ms", BUSY_MS_MAX);
     }
 }
@@ -457,7 +461,7 @@ static void await_quorum(void)
     uint64_t end_ms = clock_ms() + 30000;
 
     run.is_alone = false;
-    (void)run_rounds(0, 500, 500);
+    (void)run_iterations(0, 500, 500);
     while (raft_leader(node_raft(run.target->daemon->node)) == 0 ||
            run.keepalives.n_open + run.puts.n_open > 0) {
         (void)step();
@@ -601,8 +605,8 @@ static void run_wave(uint64_t min_ms, uint64_t max_ms, bool has_quorum)
     run.is_alone = run.wave_lacks_quorum = !has_quorum;
     config_of_target()->leases_max =
         leases_count(applier_leases(state())) + NEW_LEASES_MAX;
-    run.n_settled = run.is_staged && run_rounds(1, 0, STAGE_MS_MAX);
-    (void)run_rounds(run.n_floods, min_ms, max_ms);
+    run.n_settled = run.is_staged && run_iterations(1, 0, STAGE_MS_MAX);
+    (void)run_iterations(run.n_floods, min_ms, max_ms);
     run.n_settled = 0;
     run.is_staged = false;
     if (leases_count(applier_leases(state())) >
@@ -719,9 +723,10 @@ static void start_cluster(const char *directory, bool has_users,
 
 static void print_worst(size_t n_waves)
 {
-    printf("%s, %zu members, %zu waves: at most %" PRIu64 " units in a round, "
+    printf("%s, %zu members, %zu waves: at most %" PRIu64
+           " units in an iteration, "
            "%zu MiB held, %" PRIu64 " ms waited\n",
-           run.shape->name, run.n_members, n_waves, run.worst.round_work,
+           run.shape->name, run.n_members, n_waves, run.worst.iteration_work,
            run.worst.held_bytes >> 20, run.worst.wait_ms);
 }
 
@@ -752,7 +757,7 @@ static void send_alone(const struct flood *f)
     run.floods[0] = *f;
     run.n_floods = 1;
     flood_start(&run.floods[0], run.target->client_port);
-    (void)run_rounds(1, 0, WAVE_MS);
+    (void)run_iterations(1, 0, WAVE_MS);
     flood_stop(&run.floods[0]);
     wait_until_idle(0);
 }
@@ -813,7 +818,7 @@ void search_repeat(const struct attack *a, const char *directory)
     if (a->has_cold_values) {
         make_values_cold();
     }
-    run.round_work_max = a->round_work_max;
+    run.iteration_work_max = a->iteration_work_max;
     run.is_staged = a->first != NULL;
     if (run.is_staged) {
         add_flood(a->first);

@@ -26,8 +26,8 @@ struct attack {
     /* Instead of part. Each request of each connection has another number. */
     void (*pack)(size_t number, struct buffer *out);
     bool does_not_read;
-    bool has_cold_values;  /* the cache has one byte */
-    size_t round_work_max; /* without that for input; 0: as in the search */
+    bool has_cold_values;      /* the cache has one byte */
+    size_t iteration_work_max; /* without that for input; 0: as in the search */
     size_t n_ranges; /* not 0: the number of keys that its user may access */
     size_t n_block_leases; /* further leases, at the start of block 1 */
     /* If first is not NULL, its flood is sent first, and stays connected. */

@@ -89,7 +89,7 @@ static void pack_refused_put(size_t number, struct buffer *out)
 }
 
 /* For work that would grow with MEMORY_LIMIT, which is small here. */
-#define SMALL_ROUND 15000
+#define SMALL_ITERATION 15000
 #define DELETE_ALL "\n\1k\22\1l"
 
 /* clang-format off */
@@ -149,13 +149,13 @@ static const struct attack attacks[] = {
      .first = &nested_watches},
     {{"a value for many observers", .n_keys = 2, .value_bytes = 40000},
      "KV/DeleteRange", "\n\10k/%06zu", 1, .n_requests = 1, .n_connections = 1,
-     .first = &observers, .round_work_max = SMALL_ROUND},
+     .first = &observers, .iteration_work_max = SMALL_ITERATION},
     {{"reads of a large leader", .n_keys = 1, .value_bytes = 1000000},
      "/v3electionpb.Election/Leader", "\n\1k", 1, .n_requests = 1,
-     .n_connections = 300, .round_work_max = SMALL_ROUND / 3},
+     .n_connections = 300, .iteration_work_max = SMALL_ITERATION / 3},
     {{"reads of a large lock", 1, 0, 1000000, 0, 1, 1, false},
      "/pawl.v1.Lock/Check", "\n\10k/%06zu", 1, .n_requests = 1,
-     .n_connections = 300, .round_work_max = SMALL_ROUND / 3},
+     .n_connections = 300, .iteration_work_max = SMALL_ITERATION / 3},
     {{"locks that grant their leases", .n_keys = 1},
      "/v3lockpb.Lock/Lock", .pack = pack_lock_without_lease,
      .n_requests = 100, .n_connections = 40},

@@ -1,8 +1,8 @@
 /*
  * test_memory.c - the budget counts what the allocator holds.
  *
- * Hundreds of clients ask for a large value, and stop reading. After each round
- * of the member two things must hold:
+ * Hundreds of clients ask for a large value, and stop reading. After each event
+ * loop iteration of the member two things must hold:
  *
  *   - The budget is within --client-memory-bytes. Otherwise a check for room is
  * wrong.
@@ -43,7 +43,7 @@
 #define COPIES_OF_A_PUT 7             /* log, store, changes, buffers */
 #define CACHE_BYTES ((size_t)4 << 20) /* of SQLite */
 
-#define ROUNDS_MAX 200000
+#define ITERATIONS_MAX 200000
 
 struct shape {
     const char *name;
@@ -304,12 +304,12 @@ static void check_memory(void)
 }
 
 /* Returns true if the member has more to do. */
-static bool run_round(void)
+static bool run_iteration(void)
 {
-    static size_t n_rounds;
-    bool is_busy = member_round(&member);
+    static size_t n_iterations;
+    bool is_busy = member_iteration(&member);
 
-    if (++n_rounds == ROUNDS_MAX) {
+    if (++n_iterations == ITERATIONS_MAX) {
         ck_abort_msg("%s: the member makes no progress", shape->name);
     }
     if (heap_before > 0) {
@@ -328,14 +328,14 @@ static struct rpc_stats stats(void)
 }
 
 /*
- * Run until nothing has happened for n_rounds rounds, while n_readers clients
+ * Run until nothing has happened for n_iterations, while n_readers clients
  * read.
  */
-static void run_until_quiet(size_t n_rounds, size_t n_readers)
+static void run_until_quiet(size_t n_iterations, size_t n_readers)
 {
-    for (size_t quiet = 0; quiet < n_rounds; quiet++) {
+    for (size_t quiet = 0; quiet < n_iterations; quiet++) {
         uint64_t sent = stats().traffic.sent;
-        bool is_busy = run_round();
+        bool is_busy = run_iteration();
 
         if (read_all(n_readers) || is_busy || stats().traffic.sent > sent) {
             quiet = 0;
@@ -373,7 +373,7 @@ static void put(size_t number)
     arena_init(&arena);
     node_propose(member.daemon->node, &proposal, &cmd, &arena, false);
     while (proposal.done != NULL) {
-        (void)run_round();
+        (void)run_iteration();
     }
     arena_release(&arena);
 }
@@ -388,7 +388,7 @@ static void start_member(void)
     gateway_serve(gateway, member.clients);
     while (member.daemon == NULL ||
            raft_role(node_raft(member.daemon->node)) != RAFT_LEADER) {
-        (void)run_round();
+        (void)run_iteration();
     }
     gateway_set_api(gateway, member.daemon->api);
 }
@@ -412,7 +412,7 @@ static void end_clients(void)
     }
     heap_before = 0; /* freed calls are kept for a while */
     while (member.memory.used > 0) {
-        (void)run_round();
+        (void)run_iteration();
     }
 }
 
@@ -554,7 +554,7 @@ static void check_that_another_client_is_served(void)
 
     ASSERT(send(fd, request, strlen(request), 0) > 0);
     while (recv(fd, response, sizeof(response) - 1, MSG_DONTWAIT) < 0) {
-        (void)run_round();
+        (void)run_iteration();
     }
     ck_assert_str_eq(response, "HTTP/1.1 200");
     close(fd);
@@ -575,7 +575,7 @@ TEST(J5_memory_for_floods_is_limited_and_other_clients_are_served,
 
     for (size_t i = 0; i < shape->n_clients; i++) {
         clients[i].fd = connect_client(i);
-        (void)run_round();
+        (void)run_iteration();
     }
     do {
         received = stats().traffic.received;

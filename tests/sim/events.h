@@ -33,7 +33,7 @@ enum event_kind {
     EVENT_CONNECTION_LOST, /* a member's connection to another broke */
     EVENT_CHANGE,          /* a membership change */
     /* For whole nodes only: */
-    EVENT_ROUND,     /* a member's main loop turns */
+    EVENT_ITERATION, /* a member's event loop runs once */
     EVENT_THREAD,    /* a member's worker thread is done */
     EVENT_TIMER,     /* of a member's event loop */
     EVENT_CALL,      /* something arrives on a connection of members */

@@ -281,8 +281,8 @@ static void show_node_storage(const struct cluster_stats *f)
                  f->diverged, f->repairs, f->exact_repairs, f->states_given,
                  f->lost_ends, f->states_anew, f->scrub_finds, f->divergences);
     (void)printf("cache: %" PRIu64 " cold values fetched, %" PRIu64
-                 " rounds in which an entry waited for one\n",
-                 f->cache_misses, f->cold_rounds);
+                 " iterations in which an entry waited for one\n",
+                 f->cache_misses, f->cold_iterations);
     (void)printf("damage: %" PRIu64 " votes lost, %" PRIu64
                  " runs with damage, %" PRIu64
                  " with different entries damaged on several members, %" PRIu64

@@ -291,7 +291,7 @@ void options_draw(struct run_options *o, uint64_t seed)
     draw_clients(o, &g);
     draw_usurpers(o, &g);
     o->lazy_clocks = rng_below(&g, 2);
-    o->in_rounds = rng_below(&g, 4) > 0;
+    o->batches_input = rng_below(&g, 4) > 0;
     draw_length(o, &g);
     outlast_disk(o);
 }
@@ -586,7 +586,8 @@ static void show_core(const struct run_options *o, char *text, size_t size)
         o->compacts_early ? "early" : "", o->keep_entries, o->snapshot_loss,
         o->snapshot_duplication, o->install_failure, o->install_crash, o->clogs,
         o->isolating_transfers, o->connection_losses, o->pause_between,
-        o->lazy_clocks ? " lazy-clocks" : "", o->in_rounds ? " rounds" : "");
+        o->lazy_clocks ? " lazy-clocks" : "",
+        o->batches_input ? " batched-input" : "");
 }
 
 void options_show(const struct run_options *o, char *text, size_t size)

@@ -63,8 +63,8 @@ struct run_options {
      * clock.
      */
     uint32_t pause_between;
-    bool lazy_clocks; /* members look at their clocks only when it matters */
-    bool in_rounds;   /* members handle all waiting input at once */
+    bool lazy_clocks;   /* members look at their clocks only when it matters */
+    bool batches_input; /* members handle all waiting input at once */
     unsigned clogs, connection_losses;
     unsigned candidate_pause_percent; /* of candidates, paused for a moment */
     /*

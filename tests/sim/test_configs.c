@@ -319,7 +319,8 @@ TEST(leader_without_a_quorum_of_votes_is_detected)
     group_release(&g);
 }
 
-/* The member steps down in the same round, so its role is never seen. */
+/* The member steps down in the same event loop iteration, so its role is never
+ * seen. */
 TEST(first_entry_of_a_term_without_a_quorum_of_votes_is_detected)
 {
     struct group g;

@@ -71,7 +71,7 @@ static void compare(const struct digests *d, struct member_report *r)
     c->index = 0; /* the next call takes the digest of the newest report */
 }
 
-void node_digests_round(struct node *n)
+void node_digests_iteration(struct node *n)
 {
     const struct raft_configuration *c = raft_configuration_now(n->raft);
     size_t n_voters = 0, n_differ = 0;

@@ -19,8 +19,8 @@ struct digests *digests_new(void); /* release it with free() */
 void digests_applied(struct digests *d, raft_index index, uint64_t digest);
 /* Put the digest of the last applied entry into this member's report. */
 void digests_report(const struct digests *d, Pawl__Peer__V1__Report *report);
-/* Compare the reported digests, once per round. If a majority of the voters
- * differs from this member, node_env.diverged() is called. */
-void node_digests_round(struct node *n);
+/* Compare the reported digests, once per event loop iteration. If a majority of
+ * the voters differs from this member, node_env.diverged() is called. */
+void node_digests_iteration(struct node *n);
 
 #endif

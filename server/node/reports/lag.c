@@ -36,7 +36,7 @@ void node_lags_free(struct node_lags *ls)
     free(ls);
 }
 
-void node_lags_round(struct node *n)
+void node_lags_iteration(struct node *n)
 {
     struct node_lags *ls = n->lags;
     raft_index last = raft_last_index(n->raft);

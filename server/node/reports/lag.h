@@ -16,6 +16,6 @@ uint64_t node_lag_ms(const struct node *n, const struct raft_progress *p);
 
 struct node_lags *node_lags_new(void);
 void node_lags_free(struct node_lags *ls);
-void node_lags_round(struct node *n);
+void node_lags_iteration(struct node *n);
 
 #endif

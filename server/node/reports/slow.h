@@ -22,7 +22,7 @@ struct node_slow *node_slow_new(void); /* release it with free() */
 void node_check_heartbeats(struct node *n, const struct raft_ready *rd);
 /*
  * Call this on each tick. is_leader is true if this member led in the last
- * round.
+ * event loop iteration.
  */
 void node_heartbeats_tick(struct node *n, bool is_leader);
 

@@ -169,7 +169,7 @@ fact('a watch delivers puts and deletes with the value before', async () => {
 })
 
     // The client closes its connection after the cancel of the last watch, and in close(). Its
-// GOAWAY then overtakes a request of the same round of the event loop.
+// GOAWAY then overtakes a request of the same event loop iteration.
 fact('puts get their responses while the client closes its connection', async () => {
     const own = connect()
     const watcher = await own.watch().key('last').create()

@@ -163,7 +163,7 @@ static void connection_close(struct connection *c)
     event_base_free(c->base);
 }
 
-static void connection_round(struct connection *c)
+static void connection_iteration(struct connection *c)
 {
     rpc_loop_flush(c->loop);
     event_base_loop(c->base, EVLOOP_ONCE);
@@ -228,7 +228,7 @@ static long work_run(struct work *w, const ProtobufCMessage *rq)
         }
     }
     while (w->closed < n_clients && (w->n_wanted == 0 || w->n < w->n_wanted)) {
-        connection_round(&c);
+        connection_iteration(&c);
     }
     other_stop(&o);
     more = peak_memory(false) - before;
@@ -451,13 +451,13 @@ TEST(events_arrive_while_a_large_range_is_read)
     work_start(c.channel, &watch, &rq.base);
     other_start(&o);
     while (watch.n == 0) {
-        connection_round(&c);
+        connection_iteration(&c);
     }
     watch.n = 0;
     rpc_call_half_close(work_start(c.channel, &stream, &range.base));
     last_us = clock_us();
     while (!stream.closed) {
-        connection_round(&c);
+        connection_iteration(&c);
         if (watch.n > n || stream.closed) {
             uint64_t now_us = clock_us();
 
@@ -625,21 +625,21 @@ TEST(each_key_has_a_watch_and_all_are_canceled_at_once)
         create_watch(call, i, i);
     }
     while (seen.n_created < n) {
-        connection_round(&c);
+        connection_iteration(&c);
     }
     at_ms = report("were created", n, at_ms);
     for (size_t i = 0; i < n; i += BATCH_KEYS) {
         put_batch(writer, i, BATCH_KEYS);
     }
     while (seen.n_events < n) {
-        connection_round(&c);
+        connection_iteration(&c);
     }
     at_ms = report("received an event each", n, at_ms);
     for (size_t i = 0; i < n; i++) {
         cancel_watch(call, i);
     }
     while (seen.n_canceled < n) {
-        connection_round(&c);
+        connection_iteration(&c);
     }
     (void)report("were canceled", n, at_ms);
     printf("the server needed %ld MiB for them\n", peak_memory(false) - before);
@@ -670,7 +670,7 @@ TEST(all_watchers_of_one_key_receive_each_event)
         create_watch(call, i, 0);
     }
     while (!watch.closed && seen.n_created < WATCHERS) {
-        connection_round(&c);
+        connection_iteration(&c);
     }
     watch.count = count_in_order;
     at_ms = clock_ms();
@@ -678,7 +678,7 @@ TEST(all_watchers_of_one_key_receive_each_event)
         put_batch(writer, 0, 1);
     }
     while (!watch.closed && watch.n < watch.n_wanted) {
-        connection_round(&c);
+        connection_iteration(&c);
     }
     ck_assert_uint_eq(watch.n, watch.n_wanted);
     (void)report("of one key received 10 events each", WATCHERS, at_ms);

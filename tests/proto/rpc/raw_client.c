@@ -189,7 +189,7 @@ void raw_write(struct raw *raw, const void *data, size_t size)
         ssize_t n = send(raw->fd, at, size, MSG_NOSIGNAL);
 
         if (n < 0 && errno == EAGAIN) {
-            world_round(raw->w);
+            world_iteration(raw->w);
             continue;
         }
         if (n < 0) {
@@ -219,7 +219,7 @@ static void receive(struct raw *raw)
     }
 }
 
-void raw_round(struct raw *raw)
+void raw_iteration(struct raw *raw)
 {
     const uint8_t *data;
     ssize_t n;
@@ -228,7 +228,7 @@ void raw_round(struct raw *raw)
            (n = nghttp2_session_mem_send(raw->session, &data)) > 0) {
         raw_write(raw, data, (size_t)n);
     }
-    world_round(raw->w);
+    world_iteration(raw->w);
     receive(raw);
 }
 

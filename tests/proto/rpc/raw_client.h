@@ -54,9 +54,9 @@ void raw_close(struct raw *raw);
 
 /* Write the bytes unchanged. */
 void raw_write(struct raw *raw, const void *data, size_t size);
-/* Write and read what is pending, and run one round of the world. */
-void raw_round(struct raw *raw);
-#define raw_until(raw, x) wait_until(x, raw_round(raw))
+/* Write and read what is pending, and call world_iteration(). */
+void raw_iteration(struct raw *raw);
+#define raw_until(raw, x) wait_until(x, raw_iteration(raw))
 
 /*
  * headers has names and values in turn, and ends with NULL. If body is NULL,

@@ -108,7 +108,7 @@ TEST(http1_request_in_pieces_gets_an_error_text, .runs = ARRAY_LENGTH(http1))
 
     for (size_t i = 0; i < http1[_i].size; i++) {
         raw_write(&raw, text + i, 1);
-        raw_round(&raw);
+        raw_iteration(&raw);
     }
     raw_until(&raw, raw.eof);
     ck_assert(input_has("HTTP/1.1 400 Bad Request\r\n"));
@@ -128,7 +128,7 @@ TEST(preface_in_pieces_is_accepted)
 {
     for (size_t i = 0; i < sizeof(PREFACE) - 1; i++) {
         raw_write(&raw, &PREFACE[i], 1);
-        raw_round(&raw);
+        raw_iteration(&raw);
     }
     raw_write(&raw, SETTINGS, 9);
     raw_until(&raw, raw.input.size >= 9);
@@ -240,7 +240,7 @@ TEST(reset_of_a_stream_that_was_never_opened_is_ignored, .first = 1, .runs = 14)
         size_t left = sizeof(input) - 1 - at;
 
         raw_write(&raw, input + at, left < piece ? left : piece);
-        raw_round(&raw);
+        raw_iteration(&raw);
     }
     ck_assert(answers_ping());
     ck_assert_int_eq(w.n_closed, 1); /* the other reset is not ignored */
@@ -267,7 +267,7 @@ TEST(flood_of_resets_closes_the_connection)
     ck_assert(answers_ping() && !has_goaway());
     for (int i = 0; i < 100 && !raw.eof; i++) {
         write_copies(RESET_OF_1, 13, 50000);
-        raw_round(&raw);
+        raw_iteration(&raw);
     }
     ck_assert(!answers_ping());
 }
@@ -288,7 +288,7 @@ TEST(request_after_the_goaway_of_the_client_is_served, .first = 1, .runs = 10)
         size_t left = sizeof(input) - 1 - at;
 
         raw_write(&raw, input + at, left < piece ? left : piece);
-        raw_round(&raw);
+        raw_iteration(&raw);
     }
     raw_until(&raw, raw.eof || input_has("last"));
     ck_assert(input_has("last"));
@@ -339,7 +339,7 @@ TEST(flood_of_settings_closes_the_connection)
     for (int i = 0; i < 400000 && !raw.eof; i++) {
         raw_write(&raw, SETTINGS, 9);
         if (i % 1000 == 0) {
-            world_round(&w);
+            world_iteration(&w);
         }
     }
     ck_assert(raw.eof);
@@ -372,7 +372,7 @@ TEST(server_survives_random_frames, .runs = 8)
         frame[5] = frame[6] = frame[7] = 0;
         frame[8] %= 8;
         raw_write(&raw, frame, 9 + size);
-        raw_round(&raw);
+        raw_iteration(&raw);
     }
     ck_assert(raw.eof); /* none of these inputs is valid */
 }

@@ -270,7 +270,7 @@ TEST(lost_connection_is_not_opened_again_by_itself)
     close(peer);
     wait_all(1);
     for (int i = 0; i < 10; i++) {
-        world_round(&w);
+        world_iteration(&w);
     }
     ck_assert(!try_accept());
     ck_assert_int_eq(w.n_down, 1);
@@ -420,7 +420,7 @@ TEST(response_with_large_headers_ends_only_its_call)
         frame[4] = flags;           /* END_STREAM, END_HEADERS */
         memcpy(frame + 9, block + at, 10000);
         send_bytes(frame, sizeof(frame));
-        world_round(&w);
+        world_iteration(&w);
     }
     wait_all(1);
     ck_assert_int_eq((int)results[0].code, GRPC_RESOURCE_EXHAUSTED);
@@ -516,7 +516,7 @@ TEST(server_is_pinged_only_during_calls)
     wait_all(1);
     start_ms = clock_ms();
     while (clock_ms() < start_ms + 350) {
-        world_round(&w);
+        world_iteration(&w);
         ck_assert(!has_received(6, 0));
     }
     start(1, 0);
@@ -546,7 +546,7 @@ TEST(first_call_after_an_idle_time_sends_a_ping)
     send_bytes("\0\0\4\3\0\0\0\0\1\0\0\0\2", 13); /* RST_STREAM */
     wait_all(1);
     test_clock_advance(1100);
-    world_round(&w);
+    world_iteration(&w);
     start_ms = clock_ms();
     start(1, 0);
     world_until(&w, has_received(6, 0));

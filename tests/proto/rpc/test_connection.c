@@ -102,7 +102,7 @@ TEST(channel_is_freed_while_its_lookup_runs)
     ck_assert_int_eq(r.code, GRPC_CANCELLED);
     w.channel = by_number;
     for (int i = 0; i < 10; i++) {
-        world_round(&w);
+        world_iteration(&w);
     }
 }
 

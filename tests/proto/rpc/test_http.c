@@ -195,7 +195,7 @@ TEST(request_in_pieces_gets_the_same_response, .runs = ARRAY_LENGTH(rows))
 {
     for (const char *at = rows[_i].request; *at != '\0'; at++) {
         raw_write(&raw, at, 1);
-        raw_round(&raw);
+        raw_iteration(&raw);
     }
     check_response(rows[_i].response);
 }
@@ -234,7 +234,7 @@ TEST(pipelined_requests_are_served_in_order)
                "Content-Length: 1\r\n\r\nbGET /3 HTTP/1.1\r\n\r\n");
     raw_until(&raw, held != NULL);
     for (int i = 0; i < 5; i++) {
-        raw_round(&raw);
+        raw_iteration(&raw);
     }
     ck_assert_uint_eq(raw.input.size, 0);
     respond(held, "first", 5);
@@ -259,7 +259,7 @@ TEST(client_that_half_closes_its_connection_gets_its_response)
     raw_until(&raw, held != NULL);
     shutdown(raw.fd, SHUT_WR);
     for (int i = 0; i < 5; i++) {
-        raw_round(&raw); /* the server reads the end */
+        raw_iteration(&raw); /* the server reads the end */
     }
     ck_assert_int_eq(n_closed, 0);
     respond(held, "late", 4);
@@ -284,7 +284,7 @@ TEST(slow_client_that_half_closes_gets_the_whole_response, .runs = 2)
     raw_until(&raw, held != NULL);
     memcpy(text + size - sizeof("end"), "end", sizeof("end"));
     respond(held, text, size);
-    world_round(&w);
+    world_iteration(&w);
     shutdown(raw.fd, SHUT_WR);
     start_ms = clock_ms();
     world_until(&w, clock_ms() > start_ms + 1200); /* above HALF_CLOSE_MS */

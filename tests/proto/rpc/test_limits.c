@@ -231,10 +231,10 @@ TEST(J5_client_that_does_not_read_leaves_memory_for_others)
 
 static const struct {
     int n_clients, n_frames;
-    uint64_t round_bytes_max;
+    uint64_t iteration_bytes_max;
 } senders[] = {{64, 3, 1000000}, {1, 4, 32 << 10}};
 
-TEST(busy_clients_share_the_input_limit_of_a_round,
+TEST(busy_clients_share_the_input_limit_of_an_iteration,
      .runs = ARRAY_LENGTH(senders))
 {
     const int n = senders[_i].n_clients, n_frames = n * senders[_i].n_frames;
@@ -261,10 +261,10 @@ TEST(busy_clients_share_the_input_limit_of_a_round,
     while (f.traffic.received < end) {
         uint64_t before = f.traffic.received;
 
-        world_round(&w);
+        world_iteration(&w);
         rpc_server_get_stats(w.server, &f);
         ck_assert_uint_le(f.traffic.received - before,
-                          senders[_i].round_bytes_max);
+                          senders[_i].iteration_bytes_max);
     }
     for (int i = 0; i < n; i++) {
         raw_close(&clients[i]);
@@ -495,7 +495,7 @@ TEST(new_connection_replaces_an_idle_one_of_its_own_address)
     for (raw_open(&own, &w); !is_served(&own); raw_open(&own, &w)) {
         raw_close(&own);
         nghttp2_submit_ping(leaked.session, 0, NULL);
-        raw_round(&leaked);
+        raw_iteration(&leaked);
         (void)poll(NULL, 0, 50); /* the backoff of a client */
     }
     raw_until(&leaked, leaked.eof);
@@ -668,7 +668,7 @@ TEST(server_stops_reading_from_a_client_that_does_not_read)
         ck_assert(n > 0 || errno == EAGAIN);
         sent += n > 0 ? (size_t)n : 0;
         quiet = n > 0 ? 0 : quiet + 1;
-        world_round(&w);
+        world_iteration(&w);
     }
     rpc_server_get_stats(w.server, &f);
     ck_assert_uint_lt(f.calls_now, 4000);
@@ -810,7 +810,7 @@ TEST(idle_stream_keeps_its_output_buffer_for_a_short_time, .runs = 2)
     ck_assert((memory.used > sizeof(value)) == (_i == 0));
     for (int i = 0; i < 2; i++) {
         test_clock_advance((int64_t)limits.client_timeout_ms / 2);
-        raw_round(&raw);
+        raw_iteration(&raw);
     }
     ck_assert_uint_eq(w.held->stream.out.capacity, 0);
     ck_assert_uint_lt(memory.used, sizeof(value));

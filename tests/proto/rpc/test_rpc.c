@@ -70,7 +70,7 @@ TEST(client_stream_gets_one_response_at_its_end)
     for (int i = 0; i < 100; i++) {
         world_send(c, "abc", 3, 0);
         if (i % 10 == 0) {
-            world_round(&w);
+            world_iteration(&w);
         }
     }
     ck_assert_int_eq(r.n_messages, 0);
@@ -377,7 +377,7 @@ TEST(channel_respects_the_stream_limit_of_the_server)
     }
     world_until(&w, w.n_opened == 3);
     for (int i = 0; i < 5; i++) {
-        world_round(&w);
+        world_iteration(&w);
     }
     rpc_server_get_stats(w.server, &stats);
     ck_assert_uint_eq(stats.calls_now, 3);

@@ -132,7 +132,7 @@ int clock_gettime(clockid_t id, struct timespec *ts)
     return test_clock_gettime(id, ts);
 }
 
-TEST(many_handshakes_are_spread_over_several_rounds)
+TEST(many_handshakes_are_spread_over_several_iterations)
 {
     enum { N = 40 };
     static struct raw clients[N];
@@ -143,7 +143,7 @@ TEST(many_handshakes_are_spread_over_several_rounds)
     tls_encrypt(session, NULL, 0, &hello);
     for (int i = 0; i < N; i++) {
         raw_connect(&clients[i], &w);
-        world_round(&w);
+        world_iteration(&w);
     }
     for (int i = 0; i < N; i++) {
         raw_write(&clients[i], hello.data, hello.size);
@@ -153,7 +153,7 @@ TEST(many_handshakes_are_spread_over_several_rounds)
     while (f.traffic.received < N * hello.size) {
         uint64_t before = f.traffic.received;
 
-        world_round(&w);
+        world_iteration(&w);
         rpc_server_get_stats(w.server, &f);
         ck_assert_uint_lt((f.traffic.received - before) / hello.size, N / 4);
     }

@@ -300,7 +300,7 @@ TEST(body_may_come_in_pieces)
     for (int round = 0; round < 3; round++) {
         for (size_t i = 0; i < body.size; i++) {
             raw_send_data(&raw, id, body.data + i, 1, false);
-            raw_round(&raw);
+            raw_iteration(&raw);
         }
     }
     raw_send_data(&raw, id, NULL, 0, true);
@@ -519,7 +519,7 @@ TEST(stream_whose_responses_are_not_read_ends_at_the_share)
     id = raw_post(&raw, "/test.T/Chat", NULL, 0, false);
     for (int i = 0; i < 2000 && w.n_closed == 0; i++) {
         raw_send_data(&raw, id, body.data, body.size, false);
-        raw_round(&raw);
+        raw_iteration(&raw);
     }
     raw_until(&raw, w.n_closed == 1);
     ck_assert_uint_lt(memory.peak, 2 * SHARE);
@@ -557,7 +557,7 @@ TEST(reading_pauses_while_the_peer_does_not_read)
         while ((n = nghttp2_session_mem_send(raw.session, &data)) > 0) {
             raw_write(&raw, data, (size_t)n);
         }
-        world_round(&w); /* nothing is received here */
+        world_iteration(&w); /* nothing is received here */
     }
     rpc_server_get_stats(w.server, &f);
     ck_assert_uint_lt(f.calls, N);
@@ -595,10 +595,11 @@ TEST(incomplete_requests_are_bounded_on_a_connection)
         ids[i] = raw_post(&raw, "/test.T/Echo", NULL, 0, false);
         s[i] = raw_stream(&raw, ids[i]);
     }
-    /* A refused call holds its memory until the round ends. So the number of
-     * refusals would vary with the requests that arrive in one round. */
+    /* A refused call holds its memory until the event loop iteration ends. So
+     * the number of refusals would vary with the requests that arrive in one
+     * iteration. */
     for (int i = 0; i < N; i++) {
-        raw_round(&raw);
+        raw_iteration(&raw);
         if (!s[i]->closed) {
             raw_send_data(&raw, ids[i], body.data, body.size, false);
         }
@@ -629,7 +630,7 @@ TEST(complete_requests_do_not_count_as_incomplete)
     chat = raw_post(&raw, "/test.T/Sum", NULL, 0, false);
     for (int i = 0; i < N; i++) {
         raw_send_data(&raw, chat, body.data, 500, false);
-        raw_round(&raw);
+        raw_iteration(&raw);
         raw_send_data(&raw, chat, body.data + 500, body.size - 500, false);
         s = raw_stream(
             &raw, raw_post(&raw, "/test.T/Echo", body.data, body.size, true));

@@ -184,7 +184,7 @@ static void on_tick(evutil_socket_t fd, short what, void *context)
 
 void world_init(struct world *w)
 {
-    struct timeval often = {0, 2000}; /* so that a round ends */
+    struct timeval often = {0, 2000}; /* so that an event loop iteration ends */
 
     *w = (struct world){.base = event_base_new()};
     w->loop = rpc_loop_new(w->base);
@@ -239,7 +239,7 @@ void world_release(struct world *w)
     libevent_global_shutdown();
 }
 
-void world_round(struct world *w)
+void world_iteration(struct world *w)
 {
     rpc_loop_flush(w->loop);
     event_base_loop(w->base, EVLOOP_ONCE);

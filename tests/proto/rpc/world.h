@@ -43,12 +43,12 @@ void world_start(struct world *w);
 void world_release(struct world *w);
 struct rpc_channel *world_channel(struct world *w, const char *address);
 
-/* One round of input and output. */
-void world_round(struct world *w);
-/* Run rounds until *done is true. */
+/* One event loop iteration of input and output. */
+void world_iteration(struct world *w);
+/* Run the event loop until *done is true. */
 void world_wait(struct world *w, const bool *done);
-/* Run rounds until x is true. */
-#define world_until(w, x) wait_until(x, world_round(w))
+/* Run the event loop until x is true. */
+#define world_until(w, x) wait_until(x, world_iteration(w))
 
 /* The result of a call. */
 struct result {

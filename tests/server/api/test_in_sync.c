@@ -30,7 +30,7 @@ static void pass_ms(unsigned ms)
         if (one_node.read_index != 0) {
             one_node_receive_read_index(leader_commit);
         }
-        one_node_round();
+        one_node_iteration();
     }
     one_node_settle();
 }

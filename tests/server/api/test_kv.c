@@ -210,8 +210,9 @@ TEST(large_responses_of_a_connection_are_built_one_after_the_other)
     }
 }
 
-/* Each read is small enough for one round, but all of them together are not. */
-TEST(reads_beyond_the_allowance_of_a_round_wait_for_the_next, .runs = 2)
+/* Each read is small enough for one event loop iteration, but all of them
+ * together are not. */
+TEST(reads_beyond_the_allowance_of_an_iteration_wait_for_the_next, .runs = 2)
 {
     Etcdserverpb__RangeRequest rq = put_large_values(2);
     struct tasks *tasks = node_tasks(one_node.node);
@@ -228,7 +229,7 @@ TEST(reads_beyond_the_allowance_of_a_round_wait_for_the_next, .runs = 2)
     }
     for (size_t i = 0; i < ARRAY_LENGTH(q); i++) {
         wait_until(q[i].closed, {
-            one_node_round();
+            one_node_iteration();
             has_waited = has_waited || tasks_are_ready(tasks);
         });
         ck_assert_int_eq(q[i].range->count, 2 - _i);
@@ -425,8 +426,8 @@ TEST(compaction_during_the_response_of_a_txn_does_not_fail_it)
     start_txn(&q, TXN_REQUEST(ON_SUCCESS(RANGE_OP(&old), PUT_OP(&write))));
     one_node_until(faulty_vfs_is_held());
     ck_assert_int_eq(kv_compact(kv, kv_revision(kv)), ST_OK);
-    one_node_round();
-    one_node_round();
+    one_node_iteration();
+    one_node_iteration();
     release_disk();
     ck_assert_msg(call_wait(&q) == GRPC_OK, "%s", q.text);
     rs = q.txn->responses[0]->response_range;
@@ -613,7 +614,7 @@ TEST(RST2_slow_client_limits_what_is_queued)
     /* This loop does not flush the connections, so the server cannot send its
      * pieces. */
     do {
-        node_round(one_node.node);
+        node_iteration(one_node.node);
         event_base_loop(one_node.base, EVLOOP_ONCE);
         rpc_server_get_stats(one_node.server, &stats);
         ck_assert_uint_lt(stats.queued_bytes, 20 * LARGE);

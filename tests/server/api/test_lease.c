@@ -96,7 +96,7 @@ TEST(I4_lease_gets_a_new_ttl_after_a_slow_start_of_a_sole_member,
     one_node_pass_ms(3500);
     ck_assert_int_eq(r.n_messages, 0);
     one_node.disk_hangs = false;
-    one_node_round();
+    one_node_iteration();
     one_node_pass_ms(1000);
     one_node_until(r.n_messages == 1);
     ck_assert_int_eq(r.keep_alive->ttl, 2);
@@ -150,7 +150,7 @@ TEST(flood_of_keepalives_does_not_delay_another_stream, .no_fixture = true)
     ck_assert_uint_lt(HASH_COUNT(node_newest_lease_query(one_node.node)),
                       FLOOD / 4);
     one_node.disk_hangs = false;
-    one_node_round();
+    one_node_iteration();
     one_node_pass_ms(600);
     one_node_until(quiet.n_messages == 1 && flood.n_messages == FLOOD);
     ck_assert_uint_eq(one_node.api->keep_alives.n_started, 0);
@@ -401,7 +401,7 @@ TEST(long_lists_are_complete)
     start_time_to_live(&a, 1);
     gone = a.call;
     for (int i = 0; i < 3 && !a.closed; i++) {
-        one_node_round();
+        one_node_iteration();
     }
     if (!a.closed) { /* somewhere in the middle */
         rpc_call_cancel(gone);

@@ -672,7 +672,7 @@ TEST(WAT26_H7_progress_revision_matches_the_events_sent_before_it)
         }
         request_progress(&s);
         one_node_put("a", "y", 0);
-        one_node_round();
+        one_node_iteration();
     }
     one_node_until(s.n_events == 500);
     request_progress(&s);
@@ -752,10 +752,10 @@ TEST(stream_with_progress_metadata_reports_what_its_watch_has_received)
 
 /* Input, output and heartbeats, but no task: a watch that is behind stays so.
  */
-static void round_without_tasks(void)
+static void iterate_without_tasks(void)
 {
     event_base_loop(one_node.base, EVLOOP_NONBLOCK);
-    (void)api_round(one_node.api);
+    (void)api_iteration(one_node.api);
     rpc_loop_flush(one_node.loop);
 }
 
@@ -778,9 +778,9 @@ TEST(reported_progress_stays_below_the_unsent_events_of_a_watch)
     open_reporting_stream(&s);
     watch_from(&s, "a", "", 3);
     watch_from(&s, "b", "", 0); /* it is current */
-    wait_until(s.n_responses == 2, round_without_tasks());
+    wait_until(s.n_responses == 2, iterate_without_tasks());
     one_node.now_ms += 100;
-    wait_until(s.n_responses == 3, round_without_tasks());
+    wait_until(s.n_responses == 3, iterate_without_tasks());
     ck_assert_int_eq(s.n_events, 0);
     ck_assert(ends_with(&s, "-1 @2\n"));
     one_node_until(s.n_events == 1);
@@ -813,11 +813,11 @@ TEST(member_that_lacks_revisions_before_a_watch_reports_nothing)
 static struct event_base *slow_base;
 static struct rpc_loop *slow_loop;
 
-static void slow_round(void)
+static void slow_iteration(void)
 {
     event_base_loop(slow_base, EVLOOP_NONBLOCK);
     rpc_loop_flush(slow_loop);
-    one_node_round();
+    one_node_iteration();
 }
 
 /* While the client does not read, the server queues a small part of its share.
@@ -840,7 +840,7 @@ TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
     memset(value, 'v', VALUE_BYTES);
     open_stream_on(channel, &s, false);
     watch_from(&s, "a", "", 0);
-    wait_until(s.n_responses > 0, slow_round());
+    wait_until(s.n_responses > 0, slow_iteration());
     for (int i = 0; i < N; i++) {
         put_bytes("a", (ProtobufCBinaryData){VALUE_BYTES, value});
         rpc_server_get_stats(one_node.server, &f);
@@ -848,10 +848,10 @@ TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
     }
     ck_assert_uint_gt(f.queued_bytes, 0); /* it really did not read */
     persist();
-    wait_until(s.n_events >= N, slow_round());
+    wait_until(s.n_events >= N, slow_iteration());
     ck_assert_int_eq(s.last_revision, 1 + N);
     one_node_put("a", "x", 0);
-    wait_until(s.n_events > N, slow_round());
+    wait_until(s.n_events > N, slow_iteration());
     close_stream(&s);
     rpc_channel_free(channel);
     rpc_loop_free(slow_loop);
@@ -895,12 +895,12 @@ TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
         open_stream(&streams[i]);
         watch_from(&streams[i], "a", "", 0);
     }
-    one_node_round();
+    one_node_iteration();
     for (int i = 0; i < N; i++) {
         close_stream(&streams[i]);
     }
     one_node_put("a", "x", 0);
-    one_node_round();
+    one_node_iteration();
     one_node_until(
         (rpc_server_get_stats(one_node.server, &f), f.calls_now == 0));
 }

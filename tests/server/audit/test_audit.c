@@ -242,7 +242,7 @@ TEST(writes_of_a_refused_request_are_limited)
     ck_assert_uint_lt(strlen(line), 70 << 10);
 }
 
-/* Without a round of the main loop, only the first line is written. */
+/* If the event loop does not run, only the first line is written. */
 TEST(flood_of_lines_does_not_push_out_those_of_another_client)
 {
     struct audit_entry e = {.client = "10.0.0.1:1", .method = "m", .text = ""};
@@ -296,14 +296,14 @@ TEST(requests_are_served_and_counted_while_the_log_cannot_be_written)
     wait_until(audit_stats(audit).lost >= 3, {
         users_call(&x, "/etcdserverpb.KV/Range", "anna", "{\"key\":<a/1>}");
         ck_assert_int_eq(x.code, GRPC_OK);
-        one_node_round();
+        one_node_iteration();
     });
     ck_assert_int_eq(unlink(path), 0);
     audit_reopen(audit);
     one_node_until(access(path, F_OK) == 0);
     wait_until(strstr(content(path), "a/2") != NULL, {
         users_call(&x, "/etcdserverpb.KV/Range", "anna", "{\"key\":<a/2>}");
-        one_node_round();
+        one_node_iteration();
     });
     ck_assert_ptr_nonnull(strstr(content(path), "\"missing\":"));
 }

@@ -1,5 +1,5 @@
 /*
- * Tasks: turns, and the work of one round.
+ * Tasks: turns, and the work of one event loop iteration.
  */
 #include "proto/base/base.h"
 #include "server/base/task.h"
@@ -34,9 +34,9 @@ static void start(struct counter *c, size_t work)
     task_wake(&tasks, &c->task);
 }
 
-static void round_after(size_t applied)
+static void iterate_after(size_t applied)
 {
-    tasks_begin_round(&tasks);
+    tasks_begin_iteration(&tasks);
     tasks_spend(&tasks, applied);
     tasks_run(&tasks);
 }
@@ -48,8 +48,8 @@ TEST(small_task_waits_for_one_step_of_a_large_one)
     tasks_init(&tasks, ALLOWANCE);
     start(&large, 1000000);
     start(&small, 5);
-    round_after(0);
-    round_after(0);
+    iterate_after(0);
+    iterate_after(0);
     ck_assert_uint_eq(small.left, 0);
     ck_assert_uint_eq(large.left, 1000000 - 2 * SHARE + 5);
     ck_assert_uint_eq(tasks.spent_max, SHARE);
@@ -62,10 +62,10 @@ TEST(task_budget_grows_by_the_cost_of_entries_up_to_the_allowance)
 
     tasks_init(&tasks, ALLOWANCE);
     start(&c, 1000000);
-    round_after(300);
+    iterate_after(300);
     ck_assert_uint_eq(c.left, 1000000 - SHARE - 300);
     c.left = 1000000;
-    round_after(100 * ALLOWANCE);
+    iterate_after(100 * ALLOWANCE);
     ck_assert_uint_eq(c.left, 1000000 - SHARE - ALLOWANCE);
 }
 
@@ -78,7 +78,7 @@ TEST(task_runs_one_step_for_several_wakes_and_no_step_after_a_stop)
     start(&stopped, 5);
     task_wake(&tasks, &woken.task);
     task_stop(&stopped.task);
-    round_after(0);
+    iterate_after(0);
     ck_assert_uint_eq(woken.steps, 1);
     ck_assert_uint_eq(stopped.steps, 0);
     ck_assert(!tasks_are_ready(&tasks));

@@ -251,7 +251,7 @@ TEST(large_message_of_a_stream_is_one_chunk, .runs = ARRAY_LENGTH(value_bytes))
         ssize_t n = send(writer.fd, put + sent, size - sent, MSG_DONTWAIT);
 
         sent += n > 0 ? (size_t)n : 0;
-        one_node_round();
+        one_node_iteration();
     });
     one_node_until(has_received(&writer, "HTTP/1.1 200"));
     call("kv/deleterange", "{\"key\":\"YQ==\"}");
@@ -306,7 +306,7 @@ TEST(thousand_slow_clients_do_not_block_another)
     one_node.server->limits.client_timeout_ms = 3600000;
     for (size_t i = 0; i < N; i++) {
         slow[i].fd = open_connection();
-        one_node_round();
+        one_node_iteration();
     }
     for (size_t part = 0; part < ARRAY_LENGTH(parts); part++) {
         call("kv/put", "{\"key\":\"YQ==\"}");

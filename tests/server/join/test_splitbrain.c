@@ -35,7 +35,7 @@ static struct options options;
 static void settle(void)
 {
     do {
-        node_round(me.node);
+        node_iteration(me.node);
     } while (fake_node_sync(&me));
 }
 

@@ -294,7 +294,7 @@ TEST(ELE7_observe_begins_with_the_present_leader)
     ck_assert_int_eq(seen.n_messages, 1);
 }
 
-TEST(J5_observers_get_their_turns_in_several_rounds)
+TEST(J5_observers_get_their_turns_in_several_iterations)
 {
     static struct call observers[300];
     struct call *last = &observers[ARRAY_LENGTH(observers) - 1];
@@ -306,7 +306,7 @@ TEST(J5_observers_get_their_turns_in_several_rounds)
     }
     node_tasks(one_node.node)->allowance = 100;
     one_node_put("job/1", "host2", 0);
-    ck_assert(waiters_round(one_node.api->waiters)); /* some were left over */
+    ck_assert(waiters_iteration(one_node.api->waiters)); /* some are left */
     one_node_until(last->n_messages == 2);
 }
 

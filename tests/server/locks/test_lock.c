@@ -224,7 +224,7 @@ TEST(waiter_of_a_frozen_store_leaves_after_the_alarm, .runs = 2)
     rpc_call_cancel(waiter.call);
     for (int i = 0; i < 100; i++) {
         one_node_pass_ms(50);
-        one_node_round();
+        one_node_iteration();
     }
     ck_assert_uint_eq(queued("job"), 2);
     if (_i == 0) {
@@ -610,7 +610,7 @@ TEST(random_clients_leave_no_keys, .runs = 40)
     for (int i = 0; i < STEPS; i++) {
         random_step(&state);
         for (uint64_t n = random_below(&state, 8); n > 0; n--) {
-            one_node_round();
+            one_node_iteration();
             check_clients();
         }
     }
@@ -631,7 +631,8 @@ TEST(random_clients_leave_no_keys, .runs = 40)
                   leases_count(applier_leases(one_node.applier)));
 }
 
-/* The delete takes the holder's key in one round, the waiter's in the next. */
+/* The delete takes the holder's key in one event loop iteration, the waiter's
+ * in the next. */
 TEST(waiter_gets_no_lock_between_the_steps_of_a_delete)
 {
     struct call holder, waiter;

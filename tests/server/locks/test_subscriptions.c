@@ -256,7 +256,7 @@ TEST(fifth_stream_ends_the_oldest_of_the_same_user, .no_fixture = true)
     one_node_teardown();
 }
 
-TEST(work_of_a_round_does_not_grow_with_the_queue)
+TEST(work_of_an_iteration_does_not_grow_with_the_queue)
 {
     struct tasks *tasks = node_tasks(one_node.node);
 
@@ -282,8 +282,8 @@ TEST(slow_reader_gets_a_window_of_reports_and_later_the_rest)
     join_all();
     one_node_propose(&x,
                      DELETE_COMMAND(.key = ZERO_BYTE, .range_end = ZERO_BYTE));
-    wait_until(!api_round(one_node.api) && x.done, {
-        node_round(one_node.node);
+    wait_until(!api_iteration(one_node.api) && x.done, {
+        node_iteration(one_node.node);
         fake_node_sync(&one_node);
     });
     rpc_server_get_stats(one_node.server, &stats);

@@ -36,7 +36,7 @@ static void receive(raft_id from, raft_index index, uint64_t digest)
     r.digest_index = index;
     r.digest = digest;
     node_reports_put(node, from, arena_pack(&w->members[0].arena, &r.base));
-    node_digests_round(node);
+    node_digests_iteration(node);
 }
 
 /* Our digest of entry i is 100 + i. */
@@ -45,7 +45,7 @@ static void apply_to(raft_index first, raft_index last)
     for (raft_index i = first; i <= last; i++) {
         digests_applied(node->digests, i, 100 + i);
     }
-    node_digests_round(node);
+    node_digests_iteration(node);
 }
 
 TEST(F11_member_whose_digest_differs_from_a_majority_has_diverged)

@@ -66,7 +66,7 @@ TEST(member_that_is_suspended_during_a_probe_is_not_stale)
 {
     three_nodes_pass_ms(w, 500);
     node_stay_in_sync(node_of(follower));
-    (void)node_round(node_of(follower));
+    (void)node_iteration(node_of(follower));
     w->members[follower - 1].slept_ms += 10000;
     three_nodes_pass_tick(w);
     ck_assert_int_eq(node_check_stale(node_of(follower)), ST_OK);
@@ -128,7 +128,7 @@ TEST(distant_follower_stays_in_sync)
             three_nodes_pass_tick(w);
             for (raft_id id = 1; id <= THREE_NODES; id++) {
                 raft_report_receiving(node_raft(node_of(id)), leader);
-                (void)node_round(node_of(id));
+                (void)node_iteration(node_of(id));
             }
             ck_assert(node_is_in_sync(node_of(follower)));
         }

@@ -219,8 +219,8 @@ TEST(I4_leases_get_a_new_ttl_after_an_election)
 
 /*
  * I4: no lease can be renewed until a new leader has committed an entry. Here
- * that takes longer than the TTL, and the tick comes before the round that
- * notices it.
+ * that takes longer than the TTL, and the tick comes before the event loop
+ * iteration that notices it.
  */
 TEST(I4_no_lease_expires_before_it_could_be_renewed)
 {
@@ -246,7 +246,7 @@ TEST(I4_no_lease_expires_before_it_could_be_renewed)
     ck_assert(
         !raft_has_committed_in_term(node_raft(w->members[leader - 1].node)));
     node_stable(w->members[follower - 1].node, w->members[follower - 1].batch);
-    node_round(w->members[follower - 1].node);
+    node_iteration(w->members[follower - 1].node);
     three_nodes_deliver_all(w);
     ck_assert(
         raft_has_committed_in_term(node_raft(w->members[leader - 1].node)));
@@ -500,7 +500,7 @@ TEST(expiry_of_a_lease_does_not_end_the_next_one)
 #define KEYS 200
 
 /* Returns a cluster that has a lease of one minute with KEYS keys. The members
- * delete only one key of it in each round. */
+ * delete only one key of it in each iteration. */
 static struct three_nodes *three_nodes_with_large_lease(int64_t id)
 {
     struct three_nodes *w = three_nodes_new();
@@ -551,8 +551,8 @@ static bool is_settled(const struct three_nodes *w, raft_id at)
     return applier_is_settled(w->members[at - 1].applier);
 }
 
-/* One round for each tick, so the entry takes ten seconds. */
-static void pass_round(struct three_nodes *w)
+/* One iteration for each tick, so the entry takes ten seconds. */
+static void tick_and_iterate(struct three_nodes *w)
 {
     three_nodes_pass_tick(w);
     (void)three_nodes_step(w);
@@ -571,7 +571,7 @@ TEST(LEA8_a_revoke_in_progress_survives_a_change_of_the_leader)
     }
     three_nodes_isolate(w, leader, true);
     while (revoke.done == 0) {
-        pass_round(w);
+        tick_and_iterate(w);
     }
     ck_assert_int_eq(revoke.st, ST_OK); /* later than a request may take */
     ck_assert_uint_eq(keys_at(w, other), 0);
@@ -599,8 +599,8 @@ TEST(keepalives_are_served_while_a_long_entry_is_applied, .runs = 2)
     }
     three_nodes_start_read(w, leader, &read);
     for (int i = 0; i < 3; i++) {
-        for (int round = 0; round < (_i ? 42 : 5); round++) {
-            pass_round(w);
+        for (int k = 0; k < (_i ? 42 : 5); k++) {
+            tick_and_iterate(w);
         }
         three_nodes_start_renew(w, other, &renew, 8);
         while (renew.done == 0 && !is_settled(w, leader)) {
@@ -639,8 +639,8 @@ TEST(keepalive_waits_for_a_committed_grant_or_revoke_of_its_lease)
     ck_assert(three_nodes_has_lease(w, leader, 8));
     three_nodes_start_renew(w, leader, &revoked, 8);
     three_nodes_start_renew(w, leader, &granted, 9);
-    for (int round = 0; round < 30; round++) {
-        pass_round(w);
+    for (int i = 0; i < 30; i++) {
+        tick_and_iterate(w);
     }
     ck_assert_int_eq(revoked.done + granted.done, 0);
     three_nodes_pass_ms(w, 200);
@@ -717,7 +717,7 @@ TEST(I13_ttl_query_waits_only_for_unapplied_entries_of_its_own_lease)
 }
 
 /* The keepalive comes so late that it needs a checkpoint. The leader has more
- * unapplied entries than it can inspect in one round for each tick. */
+ * unapplied entries than it can inspect in one iteration for each tick. */
 TEST(ttl_query_behind_a_long_backlog_sees_an_acknowledged_keepalive)
 {
     struct three_nodes *w = three_nodes_new();
@@ -737,7 +737,7 @@ TEST(ttl_query_behind_a_long_backlog_sees_an_acknowledged_keepalive)
     }
     node_tasks(w->members[leader - 1].node)->allowance = 2;
     node_lease_query(w->members[at - 1].node, &ttl.query);
-    for (int round = 0; round < 100; round++) {
+    for (int i = 0; i < 100; i++) {
         (void)three_nodes_step(w);
     }
     three_nodes_pass_ms(w, 50);

@@ -78,8 +78,8 @@ TEST(B15_write_lost_with_its_leader_is_repeated_once, .runs = 2)
         three_nodes_settle(w);
     } else {
         three_nodes_start_put(w, asker, &put, "k", "v");
-        node_round(w->members[asker - 1].node); /* forwarded */
-        three_nodes_isolate(w, leader, true);   /* and lost on the way */
+        node_iteration(w->members[asker - 1].node); /* forwarded */
+        three_nodes_isolate(w, leader, true);       /* and lost on the way */
     }
     three_nodes_pass_ms(w, 3000);
     ck_assert_uint_ne(three_nodes_leader_of(w, three_nodes_follower_of(leader)),
@@ -178,7 +178,7 @@ TEST(B15_late_rejection_does_not_repeat_a_write, .runs = 2)
     asker = three_nodes_follower_of(leader);
     node = w->members[asker - 1].node;
     three_nodes_start_put(w, asker, &put, "k", "v");
-    node_round(node);
+    node_iteration(node);
     late.request = put.proposal.request;
     late.term = put.proposal.term;
     late.status = statuses[_i];
@@ -231,7 +231,7 @@ TEST(write_that_the_dead_leader_committed_is_not_repeated)
     asker = three_nodes_follower_of(leader);
     third = three_nodes_other_follower_of(leader);
     three_nodes_start_put(w, asker, &put, "k", "v");
-    node_round(w->members[asker - 1].node);
+    node_iteration(w->members[asker - 1].node);
     w->disconnected[leader][asker] =
         true; /* the member receives nothing from the leader */
     three_nodes_settle(w);
@@ -309,7 +309,7 @@ TEST(write_above_the_size_of_an_entry_is_refused, .first = 1,
     memset(value, 'v', RAFT_ENTRY_BYTES_MAX);
     three_nodes_elect(w);
     three_nodes_start_put(w, at, &put, "k", value);
-    node_round(w->members[at - 1].node);
+    node_iteration(w->members[at - 1].node);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_REQUEST_TOO_LARGE);
     ck_assert_int_eq(three_nodes_put_at(w, at), ST_OK);
@@ -441,13 +441,14 @@ TEST(member_that_catches_up_applies_a_limited_number_per_turn)
     three_nodes_restart(w, s->id);
     while (raft_commit_index(node_raft(s->node)) < index) {
         three_nodes_pass_tick(w);
-        (void)node_round(w->members[three_nodes_leader_of(w, 1) - 1].node);
+        (void)node_iteration(w->members[three_nodes_leader_of(w, 1) - 1].node);
         (void)three_nodes_deliver_all(w);
     }
     while (applier_index(s->applier) < index) {
         before = applier_index(s->applier);
         ck_assert_uint_le(before, (turns + 1) * 2500);
-        ck_assert(node_round(s->node) || applier_index(s->applier) == index);
+        ck_assert(node_iteration(s->node) ||
+                  applier_index(s->applier) == index);
         ck_assert_uint_gt(applier_index(s->applier), before);
         turns++;
     }

@@ -82,7 +82,7 @@ TEST(E2_late_response_confirms_no_later_read)
     leader = three_nodes_elect(w);
     asker = three_nodes_follower_of(leader);
     three_nodes_start_read(w, asker, &before);
-    node_round(w->members[asker - 1].node);
+    node_iteration(w->members[asker - 1].node);
     late.context = question_under_way(w);
     late.from = leader;
     late.to = asker;
@@ -123,7 +123,7 @@ TEST(slow_response_confirms_its_read)
     leader = three_nodes_elect(w);
     asker = three_nodes_follower_of(leader);
     three_nodes_start_read(w, asker, &read);
-    node_round(w->members[asker - 1].node);
+    node_iteration(w->members[asker - 1].node);
     slow.context = question_under_way(w);
     slow.from = leader;
     slow.to = asker;
@@ -153,7 +153,7 @@ TEST(E2_response_to_an_earlier_process_confirms_no_read)
     leader = three_nodes_elect(w);
     asker = three_nodes_follower_of(leader);
     three_nodes_start_read(w, asker, &before);
-    node_round(w->members[asker - 1].node);
+    node_iteration(w->members[asker - 1].node);
     late.context = question_under_way(w);
     late.from = leader;
     late.to = asker;
@@ -223,7 +223,7 @@ TEST(E4_suspended_leader_serves_no_old_read_when_it_resumes)
     ck_assert_int_eq(put.done, 1);
     paused->stopped = false;
     three_nodes_start_read(w, old, &read); /* before it receives any message */
-    node_round(paused->node);
+    node_iteration(paused->node);
     ck_assert_int_eq(raft_role(node_raft(paused->node)), RAFT_LEADER);
     ck_assert_int_eq(read.done, 0);
     three_nodes_settle(w);

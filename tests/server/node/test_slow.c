@@ -78,7 +78,8 @@ TEST(read_index_without_a_response_is_slow_and_fails_with_its_leader)
     three_nodes_free(w);
 }
 
-/* The delete of many keys takes several rounds, and time passes between them.
+/* The delete of many keys takes several event loop iterations, and time passes
+ * between them.
  */
 TEST(entry_that_takes_long_to_apply_is_counted_once)
 {

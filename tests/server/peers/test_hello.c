@@ -76,7 +76,7 @@ static void on_refused(void *context, enum peers_refusal why)
 static void start_node(const struct raft_start *start)
 {
     fake_node_start(&me, start);
-    node_round(me.node);
+    node_iteration(me.node);
 }
 
 /* Start member 1 as a learner; member 2 is the only voter. The log has this
@@ -129,7 +129,7 @@ static void teardown(void)
 
 static void turn(void)
 {
-    node_round(me.node);
+    node_iteration(me.node);
     peers_flush(me.peers);
     rpc_loop_flush(me.loop);
     event_base_loop(me.base, EVLOOP_ONCE);

@@ -57,7 +57,7 @@ static void start_member(void)
     me.peers = peers_new(
         me.loop, &(struct peers_config){.cluster_id = CLUSTER, .self = 1});
     fake_node_start(&me, &log);
-    node_round(me.node);
+    node_iteration(me.node);
     ck_assert_uint_eq(applier_index(me.applier), 1);
 }
 
@@ -70,11 +70,11 @@ static void hear_of_leader(void)
     ck_assert_int_eq(node_step(me.node, &m), RAFT_OK);
 }
 
-static void round_without_time(void)
+static void iterate_without_time(void)
 {
     event_base_loop(me.base, EVLOOP_ONCE);
     (void)fake_node_sync(&me);
-    node_round(me.node);
+    node_iteration(me.node);
     peers_flush(me.peers);
     rpc_loop_flush(me.loop);
 }
@@ -83,7 +83,7 @@ static void tick(void)
 {
     hear_of_leader();
     node_tick(me.node);
-    round_without_time();
+    iterate_without_time();
 }
 
 /* ---- the leader ---------------------------------------------------------- */
@@ -225,9 +225,9 @@ TEST(B15_write_is_sent_later_if_the_leader_refuses_the_connection)
     hear_of_leader();
     propose();
     wait_until(put.proposal.term == TERM,
-               round_without_time()); /* on its way */
+               iterate_without_time()); /* on its way */
     wait_until(put.proposal.state == PROPOSAL_WAITING,
-               round_without_time()); /* and back */
+               iterate_without_time()); /* and back */
     leader_listens(leader_address);
     wait_until(n_proposals > 0, tick());
     ck_assert_uint_eq(n_proposals, 1);
@@ -239,7 +239,7 @@ TEST(B15_write_is_sent_later_if_the_connection_has_just_failed)
 {
     leader_is_gone();
     forward_report();
-    round_without_time();
+    iterate_without_time();
     leader_listens(leader_address);
     hear_of_leader();
     propose();
@@ -253,7 +253,7 @@ TEST(B15_write_that_the_leader_may_have_received_is_not_sent_again)
 {
     hear_of_leader();
     propose();
-    wait_until(n_proposals == 1, round_without_time());
+    wait_until(n_proposals == 1, iterate_without_time());
     leader_is_gone();
     leader_listens(leader_address);
     wait_until(n_others > 0, (forward_report(), tick()));
@@ -271,8 +271,8 @@ TEST(requests_are_sent_after_the_leader_has_sent_its_hello)
     leader_answers = false;
     hear_of_leader();
     propose();
-    wait_until(n_hellos == 1, round_without_time());
-    round_without_time();
+    wait_until(n_hellos == 1, iterate_without_time());
+    iterate_without_time();
     ck_assert_uint_eq(n_proposals, 0);
     leader_is_gone();
     leader_listens(leader_address);
@@ -304,7 +304,7 @@ TEST(requests_that_waited_for_a_leader_are_sent_in_parts)
     for (int i = 0; i < 5; i++) { /* this leader takes 2 MiB */
         peers_forward(me.peers, LEADER, &item);
     }
-    wait_until(n_proposals == 5, round_without_time());
+    wait_until(n_proposals == 5, iterate_without_time());
 }
 
 static bool welcome, turned_away;
@@ -373,15 +373,15 @@ TEST(A10_member_that_reconnects_gets_a_connection_back_at_once)
     leader_is_gone();
     hear_of_leader();
     propose();
-    wait_until(put.proposal.term == TERM, round_without_time());
+    wait_until(put.proposal.term == TERM, iterate_without_time());
     wait_until(put.proposal.state == PROPOSAL_WAITING,
-               round_without_time()); /* the link has failed */
+               iterate_without_time()); /* the link has failed */
     leader_listens(leader_address);
     welcome = false;
     channel = leader_calls(&server);
-    wait_until(welcome, round_without_time());
+    wait_until(welcome, iterate_without_time());
     forward_report(); /* once: it is sent now, or never */
-    wait_until(n_others == 1, round_without_time());
+    wait_until(n_others == 1, iterate_without_time());
     rpc_channel_free(channel);
     rpc_server_free(server);
 }
@@ -401,7 +401,7 @@ TEST(I13_keepalive_overtakes_forwarded_writes)
         peers_forward(me.peers, LEADER, &write);
     }
     peers_forward(me.peers, LEADER, &keepalive);
-    wait_until(n_proposals == 30 && n_keepalives == 1, round_without_time());
+    wait_until(n_proposals == 30 && n_keepalives == 1, iterate_without_time());
     ck_assert_uint_lt(n_before_keepalive, 20);
 }
 
@@ -452,14 +452,14 @@ TEST(B15_responses_use_the_stream_of_the_requests)
     struct rpc_channel *channel = leader_calls(&server);
     struct rpc_call *live = ask(channel, &newer), *given_up;
 
-    wait_until(newer.n_hellos == 1, round_without_time());
+    wait_until(newer.n_hellos == 1, iterate_without_time());
     given_up = ask(channel, &older);
-    wait_until(older.n_hellos == 1, round_without_time());
+    wait_until(older.n_hellos == 1, iterate_without_time());
     rpc_call_cancel(given_up);
     rpc_call_send(live, &again.base);
-    wait_until(
-        newer.n_answers > 0,
-        (peers_forward_reply(me.peers, LEADER, &result), round_without_time()));
+    wait_until(newer.n_answers > 0,
+               (peers_forward_reply(me.peers, LEADER, &result),
+                iterate_without_time()));
     ck_assert_uint_eq(older.n_answers, 0);
     rpc_channel_free(channel);
     rpc_server_free(server);
@@ -480,7 +480,7 @@ TEST(F6_rejected_member_uses_a_new_connection)
     struct rpc_stats stats = {0};
 
     wait_until(stats.connections >= 3,
-               (peers_send(me.peers, &m, 1), round_without_time(),
+               (peers_send(me.peers, &m, 1), iterate_without_time(),
                 rpc_server_get_stats(leader, &stats)));
 }
 
@@ -492,7 +492,7 @@ static bool is_accepted(uint64_t caller, struct rpc_channel **channel,
     incarnation = caller;
     welcome = turned_away = false;
     *channel = leader_calls(server);
-    wait_until(welcome || turned_away, round_without_time());
+    wait_until(welcome || turned_away, iterate_without_time());
     incarnation = 0;
     return welcome;
 }
@@ -579,7 +579,7 @@ TEST(B13_heartbeat_overtakes_appends)
 
     leader_accepts_raft = true;
     wait_until(n_appends > 0 && peers_is_linked(me.peers, LEADER),
-               (peers_send(me.peers, &m, 1), round_without_time()));
+               (peers_send(me.peers, &m, 1), iterate_without_time()));
     m.entries = &entry;
     m.n_entries = 1;
     n_appends = 0;
@@ -589,12 +589,13 @@ TEST(B13_heartbeat_overtakes_appends)
     m = (struct raft_message){
         .type = RAFT_HEARTBEAT, .from = 1, .to = LEADER, .term = TERM};
     peers_send(me.peers, &m, 1);
-    wait_until(n_appends >= 30 && n_heartbeats == 1, round_without_time());
+    wait_until(n_appends >= 30 && n_heartbeats == 1, iterate_without_time());
     ck_assert_uint_lt(n_before_heartbeat, 20);
 }
 
 /* The bytes are not a valid Raft message, so only their arrival can count. They
- * need several rounds, because they exceed the window of the connection. */
+ * need several event loop iterations, because they exceed the window of the
+ * connection. */
 TEST(B13_leader_is_not_suspected_while_a_large_append_arrives)
 {
     static uint8_t bytes[2000000];
@@ -604,7 +605,7 @@ TEST(B13_leader_is_not_suspected_while_a_large_append_arrives)
     struct rpc_channel *channel = leader_calls(&server);
 
     leader_accepts_raft = true;
-    wait_until(welcome, round_without_time());
+    wait_until(welcome, iterate_without_time());
     hear_of_leader();
     batch.messages = &message;
     batch.n_messages = 1;
@@ -612,7 +613,7 @@ TEST(B13_leader_is_not_suspected_while_a_large_append_arrives)
     for (unsigned ms = 0; ms < 250; ms += me.config.tick_ms) {
         node_tick(me.node);
     }
-    wait_until(rpc_call_queued(their_stream) == 0, round_without_time());
+    wait_until(rpc_call_queued(their_stream) == 0, iterate_without_time());
     node_tick(me.node);
     ck_assert(raft_has_active_leader(node_raft(me.node)));
     rpc_channel_free(channel);

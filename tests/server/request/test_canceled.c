@@ -20,7 +20,7 @@ static struct rpc_stats stats(void)
     return f;
 }
 
-/* The next round completes the write. */
+/* The next event loop iteration completes the write. */
 static void send_and_cancel(const char *method, const char *user,
                             const char *request)
 {

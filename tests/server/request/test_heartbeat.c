@@ -24,14 +24,14 @@ static int count_greedy_messages(void)
     return n;
 }
 
-/* The client gets what is queued, but the member has no round. */
+/* The client gets what is queued, but the member's event loop does not run. */
 static void deliver(void)
 {
     rpc_loop_flush(one_node.loop);
     event_base_loop(one_node.base, EVLOOP_NONBLOCK);
 }
 
-TEST(one_round_serves_a_modest_client_and_a_part_of_a_greedy_one)
+TEST(one_iteration_serves_a_modest_client_and_a_part_of_a_greedy_one)
 {
     call_metadata[0] = "pawl-progress-ms";
     call_metadata[1] = "100";
@@ -42,13 +42,13 @@ TEST(one_round_serves_a_modest_client_and_a_part_of_a_greedy_one)
     subscribe(&modest, "anna", 1);
     one_node_until(modest.n_messages == 1);
     one_node.now_ms += 100;
-    ck_assert(heartbeats_round(one_node.service->heartbeats));
+    ck_assert(heartbeats_iteration(one_node.service->heartbeats));
     wait_until(modest.n_messages == 2, deliver());
     ck_assert_int_lt(count_greedy_messages(), MANY + MANY / 2);
     one_node_until(count_greedy_messages() == 2 * MANY);
 }
 
-TEST(heartbeats_keep_their_interval_after_a_late_round)
+TEST(heartbeats_keep_their_interval_after_a_late_iteration)
 {
     call_metadata[0] = "pawl-progress-ms";
     call_metadata[1] = "100";

@@ -30,7 +30,7 @@ static int64_t revision(void)
 
 /* ---- streams ------------------------------------------------------------- */
 
-/* The change and a write are applied in one round. */
+/* The change and a write are applied in one event loop iteration. */
 TEST(J4_watch_ends_before_the_first_event_after_a_revocation)
 {
     static struct call x;
@@ -467,7 +467,7 @@ TEST(restart_without_quorum_serves_reads_unless_permissions_change, .runs = 2,
     ck_assert_str_eq(x.text, error);
 }
 
-/* The leader applies one of the large entries in each round. */
+/* The leader applies one of the large entries in each iteration. */
 TEST(leadership_is_not_moved_before_committed_entries_are_applied,
      .setup = users_setup_without_auth)
 {
@@ -487,7 +487,7 @@ TEST(leadership_is_not_moved_before_committed_entries_are_applied,
     }
     users_propose(&enable, ENABLE);
     one_node.in_steps = true;
-    one_node_round();
+    one_node_iteration();
     one_node_until(raft_commit_index(raft) == raft_last_index(raft));
     users_start(&x, "/etcdserverpb.Maintenance/MoveLeader", NULL,
                 "{\"targetID\":9}");

@@ -68,7 +68,7 @@ static void flood(struct call *r)
                        r[i].closed);
     }
     ck_assert(r[FLOOD - 1].closed);
-    one_node_round();
+    one_node_iteration();
 }
 
 static size_t bytes_in_log(void)
@@ -110,7 +110,7 @@ TEST(lease_overtakes_bulk_writes_of_its_own_connection)
     before = bytes_in_log();
     call_start(&grant, "/etcdserverpb.Lease/LeaseGrant", &GRANT_REQUEST().base);
     one_node_until(node_pending_proposals(one_node.node) == FLOOD);
-    one_node_round();
+    one_node_iteration();
     ck_assert_uint_gt(bytes_in_log(), before);
     ck_assert_uint_lt(bytes_in_log(), 4000000);
 }
@@ -129,7 +129,7 @@ TEST(small_write_overtakes_small_writes_that_copy_much)
         start_put(&r[i], 0);
     }
     one_node_until(node_pending_proposals(one_node.node) == ARRAY_LENGTH(r));
-    one_node_round();
+    one_node_iteration();
     ck_assert_uint_eq(raft_last_index(raft), before + 3); /* 2 MiB are full */
     call_start(&small, "/etcdserverpb.KV/Put",
                &PUT_REQUEST(.key = text_bytes("another key")).base);

@@ -430,7 +430,7 @@ static struct applier *load_state(void)
     struct applier *a = applier_new();
 
     one_node_pass_ms(1000);
-    one_node_round(); /* applies what the last tick has proposed */
+    one_node_iteration(); /* applies what the last tick has proposed */
     node_flush_state(one_node.node);
     ck_assert_int_eq(statedb_load(one_node.statedb, a), STATEDB_OK);
     return a;

@@ -106,11 +106,12 @@ int statvfs(const char *path, struct statvfs *out)
 
 /* ---- the receiver -------------------------------------------------------- */
 
-/* One round. The node gets no ticks, so it starts no election. */
+/* One event loop iteration. The node gets no ticks, so it starts no
+ * election. */
 static void turn(void)
 {
     (void)fake_node_sync(&me);
-    node_round(me.node);
+    node_iteration(me.node);
     rpc_loop_flush(me.loop);
     event_base_loop(me.base, EVLOOP_ONCE);
 }

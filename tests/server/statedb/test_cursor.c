@@ -85,17 +85,17 @@ void worker_free(struct worker *w)
 
 /* ---- the main thread ----------------------------------------------------- */
 
-static void one_round(void)
+static void one_iteration(void)
 {
-    tasks_begin_round(&tasks);
+    tasks_begin_iteration(&tasks);
     tasks_run(&tasks);
 }
 
-/* Run rounds until all cursors have ended or wait for the thread. */
+/* Run the event loop until all cursors have ended or wait for the thread. */
 static void run_tasks(void)
 {
     while (tasks_are_ready(&tasks)) {
-        one_round();
+        one_iteration();
     }
 }
 
@@ -493,7 +493,7 @@ TEST(the_main_thread_does_not_wait_for_the_disk)
     ck_assert_int_gt(fault.calls, 0);
 }
 
-/* 30 MB in state.db; each round may encode what one fetch has read. */
+/* 30 MB in state.db; each iteration may encode what one fetch has read. */
 TEST(large_old_values_are_fetched_a_few_at_a_time)
 {
     static char value[100001];
@@ -518,7 +518,7 @@ TEST(abandoned_sort_is_freed_in_steps)
     c.rq.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__MOD;
     start(&c);
     while (cursor_count_collected(c.cursor) < MANY) {
-        one_round();
+        one_iteration();
     }
     cancel(&c);
     ck_assert(!LIST_EMPTY(&cursors.freed));
@@ -608,7 +608,7 @@ TEST(CMP2_read_of_the_current_revision_restarts_after_a_compaction)
     (void)put_many("old", "old");
     prepare(&c, "k/", "k0", 0);
     start(&c);
-    one_round();
+    one_iteration();
     (void)put_many("new", "new");
     compact_and_remove();
     run_all();

@@ -385,7 +385,7 @@ static void run(uint64_t seed, size_t allowance)
             change_a_subject();
         }
         if (below(20) == 0) {
-            one_node_round();
+            one_node_iteration();
             hub_check(hub);
         }
         if (below(200) == 0) {
@@ -436,12 +436,12 @@ TEST(H5_watcher_of_compacted_revisions_is_removed)
     clients[0].is_full = true;
     watch_all(&clients[0], s, 5);
     watch_all(&clients[0], &subjects[1], 30);
-    one_node_round();
+    one_node_iteration();
     ck_assert_int_eq(s->watcher.state, WATCHER_BEHIND);
     kv_load_compacted(applier_kv(one_node.applier), 20);
     clients[0].is_full = false;
     hub_resume(&clients[0].stream);
-    one_node_round();
+    one_node_iteration();
     ck_assert(subjects[1].n > 0 || clients[0].stream.reading != NULL);
     ck_assert_int_eq(s->compacted, 20);
     ck_assert_uint_eq(s->n, 0);
@@ -483,7 +483,7 @@ static void watch_previous_values(void)
 }
 
 /* The delete of a range does not wait for cold values. The compaction is
- * applied in the same round. */
+ * applied in the same event loop iteration. */
 TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows)
 {
     struct kv *kv = applier_kv(one_node.applier);
@@ -739,7 +739,7 @@ static void count_events(void *n, struct watcher *w,
     *(size_t *)n += batch->n;
 }
 
-TEST(events_for_very_many_watchers_take_several_rounds)
+TEST(events_for_very_many_watchers_take_several_iterations)
 {
     enum { MANY = 20000, PUTS = 40 };
     static struct subject many[MANY];

@@ -40,9 +40,9 @@ struct elections {
 void elections_note(struct cluster *c, const struct model_outcome *m,
                     bool is_attack);
 /*
- * After a round of a member. O10: its locks have the holders of the model, so
- * never more than their modes allow. O12: none of its calls waits on although
- * its key holds the lock or is gone.
+ * After an event loop iteration of a member. O10: its locks have the holders of
+ * the model, so never more than their modes allow. O12: none of its calls waits
+ * on although its key holds the lock or is gone.
  */
 void elections_check_member(struct process *p);
 /* True if a plain delete or a break has ended this grant. */

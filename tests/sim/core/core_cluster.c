@@ -300,7 +300,7 @@ static bool more_arrives(const struct core_cluster *cl)
 {
     const struct event *next = events_next(&cl->events);
 
-    return cl->options.in_rounds && next != NULL &&
+    return cl->options.batches_input && next != NULL &&
            next->at_us == cl->events.now_us &&
            next->target == (unsigned)cl->busy->id - 1 &&
            next->kind <= EVENT_REQUEST;

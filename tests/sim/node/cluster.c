@@ -367,8 +367,8 @@ static void tell_process(struct cluster *c, struct process *p,
     case EVENT_SCRUB:
         process_scrub(p);
         break;
-    case EVENT_ROUND:
-        process_round(p);
+    case EVENT_ITERATION:
+        process_iteration(p);
         break;
     case EVENT_REQUEST:
         request_start(p, e->attempt);
@@ -737,8 +737,8 @@ static int count_by_priority(const struct cluster *c, int sign)
 }
 
 /* Returns the highest term in which a member leads, or 0. The count of
- * elections cannot serve instead: it rises only in the next round of the
- * winner. */
+ * elections cannot serve instead: it rises only in the next event loop
+ * iteration of the winner. */
 static raft_term leader_term(const struct cluster *c)
 {
     raft_term term = 0;

@@ -74,8 +74,9 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
         scrub_finds, rots, misdirected, lost_writes, disjoint, diverged,
         divergences;
     uint64_t lost_votes;
-    /* Cold values that were fetched; rounds in which an entry waited. */
-    uint64_t cache_misses, cold_rounds;
+    /* Cold values that were fetched; event loop iterations in which an entry
+     * waited. */
+    uint64_t cache_misses, cold_iterations;
     uint64_t lookups, failed_lookups, distant_connections;
     /* See limits.h. */
     uint64_t quotas_freed, too_small_exits, dead_replicas, delegated_snapshots;

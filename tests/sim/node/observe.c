@@ -293,9 +293,7 @@ void observe_snapshots(struct process *p)
     *seen = now;
 }
 
-/*
- * ---- checks after each round ----------------------------------------------
- */
+/* ---- checks after each event loop iteration ------------------------------ */
 
 static void look_at_role(struct process *p)
 {

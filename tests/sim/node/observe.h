@@ -17,7 +17,7 @@ void observe_effects(void *context, struct node_env *env);
 void observe_node(struct process *p);
 /* Check the member's commit index before it sends a response, at any time. */
 void observe_response(struct process *p);
-/* Check the member's state after each round of its loop. */
+/* Check the member's state after each iteration of its event loop. */
 void observe_state(struct process *p);
 /* Check the snapshots that were sent or installed since the last call. */
 void observe_snapshots(struct process *p);

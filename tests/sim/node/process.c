@@ -17,7 +17,7 @@
 #include "tests/sim/node/upgrades.h"
 #include "tests/sim/system/threads.h"
 
-#define CHECKED_ROUNDS 16 /* one in this many: see check_invariants() */
+#define CHECKED_ITERATIONS 16 /* one in this many: see check_invariants() */
 
 static void put(struct process *p, enum event_kind kind, uint64_t after_us)
 {
@@ -99,7 +99,7 @@ static void clear(struct process *p)
     }
     free_parts(p);
     p->is_over = false;
-    p->round_due = p->failed = p->dying = p->gone = false;
+    p->iteration_due = p->failed = p->dying = p->gone = false;
     p->life++;
     threads_enter(NULL);
 }
@@ -358,8 +358,8 @@ static void configure(struct process *p, struct daemon_config *config)
     nc->heartbeat_ms = nc->tick_ms * o->raft.heartbeat_ticks;
     nc->election_ms = nc->tick_ms * o->raft.election_ticks;
     nc->request_timeout_ms = o->request_timeout_ms;
-    nc->round_work_max = 3;    /* so that much is left for later turns */
-    nc->bulk_bytes_max = 1000; /* so that writes are queued */
+    nc->iteration_work_max = 3; /* so that much is left for later turns */
+    nc->bulk_bytes_max = 1000;  /* so that writes are queued */
     nc->log_keep_entries = o->log_keep_entries;
     if (o->log_keep_entries >= LOG_IS_KEPT) {
         nc->log_stored_bytes = SIZE_MAX;
@@ -486,9 +486,9 @@ static bool goes_on(struct process *p, enum peers_refusal verdict)
 
 void process_wake(struct process *p)
 {
-    if (!p->round_due) {
-        p->round_due = true;
-        put(p, EVENT_ROUND, cluster_between(p->cluster, 0, 100));
+    if (!p->iteration_due) {
+        p->iteration_due = true;
+        put(p, EVENT_ITERATION, cluster_between(p->cluster, 0, 100));
     }
 }
 
@@ -562,11 +562,11 @@ static void stop(struct process *p, bool removed)
     start_later(p);
 }
 
-static void run_round(void *context)
+static void run_iteration(void *context)
 {
     struct process *p = context;
 
-    if (daemon_round(p->daemon)) {
+    if (daemon_iteration(p->daemon)) {
         process_wake(p);
     }
 }
@@ -578,23 +578,24 @@ static void count_cache_use(struct process *p)
     p->cluster->stats.cache_misses +=
         kv_cache_stats(kv).misses - p->cache_misses;
     p->cache_misses = kv_cache_stats(kv).misses;
-    p->cluster->stats.cold_rounds += kv_is_waiting(kv);
+    p->cluster->stats.cold_iterations += kv_is_waiting(kv);
 }
 
-/* These checks visit every key and watcher, so they skip most rounds. */
+/* These checks visit every key and watcher, so they skip most event loop
+ * iterations. */
 static void check_invariants(struct process *p)
 {
-    if (p->n_rounds++ % CHECKED_ROUNDS == 0) {
+    if (p->n_iterations++ % CHECKED_ITERATIONS == 0) {
         applier_check(p->applier);
         watch_streams_check_hub(p->daemon->api->watches);
     }
 }
 
-void process_round(struct process *p)
+void process_iteration(struct process *p)
 {
-    p->round_due = false;
-    /* A cursor handles a failed read of old values in a later round. */
-    if (!threads_try(p, run_round, p)) {
+    p->iteration_due = false;
+    /* A cursor handles a failed read of old values in a later iteration. */
+    if (!threads_try(p, run_iteration, p)) {
         observe_node(p);
         die_of_disk(p, p->exit_message, false, p->boot_errors);
         return;

@@ -75,7 +75,7 @@ struct process {
     struct damaged damaged;
     unsigned n_aside;     /* files of state.db that were set aside */
     uint64_t boot_errors; /* disk errors before this start */
-    uint64_t n_rounds;
+    uint64_t n_iterations;
     uint64_t cache_misses; /* already added to the cluster's stats */
     struct worker *workers[PROCESS_WORKERS_MAX]; /* see threads.h */
     size_t n_workers;
@@ -88,7 +88,7 @@ struct process {
     uint64_t incarnation;
     bool dying; /* its messages are not delivered any more */
     bool gone;  /* it does no more work */
-    bool round_due;
+    bool iteration_due;
     bool is_over; /* it found its state unusable */
 
     raft_index locks_checked; /* see elections_check_member() */
@@ -172,9 +172,10 @@ void process_work_done(struct process *p, uint64_t number);
 void process_timer(struct process *p, uint64_t number);
 /* Draw the duration of a disk operation. */
 uint64_t process_draw_disk_time(struct process *p);
-void process_round(struct process *p);
+void process_iteration(struct process *p);
 void process_scrub(struct process *p);
-/* Schedule a round of the process's loop, because input has arrived. */
+/* Schedule an iteration of the process's event loop, because input has
+ * arrived. */
 void process_wake(struct process *p);
 /* All keys and leases, as model.h hashes them. */
 uint64_t process_content(const struct process *p);

@@ -12,7 +12,8 @@
 const struct release *upgrades_draw_release(struct process *p);
 /* The reference has just applied the first entry of the next level. */
 void upgrades_check_first_use(struct cluster *c);
-/* After a round: p has applied nothing that it does not support. */
+/* After an event loop iteration: p has applied nothing that it does not
+ * support. */
 void upgrades_check_member(struct process *p);
 /* p ends, or does not start, because it is too old. Its next start is of the
  * next release. */

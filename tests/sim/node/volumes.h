@@ -48,7 +48,8 @@ bool volumes_excuse_end(const struct process *p);
 bool volumes_excuse_start(const struct process *p);
 /* The state thread of p waits for space; give it some. */
 void volumes_wait(struct process *p);
-/* After each round: the WAL of state.db fits into the reserve. */
+/* After each event loop iteration: the WAL of state.db fits into the
+ * reserve. */
 void volumes_check(struct process *p);
 
 /*

@@ -27,7 +27,7 @@ void lineage_note_rollback(struct site *s);
 void lineage_observe(void *context, struct node_env *env);
 /* After each input of a running member. */
 void lineage_note_role(struct machine *m);
-/* After each of its rounds. */
+/* After each iteration of its event loop. */
 void lineage_check_state(struct machine *m);
 /* Returns false if a running member has committed an entry that its leader
  * lacks, although that leader can commit. */

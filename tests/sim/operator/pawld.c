@@ -418,14 +418,14 @@ static void tick(struct machine *m)
     process_stop(p);
 }
 
-static void run_round(void *context)
+static void run_iteration(void *context)
 {
     struct machine *m = context;
     struct process *p = m->process;
     int64_t revision;
 
-    p->round_due = false;
-    if (daemon_round(p->daemon)) {
+    p->iteration_due = false;
+    if (daemon_iteration(p->daemon)) {
         process_wake(p);
     }
     revision = kv_revision(applier_kv(p->applier));
@@ -436,7 +436,7 @@ static void run_round(void *context)
 /*
  * Call it after each input. survived is false if the input ended in log_die().
  */
-static void leave(struct machine *m, bool survived, bool needs_round)
+static void leave(struct machine *m, bool survived, bool needs_iteration)
 {
     struct process *p = m->process;
 
@@ -444,7 +444,7 @@ static void leave(struct machine *m, bool survived, bool needs_round)
         exit_at_once(m, p->exit_message);
     } else if (process_is_up(p)) {
         lineage_note_role(m);
-        if (needs_round) {
+        if (needs_iteration) {
             process_wake(p);
         }
     }
@@ -489,10 +489,10 @@ void pawld_handle(struct machine *m, const struct event *e)
         survived = threads_timer(p, e->value);
         break;
     default:
-        ASSERT(e->kind == EVENT_ROUND);
-        survived = threads_try(p, run_round, m);
+        ASSERT(e->kind == EVENT_ITERATION);
+        survived = threads_try(p, run_iteration, m);
     }
-    leave(m, survived, e->kind != EVENT_ROUND);
+    leave(m, survived, e->kind != EVENT_ITERATION);
 }
 
 void pawld_release(struct machine *m)
