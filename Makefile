@@ -16,8 +16,8 @@
 export OUT_PREFIX :=
 -include $(OUT_PREFIX)config.mk
 
-# These goals use all processors, unless the command line has its own -j. The tests wait for
-# a part of their time, so there is one more job than processors.
+# These goals use all CPUs, unless the command line has its own -j. The tests wait for
+# a part of their time, so there is one more job than CPUs.
 ifeq ($(MAKELEVEL) $(words $(MAKECMDGOALS)),0 1)
 MAKEFLAGS += $(if $(filter check check-asan check-tsan,$(MAKECMDGOALS)),-j$(shell expr $$(nproc) + 1))
 endif

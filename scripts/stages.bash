@@ -71,7 +71,7 @@ print_row() {
 
 print_table() {
     local name
-    printf '\n%-14s %-10s %8s %9s  %s\n' check result time processor counts
+    printf '\n%-14s %-10s %8s %9s  %s\n' check result time CPU counts
     for name in "$@"; do
         print_row "$name"
     done

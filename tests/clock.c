@@ -10,10 +10,10 @@
  * one, because the timers of TCP are real.
  *
  * A thread that spins stops the clock, so it hangs if it waits for a thread
- * that waits for the clock. The keeper therefore counts the test's processor
- * time, which a busy machine does not change. The test fails if it uses too
- * much of it while the clock stands still and one wait with a deadline goes on.
- * Work alone never fails a test, and neither does work beside a wait without a
+ * that waits for the clock. The keeper therefore counts the test's CPU time,
+ * which a busy machine does not change. The test fails if it uses too much of
+ * it while the clock stands still and one wait with a deadline goes on. Work
+ * alone never fails a test, and neither does work beside a wait without a
  * deadline.
  */
 #include <dirent.h>
@@ -58,12 +58,12 @@
 /* All processes of the test program share this memory. */
 static struct {
     _Atomic int64_t now_ms, deadline_ms; /* the earliest deadline of a wait */
-    /* The processor time of the test so far, and at the last advance. */
+    /* The CPU time of the test so far, and at the last advance. */
     _Atomic int64_t work_ms, advanced_work_ms;
     pid_t program, keeper;
 } * shared;
 
-/* The limit for the waits of this process, in processor time. */
+/* The limit for the waits of this process, in CPU time. */
 static int64_t standstill_ms_max = STANDSTILL_MS_MAX;
 
 static int64_t ms_of(struct timespec t)
@@ -90,7 +90,7 @@ static char *read_proc(pid_t thread, const char *name, char text[BUFSIZ])
 /* The sums over all threads of the test. */
 struct usage {
     long switches;   /* context switches */
-    int64_t work_ms; /* processor time */
+    int64_t work_ms; /* CPU time */
 };
 
 /* Returns 0 if the process has ended. */
@@ -227,7 +227,7 @@ void test_clock_limit_standstill(int64_t work_ms)
     standstill_ms_max = work_ms;
 }
 
-/* The caller has waited for the clock since the processor time began_work_ms.
+/* The caller has waited for the clock since the CPU time began_work_ms.
  */
 static void check_standstill(int64_t began_work_ms)
 {
@@ -239,7 +239,7 @@ static void check_standstill(int64_t began_work_ms)
     }
     fprintf(stderr,
             "the test clock stands still: thread %d waits for it, but the test "
-            "has used %" PRId64 " ms of processor time without a pause; a loop "
+            "has used %" PRId64 " ms of CPU time without a pause; a loop "
             "that waits must sleep, as wait_until() does\n",
             gettid(), standstill_ms_max);
     /* The thread that spins may be in another process. Check gives each test a

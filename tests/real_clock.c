@@ -1,14 +1,14 @@
 /*
  * real_clock.c - the clock of the tests in e2e/ and bench/, which need real
- * time. It stands still only while the program waits for a processor.
+ * time. It stands still only while the program waits for a CPU.
  *
  * A busy machine runs a program late, and then time has passed in which the
  * program could do nothing. On this clock that time does not exist, so a
  * timeout of 50 ms still means 50 ms of work or sleep. The timers of the
  * servers run on. This clock takes the place of the C library's functions
  * in all code of the program, libevent's included. Linux counts the time that a
- * thread waits for a processor in its schedstat; without that file this is the
- * usual clock. CLOCK_BOOTTIME stays as it is: the kernel's timers use it.
+ * thread waits for a CPU in its schedstat; without that file this is the usual
+ * clock. CLOCK_BOOTTIME stays as it is: the kernel's timers use it.
  */
 #include <dirent.h>
 #include <fcntl.h>

@@ -118,9 +118,9 @@ extern uint64_t patience_ms;
 void test_clock_advance(int64_t ms);
 
 /*
- * A test ends with SIGXCPU if it uses 10 s of processor time (with sanitizers:
- * 200 s) while the clock stands still and a thread waits for it. This function
- * sets another limit. Call it before the test starts threads or processes.
+ * A test ends with SIGXCPU if it uses 10 s of CPU time (with sanitizers: 200 s)
+ * while the clock stands still and a thread waits for it. This function sets
+ * another limit. Call it before the test starts threads or processes.
  */
 void test_clock_limit_standstill(int64_t work_ms);
 
@@ -129,7 +129,7 @@ int test_clock_gettime(clockid_t id, struct timespec *out);
 
 /* ---- time in e2e/ and bench/: real_clock.c ------------------------------- */
 
-/* How long the threads of a process have waited for a processor so far. */
+/* How long the threads of a process have waited for a CPU so far. */
 int64_t process_waited_ns(pid_t pid);
 
 /*

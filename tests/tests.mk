@@ -10,7 +10,7 @@ RAFT_SLOW_A := $(B)/slow/libraft.a
 
 # Each test_*.c below tests/<dir>/ is a program of its own. The other .c files there,
 # except for main*.c, are helpers that all tests of that directory link.
-# The directories with the longest tests come first, so that no processor is idle at the
+# The directories with the longest tests come first, so that no CPU is idle at the
 # end. Sanitizers would falsify the work and the memory that hostile/ counts.
 test_files = $(wildcard $(foreach d,$(1),$(foreach s,/ /*/ /*/*/,tests/$(d)$(s)test_*.$(2))))
 TEST_SRC := $(call test_files,sim $(if $(SAN),,hostile) client proto raft server bench,c)

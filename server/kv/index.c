@@ -36,9 +36,9 @@
 #define MALLOC_OVERHEAD 16 /* average bytes that malloc adds to a block */
 #define CACHE_LINE_BYTES 64
 /*
- * In a large store an item is rarely in the processor's cache. A walk
- * prefetches the item that is this many slots ahead, so that it does not wait
- * for each item in turn.
+ * In a large store an item is rarely in the CPU cache. A walk prefetches the
+ * item that is this many slots ahead, so that it does not wait for each item in
+ * turn.
  */
 #define PREFETCH_ITEMS 8
 

@@ -694,7 +694,7 @@ static void print_process(struct buffer *out, int64_t start_time)
     getrusage(RUSAGE_SELF, &used);
     getrlimit(RLIMIT_NOFILE, &files);
     describe(out, "process_cpu_seconds_total", "counter",
-             "Processor time of this process.");
+             "CPU time of this process.");
     text_printf(out, "process_cpu_seconds_total %.6f\n",
                 (double)(used.ru_utime.tv_sec + used.ru_stime.tv_sec) +
                     (double)(used.ru_utime.tv_usec + used.ru_stime.tv_usec) /

@@ -283,7 +283,7 @@ static void check_lag(struct checkup *c, raft_id id, const stats *f)
             TEXT("%s lags by %" PRIu64 " s: it lacks %" PRIu64
                  " of the leader's entries",
                  name_of(c, id), lag->ms / 1000, lag->entries),
-            "It cannot follow the leader. Compare its disk, processor and "
+            "It cannot follow the leader. Compare its disk, CPU and "
             "network with those of the others.");
     }
 }

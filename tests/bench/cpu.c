@@ -1,5 +1,5 @@
 /*
- * cpu.c - the processor time that processes have used, all threads together.
+ * cpu.c - the CPU time that processes have used, all threads together.
  */
 #include "tests/bench/cpu.h"
 

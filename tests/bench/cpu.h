@@ -1,5 +1,5 @@
 /*
- * cpu.h - the processor time that processes have used, all threads together.
+ * cpu.h - the CPU time that processes have used, all threads together.
  */
 #ifndef BENCH_CPU_H
 #define BENCH_CPU_H

@@ -34,7 +34,7 @@ struct generator_config {
     uint64_t keys;
     uint64_t watches;     /* all of the same key; 0: none */
     uint64_t watched_key; /* its number */
-    const pid_t *pids;    /* servers whose processor time counts */
+    const pid_t *pids;    /* servers whose CPU time counts */
     size_t n_pids;
 };
 

@@ -68,8 +68,7 @@ static const struct {
     [OPTION_SEED] = {"seed", "N", "of the choice of keys (1)"},
     [OPTION_NO_LOAD] = {"no-load", NULL,
                         "do not put every key once before gets"},
-    [OPTION_PIDS] = {"pids", "PID,...",
-                     "servers, to report their processor time"},
+    [OPTION_PIDS] = {"pids", "PID,...", "servers, to report their CPU time"},
     [OPTION_JSON] = {"json", NULL, "report as one JSON object"},
     [OPTION_HELP] = {"help", NULL, "this text"},
 };

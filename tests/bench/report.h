@@ -8,7 +8,7 @@
 
 #include "tests/bench/generator.h"
 
-/* with_cpu is true if the servers' processor time was measured. */
+/* with_cpu is true if the servers' CPU time was measured. */
 void report_text(FILE *to, const struct stats *f, bool with_cpu);
 void report_json(FILE *to, const struct stats *f, bool with_cpu);
 

@@ -13,7 +13,7 @@ replicas: 3
 readReplicas: 0
 
 # pawld derives its quota from the memory limit: see "Memory and disk" in the guide.
-# A limit for the processor would delay heartbeats.
+# A CPU limit would delay heartbeats.
 resources:
   requests:
     cpu: 500m

@@ -261,7 +261,7 @@ static void *run_locker(void *context)
     c->pawl = open_handle(c->id);
     do {
         lock_once(c);
-        /* Without this, shared locks would keep the processors busy. */
+        /* Without this, shared locks would keep the CPUs busy. */
         pause_ms(random_below(&c->random, 10 * HOLD_MS_MAX));
     } while (!run.stop && run.findings == 0);
     pawl_close(c->pawl);

@@ -31,7 +31,7 @@ struct member {
     struct wallclock *clock;
     char *clock_path; /* NULL: the real clock */
     struct slowdisk *disk;
-    int64_t waited_ns; /* how long it has waited for a processor */
+    int64_t waited_ns; /* how long it has waited for a CPU */
 };
 
 struct cluster {
@@ -363,7 +363,7 @@ void cluster_excuse(struct cluster *c, uint64_t waited_before_ms)
 
     if (ms >= EXCUSE_MS) {
         printf("skipped: %s: there was an election, but members waited for a "
-               "processor for %" PRIu64 " ms\n",
+               "CPU for %" PRIu64 " ms\n",
                tcase_name(), ms); /* for scripts/count-tests */
         cluster_free(c);
         exit(EXIT_SUCCESS);

@@ -100,18 +100,17 @@ size_t cluster_leader(struct cluster *c);
 /* Wait until all members are in the same term and have applied all entries. */
 void cluster_settle(struct cluster *c);
 
-/* How long the members have waited for a processor so far. A test that checks a
- * time limit reads this value before it measures, because the machine may be
+/* How long the members have waited for a CPU so far. A test that checks a time
+ * limit reads this value before it measures, because the machine may be
  * busy. */
 uint64_t cluster_waited_ms(struct cluster *c);
 /* Check that `ms` is within the bound. The bound is extended by the time that
- * the members have waited for a processor since waited_before_ms was read. */
+ * the members have waited for a CPU since waited_before_ms was read. */
 void cluster_assert_within(struct cluster *c, uint64_t ms, uint64_t bound_ms,
                            uint64_t waited_before_ms);
 /*
  * Call it after an unexpected election. If members have waited long for a
- * processor, the election proves nothing: the test ends here, and counts as
- * skipped.
+ * CPU, the election proves nothing: the test ends here, and counts as skipped.
  */
 void cluster_excuse(struct cluster *c, uint64_t waited_before_ms);
 /* The term of the leader, once all members have applied all entries. */

@@ -54,7 +54,7 @@ static unsigned long cpu_ms(size_t i)
     return (user + system) * 10;
 }
 
-/* The processor time that an idle member uses. */
+/* The CPU time that an idle member uses. */
 static unsigned long rest_ms(size_t i)
 {
     uint64_t start_ms = clock_boot_ms();
@@ -174,7 +174,7 @@ static void report(const char *when, struct latencies *l)
 
 /*
  * Returns the leader. With MEMBERS=1, members do not compete for the
- * processors.
+ * CPUs.
  */
 static size_t start_cluster(void)
 {
@@ -227,7 +227,7 @@ TEST(I13_many_leases_that_expire_at_once_cause_no_election, .tags = "many")
     end_ms = start_ms + 10000 + (uint64_t)n / 2;
     call_many(client, n, start_grant, end_ms);
     printf("%" PRId64 " leases granted in %" PRIu64 " ms; leader: %lu ms of "
-           "processor time, %lu KB more memory\n",
+           "CPU time, %lu KB more memory\n",
            n, clock_boot_ms() - start_ms, cpu_ms(leader) - cpu,
            resident_kb(leader) - kb);
     start_ms = clock_boot_ms();
@@ -235,7 +235,7 @@ TEST(I13_many_leases_that_expire_at_once_cause_no_election, .tags = "many")
     ck_assert(count_leases(list) == (size_t)n ||
               clock_boot_ms() + 1000 >= end_ms);
     printf("listed in %" PRIu64 " ms\n", clock_boot_ms() - start_ms);
-    printf("at rest: %lu ms of processor time in %d ms, without leases %lu\n",
+    printf("at rest: %lu ms of CPU time in %d ms, without leases %lu\n",
            rest_ms(leader), REST_MS, idle);
     write_until_they_are_gone(client, list, (size_t)n);
     cluster_assert_same_term(cluster, before.term, waited_ms);

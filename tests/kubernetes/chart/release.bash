@@ -95,7 +95,7 @@ has_value() { # VALUE FLAG...
 }
 
 # Prints a line "NAME READY STATUS RESTARTS" for each member. kubectl would take most of the
-# processor time of the tests.
+# CPU time of the tests.
 pods() {
     curl -fs -H 'Accept: application/json;as=Table;g=meta.k8s.io;v=v1' \
         "127.0.0.1:8001/api/v1/namespaces/$namespace/pods?labelSelector=pawl/member" |

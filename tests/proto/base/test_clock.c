@@ -96,8 +96,8 @@ TEST(work_with_pauses_has_no_limit)
     end_waiter();
 }
 
-/* A stopped process holds the clock without using a processor, like one that a
- * busy machine does not run. */
+/* A stopped process holds the clock without using a CPU, like one that a busy
+ * machine does not run. */
 TEST(real_time_does_not_count)
 {
     const struct timespec real = {.tv_nsec = (long)TOO_LONG_MS * 1000000};
