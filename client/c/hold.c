@@ -124,9 +124,10 @@ static void store_report(struct engine *g, struct pawl_header header,
     job_wake(&w->job);
 }
 
-/* Each message after the list is evidence that the keys still exist. Only
- * evidence that was older than IDLE_TIMEOUT_MS can have shortened a lease. */
-static void note_evidence(struct engine *g)
+/* Each message after the list confirms that the keys still exist. Only a
+ * confirmation that was older than IDLE_TIMEOUT_MS can have shortened a lease.
+ */
+static void note_confirmation(struct engine *g)
 {
     uint64_t now_ms = clock_boot_ms();
     bool was_old =
@@ -162,7 +163,7 @@ static bool take_reports(void *context, const ProtobufCMessage *message)
         }
     }
     if (s->listed_revision != 0) {
-        note_evidence(g);
+        note_confirmation(g);
     }
     job_unlock(&s->job);
     return true;
@@ -366,7 +367,7 @@ static enum pawl_status lock_not_acquired(struct pawl *p, bool is_campaign,
                      r->holder_token);
 }
 
-/* The response of Acquire has the key, and is evidence that it exists. */
+/* The response of Acquire has the key, and confirms that it exists. */
 static void take_key(struct pawl_waiter *w, const Pawl__V1__AcquireResponse *r)
 {
     struct pawl_keepalive *k = w->hold.keepalive;
@@ -445,10 +446,11 @@ static void replace_lease(struct pawl_waiter *w, struct pawl_keepalive *k)
     }
 }
 
-/* Is the evidence of the key nearly used up? Each renewal wakes the waiter. */
-static bool needs_evidence(const struct pawl_keepalive *k)
+/* Is the last confirmation of the key about to expire? Each renewal wakes the
+ * waiter. */
+static bool needs_confirmation(const struct pawl_keepalive *k)
 {
-    return keepalive_evident_ms(k) < clock_boot_ms() + k->ttl_ms / 3;
+    return keepalive_confirmed_until_ms(k) < clock_boot_ms() + k->ttl_ms / 3;
 }
 
 /* The key is in the queue, and its lease is being renewed. */
@@ -463,7 +465,7 @@ static void wait_for_grant(struct pawl_waiter *w, struct pawl_keepalive *k)
     } else if (clock_boot_ms() >= w->deadline_ms) {
         give_up(w, PAWL_NOT_ACQUIRED,
                 "pawl: the lock was not free within the wait time");
-    } else if (needs_evidence(k)) {
+    } else if (needs_confirmation(k)) {
         /* While no reports arrive, only another Acquire can show a grant. */
         pawl_free(w->lock);
         w->lock = NULL;

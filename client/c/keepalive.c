@@ -20,8 +20,8 @@
 /* The result of a renewal that shows nothing about a lease. */
 #define TTL_UNKNOWN (-1)
 #define EXPIRED_ERROR "the TTL passed without a successful renewal"
-#define NO_EVIDENCE_ERROR                                                      \
-    "no server has recently given evidence of the lock's key"
+#define UNCONFIRMED_ERROR                                                      \
+    "no server has recently confirmed that the lock's key exists"
 
 struct renewer {
     struct job job;
@@ -47,13 +47,13 @@ void keepalive_end(struct pawl_keepalive *k, enum pawl_status st,
 /* Why the lease is lost when ready_ms has passed. */
 static const char *expiry_reason(const struct pawl_keepalive *k)
 {
-    if (k->lacks_evidence && k->state == LEASE_RENEWING) {
-        return NO_EVIDENCE_ERROR;
+    if (k->lacks_confirmation && k->state == LEASE_RENEWING) {
+        return UNCONFIRMED_ERROR;
     }
     return k->job.error[0] != '\0' ? k->job.error : EXPIRED_ERROR;
 }
 
-uint64_t keepalive_evident_ms(const struct pawl_keepalive *k)
+uint64_t keepalive_confirmed_until_ms(const struct pawl_keepalive *k)
 {
     const struct engine *g = k->job.engine;
 
@@ -70,7 +70,7 @@ static bool move_loss(struct pawl_keepalive *k, uint64_t until_ms)
     if (k->is_relied_on && pawl_keepalive_left_ms(k) == 0) {
         return false;
     }
-    k->lacks_evidence = until_ms < k->valid_ms;
+    k->lacks_confirmation = until_ms < k->valid_ms;
     /* The descriptor may have become readable since the clock was read. */
     is_in_time = job_postpone_ready(&k->job, until_ms);
     return is_in_time || !k->is_relied_on;
@@ -84,7 +84,7 @@ void keepalive_update(struct pawl_keepalive *k)
         return;
     }
     if (k->has_lock_key) {
-        until_ms = MIN(until_ms, keepalive_evident_ms(k));
+        until_ms = MIN(until_ms, keepalive_confirmed_until_ms(k));
     }
     if (!move_loss(k, until_ms)) {
         keepalive_end(k, PAWL_LOST, expiry_reason(k));

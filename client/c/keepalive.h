@@ -1,7 +1,7 @@
 /*
  * keepalive.h - a lease in the engine. It wakes its owner after each change.
  * All functions are for the engine's thread, with the mutex.
- * docs/lock-protocol.md defines *valid*, *block* and *evidence*.
+ * docs/lock-protocol.md defines *valid*, *block* and *confirmation*.
  *
  *     GRANTING ---> RENEWING ---> ENDED ---> REVOKING ---> GONE
  *
@@ -19,7 +19,7 @@
 
 struct pawl_keepalive {
     /* The job becomes ready when the lease is lost: at valid_ms, or earlier
-     * at keepalive_evident_ms(). */
+     * at keepalive_confirmed_until_ms(). */
     struct job job;
     enum {
         LEASE_GRANTING,
@@ -44,9 +44,9 @@ struct pawl_keepalive {
     bool is_in_renewal;     /* the running attempt of its renewer has it */
     size_t place;           /* its index in that request and in the response */
     bool is_relied_on; /* the lease is permanently lost once it is not valid */
-    bool lacks_evidence; /* ready_ms is before valid_ms */
-    bool is_missing;     /* the grant has failed: there is nothing to revoke */
-    bool may_pass;       /* in ENDED: another lease may succeed */
+    bool lacks_confirmation; /* ready_ms is before valid_ms */
+    bool is_missing; /* the grant has failed: there is nothing to revoke */
+    bool may_pass;   /* in ENDED: another lease may succeed */
     struct buffer session; /* the lease as a session; empty with an etcd */
     Etcdserverpb__LeaseGrantRequest grant;
     Etcdserverpb__LeaseRevokeRequest revoke;
@@ -60,11 +60,11 @@ struct pawl_keepalive *keepalive_grant(struct job *owner, int64_t ttl_s,
                                        bool is_patient);
 /*
  * Returns until when a lease with the key of a lock may count as valid: its
- * TTL + IDLE_TIMEOUT_MS after the newest evidence of that key, which is
+ * TTL + IDLE_TIMEOUT_MS after the newest confirmation of that key, which is
  * acquired_ms or the engine's last_message_ms.
  */
-uint64_t keepalive_evident_ms(const struct pawl_keepalive *k);
-/* Sets ready_ms again, after new evidence. Each renewal calls this too. */
+uint64_t keepalive_confirmed_until_ms(const struct pawl_keepalive *k);
+/* Updates ready_ms after a new confirmation, and after each renewal. */
 void keepalive_update(struct pawl_keepalive *k);
 /* Starts a renewal if one is due. */
 void keepalive_wake_renewer(struct pawl_keepalive *k);

@@ -64,7 +64,7 @@ func TestReportsAndResponsesAgreeInEachOrder(t *testing.T) {
 	}
 }
 
-func TestALockNeedsEvidenceOfItsKey(t *testing.T) {
+func TestALockNeedsConfirmationOfItsKey(t *testing.T) {
 	for _, listed := range []int64{0, 6} {
 		c := idleClient(t)
 		l := idleLease(c, 0, 0)
@@ -72,7 +72,7 @@ func TestALockNeedsEvidenceOfItsKey(t *testing.T) {
 		l.hold()
 		l.place.queuedAt, c.leases.lastMessageAt = now()-2*time.Hour, now()-2*time.Hour
 		c.leases.receive(&subscribeResponse{ListedRevision: listed})
-		if isLost := l.err() == errNoEvidence; isLost != (listed == 0) {
+		if isLost := l.err() == errUnconfirmed; isLost != (listed == 0) {
 			t.Errorf("with the list at revision %d, the error is %v", listed, l.err())
 		}
 	}

@@ -67,10 +67,10 @@ type lease struct {
 }
 
 var (
-	errExpired    = fmt.Errorf("%w: no member has renewed its lease within the TTL", ErrLockLost)
-	errLeaseGone  = fmt.Errorf("%w: its lease has expired or was revoked", ErrLockLost)
-	errNoEvidence = fmt.Errorf("%w: there is no recent evidence of its key, because no member reports on it", ErrLockLost)
-	errKeyGone    = fmt.Errorf("%w: its key was deleted", ErrLockLost)
+	errExpired     = fmt.Errorf("%w: no member has renewed its lease within the TTL", ErrLockLost)
+	errLeaseGone   = fmt.Errorf("%w: its lease has expired or was revoked", ErrLockLost)
+	errUnconfirmed = fmt.Errorf("%w: no member has recently confirmed that its key exists", ErrLockLost)
+	errKeyGone     = fmt.Errorf("%w: its key was deleted", ErrLockLost)
 )
 
 // recordSendTime returns a request.prepare that stores when the last attempt was sent.
@@ -131,7 +131,7 @@ func (c *Client) keep(id int64, ttl, sentAt time.Duration, letExpire bool) *leas
 	ls.unrevoked.Add(1)
 	context.AfterFunc(l.ctx, func() {
 		cause := context.Cause(l.ctx)
-		isByClock := cause == errExpired || cause == errNoEvidence
+		isByClock := cause == errExpired || cause == errUnconfirmed
 		mustExpire := letExpire && isByClock
 		if !mustExpire {
 			l.revokeErr = c.revoke(id)
@@ -152,8 +152,8 @@ func (l *lease) check(t time.Duration) {
 	switch cause := context.Cause(l.client.ctx); {
 	case l.isTimed && t >= l.validUntil():
 		l.end(errExpired)
-	case l.isTimed && l.place != nil && t >= l.evidentUntil():
-		l.end(errNoEvidence)
+	case l.isTimed && l.place != nil && t >= l.confirmedUntil():
+		l.end(errUnconfirmed)
 	case cause == ErrClosed:
 		l.end(ErrReleased)
 	case cause != nil:
@@ -254,7 +254,7 @@ func (ls *leases) plan() (due []*lease, wakeAt time.Duration) {
 			l.changed.raise()
 		}
 		if l.isTimed && l.place != nil {
-			ls.wakeAt = min(ls.wakeAt, l.evidentUntil())
+			ls.wakeAt = min(ls.wakeAt, l.confirmedUntil())
 		}
 		if l.isRenewing {
 			continue

@@ -239,7 +239,7 @@ func (w *waiter) awaitGrant(ctx context.Context) (*Lock, error) {
 			return l, nil
 		case hasTimedOut && !isGranted: // A grant may still wait for a renewal.
 			return nil, fmt.Errorf("%w: the lock %q is taken", ErrNotAcquired, w.request.Name)
-		case w.lease.needsEvidence(): // Each renewal leads here.
+		case w.lease.needsConfirmation(): // Each renewal leads here.
 			return nil, errNoReports
 		}
 		select {

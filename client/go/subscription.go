@@ -45,26 +45,26 @@ func (l *lease) queued(out *acquireResponse) {
 	l.applyReport()
 }
 
-// evidentUntil returns when the newest evidence of the key of a lock becomes too
-// old. Renewals are none, because a break leaves the lease. It needs leases.mu.
-func (l *lease) evidentUntil() time.Duration {
+// confirmedUntil returns when the newest confirmation of the key of a lock becomes too
+// old. A renewal confirms nothing, because a break leaves the lease. It needs leases.mu.
+func (l *lease) confirmedUntil() time.Duration {
 	return max(l.place.queuedAt, l.client.leases.lastMessageAt) + l.ttl + l.client.idleTimeout()
 }
 
-// needsEvidence reports whether l goes on, but the evidence of its key is nearly used up.
-func (l *lease) needsEvidence() bool {
+// needsConfirmation reports whether l goes on, but the confirmation of its key is about to expire.
+func (l *lease) needsConfirmation() bool {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
-	return l.ctx.Err() == nil && l.evidentUntil()-now() < l.ttl/3
+	return l.ctx.Err() == nil && l.confirmedUntil()-now() < l.ttl/3
 }
 
 // hold returns the lock and starts its clock, if it is granted and neither the lease
-// nor the evidence is about to end, as they may be after a pause or an outage.
+// nor the confirmation is about to end, as they may be after a pause or an outage.
 func (l *lease) hold() (_ *Lock, isGranted bool) {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
 	p := l.place
-	isAboutToEnd := min(l.validUntil(), l.evidentUntil())-now() < l.ttl/3
+	isAboutToEnd := min(l.validUntil(), l.confirmedUntil())-now() < l.ttl/3
 	if !p.isGranted || l.ctx.Err() != nil || isAboutToEnd {
 		return nil, p.isGranted
 	}
@@ -170,7 +170,7 @@ func (ls *leases) receive(out *subscribeResponse) {
 		ls.listed = out.ListedRevision
 		for _, l := range ls.byID {
 			l.applyReport()
-			l.changed.raise() // A grant may wait for this evidence.
+			l.changed.raise() // A grant may wait for this confirmation.
 		}
 	}
 	if ls.listed != 0 {

@@ -11,8 +11,9 @@
  *   It responds with the results that it has.
  * - A query fails before any has succeeded. The call fails with that status.
  *
- * The response is a sign of life. So results that have waited for other queries
- * are sent only if the member is still in sync; otherwise they do not count.
+ * The response is a liveness signal. So results that have waited for other
+ * queries are sent only if the member is still in sync; otherwise they do not
+ * count.
  */
 #include <stdlib.h>
 

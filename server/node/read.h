@@ -1,7 +1,7 @@
 /*
  * read.h - reads that wait until this member's state is new enough: for a read
  * index, or for a revision. Read indexes also show whether this member is in
- * sync, which it must be to give a client any sign of life. Main thread.
+ * sync, which it must be to send a client any liveness signal. Main thread.
  */
 #ifndef PAWL_NODE_READ_H
 #define PAWL_NODE_READ_H
@@ -61,8 +61,8 @@ bool node_has_reads(const struct node *n);
  *        '------- a recent read index is reached -----------------------'
  */
 
-/* Call this at the moment at which a sign of life is sent, because the process
- * may have been suspended since the last tick. */
+/* Call this at the moment at which a liveness signal is sent, because the
+ * process may have been suspended since the last tick. */
 bool node_is_in_sync(const struct node *n);
 /* Returns the time since this member was last in sync: 0 if it is in sync, and
  * UINT64_MAX if it has not been since its start. */

@@ -33,9 +33,9 @@ static const char *listed_address(const struct peers *p, raft_id id)
 }
 
 /* Add the fields that may stop the receiver (server/join/README.md). */
-static void add_evidence(const struct peers *p, raft_id to,
-                         const struct raft_configuration *c,
-                         Pawl__Peer__V1__Hello *h)
+static void add_identity_fields(const struct peers *p, raft_id to,
+                                const struct raft_configuration *c,
+                                Pawl__Peer__V1__Hello *h)
 {
     struct cluster_identity own = members_identity(c);
     const char *address = listed_address(p, to);
@@ -63,7 +63,7 @@ void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
      */
     if (members_is_configured(c, to) &&
         members_is_configured(c, p->config.self)) {
-        add_evidence(p, to, c, h);
+        add_identity_fields(p, to, c, h);
     }
     h->cluster = p->config.cluster_id;
     h->from = p->config.self;

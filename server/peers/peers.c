@@ -343,7 +343,7 @@ static void keep_connected(struct peers *p)
 }
 
 /* A large append may need seconds on a slow link. Each part of it that arrives
- * is a sign of life of its sender. */
+ * is a liveness signal from its sender. */
 static void notice_partial_messages(struct link *k)
 {
     struct inbound *in;

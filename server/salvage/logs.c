@@ -2,9 +2,9 @@
  * logs.c - reads the logs, and applies Raft's commit rule to them.
  *
  * An intact entry proves little: it may be an uncommitted entry of a former
- * leader, or come from an outdated page. So only "verified" entries count as
- * evidence, which are linked by their checksums to the end of their log (see
- * raft/store/salvage.h).
+ * leader, or come from an outdated page. So only "verified" entries are
+ * trusted: those that are linked by their checksums to the end of their log
+ * (see raft/store/salvage.h).
  */
 #include "server/salvage/logs.h"
 

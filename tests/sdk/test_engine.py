@@ -136,7 +136,7 @@ def test_short_ttl_does_not_starve_the_renewals_of_a_long_one(start, network):
     assert client("held") == "true"
 
 
-def test_lock_is_lost_when_only_its_lease_has_evidence(start, cluster, network):
+def test_lock_is_lost_when_only_its_lease_is_confirmed(start, cluster, network):
     network.set(reads_requests=True)
     client = start(timeout_s=3)
     assert client("lock job ttl=6").isdigit()
@@ -150,7 +150,7 @@ def test_lock_is_lost_when_only_its_lease_has_evidence(start, cluster, network):
     until(lambda: cluster.queue("job") == [])
 
 
-def test_delay_follows_a_loss_of_evidence(start, cluster, network):
+def test_delay_applies_when_the_key_is_no_longer_confirmed(start, cluster, network):
     network.set(reads_requests=True, delays_s={"subscribe": math.inf})
     client = start(timeout_s=3)
     token = int(client("lock job ttl=6 delay=600"))

@@ -247,9 +247,9 @@ static void show_node_locks(const struct cluster_stats *f)
         " losses by a report, %" PRIu64 " idle streams, %" PRIu64 " renewals\n",
         f->reports, f->reported_breaks, f->listed_keys, f->reported_grants,
         f->reported_losses, f->idle_subscriptions, f->renewals);
-    (void)printf("node: %" PRIu64 " signs of life, %" PRIu64
+    (void)printf("node: %" PRIu64 " liveness signals, %" PRIu64
                  " streams at a member that fell behind\n",
-                 f->signs_of_life, f->streams_behind);
+                 f->liveness_signals, f->streams_behind);
     validate_locks_show_stats("node", &f->locks_spec);
 }
 

@@ -289,7 +289,7 @@ TEST(sample_of_whole_nodes_has_every_kind_of_fault, .tags = "slow")
         {&sum.listed_keys, 5},
         {&sum.idle_subscriptions, 3},
         {&sum.renewals, 50},
-        {&sum.signs_of_life, 500},
+        {&sum.liveness_signals, 500},
         {&sum.streams_behind, 10},
         {&sum.locks_spec.grants, 5},
         {&sum.locks_spec.tokens_accepted, 3},

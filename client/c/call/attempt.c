@@ -17,7 +17,7 @@ static void set_timer(struct attempt *a, void (*fire)(struct timer *t),
 /*
  * Is the connection of an attempt that has timed out to be closed? Its other
  * attempts and streams would end too, although they may have more time. So they
- * keep the connection, unless it shows no sign of life.
+ * keep the connection, unless no liveness signal arrives on it.
  */
 static bool is_suspect(const struct attempt *a)
 {

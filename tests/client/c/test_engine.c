@@ -169,7 +169,8 @@ TEST(lock_is_lost_unless_the_subscription_completes_its_list, .runs = 2)
     ck_assert_int_eq(pawl_keepalive_status(h->keepalive), PAWL_OK);
     pass_time(100, read_keys);
     pawl_keepalive_error(h->keepalive, text, sizeof(text));
-    ck_assert_int_eq(strstr(text, "evidence") == NULL, one.lists_locks);
+    ck_assert_int_eq(strstr(text, "recently confirmed") == NULL,
+                     one.lists_locks);
     pass_time(1000, read_keys);
     ck_assert_int_eq(pawl_hold_release(p, h),
                      one.lists_locks ? PAWL_OK : PAWL_LOST);

@@ -1,7 +1,7 @@
 /*
  * test_peers.c - requests that are forwarded to a leader while the connection
  * to it is down: they are sent again only if they certainly were not received.
- * Also: which callers are accepted, and what counts as a sign of life.
+ * Also: which callers are accepted, and what counts as a liveness signal.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -564,7 +564,7 @@ TEST(A19_impossible_term_of_a_member_is_refused_and_logged_once)
     rpc_server_free(server);
 }
 
-/* ---- signs of life ------------------------------------------------------- */
+/* ---- liveness signals ---------------------------------------------------- */
 
 TEST(B13_heartbeat_overtakes_appends)
 {

@@ -59,8 +59,8 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
     uint64_t reports, reported_breaks, listed_keys, idle_subscriptions;
     /* What libraries have learned from reports; their calls of Lease/Renew. */
     uint64_t reported_grants, reported_losses, renewals;
-    /* Signs that were checked; streams at a member that fell behind. */
-    uint64_t signs_of_life, streams_behind;
+    /* Liveness signals that were checked; streams at a lagging member. */
+    uint64_t liveness_signals, streams_behind;
     uint64_t guarded; /* writes that a guard refused */
     uint64_t watch_streams, events, fragments, progress, watches_compacted;
     /* Needed, sent, installed; found installed after a crash. */

@@ -1,5 +1,5 @@
 /*
- * staleness.c - compares members that give signs of life with the cluster.
+ * staleness.c - compares members that send liveness signals with the cluster.
  */
 #include "tests/sim/node/staleness.h"
 
@@ -108,7 +108,7 @@ uint64_t staleness_behind_us(const struct process *p)
 void check_staleness(const struct process *p, uint64_t behind_us,
                      const char *what)
 {
-    p->cluster->stats.signs_of_life++;
+    p->cluster->stats.liveness_signals++;
     if (behind_us > 0) {
         oracle_fail(&p->cluster->oracle,
                     "E5: n%" PRIu64 " sends %s, and has not applied an entry "

@@ -10,7 +10,7 @@
  * - has not applied the entry, while each quorum has a voter that has been
  *   ahead of the member for that time plus the age of a report.
  *
- * Such a member gives no sign of life. After 3 more election timeouts it has
+ * Such a member sends no liveness signal. After 3 more election timeouts it has
  * ended each stream whose client has sent hasleader.
  */
 #ifndef TESTS_SIM_STALENESS_H
@@ -42,7 +42,7 @@ void staleness_note_arrival(struct process *p, uint64_t sent_us);
 /* If p is behind, returns the age of the first entry that it has not applied.
  * Otherwise returns 0. */
 uint64_t staleness_behind_us(const struct process *p);
-/* p has given the sign of life `what`, with this result of
+/* p has sent the liveness signal `what`, with this result of
  * staleness_behind_us(). */
 void check_staleness(const struct process *p, uint64_t behind_us,
                      const char *what);

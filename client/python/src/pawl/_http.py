@@ -229,7 +229,7 @@ class Channel:
         with self._attempt(route, is_repeatable):
             async with time_limit(limit), await self._send(route, path, [body], headers) as reply:
                 data = bytearray()
-                while piece := await reply.content.readany():  # Each piece is a sign of life.
+                while piece := await reply.content.readany():  # Each is a liveness signal.
                     route.member.hear()
                     data += piece
         self.has_session = "grpc-metadata-pawl-session" in reply.headers

@@ -109,17 +109,17 @@ class Leases:
             lease.holder_token = int(response["holder_token"])
         self._apply_report(lease)
 
-    def evidence_left(self, lease: Lease) -> float:
-        """Return the seconds until the last evidence of its key is too old. Any thread may ask."""
+    def confirmation_left(self, lease: Lease) -> float:
+        """Return the seconds until the confirmation of its key expires. Any thread may ask."""
         newest = max(lease.acquired_at, self._reported_at)
         return newest + lease.ttl + self._connection.idle_timeout - now()
 
     async def _expire(self) -> None:
-        """Notify the owner of each lease whose time or evidence has run out."""
+        """Notify the owner of each lease whose time or confirmation has run out."""
         while not self._connection.end:
             pause = min(self._shortest_ttl / 3, 1)  # Timers stand still while the machine sleeps.
             for lease in list(self._leases.values()):
-                left = min(lease.time_left(), self.evidence_left(lease))
+                left = min(lease.time_left(), self.confirmation_left(lease))
                 if left > 0:
                     pause = min(pause, left)
                 else:

@@ -80,7 +80,7 @@ class Lock(Writer):
         self._ends: list[LockLost | None] = []
         self._ended = asyncio.Event()
         self._expiry = self._lost(f"no member has renewed its lease for {ttl:g} s")
-        self._no_evidence = self._lost(
+        self._unconfirmed = self._lost(
             f"no member has reported its key for {ttl + connection.idle_timeout:g} s"
         )
         self._inside: asyncio.Task[Any] | None = None  # The task in `async with`.
@@ -207,7 +207,7 @@ class Lock(Writer):
         while not lease.end:
             check()
             # While no reports arrive, only another Acquire can show a grant.
-            if connection.leases.evidence_left(lease) <= self._ttl / 3:
+            if connection.leases.confirmation_left(lease) <= self._ttl / 3:
                 return
             # After a pause or an outage, a grant may be old. It then waits for a renewal.
             if lease.is_granted and lease.time_left() > self._ttl / 3:
@@ -238,7 +238,7 @@ class Lock(Writer):
         lease, self._lease = self._lease, None
         if not lease:
             return
-        has_lost_contact = self.loss in (self._expiry, self._no_evidence)
+        has_lost_contact = self.loss in (self._expiry, self._unconfirmed)
         if self._delay and has_lost_contact:  # The delay is for this case: the lease must run out.
             self._connection.leases.forget(lease)
         else:
@@ -282,8 +282,8 @@ class Lock(Writer):
             self._end(self._expiry)
         elif reason := lease.end or self._connection.end:
             self._end(self._lost(str(reason)))
-        elif self._connection.leases.evidence_left(lease) <= 0:
-            self._end(self._no_evidence)
+        elif self._connection.leases.confirmation_left(lease) <= 0:
+            self._end(self._unconfirmed)
 
     def _end(self, loss: LockLost | None) -> None:
         if not self._ends:

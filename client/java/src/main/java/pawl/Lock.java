@@ -14,7 +14,7 @@ import java.util.concurrent.CompletableFuture;
  */
 public final class Lock extends KeyWriter implements AutoCloseable {
   private static final String BREAK_PREFIX = "pawl-lock: ";
-  private static final String NO_EVIDENCE = "no member has recently confirmed that its key exists";
+  private static final String UNCONFIRMED = "no member has recently confirmed that its key exists";
   private static final String DELETED = "its key was deleted, or its lease has ended";
 
   /** Completes with the reason when the lock ends. It never runs a callback of the program. */
@@ -48,11 +48,11 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     review();
   }
 
-  /** Runs after each renewal. The lease has a timer for its own end, but not for the evidence. */
+  /** Runs after each renewal. The lease's timer does not cover the confirmation of the key. */
   private void review() {
-    Deadline evidenceUntil = client.subscription.evidenceUntil(lease);
-    if (isHeld() && evidenceUntil.isBefore(lease.validUntil)) {
-      client.transport.background.at(evidenceUntil, this::isHeld);
+    Deadline confirmedUntil = client.subscription.confirmedUntil(lease);
+    if (isHeld() && confirmedUntil.isBefore(lease.validUntil)) {
+      client.transport.background.at(confirmedUntil, this::isHeld);
     }
   }
 
@@ -86,8 +86,8 @@ public final class Lock extends KeyWriter implements AutoCloseable {
       lose("its lease has ended");
     } else if (!lease.isValid()) {
       lose("no member has confirmed a renewal within the TTL");
-    } else if (client.subscription.evidenceUntil(lease).hasPassed()) {
-      lose(NO_EVIDENCE);
+    } else if (client.subscription.confirmedUntil(lease).hasPassed()) {
+      lose(UNCONFIRMED);
     }
     return !ended.isDone();
   }
@@ -148,7 +148,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     if (ended.complete("it was released")) {
       notice.complete(null);
     }
-    boolean hasLostContact = !lease.isValid() || ended.join().equals(NO_EVIDENCE);
+    boolean hasLostContact = !lease.isValid() || ended.join().equals(UNCONFIRMED);
     if (!options.delay().isZero() && hasLostContact) {
       lease.needsRevoke = false; // The delay protects the next holder from late requests.
     }

@@ -10,8 +10,9 @@ import java.nio.channels.SocketChannel;
 import java.nio.channels.UnsupportedAddressTypeException;
 
 /**
- * Asks a member for a sign of life, on a new connection: {@code GET /version}, or the first message
- * of TLS. Even a member that hangs accepts connections. No method blocks, so it needs no thread.
+ * Asks a member for a liveness signal, on a new connection: {@code GET /version}, or the first
+ * message of TLS. Even a member that hangs accepts connections. No method blocks, so it needs no
+ * thread.
  */
 final class Probe {
   final Member member;
@@ -42,7 +43,7 @@ final class Probe {
         return false;
       }
     } catch (IOException | UnsupportedAddressTypeException e) {
-      // This is no sign of life.
+      // This is not a liveness signal.
     }
     close();
     return false;

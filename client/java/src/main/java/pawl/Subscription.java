@@ -6,8 +6,8 @@ import java.util.Map;
 /**
  * The one stream with the grants and losses of all locks: "Subscribe" in docs/lock-protocol.md.
  *
- * <p>Each stream first lists the keys that exist. After that, each of its messages is
- * <i>evidence</i> that the keys without a report of their end still exist.
+ * <p>Each stream first lists the keys that exist. After that, each of its messages is a
+ * <i>confirmation</i> that the keys without a report of their end still exist.
  */
 final class Subscription {
   /** What is known about the key of a lease in the queue of a lock. */
@@ -49,8 +49,8 @@ final class Subscription {
     }
   }
 
-  /** Returns until when there is recent evidence of the key that a lease has queued. */
-  Deadline evidenceUntil(Lease lease) {
+  /** Returns when the last confirmation of the key that a lease has queued expires. */
+  Deadline confirmedUntil(Lease lease) {
     return lease.place.queuedAt.max(heardAt).plus(lease.ttl.plus(transport.idleTimeout));
   }
 
@@ -85,7 +85,8 @@ final class Subscription {
       listed = message.number("listed_revision");
       leases.byId.values().forEach(this::decide);
       heardAt = Deadline.now();
-      leases.byId.values().forEach(lease -> lease.onChange.run()); // A grant may wait for evidence.
+      // A grant may be waiting for this confirmation.
+      leases.byId.values().forEach(lease -> lease.onChange.run());
     } else if (listed != 0) {
       heardAt = Deadline.now();
     }

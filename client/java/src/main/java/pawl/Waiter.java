@@ -71,9 +71,9 @@ final class Waiter {
     while (queued != null && lease.hasPlace()) {
       client.checkOpen();
       boolean isGranted = lease.place.grant != null;
-      boolean hasEvidence =
-          client.subscription.evidenceUntil(lease).nanosLeft() > lease.ttl.toNanos() / 3;
-      if (isGranted && hasEvidence && lease.beginToCount()) {
+      boolean isConfirmed =
+          client.subscription.confirmedUntil(lease).nanosLeft() > lease.ttl.toNanos() / 3;
+      if (isGranted && isConfirmed && lease.beginToCount()) {
         return client.addLock(
             new Lock(client, name, lease, options, request.flag("campaign"), queued));
       }
@@ -81,7 +81,7 @@ final class Waiter {
         throw lease.place.refusal;
       }
       // While no reports arrive, only another Acquire can show a grant. Each renewal leads here.
-      if (!hasEvidence) {
+      if (!isConfirmed) {
         queued = enqueue(lease);
         continue;
       }
