@@ -181,9 +181,10 @@ static const struct flag flags[] = {
          "then exit. FILE may be compressed with gzip, and may be a pipe; - is "
          "standard input"),
     SWITCH(keep_revisions, "keep-revisions",
-           "with --restore-from, for a planned move: keep revisions, history, "
-           "leases and locks. Dangerous if the old cluster has accepted a "
-           "write since the backup: revisions and fencing tokens go back"),
+           "with --restore-from, for a planned migration: keep revisions, "
+           "history, leases and locks. Dangerous if the old cluster has "
+           "accepted a write since the backup: revisions and fencing tokens "
+           "go back"),
     FLAG(bump_revision, "bump-revision", "N", "0",
          "with --restore-from: raise the revision by at least this number; "
          "needed only after a wrong clock"),
@@ -636,7 +637,7 @@ static void fill_defaults(struct options *o)
 
 /*
  * Refuse to start with a new default directory next to etcd's default,
- * NAME.etcd. After a move from etcd with the same flags, clients would
+ * NAME.etcd. After a migration from etcd with the same flags, clients would
  * otherwise find an empty store.
  */
 static bool check_default_data_dir(const struct options *o)
@@ -649,7 +650,7 @@ static bool check_default_data_dir(const struct options *o)
         report_line(LOG_ERROR,
                     "%s contains data of etcd. To start without this data, "
                     "set --data-dir %s; "
-                    "to move it, see --restore-from and docs/migrating.md",
+                    "to migrate it, see --restore-from and docs/migrating.md",
                     of_etcd, o->data_dir);
     }
     free(of_etcd);

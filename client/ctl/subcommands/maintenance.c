@@ -272,7 +272,7 @@ const struct ctl_subcommand ctl_maintenance_subcommands[] = {
     {"alarm", "disarm", "", "end the alarms that were activated",
      "The alarm of a full pawld ends by itself as soon as there is space.\n",
      .run = run_alarm_disarm},
-    {"freeze", NULL, "", "make pawl or etcd read-only, for a move",
+    {"freeze", NULL, "", "make pawl or etcd read-only, for a migration",
      "Activates the alarm CORRUPT. Keys and leases do not change until 'alarm\n"
      "disarm'; reads, keepalives and backups work. Health checks fail.\n",
      .run = run_freeze},

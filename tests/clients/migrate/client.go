@@ -1,5 +1,5 @@
 // client.go - a user of etcd's Go client that runs all the time, while ./machines
-// moves its store. It does nothing for the move. The argument is its endpoints.
+// migrates its store. It does nothing for the migration. The argument is its endpoints.
 package main
 
 import (
@@ -177,9 +177,9 @@ func main() {
 	}
 
 	steps := []string{"1. Freeze etcd", "2. Save", "3. Restore on each member", "4. Compare", "5. Switch"}
-	fact("a move is given up after step 3", follow(append(steps[:3:3], "If a step fails")...))
+	fact("a migration is abandoned after step 3", follow(append(steps[:3:3], "If a step fails")...))
 	check("given up", false)
-	fact("the move to pawl, with a compare", follow(steps...))
+	fact("the migration to pawl, with a compare", follow(steps...))
 	check("pawl", true)
 	fact("the rollback to etcd, with a compare", follow("Rollback to etcd"))
 	check("etcd again", false)

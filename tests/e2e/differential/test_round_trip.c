@@ -234,7 +234,8 @@ static void save(const char *address, const char *file)
     free(pawlctl);
 }
 
-static void move_to_pawl(struct store *s, struct cluster *c, const char *file)
+static void migrate_to_pawl(struct store *s, struct cluster *c,
+                            const char *file)
 {
     char *peer = mem_printf("http://%s", cluster_peer_address(c, 0));
     struct client *client;
@@ -250,7 +251,7 @@ static void move_to_pawl(struct store *s, struct cluster *c, const char *file)
     free(peer);
 }
 
-static void move_back(struct store *s, struct cluster *c, const char *file)
+static void migrate_back(struct store *s, struct cluster *c, const char *file)
 {
     const char *tool =
         getenv("ETCDUTL") != NULL ? getenv("ETCDUTL") : "etcdctl";
@@ -293,8 +294,8 @@ TEST(store_is_the_same_after_etcd_pawl_etcd, .runs = n_stores())
     arena_init(&s.choice.arena);
     s.choice.etcd_version = s.etcd.version;
     kinds[kind].fill(&s);
-    move_to_pawl(&s, c, file);
-    move_back(&s, c, file);
+    migrate_to_pawl(&s, c, file);
+    migrate_back(&s, c, file);
     etcd_stop(&s.etcd);
     arena_release(&s.choice.arena);
     cluster_free(c);

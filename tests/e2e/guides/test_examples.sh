@@ -404,7 +404,7 @@ rm "$dir"/recipes/tinylock.md:* # test_tinylock.sh runs them
 rm "$dir"/recipes/monitoring.md:* # test_guides.sh runs them
 rm "$dir"/recipes/building.md:* # tests/platforms tries what they do
 rm "$dir"/recipes/{kubernetes,scaling}.md:* # make check-kubernetes tries what they do
-cannot_run "recovery.md: A planned move: \`--keep-revisions\`" 'it is incomplete: test_etcd_files.sh'
+cannot_run "recovery.md: A planned migration: \`--keep-revisions\`" 'it is incomplete: test_etcd_files.sh'
 rm "$dir"/recipes/tls.md:*   # test_certificate_changes.sh does
 check "each recipe of the documents is run here" \
     diff <(ls "$dir/recipes") <(ls "$dir/used")

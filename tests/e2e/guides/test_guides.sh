@@ -98,18 +98,18 @@ begin_with_etcd() {
     step "etcd has a key" as_etcd_user old 'put old/key 1'
     step "the CA is copied" migrate "With TLS"
     install_members
-    step "the move" migrate "With TLS 2" "1. Freeze etcd" "2. Save" \
+    step "the migration" migrate "With TLS 2" "1. Freeze etcd" "2. Save" \
         "3. Restore on each member" "4. Compare" "5. Switch"
-    step "its last line reports the success" grep -q '^The move has succeeded' <(tail -n 1 "$dir/output")
+    step "its last line reports the success" grep -q '^The migration has succeeded' <(tail -n 1 "$dir/output")
     step "alarm disarm explains its output" grep -qx 'The alarms above have ended' "$dir/output"
     step "pawl serves etcd's client, with its certificates" as_etcd_user old 'lock old/job -- true'
-    step "the key has moved" root_reads old/key 1
-    step "a backup user with a password" migrate "After the move 2"
+    step "the key was migrated" root_reads old/key 1
+    step "a backup user with a password" migrate "After the migration 2"
     step "it saves a backup" on n2 'systemctl start pawl-backup'
     as_root 'pawlctl user delete backup; for n in 1 2 3; do
         ssh 10.0.0.$n "sed -i /PAWLCTL_USER/d /etc/pawl/backup.env; rm -rf /var/backups/pawl"; done'
-    step "a backup user with a certificate" migrate "After the move"
-    step "backups are turned on" until_true migrate "After the move 3"
+    step "a backup user with a certificate" migrate "After the migration"
+    step "backups are turned on" until_true migrate "After the migration 3"
 }
 
 # ---- the guides that follow -----------------------------------------------------
@@ -169,7 +169,7 @@ add_and_change_the_secret() {
         until_true grep -q 'the cluster secret differs' "$dir/10.0.0.1-pawld.log"
 }
 
-# After a move, the members have the port 12380.
+# After a migration, the members have the port 12380.
 renew_and_restore() {
     local n
     step "certificates are renewed" as_root "$(block tls 'The first certificates 2')

@@ -95,7 +95,7 @@ until_true queue_is "orphaned orphaned"
 start_with
 is_orphaned restart
 restore --keep-revisions
-is_orphaned "planned move"
+is_orphaned "planned migration"
 restore
 is_orphaned "second recovery"
 

@@ -122,4 +122,4 @@ for n in 1 2 3; do
     check "n$n has taken its place" until_true voters_are "${voters[@]}"
 done
 check "it has the data of the second site" prints_on '^new$' desk 'pawlctl get app/a'
-check "a lock has survived the move" on desk "pawlctl put $held b moved"
+check "a lock has survived the migration" on desk "pawlctl put $held b moved"

@@ -100,7 +100,8 @@ static void set_frozen(struct three_nodes *w, bool is_frozen)
     ck_assert_int_eq(three_nodes_apply(w, 1, FREEZE_COMMAND(is_frozen)), ST_OK);
 }
 
-/* In the second run all members restart meanwhile, as in a move from etcd. */
+/* In the second run all members restart meanwhile, as in a migration from
+ * etcd. */
 TEST(lease_does_not_age_while_the_store_is_frozen, .runs = 2)
 {
     struct three_nodes *w = three_nodes_new();

@@ -500,7 +500,7 @@ void guide_restore_state(struct site *s, struct machine *source, unsigned set)
     start_new_cluster(s, set);
 }
 
-void guide_move(struct site *s, unsigned set)
+void guide_migrate(struct site *s, unsigned set)
 {
     guide_set_frozen(s, true);
     guide_save_backup(s);
@@ -509,9 +509,9 @@ void guide_move(struct site *s, unsigned set)
     }
     (void)site_wait(s, site_between(s, 0, 5 * SECOND_US), NULL);
     TRACE(s->cluster, "the operator restores with --keep-revisions");
-    s->stats.moves++;
+    s->stats.migrations++;
     stop_all(s);
-    users_note_move(s);
+    users_note_migration(s);
     users_note_frozen(s, false);
     restore_file(s, &s->backups[s->n_backups - 1], set, true);
     start_new_cluster(s, set);

@@ -52,6 +52,6 @@ void guide_force(struct site *s, struct machine *m);
 void guide_restore_backup(struct site *s, unsigned backup, unsigned set);
 void guide_restore_state(struct site *s, struct machine *source, unsigned set);
 /* Freeze the cluster, save a backup, and restore it with --keep-revisions. */
-void guide_move(struct site *s, unsigned set);
+void guide_migrate(struct site *s, unsigned set);
 
 #endif

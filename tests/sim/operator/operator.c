@@ -222,7 +222,7 @@ static void freeze(struct site *s)
         net_heal(&s->cluster->net);
         guide_set_frozen(s, false);
     } else {
-        guide_move(s, draw_initial_members(s));
+        guide_migrate(s, draw_initial_members(s));
         grow(s);
     }
 }

@@ -233,12 +233,12 @@ void site_show_stats(const struct site_stats *f)
 {
     (void)printf("operator: %" PRIu64 " forced clusters, %" PRIu64
                  " restores of a backup, %" PRIu64 " of a state.db, %" PRIu64
-                 " freezes, %" PRIu64 " planned moves, %" PRIu64
+                 " freezes, %" PRIu64 " planned migrations, %" PRIu64
                  " members started with old data; %" PRIu64 " crashes, %" PRIu64
                  " during a start, %" PRIu64 " partitions\n",
                  f->forces, f->restored_backups, f->restored_states, f->freezes,
-                 f->moves, f->old_members, f->crashes, f->interrupted_starts,
-                 f->partitions);
+                 f->migrations, f->old_members, f->crashes,
+                 f->interrupted_starts, f->partitions);
     (void)printf("operator: %" PRIu64 " wipes (%" PRIu64
                  " of all members), %" PRIu64 " split brains, %" PRIu64
                  " processes rejected; %" PRIu64 " rollbacks, %" PRIu64
@@ -255,10 +255,10 @@ void site_show_stats(const struct site_stats *f)
     (void)printf("operator: %" PRIu64 " writes, %" PRIu64
                  " that a recovery may lose, %" PRIu64 " read again; %" PRIu64
                  " grants, %" PRIu64 " in recovered data, %" PRIu64
-                 " not in it, %" PRIu64 " moved; %" PRIu64
+                 " not in it, %" PRIu64 " migrated; %" PRIu64
                  " old tokens and renewals refused\n",
                  f->writes, f->lost_writes, f->checked_writes, f->grants,
-                 f->kept_grants, f->lost_grants, f->moved_grants,
+                 f->kept_grants, f->lost_grants, f->migrated_grants,
                  f->old_tokens_refused);
     (void)printf("operator: %" PRIu64 " directories returned, %" PRIu64
                  " swapped, %" PRIu64 " empty ones called by a member\n",

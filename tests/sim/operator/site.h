@@ -25,7 +25,7 @@
 #define SITE_FAIL(s, ...) oracle_fail(&(s)->cluster->oracle, __VA_ARGS__)
 
 struct site_stats { /* uint64_t only: they are added up as an array */
-    uint64_t forces, restored_backups, restored_states, moves, freezes;
+    uint64_t forces, restored_backups, restored_states, migrations, freezes;
     uint64_t wipes, total_losses, old_members, rollbacks,
         initial_member_rollbacks;
     uint64_t crashes, partitions, interrupted_starts;
@@ -39,7 +39,7 @@ struct site_stats { /* uint64_t only: they are added up as an array */
     uint64_t forks; /* entries with the index and term of another history */
     uint64_t writes, lost_writes, checked_writes, grants;
     /* The grants that a client relied on during a recovery. */
-    uint64_t kept_grants, lost_grants, moved_grants;
+    uint64_t kept_grants, lost_grants, migrated_grants;
     uint64_t old_tokens_refused;
     struct locks_validator_stats locks_spec;
     struct identity_stats identity;

@@ -58,7 +58,7 @@ struct users {
     size_t n_writes, room_writes;
     struct writer writers[WRITERS];
     struct locker lockers[LOCKERS];
-    unsigned recoveries; /* so far; planned moves do not count */
+    unsigned recoveries; /* so far; planned migrations do not count */
     bool is_frozen;
     int64_t revision;      /* the highest of any write */
     int64_t tokens[LOCKS]; /* the highest of any grant */
@@ -537,12 +537,12 @@ void users_note_forced_data(struct site *s, const struct datadir *d)
     }
 }
 
-void users_note_move(struct site *s)
+void users_note_migration(struct site *s)
 {
     struct users *u = s->users;
 
     for (struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
-        s->stats.moved_grants += counts_on_lock(s, l);
+        s->stats.migrated_grants += counts_on_lock(s, l);
     }
 }
 

@@ -6,7 +6,7 @@
  *
  * R1  At most one client counts on a lock, also across a recovery. Tokens and
  *     revisions only rise. A recovery ends the tokens and the renewals of all
- *     earlier grants; a planned move ends none.
+ *     earlier grants; a planned migration ends none.
  * R4  The cluster has each acknowledged write that the guides promise.
  */
 #ifndef TESTS_SIM_USERS_H
@@ -42,7 +42,7 @@ void users_note_restored_data(struct site *s, int64_t revision);
  */
 void users_note_forced_data(struct site *s, const struct datadir *d);
 /* The frozen cluster is stopped, and is restored with --keep-revisions. */
-void users_note_move(struct site *s);
+void users_note_migration(struct site *s);
 /* While is_frozen is true, no write that is sent may succeed. */
 void users_note_frozen(struct site *s, bool is_frozen);
 

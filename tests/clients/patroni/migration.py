@@ -1,4 +1,4 @@
-"""move.py - two PostgreSQL servers, while their store moves from etcd to pawl and back
+"""migration.py - two PostgreSQL servers, while their store migrates from etcd to pawl and back
 by the commands of docs/migrating.md. Patroni logs in with a password."""
 
 import os
@@ -45,7 +45,7 @@ def _():
     until(lambda: healthy_primary(servers)).sql("CREATE TABLE rows (number int)")
 
 
-@fact("the primary stays during the move to pawl")
+@fact("the primary stays during the migration to pawl")
 def _():
     keeps_primary("1. Freeze etcd", "2. Save", "3. Restore on each member", "4. Compare",
                   "5. Switch")
