@@ -151,7 +151,7 @@ $(B)/tests/%.so: tests/%.c $(B)/flags
 $(E2E_PROGRAMS): | $(E2E_PRELOADS)
 $(call tests_of,bench): $(B)/%: $(B)/%.o $(call test_objects,bench) $(PROTO_A)
 	$(LINK) $(CHECK_LIBS)
-# tests/fuzz/replay.c runs kept inputs; with CC=clang SAN=-fsanitize=fuzzer,address
+# tests/fuzz/replay.c runs the corpus; with CC=clang SAN=-fsanitize=fuzzer,address
 # the fuzzer's own main takes its place.
 $(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
 		$(if $(findstring fuzzer,$(SAN)),,$(B)/tests/fuzz/replay.o) \
@@ -284,7 +284,7 @@ check-spec: ## model-check the specifications with Spin: minutes; QUICK=1: a sam
 # So they keep their data in /dev/shm, if it has 4 GiB free and allows programs to run.
 TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
-check-crowd check-differential check-disks check-e2e check-large check-mutants check-sdk: export TMPDIR ?= $(TEST_TMPDIR)
+check-differential check-disks check-e2e check-large check-mutants check-sdk check-stress: export TMPDIR ?= $(TEST_TMPDIR)
 
 e2e-programs: $(PROGRAMS) $(LIBRARIES) $(B)/tinylock $(B)/tests/next/pawld $(E2E_PRELOADS) \
 	$(call selected,$(E2E_PROGRAMS))
@@ -297,9 +297,9 @@ check-e2e: e2e-programs ## real servers, real sockets, kill -9: minutes; DIR=e2e
 	jobs=$(E2E_JOBS); run $(call selected,$(filter-out $(E2E_ALONE),$(E2E_TESTS)))
 	@scripts/count-tests $(foreach t,$(call selected,$(E2E_TESTS)),$(B)/$(t:$(B)/%=%).log)
 
-check-crowd: $(PROGRAMS) $(B)/tests/e2e/faults/test_crowd
-check-crowd: ## 1,000 clients with locks and counters under faults: half an hour; TIME=5m; their logins last TOKEN_TTL=3s
-	@TIME=$(or $(TIME),30m) TOKEN_TTL=$(or $(TOKEN_TTL),3s) $(B)/tests/e2e/faults/test_crowd
+check-stress: $(PROGRAMS) $(B)/tests/e2e/faults/test_stress
+check-stress: ## 1,000 clients with locks and counters under faults: half an hour; TIME=5m; their logins last TOKEN_TTL=3s
+	@TIME=$(or $(TIME),30m) TOKEN_TTL=$(or $(TOKEN_TTL),3s) $(B)/tests/e2e/faults/test_stress
 
 check-large: $(PROGRAMS) $(addprefix $(B)/tests/,e2e/limits/test_large_work e2e/limits/test_leases \
 		server/kv/test_compact)
@@ -374,7 +374,7 @@ check-recipes: ## the recipes for PostgreSQL, S3, cron, nginx and gunicorn, with
 check-platforms: ## `make check` in a bare Debian 12 and 13, with gcc and clang, and on arm64 (needs root); PLATFORMS=arm64: some
 	@tests/platforms/run $(PLATFORMS)
 
-check-fuzz: ## replay the kept inputs of every fuzz target, in the build of check-asan
+check-fuzz: ## replay the corpus of every fuzz target, in the build of check-asan
 	+@$(MAKE) replay-fuzz $(ASAN)
 
 replay-fuzz: $(FUZZERS)
@@ -417,7 +417,7 @@ search: ## the simulator, fuzzers and hostile clients with new seeds (needs root
 build-search-sim: $(SIM)
 build-search-hostile: $(B)/tests/hostile/test_hostile
 build-search-containers: $(PROGRAMS)
-build-search-crowd: $(PROGRAMS) $(B)/tests/e2e/faults/test_crowd
+build-search-stress: $(PROGRAMS) $(B)/tests/e2e/faults/test_stress
 
 check-findings: ## the seeds that a search has found, from tests/findings.txt
 	+@grep -v '^#' tests/findings.txt | xargs -t -L 1 $(MAKE) -s
@@ -437,10 +437,10 @@ bench-faults: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## pawl an
 	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/faults/sweep.py $(FAULTS)
 
 .PHONY: bench bench-faults bench-sdk build-asan build-tsan check check-asan \
-	check-clients check-crowd check-differential check-disks check-e2e check-exports check-fuzz \
+	check-clients check-differential check-disks check-e2e check-exports check-fuzz \
 	check-headers check-help check-kubernetes check-large check-layers check-mutants check-platforms \
 	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
-	check-sim check-spec check-surface check-syntax check-tsan check-ui check-units \
+	check-sim check-spec check-stress check-surface check-syntax check-tsan check-ui check-units \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards picture replay-fuzz \
 	check-findings search test-programs unit-programs \
-	$(addprefix build-search-,containers crowd differential hostile parsers sim)
+	$(addprefix build-search-,containers differential hostile parsers sim stress)

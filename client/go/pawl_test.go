@@ -116,11 +116,11 @@ func TestMoreWritersThanSlots(t *testing.T) {
 	var writers sync.WaitGroup
 	for i := range 200 {
 		writers.Go(func() {
-			must(c.Update(t.Context(), fmt.Sprint("crowd/", i%20), func(old string, _ bool) (string, error) { return old + "x", nil }))
+			must(c.Update(t.Context(), fmt.Sprint("writers/", i%20), func(old string, _ bool) (string, error) { return old + "x", nil }))
 		})
 	}
 	writers.Wait()
-	for _, kv := range awaitQueue(t, "crowd", 20) {
+	for _, kv := range awaitQueue(t, "writers", 20) {
 		equal(t, len(kv.Value), 10)
 	}
 }

@@ -3,7 +3,8 @@
  * buckets, and its rows as the state machine loads them.
  *
  * The checksums of the meta pages are made right first, or no change of them
- * would get further. The kept inputs have no SHA-256, for the same reason.
+ * would get further. The inputs in the corpus have no SHA-256, for the same
+ * reason.
  */
 #include <stdlib.h>
 #include <string.h>

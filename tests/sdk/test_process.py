@@ -13,7 +13,7 @@ from driver import NAMES
 
 LOCKS, WAITERS, VIEWS = 5000, 1000, 100
 DESCRIPTORS_MAX, THREADS_MAX = 16, 4
-CROWD_TTL_S = 20
+BULK_TTL_S = 20
 
 # The limit of threads does not apply to root. This user can still read the checkout.
 AS_NOBODY = ["setpriv", "--reuid=65534", "--inh-caps=+dac_override", "--ambient-caps=+dac_override"]
@@ -28,7 +28,7 @@ def count_descriptors(driver):
     return count
 
 
-def test_crowd_of_locks_costs_little_and_survives_the_leader(start, cluster):
+def test_many_locks_cost_little_and_survive_the_leader(start, cluster):
     def census():
         held, views, threads = map(int, client("census").split())
         assert threads <= THREADS_MAX
@@ -37,18 +37,18 @@ def test_crowd_of_locks_costs_little_and_survives_the_leader(start, cluster):
 
     client = start(endpoints=cluster.endpoints)
     assert client("lock gate ttl=600").isdigit()
-    assert client(f"crowd {LOCKS} {WAITERS} {VIEWS} ttl={CROWD_TTL_S}") == "ok"
+    assert client(f"bulk {LOCKS} {WAITERS} {VIEWS} ttl={BULK_TTL_S}") == "ok"
     until(lambda: len(cluster.queue("gate")) == 1 + WAITERS)
     assert census() == (LOCKS, 0)
     revision = cluster.revision()
     cluster.leader().kill()
-    time.sleep(CROWD_TTL_S + 1)  # each lease needs a renewal by the next leader
+    time.sleep(BULK_TTL_S + 1)  # each lease needs a renewal by the next leader
     assert census() == (LOCKS, 0)
     assert cluster.revision() == revision, "a key of a holder or waiter has changed"
     assert client("put config/k v") == client("unlock") == "ok"
     until(lambda: census() == (LOCKS + WAITERS, VIEWS))
     assert client.exit() == 0
-    assert len(cluster.queue("crowd")) == len(cluster.queue("gate")) == 0
+    assert len(cluster.queue("bulk")) == len(cluster.queue("gate")) == 0
 
 
 @pytest.mark.cluster(size=1)
@@ -84,7 +84,7 @@ def test_client_outlasts_a_lack_of_descriptors_or_threads(start, cluster, networ
     set_limit(3 if limit == "nofile" else 0)
     network.heal()
     assert client("get missing") in ("-", "error not-applied")
-    client.send("crowd 1 0 1 ttl=600")
+    client.send("bulk 1 0 1 ttl=600")
     time.sleep(1)  # the wait for the lock may fail or go on
     set_limit(resource.getrlimit(getattr(resource, f"RLIMIT_{limit.upper()}"))[0])
     assert client.receive() in ("ok", "error not-applied")
@@ -93,4 +93,4 @@ def test_client_outlasts_a_lack_of_descriptors_or_threads(start, cluster, networ
     cluster.ctl("lock-break", "job", "--reason", "noticed")
     assert "noticed" in client.event("lost")
     assert client.exit() == 0
-    assert cluster.queue("crowd") == []
+    assert cluster.queue("bulk") == []

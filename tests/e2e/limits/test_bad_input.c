@@ -288,22 +288,22 @@ static void set_up_few_files(void)
 TEST(too_many_clients_leave_connections_for_peers, .setup = set_up_few_files)
 {
     struct buffer preface = {0};
-    int crowd[175]; /* more than its limit on open files allows */
+    int flood[175]; /* more than its limit on open files allows */
     size_t leader = cluster_leader(cluster);
     struct client *other =
         client_new(cluster_address(cluster, (leader + 2) % 3));
 
     wire_preface(&preface, WIRE_WINDOW_DEFAULT);
-    for (size_t i = 0; i < ARRAY_LENGTH(crowd); i++) {
-        crowd[i] = connect_and_send(cluster_address(cluster, (leader + 1) % 3),
+    for (size_t i = 0; i < ARRAY_LENGTH(flood); i++) {
+        flood[i] = connect_and_send(cluster_address(cluster, (leader + 1) % 3),
                                     preface.data, preface.size);
     }
     buffer_release(&preface);
     cluster_pause(cluster, leader);
     client_set_timeout(other, PATIENCE_MS);
-    assert_serves(other); /* needs the vote of the crowded member */
-    for (size_t i = 0; i < ARRAY_LENGTH(crowd); i++) {
-        close(crowd[i]);
+    assert_serves(other); /* needs the vote of the flooded member */
+    for (size_t i = 0; i < ARRAY_LENGTH(flood); i++) {
+        close(flood[i]);
     }
     client_free(other);
     cluster_resume(cluster, leader);

@@ -476,10 +476,10 @@ static void do_cancel(const struct command *c)
     puts("ok");
 }
 
-/* ---- the crowd ----------------------------------------------------------- */
+/* ---- locks and views in bulk --------------------------------------------- */
 
-#define CROWD_MAX 10000
-#define CROWD_REQUESTS 16
+#define BULK_MAX 10000
+#define BULK_REQUESTS 16
 
 /* Each member is a waiter and then a hold, or it is a view. */
 static struct member {
@@ -487,7 +487,7 @@ static struct member {
     struct pawl_hold *hold;
     struct pawl_watch *view;
     bool has_key;
-} crowd[CROWD_MAX];
+} bulk[BULK_MAX];
 
 static enum pawl_status settle(struct member *m, int64_t wait_ms)
 {
@@ -500,18 +500,18 @@ static enum pawl_status settle(struct member *m, int64_t wait_ms)
     return pawl_waiter_finish(handle, w, &m->hold);
 }
 
-static void do_crowd(const struct command *c)
+static void do_bulk(const struct command *c)
 {
     const struct pawl_watch_options all = {.prefix = true,
                                            .current_keys = true};
     struct pawl_lock_options how = lock_options(c);
     enum pawl_status st = PAWL_OK;
-    struct member *m = crowd;
+    struct member *m = bulk;
     char name[32];
 
-    for (int i = 0; st == PAWL_OK && i < number(c, 1) + CROWD_REQUESTS; i++) {
-        snprintf(name, sizeof(name), "crowd/%d", i);
-        st = i >= CROWD_REQUESTS ? settle(&crowd[i - CROWD_REQUESTS], -1) : st;
+    for (int i = 0; st == PAWL_OK && i < number(c, 1) + BULK_REQUESTS; i++) {
+        snprintf(name, sizeof(name), "bulk/%d", i);
+        st = i >= BULK_REQUESTS ? settle(&bulk[i - BULK_REQUESTS], -1) : st;
         if (st == PAWL_OK && i < number(c, 1)) {
             st = pawl_lock_hold_start(handle, pawl_text(name), &how,
                                       &m++->waiter);
@@ -535,7 +535,7 @@ static void do_census(const struct command *c)
     struct pawl_watch_result *r;
 
     (void)c;
-    for (struct member *m = crowd; m < crowd + CROWD_MAX; m++) {
+    for (struct member *m = bulk; m < bulk + BULK_MAX; m++) {
         (void)settle(m, 0); /* a failed waiter is not counted */
         held += m->hold != NULL &&
                 pawl_keepalive_status(m->hold->keepalive) == PAWL_OK;
@@ -861,7 +861,7 @@ static const struct {
     {"proclaim", do_proclaim},
     {"listen", do_listen},
     {"gets", do_gets},
-    {"crowd", do_crowd},
+    {"bulk", do_bulk},
     {"census", do_census},
     {"take", do_take},
     {"drop", do_drop},
@@ -887,18 +887,18 @@ static void execute(char *line)
     puts("error other unknown command");
 }
 
-/* A release blocks, so several threads share the crowd. */
-static void *release_crowd(void *unused)
+/* A release blocks, so several threads share the work. */
+static void *release_bulk(void *unused)
 {
     static _Atomic size_t next;
     struct pawl *p = open_handle();
 
-    for (size_t i; (i = next++) < CROWD_MAX;) {
-        if (crowd[i].waiter != NULL) {
-            (void)pawl_waiter_finish(p, crowd[i].waiter, &crowd[i].hold);
+    for (size_t i; (i = next++) < BULK_MAX;) {
+        if (bulk[i].waiter != NULL) {
+            (void)pawl_waiter_finish(p, bulk[i].waiter, &bulk[i].hold);
         }
-        (void)pawl_hold_release(p, crowd[i].hold);
-        pawl_watch_stop(crowd[i].view);
+        (void)pawl_hold_release(p, bulk[i].hold);
+        pawl_watch_stop(bulk[i].view);
     }
     pawl_close(p);
     return unused;
@@ -908,7 +908,7 @@ static void *release_crowd(void *unused)
 static void release_all(void)
 {
     pthread_t threads[64];
-    size_t n = crowd[0].hold != NULL ? sizeof(threads) / sizeof(threads[0]) : 0;
+    size_t n = bulk[0].hold != NULL ? sizeof(threads) / sizeof(threads[0]) : 0;
 
     stop(&leader);
     (void)release();
@@ -919,7 +919,7 @@ static void release_all(void)
         }
     }
     for (size_t i = 0; i < n; i++) {
-        pthread_create(&threads[i], NULL, release_crowd, NULL);
+        pthread_create(&threads[i], NULL, release_bulk, NULL);
     }
     for (size_t i = 0; i < n; i++) {
         pthread_join(threads[i], NULL);

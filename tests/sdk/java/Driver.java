@@ -55,8 +55,8 @@ public final class Driver {
   private static final Set<Thread> EARLIER_THREADS = Thread.getAllStackTraces().keySet();
 
   private final Client client;
-  private final Queue<Lock> crowdLocks = new ConcurrentLinkedQueue<>();
-  private final List<View> crowdViews = new ArrayList<>();
+  private final Queue<Lock> bulkLocks = new ConcurrentLinkedQueue<>();
+  private final List<View> bulkViews = new ArrayList<>();
   private final Taker[] takers = new Taker[4];
   private Registration registration;
   private volatile View lastView;
@@ -113,7 +113,7 @@ public final class Driver {
       case "proclaim" -> lastLeadership.proclaim(words[1]);
       case "listen" -> listen();
       case "gets" -> inParallel(Integer.parseInt(words[2]), () -> client.get(words[1]));
-      case "crowd" -> crowd(words);
+      case "bulk" -> bulk(words);
       case "take" -> taker(words[1]).take(client.getLock(words[2], options(words, 3)));
       case "drop" -> taker(words[1]).drop();
       case "cancel" -> taker(words[1]).cancel();
@@ -276,7 +276,7 @@ public final class Driver {
         });
   }
 
-  private void crowd(String[] words) throws InterruptedException {
+  private void bulk(String[] words) throws InterruptedException {
     LockOptions options = options(words, 4);
     int locks = Integer.parseInt(words[1]);
     AtomicInteger next = new AtomicInteger();
@@ -284,22 +284,22 @@ public final class Driver {
         Math.min(locks, 16),
         () -> {
           for (int n = next.getAndIncrement(); n < locks; n = next.getAndIncrement()) {
-            crowdLocks.add(client.lock("crowd/" + n, options));
+            bulkLocks.add(client.lock("bulk/" + n, options));
           }
         });
     for (int n = Integer.parseInt(words[2]); n > 0; n--) {
-      inBackground(() -> crowdLocks.add(client.lock("gate", options.withShared())));
+      inBackground(() -> bulkLocks.add(client.lock("gate", options.withShared())));
     }
     for (int n = Integer.parseInt(words[3]); n > 0; n--) {
-      crowdViews.add(client.view("config/"));
+      bulkViews.add(client.view("config/"));
     }
   }
 
   /** The JDK starts its delay scheduler for the driver's call of orTimeout. */
   private String census() {
     Set<String> own = Set.of(OWN_THREAD, "CompletableFutureDelayScheduler");
-    long held = crowdLocks.stream().filter(Lock::isHeld).count();
-    long views = crowdViews.stream().filter(view -> !view.snapshot().entries().isEmpty()).count();
+    long held = bulkLocks.stream().filter(Lock::isHeld).count();
+    long views = bulkViews.stream().filter(view -> !view.snapshot().entries().isEmpty()).count();
     long threads =
         Thread.getAllStackTraces().keySet().stream()
             .filter(thread -> !EARLIER_THREADS.contains(thread) && !own.contains(thread.getName()))

@@ -125,8 +125,8 @@ class Driver:
                 client.on_connection(protocol.failing_listener)
                 client.on_connection(self.report_connection)
                 say("ok")
-            case ["crowd", locks, waiters, views, *options]:
-                await self.crowd(int(locks), int(waiters), int(views), protocol.options(options))
+            case ["bulk", locks, waiters, views, *options]:
+                await self.bulk(int(locks), int(waiters), int(views), protocol.options(options))
                 say("ok")
             case ["census"]:
                 protocol.say_census(self.locks, self.views)
@@ -182,10 +182,10 @@ class Driver:
         await self.taken[thread].pop().release()
         say("event thread", thread, "dropped")
 
-    async def crowd(self, locks: int, waiters: int, views: int, options: dict[str, Any]) -> None:
+    async def bulk(self, locks: int, waiters: int, views: int, options: dict[str, Any]) -> None:
         async def hold_some() -> None:
             for number in numbers:
-                self.locks.append(await self.client.lock(f"crowd/{number}", **options))
+                self.locks.append(await self.client.lock(f"bulk/{number}", **options))
 
         async def wait() -> None:
             self.locks.append(await self.client.lock("gate", shared=True, **options))

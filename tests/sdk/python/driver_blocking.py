@@ -135,8 +135,8 @@ class Driver:
                 client.on_connection(protocol.failing_listener)
                 client.on_connection(self.report_connection)
                 say("ok")
-            case ["crowd", locks, waiters, views, *options]:
-                self.crowd(int(locks), int(waiters), int(views), protocol.options(options))
+            case ["bulk", locks, waiters, views, *options]:
+                self.bulk(int(locks), int(waiters), int(views), protocol.options(options))
                 say("ok")
             case ["census"]:
                 protocol.say_census(self.locks, self.views)
@@ -185,10 +185,10 @@ class Driver:
         self.taken[thread].pop().release()
         say("event thread", thread, "dropped")
 
-    def crowd(self, locks: int, waiters: int, views: int, options: dict[str, Any]) -> None:
+    def bulk(self, locks: int, waiters: int, views: int, options: dict[str, Any]) -> None:
         def hold_some() -> None:
             for number in numbers:
-                self.locks.append(self.client.lock(f"crowd/{number}", **options))
+                self.locks.append(self.client.lock(f"bulk/{number}", **options))
 
         def wait() -> None:
             self.locks.append(self.client.lock("gate", shared=True, **options))

@@ -112,8 +112,8 @@ type driver struct {
 	lastView     *pawl.View
 	registration *pawl.Registration
 	threads      [4]thread
-	crowdLocks   sync.Map // has each *pawl.Lock as a key
-	crowdViews   []*pawl.View
+	bulkLocks    sync.Map // has each *pawl.Lock as a key
+	bulkViews    []*pawl.View
 }
 
 // A thread executes one take or drop at a time.
@@ -194,8 +194,8 @@ func (d *driver) execute(ctx context.Context, command string, args []string) (an
 		d.listen(ctx)
 	case "gets":
 		return "", together(number(args[1]), func(int) error { _, err := d.client.Get(ctx, args[0]); return err })
-	case "crowd":
-		return "", d.crowd(ctx, number(args[0]), number(args[1]), number(args[2]), args[3:])
+	case "bulk":
+		return "", d.bulk(ctx, number(args[0]), number(args[1]), number(args[2]), args[3:])
 	case "census":
 		return d.census(), nil
 	case "take":
@@ -361,18 +361,18 @@ func together(n int, f func(int) error) error {
 	return cmp.Or(errs...)
 }
 
-func (d *driver) crowd(ctx context.Context, locks, waiters, views int, words []string) error {
+func (d *driver) bulk(ctx context.Context, locks, waiters, views int, words []string) error {
 	join := func(name string, mode ...string) error {
 		lock, err := d.request(ctx, name, append(mode, words...))
 		if err == nil {
-			d.crowdLocks.Store(lock, nil)
+			d.bulkLocks.Store(lock, nil)
 		}
 		return err
 	}
 	const atATime = 16
 	err := together(atATime, func(i int) (err error) {
 		for ; i < locks && err == nil; i += atATime {
-			err = join(fmt.Sprint("crowd/", i))
+			err = join(fmt.Sprint("bulk/", i))
 		}
 		return err
 	})
@@ -387,19 +387,19 @@ func (d *driver) crowd(ctx context.Context, locks, waiters, views int, words []s
 		if err != nil {
 			return err
 		}
-		d.crowdViews = append(d.crowdViews, view)
+		d.bulkViews = append(d.bulkViews, view)
 	}
 	return nil
 }
 
 func (d *driver) census() string {
 	held, views := 0, 0
-	for lock := range d.crowdLocks.Range {
+	for lock := range d.bulkLocks.Range {
 		if lock.(*pawl.Lock).IsHeld() {
 			held++
 		}
 	}
-	for _, view := range d.crowdViews {
+	for _, view := range d.bulkViews {
 		views += min(view.Snapshot().Len(), 1)
 	}
 	return fmt.Sprint(held, views, 0)

@@ -1,5 +1,5 @@
 /*
- * test_crowd.c - a thousand clients of libpawl take turns with a hundred locks
+ * test_stress.c - a thousand clients of libpawl take turns with a hundred locks
  * of all modes, and others increment a counter, while members are killed,
  * paused and partitioned.
  *
@@ -336,7 +336,7 @@ static void enable_users(void)
         ETCDSERVERPB__AUTH_ROLE_GRANT_PERMISSION_REQUEST__INIT;
     Authpb__Permission all = AUTHPB__PERMISSION__INIT;
     struct pawl *p = open_handle(0);
-    char name[24] = "root", password[] = "secret", role[] = "crowd";
+    char name[24] = "root", password[] = "secret", role[] = "stress";
 
     call_with(p, "Auth/UserAdd", name, password);
     call_with(p, "Auth/UserGrantRole", name, name);
