@@ -79,10 +79,10 @@ enum pawl_status pawl_lock_check(struct pawl *p, struct pawl_bytes name,
     return call_run_into(p, &r, result);
 }
 
-static struct pawl_lock_entry entry_from(void *result,
-                                         const Pawl__V1__LockEntry *from)
+static struct pawl_lock_key lock_key_from(void *result,
+                                          const Pawl__V1__LockKey *from)
 {
-    return (struct pawl_lock_entry){
+    return (struct pawl_lock_key){
         .key = result_bytes(result, from->key),
         .token = from->token,
         .lease = from->lease,
@@ -100,14 +100,13 @@ static void *queue_convert(const void *m)
 {
     const Pawl__V1__InspectResponse *from = m;
     struct pawl_queue_result *to = result_for(m, sizeof(*to));
-    struct pawl_lock_entry *entries =
-        result_alloc(to, from->n_entries, sizeof(*entries));
+    struct pawl_lock_key *keys = result_alloc(to, from->n_keys, sizeof(*keys));
 
-    for (size_t i = 0; i < from->n_entries; i++) {
-        entries[i] = entry_from(to, from->entries[i]);
+    for (size_t i = 0; i < from->n_keys; i++) {
+        keys[i] = lock_key_from(to, from->keys[i]);
     }
-    to->entries = entries;
-    to->n_entries = from->n_entries;
+    to->keys = keys;
+    to->n_keys = from->n_keys;
     to->more = from->more;
     return to;
 }
@@ -140,7 +139,7 @@ static void *list_convert(const void *m)
 
         locks[i].name = result_bytes(to, lock->name);
         if (lock->holder != NULL) {
-            locks[i].holder = entry_from(to, lock->holder);
+            locks[i].holder = lock_key_from(to, lock->holder);
         }
         locks[i].holders = lock->holders;
         locks[i].waiters = lock->waiters;

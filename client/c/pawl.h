@@ -1003,7 +1003,7 @@ PAWL_API enum pawl_status pawl_lock_check(struct pawl *p,
                                           struct pawl_check_result **result);
 
 /* A key in the queue of a lock. */
-struct pawl_lock_entry {
+struct pawl_lock_key {
     struct pawl_bytes key;
     int64_t token;
     int64_t lease;
@@ -1012,7 +1012,7 @@ struct pawl_lock_entry {
     int64_t permits; /* 0: exclusive or shared */
     bool campaign;   /* a candidate of an election, unless its value is empty */
     struct pawl_bytes owner; /* the owner text, or the value of a candidate */
-    /* When the entry began to hold the lock, or to wait: seconds since 1970, by
+    /* When the key began to hold the lock, or to wait: seconds since 1970, by
      * the leader's clock. After a restart, a server has only the time at which
      * the key was last written. */
     int64_t since_s;
@@ -1023,13 +1023,13 @@ struct pawl_lock_entry {
 
 struct pawl_queue_result {
     struct pawl_header header;
-    const struct pawl_lock_entry *entries; /* the holders, then the waiters */
-    size_t n_entries;
-    bool more; /* there are more entries than limit */
+    const struct pawl_lock_key *keys; /* the holders, then the waiters */
+    size_t n_keys;
+    bool more; /* there are more keys than limit */
 };
 
 /*
- * List the queue of a lock: at most limit entries, or all if limit is 0. The
+ * List the queue of a lock: at most limit keys, or all if limit is 0. The
  * results of this function and of pawl_lock_list() are at least as new as a
  * linearizable read. A long list may show changes that were made while it was
  * read.
@@ -1041,7 +1041,7 @@ PAWL_API enum pawl_status pawl_lock_inspect(struct pawl *p,
 
 struct pawl_lock_summary {
     struct pawl_bytes name;
-    struct pawl_lock_entry holder; /* the oldest holder */
+    struct pawl_lock_key holder; /* the oldest holder */
     int64_t holders, waiters;
 };
 

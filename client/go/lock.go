@@ -264,34 +264,34 @@ func (l *Lock) refused() {
 	l.lease.end(fmt.Errorf("%w: the cluster has refused its token", ErrLockLost))
 }
 
-// A LockEntry is a holder or a waiter of a lock.
-type LockEntry struct {
+// A LockKey is a holder or a waiter of a lock.
+type LockKey struct {
 	Token int64
 	Owner string // see [Owner]; in an election, the value of the candidate
 	Holds bool
 }
 
 // Queue returns the holders of a lock, and then its waiters in their order.
-func (c *Client) Queue(ctx context.Context, name string) ([]LockEntry, error) {
+func (c *Client) Queue(ctx context.Context, name string) ([]LockKey, error) {
 	return c.inspect(ctx, &inspectRequest{Name: []byte(name)})
 }
 
 // Holder returns the oldest holder of a lock, or nil if the lock is free.
-func (c *Client) Holder(ctx context.Context, name string) (*LockEntry, error) {
-	entries, err := c.inspect(ctx, &inspectRequest{Name: []byte(name), Limit: 1})
-	if len(entries) == 0 {
+func (c *Client) Holder(ctx context.Context, name string) (*LockKey, error) {
+	keys, err := c.inspect(ctx, &inspectRequest{Name: []byte(name), Limit: 1})
+	if len(keys) == 0 {
 		return nil, err
 	}
-	return &entries[0], nil
+	return &keys[0], nil
 }
 
-func (c *Client) inspect(ctx context.Context, in *inspectRequest) (entries []LockEntry, err error) {
+func (c *Client) inspect(ctx context.Context, in *inspectRequest) (keys []LockKey, err error) {
 	out, err := call[inspectResponse](ctx, c, request{method: "/pawl.v1.Lock/Inspect", in: in})
 	if err != nil {
 		return nil, err
 	}
-	for _, e := range out.Entries {
-		entries = append(entries, LockEntry{e.Token, string(e.Owner), e.Holds})
+	for _, k := range out.Keys {
+		keys = append(keys, LockKey{k.Token, string(k.Owner), k.Holds})
 	}
-	return entries, nil
+	return keys, nil
 }

@@ -77,7 +77,7 @@ type inspectRequest struct {
 	Limit int64  `protobuf:"varint,2,opt,name=limit,proto3"`
 }
 
-type lockEntry struct {
+type lockKey struct {
 	message
 	Token int64  `protobuf:"varint,2,opt,name=token,proto3"`
 	Holds bool   `protobuf:"varint,4,opt,name=holds,proto3"`
@@ -86,8 +86,8 @@ type lockEntry struct {
 
 type inspectResponse struct {
 	message
-	Header  *pb.ResponseHeader `protobuf:"bytes,1,opt,name=header,proto3"`
-	Entries []*lockEntry       `protobuf:"bytes,2,rep,name=entries,proto3"`
+	Header *pb.ResponseHeader `protobuf:"bytes,1,opt,name=header,proto3"`
+	Keys   []*lockKey         `protobuf:"bytes,2,rep,name=keys,proto3"`
 }
 
 type leaderRequest struct {

@@ -23,13 +23,13 @@ func TestMessagesAreThoseOfPawlProto(t *testing.T) {
 		"*mvccpb.KeyValue":             "bytes opt mvccpb.KeyValue",
 		"[]*pawl.change":               "bytes rep repeated Change",
 		"[]*pawl.lockReport":           "bytes rep repeated LockReport",
-		"[]*pawl.lockEntry":            "bytes rep repeated LockEntry",
+		"[]*pawl.lockKey":              "bytes rep repeated LockKey",
 		"[]int64":                      "varint rep repeated int64",
 	}
 	for _, m := range []any{
 		acquireRequest{}, acquireResponse{}, leaderRequest{}, leaderResponse{}, openResponse{}, changesRequest{}, change{}, changesResponse{},
 		subscribeRequest{}, lockReport{}, subscribeResponse{},
-		renewRequest{}, renewResponse{}, inspectRequest{}, lockEntry{}, inspectResponse{},
+		renewRequest{}, renewResponse{}, inspectRequest{}, lockKey{}, inspectResponse{},
 	} {
 		typ := reflect.TypeOf(m)
 		definition := regexp.MustCompile(`(?is)\nmessage ` + typ.Name() + ` \{.*?\n\}`).Find(proto)

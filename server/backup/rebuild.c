@@ -412,21 +412,20 @@ static void read_source(struct rebuild *r)
 
 /*
  * etcd does not enforce the rules of lock queues (lock.h). A breach in the
- * history does no harm. But two current entries of a queue must not have the
+ * history does no harm. But two live keys of a queue must not have the
  * same token, unless their leases are orphaned, so that their tokens are
  * refused.
  */
 static bool check_token(void *context, const struct kv_change *pair)
 {
     struct applier *a = context;
-    struct lock_entry first;
+    struct lock_key first;
     struct slice name;
     struct arena arena;
 
-    if (!lock_is_entry(pair->key, pair->lease, &name) ||
+    if (!lock_is_key(pair->key, pair->lease, &name) ||
         lease_is_orphaned(applier_leases(a), pair->lease) ||
-        !lock_seek_entry(applier_locks(a), name, pair->create_revision,
-                         &first) ||
+        !lock_seek_key(applier_locks(a), name, pair->create_revision, &first) ||
         slice_equal(first.key, pair->key)) {
         return true;
     }

@@ -170,15 +170,15 @@ static void serve_check(struct rpc_call *c, const void *m)
     struct slice name = slice_of(rq->name);
     const struct locks *locks = applier_locks(s->applier);
     struct lock_state ls;
-    struct lock_entry e;
+    struct lock_key k;
     struct kv_change pair;
 
     lock_inspect(locks, name, &ls);
     rs.header = service_header(c, kv_revision(kv));
     if (ls.held) {
-        rs.held = lock_seek_entry(locks, name, rq->token, &e) &&
-                  e.token == rq->token && e.holds &&
-                  !lease_is_orphaned(applier_leases(s->applier), e.lease);
+        rs.held = lock_seek_key(locks, name, rq->token, &k) &&
+                  k.token == rq->token && k.holds &&
+                  !lease_is_orphaned(applier_leases(s->applier), k.lease);
         rs.holder = bytes_of(ls.holder);
         rs.holder_token = ls.token;
         rs.waiters = (int64_t)(ls.queued - ls.holders);
@@ -219,25 +219,25 @@ struct list_call {
     Pawl__V1__ListResponse head;
 };
 
-/* Describes an entry of a lock queue. The result points into the store. */
-static Pawl__V1__LockEntry describe(const struct service *s,
-                                    const struct lock_entry *e)
+/* Describes a lock key. The result points into the store. */
+static Pawl__V1__LockKey describe(const struct service *s,
+                                  const struct lock_key *k)
 {
-    Pawl__V1__LockEntry m = PAWL__V1__LOCK_ENTRY__INIT;
+    Pawl__V1__LockKey m = PAWL__V1__LOCK_KEY__INIT;
     struct kv_change pair;
-    bool exists = kv_get(applier_kv(s->applier), e->key, &pair);
+    bool exists = kv_get(applier_kv(s->applier), k->key, &pair);
     struct lock_value value;
 
     ASSERT(exists);
     value = lock_parse_value(pair.value);
-    m.key = bytes_of(e->key);
-    m.token = e->token;
-    m.lease = e->lease;
-    m.holds = e->holds;
-    m.orphaned = lease_is_orphaned(applier_leases(s->applier), e->lease);
-    m.since = e->since_s;
-    m.shared = e->mode == LOCK_SHARED;
-    m.permits = m.shared || e->mode == LOCK_EXCLUSIVE ? 0 : e->mode;
+    m.key = bytes_of(k->key);
+    m.token = k->token;
+    m.lease = k->lease;
+    m.holds = k->holds;
+    m.orphaned = lease_is_orphaned(applier_leases(s->applier), k->lease);
+    m.since = k->since_s;
+    m.shared = k->mode == LOCK_SHARED;
+    m.permits = m.shared || k->mode == LOCK_EXCLUSIVE ? 0 : k->mode;
     m.campaign = value.is_campaign;
     m.owner = bytes_of(value.owner);
     return m;
@@ -260,19 +260,19 @@ static size_t add_within_limit(struct list_call *lc, struct buffer *out,
     return (out->size - before) / WORK_UNIT_BYTES;
 }
 
-static size_t add_entry(struct list_call *lc, struct buffer *out)
+static size_t add_key(struct list_call *lc, struct buffer *out)
 {
     const struct service *s = service_of(lc->call);
-    Pawl__V1__LockEntry item;
-    struct lock_entry e;
+    Pawl__V1__LockKey item;
+    struct lock_key k;
 
-    if (!lock_seek_entry(applier_locks(s->applier), lc->name, lc->next_token,
-                         &e)) {
+    if (!lock_seek_key(applier_locks(s->applier), lc->name, lc->next_token,
+                       &k)) {
         lc->list.is_done = true;
         return 0;
     }
-    lc->next_token = e.token + 1;
-    item = describe(s, &e);
+    lc->next_token = k.token + 1;
+    item = describe(s, &k);
     return add_within_limit(lc, out, &item.base);
 }
 
@@ -282,9 +282,9 @@ static size_t add_lock(struct list_call *lc, struct buffer *out)
     const struct locks *locks = applier_locks(s->applier);
     struct buffer *next = &lc->list.next;
     Pawl__V1__LockSummary item = PAWL__V1__LOCK_SUMMARY__INIT;
-    Pawl__V1__LockEntry holder;
+    Pawl__V1__LockKey holder;
     struct lock_state ls;
-    struct lock_entry e;
+    struct lock_key k;
 
     if (!locks_seek(locks, next->size > 0 ? slice_of_buffer(next) : lc->name,
                     &ls) ||
@@ -299,8 +299,8 @@ static size_t add_lock(struct list_call *lc, struct buffer *out)
         return ls.name.size / WORK_UNIT_BYTES;
     }
     /* The search cannot fail, because a listed lock has a holder. */
-    (void)lock_seek_entry(locks, ls.name, 0, &e);
-    holder = describe(s, &e);
+    (void)lock_seek_key(locks, ls.name, 0, &k);
+    holder = describe(s, &k);
     item.name = bytes_of(ls.name);
     item.holder = &holder;
     item.holders = (int64_t)ls.holders;
@@ -349,7 +349,7 @@ static void serve_inspect(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__InspectRequest *rq = m;
 
-    start_list(c, rq->name, rq->limit, add_entry);
+    start_list(c, rq->name, rq->limit, add_key);
 }
 
 static void serve_list(struct rpc_call *c, const void *m)

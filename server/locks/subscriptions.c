@@ -4,12 +4,12 @@
  * A stream subscribes to one block of lease ids (subscriptions.h). It starts
  * when its read index is applied, and then sends two kinds of reports:
  *
- * - the list: one report for each lock entry that the leases of the block have
- * - notices: one report for each grant or end of such an entry since the start
+ * - the list: one report for each lock key that the leases of the block have
+ * - notices: one report for each grant or end of such a key since the start
  *
  * The state machine only queues the notices. A stream sends reports in its
  * turns, each of which does a limited amount of work. A turn reads the present
- * state of an entry, so no report is older than an earlier one, and the list
+ * state of a key, so no report is older than an earlier one, and the list
  * needs no fixed revision.
  *
  * A stream with something to send is in one of three queues:
@@ -48,7 +48,7 @@
 /* A grant or an end that is not sent yet. */
 struct notice {
     STAILQ_ENTRY(notice) link;
-    uint64_t lock_number; /* with token and lease, it identifies the entry */
+    uint64_t lock_number; /* with token and lease, it identifies the key */
     int64_t token, lease;
     bool has_ended;
     size_t reason_size;
@@ -81,7 +81,7 @@ struct subscription {
     int64_t next_lease;
     struct buffer next_key;
     enum status failure; /* if not ST_OK, the next turn ends the stream */
-    uint64_t end_tick;   /* subscriptions.tick when an entry last ended */
+    uint64_t end_tick;   /* subscriptions.tick when a lock key last ended */
 };
 
 struct subscriptions {
@@ -176,9 +176,9 @@ static void fail(struct subscription *sub, enum status st)
                                            : NULL);
 }
 
-/* A user gets the entries of its own leases even after it has lost the
+/* A user gets the lock keys of its own leases even after it has lost the
  * permission to read. Otherwise its waiter could hold a lock unawares. */
-static bool may_see(const struct subscription *sub, const struct lock_entry *e)
+static bool may_see(const struct subscription *sub, const struct lock_key *k)
 {
     const struct leases *leases = applier_leases(sub->owner->service->applier);
     struct slice name;
@@ -187,8 +187,8 @@ static bool may_see(const struct subscription *sub, const struct lock_entry *e)
     if (!auth_is_enabled(service_auth(sub->call))) {
         return true;
     }
-    is_own = sub->user != 0 && lease_owner(leases, e->lease).user == sub->user;
-    return is_own || (lock_name_of_key(e->key, &name) &&
+    is_own = sub->user != 0 && lease_owner(leases, k->lease).user == sub->user;
+    return is_own || (lock_name_of_key(k->key, &name) &&
                       waiters_may_read(sub->call, name));
 }
 
@@ -211,9 +211,9 @@ static void add_notice(struct subscription *sub, const struct lock_event *e)
     bool can_wait = is_plain_end && sub->end_tick == sub->owner->tick;
 
     ASSERT(sub->is_started);
-    n->lock_number = e->entry.lock_number;
-    n->token = e->entry.token;
-    n->lease = e->entry.lease;
+    n->lock_number = e->key.lock_number;
+    n->token = e->key.token;
+    n->lease = e->key.lease;
     n->has_ended = e->has_ended;
     n->reason_size = e->reason.size;
     if (e->reason.size > 0) {
@@ -236,15 +236,14 @@ static void add_notice(struct subscription *sub, const struct lock_event *e)
 static void on_event(void *context, const struct lock_event *e)
 {
     struct subscriptions *subs = context;
-    int64_t block = e->entry.lease >> LEASE_BLOCK_SHIFT;
+    int64_t block = e->key.lease >> LEASE_BLOCK_SHIFT;
     struct index_cursor cursor;
 
     for (struct subscription *sub = first_in_block(subs, block, &cursor);
          sub != NULL; sub = in_block(index_next(&cursor), block)) {
         /* The permission for an end is checked now, while its key is known.
-         * add_entry() checks the permission for a grant. */
-        if (sub->failure == ST_OK &&
-            (!e->has_ended || may_see(sub, &e->entry))) {
+         * add_key() checks the permission for a grant. */
+        if (sub->failure == ST_OK && (!e->has_ended || may_see(sub, &e->key))) {
             add_notice(sub, e);
         }
     }
@@ -266,31 +265,31 @@ static void on_replaced(void *context)
 
 /* ---- turns: these functions return their units of work ------------------- */
 
-/* Appends the report of an existing entry. If a recovery has orphaned its
+/* Appends the report of an existing lock key. If a recovery has orphaned its
  * lease (state/lease.h), it is reported as ended. */
-static size_t add_entry(const struct subscription *sub,
-                        const struct lock_entry *e, struct buffer *out)
+static size_t add_key(const struct subscription *sub, const struct lock_key *k,
+                      struct buffer *out)
 {
     struct applier *applier = sub->owner->service->applier;
     Pawl__V1__LockReport report = PAWL__V1__LOCK_REPORT__INIT;
     struct lock_state ls;
     struct slice name;
 
-    report.lease = e->lease;
-    report.token = e->token;
-    report.ended = lease_is_orphaned(applier_leases(applier), e->lease);
-    report.holds = e->holds && !report.ended;
-    if (report.holds && lock_name_of_key(e->key, &name)) {
+    report.lease = k->lease;
+    report.token = k->token;
+    report.ended = lease_is_orphaned(applier_leases(applier), k->lease);
+    report.holds = k->holds && !report.ended;
+    if (report.holds && lock_name_of_key(k->key, &name)) {
         lock_inspect(applier_locks(applier), name, &ls);
         report.holder_token = ls.token;
     }
-    if (may_see(sub, e)) {
+    if (may_see(sub, k)) {
         pack_item(out, FIELD_REPORTS, &report.base);
     }
-    return REPORT_WORK + e->key.size / LOCK_SEARCH_UNIT_BYTES;
+    return REPORT_WORK + k->key.size / LOCK_SEARCH_UNIT_BYTES;
 }
 
-/* A grant counts only if its entry still exists. A delete of a whole queue
+/* A grant counts only if its key still exists. A delete of a whole queue
  * passes the lock to each waiter, and deletes that in the same revision. */
 static size_t add_first_notice(struct subscription *sub, struct buffer *out)
 {
@@ -298,7 +297,7 @@ static size_t add_first_notice(struct subscription *sub, struct buffer *out)
     struct notice *n = STAILQ_FIRST(&sub->notices);
     Pawl__V1__LockReport report = PAWL__V1__LOCK_REPORT__INIT;
     size_t work = 1 + n->reason_size / LOCK_SEARCH_UNIT_BYTES;
-    struct lock_entry e;
+    struct lock_key k;
 
     if (n->has_ended) {
         report.lease = n->lease;
@@ -306,9 +305,8 @@ static size_t add_first_notice(struct subscription *sub, struct buffer *out)
         report.ended = true;
         report.reason = (ProtobufCBinaryData){n->reason_size, n->reason};
         pack_item(out, FIELD_REPORTS, &report.base);
-    } else if (locks_find_entry(locks, n->lock_number, n->token, n->lease,
-                                &e)) {
-        work += add_entry(sub, &e, out);
+    } else if (locks_find_key(locks, n->lock_number, n->token, n->lease, &k)) {
+        work += add_key(sub, &k, out);
     }
     drop_first_notice(sub);
     return work;
@@ -331,13 +329,13 @@ static void list_next_lease(struct subscription *sub, struct buffer *out)
     }
 }
 
-/* Advances the list by one key, and reports that key if it is a lock entry. */
+/* Advances the list by one key, and reports that key if it is a lock key. */
 static size_t list_next_key(struct subscription *sub, struct buffer *out)
 {
     struct applier *applier = sub->owner->service->applier;
     struct slice key, name;
     struct kv_change pair;
-    struct lock_entry e;
+    struct lock_key k;
 
     ASSERT(sub->is_listing);
     if (lease_keys_from(applier_leases(applier), sub->next_lease,
@@ -348,11 +346,10 @@ static size_t list_next_key(struct subscription *sub, struct buffer *out)
     sub->next_key.size = 0;
     buffer_append(&sub->next_key, key.data, key.size);
     buffer_append(&sub->next_key, "", 1); /* the first possible key after it */
-    if (lock_is_entry(key, sub->next_lease, &name) &&
+    if (lock_is_key(key, sub->next_lease, &name) &&
         kv_get(applier_kv(applier), key, &pair) &&
-        lock_seek_entry(applier_locks(applier), name, pair.create_revision,
-                        &e)) {
-        return add_entry(sub, &e, out);
+        lock_seek_key(applier_locks(applier), name, pair.create_revision, &k)) {
+        return add_key(sub, &k, out);
     }
     return 1 + key.size / LOCK_SEARCH_UNIT_BYTES;
 }

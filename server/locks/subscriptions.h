@@ -1,6 +1,6 @@
 /*
  * subscriptions.h - the streams of pawl.v1.Lock/Subscribe. Each reports the
- * grants and ends of the lock entries whose leases are in one block of ids.
+ * grants and ends of the lock keys whose leases are in one block of ids.
  * docs/lock-protocol.md states what a client may rely on. Main thread.
  */
 #ifndef PAWL_LOCKS_SUBSCRIPTIONS_H

@@ -675,7 +675,7 @@ static bool is_relevant(const struct lock_queue *q,
     if (q->n_others > 0 || may_end_blocker) {
         return true;
     }
-    return lock_lost_entry(change, &name) && name.size == q->name_size;
+    return lock_lost_key(change, &name) && name.size == q->name_size;
 }
 
 /* Finds the queues whose names are prefixes of the changed key, and schedules

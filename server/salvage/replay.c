@@ -138,14 +138,14 @@ static bool is_current(const struct replay *r, const struct row *revision,
            pair->sub == revision->numbers[1];
 }
 
-/* The value of a lock entry has its mode, and is used without fetch(). */
+/* The value of a lock key has its mode, and is used without fetch(). */
 static bool lacks_value_of_lock(const struct replay *r)
 {
     struct kv_change pair;
 
     for (size_t i = 0; i < r->n_lost; i++) {
         if (is_current(r, r->lost[i], &pair) &&
-            lock_is_entry(pair.key, pair.lease, NULL)) {
+            lock_is_key(pair.key, pair.lease, NULL)) {
             return true;
         }
     }

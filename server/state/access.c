@@ -207,7 +207,7 @@ static void on_wait(struct walk *w, ProtobufCBinaryData name, int64_t lease)
         return;
     }
     arena_init(&arena);
-    touch(w, AUTH_WRITE, bytes_of(lock_key(slice_of(name), lease, &arena)),
+    touch(w, AUTH_WRITE, bytes_of(lock_make_key(slice_of(name), lease, &arena)),
           none);
     touch_lease(w, AUTH_WRITE, lease);
     arena_release(&arena);

@@ -6,7 +6,7 @@
  * while a delete, a transaction or the end of a lease has work left. At all
  * other times the digest includes every row that was passed to
  * applier_record(). After each step, the keys of the leases are exactly the
- * keys of the store that name a lease, and each lock entry is in its queue.
+ * keys of the store that name a lease, and each lock key is in its queue.
  * Changes are taken only after they are applied, and are persisted only after
  * they are taken.
  */
@@ -29,12 +29,12 @@
 
 /* ---- new, free ----------------------------------------------------------- */
 
-/* A lock entry is the key of a holder of a lock, or of a waiter. Its value is
+/* A lock key belongs to a holder of a lock, or to a waiter. Its value is
  * never evicted from memory, because locks and elections read the value and
  * must not wait for the disk. */
-static bool is_lock_entry(struct slice key, int64_t lease)
+static bool is_lock_key(struct slice key, int64_t lease)
 {
-    return lock_is_entry(key, lease, NULL);
+    return lock_is_key(key, lease, NULL);
 }
 
 struct applier *applier_new(void)
@@ -44,7 +44,7 @@ struct applier *applier_new(void)
     a->level = LEVEL_FIRST;
     a->level_max = UINT_MAX;
     a->kv = kv_new();
-    kv_set_stays(a->kv, is_lock_entry);
+    kv_set_stays(a->kv, is_lock_key);
     a->leases = leases_new();
     a->locks = locks_new();
     a->auth = auth_new();
@@ -530,7 +530,7 @@ static bool attach_loaded(void *context, const struct kv_change *pair)
 {
     struct applier *a = context;
 
-    ASSERT(!pair->is_cold || !is_lock_entry(pair->key, pair->lease));
+    ASSERT(!pair->is_cold || !is_lock_key(pair->key, pair->lease));
     if (pair->lease != 0 && !lease_exists(a->leases, pair->lease)) {
         return false;
     }
@@ -595,7 +595,7 @@ struct key_check {
 static bool check_key(void *context, const struct kv_change *pair)
 {
     struct key_check *c = context;
-    struct lock_entry entry;
+    struct lock_key queued;
     struct slice key, name;
 
     if (pair->lease != 0) {
@@ -604,10 +604,10 @@ static bool check_key(void *context, const struct kv_change *pair)
         ASSERT(slice_equal(key, pair->key));
         c->n_attached++;
     }
-    ASSERT(!lock_is_entry(pair->key, pair->lease, &name) ||
-           (lock_seek_entry(c->applier->locks, name, pair->create_revision,
-                            &entry) &&
-            entry.token == pair->create_revision));
+    ASSERT(!lock_is_key(pair->key, pair->lease, &name) ||
+           (lock_seek_key(c->applier->locks, name, pair->create_revision,
+                          &queued) &&
+            queued.token == pair->create_revision));
     return true;
 }
 

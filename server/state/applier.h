@@ -233,7 +233,7 @@ bool applier_is_compacted(const struct applier *a);
  * ST_BAD_LOCK_MODE    a campaign whose value begins like a mode
  * ST_LOCK_KEY_LEASE, ST_LOCK_MODE, ST_LOCK_KEY_TWICE
  *                     it would break a rule of lock queues (lock.h)
- * ST_LOCK_KEY_TAKEN   LockAcquire whose key exists but is not a lock entry
+ * ST_LOCK_KEY_TAKEN   LockAcquire whose key exists but is not a lock key
  * ST_NOT_APPLIED      text says why: the command does not parse, is of a
  *                     kind that its level does not have, publishes for a
  *                     member that is unknown or with another key than it

@@ -62,7 +62,7 @@ struct command_kind {
     /* Requests each value that apply reads and that may be cold (kv/cache.h).
      * Otherwise the result would depend on the cache, and members would
      * diverge. Returns the work (task.h). NULL if apply reads no such value;
-     * the values of lock entries are never cold. */
+     * the values of lock keys are never cold. */
     command_want_values_fn *want_values;
     /* Requests the values that the command replaces, so that watchers do not
      * fall behind (previous.h). NULL if it requests none. */

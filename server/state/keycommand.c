@@ -74,13 +74,13 @@ enum status command_delete_range(struct applier *a, const command *c,
 struct txn_context {
     struct applier *applier;
     struct arena *arena;
-    /* The names of the locks in which the transaction puts an entry; NULL until
+    /* The names of the locks in which the transaction puts a key; NULL until
      * the first one. */
     struct index *locks;
 };
 
 /* Check one put of a transaction. All its puts have the same revision, which is
- * the token of a lock entry. So it may put only one entry for each lock. */
+ * the token of a lock key. So it may put only one key for each lock. */
 static enum status check_put_of_txn(void *context,
                                     const Etcdserverpb__PutRequest *rq)
 {
@@ -89,7 +89,7 @@ static enum status check_put_of_txn(void *context,
     struct index_item *item;
     struct slice name;
 
-    if (st != ST_OK || !lock_is_entry(slice_of(rq->key), rq->lease, &name)) {
+    if (st != ST_OK || !lock_is_key(slice_of(rq->key), rq->lease, &name)) {
         return st;
     }
     if (t->locks == NULL) {

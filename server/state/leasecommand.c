@@ -250,23 +250,23 @@ static enum status check_acquire(const struct applier *a,
         return ST_OK;
     }
     /* An existing key must already be attached to this lease. Otherwise the
-     * lock could outlive the lease (I7, I10), or the key would become an entry
-     * with a lower token than those given out since its creation (I9). */
+     * lock could outlive the lease (I7, I10), or the key would become a lock
+     * key with a lower token than those given out since its creation (I9). */
     if (pair.lease != rq->lease) {
         return ST_LOCK_KEY_TAKEN;
     }
-    /* A lease has only one entry in a queue, so a repeated request must have
-     * the same mode. A shared entry must not be reported as exclusive. */
+    /* A lease has only one key in a queue, so a repeated request must have
+     * the same mode. A shared lock must not be reported as exclusive. */
     return lock_parse_value(pair.value).mode == mode_of(rq) ? ST_OK
                                                             : ST_LOCK_MODE;
 }
 
 /*
- * Put the queue entry of this lease, unless it exists (LCK2, LCK5). Returns
+ * Put the lock key of this lease, unless it exists (LCK2, LCK5). Returns
  * true if it was created.
  *
- * The second LockAcquire for an entry writes it once more, and changes only its
- * mod_revision. That marks that more than one call may depend on the entry. A
+ * The second LockAcquire for a key writes it once more, and changes only its
+ * mod_revision. That marks that more than one call may depend on the key. A
  * campaign with a different value replaces the value, as a proclamation does
  * (ELE3).
  */
@@ -295,7 +295,7 @@ static bool enqueue(struct applier *a,
     }
     st = kv_put(a->kv, &rq, arena, &rs);
     ASSERT(st == ST_OK);
-    applier_record_keys(a); /* adds the entry to the lock's queue */
+    applier_record_keys(a); /* adds the key to the lock's queue */
     return !exists;
 }
 
@@ -324,7 +324,7 @@ enum status command_lock_acquire(struct applier *a, const command *c,
 {
     const Pawl__Command__V1__LockAcquire *rq = c->lock_acquire;
     struct slice name = slice_of(rq->name);
-    struct slice key = lock_key(name, rq->lease, arena);
+    struct slice key = lock_make_key(name, rq->lease, arena);
     enum status st = check_acquire(a, rq, key);
     struct kv_change pair;
 
@@ -353,7 +353,7 @@ enum status command_lock_acquire(struct applier *a, const command *c,
     return ST_OK;
 }
 
-/* Returns true if the entry that rq names has got the lock, or won the
+/* Returns true if the key that rq names has got the lock, or won the
  * election. */
 static bool is_granted(const struct applier *a,
                        const Pawl__Command__V1__LockRelease *rq,
@@ -368,15 +368,15 @@ static bool is_granted(const struct applier *a,
     if (!rq->after_all_keys) {
         return true;
     }
-    (void)lock_name_of_key(key, &name); /* cannot fail for an entry */
+    (void)lock_name_of_key(key, &name); /* cannot fail for a lock key */
     lock_keys_below(name, arena, &from, &to);
     return kv_oldest(a->kv, from, to, &oldest) &&
            oldest.create_revision == rq->token;
 }
 
 /*
- * Write the reason for breaking a lock as the last value of its entry. The
- * entry is deleted in the same revision, so only watches and the history show
+ * Write the reason for breaking a lock as the last value of its key. The
+ * key is deleted in the same revision, so only watches and the history show
  * this value, and its mode does not matter.
  */
 static void write_reason(struct applier *a,
@@ -403,14 +403,14 @@ enum status command_lock_release(struct applier *a, const command *c,
     bool is_unwanted;
 
     if (!kv_get(a->kv, key, &pair) || pair.create_revision != rq->token ||
-        !lock_is_entry(key, pair.lease, NULL)) {
+        !lock_is_key(key, pair.lease, NULL)) {
         /*
          * Release nothing: an old token must not release the lock of another
-         * holder (I12), and a key that is not a lock entry must not be deleted.
+         * holder (I12), and a key that is not a lock key must not be deleted.
          */
         return ST_OK;
     }
-    /* An abandoned entry is removed even if it holds the lock, unless a second
+    /* An abandoned key is removed even if it holds the lock, unless a second
      * LockAcquire has written it again: see enqueue(). */
     is_unwanted = rq->abandoned && pair.mod_revision == pair.create_revision;
     if (rq->only_if_waiting && !is_unwanted && is_granted(a, rq, arena)) {
@@ -420,7 +420,7 @@ enum status command_lock_release(struct applier *a, const command *c,
         write_reason(a, rq, arena);
     }
     if (rq->revoke_lease) {
-        revoke(a, pair.lease); /* this deletes the entry too */
+        revoke(a, pair.lease); /* this deletes the key too */
     } else {
         kv_delete(a->kv, key);
     }

@@ -1,5 +1,5 @@
 /*
- * lock.c - an index of the locks by name, and one of the entries of all queues.
+ * lock.c - an index of the locks by name, and one of the keys of all queues.
  */
 #include "server/state/lock.h"
 
@@ -15,25 +15,26 @@
 
 #define PLACE_BYTES 24
 
-/* A lock with at least one entry. */
+/* A lock with at least one key. */
 struct lock {
     struct index_item item; /* key: the name and a zero byte */
     uint64_t number;        /* unique in this process */
     uint32_t mode;          /* the mode of the holders */
-    size_t n_entries, n_holders;
-    const struct entry *first_waiter; /* NULL if no entry waits */
+    size_t n_keys, n_holders;
+    const struct queued_key *first_waiter; /* NULL if no key waits */
     uint8_t name[];
 };
 
-struct entry {
+struct queued_key {
     struct index_item item; /* key: place */
     /*
-     * The sort key of the entry: the number of its lock, its token and its
+     * The sort key in the index: the number of the lock, the token and the
      * lease, each big-endian.
      */
     uint8_t place[PLACE_BYTES];
     const struct lock *lock;
-    struct entry *prev, *next; /* in locks.waiting; prev is NULL in a holder */
+    /* The links in locks.waiting. prev is NULL in a holder. */
+    struct queued_key *prev, *next;
     int64_t token, lease, since_s;
     uint32_t mode;
     size_t key_size;
@@ -41,12 +42,12 @@ struct entry {
 };
 
 struct locks {
-    struct index *locks, *entries;
-    struct entry *waiting; /* the waiters of all locks, the oldest first */
+    struct index *locks, *keys;
+    struct queued_key *waiting; /* the waiters of all locks, the oldest first */
     struct lock_listener listener;
     uint64_t last_number;
     size_t n_holders; /* total over all locks */
-    size_t key_bytes; /* total size of the keys of all entries */
+    size_t key_bytes; /* total size of all lock keys */
 };
 
 /* ---- names --------------------------------------------------------------- */
@@ -60,10 +61,10 @@ enum status lock_check_key(struct slice key, int64_t lease)
 {
     struct slice name;
 
-    return lock_is_entry(key, lease, &name) ? lock_check_name(name) : ST_OK;
+    return lock_is_key(key, lease, &name) ? lock_check_name(name) : ST_OK;
 }
 
-/* Print "/<lease in hex>", the end of the key of an entry. Returns its size. */
+/* Print "/<lease in hex>", the end of a lock key. Returns its size. */
 static size_t print_suffix(char suffix[SUFFIX_BYTES], int64_t lease)
 {
     uint64_t size = lease < 0 ? 0 - (uint64_t)lease : (uint64_t)lease;
@@ -86,7 +87,8 @@ static struct slice join(struct slice a, struct slice b, struct arena *arena)
     return (struct slice){both, a.size + b.size};
 }
 
-struct slice lock_key(struct slice name, int64_t lease, struct arena *arena)
+struct slice lock_make_key(struct slice name, int64_t lease,
+                           struct arena *arena)
 {
     char suffix[SUFFIX_BYTES];
     size_t size = print_suffix(suffix, lease);
@@ -126,7 +128,7 @@ int64_t lock_lease_of_key(struct slice key)
     return strtoll(digits, NULL, 16);
 }
 
-bool lock_is_entry(struct slice key, int64_t lease, struct slice *name)
+bool lock_is_key(struct slice key, int64_t lease, struct slice *name)
 {
     char suffix[SUFFIX_BYTES];
     size_t size;
@@ -145,10 +147,10 @@ bool lock_is_entry(struct slice key, int64_t lease, struct slice *name)
     return true;
 }
 
-bool lock_lost_entry(const struct kv_change *change, struct slice *name)
+bool lock_lost_key(const struct kv_change *change, struct slice *name)
 {
     return change->lease != change->previous_lease &&
-           lock_is_entry(change->key, change->previous_lease, name);
+           lock_is_key(change->key, change->previous_lease, name);
 }
 
 /* ---- modes --------------------------------------------------------------- */
@@ -211,16 +213,16 @@ enum status lock_check_put(const struct kv *kv,
 {
     struct slice key = slice_of(rq->key);
     struct kv_change pair;
-    bool is_entry;
+    bool is_lock_key;
 
     if (!kv_get(kv, key, &pair)) {
         return lock_check_key(key, rq->lease);
     }
-    is_entry = lock_is_entry(key, pair.lease, NULL);
-    if (!rq->ignore_lease && lock_is_entry(key, rq->lease, NULL) != is_entry) {
+    is_lock_key = lock_is_key(key, pair.lease, NULL);
+    if (!rq->ignore_lease && lock_is_key(key, rq->lease, NULL) != is_lock_key) {
         return ST_LOCK_KEY_LEASE;
     }
-    if (is_entry && !rq->ignore_value &&
+    if (is_lock_key && !rq->ignore_value &&
         lock_parse_value(slice_of(rq->value)).mode !=
             lock_parse_value(pair.value).mode) {
         return ST_LOCK_MODE;
@@ -235,14 +237,14 @@ struct locks *locks_new(void)
     struct locks *l = mem_alloc(1, sizeof(*l));
 
     l->locks = index_new();
-    l->entries = index_new();
+    l->keys = index_new();
     return l;
 }
 
 void locks_free(struct locks *l)
 {
     if (l != NULL) {
-        index_free(l->entries, free);
+        index_free(l->keys, free);
         index_free(l->locks, free);
         free(l);
     }
@@ -288,25 +290,25 @@ static struct slice make_place(uint8_t place[PLACE_BYTES], uint64_t lock_number,
     return (struct slice){place, PLACE_BYTES};
 }
 
-/* Returns NULL if the item is not an entry of this lock. */
-static struct entry *entry_of(const struct lock *lock, struct index_item *item)
+/* Returns NULL if the item is not a key of this lock. */
+static struct queued_key *queued_key_of(const struct lock *lock,
+                                        struct index_item *item)
 {
-    struct entry *e = (struct entry *)item;
+    struct queued_key *k = (struct queued_key *)item;
 
-    return e != NULL && e->lock == lock ? e : NULL;
+    return k != NULL && k->lock == lock ? k : NULL;
 }
 
-/* Returns the first entry of the lock from (token, lease) on, or NULL. */
-static struct entry *seek_entry(const struct locks *l, const struct lock *lock,
-                                int64_t token, int64_t lease,
-                                struct index_cursor *cursor)
+/* Returns the first key of the lock from (token, lease) on, or NULL. */
+static struct queued_key *seek_key(const struct locks *l,
+                                   const struct lock *lock, int64_t token,
+                                   int64_t lease, struct index_cursor *cursor)
 {
     uint8_t place[PLACE_BYTES];
 
-    return entry_of(lock,
-                    index_seek(l->entries,
-                               make_place(place, lock->number, token, lease),
-                               true, cursor));
+    return queued_key_of(
+        lock, index_seek(l->keys, make_place(place, lock->number, token, lease),
+                         true, cursor));
 }
 
 static int64_t waiter_token(const struct lock *lock)
@@ -314,7 +316,7 @@ static int64_t waiter_token(const struct lock *lock)
     return lock->first_waiter != NULL ? lock->first_waiter->token : INT64_MAX;
 }
 
-/* Returns true if an entry of this mode, directly after the holders, may hold
+/* Returns true if a key with this mode, directly after the holders, may hold
  * the lock too. */
 static bool has_room(const struct lock *lock, uint32_t mode)
 {
@@ -322,15 +324,15 @@ static bool has_room(const struct lock *lock, uint32_t mode)
            (mode == lock->mode && lock->n_holders < mode);
 }
 
-static struct lock_entry describe_entry(const struct entry *e, bool holds)
+static struct lock_key describe_key(const struct queued_key *k, bool holds)
 {
-    return (struct lock_entry){
-        .key = {e->key, e->key_size},
-        .lock_number = e->lock->number,
-        .token = e->token,
-        .lease = e->lease,
-        .mode = e->mode,
-        .since_s = e->since_s,
+    return (struct lock_key){
+        .key = {k->key, k->key_size},
+        .lock_number = k->lock->number,
+        .token = k->token,
+        .lease = k->lease,
+        .mode = k->mode,
+        .since_s = k->since_s,
         .holds = holds,
     };
 }
@@ -342,15 +344,15 @@ static void notify(const struct locks *l, const struct lock_event *event)
     }
 }
 
-static void notify_grant(const struct locks *l, const struct entry *e)
+static void notify_grant(const struct locks *l, const struct queued_key *k)
 {
-    notify(l, &(struct lock_event){.entry = describe_entry(e, true)});
+    notify(l, &(struct lock_event){.key = describe_key(k, true)});
 }
 
-static void notify_end(const struct locks *l, const struct entry *e,
+static void notify_end(const struct locks *l, const struct queued_key *k,
                        const struct kv_change *deletion)
 {
-    struct lock_event event = {.entry = describe_entry(e, false),
+    struct lock_event event = {.key = describe_key(k, false),
                                .has_ended = true};
     struct slice value = deletion->replaced.value;
     /* A break writes its reason in the revision of the delete. */
@@ -363,42 +365,42 @@ static void notify_end(const struct locks *l, const struct entry *e,
     notify(l, &event);
 }
 
-/* Remove e from the list of waiters, if it is in that list. */
-static void stop_waiting(struct locks *l, struct entry *e)
+/* Remove k from the list of waiters, if it is in that list. */
+static void stop_waiting(struct locks *l, struct queued_key *k)
 {
-    if (e->prev != NULL) {
-        DL_DELETE(l->waiting, e);
-        e->prev = NULL;
+    if (k->prev != NULL) {
+        DL_DELETE(l->waiting, k);
+        k->prev = NULL;
     }
 }
 
 /*
- * Grant the lock to the entries from (token, lease) on, as far as their modes
- * allow. All earlier entries must be holders. time_s is the time of the grant,
+ * Grant the lock to the keys from (token, lease) on, as far as their modes
+ * allow. All earlier keys must be holders. time_s is the time of the grant,
  * or 0 if it is unknown.
  */
 static void admit(struct locks *l, struct lock *lock, int64_t token,
                   int64_t lease, int64_t time_s)
 {
     struct index_cursor cursor;
-    struct entry *e = seek_entry(l, lock, token, lease, &cursor);
-    /* Without a waiter, e is new, and the listener gets no event for it. */
+    struct queued_key *k = seek_key(l, lock, token, lease, &cursor);
+    /* Without a waiter, k is new, and the listener gets no event for it. */
     bool has_waited = lock->first_waiter != NULL;
 
-    while (e != NULL && has_room(lock, e->mode)) {
-        e->since_s = time_s != 0 ? time_s : e->since_s;
-        lock->mode = e->mode;
+    while (k != NULL && has_room(lock, k->mode)) {
+        k->since_s = time_s != 0 ? time_s : k->since_s;
+        lock->mode = k->mode;
         lock->n_holders++;
         l->n_holders++;
-        stop_waiting(l, e);
+        stop_waiting(l, k);
         if (has_waited) {
-            notify_grant(l, e);
+            notify_grant(l, k);
         }
-        e = entry_of(lock, index_next(&cursor));
+        k = queued_key_of(lock, index_next(&cursor));
     }
-    lock->first_waiter = e;
+    lock->first_waiter = k;
     ASSERT(lock->n_holders > 0 && lock->n_holders <= lock->mode);
-    ASSERT((e == NULL) == (lock->n_holders == lock->n_entries));
+    ASSERT((k == NULL) == (lock->n_holders == lock->n_keys));
 }
 
 static struct lock *get_lock(struct locks *l, struct slice name)
@@ -416,31 +418,31 @@ static struct lock *get_lock(struct locks *l, struct slice name)
     return lock;
 }
 
-/* Add an entry to the queue of its lock, and return the lock. The caller then
- * uses admit() to decide whether the entry holds it. */
+/* Add a key to the queue of its lock, and return the lock. The caller then
+ * uses admit() to decide whether the key holds it. */
 static struct lock *insert(struct locks *l, const struct kv_change *c,
                            struct slice name, int64_t time_s)
 {
     struct lock *lock = get_lock(l, name);
-    struct entry *e = mem_alloc(1, sizeof(*e) + c->key.size);
+    struct queued_key *k = mem_alloc(1, sizeof(*k) + c->key.size);
 
-    (void)make_place(e->place, lock->number, c->create_revision, c->lease);
-    e->item = (struct index_item){e->place, PLACE_BYTES, .live = true};
-    e->lock = lock;
-    e->token = c->create_revision;
-    e->lease = c->lease;
-    e->since_s = time_s;
-    e->mode = lock_parse_value(c->value).mode;
-    e->key_size = c->key.size;
-    memcpy(e->key, c->key.data, c->key.size);
-    index_insert(l->entries, &e->item);
-    DL_APPEND(l->waiting, e); /* until admit() makes it a holder */
+    (void)make_place(k->place, lock->number, c->create_revision, c->lease);
+    k->item = (struct index_item){k->place, PLACE_BYTES, .live = true};
+    k->lock = lock;
+    k->token = c->create_revision;
+    k->lease = c->lease;
+    k->since_s = time_s;
+    k->mode = lock_parse_value(c->value).mode;
+    k->key_size = c->key.size;
+    memcpy(k->key, c->key.data, c->key.size);
+    index_insert(l->keys, &k->item);
+    DL_APPEND(l->waiting, k); /* until admit() makes it a holder */
     l->key_bytes += c->key.size;
-    lock->n_entries++;
+    lock->n_keys++;
     return lock;
 }
 
-/* Add a new entry, which is always the last one of its queue (rule 1). */
+/* Add a new lock key, which is always the last one of its queue (rule 1). */
 static void add(struct locks *l, const struct kv_change *c, struct slice name,
                 int64_t time_s)
 {
@@ -452,9 +454,9 @@ static void add(struct locks *l, const struct kv_change *c, struct slice name,
 }
 
 /*
- * Remove an entry, and grant the lock to the next waiters. Sort keys
- * (entry.place) are compared, not tokens, because orphaned entries that were
- * restored from a backup of etcd may have the same token.
+ * Remove a lock key, and grant the lock to the next waiters. Sort keys
+ * (queued_key.place) are compared, not tokens, because orphaned lock keys that
+ * were restored from a backup of etcd may have the same token.
  */
 static void drop(struct locks *l, const struct kv_change *c, struct slice name,
                  int64_t time_s)
@@ -465,9 +467,9 @@ static void drop(struct locks *l, const struct kv_change *c, struct slice name,
     int64_t from, from_lease;
 
     ASSERT(lock != NULL);
-    item = index_find(l->entries, make_place(place, lock->number,
-                                             c->replaced.create_revision,
-                                             c->previous_lease));
+    item = index_find(l->keys, make_place(place, lock->number,
+                                          c->replaced.create_revision,
+                                          c->previous_lease));
     ASSERT(item != NULL);
     from = waiter_token(lock);
     from_lease = lock->first_waiter != NULL ? lock->first_waiter->lease : 0;
@@ -476,12 +478,12 @@ static void drop(struct locks *l, const struct kv_change *c, struct slice name,
         lock->n_holders--;
         l->n_holders--;
     }
-    stop_waiting(l, entry_of(lock, item));
-    notify_end(l, entry_of(lock, item), c);
+    stop_waiting(l, queued_key_of(lock, item));
+    notify_end(l, queued_key_of(lock, item), c);
     l->key_bytes -= c->key.size;
-    index_remove(l->entries, item);
+    index_remove(l->keys, item);
     free(item);
-    if (--lock->n_entries > 0) {
+    if (--lock->n_keys > 0) {
         admit(l, lock, from, from_lease, time_s);
     } else {
         index_remove(l->locks, &lock->item);
@@ -494,29 +496,30 @@ void locks_update(struct locks *l, const struct kv_change *change,
 {
     struct slice name;
 
-    if (lock_lost_entry(change, &name)) {
+    if (lock_lost_key(change, &name)) {
         drop(l, change, name, time_s);
     }
     if (change->lease != change->previous_lease &&
-        lock_is_entry(change->key, change->lease, &name)) {
+        lock_is_key(change->key, change->lease, &name)) {
         add(l, change, name, time_s);
     }
 }
 
-/* The time of a loaded entry is that of its last write, because the metadata of
- * its create revision may have been compacted. */
+/* The time of a loaded lock key is that of its last write, because the metadata
+ * of its create revision may have been compacted. */
 void locks_load(struct locks *l, const struct kv_change *pair,
                 const struct revmeta *revmeta)
 {
     struct slice name;
 
-    if (lock_is_entry(pair->key, pair->lease, &name)) {
+    if (lock_is_key(pair->key, pair->lease, &name)) {
         (void)insert(l, pair, name,
                      revmeta_find(revmeta, pair->mod_revision).time_s);
     }
 }
 
-static int compare_tokens(const struct entry *a, const struct entry *b)
+static int compare_tokens(const struct queued_key *a,
+                          const struct queued_key *b)
 {
     return a->token < b->token ? -1 : a->token > b->token;
 }
@@ -540,22 +543,22 @@ static bool describe(const struct locks *l, const struct lock *lock,
                      struct lock_state *out)
 {
     struct index_cursor cursor;
-    const struct entry *e;
+    const struct queued_key *k;
 
     if (lock == NULL) {
         *out = (struct lock_state){0};
         return false;
     }
-    e = seek_entry(l, lock, 0, 0, &cursor);
+    k = seek_key(l, lock, 0, 0, &cursor);
     *out = (struct lock_state){
         .held = true,
         .name = name_of(lock),
-        .holder = {e->key, e->key_size},
-        .token = e->token,
-        .lease = e->lease,
+        .holder = {k->key, k->key_size},
+        .token = k->token,
+        .lease = k->lease,
         .mode = lock->mode,
         .holders = lock->n_holders,
-        .queued = lock->n_entries,
+        .queued = lock->n_keys,
         .waiter_token = waiter_token(lock),
     };
     return true;
@@ -573,42 +576,41 @@ bool locks_seek(const struct locks *l, struct slice from,
     return describe(l, seek_lock(l, from), out);
 }
 
-bool lock_seek_entry(const struct locks *l, struct slice name, int64_t from,
-                     struct lock_entry *out)
+bool lock_seek_key(const struct locks *l, struct slice name, int64_t from,
+                   struct lock_key *out)
 {
     const struct lock *lock = find_lock(l, name);
     struct index_cursor cursor;
-    const struct entry *e =
-        lock != NULL ? seek_entry(l, lock, from > 0 ? from : 0, 0, &cursor)
+    const struct queued_key *k =
+        lock != NULL ? seek_key(l, lock, from > 0 ? from : 0, 0, &cursor)
                      : NULL;
 
-    if (e != NULL) {
-        *out = describe_entry(e, e->token < waiter_token(lock));
+    if (k != NULL) {
+        *out = describe_key(k, k->token < waiter_token(lock));
     }
-    return e != NULL;
+    return k != NULL;
 }
 
-bool locks_find_entry(const struct locks *l, uint64_t lock_number,
-                      int64_t token, int64_t lease, struct lock_entry *out)
+bool locks_find_key(const struct locks *l, uint64_t lock_number, int64_t token,
+                    int64_t lease, struct lock_key *out)
 {
     uint8_t place[PLACE_BYTES];
-    const struct entry *e = (struct entry *)index_find(
-        l->entries, make_place(place, lock_number, token, lease));
+    const struct queued_key *k = (struct queued_key *)index_find(
+        l->keys, make_place(place, lock_number, token, lease));
 
-    if (e != NULL) {
-        *out = describe_entry(e, e->token < waiter_token(e->lock));
+    if (k != NULL) {
+        *out = describe_key(k, k->token < waiter_token(k->lock));
     }
-    return e != NULL;
+    return k != NULL;
 }
 
 bool lock_is_holder(const struct locks *l, struct slice key, int64_t token)
 {
-    struct lock_entry e;
+    struct lock_key k;
     struct slice name;
 
-    return lock_name_of_key(key, &name) &&
-           lock_seek_entry(l, name, token, &e) && e.holds && e.token == token &&
-           slice_equal(e.key, key);
+    return lock_name_of_key(key, &name) && lock_seek_key(l, name, token, &k) &&
+           k.holds && k.token == token && slice_equal(k.key, key);
 }
 
 bool lock_has_room(const struct locks *l, struct slice name, uint32_t mode)
@@ -625,7 +627,7 @@ size_t locks_held(const struct locks *l)
 
 size_t locks_waiting(const struct locks *l)
 {
-    return index_count(l->entries) - l->n_holders;
+    return index_count(l->keys) - l->n_holders;
 }
 
 int64_t locks_waiting_since_s(const struct locks *l)
@@ -636,7 +638,8 @@ int64_t locks_waiting_since_s(const struct locks *l)
 size_t locks_memory_bytes(const struct locks *l)
 {
     return index_memory_bytes(l->locks, sizeof(struct lock)) +
-           index_memory_bytes(l->entries, sizeof(struct entry) - PLACE_BYTES) +
+           index_memory_bytes(l->keys,
+                              sizeof(struct queued_key) - PLACE_BYTES) +
            l->key_bytes;
 }
 

@@ -1,23 +1,24 @@
 /*
- * lock.h - locks as keys. The lock NAME is a queue of entries: the keys
+ * lock.h - locks as keys. The lock NAME is a queue of *lock keys*: the keys
  * NAME/<lease id in hex> that are attached to that very lease, in the order of
- * their create_revision. That revision is an entry's fencing token.
+ * their create_revision. That revision is the key's fencing token.
  *
- * The value of an entry begins with its mode: exclusive, N permits, or shared.
- * An entry holds the lock if all older entries have the same mode, and there
- * are fewer of them than its limit. So the holders are the front of the queue.
+ * The value of a lock key begins with its mode: exclusive, N permits, or
+ * shared. A key holds the lock if all older keys of its queue have the same
+ * mode, and there are fewer of them than its limit. So the holders are the
+ * front of the queue.
  *
  * No other key counts, so "db/size" and the lock "db/backup" have nothing to do
- * with the lock "db". etcd's mutexes create the same entries, so they and
+ * with the lock "db". etcd's mutexes create the same keys, so they and
  * pawl's locks exclude each other.
  *
  * Tokens rise, and a holder stays one until its key is deleted, because every
  * command obeys two rules:
  *
- * 1. A key is an entry of one mode from its creation to its deletion, or never.
- * 2. A revision creates at most one entry of a lock.
+ * 1. A key is a lock key with one mode for its whole life, or it never is one.
+ * 2. A revision creates at most one key in each queue.
  *
- * Nothing is stored beside the keys. struct locks is an index of the entries,
+ * Nothing is stored beside the keys. struct locks is an index of the lock keys,
  * built from the changes of the store as the keys of a lease are: finding a
  * holder takes O(log n), whatever other keys there are below the name. Belongs
  * to the main thread.
@@ -36,29 +37,29 @@
 
 /* Returns ST_LOCK_NAME_TOO_LONG or ST_OK. */
 enum status lock_check_name(struct slice name);
-/* If a key with this lease is a lock entry, check the name of its lock. */
+/* If a key with this lease is a lock key, check the name of its lock. */
 enum status lock_check_key(struct slice key, int64_t lease);
 /* NAME/<lease in lower-case hex, no padding, negative as -ff> (LCK1). */
-struct slice lock_key(struct slice name, int64_t lease, struct arena *arena);
+struct slice lock_make_key(struct slice name, int64_t lease,
+                           struct arena *arena);
 /* Set [*from, *to) to the range of all keys below NAME/, whether they are
- * entries or not. Both are from the arena. */
+ * lock keys or not. Both are from the arena. */
 void lock_keys_below(struct slice name, struct arena *arena, struct slice *from,
                      struct slice *to);
-/* Get the name of the lock from the key of an entry: the part before the last
+/* Get the name of the lock from a lock key: the part before the last
  * '/'. Returns false if the key has no '/'. */
 bool lock_name_of_key(struct slice key, struct slice *name);
-/* Returns the lease id in the key of an entry. For other keys the result is
- * arbitrary. */
+/* Returns the lease id in a lock key; for other keys, an arbitrary value. */
 int64_t lock_lease_of_key(struct slice key);
 /*
- * Returns true if a key that is attached to this lease (0: none) is a lock
- * entry. Then *name, unless name is NULL, gets the name of the lock, which
- * points into key.
+ * Returns true if a key that is attached to this lease (0: none) is a lock key.
+ * Then *name, unless name is NULL, gets the name of the lock, which points into
+ * key.
  */
-bool lock_is_entry(struct slice key, int64_t lease, struct slice *name);
-/* True if this change removed an entry from a lock queue. Then *name is the
+bool lock_is_key(struct slice key, int64_t lease, struct slice *name);
+/* True if this change removed a key from a lock queue. Then *name is the
  * name of the lock. */
-bool lock_lost_entry(const struct kv_change *change, struct slice *name);
+bool lock_lost_key(const struct kv_change *change, struct slice *name);
 
 /* ---- modes --------------------------------------------------------------- */
 
@@ -75,9 +76,9 @@ bool lock_lost_entry(const struct kv_change *change, struct slice *name);
 #define LOCK_VALUE_PREFIX "pawl-lock: "
 
 /*
- * The value of an entry: a line "pawl-lock: exclusive", "pawl-lock: permits=N"
- * or "pawl-lock: shared", and then the owner. Any other value means exclusive,
- * which includes the values that etcd's clients write.
+ * The value of a lock key: a mode line ("pawl-lock: exclusive",
+ * "pawl-lock: permits=N" or "pawl-lock: shared"), and then the owner. Any other
+ * value means exclusive, which includes the values that etcd's clients write.
  */
 struct lock_value {
     uint32_t mode;
@@ -87,7 +88,7 @@ struct lock_value {
     bool is_campaign;
 };
 struct lock_value lock_parse_value(struct slice value);
-/* Build the value of an entry in the arena. It is empty for an exclusive entry
+/* Build the value of a lock key in the arena. It is empty for an exclusive lock
  * without an owner. */
 struct slice lock_make_value(uint32_t mode, struct slice owner,
                              struct arena *arena);
@@ -95,9 +96,9 @@ struct slice lock_make_value(uint32_t mode, struct slice owner,
 /*
  * Check that a put into kv obeys rule 1 above.
  *
- * ST_LOCK_KEY_LEASE  it would turn a key into an entry, or an entry into
- *                    another key
- * ST_LOCK_MODE       it would change the mode of an entry
+ * ST_LOCK_KEY_LEASE  it would turn an ordinary key into a lock key, or a lock
+ *                    key into an ordinary one
+ * ST_LOCK_MODE       it would change the mode of a lock key
  * ST_LOCK_NAME_TOO_LONG
  */
 enum status lock_check_put(const struct kv *kv,
@@ -111,7 +112,7 @@ struct locks *locks_new(void);
 void locks_free(struct locks *l); /* NULL is fine */
 /*
  * Update the queues for one change of the store; changes must come in order.
- * Keys that are not lock entries are ignored. time_s is the time of the change,
+ * Keys that are not lock keys are ignored. time_s is the time of the change,
  * for since_s.
  */
 void locks_update(struct locks *l, const struct kv_change *change,
@@ -126,26 +127,26 @@ void locks_loaded(struct locks *l);
 struct lock_state {
     bool held;
     struct slice name;
-    struct slice holder; /* key of the oldest entry */
-    int64_t token;       /* create_revision of the oldest entry */
-    int64_t lease;       /* lease of the oldest entry */
+    struct slice holder; /* the oldest lock key */
+    int64_t token;       /* create_revision of that key */
+    int64_t lease;       /* lease of that key */
     uint32_t mode;       /* the mode that all holders have */
     size_t holders;
-    size_t queued;        /* entries, the holders included */
+    size_t queued;        /* lock keys, the holders included */
     int64_t waiter_token; /* token of the first waiter; INT64_MAX: none */
 };
 
-struct lock_entry {
+struct lock_key {
     struct slice key;
     uint64_t lock_number; /* identifies its queue in this struct locks */
     int64_t token, lease;
     uint32_t mode;
     bool holds;
     /*
-     * When the entry began to hold the lock, or to wait, as time_s in struct
-     * revmeta_record. The time of a grant is not stored: for an entry that was
-     * loaded as a holder, this is when its key was last written. So the value
-     * may differ between members.
+     * When the key began to hold the lock, or to wait, as time_s in struct
+     * revmeta_record. The time of a grant is not stored: for a key that was
+     * loaded as a holder, this is when it was last written. So the value may
+     * differ between members.
      */
     int64_t since_s;
 };
@@ -156,29 +157,29 @@ void lock_inspect(const struct locks *l, struct slice name,
 /* Get the first lock whose name is >= from. Returns false if there is none. */
 bool locks_seek(const struct locks *l, struct slice from,
                 struct lock_state *out);
-/* Get the first entry of a lock whose token is >= from. Returns false if there
+/* Get the first key of a lock whose token is >= from. Returns false if there
  * is none. */
-bool lock_seek_entry(const struct locks *l, struct slice name, int64_t from,
-                     struct lock_entry *out);
-/* Get an entry that was returned before. Returns false if it has ended. */
-bool locks_find_entry(const struct locks *l, uint64_t lock_number,
-                      int64_t token, int64_t lease, struct lock_entry *out);
+bool lock_seek_key(const struct locks *l, struct slice name, int64_t from,
+                   struct lock_key *out);
+/* Get a lock key that was returned before. Returns false if it has ended. */
+bool locks_find_key(const struct locks *l, uint64_t lock_number, int64_t token,
+                    int64_t lease, struct lock_key *out);
 /* Whether (key, token) holds its lock now: the check of fenced writes. */
 bool lock_is_holder(const struct locks *l, struct slice key, int64_t token);
-/* Whether a new entry of this mode would hold the lock at once. */
+/* Whether a new key with this mode would hold the lock at once. */
 bool lock_has_room(const struct locks *l, struct slice name, uint32_t mode);
-/* The number of locks that have a holder, and the number of waiting entries. */
+/* The number of locks that have a holder, and the number of waiters. */
 size_t locks_held(const struct locks *l);
 size_t locks_waiting(const struct locks *l);
-/* The since_s of the entry that has waited longest; 0 if none waits. */
+/* The since_s of the key that has waited longest; 0 if none waits. */
 int64_t locks_waiting_since_s(const struct locks *l);
 size_t locks_memory_bytes(const struct locks *l);
 
 /* ---- the listener -------------------------------------------------------- */
 
-/* An entry has ended, or has got its lock after a wait. */
+/* A lock key has ended, or has got its lock after a wait. */
 struct lock_event {
-    struct lock_entry entry;
+    struct lock_key key;
     bool has_ended;
     struct slice reason; /* of a break: "broken by ..."; or empty */
 };

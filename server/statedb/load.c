@@ -2,7 +2,7 @@
  * load.c - loads state.db into an applier at the start.
  *
  * All rows are read once, without their long values, which stay cold
- * (kv/cache.h). Only the long values of live lock entries are read afterwards.
+ * (kv/cache.h). Only the long values of live lock keys are read afterwards.
  * When the file is only checked, without an applier, each value is read with
  * its row.
  */
@@ -20,7 +20,7 @@
 #define REPORT_ROWS 256
 #define LONG_ROWS_MIN 64
 
-/* A revision of a lock entry that was loaded without its long value. */
+/* A revision of a lock key that was loaded without its long value. */
 struct long_row {
     struct record *key;
     struct kv_place place;
@@ -203,7 +203,7 @@ static enum statedb_status take_row(struct load *l, enum table_id t,
     if (l->applier == NULL) {
         return statedb_read_value(l->db, q, row);
     }
-    if (lock_is_entry(row->kv.key, row->kv.lease, NULL)) {
+    if (lock_is_key(row->kv.key, row->kv.lease, NULL)) {
         add_long_row(l, q, key, &row->kv);
     }
     return STATEDB_OK;
@@ -242,7 +242,7 @@ static enum statedb_status load_tables(struct load *l)
     return st;
 }
 
-/* Read the long values of the live lock entries. */
+/* Read the long values of the live lock keys. */
 static enum statedb_status load_long_values(struct load *l)
 {
     struct kv *kv = applier_kv(l->applier);

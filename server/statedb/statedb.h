@@ -58,7 +58,7 @@ enum statedb_status statedb_set_wal_pages(struct statedb *db, unsigned pages);
 
 /*
  * Fill a fresh applier from the file, and check all data that is loaded. Long
- * values are not read, except those of live lock entries: statedb_fetch() and
+ * values are not read, except those of live lock keys: statedb_fetch() and
  * statedb_scrub() check them later. Main thread, before the state thread
  * starts.
  */

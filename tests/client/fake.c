@@ -639,15 +639,15 @@ static void on_check(struct rpc_call *c, const ProtobufCMessage *m)
 static void on_queue(struct rpc_call *c, const ProtobufCMessage *m)
 {
     Pawl__V1__InspectResponse to = PAWL__V1__INSPECT_RESPONSE__INIT;
-    Pawl__V1__LockEntry holder = PAWL__V1__LOCK_ENTRY__INIT, *list = &holder;
+    Pawl__V1__LockKey holder = PAWL__V1__LOCK_KEY__INIT, *list = &holder;
 
     (void)m;
     if (begin(c, FAKE_CHECK)) {
         holder.key = (ProtobufCBinaryData){3, (uint8_t *)"n/1"};
         holder.token = 17;
         holder.holds = true;
-        to.entries = &list;
-        to.n_entries = 1;
+        to.keys = &list;
+        to.n_keys = 1;
         rpc_call_reply(c, &to.base);
     }
 }

@@ -104,7 +104,7 @@ class Model:
 
         def has_same_queue():
             response = self.cluster.post("pawl/lock/inspect", {"name": name})
-            tokens = [int(entry["token"]) for entry in response.get("entries", [])]
+            tokens = [int(key["token"]) for key in response.get("keys", [])]
             if len(tokens) != len(queue):
                 return False
             for request, token in zip(queue, tokens, strict=True):

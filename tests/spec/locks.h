@@ -10,7 +10,7 @@
  * T1 and T2, which are guards of expire_lease() and recover().
  *
  * The includer defines the integer type num, and the sizes LOCKS, LEASES and
- * ENTRIES. It does not call an action that would exceed a size.
+ * KEYS. It does not call an action that would exceed a size.
  */
 #ifndef TESTS_SPEC_LOCKS_H
 #define TESTS_SPEC_LOCKS_H
@@ -22,9 +22,9 @@ enum property {
     NO_VIOLATION,
     /* The clients that rely on a lock have one mode, which allows them all. */
     TOO_MANY_HOLDERS,
-    /* Each entry has a lease, which has no other entry in that queue. */
-    ENTRY_WITHOUT_OWN_LEASE,
-    /* A new entry has a higher token than all earlier entries of its lock, also
+    /* Each key has a lease, which has no other key in that queue. */
+    KEY_WITHOUT_OWN_LEASE,
+    /* A new key has a higher token than all earlier keys of its lock, also
      * those that a recovery has lost. */
     TOKEN_DOES_NOT_RISE,
     /* A write never follows one with a newer token, unless both tokens are
@@ -46,14 +46,14 @@ enum property {
 enum { SHARED = 0, EXCLUSIVE = 1 };
 
 /* The key NAME/<lease> in the queue of a lock. */
-struct entry {
+struct queued_key {
     num lock, lease, mode;
     num token; /* the revision that has created the key */
 };
 
-struct entries {
+struct key_list {
     num n;
-    struct entry at[ENTRIES]; /* of all locks, the oldest first */
+    struct queued_key at[KEYS]; /* of all locks, the oldest first */
 };
 
 /* A lease is also a session. pawl's sessions have 64 independent slots, and
@@ -70,7 +70,7 @@ struct lease {
 struct data {
     num revision;
     num last_token[LOCKS];
-    struct entries queue;
+    struct key_list queue;
     num n_leases;
     struct lease leases[LEASES];
 };
@@ -87,11 +87,11 @@ struct locks_spec {
     bool is_recovering; /* between go_back() and recover() */
 
     /* The rest is outside the cluster, so a recovery does not roll it back. */
-    struct entries relied; /* the grants that clients rely on */
+    struct key_list relied; /* the grants that clients rely on */
     num highest_revision, highest_grant;
     num recovered_at; /* the revision at which the last recovery ended */
     struct lock_history {
-        num token;           /* the highest of any entry */
+        num token;           /* the highest of any key */
         num write;           /* the highest token of an accepted write */
         num exclusive_write; /* the same, of exclusive holders only */
     } highest[LOCKS];
@@ -113,8 +113,8 @@ static inline void check(struct locks_spec *s, bool is_true, enum property p)
     }
 }
 
-static inline const struct entry *find_entry(const struct entries *list,
-                                             num lock, num lease)
+static inline const struct queued_key *find_key(const struct key_list *list,
+                                                num lock, num lease)
 {
     for (int i = 0; i < list->n; i++) {
         if (list->at[i].lock == lock && list->at[i].lease == lease) {
@@ -124,25 +124,25 @@ static inline const struct entry *find_entry(const struct entries *list,
     return NULL;
 }
 
-static inline void remove_entry(struct entries *list, const struct entry *e)
+static inline void remove_key(struct key_list *list, const struct queued_key *k)
 {
     list->n--;
-    for (ptrdiff_t i = e - list->at; i < list->n; i++) {
+    for (ptrdiff_t i = k - list->at; i < list->n; i++) {
         list->at[i] = list->at[i + 1];
     }
-    list->at[list->n] = (struct entry){0};
+    list->at[list->n] = (struct queued_key){0};
 }
 
-static inline void remove_entries_of(struct entries *list, num lease)
+static inline void remove_keys_of(struct key_list *list, num lease)
 {
     for (num i = list->n; i > 0; i--) {
         if (list->at[i - 1].lease == lease) {
-            remove_entry(list, &list->at[i - 1]);
+            remove_key(list, &list->at[i - 1]);
         }
     }
 }
 
-static inline bool has_entry_of(const struct entries *list, num lease)
+static inline bool has_key_of(const struct key_list *list, num lease)
 {
     for (int i = 0; i < list->n; i++) {
         if (list->at[i].lease == lease) {
@@ -170,17 +170,18 @@ static inline bool is_usable(const struct data *d, num lease)
     return i >= 0 && !d->leases[i].is_orphaned;
 }
 
-/* An entry holds its lock if all older entries have the same mode, and there
+/* A key holds its lock if all older keys have the same mode, and there
  * are fewer of them than the mode allows (server/state/lock.h). */
-static inline bool holds(const struct entries *queue, const struct entry *e)
+static inline bool holds(const struct key_list *queue,
+                         const struct queued_key *k)
 {
     num n_older = 0;
 
-    for (const struct entry *older = queue->at; older != e; older++) {
-        if (older->lock == e->lock) {
+    for (const struct queued_key *older = queue->at; older != k; older++) {
+        if (older->lock == k->lock) {
             n_older++;
-            REQUIRE(older->mode == e->mode);
-            REQUIRE(e->mode == SHARED || n_older < e->mode);
+            REQUIRE(older->mode == k->mode);
+            REQUIRE(k->mode == SHARED || n_older < k->mode);
         }
     }
     return true;
@@ -204,13 +205,13 @@ static inline bool grant_lease(struct locks_spec *s, num id, num grant)
     return true;
 }
 
-/* A lease ends together with its entries (I10) and its session. */
+/* A lease ends together with its keys (I10) and its session. */
 static inline bool end_lease(struct data *d, num id)
 {
     int i = find_lease(d, id);
 
     REQUIRE(i >= 0);
-    remove_entries_of(&d->queue, id);
+    remove_keys_of(&d->queue, id);
     d->leases[i] = d->leases[--d->n_leases];
     d->leases[d->n_leases] = (struct lease){0};
     return true;
@@ -225,7 +226,7 @@ static inline bool end_lease(struct data *d, num id)
  */
 static inline bool expire_lease(struct locks_spec *s, num id)
 {
-    REQUIRE(!has_entry_of(&s->relied, id)); /* T1 */
+    REQUIRE(!has_key_of(&s->relied, id)); /* T1 */
     return end_lease(&s->data, id);
 }
 
@@ -234,7 +235,7 @@ static inline bool expire_lease(struct locks_spec *s, num id)
 static inline bool revoke_lease(struct locks_spec *s, num id)
 {
     REQUIRE(end_lease(&s->data, id));
-    remove_entries_of(&s->relied, id);
+    remove_keys_of(&s->relied, id);
     return true;
 }
 
@@ -248,16 +249,16 @@ static inline bool add_revisions(struct locks_spec *s, num count)
     return true;
 }
 
-/* The current revision creates an entry, by a lock request or a plain put. */
+/* The current revision creates a key, by a lock request or a plain put. */
 static inline bool enqueue(struct locks_spec *s, num lock, num lease, num mode)
 {
     struct data *d = &s->data;
     num token = d->revision;
 
-    REQUIRE(is_usable(d, lease));                        /* I7 */
-    REQUIRE(find_entry(&d->queue, lock, lease) == NULL); /* I11 */
-    REQUIRE(token > d->last_token[lock]); /* I9: one entry for a revision */
-    d->queue.at[d->queue.n++] = (struct entry){lock, lease, mode, token};
+    REQUIRE(is_usable(d, lease));                      /* I7 */
+    REQUIRE(find_key(&d->queue, lock, lease) == NULL); /* I11 */
+    REQUIRE(token > d->last_token[lock]); /* I9: one key for a revision */
+    d->queue.at[d->queue.n++] = (struct queued_key){lock, lease, mode, token};
     d->last_token[lock] = token;
 
     check(s, token > s->highest[lock].token, TOKEN_DOES_NOT_RISE);
@@ -268,13 +269,13 @@ static inline bool enqueue(struct locks_spec *s, num lock, num lease, num mode)
 /* A member grants the lock to a client, which relies on it from now on. */
 static inline bool grant_lock(struct locks_spec *s, num lock, num lease)
 {
-    const struct entry *e = find_entry(&s->data.queue, lock, lease);
+    const struct queued_key *k = find_key(&s->data.queue, lock, lease);
 
     REQUIRE(!s->is_recovering);
-    REQUIRE(e != NULL && holds(&s->data.queue, e));
+    REQUIRE(k != NULL && holds(&s->data.queue, k));
     REQUIRE(is_usable(&s->data, lease)); /* I7 */
-    if (find_entry(&s->relied, lock, lease) == NULL) {
-        s->relied.at[s->relied.n++] = *e;
+    if (find_key(&s->relied, lock, lease) == NULL) {
+        s->relied.at[s->relied.n++] = *k;
     }
     return true;
 }
@@ -283,26 +284,26 @@ static inline bool grant_lock(struct locks_spec *s, num lock, num lease)
  * since its last renewal. It may still send writes with the token. */
 static inline bool give_up(struct locks_spec *s, num lock, num lease, num token)
 {
-    const struct entry *e = find_entry(&s->relied, lock, lease);
+    const struct queued_key *k = find_key(&s->relied, lock, lease);
 
-    if (e != NULL && e->token == token) {
-        remove_entry(&s->relied, e);
+    if (k != NULL && k->token == token) {
+        remove_key(&s->relied, k);
     }
     return true;
 }
 
-/* An entry is deleted: its client releases it, or another client breaks the
+/* A key is deleted: its client releases it, or another client breaks the
  * lock. After a break only fencing protects the data, as after a revoke. */
 static inline bool release(struct locks_spec *s, num lock, num lease, num token)
 {
-    const struct entry *e = find_entry(&s->data.queue, lock, lease);
+    const struct queued_key *k = find_key(&s->data.queue, lock, lease);
 
-    REQUIRE(e != NULL && e->token == token); /* I12 */
-    remove_entry(&s->data.queue, e);
+    REQUIRE(k != NULL && k->token == token); /* I12 */
+    remove_key(&s->data.queue, k);
     return give_up(s, lock, lease, token);
 }
 
-static inline bool has_reader(const struct entries *list, num lock)
+static inline bool has_reader(const struct key_list *list, num lock)
 {
     for (int i = 0; i < list->n; i++) {
         if (list->at[i].lock == lock && list->at[i].mode == SHARED) {
@@ -316,13 +317,13 @@ static inline bool has_reader(const struct entries *list, num lock)
 static inline bool accept_token(struct locks_spec *s, num lock, num lease,
                                 num token, bool is_write)
 {
-    const struct entry *e = find_entry(&s->data.queue, lock, lease);
+    const struct queued_key *k = find_key(&s->data.queue, lock, lease);
     struct lock_history *highest = &s->highest[lock];
 
-    REQUIRE(e != NULL && e->token == token); /* I8 */
-    REQUIRE(holds(&s->data.queue, e));       /* I8 */
+    REQUIRE(k != NULL && k->token == token); /* I8 */
+    REQUIRE(holds(&s->data.queue, k));       /* I8 */
     REQUIRE(is_usable(&s->data, lease));     /* I8, after a recovery */
-    REQUIRE(!is_write || e->mode != SHARED);
+    REQUIRE(!is_write || k->mode != SHARED);
 
     check(s, token >= s->recovered_at, TOKEN_SURVIVES_RECOVERY);
     if (is_write) {
@@ -330,7 +331,7 @@ static inline bool accept_token(struct locks_spec *s, num lock, num lease,
         check(s, token >= highest->exclusive_write, WRITE_AFTER_NEWER_TOKEN);
         raise_to(&highest->write, token);
     }
-    if (is_write && e->mode == EXCLUSIVE) {
+    if (is_write && k->mode == EXCLUSIVE) {
         check(s, token == highest->write, WRITE_AFTER_NEWER_TOKEN);
         raise_to(&highest->exclusive_write, token);
     }
@@ -387,19 +388,19 @@ static inline bool replay(struct locks_spec *s, const struct request *r,
  * time: a backup, or the state of a forced member. Actions may follow before
  * recover(), because a forced member commits the rest of its log.
  *
- * Only fencing stops a holder whose entry is missing from that data.
+ * Only fencing stops a holder whose key is missing from that data.
  */
 static inline bool go_back(struct locks_spec *s, const struct data *older)
 {
     s->data = *older;
     s->is_recovering = true;
     for (num i = s->relied.n; i > 0; i--) {
-        const struct entry *held = &s->relied.at[i - 1];
-        const struct entry *kept =
-            find_entry(&older->queue, held->lock, held->lease);
+        const struct queued_key *held = &s->relied.at[i - 1];
+        const struct queued_key *kept =
+            find_key(&older->queue, held->lock, held->lease);
 
         if (kept == NULL || kept->token != held->token) {
-            remove_entry(&s->relied, held);
+            remove_key(&s->relied, held);
         }
     }
     return true;
@@ -407,7 +408,7 @@ static inline bool go_back(struct locks_spec *s, const struct data *older)
 
 /*
  * The new cluster skips revisions, orphans all leases, and serves clients. The
- * orphaned entries keep their places, because clients may still rely on them.
+ * orphaned keys keep their places, because clients may still rely on them.
  *
  * T2: the new revision is above all that any earlier cluster has used. pawl
  * takes it from the wall clock, so that clock must be correct.
@@ -426,35 +427,36 @@ static inline bool recover(struct locks_spec *s, num revision)
 
 /* ---- the properties ------------------------------------------------------ */
 
-static inline bool is_one_too_many(const struct entries *relied,
-                                   const struct entry *e)
+static inline bool is_one_too_many(const struct key_list *relied,
+                                   const struct queued_key *k)
 {
     num n = 0;
 
     for (int i = 0; i < relied->n; i++) {
-        if (relied->at[i].lock == e->lock) {
+        if (relied->at[i].lock == k->lock) {
             n++;
-            if (relied->at[i].mode != e->mode) {
+            if (relied->at[i].mode != k->mode) {
                 return true;
             }
         }
     }
-    return e->mode != SHARED && n > e->mode;
+    return k->mode != SHARED && n > k->mode;
 }
 
 static inline enum property violated_property(const struct locks_spec *s)
 {
-    const struct entries *queue = &s->data.queue;
+    const struct key_list *queue = &s->data.queue;
 
     for (int i = 0; i < s->relied.n; i++) {
         if (is_one_too_many(&s->relied, &s->relied.at[i])) {
             return TOO_MANY_HOLDERS;
         }
     }
-    for (const struct entry *e = queue->at; e < queue->at + queue->n; e++) {
-        if (find_lease(&s->data, e->lease) < 0 ||
-            find_entry(queue, e->lock, e->lease) != e) {
-            return ENTRY_WITHOUT_OWN_LEASE;
+    for (const struct queued_key *k = queue->at; k < queue->at + queue->n;
+         k++) {
+        if (find_lease(&s->data, k->lease) < 0 ||
+            find_key(queue, k->lock, k->lease) != k) {
+            return KEY_WITHOUT_OWN_LEASE;
         }
     }
     return (enum property)s->violated;
@@ -465,7 +467,7 @@ static inline const char *locks_violation(const struct locks_spec *s)
 {
     static const char *const names[] = {
         [TOO_MANY_HOLDERS] = "too many holders",
-        [ENTRY_WITHOUT_OWN_LEASE] = "an entry without a lease of its own",
+        [KEY_WITHOUT_OWN_LEASE] = "a key without a lease of its own",
         [TOKEN_DOES_NOT_RISE] = "a token does not rise",
         [WRITE_AFTER_NEWER_TOKEN] = "a write after a newer token",
         [WRITE_BESIDE_READER] = "a write beside a reader",

@@ -4,7 +4,7 @@
  *
  *     IDS         lease ids
  *     GRANTS      grants of leases; if more than IDS, an id is granted again
- *     TOKENS      entries that are created
+ *     TOKENS      keys that are created
  *     MODES       1: exclusive; 2: also shared; 3: also a semaphore of 2
  *     SEQUENCES   requests in each session
  *     RECOVERIES  how often the cluster goes back to its one backup
@@ -17,7 +17,7 @@
 typedef uint8_t num;
 #define LOCKS 1
 #define LEASES GRANTS
-#define ENTRIES (TOKENS + 1) /* C has no empty arrays */
+#define KEYS (TOKENS + 1) /* C has no empty arrays */
 #include "tests/spec/locks.h"
 
 struct world {
@@ -62,7 +62,7 @@ static void lease_steps(const STATE *now, num id)
     TRY(revoke_lease(&s->spec, id), "lease %d is revoked", id);
 }
 
-static bool create_entry(STATE *s, num id, num mode, num n_revisions)
+static bool create_key(STATE *s, num id, num mode, num n_revisions)
 {
     add_revisions(&s->spec, n_revisions);
     s->n_tokens++;
@@ -77,7 +77,7 @@ static void queue_steps(const STATE *now, num id)
 
     for (int m = 0; m < MODES && now->n_tokens < TOKENS; m++) {
         for (num step = 0; step <= 1; step++) {
-            TRY(create_entry(s, id, modes[m], step),
+            TRY(create_key(s, id, modes[m], step),
                 "lease %d queues with token %d (%s)", id, revision + step,
                 names[m]);
         }
@@ -167,9 +167,9 @@ static int compare_leases(const void *a, const void *b)
     return memcmp(a, b, sizeof(struct lease));
 }
 
-static int compare_entries(const void *a, const void *b)
+static int compare_keys(const void *a, const void *b)
 {
-    return memcmp(a, b, sizeof(struct entry));
+    return memcmp(a, b, sizeof(struct queued_key));
 }
 
 /* The order of leases does not matter. Only sessions need their indexes. */
@@ -183,14 +183,14 @@ static void reduce_data(struct data *d)
 
 static void reduce(STATE *s)
 {
-    struct entries *relied = &s->spec.relied;
+    struct key_list *relied = &s->spec.relied;
 
     if (s->n_recoveries == RECOVERIES) {
         s->backup = (struct data){0};
     }
     reduce_data(&s->spec.data);
     reduce_data(&s->backup);
-    qsort(relied->at, relied->n, sizeof(struct entry), compare_entries);
+    qsort(relied->at, relied->n, sizeof(struct queued_key), compare_keys);
 }
 
 #endif

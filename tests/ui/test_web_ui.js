@@ -367,7 +367,7 @@ async function testLocks(page) {
       responses.push(fetch(`http://${addresses[0]}/v3/lock/lock`, {method: 'POST',
         body: JSON.stringify({name: encode('backup'), lease: ID}), signal: waiting.signal}));
       responses[i].catch(() => {}); // it ends with the test
-      await untilTrue('an entry in the queue', async () =>
+      await untilTrue('a key in the queue', async () =>
         (await call('kv/range', {key: encode(`backup/${leases[i]}`)})).count === '1');
     }
     const {kvs} = await call('kv/range', {key: encode(`backup/${leases[0]}`)});

@@ -285,33 +285,32 @@ void ctl_release_result(struct ctl_printer *p, const void *result)
 
 #define MODE_BYTES 32
 
-static const char *mode_of(const struct pawl_lock_entry *e,
-                           char text[MODE_BYTES])
+static const char *mode_of(const struct pawl_lock_key *k, char text[MODE_BYTES])
 {
-    snprintf(text, MODE_BYTES, "permits=%" PRId64, e->permits);
-    return e->campaign      ? "election"
-           : e->shared      ? "shared"
-           : e->permits > 0 ? text
+    snprintf(text, MODE_BYTES, "permits=%" PRId64, k->permits);
+    return k->campaign      ? "election"
+           : k->shared      ? "shared"
+           : k->permits > 0 ? text
                             : "exclusive";
 }
 
-static void describe_entry(struct ctl_printer *p, const void *result)
+static void describe_lock_key(struct ctl_printer *p, const void *result)
 {
-    const struct pawl_lock_entry *e = result;
+    const struct pawl_lock_key *k = result;
     char mode[MODE_BYTES];
     const struct ctl_field fields[] = {
         {NULL, "STATE",
-         CTL_TEXT(e->orphaned ? "orphaned"
-                  : e->holds  ? "holds"
+         CTL_TEXT(k->orphaned ? "orphaned"
+                  : k->holds  ? "holds"
                               : "waits")},
-        {"holds", NULL, CTL_BOOL(e->holds), .json = CTL_ALWAYS},
-        {"orphaned", NULL, CTL_BOOL(e->orphaned)},
-        {"mode", "MODE", CTL_TEXT(mode_of(e, mode))},
-        {"token", "TOKEN", CTL_NUMBER(e->token)},
-        {"since", "SINCE", CTL_TIME(e->since_s)},
-        {"key", "KEY", CTL_BYTES(e->key)},
-        {"lease", NULL, CTL_LEASE(e->lease)},
-        {"owner", "OWNER", CTL_BYTES(e->owner)},
+        {"holds", NULL, CTL_BOOL(k->holds), .json = CTL_ALWAYS},
+        {"orphaned", NULL, CTL_BOOL(k->orphaned)},
+        {"mode", "MODE", CTL_TEXT(mode_of(k, mode))},
+        {"token", "TOKEN", CTL_NUMBER(k->token)},
+        {"since", "SINCE", CTL_TIME(k->since_s)},
+        {"key", "KEY", CTL_BYTES(k->key)},
+        {"lease", NULL, CTL_LEASE(k->lease)},
+        {"owner", "OWNER", CTL_BYTES(k->owner)},
         {0},
     };
 
@@ -321,9 +320,9 @@ static void describe_entry(struct ctl_printer *p, const void *result)
 
 bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token)
 {
-    for (size_t i = 0; i < r->n_entries; i++) {
-        if (r->entries[i].token == token) {
-            return r->entries[i].holds && !r->entries[i].orphaned;
+    for (size_t i = 0; i < r->n_keys; i++) {
+        if (r->keys[i].token == token) {
+            return r->keys[i].holds && !r->keys[i].orphaned;
         }
     }
     return false;
@@ -334,34 +333,34 @@ bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token)
 static const char *queue_text(const struct ctl_printer *p,
                               const struct pawl_queue_result *r)
 {
-    if (r->n_entries == 0) {
+    if (r->n_keys == 0) {
         return "not held\n";
     }
     if (p->format == CTL_TABLE) {
         return "{queue}";
     }
-    if (r->n_entries > 1) {
+    if (r->n_keys > 1) {
         return "{holder}\n{holder_token}\n{owner}\n\n{queue}";
     }
-    return r->entries[0].owner.size > 0 ? "{holder}\n{holder_token}\n{owner}\n"
-                                        : "{holder}\n{holder_token}\n";
+    return r->keys[0].owner.size > 0 ? "{holder}\n{holder_token}\n{owner}\n"
+                                     : "{holder}\n{holder_token}\n";
 }
 
 static size_t count_waiters(const struct pawl_queue_result *r)
 {
     size_t n = 0;
 
-    for (size_t i = 0; i < r->n_entries; i++) {
-        n += !r->entries[i].holds;
+    for (size_t i = 0; i < r->n_keys; i++) {
+        n += !r->keys[i].holds;
     }
     return n;
 }
 
 void ctl_queue_result(struct ctl_printer *p, const void *result)
 {
-    static const struct pawl_lock_entry none;
+    static const struct pawl_lock_key none;
     const struct pawl_queue_result *r = result;
-    const struct pawl_lock_entry *first = r->n_entries > 0 ? r->entries : &none;
+    const struct pawl_lock_key *first = r->n_keys > 0 ? r->keys : &none;
     int64_t token = p->options->token;
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
@@ -371,7 +370,7 @@ void ctl_queue_result(struct ctl_printer *p, const void *result)
         {"holder_token", NULL, CTL_NUMBER(first->token)},
         {"waiters", NULL, CTL_NUMBER(count_waiters(r))},
         {"owner", NULL, CTL_BYTES(first->owner), .is_escaped = true},
-        {"queue", NULL, CTL_LIST(r->entries, r->n_entries, describe_entry)},
+        {"queue", NULL, CTL_LIST(r->keys, r->n_keys, describe_lock_key)},
         {0},
     };
 
@@ -380,10 +379,10 @@ void ctl_queue_result(struct ctl_printer *p, const void *result)
 
 void ctl_broken_result(struct ctl_printer *p, const void *result)
 {
-    const struct pawl_lock_entry *e = result;
+    const struct pawl_lock_key *k = result;
     const struct ctl_field fields[] = {
-        {"key", NULL, CTL_BYTES(e->key), .is_escaped = true},
-        {"token", NULL, CTL_NUMBER(e->token)},
+        {"key", NULL, CTL_BYTES(k->key), .is_escaped = true},
+        {"token", NULL, CTL_NUMBER(k->token)},
         {0},
     };
 

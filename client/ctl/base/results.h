@@ -60,7 +60,7 @@ ctl_describe ctl_lease_list_result;
 ctl_describe ctl_lock_result;
 ctl_describe ctl_release_result;
 ctl_describe ctl_queue_result;
-ctl_describe ctl_broken_result; /* struct pawl_lock_entry */
+ctl_describe ctl_broken_result; /* struct pawl_lock_key */
 ctl_describe ctl_lock_list_result;
 ctl_describe ctl_members_result; /* struct ctl_members */
 ctl_describe ctl_alarms_result;  /* AlarmResponse */

@@ -37,9 +37,9 @@ struct notice {
     int stop; /* an eventfd */
 };
 
-/* Prints advice if holder, the oldest entry of the lock, is orphaned. */
+/* Prints advice if holder, the oldest key of the lock, is orphaned. */
 static void explain_orphan(FILE *err, struct pawl_bytes name,
-                           const struct pawl_lock_entry *holder)
+                           const struct pawl_lock_key *holder)
 {
     if (!holder->orphaned) {
         return;
@@ -71,8 +71,8 @@ static void print_state(const struct notice *n)
         fprintf(err, " (token %" PRId64 "), %" PRId64 " waiting\n",
                 r->holder_token, r->waiters);
         if (pawl_lock_inspect(n->pawl, name, 1, &queue) == PAWL_OK &&
-            queue->n_entries > 0) {
-            explain_orphan(err, name, queue->entries);
+            queue->n_keys > 0) {
+            explain_orphan(err, name, queue->keys);
         }
         pawl_free(queue);
     } /* else the lock is free, and the waiter gets it now */
@@ -353,10 +353,10 @@ static int run_check(struct ctl *ctl)
     }
     ctl_print(ctl->out, &ctl->options, ctl_queue_result,
               ctl_defer(ctl, pawl_free, r));
-    if (r->n_entries > 0) {
-        explain_orphan(ctl->err, pawl_text(name), r->entries);
+    if (r->n_keys > 0) {
+        explain_orphan(ctl->err, pawl_text(name), r->keys);
     }
-    if (r->n_entries == 0) {
+    if (r->n_keys == 0) {
         return CTL_NOT_FOUND;
     }
     return token == 0 || ctl_is_holder(r, token) ? CTL_OK : CTL_FENCED;
@@ -384,16 +384,16 @@ static int run_break(struct ctl *ctl)
         pawl_lock_inspect(ctl->pawl, pawl_text(ctl->arguments[0]), 0, &r);
     int code = CTL_NOT_FOUND;
 
-    for (size_t i = 0; st == PAWL_OK && i < r->n_entries; i++) {
-        const struct pawl_lock_entry *e = &r->entries[i];
+    for (size_t i = 0; st == PAWL_OK && i < r->n_keys; i++) {
+        const struct pawl_lock_key *k = &r->keys[i];
 
-        if (!(e->holds || e->orphaned) ||
-            (o->token != 0 && e->token != o->token)) {
+        if (!(k->holds || k->orphaned) ||
+            (o->token != 0 && k->token != o->token)) {
             continue;
         }
-        st = pawl_lock_break(ctl->pawl, e->key, e->token, o->reason, NULL);
+        st = pawl_lock_break(ctl->pawl, k->key, k->token, o->reason, NULL);
         if (st == PAWL_OK) {
-            ctl_print(ctl->out, o, ctl_broken_result, e);
+            ctl_print(ctl->out, o, ctl_broken_result, k);
             code = CTL_OK;
         }
     }

@@ -22,8 +22,8 @@ export const revertButton = (name, now, target) =>
   mayWrite && exists(target) && !(exists(now) && now.value === target.value) &&
   h('p', {class: 'actions'}, h('button', {onclick: () => revert(now, target)}, name));
 
-export const breakButton = (name, entry) => mayWrite &&
-  h('button', {class: 'danger small', onclick: () => breakLock(name, entry)}, 'Break');
+export const breakButton = (name, lockKey) => mayWrite &&
+  h('button', {class: 'danger small', onclick: () => breakLock(name, lockKey)}, 'Break');
 
 // The write is applied only if the key still has the revision that the user saw. The revision
 // 0 means that the key did not exist.

@@ -6,7 +6,7 @@ import {breakButton} from './edit.js';
 import {drawRow, showList} from './table.js';
 import {bytesOf, count, idOf, number, pathOf, seconds, textOf} from './text.js';
 
-const LOCKS_MAX = 2000, ENTRIES_MAX = 20;
+const LOCKS_MAX = 2000, LOCK_KEYS_MAX = 20;
 const LEASES_MAX = 1000, KEYS_SHOWN = 5;
 const SEARCH_PAGE_KEYS = 5000, SEARCHED_MAX = 50000;
 
@@ -32,7 +32,7 @@ async function readLocks({filter, open}) {
             text: [name, kindOf(holder), clientOf(holder)].join('\n')};
   });
   await readEach(items.filter(({id}) => open.has(id)), async lock => {
-    lock.entries = (await call('pawl/lock/inspect', {name: lock.id, limit: ENTRIES_MAX})).entries ?? [];
+    lock.lockKeys = (await call('pawl/lock/inspect', {name: lock.id, limit: LOCK_KEYS_MAX})).keys ?? [];
     const {TTL = '0', grantedTTL = '0'} = await call('lease/timetolive', {ID: lock.holder.lease});
     lock.lease = {left: Math.max(0, TTL), granted: Number(grantedTTL)};
   });
@@ -50,7 +50,7 @@ const kindOf = ({campaign, shared, permits}) => campaign ? 'election'
 // no value; then the lease is shown.
 const clientOf = ({owner, lease}) => owner ? textOf(atob(owner)) : `lease ${idOf(lease)}`;
 
-const clientLink = entry => keyLink(atob(entry.key), clientOf(entry));
+const clientLink = lockKey => keyLink(atob(lockKey.key), clientOf(lockKey));
 
 const sinceOf = ({since}) => since ? timeAgo(since) : '–';
 
@@ -71,16 +71,18 @@ const LOCK_COLUMNS = [
   {name: '', isNumber: true, cell: ({name, holder, holders}) => holders === 1 && breakButton(name, holder)},
 ];
 
-function drawQueue({name, holder, holders, waiters, entries, lease}) {
-  const unread = holders + waiters - entries.length;
+function drawQueue({name, holder, holders, waiters, lockKeys, lease}) {
+  const unread = holders + waiters - lockKeys.length;
   return [
-    h('ol', {class: 'queue'}, entries.map(entry => h('li', {key: entry.token, class: entry.holds ? 'holds' : 'waits'},
-      h('span', {class: entry.holds ? 'badge good' : 'badge'}, !entry.holds ? 'waits' : entry.campaign ? 'leads' : 'holds'),
-      clientLink(entry),
-      h('span', {class: 'hint'}, kindOf(entry) !== kindOf(holder) && `${kindOf(entry)} · `,
-        `token ${entry.token} · `, sinceOf(entry)),
-      entry.holds && holders > 1 && breakButton(name, entry)))),
-    entries.length === ENTRIES_MAX && unread > 0 &&
+    h('ol', {class: 'queue'}, lockKeys.map(lockKey => h('li',
+      {key: lockKey.token, class: lockKey.holds ? 'holds' : 'waits'},
+      h('span', {class: lockKey.holds ? 'badge good' : 'badge'},
+        !lockKey.holds ? 'waits' : lockKey.campaign ? 'leads' : 'holds'),
+      clientLink(lockKey),
+      h('span', {class: 'hint'}, kindOf(lockKey) !== kindOf(holder) && `${kindOf(lockKey)} · `,
+        `token ${lockKey.token} · `, sinceOf(lockKey)),
+      lockKey.holds && holders > 1 && breakButton(name, lockKey)))),
+    lockKeys.length === LOCK_KEYS_MAX && unread > 0 &&
       h('p', {class: 'hint'}, `${number(unread)} more: see `, h('code', {}, 'pawlctl lock-check'), '.'),
     h('p', {class: 'hint'}, `The lease of the ${holders > 1 ? 'first ' : ''}holder expires in ${seconds(lease.left)}, ` +
       `unless it is renewed. Its TTL is ${seconds(lease.granted)}.`),
@@ -95,7 +97,7 @@ export const showLocks = (view, path, signal) => showList(view, path, signal, {
   rows: (lock, state) => [
     drawRow(LOCK_COLUMNS, {...lock, state}, {key: lock.id, 'data-lock': lock.name}),
     state.open.has(lock.id) && h('tr', {key: `${lock.id} details`, class: 'details'},
-      h('td', {colspan: LOCK_COLUMNS.length}, lock.entries ? drawQueue(lock) : h('p', {class: 'hint'}, 'Reading…'))),
+      h('td', {colspan: LOCK_COLUMNS.length}, lock.lockKeys ? drawQueue(lock) : h('p', {class: 'hint'}, 'Reading…'))),
   ],
 });
 

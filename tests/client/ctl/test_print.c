@@ -207,7 +207,7 @@ TEST(leases_are_printed_as_etcdctl_does)
 TEST(locks_are_printed_with_their_tokens)
 {
     struct pawl_lock_result lock = {header, {"n/abc", 5}, 17, 0xabc, 10, 0, 16};
-    const struct pawl_lock_entry entries[] = {
+    const struct pawl_lock_key keys[] = {
         {{"n/abc", 5},
          17,
          .holds = true,
@@ -216,7 +216,7 @@ TEST(locks_are_printed_with_their_tokens)
          .since_s = 60},
         {{"n/d", 3}, 18, .shared = true},
     };
-    struct pawl_queue_result queue = {header, entries, 1, false};
+    struct pawl_queue_result queue = {header, keys, 1, false};
     struct pawl_release_result release = {header, true};
 
     ctl_print(out, &simple, ctl_lock_result, &lock);
@@ -230,7 +230,7 @@ TEST(locks_are_printed_with_their_tokens)
                       "n/abc    17 0000000000000abc  10\n");
     ctl_print(out, &simple, ctl_queue_result, &queue);
     ck_assert_printed("n/abc\n17\nann\n");
-    queue.n_entries = 2;
+    queue.n_keys = 2;
     ctl_print(out, &simple, ctl_queue_result, &queue);
     ck_assert_printed("n/abc\n17\nann\n\n"
                       "STATE MODE      TOKEN SINCE                KEY   OWNER\n"
@@ -245,7 +245,7 @@ TEST(locks_are_printed_with_their_tokens)
         "\"since\":\"1970-01-01T00:01:00Z\","
         "\"key\":\"bi9hYmM=\",\"owner\":\"YW5u\"},{\"holds\":false,"
         "\"mode\":\"shared\",\"token\":18,\"key\":\"bi9k\"}]}\n");
-    queue.n_entries = 0;
+    queue.n_keys = 0;
     ctl_print(out, &simple, ctl_queue_result, &queue);
     ck_assert_printed("not held\n");
     ctl_print(out, &simple, ctl_release_result, &release);

@@ -389,7 +389,7 @@ static size_t queue_length(void)
     size_t n;
 
     assert_ok(pawl_lock_inspect(p, pawl_text("l"), 0, &r));
-    n = r->n_entries;
+    n = r->n_keys;
     pawl_free(r);
     return n;
 }

@@ -64,7 +64,7 @@ check "locks shows since when a lock is held" \
     test "$(ctl locks job -w json | jq '.locks[0].since | fromdate')" -ge "$started"
 check "the JSON API has the front of a queue" test "$(
     post pawl/lock/inspect "{\"name\": \"$(encode job)\", \"limit\": 3}" |
-        jq -c '[.entries[].holds, .more]'
+        jq -c '[.keys[].holds, .more]'
 )" = "[true,true,null,true]"
 
 # ---- breaks -------------------------------------------------------------------

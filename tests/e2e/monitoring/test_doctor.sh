@@ -103,7 +103,7 @@ writes=yes finds error disk 'n2 is stalled'
 writes=yes finds warning lag 'n2 lags by'
 stall_syncs n2 0
 
-# The value of a lock entry counts for both quotas, although it is long.
+# The value of a lock key counts for both quotas, although it is long.
 head -c 1000000 /dev/zero >"$dir/large"
 until_true curl -sf -o /dev/null "$PAWLCTL_ENDPOINTS/v3/lease/grant" -d '{"TTL":6000,"ID":7}'
 until_true sh -c "pawlctl put large/7 --lease 7 <$dir/large" >>"$dir/put.log" 2>&1

@@ -58,7 +58,7 @@ quietly http "/health?serializable=true"
 check "a health check succeeds" \
     metrics 'sum("^etcd_server_health_success") == 1 && sum("^etcd_server_health_failures") == 0'
 head -c 1000000 /dev/zero >"$dir/value"
-# The value of a lock entry counts for the memory quota, although it is long.
+# The value of a lock key counts for the memory quota, although it is long.
 call lease/grant '{"TTL":6000,"ID":9}'
 put_big() { quietly ctl put "big/$1/9" --lease 9 <"$dir/value"; }
 for i in {1..25}; do

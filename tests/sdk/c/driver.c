@@ -399,9 +399,9 @@ static void do_queue(const struct command *c)
         flockfile(stdout);
         printf(check->holder_token != 0 ? "ok %" PRId64 : "ok -",
                check->holder_token);
-        for (size_t i = 0; i < queue->n_entries; i++) {
-            printf(" %" PRId64 ":%s", queue->entries[i].token,
-                   queue->entries[i].holds ? "true" : "false");
+        for (size_t i = 0; i < queue->n_keys; i++) {
+            printf(" %" PRId64 ":%s", queue->keys[i].token,
+                   queue->keys[i].holds ? "true" : "false");
         }
         puts("");
         funlockfile(stdout);

@@ -154,7 +154,7 @@ public final class Driver {
       case "queue" ->
           client.holder(words[1]).map(holder -> "" + holder.token()).orElse("-")
               + client.queue(words[1]).stream()
-                  .map(entry -> " " + entry.token() + ":" + entry.holds())
+                  .map(key -> " " + key.token() + ":" + key.holds())
                   .collect(joining());
       case "census" -> census();
       case "held" -> lock != null && lock.isHeld();

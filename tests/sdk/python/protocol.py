@@ -77,9 +77,9 @@ def say_stale(view: pawl.View | pawl.aio.View) -> None:
     say("ok", int(1000 * (time.time() - since.timestamp())) if since else "-")
 
 
-def say_queue(holder: pawl.LockEntry | None, queue: list[pawl.LockEntry]) -> None:
-    entries = (f"{entry.token}:{entry.holds}".lower() for entry in queue)
-    say("ok", holder.token if holder else "-", *entries)
+def say_queue(holder: pawl.LockKey | None, queue: list[pawl.LockKey]) -> None:
+    keys = (f"{key.token}:{key.holds}".lower() for key in queue)
+    say("ok", holder.token if holder else "-", *keys)
 
 
 def say_census(

@@ -229,7 +229,7 @@ TEST(J7_bumped_revision_is_restored_and_creates_no_key)
     ck_assert_uint_eq(kv_count(kv), 1);
 }
 
-TEST(I9_two_entries_with_one_token_are_refused_unless_they_are_orphaned)
+TEST(I9_two_lock_keys_with_one_token_are_refused_unless_they_are_orphaned)
 {
     struct state_machine m;
 
@@ -249,7 +249,8 @@ TEST(I9_two_entries_with_one_token_are_refused_unless_they_are_orphaned)
     state_machine_release(&m);
 }
 
-/* job/2 became an entry after its creation. etcd's clients compare the same. */
+/* job/2 joined the queue after its creation. etcd's clients compare the same.
+ */
 TEST(oldest_key_holds_the_lock_regardless_of_its_history)
 {
     add_lease(1);

@@ -366,7 +366,7 @@ static const struct {
     {2000, 2000, 2048, 0},  /* long ones, which do not count */
     {20, 40, 300000, 0xa},  /* of locks, with pages of their own */
     {100, 50000, 16, 0},    /* a long history */
-    {20000, 20000, 1, 0xa}, /* entries of locks, attached to a lease */
+    {20000, 20000, 1, 0xa}, /* lock keys, attached to a lease */
 };
 
 static void fill(size_t shape)

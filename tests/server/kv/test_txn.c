@@ -665,9 +665,9 @@ TEST(TXN16_empty_transaction_succeeds)
 TEST(LCK2_lock_state_is_updated_by_each_operation_of_a_transaction)
 {
     struct lock_state lock;
-    op *entry = put_on_lease("l/7", 7);
+    op *lock_key = put_on_lease("l/7", 7);
     txn *t = new_txn(WHEN(number(CREATE, "l/7", EQUAL, 0)),
-                     DO(entry, get_range("l/", "l0", 0)), DO(get("l/7")));
+                     DO(lock_key, get_range("l/", "l0", 0)), DO(get("l/7")));
 
     m.work_max = 1;
     state_machine_grant(&m, 7, 100);
@@ -677,7 +677,8 @@ TEST(LCK2_lock_state_is_updated_by_each_operation_of_a_transaction)
     ck_assert_int_eq(lock.token, 2);
     check_response(t, "no; get@2 l/7= @2");
     state_machine_delete(&m, "l/7", NULL);
-    t = new_txn(WHEN(), DO(in(entry, NULL), in(del("l/", "l0"), NULL)), DO());
+    t = new_txn(WHEN(), DO(in(lock_key, NULL), in(del("l/", "l0"), NULL)),
+                DO());
     check_response(t, "yes; [yes; put@4]; [yes; del@4 l/7=] @4");
     lock_inspect(applier_locks(m.applier), slice_of_text("l"), &lock);
     ck_assert(!lock.held);

@@ -101,7 +101,7 @@ static void expect_end(struct call *c, enum status st)
 
 /* ---- reports ------------------------------------------------------------- */
 
-TEST(list_has_the_entries_of_its_block_and_no_other_keys)
+TEST(list_has_the_lock_keys_of_its_block_and_no_other_keys)
 {
     int64_t token = join("job", 0, "");
 
@@ -153,14 +153,14 @@ TEST(delete_of_a_queue_grants_nothing, .runs = 2)
 
 static enum state real_state(const char *name, int64_t token)
 {
-    struct lock_entry e;
+    struct lock_key k;
 
-    if (!lock_seek_entry(applier_locks(one_node.applier), slice_of_text(name),
-                         token, &e) ||
-        e.token != token) {
+    if (!lock_seek_key(applier_locks(one_node.applier), slice_of_text(name),
+                       token, &k) ||
+        k.token != token) {
         return ENDED;
     }
-    return e.holds ? HOLDS : WAITS;
+    return k.holds ? HOLDS : WAITS;
 }
 
 /* The state of a key by the table in docs/lock-protocol.md. */

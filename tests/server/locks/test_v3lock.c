@@ -54,8 +54,8 @@ TEST(grant_after_a_long_wait_needs_no_tick)
     ck_assert_int_eq(b.code, GRPC_OK);
 }
 
-/* etcd waits for every older key below the name, not only for entries. */
-TEST(LCK4_waiter_waits_for_older_keys_that_are_not_lock_entries)
+/* etcd waits for every older key below the name, not only for lock keys. */
+TEST(LCK4_waiter_waits_for_older_keys_that_are_not_lock_keys)
 {
     one_node_put("job/config", "", 0);
     one_node_put("job/a/b", "", 0);

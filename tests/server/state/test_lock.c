@@ -81,7 +81,7 @@ TEST(LCK1_the_key_is_name_and_lease_in_hex)
 
     for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
         struct slice key =
-            lock_key(slice_of_text(rows[i].name), rows[i].lease, &m.arena);
+            lock_make_key(slice_of_text(rows[i].name), rows[i].lease, &m.arena);
         struct slice name;
 
         ck_assert(slice_is(key, rows[i].key));
@@ -102,7 +102,7 @@ TEST(key_without_a_slash_is_not_a_lock)
 
 /* ---- acquiring ----------------------------------------------------------- */
 
-TEST(LCK3_entry_with_the_lowest_create_revision_holds_the_lock)
+TEST(LCK3_key_with_the_lowest_create_revision_holds_the_lock)
 {
     state_machine_grant(&m, 3, 10);
     state_machine_grant(&m, 1, 10);
@@ -131,7 +131,7 @@ TEST(LCK5_I11_the_same_lease_again_gets_the_same_grant)
 
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
-    for (int i = 0; i < 2; i++) { /* the second one marks the entry */
+    for (int i = 0; i < 2; i++) { /* the second one marks the key */
         ck_assert(acquire("job", 1));
         ck_assert(!acquire("job", 2));
     }
@@ -240,7 +240,7 @@ TEST(I10_acquire_is_refused_if_its_key_has_another_lease_or_no_lease)
 
 /* ---- other keys below the name ------------------------------------------- */
 
-TEST(keys_below_the_name_that_are_not_entries_do_not_hold_the_lock)
+TEST(keys_below_the_name_that_are_not_lock_keys_do_not_hold_the_lock)
 {
     static const struct {
         const char *key;
@@ -291,7 +291,7 @@ TEST(locks_in_a_tree_of_names_are_independent)
 }
 
 /* The holder would not notice, and the next waiter would get the lock. */
-TEST(I9_a_put_cannot_take_the_lease_of_an_entry_away)
+TEST(I9_a_put_cannot_take_the_lease_of_a_lock_key_away)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -308,7 +308,7 @@ TEST(I9_a_put_cannot_take_the_lease_of_an_entry_away)
 }
 
 /* The key would get ahead of the holder, with a lower token. */
-TEST(I9_a_put_cannot_make_an_entry_of_an_older_key)
+TEST(I9_a_put_cannot_make_a_lock_key_of_an_older_key)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -327,10 +327,10 @@ TEST(I9_a_put_cannot_make_an_entry_of_an_older_key)
 }
 
 /*
- * Both entries would hold the lock with one token, and two of etcd's mutexes
+ * Both keys would hold the lock with one token, and two of etcd's mutexes
  * would hold it at once.
  */
-TEST(I9_a_transaction_cannot_put_two_entries_of_one_lock)
+TEST(I9_a_transaction_cannot_put_two_keys_of_one_lock)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -344,7 +344,7 @@ TEST(I9_a_transaction_cannot_put_two_entries_of_one_lock)
 }
 
 /*
- * The first in the queue is the oldest entry, not the lowest key. Entries of
+ * The first in the queue is the oldest key, not the lowest one. Keys of
  * one lock never count for another.
  */
 TEST(held_locks_and_waiters_are_counted)
@@ -442,7 +442,7 @@ static enum status ask(int64_t lease, struct slice value, bool try_only,
                             .try_only = try_only, .campaign = campaign));
 }
 
-/* Entry i gets the lease 9 - i, so keys are not in the order of the queue. */
+/* Request i gets the lease 9 - i, so keys are not in the order of the queue. */
 static void enqueue(const char *modes)
 {
     for (int i = 0; modes[i] != '\0'; i++) {
@@ -453,12 +453,12 @@ static void enqueue(const char *modes)
 /* 'H' for each holder and 'w' for each waiter. */
 static void assert_queue(const struct locks *locks, const char *wanted)
 {
-    struct lock_entry e = {0};
+    struct lock_key k = {0};
     char found[16] = "";
     size_t n = 0;
 
-    while (lock_seek_entry(locks, slice_of_text("job"), e.token + 1, &e)) {
-        found[n++] = lock_is_holder(locks, e.key, e.token) ? 'H' : 'w';
+    while (lock_seek_key(locks, slice_of_text("job"), k.token + 1, &k)) {
+        found[n++] = lock_is_holder(locks, k.key, k.token) ? 'H' : 'w';
     }
     ck_assert_str_eq(found, wanted);
     ck_assert_uint_eq(locks_waiting(locks), n - strspn(wanted, "H"));
@@ -526,14 +526,14 @@ static void revoke_at(int64_t lease, uint32_t time_s)
 
 TEST(lock_is_held_since_its_grant_not_since_its_request)
 {
-    struct lock_entry e;
+    struct lock_key k;
 
     enqueue("xss");
     revoke_at(9, 100);
     revoke_at(8, 200);
     ck_assert(
-        lock_seek_entry(applier_locks(m.applier), slice_of_text("job"), 0, &e));
-    ck_assert_int_eq(e.since_s, 100);
+        lock_seek_key(applier_locks(m.applier), slice_of_text("job"), 0, &k));
+    ck_assert_int_eq(k.since_s, 100);
 }
 
 TEST(lease_has_one_mode_and_one_permit)
@@ -550,7 +550,7 @@ TEST(lease_has_one_mode_and_one_permit)
 }
 
 /* The index would differ from the one that a restart builds. */
-TEST(put_cannot_change_the_mode_of_an_entry)
+TEST(put_cannot_change_the_mode_of_a_lock_key)
 {
     enqueue("ss");
     ck_assert_int_eq(state_machine_put(&m, "job/9", "", 9), ST_LOCK_MODE);
@@ -614,7 +614,7 @@ TEST(each_permit_may_write_and_a_shared_token_may_only_read)
 }
 
 /* Therefore etcd's and pawl's read-write locks must not be mixed. */
-TEST(keys_of_etcds_rwmutex_are_not_lock_entries)
+TEST(keys_of_etcds_rwmutex_are_not_lock_keys)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_put(&m, "job/write/1700000000", "", 1);
@@ -624,7 +624,7 @@ TEST(keys_of_etcds_rwmutex_are_not_lock_entries)
 
 /* ---- releasing ----------------------------------------------------------- */
 
-TEST(I12_release_with_an_old_token_removes_no_entry)
+TEST(I12_release_with_an_old_token_removes_no_key)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);

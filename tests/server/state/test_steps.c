@@ -312,7 +312,8 @@ TEST(key_of_a_lock_names_its_lease)
     static const int64_t ids[] = {1, 0xff, -0xff, INT64_MAX, INT64_MIN};
 
     for (size_t i = 0; i < ARRAY_LENGTH(ids); i++) {
-        struct slice key = lock_key(slice_of_text("a/b"), ids[i], &slow.arena);
+        struct slice key =
+            lock_make_key(slice_of_text("a/b"), ids[i], &slow.arena);
 
         ck_assert_int_eq(lock_lease_of_key(key), ids[i]);
     }

@@ -361,7 +361,7 @@ static void read_grant(struct process *p, const struct op *op,
     }
 }
 
-/* Every response to queue_only has the token of its entry. */
+/* Every response to queue_only has the token of its key. */
 static void check_token(struct process *p, uint64_t attempt,
                         const struct op *op, const struct op_answer *a)
 {

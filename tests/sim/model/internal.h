@@ -27,8 +27,8 @@ void model_view(const struct model *m, const char *key, const char *end,
 void model_view_release(struct model_view *v);
 
 /* Is the key with this lease in a lock queue? name gets that of the lock. */
-bool model_would_be_entry(const char *key, int64_t lease,
-                          char name[MODEL_KEY_SIZE]);
+bool model_would_be_lock_key(const char *key, int64_t lease,
+                             char name[MODEL_KEY_SIZE]);
 /* The reasons to refuse a put. */
 enum status model_check_put(const struct model *m,
                             const Etcdserverpb__PutRequest *rq);

@@ -125,7 +125,7 @@ void model_put(struct model *m, const char *key, uint64_t value, int64_t lease)
     struct model_pair *p = model_find(m, key);
     char name[MODEL_KEY_SIZE];
 
-    if (model_would_be_entry(key, lease, name)) {
+    if (model_would_be_lock_key(key, lease, name)) {
         (void)lock_named(m, name);
     }
     if (p == NULL) {
@@ -241,7 +241,7 @@ static bool has_mode_of(const struct model_pair *p, ProtobufCBinaryData value)
 }
 
 /* Is the key NAME/<its own lease in hex>, and so in the lock's queue? */
-static bool is_entry(const struct model_pair *p, const char *name)
+static bool is_lock_key(const struct model_pair *p, const char *name)
 {
     char key[2 * MODEL_KEY_SIZE];
 
@@ -252,8 +252,8 @@ static bool is_entry(const struct model_pair *p, const char *name)
     return strcmp(p->key, key) == 0;
 }
 
-bool model_would_be_entry(const char *key, int64_t lease,
-                          char name[MODEL_KEY_SIZE])
+bool model_would_be_lock_key(const char *key, int64_t lease,
+                             char name[MODEL_KEY_SIZE])
 {
     struct model_pair p = {.lease = lease};
 
@@ -262,7 +262,7 @@ bool model_would_be_entry(const char *key, int64_t lease,
     if (strrchr(name, '/') != NULL) {
         *strrchr(name, '/') = '\0';
     }
-    return is_entry(&p, name);
+    return is_lock_key(&p, name);
 }
 
 enum status model_check_put(const struct model *m,
@@ -270,7 +270,7 @@ enum status model_check_put(const struct model *m,
 {
     char key[MODEL_KEY_SIZE], name[MODEL_KEY_SIZE];
     const struct model_pair *p;
-    bool was_entry;
+    bool was_lock_key;
 
     model_take_text(key, rq->key);
     p = model_find(m, key);
@@ -280,15 +280,15 @@ enum status model_check_put(const struct model *m,
     if (p == NULL) {
         return rq->ignore_lease ? ST_KEY_NOT_FOUND : ST_OK;
     }
-    was_entry = model_would_be_entry(key, p->lease, name);
+    was_lock_key = model_would_be_lock_key(key, p->lease, name);
     if (!rq->ignore_lease &&
-        was_entry != model_would_be_entry(key, rq->lease, name)) {
+        was_lock_key != model_would_be_lock_key(key, rq->lease, name)) {
         return ST_LOCK_KEY_LEASE;
     }
-    return was_entry && !has_mode_of(p, rq->value) ? ST_LOCK_MODE : ST_OK;
+    return was_lock_key && !has_mode_of(p, rq->value) ? ST_LOCK_MODE : ST_OK;
 }
 
-/* Does an entry with this token and value hold the lock, or would it? */
+/* Does a key with this token and value hold the lock, or would it? */
 static bool may_hold(const struct model *m, const char *name, int64_t token,
                      uint64_t value)
 {
@@ -298,7 +298,7 @@ static bool may_hold(const struct model *m, const char *name, int64_t token,
     for (size_t i = 0; i < m->n_pairs; i++) {
         const struct model_pair *p = &m->pairs[i];
 
-        if (p->create_revision < token && is_entry(p, name) &&
+        if (p->create_revision < token && is_lock_key(p, name) &&
             (model_mode_of(p->value) != mode ||
              ++older == model_modes[mode].limit)) {
             return false;
@@ -307,7 +307,7 @@ static bool may_hold(const struct model *m, const char *name, int64_t token,
     return true;
 }
 
-/* The oldest entry of a lock. */
+/* The oldest key of a lock. */
 static const struct model_pair *holder_of(const struct model *m,
                                           const char *name)
 {
@@ -316,7 +316,7 @@ static const struct model_pair *holder_of(const struct model *m,
     for (size_t i = 0; i < m->n_pairs; i++) {
         const struct model_pair *p = &m->pairs[i];
 
-        if (is_entry(p, name) &&
+        if (is_lock_key(p, name) &&
             (oldest == NULL || p->create_revision < oldest->create_revision)) {
             oldest = p;
         }
@@ -330,7 +330,7 @@ static bool is_holder(const struct model *m, const char *key, int64_t token)
     const struct model_pair *p = model_find(m, key);
 
     return p != NULL && p->create_revision == token &&
-           model_would_be_entry(key, p->lease, name) &&
+           model_would_be_lock_key(key, p->lease, name) &&
            may_hold(m, name, token, p->value);
 }
 
@@ -407,7 +407,7 @@ static void release(struct model *m, const Pawl__Command__V1__LockRelease *rq,
     if (strrchr(name, '/') != NULL) {
         *strrchr(name, '/') = '\0';
     }
-    if (p == NULL || p->create_revision != rq->token || !is_entry(p, name)) {
+    if (p == NULL || p->create_revision != rq->token || !is_lock_key(p, name)) {
         return;
     }
     if (rq->only_if_waiting && is_holder(m, key, rq->token) &&
@@ -456,7 +456,7 @@ static void note_holders(struct model *m, struct model_lock *l)
     for (size_t i = 0; i < m->n_pairs; i++) {
         const struct model_pair *p = &m->pairs[i];
 
-        if (is_entry(p, l->name) &&
+        if (is_lock_key(p, l->name) &&
             may_hold(m, l->name, p->create_revision, p->value)) {
             ASSERT(n < MODEL_HOLDERS_MAX);
             l->holders[n++] = *p;

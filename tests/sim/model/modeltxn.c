@@ -25,8 +25,7 @@ struct execution {
     size_t n, at;
     uint64_t answer;
     size_t changes;
-    char lock[MODEL_KEY_SIZE]; /* that gets an entry; clients write one at most
-                                */
+    char lock[MODEL_KEY_SIZE]; /* that gets a key; clients write at most one */
 };
 
 /* ---- the hash of a response ---------------------------------------------- */
@@ -208,7 +207,7 @@ static enum status check_put(struct execution *x,
     enum status st = model_check_put(x->m, rq);
 
     model_take_text(key, rq->key);
-    if (st != ST_OK || !model_would_be_entry(key, rq->lease, name)) {
+    if (st != ST_OK || !model_would_be_lock_key(key, rq->lease, name)) {
         return st;
     }
     st = strcmp(x->lock, name) == 0 ? ST_LOCK_KEY_TWICE : ST_OK;

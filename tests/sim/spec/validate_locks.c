@@ -13,8 +13,8 @@
 
 typedef int64_t num;
 #define LOCKS 64
-#define LEASES 16384  /* at one time */
-#define ENTRIES 16384 /* at one time */
+#define LEASES 16384 /* at one time */
+#define KEYS 16384   /* at one time */
 #include "tests/spec/locks.h"
 
 #define CHANGE(name) PAWL__COMMAND__V1__COMMAND__CHANGE_##name
@@ -30,14 +30,14 @@ struct known_request {
 /* A struct data of an earlier time, without the unused parts of its arrays. */
 struct saved {
     uint64_t checksum; /* of the entry that has led to it */
-    num revision, last_token[LOCKS], n_entries, n_leases;
-    struct entry *entries;
+    num revision, last_token[LOCKS], n_keys, n_leases;
+    struct queued_key *keys;
     struct lease *leases;
 };
 
-/* An entry in the lock queues of an applier. */
-struct real_entry {
-    struct entry entry;
+/* A key in the lock queues of an applier. */
+struct real_key {
+    struct queued_key key;
     bool holds;
 };
 
@@ -51,9 +51,9 @@ struct locks_validator {
 
     char *names[LOCKS]; /* the place of a name is the number of its lock */
     num n_names;
-    struct real_entry *real; /* of the applier, in the order of their tokens */
+    struct real_key *real; /* of the applier, in the order of their tokens */
     size_t n_real, room_real;
-    struct entry *grants; /* all so far */
+    struct queued_key *grants; /* all so far */
     size_t n_grants, room_grants;
     struct known_request *requests;
     struct saved *saved;
@@ -92,37 +92,37 @@ static num lock_named(struct locks_validator *v, struct slice name)
     return v->n_names++;
 }
 
-/* The lock and the lease in a key that the applier has taken for an entry. */
-static struct entry entry_of_key(struct locks_validator *v, struct slice key)
+/* The lock and the lease in a key that the applier treats as a lock key. */
+static struct queued_key parse_key(struct locks_validator *v, struct slice key)
 {
     struct slice name = key;
 
-    (void)lock_name_of_key(key, &name); /* else no entry will be found */
-    return (struct entry){.lock = lock_named(v, name),
-                          .lease = lock_lease_of_key(key)};
+    (void)lock_name_of_key(key, &name); /* else no key will be found */
+    return (struct queued_key){.lock = lock_named(v, name),
+                               .lease = lock_lease_of_key(key)};
 }
 
 /* Lease, mode and token come from the key, so a wrong index cannot hide a
  * change of them. */
-static void read_entry(struct locks_validator *v, struct applier *a, num lock,
-                       const struct lock_entry *e)
+static void read_key(struct locks_validator *v, struct applier *a, num lock,
+                     const struct lock_key *k)
 {
     struct kv_change pair = {0};
     uint32_t mode;
 
-    (void)kv_get(applier_kv(a), e->key, &pair); /* else the token is 0 */
+    (void)kv_get(applier_kv(a), k->key, &pair); /* else the token is 0 */
     mode = lock_parse_value(pair.value).mode;
     ARRAY_PUSH(v->real, v->n_real, v->room_real,
-               (struct real_entry){{.lock = lock,
-                                    .lease = pair.lease,
-                                    .mode = mode == LOCK_SHARED ? SHARED : mode,
-                                    .token = pair.create_revision},
-                                   e->holds});
+               (struct real_key){{.lock = lock,
+                                  .lease = pair.lease,
+                                  .mode = mode == LOCK_SHARED ? SHARED : mode,
+                                  .token = pair.create_revision},
+                                 k->holds});
 }
 
 static int compare_real(const void *a, const void *b)
 {
-    const struct entry *x = a, *y = b;
+    const struct queued_key *x = a, *y = b;
     num difference =
         x->token != y->token ? x->token - y->token : x->lock - y->lock;
 
@@ -134,37 +134,37 @@ static void read_queues(struct locks_validator *v, struct applier *a)
     const struct locks *locks = applier_locks(a);
     struct slice from = slice_of_text("");
     struct lock_state state;
-    struct lock_entry e;
+    struct lock_key k;
 
     v->n_real = 0;
     while (locks_seek(locks, from, &state)) {
         num lock = lock_named(v, state.name);
         size_t first = v->n_real;
 
-        for (int64_t token = 0; lock_seek_entry(locks, state.name, token, &e);
-             token = e.token + 1) {
-            read_entry(v, a, lock, &e);
+        for (int64_t token = 0; lock_seek_key(locks, state.name, token, &k);
+             token = k.token + 1) {
+            read_key(v, a, lock, &k);
         }
         if (v->n_real - first != state.queued) {
-            FAIL(v, "two entries of %s have one token", v->names[lock]);
+            FAIL(v, "two keys of %s have one token", v->names[lock]);
         }
         /* With its zero byte, the name is the next possible one. */
         from = slice_of_text(v->names[lock]);
         from.size++;
     }
-    ASSERT(v->n_real < ENTRIES);
+    ASSERT(v->n_real < KEYS);
     if (v->n_real > 1) {
         qsort(v->real, v->n_real, sizeof *v->real, compare_real);
     }
 }
 
 static bool has_real_queues(const struct locks_validator *v,
-                            const struct entry *entries, num n)
+                            const struct queued_key *keys, num n)
 {
     bool is_equal = (size_t)n == v->n_real;
 
     for (num i = 0; i < n && is_equal; i++) {
-        is_equal = memcmp(&entries[i], &v->real[i].entry, sizeof *entries) == 0;
+        is_equal = memcmp(&keys[i], &v->real[i].key, sizeof *keys) == 0;
     }
     return is_equal;
 }
@@ -215,9 +215,9 @@ static void save(struct locks_validator *v, uint64_t checksum)
     struct saved s = {
         .checksum = checksum,
         .revision = d->revision,
-        .n_entries = d->queue.n,
+        .n_keys = d->queue.n,
         .n_leases = d->n_leases,
-        .entries = copy_of(d->queue.at, d->queue.n, sizeof *s.entries),
+        .keys = copy_of(d->queue.at, d->queue.n, sizeof *s.keys),
         .leases = copy_of(d->leases, d->n_leases, sizeof *s.leases),
     };
 
@@ -230,10 +230,10 @@ static void go_back_to(struct locks_validator *v, const struct saved *s)
     struct data *d = mem_alloc(1, sizeof *d);
 
     d->revision = s->revision;
-    d->queue.n = s->n_entries;
+    d->queue.n = s->n_keys;
     d->n_leases = s->n_leases;
     memcpy(d->last_token, s->last_token, sizeof s->last_token);
-    memcpy(d->queue.at, s->entries, (size_t)s->n_entries * sizeof *s->entries);
+    memcpy(d->queue.at, s->keys, (size_t)s->n_keys * sizeof *s->keys);
     memcpy(d->leases, s->leases, (size_t)s->n_leases * sizeof *s->leases);
     STEP(v, go_back(&v->spec, d));
     free(d);
@@ -243,7 +243,7 @@ static bool is_in_state(const struct locks_validator *v, struct applier *a,
                         const struct saved *s)
 {
     return s->revision == kv_revision(applier_kv(a)) &&
-           has_real_queues(v, s->entries, s->n_entries) &&
+           has_real_queues(v, s->keys, s->n_keys) &&
            has_real_leases(a, s->leases, s->n_leases);
 }
 
@@ -289,9 +289,9 @@ static void validate_session(struct locks_validator *v, const command *c,
 static void validate_fence(struct locks_validator *v,
                            const Pawl__Command__V1__Fence *fence, bool is_write)
 {
-    struct entry e = entry_of_key(v, slice_of(fence->key));
+    struct queued_key k = parse_key(v, slice_of(fence->key));
 
-    STEP(v, accept_token(&v->spec, e.lock, e.lease, fence->token, is_write));
+    STEP(v, accept_token(&v->spec, k.lock, k.lease, fence->token, is_write));
     v->config.stats->tokens_accepted++;
 }
 
@@ -304,11 +304,11 @@ static void validate_grant(struct locks_validator *v, int64_t id)
 static void validate_expiry(struct locks_validator *v, int64_t id)
 {
     for (num i = v->spec.relied.n; i > 0; i--) {
-        struct entry e = v->spec.relied.at[i - 1];
+        struct queued_key k = v->spec.relied.at[i - 1];
 
-        if (e.lease == id &&
-            !v->config.is_relied_on(v->config.context, id, e.token)) {
-            STEP(v, give_up(&v->spec, e.lock, id, e.token));
+        if (k.lease == id &&
+            !v->config.is_relied_on(v->config.context, id, k.token)) {
+            STEP(v, give_up(&v->spec, k.lock, id, k.token));
         }
     }
     STEP(v, expire_lease(&v->spec, id));
@@ -330,23 +330,23 @@ static void validate_revoke(struct locks_validator *v,
 static void validate_release(struct locks_validator *v,
                              const Pawl__Command__V1__LockRelease *rq)
 {
-    struct entry e = entry_of_key(v, slice_of(rq->key));
+    struct queued_key k = parse_key(v, slice_of(rq->key));
 
-    STEP(v, release(&v->spec, e.lock, e.lease, rq->token));
+    STEP(v, release(&v->spec, k.lock, k.lease, rq->token));
     if (rq->revoke_lease) {
-        STEP(v, revoke_lease(&v->spec, e.lease));
+        STEP(v, revoke_lease(&v->spec, k.lease));
     }
 }
 
-/* A plain delete of an entry breaks the lock. */
+/* A plain delete of a lock key breaks the lock. */
 static void validate_deletes(struct locks_validator *v)
 {
     for (num i = v->spec.data.queue.n; i > 0; i--) {
-        struct entry e = v->spec.data.queue.at[i - 1];
+        struct queued_key k = v->spec.data.queue.at[i - 1];
 
-        if (v->n_real == 0 || bsearch(&e, v->real, v->n_real, sizeof *v->real,
+        if (v->n_real == 0 || bsearch(&k, v->real, v->n_real, sizeof *v->real,
                                       compare_real) == NULL) {
-            STEP(v, release(&v->spec, e.lock, e.lease, e.token));
+            STEP(v, release(&v->spec, k.lock, k.lease, k.token));
         }
     }
 }
@@ -354,10 +354,10 @@ static void validate_deletes(struct locks_validator *v)
 static void validate_puts(struct locks_validator *v)
 {
     for (size_t i = 0; i < v->n_real; i++) {
-        const struct entry *e = &v->real[i].entry;
+        const struct queued_key *k = &v->real[i].key;
 
-        if (e->token == v->spec.data.revision) {
-            STEP(v, enqueue(&v->spec, e->lock, e->lease, e->mode));
+        if (k->token == v->spec.data.revision) {
+            STEP(v, enqueue(&v->spec, k->lock, k->lease, k->mode));
         }
     }
 }
@@ -437,18 +437,18 @@ static void validate_command(struct locks_validator *v,
     arena_reset(&v->arena);
 }
 
-/* A member may grant a lock as soon as an entry holds it. The response can
- * arrive after the entry is gone, so the action is taken now. */
+/* A member may grant a lock as soon as a key holds it. The response can
+ * arrive after the key is gone, so the action is taken now. */
 static void grant_locks(struct locks_validator *v, struct applier *a)
 {
     for (size_t i = 0; i < v->n_real && !v->spec.is_recovering; i++) {
-        const struct entry *e = &v->real[i].entry;
+        const struct queued_key *k = &v->real[i].key;
 
         if (v->real[i].holds &&
-            !lease_is_orphaned(applier_leases(a), e->lease) &&
-            find_entry(&v->spec.relied, e->lock, e->lease) == NULL) {
-            STEP(v, grant_lock(&v->spec, e->lock, e->lease));
-            ARRAY_PUSH(v->grants, v->n_grants, v->room_grants, *e);
+            !lease_is_orphaned(applier_leases(a), k->lease) &&
+            find_key(&v->spec.relied, k->lock, k->lease) == NULL) {
+            STEP(v, grant_lock(&v->spec, k->lock, k->lease));
+            ARRAY_PUSH(v->grants, v->n_grants, v->room_grants, *k);
             v->config.stats->grants++;
         }
     }
@@ -478,7 +478,7 @@ void validate_locks_free(struct locks_validator *v)
         free(r);
     }
     for (size_t i = 0; i < v->n_saved; i++) {
-        free(v->saved[i].entries);
+        free(v->saved[i].keys);
         free(v->saved[i].leases);
     }
     for (num i = 0; i < v->n_names; i++) {

@@ -25,7 +25,7 @@ from ._types import (
     Data,
     Event,
     KeyValue,
-    LockEntry,
+    LockKey,
     Operation,
     Snapshot,
     T,
@@ -242,7 +242,7 @@ class Client(Writer):
             name, ttl=ttl, timeout=0, delay=delay, shared=shared, permits=permits, owner=owner
         )
 
-    def queue(self, name: Data) -> list[LockEntry]:
+    def queue(self, name: Data) -> list[LockKey]:
         """Return the holders of a lock, and then its waiters.
 
         Raises:
@@ -251,7 +251,7 @@ class Client(Writer):
         """
         return self._thread.run(self._core.queue(name))
 
-    def holder(self, name: Data) -> LockEntry | None:
+    def holder(self, name: Data) -> LockKey | None:
         """Return the oldest holder of a lock, or None if the lock is free.
 
         Raises:

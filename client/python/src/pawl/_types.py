@@ -134,7 +134,7 @@ class Event:
 
 
 @dataclass(frozen=True, slots=True)
-class LockEntry:
+class LockKey:
     """A holder or a waiter of a lock. The owner of a candidate is its value."""
 
     token: int

@@ -19,7 +19,7 @@ from ._errors import NotApplied, OtherCluster, PawlError
 from ._lock import Lock, default_owner
 from ._registration import Registration
 from ._settings import Path
-from ._types import Change, Data, Event, Json, KeyValue, LockEntry, Snapshot, T, decode, encode
+from ._types import Change, Data, Event, Json, KeyValue, LockKey, Snapshot, T, decode, encode
 from ._watches import Watch
 
 __all__ = ["Client", "Lock", "Registration", "View", "connect"]
@@ -128,7 +128,7 @@ class Client(_keys.Writer):
             name, ttl=ttl, timeout=0, delay=delay, shared=shared, permits=permits, owner=owner
         )
 
-    async def queue(self, name: Data) -> list[LockEntry]:
+    async def queue(self, name: Data) -> list[LockKey]:
         """Return the holders of a lock, and then its waiters.
 
         Raises:
@@ -137,15 +137,15 @@ class Client(_keys.Writer):
         """
         return await self._inspect(name, 0)
 
-    async def holder(self, name: Data) -> LockEntry | None:
+    async def holder(self, name: Data) -> LockKey | None:
         """Return the oldest holder of a lock, or None if the lock is free.
 
         Raises:
             Unsupported: The server is not pawl.
             NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
         """
-        entries = await self._inspect(name, 1)
-        return entries[0] if entries else None
+        keys = await self._inspect(name, 1)
+        return keys[0] if keys else None
 
     async def lead(
         self,
@@ -251,12 +251,12 @@ class Client(_keys.Writer):
         mode = {"campaign": True, "value": encode(value)}
         return Lock(self._connection, name, mode, ttl, None, delay)
 
-    async def _inspect(self, name: Data, limit: int) -> list[LockEntry]:
+    async def _inspect(self, name: Data, limit: int) -> list[LockKey]:
         body = {"name": encode(name), "limit": limit}
         response = await self._connection.call("pawl/lock/inspect", body)
         return [
-            LockEntry(int(entry["token"]), decode(entry.get("owner", "")), "holds" in entry)
-            for entry in response.get("entries", ())
+            LockKey(int(key["token"]), decode(key.get("owner", "")), "holds" in key)
+            for key in response.get("keys", ())
         ]
 
 

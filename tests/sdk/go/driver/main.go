@@ -332,9 +332,9 @@ func (d *driver) queue(ctx context.Context, name string) (string, error) {
 	if holder != nil {
 		text = fmt.Sprint(holder.Token)
 	}
-	entries, err := d.client.Queue(ctx, name)
-	for _, entry := range entries {
-		text += fmt.Sprintf(" %d:%t", entry.Token, entry.Holds)
+	keys, err := d.client.Queue(ctx, name)
+	for _, key := range keys {
+		text += fmt.Sprintf(" %d:%t", key.Token, key.Holds)
 	}
 	return text, err
 }

@@ -104,19 +104,19 @@ public final class Client extends KeyWriter implements AutoCloseable {
   }
 
   /** Returns the oldest holder of a lock, or nothing if the lock is free. */
-  public Optional<LockEntry> holder(CharSequence name) {
+  public Optional<LockKey> holder(CharSequence name) {
     return inspect(name, 1).stream().findFirst();
   }
 
   /** Returns the holders of a lock, and then its waiters in their order. */
-  public List<LockEntry> queue(CharSequence name) {
+  public List<LockKey> queue(CharSequence name) {
     return inspect(name, 0);
   }
 
-  private List<LockEntry> inspect(CharSequence name, long limit) {
+  private List<LockKey> inspect(CharSequence name, long limit) {
     Json request = new Json().with("name", Bytes.of(name)).with("limit", limit);
     Json response = transport.call("pawl/lock/inspect", request);
-    return response.children("entries").stream().map(LockEntry::from).toList();
+    return response.children("keys").stream().map(LockKey::from).toList();
   }
 
   /** Waits for an exclusive lock with {@link LockOptions#defaults()}. */

@@ -1,0 +1,8 @@
+package pawl;
+
+/** A holder or waiter of a lock. In an election, the owner is the value of the candidate. */
+public record LockKey(long token, String owner, boolean holds) {
+  static LockKey from(Json json) {
+    return new LockKey(json.number("token"), json.bytes("owner").toString(), json.flag("holds"));
+  }
+}
