@@ -178,7 +178,8 @@ func (ls *leases) receive(out *subscribeResponse) {
 	}
 }
 
-// failWaiters ends the waits if a stream was refused before its list, since no grant could reach them.
+// failWaiters fails the pending lock requests if a stream was refused before its list, since no
+// grant could reach them.
 func (ls *leases) failWaiters(err error) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

@@ -156,7 +156,7 @@ static void begin_shutdown(struct pawld *p)
  * A graceful stop is over when the requests are completed and there is a new
  * leader, whose election may need this member's vote. It takes at most an
  * election timeout: an election without a transfer takes no longer, and some
- * requests never end, such as keepalives and waits for a lock.
+ * requests never end, such as keepalives and pending lock requests.
  */
 static bool has_shut_down(const struct pawld *p)
 {

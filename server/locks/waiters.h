@@ -111,7 +111,7 @@ bool waiters_iteration(struct waiters *ws); /* see api_iteration() */
 void waiters_tick(struct waiters *ws);
 void waiters_touch(struct waiters *ws);              /* see rpc_call_touch() */
 bool waiters_need_in_sync(const struct waiters *ws); /* is there a waiter? */
-/* Ends all waits with an error, because this member is stale. */
+/* Fails all pending lock requests, because this member is stale. */
 void waiters_fail_all(struct waiters *ws);
 
 #endif

@@ -224,8 +224,9 @@ public final class Client extends KeyWriter implements AutoCloseable {
   }
 
   /**
-   * Releases all locks, and ends all waits, registrations and views. If no member responds, it
-   * returns after the timeout, and the locks expire. Later calls throw {@link NotAppliedException}.
+   * Releases all locks, cancels all pending lock requests, and ends all registrations and views. If
+   * no member responds, it returns after the timeout, and the locks expire. Later calls throw
+   * {@link NotAppliedException}.
    */
   @Override
   public synchronized void close() { // A second caller waits, or the program could exit too early.
