@@ -10,15 +10,22 @@
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/convergence.h"
 
+/* The value of an EVENT_WATCH. Those that the inbox schedules have 0. */
+enum wake_reason {
+    WAKE_TO_READ = 0, /* read the inbox, and open or leave the stream if due */
+    WAKE_TO_ACT,      /* the same, and then take a random action */
+};
+
 static struct watcher *watcher_of(struct ask *a)
 {
     return (struct watcher *)((char *)a - offsetof(struct watcher, ask));
 }
 
-static void wake_later(struct watcher *w, uint64_t after_us, uint64_t value)
+static void wake_later(struct watcher *w, uint64_t after_us,
+                       enum wake_reason reason)
 {
     cluster_put(w->cluster, EVENT_WATCH, (unsigned)(w - w->cluster->watchers),
-                after_us, value, 0);
+                after_us, reason, 0);
 }
 
 static void send_request(struct watcher *w)
@@ -185,8 +192,8 @@ static void stream_ended(struct watcher *w)
         watch_restart(&w->watches[i]);
     }
     w->state = WATCHER_IDLE;
-    w->is_useless = w->wants_progress = false;
-    wake_later(w, cluster_between(w->cluster, 1000, 200000), 0);
+    w->member_has_diverged = w->wants_progress = false;
+    wake_later(w, cluster_between(w->cluster, 1000, 200000), WAKE_TO_READ);
 }
 
 static void leave(struct watcher *w)
@@ -222,7 +229,7 @@ static void read_message(struct watcher *w, const struct inbox_message *m)
 {
     if (m->data == NULL) {
         stream_ended(w);
-    } else if (w->state == WATCHER_OPEN && !w->is_useless) {
+    } else if (w->state == WATCHER_OPEN && !w->member_has_diverged) {
         take_message(w, m);
     }
     raft_mem_free(m->data);
@@ -245,7 +252,8 @@ static void do_something(struct watcher *w)
     if (c->requests_over) {
         return;
     }
-    wake_later(w, cluster_between(c, 1000, 1000 + 20 * c->options.think_us), 1);
+    wake_later(w, cluster_between(c, 1000, 1000 + 20 * c->options.think_us),
+               WAKE_TO_ACT);
     if (w->state != WATCHER_OPEN) {
         return;
     }
@@ -270,7 +278,7 @@ void watcher_wake(struct cluster *c, const struct event *e)
     while (inbox_take(&w->inbox, &m)) {
         read_message(w, &m);
     }
-    if (w->is_useless || c->watches_over) {
+    if (w->member_has_diverged || c->watches_over) {
         leave(w);
     } else if (has_emptied_inbox(w)) {
         send_request(w);
@@ -280,7 +288,7 @@ void watcher_wake(struct cluster *c, const struct event *e)
         w->state = WATCHER_OPENING;
         send_request(w);
     }
-    if (e->value == 1) {
+    if (e->value == WAKE_TO_ACT) {
         do_something(w);
     }
 }
@@ -363,7 +371,7 @@ static void observe(struct watcher *w, struct process *p)
 static void open_stream(struct watcher *w, struct process *p)
 {
     w->state = WATCHER_OPEN;
-    w->is_useless = p->damaged.diverged;
+    w->member_has_diverged = p->damaged.diverged;
     stream_metadata_draw(w->cluster, &w->metadata);
     w->inbox.messages_max = (size_t)cluster_between(w->cluster, 1, 20);
     w->ask = (struct ask){.done = ended,
@@ -436,7 +444,8 @@ void watchers_init(struct cluster *c)
         for (size_t k = 0; k < w->n_watches; k++) {
             watch_draw(c, &w->watches[k]);
         }
-        wake_later(w, cluster_between(c, 0, c->options.length_us / 2), 1);
+        wake_later(w, cluster_between(c, 0, c->options.length_us / 2),
+                   WAKE_TO_ACT);
     }
 }
 
@@ -453,8 +462,8 @@ void watchers_distrust(struct cluster *c, const struct process *p)
         struct watcher *w = &c->watchers[i];
 
         if (w->ask.call != NULL && w->place == p->place) {
-            w->is_useless = true;
-            wake_later(w, 0, 0);
+            w->member_has_diverged = true;
+            wake_later(w, 0, WAKE_TO_READ);
         }
     }
 }
@@ -483,7 +492,7 @@ void watchers_end(struct cluster *c)
 {
     c->watches_over = true;
     for (size_t i = 0; i < c->n_watchers; i++) {
-        wake_later(&c->watchers[i], 0, 0);
+        wake_later(&c->watchers[i], 0, WAKE_TO_READ);
     }
 }
 

@@ -28,16 +28,13 @@ struct watcher {
      * both, as with pawl's libraries. */
     struct stream_metadata metadata;
     bool wants_progress;
-    bool is_useless; /* the member's state has diverged */
+    bool member_has_diverged; /* so its messages are not checked */
     bool request_due;
 };
 
 void watchers_init(struct cluster *c);
 void watchers_release(struct cluster *c);
-/*
- * EVENT_WATCH: a message arrives. With value 1, the client takes another action
- * instead.
- */
+/* EVENT_WATCH: a message arrives, or the client's next action is due. */
 void watcher_wake(struct cluster *c, const struct event *e);
 /*
  * EVENT_WATCH_REQUEST reaches a member, or is refused because no process runs.
