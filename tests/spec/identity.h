@@ -14,7 +14,7 @@
  *   - All clusters have the same token, which is the worst case.
  *   - Servers follow the rules. There are no attackers.
  *   - For initial_members_agree(): a machine's --initial-cluster only grows,
- * and no data directory returns.
+ *     and no data directory returns.
  *
  * --initial-cluster-state only decides whether a start includes request(). Each
  * server may try to bootstrap a cluster, and to join one, in any order.

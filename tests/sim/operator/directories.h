@@ -6,7 +6,7 @@
  *     that had data, unless the operator has asked for a new cluster: by
  *     starting an initial member whose flags name only machines without data.
  *     Even then an empty cluster stops when a member with the real data calls
- * it. A member with the real data never stops for another cluster.
+ *     it. A member with the real data never stops for another cluster.
  */
 #ifndef TESTS_SIM_DIRECTORIES_H
 #define TESTS_SIM_DIRECTORIES_H

@@ -7,7 +7,7 @@
  *
  *   - wipe(), when a server shows a new key.
  *   - create(), copy_bootstrap_entry() and join(), when the member first runs.
- * A first log that a crash has lost was never seen by another server.
+ *     A first log that a crash has lost was never seen by another server.
  *   - commit_write(), add(), publish() and promote(), before a member that has
  *     applied them sends a message. Only a cluster's first write is validated.
  *
