@@ -296,7 +296,7 @@ static void snapshot_install(struct member *m, const char *text)
 
 /* ---- 4. The network between members -------------------------------------- */
 
-/* Raft tolerates lost, repeated and reordered messages, so UDP is enough. */
+/* Raft tolerates lost, duplicated and reordered messages, so UDP is enough. */
 enum { MESSAGE = 'M', SNAPSHOT = 'S' }; /* the first byte of a datagram */
 
 /* Errors are ignored: they mean the same as a lost datagram. */
@@ -377,7 +377,7 @@ static void expire_lock(struct member *m)
     m->held_ms = m->timed_token == m->lock.token ? m->held_ms + TICK_MS : 0;
     m->timed_token = m->lock.token;
     if (m->lock.token != 0 && m->held_ms > m->lock.ttl_ms + TICK_MS) {
-        /* Only the leader succeeds. A repeated release has a stale token. */
+        /* Only the leader succeeds. A duplicate release has a stale token. */
         snprintf(line, sizeof line, "release %" PRIu64, m->lock.token);
         (void)raft_propose(m->raft, line, strlen(line), &index);
     }

@@ -399,7 +399,7 @@ static bool is_syncing_vote(const struct raft *r)
 /*
  * Would we vote for the sender? Term and vote do not change here (9.6, A4). A
  * rejection has our own term, so that a candidate with an older term updates
- * its own instead of repeating requests for an old term (A7).
+ * its own instead of retrying requests for an old term (A7).
  */
 void election_pre_vote(struct raft *r, const struct raft_message *m)
 {

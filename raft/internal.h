@@ -671,7 +671,7 @@ void membership_removal_reported(struct raft *r, raft_index index);
 
 /* Leader: that member needs a snapshot; list it in raft_ready.snapshots. */
 void snapshot_request(struct raft *r, struct progress *p);
-/* At start: repeat a restore that a crash interrupted. */
+/* At start: redo a restore that a crash interrupted. */
 void snapshot_start(struct raft *r, const struct raft_start *start);
 void snapshot_stable(struct raft *r); /* a batch is stable */
 void snapshot_release(struct raft *r);

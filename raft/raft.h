@@ -306,7 +306,7 @@ struct raft_message {
  *     an entry:  8 term | 1 type | 4 size | data
  *
  * The transport must delimit the messages and authenticate their senders. It
- * may lose, repeat and reorder them.
+ * may lose, duplicate and reorder them.
  *
  * The decoder rejects an unknown version, type or flag. A later release adds a
  * field with a new version, and uses that only for messages in which the field
@@ -486,7 +486,7 @@ enum raft_status raft_read(struct raft *r, uint64_t context);
  * if that is off. This does not disturb a leader that is still active: the
  * pre-vote fails, since the other members receive its heartbeats. For one
  * election timeout, a campaign that the responses of a quorum have not
- * decided, as after a split vote, is repeated after the same short delay. A
+ * decided, as after a split vote, is retried after the same short delay. A
  * later message of the leader cancels all this, so report the loss again after
  * its last message.
  *

@@ -422,7 +422,7 @@ void replication_append_response(struct raft *r, const struct raft_message *m)
  * since reads cause heartbeats at any time.
  *
  * The append may also be still on its way, because heartbeats overtake appends.
- * So not even a probe is repeated with its entries: on a slow link, the copies
+ * So not even a probe is resent with its entries: on a slow link, the copies
  * would be queued faster than they are sent.
  */
 static void detect_lost_append(struct raft *r, struct progress *p)
@@ -588,7 +588,7 @@ static void reject_append(struct raft *r, const struct raft_message *m)
 
 /*
  * Append missing entries. Entries that the log has are skipped, so a late or
- * repeated append truncates nothing. The log is truncated from the first
+ * duplicate append truncates nothing. The log is truncated from the first
  * conflict on, which is never at or below commit_index (B2).
  */
 static void append_new_entries(struct raft *r, const struct raft_message *m)

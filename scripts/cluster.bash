@@ -15,7 +15,7 @@
 #     member_stop DIR NAME [SIGNAL]        the same, and wait until it has ended
 #     member_has_ended DIR NAME            is its process gone?
 #     cluster_stop DIR                     stop all, wait until they have ended
-#     until_true COMMAND...                repeat the command until it succeeds; false
+#     until_true COMMAND...                retry the command until it succeeds; false
 #                                          after two minutes, or PATIENCE_S seconds
 #
 # Tests source tests/lib.bash, which adds to this file.

@@ -22,7 +22,7 @@ enum pawl_status pawl_lease_grant(struct pawl *p, int64_t ttl_s, int64_t lease,
     Etcdserverpb__LeaseGrantRequest m = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     const struct request r = {
         ETCD_REQUEST("Lease/LeaseGrant", &m, lease_grant),
-        /* A grant without an id may be repeated: the caller gets the id of the
+        /* A grant without an id may be retried: the caller gets the id of the
          * second lease, and the first lease expires. */
         .retry = lease == 0 ? RETRY_IDEMPOTENT : RETRY_IF_NOT_APPLIED,
         .has_effect = true,

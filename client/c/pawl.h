@@ -32,9 +32,9 @@
  * passed, unless its description gives another limit. Signals do not end a
  * call.
  *
- * Retries: calls are repeated at other endpoints until the timeout, with a new
+ * Retries: calls are retried at other endpoints until the timeout, with a new
  * login if a token has expired. A write of keys takes effect once, however
- * often it is repeated. To ensure that, the handle has a lease from its first
+ * often it is retried. To ensure that, the handle has a lease from its first
  * write on. The lease ends when the handle is closed, or has been idle for
  * twice call_timeout_ms plus 10 s.
  *
@@ -44,11 +44,11 @@
  * attempt has shown whether it was applied.
  *
  * With etcd, through a proxy that drops metadata, and in a cluster that grants
- * no more leases, a write is repeated
+ * no more leases, a write is retried
  * only if it certainly was not applied. Otherwise it returns PAWL_MAYBE_APPLIED
  * at once. pawl_lock_release() and pawl_lease_revoke() are idempotent too, but
  * return PAWL_MAYBE_APPLIED if there was no response in time; it is always safe
- * to repeat them.
+ * to retry them.
  *
  * Option structs: NULL means all defaults, and zero is the default of every
  * field. So an initializer names only the fields that it needs. The field

@@ -148,7 +148,7 @@ static void on_put_failed(struct pawl_registration *r,
     } else if (r->state == TAKING) {
         fail(r, is_malformed ? PAWL_INTERNAL : reply->status, NULL);
     } else if (r->state == KEEPING && !r->is_outdated) {
-        r->has_value = true; /* the refused update is not repeated */
+        r->has_value = true; /* the refused update is not retried */
         respond(r, reply->status, NULL);
         if (r->mod_revision == 0) {
             fail(r, reply->status, NULL); /* the key cannot be put back */
@@ -216,7 +216,7 @@ static void put_key(struct pawl_registration *r)
              on_put);
 }
 
-/* A lost lease is always replaced. A grant that has failed is repeated only if
+/* A lost lease is always replaced. A grant that has failed is retried only if
  * the program does not wait for the first put. */
 static bool may_replace(const struct pawl_registration *r,
                         const struct pawl_keepalive *ended)

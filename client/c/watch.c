@@ -16,9 +16,9 @@
 #define QUEUE_BYTES_MAX ((size_t)4 << 20)
 /* Each result also counts as one block of its arena. */
 #define RESULT_BYTES 4096
-/* A progress request is repeated at this interval, because a server drops it
+/* A progress request is resent at this interval, because a server drops it
  * while the watch is behind. */
-#define PROGRESS_REPEAT_MS 200
+#define PROGRESS_RETRY_MS 200
 #define CANCEL_PAUSE_MS 250 /* after a server has cancelled the watch */
 
 struct batch {
@@ -373,7 +373,7 @@ static void ask_for_progress(struct pawl_watch *w)
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
     m.progress_request = &rq;
     call_send_more(w->job.call, &m.base);
-    job_wake_at(&w->job, clock_boot_ms() + PROGRESS_REPEAT_MS);
+    job_wake_at(&w->job, clock_boot_ms() + PROGRESS_RETRY_MS);
 }
 
 static void read_keys(struct pawl_watch *w)

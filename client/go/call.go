@@ -25,7 +25,7 @@ type request struct {
 	deadline time.Time // of all attempts; zero: Config.Timeout from now
 
 	isWrite   bool // The caller must learn whether it was applied.
-	isOnce    bool // It must not be repeated if it may have been applied.
+	isOnce    bool // It must not be retried if it may have been applied.
 	isCleanup bool // It is also sent when the client has ended.
 
 	// prepare, if set, runs before each attempt until one may have been applied.
@@ -151,7 +151,7 @@ func (c *Client) canPass(err error) bool {
 	return hasLostLogin || isUnserved || isRefusedForNow
 }
 
-// persist repeats f after each error that can pass, until ctx or the client ends.
+// persist retries f after each error that can pass, until ctx or the client ends.
 func (c *Client) persist(ctx context.Context, f func() error) error {
 	// f has tried all endpoints, so the count begins with a whole round, which has a pause.
 	for failures := len(c.links.endpoints); ; failures++ {
@@ -261,13 +261,13 @@ func (c *Client) invoke(ctx context.Context, l *link, method string, in any, out
 		header, trailer metadata.MD
 		to              peer.Peer // stays empty if the request is not sent
 		last            error
-		wasRepeated     bool
+		wasRetried      bool
 	)
-	// The interceptors of the program's etcd client may repeat the request, and
+	// The interceptors of the program's etcd client may retry the request, and
 	// return only the last error. That says nothing about the earlier attempts.
 	onFinish := grpc.OnFinish(func(err error) {
 		if last != nil && !classify(last, nil).needsLogin {
-			wasRepeated = true
+			wasRetried = true
 		}
 		last = err
 	})
@@ -283,7 +283,7 @@ func (c *Client) invoke(ctx context.Context, l *link, method string, in any, out
 	f := c.classify(method, err, trailer)
 	if to.Addr == nil {
 		f.outcome = outcomeNotApplied
-	} else if wasRepeated && f.outcome == outcomeNotApplied {
+	} else if wasRetried && f.outcome == outcomeNotApplied {
 		f.outcome = outcomeUnknown
 	}
 	return f

@@ -238,7 +238,7 @@ func (f *fake) etcd(t *testing.T) *clientv3.Client {
 	return etcd
 }
 
-// clientv3 repeats a request by itself after DEADLINE_EXCEEDED.
+// clientv3 retries a request by itself after DEADLINE_EXCEEDED.
 func TestARetryOfClientv3LeavesDoubt(t *testing.T) {
 	f := newFake(t, reply{codes.DeadlineExceeded, "slow", outcomeUnknown}, denied)
 	_, err := f.connect(t, Config{Etcd: f.etcd(t), Timeout: time.Minute}).Put(t.Context(), "k", "v")

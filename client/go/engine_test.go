@@ -168,7 +168,7 @@ func TestATimeoutClosesIdleLinksButNoAttempt(t *testing.T) {
 }
 
 // The leader hangs, and another member refuses until the election is over.
-func TestARefusalIsRepeatedBesideAnUnresponsiveEndpoint(t *testing.T) {
+func TestARefusalIsRetriedBesideAnUnresponsiveEndpoint(t *testing.T) {
 	hasRefused := false
 	_, err := race([]int{0, 1}, 0, func(i int) (*link, error) {
 		switch {

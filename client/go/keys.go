@@ -122,7 +122,7 @@ func (c *Client) History(ctx context.Context, key string) ([]Change, error) {
 }
 
 // A Writer is a [Client] or a [Lock]. Each of its writes takes effect at most
-// once, also if it is repeated at another member. Those of a Lock are fenced.
+// once, also if it is retried at another member. Those of a Lock are fenced.
 type Writer interface {
 	Put(ctx context.Context, key, value string) (revision int64, err error)
 	Delete(ctx context.Context, key string) (deleted int64, err error)

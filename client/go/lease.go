@@ -23,7 +23,7 @@ const (
 	// renewalLimitMin lets an attempt at a follower outlast an election.
 	renewalLimitMin = 600 * time.Millisecond
 	// inFlightMax limits the requests for locks, and the releases. If thousands ran
-	// at once on a slow machine, all of them would time out and be repeated.
+	// at once on a slow machine, all of them would time out and be retried.
 	inFlightMax = 64
 )
 

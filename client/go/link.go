@@ -306,7 +306,7 @@ func (l *link) dropUser() {
 
 // leave moves a lane to the next endpoint after a failure on l. With allLanes the
 // other lanes leave that member too, because a NAT may have forgotten them all.
-// Attempts in flight go on: to repeat them would add to the load of a slow member.
+// Attempts in flight go on: retrying them would add to the load of a slow member.
 func (ls *links) leave(lane lane, l *link, allLanes bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

@@ -187,7 +187,7 @@ func (w *waiter) wait(ctx context.Context) (_ *Lock, err error) {
 	}
 }
 
-// persist repeats enqueue after each error that can pass, until the deadline.
+// persist retries enqueue after each error that can pass, until the deadline.
 func (w *waiter) persist(ctx context.Context) error {
 	c := w.client
 	for failures := len(c.links.endpoints); ; failures++ {

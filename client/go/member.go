@@ -221,7 +221,7 @@ func (m *member) noteProbeTime(took time.Duration) {
 func lengthened(wait time.Duration) time.Duration { return wait * 5 / 4 }
 
 // leaveUnresponsive drops the links of all lanes to the member of l.
-// The attempts there end. Only a write without a sequence stays, because it cannot be repeated.
+// The attempts there end. Only a write without a sequence stays, because it cannot be retried.
 func (ls *links) leaveUnresponsive(l *link) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

@@ -256,7 +256,7 @@ enum status_class {
     X(REUSED_SEQUENCE, FAILED_PRECONDITION, REFUSED,                           \
       "pawl: the session has used this sequence for another request")          \
     X(RESPONSE_LOST, ALREADY_EXISTS, APPLIED,                                  \
-      "pawl: the write was applied, but its response cannot be repeated")      \
+      "pawl: the write was applied, but its response cannot be replayed")      \
     X(BAD_MIN_REVISION, INVALID_ARGUMENT, REFUSED,                             \
       "pawl: pawl-min-revision must be a decimal number")                      \
     X(KEY_TOO_LONG, INVALID_ARGUMENT, REFUSED,                                 \
@@ -270,7 +270,7 @@ enum status_class {
       "pawl: the version of this member is too old for its cluster")           \
     X(COMPARISON_FAILED, FAILED_PRECONDITION, APPLIED,                         \
       "pawl: the comparison of the transaction failed, and its response "      \
-      "cannot be repeated")                                                    \
+      "cannot be replayed")                                                    \
     X(BAD_GUARD_LOCK, INVALID_ARGUMENT, REFUSED,                               \
       "pawl: a guard needs a lock name of 1 to 1024 bytes")                    \
     X(GUARD_COVERS_LOCK, INVALID_ARGUMENT, REFUSED,                            \

@@ -111,7 +111,7 @@ struct raft_store {
     bool has_marker; /* the last transaction is raft_store_write_marker()'s */
     /*
      * The first fatal error. Once it is set, every call returns it, since a
-     * failed fsync must not be repeated.
+     * failed fsync must not be retried.
      */
     enum raft_store_status failed;
     raft_index

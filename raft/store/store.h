@@ -18,7 +18,7 @@
  *
  * Errors: RAFT_STORE_FULL from raft_store_write() or a later function means
  * that the file system had no space, before anything was synced. The store is
- * unchanged, and the call may be repeated when there is space. After any other
+ * unchanged, and the call may be retried when there is space. After any other
  * error the content of the disk is unknown, and every call returns the same
  * error. Log raft_store_error() and end the process; recovery follows at the
  * next start.

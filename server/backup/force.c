@@ -90,7 +90,7 @@ char *force_prepare(struct datadir *d, struct member self)
     return error != NULL ? error : markers_write_bootstrap(d->path, marker);
 }
 
-/* Each step can be repeated after a crash. The file "metadata" keeps the old
+/* Each step can be retried after a crash. The file "metadata" keeps the old
  * cluster id, so the next load ignores and replaces it. */
 char *force_finish(const char *member_dir, struct bootstrap_marker *marker)
 {

@@ -126,7 +126,7 @@ static void check_space(const struct rebuild *r)
     if (!files_have_room(r->target, 2 * r->rows->bytes, error, sizeof(error))) {
         log_die("restore: the disk of %s is nearly full, after %" PRIu64
                 " MiB of a file of %" PRIu64
-                " MiB: free some space, and repeat the restore",
+                " MiB: free some space, and retry the restore",
                 r->target, r->bytes >> 20, r->source_bytes >> 20);
     }
 }
@@ -145,7 +145,7 @@ static void add_row(struct rebuild *r, const struct changeset_row *row)
  * A restored lease gets RESTORED_INDEX as the index of its grant. A session is
  * identified by its lease and that index, and no cluster grants a lease at this
  * index. So the new cluster knows no session of the old one: it refuses a
- * repeated write, and never applies it twice.
+ * retried write, and never applies it twice.
  *
  * Unless --keep-revisions is set, the bootstrap entries will orphan every
  * lease.

@@ -70,7 +70,7 @@ static char *copy(gzFile in, int out, const char *path)
         if ((unsigned)n == CHUNK_BYTES &&
             !files_have_room(path, CHUNK_BYTES, why, sizeof(why))) {
             error = mem_printf("the disk of %s is nearly full: free some "
-                               "space, and repeat the restore",
+                               "space, and retry the restore",
                                path);
         } else if (fdwrite_all(out, chunk, (size_t)n) != 0) {
             error = mem_printf("cannot write %s: %s", path, strerror(errno));

@@ -8,7 +8,7 @@
  * the process that holds the lock, and so is its end.
  *
  * SQLite reports some locks (that of a checkpoint, SQLITE_PROTOCOL) without
- * waiting. A caller that must get through repeats the call:
+ * waiting. A caller that must get through retries the call:
  *
  *     int n = 0;
  *

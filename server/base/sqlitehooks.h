@@ -3,7 +3,7 @@
  * writes files. The wrappers delay and reorder nothing. They have three jobs:
  *
  * - An exceeded disk quota (EDQUOT) counts as a full disk. SQLite reports only
- *   ENOSPC as SQLITE_FULL, after which a transaction can be repeated.
+ *   ENOSPC as SQLITE_FULL, after which a transaction can be retried.
  * - A failed read is logged with its real cause (diskread.h).
  * - Each read and write counts as progress (stall.h).
  *

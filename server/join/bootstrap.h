@@ -69,7 +69,7 @@ int64_t bootstrap_clock_revision(struct timespec now);
 
 /* These functions return NULL, or an error from malloc. */
 
-/* Change the cluster id in state.db, which must be closed. May be repeated. */
+/* Change the cluster id in state.db, which must be closed. Idempotent. */
 char *bootstrap_set_cluster(const char *member_dir, uint64_t cluster_id);
 /* Append f to log, which must have no entries, and write raft.db. The file
  * appears complete or not at all. options is as for replace_write_log(). */

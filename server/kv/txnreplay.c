@@ -1,6 +1,6 @@
 /*
  * txnreplay.c - builds the response of an earlier transaction again, for a
- * client that repeats the request.
+ * client that retries the request.
  *
  * A put adds one change to the revision, and a delete adds one for each key
  * that it deletes. So the request and a few numbers determine the moment at

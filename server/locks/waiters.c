@@ -447,7 +447,7 @@ static void release_applied(struct node_proposal *p, enum status st,
     } else if (result == NULL && st == ST_TIMEOUT) {
         /*
          * The proposal was lost, or a snapshot was installed. The removal is
-         * repeated, because otherwise a key without a waiter would become the
+         * retried, because otherwise a key without a waiter would become the
          * holder. It is idempotent, because it has the key's token.
          */
         leave(w);
@@ -457,7 +457,7 @@ static void release_applied(struct node_proposal *p, enum status st,
 }
 
 /* Removes the key of a waiter whose call has ended. The proposal has no
- * deadline: it is repeated until it is applied, or until this process ends.
+ * deadline: it is retried until it is applied, or until this process ends.
  * With queue_only, the key stays and w is freed at once. */
 static void leave(struct waiter *w)
 {
@@ -498,7 +498,7 @@ static void lease_confirmed(struct waiter *w)
     w->fresh_until_ms = w->query_sent_ms + MAX(query_ms, FRESH_MS);
 }
 
-/* If the query has failed, waiters_tick() repeats it. A response about a later
+/* If the query has failed, waiters_tick() retries it. A response about a later
  * lease with the same id does not count, because the waiter's key was deleted
  * with the earlier lease. */
 static void lease_query_done(struct node_lease_query *q, enum status st,

@@ -8,7 +8,7 @@
  *              the reserve exists (again), and the same size is free
  *
  * When a write finds no space, the reserve is released and the write is
- * repeated. Then there is space for writes in progress, for elections, and for
+ * retried. Then there is space for writes in progress, for elections, and for
  * the operations that free space: deletes and log compaction. A member whose
  * disk is low rejects other writes; see node/reports/space.c.
  *
@@ -45,7 +45,7 @@ void space_free(struct space *s); /* the reserve stays on disk */
 
 /*
  * Release the reserve, because a write found no space. doing describes the
- * write, for the log line. Returns true if the write is worth repeating once.
+ * write, for the log line. Returns true if the write is worth retrying once.
  * That holds whenever a reserve is configured, even if it is released already:
  * another thread may have released it since the write failed.
  */

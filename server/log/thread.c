@@ -100,7 +100,7 @@ static bool is_postponed(struct logthread *t, enum raft_store_status st,
                          const char *what)
 {
     if (st == RAFT_STORE_FULL) {
-        /* The work is repeated later in any case. */
+        /* The work is retried later in any case. */
         (void)space_release_reserve(t->space, what);
         return true;
     }
@@ -275,7 +275,7 @@ static void run(void *context, const struct job_list *jobs)
 
 /*
  * A full disk does not release the reserve here: the write of the marker is
- * repeated in a second anyway.
+ * retried in a second anyway.
  */
 static void write_marker(struct logthread *t)
 {

@@ -9,7 +9,7 @@
  * All batches that were queued during the last sync are written in one
  * transaction (group commit), up to the size of a WAL. A failed write or sync
  * ends the process: the content of the disk is unknown then, and a retry could
- * acknowledge a lost write. Only a write that finds no space is repeated, once,
+ * acknowledge a lost write. Only a write that finds no space is retried, once,
  * after the disk reserve is released (space.h). If the data directory is gone,
  * the process continues, but on_stable() is not called again.
  *

@@ -342,7 +342,7 @@ static void respond_to_remote(struct node_lease_query *q, enum status st,
     struct remote_query *rq = (struct remote_query *)q;
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
 
-    /* After an error no response is sent; the sender repeats its query. */
+    /* After an error no response is sent; the sender retries its query. */
     if (st == ST_OK) {
         result.request = rq->remote_request;
         result.ttl = ttl_s;
@@ -370,7 +370,7 @@ void node_on_lease_query(struct node *n, raft_id from,
     memory = budget_open(n->config.memory, name);
     if (!budget_allows(memory, sizeof(*rq))) {
         budget_close(memory);
-        return; /* Drop the query; the sender repeats it. */
+        return; /* Drop the query; the sender retries it. */
     }
     budget_add(memory, sizeof(*rq));
     budget_close(memory);
@@ -431,7 +431,7 @@ static bool propose_expiry(struct node *n, int64_t id)
 /*
  * New revokes wait until the previous revokes are applied, because each entry
  * delays the requests after it. A revoke that is in this leader's log is never
- * repeated: either it is applied, or a new leader lets the lease expire.
+ * retried: either it is applied, or a new leader lets the lease expire.
  */
 static void propose_expiries(struct node *n)
 {

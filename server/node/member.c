@@ -219,7 +219,7 @@ static void begin_probe(struct node *n, const member_change *change)
 
 /*
  * A voter that has just died still counts as active for check(). So ask the
- * voters now. The request is repeated on each tick while this function returns
+ * voters now. The request is retried on each tick while this function returns
  * NODE_TRY_LATER. One probe runs at a time, and serves only its own request.
  */
 static enum status confirm(struct node *n, const member_change *change)

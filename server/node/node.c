@@ -38,7 +38,8 @@
  * A follower suspects a leader that is unresponsive for this number of
  * heartbeat intervals, unless the link has shown that it needs more. More
  * frequent heartbeats do not shorten the wait below SUSPECT_MS_MIN, because TCP
- * needs 200 ms to repeat a lost packet. Only a shorter election timeout does.
+ * needs 200 ms to retransmit a lost packet. Only a shorter election timeout
+ * does.
  */
 #define SUSPECT_HEARTBEATS 3
 #define SUSPECT_MS_MIN 300u

@@ -15,7 +15,7 @@
 #include "server/node/recovery.h"
 #include "server/node/reports/table.h"
 
-/* A read index request may be lost, so it is repeated with a new number after
+/* A read index request may be lost, so it is retried with a new number after
  * this time. A late response to the earlier request still counts. */
 #define READ_RETRY_MS 500
 /* At most this number of batches wait for a read index at a time. Further reads
@@ -37,7 +37,7 @@ struct read_batch {
     bool is_slow;      /* there was more than one request */
     bool confirmed;    /* the read index is known */
     raft_index index;
-    /* The batch never had reads. It is not repeated, and it does not count for
+    /* The batch never had reads. It is not retried, and it does not count for
      * READ_BATCHES_MAX, so it delays no read. */
     bool is_probe;
     /* The time of its first request + IN_SYNC_ELECTIONS, by node_boot_ms(). */

@@ -20,7 +20,7 @@
 /* The interval between two warnings that this member still waits. */
 #define WARNING_MS 10000
 /* After a failed transfer, the next request waits for this number of election
- * timeouts. A leader repeats its own transfer after one election timeout, and
+ * timeouts. A leader retries its own transfer after one election timeout, and
  * two transfers would interrupt each other. */
 #define PAUSE_ELECTIONS 4
 

@@ -25,7 +25,7 @@ bool node_disk_is_stalled(const struct node *n);
 #define NODE_STALLED_TEXT "the disk of this member is stalled"
 /* The files of this member are no longer at their paths. From now on it refuses
  * writes, and does not lead if another member can. The caller must not report
- * any further batch as synced. May be repeated. */
+ * any further batch as synced. Idempotent. */
 void node_set_files_lost(struct node *n);
 bool node_has_lost_files(const struct node *n);
 #define NODE_LOST_FILES_TEXT "the files of this member were deleted or moved"

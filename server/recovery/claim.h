@@ -63,7 +63,7 @@ char *claim_check_unused(const char *path, const char *const *allowed);
 /*
  * Add files that keep etcd from starting in the directory of a member, where it
  * would serve an empty store. A failure is only logged, because a member must
- * be able to start on a full disk. May be repeated.
+ * be able to start on a full disk. Idempotent.
  */
 void claim_mark(const char *path);
 

@@ -56,7 +56,7 @@ static char *check_no_restore(const char *member_dir)
 
     if (files_exist(draft)) {
         error = mem_printf("%s: a restore into this data directory failed, was "
-                           "interrupted or still runs: repeat it "
+                           "interrupted or still runs: retry it "
                            "(--restore-from), or empty the directory to start "
                            "without the backup",
                            draft);

@@ -192,7 +192,7 @@ void scrub_step(struct scrub *s, struct logthread *log,
     if (s->has_lost_files) {
         return;
     }
-    /* The step also repeats the log's work that found no space. The state
+    /* The step also retries the log's work that found no space. The state
      * thread may be waiting for the space that this work frees. */
     logthread_scrub(log);
     if (!s->is_running) {

@@ -144,7 +144,7 @@ static bool refuse_lease(struct rpc_call *c)
 }
 
 /* A lease that exists needs no free room, so that a client at its limit can
- * repeat a request. Room is reserved for it nevertheless, because the lease may
+ * retry a request. Room is reserved for it nevertheless, because the lease may
  * end before cmd is applied. */
 static bool reserve_leases(struct rpc_call *c,
                            const Pawl__Command__V1__Command *cmd,

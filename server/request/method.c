@@ -60,7 +60,7 @@ enum status method_check_kind(struct rpc_call *c,
     if (m->kind == METHOD_ANY_MEMBER) {
         return ST_OK;
     }
-    /* etcd's Go client repeats a unary call at another member after the error
+    /* etcd's Go client retries a unary call at another member after the error
      * of a learner. But it opens a watch again only after UNAVAILABLE. */
     if (is_stream(m) && service_is_joining(service_of(c))) {
         return ST_NOT_CAUGHT_UP;

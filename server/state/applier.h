@@ -40,7 +40,7 @@ struct applied {
      */
     bool is_recorded;
     /* An earlier entry has executed the command. This entry has changed
-     * nothing, and repeats the result and the revision of the earlier one. */
+     * nothing, and replays the result and the revision of the earlier one. */
     bool is_replay;
     /* The command is a transaction that has executed its failure operations. */
     bool has_failed_comparison;
@@ -55,7 +55,7 @@ struct applied {
      * a struct kv_pin. rq is from the arena. */
     struct kv_read prev_kvs;
     /* The response, by the kind of the command. Its memory is from the arena.
-     * The caller sets the headers. A repeated request gets it from the column
+     * The caller sets the headers. A duplicate request gets it from the column
      * `replay` of commandtable.h. */
     union {
         Etcdserverpb__PutResponse put;

@@ -21,7 +21,7 @@ struct summary {
     size_t n; /* how many numbers are needed, even if they do not fit */
 };
 
-/* A repeated request, whose command has succeeded in an earlier entry. */
+/* A duplicate request, whose command has succeeded in an earlier entry. */
 struct replay {
     const struct applier *applier;
     const command *command;
@@ -53,9 +53,9 @@ struct command_kind {
      * changes anything, so nothing is ever rolled back. */
     command_apply_fn *apply;
 
-    /* These two give a repeated request the result of its first attempt.
+    /* These two give a duplicate request the result of its first attempt.
      * summarize is NULL if replay needs no numbers. replay is NULL if the
-     * repeated request gets only the status and the revision. */
+     * duplicate request gets only the status and the revision. */
     command_summarize_fn *summarize;
     command_replay_fn *replay;
 

@@ -214,7 +214,7 @@ void command_want_previous_of_txn(struct kv *kv, const command *c)
     want_of_txn(kv, c->txn);
 }
 
-/* ---- repeated requests --------------------------------------------------- */
+/* ---- duplicate requests -------------------------------------------------- */
 
 /* Make out read the previous pairs of a replayed put or delete, from the
  * revision before it. */

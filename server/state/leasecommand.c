@@ -255,7 +255,7 @@ static enum status check_acquire(const struct applier *a,
     if (pair.lease != rq->lease) {
         return ST_LOCK_KEY_TAKEN;
     }
-    /* A lease has only one key in a queue, so a repeated request must have
+    /* A lease has only one key in a queue, so a retried request must have
      * the same mode. A shared lock must not be reported as exclusive. */
     return lock_parse_value(pair.value).mode == mode_of(rq) ? ST_OK
                                                             : ST_LOCK_MODE;
@@ -428,7 +428,7 @@ enum status command_lock_release(struct applier *a, const command *c,
     return ST_OK;
 }
 
-/* ---- repeated requests --------------------------------------------------- */
+/* ---- duplicate requests -------------------------------------------------- */
 
 void command_summarize_grant(const struct applied *result, struct summary *s)
 {

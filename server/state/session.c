@@ -13,7 +13,7 @@
  *     lower   rejected, so that an abandoned write cannot follow a later one
  *
  * A slot does not keep the response, which may have any size. The response is
- * built again from the repeated request and the history of the store.
+ * built again from the duplicate request and the history of the store.
  *
  * A LockAcquire has no sequence: admit.c refuses that.
  *
@@ -33,7 +33,7 @@ static uint64_t hash_of(const command *c)
     return c->sequence->request_hash << 8 | (uint8_t)c->change_case;
 }
 
-/* The status of a repeated command that has succeeded, if its response cannot
+/* The status of a duplicate command that has succeeded, if its response cannot
  * be built again. */
 static enum status without_response(const struct applied *result)
 {
@@ -163,7 +163,7 @@ static enum status check(const struct applier *a, const command *c,
     }
     /* Only the owner may use the session. The hash of a request is not
      * cryptographic, so another user could fill a slot in such a way that the
-     * owner's next write is mistaken for a repetition. */
+     * owner's next write is mistaken for a duplicate. */
     if (lease_owner(a->leases, s->lease).user !=
         auth_user_id(a->auth, c->user)) {
         return ST_SESSION_ENDED;

@@ -30,10 +30,10 @@ struct changeset; /* changeset.h */
 enum statedb_status {
     STATEDB_OK = 0,
     STATEDB_IO,
-    STATEDB_FULL, /* no space left; the call may be repeated */
+    STATEDB_FULL, /* no space left; the call may be retried */
     STATEDB_CORRUPT,
 
-    /* Another process holds a lock (lockwait.h). The call may be repeated. */
+    /* Another process holds a lock (lockwait.h). The call may be retried. */
     STATEDB_LOCKED,
 
     STATEDB_MISMATCH,
@@ -143,7 +143,7 @@ enum statedb_packing {
 /*
  * One step of packing, which moves the rows of sparse pages together so that
  * whole pages become free. *more is set if work is left. The step may be
- * repeated after STATEDB_FULL or STATEDB_LOCKED. After any other failure the
+ * retried after STATEDB_FULL or STATEDB_LOCKED. After any other failure the
  * process must end. State thread.
  */
 enum statedb_status statedb_pack(struct statedb *db,

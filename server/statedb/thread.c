@@ -58,7 +58,7 @@ struct state_job {
     void *context;
 };
 
-/* Returns true if the failure is temporary, so the write can be repeated. */
+/* Returns true if the failure is temporary, so the write can be retried. */
 static bool may_pass(enum statedb_status st)
 {
     return st == STATEDB_FULL || st == STATEDB_LOCKED;
@@ -108,7 +108,7 @@ static bool wait_a_second(struct statethread *t)
 }
 
 /*
- * Repeat a write each second while the disk is full or another process holds a
+ * Retry a write each second while the disk is full or another process holds a
  * lock. Returns false if the process stops before the write succeeds.
  */
 static bool write_patiently(struct statethread *t, size_t n,

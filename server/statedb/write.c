@@ -545,7 +545,7 @@ static bool remove_compacted(struct statedb *db, struct rows rows)
     return ok;
 }
 
-/* After a failure in phase 3, only that phase is repeated. */
+/* After a failure in phase 3, only that phase is retried. */
 static bool write_all(struct statedb *db, struct changeset *const *changes,
                       size_t n)
 {

@@ -15,7 +15,7 @@
  * from the history in batches (struct reading), starting at the watcher's next
  * revision. A watcher becomes current when its range has no change from that
  * revision on. The check and the change of state are in the same step, so no
- * event is lost or repeated between the two paths.
+ * event is lost or duplicated between the two paths.
  *
  * Invariants, which hub_check() asserts: The hub has seen no revision that the
  * store lacks, and at most one revision is in progress. Every range has a

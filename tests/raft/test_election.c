@@ -337,7 +337,7 @@ static void reject_by_3(enum raft_message_type type)
     ck_assert_int_eq(single_step(&s, no), RAFT_OK);
 }
 
-TEST(split_vote_after_a_lost_leader_is_repeated_soon)
+TEST(split_vote_after_a_lost_leader_is_retried_soon)
 {
     lose_leader();
     (void)single_step(&s, ask(RAFT_PRE_VOTE_RESPONSE, 3, 2, 0, 0));
@@ -348,7 +348,7 @@ TEST(split_vote_after_a_lost_leader_is_repeated_soon)
 }
 
 /* Member 3 has not noticed the loss yet; or the leader is active. */
-TEST(rejected_pre_vote_is_repeated_soon_for_one_election_timeout)
+TEST(rejected_pre_vote_is_retried_soon_for_one_election_timeout)
 {
     unsigned n_ticks = 0, n;
 

@@ -168,7 +168,7 @@ TEST(batches_make_the_log_stable_in_order)
     ck_assert(log_stable(&l, a.batch));
     ck_assert_uint_eq(l.stable_index, 2);
     ck_assert_uint_eq(log_batch_of(&l, 2), 0);
-    ck_assert(!log_stable(&l, a.batch)); /* repeated */
+    ck_assert(!log_stable(&l, a.batch)); /* a duplicate */
     ck_assert(log_stable(&l, b.batch));
     ck_assert(!log_stable(&l, a.batch)); /* older */
     ck_assert_uint_eq(l.stable_index, 3);

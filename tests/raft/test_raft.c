@@ -134,7 +134,7 @@ TEST(batch_stays_readable_until_it_is_stable)
     ck_assert_uint_eq(raft_stable_index(s.raft), 2);
 }
 
-TEST(repeated_and_older_confirmations_change_nothing)
+TEST(duplicate_and_older_confirmations_change_nothing)
 {
     struct raft_ready rd;
 

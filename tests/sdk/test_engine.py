@@ -167,7 +167,7 @@ def test_waiter_gets_its_grant_without_any_report(start, cluster, network):
     waiter.send("lock job ttl=6")
     until(lambda: len(cluster.queue("job")) == 2)
     token = cluster.queue("job")[1]
-    until(lambda: network.count("acquire") > 1)  # a repeat must keep the place
+    until(lambda: network.count("acquire") > 1)  # a retry must keep the place
     assert holder("unlock") == "ok"
     assert waiter.receive() == str(token)
 

@@ -34,7 +34,7 @@ def test_uncertain_write_of_a_leader_without_followers_is_maybe_applied(start, c
 
 
 @pytest.mark.cluster(size=1)
-def test_applied_write_whose_result_is_compacted_is_not_repeated(start, cluster, network):
+def test_applied_write_whose_result_is_compacted_is_not_retried(start, cluster, network):
     client = start(timeout_s=60)
     assert client("swap k old") == "true"
     network.drop_responses()

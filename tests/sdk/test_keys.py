@@ -47,7 +47,7 @@ def test_increments_count_once_while_leaders_die(start, cluster):
     [("put k new", "k", "new", "ok"), ("create c new", "c", "new", "true"), ("delete k", "k", None, "1")],
     ids=["put", "transaction", "delete"],
 )
-def test_lost_response_is_repeated_and_the_write_is_not(
+def test_retry_after_a_lost_response_is_applied_once(
     start, cluster, network, command, key, value, response
 ):
     client = start(timeout_s=60)

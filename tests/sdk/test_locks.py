@@ -170,7 +170,7 @@ def test_waiter_keeps_its_place_in_a_frozen_or_full_cluster(start, cluster, alar
     until(lambda: len(cluster.queue("job")) == 2)
     tokens = cluster.queue("job")
     cluster.set_alarm(alarm, True)
-    time.sleep(4)  # the waiter repeats its request; nothing must happen
+    time.sleep(4)  # the waiter retries its request; nothing must happen
     assert start()("delete k") == ("0" if alarm == "NOSPACE" else "error not-applied")
     cluster.set_alarm(alarm, False)
     assert holder("unlock") == "ok"

@@ -1,5 +1,5 @@
 /*
- * call.c - a call of the library: the only loop that repeats a request, and the
+ * call.c - a call of the library: the only loop that retries a request, and the
  * only place that reports "maybe applied". README.md has the diagram.
  *
  * Each turn of the loop makes one attempt (attempt.c) of one step: a login if
@@ -377,9 +377,9 @@ static bool back_off(struct call *c, enum step step, bool wait)
 
 /*
  * Returns true if the request was refused because of its session, and may be
- * repeated in a new session. A new session has no record of the attempts in the
+ * retried in a new session. A new session has no record of the attempts in the
  * old one, so it could apply a write a second time. An idempotent request, such
- * as a release, may always be repeated.
+ * as a release, may always be retried.
  */
 static bool replace_session(struct call *c, const struct retry_decision *v)
 {

@@ -15,7 +15,7 @@
 /*
  * Whether a request gets a sequence, which is its number within the handle's
  * session (session.c). With a sequence, even a write that is not idempotent can
- * be repeated, and no attempt of it is applied after the next request that has
+ * be retried, and no attempt of it is applied after the next request that has
  * a sequence.
  */
 enum sequence_use {

@@ -57,7 +57,7 @@ void attempt_stop(struct attempt *a);
 /* The attempt waits for its first response. If it may leave, it ends when its
  * member turns out to be unresponsive. */
 void liveness_begin(struct attempt *a);
-/* The attempt waits no longer; this may be repeated. If the member has just
+/* The attempt waits no longer; this is idempotent. If the member has just
  * responded to it for the first time, that measures the round trip. */
 void liveness_end(struct attempt *a, bool is_first_response);
 /* Has a probe been in flight for so long that the member counts as

@@ -241,7 +241,7 @@ bool liveness_is_probe_overdue(const struct liveness *s)
 
 /* ---- the attempts that wait ---------------------------------------------- */
 
-/* A write that must not be repeated can leave only until it is sent. */
+/* A write that must not be retried can leave only until it is sent. */
 static bool must_stay(const struct attempt *a)
 {
     return !a->may_leave || (a->request->retry != RETRY_IDEMPOTENT &&

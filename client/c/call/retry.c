@@ -1,9 +1,9 @@
 /*
- * retry.c - the retry policy: the status of a failed attempt, whether to repeat
+ * retry.c - the retry policy: the status of a failed attempt, whether to retry
  * it, and when. Pure.
  *
- * Idempotent requests are repeated, and a write with a sequence is idempotent.
- * Any other write is repeated only if it certainly was not applied: the server
+ * Idempotent requests are retried, and a write with a sequence is idempotent.
+ * Any other write is retried only if it certainly was not applied: the server
  * never received it, or has reported that it was not applied. pawld reports
  * that in the trailer pawl-outcome, and in pawl-retry whether another attempt
  * can help. With etcd, only the code and the text show both (cause.c).

@@ -1,5 +1,5 @@
 /*
- * retry.h - the retry policy: whether a failed attempt is repeated, when, and
+ * retry.h - the retry policy: whether a failed attempt is retried, when, and
  * at which endpoint. All functions are pure: they do no I/O and read no clock.
  */
 #ifndef PAWL_CLIENT_CALL_RETRY_H
@@ -14,8 +14,8 @@
 #define NO_DEADLINE UINT64_MAX
 
 enum retry_class {
-    RETRY_IDEMPOTENT,     /* a repetition has no further effect */
-    RETRY_IF_NOT_APPLIED, /* repeated only if certainly not applied */
+    RETRY_IDEMPOTENT,     /* a retry has no further effect */
+    RETRY_IF_NOT_APPLIED, /* retried only if certainly not applied */
 };
 
 /* How one attempt ended: the arguments of on_close in rpc.h. */
@@ -42,7 +42,7 @@ struct retry_decision {
     bool wait; /* back off, even before an untried endpoint */
 };
 
-/* Decides what an attempt has shown, and whether it may be repeated. */
+/* Decides what an attempt has shown, and whether it may be retried. */
 struct retry_decision retry_decide(enum retry_class class,
                                    const struct outcome *o);
 /* Does status mean that no server has decided on the request? */

@@ -19,7 +19,7 @@ static const ProtobufCServiceDescriptor *const services[] = {
     &pawl__v1__maintenance__descriptor,
 };
 
-/* These methods are idempotent. Any other method is repeated only if it
+/* These methods are idempotent. Any other method is retried only if it
  * certainly was not applied: a second MemberAdd would add another member. */
 static const struct {
     const char *method;

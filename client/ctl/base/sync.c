@@ -382,7 +382,7 @@ static enum pawl_status explain_failure(struct pawl *p, struct plan *plan,
         st = PAWL_MAYBE_APPLIED;
     }
     return pawl_fail(p, st,
-                     "stopped after %zu of %zu keys; repeat it, or revert to "
+                     "stopped after %zu of %zu keys; retry it, or revert to "
                      "revision %" PRId64 ": %s",
                      plan->n_done, plan->n_steps, plan->result.from, why);
 }

@@ -49,7 +49,7 @@ struct ctl_sync_result {
  * If the server refuses that as too large (by default, above 127 keys or
  * 1.5 MiB), they are written in several. Unlike other calls, this one may then
  * fail after it has changed some keys; pawl_error() has their number. It is
- * safe to repeat the call. call_timeout_ms applies to each request.
+ * safe to retry the call. call_timeout_ms applies to each request.
  *
  * PAWL_REFUSED    a key was changed between the read and the write
  * PAWL_NOT_FOUND  the old lease of a deleted key has ended

@@ -403,7 +403,7 @@ const struct ctl_subcommand ctl_auth_subcommands[] = {
      "readwrite\n"
      "the prefix. A new user has no password, and logs in by a certificate. "
      "The\n"
-     "command may be repeated, and may name a user several times.\n",
+     "command is idempotent, and may name a user several times.\n",
      .min = 1, .max = CTL_ANY, .expected = "at least one user",
      .prepare = check_provisions, .run = run_provision},
     {"user", "delete", "NAME", "delete a user", .min = 1, .max = 1,

@@ -44,7 +44,7 @@ async function send(url, options, signal) {
   return response;
 }
 
-// If the token has expired, the request is repeated once after a new login.
+// If the token has expired, the request is retried once after a new login.
 async function request(url, options, makeSignal) {
   const used = token;
   try {

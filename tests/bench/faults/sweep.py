@@ -63,13 +63,13 @@ async def measure(point, logs):
 
 
 async def measure_row(point, directory):
-    """Return the row of a point. An invalid trial is repeated once, and keeps its logs."""
+    """Return the row of a point. An invalid trial is retried once, and keeps its logs."""
     logs = directory / "logs" / str(point)
     shutil.rmtree(logs, ignore_errors=True)
     try:
         return await measure(point, logs)
     except TrialError as error:
-        print(f"{point}: repeating an invalid trial; {error}")
+        print(f"{point}: retrying an invalid trial; {error}")
         first_error = str(error)
     try:
         return {**await measure(point, logs / "again"), "first_error": first_error}

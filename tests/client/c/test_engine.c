@@ -61,7 +61,7 @@ static void hold_once(void)
     ck_assert_int_eq(pawl_hold_release(p, hold()), PAWL_OK);
 }
 
-TEST(failed_comparison_of_the_endpoints_is_repeated)
+TEST(failed_comparison_of_the_endpoints_is_retried)
 {
     struct pawl_hold *h;
     char list[80];

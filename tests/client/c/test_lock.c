@@ -72,7 +72,7 @@ TEST(renewal_of_an_ended_lease_is_not_found)
     ck_assert_str_eq(pawl_error(p), status_text(ST_LEASE_NOT_FOUND));
 }
 
-TEST(grant_of_a_chosen_id_is_not_repeated_if_it_may_be_applied)
+TEST(grant_of_a_chosen_id_is_not_retried_if_it_may_be_applied)
 {
     fake_respond_with(&one, FAKE_GRANT, FAKE_DROP, GRPC_OK, NULL);
     ck_assert_int_eq(pawl_lease_grant(p, 60, 7, NULL), PAWL_MAYBE_APPLIED);
@@ -111,16 +111,16 @@ static enum pawl_status grant(void)
 static const struct {
     enum fake_method method;
     enum pawl_status (*call)(void);
-} repeated[] = {
+} idempotent[] = {
     {FAKE_RELEASE, release},
     {FAKE_REVOKE, end_lease},
     {FAKE_GRANT, grant},
 };
 
 TEST(idempotent_write_without_a_response_is_maybe_applied,
-     .runs = ARRAY_LENGTH(repeated))
+     .runs = ARRAY_LENGTH(idempotent))
 {
-    enum fake_method m = repeated[_i].method;
+    enum fake_method m = idempotent[_i].method;
 
     /*
      * The call must not report "nothing was changed", because the lock may be
@@ -132,18 +132,18 @@ TEST(idempotent_write_without_a_response_is_maybe_applied,
         fake_respond_with(&two, m, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     }
     pawl_set_call_timeout(p, 300);
-    ck_assert_int_eq(repeated[_i].call(), PAWL_MAYBE_APPLIED);
+    ck_assert_int_eq(idempotent[_i].call(), PAWL_MAYBE_APPLIED);
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "maybe applied: "));
-    ck_assert_uint_ge(fake_calls(&two, m), 1); /* and it was repeated */
+    ck_assert_uint_ge(fake_calls(&two, m), 1); /* and it was retried */
 }
 
 TEST(write_that_no_server_received_is_not_applied,
-     .runs = ARRAY_LENGTH(repeated))
+     .runs = ARRAY_LENGTH(idempotent))
 {
     fake_stop(&one);
     fake_stop(&two);
     pawl_set_call_timeout(p, 100);
-    ck_assert_int_eq(repeated[_i].call(), PAWL_UNAVAILABLE);
+    ck_assert_int_eq(idempotent[_i].call(), PAWL_UNAVAILABLE);
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "not applied: "));
     fake_start(&one);
     fake_start(&two);
@@ -364,7 +364,7 @@ TEST(keepalive_survives_an_unresponsively_lost_connection)
 }
 
 /* The server accepts the call and answers probes, but never responds. */
-TEST(renewal_without_a_response_is_repeated_over_a_new_connection)
+TEST(renewal_without_a_response_is_retried_over_a_new_connection)
 {
     struct pawl *single = open_single();
 

@@ -116,7 +116,7 @@ public class Client {
         equal(process.waitFor(), 0);
     }
 
-    // Applications repeat a request if the member that received it has died.
+    // Applications retry a request if the member that received it has died.
     static <T> T untilAnswered(Supplier<CompletableFuture<T>> call) throws Exception {
         while (true) {
             try {
@@ -399,7 +399,7 @@ public class Client {
             created.get();
         }
         putWhileLeaderDies("events/");
-        // A put that was repeated without need is an event more.
+        // A put that was retried without need is an event more.
         long events = range("events/").stream().mapToLong(KeyValue::getVersion).sum();
         for (int i = 0; i < received.size(); i++) {
             complete.get(i).get();
@@ -418,7 +418,7 @@ public class Client {
             threads.add(CompletableFuture.runAsync(() -> {
                 try (var own = connect()) {
                     for (int turn = 0; turn < 5; turn++) {
-                        // With its lease a repeated call finds its place again.
+                        // With its lease a retried call finds its place again.
                         long lease = grant(600);
                         ByteSequence key = untilAnswered(() ->
                                 own.getLockClient().lock(bytes("turns"), lease)).getKey();

@@ -40,7 +40,7 @@ func fact(text string, holds bool) {
 
 // login connects to one member, so that the client can watch on etcd. A client logs in before
 // each stream. If it then opens the stream at a member of etcd that has not applied the login
-// yet, the watch ends with "invalid auth token". Other calls are repeated after that error.
+// yet, the watch ends with "invalid auth token". Other calls are retried after that error.
 func login(user string) *clientv3.Client {
 	return loginAt(strings.Split(os.Args[1], ",")[:1], user)
 }
@@ -162,7 +162,7 @@ func main() {
 	check := func(when string, wantsPawl bool) {
 		fact(when+": the expected server responds", isPawl() == wantsPawl)
 		<-acknowledged
-		fact(when+": the open watch misses and repeats nothing", watch.reaches(<-acknowledged))
+		fact(when+": the open watch misses and duplicates nothing", watch.reaches(<-acknowledged))
 		fact(when+": a new watch gets the history", watchCounter().reaches(watch.value))
 		fact(when+": the lock has its holder, its waiter and their tokens",
 			slices.Equal(lockQueue(app), queue) && len(waited) == 0 &&

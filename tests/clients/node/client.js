@@ -66,7 +66,7 @@ async function connectToLeader() {
     }
 }
 
-// Applications repeat a request if the member that received it has died.
+// Applications retry a request if the member that received it has died.
 async function untilAnswered(call) {
     for (;;) {
         try {
@@ -288,7 +288,7 @@ fact('a watch connects again and delivers each event once and in order', async (
     await complete
     const { kvs } = await client.getAll().prefix('events/').exec()
     assert.deepEqual(got, [...new Set(got)].sort((a, b) => a - b))
-    // A put that was repeated without need is an event more.
+    // A put that was retried without need is an event more.
     assert.equal(got.length, kvs.reduce((sum, kv) => sum + Number(kv.version), 0))
     assert(kvs.every((kv) => got.includes(Number(kv.mod_revision))))
     assert(interruptions > 0)

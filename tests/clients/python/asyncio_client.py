@@ -19,7 +19,7 @@ def connect(first=None):
 
 
 async def until_answered(call):
-    """Applications repeat a request if the member that received it has died."""
+    """Applications retry a request if the member that received it has died."""
     while True:
         try:
             return await call()
@@ -141,7 +141,7 @@ async def _():
     assert {kv.key: kv.mod_revision for kv in stored} == {
         b"death/": start, **revisions}
     assert [r for _, r in got] == sorted({r for _, r in got})
-    # A put that was repeated without need is an event more.
+    # A put that was retried without need is an event more.
     assert len(got) == sum(kv.version for kv in stored)
     assert set(got) >= {(kv.key, kv.mod_revision) for kv in stored}
 

@@ -55,7 +55,7 @@ def connect_to_leader():
 
 
 def until_answered(call):
-    """Applications repeat a request if the member that received it has died."""
+    """Applications retry a request if the member that received it has died."""
     while True:
         try:
             return call()
@@ -273,7 +273,7 @@ def _():
               client.get_prefix("events/", sort_order="ascend", sort_target="mod")]
     revisions = [revision for _, revision in got]
     assert revisions == sorted(set(revisions))
-    # A put that was repeated without need is an event more.
+    # A put that was retried without need is an event more.
     assert len(got) == sum(version for _, _, version in stored)
     assert set(got) >= {(key, revision) for key, revision, _ in stored}
 

@@ -82,7 +82,7 @@ bool call_wait(struct call *call, uint64_t timeout_ms);
 void call_cancel(struct call *call);
 
 /* Send a request and wait for its answer. While the member is starting, the
- * call is repeated until the timeout. */
+ * call is retried until the timeout. */
 struct answer client_call(struct client *c, const char *path,
                           const ProtobufCMessage *request,
                           const ProtobufCMessageDescriptor *response);

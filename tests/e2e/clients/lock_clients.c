@@ -139,7 +139,7 @@ static void note_hold(struct locker *l, const struct hold *h)
 }
 
 /*
- * Repeat the release until it gets a response. Otherwise the lock would stay
+ * Retry the release until it gets a response. Otherwise the lock would stay
  * held until its lease ends.
  */
 static bool release_until_answered(struct locker *l, const struct fence *f,
@@ -372,7 +372,7 @@ void lock_clients_report(const struct lock_clients *all)
     }
     printf("locks: %" PRIu64 " grants, %zu released for certain, %" PRIu64
            " forgotten, %" PRIu64 " ended otherwise, %" PRIu64
-           " calls repeated\nguarded writes: %" PRIu64 " acknowledged, %" PRIu64
+           " calls retried\nguarded writes: %" PRIu64 " acknowledged, %" PRIu64
            " refused under a past token\n",
            sum.grants, sum.n, sum.forgotten, sum.lost, sum.retries, sum.guarded,
            sum.fenced);

@@ -77,7 +77,7 @@ static void assert_does_not_start(struct cluster *c, size_t i)
 {
     member_bootstrap(c, i, i + 1);
     ck_assert_int_eq(cluster_wait_exit(c, i), 1);
-    ck_assert(cluster_log_has(c, i, "repeat it (--restore-from)"));
+    ck_assert(cluster_log_has(c, i, "retry it (--restore-from)"));
 }
 
 /*

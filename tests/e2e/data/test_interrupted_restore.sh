@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_interrupted_restore.sh - a restore is killed before each of its syncs. No member
-# may start without the data, and the repeated restore must succeed. The simulator
+# may start without the data, and the retried restore must succeed. The simulator
 # cannot interrupt a restore.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash

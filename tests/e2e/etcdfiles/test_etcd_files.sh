@@ -75,7 +75,7 @@ check "empty pipe" exits_with 1 "standard input: it is empty" restore_from - /de
 check "pipe that is cut off" exits_with 1 "cut off" restore_from - "$dir/cut"
 head -c -4 "$compressed" >"$dir/cut.gz"
 check "gzip data that is cut off" exits_with 1 "gzip data is cut off" restore cut.gz
-check "the restore can be repeated there" exits_with 0 "revision 49, 45 keys" \
+check "the restore can be retried there" exits_with 0 "revision 49, 45 keys" \
     "$build/pawld" --data-dir "$dir/restored" --restore-from "$compressed"
 
 RESTORE="--restore-from $dir/3.4.snapshot" start "$dir/pawld" one

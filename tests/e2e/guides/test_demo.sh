@@ -29,7 +29,7 @@ check "every server reads what one took" \
     test "$(sed '/^# a worker/,$d' "$dir/output.log" | grep -c '^blue$')" -eq 2
 check "there is a new leader after kill -9" after '^\$ kill -9' ' true '
 check "the value outlives the leader" after '^\$ kill -9' '^blue$'
-check "the repeated increment has the first one's revision" \
+check "the retried increment has the first one's revision" \
     test "$(grep '^{"header"' "$dir/output.log" | grep -o '"revision":"[0-9]*"' |
         uniq -c | awk '{ print $1 }')" = 2
 check "the watch outlives the leader" after '^\$ kill -9' '^colour is green$'

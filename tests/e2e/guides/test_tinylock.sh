@@ -77,7 +77,7 @@ call() {
     } 2>/dev/null 3<>"/dev/tcp/$host/700$1"
 }
 
-# ask REQUEST...: repeats the request until its outcome is known. It asks the members in
+# ask REQUEST...: retries the request until its outcome is known. It asks the members in
 # $only, or all, and sets reply and member.
 ask() { until_true ask_each "$@"; }
 ask_each() {
@@ -101,7 +101,7 @@ find_leader() {
     followers=($((leader % 3 + 1)) $(((leader + 1) % 3 + 1)))
 }
 
-# The token comes from a read, because a repeated request is refused if the first has won.
+# The token comes from a read, because a retried request is refused if the first has won.
 take_lock() {
     ask acquire 3600000
     require "the lock is held" replies 'ok [1-9]*' read

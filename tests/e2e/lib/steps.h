@@ -21,7 +21,7 @@ struct client *step_connect(struct cluster *c, size_t i);
 
 /* Put a key at member i. The first attempt must succeed. */
 void step_put(struct cluster *c, size_t i, const char *key, const char *value);
-/* The same, but the put is repeated while the member is unavailable. So it may
+/* The same, but the put is retried while the member is unavailable. So it may
  * be applied more than once. */
 void step_put_with_retries(struct cluster *c, size_t i, const char *key,
                            const char *value);

@@ -181,7 +181,7 @@ check "so does revert" cmp big/z <(value big/z)
 ctl guard add part/12 job >/dev/null # the second transaction has keys of this prefix
 numbered part/ 300 >part.json
 check "the error says how far the import has come" \
-    fails_with "stopped after 150 of 300 keys; repeat it, or revert to revision $(revision): " \
+    fails_with "stopped after 150 of 300 keys; retry it, or revert to revision $(revision): " \
     ctl import part.json
 ctl guard remove part/12 >/dev/null
-check "a repetition writes the remaining keys" prints_exactly "150 0 1" counts import part.json
+check "a retry writes the remaining keys" prints_exactly "150 0 1" counts import part.json

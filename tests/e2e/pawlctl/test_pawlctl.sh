@@ -238,7 +238,7 @@ has_numbers() { # the numbers of the members of scale()
 }
 scale 2
 check "member scale adds members" has_numbers 0 1
-check "it may be repeated" scale 2
+check "it is idempotent" scale 2
 scale 3
 check "it adds only the missing member" has_numbers 0 1 2
 scale 0
@@ -265,7 +265,7 @@ for words in "user add twice --no-password" "role add twice"; do
     read -ra words <<<"$words"
     check "${words[*]} --if-not-exists adds it" \
         grep -q created <(pawlctl "${words[@]}" --if-not-exists)
-    check "the command may be repeated" pawlctl "${words[@]}" --if-not-exists
+    check "the command is idempotent" pawlctl "${words[@]}" --if-not-exists
     check "without the flag, it is an error" grep -q 'already exists' <(ctl "${words[@]}" 2>&1)
 done
 check "user provision accepts old and new users" ctl user provision twice app:read:/a: app:write:/b

@@ -554,7 +554,7 @@ TEST(newer_version_is_rejected)
 }
 
 /* The power failed right after this step of the file's creation. */
-TEST(F5_interrupted_first_start_is_repeated)
+TEST(F5_interrupted_first_start_is_retried)
 {
     tamper("PRAGMA journal_mode=WAL");
     ck_assert_int_eq(open_as(1, 2, false), RAFT_STORE_MISSING);

@@ -259,7 +259,7 @@ TEST(lock_of_a_disconnected_client_goes_to_the_next_waiter)
     ck_assert_uint_eq(queued("job"), 1);
 }
 
-/* The client lost its connection and repeats the call with the same lease. */
+/* The client lost its connection and retries the call with the same lease. */
 TEST(client_that_connects_again_keeps_the_lock)
 {
     struct call holder, gone, back;

@@ -77,7 +77,7 @@ static long reserve(void)
     return size;
 }
 
-TEST(F7_each_write_that_found_no_space_is_repeated)
+TEST(F7_each_write_that_found_no_space_is_retried)
 {
     struct space *s = space_new(suite_directory(), MIB);
 
@@ -261,7 +261,7 @@ TEST(F7_space_is_low_until_the_quota_has_room_for_twice_the_reserve)
  * F7: an attempt to create the reserve briefly takes space that a concurrent
  * write needs.
  */
-TEST(F7_write_that_fails_while_the_reserve_is_made_is_repeated)
+TEST(F7_write_that_fails_while_the_reserve_is_made_is_retried)
 {
     struct space *s = space_new(suite_directory(), MIB);
 

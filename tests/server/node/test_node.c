@@ -63,7 +63,7 @@ TEST(each_listener_sees_a_change_until_it_stops_listening)
 
 /* Only the leader has the entry. It is disconnected, and another member becomes
  * leader. */
-TEST(B15_write_lost_with_its_leader_is_repeated_once, .runs = 2)
+TEST(B15_write_lost_with_its_leader_is_retried_once, .runs = 2)
 {
     struct three_nodes *w = three_nodes_new();
     struct fake_write put;
@@ -163,7 +163,7 @@ TEST(B11_each_write_is_one_entry)
 
 /* The rejection of the first attempt arrives after the write was sent for the
  * second time. */
-TEST(B15_late_rejection_does_not_repeat_a_write, .runs = 2)
+TEST(B15_late_rejection_does_not_retry_a_write, .runs = 2)
 {
     static const Pawl__Peer__V1__ForwardStatus statuses[] = {
         PAWL__PEER__V1__FORWARD_STATUS__FORWARD_NOT_LEADER,
@@ -221,7 +221,7 @@ TEST(request_numbers_differ_from_those_of_an_earlier_start)
 
 /* The leader committed the write and died before the member learned of it: it
  * is applied once. */
-TEST(write_that_the_dead_leader_committed_is_not_repeated)
+TEST(write_that_the_dead_leader_committed_is_not_retried)
 {
     struct three_nodes *w = three_nodes_new();
     struct fake_write put;
@@ -395,7 +395,7 @@ TEST(I7_lost_write_without_a_deadline_is_completed)
 }
 
 /* A write without a deadline is sent again if the leader has no room for it. */
-TEST(I7_rejected_write_without_a_deadline_is_repeated)
+TEST(I7_rejected_write_without_a_deadline_is_retried)
 {
     Pawl__Peer__V1__ForwardResult busy = PAWL__PEER__V1__FORWARD_RESULT__INIT;
     struct three_nodes *w = three_nodes_new();

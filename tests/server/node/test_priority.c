@@ -221,7 +221,7 @@ static unsigned count_failing_transfers(unsigned ms)
 
 /* Each attempt takes a second. They begin after 5, 26, 107, 428 and 749
  * seconds. */
-TEST(A21_failed_handovers_are_repeated_at_growing_intervals)
+TEST(A21_failed_handovers_are_retried_at_growing_intervals)
 {
     start(1, 1, 2);
     elect(1);

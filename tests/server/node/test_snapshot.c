@@ -53,7 +53,7 @@ static void note_everything(void *context, const struct kv_change *changes,
 /* The other members apply a member's write, and it gets the result only in a
  * snapshot. An entry of a newer term then does not prove that the write was
  * lost. If it were proposed again, it would be applied twice. */
-TEST(D10_write_that_a_snapshot_contains_is_not_repeated)
+TEST(D10_write_that_a_snapshot_contains_is_not_retried)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader, asker, other;

@@ -285,7 +285,7 @@ TEST(F6_key_of_a_forced_member_gets_no_new_log)
     ck_assert_ptr_nonnull(strstr(dir.error, "contains peerkey"));
 }
 
-TEST(interrupted_first_start_is_repeated)
+TEST(interrupted_first_start_is_retried)
 {
     /*
      * In the second row, the start was interrupted while it wrote its first
@@ -1118,7 +1118,7 @@ TEST(revision_of_the_clock_has_14_digits_in_2088)
  * A restore is incomplete until its last step, whatever the earlier steps have
  * done.
  */
-TEST(interrupted_restore_is_refused_until_it_is_repeated)
+TEST(interrupted_restore_is_refused_until_it_is_retried)
 {
     struct restored r = {0};
 

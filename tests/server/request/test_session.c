@@ -148,8 +148,8 @@ TEST(J1_repeated_write_changes_nothing_and_gets_the_first_response,
 #define HELD "\"key\":<a/held/b>"
 #define LEADER "\"leader\":{" HELD ",\"rev\":10}"
 
-/* A request for each method that accepts a sequence. Without one, its
- * repetition would change the store again, or get another response. */
+/* A request for each method that accepts a sequence. Without one, a
+ * retry would change the store again, or get another response. */
 static const char *const every_write[][2] = {
     {KV "Put", PUT_1},
     {KV "DeleteRange", "{" ALL_A "}"},

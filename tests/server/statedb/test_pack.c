@@ -356,7 +356,7 @@ TEST(F7_packing_waits_while_a_reader_prevents_checkpoints)
     assert_defragments_to_a_fresh_size();
 }
 
-TEST(F7_step_that_finds_no_space_can_be_repeated)
+TEST(F7_step_that_finds_no_space_can_be_retried)
 {
     enum statedb_status st = STATEDB_FULL;
 

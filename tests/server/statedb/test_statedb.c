@@ -1069,7 +1069,7 @@ static bool try_full(unsigned kind, long n, int code, const char *value)
     return failed;
 }
 
-TEST(F7_a_full_disk_refuses_a_write_that_can_be_repeated)
+TEST(F7_a_full_disk_refuses_a_write_that_can_be_retried)
 {
     char *value = mem_alloc(68000001, 1);
     long n = 0;

@@ -177,7 +177,7 @@ TEST(removals_are_written_after_the_compaction_itself)
 /* ---- a full disk, and a lock of another process -------------------------- */
 
 /* A write is refused, and the next one is not. */
-static void repeat_refused_write(unsigned kinds, int code)
+static void retry_refused_write(unsigned kinds, int code)
 {
     struct statedb *db = open_db();
     struct statethread *t = statethread_new(base, db, on_persisted, NULL);
@@ -221,7 +221,7 @@ static void stop_while_refused(unsigned kinds, int code)
 
 TEST(F7_state_thread_waits_for_space)
 {
-    repeat_refused_write(FAULT_WRITE, SQLITE_FULL);
+    retry_refused_write(FAULT_WRITE, SQLITE_FULL);
 }
 
 TEST(F7_state_thread_stops_on_a_full_disk)
@@ -233,7 +233,7 @@ static const int locks[] = {SQLITE_BUSY, SQLITE_BUSY_RECOVERY, SQLITE_PROTOCOL};
 
 TEST(state_thread_waits_for_a_lock, .runs = ARRAY_LENGTH(locks))
 {
-    repeat_refused_write(FAULT_LOCK, locks[_i]);
+    retry_refused_write(FAULT_LOCK, locks[_i]);
 }
 
 TEST(state_thread_stops_while_the_file_is_locked, .runs = ARRAY_LENGTH(locks))

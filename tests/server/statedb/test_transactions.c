@@ -275,7 +275,7 @@ TEST(G5_large_write_is_whole_or_absent_after_a_crash)
     fail_everywhere(true);
 }
 
-TEST(F7_large_write_that_finds_no_space_can_be_repeated)
+TEST(F7_large_write_that_finds_no_space_can_be_retried)
 {
     fail_everywhere(false);
 }

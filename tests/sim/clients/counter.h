@@ -1,6 +1,6 @@
 /*
  * counter.h - a counter that clients increment with exactly-once writes. It is
- * the version of the key c/n. A client repeats an increment at any member until
+ * the version of the key c/n. A client retries an increment at any member until
  * it has a response.
  */
 #ifndef TESTS_SIM_COUNTER_H

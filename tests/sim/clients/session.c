@@ -16,7 +16,7 @@
 static const struct {
     const char *name;
     bool is_write;
-    bool may_repeat; /* safe even if its outcome is unknown */
+    bool is_retryable; /* safe even if its outcome is unknown */
 } kinds[] = {
     [OP_PUT] = {"put", true, false},
     [OP_DELETE] = {"delete", true, false},
@@ -1073,17 +1073,17 @@ static void finish(struct cluster *c, struct op *op, const struct op_answer *a)
 static void try_again(struct cluster *c, struct op *op, bool refused)
 {
     struct session *s = session_of(c, op);
-    bool may_repeat = kinds[op->kind].may_repeat || op->session != 0;
+    bool is_retryable = kinds[op->kind].is_retryable || op->session != 0;
 
     s->hint = cluster_draw_place(c)->place;
-    if (op->tries < TRIES_MAX && (refused || may_repeat)) {
+    if (op->tries < TRIES_MAX && (refused || is_retryable)) {
         start_attempt(c, (uint64_t)(op - c->ops));
         return;
     }
     c->stats.refused += refused;
     c->stats.unknown += !refused;
     /* An earlier attempt may still be in the network. */
-    end(c, op, refused && !may_repeat ? OP_REFUSED : OP_UNKNOWN);
+    end(c, op, refused && !is_retryable ? OP_REFUSED : OP_UNKNOWN);
 }
 
 void session_answer(struct cluster *c, uint64_t attempt)

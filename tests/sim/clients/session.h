@@ -3,7 +3,7 @@
  * responses. Each client has one operation at a time, and beside it keeps its
  * lease alive. Clients retry as libpawl does: operations that certainly had no
  * effect, reads, and what is idempotent. A write with an unknown outcome is
- * repeated only if it has a sequence.
+ * retried only if it has a sequence.
  *
  * Most clients of locks are libraries, which follow docs/lock-protocol.md (see
  * also engine.h). The others wait in a blocking call, as curl and etcd's

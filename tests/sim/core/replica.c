@@ -602,7 +602,7 @@ void replica_disk_done(struct core_cluster *cl, struct replica *n)
         st = st == RAFT_STORE_FULL ? RAFT_STORE_OK
                                    : st; /* it can be done later */
     } else if (st == RAFT_STORE_FULL && !core_chance(cl, 200000)) {
-        n->has_maybe = false; /* the write is discarded, and repeated */
+        n->has_maybe = false; /* the write is discarded, and retried */
         replica_disk_goes(cl, n);
         return;
     }

@@ -748,7 +748,7 @@ static void apply_change(struct model *m, const command *c,
     }
 }
 
-/* The status of a command that repeats the one at index. Of the transactions
+/* The status of a command that duplicates the one at index. Of the transactions
  * with a sequence only increments read, and they do that first. */
 static enum status replay(const struct model *m, const command *c,
                           raft_index index)

@@ -45,7 +45,7 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
         txns_else;
     /* Writes to lock queues: applied, refused, ended a grant. */
     uint64_t attacks, attacks_refused, locks_broken;
-    uint64_t increments, replays; /* executed; responses that were repeated */
+    uint64_t increments, replays; /* executed; responses that were replayed */
     uint64_t monotonic_reads;
     /* Replayed writes of locks; writes in the session of another user. */
     uint64_t lock_replays, intrusions;

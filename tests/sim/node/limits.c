@@ -264,7 +264,7 @@ static bool has_no_leases(const struct cluster *c)
 }
 
 /*
- * Repeat a request until it succeeds. `when` is a part of the failure message.
+ * Retry a request until it succeeds. `when` is a part of the failure message.
  */
 static void request(struct cluster *c, struct op op, uint64_t bound_us,
                     const char *when)

@@ -55,7 +55,7 @@ static void expect(struct site *s, bool (*done)(struct site *s),
     }
 }
 
-/* Repeat an attempt at members of the set until it succeeds. */
+/* Retry an attempt at members of the set until it succeeds. */
 static void insist(struct site *s, unsigned set,
                    bool (*attempt)(struct machine *m, void *context),
                    void *context, const char *claim)

@@ -463,7 +463,7 @@ class Lock(Writer):
         self._run(self._core.proclaim(value))
 
     def release(self) -> None:
-        """Release the lock. This may be repeated, also after a loss, and never fails.
+        """Release the lock. This may be called again, also after a loss, and never fails.
 
         If no member responds, a warning is logged, and the lock expires after its TTL.
         """

@@ -178,7 +178,7 @@ class Connection:
         headers: Headers | None = None,
         check: Callable[[], None] | None = None,
     ) -> Json:
-        """Repeat a request until a member decides on it, or the timeout has passed.
+        """Retry a request until a member decides on it, or the timeout has passed.
 
         A request must be idempotent, unless it `is_write`. `check` runs before each attempt,
         and can end the call.
@@ -257,7 +257,7 @@ class Connection:
             return error if is_refusal and not can_pass(error) else None
 
     async def persist(self, state: str, step: Callable[[], Awaitable[T]]) -> T:
-        """Repeat `step` after each error that can pass, with a warning and a pause."""
+        """Retry `step` after each error that can pass, with a warning and a pause."""
         while True:
             try:
                 return await step()
@@ -406,7 +406,7 @@ class Connection:
             # Unlike etcd's paths, those below pawl/ refuse a request that has lost its headers.
             path = f"pawl/{path}" if headers else path
             return await self._post(
-                channel, path, body, token, headers, is_repeatable=bool(write.session)
+                channel, path, body, token, headers, is_retryable=bool(write.session)
             )
         except Failure as failure:
             if failure.outcome == "failed":  # It is the result of all attempts.
@@ -423,13 +423,13 @@ class Connection:
         token: str | None = None,
         headers: Headers | None = None,
         limit: float | None = None,
-        is_repeatable: bool = True,
+        is_retryable: bool = True,
     ) -> Json:
         route, start = self._members.route, now()
         headers = {**self._headers(token), **(headers or {})}
         try:
             response = await channel.post(
-                route, path, body, headers, limit or self.timeout / 3, is_repeatable=is_repeatable
+                route, path, body, headers, limit or self.timeout / 3, is_retryable=is_retryable
             )
         except asyncio.CancelledError:
             # A caller with a short timeout of its own must also get away from a member that hangs.

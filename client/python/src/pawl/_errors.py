@@ -6,7 +6,7 @@ class PawlError(Exception):
 
 
 class NotApplied(PawlError):
-    """The call has changed nothing, and never will. It is safe to repeat it."""
+    """The call has changed nothing, and never will. It is safe to retry it."""
 
 
 class Fenced(NotApplied):

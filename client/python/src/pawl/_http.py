@@ -3,7 +3,7 @@
 A `Member` is an endpoint with its measured times. A `Route` is one period in which the client uses
 a member. A `Channel` is a place for one connection, which follows the present route.
 
-aiohttp suits exactly-once writes: it never repeats a POST by itself, and it ignores
+aiohttp suits exactly-once writes: it never retries a POST by itself, and it ignores
 HTTP_PROXY and .netrc unless it is asked to read them.
 """
 
@@ -223,10 +223,10 @@ class Channel:
         headers: Headers,
         limit: float,
         *,
-        is_repeatable: bool = True,
+        is_retryable: bool = True,
     ) -> Json:
         """Return the response to one request, within `limit` seconds."""
-        with self._attempt(route, is_repeatable):
+        with self._attempt(route, is_retryable):
             async with time_limit(limit), await self._send(route, path, [body], headers) as reply:
                 data = bytearray()
                 while piece := await reply.content.readany():  # Each is a liveness signal.
@@ -254,7 +254,7 @@ class Channel:
         receive: Callable[[Json], None],
     ) -> NoReturn:
         """Pass on the messages of a stream. It fails if it is idle for `limit` seconds."""
-        with self._attempt(route, is_repeatable=True):
+        with self._attempt(route, is_retryable=True):
             async with time_limit(limit / 3):
                 response = await self._send(route, path, body, headers)
             self.waiting_since = math.inf
@@ -278,7 +278,7 @@ class Channel:
         raise Failure(route, Code.UNAVAILABLE, "the stream has ended")
 
     def interrupt(self) -> None:
-        """Make the present attempt fail at once, if it can be repeated."""
+        """Make the present attempt fail at once, if it can be retried."""
         if self._task and not self._is_interrupted:
             self._is_interrupted = self._task.cancel()
 
@@ -360,14 +360,14 @@ class Channel:
         return connector
 
     @contextmanager
-    def _attempt(self, route: Route, is_repeatable: bool) -> Iterator[None]:
+    def _attempt(self, route: Route, is_retryable: bool) -> Iterator[None]:
         """Register the attempt, so that it is interrupted if its member is unresponsive."""
         task = asyncio.current_task()
         earlier_cancels = 0
         assert task
         if sys.version_info >= (3, 11):
             earlier_cancels = task.cancelling()
-        self._task = task if is_repeatable else None
+        self._task = task if is_retryable else None
         self._is_interrupted = False
         self.waiting_since = now()
         with self._failures(route):

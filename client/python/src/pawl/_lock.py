@@ -121,7 +121,7 @@ class Lock(Writer):
         await self._write("kv/put", body)
 
     async def release(self) -> None:
-        """Release the lock. This may be repeated, also after a loss, and never fails.
+        """Release the lock. This may be called again, also after a loss, and never fails.
 
         If no member responds, a warning is logged, and the lock expires after its TTL.
         """

@@ -1,4 +1,4 @@
-{{- /* Each command of these jobs may be repeated, so a job that fails simply begins again. */}}
+{{- /* Each command of these jobs is idempotent, so a job that fails simply begins again. */}}
 {{- $name := include "pawl.name" . }}
 {{- $urls := printf "--peer-urls=http://%s%%s-{}.%s:2380" $name (include "pawl.domain" .) }}
 {{- $voters := list "member" "scale" (toString .Values.replicas) (printf $urls "") }}

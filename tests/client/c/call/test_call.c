@@ -322,20 +322,20 @@ TEST(password_without_a_user_is_rejected)
     ck_assert_ptr_null(pawl_open(&o, NULL));
 }
 
-TEST(transaction_with_a_nested_write_is_not_repeated)
+TEST(transaction_with_a_nested_write_is_not_retried)
 {
     struct pawl_txn *t = pawl_txn_new(), *nested = pawl_txn_new();
 
     pawl_txn_put(nested, pawl_text("a"), pawl_text("1"), NULL);
     pawl_txn_nest(t, nested);
     fake_respond_with(&one, FAKE_TXN, FAKE_DROP, GRPC_OK, NULL);
-    fake_respond_with(&one, FAKE_TXN, FAKE_FAIL, GRPC_NOT_FOUND, "repeated");
+    fake_respond_with(&one, FAKE_TXN, FAKE_FAIL, GRPC_NOT_FOUND, "retried");
     ck_assert_int_eq(pawl_txn_commit(p, t, NULL, NULL), PAWL_MAYBE_APPLIED);
     pawl_txn_free(nested);
     pawl_txn_free(t);
 }
 
-TEST(transaction_is_repeated_only_if_it_reads)
+TEST(transaction_is_retried_only_if_it_reads)
 {
     struct pawl_txn *t = pawl_txn_new();
 
@@ -432,7 +432,7 @@ TEST(handle_stays_at_the_endpoint_that_served)
     ck_assert_uint_eq(fake_calls(&two, FAKE_RANGE), 5);
 }
 
-TEST(read_is_repeated_after_a_lost_connection)
+TEST(read_is_retried_after_a_lost_connection)
 {
     fake_respond_with(&one, FAKE_RANGE, FAKE_DROP, GRPC_OK, NULL);
     ck_assert_int_eq(get("k"), PAWL_OK);
@@ -460,7 +460,7 @@ TEST(no_reachable_server_is_reported_at_the_deadline)
 
 /* ---- writes happen at most once ------------------------------------------ */
 
-TEST(write_is_not_repeated_when_its_connection_is_lost)
+TEST(write_is_not_retried_when_its_connection_is_lost)
 {
     reopen(one.address, two.address, 5000);
     fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
@@ -471,7 +471,7 @@ TEST(write_is_not_repeated_when_its_connection_is_lost)
     ck_assert_int_eq(put("k", "v"), PAWL_OK); /* the next write is a new call */
 }
 
-TEST(delete_is_not_repeated_when_its_connection_is_lost)
+TEST(delete_is_not_retried_when_its_connection_is_lost)
 {
     reopen(one.address, two.address, 5000);
     fake_respond_with(&one, FAKE_DELETE, FAKE_DROP, GRPC_OK, NULL);
@@ -481,7 +481,7 @@ TEST(delete_is_not_repeated_when_its_connection_is_lost)
     ck_assert_uint_eq(fake_calls(&two, FAKE_DELETE), 0);
 }
 
-TEST(write_is_repeated_when_the_server_reports_not_applied)
+TEST(write_is_retried_when_the_server_reports_not_applied)
 {
     reopen(one.address, two.address, 5000);
     fake_respond_with(&one, FAKE_PUT, FAKE_FAIL, status_code(ST_NOT_APPLIED),
@@ -491,7 +491,7 @@ TEST(write_is_repeated_when_the_server_reports_not_applied)
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 1);
 }
 
-TEST(write_is_not_repeated_when_the_server_timed_out)
+TEST(write_is_not_retried_when_the_server_timed_out)
 {
     fake_respond_with(&one, FAKE_PUT, FAKE_FAIL, status_code(ST_TIMEOUT),
                       status_text(ST_TIMEOUT));
@@ -575,7 +575,7 @@ TEST(write_after_an_unanswered_write_uses_a_new_connection)
 }
 
 /* The server answers probes all the time, so the read is slow and not lost. */
-TEST(slow_read_is_not_repeated)
+TEST(slow_read_is_not_retried)
 {
     pawl_set_call_timeout(p, 1500);
     fake_respond_with(&one, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, NULL);

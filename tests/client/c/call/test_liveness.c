@@ -108,7 +108,7 @@ static void stop_running(struct timer *t)
     (void)poll(NULL, 0, 400);
 }
 
-TEST(wait_in_which_the_client_did_not_run_is_repeated)
+TEST(wait_in_which_the_client_did_not_run_is_retried)
 {
     struct timer pause = {.fire = stop_running};
 

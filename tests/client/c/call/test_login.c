@@ -41,7 +41,7 @@ TEST(one_login_is_enough_for_all_requests)
     ck_assert_str_eq(f.token, "u-1");
 }
 
-TEST(a_refused_token_is_replaced_and_the_write_repeated)
+TEST(a_refused_token_is_replaced_and_the_write_retried)
 {
     ck_assert_int_eq(put(), PAWL_OK);
     fake_respond_with(&f, FAKE_PUT, FAKE_FAIL, GRPC_UNAUTHENTICATED, INVALID);

@@ -12,7 +12,7 @@
 
 /*
  * Each outcome, with the expected status and retry for a call that may be
- * repeated, and for a write. The last column has the reason.
+ * retried, and for a write. The last column has the reason.
  */
 static const struct {
     enum grpc_code code;
@@ -122,7 +122,7 @@ TEST(attempt_results_decide_on_retries, .runs = ARRAY_LENGTH(table))
                   read.status, read.retry, write.status, write.retry);
 }
 
-TEST(write_that_may_be_applied_is_never_repeated)
+TEST(write_that_may_be_applied_is_never_retried)
 {
     for (int code = 0; code <= 17; code++) {
         struct outcome o = {(enum grpc_code)code, "whatever", true,

@@ -49,7 +49,7 @@ static void ck_assert_sequences(struct fake *f, const char *expected)
     pthread_mutex_unlock(&f->mutex);
 }
 
-TEST(J1_write_is_repeated_with_its_sequence)
+TEST(J1_write_is_retried_with_its_sequence)
 {
     fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
     ck_assert_int_eq(put(), PAWL_OK);
@@ -118,7 +118,7 @@ TEST(session_whose_renewal_is_refused_is_replaced)
  * The endpoint acts like etcd's gRPC proxy in front of pawld, which drops the
  * sequence.
  */
-TEST(J1_write_is_not_repeated_at_an_endpoint_without_sessions)
+TEST(J1_write_is_not_retried_at_an_endpoint_without_sessions)
 {
     char list[80];
 
@@ -165,7 +165,7 @@ TEST(session_outlasts_the_deadline_of_each_write)
     ck_assert_sequences(&one, "s1/64 s1/128 s2/192 s3/256 ");
 }
 
-TEST(J1_write_without_a_session_is_not_repeated)
+TEST(J1_write_without_a_session_is_not_retried)
 {
     fail_with(&one, FAKE_OPEN, FAKE_FAIL, ST_NO_SPACE);
     fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);

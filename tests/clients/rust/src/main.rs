@@ -81,7 +81,7 @@ where
     false
 }
 
-/// Applications repeat a request if the member that received it has died.
+/// Applications retry a request if the member that received it has died.
 async fn until_answered<T, F: Future<Output = std::result::Result<T, Error>>>(mut call: impl FnMut() -> F) -> T {
     loop {
         match call().await {
@@ -343,7 +343,7 @@ async fn watches_continue() -> Outcome {
         .map(|endpoint| tokio::spawn(watch_events(endpoint, start)))
         .collect();
     put_while_leader_dies("events/").await;
-    // A put that was repeated without need is an event more.
+    // A put that was retried without need is an event more.
     let events: i64 = range("events/").await.iter().map(|kv| kv.version()).sum();
     for watch in watches {
         let revisions = watch.await?;
@@ -357,7 +357,7 @@ async fn watches_continue() -> Outcome {
 async fn take_turns(client: Client, holders: Arc<AtomicI32>, kills: bool) -> i32 {
     let mut most = 0;
     for turn in 0..5 {
-        // With its lease a repeated call finds its place again.
+        // With its lease a retried call finds its place again.
         let lease = grant_with(&client, 600).await;
         let lock = until_answered(|| {
             let mut client = client.clone();

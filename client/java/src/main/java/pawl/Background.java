@@ -50,10 +50,10 @@ final class Background {
    */
   Runnable guarded(Runnable step) {
     return () -> {
-      for (boolean isRepeat = false; ; isRepeat = true) {
+      for (boolean isRetry = false; ; isRetry = true) {
         try {
           // The first run has a pause of 0, which loads the class while there is memory for that.
-          LockSupport.parkNanos(isRepeat ? PATIENCE.toNanos() : 0);
+          LockSupport.parkNanos(isRetry ? PATIENCE.toNanos() : 0);
           runOrReportFault(step);
           return;
         } catch (OutOfMemoryError e) {
@@ -177,12 +177,12 @@ final class Background {
     }
   }
 
-  /** Something that waits, and can be repeated after an interrupt. */
+  /** Something that waits, and can be retried after an interrupt. */
   interface Wait<T> {
     T run() throws InterruptedException;
   }
 
-  /** Repeats a wait until it is not interrupted, and then restores the interrupt status. */
+  /** Retries a wait until it is not interrupted, and then restores the interrupt status. */
   static <T> T uninterruptibly(Wait<T> wait) {
     boolean interrupted = Thread.interrupted();
     try {

@@ -12,9 +12,9 @@ final class Call {
   enum Kind {
     /** A read, or a request that does no harm if it is applied twice. */
     IDEMPOTENT,
-    /** A write with a sequence. It is repeated, since the server applies it once. */
+    /** A write with a sequence. It is retried, since the server applies it once. */
     SEQUENCED_WRITE,
-    /** A write without a sequence. It is not repeated. */
+    /** A write without a sequence. It is not retried. */
     PLAIN_WRITE,
     /** The response stays open after the first message. */
     STREAM
@@ -82,7 +82,7 @@ final class Call {
   }
 
   /** Returns whether another attempt cannot apply the request a second time. */
-  boolean isRepeatable() {
+  boolean isRetryable() {
     return kind != Kind.PLAIN_WRITE || !isUncertain;
   }
 

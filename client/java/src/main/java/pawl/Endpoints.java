@@ -177,7 +177,7 @@ final class Endpoints {
 
   /**
    * Returns the first member that responds. The probes start in turn, within half of the time.
-   * While one of them is unresponsive, those that have failed are repeated. The untried members get
+   * While one of them is unresponsive, those that have failed are retried. The untried members get
    * a head start, or near ones that refuse each call would always win.
    */
   private Member race(List<Member> order, int untried, Deadline deadline) throws IOException {

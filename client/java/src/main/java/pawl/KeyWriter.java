@@ -7,8 +7,8 @@ import java.util.function.Function;
 /**
  * The writes of a {@link Client}, and of a {@link Lock}, which fences them with its token.
  *
- * <p>Each write takes effect once, also if the library has to repeat it at another member. It
- * throws {@link NotAppliedException} or a subtype if nothing was changed, and {@link
+ * <p>Each write takes effect once, also if the library has to retry it at another member. It throws
+ * {@link NotAppliedException} or a subtype if nothing was changed, and {@link
  * MaybeAppliedException} if the outcome is still unknown at the timeout. Keys and values are text
  * or {@link Bytes}.
  */

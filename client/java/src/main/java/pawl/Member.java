@@ -85,7 +85,7 @@ final class Member {
     }
   }
 
-  /** Keeps a connection to an unresponsive member open, for a write that cannot be repeated. */
+  /** Keeps a connection to an unresponsive member open, for a write that cannot be retried. */
   synchronized void pin(Connection connection) {
     movable.remove(connection);
   }

@@ -122,7 +122,7 @@ public final class Pawl {
         tls = new Tls(() -> Tls.context(null, null, null, false), false);
       }
       try {
-        // The first use of these classes needs descriptors, and the JVM never repeats a failed one.
+        // The first use of these classes needs descriptors, and the JVM never retries a failed one.
         SocketChannel.open().close();
         Json.parse("{}");
         return new Client(new Transport(endpoints, tls, timeout, credentials()));

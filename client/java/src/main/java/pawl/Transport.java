@@ -26,7 +26,7 @@ import java.util.function.Supplier;
  * call may succeed, so that waits and views go on after it: see docs/lock-protocol.md.
  */
 final class Transport {
-  /** The pause before a call that has failed with all its attempts is repeated. */
+  /** The pause before a call that has failed with all its attempts is retried. */
   static final Duration PAUSE = Duration.ofMillis(500);
 
   /** The most attempts at a time, apart from urgent ones. Each needs a connection. */
@@ -110,7 +110,7 @@ final class Transport {
 
   private Json retry(Call call) throws InterruptedException {
     for (int failures = 1; ; failures++) {
-      if (call.deadline.hasPassed() || !call.isRepeatable()) {
+      if (call.deadline.hasPassed() || !call.isRetryable()) {
         throw giveUp(call);
       }
       String token = tokenFor(call);

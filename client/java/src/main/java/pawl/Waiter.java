@@ -110,7 +110,7 @@ final class Waiter {
     }
   }
 
-  /** Repeats a call after each error that can pass, until the deadline. */
+  /** Retries a call after each error that can pass, until the deadline. */
   private <T> T persist(Background.Wait<T> call) throws InterruptedException {
     Deadline warnAt = Deadline.now();
     while (true) {

@@ -327,14 +327,14 @@ class ResponseTest {
 
   @Test
   void tooLargeResultEndsAReadAfterOneAttempt() {
-    assertAccepted(sends(OK + LENGTH_AND_BODY)); // Now an error without a name would be repeated.
+    assertAccepted(sends(OK + LENGTH_AND_BODY)); // Now an error without a name would be retried.
     Call read = newReadAfter(endless(OK + "\r\n", " "));
     var e = assertThrows(NotAppliedException.class, () -> client.transport.call(read));
     assertTrue(read.failedWithCode(Failure.RESOURCE_EXHAUSTED) && !e.canPass());
   }
 
   @Test
-  void readIsRepeatedAfterATooLargePageOfAProxy() {
+  void readIsRetriedAfterATooLargePageOfAProxy() {
     Call read = newReadAfter(endless("HTTP/1.1 502 Bad Gateway\r\n\r\n", " "));
     assertEquals("right", client.transport.call(read).text("text"));
   }
