@@ -339,7 +339,7 @@ check-clients: $(PROGRAMS) ## etcd's clients in several languages, and Kubernete
 check-sdk-quick: $(PROGRAMS) ## linters and own tests of the libraries for Python, Go and Java; LANGUAGES="go java": some
 	@B=$(B) tests/sdk/run quick
 
-check-sdk: $(PROGRAMS) $(PAWL_SO) ## all four client libraries in the same scenarios with faults, and their planted bugs: a quarter of an hour
+check-sdk: $(PROGRAMS) $(PAWL_SO) ## all four client libraries in the same scenarios with faults, and their mutants: a quarter of an hour
 	@B=$(B) tests/sdk/run quick scrambled mutants
 
 bench-sdk: $(PROGRAMS) $(PAWL_SO) ## speed and failover times, for each library beside etcd's Go client
@@ -423,10 +423,10 @@ check-findings: ## the seeds that a search has found, from tests/findings.txt
 	+@grep -v '^#' tests/findings.txt | xargs -t -L 1 $(MAKE) -s
 	@echo "$$(grep -vc '^#' tests/findings.txt) passed, 0 failed"
 
-check-mutants: ## known bugs, planted one by one: do the tests see them? MUTANT=A01: one
+check-mutants: ## apply each mutant: do the tests detect it? MUTANT=A01: one
 	@MUTANT="$(MUTANT)" SAMPLE="$(SAMPLE)" scripts/check-mutants
 
-hazards: ## known bugs of such stores: which tests and planted bugs show each
+hazards: ## known bugs of such stores: which tests and mutants show each
 	@scripts/hazards
 
 bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much data

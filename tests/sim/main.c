@@ -418,7 +418,7 @@ static bool run_core(uint64_t seed, const struct series *series,
 
 /*
  * --only skips the runs of whole nodes that lack a feature. A search for a
- * planted bug of that feature then ends several times sooner.
+ * mutant of that feature then ends several times sooner.
  */
 static bool is_wanted(const struct run_options *o, const char *only)
 {
