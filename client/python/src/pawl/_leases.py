@@ -102,7 +102,7 @@ class Leases:
     def track_key(self, lease: Lease, response: Json) -> None:
         """Keep `lease` up to date with the key that Acquire has returned."""
         self._stream = self._stream or self._connection.start_loop(
-            "the reports", self._run_subscription
+            "the reports", self._subscribe
         )
         if lease.token != int(response["token"]):  # A retried Acquire may have made a new key.
             lease.holder_token = 0
@@ -177,7 +177,7 @@ class Leases:
         """Return the seconds for one attempt to renew a lease with this TTL."""
         return max(min(ttl / 3, self._connection.timeout), _ELECTION)
 
-    async def _run_subscription(self) -> None:
+    async def _subscribe(self) -> None:
         body = [{"block": str(self._block)}]
         while not self._connection.end:
             try:
