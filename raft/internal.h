@@ -191,7 +191,7 @@ void config_step_towards(struct raft_configuration *next,
 void config_leave_joint(struct raft_configuration *next,
                         const struct raft_configuration *joint);
 /* The highest value that a quorum has reached. values[i] belongs to servers[i];
- * scratch has room for n_servers. 0 if there are no voters. */
+ * scratch has space for n_servers. 0 if there are no voters. */
 uint64_t config_quorum_value(const struct raft_configuration *c,
                              const uint64_t *values, uint64_t *scratch);
 

@@ -2,7 +2,7 @@
  * log.c - the log in memory, and how much of it is on disk. Pure.
  *
  * Entries are in one array, so that messages and committed entries are pointers
- * into it. Log compaction moves the start to the right. When there is no room
+ * into it. Log compaction moves the start to the right. When there is no space
  * at the end the entries are moved to the front; the amortized cost per entry
  * is constant.
  *
@@ -139,7 +139,7 @@ size_t log_fit(const struct log *l, raft_index from, raft_index to,
 
 /* ---- append, truncate, compact ------------------------------------------- */
 
-static void make_room(struct log *l)
+static void ensure_capacity(struct log *l)
 {
     if (l->start + l->n < l->capacity) {
         return;
@@ -159,7 +159,7 @@ void log_append(struct log *l, const struct raft_entry *e)
 
     ASSERT(e->index == log_last_index(l) + 1);
     ASSERT(e->term >= log_last_term(l));
-    make_room(l);
+    ensure_capacity(l);
     slot = &l->slots[l->start + l->n];
     *slot = *e;
     slot->data = copy_data(e->data, e->size);

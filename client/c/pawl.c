@@ -51,7 +51,7 @@ const char *pawl_status_text(enum pawl_status status)
                                                 : "unknown status";
 }
 
-/* A new option takes its room from the field reserved: see libpawl.map. */
+/* A new option takes its space from the field reserved: see libpawl.map. */
 #define KEEPS_SIZE(name, bytes)                                                \
     _Static_assert(sizeof(void *) != 8 || sizeof(struct name) == (bytes),      \
                    "the size of " #name " has changed")

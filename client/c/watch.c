@@ -90,7 +90,7 @@ static struct pawl_watch_result *dequeue(struct pawl_watch *w)
         job_set_ready(&w->job, READY_NEVER);
     }
     if (w->job.call == NULL) {
-        job_wake(&w->job); /* there may be room for a new stream now */
+        job_wake(&w->job); /* there may be space for a new stream now */
     }
     return result;
 }
@@ -411,7 +411,7 @@ static void step_watch(struct job *j)
     bool has_stream = w->created_revision > 0;
     bool has_ended = j->status != PAWL_OK;
     /* After its read a watch is current, so it needs a stream at once. */
-    bool waits_for_room = w->bytes > QUEUE_BYTES_MAX / 2 && !w->is_current;
+    bool waits_for_space = w->bytes > QUEUE_BYTES_MAX / 2 && !w->is_current;
 
     if (has_stream && j->engine->detector == NULL) {
         j->engine->detector = job_new(j->engine, NULL, &detector);
@@ -419,7 +419,7 @@ static void step_watch(struct job *j)
     if (has_stream && w->wanted_revision > 0) {
         ask_for_progress(w);
     }
-    if (j->call != NULL || has_ended || waits_for_room) {
+    if (j->call != NULL || has_ended || waits_for_space) {
         return;
     }
     if (w->options.current_keys && w->next_revision == 0) {

@@ -171,7 +171,7 @@ func (s *watchStream) deliver(id int64, b batch) {
 		return
 	}
 	w.bytes.Add(b.bytes)
-	w.batches <- b // It has room, since only the holder of s.mu sends.
+	w.batches <- b // It has space, since only the holder of s.mu sends.
 }
 
 // remove ends a watch, and after the last one the stream, which would be idle.

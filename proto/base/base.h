@@ -62,7 +62,7 @@ struct buffer {
  * counted buffer belongs to the thread of its budget.
  */
 void buffer_count_in(struct buffer *b, struct budget *memory);
-/* Make room for `more` bytes after the content. */
+/* Reserve capacity for `more` bytes after the content. */
 void buffer_reserve(struct buffer *b, size_t more);
 void buffer_append(struct buffer *b, const void *data, size_t size);
 void buffer_consume(struct buffer *b, size_t size); /* drop from the front */

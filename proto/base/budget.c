@@ -137,9 +137,9 @@ void budget_move(struct budget *b, struct budget *parent)
  * used + n, and left - n remains for others. These are equal when n is half of
  * the difference.
  */
-size_t budget_room(const struct budget *b)
+size_t budget_available(const struct budget *b)
 {
-    size_t left = b->parent != NULL ? budget_room(b->parent) : b->max;
+    size_t left = b->parent != NULL ? budget_available(b->parent) : b->max;
 
     if (b->used >= left) {
         return 0;
@@ -155,5 +155,5 @@ size_t budget_share_max(const struct budget *b)
 bool budget_allows(const struct budget *b, size_t more)
 {
     return b->used + more <= BUDGET_OWN_BYTES + b->overhead ||
-           more <= budget_room(b);
+           more <= budget_available(b);
 }

@@ -85,10 +85,10 @@ void budget_transfer(struct budget *from, struct budget *to, size_t bytes);
 void budget_move(struct budget *b, struct budget *parent);
 
 /* How much more this level may hold. */
-size_t budget_room(const struct budget *b);
+size_t budget_available(const struct budget *b);
 /* How much this level could hold if no other level held anything. */
 size_t budget_share_max(const struct budget *b);
-/* Returns true if b, the level of a connection, has room for `more` bytes. */
+/* Returns true if b, the level of a connection, has space for `more` bytes. */
 bool budget_allows(const struct budget *b, size_t more);
 
 #endif

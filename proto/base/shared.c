@@ -51,7 +51,7 @@ struct slice shared_bytes(const struct shared *s)
     return (struct slice){s->bytes.data, s->bytes.size};
 }
 
-size_t shared_room_needed(const struct shared *s)
+size_t shared_bytes_needed(const struct shared *s)
 {
     bool is_counted = s->bytes.memory != NULL;
 

@@ -32,11 +32,11 @@ void shared_release(struct shared *s);
 struct slice shared_bytes(const struct shared *s);
 
 /*
- * The room that a client's share must have for one more reference. Bytes that
+ * The space that a client's share must have for one more reference. Bytes that
  * are counted already need little. But a client that has used up its share must
  * not add references, because it may have to take over their count.
  */
-size_t shared_room_needed(const struct shared *s);
+size_t shared_bytes_needed(const struct shared *s);
 
 /* memory is borrowed until shared_drop(). */
 void shared_hold(struct shared_reference *r, struct shared *s,

@@ -217,12 +217,12 @@ void h2_stream_touch(struct h2_stream *s);
 /*
  * Returns true if an endless stream may queue a message that needs size bytes
  * of memory. It may not if bytes_max are queued on it already, or if its
- * connection has no room for the message and a second copy of the stream's
+ * connection has no space for the message and a second copy of the stream's
  * buffer. So streams queue less when memory becomes scarce, but each stream
  * makes progress.
  */
-bool h2_stream_has_room(const struct h2_stream *s, size_t bytes_max,
-                        size_t size);
+bool h2_stream_has_space(const struct h2_stream *s, size_t bytes_max,
+                         size_t size);
 /* There is no more to send. n trailers (server) are borrowed until on_closed.
  */
 void h2_stream_end(struct h2_stream *s, const struct h2_header *trailers,
@@ -363,7 +363,7 @@ uint64_t h2_round_trip_us(struct h2 *c);
 bool h2_request(struct h2 *c, struct h2_stream *s,
                 const struct h2_header *headers, size_t n);
 /* Does the peer's limit of concurrent streams allow another request now? */
-bool h2_has_room(const struct h2 *c);
+bool h2_can_open_stream(const struct h2 *c);
 /* Accept no new streams, send GOAWAY, and close when the last stream has ended.
  */
 void h2_drain(struct h2 *c);

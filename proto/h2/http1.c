@@ -23,7 +23,7 @@
 
 /* Bytes that are added to the size of each header, as in HTTP/2. */
 #define FIELD_BYTES 32
-/* Room for a header such as Content-Length, or for the framing of a chunk. */
+/* Space for a header such as Content-Length, or for the framing of a chunk. */
 #define FRAMING_BYTES 96
 #define DATE_BYTES 32
 /* Parsing stops when the headers exceed their limit by this many bytes. */

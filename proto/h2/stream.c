@@ -71,7 +71,7 @@ static void keep_idle_buffer(struct h2_stream *s)
 {
     const struct budget *memory = s->h2->config.memory;
 
-    if (budget_room(memory) < budget_share_max(memory) / 4 * 3) {
+    if (budget_available(memory) < budget_share_max(memory) / 4 * 3) {
         release_idle_buffer(s);
     }
 }
@@ -307,7 +307,7 @@ static void added(struct h2_stream *s, size_t size)
 
 uint8_t *h2_stream_reserve(struct h2_stream *s, size_t size)
 {
-    uint8_t *room;
+    uint8_t *reserved;
 
     ASSERT(!s->ended);
     if (s->out_start > s->out.size / 2) {
@@ -315,10 +315,10 @@ uint8_t *h2_stream_reserve(struct h2_stream *s, size_t size)
         set_out_start(s, 0);
     }
     buffer_reserve(&s->out, size);
-    room = s->out.data + s->out.size;
+    reserved = s->out.data + s->out.size;
     s->out.size += size;
     added(s, size);
-    return room;
+    return reserved;
 }
 
 void h2_stream_share(struct h2_stream *s, struct shared *shared,
@@ -470,8 +470,8 @@ size_t h2_queued(const struct h2 *c)
     return c->queued + c->rest.size;
 }
 
-bool h2_stream_has_room(const struct h2_stream *s, size_t bytes_max,
-                        size_t size)
+bool h2_stream_has_space(const struct h2_stream *s, size_t bytes_max,
+                         size_t size)
 {
     return h2_stream_queued(s) < bytes_max &&
            budget_allows(s->h2->config.memory,
@@ -489,12 +489,12 @@ size_t h2_write_bytes_max(const struct h2 *c)
     const struct budget *memory = c->config.memory;
 
     return c->queued <= SMALL_WRITE_BYTES || memory->used >= WRITE_BYTES ||
-                   budget_room(memory) >= budget_share_max(memory) / 2
+                   budget_available(memory) >= budget_share_max(memory) / 2
                ? WRITE_BYTES
                : SMALL_WRITE_BYTES;
 }
 
-bool h2_has_room(const struct h2 *c)
+bool h2_can_open_stream(const struct h2 *c)
 {
     return c->n_streams <
            nghttp2_session_get_remote_settings(
@@ -518,7 +518,7 @@ void h2_each_stream(const struct h2 *c,
 /* Memory is scarce if the connection could not hold twice as much as now. */
 static bool is_memory_scarce(const struct h2 *c)
 {
-    return budget_room(c->config.memory) < c->config.memory->used;
+    return budget_available(c->config.memory) < c->config.memory->used;
 }
 
 /* Returns true if the peer has only a limited time to read the output of s. */

@@ -226,7 +226,7 @@ static bool read_string(struct reader *r, const ProtobufCFieldDescriptor *f,
         buffer_append(r->out, text.data, size);
         return true;
     }
-    /* The length is known after decoding, so leave room for it. */
+    /* The length is known after decoding, so leave space for it. */
     buffer_reserve(r->out, 10 + text.size + 3);
     start = r->out->size + 10;
     if (!grpc_base64_decode(r->out->data + start, &size, text)) {

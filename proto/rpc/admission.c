@@ -251,7 +251,7 @@ void server_on_measure(struct timer *t)
 
 /* ---- the number of connections ------------------------------------------- */
 
-bool server_make_room_for_unauthenticated(struct rpc_server *s)
+bool server_find_capacity_for_unauthenticated(struct rpc_server *s)
 {
     size_t max = s->limits.connections_max;
 
@@ -291,7 +291,7 @@ static bool close_client_for(const struct server_connection *connection)
  * closed a client for it. The searches visit all clients, so a refused
  * connection must not repeat them with each call.
  */
-static bool make_room_for_client(struct server_connection *connection)
+static bool find_capacity_for_client(struct server_connection *connection)
 {
     const struct rpc_server *s = connection->server;
     bool has_place = s->clients.n < s->limits.connections_max;
@@ -345,7 +345,7 @@ bool server_should_admit(struct rpc_call *c)
 bool server_admit(struct rpc_call *c)
 {
     ASSERT(c->connection->is_unauthenticated);
-    if (!make_room_for_client(c->connection)) {
+    if (!find_capacity_for_client(c->connection)) {
         c->connection->was_refused = true;
         c->connection->server->stats.refused++;
         return false;

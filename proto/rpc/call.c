@@ -143,10 +143,10 @@ size_t rpc_call_queued(const struct rpc_call *c)
     return h2_stream_queued(&c->stream);
 }
 
-bool rpc_call_has_room(const struct rpc_call *c, size_t bytes_max, size_t size)
+bool rpc_call_has_space(const struct rpc_call *c, size_t bytes_max, size_t size)
 {
     return c->stream.h2 != NULL &&
-           h2_stream_has_room(&c->stream, bytes_max, size);
+           h2_stream_has_space(&c->stream, bytes_max, size);
 }
 
 bool rpc_call_is_alive(struct rpc_call *c)
@@ -182,7 +182,7 @@ void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m)
 }
 
 /*
- * Queue the prefix of a message of message_size bytes, and room for the first
+ * Queue the prefix of a message of message_size bytes, and space for the first
  * size bytes of it. Returns NULL if the call has ended.
  */
 static uint8_t *begin_message(struct rpc_call *c, size_t message_size,

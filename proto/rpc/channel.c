@@ -674,7 +674,7 @@ static void pump(struct rpc_channel *ch)
     struct rpc_call *c;
 
     while (ch->up && !ch->freeing && (c = TAILQ_FIRST(&ch->waiting)) != NULL &&
-           h2_has_room(ch->current->h2)) {
+           h2_can_open_stream(ch->current->h2)) {
         stop_waiting(c);
         if (send_request(c, ch->current->h2)) {
             continue;

@@ -421,12 +421,12 @@ static void fail_unmarshal(struct rpc_call *c)
 static ProtobufCMessage *decode(struct rpc_call *c, struct arena *arena,
                                 const uint8_t *data, size_t size)
 {
-    size_t room = budget_room(rpc_call_memory(c)) + BUDGET_OWN_BYTES;
+    size_t available = budget_available(rpc_call_memory(c)) + BUDGET_OWN_BYTES;
     ProtobufCMessage *message;
 
-    arena_limit_allocator(arena, room + DECODE_FACTOR * size);
+    arena_limit_allocator(arena, available + DECODE_FACTOR * size);
     message = call_decode(c, arena, data, size);
-    if (message == NULL && arena->was_refused && room < DECODE_BYTES) {
+    if (message == NULL && arena->was_refused && available < DECODE_BYTES) {
         abort_with(c, ST_OVER_SHARE, rpc_call_over_share(c));
     } else if (message == NULL) {
         fail_unmarshal(c);

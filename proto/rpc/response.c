@@ -241,7 +241,7 @@ void rpc_call_finish(struct rpc_call *c, enum grpc_code code,
 }
 
 /* If a response of this size exceeds a limit, end the call and return false. */
-static bool check_room(struct rpc_call *c, size_t size)
+static bool check_space(struct rpc_call *c, size_t size)
 {
     if (c->stream.h2 == NULL ||
         (size <= INT32_MAX && budget_allows(c->connection->client.memory,
@@ -272,7 +272,7 @@ void rpc_call_reply(struct rpc_call *c, const ProtobufCMessage *m)
 {
     size_t size = protobuf_c_message_get_packed_size(m);
 
-    if (check_room(c, size)) {
+    if (check_space(c, size)) {
         call_send(c, m, size);
         rpc_call_finish(c, GRPC_OK, NULL);
         forget_message(c);
@@ -288,7 +288,7 @@ void rpc_call_reply_packed(struct rpc_call *c, const ProtobufCMessage *head,
 
     ASSERT(head_size + GRPC_PREFIX_BYTES <= RPC_HEAD_BYTES_MAX);
     ASSERT(rest->size >= RPC_HEAD_BYTES_MAX && size <= UINT32_MAX);
-    if (!c->over && !c->stream.reset && check_room(c, size)) {
+    if (!c->over && !c->stream.reset && check_space(c, size)) {
         protobuf_c_message_pack(head, rest->data + start);
         start -= GRPC_PREFIX_BYTES;
         grpc_put_prefix(rest->data + start, size);

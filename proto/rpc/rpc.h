@@ -105,8 +105,8 @@ struct rpc_limits {
     size_t streams_max;      /* concurrent streams on one connection */
     /*
      * Beyond this number a client is closed; clients.h chooses which. Without
-     * limits_unauthenticated, there is room for a sixteenth more connections,
-     * if they are unauthenticated.
+     * limits_unauthenticated, there is capacity for a sixteenth more
+     * connections, if they are unauthenticated.
      */
     size_t connections_max;
     /*
@@ -298,7 +298,7 @@ void rpc_server_set_detail(struct rpc_server *s,
 
 struct rpc_stats {
     uint64_t connections, connections_now, calls, calls_now;
-    uint64_t refused; /* new connections that were closed for lack of room */
+    uint64_t refused; /* new connections closed for lack of capacity */
     uint64_t evicted; /* connections that were closed for a new one */
     /*
      * How many of the refused and evicted connections were closed for lack of
@@ -547,7 +547,7 @@ void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m);
  * The same for a message of size bytes that the caller encodes into the
  * returned memory at once. Returns NULL if the call has ended.
  *
- * A server's stream asks rpc_call_has_room() first. If it queues a large
+ * A server's stream asks rpc_call_has_space() first. If it queues a large
  * message that exceeds its client's share, the stream is reset, and on_close
  * follows.
  */
@@ -576,10 +576,11 @@ size_t rpc_call_queue_max(const struct rpc_call *c);
  * For a server's stream that sends at any time: returns true if it may now send
  * a message that needs size bytes of memory. It may not if bytes_max or more
  * are queued on it; then on_sent follows when its queue is empty. It also may
- * not if the client's share has no room for the message. No callback reports
- * when there is room again, so check again from time to time.
+ * not if the client's share has no space for the message. No callback reports
+ * when there is space again, so check again from time to time.
  */
-bool rpc_call_has_room(const struct rpc_call *c, size_t bytes_max, size_t size);
+bool rpc_call_has_space(const struct rpc_call *c, size_t bytes_max,
+                        size_t size);
 /*
  * Has anything arrived on the call's connection since the last call of this
  * function? It also sends a ping, so a peer that is alive will have responded

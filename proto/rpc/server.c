@@ -194,7 +194,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
         .client_timeout_ms = s->limits.client_timeout_ms,
     };
 
-    if (!server_make_room_for_unauthenticated(s)) {
+    if (!server_find_capacity_for_unauthenticated(s)) {
         s->stats.refused++;
         evutil_closesocket(fd);
         return;

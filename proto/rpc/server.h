@@ -43,8 +43,8 @@ struct server_connection {
     bool is_unauthenticated; /* until rpc_call_admit() */
     /* How many periodic checks (on_sweep()) found it unauthenticated. */
     unsigned n_sweeps;
-    bool was_refused; /* server_admit() has found no room for it */
-    /* When it may search for room again, by clock_ms(). */
+    bool was_refused; /* server_admit() has found no capacity for it */
+    /* When it may search for capacity again, by clock_ms(). */
     uint64_t next_search_ms;
     struct rpc_server *server;
     struct h2 *h2;
@@ -134,12 +134,13 @@ void server_keep_limit(void *server);
 void server_on_measure(struct timer *t);
 /* Returns false if the server is full, and has no unauthenticated connection to
  * close. */
-bool server_make_room_for_unauthenticated(struct rpc_server *s);
+bool server_find_capacity_for_unauthenticated(struct rpc_server *s);
 /* Do the headers of c show that its connection has a known caller? */
 bool server_should_admit(struct rpc_call *c);
 /*
  * Make the connection of c a client. This may close another connection. Returns
- * false if the server has no room; the connection then stays unauthenticated.
+ * false if the server has no capacity; the connection then stays
+ * unauthenticated.
  */
 bool server_admit(struct rpc_call *c);
 

@@ -63,7 +63,7 @@ const char *rpc_call_over_share(struct rpc_call *c)
 
 bool server_lacks_memory(const struct rpc_server *s)
 {
-    return budget_room(s->clients.memory) <
+    return budget_available(s->clients.memory) <
            s->clients.memory->max / UNAUTHENTICATED_PART;
 }
 

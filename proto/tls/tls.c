@@ -439,7 +439,7 @@ void tls_encrypt(struct tls_session *s, const void *data, size_t size,
     if (size > 0 && s->error == NULL) {
         int n;
 
-        /* Leave room for the headers of the records. */
+        /* Leave space for the headers of the records. */
         buffer_reserve(&s->out, size + size / 256 + 64);
         begin_counting(s);
         n = SSL_write(s->ssl, data, (int)size);

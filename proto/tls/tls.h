@@ -132,7 +132,7 @@ bool tls_count_memory(void);
 size_t tls_session_bytes(const struct tls_session *s);
 
 /*
- * Decrypt the next size bytes from the socket into data, which has room for
+ * Decrypt the next size bytes from the socket into data, which has space for
  * size + TLS_RECORD_BYTES. Returns the number of decrypted bytes; 0 if the next
  * record is incomplete or has no data. Returns -1 on failure, see tls_error();
  * there may then be output, an alert for the other side.

@@ -150,14 +150,14 @@ static enum raft_store_status load_entries(struct raft_store *s,
     struct raft_entry e;
     bool more;
     enum raft_store_status st = store_scan(s, s->compacted.index + 1, &place);
-    size_t n_room = 0;
+    size_t capacity = 0;
 
     for (size_t i = 0; st == RAFT_STORE_OK && i < n; i++) {
         /* Grow the array in steps, because n may come from a damaged row. */
-        if (i == n_room) {
-            n_room = n_room == 0 ? 64 : 2 * n_room;
+        if (i == capacity) {
+            capacity = capacity == 0 ? 64 : 2 * capacity;
             out->entries =
-                raft_mem_realloc(out->entries, n_room, sizeof *out->entries);
+                raft_mem_realloc(out->entries, capacity, sizeof *out->entries);
         }
         st = load_entry(s, &place, s->compacted.index + i + 1, &e, &checksum);
         if (st == RAFT_STORE_OK) {

@@ -40,7 +40,8 @@ static struct head read_head(const uint8_t *at)
 
 /* ---- writing ------------------------------------------------------------- */
 
-bool store_run_has_room(const struct store_run *run, const struct raft_entry *e)
+bool store_run_has_space(const struct store_run *run,
+                         const struct raft_entry *e)
 {
     return run->n_entries == 0 ||
            (run->n_entries < STORE_RUN_ENTRIES_MAX &&
@@ -51,7 +52,7 @@ bool store_run_has_room(const struct store_run *run, const struct raft_entry *e)
 void store_run_add(struct store_run *run, const struct raft_entry *e,
                    uint64_t checksum)
 {
-    ASSERT(store_run_has_room(run, e));
+    ASSERT(store_run_has_space(run, e));
     if (run->n_entries++ == 0) {
         run->first = *e;
         run->first_checksum = checksum;

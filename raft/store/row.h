@@ -44,8 +44,8 @@ struct store_run {
 };
 
 /* Returns true if e fits in the run. The first entry always fits. */
-bool store_run_has_room(const struct store_run *run,
-                        const struct raft_entry *e);
+bool store_run_has_space(const struct store_run *run,
+                         const struct raft_entry *e);
 void store_run_add(struct store_run *run, const struct raft_entry *e,
                    uint64_t checksum);
 /*

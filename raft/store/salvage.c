@@ -173,7 +173,7 @@ static struct raft_entry read_entry(struct raft_store *file, raft_index index)
 static void read_entries(struct raft_store *file, struct raft_store_salvage *s)
 {
     struct raft_store_content *log = &s->log;
-    size_t n_room = 0;
+    size_t capacity = 0;
 
     for (raft_index i = log->first_prev_index + 1;
          file->failed == RAFT_STORE_OK &&
@@ -185,9 +185,9 @@ static void read_entries(struct raft_store *file, struct raft_store_salvage *s)
             raft_mem_free((void *)e.data);
             break;
         }
-        if (log->n_entries == n_room) {
-            n_room = 2 * n_room + 64;
-            log->entries = raft_mem_realloc(log->entries, n_room, sizeof(e));
+        if (log->n_entries == capacity) {
+            capacity = 2 * capacity + 64;
+            log->entries = raft_mem_realloc(log->entries, capacity, sizeof(e));
         }
         log->entries[log->n_entries++] = e;
     }

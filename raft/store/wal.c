@@ -206,8 +206,8 @@ static int scan_unused_wal(sqlite3_file *file, sqlite3_int64 size, bool *unused)
 
     *unused = true;
     for (sqlite3_int64 at = 0; rc == SQLITE_OK && *unused && at < size;) {
-        sqlite3_int64 left = size - at, room = (sqlite3_int64)sizeof bytes;
-        int n = (int)(left < room ? left : room);
+        sqlite3_int64 left = size - at, capacity = (sqlite3_int64)sizeof bytes;
+        int n = (int)(left < capacity ? left : capacity);
 
         rc = file->pMethods->xRead(file, bytes, n, at);
         *unused = is_all_zero(bytes, (size_t)n);

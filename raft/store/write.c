@@ -193,7 +193,7 @@ static enum raft_store_status append_entry(struct raft_store *s,
     ASSERT(e->index == s->last_index + 1); /* a gap could never be filled */
     /* The checksum is 0 if the entry does not come from the Raft core. */
     ASSERT(e->checksum == checksum || e->checksum == 0);
-    if (!store_run_has_room(&s->run, e)) {
+    if (!store_run_has_space(&s->run, e)) {
         st = flush_run(s);
     }
     store_run_add(&s->run, e, checksum);

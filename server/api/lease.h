@@ -16,8 +16,8 @@
  * The node serves keepalives in the order of their arrival, and many in one
  * event loop iteration. To keep iterations short and fair, it gets only about
  * this many at a time. A stream may always have one keepalive at the node, and
- * more as long as the room left for other streams exceeds its own number. The
- * other keepalives wait in their stream. The calls of Renew count too.
+ * more as long as the capacity left for other streams exceeds its own number.
+ * The other keepalives wait in their stream. The calls of Renew count too.
  */
 #define STARTED_KEEP_ALIVES_MAX 16384
 

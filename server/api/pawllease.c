@@ -181,11 +181,11 @@ static bool may_renew(struct renew_call *rc, int64_t lease)
     return st == ST_OK;
 }
 
-/* The first few queries of a call always start. Further ones need room at the
- * node, and in the memory of the client: see lease.h. */
+/* The first few queries of a call always start. Further ones need capacity at
+ * the node, and in the memory of the client: see lease.h. */
 static bool can_start(const struct renew_call *rc)
 {
-    bool node_has_room =
+    bool node_has_capacity =
         rc->n_started + rc->all->n_started < STARTED_KEEP_ALIVES_MAX;
 
     if (!has_unstarted(rc)) {
@@ -194,7 +194,7 @@ static bool can_start(const struct renew_call *rc)
     if (rc->n_started < OWN_KEEP_ALIVES) {
         return true;
     }
-    return node_has_room &&
+    return node_has_capacity &&
            budget_allows(rpc_call_memory(rc->call), BUDGET_OWN_BYTES);
 }
 

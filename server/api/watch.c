@@ -247,12 +247,12 @@ static void send_events(void *context, struct watcher *watcher,
     send_all(w, &rest);
 }
 
-static bool has_room(void *context, struct hub_stream *s, size_t size)
+static bool has_space(void *context, struct hub_stream *s, size_t size)
 {
     const struct rpc_call *c = ((struct watch_stream *)s)->call;
 
     (void)context;
-    return rpc_call_has_room(c, rpc_call_queue_max(c) / STREAM_PARTS, size);
+    return rpc_call_has_space(c, rpc_call_queue_max(c) / STREAM_PARTS, size);
 }
 
 /* Cancels a watch whose next events were compacted. As in etcd, the response
@@ -837,7 +837,7 @@ struct watch_streams *watch_streams_new(struct service *s,
         .history = s->config.history,
         .context = ws,
         .packed_bytes_max = c->event_bytes_max,
-        .has_room = has_room,
+        .has_space = has_space,
         .send = send_events,
         .on_compacted = on_compacted,
         .on_refused = on_refused,

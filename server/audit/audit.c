@@ -471,7 +471,7 @@ void audit_record(struct audit *a, const struct audit_entry *e)
     struct line line = {budget_open_client(&a->waiting, e->user, e->client), 0};
     size_t start = a->text.size;
 
-    if (budget_room(line.client) == 0) {
+    if (budget_available(line.client) == 0) {
         budget_close(line.client);
         lose(a, 1, "the disk is too slow");
         return;

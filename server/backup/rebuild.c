@@ -28,7 +28,7 @@
 #define TRANSACTION_BYTES ((size_t)16 << 20)
 #define PROGRESS_MS 2000
 /* The highest revision or version that a restore accepts. These numbers only
- * rise, so the limit leaves ample room below INT64_MAX. */
+ * rise, so the limit leaves ample headroom below INT64_MAX. */
 #define NUMBER_MAX (INT64_MAX / 4)
 
 /* A key that is attached to a lease, according to the rows that were read so
@@ -123,7 +123,8 @@ static void check_space(const struct rebuild *r)
      * Twice the size is needed, because the rows are written to the WAL and to
      * the file.
      */
-    if (!files_have_room(r->target, 2 * r->rows->bytes, error, sizeof(error))) {
+    if (!files_have_space(r->target, 2 * r->rows->bytes, error,
+                          sizeof(error))) {
         log_die("restore: the disk of %s is nearly full, after %" PRIu64
                 " MiB of a file of %" PRIu64
                 " MiB: free some space, and retry the restore",

@@ -68,7 +68,7 @@ static char *copy(gzFile in, int out, const char *path)
     while (error == NULL && (n = gzread(in, chunk, CHUNK_BYTES)) > 0) {
         /* A file that is smaller than one chunk needs no spare space. */
         if ((unsigned)n == CHUNK_BYTES &&
-            !files_have_room(path, CHUNK_BYTES, why, sizeof(why))) {
+            !files_have_space(path, CHUNK_BYTES, why, sizeof(why))) {
             error = mem_printf("the disk of %s is nearly full: free some "
                                "space, and retry the restore",
                                path);

@@ -149,7 +149,7 @@ int files_each(const char *directory, const char *const *wanted,
     return error;
 }
 
-int files_read(const char *path, char *bytes, size_t room, size_t *size)
+int files_read(const char *path, char *bytes, size_t capacity, size_t *size)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     int error = 0;
@@ -160,7 +160,7 @@ int files_read(const char *path, char *bytes, size_t room, size_t *size)
         return errno;
     }
     do {
-        got = read(fd, bytes + *size, room - *size);
+        got = read(fd, bytes + *size, capacity - *size);
         *size += got > 0 ? (size_t)got : 0;
     } while (got > 0 || (got < 0 && errno == EINTR));
     error = got < 0 ? errno : 0;
@@ -205,8 +205,8 @@ void files_remove_unsynced(const char *path)
     (void)unlink(path); /* ignore errors: the file may not exist */
 }
 
-bool files_have_room(const char *path, uint64_t bytes, char *error,
-                     size_t error_size)
+bool files_have_space(const char *path, uint64_t bytes, char *error,
+                      size_t error_size)
 {
     const uint64_t spare_max = (uint64_t)64 << 20;
     struct statvfs fs;

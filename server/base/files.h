@@ -36,8 +36,8 @@ int files_find(const char *directory, const char *const *wanted,
  */
 int files_each(const char *directory, const char *const *wanted,
                void (*visit)(void *context, const char *path), void *context);
-/* Read at most room bytes. Returns ENOENT if there is no such file. */
-int files_read(const char *path, char *bytes, size_t room, size_t *size);
+/* Read at most capacity bytes. Returns ENOENT if there is no such file. */
+int files_read(const char *path, char *bytes, size_t capacity, size_t *size);
 
 /* Make renames, new files and removals in the directory of path durable. */
 int files_sync_directory(const char *path);
@@ -56,12 +56,12 @@ int files_remove(const char *path); /* returns 0 if it does not exist */
 void files_remove_unsynced(const char *path);
 
 /*
- * Does the disk of path have room for a snapshot of this many bytes, or for
+ * Does the disk of path have space for a snapshot of this many bytes, or for
  * that many further bytes of a snapshot? 64 MiB, or a quarter of a smaller
  * disk, must stay free for the log. If the result is false, error gets the
  * reason.
  */
-bool files_have_room(const char *path, uint64_t bytes, char *error,
-                     size_t error_size);
+bool files_have_space(const char *path, uint64_t bytes, char *error,
+                      size_t error_size);
 
 #endif

@@ -101,8 +101,8 @@ static const char *find_shortage(const struct capacity *c,
     if (shortage == NODE_LACKS_SPACE && space_is_low(c->space)) {
         return "its disk is full";
     }
-    if (!node_is_voter(c->node, c->config->id) && snapshots_lack_room(s)) {
-        return "its disk has no room for the snapshot that it needs";
+    if (!node_is_voter(c->node, c->config->id) && snapshots_lack_space(s)) {
+        return "its disk has no space for the snapshot that it needs";
     }
     return NULL;
 }

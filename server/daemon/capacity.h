@@ -1,6 +1,6 @@
 /*
- * capacity.h - decides whether this member has room for more data. A voter
- * without room refuses writes that add data. A learner cannot refuse what the
+ * capacity.h - decides whether this member has space for more data. A voter
+ * without space refuses writes that add data. A learner cannot refuse what the
  * voters commit, so it exits. Main thread.
  */
 #ifndef PAWL_CAPACITY_H
@@ -18,15 +18,15 @@ struct capacity {
     struct space *space;
     uint64_t quota_bytes; /* --quota-backend-bytes; 0: no limit */
     bool is_over_quota;
-    /* Ticks in a row in which this learner lacked room. */
+    /* Ticks in a row in which this learner lacked space. */
     uint64_t too_small_ticks;
     uint64_t packing_end_ms; /* packing is wanted until this time */
 };
 
 /*
- * Returns true if this member has no room for more data. Call this function and
- * the next one on each tick. has_refused_write means that the quota has refused
- * the last write that adds data.
+ * Returns true if this member has no space for more data. Call this function
+ * and the next one on each tick. has_refused_write means that the quota has
+ * refused the last write that adds data.
  */
 bool capacity_is_exhausted(struct capacity *c, bool has_refused_write);
 /* Returns true, and logs the reason, if this member is a learner that must

@@ -580,12 +580,12 @@ enum peers_refusal daemon_tick(struct daemon *d)
 
 void daemon_scrub(struct daemon *d)
 {
-    bool wants_room = snapshots_want_room(d->snapshots);
+    bool wants_space = snapshots_want_space(d->snapshots);
     bool packs = capacity_wants_packing(&d->capacity, d->service->is_at_quota);
 
     statethread_pack(d->statethread,
-                     packs || wants_room ? STATEDB_PACK : STATEDB_CONTINUE);
-    scrub_step(&d->scrub, d->logthread, d->statethread, wants_room);
+                     packs || wants_space ? STATEDB_PACK : STATEDB_CONTINUE);
+    scrub_step(&d->scrub, d->logthread, d->statethread, wants_space);
 }
 
 /* ---- the end ------------------------------------------------------------- */

@@ -407,9 +407,9 @@ bool kv_has_previous_watchers(const struct kv *kv)
 void kv_want_previous(struct kv *kv, struct slice key)
 {
     struct record *r = find_cold(kv, key);
-    bool has_room = kv->cache->previous_bytes < PREVIOUS_BYTES_MAX;
+    bool has_space = kv->cache->previous_bytes < PREVIOUS_BYTES_MAX;
 
-    if (r != NULL && !r->is_wanted && has_room) {
+    if (r != NULL && !r->is_wanted && has_space) {
         kv->cache->previous_bytes += value_fetch_bytes(r);
         cache_want(kv, r);
     }

@@ -29,8 +29,8 @@
 
 #define WALK_REVISIONS 32768
 
-/* A history with room for at most this many changes is never shrunk. */
-#define HISTORY_ROOM_KEPT 8
+/* A history with a capacity of at most this many changes is never shrunk. */
+#define HISTORY_CAPACITY_KEPT 8
 
 int64_t kv_compacted(const struct kv *kv)
 {
@@ -97,7 +97,7 @@ void record_add_history(struct kv *kv, struct record *r)
     ASSERT(r->history == NULL);
     r->history =
         mem_alloc(1, sizeof(*r->history) + sizeof(r->history->change[0]));
-    r->history->room = 1;
+    r->history->capacity = 1;
     kv->owned_bytes += history_bytes(r->history);
     ARRAY_PUSH(kv->compactable, kv->n_compactable, kv->compactable_capacity, r);
     note_next_trim(kv, r->mod_revision + 1);
@@ -136,15 +136,15 @@ static struct key_history *history_shrink(struct key_history *p)
 {
     uint32_t n = p->end - p->first;
 
-    if (p->room <= HISTORY_ROOM_KEPT || n > p->room / 4) {
+    if (p->capacity <= HISTORY_CAPACITY_KEPT || n > p->capacity / 4) {
         return p;
     }
     memmove(p->change, p->change + p->first, n * sizeof(p->change[0]));
     p->first = 0;
     p->end = n;
-    p->room = n > 0 ? n : 1;
-    return mem_realloc(p, sizeof(*p) + (size_t)p->room * sizeof(p->change[0]),
-                       1);
+    p->capacity = n > 0 ? n : 1;
+    return mem_realloc(
+        p, sizeof(*p) + (size_t)p->capacity * sizeof(p->change[0]), 1);
 }
 
 /* Take compactable[i] out of the list, because it has no more changes that a

@@ -430,7 +430,7 @@ static void slot_refresh(struct inner *in, unsigned slot)
  * new right sibling, which is returned; *at gets the node of the slot. If the
  * item is added at the very end, as with rising keys, the left node stays full.
  */
-static struct index_node *make_room(struct index_node *n, unsigned *slot,
+static struct index_node *open_slot(struct index_node *n, unsigned *slot,
                                     struct index_node **at)
 {
     struct index_node *right;
@@ -484,7 +484,7 @@ static struct index_node *insert_below(const struct index *ix,
 
         slot = index_node_lower_bound(n, item_key(item), &equal);
         ASSERT(!equal);
-        right = make_room(n, &slot, &at);
+        right = open_slot(n, &slot, &at);
         slot_open(at, slot);
         slot_set(at, slot, item);
         return right;
@@ -502,7 +502,7 @@ static struct index_node *insert_below(const struct index *ix,
     bounds = (struct bounds){in->bounds[slot].touched,
                              index_node_created(ix, split)};
     slot++;
-    right = make_room(n, &slot, &at);
+    right = open_slot(n, &slot, &at);
     slot_open(at, slot);
     inner_of(at)->child[slot] = split;
     inner_of(at)->bounds[slot] = bounds;

@@ -41,7 +41,7 @@ static inline bool is_before(int64_t mod_revision, uint32_t sub,
 /* The older changes of a key, oldest first: change[first, end). The elements
  * before first were compacted. */
 struct key_history {
-    uint32_t first, end, room;
+    uint32_t first, end, capacity;
     struct revision change[];
 };
 
@@ -71,7 +71,7 @@ static inline size_t block_bytes(size_t size)
 
 static inline size_t history_bytes(const struct key_history *p)
 {
-    return block_bytes(sizeof(*p) + (size_t)p->room * sizeof(p->change[0]));
+    return block_bytes(sizeof(*p) + (size_t)p->capacity * sizeof(p->change[0]));
 }
 
 /* The most that a delete of this key uses in state.db. */

@@ -108,20 +108,20 @@ size_t kv_count(const struct kv *kv)
 /* Make room for one more change at the end of p, which may move. */
 static struct key_history *history_reserve(struct key_history *p)
 {
-    if (p->end < p->room) {
+    if (p->end < p->capacity) {
         return p;
     }
-    if (p->first > p->room / 2) {
+    if (p->first > p->capacity / 2) {
         memmove(p->change, p->change + p->first,
                 (p->end - p->first) * sizeof(p->change[0]));
         p->end -= p->first;
         p->first = 0;
         return p;
     }
-    ASSERT(p->room <= UINT32_MAX / 2);
-    p->room *= 2;
-    return mem_realloc(p, sizeof(*p) + (size_t)p->room * sizeof(p->change[0]),
-                       1);
+    ASSERT(p->capacity <= UINT32_MAX / 2);
+    p->capacity *= 2;
+    return mem_realloc(
+        p, sizeof(*p) + (size_t)p->capacity * sizeof(p->change[0]), 1);
 }
 
 /* Add the newest change of r to its older ones. */

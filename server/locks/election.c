@@ -339,7 +339,7 @@ static void pack_leader(struct election_calls *es, Mvccpb__KeyValue *kv)
     es->packed_leader = p;
 }
 
-/* Returns false if the client's share has no room for the response now. */
+/* Returns false if the client's share has no space for the response now. */
 static bool send_to_observer(struct observer *o, struct leader_response *rs)
 {
     struct election_calls *es = o->owner;
@@ -352,9 +352,9 @@ static bool send_to_observer(struct observer *o, struct leader_response *rs)
         return true;
     }
     if (is_packed(es, &rs->kv)) {
-        size = shared_room_needed(es->packed_leader->field);
+        size = shared_bytes_needed(es->packed_leader->field);
     }
-    if (!rpc_call_has_room(o->call, WINDOW_BYTES, size)) {
+    if (!rpc_call_has_space(o->call, WINDOW_BYTES, size)) {
         return false;
     }
     if (!is_packed(es, &rs->kv)) {
@@ -424,7 +424,7 @@ static size_t send_leader(struct lock_observer *changes,
     size_t work = 2 + o->election.name.size / LOCK_SEARCH_UNIT_BYTES;
 
     (void)ls;
-    set_paused(o, !rpc_call_has_room(o->call, WINDOW_BYTES, 0));
+    set_paused(o, !rpc_call_has_space(o->call, WINDOW_BYTES, 0));
     if (o->is_paused) {
         return 1;
     }

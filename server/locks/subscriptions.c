@@ -16,7 +16,7 @@
  *
  *     ready      it gets a turn as soon as a loop iteration has work left
  *     gathering  its notices are not urgent; the next tick makes it ready
- *     blocked    its client had no room at its turn; a tick makes it ready
+ *     blocked    its client had no space at its turn; a tick makes it ready
  *
  * A stream that would miss a notice fails. Its client then gets a new list.
  */
@@ -382,7 +382,7 @@ static size_t take_turn(struct subscription *sub)
         fail(sub, sub->failure);
         return work;
     }
-    if (!rpc_call_has_room(sub->call, WINDOW_BYTES, 0)) {
+    if (!rpc_call_has_space(sub->call, WINDOW_BYTES, 0)) {
         set_queue(sub, &sub->owner->blocked);
         return work;
     }
@@ -417,7 +417,7 @@ static size_t send_heartbeat(struct heartbeat *h)
 
 /* Keeps the streams of one user and block within SAME_STREAMS_MAX. The oldest
  * one is ended, because its connection may be dead. */
-static void make_room_for(const struct subscription *newest)
+static void evict_oldest_for(const struct subscription *newest)
 {
     int64_t block = newest->id.block;
     struct subscription *oldest = NULL;
@@ -456,7 +456,7 @@ static void start(struct node_read *r, enum status st)
         return;
     }
     sub->user = user != NULL ? auth_user_id(service_auth(sub->call), user) : 0;
-    make_room_for(sub);
+    evict_oldest_for(sub);
     sub->item = (struct index_item){(const uint8_t *)&sub->id, sizeof(sub->id),
                                     .live = true};
     index_insert(sub->owner->started, &sub->item);

@@ -195,7 +195,7 @@ static uint64_t wanted_bytes(const struct space *s)
 /*
  * The space that will be free besides the reserve once all changes are written.
  */
-static uint64_t room_bytes(const struct space *s)
+static uint64_t available_bytes(const struct space *s)
 {
     uint64_t usable = atomic_load(&s->usable_bytes);
     uint64_t needed = wanted_bytes(s) + atomic_load(&s->unwritten_bytes);
@@ -204,17 +204,18 @@ static uint64_t room_bytes(const struct space *s)
 }
 
 /* Mark the disk as low, and return false, if too little space is left. */
-static bool check_room(struct space *s)
+static bool check_available(struct space *s)
 {
-    uint64_t room = room_bytes(s);
+    uint64_t available = available_bytes(s);
     char why[96];
 
-    if (room >= s->bytes / 2) {
+    if (available >= s->bytes / 2) {
         return true;
     }
     if (!space_is_low(s)) {
         snprintf(why, sizeof(why),
-                 "%" PRIu64 " MiB free besides the disk reserve", mib(room));
+                 "%" PRIu64 " MiB free besides the disk reserve",
+                 mib(available));
         set_low(s, why);
     }
     return false;
@@ -233,23 +234,23 @@ static void resize_file(struct space *s, uint64_t bytes)
  */
 static void update(struct space *s)
 {
-    uint64_t free_bytes, all_bytes, wanted, room;
+    uint64_t free_bytes, all_bytes, wanted, available;
 
     if (!measure(s, &free_bytes, &all_bytes) || s->bytes == 0 ||
-        !check_room(s)) {
+        !check_available(s)) {
         return;
     }
     wanted = wanted_bytes(s);
-    room = room_bytes(s);
-    if (s->held_bytes > 0 ? s->held_bytes != wanted : room >= s->bytes) {
+    available = available_bytes(s);
+    if (s->held_bytes > 0 ? s->held_bytes != wanted : available >= s->bytes) {
         resize_file(s, wanted);
     }
-    if (s->held_bytes > 0 && room >= s->bytes &&
+    if (s->held_bytes > 0 && available >= s->bytes &&
         atomic_exchange(&s->low, false)) {
         log_line(LOG_INFO,
                  "%s: disk space is available again: %" PRIu64
                  " MiB free besides the disk reserve of %" PRIu64 " MiB",
-                 s->directory, mib(room), mib(wanted));
+                 s->directory, mib(available), mib(wanted));
     }
 }
 
@@ -310,7 +311,7 @@ void space_expect(struct space *s, uint64_t delete_bytes,
     if (s != NULL && s->bytes > 0) {
         atomic_store(&s->delete_bytes, delete_bytes);
         atomic_store(&s->unwritten_bytes, unwritten_bytes);
-        (void)check_room(s); /* space_is_low() has the result */
+        (void)check_available(s); /* space_is_low() has the result */
     }
 }
 

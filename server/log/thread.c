@@ -310,7 +310,7 @@ static bool shrink(struct logthread *t)
  * WAL has pages beyond the end of the file, and state.db may take all space. So
  * on a low disk each batch is checkpointed at once. And each step of compaction
  * is followed by shrink(), which moves such pages into the freed ones while the
- * WAL still has room for that.
+ * WAL still has space for that.
  */
 static bool background_step(struct logthread *t)
 {

@@ -88,11 +88,11 @@ static bool split_options(char *text, struct jwt_options *o)
 }
 
 /* Read a key file; the key is empty if path is NULL. Returns 0 or an errno. */
-static int read_key(const char *path, char *bytes, size_t room,
+static int read_key(const char *path, char *bytes, size_t capacity,
                     struct slice *key)
 {
     size_t size = 0;
-    int error = path != NULL ? files_read(path, bytes, room, &size) : 0;
+    int error = path != NULL ? files_read(path, bytes, capacity, &size) : 0;
 
     *key = (struct slice){(const uint8_t *)bytes, size};
     return error;

@@ -122,7 +122,7 @@ struct node_config {
     /* Automatic compaction keeps the history of this time, or this number of
      * revisions. If both are 0, there is no automatic compaction. If both are
      * set, it keeps the time in any case, and the number while all members have
-     * room. */
+     * space. */
     uint64_t compact_keep_ms;
     int64_t compact_keep_revisions;
     /*

@@ -65,7 +65,7 @@ static int64_t oldest_to_keep(struct node *n)
 }
 
 /*
- * The oldest revision for which this member has room, or 0 if it has room for
+ * The oldest revision for which this member has space, or 0 if it has space for
  * all. The sizes of old revisions are not known, so the history shrinks by the
  * factor by which the data is too large. If that is not enough, it shrinks
  * again after the next interval.

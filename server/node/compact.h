@@ -13,7 +13,7 @@ void node_set_disk_load(struct node *n, double load);
 
 /* ---- for the other parts of the node ------------------------------------- */
 
-/* Returns the oldest revision for which this member has room, or 0 if it does
+/* Returns the oldest revision for which this member has space, or 0 if it does
  * not ask for a compaction. */
 int64_t node_wanted_compaction(const struct node *n);
 /* On the leader, propose a compaction if one is due. *due_ms is a time of

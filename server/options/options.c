@@ -157,7 +157,7 @@ static const struct flag flags[] = {
     FLAG(auto_compaction_retention, "auto-compaction-retention", "N", NULL,
          "how long old revisions are kept (1h30m; a plain number: hours), or "
          "how many; 0: no automatic compaction; default: an hour, and up to a "
-         "million revisions while there is room (in the mode revision: 0)"),
+         "million revisions while there is space (in the mode revision: 0)"),
     FLAG(quota_backend_bytes, "quota-backend-bytes", "BYTES", "0",
          "puts are refused while state.db has more data than this; 0: no "
          "limit except the disk"),

@@ -630,7 +630,7 @@ static const struct peer_stream *stream_for(const struct link *k,
     return m->type == RAFT_APPEND_ENTRIES ? &k->appends : &k->raft;
 }
 
-/* Send those of the messages that belong on s. list has room for n of them. */
+/* Send those of the messages that belong on s. list has space for n of them. */
 static void send_selected(struct peer_stream *s,
                           const struct raft_message *messages, size_t n,
                           const struct raft_message **list)

@@ -103,7 +103,7 @@ static void update_saved_pass(struct scrub *s, const struct statedb *db,
 
 /* ---- a step -------------------------------------------------------------- */
 
-/* While the disk is low, or has no room for a copy of state.db, the file gives
+/* While the disk is low, or has no space for a copy of state.db, the file gives
  * up all of its free pages. */
 static enum statedb_status shrink(const struct scrub *s, struct statedb *db)
 {
@@ -112,7 +112,7 @@ static enum statedb_status shrink(const struct scrub *s, struct statedb *db)
     int n = 0;
 
     do {
-        is_urgent = s->wants_room || space_is_low(s->space);
+        is_urgent = s->wants_space || space_is_low(s->space);
         st = statedb_shrink(db, SHRINK_PAGES, is_urgent, &more);
     } while (st == STATEDB_OK && more && is_urgent && ++n < URGENT_SHRINKS);
     if (st == STATEDB_FULL) {
@@ -187,7 +187,7 @@ static void on_checked(void *context)
 }
 
 void scrub_step(struct scrub *s, struct logthread *log,
-                struct statethread *state, bool wants_room)
+                struct statethread *state, bool wants_space)
 {
     if (s->has_lost_files) {
         return;
@@ -197,7 +197,7 @@ void scrub_step(struct scrub *s, struct logthread *log,
     logthread_scrub(log);
     if (!s->is_running) {
         s->is_running = true;
-        s->wants_room = wants_room;
+        s->wants_space = wants_space;
         statethread_call(state, check, on_checked, s);
     }
 }

@@ -27,7 +27,7 @@ struct scrub {
      * is final: no further step runs. */
     bool has_lost_files;
     bool is_running;       /* the state thread is working on a step */
-    bool wants_room;       /* the argument of scrub_step() for that step */
+    bool wants_space;      /* the argument of scrub_step() for that step */
     bool is_saved;         /* the file has the current pass */
     uint64_t saved_run_ms; /* for how long that pass had run then; or 0 */
 };
@@ -38,9 +38,9 @@ void scrub_resume(struct scrub *s, struct statedb *db);
 void scrub_stop(struct scrub *s, const struct statedb *db);
 
 /* Begin a step on the log thread, and on the state thread unless its last one
- * is still running. If wants_room is true, state.db shrinks as it does on a
+ * is still running. If wants_space is true, state.db shrinks as it does on a
  * disk that is low. */
 void scrub_step(struct scrub *s, struct logthread *log,
-                struct statethread *state, bool wants_room);
+                struct statethread *state, bool wants_space);
 
 #endif

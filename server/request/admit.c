@@ -143,9 +143,9 @@ static bool refuse_lease(struct rpc_call *c)
     return false;
 }
 
-/* A lease that exists needs no free room, so that a client at its limit can
- * retry a request. Room is reserved for it nevertheless, because the lease may
- * end before cmd is applied. */
+/* A lease that exists needs no free capacity, so that a client at its limit can
+ * retry a request. Capacity is reserved for it nevertheless, because the lease
+ * may end before cmd is applied. */
 static bool reserve_leases(struct rpc_call *c,
                            const Pawl__Command__V1__Command *cmd,
                            struct admission *a)
@@ -170,18 +170,18 @@ static bool reserve_leases(struct rpc_call *c,
     }
     user = caller_subject(c).user;
     n_needed = n - lease_exists(leases, a->lease);
-    if (leases_room(leases, s->config.leases_max, user, rpc_call_peer(c)) <
+    if (leases_available(leases, s->config.leases_max, user, rpc_call_peer(c)) <
         n_needed) {
         return refuse_lease(c);
     }
-    a->room = leases_claim(leases, n, user, rpc_call_peer(c));
+    a->claim = leases_claim(leases, n, user, rpc_call_peer(c));
     return true;
 }
 
 /*
  * Counts the log entry of a write, which may outlive the call. The pending
  * writes of a connection have their own budget inside its memory, so they leave
- * room for its other requests. The first write is always accepted.
+ * space for its other requests. The first write is always accepted.
  */
 static bool reserve_bytes(struct rpc_call *c,
                           const Pawl__Command__V1__Fence *fence,
@@ -266,13 +266,13 @@ void admission_end(struct admission *a, const struct applied *result)
                            (!a->is_acquire || result->lock_acquire.granted);
 
         if (has_granted) {
-            lease_claim_assign(a->room, a->lease, 0);
+            lease_claim_assign(a->claim, a->lease, 0);
         }
         if (a->slot != 0 && result->is_recorded) {
-            lease_claim_assign(a->room, a->session, a->slot);
+            lease_claim_assign(a->claim, a->session, a->slot);
         }
     }
-    lease_claim_free(a->room);
+    lease_claim_free(a->claim);
     if (a->writer != NULL) {
         budget_subtract(a->writer, a->bytes);
     }

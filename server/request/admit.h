@@ -17,9 +17,9 @@
  * is known. The struct is all zero until the command is admitted.
  */
 struct admission {
-    /* Room in the share of leases: for a lease that the command may grant, and
-     * for a new slot of its session. NULL if it needs neither. */
-    struct lease_claim *room;
+    /* Capacity in the share of leases: for a lease that the command may grant,
+     * and for a new slot of its session. NULL if it needs neither. */
+    struct lease_claim *claim;
     int64_t lease;         /* the id of the lease to grant, or 0 */
     bool is_acquire;       /* the lease is granted only if it does not exist */
     int64_t session, slot; /* the slot is 0 if no new one is needed */

@@ -233,7 +233,7 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
                               Etcdserverpb__ResponseHeader **header,
                               int64_t revision, bool was_applied)
 {
-    static const uint8_t room_for_head[RPC_HEAD_BYTES_MAX];
+    static const uint8_t head_space[RPC_HEAD_BYTES_MAX];
     struct service *s = service_of(c);
     struct response *r = arena_alloc(rpc_call_arena(c), sizeof(*r));
 
@@ -244,7 +244,7 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
     r->head = head;
     r->header = *header = service_header(c, revision);
     if (!is_stream(c)) {
-        buffer_append(&r->packed, room_for_head, sizeof(room_for_head));
+        buffer_append(&r->packed, head_space, sizeof(head_space));
     }
     if (revision != 0) {
         kv_pin(applier_kv(s->applier), &r->pin);

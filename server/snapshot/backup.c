@@ -169,7 +169,7 @@ static void send_chunks(struct backup *b)
 }
 
 /* The size of the next chunks for which the connection and the rate limit have
- * room. All but the first must fit into a quarter of the window. */
+ * capacity. All but the first must fit into a quarter of the window. */
 static size_t next_step_bytes(const struct backup *b)
 {
     const struct snapshots *s = b->owner;
@@ -182,7 +182,7 @@ static size_t next_step_bytes(const struct backup *b)
         bool is_within_rate = with_next <= s->tokens;
 
         if (!is_small_enough || !is_within_rate ||
-            !rpc_call_has_room(b->call, window, with_next)) {
+            !rpc_call_has_space(b->call, window, with_next)) {
             break;
         }
         size = with_next;
@@ -320,7 +320,7 @@ void snapshots_send_backup(struct snapshots *s, struct rpc_call *c,
         return;
     }
     share = budget_open_client(&s->backup_shares, NULL, rpc_call_peer(c));
-    if (s->stopping || budget_room(share) == 0) {
+    if (s->stopping || budget_available(share) == 0) {
         budget_close(share);
         rpc_call_fail(c, s->stopping ? ST_STOPPED : ST_OVERLOADED);
         return;

@@ -201,7 +201,7 @@ static bool move_to_temporary_file(struct copy *c)
 }
 
 /*
- * Make sure that c->path is in a directory with room for this many bytes.
+ * Make sure that c->path is in a directory with space for this many bytes.
  *
  * The directory of the copy may have been deleted, and is then created again. A
  * missing data directory is not, because the operator may be about to move the
@@ -214,10 +214,10 @@ static bool prepare_file(struct copy *c, uint64_t bytes)
     int error = mkdir(directory, 0700) == 0 ? 0 : errno;
 
     if (error == 0 || error == EEXIST) {
-        return files_have_room(directory, bytes, c->error, sizeof(c->error));
+        return files_have_space(directory, bytes, c->error, sizeof(c->error));
     }
     if (c->is_after_loss && move_to_temporary_file(c)) {
-        return files_have_room(c->path, bytes, c->error, sizeof(c->error));
+        return files_have_space(c->path, bytes, c->error, sizeof(c->error));
     }
     snprintf(c->error, sizeof(c->error), "cannot create %s: %s", directory,
              strerror(error));
@@ -238,7 +238,7 @@ static void copy_step(void *context, struct statedb *db)
         c->step_ok = c->steps != NULL;
     } else if (!c->unwanted) {
         c->step_ok =
-            files_have_room(c->path, 0, c->error, sizeof(c->error)) &&
+            files_have_space(c->path, 0, c->error, sizeof(c->error)) &&
             statedb_copy_step(c->steps, c->owner->config.copy_step_pages,
                               &c->all_done, c->error, sizeof(c->error));
     }
@@ -385,7 +385,7 @@ void snapshot_copy_tick(struct snapshots *s, bool leading)
     }
 }
 
-bool snapshots_want_room(const struct snapshots *s)
+bool snapshots_want_space(const struct snapshots *s)
 {
     return s->copy_failed_ms != 0 &&
            clock_ms() - s->copy_failed_ms < COPY_LINGER_MS;

@@ -337,7 +337,7 @@ int snapshot_receive_open(const char *path, const struct snapshot_header *h,
     if (!ok) {
         (void)FAIL("%s: cannot create the file for a snapshot: %s", path,
                    strerror(errno));
-    } else if (!files_have_room(path, h->size - *offset, error, error_size)) {
+    } else if (!files_have_space(path, h->size - *offset, error, error_size)) {
         /* Remove the partly received file, which would only use up space. */
         snapshot_receive_drop(path);
         ok = false;

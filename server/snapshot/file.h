@@ -56,7 +56,7 @@ bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
  * otherwise the file is new and *offset is 0. The last `unsynced` bytes of an
  * existing file are received again. If a power failure has damaged more,
  * snapshot_adopt() detects that. Returns a descriptor, or -1 on a failure or if
- * the disk lacks room for the rest.
+ * the disk lacks space for the rest.
  */
 int snapshot_receive_open(const char *path, const struct snapshot_header *h,
                           uint64_t unsynced, uint64_t *offset, char *error,

@@ -56,7 +56,7 @@ struct snapshots {
     raft_index partial_index;
     /*
      * The log index of the last snapshot that was offered, if the disk had no
-     * room for it; otherwise 0.
+     * space for it; otherwise 0.
      */
     raft_index oversized_index;
     uint64_t copy_failed_ms; /* when a copy last failed; or 0 */

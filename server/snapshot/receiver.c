@@ -57,11 +57,11 @@ struct incoming {
     raft_id from;
     struct snapshot_header header;
     struct file_job job;
-    bool busy;       /* a thread is working on this transfer */
-    bool has_ended;  /* the tick frees the transfer once it is not busy */
-    bool is_useless; /* the received file must be removed */
-    bool ok;         /* the result of the last job */
-    bool lacks_room; /* the disk has no room for the file */
+    bool busy;        /* a thread is working on this transfer */
+    bool has_ended;   /* the tick frees the transfer once it is not busy */
+    bool is_useless;  /* the received file must be removed */
+    bool ok;          /* the result of the last job */
+    bool lacks_space; /* the disk has no space for the file */
     int fd;
     char *path;
     /*
@@ -142,7 +142,7 @@ static void clean_up(struct file_job *j)
     in->loaded = NULL;
     /* Each thread has its own heap, so the next snapshot may not reuse the
      * memory of the old state. Unless that memory returns to the system, the
-     * process would need room for three states. */
+     * process would need space for three states. */
     if (is_large) {
         (void)malloc_trim(0);
     }
@@ -343,8 +343,8 @@ static void write_gathered(struct file_job *j)
                 end_offset - in->synced >=
                     SYNC_WINDOWS * in->owner->config.window_bytes;
 
-    in->ok = files_have_room(in->path, in->writing.size, in->error,
-                             sizeof(in->error)) &&
+    in->ok = files_have_space(in->path, in->writing.size, in->error,
+                              sizeof(in->error)) &&
              snapshot_receive_write(in->fd, in->stored, in->writing.data,
                                     in->writing.size, sync, in->error,
                                     sizeof(in->error));
@@ -406,24 +406,24 @@ static void subtract_size(void *context, const char *path)
 static void remove_kept(void *context, const char *path)
 {
     (void)context;
-    log_line(LOG_WARN, "removing %s, to make room for a snapshot", path);
+    log_line(LOG_WARN, "removing %s, to free space for a snapshot", path);
     files_remove_unsynced(path);
 }
 
 /*
  * Remove the damaged state files that this member has kept, if the sender's
- * next attempt then has room. They are not the last copy: the sender has
+ * next attempt then has space. They are not the last copy: the sender has
  * verified all of its snapshot, and this member's log continues it.
  */
-static void make_room(const struct incoming *in)
+static void reclaim_space(const struct incoming *in)
 {
     static const char *const kept[] = {"state.db.damaged-*", NULL};
     char *copy = mem_strdup(in->owner->directory), *member_dir = dirname(copy);
     char ignored[SNAPSHOT_ERROR_BYTES];
     uint64_t needed = in->header.size; /* besides the space of the kept files */
     bool is_listed = files_each(member_dir, kept, subtract_size, &needed) == 0;
-    bool would_fit = needed == 0 || files_have_room(member_dir, needed, ignored,
-                                                    sizeof(ignored));
+    bool would_fit = needed == 0 || files_have_space(member_dir, needed,
+                                                     ignored, sizeof(ignored));
 
     if (is_listed && would_fit) {
         (void)files_each(member_dir, kept, remove_kept, NULL);
@@ -441,11 +441,11 @@ static void open_file(struct file_job *j)
     in->fd = snapshot_receive_open(in->path, &in->header,
                                    2 * in->owner->config.window_bytes,
                                    &in->stored, in->error, sizeof(in->error));
-    in->lacks_room =
-        in->fd < 0 && !files_have_room(in->owner->directory, in->header.size,
-                                       ignored, sizeof(ignored));
-    if (in->lacks_room) {
-        make_room(in);
+    in->lacks_space =
+        in->fd < 0 && !files_have_space(in->owner->directory, in->header.size,
+                                        ignored, sizeof(ignored));
+    if (in->lacks_space) {
+        reclaim_space(in);
     }
 }
 
@@ -461,7 +461,7 @@ static void opened(struct file_job *j)
         submit(in, clean_up, cleaned_up);
         return;
     }
-    in->owner->oversized_index = in->lacks_room ? in->header.index : 0;
+    in->owner->oversized_index = in->lacks_space ? in->header.index : 0;
     if (in->fd < 0) {
         end(in, GRPC_UNAVAILABLE, in->error, false);
         return;
@@ -719,7 +719,7 @@ bool snapshot_receiver_tick(struct snapshots *s)
     return true;
 }
 
-bool snapshots_lack_room(const struct snapshots *s)
+bool snapshots_lack_space(const struct snapshots *s)
 {
     return s->oversized_index != 0 &&
            raft_wants_snapshot(node_raft(s->parts.node), s->oversized_index);

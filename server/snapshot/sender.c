@@ -2,7 +2,7 @@
  * sender.c - sends snapshots to members. All transfers share one copy (copy.c).
  *
  * A transfer begins because Raft requests a snapshot, which only a leader does,
- * or because another member requests one. A leader that has no room for the
+ * or because another member requests one. A leader that has no space for the
  * copy delegates its transfer: it asks the other members in turn to send their
  * snapshot, and keeps its log as it would for its own transfer.
  *
@@ -45,7 +45,7 @@
 /*
  *     WAITING ──copy is ready──► OPENING ──first acknowledgement──► SENDING
  *        │                          │                                  │
- *        │ no room for a copy       │ the member has that entry        │
+ *        │ no space for a copy      │ the member has that entry        │
  *        ▼                          ▼                                  │
  *     DELEGATED ───────────────► INSTALLED ◄───────────────────────────┘
  *
@@ -243,7 +243,7 @@ static void chunk_read(struct file_job *j)
 }
 
 /* Begin to read the next chunk, if the window, the connection and the rate
- * limit have room for it. */
+ * limit have capacity for it. */
 static void send_next_chunk(struct transfer *t)
 {
     struct snapshots *s = t->owner;

@@ -94,11 +94,11 @@ void snapshots_stop(struct snapshots *s);
 void snapshots_free(struct snapshots *s); /* NULL is fine */
 
 /* Does this member need a snapshot that it has rejected, because its disk has
- * no room for it? */
-bool snapshots_lack_room(const struct snapshots *s);
-/* Has a copy of state.db failed recently? The usual cause is a lack of room. A
+ * no space for it? */
+bool snapshots_lack_space(const struct snapshots *s);
+/* Has a copy of state.db failed recently? The usual cause is a lack of space. A
  * copy includes the free pages of the file, so it helps to shrink state.db. */
-bool snapshots_want_room(const struct snapshots *s);
+bool snapshots_want_space(const struct snapshots *s);
 
 /* Returns a text, from the arena, that describes the progress of the snapshot
  * that this member is receiving. Returns NULL if it is not receiving one. */

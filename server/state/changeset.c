@@ -202,8 +202,8 @@ static uint8_t *write_string(uint8_t *at, struct slice s)
     return at + padded(s.size);
 }
 
-/* Returns room for a row, in the last page or in a new one. */
-static uint8_t *take_room(struct changeset *c, size_t size)
+/* Returns space for a row, in the last page or in a new one. */
+static uint8_t *allocate_row(struct changeset *c, size_t size)
 {
     struct changeset_page *page = c->last;
     size_t first = c->bytes == 0 ? PAGE_BYTES / 64 : PAGE_BYTES;
@@ -245,7 +245,7 @@ uint64_t changeset_append(struct changeset *c, const struct changeset_row *row,
 
         c->extra_disk_bytes += on_disk > size ? on_disk - size : 0;
     }
-    start = take_room(c, size);
+    start = allocate_row(c, size);
     at = write_number(start, row->kind);
     for (size_t i = 0; i < n; i++) {
         at = write_number(at, values[i].number);

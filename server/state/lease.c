@@ -92,16 +92,16 @@ void leases_free(struct leases *ls)
 
 /* ---- shares -------------------------------------------------------------- */
 
-size_t leases_room(struct leases *ls, size_t max, const char *user,
-                   const char *peer)
+size_t leases_available(struct leases *ls, size_t max, const char *user,
+                        const char *peer)
 {
     struct budget *share = budget_open_client(&ls->shares, user, peer);
-    size_t room;
+    size_t available;
 
     ls->shares.max = max;
-    room = budget_room(share);
+    available = budget_available(share);
     budget_close(share);
-    return room;
+    return available;
 }
 
 size_t leases_used_by(struct leases *ls, const char *user, const char *peer)

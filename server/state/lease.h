@@ -31,17 +31,17 @@ void leases_free(struct leases *ls);
  * grant came through this member, after its start and its last installed
  * snapshot.
  *
- * A claim reserves room in the share of a client for the leases and slots that
- * one proposed command may create. So requests that arrive together cannot all
- * use the same room. A lease or slot gets its client once, from the claim of
- * the command that has created it.
+ * A claim reserves capacity in the share of a client for the leases and slots
+ * that one proposed command may create. So requests that arrive together cannot
+ * all use the same capacity. A lease or slot gets its client once, from the
+ * claim of the command that has created it.
  */
 struct lease_claim;
 
 /* Returns how many more leases this client may have. max is the limit for all
  * clients together. For user and peer, see budget_open_client(). */
-size_t leases_room(struct leases *ls, size_t max, const char *user,
-                   const char *peer);
+size_t leases_available(struct leases *ls, size_t max, const char *user,
+                        const char *peer);
 /* Returns how many leases and slots count for this client, including claims. */
 size_t leases_used_by(struct leases *ls, const char *user, const char *peer);
 /* Reserve n leases or slots for this client, until lease_claim_free(). n must
@@ -56,7 +56,7 @@ struct lease_claim *leases_claim(struct leases *ls, size_t n, const char *user,
 void lease_claim_assign(const struct lease_claim *claim, int64_t id,
                         int64_t slot);
 void lease_claim_free(struct lease_claim *claim); /* NULL is fine */
-/* Release the room of all open claims. They no longer refer to ls, but must
+/* Release the capacity of all open claims. They no longer refer to ls, but must
  * still be freed. */
 void leases_cancel_claims(struct leases *ls);
 

@@ -333,7 +333,7 @@ enum status command_lock_acquire(struct applier *a, const command *c,
     }
     out->lock_acquire.lease = rq->lease;
     if (!rq->try_only || kv_get(a->kv, key, &pair) ||
-        lock_has_room(a->locks, name, mode_of(rq))) {
+        lock_has_capacity(a->locks, name, mode_of(rq))) {
         if (!lease_exists(a->leases, rq->lease)) {
             uint64_t user = auth_user_id(a->auth, c->user);
 

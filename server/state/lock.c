@@ -318,7 +318,7 @@ static int64_t waiter_token(const struct lock *lock)
 
 /* Returns true if a key with this mode, directly after the holders, may hold
  * the lock too. */
-static bool has_room(const struct lock *lock, uint32_t mode)
+static bool has_capacity(const struct lock *lock, uint32_t mode)
 {
     return lock->n_holders == 0 ||
            (mode == lock->mode && lock->n_holders < mode);
@@ -387,7 +387,7 @@ static void admit(struct locks *l, struct lock *lock, int64_t token,
     /* Without a waiter, k is new, and the listener gets no event for it. */
     bool has_waited = lock->first_waiter != NULL;
 
-    while (k != NULL && has_room(lock, k->mode)) {
+    while (k != NULL && has_capacity(lock, k->mode)) {
         k->since_s = time_s != 0 ? time_s : k->since_s;
         lock->mode = k->mode;
         lock->n_holders++;
@@ -613,11 +613,12 @@ bool lock_is_holder(const struct locks *l, struct slice key, int64_t token)
            k.holds && k.token == token && slice_equal(k.key, key);
 }
 
-bool lock_has_room(const struct locks *l, struct slice name, uint32_t mode)
+bool lock_has_capacity(const struct locks *l, struct slice name, uint32_t mode)
 {
     const struct lock *lock = find_lock(l, name);
 
-    return lock == NULL || (lock->first_waiter == NULL && has_room(lock, mode));
+    return lock == NULL ||
+           (lock->first_waiter == NULL && has_capacity(lock, mode));
 }
 
 size_t locks_held(const struct locks *l)

@@ -167,7 +167,7 @@ bool locks_find_key(const struct locks *l, uint64_t lock_number, int64_t token,
 /* Whether (key, token) holds its lock now: the check of fenced writes. */
 bool lock_is_holder(const struct locks *l, struct slice key, int64_t token);
 /* Whether a new key with this mode would hold the lock at once. */
-bool lock_has_room(const struct locks *l, struct slice name, uint32_t mode);
+bool lock_has_capacity(const struct locks *l, struct slice name, uint32_t mode);
 /* The number of locks that have a holder, and the number of waiters. */
 size_t locks_held(const struct locks *l);
 size_t locks_waiting(const struct locks *l);

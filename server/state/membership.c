@@ -95,7 +95,7 @@ static uint64_t replaced_by(const struct members *ms, const struct member *m)
  * voter (CLU8). A single voter is exempt, because it could otherwise never get
  * a second one.
  */
-static enum status check_room_for_voter(const struct membership_view *v)
+static enum status check_quorum_for_new_voter(const struct membership_view *v)
 {
     struct tally t = count(v, true, 0);
 
@@ -129,7 +129,7 @@ static enum status check_new_id(const struct members *ms, uint64_t id)
 static enum status check_add(const struct membership_view *v,
                              const member_change *change)
 {
-    enum status st = change->is_learner ? ST_OK : check_room_for_voter(v);
+    enum status st = change->is_learner ? ST_OK : check_quorum_for_new_voter(v);
 
     if (st == ST_OK) {
         st = check_new_id(v->members, change->id);

@@ -356,7 +356,7 @@ void statedb_close_readers(struct reader *r);
 /* ---- rows: write.c, load.c, open.c --------------------------------------- */
 
 /*
- * Begin a transaction. If the WAL is full and the disk has no room for its
+ * Begin a transaction. If the WAL is full and the disk has no space for its
  * checkpoint, fail instead, so that the WAL does not use up the last free
  * space.
  */

@@ -374,7 +374,7 @@ static bool can_send(const struct hub *h, const struct match *m,
 {
     const struct event_batch *batch =
         &m->batches[event_options_number(w->options)];
-    size_t size = batch->shared != NULL ? shared_room_needed(batch->shared)
+    size_t size = batch->shared != NULL ? shared_bytes_needed(batch->shared)
                                         : batch->packed.size;
 
     if (batch->revision == 0) {
@@ -383,7 +383,7 @@ static bool can_send(const struct hub *h, const struct match *m,
             return false;
         }
     }
-    return h->config.has_room(h->config.context, w->stream, size);
+    return h->config.has_space(h->config.context, w->stream, size);
 }
 
 static void send_match(struct hub *h, struct match *m, struct watcher *w,
@@ -613,7 +613,7 @@ static bool has_all_events(const struct hub *h, const struct watcher *w)
 /*
  * Send the batch to the first watcher, and end its turn. The turn continues
  * only if the reading is not shared, has found more changes than fit in one
- * batch, and the stream has room. Returns the units of work.
+ * batch, and the stream has space. Returns the units of work.
  */
 static size_t send_batch(const struct hub *h, struct watcher *w)
 {
@@ -635,7 +635,7 @@ static size_t send_batch(const struct hub *h, struct watcher *w)
     if (has_all_events(h, w)) {
         set_state(w, WATCHER_CURRENT);
     } else if (r->is_shared || catchup_is_done(r->catchup) ||
-               !c->has_room(c->context, w->stream, 0)) {
+               !c->has_space(c->context, w->stream, 0)) {
         set_state(w, WATCHER_BEHIND);
     } else {
         r->state = BUILDING;
@@ -647,7 +647,7 @@ static size_t send_batch(const struct hub *h, struct watcher *w)
 /*
  * The task of a stream: one step for its first watcher that is behind. Over
  * several steps the watcher joins a reading, builds the batch, and sends it. If
- * the stream must wait for room, memory or a fetch, the task stays idle until
+ * the stream must wait for space, memory or a fetch, the task stays idle until
  * hub_resume().
  */
 static size_t catch_up(struct task *t, size_t work_max)
@@ -671,7 +671,7 @@ static size_t catch_up(struct task *t, size_t work_max)
     }
     if (has_all_events(h, w)) {
         set_state(w, WATCHER_CURRENT);
-    } else if (!h->config.has_room(h->config.context, s, 0)) {
+    } else if (!h->config.has_space(h->config.context, s, 0)) {
         /* A client that does not read must not hold memory or pins. */
         leave_reading(s);
         unpin_stream(s);

@@ -13,7 +13,7 @@
  *                 v        all events up to now were sent        v
  *              BEHIND --------------------------------------> CURRENT
  *                    <--------------------------------------
- *                      no room to send; large events; a revision that was
+ *                      no space to send; large events; a revision that was
  *                      written in steps; a snapshot was installed
  *
  * So nothing is queued for a slow client. Main thread.
@@ -97,8 +97,8 @@ struct hub_config {
     size_t packed_bytes_max;
     /* Returns true if the stream can queue a batch that needs size bytes of
      * memory. After false, the owner must call hub_resume() when there is
-     * room. */
-    bool (*has_room)(void *context, struct hub_stream *s, size_t size);
+     * space. */
+    bool (*has_space)(void *context, struct hub_stream *s, size_t size);
     /* Send events to the watcher. batch is borrowed for the call. */
     void (*send)(void *context, struct watcher *w,
                  const struct event_batch *batch);
@@ -120,7 +120,7 @@ void hub_free(struct hub *h); /* removes all watchers. NULL is fine. */
 /* memory is borrowed as long as s has watchers. */
 void hub_stream_init(struct hub *h, struct hub_stream *s,
                      struct budget *memory);
-/* Call this when the stream may have room or memory again. */
+/* Call this when the stream may have space or memory again. */
 void hub_resume(struct hub_stream *s);
 
 void hub_add(struct hub_stream *s, struct watcher *w);

@@ -33,7 +33,7 @@ enum outcome {
 struct request {
     uint64_t number; /* set by connection_new(): see first_number */
     enum op op;
-    uint8_t *body; /* with room for any body of the workload */
+    uint8_t *body; /* with space for any body of the workload */
     size_t body_size;
     size_t answer_size_min;
     uint64_t since_ns; /* when it was due: latency counts from here */

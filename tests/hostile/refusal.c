@@ -23,7 +23,7 @@
 /* What is done to make a request fail. It may also be invalid by itself. */
 static const struct cause {
     bool has_old_token, has_session, has_ended_session;
-    bool lacks_leases; /* the sender has no room for one more */
+    bool lacks_leases; /* the sender has no capacity for one more */
     bool lacks_login;
 } causes[] = {
     {0},

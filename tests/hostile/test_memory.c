@@ -4,7 +4,7 @@
  * Hundreds of clients ask for a large value, and stop reading. After each event
  * loop iteration of the member two things must hold:
  *
- *   - The budget is within --client-memory-bytes. Otherwise a check for room is
+ *   - The budget is within --client-memory-bytes. Otherwise a space check is
  * wrong.
  *   - The heap has grown by little more than the budget and the written data.
  *     Otherwise some memory is not counted.

@@ -18,7 +18,7 @@ def dead_address(stack):
 
 
 def check_lock_outlasts_its_connections(start, network, choose_target):
-    """The TTL has room for only two attempts that run until their limit."""
+    """The TTL has time for only two attempts that run until their limit."""
     network.set(reads_requests=True)
     client = start(timeout_s=60)
     assert client("lock job ttl=12").isdigit()

@@ -195,9 +195,9 @@ static void insert(struct configs *c, const struct seen_config *s)
 {
     size_t at = c->n;
 
-    if (c->n == c->room) {
-        c->room = 2 * c->room + 8;
-        c->items = raft_mem_realloc(c->items, c->room, sizeof *c->items);
+    if (c->n == c->capacity) {
+        c->capacity = 2 * c->capacity + 8;
+        c->items = raft_mem_realloc(c->items, c->capacity, sizeof *c->items);
     }
     for (; at > 0 && c->items[at - 1].index > s->index; at--) {
         c->items[at] = c->items[at - 1];

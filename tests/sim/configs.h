@@ -21,7 +21,7 @@ struct seen_config {
 
 struct configs {
     struct seen_config *items; /* by rising index, which may repeat */
-    size_t n, room;
+    size_t n, capacity;
 };
 
 void configs_release(struct configs *c);

@@ -39,9 +39,9 @@ void events_postpone(struct events *q, struct event e)
     size_t i = q->n;
 
     ASSERT(e.at_us >= q->now_us);
-    if (q->n == q->room) {
-        q->room = q->room == 0 ? 256 : 2 * q->room;
-        q->heap = raft_mem_realloc(q->heap, q->room, sizeof *q->heap);
+    if (q->n == q->capacity) {
+        q->capacity = q->capacity == 0 ? 256 : 2 * q->capacity;
+        q->heap = raft_mem_realloc(q->heap, q->capacity, sizeof *q->heap);
     }
     q->heap[q->n++] = e;
     while (i > 0 && is_before(&q->heap[i], &q->heap[(i - 1) / 2])) {

@@ -64,7 +64,7 @@ struct event {
 
 struct events {
     struct event *heap;
-    size_t n, room;
+    size_t n, capacity;
     uint64_t n_put;
     uint64_t now_us; /* time of the event taken last */
 };

@@ -454,9 +454,9 @@ static bool must_wait(const struct call *c)
     const struct pawl *p = c->p;
     bool is_login_running = p->token == NULL && p->n_logging_in > 0;
     bool is_renewal = c->request->renewal_ms > 0;
-    bool lacks_room = is_limited(c->request) && p->n_patient >= PATIENT_MAX;
+    bool lacks_capacity = is_limited(c->request) && p->n_patient >= PATIENT_MAX;
 
-    return (is_login_running && !is_renewal) || lacks_room;
+    return (is_login_running && !is_renewal) || lacks_capacity;
 }
 
 /* These two count the running attempts for must_wait(). */

@@ -88,7 +88,7 @@ struct pawl {
     size_t current;           /* endpoint of the last attempt */
     uint32_t connect_timeout_ms;
     _Atomic uint32_t call_timeout_ms;
-    /* Calls that wait for another call's login, or for room; see call.c. */
+    /* Calls that wait for another call's login, or for capacity; see call.c. */
     TAILQ_HEAD(, call) parked;
     size_t n_logging_in; /* running attempts of a login */
     size_t n_patient;    /* running attempts that count for PATIENT_MAX */

@@ -50,7 +50,7 @@ fail(struct save *s, enum pawl_status status, const char *format, ...)
     return false;
 }
 
-/* Checks that the disk has room for this number of further bytes. Returns true
+/* Checks that the disk has space for this number of further bytes. Returns true
  * if it has, or if the free space is unknown. */
 static bool check_space(struct save *s, uint64_t bytes)
 {

@@ -401,7 +401,7 @@ static const struct ctl_flag subcommand_flags[] = {
     (ARRAY_LENGTH(global_flags) + ARRAY_LENGTH(etcdctl_flags) +                \
      ARRAY_LENGTH(subcommand_flags))
 
-/* Fills flags, which has room for N_FLAGS, with the flags that a command
+/* Fills flags, which has space for N_FLAGS, with the flags that a command
  * accepts. Returns their number. */
 static size_t select_flags(const size_t *list, bool is_global,
                            const struct ctl_flag **flags)

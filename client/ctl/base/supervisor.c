@@ -382,12 +382,12 @@ static bool has_terminal(void)
 /* Replaces the name and the command line that ps and pkill read. */
 static void rename_process(char **argv)
 {
-    size_t room = strlen(argv[0]) + 1;
+    size_t capacity = strlen(argv[0]) + 1;
 
     for (char **word = argv; *word != NULL; word++) {
         memset(*word, 0, strlen(*word));
     }
-    snprintf(argv[0], room, "%s", PROCESS_NAME);
+    snprintf(argv[0], capacity, "%s", PROCESS_NAME);
     prctl(PR_SET_NAME, PROCESS_NAME);
 }
 

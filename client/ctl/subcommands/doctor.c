@@ -398,13 +398,13 @@ static const char *const severities[] = {"note", "warning", "error"};
  * indented. */
 static void print_paragraph(FILE *out, const char *text)
 {
-    for (size_t room = COLUMNS; *text != '\0';
-         room = COLUMNS - strlen(INDENT)) {
+    for (size_t width = COLUMNS; *text != '\0';
+         width = COLUMNS - strlen(INDENT)) {
         size_t size = strlen(text);
-        const char *space = size > room ? memrchr(text + 1, ' ', room) : NULL;
+        const char *space = size > width ? memrchr(text + 1, ' ', width) : NULL;
 
         size = space != NULL ? (size_t)(space - text)
-                             : strcspn(text, size > room ? " " : "");
+                             : strcspn(text, size > width ? " " : "");
         ctl_print_escaped(out, pawl_bytes_of(text, size));
         text += size + strspn(text + size, " ");
         fputs(*text != '\0' ? "\n" INDENT : "\n", out);

@@ -481,7 +481,7 @@ const struct ctl_subcommand ctl_history_subcommands[] = {
      "Of a text with line ends, it prints the lines that have changed.\n"
      "The newest change is first. Times are those of the leader's clock, in\n"
      "UTC. Changes are kept until they are compacted: by default for at least\n"
-     "an hour, and longer while there is room.\n",
+     "an hour, and longer while there is space.\n",
      .min = 1, .max = 1, .expected = "a key",
      .flags = {CTL_FLAG(prefix), CTL_FLAG(limit)}, .run = run_history},
     {"diff", NULL, "PREFIX FROM [TO]", "compare the keys of two revisions",

@@ -142,16 +142,16 @@ static void print_lag(char *text, const struct ctl_answer *leader,
 }
 
 /* Prints the address of a member without its scheme. An address that is longer
- * than room is truncated, and ends with "~". */
-static void print_address(FILE *out, const Etcdserverpb__Member *m, int room)
+ * than width is truncated, and ends with "~". */
+static void print_address(FILE *out, const Etcdserverpb__Member *m, int width)
 {
     const char *address =
         m->n_clienturls > 0 ? ctl_without_scheme(m->clienturls[0]) : "-";
 
-    if ((int)strlen(address) <= room) {
+    if ((int)strlen(address) <= width) {
         fprintf(out, "%s\n", address);
     } else {
-        fprintf(out, "%.*s~\n", room > 1 ? room - 1 : 0, address);
+        fprintf(out, "%.*s~\n", width > 1 ? width - 1 : 0, address);
     }
 }
 

@@ -374,7 +374,7 @@ TEST(F7_quorum_of_full_disks_rejects_writes)
     fixture_release(&f);
 }
 
-/* The file grows until there is no room left, also not for a reserve. */
+/* The file grows until there is no space left, also not for a reserve. */
 static void grow_without_end(struct fixture *f, size_t i, const char *name)
 {
     char *path = mem_printf("%s/%s", cluster_member_dir(f->c, i), name);
@@ -447,7 +447,7 @@ static void free_pages(struct fixture *f, unsigned n)
 }
 
 /* state.db has 40 MB, of which 22 MB are in use. A copy must leave 40 MiB. */
-TEST(F7_free_pages_are_returned_to_make_room_for_a_snapshot)
+TEST(F7_free_pages_are_returned_to_free_space_for_a_snapshot)
 {
     struct fixture f;
 
@@ -465,7 +465,7 @@ TEST(F7_free_pages_are_returned_to_make_room_for_a_snapshot)
     fixture_release(&f);
 }
 
-TEST(F7_kept_damaged_file_makes_room_for_a_snapshot)
+TEST(F7_kept_damaged_file_is_removed_to_free_space_for_a_snapshot)
 {
     struct fixture f;
     char *state;
@@ -481,7 +481,7 @@ TEST(F7_kept_damaged_file_makes_room_for_a_snapshot)
     disk_fill(dir_of(&f, 2), 60 << 20);
     cluster_start(f.c, 2);
     cluster_settle(f.c);
-    ck_assert(cluster_log_has(f.c, 2, "state.db.damaged-1, to make room"));
+    ck_assert(cluster_log_has(f.c, 2, "state.db.damaged-1, to free space"));
     assert_all_there(&f, 2, f.n - 1);
     free(state);
     fixture_release(&f);

@@ -78,7 +78,7 @@ static void assert_two_thirds_fit_again(void)
     wait_until(put_up_to(wanted), short_pause());
 }
 
-TEST(F7_deleted_keys_make_room_at_the_quota)
+TEST(F7_deleted_keys_free_space_at_the_quota)
 {
     cluster = cluster_new(&(struct cluster_config){.n = 1});
     start((const char *[]){"--quota-backend-bytes", "6000000", NULL});
@@ -86,7 +86,7 @@ TEST(F7_deleted_keys_make_room_at_the_quota)
     stop();
 }
 
-TEST(F7_deleted_keys_make_room_on_a_full_disk)
+TEST(F7_deleted_keys_free_space_on_a_full_disk)
 {
     char *volume = mem_printf("%s/volume", suite_directory());
 
@@ -94,7 +94,7 @@ TEST(F7_deleted_keys_make_room_on_a_full_disk)
     disk_mount(volume, "32m");
     cluster =
         cluster_new(&(struct cluster_config){.n = 1, .data_parent = volume});
-    /* The log is short, so that state.db alone can make room. */
+    /* The log is short, so that state.db alone can free space. */
     start((const char *[]){"--snapshot-catchup-entries", "10", NULL});
     assert_two_thirds_fit_again();
     stop();

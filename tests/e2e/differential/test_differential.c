@@ -416,7 +416,7 @@ static void shrink(struct pair *p, struct sequence *s)
     }
 }
 
-/* Half of the sequences go to a pawld whose cache has room for no value. */
+/* Half of the sequences go to a pawld whose cache has space for no value. */
 static const char *const cache_sizes[] = {"0", "1"};
 
 TEST(random_requests_get_the_responses_of_etcd,

@@ -12,7 +12,7 @@
 
 #define REAL(name) ((__typeof__(name) *)(intptr_t)dlsym(RTLD_NEXT, #name))
 /* The free space that statvfs() reports in addition to the real one. */
-#define ROOM_BYTES ((fsblkcnt_t)10 << 30)
+#define EXTRA_SPACE_BYTES ((fsblkcnt_t)10 << 30)
 
 static ssize_t judge(ssize_t written)
 {
@@ -52,9 +52,9 @@ int statvfs(const char *path, struct statvfs *out)
     int result = REAL(statvfs)(path, out);
 
     if (result == 0) {
-        out->f_blocks += ROOM_BYTES / out->f_frsize;
-        out->f_bfree += ROOM_BYTES / out->f_frsize;
-        out->f_bavail += ROOM_BYTES / out->f_frsize;
+        out->f_blocks += EXTRA_SPACE_BYTES / out->f_frsize;
+        out->f_bfree += EXTRA_SPACE_BYTES / out->f_frsize;
+        out->f_bavail += EXTRA_SPACE_BYTES / out->f_frsize;
     }
     return result;
 }

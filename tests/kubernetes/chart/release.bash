@@ -165,7 +165,7 @@ reconnect() {
 }
 
 # The node gets N units of a resource, and prints the value with which a member needs one.
-make_room_for() { # N
+set_node_capacity() { # N
     kubectl patch node node --subresource status \
         -p "{\"status\": {\"capacity\": {\"test/$namespace\": $1}}}" >&2
     echo "resources.limits.test/$namespace=1"

@@ -2,7 +2,7 @@
 # test_mistakes.sh - wrong values reach a running cluster, and are fixed while it serves.
 . tests/kubernetes/chart/release.bash
 
-good=$small,$(make_room_for 3)
+good=$small,$(set_node_capacity 3)
 step "the chart is installed" install --wait --set "$good"
 start_writers
 

@@ -27,7 +27,7 @@ step "the update stops at the first pod" pod_is pawl-2 'Error|CrashLoop'
 step "a rollback fixes it" helm rollback pawl 1 --wait
 check "the cluster has its data" has_value v
 
-# The node has room for only one pod of this size.
+# The node has capacity for only one pod of this size.
 memory=$(kubectl get node node -o 'jsonpath={.status.allocatable.memory}')
 memory=$((${memory%Ki} * 51 / 100))Ki
 step "the memory request is raised" \

@@ -59,7 +59,7 @@ TEST(J5_greedy_clients_leave_memory_for_another_client,
                                                   greedy[_i].connections *
                                                   BUDGET_OWN_BYTES);
     ck_assert(budget_allows(&other, BUDGET_OWN_BYTES));
-    ck_assert_uint_ge(budget_room(&other), greedy[_i].left_kib << 10);
+    ck_assert_uint_ge(budget_available(&other), greedy[_i].left_kib << 10);
 }
 
 TEST(small_allocation_is_allowed_even_if_the_budget_is_used_up)

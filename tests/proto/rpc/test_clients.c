@@ -71,7 +71,7 @@ static const struct {
     {"1 2 4 5 ", 3, -2, false}, /* any */
 };
 
-TEST(address_with_most_connections_makes_room, .runs = ARRAY_LENGTH(rows))
+TEST(address_with_most_connections_is_evicted_first, .runs = ARRAY_LENGTH(rows))
 {
     const char *at = rows[_i].connections;
     struct client_link *chosen;
@@ -135,13 +135,14 @@ TEST(user_gets_one_share_of_memory_for_all_its_addresses)
     for (int i = 0; i < 7; i++) {
         struct budget *b = add_busy(i, 1 + i, "anna");
 
-        ck_assert_uint_gt(budget_room(b), memory.max / 64);
-        budget_add(b, budget_room(b));
+        ck_assert_uint_gt(budget_available(b), memory.max / 64);
+        budget_add(b, budget_available(b));
     }
     ck_assert_uint_le(memory.used, memory.max / 2);
     ck_assert_uint_eq(clients_largest_memory(&cs, name), memory.used);
     ck_assert_str_eq(name, "user anna at 127.0.0.1");
-    ck_assert_uint_ge(budget_room(add_busy(7, 1, "rita")), memory.max / 16);
+    ck_assert_uint_ge(budget_available(add_busy(7, 1, "rita")),
+                      memory.max / 16);
 }
 
 TEST(memory_that_outlives_a_connection_counts_for_its_client, .runs = 2)
@@ -168,7 +169,7 @@ TEST(memory_of_a_connection_counts_for_its_last_user)
     ck_assert_uint_eq(memory.used, 105);
 }
 
-TEST(user_with_most_connections_makes_room)
+TEST(user_with_most_connections_is_evicted_first)
 {
     bool own;
 

@@ -542,7 +542,7 @@ TEST(J5_new_connection_replaces_the_connection_with_most_memory)
 }
 
 /* All clients have the same address, so shares by address do not help. */
-TEST(unfinished_handshakes_leave_room_for_clients)
+TEST(unfinished_handshakes_leave_capacity_for_clients)
 {
     enum { N = 8 };
     struct rpc_limits limits = w.limits;
@@ -830,7 +830,7 @@ TEST(error_text_is_sent_only_while_the_server_has_memory, .runs = 2)
     raw_message(&body, "k", 1, 0);
     (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
     raw_until(&raw, w.held != NULL);
-    (void)rpc_call_hold(w.held, is_used_up ? budget_room(&memory) - 20000
+    (void)rpc_call_hold(w.held, is_used_up ? budget_available(&memory) - 20000
                                            : memory.max / 2);
     s = raw_stream(&raw,
                    raw_post(&raw, "/test.T/Echo", body.data, body.size, true));
@@ -981,7 +981,7 @@ TEST(new_client_is_refused_while_closed_connections_hold_all_memory)
 
 /* A search for each call would let one read stall a server with many clients.
  */
-TEST(refused_connection_does_not_search_for_room_with_each_call)
+TEST(refused_connection_does_not_search_for_capacity_with_each_call)
 {
     struct rpc_limits limits = w.limits;
     struct raw refused;

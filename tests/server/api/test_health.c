@@ -29,7 +29,7 @@ TEST(member_with_a_leader_is_serving)
     ck_assert_int_eq(r.code, GRPC_OK);
 }
 
-TEST(member_without_room_for_clients_is_serving)
+TEST(member_without_capacity_for_clients_is_serving)
 {
     struct budget *all;
 

@@ -74,7 +74,7 @@ static ssize_t take_write(size_t size)
     }
     fault.refused++;
     if (fault.calls == fault.full_at && size > 1) {
-        return (ssize_t)(size / 2); /* what there was room for */
+        return (ssize_t)(size / 2); /* what there was space for */
     }
     errno = fault.full_error != 0 ? fault.full_error : ENOSPC;
     return -1;

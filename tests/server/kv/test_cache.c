@@ -123,14 +123,14 @@ static void put_in_both(const char *key, const char *value, int64_t lease)
     ck_assert_int_eq(state_machine_put(&m, key, value, lease), ST_OK);
 }
 
-static Etcdserverpb__TxnRequest *new_txn(size_t room)
+static Etcdserverpb__TxnRequest *new_txn(size_t capacity)
 {
     Etcdserverpb__TxnRequest *rq = arena_alloc(&all.arena, sizeof(*rq));
 
     etcdserverpb__txn_request__init(rq);
-    rq->compare = arena_alloc(&all.arena, room * sizeof(void *));
-    rq->success = arena_alloc(&all.arena, room * sizeof(void *));
-    rq->failure = arena_alloc(&all.arena, room * sizeof(void *));
+    rq->compare = arena_alloc(&all.arena, capacity * sizeof(void *));
+    rq->success = arena_alloc(&all.arena, capacity * sizeof(void *));
+    rq->failure = arena_alloc(&all.arena, capacity * sizeof(void *));
     return rq;
 }
 

@@ -147,7 +147,7 @@ static void teardown(void)
 
 /*
  * The newest entries are only in the WAL, and a checkpoint would have to extend
- * the file for them. The WAL has no room for the whole compaction.
+ * the file for them. The WAL has no space for the whole compaction.
  */
 TEST(F7_long_log_returns_its_space_on_a_disk_that_is_completely_full)
 {

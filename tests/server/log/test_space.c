@@ -89,7 +89,7 @@ TEST(F7_each_write_that_found_no_space_is_retried)
     ck_assert(space_is_low(s));
     /* A write of another thread may have failed before the release. */
     ck_assert(space_release_reserve(s, "trying"));
-    space_check(s); /* this disk has room for it again */
+    space_check(s); /* this disk has space for it again */
     ck_assert_int_eq(reserve(), MIB);
     ck_assert(!space_is_low(s));
     ck_assert(space_release_reserve(s, "trying"));
@@ -159,7 +159,7 @@ TEST(F7_old_reserve_is_truncated_on_a_nearly_full_disk)
 
 /*
  * F7: an old reserve that is too small and cannot grow is released, because the
- * start needs room.
+ * start needs space.
  */
 TEST(F7_old_reserve_that_cannot_grow_is_released)
 {
@@ -241,7 +241,7 @@ TEST(F7_quota_that_is_used_up_is_found_at_the_start)
     space_free(s);
 }
 
-TEST(F7_space_is_low_until_the_quota_has_room_for_twice_the_reserve)
+TEST(F7_space_is_low_until_the_quota_has_space_for_twice_the_reserve)
 {
     struct space *s = space_new(suite_directory(), MIB);
 

@@ -394,7 +394,8 @@ TEST(I7_lost_write_without_a_deadline_is_completed)
     three_nodes_free(w);
 }
 
-/* A write without a deadline is sent again if the leader has no room for it. */
+/* A write without a deadline is sent again if the leader has no capacity for
+ * it. */
 TEST(I7_rejected_write_without_a_deadline_is_retried)
 {
     Pawl__Peer__V1__ForwardResult busy = PAWL__PEER__V1__FORWARD_RESULT__INIT;

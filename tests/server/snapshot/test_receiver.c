@@ -52,7 +52,7 @@ static enum grpc_code code;
 
 /* ---- the disk ------------------------------------------------------------ */
 
-/* The disk's room for received data, beside the space that must stay free. */
+/* The disk space for received data, beside the space that must stay free. */
 static uint64_t disk_bytes;
 /* If true, the disk becomes full when the copy for other members begins. */
 static bool copies_meet_the_end;
@@ -535,7 +535,7 @@ TEST(D4_an_install_that_fails_half_way_ends_the_process_at_once,
     }
 }
 
-/* ---- a disk with room for one -------------------------------------------- */
+/* ---- a disk with space for one ------------------------------------------- */
 
 /*
  * The next snapshot is the same copy or another one. If the partial one kept
@@ -563,10 +563,10 @@ TEST(D8_partly_received_snapshot_uses_no_space_of_the_next, .runs = 2)
 TEST(F7_snapshot_without_space_is_rejected)
 {
     disk_bytes = header.size - 1;
-    ck_assert(!snapshots_lack_room(snapshots));
+    ck_assert(!snapshots_lack_space(snapshots));
     send_header();
     ck_assert(closed);
-    ck_assert(snapshots_lack_room(snapshots));
+    ck_assert(snapshots_lack_space(snapshots));
     ck_assert_int_eq(code, GRPC_UNAVAILABLE);
 }
 
@@ -813,7 +813,7 @@ TEST(F7_member_without_space_for_a_copy_refuses_a_snapshot_request)
     copies_meet_the_end = true;
     wait_until(snapshots_send_requested(snapshots, SENDER, 1), turn());
     wait_until(!snapshots_send_requested(snapshots, SENDER, 1), turn());
-    /* The member may have room by now. */
+    /* The member may have space by now. */
     ck_assert(snapshots_send_requested(snapshots, SENDER, 1));
 }
 

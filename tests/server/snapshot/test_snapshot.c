@@ -308,9 +308,9 @@ TEST(copy_has_all_that_a_new_log_needs)
 
 TEST(D3_full_disk_is_found_before_a_copy_begins)
 {
-    ck_assert(files_have_room(suite_directory(), 1, error, sizeof(error)));
-    ck_assert(!files_have_room(suite_directory(), UINT64_MAX / 2, error,
-                               sizeof(error)));
+    ck_assert(files_have_space(suite_directory(), 1, error, sizeof(error)));
+    ck_assert(!files_have_space(suite_directory(), UINT64_MAX / 2, error,
+                                sizeof(error)));
     ck_assert_ptr_nonnull(strstr(error, "free"));
 }
 

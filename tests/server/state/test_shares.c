@@ -28,7 +28,7 @@ static size_t grant_all(const char *user, const char *peer)
 {
     size_t n = 0;
 
-    while (leases_room(leases, LIMIT, user, peer) > 0) {
+    while (leases_available(leases, LIMIT, user, peer) > 0) {
         struct lease_claim *claim = leases_claim(leases, 1, user, peer);
 
         ck_assert_int_eq(lease_grant(leases, next_id, 60, 1), ST_OK);
@@ -83,10 +83,10 @@ TEST(claim_counts_until_it_is_freed_or_canceled)
 
     ck_assert_uint_eq(grant_all(NULL, GREEDY), LIMIT / 2 - 10);
     lease_claim_free(claim);
-    ck_assert_uint_eq(leases_room(leases, LIMIT, NULL, GREEDY), 10);
+    ck_assert_uint_eq(leases_available(leases, LIMIT, NULL, GREEDY), 10);
     claim = leases_claim(leases, 10, NULL, GREEDY);
     leases_cancel_claims(leases);
-    ck_assert_uint_eq(leases_room(leases, LIMIT, NULL, GREEDY), 10);
+    ck_assert_uint_eq(leases_available(leases, LIMIT, NULL, GREEDY), 10);
     lease_claim_assign(claim, 1, 0);
     lease_claim_free(claim);
 }

@@ -459,7 +459,7 @@ TEST(a_freed_cursor_fetches_nothing_more)
     ck_assert_uint_eq(thread.n_jobs, 1);
 }
 
-/* The job has too little room for all of them. */
+/* The job has too little space for all of them. */
 TEST(many_reads_are_served_in_order)
 {
     static struct caller c[2 * MANY];

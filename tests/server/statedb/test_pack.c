@@ -125,9 +125,9 @@ static void set(size_t key, size_t size)
 static void fill(void)
 {
     while (statedb_data_bytes(db) < QUOTA_BYTES) {
-        uint64_t room = QUOTA_BYTES - statedb_data_bytes(db);
+        uint64_t space = QUOTA_BYTES - statedb_data_bytes(db);
 
-        while (applier_changes_bytes(m.applier) < room / 2) {
+        while (applier_changes_bytes(m.applier) < space / 2) {
             set(n_keys++, draw_size());
         }
         save();
@@ -229,22 +229,22 @@ static void age(void)
     compact();
 }
 
-TEST(F7_store_that_reaches_its_quota_twenty_times_keeps_its_room,
+TEST(F7_store_that_reaches_its_quota_twenty_times_keeps_its_space,
      .tags = "slow")
 {
-    uint64_t first_room = 0;
+    uint64_t first_space = 0;
 
     for (int round = 0; round <= 20; round++) {
-        uint64_t room;
+        uint64_t space;
 
         fill();
         /* The last value may have exceeded the quota. */
-        room = live_bytes - (statedb_data_bytes(db) - QUOTA_BYTES);
-        first_room = round == 0 ? room : first_room;
-        ck_assert_msg(room >= first_room / 100 * 95,
+        space = live_bytes - (statedb_data_bytes(db) - QUOTA_BYTES);
+        first_space = round == 0 ? space : first_space;
+        ck_assert_msg(space >= first_space / 100 * 95,
                       "round %d: %" PRIu64 " bytes fit, but %" PRIu64
                       " at first",
-                      round, room, first_room);
+                      round, space, first_space);
         age();
         ck_assert_int_eq(pack(STATEDB_PACK), STATEDB_OK);
         restart_and_compare();

@@ -160,11 +160,12 @@ static void same_leases(struct leases *a, struct leases *b)
     ck_assert_uint_eq(n, n_b);
     ck_assert_uint_eq(leases_time(a), leases_time(b));
     for (size_t i = 0; i < n; i++) {
-        size_t room = lease_key_count(a, ids[i]) + 1;
-        struct slice *keys = mem_alloc(room, sizeof(keys[0]));
-        struct slice *keys_b = mem_alloc(room, sizeof(keys[0]));
-        size_t n_keys = lease_keys_from(a, ids[i], keys[0], keys, room);
-        size_t n_keys_b = lease_keys_from(b, ids[i], keys_b[0], keys_b, room);
+        size_t capacity = lease_key_count(a, ids[i]) + 1;
+        struct slice *keys = mem_alloc(capacity, sizeof(keys[0]));
+        struct slice *keys_b = mem_alloc(capacity, sizeof(keys[0]));
+        size_t n_keys = lease_keys_from(a, ids[i], keys[0], keys, capacity);
+        size_t n_keys_b =
+            lease_keys_from(b, ids[i], keys_b[0], keys_b, capacity);
 
         ck_assert_int_eq(ids[i], ids_b[i]);
         ck_assert_int_eq(lease_ttl_s(a, ids[i]), lease_ttl_s(b, ids[i]));

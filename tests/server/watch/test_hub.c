@@ -95,7 +95,7 @@ static int compare_seen(const void *a, const void *b)
 
 /* ---- the events of each watcher ------------------------------------------ */
 
-static bool has_room(void *context, struct hub_stream *s, size_t size)
+static bool has_space(void *context, struct hub_stream *s, size_t size)
 {
     (void)context;
     (void)size;
@@ -113,7 +113,7 @@ static void on_refused(void *context, struct watcher *w, size_t bytes)
 }
 
 /* Let other calls of the client hold all of its memory except for `bytes`. */
-static void set_room(struct client *c, size_t bytes)
+static void set_space(struct client *c, size_t bytes)
 {
     budget_count(&c->memory, &c->others, BUDGET_OWN_BYTES);
     c->memory.max = BUDGET_OWN_BYTES + bytes;
@@ -143,7 +143,7 @@ static void send_events(void *context, struct watcher *w,
         NULL, batch->packed.size, batch->packed.data);
 
     (void)context;
-    ck_assert(s->is_in && has_room(NULL, w->stream, 0));
+    ck_assert(s->is_in && has_space(NULL, w->stream, 0));
     ck_assert_ptr_nonnull(rs);
     ck_assert_uint_eq(rs->n_events, batch->n);
     for (size_t i = 0; i < rs->n_events; i++) {
@@ -261,7 +261,7 @@ static void change_a_subject(void)
         s->is_in = false;
     } else {
         c->is_full = below(2) == 0;
-        set_room(c, below(4) == 0 ? below(60000) : PLENTY);
+        set_space(c, below(4) == 0 ? below(60000) : PLENTY);
         hub_resume(&c->stream);
     }
 }
@@ -308,7 +308,7 @@ static void settle(void)
 {
     for (size_t i = 0; i < CLIENTS; i++) {
         clients[i].is_full = false;
-        set_room(&clients[i], PLENTY);
+        set_space(&clients[i], PLENTY);
         hub_resume(&clients[i].stream);
     }
     one_node_pass_ms(200);
@@ -335,7 +335,7 @@ static void new_hub(struct node *node,
         .node = node,
         .history = node == one_node.node ? one_node.history : NULL,
         .context = context,
-        .has_room = has_room,
+        .has_space = has_space,
         .send = send,
         .on_refused = on_refused,
         .on_compacted = on_compacted,
@@ -624,7 +624,7 @@ TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reading_is_removed)
     expect_events_for_the_second_only();
 }
 
-TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reading_has_no_room)
+TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reading_has_no_space)
 {
     share_a_reading();
     clients[0].is_full = true;
@@ -634,14 +634,14 @@ TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reading_has_no_room)
 TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reading_has_no_memory)
 {
     share_a_reading();
-    set_room(&clients[0], 0);
+    set_space(&clients[0], 0);
     expect_events_for_the_second_only();
 }
 
 TEST(H5_batch_above_the_share_is_dropped_and_read_again_later)
 {
     write_history(100);
-    set_room(&clients[0], 100);
+    set_space(&clients[0], 100);
     watch_all(&clients[0], &subjects[0], 5);
     one_node_until(clients[0].n_refused > 0);
     one_node_pass_ms(200);

@@ -23,7 +23,7 @@ struct moment {
 
 struct memory {
     uint64_t *hashes; /* 0: free */
-    size_t n, room;
+    size_t n, capacity;
 };
 
 struct search {
@@ -56,21 +56,21 @@ static bool remember(struct memory *m, uint64_t hash)
     size_t i;
 
     hash += hash == 0;
-    if (2 * m->n >= m->room) {
+    if (2 * m->n >= m->capacity) {
         struct memory old = *m;
 
-        m->room = old.room == 0 ? 256 : 2 * old.room;
-        m->hashes = raft_mem_alloc(m->room, sizeof *m->hashes);
+        m->capacity = old.capacity == 0 ? 256 : 2 * old.capacity;
+        m->hashes = raft_mem_alloc(m->capacity, sizeof *m->hashes);
         m->n = 0;
-        for (i = 0; i < old.room; i++) {
+        for (i = 0; i < old.capacity; i++) {
             if (old.hashes[i] != 0) {
                 (void)remember(m, old.hashes[i]);
             }
         }
         raft_mem_free(old.hashes);
     }
-    for (i = (size_t)hash & (m->room - 1); m->hashes[i] != 0;
-         i = (i + 1) & (m->room - 1)) {
+    for (i = (size_t)hash & (m->capacity - 1); m->hashes[i] != 0;
+         i = (i + 1) & (m->capacity - 1)) {
         if (m->hashes[i] == hash) {
             return false;
         }

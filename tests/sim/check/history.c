@@ -9,18 +9,18 @@
 
 #include "raft/base.h"
 
-static void make_room(struct history *h, raft_index last)
+static void ensure_capacity(struct history *h, raft_index last)
 {
-    if (last >= h->room) {
-        h->room = 2 * (size_t)last + 16;
-        h->places = raft_mem_realloc(h->places, h->room, sizeof *h->places);
+    if (last >= h->capacity) {
+        h->capacity = 2 * (size_t)last + 16;
+        h->places = raft_mem_realloc(h->places, h->capacity, sizeof *h->places);
     }
 }
 
 void history_init(struct history *h)
 {
     *h = (struct history){0};
-    make_room(h, 0);
+    ensure_capacity(h, 0);
     h->places[0] = (struct place){0};
 }
 
@@ -50,7 +50,7 @@ static void copy_places(struct history *to, const struct history *from,
 {
     raft_index same = common(to, from);
 
-    make_room(to, last);
+    ensure_capacity(to, last);
     if (last > same) {
         memcpy(to->places + same + 1, from->places + same + 1,
                (last - same) * sizeof *to->places);
@@ -111,7 +111,7 @@ struct place place_of(const struct place *before, const struct raft_entry *e)
 void history_append(struct history *h, const struct raft_entry *e)
 {
     ASSERT(e->index == h->last + 1);
-    make_room(h, e->index);
+    ensure_capacity(h, e->index);
     h->places[e->index] = place_of(&h->places[h->last], e);
     h->last = e->index;
 }

@@ -16,7 +16,7 @@ struct place {
 
 struct history {
     struct place *places; /* [0, last]; [0] is before the log */
-    size_t room;
+    size_t capacity;
     raft_index last;
     struct raft_hard_state hard_state;
 };

@@ -21,8 +21,9 @@ void oracle_init(struct oracle *o, unsigned n_nodes)
     o->raft_spec = validate_raft_new(o);
     history_init(&o->committed);
     o->n_operations = 1; /* number 0 is none */
-    o->room_operations = 64;
-    o->operations = raft_mem_alloc(o->room_operations, sizeof *o->operations);
+    o->operations_capacity = 64;
+    o->operations =
+        raft_mem_alloc(o->operations_capacity, sizeof *o->operations);
 }
 
 void oracle_release(struct oracle *o)
@@ -60,11 +61,11 @@ void oracle_fail(struct oracle *o, const char *format, ...)
 static void *grow(void *array, size_t *n, size_t number, size_t size)
 {
     if (number >= *n) {
-        size_t room = 2 * number + 16;
+        size_t capacity = 2 * number + 16;
 
-        array = raft_mem_realloc(array, room, size);
-        memset((uint8_t *)array + *n * size, 0, (room - *n) * size);
-        *n = room;
+        array = raft_mem_realloc(array, capacity, size);
+        memset((uint8_t *)array + *n * size, 0, (capacity - *n) * size);
+        *n = capacity;
     }
     return array;
 }
@@ -114,11 +115,11 @@ static struct known *find_known(struct oracle *o, raft_index index,
                                 raft_term term)
 {
     uint64_t key[] = {index, term};
-    size_t i = (size_t)XXH3_64bits(key, sizeof key) & (o->room_known - 1);
+    size_t i = (size_t)XXH3_64bits(key, sizeof key) & (o->known_capacity - 1);
 
     while (o->known[i].index != 0 &&
            (o->known[i].index != index || o->known[i].place.term != term)) {
-        i = (i + 1) & (o->room_known - 1);
+        i = (i + 1) & (o->known_capacity - 1);
     }
     return &o->known[i];
 }
@@ -126,10 +127,10 @@ static struct known *find_known(struct oracle *o, raft_index index,
 static void grow_known(struct oracle *o)
 {
     struct known *old = o->known;
-    size_t n = o->room_known;
+    size_t n = o->known_capacity;
 
-    o->room_known = n == 0 ? 1024 : 2 * n;
-    o->known = raft_mem_alloc(o->room_known, sizeof *o->known);
+    o->known_capacity = n == 0 ? 1024 : 2 * n;
+    o->known = raft_mem_alloc(o->known_capacity, sizeof *o->known);
     for (size_t i = 0; i < n; i++) {
         if (old[i].index != 0) {
             *find_known(o, old[i].index, old[i].place.term) = old[i];
@@ -142,7 +143,7 @@ void oracle_holds(struct oracle *o, raft_index index, const struct place *p)
 {
     struct known *k;
 
-    if (2 * o->n_known >= o->room_known) {
+    if (2 * o->n_known >= o->known_capacity) {
         grow_known(o);
     }
     k = find_known(o, index, p->term);
@@ -350,8 +351,8 @@ void oracle_commits(struct oracle *o, raft_id id, raft_term term,
                     id, commit);
     }
     for (i = o->committed.last + 1; i <= commit; i++) {
-        o->committed.places = grow(o->committed.places, &o->committed.room, i,
-                                   sizeof *o->committed.places);
+        o->committed.places = grow(o->committed.places, &o->committed.capacity,
+                                   i, sizeof *o->committed.places);
         o->committed.places[i] = log->places[i];
         o->commit_terms = grow(o->commit_terms, &o->n_commit_terms, i,
                                sizeof *o->commit_terms);
@@ -459,9 +460,9 @@ void oracle_applies(struct oracle *o, raft_id id, const struct state *state,
 
 uint64_t oracle_begin(struct oracle *o, bool is_write)
 {
-    if (o->n_operations == o->room_operations) {
-        o->room_operations *= 2;
-        o->operations = raft_mem_realloc(o->operations, o->room_operations,
+    if (o->n_operations == o->operations_capacity) {
+        o->operations_capacity *= 2;
+        o->operations = raft_mem_realloc(o->operations, o->operations_capacity,
                                          sizeof *o->operations);
     }
     o->operations[o->n_operations] =

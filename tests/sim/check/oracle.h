@@ -63,7 +63,7 @@ struct oracle {
     struct seen_config stood_by[IDS_MAX]; /* see oracle_stands() */
 
     struct known *known; /* (index, term) -> log up to there; a hash table */
-    size_t n_known, room_known;
+    size_t n_known, known_capacity;
 
     struct history committed; /* entries that a quorum has synced */
     raft_term *commit_terms;  /* by index: the term of its commit */
@@ -72,7 +72,7 @@ struct oracle {
     size_t n_states;
 
     struct operation *operations;
-    size_t n_operations, room_operations;
+    size_t n_operations, operations_capacity;
     uint64_t revision_seen; /* highest in any response so far */
 };
 

@@ -47,9 +47,10 @@ static void begin_tenure(struct cluster *c, size_t lock, int64_t token)
             return;
         }
     }
-    if (e->n == e->room) {
-        e->room = 2 * e->room + 16;
-        e->tenures = raft_mem_realloc(e->tenures, e->room, sizeof *e->tenures);
+    if (e->n == e->capacity) {
+        e->capacity = 2 * e->capacity + 16;
+        e->tenures =
+            raft_mem_realloc(e->tenures, e->capacity, sizeof *e->tenures);
     }
     ASSERT(e->tenures != NULL);
     e->tenures[e->n++] = (struct tenure){.lock = lock,

@@ -31,7 +31,7 @@ struct tenure {
 
 struct elections {
     struct tenure *tenures;
-    size_t n, room;
+    size_t n, capacity;
     size_t first_open; /* all tenures before it have ended */
 };
 

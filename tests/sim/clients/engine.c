@@ -121,7 +121,7 @@ static void open_stream(struct cluster *c, unsigned client, unsigned place)
         .messages_max = cluster_chance(c, 200000) ? 2 : SIZE_MAX,
     };
     stream_metadata_draw(c, &s->metadata);
-    ARRAY_PUSH(all->streams, all->n_streams, all->room_streams, s);
+    ARRAY_PUSH(all->streams, all->n_streams, all->streams_capacity, s);
     engine_of(s)->stream = s;
     reports_begin(c, &engine_of(s)->reports);
     send_request(s, pause_us);
@@ -241,9 +241,9 @@ static uint8_t *take(struct ask *a, size_t size)
     return inbox_add(&s->inbox, &s->inbox.cluster->processes[s->place], size);
 }
 
-static bool has_room(struct ask *a)
+static bool has_space(struct ask *a)
 {
-    return inbox_has_room(&((struct stream *)a)->inbox);
+    return inbox_has_space(&((struct stream *)a)->inbox);
 }
 
 static void ended(struct ask *a, enum grpc_code code, const char *text,
@@ -264,7 +264,7 @@ void engine_request(struct process *p, uint64_t number)
     if (is_current(s)) {
         s->ask = (struct ask){.done = ended,
                               .take = take,
-                              .has_room = has_room,
+                              .has_space = has_space,
                               .metadata = s->metadata.items,
                               .n_metadata = ARRAY_LENGTH(s->metadata.items)};
         rq.block = block_of(s->client);

@@ -21,7 +21,7 @@ struct engine {
 struct engines {
     /* All streams so far, by number. A member may still serve an old one. */
     struct stream **streams;
-    size_t n_streams, room_streams;
+    size_t n_streams, streams_capacity;
 };
 
 /* What a client concludes from the reports about one of its keys. */

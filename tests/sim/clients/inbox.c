@@ -34,10 +34,10 @@ static struct inbox_message *add(struct inbox *in, size_t size, uint8_t *data)
     if (cluster_chance(c, 50000)) { /* the client reads slowly */
         delay_us += cluster_between(c, 0, 500000);
     }
-    if (in->n == in->room) {
-        in->room = 2 * in->room + 8;
+    if (in->n == in->capacity) {
+        in->capacity = 2 * in->capacity + 8;
         in->messages =
-            raft_mem_realloc(in->messages, in->room, sizeof *in->messages);
+            raft_mem_realloc(in->messages, in->capacity, sizeof *in->messages);
     }
     m = &in->messages[in->n++];
     *m = (struct inbox_message){
@@ -59,12 +59,12 @@ uint8_t *inbox_add(struct inbox *in, const struct process *p, size_t size)
     return m->data;
 }
 
-bool inbox_has_room(struct inbox *in)
+bool inbox_has_space(struct inbox *in)
 {
-    bool has_room = in->n < in->messages_max;
+    bool has_space = in->n < in->messages_max;
 
-    in->was_full = in->was_full || !has_room;
-    return has_room;
+    in->was_full = in->was_full || !has_space;
+    return has_space;
 }
 
 static void drop_messages(struct inbox *in, size_t kept)
@@ -97,6 +97,6 @@ void inbox_clear(struct inbox *in)
     drop_messages(in, 0);
     raft_mem_free(in->messages);
     in->messages = NULL;
-    in->room = 0;
+    in->capacity = 0;
     in->was_full = false;
 }

@@ -38,14 +38,14 @@ struct inbox {
     unsigned target;      /* of that event */
     size_t messages_max;  /* unread messages at which the member must pause */
     struct inbox_message *messages;
-    size_t n, room;
-    bool was_full; /* inbox_has_room() has returned false */
+    size_t n, capacity;
+    bool was_full; /* inbox_has_space() has returned false */
 };
 
 /* For take() of struct ask: p sends a message. The inbox owns its memory. */
 uint8_t *inbox_add(struct inbox *in, const struct process *p, size_t size);
-/* For has_room() of struct ask. */
-bool inbox_has_room(struct inbox *in);
+/* For has_space() of struct ask. */
+bool inbox_has_space(struct inbox *in);
 /* The stream has ended. Some of its last messages may be lost. */
 void inbox_end(struct inbox *in);
 

@@ -51,7 +51,7 @@ static void note_change(struct reports *r, const struct model_pair *p)
         struct block_key k = {.lease = p->lease, .token = p->create_revision};
 
         memcpy(k.key, p->key, sizeof k.key);
-        ARRAY_PUSH(r->keys, r->n_keys, r->room_keys, k);
+        ARRAY_PUSH(r->keys, r->n_keys, r->keys_capacity, k);
         return;
     }
     for (size_t i = r->first; i < r->n_keys; i++) {

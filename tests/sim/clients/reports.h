@@ -35,7 +35,7 @@ struct block_key {
 struct reports {
     int64_t block;
     struct block_key *keys; /* all so far, in the order of their tokens */
-    size_t n_keys, room_keys;
+    size_t n_keys, keys_capacity;
     size_t first;  /* no stream has to report an earlier key any more */
     size_t n_past; /* the changes in model.past that were looked at */
     /* Of the current stream: */

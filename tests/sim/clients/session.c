@@ -92,9 +92,9 @@ static struct op *op_new(struct cluster *c, unsigned client, enum op_kind kind)
 {
     struct op *op;
 
-    if (c->n_ops == c->room_ops) {
-        c->room_ops = 2 * c->room_ops + 64;
-        c->ops = raft_mem_realloc(c->ops, c->room_ops, sizeof *c->ops);
+    if (c->n_ops == c->ops_capacity) {
+        c->ops_capacity = 2 * c->ops_capacity + 64;
+        c->ops = raft_mem_realloc(c->ops, c->ops_capacity, sizeof *c->ops);
     }
     op = &c->ops[c->n_ops++];
     *op = (struct op){.kind = kind,
@@ -677,10 +677,10 @@ static struct lease_record *record_of(struct cluster *c, int64_t id)
             return &c->leases[i - 1];
         }
     }
-    if (c->n_leases == c->room_leases) {
-        c->room_leases = 2 * c->room_leases + 16;
+    if (c->n_leases == c->leases_capacity) {
+        c->leases_capacity = 2 * c->leases_capacity + 16;
         c->leases =
-            raft_mem_realloc(c->leases, c->room_leases, sizeof *c->leases);
+            raft_mem_realloc(c->leases, c->leases_capacity, sizeof *c->leases);
     }
     c->leases[c->n_leases] = (struct lease_record){.id = id};
     return &c->leases[c->n_leases++];

@@ -236,9 +236,10 @@ static struct txn_part *part_new(struct cluster *c, uint64_t attempt,
 {
     struct txn_part *part;
 
-    if (c->n_parts == c->room_parts) {
-        c->room_parts = 2 * c->room_parts + 64;
-        c->parts = raft_mem_realloc(c->parts, c->room_parts, sizeof *c->parts);
+    if (c->n_parts == c->parts_capacity) {
+        c->parts_capacity = 2 * c->parts_capacity + 64;
+        c->parts =
+            raft_mem_realloc(c->parts, c->parts_capacity, sizeof *c->parts);
     }
     part = &c->parts[c->n_parts++];
     *part = (struct txn_part){.attempt = attempt};

@@ -47,9 +47,9 @@ static uint8_t *take(struct ask *a, size_t size)
     return inbox_add(&w->inbox, &w->cluster->processes[w->place], size);
 }
 
-static bool has_room(struct ask *a)
+static bool has_space(struct ask *a)
 {
-    return inbox_has_room(&watcher_of(a)->inbox);
+    return inbox_has_space(&watcher_of(a)->inbox);
 }
 
 static void ended(struct ask *a, enum grpc_code code, const char *text,
@@ -376,7 +376,7 @@ static void open_stream(struct watcher *w, struct process *p)
     w->inbox.messages_max = (size_t)cluster_between(w->cluster, 1, 20);
     w->ask = (struct ask){.done = ended,
                           .take = take,
-                          .has_room = has_room,
+                          .has_space = has_space,
                           .metadata = w->metadata.items,
                           .n_metadata = cluster_between(w->cluster, 0, 2)};
     if (w->n_watches == 0) {

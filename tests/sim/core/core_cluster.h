@@ -55,7 +55,7 @@ struct core_cluster {
     struct replica nodes[NODES_MAX];
     struct client clients[CLIENTS_MAX];
     struct transfer *transfers;
-    size_t n_transfers, room_transfers;
+    size_t n_transfers, transfers_capacity;
     uint64_t next_context; /* of reads */
     struct replica *busy;  /* has work to do once all its events have arrived */
     bool faults_over;      /* no more faults are injected */

@@ -644,9 +644,9 @@ static void propose(struct core_cluster *cl, struct replica *n,
         return;
     }
     p.term = raft_current_term(n->raft);
-    if (n->n_proposals == n->room_proposals) {
-        n->room_proposals = 2 * n->room_proposals + 16;
-        n->proposals = raft_mem_realloc(n->proposals, n->room_proposals,
+    if (n->n_proposals == n->proposals_capacity) {
+        n->proposals_capacity = 2 * n->proposals_capacity + 16;
+        n->proposals = raft_mem_realloc(n->proposals, n->proposals_capacity,
                                         sizeof *n->proposals);
     }
     n->proposals[n->n_proposals++] = p;
@@ -662,9 +662,10 @@ static void read(struct core_cluster *cl, struct replica *n, uint64_t operation)
         core_respond(cl, operation, ANSWER_UNKNOWN, 0, 0);
         return;
     }
-    if (n->n_reads == n->room_reads) {
-        n->room_reads = 2 * n->room_reads + 16;
-        n->reads = raft_mem_realloc(n->reads, n->room_reads, sizeof *n->reads);
+    if (n->n_reads == n->reads_capacity) {
+        n->reads_capacity = 2 * n->reads_capacity + 16;
+        n->reads =
+            raft_mem_realloc(n->reads, n->reads_capacity, sizeof *n->reads);
     }
     n->reads[n->n_reads++] = r;
 }

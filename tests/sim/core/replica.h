@@ -81,7 +81,7 @@ struct replica {
     struct clock clock;
 
     struct log_write *jobs; /* the disk works on the first n_running */
-    size_t n_jobs, room_jobs, n_running;
+    size_t n_jobs, jobs_capacity, n_running;
 
     struct history submitted; /* what the core handed out */
     struct history durable;   /* what is surely on the disk */
@@ -99,9 +99,9 @@ struct replica {
     raft_index compacted;     /* the log starts after it */
 
     struct proposal *proposals;
-    size_t n_proposals, room_proposals;
+    size_t n_proposals, proposals_capacity;
     struct read *reads;
-    size_t n_reads, room_reads;
+    size_t n_reads, reads_capacity;
 
     raft_term led_term;      /* the last one that it was seen to lead */
     raft_index commit_index; /* as last seen since this start */

@@ -9,9 +9,9 @@
 
 static struct log_write *add_job(struct replica *n)
 {
-    if (n->n_jobs == n->room_jobs) {
-        n->room_jobs = 2 * n->room_jobs + 16;
-        n->jobs = raft_mem_realloc(n->jobs, n->room_jobs, sizeof *n->jobs);
+    if (n->n_jobs == n->jobs_capacity) {
+        n->jobs_capacity = 2 * n->jobs_capacity + 16;
+        n->jobs = raft_mem_realloc(n->jobs, n->jobs_capacity, sizeof *n->jobs);
     }
     n->jobs[n->n_jobs] = (struct log_write){0};
     return &n->jobs[n->n_jobs++];

@@ -104,9 +104,9 @@ void replica_saved(struct core_cluster *cl, struct replica *n)
 /* Add a transfer. One with a known number is a duplicate. */
 static void add_transfer(struct core_cluster *cl, const struct transfer *t)
 {
-    if (cl->n_transfers == cl->room_transfers) {
-        cl->room_transfers = 2 * cl->room_transfers + 8;
-        cl->transfers = raft_mem_realloc(cl->transfers, cl->room_transfers,
+    if (cl->n_transfers == cl->transfers_capacity) {
+        cl->transfers_capacity = 2 * cl->transfers_capacity + 8;
+        cl->transfers = raft_mem_realloc(cl->transfers, cl->transfers_capacity,
                                          sizeof *cl->transfers);
     }
     cl->transfers[cl->n_transfers++] = *t;

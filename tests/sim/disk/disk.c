@@ -15,9 +15,9 @@
 
 void disk_bytes_resize(struct bytes *b, size_t size)
 {
-    if (size > b->room) {
-        b->room = size + size / 2;
-        b->data = raft_mem_realloc(b->data, b->room, 1);
+    if (size > b->capacity) {
+        b->capacity = size + size / 2;
+        b->data = raft_mem_realloc(b->data, b->capacity, 1);
     }
     if (size > b->size) {
         memset(b->data + b->size, 0, size - b->size);
@@ -87,9 +87,9 @@ static struct file *new_file(struct disk *d)
 
 static void add_renaming(struct disk *d, const struct renaming *r)
 {
-    if (d->n_renamings == d->room_renamings) {
-        d->room_renamings = 2 * d->room_renamings + 8;
-        d->renamings = raft_mem_realloc(d->renamings, d->room_renamings,
+    if (d->n_renamings == d->renamings_capacity) {
+        d->renamings_capacity = 2 * d->renamings_capacity + 8;
+        d->renamings = raft_mem_realloc(d->renamings, d->renamings_capacity,
                                         sizeof *d->renamings);
     }
     d->renamings[d->n_renamings++] = *r;
@@ -126,10 +126,11 @@ static void add_change(struct file *f, size_t offset, const void *data,
         c.data = raft_mem_alloc(size, 1);
         memcpy(c.data, data, size);
     }
-    if (f->n_changes == f->room_changes) {
-        f->room_changes = f->room_changes == 0 ? 64 : 2 * f->room_changes;
-        f->changes =
-            raft_mem_realloc(f->changes, f->room_changes, sizeof *f->changes);
+    if (f->n_changes == f->changes_capacity) {
+        f->changes_capacity =
+            f->changes_capacity == 0 ? 64 : 2 * f->changes_capacity;
+        f->changes = raft_mem_realloc(f->changes, f->changes_capacity,
+                                      sizeof *f->changes);
     }
     f->changes[f->n_changes++] = c;
 }

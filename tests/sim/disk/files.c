@@ -370,16 +370,17 @@ WRAP(int, __open_2, const char *path, int flags)
     return __wrap_open(path, flags);
 }
 
-WRAP(ssize_t, __read_chk, int descriptor, void *to, size_t size, size_t room)
+WRAP(ssize_t, __read_chk, int descriptor, void *to, size_t size,
+     size_t capacity)
 {
-    ASSERT(size <= room);
+    ASSERT(size <= capacity);
     return __wrap_read(descriptor, to, size);
 }
 
 WRAP(ssize_t, __pread_chk, int descriptor, void *to, size_t size, off_t at,
-     size_t room)
+     size_t capacity)
 {
-    ASSERT(size <= room);
+    ASSERT(size <= capacity);
     return __wrap_pread(descriptor, to, size, at);
 }
 
@@ -545,16 +546,16 @@ WRAP(int, mkdir, const char *path, mode_t mode)
 }
 
 /*
- * The free space for a file. A member that receives a snapshot has room for
+ * The free space for a file. A member that receives a snapshot has space for
  * one, but not for a second one beside an earlier partial transfer. All other
- * files have plenty of room.
+ * files have plenty of space.
  */
-static uint64_t room_on(const struct disk *d, const char *name)
+static uint64_t free_space_on(const struct disk *d, const char *name)
 {
     const struct cluster *c = threads_current()->cluster;
     long largest = 0, received = disk_file_size(d, name);
 
-    if (!limits_have_room(threads_current(), name)) {
+    if (!limits_have_space(threads_current(), name)) {
         return SPARE_BYTES - 1;
     }
     if (strcmp(name, "snapshot/incoming.db") != 0) {
@@ -578,7 +579,7 @@ WRAP(int, statvfs, const char *path, struct statvfs *fs)
     if (d == NULL) {
         return __real_statvfs(path, fs);
     }
-    *fs = (struct statvfs){.f_frsize = 1, .f_bavail = room_on(d, name)};
+    *fs = (struct statvfs){.f_frsize = 1, .f_bavail = free_space_on(d, name)};
     if (disk_capacity(d) > 0) {
         fs->f_blocks = disk_capacity(d);
         fs->f_bavail = disk_free_bytes(d);

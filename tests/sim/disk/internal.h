@@ -18,7 +18,7 @@
 /* A growing array of bytes; what was never written is zero. */
 struct bytes {
     uint8_t *data;
-    size_t size, room;
+    size_t size, capacity;
 };
 
 /* A write, or with data NULL a truncation, that is not on the platter yet. */
@@ -43,7 +43,7 @@ struct file {
     bool is_log; /* was made as raft.db */
     struct bytes seen, platter;
     struct change *changes; /* since the last sync, in order */
-    size_t n_changes, room_changes;
+    size_t n_changes, changes_capacity;
     struct overwritten overwritten[REMEMBERED_MAX]; /* a ring */
     size_t n_overwritten;                           /* in all */
     struct handle *handles;                         /* open handles */
@@ -73,7 +73,7 @@ struct disk {
     struct name names[NAMES_MAX];
     struct file *files;
     struct renaming *renamings; /* in order */
-    size_t n_renamings, room_renamings;
+    size_t n_renamings, renamings_capacity;
     struct disk_faults faults;
     uint64_t capacity, ballast; /* bytes; capacity 0: no limit */
     unsigned fail_kinds;

@@ -17,20 +17,20 @@ static enum raft_store_status random_step(struct raft_store *s,
                                           struct wanted *w, struct rng *g)
 {
     raft_term term = w->hard_state.term + rng_below(g, 2);
-    raft_index room = w->last_index - w->prev_index;
+    raft_index span = w->last_index - w->prev_index;
     size_t left;
 
     switch (rng_below(g, 8)) {
     case 0:
-        return room == 0 ? RAFT_STORE_OK
-                         : compact(s, w, w->prev_index + rng_below(g, room + 1),
+        return span == 0 ? RAFT_STORE_OK
+                         : compact(s, w, w->prev_index + rng_below(g, span + 1),
                                    rng_below(g, 8), &left);
     case 1:
         raft_store_postpone_checkpoints(s, rng_below(g, 2));
         return raft_store_checkpoint(s, rng_below(g, 2));
     case 2:
         return write_entries(s, w,
-                             room == 0 ? 0 : w->last_index - rng_below(g, room),
+                             span == 0 ? 0 : w->last_index - rng_below(g, span),
                              rng_below(g, 5), term);
     case 3:
         return write_entries(s, w, 0, rng_below(g, 60), term);

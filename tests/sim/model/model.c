@@ -28,14 +28,15 @@ void model_release(struct model *m)
     *m = (struct model){0};
 }
 
-static void *grow(void *array, size_t *room, size_t n, size_t size)
+static void *grow(void *array, size_t *capacity, size_t n, size_t size)
 {
-    if (n < *room) {
+    if (n < *capacity) {
         return array;
     }
     array = mem_realloc(array, 2 * n + 64, size);
-    memset((uint8_t *)array + *room * size, 0, (2 * n + 64 - *room) * size);
-    *room = 2 * n + 64;
+    memset((uint8_t *)array + *capacity * size, 0,
+           (2 * n + 64 - *capacity) * size);
+    *capacity = 2 * n + 64;
     return array;
 }
 
@@ -99,7 +100,7 @@ struct model_pair *model_find(const struct model *m, const char *key)
 
 static void remember(struct model *m, const struct model_pair *p)
 {
-    m->past = grow(m->past, &m->room_past, m->n_past, sizeof *m->past);
+    m->past = grow(m->past, &m->past_capacity, m->n_past, sizeof *m->past);
     m->past[m->n_past++] = *p;
 }
 
@@ -107,7 +108,7 @@ struct model_pair *model_insert(struct model *m, const char *key)
 {
     size_t i = m->n_pairs;
 
-    m->pairs = grow(m->pairs, &m->room_pairs, i, sizeof *m->pairs);
+    m->pairs = grow(m->pairs, &m->pairs_capacity, i, sizeof *m->pairs);
     m->n_pairs++;
     while (i > 0 && strcmp(m->pairs[i - 1].key, key) > 0) {
         m->pairs[i] = m->pairs[i - 1];
@@ -185,7 +186,7 @@ const struct model_lease *model_lease(const struct model *m, int64_t id)
 static void grant(struct model *m, int64_t id, int64_t ttl_s)
 {
     m->leases =
-        grow(m->leases, &m->room_leases, m->n_leases, sizeof *m->leases);
+        grow(m->leases, &m->leases_capacity, m->n_leases, sizeof *m->leases);
     m->leases[m->n_leases++] = (struct model_lease){
         .id = id, .ttl_s = ttl_s > 0 ? ttl_s : 1, .granted_index = m->index};
     m->content += model_lease_part(id, ttl_s > 0 ? ttl_s : 1);
@@ -821,7 +822,7 @@ const struct model_outcome *model_apply(struct model *m,
 
     ASSERT(e->index == m->index + 1);
     m->outcomes =
-        grow(m->outcomes, &m->room_outcomes, e->index, sizeof *m->outcomes);
+        grow(m->outcomes, &m->outcomes_capacity, e->index, sizeof *m->outcomes);
     m->index = e->index;
     m->term = e->term;
     if (e->type == RAFT_ENTRY_COMMAND) {

@@ -87,11 +87,11 @@ struct model {
     int64_t revision;
     int64_t compacted;        /* revisions below it can not be read any more */
     struct model_pair *pairs; /* live, in key order */
-    size_t n_pairs, room_pairs;
+    size_t n_pairs, pairs_capacity;
     struct model_pair *past; /* all changes, in order */
-    size_t n_past, room_past;
+    size_t n_past, past_capacity;
     struct model_lease *leases;
-    size_t n_leases, room_leases;
+    size_t n_leases, leases_capacity;
     struct model_lock locks[MODEL_LOCKS_MAX];
     size_t n_locks;
     struct model_guard guards[MODEL_LOCKS_MAX];
@@ -100,7 +100,7 @@ struct model {
     size_t n_members;
     uint64_t content;
     struct model_outcome *outcomes; /* by index */
-    size_t room_outcomes;
+    size_t outcomes_capacity;
 };
 
 void model_init(struct model *m);

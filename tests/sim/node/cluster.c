@@ -67,9 +67,9 @@ void cluster_put(struct cluster *c, enum event_kind kind, unsigned target,
 
 uint64_t cluster_attempt(struct cluster *c, uint64_t op)
 {
-    if (c->n_attempts == c->room_attempts) {
-        c->room_attempts = 2 * c->room_attempts + 64;
-        c->attempts = raft_mem_realloc(c->attempts, c->room_attempts,
+    if (c->n_attempts == c->attempts_capacity) {
+        c->attempts_capacity = 2 * c->attempts_capacity + 64;
+        c->attempts = raft_mem_realloc(c->attempts, c->attempts_capacity,
                                        sizeof *c->attempts);
     }
     c->attempts[c->n_attempts] = (struct attempt){.op = op};
@@ -80,7 +80,7 @@ static struct request_key *find_key(struct cluster *c, uint64_t incarnation,
                                     uint64_t request)
 {
     uint64_t key[] = {incarnation, request};
-    size_t mask = c->room_request_keys - 1;
+    size_t mask = c->request_keys_capacity - 1;
     size_t i = (size_t)XXH3_64bits(key, sizeof key) & mask;
 
     while (c->request_keys[i].request != 0 &&
@@ -94,11 +94,11 @@ static struct request_key *find_key(struct cluster *c, uint64_t incarnation,
 static void grow_keys(struct cluster *c)
 {
     struct request_key *old = c->request_keys;
-    size_t n = c->room_request_keys;
+    size_t n = c->request_keys_capacity;
 
-    c->room_request_keys = n == 0 ? 1024 : 2 * n;
+    c->request_keys_capacity = n == 0 ? 1024 : 2 * n;
     c->request_keys =
-        raft_mem_alloc(c->room_request_keys, sizeof *c->request_keys);
+        raft_mem_alloc(c->request_keys_capacity, sizeof *c->request_keys);
     for (size_t i = 0; i < n; i++) {
         if (old[i].request != 0) {
             *find_key(c, old[i].incarnation, old[i].request) = old[i];
@@ -110,7 +110,7 @@ static void grow_keys(struct cluster *c)
 void cluster_name_request(struct cluster *c, uint64_t incarnation,
                           uint64_t request, uint64_t attempt)
 {
-    if (2 * c->n_request_keys >= c->room_request_keys) {
+    if (2 * c->n_request_keys >= c->request_keys_capacity) {
         grow_keys(c);
     }
     c->n_request_keys++;
@@ -171,8 +171,8 @@ static const struct op *note_effect(struct cluster *c,
                                     const struct applied *result)
 {
     const struct request_key *key =
-        c->room_request_keys == 0 ? NULL
-                                  : find_key(c, m->incarnation, m->request);
+        c->request_keys_capacity == 0 ? NULL
+                                      : find_key(c, m->incarnation, m->request);
     struct attempt *a;
 
     if (m->is_own) {
@@ -278,10 +278,10 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
     m = model_apply(&c->model, e);
     arena_reset(&c->arena);
     applier_apply(c->reference, e, &c->arena, &result);
-    if (e->index >= c->room_digests) {
-        c->room_digests = 2 * e->index + 64;
-        c->digests =
-            raft_mem_realloc(c->digests, c->room_digests, sizeof *c->digests);
+    if (e->index >= c->digests_capacity) {
+        c->digests_capacity = 2 * e->index + 64;
+        c->digests = raft_mem_realloc(c->digests, c->digests_capacity,
+                                      sizeof *c->digests);
     }
     c->digests[e->index] = applier_digest(c->reference);
     index_times_reach(&c->commit_times, e->index, cluster_now(c));
@@ -1039,7 +1039,7 @@ struct cluster *cluster_new(const struct run_options *o)
         .context = c,
     });
     c->n_ops = c->n_attempts = 1;
-    c->room_ops = c->room_attempts = 64;
+    c->ops_capacity = c->attempts_capacity = 64;
     c->ops = raft_mem_alloc(64, sizeof *c->ops);
     c->attempts = raft_mem_alloc(64, sizeof *c->attempts);
     for (unsigned i = 0; i < c->n_places; i++) {

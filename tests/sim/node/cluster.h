@@ -124,26 +124,26 @@ struct cluster {
     struct locks_validator *locks_validator; /* observes the reference */
     struct arena arena;
     uint64_t *digests; /* the reference's, by index */
-    size_t room_digests;
+    size_t digests_capacity;
     struct index_times commit_times;
     raft_index level_index; /* the first entry of the next level; 0: none */
 
     struct session sessions[SESSIONS_MAX];
     struct op *ops; /* number 0 is none */
-    size_t n_ops, room_ops;
+    size_t n_ops, ops_capacity;
     struct attempt *attempts; /* number 0 is none */
-    size_t n_attempts, room_attempts;
+    size_t n_attempts, attempts_capacity;
     struct request_key *request_keys; /* request -> attempt; a hash table */
-    size_t n_request_keys, room_request_keys;
+    size_t n_request_keys, request_keys_capacity;
     struct lease_record *leases;
-    size_t n_leases, room_leases;
+    size_t n_leases, leases_capacity;
     struct elections elections;
     struct engines engines;
     struct volumes volumes;
     struct outages outages;
     uint64_t minority_since_us; /* the first fault of minority.h; 0: none */
     struct txn_part *parts;     /* of transactions: see txn.h */
-    size_t n_parts, room_parts;
+    size_t n_parts, parts_capacity;
     struct watcher watchers[WATCHERS_MAX];
     size_t n_watchers;
     int64_t revision_seen; /* highest in any response so far */

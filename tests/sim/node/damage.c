@@ -609,7 +609,7 @@ static void diverge(struct process *p)
 
 /* Each repair keeps the damaged files, and a simulated disk has a limited
  * number of names. */
-static bool has_room_for_repairs(const struct cluster *c)
+static bool has_capacity_for_repairs(const struct cluster *c)
 {
     for (unsigned i = 0; i < c->n_places; i++) {
         if (disk_has_many_files(c->processes[i].disk)) {
@@ -621,7 +621,7 @@ static bool has_room_for_repairs(const struct cluster *c)
 
 void damage_inject(struct cluster *c, struct process *p, enum damage kind)
 {
-    if (!has_room_for_repairs(c)) {
+    if (!has_capacity_for_repairs(c)) {
         return;
     }
     switch (kind) {

@@ -42,8 +42,8 @@ void limits_draw(struct cluster *c)
 
         l->memory_quota_bytes = draw_quota(c, o->memory_quota_bytes);
         l->backend_quota_bytes = draw_quota(c, o->backend_quota_bytes);
-        l->lacks_room_to_send = cluster_chance(c, 600000);
-        l->lacks_room_to_receive = cluster_chance(c, 200000);
+        l->lacks_space_to_send = cluster_chance(c, 600000);
+        l->lacks_space_to_receive = cluster_chance(c, 200000);
         l->is_mortal = cluster_chance(c, 300000);
         if (i >= o->n_nodes && cluster_chance(c, 400000)) {
             l->memory_quota_bytes = TINY_BYTES;
@@ -87,7 +87,7 @@ static bool has_other_source(const struct process *p)
     for (unsigned i = 0; i < c->n_places; i++) {
         const struct process *q = &c->processes[i];
 
-        if (!q->limits.lacks_room_to_send && process_is_up(q) &&
+        if (!q->limits.lacks_space_to_send && process_is_up(q) &&
             member_of(q) != NULL && !q->damaged.diverged &&
             q->applied >= p->saved) {
             return true;
@@ -98,15 +98,15 @@ static bool has_other_source(const struct process *p)
 
 /* After the faults the operator frees space, but only if no other member can
  * send the snapshot. */
-bool limits_have_room(const struct process *p, const char *name)
+bool limits_have_space(const struct process *p, const char *name)
 {
     if (strncmp(name, "snapshot", strlen("snapshot")) != 0) {
         return true;
     }
     if (p->daemon != NULL && p->daemon->snapshots->incoming != NULL) {
-        return !p->limits.lacks_room_to_receive || !is_learner(p);
+        return !p->limits.lacks_space_to_receive || !is_learner(p);
     }
-    if (!p->limits.lacks_room_to_send) {
+    if (!p->limits.lacks_space_to_send) {
         return true;
     }
     return p->cluster->faults_over && !has_other_source(p);

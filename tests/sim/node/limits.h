@@ -1,6 +1,6 @@
 /*
  * limits.h - runs in which members have different limits: quotas for memory and
- * for state.db, and disks without room for a snapshot. Some learners are too
+ * for state.db, and disks without space for a snapshot. Some learners are too
  * small for any data, and some read replicas die. README.md has the oracle.
  */
 #ifndef TESTS_SIM_LIMITS_H
@@ -17,10 +17,10 @@ struct process;
  */
 struct limits {
     uint64_t memory_quota_bytes, backend_quota_bytes;
-    bool lacks_room_to_send;    /* for a copy of its own state.db */
-    bool lacks_room_to_receive; /* for a snapshot, while it is a learner */
-    bool is_mortal;             /* as a read replica, it dies after a while */
-    bool stays_down;            /* as long as its member is a read replica */
+    bool lacks_space_to_send;    /* for a copy of its own state.db */
+    bool lacks_space_to_receive; /* for a snapshot, while it is a learner */
+    bool is_mortal;              /* as a read replica, it dies after a while */
+    bool stays_down;             /* as long as its member is a read replica */
 };
 
 void limits_draw(struct cluster *c);
@@ -28,7 +28,7 @@ void limits_draw(struct cluster *c);
 /* Is p a read replica that has ended, and is not started again? */
 bool limits_keep_down(const struct process *p);
 /* May p write this file of a snapshot? name is relative to its directory. */
-bool limits_have_room(const struct process *p, const char *name);
+bool limits_have_space(const struct process *p, const char *name);
 
 /*
  * Call it after each tick of a running member. Returns false if its process has

@@ -502,10 +502,10 @@ static void env_state_write(void *context, struct changeset *cs)
     struct process *p = process_of(context);
 
     check_state_write(p, cs);
-    if (p->n_saving == p->room_saving) {
-        p->room_saving = 2 * p->room_saving + 8;
+    if (p->n_saving == p->saving_capacity) {
+        p->saving_capacity = 2 * p->saving_capacity + 8;
         p->saving =
-            raft_mem_realloc(p->saving, p->room_saving, sizeof *p->saving);
+            raft_mem_realloc(p->saving, p->saving_capacity, sizeof *p->saving);
     }
     p->saving[p->n_saving++] = changeset_index(cs);
     p->effects.state_write(context, cs);

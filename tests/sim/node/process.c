@@ -375,7 +375,7 @@ static void configure(struct process *p, struct daemon_config *config)
     }
     nc->disk_stall_elections = o->disk_stall_elections;
     nc->compact_keep_ms = o->compact_keep_ms;
-    /* Some runs keep more while there is room, as pawld does by default. */
+    /* Some runs keep more while there is space, as pawld does by default. */
     if (o->compact_keep_ms > 0 && o->seed % 4 == 2) {
         nc->compact_keep_revisions = 100;
     }

@@ -108,7 +108,7 @@ struct process {
      * be at one of them instead.
      */
     raft_index *saving;
-    size_t n_saving, room_saving;
+    size_t n_saving, saving_capacity;
     struct snapshots_stats snapshots_seen;
 
     struct history submitted; /* what the core handed out */

@@ -18,9 +18,9 @@
 
 void index_times_reach(struct index_times *t, raft_index index, uint64_t now_us)
 {
-    if (index >= t->room) {
-        t->room = 2 * index + 64;
-        t->us = raft_mem_realloc(t->us, t->room, sizeof *t->us);
+    if (index >= t->capacity) {
+        t->capacity = 2 * index + 64;
+        t->us = raft_mem_realloc(t->us, t->capacity, sizeof *t->us);
     }
     while (t->last < index) {
         t->us[++t->last] = now_us;

@@ -25,7 +25,7 @@ struct process;
 struct index_times {
     uint64_t *us;    /* by index */
     raft_index last; /* 0: none */
-    size_t room;
+    size_t capacity;
 };
 
 /* All indexes after the last one, up to this one, are reached now. */

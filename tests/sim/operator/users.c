@@ -55,7 +55,7 @@ struct locker {
 
 struct users {
     struct write *writes;
-    size_t n_writes, room_writes;
+    size_t n_writes, writes_capacity;
     struct writer writers[WRITERS];
     struct locker lockers[LOCKERS];
     unsigned recoveries; /* so far; planned migrations do not count */
@@ -135,7 +135,7 @@ static void put(struct users *u, struct writer *w, struct machine *m)
     w->number = u->n_writes;
     w->floor = u->revision;
     w->must_fail = u->is_frozen;
-    ARRAY_PUSH(u->writes, u->n_writes, u->room_writes, (struct write){0});
+    ARRAY_PUSH(u->writes, u->n_writes, u->writes_capacity, (struct write){0});
     (void)snprintf(key, sizeof key, "w/%zu", w->number);
     rq.key = bytes_of_text(key);
     rq.value = bytes_of(value_of(m->site, w->number, value));

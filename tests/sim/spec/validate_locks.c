@@ -52,12 +52,12 @@ struct locks_validator {
     char *names[LOCKS]; /* the place of a name is the number of its lock */
     num n_names;
     struct real_key *real; /* of the applier, in the order of their tokens */
-    size_t n_real, room_real;
+    size_t n_real, real_capacity;
     struct queued_key *grants; /* all so far */
-    size_t n_grants, room_grants;
+    size_t n_grants, grants_capacity;
     struct known_request *requests;
     struct saved *saved;
-    size_t n_saved, room_saved;
+    size_t n_saved, saved_capacity;
 };
 
 #define FAIL(v, format, ...)                                                   \
@@ -112,7 +112,7 @@ static void read_key(struct locks_validator *v, struct applier *a, num lock,
 
     (void)kv_get(applier_kv(a), k->key, &pair); /* else the token is 0 */
     mode = lock_parse_value(pair.value).mode;
-    ARRAY_PUSH(v->real, v->n_real, v->room_real,
+    ARRAY_PUSH(v->real, v->n_real, v->real_capacity,
                (struct real_key){{.lock = lock,
                                   .lease = pair.lease,
                                   .mode = mode == LOCK_SHARED ? SHARED : mode,
@@ -222,7 +222,7 @@ static void save(struct locks_validator *v, uint64_t checksum)
     };
 
     memcpy(s.last_token, d->last_token, sizeof s.last_token);
-    ARRAY_PUSH(v->saved, v->n_saved, v->room_saved, s);
+    ARRAY_PUSH(v->saved, v->n_saved, v->saved_capacity, s);
 }
 
 static void go_back_to(struct locks_validator *v, const struct saved *s)
@@ -448,7 +448,7 @@ static void grant_locks(struct locks_validator *v, struct applier *a)
             !lease_is_orphaned(applier_leases(a), k->lease) &&
             find_key(&v->spec.relied, k->lock, k->lease) == NULL) {
             STEP(v, grant_lock(&v->spec, k->lock, k->lease));
-            ARRAY_PUSH(v->grants, v->n_grants, v->room_grants, *k);
+            ARRAY_PUSH(v->grants, v->n_grants, v->grants_capacity, *k);
             v->config.stats->grants++;
         }
     }

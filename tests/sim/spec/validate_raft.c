@@ -25,7 +25,7 @@
 typedef uint64_t number, set;
 #define MEMBERS 64
 #define CHANGES 8192
-#define TERMS /* no bound: see make_room_for() */
+#define TERMS /* no bound: see ensure_term_capacity() */
 #include "tests/spec/raft.h"
 
 /* What a member's disk has after a batch. */
@@ -41,7 +41,7 @@ struct observed {
     raft_id id;
     struct disk_state synced;
     struct disk_state *pending; /* batches that are not stable yet */
-    size_t n_pending, room_pending;
+    size_t n_pending, pending_capacity;
     raft_term abstain_term; /* of its last start */
     raft_index commit;      /* was checked */
     bool is_wiped;
@@ -86,7 +86,7 @@ static void refuse(struct raft_validator *v, int i, const char *action)
     fail(v, i, what, spec_refusal);
 }
 
-static void make_room_for(struct raft_validator *v, raft_term term)
+static void ensure_term_capacity(struct raft_validator *v, raft_term term)
 {
     size_t n = 2 * term + 16;
 
@@ -351,7 +351,7 @@ static void bootstrap_cluster(struct raft_validator *v,
         ASSERT(e > start->entries);
         e--;
     }
-    make_room_for(v, v->bootstrap.term);
+    ensure_term_capacity(v, v->bootstrap.term);
     bootstrap(v->spec, v->bootstrap, voters_of(v, e).to);
 }
 
@@ -385,7 +385,7 @@ void validate_raft_start(struct raft_validator *v, raft_id id,
         return;
     }
     d = disk_at_start(v, start);
-    make_room_for(v, d.term);
+    ensure_term_capacity(v, d.term);
     o->n_pending = 0;
     forget_saved(v->spec, i); /* a crash may have interrupted the last save */
     /*
@@ -419,7 +419,7 @@ void validate_raft_submit(struct raft_validator *v, raft_id id,
     if (rd->hard_state_changed) {
         d.term = rd->hard_state.term;
         d.voted_for = rd->hard_state.voted_for;
-        make_room_for(v, d.term);
+        ensure_term_capacity(v, d.term);
     }
     if (d.log.index == 0) { /* it has started before the bootstrap */
         d.log = v->bootstrap;
@@ -429,14 +429,15 @@ void validate_raft_submit(struct raft_validator *v, raft_id id,
     }
     for (size_t k = 0; k < rd->n_entries && !v->oracle->failed; k++) {
         d.log = entry_of(v, rd->entries[k].term, rd->entries[k].index);
-        make_room_for(v, d.log.term);
+        ensure_term_capacity(v, d.log.term);
         if (d.log.index > v->spec->terms[d.log.term].last) {
             create_entry(v, i, &rd->entries[k]);
         }
     }
-    if (o->n_pending == o->room_pending) {
-        o->room_pending = 2 * o->room_pending + 16;
-        o->pending = raft_mem_realloc(o->pending, o->room_pending, sizeof d);
+    if (o->n_pending == o->pending_capacity) {
+        o->pending_capacity = 2 * o->pending_capacity + 16;
+        o->pending =
+            raft_mem_realloc(o->pending, o->pending_capacity, sizeof d);
     }
     o->pending[o->n_pending++] = d;
 }
@@ -495,7 +496,7 @@ void validate_raft_send(struct raft_validator *v, const struct raft_message *m)
     if (!is_validated(v, i)) {
         return;
     }
-    make_room_for(v, m->term);
+    ensure_term_capacity(v, m->term);
     if (m->type == RAFT_APPEND_ENTRIES_RESPONSE && !m->reject) {
         send_acknowledgement(v, i, m);
     } else if (m->type == RAFT_APPEND_ENTRIES && !leads(v, i, m->term)) {

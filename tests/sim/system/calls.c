@@ -55,7 +55,7 @@ static void release_item(struct item *item)
 /* One direction of a call. */
 struct pipe {
     struct item *items; /* ordered items come first */
-    size_t n, room;
+    size_t n, capacity;
     bool under_way; /* an event for the first ordered item exists */
     bool closed;    /* nothing more is put in */
     /* A thin link transmits for this connection until then. Only the call that
@@ -225,9 +225,9 @@ static void schedule(struct calls *s, const struct pair *pair, int direction,
 
 static struct item *add_item(struct pipe *p, const struct item *item)
 {
-    if (p->n == p->room) {
-        p->room = 2 * p->room + 8;
-        p->items = raft_mem_realloc(p->items, p->room, sizeof *p->items);
+    if (p->n == p->capacity) {
+        p->capacity = 2 * p->capacity + 8;
+        p->items = raft_mem_realloc(p->items, p->capacity, sizeof *p->items);
     }
     p->items[p->n] = *item;
     return &p->items[p->n++];
@@ -1398,13 +1398,13 @@ uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
     return out;
 }
 
-bool rpc_call_has_room(const struct rpc_call *c, size_t bytes_max, size_t size)
+bool rpc_call_has_space(const struct rpc_call *c, size_t bytes_max, size_t size)
 {
     (void)size;
     if (c->ask == NULL) {
         return rpc_call_queued(c) < bytes_max;
     }
-    return c->ask->has_room == NULL || c->ask->has_room(c->ask);
+    return c->ask->has_space == NULL || c->ask->has_space(c->ask);
 }
 
 void rpc_call_touch(struct rpc_call *c)
@@ -1437,7 +1437,7 @@ size_t rpc_call_queued(const struct rpc_call *c)
     size_t bytes = 0;
 
     if (c->ask != NULL) {
-        return rpc_call_has_room(c, 0, 0) ? 0 : SIZE_MAX;
+        return rpc_call_has_space(c, 0, 0) ? 0 : SIZE_MAX;
     }
     if (pair == NULL) {
         return 0;

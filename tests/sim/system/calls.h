@@ -38,11 +38,11 @@ struct ask {
     bool is_gone; /* the client does not respond any more */
     /*
      * For a stream: take() returns memory for a message, which the member
-     * writes before the next event. has_room() returns whether the member may
+     * writes before the next event. has_space() returns whether the member may
      * send more.
      */
     uint8_t *(*take)(struct ask *a, size_t size);
-    bool (*has_room)(struct ask *a);
+    bool (*has_space)(struct ask *a);
     bool requires_leader;     /* set at the start: metadata has hasleader */
     unsigned ticks_behind;    /* see staleness.h */
     enum status status;       /* during done(), as rpc_call_status() */
