@@ -429,7 +429,7 @@ check-mutants: ## apply each mutant: do the tests detect it? MUTANT=A01: one
 hazards: ## known bugs of such stores: which tests and mutants show each
 	@scripts/hazards
 
-bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much data
+bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also a large data set
 	@tests/bench/run
 
 bench-faults: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## pawl and etcd under faults from mild to total: 20 minutes, as root; FAULTS=pause

@@ -19,7 +19,7 @@
  * another buffer of the loop, and written at once. What the socket does not
  * accept stays in rest, and no more is taken from nghttp2 until rest is
  * written. So unsent data stays in the streams, and control frames do not wait
- * for much data.
+ * behind bulk data.
  */
 #include <errno.h>
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /*
- * publish.h - proposes the name, client URLs and key of this member, until the
- * replicated list of members has them. Main thread.
+ * publish.h - proposes this member's name, client URLs and member key, until
+ * the replicated list of members has them. Main thread.
  */
 #ifndef PAWL_API_PUBLISH_H
 #define PAWL_API_PUBLISH_H

@@ -19,7 +19,7 @@
 #include "server/recovery/datadir.h"
 
 /* The new log keeps all entries, because any of them may have been
- * acknowledged. self has the id and the key of this member. Its peer URLs are
+ * acknowledged. self has this member's id and member key. Its peer URLs are
  * used only if the state does not list the member. */
 char *force_prepare(struct datadir *d, struct member self);
 /* Finish the change if one was prepared. In any case, *marker gets the

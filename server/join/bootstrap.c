@@ -88,7 +88,7 @@ uint64_t bootstrap_make(struct bootstrap *f, const struct member *voters,
 {
     ASSERT(f->n == 0 && n > 0);
     for (size_t i = 0; i < n; i++) {
-        /* F6: the key of each member is listed before any vote. */
+        /* F6: each member key is listed before any vote. */
         ASSERT(member_key(&voters[i]).size > 0);
     }
     identity.cookie = random_u64();

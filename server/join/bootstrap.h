@@ -22,8 +22,8 @@
 #define BOOTSTRAP_ENTRIES_MAX 3
 
 /*
- * The data of the bootstrap entries. The first is a configuration with the key
- * of each member. After a recovery, a command that raises the revision follows.
+ * The data of the bootstrap entries. The first is a configuration with all
+ * member keys. After a recovery, a command that raises the revision follows.
  * After a restore, another command has the key that signs tokens. A
  * zero-initialised struct has no entries.
  */

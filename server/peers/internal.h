@@ -157,7 +157,7 @@ struct member_label link_label(const struct link *k);
  */
 bool peers_names_other_key(const struct peers *p,
                            const Pawl__Peer__V1__Hello *h);
-/* Keep the key of a member until the state machine has one. Only the first key
+/* Keep a member key until the state machine has one. Only the first key
  * for an id is kept. */
 void peers_expect_key(struct peers *p, raft_id id, struct slice key);
 /*

@@ -194,8 +194,8 @@ static void return_unsent(struct peer_stream *s)
 
 /*
  * Returns the status `why` of a rejection if it can be trusted, or else ST_OK.
- * A rejection may end this process, so it must come from a server with the key
- * of the member. ST_REMOVED is accepted from any server at the address, because
+ * A rejection may end this process, so it must come from a server with the
+ * member's key. ST_REMOVED is accepted from any server at the address, because
  * all members whose keys are known here may be gone. ST_REMOVED takes effect
  * only while there is no leader (server/join/removal.h).
  */

@@ -227,7 +227,7 @@ void peers_free(struct peers *p)
     free(p);
 }
 
-/* ---- the keys of all members --------------------------------------------- */
+/* ---- member keys --------------------------------------------------------- */
 
 #define INTRODUCE_MS 100
 #define HURRY_MS 1000

@@ -135,7 +135,7 @@ void peers_set_node(struct peers *p, struct node *node);
 /* Add the Peer service to the server of the peer port. */
 void peers_serve(struct peers *p, struct rpc_server *server);
 /*
- * Returns the key of a member, or an empty slice if it is unknown. The key in
+ * Returns a member's key, or an empty slice if it is unknown. The key in
  * the state machine takes precedence. Otherwise the key comes from the newest
  * configuration at the start, from the list of another member, or from the
  * member's first Hello to this process.

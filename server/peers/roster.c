@@ -89,7 +89,7 @@ bool peers_names_other_key(const struct peers *p,
            !member_has_key(m, slice_of(h->key));
 }
 
-/* If the key of the member is unknown, the server at its address is trusted,
+/* If the member key is unknown, the server at its address is trusted,
  * but only if the member is in the list or was removed from it. */
 bool peers_is_server(const struct peers *p, raft_id id,
                      const struct rpc_channel *ch)

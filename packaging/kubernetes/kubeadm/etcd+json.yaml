@@ -16,7 +16,7 @@
     readOnlyRootFilesystem: true
     capabilities:
       drop: [ALL]
-# With /readyz, a member that waits for a quorum or loads much data would be restarted.
+# With /readyz, a member that waits for a quorum or loads a large data set would be restarted.
 - op: replace
   path: /spec/containers/0/startupProbe/httpGet/path
   value: /livez

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_value_cache.sh - a member whose cache has space for no long value.
+# test_value_cache.sh - a member whose cache is too small for any long value.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_writeback.sh - large files are written at the pace of the disk, so that a sync of the
-# Raft log never queues behind much data. strace shows how far each writer gets ahead.
+# Raft log never queues behind bulk data. strace shows how far each writer gets ahead.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin

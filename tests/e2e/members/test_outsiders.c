@@ -1,6 +1,6 @@
 /*
  * test_outsiders.c - an attacker at the peer port: it knows all ids, and has no
- * key of a member. Each request is rejected, and the cluster does not notice.
+ * member key. Each request is rejected, and the cluster does not notice.
  */
 #include <endian.h>
 #include <event2/event.h>

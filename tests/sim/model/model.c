@@ -648,7 +648,7 @@ static uint64_t short_key(ProtobufCBinaryData key)
     return first;
 }
 
-/* The first key of a member counts, unless the member is alone (F6). */
+/* A member's first key counts, unless the member is alone (F6). */
 static void apply_publish(struct model *m,
                           const Pawl__Command__V1__MemberPublish *rq,
                           struct model_outcome *out)
