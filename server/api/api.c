@@ -170,7 +170,7 @@ static bool calls_need_in_sync(const struct api *api)
     return keep_alives_need_in_sync(&api->keep_alives) ||
            elections_need_in_sync(&api->elections) ||
            waiters_need_in_sync(api->waiters) ||
-           subscriptions_need_current(api->subscriptions) ||
+           subscriptions_need_in_sync(api->subscriptions) ||
            watch_streams_need_in_sync(api->watches);
 }
 

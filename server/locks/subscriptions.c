@@ -571,7 +571,7 @@ void subscriptions_tick(struct subscriptions *subs)
     }
 }
 
-bool subscriptions_need_current(const struct subscriptions *subs)
+bool subscriptions_need_in_sync(const struct subscriptions *subs)
 {
     return !LIST_EMPTY(&subs->all);
 }

@@ -22,7 +22,7 @@ void subscriptions_free(struct subscriptions *subs); /* ends all streams */
 bool subscriptions_iteration(struct subscriptions *subs);
 void subscriptions_tick(struct subscriptions *subs);
 /* Is any stream open? All of them need a member that is in sync. */
-bool subscriptions_need_current(const struct subscriptions *subs);
+bool subscriptions_need_in_sync(const struct subscriptions *subs);
 void subscriptions_fail_all(struct subscriptions *subs, enum status st);
 
 #endif
