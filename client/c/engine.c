@@ -365,7 +365,7 @@ void job_wake_at(struct job *j, uint64_t at_ms)
 
 static uint64_t pause_after(const struct reply *reply)
 {
-    bool is_refused = !reply->may_pass || reply->status == PAWL_DENIED;
+    bool is_refused = !reply->is_transient || reply->status == PAWL_DENIED;
 
     if (reply->status == PAWL_OK || reply->has_left) {
         return 0;

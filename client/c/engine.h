@@ -56,10 +56,10 @@ struct job {
     uint64_t pause_ms; /* the pause before the next call */
     /* What the program sees. */
     enum pawl_status status;
-    char *error;       /* never NULL; with PAWL_OK, a failure that may pass */
-    unsigned symptoms; /* of that error; see cause.h */
-    uint64_t ready_ms; /* when the job becomes ready, and fd readable */
-    int fd;            /* a timerfd; -1 until the program asks for it */
+    char *error;            /* never NULL; with PAWL_OK, a transient failure */
+    unsigned symptoms;      /* of that error; see cause.h */
+    uint64_t ready_ms;      /* when the job becomes ready, and fd readable */
+    int fd;                 /* a timerfd; -1 until the program asks for it */
     pthread_cond_t changed; /* signalled when ready_ms is set */
 };
 

@@ -189,7 +189,7 @@ static void on_subscription_end(struct job *j, struct reply *reply)
         w->n_reports = 0;
         if (reply->status == PAWL_OTHER_CLUSTER) {
             keepalive_end(k, reply->status, NULL);
-        } else if (!reply->may_pass && waits_for_report(w)) {
+        } else if (!reply->is_transient && waits_for_report(w)) {
             give_up(w, reply->status, NULL);
         }
     }
@@ -337,11 +337,11 @@ static uint64_t cleanup_timeout_ms(const struct pawl_waiter *w)
 /* Does the wait go on after this failure? A try goes on only after the loss of
  * its lease, which it replaces. */
 static bool waits_on(const struct pawl_waiter *w, enum pawl_status st,
-                     bool may_pass)
+                     bool is_transient)
 {
     bool ends_try = w->acquire.try_only && st != PAWL_LOST;
 
-    return may_pass && !ends_try && clock_boot_ms() < w->deadline_ms;
+    return is_transient && !ends_try && clock_boot_ms() < w->deadline_ms;
 }
 
 static struct pawl_lock_result *
@@ -401,7 +401,7 @@ static void on_acquired(struct job *j, struct reply *reply)
         take_key(w, r);
     } else if (reply->status == PAWL_LOST || reply->cause == CAUSE_NO_LEASE) {
         keepalive_end(w->hold.keepalive, PAWL_LOST, NULL);
-    } else if (!waits_on(w, reply->status, reply->may_pass)) {
+    } else if (!waits_on(w, reply->status, reply->is_transient)) {
         give_up(w, reply->status, NULL);
     }
 }
@@ -436,7 +436,8 @@ static void begin_hold(struct pawl_waiter *w)
 static void replace_lease(struct pawl_waiter *w, struct pawl_keepalive *k)
 {
     ASSERT(k->state >= LEASE_ENDED);
-    if (k->state == LEASE_ENDED && !waits_on(w, k->job.status, k->may_pass)) {
+    if (k->state == LEASE_ENDED &&
+        !waits_on(w, k->job.status, k->is_replaceable)) {
         give_up(w, k->job.status, k->job.error);
         w->job.symptoms = k->job.symptoms;
     } else if (keepalive_revoke(k, cleanup_timeout_ms(w))) {

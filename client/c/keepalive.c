@@ -38,7 +38,7 @@ void keepalive_end(struct pawl_keepalive *k, enum pawl_status st,
 {
     if (k->state < LEASE_ENDED) {
         k->state = LEASE_ENDED;
-        k->may_pass = st == PAWL_LOST;
+        k->is_replaceable = st == PAWL_LOST;
         job_set_status(&k->job, st, text);
         job_set_ready(&k->job, READY_NOW);
     }
@@ -197,7 +197,8 @@ static void take_ttl(const struct renewer *r, struct pawl_keepalive *k,
 static void on_renewed(struct job *j, struct reply *reply)
 {
     struct renewer *r = (struct renewer *)j;
-    bool lacks_method = reply->status == PAWL_UNSUPPORTED && !reply->may_pass;
+    bool lacks_method =
+        reply->status == PAWL_UNSUPPORTED && !reply->is_transient;
 
     for (struct pawl_keepalive *k = j->engine->leases; k != NULL;
          k = k->hh.next) {
@@ -340,10 +341,10 @@ static void on_granted(struct job *j, struct reply *reply)
         /* If an attempt has granted the lease, it expires without keys. */
         k->is_missing = k->state == LEASE_GRANTING;
         keepalive_end(k, reply->status, NULL);
-        k->may_pass = reply->may_pass;
+        k->is_replaceable = reply->is_transient;
         if (reply->status == PAWL_EXISTS) {
             /* The id is taken. The owner tries the next, as after a loss. */
-            k->may_pass = true;
+            k->is_replaceable = true;
             j->status = PAWL_LOST;
         }
     } else if (k->state == LEASE_GRANTING) {

@@ -45,8 +45,8 @@ struct pawl_keepalive {
     size_t place;           /* its index in that request and in the response */
     bool is_relied_on; /* the lease is permanently lost once it is not valid */
     bool lacks_confirmation; /* ready_ms is before valid_ms */
-    bool is_missing; /* the grant has failed: there is nothing to revoke */
-    bool may_pass;   /* in ENDED: another lease may succeed */
+    bool is_missing;     /* the grant has failed: there is nothing to revoke */
+    bool is_replaceable; /* in ENDED: another lease may succeed */
     struct buffer session; /* the lease as a session; empty with an etcd */
     Etcdserverpb__LeaseGrantRequest grant;
     Etcdserverpb__LeaseRevokeRequest revoke;

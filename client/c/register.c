@@ -9,7 +9,7 @@
  *
  * TAKING   the first put, which may overwrite the key of another client
  * KEEPING  puts the key only if it has the own lease, or does not exist
- * FAILED   an error that will not pass has occurred; the lease is revoked
+ * FAILED   a permanent error has occurred; the lease is revoked
  * CLOSING  the program waits for the revoke
  *
  * KEEPING and FAILED may be skipped.
@@ -143,7 +143,7 @@ static void on_put_failed(struct pawl_registration *r,
 
     if (has_lease_ended) {
         keepalive_end(r->lease, PAWL_LOST, NULL);
-    } else if (is_result_lost || (r->state == KEEPING && reply->may_pass)) {
+    } else if (is_result_lost || (r->state == KEEPING && reply->is_transient)) {
         r->is_outdated = true; /* so the next step tries again */
     } else if (r->state == TAKING) {
         fail(r, is_malformed ? PAWL_INTERNAL : reply->status, NULL);
@@ -222,7 +222,7 @@ static bool may_replace(const struct pawl_registration *r,
                         const struct pawl_keepalive *ended)
 {
     return ended->job.status == PAWL_LOST ||
-           (r->state != TAKING && ended->may_pass);
+           (r->state != TAKING && ended->is_replaceable);
 }
 
 /* Grants the first lease, or replaces one that has ended. */

@@ -165,9 +165,9 @@ static void take_cancel(struct pawl_watch *w,
     char text[PAWL_ERROR_BYTES];
 
     if (cause == CAUSE_TOKEN) {
-        bool may_pass = w->has_begun && p->common->has_logged_in;
+        bool is_transient = w->has_begun && p->common->has_logged_in;
 
-        if (!login_again(p, w->n_tokens, &w->token_refusals) && !may_pass) {
+        if (!login_again(p, w->n_tokens, &w->token_refusals) && !is_transient) {
             end(w, PAWL_DENIED, m->cancel_reason);
         }
     } else if (cause == CAUSE_PERMISSION) {
@@ -180,7 +180,7 @@ static void take_cancel(struct pawl_watch *w,
                  (long long)w->next_revision, (long long)m->compact_revision);
         end(w, PAWL_OUT_OF_RANGE, text);
     } else if (m->created && w->has_begun) {
-        /* The same keys were accepted before, so this refusal may pass. */
+        /* The same keys were accepted before, so this refusal is transient. */
         job_set_status(&w->job, PAWL_OK, m->cancel_reason);
     } else {
         end(w, PAWL_INVALID, m->cancel_reason);
@@ -292,7 +292,7 @@ static void on_watch_reply(struct job *j, struct reply *reply)
     } else if (w->stop != STOP_NONE) {
         j->pause_ms = w->stop == STOP_CANCELLED ? CANCEL_PAUSE_MS : 0;
         w->stop = STOP_NONE;
-    } else if (reply->may_pass && w->has_begun) {
+    } else if (reply->is_transient && w->has_begun) {
         job_set_status(j, PAWL_OK, NULL); /* for pawl_watch_error() */
     } else {
         end(w, reply->status == PAWL_TIMEOUT ? PAWL_UNAVAILABLE : reply->status,
@@ -313,7 +313,7 @@ static void on_detected(struct job *j, struct reply *reply)
 {
     struct detector *d = (struct detector *)j;
 
-    d->has_decided = !reply->may_pass;
+    d->has_decided = !reply->is_transient;
     j->engine->p->is_etcd = d->has_decided && reply->status == PAWL_UNSUPPORTED;
 }
 

@@ -143,15 +143,15 @@ func (c *Client) pauseAfter(err error, failures int, limit time.Duration) time.D
 	return c.backoff(failures, limit)
 }
 
-// canPass reports whether a call that has failed may succeed later.
-func (c *Client) canPass(err error) bool {
+// isTransient reports whether a call that has failed may succeed later.
+func (c *Client) isTransient(err error) bool {
 	hasLostLogin := c.clusterID.Load() != 0 && isNamed(err, "INVALID_AUTH_TOKEN", "AUTH_OLD_REVISION", "AUTH_FAILED")
 	isUnserved := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrMaybeApplied)
 	isRefusedForNow := isNamed(err, "NO_SPACE", "CORRUPT", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED", "SESSION_ENDED")
 	return hasLostLogin || isUnserved || isRefusedForNow
 }
 
-// persist retries f after each error that can pass, until ctx or the client ends.
+// persist retries f after each transient error, until ctx or the client ends.
 func (c *Client) persist(ctx context.Context, f func() error) error {
 	// f has tried all endpoints, so the count begins with a whole round, which has a pause.
 	for failures := len(c.links.endpoints); ; failures++ {
@@ -162,7 +162,7 @@ func (c *Client) persist(ctx context.Context, f func() error) error {
 			return context.Cause(c.ctx)
 		case ctx.Err() != nil:
 			return reason(ctx)
-		case !c.canPass(err):
+		case !c.isTransient(err):
 			return err
 		}
 		sleep(ctx, c.backoff(failures, c.timeout/3))

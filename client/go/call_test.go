@@ -192,17 +192,17 @@ func TestOnlyAMemberEndsAHandleOfAClientThatHasReachedIt(t *testing.T) {
 	const acquire = "/pawl.v1.Lock/Acquire"
 	c, notFound := idleClient(t), status.Error(codes.Unimplemented, "404")
 	wrongPassword := classify(rpctypes.ErrGRPCAuthFailed, nil).err
-	want := func(passes ...bool) {
+	want := func(expected ...bool) {
 		t.Helper()
 		got := []bool{
 			c.classify(pb.KV_Range_FullMethodName, notFound, nil).mayRetry,
-			c.canPass(wrongPassword),
+			c.isTransient(wrongPassword),
 			c.checkCluster(&pb.RangeResponse{}) != nil,
 			c.classify(acquire, notFound, nil).mayRetry,
 			c.classify(acquire, rpctypes.ErrGRPCPermissionDenied, nil).mayRetry,
 		}
-		if !slices.Equal(got, passes) {
-			t.Errorf("got %v, want %v", got, passes)
+		if !slices.Equal(got, expected) {
+			t.Errorf("got %v, want %v", got, expected)
 		}
 	}
 	want(false, false, false, false, false)

@@ -21,7 +21,7 @@ package pawl
 // A call is one request with all its attempts (call.go). An attempt uses the link
 // of its lane (link.go), which leads to a member: one address of an endpoint
 // (member.go, endpoint.go). A write also has a session (session.go). An error
-// "can pass" if a later call may succeed, so that waits and views go on after it.
+// is transient if a later call may succeed, so that waits and views go on after it.
 // failure.go interprets the error of an attempt.
 //
 // Three things run in the background: one loop renews all leases (lease.go), one

@@ -74,7 +74,7 @@ func (e serverError) Is(target error) bool {
 func isOwnMethod(method string) bool { return strings.HasPrefix(method, "/pawl.") }
 
 // classify interprets an error of a method. Once the cluster is known to serve that
-// method, only a member can refuse it permanently: any other error is of a proxy, and may pass.
+// method, only a member can refuse it permanently: any other error is of a proxy, and is transient.
 func (c *Client) classify(method string, err error, trailer metadata.MD) *failure {
 	f := classify(err, trailer)
 	isReached := c.clusterID.Load() != 0

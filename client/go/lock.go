@@ -147,7 +147,7 @@ func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (
 			return nil, because(ErrNotAcquired, reason(ctx))
 		case err == errPlaceLost && time.Now().Before(w.deadline):
 			continue // with a new lease
-		case err == errPlaceLost, c.canPass(err) && !o.request.TryOnly:
+		case err == errPlaceLost, c.isTransient(err) && !o.request.TryOnly:
 			return nil, because(ErrNotAcquired, err)
 		default:
 			return nil, err
@@ -187,7 +187,7 @@ func (w *waiter) wait(ctx context.Context) (_ *Lock, err error) {
 	}
 }
 
-// persist retries enqueue after each error that can pass, until the deadline.
+// persist retries enqueue after each transient error, until the deadline.
 func (w *waiter) persist(ctx context.Context) error {
 	c := w.client
 	for failures := len(c.links.endpoints); ; failures++ {
@@ -196,7 +196,7 @@ func (w *waiter) persist(ctx context.Context) error {
 			return nil
 		case isNamed(err, "LOCK_LOST", "LEASE_NOT_FOUND"):
 			return errPlaceLost
-		case !c.canPass(err) || ctx.Err() != nil || !time.Now().Before(w.deadline):
+		case !c.isTransient(err) || ctx.Err() != nil || !time.Now().Before(w.deadline):
 			return err
 		case time.Since(w.warnedAt) > c.timeout/2:
 			w.warnedAt = time.Now()

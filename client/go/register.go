@@ -224,7 +224,7 @@ func (r *Registration) putBack() (err error) {
 	return err
 }
 
-// fail ends the registration after a refusal that cannot pass.
+// fail ends the registration after a permanent refusal.
 func (r *Registration) fail(err error) {
 	if r.ctx.Err() == nil && r.client.ctx.Err() == nil {
 		r.end(err)

@@ -132,7 +132,7 @@ func (c *Client) subscribe() {
 		}
 		start := time.Now()
 		f := stream(c.ctx, c, laneLeases, "/pawl.v1.Lock/Subscribe", send, c.leases.receive)
-		isPermanentlyDenied := f.kind == ErrDenied && !f.mayRetry && !c.canPass(f.err)
+		isPermanentlyDenied := f.kind == ErrDenied && !f.mayRetry && !c.isTransient(f.err)
 		if isPermanentlyDenied {
 			c.leases.failWaiters(because(f.kind, f.err))
 		}

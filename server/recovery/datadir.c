@@ -83,7 +83,7 @@ static const struct rule {
      * that term it might vote twice in one term. */
     bool needs_metadata;
     /* The member is beyond repair if state.db is the only copy of the data. The
-     * file then stays in place, because a read error may pass. */
+     * file then stays in place, because a read error may be transient. */
     bool needs_other_copy;
     const char *warning; /* is logged after the text of the finding */
     /*

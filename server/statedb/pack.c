@@ -200,7 +200,7 @@ enum statedb_status statedb_pack(struct statedb *db,
 {
     struct pack *p = &db->pack;
     enum statedb_status st = STATEDB_OK;
-    /* A lasting lack of space repeats STATEDB_PACK. That is ignored during a
+    /* A persistent lack of space repeats STATEDB_PACK. That is ignored during a
      * defragmentation, which would otherwise never end. */
     bool is_accepted = request == STATEDB_DEFRAGMENT ||
                        (request == STATEDB_PACK && !p->shrinks);

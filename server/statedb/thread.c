@@ -58,8 +58,8 @@ struct state_job {
     void *context;
 };
 
-/* Returns true if the failure is temporary, so the write can be retried. */
-static bool may_pass(enum statedb_status st)
+/* Returns true if the failure is transient, so the write can be retried. */
+static bool is_transient(enum statedb_status st)
 {
     return st == STATEDB_FULL || st == STATEDB_LOCKED;
 }
@@ -80,7 +80,7 @@ static void exit_if_damaged(const struct statethread *t)
 static void check(const struct statethread *t, enum statedb_status st)
 {
     exit_if_damaged(t);
-    if (st != STATEDB_OK && !may_pass(st)) {
+    if (st != STATEDB_OK && !is_transient(st)) {
         log_die("writing state.db failed: %s; exiting; no acknowledged write "
                 "is lost, the Raft log has all of them; fix the disk, then "
                 "start again",
@@ -138,7 +138,7 @@ static bool write_patiently(struct statethread *t, size_t n,
             (void)space_release_reserve(t->space, "writing state.db");
         }
         space_check(t->space);
-    } while (may_pass(st) && wait_a_second(t));
+    } while (is_transient(st) && wait_a_second(t));
     return st == STATEDB_OK;
 }
 
@@ -154,7 +154,7 @@ static void write_gathered(struct statethread *t, size_t n)
     check(t, st);
     histogram_add(&t->write_times, clock_us() - start_us);
     slowlog_check_sync(&t->slow_writes, "state.db", start_us);
-    if (may_pass(st) && !write_patiently(t, n, st)) {
+    if (is_transient(st) && !write_patiently(t, n, st)) {
         log_line(LOG_WARN,
                  "%s; the next start writes these changes, from the Raft log",
                  statedb_error(t->db));

@@ -1,4 +1,4 @@
-"""An engine goes on, or ends loudly: errors pass, and no handle harms another."""
+"""An engine outlasts transient errors or fails visibly, and no handle harms another."""
 
 import math
 import time

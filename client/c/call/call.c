@@ -254,8 +254,8 @@ static struct retry_decision judge(struct call *c, enum step step,
  * error without a name is that of a proxy. A login that was valid may be so
  * again.
  */
-static bool may_pass(const struct call *c, const struct attempt *a,
-                     const struct retry_decision *v)
+static bool is_transient(const struct call *c, const struct attempt *a,
+                         const struct retry_decision *v)
 {
     const struct common *common = c->p->common;
     const struct outcome *o = &a->outcome;
@@ -266,7 +266,7 @@ static bool may_pass(const struct call *c, const struct attempt *a,
                           (c->step == STEP_LOGIN && v->status == PAWL_DENIED);
 
     if (v->retry || retry_has_no_response(v->status) ||
-        cause_may_pass(outcome_error(o))) {
+        cause_is_transient(outcome_error(o))) {
         return true;
     }
     if (has_name) {
@@ -289,7 +289,7 @@ static void record(struct call *c, enum step step, const struct attempt *a,
 
     reply->status = v->status;
     reply->cause = step == STEP_REQUEST ? v->cause : CAUSE_NONE;
-    reply->may_pass = v->status != PAWL_OK && may_pass(c, a, v);
+    reply->is_transient = v->status != PAWL_OK && is_transient(c, a, v);
     reply->is_refusal = !v->maybe_applied && !retry_has_no_response(v->status);
     reply->is_recorded = v->is_final;
     reply->has_left = a->has_left;
@@ -409,7 +409,7 @@ static bool goes_on(struct call *c, enum step step,
     bool has_stream_begun =
         c->step_request.is_stream && c->attempt.has_response;
     bool is_token_refused = v->cause == CAUSE_TOKEN && !v->maybe_applied;
-    bool outlasts_refusal = c->request->is_patient && c->reply.may_pass;
+    bool outlasts_refusal = c->request->is_patient && c->reply.is_transient;
 
     if (c->request->no_retry || v->is_final || has_stream_begun) {
         return false;
@@ -530,7 +530,7 @@ static void end(struct call *c)
 static void end_early(struct call *c, const char *why)
 {
     c->reply.status = pawl_fail(c->p, PAWL_TIMEOUT, "%s", why);
-    c->reply.may_pass = true;
+    c->reply.is_transient = true;
     c->p->symptoms = 0;
     end(c);
 }

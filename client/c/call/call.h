@@ -52,7 +52,7 @@ struct request {
     /* The server may respond as late as the deadline, so an attempt gets all of
      * the remaining time. */
     bool may_block;
-    /* The call also goes on through refusals that may pass. */
+    /* The call also goes on through transient refusals. */
     bool is_patient;
     /* The request opens a stream. The timeout applies until its first message,
      * and there is no further attempt after that. Heartbeats must follow. */
@@ -102,9 +102,9 @@ struct reply {
                            session of the request has recorded it */
     /* These fields describe the last attempt. */
     enum cause cause;
-    bool may_pass;   /* a later call may succeed */
-    bool is_refusal; /* a server has decided on the request */
-    bool has_left;   /* its member was unresponsive */
+    bool is_transient; /* a later call may succeed */
+    bool is_refusal;   /* a server has decided on the request */
+    bool has_left;     /* its member was unresponsive */
 };
 
 /* Makes all attempts of a call. On failure pawl_error() has the text. */

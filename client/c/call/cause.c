@@ -63,7 +63,7 @@ struct known_error cause_find(enum status error)
     return known_errors[error];
 }
 
-bool cause_may_pass(enum status error)
+bool cause_is_transient(enum status error)
 {
     return error == ST_NO_SPACE || error == ST_CORRUPT ||
            error == ST_TOO_MANY_LEASES || error == ST_OVER_SHARE ||

@@ -37,7 +37,7 @@ struct known_error {
 /* All fields are zero if the error means no more than its code and class. */
 struct known_error cause_find(enum status error);
 /* Is this a refusal that ends when the cluster has capacity again, or thaws? */
-bool cause_may_pass(enum status error);
+bool cause_is_transient(enum status error);
 /* The error that has this text in etcd, or else ST_OK. text may be NULL. */
 enum status cause_parse_etcd_text(const char *text);
 /* The cause with which a server has cancelled a watch. */

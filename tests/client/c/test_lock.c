@@ -467,18 +467,17 @@ TEST(late_grant_is_trusted_only_after_a_renewal, .runs = 2)
     ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
 }
 
-static const enum status passing[] = {ST_NO_SPACE, ST_CORRUPT,
-                                      ST_TOO_MANY_LEASES, ST_OVER_SHARE,
-                                      ST_RESPONSE_DROPPED};
+static const enum status transient[] = {ST_NO_SPACE, ST_CORRUPT,
+                                        ST_TOO_MANY_LEASES, ST_OVER_SHARE,
+                                        ST_RESPONSE_DROPPED};
 
-TEST(refusal_that_may_pass_ends_a_try_but_no_wait,
-     .runs = ARRAY_LENGTH(passing))
+TEST(transient_refusal_ends_a_try_but_no_wait, .runs = ARRAY_LENGTH(transient))
 {
-    refuse(&one, FAKE_GRANT, passing[_i]);
+    refuse(&one, FAKE_GRANT, transient[_i]);
     ck_assert_int_ne(hold_once(&(struct pawl_lock_options){.try_only = true}),
                      PAWL_OK);
-    refuse(&one, FAKE_GRANT, passing[_i]);
-    refuse(&two, FAKE_ACQUIRE, passing[_i]);
+    refuse(&one, FAKE_GRANT, transient[_i]);
+    refuse(&two, FAKE_ACQUIRE, transient[_i]);
     ck_assert_int_eq(hold_once(NULL), PAWL_OK);
 }
 

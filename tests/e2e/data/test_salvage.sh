@@ -51,7 +51,7 @@ ctl del k5 >/dev/null
 check "pawlctl imports the keys of one member" ctl import --format pawlctl "$dir/keys/possibly-outdated-keys.json"
 check "they have their values" prints "$all" ctl get k --prefix
 
-# ---- the only member has a read error that passes -----------------------------
+# ---- the only member has a transient read error -------------------------------
 member_stop "$dir" one TERM
 file=$dir/one.data/member/state.db
 fail_reads one "$file" "$(sqlite3 "$file" "SELECT (rootpage - 1) * page_size

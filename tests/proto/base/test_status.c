@@ -40,13 +40,13 @@ TEST(etcd_texts_and_codes_are_exact, .runs = ARRAY_LENGTH(rows))
 /* Clients retry no other code. */
 TEST(transient_errors_have_the_code_unavailable)
 {
-    static const enum status passing[] = {ST_TOO_MANY_REQUESTS, ST_OVERLOADED,
-                                          ST_NOT_CAUGHT_UP, ST_PROPOSAL_DROPPED,
-                                          ST_TRANSFER_TIMEOUT};
+    static const enum status transient[] = {
+        ST_TOO_MANY_REQUESTS, ST_OVERLOADED, ST_NOT_CAUGHT_UP,
+        ST_PROPOSAL_DROPPED, ST_TRANSFER_TIMEOUT};
 
-    for (size_t i = 0; i < sizeof(passing) / sizeof(passing[0]); i++) {
-        ck_assert_int_eq(status_code(passing[i]), GRPC_UNAVAILABLE);
-        ck_assert(status_may_retry(passing[i]));
+    for (size_t i = 0; i < sizeof(transient) / sizeof(transient[0]); i++) {
+        ck_assert_int_eq(status_code(transient[i]), GRPC_UNAVAILABLE);
+        ck_assert(status_may_retry(transient[i]));
     }
 }
 

@@ -1,7 +1,7 @@
 """The engine of a client, and its retry loop: the choice of a member, the login, the session.
 
 A *call* is one request with all its *attempts*. A *handle* is a long-lived object, such as a lock,
-a wait or a view. An error *can pass* if a handle goes on after it: see docs/lock-protocol.md.
+a wait or a view. An error is *transient* if a handle goes on after it: see docs/lock-protocol.md.
 """
 
 import asyncio
@@ -35,19 +35,19 @@ _USABLE = 0.9  # The part of the timeout in which an attempt may begin.
 _BAD_LOGIN = ("AUTH_FAILED", "NO_PASSWORD_USER")
 _STALE_LOGIN = ("INVALID_AUTH_TOKEN", "AUTH_OLD_REVISION", "USER_EMPTY")
 _STALE_SESSION = ("SESSION_ENDED", "OLD_SEQUENCE", "REUSED_SEQUENCE")
-_PASSING = ("CORRUPT", "NO_SPACE", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED")
+_TRANSIENT = ("CORRUPT", "NO_SPACE", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED")
 _DENIED = ("PERMISSION_DENIED", *_BAD_LOGIN, *_STALE_LOGIN)
 _FENCED = ("FENCED", "GUARDED", "SHARED_TOKEN")
 
 _BAD_REQUEST = (Code.INVALID_ARGUMENT, Code.RESOURCE_EXHAUSTED)  # A quick retry would be useless.
 
 
-def can_pass(error: errors.PawlError) -> bool:
+def is_transient(error: errors.PawlError) -> bool:
     """Return whether a handle, such as a wait or a view, goes on after this error."""
-    if isinstance(error.__cause__, Failure) and error.__cause__.can_pass:
+    if isinstance(error.__cause__, Failure) and error.__cause__.is_transient:
         return True
-    passing = errors.Unavailable | errors.MaybeApplied | errors.ResultLost
-    return isinstance(error, passing) or name_of(error) in _PASSING
+    transient = errors.Unavailable | errors.MaybeApplied | errors.ResultLost
+    return isinstance(error, transient) or name_of(error) in _TRANSIENT
 
 
 @dataclass
@@ -234,7 +234,7 @@ class Connection:
         receive: Callable[[Json], None],
         heartbeat: float = math.inf,
     ) -> errors.PawlError | None:
-        """Pass on the messages of one stream until it fails. Return an error that cannot pass.
+        """Pass on the messages of one stream until it fails. Return a permanent error.
 
         `heartbeat` shortens the seconds between two heartbeats.
         """
@@ -254,15 +254,15 @@ class Connection:
             channel.failures += 1
             self.warn(f"the stream {path} is interrupted", error, channel.alive_at)
             is_refusal = isinstance(error, errors.Denied | errors.Unsupported)
-            return error if is_refusal and not can_pass(error) else None
+            return error if is_refusal and not is_transient(error) else None
 
     async def persist(self, state: str, step: Callable[[], Awaitable[T]]) -> T:
-        """Retry `step` after each error that can pass, with a warning and a pause."""
+        """Retry `step` after each transient error, with a warning and a pause."""
         while True:
             try:
                 return await step()
             except errors.PawlError as error:
-                if not can_pass(error):
+                if not is_transient(error):
                     raise
                 self.warn(state, error)
             await asyncio.sleep(random.uniform(0, 1))
@@ -465,14 +465,14 @@ class Connection:
             self.reachable.set(False)
 
     def _allow_for_proxies(self, failure: Failure, path: str, write: _Write) -> None:
-        """Once the cluster is reached, an error without a name is from a proxy, and can pass.
+        """Once the cluster is reached, an error without a name is from a proxy, and is transient.
 
-        So can a failed login, since the password has been right.
+        So is a failed login, since the password has been right.
         """
         needs_pawl = path.startswith("pawl/") or bool(write.sequence)
         may_be_etcd = failure.code == Code.UNIMPLEMENTED and needs_pawl and not self._is_pawl
         if self._cluster_id and not may_be_etcd:
-            failure.can_pass = not failure.name or failure.name in _BAD_LOGIN
+            failure.is_transient = not failure.name or failure.name in _BAD_LOGIN
             if not failure.name and failure.code not in _BAD_REQUEST:
                 failure.may_retry = True
 

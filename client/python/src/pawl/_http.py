@@ -87,7 +87,7 @@ class Failure(Exception):
         if not outcome and code in _REFUSALS:
             self.outcome = "not-applied"
         self.may_retry = code in _TRANSIENT or name == "NOT_SUPPORTED_FOR_LEARNER"
-        self.can_pass = False  # It does not end a lock or a view. The connection sets this.
+        self.is_transient = False  # It does not end a lock or a view. The connection sets this.
 
 
 def name_of(error: Exception) -> str:

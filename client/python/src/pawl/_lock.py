@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Any
 
 from ._base import log, next_change, now, time_limit
-from ._connection import Connection, can_pass
+from ._connection import Connection, is_transient
 from ._errors import Fenced, LockLost, NotAcquired, PawlError
 from ._http import name_of
 from ._keys import Writer
@@ -180,7 +180,7 @@ class Lock(Writer):
                 except PawlError as error:
                     if name_of(error) in _PLACE_LOST:
                         self._drop_lease()
-                    elif not can_pass(error) or now() >= deadline:
+                    elif not is_transient(error) or now() >= deadline:
                         raise
                     else:
                         self._connection.warn(f"still waiting for lock {self.name!r}", error)

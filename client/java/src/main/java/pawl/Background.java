@@ -44,9 +44,9 @@ final class Background {
   }
 
   /**
-   * Returns a task that throws nothing. It runs the step again after a lack of memory, which can
-   * pass. So a step must allocate first, and note afterwards that its work is done. Any other error
-   * is a fault. All background work of the engine runs in such a task.
+   * Returns a task that throws nothing. It runs the step again after a lack of memory, which is
+   * transient. So a step must allocate first, and note afterwards that its work is done. Any other
+   * error is a fault. All background work of the engine runs in such a task.
    */
   Runnable guarded(Runnable step) {
     return () -> {

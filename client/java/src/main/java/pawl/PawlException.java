@@ -9,8 +9,8 @@ public abstract class PawlException extends RuntimeException {
   /** The name of the server's error, from docs/reference/errors.md, or an empty string. */
   String name = "";
 
-  /** Whether the transport knows that the error can pass, whatever its type and name. */
-  boolean isPassing;
+  /** Whether the transport knows that the error is transient, whatever its type and name. */
+  boolean isMarkedTransient;
 
   PawlException(String message, Throwable cause) {
     super(message, cause);
@@ -21,8 +21,8 @@ public abstract class PawlException extends RuntimeException {
   }
 
   /** Returns whether a wait without an end goes on after this error. */
-  boolean canPass() {
-    return isPassing
+  boolean isTransient() {
+    return isMarkedTransient
         || this instanceof UnavailableException
         || this instanceof ResultLostException
         || is("NO_SPACE", "CORRUPT", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED");

@@ -18,7 +18,7 @@ final class Subscription {
     /** The report of the key's end, or null. It is empty if no stream was open at that time. */
     volatile Json end;
 
-    /** A lasting refusal of the stream, or null. */
+    /** A permanent refusal of the stream, or null. */
     volatile NotAppliedException refusal;
 
     private final Map<Long, Json> reports = new HashMap<>(); // by token
@@ -64,7 +64,7 @@ final class Subscription {
       transport.stream(call, transport.heartbeat, this::receive);
     } catch (NotAppliedException e) {
       for (Lease lease : leases.byId.values()) {
-        if (!e.canPass()) {
+        if (!e.isTransient()) {
           lease.place.refusal = e;
         }
         lease.onChange.run();

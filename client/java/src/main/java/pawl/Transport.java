@@ -22,8 +22,8 @@ import java.util.function.Supplier;
 /**
  * The one retry loop of all calls, with the endpoints, the login and the identity of the cluster.
  *
- * <p>A <i>call</i> is one request with all its <i>attempts</i>. An error <i>can pass</i> if a later
- * call may succeed, so that waits and views go on after it: see docs/lock-protocol.md.
+ * <p>A <i>call</i> is one request with all its <i>attempts</i>. An error is <i>transient</i> if a
+ * later call may succeed, so that waits and views go on after it: see docs/lock-protocol.md.
  */
 final class Transport {
   /** The pause before a call that has failed with all its attempts is retried. */
@@ -160,7 +160,7 @@ final class Transport {
     } else if (isStray) {
       endpoints.leave(call.member);
       if (failure.blamesRequest()) {
-        throw passing(failure.toException());
+        throw markTransient(failure.toException());
       }
     } else {
       throw failure.toException();
@@ -180,21 +180,21 @@ final class Transport {
 
   /**
    * Returns whether the cluster is known to have the method of a call. An error without a name is
-   * then a stray one: it comes from a proxy or from the wrong server, and can pass.
+   * then a stray one: it comes from a proxy or from the wrong server, and is transient.
    */
   private boolean hasReached(Call call) {
     return call.needsPawl() ? isPawl : clusterId.get() != 0;
   }
 
-  private static NotAppliedException passing(NotAppliedException error) {
-    error.isPassing = true;
+  private static NotAppliedException markTransient(NotAppliedException error) {
+    error.isMarkedTransient = true;
     return error;
   }
 
   private NotAppliedException giveUp(Call call) {
     Failure last = call.failure;
     if (last != null && last.needsLogin()) {
-      return passing(last.toException());
+      return markTransient(last.toException());
     }
     String text = "no member has served the request in time";
     Object where = call.member == null ? endpoints.all : call.member.route.endpoint();
@@ -462,7 +462,7 @@ final class Transport {
       }
       // A password that was right may become right again.
       boolean wasRight = hasLoggedIn && e instanceof DeniedException;
-      throw wasRight ? passing(e) : e;
+      throw wasRight ? markTransient(e) : e;
     }
   }
 

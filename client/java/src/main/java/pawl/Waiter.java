@@ -110,7 +110,7 @@ final class Waiter {
     }
   }
 
-  /** Retries a call after each error that can pass, until the deadline. */
+  /** Retries a call after each transient error, until the deadline. */
   private <T> T persist(Background.Wait<T> call) throws InterruptedException {
     Deadline warnAt = Deadline.now();
     while (true) {
@@ -118,7 +118,7 @@ final class Waiter {
       try {
         return await(call);
       } catch (PawlException e) {
-        if (!e.canPass() || deadline.hasPassed()) {
+        if (!e.isTransient() || deadline.hasPassed()) {
           throw e;
         } else if (warnAt.hasPassed()) {
           transport.warn("still waiting for the lock \"" + name + "\"", e);

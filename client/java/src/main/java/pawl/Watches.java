@@ -102,7 +102,7 @@ final class Watches {
         load(watch);
       }
     } catch (PawlException e) {
-      if (e.canPass()) {
+      if (e.isTransient()) {
         restart(watch, Deadline.in(Transport.PAUSE));
       } else {
         fail(watch, e);
@@ -176,7 +176,7 @@ final class Watches {
     try {
       isReplaced = transport.stream(next, heartbeat(), this::receive);
     } catch (NotAppliedException e) {
-      if (!e.canPass()) {
+      if (!e.isTransient()) {
         failAll(e);
       }
       throw e;

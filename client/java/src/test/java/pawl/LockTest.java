@@ -175,7 +175,7 @@ class LockTest {
   }
 
   @Test
-  void lackOfMemoryPassesAndAnotherFaultEndsTheClient(Client client) throws Exception {
+  void lackOfMemoryIsTransientAndAnotherFaultEndsTheClient(Client client) throws Exception {
     Background background = client.transport.background;
     Lock lock = client.lock("l");
     View view = client.view("c/");

@@ -330,7 +330,7 @@ class ResponseTest {
     assertAccepted(sends(OK + LENGTH_AND_BODY)); // Now an error without a name would be retried.
     Call read = newReadAfter(endless(OK + "\r\n", " "));
     var e = assertThrows(NotAppliedException.class, () -> client.transport.call(read));
-    assertTrue(read.failedWithCode(Failure.RESOURCE_EXHAUSTED) && !e.canPass());
+    assertTrue(read.failedWithCode(Failure.RESOURCE_EXHAUSTED) && !e.isTransient());
   }
 
   @Test

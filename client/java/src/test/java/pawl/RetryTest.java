@@ -151,7 +151,7 @@ class RetryTest {
             MaybeAppliedException.class,
             BAD_GATEWAY,
             DENIED),
-        row("errors of a proxy that pass", null, NO_ROUTE, FORBIDDEN, OK),
+        row("transient errors of a proxy", null, NO_ROUTE, FORBIDDEN, OK),
         row("a recorded error", FencedException.class, DROP, FENCED),
         row(
             "the session ends after a lost response",
