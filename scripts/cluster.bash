@@ -146,14 +146,14 @@ cluster_stop() {
     done
 }
 
-# The pauses grow up to pause_ms_max, which is below 1000. By default they stay short,
+# The delays grow up to delay_ms_max, which is below 1000. By default they stay short,
 # because benchmarks measure these waits.
 until_true() {
-    local end=$((SECONDS + ${PATIENCE_S:-120})) pause_ms=20 pause_s
+    local end=$((SECONDS + ${PATIENCE_S:-120})) delay_ms=20 delay_s
     until "$@"; do
         [ "$SECONDS" -lt "$end" ] || { echo "timed out: $*" >&2; return 1; }
-        printf -v pause_s 0.%03d "$pause_ms"
-        sleep "$pause_s"
-        [ "$pause_ms" -ge "${pause_ms_max:-20}" ] || pause_ms=$((pause_ms + 20))
+        printf -v delay_s 0.%03d "$delay_ms"
+        sleep "$delay_s"
+        [ "$delay_ms" -ge "${delay_ms_max:-20}" ] || delay_ms=$((delay_ms + 20))
     done
 }

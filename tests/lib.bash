@@ -6,7 +6,7 @@ sources=$(realpath "${BASH_SOURCE[0]%/*}/..")
 # shellcheck source=scripts/cluster.bash
 . "$sources/scripts/cluster.bash"
 PATH=$sources/build/tools/bin:$PATH # the toolchains of scripts/deps
-pause_ms_max=300 # most attempts of until_true start several processes
+delay_ms_max=300 # most attempts of until_true start several processes
 
 # ---- the beginning and the end ---------------------------------------------------------
 

@@ -9,9 +9,9 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
-/* The pauses before the next call of a job whose last call has failed. */
-#define FAILURE_PAUSE_MAX_MS 100
-#define REFUSAL_PAUSE_MS 250
+/* The backoffs before the next call of a job whose last call has failed. */
+#define FAILURE_BACKOFF_MAX_MS 100
+#define REFUSAL_BACKOFF_MS 250
 
 static void wake_thread(struct engine *g)
 {
@@ -363,14 +363,15 @@ void job_wake_at(struct job *j, uint64_t at_ms)
     }
 }
 
-static uint64_t pause_after(const struct reply *reply)
+static uint64_t backoff_after(const struct reply *reply)
 {
     bool is_refused = !reply->is_transient || reply->status == PAWL_DENIED;
 
     if (reply->status == PAWL_OK || reply->has_left) {
         return 0;
     }
-    return is_refused ? REFUSAL_PAUSE_MS : random_u64() % FAILURE_PAUSE_MAX_MS;
+    return is_refused ? REFUSAL_BACKOFF_MS
+                      : random_u64() % FAILURE_BACKOFF_MAX_MS;
 }
 
 static void on_call_end(void *context, struct reply *reply)
@@ -380,7 +381,7 @@ static void on_call_end(void *context, struct reply *reply)
     job_lock(j);
     ASSERT(j->call != NULL);
     j->call = NULL;
-    j->pause_ms = pause_after(reply);
+    j->backoff_ms = backoff_after(reply);
     if (!j->is_stopped) {
         j->on_reply(j, reply);
         job_wake(j);
@@ -395,7 +396,7 @@ void job_call(struct job *j, const struct request *r,
     j->request = *r;
     j->request.context = j;
     j->on_reply = on_reply;
-    j->call = call_begin(j->engine->p, &j->request, j->pause_ms, on_call_end);
+    j->call = call_begin(j->engine->p, &j->request, j->backoff_ms, on_call_end);
 }
 
 void job_cancel_call(struct job *j)
@@ -404,5 +405,5 @@ void job_cancel_call(struct job *j)
         call_interrupt(j->call);
     }
     ASSERT(j->call == NULL);
-    j->pause_ms = 0;
+    j->backoff_ms = 0;
 }

@@ -53,7 +53,7 @@ struct job {
     struct call *call; /* NULL: none is running */
     struct request request;
     void (*on_reply)(struct job *j, struct reply *reply);
-    uint64_t pause_ms; /* the pause before the next call */
+    uint64_t backoff_ms; /* the backoff before the next call */
     /* What the program sees. */
     enum pawl_status status;
     char *error;            /* never NULL; with PAWL_OK, a transient failure */

@@ -441,7 +441,7 @@ static void replace_lease(struct pawl_waiter *w, struct pawl_keepalive *k)
         give_up(w, k->job.status, k->job.error);
         w->job.symptoms = k->job.symptoms;
     } else if (keepalive_revoke(k, cleanup_timeout_ms(w))) {
-        w->job.pause_ms = k->job.pause_ms;
+        w->job.backoff_ms = k->job.backoff_ms;
         forget_lease(&w->job);
         job_wake(&w->job);
     }

@@ -219,7 +219,7 @@ static void on_renewed(struct job *j, struct reply *reply)
     }
     if (lacks_method && !r->is_etcd) {
         r->is_etcd = true;
-        j->pause_ms = 0;
+        j->backoff_ms = 0;
     }
 }
 
@@ -367,8 +367,8 @@ struct pawl_keepalive *keepalive_grant(struct job *owner, int64_t ttl_s,
     k->grant.ttl = ttl_s + delay_s;
     k->delay_s = delay_s;
     k->grant_sent_ms = clock_boot_ms();
-    k->job.pause_ms = owner->pause_ms;
-    owner->pause_ms = 0;
+    k->job.backoff_ms = owner->backoff_ms;
+    owner->backoff_ms = 0;
     add_lease(k, k->lease);
     job_call(&k->job,
              &(struct request){

@@ -54,7 +54,7 @@ struct pawl_keepalive {
 
 /* Grants a lease in the engine's block, and renews it. timeout_ms and
  * is_patient are for the grant, as in struct request. The grant takes over the
- * owner's pause. The owner frees the lease with job_stop(). */
+ * owner's backoff. The owner frees the lease with job_stop(). */
 struct pawl_keepalive *keepalive_grant(struct job *owner, int64_t ttl_s,
                                        int64_t delay_s, uint64_t timeout_ms,
                                        bool is_patient);

@@ -235,7 +235,7 @@ static void grant_lease(struct pawl_registration *r)
         fail(r, old->job.status, old->job.error);
         return;
     }
-    r->job.pause_ms = old != NULL ? old->job.pause_ms : 0;
+    r->job.backoff_ms = old != NULL ? old->job.backoff_ms : 0;
     job_stop(old);
     r->lease = keepalive_grant(&r->job, r->ttl_s, 0, 0, is_patient);
 }

@@ -19,7 +19,7 @@
 /* A progress request is resent at this interval, because a server drops it
  * while the watch is behind. */
 #define PROGRESS_RETRY_MS 200
-#define CANCEL_PAUSE_MS 250 /* after a server has cancelled the watch */
+#define CANCEL_BACKOFF_MS 250 /* after a server has cancelled the watch */
 
 struct batch {
     STAILQ_ENTRY(batch) link;
@@ -290,7 +290,7 @@ static void on_watch_reply(struct job *j, struct reply *reply)
         set_current(w);
         enqueue(w, keys);
     } else if (w->stop != STOP_NONE) {
-        j->pause_ms = w->stop == STOP_CANCELLED ? CANCEL_PAUSE_MS : 0;
+        j->backoff_ms = w->stop == STOP_CANCELLED ? CANCEL_BACKOFF_MS : 0;
         w->stop = STOP_NONE;
     } else if (reply->is_transient && w->has_begun) {
         job_set_status(j, PAWL_OK, NULL); /* for pawl_watch_error() */

@@ -113,18 +113,18 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 			return fail(because(f.kind, f.err))
 		}
 		// An attempt with almost no time left would probably end as "maybe applied".
-		pause, margin := c.pauseAfter(f.err, failures, limit), limit/8
-		if left := time.Until(r.deadline); left < pause+margin {
+		delay, margin := c.backoffAfter(f.err, failures, limit), limit/8
+		if left := time.Until(r.deadline); left < delay+margin {
 			c.noteUnserved(start, now()+left+margin) // The call counts with its whole timeout.
 			return fail(because(ErrUnavailable, f.err))
 		}
-		if !sleep(ctx, pause) && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		if !sleep(ctx, delay) && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return fail(fmt.Errorf("%w: %w: %v", ErrUnavailable, reason(ctx), f.err))
 		}
 	}
 }
 
-// backoff returns the pause after a number of failures. It is 0 until all endpoints
+// backoff returns the delay after a number of failures. It is 0 until all endpoints
 // were tried, and then random, with a bound that doubles in each round.
 func (c *Client) backoff(failures int, limit time.Duration) time.Duration {
 	round := min(failures/len(c.links.endpoints), 5)
@@ -135,8 +135,8 @@ func (c *Client) backoff(failures int, limit time.Duration) time.Duration {
 	return rand.N(bound + 1)
 }
 
-// pauseAfter is like backoff, but has no pause after an unresponsive member was left.
-func (c *Client) pauseAfter(err error, failures int, limit time.Duration) time.Duration {
+// backoffAfter is like backoff, but returns 0 after an unresponsive member was left.
+func (c *Client) backoffAfter(err error, failures int, limit time.Duration) time.Duration {
 	if errors.Is(err, errUnresponsive) {
 		return 0
 	}
@@ -153,7 +153,7 @@ func (c *Client) isTransient(err error) bool {
 
 // persist retries f after each transient error, until ctx or the client ends.
 func (c *Client) persist(ctx context.Context, f func() error) error {
-	// f has tried all endpoints, so the count begins with a whole round, which has a pause.
+	// f has tried all endpoints, so the count begins with a whole round, which has a backoff.
 	for failures := len(c.links.endpoints); ; failures++ {
 		switch err := f(); {
 		case err == nil:

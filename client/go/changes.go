@@ -90,7 +90,7 @@ func (c *Client) advance(ctx context.Context, cur *cursor, consume func([]*mvccp
 		case cur.revision > before:
 			failures = 0
 		}
-		sleep(ctx, c.pauseAfter(err, failures, c.timeout/3))
+		sleep(ctx, c.backoffAfter(err, failures, c.timeout/3))
 	}
 }
 

@@ -323,7 +323,7 @@ func (c *Client) renew(batch []*lease) {
 		l.isRenewing = false
 		isUnknown := f != nil || i >= len(out.TTLs) || out.TTLs[i] < 0
 		switch {
-		case f != nil && errors.Is(f.err, errUnresponsive): // The wait for that member was the pause.
+		case f != nil && errors.Is(f.err, errUnresponsive): // The wait for that member was the backoff.
 			l.retryAt = t
 		case isUnknown:
 			l.retryAt = t + time.Duration(jitter*float64(min(l.ttl/20, 250*time.Millisecond)))

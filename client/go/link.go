@@ -64,9 +64,9 @@ type search struct {
 }
 
 const (
-	searchPause    = 25 * time.Millisecond  // the least time between the searches of a lane
+	searchInterval = 25 * time.Millisecond  // the least time between the searches of a lane
 	searchLimitMin = 2 * time.Second        // lets handshakes finish, however short the attempts are
-	retryPauseMin  = 20 * time.Millisecond  // after the first refusal of a member in a search
+	backoffMin     = 20 * time.Millisecond  // after the first refusal of a member in a search
 	staggerMax     = 250 * time.Millisecond // the head start of an endpoint or address
 )
 
@@ -103,23 +103,23 @@ func (ls *links) linkOrSearch(lane lane, limit time.Duration) (*link, *search) {
 		l.users++
 		return l, nil
 	}
-	var pause time.Duration
+	var delay time.Duration
 	var earlier error
 	if last := ls.searches[lane]; last != nil {
 		select {
 		case <-last.done:
-			pause = max(searchPause-time.Since(last.start), 0)
+			delay = max(searchInterval-time.Since(last.start), 0)
 			earlier = last.err
 		default:
 			return nil, last
 		}
 	}
-	s := &search{start: time.Now().Add(pause), done: make(chan struct{}), earlier: earlier}
+	s := &search{start: time.Now().Add(delay), done: make(chan struct{}), earlier: earlier}
 	s.limitMin = max(searchLimitMin, 2*ls.connectTime)
 	s.ctx, s.cancel = context.WithTimeout(ls.ctx, max(limit, s.limitMin))
 	ls.searches[lane] = s
 	first := ls.first
-	time.AfterFunc(pause, func() { ls.search(lane, s, first, limit) })
+	time.AfterFunc(delay, func() { ls.search(lane, s, first, limit) })
 	return nil, s
 }
 
@@ -166,7 +166,7 @@ func (ls *links) raceConnections(ctx context.Context, m *member, endpoint, addre
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ls.mu.Lock()
-	pause, wait := m.firstPause(), m.probeWait()
+	delay, wait := m.probeDelay(), m.probeWait()
 	ls.mu.Unlock()
 	type result struct {
 		link *link
@@ -186,7 +186,7 @@ func (ls *links) raceConnections(ctx context.Context, m *member, endpoint, addre
 		select {
 		case r := <-first:
 			return r.link, r.err
-		case <-time.After(pause + wait):
+		case <-time.After(delay + wait):
 		}
 	}
 }
@@ -230,14 +230,14 @@ func race(order []int, spread time.Duration, connect func(int) (*link, error)) (
 		if err != nil {
 			failed <- err
 		}
-		pause := retryPauseMin // The first pauses are short, because an election ends soon.
+		delay := backoffMin // The first delays are short, because an election ends soon.
 		for err != nil {
 			select {
-			case <-time.After(pause):
+			case <-time.After(delay):
 			case <-over:
 				return
 			}
-			pause = min(pause*3/2, staggerMax)
+			delay = min(delay*3/2, staggerMax)
 			l, err = connect(i)
 		}
 		select {

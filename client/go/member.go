@@ -14,7 +14,7 @@ import (
 // A member is one address of an endpoint. Its fields tell an unresponsive member from a busy
 // one: see "Leave an unresponsive member" in docs/lock-protocol.md. The times are by now().
 //
-// If a call waits and nothing arrives for a pause, a probe is sent. A member that
+// If a call waits and nothing arrives for the probe delay, a probe is sent. A member that
 // answers it is busy. One that sends nothing within the wait is unresponsive.
 type member struct {
 	address        string
@@ -35,11 +35,11 @@ type member struct {
 }
 
 const (
-	probePauseMin = 150 * time.Millisecond
+	probeDelayMin = 150 * time.Millisecond
 	probeWaitMin  = 250 * time.Millisecond
 	probeMemory   = 10 * time.Second        // for how long a slow probe lengthens the wait
 	probeTimeMax  = 1500 * time.Millisecond // A slower probe counts as this.
-	doublingsMax  = 4                       // of the pause before a probe
+	doublingsMax  = 4                       // of the probe delay
 	stepsPerWait  = 5                       // the parts in which the wait is counted: see probe
 	probeStepsMax = 8 * stepsPerWait        // for which a late response is awaited
 )
@@ -60,15 +60,15 @@ func (m *member) measure(d time.Duration) {
 	m.roundTrip = d
 }
 
-// firstPause returns the idle time after which the first probe is due. A response within it is
+// probeDelay returns the idle time after which the first probe is due. A response within it is
 // prompt.
-func (m *member) firstPause() time.Duration { return max(probePauseMin, 2*m.roundTrip) }
+func (m *member) probeDelay() time.Duration { return max(probeDelayMin, 2*m.roundTrip) }
 
 // probeAt returns when the next probe is due, if a call still waits then.
 func (m *member) probeAt() time.Duration {
 	quietSince := max(m.waitingSince, time.Duration(m.heardAt.Load()))
-	pause := m.firstPause() << min(m.busyProbes, doublingsMax)
-	return quietSince + pause
+	delay := m.probeDelay() << min(m.busyProbes, doublingsMax)
+	return quietSince + delay
 }
 
 // probeWait returns the time within which the member must answer a probe.
@@ -104,7 +104,7 @@ func (ls *links) expect(l *link) (done func(hasResponse bool)) {
 		}
 		took := now() - start
 		m.hear()
-		if took < m.firstPause() {
+		if took < m.probeDelay() {
 			m.busyProbes = 0
 		}
 		m.measure(took)
@@ -122,16 +122,16 @@ func (ls *links) monitor(m *member) {
 			ls.probe(step.link, step.wait)
 			ls.release(step.link)
 		} else {
-			sleep(ls.ctx, step.pause)
+			sleep(ls.ctx, step.delay)
 		}
 	}
 }
 
-// A monitorStep is a probe that is due, or else a pause.
+// A monitorStep is a probe that is due, or else a delay.
 type monitorStep struct {
 	link  *link // for the probe; the monitor must release it
 	wait  time.Duration
-	pause time.Duration
+	delay time.Duration
 }
 
 // nextStep returns what the monitor of m does next. If no call waits, the monitor must end.
@@ -140,7 +140,7 @@ func (ls *links) nextStep(m *member) (_ monitorStep, isWaiting bool) {
 	defer ls.mu.Unlock()
 	for l := range m.waiting { // Any of these links will do.
 		if left := m.probeAt() - now(); left > 0 {
-			return monitorStep{pause: min(left, probePauseMin)}, true // A prompt response may shorten the pause.
+			return monitorStep{delay: min(left, probeDelayMin)}, true // A prompt response may shorten the delay.
 		}
 		l.users++
 		return monitorStep{link: l, wait: m.probeWait()}, true

@@ -91,10 +91,10 @@ func TestAnArrivalDuringAFailedProbeKeepsTheMember(t *testing.T) {
 func TestProbesAdaptToABusyOrDistantMember(t *testing.T) {
 	const ms = time.Millisecond
 	ls, m := &links{}, &member{}
-	want := func(pause, wait time.Duration) {
+	want := func(delay, wait time.Duration) {
 		t.Helper()
-		if got := m.probeAt() - time.Duration(m.heardAt.Load()); got != pause || m.probeWait() != wait {
-			t.Fatalf("the pause is %v and the wait is %v, want %v and %v", got, m.probeWait(), pause, wait)
+		if got := m.probeAt() - time.Duration(m.heardAt.Load()); got != delay || m.probeWait() != wait {
+			t.Fatalf("the delay is %v and the wait is %v, want %v and %v", got, m.probeWait(), delay, wait)
 		}
 	}
 	m.measure(200 * ms)
@@ -117,16 +117,16 @@ func TestUnresponsiveCandidatesAreTriedLast(t *testing.T) {
 	}
 }
 
-func TestThePauseHasALimitAndShrinksAgainAtADistantMember(t *testing.T) {
+func TestTheProbeDelayHasALimitAndShrinksAgainAtADistantMember(t *testing.T) {
 	ls, m := &links{}, &member{roundTrip: time.Hour, isMonitored: true}
 	for range 100 {
 		ls.noteAnswer(m, time.Hour)
 	}
-	if pause := m.probeAt() - time.Duration(m.heardAt.Load()); pause != 32*time.Hour {
-		t.Errorf("the pause is %v", pause)
+	if delay := m.probeAt() - time.Duration(m.heardAt.Load()); delay != 32*time.Hour {
+		t.Errorf("the delay is %v", delay)
 	}
 	done := ls.expect(&link{member: m})
-	time.Sleep(probePauseMin) // This response would be slow for a near member.
+	time.Sleep(probeDelayMin) // This response would be slow for a near member.
 	done(true)
 	if m.busyProbes != 0 {
 		t.Error("a response within the round trip does not count as prompt")

@@ -139,7 +139,7 @@ func (c *Client) subscribe() {
 		if time.Since(start) > c.timeout {
 			failures = 0
 		}
-		sleep(c.ctx, c.pauseAfter(f.err, failures, c.timeout/3))
+		sleep(c.ctx, c.backoffAfter(f.err, failures, c.timeout/3))
 	}
 }
 

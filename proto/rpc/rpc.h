@@ -145,7 +145,7 @@ struct rpc_limits {
     /*
      * Server: a new connection replaces one of its own address only if the old
      * one has had no call for this time. Some clients reconnect at once, and
-     * would otherwise close each other's connections without a pause.
+     * would otherwise close each other's connections continuously.
      */
     uint64_t own_idle_ms;
 };

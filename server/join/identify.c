@@ -23,9 +23,9 @@
  * need a read index, or for a rejoin a member change. */
 #define ASK_ATTEMPTS 2
 #define REJOIN_ATTEMPTS 5
-/* The pause between two rounds while this member needs a list of members. */
+/* The delay between two rounds while this member needs a list of members. */
 #define INTRODUCTION_MS 1000
-/* The pause between two checks of the flags grows in these steps. */
+/* The delay between two checks of the flags grows in these steps. */
 #define CHECK_STEP_MS 1000
 #define CHECK_MS_MAX 60000
 
@@ -410,13 +410,13 @@ static void find_foreign_server(struct identify *s)
 
 static bool is_round_due(const struct identify *s)
 {
-    uint64_t paused_ms = clock_ms() - s->asked_ms;
+    uint64_t elapsed_ms = clock_ms() - s->asked_ms;
 
     if (peers_needs_introduction(s->peers)) {
-        return paused_ms >= INTRODUCTION_MS;
+        return elapsed_ms >= INTRODUCTION_MS;
     }
     /* One more round ends the warning after that server was added. */
-    return paused_ms >= s->check_ms &&
+    return elapsed_ms >= s->check_ms &&
            (flags_name_others(s) || has_foreign_server(s));
 }
 

@@ -32,7 +32,7 @@ struct identify {
     struct identify_round *round;
     bool is_introduction; /* this member needs the lists of that round */
     uint64_t asked_ms;    /* when the last round began */
-    uint64_t check_ms;    /* the pause before the next check of the flags */
+    uint64_t check_ms;    /* the delay before the next check of the flags */
     /* A server of --initial-cluster that is not a member here, and that was in
      * another cluster in the last round: "NAME (ADDRESS)". Or empty. */
     char foreign_server[256];

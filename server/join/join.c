@@ -13,10 +13,10 @@
 #include "server/base/logger.h"
 #include "server/base/startup.h"
 
-#define PAUSE_MS 100
+#define RETRY_DELAY_MS 100
 #define UNLISTED_MS 15000 /* how long a server waits for 'member add' */
-#define LOG_MS_MIN 1000   /* the pause between two log lines that differ */
-#define LOG_MS 10000      /* the pause between two equal log lines */
+#define LOG_MS_MIN 1000   /* the interval between two log lines that differ */
+#define LOG_MS 10000      /* the interval between two equal log lines */
 
 typedef Pawl__Peer__V1__IdentifyResponse response;
 
@@ -68,10 +68,10 @@ report(struct join_result *out, enum join_outcome outcome, const char *format,
 
 static void show_waiting(struct joiner *j, const char *text)
 {
-    uint64_t pause_ms = strcmp(text, j->logged) == 0 ? LOG_MS : LOG_MS_MIN;
+    uint64_t interval_ms = strcmp(text, j->logged) == 0 ? LOG_MS : LOG_MS_MIN;
 
     startup_report("%s", text);
-    if (clock_ms() - j->logged_ms >= pause_ms) {
+    if (clock_ms() - j->logged_ms >= interval_ms) {
         j->logged_ms = clock_ms();
         (void)snprintf(j->logged, sizeof(j->logged), "%s", text);
         log_line(LOG_WARN, "%s", text);
@@ -560,7 +560,7 @@ enum join_outcome joiner_step(struct joiner *j, struct join_result *out)
         return JOIN_WAITING;
     }
     j->round = NULL;
-    j->next_ms = clock_ms() + PAUSE_MS;
+    j->next_ms = clock_ms() + RETRY_DELAY_MS;
     outcome = judge(j, r, out);
     identify_round_free(r);
     if (outcome == JOIN_WAITING && out->text[0] != '\0') {

@@ -26,11 +26,11 @@
 /* A preferred member has failed if it does not take over, or if it loses the
  * leadership within this time. */
 #define TRIAL_ELECTIONS 600
-/* After a failure, that member is not preferred for a pause, which grows by a
- * factor with each failure in a row. */
-#define PAUSE_ELECTIONS_MIN 5u
-#define PAUSE_ELECTIONS_MAX 320u
-#define PAUSE_FACTOR 4
+/* After a failure, that member is not preferred during a backoff, which grows
+ * by a factor with each failure in a row. */
+#define BACKOFF_ELECTIONS_MIN 5u
+#define BACKOFF_ELECTIONS_MAX 320u
+#define BACKOFF_FACTOR 4
 
 /* Priorities do not apply for this time to a leader that an operator chose. */
 #define CHOSEN_MS 600000
@@ -117,13 +117,13 @@ static unsigned priority_of(const struct node *n, raft_id id)
     return r != NULL ? r->last->leader_priority : NODE_PRIORITY_DEFAULT;
 }
 
-/* Does the member ask for the leadership, and has its pause ended? */
+/* Does the member ask for the leadership, and has its backoff ended? */
 static bool is_eligible(const struct node *n, raft_id id)
 {
     const struct member_report *r = node_report_of(n, id);
 
     return r != NULL && !r->is_expired && r->last->is_willing &&
-           node_now_ms(n) >= r->pause_end_ms;
+           node_now_ms(n) >= r->backoff_end_ms;
 }
 
 /*
@@ -217,13 +217,13 @@ static void begin_trial(struct node *n, raft_id id)
 }
 
 /* The sender of r has failed as leader, so it is not preferred for a while. */
-static void begin_pause(const struct node *n, struct member_report *r)
+static void begin_backoff(const struct node *n, struct member_report *r)
 {
     unsigned longer =
-        MAX(PAUSE_FACTOR * r->pause_elections, PAUSE_ELECTIONS_MIN);
+        MAX(BACKOFF_FACTOR * r->backoff_elections, BACKOFF_ELECTIONS_MIN);
 
-    r->pause_elections = MIN(longer, PAUSE_ELECTIONS_MAX);
-    r->pause_end_ms = in_elections(n, r->pause_elections);
+    r->backoff_elections = MIN(longer, BACKOFF_ELECTIONS_MAX);
+    r->backoff_end_ms = in_elections(n, r->backoff_elections);
 }
 
 /* Every member counts the failures of the others, because any member may win
@@ -238,9 +238,9 @@ static void judge_trial(struct node *n, uint64_t now_ms)
         return;
     }
     if (r != NULL && now_ms >= t->trial_end_ms) {
-        r->pause_elections = 0; /* it has passed its trial */
+        r->backoff_elections = 0; /* it has passed its trial */
     } else if (r != NULL && priority_of(n, leader) < priority_of(n, r->id)) {
-        begin_pause(n, r);
+        begin_backoff(n, r);
     }
     begin_trial(n, leader);
 }

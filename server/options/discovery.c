@@ -15,7 +15,7 @@
 #include "proto/base/url.h"
 #include "server/options/report.h"
 
-#define PAUSE_S 1 /* seconds between two lookups */
+#define INTERVAL_S 1 /* seconds between two lookups */
 #define ATTEMPTS_PER_LOG_LINE 10
 
 /* The values of the flags. */
@@ -163,7 +163,7 @@ bool discovery_set_cluster(struct options *o)
                         q.domain, a.error);
         }
         answer_release(&a);
-        (void)sleep(PAUSE_S);
+        (void)sleep(INTERVAL_S);
         a = ask(&q);
     }
     ok = a.error == NULL || report_bad("discovery-srv", q.domain, a.error);
@@ -197,8 +197,8 @@ static void *keep_asking(void *context)
 {
     struct discovery *d = context;
 
-    for ((void)sleep(PAUSE_S); atomic_load(&d->references) > 1;
-         (void)sleep(PAUSE_S)) {
+    for ((void)sleep(INTERVAL_S); atomic_load(&d->references) > 1;
+         (void)sleep(INTERVAL_S)) {
         struct answer a = ask(&d->query);
 
         if (a.error == NULL && strcmp(a.own_url, d->query.peer_urls) == 0 &&

@@ -176,7 +176,7 @@ void peers_check_runs_twice(struct link *k, enum status why)
         k->twice_since_ms = 0;
         return;
     }
-    /* Each rejection needs a new connection. After a pause that is longer than
+    /* Each rejection needs a new connection. After a gap that is longer than
      * one attempt to connect, a new series of rejections begins. */
     if (k->twice_since_ms == 0 ||
         now_ms - k->twice_last_ms > peers_attempt_ms(c->election_ms)) {

@@ -199,8 +199,9 @@ void inbound_leave(struct inbound *in);
 /* End the streams that the other member has opened, with that status. */
 void link_end_inbounds(struct link *k, enum status why);
 /* Open those of the two Raft streams that are closed, unless their last attempt
- * began less than pause_ms ago. The stream for appends waits for the other. */
-void link_connect(struct link *k, uint64_t pause_ms);
+ * began less than retry_delay_ms ago. The stream for appends waits for the
+ * other. */
+void link_connect(struct link *k, uint64_t retry_delay_ms);
 /* Send the collected items. Without a stream they are dropped. */
 void link_flush_forwards(struct link *k);
 void link_flush_replies(struct link *k);

@@ -560,14 +560,15 @@ static void send_batch(struct peer_stream *s,
     }
 }
 
-void link_connect(struct link *k, uint64_t pause_ms)
+void link_connect(struct link *k, uint64_t retry_delay_ms)
 {
     uint64_t now_ms = clock_ms();
 
-    if (k->raft.call == NULL && now_ms - k->raft.opened_ms >= pause_ms) {
+    if (k->raft.call == NULL && now_ms - k->raft.opened_ms >= retry_delay_ms) {
         send_batch(&k->raft, NULL, 0);
     }
-    if (k->appends.call == NULL && now_ms - k->appends.opened_ms >= pause_ms) {
+    if (k->appends.call == NULL &&
+        now_ms - k->appends.opened_ms >= retry_delay_ms) {
         send_batch(&k->appends, NULL, 0);
     }
 }

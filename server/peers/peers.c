@@ -321,7 +321,7 @@ static void introduce_new_members(struct peers *p)
 static void keep_connected(struct peers *p)
 {
     uint64_t now_ms = clock_ms();
-    uint64_t pause_ms =
+    uint64_t retry_delay_ms =
         now_ms < p->hurry_until_ms ? RECONNECT_MS : p->config.reconnect_ms;
 
     for (size_t i = 0; i < p->n_links; i++) {
@@ -338,7 +338,7 @@ static void keep_connected(struct peers *p)
                 histogram_add(&k->round_trips, us);
             }
         }
-        link_connect(k, pause_ms);
+        link_connect(k, retry_delay_ms);
     }
 }
 

@@ -154,7 +154,7 @@ void peers_set_members(struct peers *p, const struct member *members, size_t n);
 void peers_bootstrap(struct peers *p, const struct member *members, size_t n);
 
 /*
- * Connect to all members again without the usual pause, to learn the key of a
+ * Connect to all members again without the usual delay, to learn the key of a
  * member that has just started.
  */
 void peers_connect_soon(struct peers *p);

@@ -5,7 +5,7 @@
  *
  * That client spreads its calls over all members that it is connected to. It
  * retries a write only after UNAVAILABLE with one particular text, and makes at
- * most 100 attempts, with pauses of 25 ms or less. So the rest of the server
+ * most 100 attempts, with backoffs of 25 ms or less. So the rest of the server
  * fails a call with its real reason, and this module replaces the text if the
  * call had no effect. The trailer pawl-error still names the reason.
  */

@@ -23,11 +23,11 @@ NUMBERS = itertools.count()
 def until(condition):
     """Wait until condition() is true, and return its value."""
     deadline = time.monotonic() + PATIENCE_S
-    pause_s = 0.003
+    delay_s = 0.003
     while not (value := condition()):
         assert time.monotonic() < deadline, "the condition did not become true"
-        time.sleep(pause_s)
-        pause_s = min(2 * pause_s, 0.05)
+        time.sleep(delay_s)
+        delay_s = min(2 * delay_s, 0.05)
     return value
 
 

@@ -121,9 +121,9 @@ class Delays:
         with contextlib.suppress(OSError):
             while self.sink.fileno() >= 0:
                 self.has_news.clear()
-                pause_s = self.pieces.queue[0][0] - time.monotonic() if self.pieces.queue else 1
-                if pause_s > 0:
-                    self.has_news.wait(pause_s)
+                wait_s = self.pieces.queue[0][0] - time.monotonic() if self.pieces.queue else 1
+                if wait_s > 0:
+                    self.has_news.wait(wait_s)
                 else:
                     self.sink.sendall(self.pieces.get()[2])
 
@@ -215,8 +215,8 @@ class Proxy:
 
         def deliver(data):
             nonlocal is_broken
-            if pause := len(data) / self.bytes_per_s:
-                time.sleep(pause)
+            if delay := len(data) / self.bytes_per_s:
+                time.sleep(delay)
             is_broken = is_broken or self.drops_responses
             self.dropped_bytes += len(data) if is_broken else 0
             return b"" if is_broken else data

@@ -67,7 +67,7 @@ def test_busy_member_keeps_its_call_and_gets_few_probes(start, network):
     network.set(reset=False, delays_s={"put": 5})
     assert client("put k v") == "ok"
     assert network.count("put") <= 1 + FALSE_SUSPICIONS_MAX
-    # The pauses double from 150 ms on. Without that, there would be 33 probes.
+    # The probe delays double from 150 ms on. Without that, there would be 33 probes.
     assert 1 <= network.count(*PROBES) - n_probes <= 7 * network.count("put")
 
 

@@ -337,7 +337,7 @@ static void be_patient(struct run_options *o, struct rng *g)
     o->tick_us *= factor;
     o->length_us *= factor;
     o->think_us *= factor;
-    /* Fast machines no longer limit the number of requests, so the pauses must.
+    /* Fast machines no longer limit the number of requests, so the delays must.
      */
     if (factor > 1 && o->think_us < o->length_us * o->n_clients / 10000) {
         o->think_us = o->length_us * o->n_clients / 10000;

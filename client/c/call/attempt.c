@@ -157,7 +157,7 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
     } else if (strcmp(a->text, DEADLINE_TEXT) == 0) {
         time_out(a);
     }
-    attempt_pause(a, 0); /* on_end() must run outside the callbacks of rpc.h */
+    attempt_delay(a, 0); /* on_end() must run outside the callbacks of rpc.h */
 }
 
 void attempt_start(struct attempt *a)
@@ -193,7 +193,7 @@ static void on_over(struct timer *t)
     a->on_end(a);
 }
 
-void attempt_pause(struct attempt *a, uint64_t ms)
+void attempt_delay(struct attempt *a, uint64_t ms)
 {
     set_timer(a, on_over, clock_ms() + ms);
 }

@@ -8,8 +8,8 @@
  * and the choice of the endpoint. Across all steps, a call remembers whether an
  * attempt of its request may have been applied.
  *
- * The loop consists of callbacks: on_pause_end() starts an attempt, and
- * on_attempt_end() starts a pause or ends the call. So an engine can run many
+ * The loop consists of callbacks: on_backoff_end() starts an attempt, and
+ * on_attempt_end() starts a backoff or ends the call. So an engine can run many
  * calls on one thread.
  */
 #include "client/c/call/internal.h"
@@ -52,14 +52,14 @@ struct call {
     bool is_cancelled; /* by call_interrupt() */
     bool has_ended;
     TAILQ_ENTRY(call) link; /* in p->parked */
-    /* These fields describe the present attempt or pause. */
+    /* These fields describe the present attempt or backoff. */
     struct attempt attempt;
     enum step step;
     struct request step_request;
     union step_message step_message;
     unsigned n_tokens; /* for login_again() */
     char cluster_id[17], heartbeat_ms[24];
-    uint64_t pause_ms; /* the pause that follows the attempt */
+    uint64_t backoff_ms; /* the delay that follows the attempt */
 };
 
 static bool is_write(const struct request *r)
@@ -335,7 +335,7 @@ static uint64_t backoff_ms(const struct call *c, size_t n_endpoints, bool wait,
 
     ASSERT(kept <= remaining);
     if (c->attempt.has_left) {
-        return 0; /* the wait for the unresponsive member was pause enough */
+        return 0; /* the wait for the unresponsive member was the backoff */
     }
     if (c->request->renewal_ms > 0) {
         delay = MIN(delay, retry_renewal_delay_ms(3 * c->request->renewal_ms));
@@ -365,7 +365,7 @@ static bool back_off(struct call *c, enum step step, bool wait)
     if (remaining <= attempt_min_ms(c) || !has_attempts_left(c, step)) {
         return false;
     }
-    c->pause_ms = backoff_ms(c, n, wait, remaining);
+    c->backoff_ms = backoff_ms(c, n, wait, remaining);
     if (n > 1) {
         c->endpoint = breaker_choose(c->p->breakers, n, c->endpoint);
     }
@@ -488,7 +488,7 @@ static void wake_parked(struct pawl *p)
     struct call *c = TAILQ_FIRST(&p->parked);
 
     if (c != NULL && !must_wait(c)) {
-        attempt_pause(&c->attempt, 0);
+        attempt_delay(&c->attempt, 0);
     }
 }
 
@@ -535,12 +535,12 @@ static void end_early(struct call *c, const char *why)
     end(c);
 }
 
-static void on_pause_end(struct attempt *a);
+static void on_backoff_end(struct attempt *a);
 
-static void pause_for(struct call *c, uint64_t ms)
+static void schedule_attempt(struct call *c, uint64_t ms)
 {
-    c->attempt = (struct attempt){.p = c->p, .on_end = on_pause_end};
-    attempt_pause(&c->attempt, ms);
+    c->attempt = (struct attempt){.p = c->p, .on_end = on_backoff_end};
+    attempt_delay(&c->attempt, ms);
 }
 
 static void on_attempt_end(struct attempt *a)
@@ -558,7 +558,7 @@ static void on_attempt_end(struct attempt *a)
     if (a->is_cancelled || (again && c->is_cancelled)) {
         end_early(c, "interrupted");
     } else if (again) {
-        pause_for(c, c->pause_ms);
+        schedule_attempt(c, c->backoff_ms);
     } else {
         end(c);
     }
@@ -580,7 +580,7 @@ static void start_attempt(struct call *c)
 
     c->step = next_step(c, &c->step_message, &c->step_request);
     c->n_tokens = c->p->n_tokens;
-    c->pause_ms = 0;
+    c->backoff_ms = 0;
     count_attempt_start(c);
     if (c->n_attempts == 0) {
         c->endpoint = first_endpoint(c->p);
@@ -598,7 +598,7 @@ static void start_attempt(struct call *c)
     attempt_start(a);
 }
 
-static void on_pause_end(struct attempt *a)
+static void on_backoff_end(struct attempt *a)
 {
     struct call *c = CONTAINER_OF(a, struct call, attempt);
     struct pawl *p = c->p;
@@ -624,7 +624,7 @@ static void on_pause_end(struct attempt *a)
         } else {
             TAILQ_INSERT_HEAD(&p->parked, c, link);
         }
-        pause_for(c, remaining_ms(c));
+        schedule_attempt(c, remaining_ms(c));
     }
     wake_parked(p);
 }
@@ -638,7 +638,7 @@ static void begin(struct call *c, uint64_t delay_ms)
     c->start_ms = clock_ms() + delay_ms;
     c->deadline_ms = timeout == NO_DEADLINE ? timeout : c->start_ms + timeout;
     failures_init(&c->failures, c->p->endpoints.n);
-    pause_for(c, delay_ms);
+    schedule_attempt(c, delay_ms);
 }
 
 struct call *call_begin(struct pawl *p, const struct request *r,
@@ -658,7 +658,7 @@ void call_interrupt(struct call *c)
 {
     c->is_cancelled = true;
     attempt_stop(&c->attempt);
-    c->attempt.on_end(&c->attempt); /* of an attempt or a pause; it ends c */
+    c->attempt.on_end(&c->attempt); /* of an attempt or a backoff; it ends c */
 }
 
 void call_send_more(struct call *c, const ProtobufCMessage *m)

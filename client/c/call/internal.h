@@ -16,7 +16,7 @@ static inline bool request_needs_pawl(const struct request *r)
 
 /* ---- attempt.c ----------------------------------------------------------- */
 
-/* One RPC, or the pause before one. The caller sets the fields up to on_end. */
+/* One RPC, or the delay before one. The caller sets the fields up to on_end. */
 struct attempt {
     struct pawl *p;
     const struct request *request;
@@ -48,8 +48,8 @@ struct attempt {
 /* Sends the request. a->on_end() is never called before this returns. */
 void attempt_start(struct attempt *a);
 /* Calls a->on_end() after ms, without an RPC. */
-void attempt_pause(struct attempt *a, uint64_t ms);
-/* Ends the RPC or the pause. on_end() is not called. */
+void attempt_delay(struct attempt *a, uint64_t ms);
+/* Ends the RPC or the delay. on_end() is not called. */
 void attempt_stop(struct attempt *a);
 
 /* ---- liveness.c ---------------------------------------------------------- */

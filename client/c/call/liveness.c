@@ -4,7 +4,7 @@
  *
  *     the last input, or the
  *     start of an attempt        probe                 unresponsive
- *     |--------- pause --------->|--------- wait -------->|
+ *     |--------- delay --------->|--------- wait -------->|
  *
  * The probe is a health check, not an HTTP/2 ping. A proxy would respond to a
  * ping for a dead member, and etcd closes a connection that has many pings.
@@ -13,9 +13,9 @@
 
 #include "etcd/health.pb-c.h"
 
-/* The pause doubles with each probe that gets a response. */
-#define PAUSE_MIN_MS 150
-#define PAUSE_DOUBLINGS_MAX 4
+/* The probe delay doubles with each probe that gets a response. */
+#define PROBE_DELAY_MIN_MS 150
+#define PROBE_DOUBLINGS_MAX 4
 #define WAIT_MIN_MS 250
 #define PROBE_MAX_MS 1500 /* a slower probe counts as this */
 #define RECENT_MS 10000   /* a slow probe lengthens the wait for this long */
@@ -83,9 +83,9 @@ static uint64_t input_ms(const struct liveness *s, bool is_bulk)
                : 0;
 }
 
-static uint64_t first_pause_ms(const struct liveness *s)
+static uint64_t probe_delay_ms(const struct liveness *s)
 {
-    return MAX(PAUSE_MIN_MS, 2 * round_trip_ms(s));
+    return MAX(PROBE_DELAY_MIN_MS, 2 * round_trip_ms(s));
 }
 
 /* How long a probe may take before its member counts as unresponsive. */
@@ -120,12 +120,12 @@ static uint64_t due_ms(const struct liveness *s)
     uint64_t since_ms;
 
     ASSERT(oldest != NULL);
-    ASSERT(s->n_probes <= PAUSE_DOUBLINGS_MAX);
+    ASSERT(s->n_probes <= PROBE_DOUBLINGS_MAX);
     since_ms = MAX(heard_ms(s, oldest), MAX(s->probed_ms, oldest->start_ms));
     if (s->probe != NULL) {
         return since_ms + MAX(wait_ms(s), least_ms);
     }
-    return since_ms + (first_pause_ms(s) << s->n_probes);
+    return since_ms + (probe_delay_ms(s) << s->n_probes);
 }
 
 static bool is_late(const struct timer *t)
@@ -149,7 +149,7 @@ static void on_probe_end(struct rpc_call *rpc, enum grpc_code code,
     if (pawl_connection(s->p, s->endpoint, false)->is_suspect) {
         return;
     }
-    s->n_probes = MIN(s->n_probes + 1, PAUSE_DOUBLINGS_MAX);
+    s->n_probes = MIN(s->n_probes + 1, PROBE_DOUBLINGS_MAX);
     if (!is_late(&s->timer)) {
         note_probe_time(s, clock_ms() - s->probed_ms);
     }
@@ -270,7 +270,7 @@ void liveness_end(struct attempt *a, bool is_first_response)
 
     if (is_first_response) {
         note_round_trip(s, ms);
-        if (ms < first_pause_ms(s)) {
+        if (ms < probe_delay_ms(s)) {
             s->n_probes = 0; /* the member is no longer busy */
         }
     }

@@ -216,7 +216,7 @@ def test_renewal_does_not_wait_for_the_login_of_a_call() -> None:
     assert FirstLoginHangs([]).serve(renew, timeout=600) is None
 
 
-def test_only_a_prompt_response_ends_the_doubling_of_the_pause() -> None:
+def test_only_a_prompt_response_ends_the_doubling_of_the_probe_delay() -> None:
     class Busy(_http.Member):
         def waiting_since(self) -> float:
             return 0

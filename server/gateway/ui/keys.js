@@ -180,12 +180,12 @@ async function showTree(element, selected = '', signal) {
     await Promise.all([...folders.keys()].filter(Boolean).map(load));
     draw();
     const {revision, failure} = folders.get('');
-    const pause = sleep(failure ? 2000 : Math.max(300, 2 * (performance.now() - start)));
+    const delay = sleep(failure ? 2000 : Math.max(300, 2 * (performance.now() - start)));
     if (!failure) { // several ranges are polled, because a browser has few connections
       await (readable.length === 1 ? nextChange(readable[0], revision, signal).catch(() => sleep(1000))
         : sleep(1000));
     }
-    await pause;
+    await delay;
   }
 }
 

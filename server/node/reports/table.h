@@ -24,9 +24,9 @@ struct member_report {
         raft_index differs_at; /* 0 unless the last comparison has failed */
     } check;
 
-    /* Only transfer.c uses these fields: see PAUSE_ELECTIONS_MIN. */
-    unsigned pause_elections;
-    uint64_t pause_end_ms;
+    /* Only transfer.c uses these fields: see BACKOFF_ELECTIONS_MIN. */
+    unsigned backoff_elections;
+    uint64_t backoff_end_ms;
 };
 
 /* Returns the row of a member, even if it has expired, or NULL. */

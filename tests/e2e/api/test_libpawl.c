@@ -411,12 +411,12 @@ TEST(waiters_get_the_lock_in_their_order_unless_they_leave)
 
     for (size_t i = 0; i < 2; i++) {
         assert_ok(pawl_lock_hold_start(p, pawl_text("l"), &o, &w[i]));
-        wait_until(queue_length() == i + 2, short_pause());
+        wait_until(queue_length() == i + 2, short_sleep());
     }
     assert_ok(pawl_election_hold_start(p, pawl_text("l"), pawl_text(value), &o,
                                        &w[2]));
     value[0] = 'x'; /* it was copied */
-    wait_until(queue_length() == 4, short_pause());
+    wait_until(queue_length() == 4, short_sleep());
     ck_assert(!wait_is_over(w[0], 0));
     ck_assert_int_eq(pawl_waiter_finish(p, w[0], &none), PAWL_TIMEOUT);
     ck_assert_ptr_null(none);

@@ -35,7 +35,7 @@ void run_wait_for_writes(struct run *r, uint64_t n)
 {
     uint64_t wanted = atomic_load(&r->acknowledged) + n;
 
-    wait_until(atomic_load(&r->acknowledged) >= wanted, short_pause());
+    wait_until(atomic_load(&r->acknowledged) >= wanted, short_sleep());
 }
 
 void raise_to(atomic_llong *highest, int64_t value)
@@ -87,5 +87,5 @@ struct client *links_current(struct links *l)
 void links_next(struct links *l)
 {
     l->current = (l->current + 1) % l->n;
-    short_pause(); /* all members may be down; avoid a busy loop */
+    short_sleep(); /* all members may be down; avoid a busy loop */
 }

@@ -66,7 +66,7 @@ static void start_writers(struct cluster *c, struct writer *writers)
     }
     for (size_t i = 0; i < WRITERS; i++) {
         while (atomic_load(&writers[i].acknowledged) < WRITES_BEFORE) {
-            short_pause();
+            short_sleep();
         }
     }
 }

@@ -186,9 +186,9 @@ TEST(state_file_shrinks_after_a_compaction_without_defragment)
         }
     }
     ck_assert_uint_ne(whole_hash(0), hash_before);
-    wait_until(compact(c, revision, false) == GRPC_OUT_OF_RANGE, short_pause());
+    wait_until(compact(c, revision, false) == GRPC_OUT_OF_RANGE, short_sleep());
     for (size_t i = 0; i < 3; i++) {
-        wait_until(state_bytes(i) < 8000000, short_pause());
+        wait_until(state_bytes(i) < 8000000, short_sleep());
     }
     client_free(c);
 }

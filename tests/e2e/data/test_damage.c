@@ -356,7 +356,7 @@ TEST(F2_cluster_of_two_with_a_lost_log_end_needs_its_operator)
     step_wait_for_log(c, 1, "--force-new-cluster");
     /* The status has the same text. */
     wait_until(cluster_log_has(c, 1, "reachable; this member does not vote"),
-               short_pause());
+               short_sleep());
     cluster_free(c);
 }
 
@@ -409,7 +409,7 @@ TEST(F3_entry_damaged_on_all_members_stops_the_cluster)
     }
     while (!cluster_log_has(c, 0, "is being repaired itself") ||
            !cluster_log_has(c, 0, "no quorum of intact logs")) {
-        short_pause();
+        short_sleep();
     }
     client = client_new(cluster_address(c, 0));
     client_set_timeout(client, 1000);
@@ -503,7 +503,7 @@ TEST(F2_scrub_detects_damage_on_a_running_member, .runs = ARRAY_LENGTH(rots))
      */
     while (!contains(c, i, r->file, last) && !contains(c, i, r->wal, last)) {
         ck_assert_uint_lt(clock_ms(), end_ms);
-        short_pause();
+        short_sleep();
     }
     ck_assert_uint_gt(flip(c, i, r->file, "value-000150-") +
                           flip(c, i, r->wal, "value-000150-"),
@@ -664,7 +664,7 @@ TEST(F3_cluster_without_a_valid_state_asks_for_a_backup)
     for (size_t i = 0; i < 3; i++) {
         while (!cluster_log_has(c, i, "pawl-salvage")) {
             ck_assert_uint_lt(clock_ms(), deadline_ms);
-            short_pause();
+            short_sleep();
         }
     }
     cluster_free(c);
@@ -706,7 +706,7 @@ TEST(D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt)
         refused += strstr(a.text, "has not caught up") != NULL;
         answer_release(&a);
         ck_assert_uint_lt(clock_ms(), deadline_ms);
-        short_pause();
+        short_sleep();
     }
     ck_assert_uint_gt(refused, 0);
     cluster_settle(c);

@@ -247,11 +247,11 @@ TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
     (void)member_id(c, 0);
     for (unsigned i = 0; i < N_KEYS; i++) {
         while (put_key(c, 0, i) != GRPC_OK) {
-            short_pause(); /* there is no leader yet */
+            short_sleep(); /* there is no leader yet */
         }
     }
     while (!cluster_log_has(c, 0, "compacting the Raft log up to entry")) {
-        short_pause();
+        short_sleep();
     }
     cluster_stop(c, 0);
     wear_out(c, 0, &w);

@@ -120,7 +120,7 @@ static void let_leases_end(void)
             ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
             there = a.range->n_kvs > 0;
             answer_release(&a);
-            short_pause();
+            short_sleep();
         }
     }
 }

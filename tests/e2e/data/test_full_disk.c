@@ -119,7 +119,7 @@ static void put_until(struct fixture *f, size_t i, enum grpc_code wanted)
 
     while (code != wanted) {
         ck_assert_msg(clock_ms() < end_ms, "code %d", (int)code);
-        short_pause();
+        short_sleep();
         code = put_next(f, i);
     }
 }
@@ -187,7 +187,7 @@ static void wait_until_it_says(struct fixture *f, size_t i, bool no_space)
 
     while (says_no_space(f, i) != no_space) {
         ck_assert_uint_lt(clock_ms(), end_ms);
-        short_pause();
+        short_sleep();
     }
 }
 
@@ -211,7 +211,7 @@ TEST(F7_leader_with_a_full_disk_transfers_leadership)
     while (cluster_leader(f.c) == leader) {
         ck_assert_uint_lt(clock_ms(), end_ms);
         (void)put_next(&f, other); /* refused, or taken by the next one */
-        short_pause();
+        short_sleep();
     }
     ck_assert(cluster_log_has(f.c, leader, "transferring leadership to"));
     for (int k = 0; k < 50; k++) { /* also by way of the one that is full */
@@ -398,7 +398,7 @@ static void wait_for_reserve(struct fixture *f, size_t i)
 
     while (!has_reserve(f, i)) {
         ck_assert_uint_lt(clock_ms(), end_ms);
-        short_pause();
+        short_sleep();
     }
 }
 

@@ -116,7 +116,7 @@ static void read_once(struct reader *r, struct client *client)
         atomic_fetch_add(&r->served, 1);
         check(p, r, as_of, &a, all ? 0 : key, all ? KEYS : 1);
     } else {
-        short_pause(); /* the member is down, or lags */
+        short_sleep(); /* the member is down, or lags */
     }
     answer_release(&a);
 }
@@ -166,7 +166,7 @@ static void read_more(struct reader *readers, long n)
         while (atomic_load(&readers[i].served) < until) {
             ck_assert_msg(clock_ms() < deadline_ms,
                           "member %zu does not serve the past", i);
-            short_pause();
+            short_sleep();
         }
     }
 }

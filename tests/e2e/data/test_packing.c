@@ -75,7 +75,7 @@ static void assert_two_thirds_fit_again(void)
     ck_assert(!put_up_to(100 * KEYS));
     wanted = n_keys + n_keys / 3;
     delete_half_and_compact();
-    wait_until(put_up_to(wanted), short_pause());
+    wait_until(put_up_to(wanted), short_sleep());
 }
 
 TEST(F7_deleted_keys_free_space_at_the_quota)

@@ -137,7 +137,7 @@ TEST(pending_write_gets_a_response_before_the_server_stops)
     }
     kill(cluster_pid(c, 0), SIGTERM);
     while (!cluster_log_has(c, 0, "stopping")) {
-        short_pause();
+        short_sleep();
     }
     atomic_store(&disk->stalled, 0);
     ck_assert(call_wait(&call, PATIENCE_MS));

@@ -71,7 +71,7 @@ static void wait_for_log(struct cluster *c, size_t i, const char *text,
     while (step_count_in_log(c, i, text) < times) {
         ck_assert_msg(clock_ms() < deadline_ms, "member %zu never said: %s", i,
                       text);
-        short_pause();
+        short_sleep();
     }
 }
 
@@ -206,7 +206,7 @@ TEST(D8_killed_receiver_resumes_the_transfer)
             size = ftell(f);
             ck_assert_int_eq(fclose(f), 0);
         }
-        short_pause();
+        short_sleep();
     }
     cluster_kill(c, follower);
     cluster_start_with(c, follower, slow);
@@ -362,7 +362,7 @@ TEST(D6_continuous_writes_and_snapshots_lose_nothing)
         cluster_kill(r.cluster, follower);
         start = atomic_load(&r.acknowledged);
         while (atomic_load(&r.acknowledged) < start + 2000) {
-            short_pause();
+            short_sleep();
         }
         /* However fast the writers are: the log is compacted above it. */
         wait_for_log(r.cluster, leader, "compacting the Raft log up to entry",

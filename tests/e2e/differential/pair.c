@@ -62,7 +62,7 @@ static int wait_for_version(struct etcd *e)
                           waitpid(e->pid, NULL, WNOHANG) == 0,
                       "etcd does not run: it is in Debian's etcd-server; ETCD "
                       "can name another one");
-        short_pause();
+        short_sleep();
     }
     answer_release(&a);
     a = client_status(e->client);

@@ -233,7 +233,7 @@ static void wait_for_expiry(struct client *c, int64_t id)
         ck_assert_msg(a.code == GRPC_OK && clock_ms() < end_ms, "%s", a.text);
         ttl_s = a.time_to_live->ttl;
         answer_release(&a);
-        short_pause();
+        short_sleep();
     } while (ttl_s >= 0);
 }
 

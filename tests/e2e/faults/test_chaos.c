@@ -32,7 +32,7 @@ static void wait_for_progress(struct run *r, const char *when)
     while (atomic_load(&r->acknowledged) < start + PROGRESS &&
            atomic_load(&r->findings) == 0) {
         ck_assert_msg(clock_ms() < deadline_ms, "writes stand still %s", when);
-        short_pause();
+        short_sleep();
     }
 }
 

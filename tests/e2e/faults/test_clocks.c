@@ -100,7 +100,7 @@ TEST(I05_wall_clock_changes_end_no_lease_and_no_term)
         do {
             step_succeeds(client_put(client, "other", "v", 0, NULL));
             ck_assert_msg(is_there(KEY), "step %zu ended it", k);
-            short_pause();
+            short_sleep();
         } while (clock_ms() < until_ms);
         (void)renew();
     }
@@ -129,7 +129,7 @@ TEST(I05_wall_clock_changes_extend_no_lease, .runs = 2)
     }
     while (is_there(KEY)) {
         ck_assert_uint_lt(clock_boot_ms() - granted_ms, PATIENCE_MS);
-        short_pause();
+        short_sleep();
     }
     ck_assert_uint_ge(clock_boot_ms() - granted_ms, TTL_S * 1000);
 }

@@ -136,7 +136,7 @@ static void wait_for_writes(struct writing *w, unsigned n, const char *when)
         ck_assert_msg(!atomic_load(&w->refused), "a write %s was refused: %s",
                       when, w->refusal);
         ck_assert_msg(clock_ms() < deadline_ms, "no writes %s", when);
-        short_pause();
+        short_sleep();
     }
 }
 
@@ -265,7 +265,7 @@ TEST(orderly_stop_does_not_count_as_a_lost_connection)
     for (size_t i = 1; i < 3; i++) {
         while (!cluster_log_has(c, i, "(m1) stopped\n")) {
             ck_assert(!cluster_log_has(c, i, "the connection was lost"));
-            short_pause();
+            short_sleep();
         }
     }
     cluster_free(c);

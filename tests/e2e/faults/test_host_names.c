@@ -100,7 +100,7 @@ static void wait_until_all_are_known(struct cluster *c)
     for (size_t i = 0; i < N; i++) {
         while (!knows_all(c, i)) {
             ck_assert_uint_lt(clock_ms(), deadline_ms);
-            short_pause();
+            short_sleep();
         }
     }
 }

@@ -142,7 +142,7 @@ static void assert_calm(size_t at)
         ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
         ck_assert_uint_eq(a.put->header->raft_term, before.term);
         answer_release(&a);
-        short_pause();
+        short_sleep();
     }
     after = step_status(cluster, at);
     ck_assert_uint_eq(after.leader, before.leader);
@@ -316,7 +316,7 @@ TEST(A14_leader_with_a_one_way_partition_is_replaced, .runs = 2)
     while (step_status(cluster, leader).leader ==
            step_status(cluster, leader).member) {
         ck_assert_uint_lt(clock_ms() - start_ms, PATIENCE_MS);
-        short_pause();
+        short_sleep();
     }
     printf("%s leader: has given up after %" PRIu64 " ms\n",
            _i == 0 ? "deaf" : "mute", clock_ms() - start_ms);

@@ -60,7 +60,7 @@ static void assert_calm(size_t at, const struct member_status *before,
     for (uint64_t end_ms = clock_ms() + ms;
          now.term == before->term && clock_ms() < end_ms;) {
         now.term = put(client);
-        short_pause();
+        short_sleep();
     }
     client_free(client);
     now = step_status(cluster, at);
@@ -85,7 +85,7 @@ static void wait_for_hung_sync(size_t i)
 
     while (atomic_load(&cluster_disk(cluster, i)->waiting) == 0) {
         ck_assert_uint_lt(clock_ms(), deadline_ms);
-        short_pause();
+        short_sleep();
     }
 }
 
@@ -100,7 +100,7 @@ static uint64_t until_replaced_ms(size_t at, const struct member_status *before)
 
     while (put(client) == before->term) {
         ck_assert_uint_lt(clock_ms() - start_ms, PATIENCE_MS);
-        short_pause();
+        short_sleep();
     }
     client_free(client);
     return clock_ms() - start_ms;
@@ -330,7 +330,7 @@ TEST(B13_forwarded_writes_do_not_delay_heartbeats)
     start_ms = clock_ms();
     while (clock_ms() - start_ms < 3000 || atomic_load(&f.written) < 8) {
         ck_assert_uint_lt(clock_ms() - start_ms, PATIENCE_MS);
-        short_pause();
+        short_sleep();
     }
     atomic_store(&f.stop, true);
     for (size_t i = 0; i < FLOODERS; i++) {

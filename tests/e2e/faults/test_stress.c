@@ -30,7 +30,7 @@
 #define PERMITS 3
 #define TTL_S 10
 #define HOLD_MS_MAX 2000
-#define COUNTER_PAUSE_MS_MAX 200
+#define COUNTER_DELAY_MS_MAX 200
 /* Longer than a client waits for a member that does not respond. */
 #define FAULT_MS_MAX 9000
 #define STACK_BYTES ((size_t)256 << 10)
@@ -141,7 +141,7 @@ static void *run_counter(void *context)
         c->pawl = open_handle(c->id);
         for (int i = 0; i < 20 && !run.stop; i++) {
             increment(c);
-            pause_ms(random_below(&c->random, COUNTER_PAUSE_MS_MAX));
+            pause_ms(random_below(&c->random, COUNTER_DELAY_MS_MAX));
         }
         pawl_close(c->pawl);
     }
@@ -388,7 +388,7 @@ static size_t find_leader(void)
     struct pawl *p = open_handle(0);
     size_t i = 0;
 
-    wait_until(leads(p, ++i % 3), short_pause());
+    wait_until(leads(p, ++i % 3), short_sleep());
     pawl_close(p);
     return i % 3;
 }
@@ -519,7 +519,7 @@ static void stop_clients(void)
     ck_assert_int_eq(eventfd_write(stop_fd, 1), 0);
     for (size_t i = 0; i < ARRAY_LENGTH(clients); i++) {
         wait_until(pthread_tryjoin_np(clients[i].thread, NULL) == 0,
-                   short_pause());
+                   short_sleep());
     }
 }
 

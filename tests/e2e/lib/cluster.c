@@ -44,7 +44,7 @@ struct cluster {
 
 /* ---- helpers ------------------------------------------------------------- */
 
-void short_pause(void)
+void short_sleep(void)
 {
     struct timespec ts = {.tv_nsec = 2 * 1000 * 1000};
 
@@ -417,7 +417,7 @@ static void wait_for_logger(pid_t pid)
                 fclose(f);
             }
             if (writes) {
-                short_pause();
+                short_sleep();
             }
         }
     }
@@ -577,7 +577,7 @@ static int wait_exit(pid_t pid, uint64_t timeout_ms)
         if (clock_ms() > deadline_ms) {
             return -1;
         }
-        short_pause();
+        short_sleep();
     }
     return status_of(status);
 }
@@ -746,7 +746,7 @@ size_t cluster_leader(struct cluster *c)
     while ((leader = find_leader(c)) == c->config.n) {
         check_alive(c);
         ck_assert_msg(clock_ms() < deadline_ms, "no leader");
-        short_pause();
+        short_sleep();
     }
     return leader;
 }
@@ -790,6 +790,6 @@ void cluster_settle(struct cluster *c)
     while (!reads(c, 0) || !is_settled(c)) {
         check_alive(c);
         ck_assert_msg(clock_ms() < deadline_ms, "members do not catch up");
-        short_pause();
+        short_sleep();
     }
 }

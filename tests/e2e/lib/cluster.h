@@ -141,6 +141,6 @@ int run_program(const char *const *argv, uint64_t timeout_ms, char *output,
 /* "127.x.y.z:port", free a moment ago; from malloc. */
 char *free_address(void);
 /* Sleep briefly between two requests of a loop that polls a server. */
-void short_pause(void);
+void short_sleep(void);
 
 #endif

@@ -207,7 +207,7 @@ void member_remove(struct cluster *c, size_t via, uint64_t id)
     while (a.code == GRPC_UNAVAILABLE && clock_ms() < deadline_ms &&
            strcmp(a.text, status_text(ST_UNHEALTHY)) == 0) {
         answer_release(&a);
-        short_pause();
+        short_sleep();
         a = member_try_remove(c, via, id);
     }
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
@@ -246,7 +246,7 @@ void members_wait(struct cluster *c, size_t via, size_t voters)
         ck_assert_msg(clock_ms() < deadline_ms,
                       "%zu voters, %zu learners, %zu started", n.voters,
                       n.learners, n.started);
-        short_pause();
+        short_sleep();
     }
 }
 
@@ -257,7 +257,7 @@ uint64_t member_id(struct cluster *c, size_t i)
 
     while (!cluster_status(c, i, &s)) {
         ck_assert_uint_lt(clock_ms(), deadline_ms);
-        short_pause();
+        short_sleep();
     }
     return s.member;
 }
@@ -267,7 +267,7 @@ void member_wait_for_revision(struct cluster *c, size_t i, int64_t revision)
     struct member_status s;
 
     wait_until(cluster_status(c, i, &s) && s.revision >= revision,
-               short_pause());
+               short_sleep());
 }
 
 static bool has_key(struct client *client, const char *key)
@@ -300,7 +300,7 @@ void member_assert_goes_on(struct cluster *c, size_t i)
     struct client *client = client_new(cluster_address(c, i));
 
     client_set_timeout(client, PATIENCE_MS);
-    wait_until(put_with_short_lease(client, "expires"), short_pause());
-    wait_until(!has_key(client, "expires"), short_pause());
+    wait_until(put_with_short_lease(client, "expires"), short_sleep());
+    wait_until(!has_key(client, "expires"), short_sleep());
     client_free(client);
 }

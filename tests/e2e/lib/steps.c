@@ -38,7 +38,7 @@ void step_put_with_retries(struct cluster *c, size_t i, const char *key,
             break;
         }
         answer_release(&a);
-        short_pause();
+        short_sleep();
     }
     step_succeeds(a);
 }
@@ -65,7 +65,7 @@ void step_assert_value(struct cluster *c, size_t i, const char *key,
     while (a.code != GRPC_OK && strstr(a.text, "for learner") != NULL &&
            clock_ms() < deadline_ms) {
         answer_release(&a);
-        short_pause();
+        short_sleep();
         a = client_get(client, key, revision, false);
     }
     step_assert_answer(a, value);
@@ -87,7 +87,7 @@ void step_wait_for_log(struct cluster *c, size_t i, const char *text)
     while (!cluster_log_has(c, i, text)) {
         ck_assert_msg(clock_ms() < deadline_ms, "member %zu never logged: %s",
                       i, text);
-        short_pause();
+        short_sleep();
     }
 }
 

@@ -109,7 +109,7 @@ static void send_garbage(const char *address, const struct garbage *g)
     int fd = connect_and_send(address, g->bytes, g->size);
 
     printf("%s to %s\n", g->what, address);
-    wait_until(g->may_go_on || is_closed(fd), short_pause());
+    wait_until(g->may_go_on || is_closed(fd), short_sleep());
     close(fd);
 }
 

@@ -61,7 +61,7 @@ static unsigned long rest_ms(size_t i)
     unsigned long cpu = cpu_ms(i);
 
     while (clock_boot_ms() < start_ms + REST_MS) {
-        short_pause();
+        short_sleep();
     }
     return cpu_ms(i) - cpu;
 }

@@ -120,7 +120,7 @@ static int64_t count_waiters(void)
 
 static void wait_for_waiters(int64_t n)
 {
-    wait_until(count_waiters() == n, short_pause());
+    wait_until(count_waiters() == n, short_sleep());
 }
 
 static bool is_held(const struct fence *f)
@@ -259,7 +259,7 @@ TEST(I7_suspended_member_does_not_grant_a_lock_that_passed_on)
     do { /* the lease may expire before the call arrives */
         start_waiting(&waiter, clients[sleeper], 6, 1);
         wait_until(call_wait(&waiter, 0) || count_waiters() == 1,
-                   short_pause());
+                   short_sleep());
     } while (call_wait(&waiter, 0) &&
              strstr(waiter.answer.text, status_text(ST_LEASE_NOT_FOUND)) !=
                  NULL);

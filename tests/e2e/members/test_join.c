@@ -44,7 +44,7 @@ static void put_one(struct client *client, const char *key, const char *value)
 
     while (a.code == GRPC_UNAVAILABLE && clock_ms() < deadline_ms) {
         answer_release(&a); /* it may be starting, and the value is the same */
-        short_pause();
+        short_sleep();
         a = client_put(client, key, value, 0, NULL);
     }
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
@@ -137,7 +137,7 @@ static void wait_for_state(struct cluster *c, size_t i)
         sqlite3_finalize(stmt);
         sqlite3_close(db);
         ck_assert_uint_lt(clock_ms(), deadline_ms);
-        short_pause();
+        short_sleep();
     }
     free(path);
 }

@@ -333,7 +333,7 @@ TEST(A16_learner_serves_serializable_reads_only)
     /* A learner publishes its key after it has caught up. */
     while ((a = try_promote(c, 0, id)).code == GRPC_FAILED_PRECONDITION &&
            clock_ms() < deadline_ms) {
-        short_pause();
+        short_sleep();
     }
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     answer_release(&a);
@@ -432,7 +432,7 @@ TEST(C11_snapshot_is_sent_to_the_new_address)
     }
     for (size_t i = 0; i < 2; i++) {
         while (!cluster_log_has(c, i, "compacting the Raft log up to entry")) {
-            short_pause();
+            short_sleep();
         }
     }
     cluster_start_with(c, 2, flags);

@@ -45,7 +45,7 @@ static bool try_put(size_t i)
 
 static void put(size_t i)
 {
-    wait_until(try_put(i), short_pause());
+    wait_until(try_put(i), short_sleep());
 }
 
 static void bootstrap(size_t n_initial_members)
@@ -160,7 +160,7 @@ TEST(F06_directories_that_return_are_not_stopped_by_the_new_cluster, .runs = 2)
         if (i == 0 && _i == 0) { /* the empty cluster loses its quorum */
             wait_until(cluster_log_has(c, 1, SPLIT_BRAIN_MESSAGE) ||
                            cluster_log_has(c, 2, SPLIT_BRAIN_MESSAGE),
-                       short_pause());
+                       short_sleep());
         } else if (i == 0) {
             step_wait_for_log(c, 1, status_text(ST_OTHER_CLUSTER));
             put(1);
@@ -261,7 +261,7 @@ TEST(F06_image_with_a_key_but_no_log_joins_under_a_new_id)
     return_to_image(2);
     member_bootstrap_with(c, 2, 3, flags);
     ck_assert_uint_ne(member_id(c, 2), old_id);
-    wait_until(!members_count(c, 0, old_id).has, short_pause());
+    wait_until(!members_count(c, 0, old_id).has, short_sleep());
     put(2);
     cluster_free(c);
 }
@@ -284,7 +284,7 @@ TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
     member_bootstrap_with(c, 0, 1, forced);
     wait_until(cluster_log_has(c, 1, status_text(ST_OTHER_CLUSTER)) &&
                    cluster_log_has(c, 2, status_text(ST_OTHER_CLUSTER)),
-               short_pause());
+               short_sleep());
     member_assert_goes_on(c, 0);
     cluster_stop(c, 0);
     bootstrap(1);
@@ -308,7 +308,7 @@ TEST(J08_forced_member_does_not_stop_its_old_cluster)
     member_bootstrap_with(c, 0, 3, forced);
     wait_until(cluster_log_has(c, 1, status_text(ST_OTHER_CLUSTER)) &&
                    cluster_log_has(c, 2, status_text(ST_OTHER_CLUSTER)),
-               short_pause());
+               short_sleep());
     member_assert_goes_on(c, 1);
     cluster_stop(c, 0);
     for (size_t i = 1; i < 3; i++) {

@@ -10,8 +10,8 @@
 /* Enough for an election and two handovers, in a cluster that has just
  * started. */
 #define SETTLE_MS 8000
-/* The pause after the first time that a preferred member lost the lead soon. */
-#define PAUSE_MS 5000
+/* The backoff after a preferred member has first lost the lead soon. */
+#define BACKOFF_MS 5000
 
 static struct three_nodes *w;
 
@@ -111,7 +111,7 @@ TEST(member_that_lags_gets_the_leadership_only_after_it_has_caught_up)
 {
     start(1, 1, 2);
     elect(1);
-    three_nodes_pass_ms(w, PAUSE_MS - 900);
+    three_nodes_pass_ms(w, BACKOFF_MS - 900);
     w->members[2].disk_hangs = true;
     for (int i = 0; i < 40; i++) {
         ck_assert_int_eq(three_nodes_put_at(w, 1), ST_OK);
@@ -195,7 +195,7 @@ TEST(priorities_apply_again_after_the_election_that_follows_move_leader)
     three_nodes_settle(w);
     elect(2);
     elect(1);
-    three_nodes_pass_ms(w, PAUSE_MS + 1500);
+    three_nodes_pass_ms(w, BACKOFF_MS + 1500);
     check_leads_for(3, 1000);
     stop();
 }
@@ -230,7 +230,7 @@ TEST(A21_failed_handovers_are_retried_at_growing_intervals)
     ck_assert_uint_eq(count_failing_transfers(340000), 2);
     three_nodes_pass_ms(w, 320000);
     check_leads_for(3, 600000);
-    /* That success has reset the pause: attempts begin after 1, 7 and 28
+    /* That success has reset the backoff: attempts begin after 1, 7 and 28
      * seconds. */
     elect(1);
     ck_assert_uint_eq(count_failing_transfers(30000), 3);
@@ -247,14 +247,14 @@ TEST(member_that_fails_to_take_over_does_not_block_the_next_best)
     stop();
 }
 
-/* The pause grows although the two other members win in turn. */
+/* The backoff grows although the two other members win in turn. */
 TEST(A21_member_that_keeps_losing_the_lead_waits_longer_each_time)
 {
     start(1, 1, 2);
-    for (unsigned i = 0, pause_ms = PAUSE_MS; i < 4; i++, pause_ms *= 4) {
+    for (unsigned i = 0, backoff_ms = BACKOFF_MS; i < 4; i++, backoff_ms *= 4) {
         check_leads_for(3, 12000);
         elect(1 + i % 2);
-        check_leads_for(1 + i % 2, pause_ms - 500);
+        check_leads_for(1 + i % 2, backoff_ms - 500);
         three_nodes_pass_ms(w, 1000);
     }
     stop();

@@ -108,12 +108,12 @@ static void open_stream(struct cluster *c, unsigned client, unsigned place)
 {
     struct engines *all = &c->engines;
     struct stream *s = mem_alloc(1, sizeof *s);
-    uint64_t pause_us = cluster_between(c, 0, 4 * c->options.tick_us);
+    uint64_t backoff_us = cluster_between(c, 0, 4 * c->options.tick_us);
 
     s->number = (unsigned)all->n_streams;
     s->client = client;
     s->place = place;
-    s->read_us = cluster_now(c) + pause_us;
+    s->read_us = cluster_now(c) + backoff_us;
     s->inbox = (struct inbox){
         .cluster = c,
         .kind = EVENT_SUBSCRIPTION,
@@ -124,7 +124,7 @@ static void open_stream(struct cluster *c, unsigned client, unsigned place)
     ARRAY_PUSH(all->streams, all->n_streams, all->streams_capacity, s);
     engine_of(s)->stream = s;
     reports_begin(c, &engine_of(s)->reports);
-    send_request(s, pause_us);
+    send_request(s, backoff_us);
     check_idle_timeout_later(s);
 }
 

@@ -760,7 +760,7 @@ static bool best_voter_leads(const struct cluster *c)
 
 /*
  * A21: a voter with the highest priority gets the leadership, and keeps it. The
- * longest pause between two handovers is 160 times timeout_us. One more
+ * longest backoff between two handovers is 160 times timeout_us. One more
  * election is tolerated, because a membership change may complete late.
  */
 static void let_leadership_settle(struct cluster *c, uint64_t bound_us,

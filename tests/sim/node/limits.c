@@ -20,7 +20,7 @@
 #define HUGE_BYTES UINT32_MAX
 /* The mean life of a mortal read replica. */
 #define REPLICA_LIFE_US 3000000
-/* The pause between two attempts of an operator's request. */
+/* The delay between two attempts of an operator's request. */
 #define RETRY_US 200000
 
 /* ---- the limits of machines ---------------------------------------------- */

@@ -30,8 +30,8 @@ void dial_names_release(struct dial_names *names);
 uint64_t dial_draw(struct run_options *o);
 bool dial_is_simulated(const struct run_options *o);
 /*
- * The pause of a client before this try. A start takes long in such runs, so
- * without a pause they would consist of refused requests.
+ * The backoff of a client before this try. A start takes long in such runs, so
+ * without a backoff they would consist of refused requests.
  */
 uint64_t dial_retry_us(const struct run_options *o, uint64_t tries);
 

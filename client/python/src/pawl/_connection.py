@@ -28,7 +28,7 @@ Listener = Callable[[bool], object]
 _SLOTS = 64  # The slots of a session. A write uses the one with the number of its channel.
 _POOL = 8  # The channels for calls. The renewals and the two streams have their own.
 _SLOW = 0.05  # The seconds after which a cancelled attempt counts against its member.
-_RESTART_PAUSE = 0.1  # The seconds after which a loop that has died is started again.
+_RESTART_DELAY = 0.1  # The seconds after which a loop that has died is started again.
 _USABLE = 0.9  # The part of the timeout in which an attempt may begin.
 
 # These are names of errors, from docs/reference/errors.md.
@@ -117,8 +117,8 @@ class Loop:
 
     def _notice_end(self, task: asyncio.Task[None]) -> None:
         error = asyncio.CancelledError() if task.cancelled() else task.exception()
-        if error and not self._is_stopped:  # An event loop that shuts down ends within the pause.
-            task.get_loop().call_later(_RESTART_PAUSE, self._restart, error)
+        if error and not self._is_stopped:  # An event loop that shuts down ends within the delay.
+            task.get_loop().call_later(_RESTART_DELAY, self._restart, error)
 
     def _restart(self, error: BaseException) -> None:
         if self._is_stopped or self._connection.end:
@@ -257,7 +257,7 @@ class Connection:
             return error if is_refusal and not is_transient(error) else None
 
     async def persist(self, state: str, step: Callable[[], Awaitable[T]]) -> T:
-        """Retry `step` after each transient error, with a warning and a pause."""
+        """Retry `step` after each transient error, with a warning and a backoff."""
         while True:
             try:
                 return await step()

@@ -29,7 +29,7 @@ from ._types import Json
 Headers = Mapping[str, str]
 
 _RECENT = 10  # The seconds for which a slow probe lengthens the wait.
-_DOUBLINGS_MAX = 4  # Those of the pause before a probe.
+_DOUBLINGS_MAX = 4  # The probe delay doubles at most this many times.
 _PROBE_MAX = 1.5  # A slower probe counts as this many seconds.
 _SLICES = 5  # The parts in which the wait for a probe is counted.
 
@@ -119,7 +119,7 @@ class Member:
         self.hear()
         self._response_time = min(duration, self._response_time * 9 / 8 + 0.001)
         if not is_probe:
-            is_prompt = duration < self.pause()
+            is_prompt = duration < self.probe_delay()
             if is_prompt:
                 self.n_probes = 0
             return
@@ -132,7 +132,7 @@ class Member:
         """Return when the oldest waiting attempt began, or infinity if none waits."""
         return min((channel.waiting_since for channel in self.attempts), default=math.inf)
 
-    def pause(self) -> float:
+    def probe_delay(self) -> float:
         """Return the idle time after which the first probe is due."""
         return max(0.15, 2 * self._round_trip())
 
@@ -302,7 +302,7 @@ class Channel:
         """Behind a load balancer, a probe on another connection may reach another member."""
 
         async def give_up() -> None:
-            await asyncio.sleep(route.member.pause())
+            await asyncio.sleep(route.member.probe_delay())
             await route.member.wait_for(lambda: False)  # A response cancels this task.
             self.interrupt()
 

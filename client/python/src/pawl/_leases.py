@@ -117,30 +117,30 @@ class Leases:
     async def _expire(self) -> None:
         """Notify the owner of each lease whose time or confirmation has run out."""
         while not self._connection.end:
-            pause = min(self._shortest_ttl / 3, 1)  # Timers stand still while the machine sleeps.
+            delay = min(self._shortest_ttl / 3, 1)  # Timers stand still while the machine sleeps.
             for lease in list(self._leases.values()):
                 left = min(lease.time_left(), self.confirmation_left(lease))
                 if left > 0:
-                    pause = min(pause, left)
+                    delay = min(delay, left)
                 else:
                     lease.notify()
-            await asyncio.sleep(pause)
+            await asyncio.sleep(delay)
 
     async def _renew_all(self) -> None:
         while not self._connection.end:
             leases = [lease for lease in self._leases.values() if not lease.end]
             self._shortest_ttl = min((lease.ttl for lease in leases), default=math.inf)
             due_at = min((lease.renewed_at + lease.ttl / 3 for lease in leases), default=math.inf)
-            began, pause = now(), min(self._shortest_ttl / 20, 0.25)
+            began, backoff = now(), min(self._shortest_ttl / 20, 0.25)
             try:
                 if due_at <= now():
                     await self._renew([lease for lease in leases if lease.is_due_soon()])
             except PawlError as error:
                 self._connection.warn("leases are not renewed", error, due_at)
-                # An attempt that has waited for an unresponsive member has had its pause.
-                await asyncio.sleep(began + random.uniform(0, pause) - now())
+                # An attempt that has waited for an unresponsive member has had its backoff.
+                await asyncio.sleep(began + random.uniform(0, backoff) - now())
             else:
-                await asyncio.sleep(max(pause, min(due_at - now(), 3 * pause)))
+                await asyncio.sleep(max(backoff, min(due_at - now(), 3 * backoff)))
 
     async def _renew(self, leases: list[Lease]) -> None:
         leases.sort(key=Lease.time_left)

@@ -50,11 +50,11 @@ class Members:
     async def _probe_while_waiting(self, route: Route) -> None:
         member = route.member
         while member.waiting_since() < math.inf:
-            pause = member.pause()
+            delay = member.probe_delay()
             quiet_since = max(member.waiting_since(), member.heard_at)
-            until_probe = quiet_since + pause * 2**member.n_probes - now()
+            until_probe = quiet_since + delay * 2**member.n_probes - now()
             if until_probe > 0:
-                await asyncio.sleep(min(until_probe, pause))  # A prompt response ends the doubling.
+                await asyncio.sleep(min(until_probe, delay))  # A prompt response ends the doubling.
                 continue
             if self.route.member is member:  # The client may have come back by a newer route.
                 route = self.route
@@ -65,7 +65,7 @@ class Members:
             if self.route.member is member:
                 self.leave(self.route)
             member.interrupt()
-            await asyncio.sleep(pause)  # A write without a sequence may have stayed.
+            await asyncio.sleep(delay)  # A write without a sequence may have stayed.
         self._watched.remove(member)
 
     async def _responds(self, route: Route) -> bool:

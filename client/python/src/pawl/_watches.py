@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from ._connection import Connection, Loop
 
 _BACKLOG = 100  # The unread revisions at which a watch leaves the stream, until they are read.
-_REOPEN_PAUSE = 0.05  # The seconds in which new watches gather for one new stream.
+_REOPEN_DELAY = 0.05  # The seconds in which new watches gather for one new stream.
 _ALL_WATCHES = -1  # The id in a heartbeat.
 _HURRY = 1  # The seconds for which a stream that must catch up has quick heartbeats, at least.
 
@@ -173,7 +173,7 @@ class Watches:
             stream.add_done_callback(self._notice_end)
             try:
                 await self._may_end.wait()
-                await asyncio.sleep(_REOPEN_PAUSE)
+                await asyncio.sleep(_REOPEN_DELAY)
                 if not self._outdated.is_set():
                     await next_change(self._outdated, _HURRY if self._is_hurried else None)
             finally:
@@ -200,7 +200,7 @@ class Watches:
         return body
 
     async def _stream(self, body: list[Json]) -> None:
-        heartbeat = _REOPEN_PAUSE if self._is_hurried else math.inf
+        heartbeat = _REOPEN_DELAY if self._is_hurried else math.inf
         error = await self._connection.stream(
             self._channel, "watch", body, self._receive, heartbeat
         )

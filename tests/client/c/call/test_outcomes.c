@@ -260,7 +260,7 @@ void attempt_start(struct attempt *a)
     a->on_end(a);
 }
 
-void attempt_pause(struct attempt *a, uint64_t ms)
+void attempt_delay(struct attempt *a, uint64_t ms)
 {
     (void)ms; /* it is random */
     now_ms++;

@@ -12,7 +12,7 @@ import java.util.function.Consumer;
  * work. All of them outlast a full heap, and a process that cannot start threads for a while.
  */
 final class Background {
-  /** The pause after a lack of memory or threads, and the time after which a task has blocked. */
+  /** The delay after a lack of memory or threads, and the time after which a task has blocked. */
   private static final Duration PATIENCE = Duration.ofMillis(100);
 
   final Executor listeners = serialLane("pawl-listener");
@@ -52,7 +52,7 @@ final class Background {
     return () -> {
       for (boolean isRetry = false; ; isRetry = true) {
         try {
-          // The first run has a pause of 0, which loads the class while there is memory for that.
+          // The first run has a delay of 0, which loads the class while there is memory for that.
           LockSupport.parkNanos(isRetry ? PATIENCE.toNanos() : 0);
           runOrReportFault(step);
           return;

@@ -34,8 +34,8 @@ final class Call {
   /** The limit doubles after each attempt that has reached it, up to this one. */
   final Duration maxAttemptLimit;
 
-  /** The bound of the pause between two attempts. */
-  Duration maxPause;
+  /** The bound of the backoff between two attempts. */
+  Duration maxBackoff;
 
   /** Whether the call has a connection of its own, and so never waits for other calls. */
   boolean isUrgent;
@@ -69,7 +69,7 @@ final class Call {
     deadline = Deadline.in(timeout);
     maxAttemptLimit = timeout.dividedBy(3);
     attemptLimit = maxAttemptLimit;
-    maxPause = attemptLimit.dividedBy(2);
+    maxBackoff = attemptLimit.dividedBy(2);
   }
 
   Call until(Deadline end) {

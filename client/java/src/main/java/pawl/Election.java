@@ -34,7 +34,7 @@ final class Election {
     Thread thread = Background.daemon("pawl-leader", run);
     if (!Background.tryStart(thread)) {
       Background.warn("the leader resigns, because no thread for its task can be started", null);
-      Thread.sleep(Transport.PAUSE.toMillis());
+      Thread.sleep(Transport.RETRY_DELAY.toMillis());
       return true;
     }
     lock.ended.thenRun(thread::interrupt);

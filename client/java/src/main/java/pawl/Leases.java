@@ -17,7 +17,7 @@ final class Leases {
   /** An attempt to renew outlasts an election, also if the TTL is 1 s. */
   private static final Duration MIN_ATTEMPT = Duration.ofMillis(600);
 
-  private static final Duration MAX_PAUSE = Duration.ofMillis(250);
+  private static final Duration MAX_BACKOFF = Duration.ofMillis(250);
 
   private static final SecureRandom RANDOM = new SecureRandom();
 
@@ -136,7 +136,7 @@ final class Leases {
     Call call = new Call("pawl/lease/renew", request.toString(), timeout);
     call.isUrgent = true;
     call.attemptLimit = limitOfAttempt(shortest);
-    call.maxPause = Collections.min(List.of(shortest.dividedBy(20), MAX_PAUSE));
+    call.maxBackoff = Collections.min(List.of(shortest.dividedBy(20), MAX_BACKOFF));
     List<Long> ttls = List.of();
     try {
       ttls = transport.callInterruptibly(call).numbers("ttls");
@@ -147,7 +147,7 @@ final class Leases {
       Lease lease = batch.get(i);
       boolean isUnknown = i >= ttls.size() || ttls.get(i) < 0;
       if (isUnknown) {
-        lease.renewAt = Deadline.in(call.maxPause);
+        lease.renewAt = Deadline.in(call.maxBackoff);
       } else if (ttls.get(i) == 0) {
         lease.markGone();
       } else {

@@ -49,7 +49,7 @@ final class Member {
 
   private volatile boolean isUnresponsive;
   private boolean isWatched; // whether the timer will run watch()
-  private int doublings; // of the pause before a probe
+  private int doublings; // of the delay before a probe
 
   private long roundTripNanos; // It falls at once and rises slowly.
   private boolean hasResponded;
@@ -177,7 +177,7 @@ final class Member {
     if (probe != null) {
       background.at(Deadline.in(POLL), this::watch);
     } else if (!waiting.isEmpty()) {
-      // A prompt response may shorten the pause meanwhile.
+      // A prompt response may shorten the delay meanwhile.
       long nanos = Math.max(POLL.toNanos(), Math.min(nanosUntilProbe(), MIN_QUIET_NANOS));
       background.at(Deadline.in(Duration.ofNanos(nanos)), this::watch);
     } else {

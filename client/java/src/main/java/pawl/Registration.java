@@ -18,7 +18,7 @@ public final class Registration implements AutoCloseable {
   private volatile Lease lease;
   private volatile KeyValue stored; // the key at knownRevision, or null if it does not exist
   private long knownRevision;
-  private boolean isRepairing; // from the decision to put the key back until the pause after it
+  private boolean isRepairing; // from the decision to put the key back until the delay after it
   private volatile boolean isClosed;
 
   Registration(Client client, Bytes key, Bytes value, Duration ttl) {
@@ -147,7 +147,7 @@ public final class Registration implements AutoCloseable {
         client.transport.warn("the key \"" + key + "\" is not put back yet", e);
       }
     }
-    background.at(Deadline.in(Transport.PAUSE), this::endRepair);
+    background.at(Deadline.in(Transport.RETRY_DELAY), this::endRepair);
   }
 
   private void endRepair() {

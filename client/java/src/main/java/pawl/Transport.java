@@ -26,8 +26,8 @@ import java.util.function.Supplier;
  * later call may succeed, so that waits and views go on after it: see docs/lock-protocol.md.
  */
 final class Transport {
-  /** The pause before a call that has failed with all its attempts is retried. */
-  static final Duration PAUSE = Duration.ofMillis(500);
+  /** The delay before a call that has failed with all its attempts is retried. */
+  static final Duration RETRY_DELAY = Duration.ofMillis(500);
 
   /** The most attempts at a time, apart from urgent ones. Each needs a connection. */
   static final int MAX_CALLS = 8;
@@ -37,8 +37,8 @@ final class Transport {
   /** pawl adds this header to its response to a grant, and etcd does not. */
   private static final String SESSION_OF_GRANT = "grpc-metadata-pawl-session";
 
-  private static final long FIRST_PAUSE_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
-  private static final int MAX_DOUBLINGS = 4; // of that pause
+  private static final long FIRST_BACKOFF_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
+  private static final int MAX_DOUBLINGS = 4; // of that backoff
 
   /** The limit of a call with all its attempts. */
   final Duration timeout;
@@ -131,7 +131,7 @@ final class Transport {
       }
       applyOutcome(call);
       prepareRetry(call, token, isStray);
-      pause(call, failures);
+      backOff(call, failures);
     }
   }
 
@@ -168,10 +168,10 @@ final class Transport {
   }
 
   /** Waits before the next attempt. Throws if that attempt would have too little time. */
-  private void pause(Call call, int failures) throws InterruptedException {
+  private void backOff(Call call, int failures) throws InterruptedException {
     int round = failures / endpoints.all.size();
-    boolean needsPause = round > 0 && !call.hasTimedOut;
-    long nanos = needsPause ? pauseNanos(round, call) : 0;
+    boolean needsBackoff = round > 0 && !call.hasTimedOut;
+    long nanos = needsBackoff ? backoffNanos(round, call) : 0;
     if (nanos > call.spareNanos()) {
       throw giveUp(call);
     }
@@ -203,10 +203,10 @@ final class Transport {
         : new UnavailableException(text + ": " + where + ": " + last.text(), last.cause());
   }
 
-  /** Returns a random pause, whose bound doubles with each round through the endpoints. */
-  private static long pauseNanos(int round, Call call) {
-    long doubled = FIRST_PAUSE_NANOS << Math.min(round - 1, MAX_DOUBLINGS);
-    long bound = Math.min(doubled, call.maxPause.toNanos());
+  /** Returns a random backoff, whose bound doubles with each round through the endpoints. */
+  private static long backoffNanos(int round, Call call) {
+    long doubled = FIRST_BACKOFF_NANOS << Math.min(round - 1, MAX_DOUBLINGS);
+    long bound = Math.min(doubled, call.maxBackoff.toNanos());
     return ThreadLocalRandom.current().nextLong(bound + 1);
   }
 
@@ -387,7 +387,7 @@ final class Transport {
     }
     endpoints.leave(call.member);
     if (!call.hasUnresponsiveMember()) {
-      TimeUnit.NANOSECONDS.sleep(FIRST_PAUSE_NANOS); // The next stream may fail at once too.
+      TimeUnit.NANOSECONDS.sleep(FIRST_BACKOFF_NANOS); // The next stream may fail at once too.
     }
     return false;
   }
@@ -406,7 +406,7 @@ final class Transport {
               round.run();
             } catch (RuntimeException | InterruptedException e) {
               warn("the stream " + name + " is down, so changes and grants are late", e);
-              LockSupport.parkNanos(PAUSE.toNanos());
+              LockSupport.parkNanos(RETRY_DELAY.toNanos());
             }
           }
         };
@@ -449,7 +449,7 @@ final class Transport {
     Call login = newCall(LOGIN, credentials).until(call.deadline);
     login.isUrgent = call.isUrgent;
     login.attemptLimit = call.attemptLimit;
-    login.maxPause = call.maxPause;
+    login.maxBackoff = call.maxBackoff;
     try {
       String token = retry(login).text("token");
       authToken.set(token);

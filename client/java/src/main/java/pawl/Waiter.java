@@ -125,7 +125,7 @@ final class Waiter {
           warnAt = Deadline.in(transport.timeout);
         }
       }
-      await(Deadline.in(Transport.PAUSE).min(deadline)::sleep);
+      await(Deadline.in(Transport.RETRY_DELAY).min(deadline)::sleep);
     }
   }
 

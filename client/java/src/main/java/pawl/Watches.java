@@ -103,13 +103,13 @@ final class Watches {
       }
     } catch (PawlException e) {
       if (e.isTransient()) {
-        restart(watch, Deadline.in(Transport.PAUSE));
+        restart(watch, Deadline.in(Transport.RETRY_DELAY));
       } else {
         fail(watch, e);
       }
     } catch (RuntimeException | OutOfMemoryError e) { // The response is garbled, or too large.
       Background.warn("the keys of a watch were not read", e);
-      restart(watch, Deadline.in(Transport.PAUSE));
+      restart(watch, Deadline.in(Transport.RETRY_DELAY));
     }
   }
 
@@ -245,7 +245,7 @@ final class Watches {
     String reason = end.text("cancel_reason");
     boolean isRefusal = end.flag("created") || reason.startsWith(DENIAL);
     if (isRefusal || !watch.needsEachChange) {
-      restart(watch, Deadline.in(Transport.PAUSE));
+      restart(watch, Deadline.in(Transport.RETRY_DELAY));
     } else if (end.number("compact_revision") != 0) {
       fail(watch, new CompactedException(watch.position));
     } else {

@@ -124,7 +124,7 @@ class ResponseTest {
   private Call newWrite() {
     Call call = new Call("kv/put", "", client.transport.timeout);
     call.kind = Call.Kind.PLAIN_WRITE;
-    call.maxPause = Duration.ZERO;
+    call.maxBackoff = Duration.ZERO;
     return call;
   }
 
