@@ -161,12 +161,12 @@ func (ls *links) raceAddresses(ctx context.Context, i int, limit time.Duration) 
 }
 
 // raceConnections connects to one address, and returns the first result. It adds a connection
-// after each wait without one, because a load balancer may have chosen a dead member.
+// after each timeout without one, because a load balancer may have chosen a dead member.
 func (ls *links) raceConnections(ctx context.Context, m *member, endpoint, address int) (*link, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ls.mu.Lock()
-	delay, wait := m.probeDelay(), m.probeWait()
+	delay, timeout := m.probeDelay(), m.probeTimeout()
 	ls.mu.Unlock()
 	type result struct {
 		link *link
@@ -174,7 +174,7 @@ func (ls *links) raceConnections(ctx context.Context, m *member, endpoint, addre
 	}
 	first := make(chan result, 1)
 	var isDecided atomic.Bool
-	for ; ; wait = lengthened(wait) {
+	for ; ; timeout = lengthened(timeout) {
 		go func() {
 			l := &link{member: m, endpoint: endpoint, address: address, users: 1}
 			if err := l.connect(ctx, ls.endpoints[endpoint]); !isDecided.Swap(true) {
@@ -186,7 +186,7 @@ func (ls *links) raceConnections(ctx context.Context, m *member, endpoint, addre
 		select {
 		case r := <-first:
 			return r.link, r.err
-		case <-time.After(delay + wait):
+		case <-time.After(delay + timeout):
 		}
 	}
 }

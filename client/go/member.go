@@ -15,7 +15,7 @@ import (
 // one: see "Leave an unresponsive member" in docs/lock-protocol.md. The times are by now().
 //
 // If a call waits and nothing arrives for the probe delay, a probe is sent. A member that
-// answers it is busy. One that sends nothing within the wait is unresponsive.
+// answers it is busy. One that sends nothing within the timeout is unresponsive.
 type member struct {
 	address        string
 	heardAt        atomic.Int64 // when anything last arrived, on any connection
@@ -35,13 +35,13 @@ type member struct {
 }
 
 const (
-	probeDelayMin = 150 * time.Millisecond
-	probeWaitMin  = 250 * time.Millisecond
-	probeMemory   = 10 * time.Second        // for how long a slow probe lengthens the wait
-	probeTimeMax  = 1500 * time.Millisecond // A slower probe counts as this.
-	doublingsMax  = 4                       // of the probe delay
-	stepsPerWait  = 5                       // the parts in which the wait is counted: see probe
-	probeStepsMax = 8 * stepsPerWait        // for which a late response is awaited
+	probeDelayMin   = 150 * time.Millisecond
+	probeTimeoutMin = 250 * time.Millisecond
+	probeMemory     = 10 * time.Second        // for how long a slow probe lengthens the timeout
+	probeTimeMax    = 1500 * time.Millisecond // A slower probe counts as this.
+	doublingsMax    = 4                       // of the probe delay
+	stepsPerTimeout = 5                       // the parts in which the timeout is counted: see probe
+	probeStepsMax   = 8 * stepsPerTimeout     // for which a late response is awaited
 )
 
 var errUnresponsive = errors.New("the member is unresponsive")
@@ -71,12 +71,12 @@ func (m *member) probeAt() time.Duration {
 	return quietSince + delay
 }
 
-// probeWait returns the time within which the member must answer a probe.
-func (m *member) probeWait() time.Duration {
+// probeTimeout returns the time within which the member must answer a probe.
+func (m *member) probeTimeout() time.Duration {
 	if now()-m.slowestAt > probeMemory {
 		m.slowestProbe = 0
 	}
-	return max(probeWaitMin, 2*m.slowestProbe, 2*m.roundTrip)
+	return max(probeTimeoutMin, 2*m.slowestProbe, 2*m.roundTrip)
 }
 
 // expect records that a call waits on l, until the caller calls done.
@@ -119,7 +119,7 @@ func (ls *links) monitor(m *member) {
 			return
 		}
 		if step.link != nil {
-			ls.probe(step.link, step.wait)
+			ls.probe(step.link, step.timeout)
 			ls.release(step.link)
 		} else {
 			sleep(ls.ctx, step.delay)
@@ -129,9 +129,9 @@ func (ls *links) monitor(m *member) {
 
 // A monitorStep is a probe that is due, or else a delay.
 type monitorStep struct {
-	link  *link // for the probe; the monitor must release it
-	wait  time.Duration
-	delay time.Duration
+	link    *link // for the probe; the monitor must release it
+	timeout time.Duration
+	delay   time.Duration
 }
 
 // nextStep returns what the monitor of m does next. If no call waits, the monitor must end.
@@ -143,21 +143,21 @@ func (ls *links) nextStep(m *member) (_ monitorStep, isWaiting bool) {
 			return monitorStep{delay: min(left, probeDelayMin)}, true // A prompt response may shorten the delay.
 		}
 		l.users++
-		return monitorStep{link: l, wait: m.probeWait()}, true
+		return monitorStep{link: l, timeout: m.probeTimeout()}, true
 	}
 	m.isMonitored = false
 	return monitorStep{}, false
 }
 
-// probe sends a probe, and leaves the member if nothing arrives for the time wait. It counts
+// probe sends a probe, and leaves the member if nothing arrives within timeout. It counts
 // that time in steps, and omits those that end late, because the process did not run then.
 //
 // A probe that fails without a response is not an answer. Unless something else has
-// arrived, it lasts for the wait too, so that the monitor does not spin.
-func (ls *links) probe(l *link, wait time.Duration) {
+// arrived, it lasts for the timeout too, so that the monitor does not spin.
+func (ls *links) probe(l *link, timeout time.Duration) {
 	ctx, cancel := context.WithCancel(ls.ctx)
 	defer cancel()
-	sentAt, step := now(), wait/stepsPerWait
+	sentAt, step := now(), timeout/stepsPerTimeout
 	result := make(chan bool, 1)
 	go func() { result <- l.answersProbe(ctx) }()
 	hasFailed, hasLeft := false, false
@@ -182,7 +182,7 @@ func (ls *links) probe(l *link, wait time.Duration) {
 		if heardAt > start {
 			quietSteps = 0
 		}
-		if quietSteps == stepsPerWait && !hasLeft {
+		if quietSteps == stepsPerTimeout && !hasLeft {
 			hasLeft = true
 			ls.leaveUnresponsive(l)
 		}
@@ -210,15 +210,15 @@ func (ls *links) noteAnswer(m *member, took time.Duration) {
 	m.noteProbeTime(took)
 }
 
-// noteProbeTime makes the wait at least twice as long as took.
+// noteProbeTime makes the timeout at least twice as long as took.
 func (m *member) noteProbeTime(took time.Duration) {
 	if took >= m.slowestProbe {
 		m.slowestProbe, m.slowestAt = min(took, probeTimeMax), now()
 	}
 }
 
-// lengthened returns the wait that follows one without a response.
-func lengthened(wait time.Duration) time.Duration { return wait * 5 / 4 }
+// lengthened returns the timeout that follows one without a response.
+func lengthened(timeout time.Duration) time.Duration { return timeout * 5 / 4 }
 
 // leaveUnresponsive drops the links of all lanes to the member of l.
 // The attempts there end. Only a write without a sequence stays, because it cannot be retried.
@@ -230,7 +230,7 @@ func (ls *links) leaveUnresponsive(l *link) {
 	if isLeftAlready := m.trust == nil || m.trust != l.trust; isLeftAlready {
 		return
 	}
-	m.noteProbeTime(lengthened(m.probeWait()) / 2)
+	m.noteProbeTime(lengthened(m.probeTimeout()) / 2)
 	const allLanes = true
 	ls.drop(l, allLanes)
 	m.distrust(errUnresponsive)

@@ -67,8 +67,8 @@ func TestAFailedProbeIsNoAnswer(t *testing.T) {
 	t.Parallel()
 	ls, m := &links{ctx: t.Context()}, &member{}
 	start := now()
-	ls.probe(brokenLink(t, m, func() {}), probeWaitMin)
-	if took := now() - start; took < probeWaitMin {
+	ls.probe(brokenLink(t, m, func() {}), probeTimeoutMin)
+	if took := now() - start; took < probeTimeoutMin {
 		t.Errorf("the next probe may follow after %v", took)
 	}
 	if !m.isUnresponsive.Load() {
@@ -91,10 +91,10 @@ func TestAnArrivalDuringAFailedProbeKeepsTheMember(t *testing.T) {
 func TestProbesAdaptToABusyOrDistantMember(t *testing.T) {
 	const ms = time.Millisecond
 	ls, m := &links{}, &member{}
-	want := func(delay, wait time.Duration) {
+	want := func(delay, timeout time.Duration) {
 		t.Helper()
-		if got := m.probeAt() - time.Duration(m.heardAt.Load()); got != delay || m.probeWait() != wait {
-			t.Fatalf("the delay is %v and the wait is %v, want %v and %v", got, m.probeWait(), delay, wait)
+		if got := m.probeAt() - time.Duration(m.heardAt.Load()); got != delay || m.probeTimeout() != timeout {
+			t.Fatalf("the delay is %v and the timeout is %v, want %v and %v", got, m.probeTimeout(), delay, timeout)
 		}
 	}
 	m.measure(200 * ms)

@@ -4,7 +4,7 @@
  *
  *     the last input, or the
  *     start of an attempt        probe                 unresponsive
- *     |--------- delay --------->|--------- wait -------->|
+ *     |--------- delay --------->|------- timeout ------->|
  *
  * The probe is a health check, not an HTTP/2 ping. A proxy would respond to a
  * ping for a dead member, and etcd closes a connection that has many pings.
@@ -16,9 +16,9 @@
 /* The probe delay doubles with each probe that gets a response. */
 #define PROBE_DELAY_MIN_MS 150
 #define PROBE_DOUBLINGS_MAX 4
-#define WAIT_MIN_MS 250
+#define PROBE_TIMEOUT_MIN_MS 250
 #define PROBE_MAX_MS 1500 /* a slower probe counts as this */
-#define RECENT_MS 10000   /* a slow probe lengthens the wait for this long */
+#define RECENT_MS 10000   /* a slow probe extends the timeout this long */
 /* TCP, TLS and HTTP/2 each need a round trip before the probe's own. */
 #define CONNECT_ROUND_TRIPS 4
 /* A timer that is later than this shows that the client itself did not run. */
@@ -89,18 +89,18 @@ static uint64_t probe_delay_ms(const struct liveness *s)
 }
 
 /* How long a probe may take before its member counts as unresponsive. */
-static uint64_t wait_ms(const struct liveness *s)
+static uint64_t probe_timeout_ms(const struct liveness *s)
 {
     uint64_t round_trips = is_connected(s, false) ? 2 : CONNECT_ROUND_TRIPS;
 
-    return MAX(pawl_scaled_ms(s->p, WAIT_MIN_MS),
+    return MAX(pawl_scaled_ms(s->p, PROBE_TIMEOUT_MIN_MS),
                MAX(2 * slowest_probe_ms(s), round_trips * round_trip_ms(s)));
 }
 
 /*
  * When the last liveness signal for the attempt arrived. A large response on
- * the bulk connection can delay a probe, so it extends the wait. But behind a
- * load balancer it may come from another member, so it replaces neither the
+ * the bulk connection can delay a probe, so it extends the timeout. But behind
+ * a load balancer it may come from another member, so it replaces neither the
  * probe nor the handshake of the other connection.
  */
 static uint64_t heard_ms(const struct liveness *s, const struct attempt *a)
@@ -123,7 +123,7 @@ static uint64_t due_ms(const struct liveness *s)
     ASSERT(s->n_probes <= PROBE_DOUBLINGS_MAX);
     since_ms = MAX(heard_ms(s, oldest), MAX(s->probed_ms, oldest->start_ms));
     if (s->probe != NULL) {
-        return since_ms + MAX(wait_ms(s), least_ms);
+        return since_ms + MAX(probe_timeout_ms(s), least_ms);
     }
     return since_ms + (probe_delay_ms(s) << s->n_probes);
 }
@@ -175,12 +175,12 @@ static void send_probe(struct liveness *s)
     rpc_call_half_close(s->probe);
 }
 
-/* A missed probe lengthens the wait by a quarter, because the member may be
+/* A missed probe lengthens the timeout by a quarter, because the member may be
  * slow. Its connection is closed, so no late response can show how slow. To
- * adapt in few attempts, the longer wait applies to all endpoints. */
+ * adapt in few attempts, the longer timeout applies to all endpoints. */
 static void note_missed_probe(const struct liveness *s)
 {
-    uint64_t longer_ms = wait_ms(s) * 5 / 4;
+    uint64_t longer_ms = probe_timeout_ms(s) * 5 / 4;
 
     for (size_t i = 0; i < s->p->endpoints.n; i++) {
         note_probe_time(&s->p->liveness[i], longer_ms / 2);
@@ -204,7 +204,7 @@ static void on_due(struct timer *t)
     struct liveness *s = CONTAINER_OF(t, struct liveness, timer);
 
     if (s->probe != NULL && is_late(t)) {
-        /* The response may be in the socket, so the wait starts again. */
+        /* The response may be in the socket, so the timeout starts again. */
         s->probed_ms = clock_ms();
     }
     if (clock_ms() < due_ms(s)) {
@@ -236,7 +236,7 @@ void liveness_cancel_unneeded_probe(struct liveness *s)
 
 bool liveness_is_probe_overdue(const struct liveness *s)
 {
-    return s->probe != NULL && clock_ms() >= s->probed_ms + wait_ms(s);
+    return s->probe != NULL && clock_ms() >= s->probed_ms + probe_timeout_ms(s);
 }
 
 /* ---- the attempts that wait ---------------------------------------------- */

@@ -28,10 +28,10 @@ from ._types import Json
 
 Headers = Mapping[str, str]
 
-_RECENT = 10  # The seconds for which a slow probe lengthens the wait.
+_RECENT = 10  # The seconds for which a slow probe lengthens the timeout.
 _DOUBLINGS_MAX = 4  # The probe delay doubles at most this many times.
 _PROBE_MAX = 1.5  # A slower probe counts as this many seconds.
-_SLICES = 5  # The parts in which the wait for a probe is counted.
+_SLICES = 5  # The parts in which the probe timeout is counted.
 
 
 class Code(IntEnum):
@@ -136,18 +136,18 @@ class Member:
         """Return the idle time after which the first probe is due."""
         return max(0.15, 2 * self._round_trip())
 
-    def wait(self) -> float:
+    def probe_timeout(self) -> float:
         """Return the time in which a probe must be answered. It may need a new connection."""
         return max(0.25, 2 * self._slowest_recent_probe(), 4 * self._round_trip())
 
     async def wait_for(self, has_responded: Callable[[], bool]) -> bool:
-        """Return whether the member responds within the wait. If not, the next wait is longer."""
-        waited, longer = 0.0, self.wait() * 5 / 4
+        """Return whether the member responds in time. If not, the next timeout is longer."""
+        waited, longer = 0.0, self.probe_timeout() * 5 / 4
         while not has_responded():
-            if waited >= self.wait():
+            if waited >= self.probe_timeout():
                 self._note_probe_time(longer / 2)
                 return False
-            length, before = self.wait() / _SLICES, now()
+            length, before = self.probe_timeout() / _SLICES, now()
             await asyncio.sleep(length)
             if now() - before < 2 * length:  # Otherwise this process or its loop did not run.
                 waited += now() - before

@@ -11,7 +11,7 @@ from ._http import Failure, Member, Route
 if TYPE_CHECKING:
     from ._connection import Connection
 
-_PROBE_WAITS = 8  # A probe stays open for this many waits, because a late response counts too.
+_PROBE_TIMEOUTS = 8  # A probe stays open for this many timeouts, since a late response counts too.
 
 
 class Members:
@@ -33,7 +33,7 @@ class Members:
         routes = [Route(self._members, number) for number in numbers]
         self.route = min(routes, key=self._doubts)
         for other in routes:
-            # Other machines may have died with this one. Their waits must not add up.
+            # Other machines may have died with this one. Their timeouts must not add up.
             may_be_dead_too = route.member.is_unresponsive and other is not self.route
             if other.member.is_unresponsive or may_be_dead_too:
                 self._probe(other, keeps_connection=False)
@@ -69,13 +69,13 @@ class Members:
         self._watched.remove(member)
 
     async def _responds(self, route: Route) -> bool:
-        """Send a probe, and return whether anything arrives within the wait."""
+        """Send a probe, and return whether anything arrives within the probe timeout."""
         began = now()
         self._probe(route, keeps_connection=True)
         return await route.member.wait_for(lambda: route.member.heard_at >= began)
 
     def _probe(self, route: Route, *, keeps_connection: bool) -> None:
-        member, limit = route.member, _PROBE_WAITS * route.member.wait()
+        member, limit = route.member, _PROBE_TIMEOUTS * route.member.probe_timeout()
 
         async def run() -> None:
             with suppress(Failure):

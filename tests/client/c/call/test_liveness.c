@@ -9,7 +9,7 @@
 #include "tests/client/fake.h"
 #include "tests/suite.h"
 
-#define LEAVE_MS 400 /* the probe delay and the wait */
+#define LEAVE_MS 400 /* the probe delay and timeout */
 
 static struct fake one, two;
 static struct pawl *p;

@@ -13,19 +13,20 @@ import java.util.Set;
  * connections to an unresponsive one: "Leave an unresponsive member" in docs/lock-protocol.md. The
  * timer drives its probe.
  *
- * <p>If an attempt waits and nothing arrives for the <i>quiet time</i>, a {@link Probe} is sent. A
- * member that answers it is busy. One that sends nothing within the <i>wait</i> is unresponsive.
+ * <p>If an attempt waits and nothing arrives for the <i>probe delay</i>, a {@link Probe} is sent. A
+ * member that answers it is busy. One that sends nothing within the <i>probe timeout</i> is
+ * unresponsive.
  */
 final class Member {
-  private static final long MIN_QUIET_NANOS = MILLISECONDS.toNanos(150);
-  private static final long MIN_WAIT_NANOS = MILLISECONDS.toNanos(250);
+  private static final long MIN_PROBE_DELAY_NANOS = MILLISECONDS.toNanos(150);
+  private static final long MIN_PROBE_TIMEOUT_NANOS = MILLISECONDS.toNanos(250);
   private static final int MAX_DOUBLINGS = 4;
 
   /** A probe needs two round trips, because it connects first. The others are a margin. */
-  private static final int ROUND_TRIPS_OF_WAIT = 4;
+  private static final int ROUND_TRIPS_PER_TIMEOUT = 4;
 
-  /** A probe stays open for this many waits, because a late response lengthens the wait. */
-  private static final int WAITS_OF_PROBE = 8;
+  /** A probe stays open for this many timeouts, because a late response lengthens the timeout. */
+  private static final int TIMEOUTS_PER_PROBE = 8;
 
   /** A slower probe counts as this. */
   private static final long MAX_PROBE_NANOS = MILLISECONDS.toNanos(1500);
@@ -35,7 +36,7 @@ final class Member {
   /** The rest of a longer time between two polls does not count, since the client did not run. */
   private static final long MAX_POLL_NANOS = 3 * POLL.toNanos();
 
-  /** A slow probe lengthens the wait for this long. */
+  /** A slow probe lengthens the timeout for this long. */
   private static final Duration RECENT = Duration.ofSeconds(10);
 
   final Endpoints.Route route;
@@ -80,7 +81,7 @@ final class Member {
     waiting.add(connection);
     movable.add(connection);
     if (!isWatched) {
-      background.at(Deadline.in(Duration.ofNanos(MIN_QUIET_NANOS)), this::watch);
+      background.at(Deadline.in(Duration.ofNanos(MIN_PROBE_DELAY_NANOS)), this::watch);
       isWatched = true;
     }
   }
@@ -124,7 +125,7 @@ final class Member {
 
   /** Takes the time of a response to a call. A prompt one shows that the member is not busy. */
   synchronized void noteServed(Deadline sentAt) {
-    if (sentAt.nanosAgo() < quietNanos()) {
+    if (sentAt.nanosAgo() < probeDelayNanos()) {
       doublings = 0;
     }
     noteResponse(sentAt);
@@ -132,12 +133,12 @@ final class Member {
 
   /** Returns the time within which a new connection must respond. */
   synchronized Duration connectLimit() {
-    return Duration.ofNanos(quietNanos() + waitNanos());
+    return Duration.ofNanos(probeDelayNanos() + probeTimeoutNanos());
   }
 
-  /** Lengthens the wait by a quarter, because the member may be slow. */
+  /** Lengthens the timeout by a quarter, because the member may be slow. */
   synchronized void noteMissedProbe() {
-    long longer = waitNanos() * 5 / 4;
+    long longer = probeTimeoutNanos() * 5 / 4;
     noteProbeTime(longer / 2);
   }
 
@@ -148,21 +149,21 @@ final class Member {
     }
   }
 
-  private long quietNanos() {
-    return Math.max(MIN_QUIET_NANOS, 2 * roundTripNanos);
+  private long probeDelayNanos() {
+    return Math.max(MIN_PROBE_DELAY_NANOS, 2 * roundTripNanos);
   }
 
   private long recentProbeNanos() {
     return slowestProbeUntil.hasPassed() ? 0 : slowestProbeNanos;
   }
 
-  private long waitNanos() {
-    long measured = Math.max(2 * recentProbeNanos(), ROUND_TRIPS_OF_WAIT * roundTripNanos);
-    return Math.max(MIN_WAIT_NANOS, measured);
+  private long probeTimeoutNanos() {
+    long measured = Math.max(2 * recentProbeNanos(), ROUND_TRIPS_PER_TIMEOUT * roundTripNanos);
+    return Math.max(MIN_PROBE_TIMEOUT_NANOS, measured);
   }
 
   private long nanosUntilProbe() {
-    return (quietNanos() << doublings) - quietSince.nanosAgo();
+    return (probeDelayNanos() << doublings) - quietSince.nanosAgo();
   }
 
   /** Runs in the timer's thread, again and again while a request or a probe waits. */
@@ -178,7 +179,7 @@ final class Member {
       background.at(Deadline.in(POLL), this::watch);
     } else if (!waiting.isEmpty()) {
       // A prompt response may shorten the delay meanwhile.
-      long nanos = Math.max(POLL.toNanos(), Math.min(nanosUntilProbe(), MIN_QUIET_NANOS));
+      long nanos = Math.max(POLL.toNanos(), Math.min(nanosUntilProbe(), MIN_PROBE_DELAY_NANOS));
       background.at(Deadline.in(Duration.ofNanos(nanos)), this::watch);
     } else {
       isWatched = false;
@@ -196,7 +197,7 @@ final class Member {
     }
   }
 
-  /** Advances the probe, and leaves the member if the wait has passed without any input. */
+  /** Advances the probe, and leaves the member if the timeout has passed without any input. */
   private void poll() {
     probeNanos += Math.min(polledAt.nanosAgo(), MAX_POLL_NANOS);
     polledAt = Deadline.now();
@@ -204,7 +205,7 @@ final class Member {
       noteProbeTime(probeNanos);
       doublings = Math.min(doublings + 1, MAX_DOUBLINGS);
       endProbe();
-    } else if (probeNanos >= waitNanos()) {
+    } else if (probeNanos >= probeTimeoutNanos()) {
       boolean isLeftAlready = isUnresponsive; // Newer connections may lead to another member.
       isUnresponsive = quietSince.isBefore(probedAt);
       if (isUnresponsive && !isLeftAlready) {
@@ -212,7 +213,8 @@ final class Member {
         endpoints.leave(this);
         List.copyOf(movable).forEach(Connection::close);
       }
-      boolean mayStillRespond = probe.isOpen() && probeNanos < WAITS_OF_PROBE * waitNanos();
+      boolean mayStillRespond =
+          probe.isOpen() && probeNanos < TIMEOUTS_PER_PROBE * probeTimeoutNanos();
       boolean awaitsLateResponse = isUnresponsive && mayStillRespond && !endpoints.isClosed();
       if (!awaitsLateResponse) {
         endProbe();
