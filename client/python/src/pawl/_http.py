@@ -1,9 +1,10 @@
-"""Single attempts over HTTP. Only this module knows aiohttp.
+"""The HTTP transport, which makes single attempts. Only this module uses aiohttp.
 
-A `Member` is an endpoint with its measured times. A `Route` is one period in which the client uses
-a member. A `Channel` is a place for one connection, which follows the present route.
+A `Member` holds the measured response times of one endpoint. A `Route` lasts from the choice of a
+member until the client fails over to the next one. A `Channel` owns at most one connection, and
+reconnects when the route changes.
 
-aiohttp suits exactly-once writes: it never retries a POST by itself, and it ignores
+aiohttp suits exactly-once writes: it never retries a POST automatically, and it ignores
 HTTP_PROXY and .netrc unless it is asked to read them.
 """
 
@@ -28,14 +29,14 @@ from ._types import Json
 
 Headers = Mapping[str, str]
 
-_RECENT = 10  # The seconds for which a slow probe lengthens the timeout.
-_DOUBLINGS_MAX = 4  # The probe delay doubles at most this many times.
-_PROBE_MAX = 1.5  # A slower probe counts as this many seconds.
-_SLICES = 5  # The parts in which the probe timeout is counted.
+_SLOW_PROBE_MEMORY = 10  # A slow probe lengthens the probe timeout for this many seconds.
+_DOUBLINGS_MAX = 4  # The backoff between probes doubles at most this many times.
+_PROBE_TIME_MAX = 1.5  # A probe's measured time is capped at this many seconds.
+_TIMEOUT_SLICES = 5  # The probe timeout is counted in this many sleeps, to detect a late timer.
 
 
 class Code(IntEnum):
-    """The status codes of gRPC that this library tells apart."""
+    """The gRPC status codes that this library distinguishes."""
 
     CANCELLED = 1
     INVALID_ARGUMENT = 3
@@ -50,8 +51,8 @@ class Code(IntEnum):
     UNAUTHENTICATED = 16
 
 
-# etcd sends no names.
-_NAMES_OF_ETCD = {
+# etcd's errors have no names, so a part of the message is mapped to pawl's name for the error.
+_ETCD_ERROR_NAMES = {
     "invalid auth token": "INVALID_AUTH_TOKEN",
     "revision of auth store is old": "AUTH_OLD_REVISION",
     "user name is empty": "USER_EMPTY",
@@ -62,8 +63,8 @@ _NAMES_OF_ETCD = {
     "required revision has been compacted": "COMPACTED",
     "rpc not supported for learner": "NOT_SUPPORTED_FOR_LEARNER",
 }
-_TRANSIENT = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
-# An error with one of these codes has refused the attempt, even if it lacks pawl-outcome.
+_RETRYABLE_CODES = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
+# These codes mean that the attempt was not applied, even if the response has no pawl-outcome.
 _REFUSALS = (
     Code.INVALID_ARGUMENT,
     Code.NOT_FOUND,
@@ -76,7 +77,7 @@ _REFUSALS = (
 
 
 class Failure(Exception):
-    """An attempt has failed: see docs/reference/errors.md. `name` and `outcome` may be empty."""
+    """The error of one attempt: see docs/reference/errors.md. `name` and `outcome` may be empty."""
 
     def __init__(
         self, route: "Route", code: int, text: str, outcome: str = "", name: str = ""
@@ -86,8 +87,10 @@ class Failure(Exception):
         self.outcome = outcome
         if not outcome and code in _REFUSALS:
             self.outcome = "not-applied"
-        self.may_retry = code in _TRANSIENT or name == "NOT_SUPPORTED_FOR_LEARNER"
-        self.is_transient = False  # It does not end a lock or a view. The connection sets this.
+        self.may_retry = code in _RETRYABLE_CODES or name == "NOT_SUPPORTED_FOR_LEARNER"
+        # Locks and views survive a transient error. `Connection` sets this for errors of proxies
+        # and for failed logins.
+        self.is_transient = False
 
 
 def name_of(error: Exception) -> str:
@@ -100,16 +103,18 @@ def code_of(error: Exception) -> int | None:
 
 
 class Member:
-    """What has arrived from one endpoint, and what waits for it. All times are in seconds."""
+    """The liveness, response times and pending attempts of one endpoint. Times are in seconds."""
 
     def __init__(self, url: str, on_wait: Callable[["Route"], None]) -> None:
         self.url, self.on_wait = url, on_wait
         self.attempts: set[Channel] = set()
-        self.heard_at = -math.inf  # When anything has last arrived.
+        self.heard_at = -math.inf  # When the member last sent any data.
         self.is_unresponsive = False
-        self.n_probes = 0  # Those answered while a call has waited, since a prompt response.
-        self.time_to_connect = 0.0  # That of the first connection.
-        self._response_time = math.inf  # It falls at once and rises slowly.
+        # The exponent of the backoff between probes. It grows with each probe that is answered
+        # while a call is waiting, and a prompt response to a call resets it.
+        self.n_probes = 0
+        self.time_to_connect = 0.0  # How long the first connection took to open.
+        self._response_time = math.inf  # This estimate falls immediately and rises slowly.
         self._slowest_probe, self._slowest_at = 0.0, -math.inf
 
     def hear(self) -> None:
@@ -133,23 +138,25 @@ class Member:
         return min((channel.waiting_since for channel in self.attempts), default=math.inf)
 
     def probe_delay(self) -> float:
-        """Return the idle time after which the first probe is due."""
+        """Return how long the member may be idle before the first probe is sent."""
         return max(0.15, 2 * self._round_trip())
 
     def probe_timeout(self) -> float:
-        """Return the time in which a probe must be answered. It may need a new connection."""
+        """Return how long a probe may take, including the time to open a new connection."""
         return max(0.25, 2 * self._slowest_recent_probe(), 4 * self._round_trip())
 
-    async def wait_for(self, has_responded: Callable[[], bool]) -> bool:
+    async def responds_in_time(self, has_responded: Callable[[], bool]) -> bool:
         """Return whether the member responds in time. If not, the next timeout is longer."""
         waited, longer = 0.0, self.probe_timeout() * 5 / 4
         while not has_responded():
             if waited >= self.probe_timeout():
                 self._note_probe_time(longer / 2)
                 return False
-            length, before = self.probe_timeout() / _SLICES, now()
+            length, before = self.probe_timeout() / _TIMEOUT_SLICES, now()
             await asyncio.sleep(length)
-            if now() - before < 2 * length:  # Otherwise this process or its loop did not run.
+            # A sleep that ends much too late does not count: this process or its event loop was
+            # not running, so it could not have seen a response.
+            if now() - before < 2 * length:
                 waited += now() - before
         return True
 
@@ -162,16 +169,17 @@ class Member:
 
     def _note_probe_time(self, duration: float) -> None:
         if duration >= self._slowest_recent_probe():
-            self._slowest_probe, self._slowest_at = min(duration, _PROBE_MAX), now()
+            self._slowest_probe, self._slowest_at = min(duration, _PROBE_TIME_MAX), now()
 
     def _slowest_recent_probe(self) -> float:
-        return self._slowest_probe if now() < self._slowest_at + _RECENT else 0
+        return self._slowest_probe if now() < self._slowest_at + _SLOW_PROBE_MEMORY else 0
 
 
 class Route(AbstractResolver):
-    """An endpoint that is in use until it fails. The next number selects the next endpoint.
+    """The choice of an endpoint, until it fails. The route `number + 1` uses the next endpoint.
 
-    A route looks up its host name once, and each round begins with another of its addresses.
+    A route resolves its host name once. Each round through the endpoints starts with a different
+    address of that host.
     """
 
     def __init__(self, members: list[Member], number: int) -> None:
@@ -185,7 +193,7 @@ class Route(AbstractResolver):
         try:
             self._lookup = self._lookup or in_thread(look_up)
             found = await asyncio.shield(self._lookup)
-        except RuntimeError:  # The process has no thread left, or is exiting.
+        except RuntimeError:  # The process cannot start a thread, or is exiting.
             found = look_up()
         first = self._round % len(found)
         common = {"hostname": host, "port": port, "proto": 0, "flags": socket.AI_NUMERICHOST}
@@ -203,16 +211,16 @@ class Channel:
 
     def __init__(self, settings: Settings, number: int = 0) -> None:
         self.number = number
-        self.alive_at = 0.0  # When a stream has last had a message.
-        self.failures = 0  # The streams that have failed since then.
-        self.waiting_since = math.inf  # When the attempt began. An open stream does not wait.
-        self.has_session = False  # The last response had a session, as a grant of pawl has.
+        self.alive_at = 0.0  # When a stream on this channel last received a message.
+        self.failures = 0  # The number of streams that have failed since `alive_at`.
+        self.waiting_since = math.inf  # When the attempt began; infinity once a stream is open.
+        self.has_session = False  # The last response had a session header, which etcd never sends.
         self._settings = settings
         self._route: Route | None = None
         self._session: aiohttp.ClientSession | None = None
         self._is_closed = False
-        self._task: asyncio.Task[Any] | None = None  # That of an attempt that may be interrupted.
-        self._is_connected = self._is_interrupted = False  # These describe the present attempt.
+        self._task: asyncio.Task[Any] | None = None  # The task that `interrupt()` may cancel.
+        self._is_connected = self._is_interrupted = False  # These describe the current attempt.
         self._has_timed_out = False  # The last attempt got no response in time.
 
     async def post(
@@ -229,14 +237,14 @@ class Channel:
         with self._attempt(route, is_retryable):
             async with time_limit(limit), await self._send(route, path, [body], headers) as reply:
                 data = bytearray()
-                while piece := await reply.content.readany():  # Each is a liveness signal.
+                while piece := await reply.content.readany():  # Any data is a liveness signal.
                     route.member.hear()
                     data += piece
         self.has_session = "grpc-metadata-pawl-session" in reply.headers
         return _parse(route, bytes(data), reply)
 
     async def probe(self, route: Route, limit: float, keeps_connection: bool) -> None:
-        """Send the cheapest request that a member answers by itself. Any response counts."""
+        """Send the cheapest request that a member answers locally. Any response shows liveness."""
         began = now()
         headers = {} if keeps_connection else {"Connection": "close"}
         with self._failures(route):
@@ -253,7 +261,7 @@ class Channel:
         limit: float,
         receive: Callable[[Json], None],
     ) -> NoReturn:
-        """Pass on the messages of a stream. It fails if it is idle for `limit` seconds."""
+        """Call `receive` for each message of a stream. Fail if it is idle for `limit` seconds."""
         with self._attempt(route, is_retryable=True):
             async with time_limit(limit / 3):
                 response = await self._send(route, path, body, headers)
@@ -271,14 +279,14 @@ class Channel:
                         receive(_parse(route, bytes(line + end), response))
                         self.failures, self.alive_at = 0, now()
                         line.clear()
-                        await asyncio.sleep(0)  # The consumers and the renewals get their turn.
+                        await asyncio.sleep(0)  # Let consumers and lease renewals run.
                     line += rest
-                if response.status != 200:  # The body is an error, which this raises.
+                if response.status != 200:  # The body is an error, which `_parse()` raises.
                     _parse(route, bytes(line), response)
         raise Failure(route, Code.UNAVAILABLE, "the stream has ended")
 
     def interrupt(self) -> None:
-        """Make the present attempt fail at once, if it can be retried."""
+        """Make the current attempt fail immediately, if it is retryable."""
         if self._task and not self._is_interrupted:
             self._is_interrupted = self._task.cancel()
 
@@ -291,7 +299,8 @@ class Channel:
         self, route: Route, path: str, body: list[Json], headers: Headers
     ) -> aiohttp.ClientResponse:
         text = "".join(map(json.dumps, body)).encode()
-        data = text if len(text) < 2**20 else io.BytesIO(text)  # aiohttp warns of large bytes.
+        # aiohttp warns if a large body is passed as bytes.
+        data = text if len(text) < 2**20 else io.BytesIO(text)
         if self._has_timed_out:
             await self._probe_own_connection(route)
         response = await self._request(route, f"v3/{path}", headers, data)
@@ -299,11 +308,14 @@ class Channel:
         return response
 
     async def _probe_own_connection(self, route: Route) -> None:
-        """Behind a load balancer, a probe on another connection may reach another member."""
+        """Probe the member on this channel's connection, before a retry is sent on it.
+
+        Behind a load balancer, a probe on another connection may reach another member.
+        """
 
         async def give_up() -> None:
             await asyncio.sleep(route.member.probe_delay())
-            await route.member.wait_for(lambda: False)  # A response cancels this task.
+            await route.member.responds_in_time(lambda: False)  # A response cancels this task.
             self.interrupt()
 
         self._has_timed_out = False
@@ -329,7 +341,7 @@ class Channel:
                 connector=self._new_connector(route),
                 headers={"Pawl-Client": "pawl-python", "Content-Type": "application/json"},
                 cookie_jar=aiohttp.DummyCookieJar(),
-                timeout=aiohttp.ClientTimeout(),  # None: each attempt has its own limit.
+                timeout=aiohttp.ClientTimeout(),  # No timeout: each attempt has its own.
             )
         base = "http://localhost" if route.url.startswith("unix://") else route.url
         return await self._session.request(
@@ -341,7 +353,7 @@ class Channel:
         )
 
     def _new_connector(self, route: Route) -> aiohttp.BaseConnector:
-        """Return a connector that notes when a request gets its connection."""
+        """Return a connector that records when a request gets its connection."""
         connector = (
             aiohttp.UnixConnector(route.url.removeprefix("unix://"))
             if route.url.startswith("unix://")
@@ -376,7 +388,7 @@ class Channel:
                 route.member.on_wait(route)
                 yield
             except asyncio.CancelledError:
-                # `interrupt()` cancels the task. A cancellation by the program must stay one.
+                # `interrupt()` cancels the task. A cancellation by the program must propagate.
                 is_own_cancel = self._is_interrupted
                 if sys.version_info >= (3, 11) and is_own_cancel:
                     is_own_cancel = task.uncancel() <= earlier_cancels
@@ -388,7 +400,7 @@ class Channel:
 
     @contextmanager
     def _failures(self, route: Route) -> Iterator[None]:
-        """Turn an error of the network into a `Failure`. Without a connection, nothing was sent."""
+        """Turn a network error into a `Failure`, which is "not-applied" if it did not connect."""
         self._is_connected = False
         try:
             yield
@@ -403,7 +415,7 @@ class Channel:
 
 
 def _parse(route: Route, data: bytes, response: aiohttp.ClientResponse) -> Json:
-    """Return the message, or raise its error. The page of a proxy gives an error without a name."""
+    """Return the message, or raise its error. A proxy's error page becomes an unnamed error."""
     status = response.status
     try:
         message = json.loads(data)
@@ -412,12 +424,12 @@ def _parse(route: Route, data: bytes, response: aiohttp.ClientResponse) -> Json:
             return result
         error = message["error"] if isinstance(message.get("error"), dict) else message
         code, text = int(error["code"]), str(error["message"])
-        has_name_of_pawl = error.get("name", "").isupper()
-        name = error["name"] if has_name_of_pawl else _name_for_etcd(text)
+        has_pawl_name = error.get("name", "").isupper()
+        name = error["name"] if has_pawl_name else _name_for_etcd(text)
     except (ValueError, LookupError, TypeError, AttributeError):
         text = f"HTTP status {status}: {data[:200].decode(errors='replace').strip()}"
-        code, name, error = _CODES_OF_PROXIES.get(status, Code.UNAVAILABLE), "", {}
-    if status == 404 and text == "Not Found":  # It is the path that was not found.
+        code, name, error = _PROXY_STATUS_CODES.get(status, Code.UNAVAILABLE), "", {}
+    if status == 404 and text == "Not Found":  # The server does not have this method.
         code = Code.UNIMPLEMENTED
     outcome = response.headers.get("grpc-metadata-pawl-outcome", "")
     failure = Failure(route, code, text, outcome, name)
@@ -426,13 +438,13 @@ def _parse(route: Route, data: bytes, response: aiohttp.ClientResponse) -> Json:
 
 
 def _name_for_etcd(text: str) -> str:
-    for part, name in _NAMES_OF_ETCD.items():
+    for part, name in _ETCD_ERROR_NAMES.items():
         if part in text:
             return name
     return ""
 
 
-_CODES_OF_PROXIES = {
+_PROXY_STATUS_CODES = {
     400: Code.INVALID_ARGUMENT,
     401: Code.PERMISSION_DENIED,
     403: Code.PERMISSION_DENIED,

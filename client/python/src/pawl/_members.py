@@ -72,7 +72,7 @@ class Members:
         """Send a probe, and return whether anything arrives within the probe timeout."""
         began = now()
         self._probe(route, keeps_connection=True)
-        return await route.member.wait_for(lambda: route.member.heard_at >= began)
+        return await route.member.responds_in_time(lambda: route.member.heard_at >= began)
 
     def _probe(self, route: Route, *, keeps_connection: bool) -> None:
         member, limit = route.member, _PROBE_TIMEOUTS * route.member.probe_timeout()
