@@ -8,33 +8,40 @@ import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 
 /**
- * The timer of a client, and its <i>lanes</i>: queues whose threads exist only while they have
- * work. All of them outlast a full heap, and a process that cannot start threads for a while.
+ * The timer and the executors that run a client's background work. An executor has threads only
+ * while it has tasks. All of them keep working after the heap was full, or after the process was
+ * temporarily unable to start threads.
  */
 final class Background {
-  /** The delay after a lack of memory or threads, and the time after which a task has blocked. */
-  private static final Duration PATIENCE = Duration.ofMillis(100);
+  /** The delay before a step is retried after an {@link OutOfMemoryError}. */
+  private static final Duration OUT_OF_MEMORY_DELAY = Duration.ofMillis(100);
 
-  final Executor listeners = serialLane("pawl-listener");
-  final Executor losses = growingLane("pawl-loss");
-  final Executor repairs = serialLane("pawl-repair");
+  /**
+   * How long a task may stay first in an executor's queue before the executor tries to add a
+   * thread. By then its threads are presumed blocked, or none could be started.
+   */
+  private static final Duration STALL_TIMEOUT = Duration.ofMillis(100);
+
+  final Executor listeners = serialExecutor("pawl-listener");
+  final Executor losses = growingExecutor("pawl-loss");
+  final Executor repairs = serialExecutor("pawl-repair");
   private final Consumer<Throwable> onFault;
   private final Timer timer;
 
-  /** Starts the timer. {@code onFault} gets each error that the engine cannot outlast. */
+  /** Starts the timer. {@code onFault} receives each error that is fatal to the client. */
   Background(Consumer<Throwable> onFault) {
     this.onFault = onFault;
     timer = new Timer(this::guarded);
   }
 
-  /** Returns a lane that runs one task at a time, in their order. */
-  Executor serialLane(String name) {
-    return new Lane(name, true);
+  /** Returns an executor that runs one task at a time, in the order of submission. */
+  Executor serialExecutor(String name) {
+    return new OnDemandExecutor(name, true);
   }
 
-  /** Returns a lane that adds a thread when a task blocks. */
-  Executor growingLane(String name) {
-    return new Lane(name, false);
+  /** Returns an executor that adds a thread when a task blocks. */
+  Executor growingExecutor(String name) {
+    return new OnDemandExecutor(name, false);
   }
 
   static Thread daemon(String name, Runnable task) {
@@ -44,20 +51,21 @@ final class Background {
   }
 
   /**
-   * Returns a task that throws nothing. It runs the step again after a lack of memory, which is
-   * transient. So a step must allocate first, and note afterwards that its work is done. Any other
-   * error is a fault. All background work of the engine runs in such a task.
+   * Wraps a step in a task that never throws. An {@link OutOfMemoryError} is treated as transient,
+   * and the step is retried. A step must therefore allocate its memory first, and only then record
+   * that its work is done. Any other error is fatal, and goes to {@code onFault}. All background
+   * work of the client runs in such a task.
    */
   Runnable guarded(Runnable step) {
     return () -> {
       for (boolean isRetry = false; ; isRetry = true) {
         try {
-          // The first run has a delay of 0, which loads the class while there is memory for that.
-          LockSupport.parkNanos(isRetry ? PATIENCE.toNanos() : 0);
+          // The first run parks for 0 ns, so that LockSupport is loaded while memory is available.
+          LockSupport.parkNanos(isRetry ? OUT_OF_MEMORY_DELAY.toNanos() : 0);
           runOrReportFault(step);
           return;
         } catch (OutOfMemoryError e) {
-          // Even a warning would need memory.
+          // Retry without a warning, because logging needs memory too.
         }
       }
     };
@@ -78,7 +86,7 @@ final class Background {
     return timer.at(when, guarded(task));
   }
 
-  /** Lets the timer's thread end after its last task. */
+  /** Lets the timer's thread exit after its last task. */
   void close() {
     timer.close();
   }
@@ -87,7 +95,7 @@ final class Background {
     try {
       thread.start();
       return true;
-    } catch (OutOfMemoryError e) { // The process has reached its limit of threads.
+    } catch (OutOfMemoryError e) { // The process has reached its thread limit.
       return false;
     }
   }
@@ -104,24 +112,30 @@ final class Background {
     try {
       System.getLogger("pawl").log(System.Logger.Level.WARNING, text, cause);
     } catch (RuntimeException | Error e) {
-      // The JDK's logger throws an Error if it has no descriptor to read the time zones.
+      // The JDK's logger throws an Error if it has no file descriptor to read time zone data.
     }
   }
 
-  /** Runs tasks in turn. Unless it is serial, it adds a thread when a task blocks. */
-  private final class Lane implements Executor {
-    private final Queue<Runnable> tasks = new LinkedList<>(); // A failed add leaves it intact.
+  /**
+   * An executor that starts threads on demand. A serial one has at most one thread; any other adds
+   * a thread when a task blocks.
+   */
+  private final class OnDemandExecutor implements Executor {
+    private final Queue<Runnable> tasks = new LinkedList<>(); // stays intact if add() fails
     private final String name;
     private final boolean isSerial;
     private int threads;
     private boolean isSupervised; // whether the timer will run supervise()
 
-    Lane(String name, boolean isSerial) {
+    OnDemandExecutor(String name, boolean isSerial) {
       this.name = name;
       this.isSerial = isSerial;
     }
 
-    /** Adds a task, whose exceptions are logged. After an error, the task has not been added. */
+    /**
+     * Queues a task, whose exceptions will be logged. If this method throws, the task is not
+     * queued.
+     */
     @Override
     public synchronized void execute(Runnable task) {
       boolean hasNewThread = threads == 0 && tryAddThread();
@@ -140,11 +154,11 @@ final class Background {
     }
 
     private void superviseLater(Runnable next) {
-      at(Deadline.in(PATIENCE), () -> supervise(next));
+      at(Deadline.in(STALL_TIMEOUT), () -> supervise(next));
       isSupervised = true;
     }
 
-    /** Adds a thread if the first task of the queue has not started since the last look. */
+    /** Adds a thread if the task that was first in the queue at the last check is still waiting. */
     private synchronized void supervise(Runnable wasNext) {
       Runnable next = tasks.peek();
       isSupervised = false;
@@ -157,8 +171,8 @@ final class Background {
       }
     }
 
-    /** Returns the next task, or null, after which the calling thread must end. */
-    private synchronized Runnable takeOrEnd() {
+    /** Returns the next task, or null if there is none. The calling thread must then exit. */
+    private synchronized Runnable takeOrRetire() {
       if (tasks.isEmpty()) {
         threads--;
       }
@@ -166,23 +180,26 @@ final class Background {
     }
 
     private void drain() {
-      for (Runnable task = takeOrEnd(); task != null; task = takeOrEnd()) {
+      for (Runnable task = takeOrRetire(); task != null; task = takeOrRetire()) {
         try {
           task.run();
         } catch (Throwable e) {
           warn("a task of the thread " + name + " has failed", e);
         }
-        Thread.interrupted(); // An interrupt must not reach the next task.
+        Thread.interrupted(); // Clear the interrupt status, so that it cannot affect the next task.
       }
     }
   }
 
-  /** Something that waits, and can be retried after an interrupt. */
+  /** A blocking operation that can be retried after an interrupt. */
   interface Wait<T> {
     T run() throws InterruptedException;
   }
 
-  /** Retries a wait until it is not interrupted, and then restores the interrupt status. */
+  /**
+   * Retries an operation until it completes without an interrupt, and then restores the interrupt
+   * status.
+   */
   static <T> T uninterruptibly(Wait<T> wait) {
     boolean interrupted = Thread.interrupted();
     try {

@@ -55,7 +55,7 @@ final class Endpoints {
     this.all = all;
     this.tls = tls;
     this.background = background;
-    lookups = background.growingLane("pawl-lookup");
+    lookups = background.growingExecutor("pawl-lookup");
   }
 
   /** Sets the member of a call, and returns an idle or new connection for it. */

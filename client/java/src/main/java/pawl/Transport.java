@@ -410,7 +410,7 @@ final class Transport {
             }
           }
         };
-    background.serialLane(name).execute(background.guarded(loop));
+    background.serialExecutor(name).execute(background.guarded(loop));
   }
 
   void warn(String text, Exception cause) {

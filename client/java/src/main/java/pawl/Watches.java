@@ -44,7 +44,7 @@ final class Watches {
   Watches(Transport transport) {
     this.transport = transport;
     background = transport.background;
-    reads = background.serialLane("pawl-read");
+    reads = background.serialExecutor("pawl-read");
     transport.ended.thenRun(background.guarded(() -> failAll(transport.ended.join().get())));
   }
 
